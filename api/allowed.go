@@ -168,10 +168,27 @@ func (a *access) allowsAllOf(f fsm.Filter) bool {
 
 // waitAllowed returns when there is a change that the request may see, so that an answer does not show
 // that something else has changed.
-func (c *call) waitAllowed(ctx context.Context, f fsm.Filter, after uint64) error {
-	if c.allowsAllOf(f) {
-		return c.s.node.WaitChange(ctx, f, after)
+func (c *call) waitAllowed(ctx context.Context, filters []fsm.Filter, after uint64) error {
+	i := slices.IndexFunc(filters, func(f fsm.Filter) bool { return !c.allowsAllOf(f) })
+	if i < 0 {
+		return c.s.node.WaitChange(ctx, after, filters...)
 	}
+	if len(filters) == 1 {
+		return c.waitAllowedEvent(ctx, filters[0], after)
+	}
+	both, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ends := make(chan error, 2) // the first result counts
+	end := func(err error) { ends <- err; cancel() }
+	go func() { end(c.waitAllowed(both, slices.Concat(filters[:i], filters[i+1:]), after)) }()
+	end(c.waitAllowedEvent(both, filters[i], after))
+	first := <-ends
+	<-ends
+	return first
+}
+
+// waitAllowedEvent is waitAllowed for a filter that also finds changes which the request may not see.
+func (c *call) waitAllowedEvent(ctx context.Context, f fsm.Filter, after uint64) error {
 	sub, err := c.s.node.Subscribe(f, after)
 	if err != nil {
 		return err

@@ -34,7 +34,7 @@ type Reader interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 	// ViewAt returns a past version of this node's data, without a request to the leader.
 	ViewAt(index uint64) (View, error)
-	WaitChange(ctx context.Context, f fsm.Filter, after uint64) error
+	WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error
 	Subscribe(f fsm.Filter, from uint64) (Subscription, error)
 }
 
@@ -158,8 +158,8 @@ func (n storeNode) ViewAt(index uint64) (View, error) {
 	return registry.Of(v), nil
 }
 
-func (n storeNode) WaitChange(ctx context.Context, f fsm.Filter, after uint64) error {
-	return n.FSM().WaitChange(ctx, f, after)
+func (n storeNode) WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error {
+	return n.FSM().WaitChange(ctx, after, filters...)
 }
 
 func (n storeNode) Subscribe(f fsm.Filter, from uint64) (Subscription, error) {

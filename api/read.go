@@ -6,7 +6,6 @@ import (
 	"math"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/fsm"
@@ -157,7 +156,7 @@ func (c *call) waitChange(rr *readRequest, filters []fsm.Filter) error {
 	defer cancel()
 	ctx, stop := context.WithTimeout(ctx, rr.wait)
 	defer stop()
-	err = c.waitAny(ctx, filters, rr.after)
+	err = c.waitAllowed(ctx, filters, rr.after)
 	switch {
 	case err == nil, errors.Is(err, mvcc.ErrCompacted), errors.Is(err, fsm.ErrReset):
 		return nil
@@ -169,24 +168,6 @@ func (c *call) waitChange(rr *readRequest, filters []fsm.Filter) error {
 		rr.unchanged = true
 		return nil
 	}
-	return err
-}
-
-// waitAny returns when there is a change for one of the filters, and ends the other waits.
-func (c *call) waitAny(ctx context.Context, filters []fsm.Filter, after uint64) error {
-	if len(filters) == 1 {
-		return c.waitAllowed(ctx, filters[0], after)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	ends := make(chan error, len(filters))
-	var waiters sync.WaitGroup
-	for _, f := range filters {
-		waiters.Go(func() { ends <- c.waitAllowed(ctx, f, after) })
-	}
-	err := <-ends
-	cancel()
-	waiters.Wait()
 	return err
 }
 

@@ -125,7 +125,7 @@ func TestNodesAndSessionsWakeReaders(t *testing.T) {
 	session(m, 1, &command.SessionCreate{Id: "s"})
 	m.At(1, command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e", Name: "e"})
 	for _, f := range []fsm.Filter{{Nodes: true}, {Sessions: true}, {UserEvents: true}} {
-		if err := m.WaitChange(t.Context(), f, at); err != nil {
+		if err := m.WaitChange(t.Context(), at, f); err != nil {
 			t.Errorf("%+v: %v", f, err)
 		}
 	}

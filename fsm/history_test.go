@@ -104,7 +104,7 @@ func TestWaitingBelowTheFloor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 			defer cancel()
-			err := m.WaitChange(ctx, tc.filter, tc.after)
+			err := m.WaitChange(ctx, tc.after, tc.filter)
 			if tc.now && err != nil || !tc.now && !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %v", err)
 			}

@@ -82,9 +82,10 @@ func (h *hub) close() {
 }
 
 // watch registers a watcher that has seen everything up to from. It starts as
-// pending if there are later changes.
-func (h *hub) watch(t target, from uint64) (*watcher, error) {
-	w := &watcher{target: t, cursor: from, wake: make(chan struct{}, 1)}
+// pending if there are later changes. wake has a capacity of 1; the watchers of one
+// goroutine may share it.
+func (h *hub) watch(t target, from uint64, wake chan struct{}) (*watcher, error) {
+	w := &watcher{target: t, cursor: from, wake: wake}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed != nil {

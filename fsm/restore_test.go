@@ -119,7 +119,7 @@ func TestABlockingReadAfterARestoreAndARestart(t *testing.T) {
 	ask := func(m *Machine) error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		return m.WaitChange(ctx, fsm.Filter{Key: []byte("k")}, seen)
+		return m.WaitChange(ctx, seen, fsm.Filter{Key: []byte("k")})
 	}
 	if err := ask(m); err != nil {
 		t.Fatalf("before the restart: %v", err)

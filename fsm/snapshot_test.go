@@ -191,7 +191,7 @@ func TestRestoreAtAHigherIndex(t *testing.T) {
 	if _, err := m.Subscribe(fsm.Filter{}, 3); !errors.As(err, &c) || c.Oldest != 9 {
 		t.Errorf("subscribing from before: %v", err)
 	}
-	if err := m.WaitChange(t.Context(), fsm.Filter{}, 3); err != nil {
+	if err := m.WaitChange(t.Context(), 3, fsm.Filter{}); err != nil {
 		t.Errorf("waiting from before: %v", err)
 	}
 	subscribe(t, m, fsm.Filter{}, 9)

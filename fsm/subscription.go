@@ -44,7 +44,7 @@ func (f *FSM) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 	if floor := f.db.Floor(); from < floor && !f.hub.reaches(from) {
 		return nil, &mvcc.CompactedError{Oldest: floor}
 	}
-	w, err := f.hub.watch(filter.target(), from)
+	w, err := f.hub.watch(filter.target(), from, make(chan struct{}, 1))
 	if err != nil {
 		return nil, err
 	}

@@ -8,30 +8,32 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// WaitChange waits for a change, after index after, of what the filter names. Blocking
+// WaitChange waits for a change, after index after, of what one of the filters names. Blocking
 // reads use it. It may return nil without such a change: if the state was replaced, if the
 // history no longer reaches back, or if a prefix of a watched key was deleted that did not
 // exist. So the caller must read again in any case. Errors: of ctx, ErrClosed, of the
 // engine.
-func (f *FSM) WaitChange(ctx context.Context, filter Filter, after uint64) error {
-	t := filter.target()
-	// Register before searching, so that a change in between is found twice and
-	// never missed.
-	w, err := f.hub.watch(t, after)
-	if errors.Is(err, ErrReset) || errors.Is(err, mvcc.ErrCompacted) {
-		return nil // the state is being replaced, or was replaced after that index
-	}
-	if err != nil {
-		return err
-	}
-	defer f.hub.unwatch(w, ErrUnsubscribed)
-	changed, err := f.hub.changedSince(ctx, w, after)
-	if err != nil || changed {
-		return err
+func (f *FSM) WaitChange(ctx context.Context, after uint64, filters ...Filter) error {
+	wake := make(chan struct{}, 1)
+	for _, filter := range filters {
+		// Register before searching, so that a change in between is found twice and
+		// never missed.
+		w, err := f.hub.watch(filter.target(), after, wake)
+		if errors.Is(err, ErrReset) || errors.Is(err, mvcc.ErrCompacted) {
+			return nil // the state is being replaced, or was replaced after that index
+		}
+		if err != nil {
+			return err
+		}
+		defer f.hub.unwatch(w, ErrUnsubscribed)
+		changed, err := f.hub.changedSince(ctx, w, after)
+		if err != nil || changed {
+			return err
+		}
 	}
 	select {
-	case <-w.wake:
-		return f.hub.waitErr(w)
+	case <-wake:
+		return f.hub.waitErr()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -78,13 +80,13 @@ func (h *hub) arm(w *watcher) (known, changed bool) {
 	return known, false
 }
 
-// waitErr returns the error that ended the watcher; nil for a change or
-// ErrReset, after which the caller reads again.
-func (h *hub) waitErr(w *watcher) error {
+// waitErr returns ErrClosed if that has ended a wait. After a change or a reset it
+// returns nil, and the caller reads again.
+func (h *hub) waitErr() error {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	if errors.Is(w.err, ErrReset) {
+	if errors.Is(h.closed, ErrReset) {
 		return nil
 	}
-	return w.err
+	return h.closed
 }

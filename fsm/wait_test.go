@@ -49,7 +49,7 @@ func (h history) waitForAll(ctx context.Context, m *fsmtest.Machine, f fsm.Filte
 		if len(want) == 0 {
 			return nil
 		}
-		if err := m.WaitChange(ctx, f, index); err != nil {
+		if err := m.WaitChange(ctx, index, f); err != nil {
 			return fmt.Errorf("waiting for %+v after %d: %w", want[0], index, err)
 		}
 		published := m.DB.Published()
@@ -76,15 +76,15 @@ func TestWaitingEnds(t *testing.T) {
 	m.Txn(fsmtest.Set("k", "1"))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 	defer cancel()
-	if err := m.WaitChange(ctx, fsm.Filter{Key: []byte("k")}, 1); !errors.Is(err, context.DeadlineExceeded) {
+	if err := m.WaitChange(ctx, 1, fsm.Filter{Key: []byte("k")}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
-	if err := m.WaitChange(t.Context(), fsm.Filter{Key: []byte("k")}, 0); err != nil {
+	if err := m.WaitChange(t.Context(), 0, fsm.Filter{Key: []byte("k")}); err != nil {
 		t.Errorf("got %v", err)
 	}
 	sink := persist(t, m)
 	done := make(chan error, 1)
-	go func() { done <- m.WaitChange(t.Context(), fsm.Filter{}, 1) }()
+	go func() { done <- m.WaitChange(t.Context(), 1, fsm.Filter{}) }()
 	for m.Watchers() == 0 {
 		runtime.Gosched()
 	}

@@ -309,7 +309,7 @@ func TestClosing(t *testing.T) {
 	if _, err := m.Subscribe(fsm.Filter{}, 0); !errors.Is(err, fsm.ErrClosed) {
 		t.Errorf("subscribing after Close: %v", err)
 	}
-	if err := m.WaitChange(t.Context(), fsm.Filter{}, 0); !errors.Is(err, fsm.ErrClosed) {
+	if err := m.WaitChange(t.Context(), 0, fsm.Filter{}); !errors.Is(err, fsm.ErrClosed) {
 		t.Errorf("waiting after Close: %v", err)
 	}
 }
@@ -351,7 +351,7 @@ func TestNobodySubscribesDuringARestore(t *testing.T) {
 		if _, _, err := sub.Next(t.Context()); !errors.Is(err, fsm.ErrReset) {
 			t.Errorf("subscribed: %v", err)
 		}
-		if err := m.WaitChange(t.Context(), fsm.Filter{}, 1); err != nil {
+		if err := m.WaitChange(t.Context(), 1, fsm.Filter{}); err != nil {
 			t.Errorf("waiting: %v", err)
 		}
 	}})

@@ -70,22 +70,14 @@ func (c *catalogs) readAgain() (*catalog, error) {
 		return nil, err
 	}
 	next := &known{catalog: all, read: time.Now(), took: time.Since(begin)}
-	c.follow(next)
+	go c.follow(next)
 	c.last.Store(next)
 	return all, nil
 }
 
 // follow marks a catalog as changed with the first change after it.
 func (c *catalogs) follow(k *known) {
-	ctx, cancel := context.WithCancel(c.ctx)
-	changed := func() {
-		k.changed.Store(true)
-		cancel()
-	}
-	for _, f := range [...]fsm.Filter{{Services: true}, {Nodes: true}, {NodeChecks: true}} {
-		go func() {
-			_ = c.node.WaitChange(ctx, f, k.index) // after an error the next query reads again, too
-			changed()
-		}()
-	}
+	// After an error the next query reads again, too.
+	_ = c.node.WaitChange(c.ctx, k.index, fsm.Filter{Services: true}, fsm.Filter{Nodes: true}, fsm.Filter{NodeChecks: true})
+	k.changed.Store(true)
 }

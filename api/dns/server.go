@@ -52,7 +52,7 @@ type Config struct {
 // Node is the node that answers come from. api.NodeOf returns one.
 type Node interface {
 	View(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error)
-	WaitChange(ctx context.Context, f fsm.Filter, after uint64) error
+	WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error
 	ACL() (*acl.State, <-chan struct{})
 }
 

@@ -82,12 +82,10 @@ func (c *Catalog) await(ctx context.Context, d duty, index uint64, next reason) 
 	if next.after > 0 {
 		defer time.AfterFunc(next.after, cancel).Stop()
 	}
-	for _, filter := range next.changes {
-		waits.Go(func() {
-			_ = c.node.FSM().WaitChange(ctx, filter, index) // after an error the state is read again, too
-			cancel()
-		})
-	}
+	waits.Go(func() {
+		_ = c.node.FSM().WaitChange(ctx, index, next.changes...) // after an error the state is read again, too
+		cancel()
+	})
 	if d.due == nil {
 		<-ctx.Done()
 		return
