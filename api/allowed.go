@@ -29,8 +29,8 @@ type allowedView struct {
 func (v *allowedView) Index() uint64        { return v.all.Index() }
 func (v *allowedView) Time() (int64, error) { return v.all.Time() }
 func (v *allowedView) Close()               { v.all.Close() }
-func (v *allowedView) Whole(ctx context.Context, prefix []byte) error {
-	return v.all.Whole(ctx, prefix)
+func (v *allowedView) VerifyTables(ctx context.Context, prefix []byte) error {
+	return v.all.VerifyTables(ctx, prefix)
 }
 
 func (v *allowedView) KV(key []byte) (*record.KV, error) {

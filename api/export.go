@@ -122,7 +122,7 @@ func (x *exporter) run(services bool) error {
 	}
 	// An iterator of the engine ends without an error at data that it cannot read. Without its last
 	// brace the document is invalid, so a client notices.
-	if err := x.v.Whole(x.ctx, read); err != nil {
+	if err := x.v.VerifyTables(x.ctx, read); err != nil {
 		return err
 	}
 	c.out = append(c.out, "\n}}"...)

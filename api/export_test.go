@@ -203,7 +203,7 @@ func (v *damaged) Scan(prefix, start []byte, fn func(key, value []byte) error) e
 	})
 }
 
-func (v *damaged) Whole(_ context.Context, prefix []byte) error {
+func (v *damaged) VerifyTables(_ context.Context, prefix []byte) error {
 	v.asked = prefix
 	return fmt.Errorf("%w: 000001.sst", mvcc.ErrCorrupt)
 }

@@ -103,9 +103,9 @@ type View interface {
 	UserEvents() ([]*record.UserEvent, error)
 	// Time is the newest cluster time that the state knows, in nanoseconds.
 	Time() (int64, error)
-	// Whole reads everything that a scan of the stored keys with prefix needs (nil = all keys), and
+	// VerifyTables reads everything that a scan of the stored keys with prefix needs (nil = all keys), and
 	// returns an error if a scan may have missed something.
-	Whole(ctx context.Context, prefix []byte) error
+	VerifyTables(ctx context.Context, prefix []byte) error
 	Close()
 }
 

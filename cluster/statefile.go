@@ -35,7 +35,7 @@ func loadState(dir string) (stateFile, error) {
 		return s, nil
 	}
 	_, err := statefile.Read(filepath.Join(dir, stateFileName), stateFileFormat, &s)
-	if ioerr.Removable(err) {
+	if ioerr.Fixable(err) {
 		return stateFile{}, fmt.Errorf("reading cluster state: %w", ioerr.Explain(err))
 	}
 	if err != nil {

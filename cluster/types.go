@@ -41,7 +41,7 @@ type Peer struct {
 	// yet.
 	LastContactMS int64  `json:"last_contact_ms"`
 	AppliedIndex  uint64 `json:"applied_index"`
-	// Healthy: the member answered, and is the leader or hears from it.
+	// Healthy: the member answered, and is the leader or has contact with it.
 	Healthy bool `json:"healthy"`
 	// Version and Format are the member's version and the newest log format that it reads; "" and 0 if
 	// it did not answer or has a version that does not report them.

@@ -33,7 +33,7 @@ func (l *leadership) mayCampaign(asked bool) bool {
 	return since > l.cfg.StallTimeout
 }
 
-// SetDisplaced says whether the leader has another running process as this member. While it does,
+// SetDisplaced records whether another running process uses this node's id. While one does,
 // this node asks for no votes.
 func (l *leadership) SetDisplaced(displaced bool) { l.displaced.Store(displaced) }
 

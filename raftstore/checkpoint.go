@@ -20,8 +20,8 @@ const (
 	checkpointBytes   = 32 << 20
 	// checkpointAge is the age at which a checkpoint is due after any write.
 	checkpointAge = time.Minute
-	// checkpointLook is how often to check whether one is due.
-	checkpointLook = time.Second
+	// checkpointPoll is how often to check whether one is due.
+	checkpointPoll = time.Second
 	// checkpointTimeout bounds taking one.
 	checkpointTimeout = 30 * time.Second
 )

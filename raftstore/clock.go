@@ -92,7 +92,7 @@ func (c *clusterClock) stamp(entries []*raft.Log) error {
 // termStart returns cluster time for the entries that start with first. The first entry of a
 // term starts the clock, at the newest stamp in the log before it. Every log with that entry
 // has the same entries before it. Without a stamp on a leader's first entries, their TTLs
-// would count from when a clock was last needed.
+// would count from the last stamp in the log, which may be old.
 func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 	if now, ok := c.at(first.Term); ok {
 		return now, nil

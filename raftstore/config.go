@@ -70,8 +70,8 @@ type Timing struct {
 	// Heartbeat: a follower without contact to the leader for this long starts an election
 	// (500 ms); the leader sends heartbeats ten times as often. Election is the time limit of
 	// one attempt (500 ms). LeaderLease: a leader that reaches no majority for this long steps
-	// down (500 ms). CommitTimeout: a follower gets a new commit index after this time at the
-	// latest, when no entries follow (50 ms).
+	// down (500 ms). CommitTimeout: a follower gets a new commit index after one to two times
+	// this interval, when no entries follow (50 ms).
 	Heartbeat, Election, LeaderLease, CommitTimeout time.Duration
 	// RequestTimeout bounds a write or read whose context has no deadline (10 s).
 	RequestTimeout time.Duration

@@ -25,7 +25,7 @@ func (s *Store) loops(ticks *ticker) []loop {
 		{"proposal queue", s.queue.run},
 		{"commit index", s.commits.run},
 		{"ticker", ticks.run},
-		{"checkpoints", func() { s.every(checkpointLook, s.machine.checkpoints.check) }},
+		{"checkpoints", func() { s.every(checkpointPoll, s.machine.checkpoints.check) }},
 		{"snapshots", func() { s.schedule.Run(s.stopping, s.raft) }},
 		{"repair", s.repair.run},
 		{"restores", func() { s.restorer.Run(s.stopping) }},

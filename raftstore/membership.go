@@ -160,8 +160,8 @@ func (m *membership) applied(conf raft.Configuration) {
 }
 
 // refused is called when the leader says that this node is not a member. That is a removal if
-// it was one by what it has applied. It may have applied nothing since its start, so a vote in
-// its log counts, too: only members have one.
+// it was one by what it has applied. It may have applied nothing since its start, so being a voter
+// in its latest configuration counts, too.
 func (m *membership) refused() {
 	m.mu.Lock()
 	was := m.member

@@ -47,7 +47,7 @@ func newMetrics(s *Store) (*metrics, error) {
 		m.all = append(m.all, h)
 		return h
 	}
-	m.proposals = vec("proposals_total", "Writes asked of this node, by what became of them.", "outcome")
+	m.proposals = vec("proposals_total", "Valid writes that this node received, by outcome.", "outcome")
 	m.rounds = vec("read_rounds_total", "Rounds that proved or asked for a read index.", "outcome")
 	m.readers = counter("read_round_readers_total", "Readers served by read rounds.")
 	m.roundTime = histogram("read_round_seconds", "How long a read round took.")
@@ -148,7 +148,7 @@ var stateDescs = struct {
 	free:     desc("disk_free_bytes", "Free space on the data directory's disk, as last measured."),
 	snapshot: desc("snapshot_index", "The index of the newest durable snapshot."),
 	clock: prometheus.NewDesc("konsul_cluster_time_seconds",
-		"Cluster time, by which everything with a TTL expires; an estimate but on the leader.", nil, nil),
+		"Cluster time, by which everything with a TTL expires; exact on the leader, an estimate elsewhere.", nil, nil),
 }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {

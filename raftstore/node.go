@@ -19,7 +19,7 @@ import (
 
 // node is what the parts of a Store are built on: Raft, its log and snapshots, the engine and the
 // state machine. A part has the node and the parts below it, never the Store, so calls go down
-// only. Open sets the fields, in this order, before any part uses them.
+// only. Open sets the fields before any part uses them.
 type node struct {
 	cfg Config
 	log hclog.Logger

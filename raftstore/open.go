@@ -38,7 +38,7 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// newStore connects the parts. Each has only those above it in this list.
+// newStore connects the parts. Each refers only to parts that were created before it.
 func newStore(cfg Config) *Store {
 	n := newNode(cfg)
 	s := &Store{node: n, server: peer.NewServer()}

@@ -283,7 +283,7 @@ func resultOf(f raft.ApplyFuture) (*command.Result, error) {
 	}
 	res, ok := f.Response().(*command.Result)
 	if ok && res.Code == command.Result_RESTORING {
-		return nil, fmt.Errorf("%w: it came between a restore and the index from which that counts", ErrNotReady)
+		return nil, fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
 	if !ok {
 		return nil, fmt.Errorf("%w: the state machine answered %T", ErrOutcomeUnknown, f.Response())

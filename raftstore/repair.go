@@ -26,7 +26,7 @@ const (
 // follower. So a new one is taken at once, and the damaged one is quarantined when that is on disk.
 type repair struct {
 	*node
-	// newest is the snapshot to verify, nil for none; corrupt are known to be.
+	// newest is the snapshot to verify, nil for none; corrupt lists those that are known to be damaged.
 	newest  *raft.SnapshotMeta
 	corrupt []string
 	why     atomic.Pointer[error]

@@ -27,13 +27,13 @@ const longestCall = time.Minute
 
 // manyCallers is for requests that each read on a follower may send: tiny ones, thousands at a
 // time.
-var manyCallers = peer.Bounds{Request: 256, Answer: 256, InHand: 64 << 20, Time: longestCall}
+var manyCallers = peer.Bounds{Request: 256, Answer: 256, InFlight: 64 << 20, Time: longestCall}
 
 func (s *Store) registerMethods() {
 	// The proposal queue bounds what is in progress (maxInflightBytes), except on a leader
 	// that has to confirm its term first.
 	s.server.HandleBatch(methodApply, peer.Bounds{
-		Request: command.MaxEntryBytes, Answer: peer.MaxBody, InHand: maxInflightBytes, Time: longestCall,
+		Request: command.MaxEntryBytes, Answer: peer.MaxBody, InFlight: maxInflightBytes, Time: longestCall,
 	}, s.handleApplies)
 	s.server.Handle(methodReadIndex, manyCallers, s.handleReadIndex)
 	s.server.Handle(methodMember, peer.Small(longestCall), s.handleMember)

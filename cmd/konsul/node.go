@@ -220,7 +220,7 @@ func (n *node) handOver(ctx context.Context) {
 		case err == nil:
 			n.log.Info("left the cluster")
 		case errors.Is(err, cluster.ErrLastVoter):
-			n.log.Info("not left, because nobody else is in the cluster")
+			n.log.Info("not left, because this node is the only member")
 		default:
 			n.log.Warn("leaving the cluster failed, stopping nevertheless", "error", err)
 		}

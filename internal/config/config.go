@@ -124,7 +124,7 @@ type Raft struct {
 	TrailingLogs       uint64        `koanf:"trailing_logs" env:"KONSUL_RAFT_TRAILING_LOGS" doc:"log entries kept after a snapshot, for followers that are a little behind"`
 	HeartbeatTimeout   time.Duration `koanf:"heartbeat_timeout" env:"KONSUL_RAFT_HEARTBEAT_TIMEOUT" doc:"silence of the leader after which a follower stands for election"`
 	ElectionTimeout    time.Duration `koanf:"election_timeout" env:"KONSUL_RAFT_ELECTION_TIMEOUT" doc:"how long a candidate waits for votes before it tries again"`
-	LeaderLeaseTimeout time.Duration `koanf:"leader_lease_timeout" env:"KONSUL_RAFT_LEADER_LEASE_TIMEOUT" doc:"how long a leader stays in office without hearing from a majority"`
+	LeaderLeaseTimeout time.Duration `koanf:"leader_lease_timeout" env:"KONSUL_RAFT_LEADER_LEASE_TIMEOUT" doc:"how long a leader keeps leading without hearing from a majority"`
 	CommitTimeout      time.Duration `koanf:"commit_timeout" env:"KONSUL_RAFT_COMMIT_TIMEOUT" doc:"idle time after which followers are told the newest commit index"`
 	MaxAppendEntries   int           `koanf:"max_append_entries" env:"KONSUL_RAFT_MAX_APPEND_ENTRIES" doc:"most log entries in one message to a follower"`
 	SnapshotRetention  int           `koanf:"snapshot_retention" env:"KONSUL_RAFT_SNAPSHOT_RETENTION" doc:"Raft snapshots kept on disk"`

@@ -33,9 +33,9 @@ func Explain(err error) error {
 	return err
 }
 
-// Removable reports whether Explain has a remedy for err: the file may be intact, and the same
+// Fixable reports whether Explain has a remedy for err: the file may be intact, and the same
 // operation can succeed later.
-func Removable(err error) bool { return remedy(err) != "" }
+func Fixable(err error) bool { return remedy(err) != "" }
 
 func remedy(err error) string {
 	if err == nil {

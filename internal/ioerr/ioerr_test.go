@@ -25,8 +25,8 @@ func TestExplain(t *testing.T) {
 		{errors.New("checksum mismatch"), ""},
 	} {
 		got := Explain(c.err)
-		if !errors.Is(got, c.err) || Removable(c.err) != (c.want != "") {
-			t.Errorf("%v: %v, removable %v", c.err, got, Removable(c.err))
+		if !errors.Is(got, c.err) || Fixable(c.err) != (c.want != "") {
+			t.Errorf("%v: %v, removable %v", c.err, got, Fixable(c.err))
 		}
 		if !strings.Contains(got.Error(), c.want) || c.want == "" && !errors.Is(got, c.err) {
 			t.Errorf("%v was explained as %v", c.err, got)
@@ -35,7 +35,7 @@ func TestExplain(t *testing.T) {
 			t.Errorf("explained twice: %v", again)
 		}
 	}
-	if Explain(nil) != nil || Removable(nil) {
+	if Explain(nil) != nil || Fixable(nil) {
 		t.Error("no error is one")
 	}
 }

@@ -13,16 +13,16 @@ import (
 type Bounds struct {
 	// Request and Answer are the largest bodies, in bytes; at most MaxBody.
 	Request, Answer int
-	// InHand bounds the bytes of requests, of all callers together, that handlers process at
+	// InFlight bounds the bytes of requests, of all callers together, that handlers process at
 	// once; further requests are answered with CodeBusy. A BatchHandler must limit itself.
-	InHand int64
+	InFlight int64
 	// Time bounds a request, whatever the caller's deadline is.
 	Time time.Duration
 }
 
 // Small returns bounds for requests and answers of a few fields.
 func Small(t time.Duration) Bounds {
-	return Bounds{Request: 64 << 10, Answer: 1 << 20, InHand: 8 << 20, Time: t}
+	return Bounds{Request: 64 << 10, Answer: 1 << 20, InFlight: 8 << 20, Time: t}
 }
 
 // requestCost is added to the body size of each request, for its goroutine and context.
@@ -31,14 +31,14 @@ const requestCost = 4 << 10
 // method is a registered method: one of the two handlers is set.
 type method struct {
 	Bounds
-	one     Handler
-	batch   BatchHandler
-	forming bool // only for connections of KindForming
-	inHand  atomic.Int64
+	one      Handler
+	batch    BatchHandler
+	forming  bool // only for connections of KindForming
+	inFlight atomic.Int64
 }
 
 func newMethod(id uint16, b Bounds) *method {
-	if b.Request <= 0 || b.Request > MaxBody || b.Answer <= 0 || b.Answer > MaxBody || b.InHand < int64(b.Request) || b.Time <= 0 {
+	if b.Request <= 0 || b.Request > MaxBody || b.Answer <= 0 || b.Answer > MaxBody || b.InFlight < int64(b.Request) || b.Time <= 0 {
 		panic(fmt.Sprintf("peer: method %d has no bounds, or they are out of range: %+v", id, b))
 	}
 	return &method{Bounds: b}
@@ -47,14 +47,14 @@ func newMethod(id uint16, b Bounds) *method {
 // admit reserves capacity for a request; release returns it.
 func (m *method) admit(size int) bool {
 	n := int64(size + requestCost)
-	if m.inHand.Add(n) > m.InHand+requestCost {
-		m.inHand.Add(-n)
+	if m.inFlight.Add(n) > m.InFlight+requestCost {
+		m.inFlight.Add(-n)
 		return false
 	}
 	return true
 }
 
-func (m *method) release(size int) { m.inHand.Add(-int64(size + requestCost)) }
+func (m *method) release(size int) { m.inFlight.Add(-int64(size + requestCost)) }
 
 // time returns the time limit of a request whose caller waits leftMS (0 = for ever).
 func (m *method) time(leftMS uint32) time.Duration {

@@ -71,15 +71,15 @@ type session struct {
 	w    *writer
 	wg   sync.WaitGroup
 
-	mu     sync.Mutex
-	inHand map[uint64]context.CancelFunc
+	mu       sync.Mutex
+	inFlight map[uint64]context.CancelFunc
 }
 
 // serve answers the requests of conn, whose handshake was h, until it breaks or ctx ends. Then
 // it waits for the handlers.
 func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 	ctx, cancel := context.WithCancel(ctx)
-	ss := &session{srv: s, kind: h.kind, from: h.nodeID, w: newWriter(conn), inHand: make(map[uint64]context.CancelFunc)}
+	ss := &session{srv: s, kind: h.kind, from: h.nodeID, w: newWriter(conn), inFlight: make(map[uint64]context.CancelFunc)}
 	var wg sync.WaitGroup
 	wg.Add(1)
 	go func() {
@@ -129,7 +129,7 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 			}
 		case frameCancel:
 			ss.mu.Lock()
-			stop := ss.inHand[f.id]
+			stop := ss.inFlight[f.id]
 			ss.mu.Unlock()
 			if stop != nil {
 				stop()
@@ -145,7 +145,7 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 // begin starts a handler.
 func (ss *session) begin(ctx context.Context, f frame, m *method, h Handler) {
 	if !m.admit(len(f.body)) {
-		ss.fail(f.id, &Error{Code: CodeBusy, Text: fmt.Sprintf("the requests in hand of method %d take more than %d bytes", f.method, m.InHand)})
+		ss.fail(f.id, &Error{Code: CodeBusy, Text: fmt.Sprintf("the requests in flight of method %d take more than %d bytes", f.method, m.InFlight)})
 		return
 	}
 	if len(f.requestID) > 0 {
@@ -153,10 +153,10 @@ func (ss *session) begin(ctx context.Context, f frame, m *method, h Handler) {
 	}
 	ctx, stop := context.WithTimeout(ctx, m.time(f.leftMS))
 	ss.mu.Lock()
-	_, dup := ss.inHand[f.id]
-	full := len(ss.inHand) >= maxInHand
+	_, dup := ss.inFlight[f.id]
+	full := len(ss.inFlight) >= maxInHand
 	if !dup && !full {
-		ss.inHand[f.id] = stop
+		ss.inFlight[f.id] = stop
 	}
 	ss.mu.Unlock()
 	if dup || full {
@@ -175,7 +175,7 @@ func (ss *session) run(ctx context.Context, stop context.CancelFunc, m *method, 
 	defer stop()
 	body, err := h(ctx, ss.from, f.body)
 	ss.mu.Lock()
-	delete(ss.inHand, f.id)
+	delete(ss.inFlight, f.id)
 	ss.mu.Unlock()
 	if err != nil && errors.Is(err, ctx.Err()) && !m.cutShort(ctx, f.leftMS) {
 		return // the caller no longer waits for an answer

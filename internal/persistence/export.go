@@ -51,7 +51,7 @@ func (c *Common) ExportData() (map[string]any, error) {
 		return nil
 	})
 	if err == nil {
-		err = v.Whole(context.Background(), nil)
+		err = v.VerifyTables(context.Background(), nil)
 	}
 	if err != nil {
 		return nil, err

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	lookEvery = 50 * time.Millisecond
+	pollInterval = 50 * time.Millisecond
 	// fastForwardPause is the pause after a failed attempt: each attempt writes the complete state.
 	fastForwardPause = time.Second
 	// leftoversEvery is how often to look for the pieces of an abandoned restore, abandonedAfter
-	// the time without progress after which they are, by the leader's own clock.
+	// the time without progress after which a restore counts as abandoned, by the leader's own clock.
 	leftoversEvery = 2 * time.Second
 	abandonedAfter = 10 * time.Minute
 )
@@ -34,7 +34,7 @@ func Pending(f *fsm.FSM, r *raft.Raft) bool {
 // Run fast-forwards the log if necessary, and removes what unfinished restores have left, until
 // ctx ends.
 func (r *Restorer) Run(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var seen progress
 	var again time.Time

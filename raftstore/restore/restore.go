@@ -101,7 +101,7 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 		return 0, err
 	}
 	defer r.enter(done)
-	p := newProposer(id, r.NodeID, c, r.persist)
+	p := newProposer(id, r.NodeID, c, r.applyStep)
 	p.room, p.enter = r.membersHaveRoom, r.enter
 	index, err := p.run(ctx, statecheck.Backup(src))
 	if err != nil {
@@ -149,9 +149,9 @@ const (
 	retryPause = 100 * time.Millisecond
 )
 
-// persist is Apply for a step of a restore. A step may be repeated whatever its outcome, so
-// persist retries.
-func (r *Restorer) persist(ctx context.Context, m *command.Restore) (*command.Result, error) {
+// applyStep is Apply for a step of a restore. A step may be repeated whatever its outcome, so
+// applyStep retries.
+func (r *Restorer) applyStep(ctx context.Context, m *command.Restore) (*command.Result, error) {
 	return r.retry(ctx, command.Type_TYPE_RESTORE, m, m.Step == command.Restore_COMMIT)
 }
 
@@ -164,7 +164,7 @@ func (r *Restorer) writable(ctx context.Context) error {
 }
 
 // retry proposes a command that may be repeated until it is applied. long says that one attempt
-// may take as long as ctx allows.
+// may run until the deadline of ctx.
 func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, long bool) (*command.Result, error) {
 	end := time.Now().Add(patience)
 	unknown := false
@@ -176,7 +176,7 @@ func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, l
 		began := time.Now()
 		res, err := r.Apply(attempt, t, m)
 		cancel()
-		if long { // a COMMIT may well have been applied for that long
+		if long { // the time for applying a COMMIT does not count for the limit
 			end = end.Add(time.Since(began))
 		}
 		unknown = unknown || errors.Is(err, status.ErrOutcomeUnknown)

@@ -156,7 +156,7 @@ func (c *Compactions) end(id int) {
 			c.made = slices.Delete(c.made, i, i+1)
 		} else if tables > 0 {
 			c.damaged(fmt.Errorf("%w: %s: a compaction made fewer than its %d tables, "+
-				"for want of files, inodes or memory, or because the disk failed", ErrCorrupt, c.dir, tables))
+				"because file descriptors, inodes or memory ran out, or because the disk failed", ErrCorrupt, c.dir, tables))
 		}
 	}
 	c.ended = c.ended[:0]

@@ -65,7 +65,7 @@ func NewGuard(dir string, key []byte, closing <-chan struct{}, damaged func(erro
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if gd.tables[i], errs[i] = openTable(t, keys); errs[i] != nil && !ioerr.Removable(errs[i]) {
+			if gd.tables[i], errs[i] = openTable(t, keys); errs[i] != nil && !ioerr.Fixable(errs[i]) {
 				errs[i] = fmt.Errorf("%w: %s: %w", ErrCorrupt, t.path, errs[i])
 			}
 		})

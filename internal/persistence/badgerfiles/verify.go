@@ -51,7 +51,7 @@ func VerifyTables(ctx context.Context, dir string, key []byte, live bool, prefix
 				return
 			}
 			errs[i] = fmt.Errorf("%w: %s: %w", ErrCorrupt, t.path, err)
-			if ioerr.Removable(err) {
+			if ioerr.Fixable(err) {
 				errs[i] = fmt.Errorf("reading %s: %w", t.path, err)
 			}
 		})
@@ -89,7 +89,7 @@ func newTableKeys(dir string, key []byte) (*tableKeys, error) {
 	registry, err := badger.OpenKeyRegistry(badger.KeyRegistryOptions{Dir: dir, ReadOnly: true, EncryptionKey: key})
 	path := filepath.Join(dir, badger.KeyRegistryFileName)
 	switch {
-	case ioerr.Removable(err):
+	case ioerr.Fixable(err):
 		return nil, fmt.Errorf("reading %s: %w", path, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)

@@ -8,7 +8,7 @@ import (
 
 // retention is the state that determines how much history a DB keeps.
 type retention struct {
-	// floorMu is held while the floor moves: the discard version must never decrease.
+	// floorMu is held while the floor and Badger's discard version move.
 	floorMu sync.Mutex
 	ages    ages
 	written written

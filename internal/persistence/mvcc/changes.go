@@ -31,7 +31,7 @@ type Backlog struct {
 	next            []Change
 	after, complete uint64
 	engine          *engineDir
-	// remembers is maxRemembered, but for tests.
+	// remembers is maxRemembered, except in tests.
 	remembers int
 	// big, if not 0, is after+1, an index with more changes than may be remembered, which is read
 	// in pieces; from is the stored key where the next piece begins.
@@ -58,7 +58,7 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 	defer v.Close()
 	limit = max(limit, 1)
 	if b.engine != v.engine || b.after != after || b.complete <= after && b.big == 0 {
-		if err := b.look(ctx, v, after, limit); err != nil {
+		if err := b.findChanges(ctx, v, after, limit); err != nil {
 			return nil, after, err
 		}
 	}
@@ -68,9 +68,9 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 	return b.page(ctx, v, upTo, limit)
 }
 
-// look finds the changes after index after. An index with more changes than may be remembered is left to
+// findChanges finds the changes after index after. An index with more changes than may be remembered is left to
 // piece.
-func (b *Backlog) look(ctx context.Context, v *historyView, after uint64, limit int) error {
+func (b *Backlog) findChanges(ctx context.Context, v *historyView, after uint64, limit int) error {
 	if err := b.db.waitSwept(ctx, v.engine, b.prefix, after, v.upTo); err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func (db maintainer) compact(ctx context.Context, eng *engineDir) error {
 			break
 		}
 	}
-	if err := eng.sound(); err != nil {
+	if err := eng.damageErr(); err != nil {
 		return fmt.Errorf("compacting: %w", err)
 	}
 	_, versions := eng.stored()

@@ -67,7 +67,7 @@ func (c *cursor) Next() {
 }
 
 func (c *cursor) seek(key []byte) {
-	if c.err = c.engine.sound(); c.err != nil {
+	if c.err = c.engine.damageErr(); c.err != nil {
 		return
 	}
 	if c.guard != nil {
@@ -75,7 +75,7 @@ func (c *cursor) seek(key []byte) {
 			key = c.opts.Prefix
 		}
 		c.clear = append([]byte{}, key...)
-		if !c.look(key) {
+		if !c.verifyUpTo(key) {
 			return
 		}
 	}
@@ -98,14 +98,14 @@ func (c *cursor) move(step func()) {
 		return
 	}
 	if c.it.Valid() {
-		c.look(c.it.Item().Key())
+		c.verifyUpTo(c.it.Item().Key())
 		return
 	}
-	c.look(keys.PrefixEnd(c.opts.Prefix)) // nil for no prefix: all there is
+	c.verifyUpTo(keys.PrefixEnd(c.opts.Prefix)) // nil for no prefix: all there is
 }
 
-// look verifies the blocks of all keys up to key; nil means to the end.
-func (c *cursor) look(key []byte) bool {
+// verifyUpTo verifies the blocks of all keys up to key; nil means to the end.
+func (c *cursor) verifyUpTo(key []byte) bool {
 	if c.clear == nil || (key != nil && bytes.Compare(key, c.clear) < 0) {
 		return true
 	}

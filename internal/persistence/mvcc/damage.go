@@ -76,8 +76,8 @@ func (db *DB) damaged(eng *engineDir, err error) {
 	}
 }
 
-// sound returns the damage that was found in eng, if any.
-func (eng *engineDir) sound() error {
+// damageErr returns the damage that was found in eng, if any.
+func (eng *engineDir) damageErr() error {
 	if err := eng.broken.Load(); err != nil {
 		return *err
 	}
@@ -96,7 +96,7 @@ func (eng *engineDir) item(view *badger.Txn, key []byte) (*badger.Item, error) {
 
 // verifiedItem is Badger's Get, after the blocks that it reads were verified.
 func (eng *engineDir) verifiedItem(view *badger.Txn, key []byte) (item *badger.Item, err error) {
-	if err := eng.sound(); err != nil {
+	if err := eng.damageErr(); err != nil {
 		return nil, err
 	}
 	defer func() {

@@ -103,7 +103,7 @@ func (db *DB) open() (err error) {
 		if name, err = currentOrNew(db.root); err != nil {
 			return err
 		}
-		if err := sweep(db.root, name, db.log); err != nil {
+		if err := removeUnusedDirs(db.root, name, db.log); err != nil {
 			return err
 		}
 	}

@@ -118,9 +118,9 @@ func engineNames(root string) ([]string, error) {
 	return names, nil
 }
 
-// sweep removes every engine directory but the live one: an interrupted Replace has left it. The caller has
+// removeUnusedDirs removes every engine directory but the live one: an interrupted Replace has left it. The caller has
 // the lock, so no other process is creating one.
-func sweep(root, live string, log hclog.Logger) error {
+func removeUnusedDirs(root, live string, log hclog.Logger) error {
 	names, err := engineNames(root)
 	if err != nil {
 		return err

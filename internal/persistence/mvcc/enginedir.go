@@ -311,7 +311,7 @@ func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) err
 		if err != nil {
 			return fmt.Errorf("making tables of the logs in %s: %w", eng.dir, err)
 		}
-		if err := eng.sound(); err != nil { // it is in state.json, and must stay there
+		if err := eng.damageErr(); err != nil { // it is in state.json, and must stay there
 			return err
 		}
 		if err := eng.prepareLogs(st); err != nil {

@@ -205,7 +205,7 @@ func (o Options) badgerOptions(dir string, log hclog.Logger) badger.Options {
 // tableSize is the size of a table below level zero, in bytes: 250 of them for a GB.
 const tableSize = 4 << 20
 
-// The caches of an encrypted engine, in bytes. A table's index is about 5 % of it.
+// The caches of an encrypted engine, in bytes.
 const (
 	encryptedIndexCache    = 128 << 20
 	minEncryptedBlockCache = 32 << 20

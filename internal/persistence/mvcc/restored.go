@@ -18,7 +18,7 @@ type restored struct {
 	from   snapshot.Source
 	header snapshot.Header
 	now    int64
-	swept  int64 // the latest one that own allows
+	swept  int64 // the upper limit of Time.Swept: just before the earliest deadline in own
 	own    []snapshot.Record
 	acl    bool // policies and tokens are among own
 	timed  bool // time is among own

@@ -101,7 +101,7 @@ func (v *View) increment(ctx context.Context, since uint64, sw *snapshot.Writer)
 	if err != nil {
 		return err
 	}
-	return v.checkTables(ctx, nil)
+	return v.VerifyTables(ctx, nil)
 }
 
 // each reads the complete state, in key order, and then verifies the tables that it was read from. The slices
@@ -125,26 +125,21 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 	if err != nil {
 		return err
 	}
-	return v.checkTables(ctx, nil)
+	return v.VerifyTables(ctx, nil)
 }
 
-// Whole verifies the blocks of the engine's tables that can have stored keys with prefix. It is called
+// VerifyTables verifies the blocks of the engine's tables that can have stored keys with prefix. It is called
 // after a scan that must be complete: ErrCorrupt means that the scan may have ended too early without
 // an error. Without a prefix it takes about a second for each GB of the engine. With one it reads only
 // those blocks, and the indexes of all tables, which are about 2 % of the engine.
-func (v *View) Whole(ctx context.Context, prefix []byte) error {
+func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
 	if v.engine == nil {
 		return ErrClosed
 	}
-	return v.checkTables(ctx, prefix)
-}
-
-// checkTables verifies all tables, or their part with prefix.
-func (v *View) checkTables(ctx context.Context, prefix []byte) error {
 	if v.engine.dir == "" {
 		return nil
 	}
-	if err := v.engine.sound(); err != nil {
+	if err := v.engine.damageErr(); err != nil {
 		return err
 	}
 	err := badgerfiles.VerifyTables(ctx, v.engine.dir, v.db.opts.EncryptionKey, true, prefix)

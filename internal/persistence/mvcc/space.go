@@ -54,24 +54,24 @@ func logBytes(o BadgerOptions) int64 { return o.MemTableSize + o.MemTableSize/4 
 // before less is left; at spaceFloor applying waits.
 func (o BadgerOptions) Headroom() int64 {
 	o = o.withDefaults()
-	return o.spaceFloor(compactionBytes*o.MemTableSize) + int64(o.NumMemtables)*o.MemTableSize
+	return o.spaceFloor(compactionMemtables*o.MemTableSize) + int64(o.NumMemtables)*o.MemTableSize
 }
 
 // Reserve returns how much free disk, in bytes, deletions and compactions need: with less, applying
 // soon waits. It is at most Headroom.
 func (o BadgerOptions) Reserve() int64 {
 	o = o.withDefaults()
-	return o.spaceFloor(compactionBytes*o.MemTableSize) + o.MemTableSize
+	return o.spaceFloor(compactionMemtables*o.MemTableSize) + o.MemTableSize
 }
 
-// compactionBytes is how much a compaction may write before it removes what it
+// compactionMemtables is how much a compaction may write before it removes what it
 // read, in memtables: the tables of level 0 and what they overlap in the next.
-const compactionBytes = 8
+const compactionMemtables = 8
 
 // spaceFloor returns the minimum free space for writing a batch: two tables for flushes, and a
 // compaction, which writes at most as much as there is in tables.
 func (o BadgerOptions) spaceFloor(tables int64) int64 {
-	return 2*o.MemTableSize + min(tables, compactionBytes*o.MemTableSize)
+	return 2*o.MemTableSize + min(tables, compactionMemtables*o.MemTableSize)
 }
 
 // minFiles is the minimum of free inodes: with fewer, a compaction or a restore may not be able to
@@ -171,7 +171,7 @@ func (s *space) low(eng *engineDir, o BadgerOptions) bool {
 		return true
 	}
 	free, err := freeBytes(eng.dir)
-	return err != nil || free < o.spaceFloor(compactionBytes*o.MemTableSize)
+	return err != nil || free < o.spaceFloor(compactionMemtables*o.MemTableSize)
 }
 
 // refill allocates the logs and sets a new budget: the log after the active one is allocated, and must
@@ -203,7 +203,7 @@ func (s *space) refill(eng *engineDir, o BadgerOptions, n int64) error {
 // classifyOpen translates an error that Badger returned when it was opened.
 func classifyOpen(dir string, err error) error {
 	switch {
-	case ioerr.Removable(err):
+	case ioerr.Fixable(err):
 		return ioerr.Explain(fmt.Errorf("%s: %w", dir, err))
 	case strings.Contains(err.Error(), "Cannot acquire directory lock"):
 		return fmt.Errorf("%w on %q: another instance of Konsul is running on this data directory: %w", ErrLocked, dir, err)

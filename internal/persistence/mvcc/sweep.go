@@ -180,9 +180,9 @@ func (s *sweepStep) read(eng *engineDir) error {
 
 // add adds the tombstones of a key that the entry deleted. own: the entry then wrote a new record of it.
 func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, own bool) error {
-	var b bound
+	var b keyRefs
 	err := item.Value(func(value []byte) (err error) {
-		b, err = boundOf(item.KeyCopy(nil), value)
+		b, err = refsOf(item.KeyCopy(nil), value)
 		return err
 	})
 	if err != nil {

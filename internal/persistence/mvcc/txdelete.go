@@ -41,7 +41,7 @@ func (t *Tx) DeletePrefix(prefix []byte, seen func(key, value []byte) error) (ui
 	if err != nil {
 		return n, err
 	}
-	if g := t.prefixes.above(prefix); g != nil {
+	if g := t.prefixes.covering(prefix); g != nil {
 		return n, nil // only its own writes can be left there
 	}
 	for _, del := range []func([]byte, func(key, value []byte) error) (uint64, error){t.deleteEarlier, t.deleteSeen} {
@@ -117,7 +117,7 @@ func (t *Tx) deleteSeen(prefix []byte, seen func(key, value []byte) error) (n ui
 	defer it.Close()
 	for it.Seek(prefix); it.Valid(); {
 		key := it.Item().Key()
-		if g := t.prefixes.above(key); g != nil {
+		if g := t.prefixes.covering(key); g != nil {
 			next := keys.PrefixEnd(g)
 			if next == nil {
 				break
@@ -142,8 +142,8 @@ func (t *Tx) deleteSeen(prefix []byte, seen func(key, value []byte) error) (n ui
 	return n, t.u.err
 }
 
-// above returns the deleted prefix that key starts with; nil if there is none.
-func (p *prefixes) above(key []byte) []byte {
+// covering returns the deleted prefix that key starts with; nil if there is none.
+func (p *prefixes) covering(key []byte) []byte {
 	i := sort.Search(len(p.gone), func(i int) bool { return bytes.Compare(p.gone[i], key) > 0 })
 	if i > 0 && bytes.HasPrefix(key, p.gone[i-1]) {
 		return p.gone[i-1]
@@ -180,15 +180,15 @@ func (t *Tx) DeleteRange(prefix []byte) error {
 		return t.u.err
 	}
 	stored := keys.KVKey(prefix)
-	own, err := t.ownWith(stored)
+	own, err := t.writtenUnder(stored)
 	if err != nil {
 		return err
 	}
 	t.remove(own)
-	if t.prefixes.above(stored) != nil {
+	if t.prefixes.covering(stored) != nil {
 		return nil // only its own writes can be left there
 	}
-	few, all, err := t.fewWith(stored)
+	few, all, err := t.listIfFew(stored)
 	switch {
 	case err != nil:
 		return err
@@ -202,23 +202,23 @@ func (t *Tx) DeleteRange(prefix []byte) error {
 	return nil
 }
 
-// bound is a user's key, with its deadline and its session, which have stored keys of their own.
-type bound struct {
+// keyRefs is a user's key, with its deadline and its session, which have stored keys of their own.
+type keyRefs struct {
 	stored   []byte
 	deadline int64
 	session  string
 }
 
-func boundOf(stored, value []byte) (bound, error) {
+func refsOf(stored, value []byte) (keyRefs, error) {
 	deadline, session, err := keys.KVBounds(value)
 	if err != nil {
 		err = fmt.Errorf("record %q: %w", stored, err)
 	}
-	return bound{stored, deadline, session}, err
+	return keyRefs{stored, deadline, session}, err
 }
 
 // others returns the stored keys of the deadline and the session.
-func (b bound) others() (stored [][]byte) {
+func (b keyRefs) others() (stored [][]byte) {
 	if b.deadline != 0 {
 		stored = append(stored, keys.DueKey(b.deadline, b.stored))
 	}
@@ -229,7 +229,7 @@ func (b bound) others() (stored [][]byte) {
 	return stored
 }
 
-func (t *Tx) remove(list []bound) {
+func (t *Tx) remove(list []keyRefs) {
 	for _, b := range list {
 		t.Delete(b.stored)
 		for _, stored := range b.others() {
@@ -238,13 +238,13 @@ func (t *Tx) remove(list []bound) {
 	}
 }
 
-// ownWith lists what the entry itself has written under a stored prefix.
-func (t *Tx) ownWith(prefix []byte) (own []bound, err error) {
+// writtenUnder lists what the entry itself has written under a stored prefix.
+func (t *Tx) writtenUnder(prefix []byte) (own []keyRefs, err error) {
 	for _, c := range t.prefixes.set {
 		if c.tx != t.number || !c.exists || !bytes.HasPrefix(c.key, prefix) {
 			continue
 		}
-		b, err := boundOf(c.key, c.next.value)
+		b, err := refsOf(c.key, c.next.value)
 		if err != nil {
 			t.u.Fail(err)
 			return nil, err
@@ -254,9 +254,9 @@ func (t *Tx) ownWith(prefix []byte) (own []bound, err error) {
 	return own, nil
 }
 
-// fewWith lists what existed under a stored prefix before the entry and still does, if that takes
+// listIfFew lists what existed under a stored prefix before the entry and still does, if that takes
 // little work; all reports whether the list is complete.
-func (t *Tx) fewWith(prefix []byte) (few []bound, all bool, err error) {
+func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 	defer func() {
 		if err != nil {
 			t.u.Fail(err)
@@ -278,7 +278,7 @@ func (t *Tx) fewWith(prefix []byte) (few []bound, all bool, err error) {
 			continue
 		}
 		err := item.Value(func(value []byte) error {
-			b, err := boundOf(item.KeyCopy(nil), value)
+			b, err := refsOf(item.KeyCopy(nil), value)
 			few = append(few, b)
 			return err
 		})
@@ -293,7 +293,7 @@ func (t *Tx) fewWith(prefix []byte) (few []bound, all bool, err error) {
 		if !c.found || c.tx == t.number || t.hides(c.key) {
 			continue
 		}
-		b, err := boundOf(c.key, c.value)
+		b, err := refsOf(c.key, c.value)
 		if err != nil {
 			return nil, false, err
 		}

@@ -87,7 +87,7 @@ func (db *DB) NewUpdate(first uint64) *Update {
 		return u
 	}
 	u.engine = eng
-	if err := eng.sound(); err != nil {
+	if err := eng.damageErr(); err != nil {
 		u.Fail(err)
 	}
 	base := first - min(first, 1)

@@ -43,7 +43,7 @@ func TestACancelledCheckIsNoDamage(t *testing.T) {
 	for n := range int64(20) {
 		ctx := &endsAfter{Context: t.Context()}
 		ctx.n.Store(n)
-		err := v.Whole(ctx, nil)
+		err := v.VerifyTables(ctx, nil)
 		if err != nil && (!errors.Is(err, context.Canceled) || errors.Is(err, ErrCorrupt)) {
 			t.Fatalf("asked %d times: %v", n, err)
 		}
@@ -65,7 +65,7 @@ func TestACancelledCheckIsNoDamage(t *testing.T) {
 }
 
 // Damage in a table that was intact when it was first read: a scan of the damaged part ends there
-// without an error, and Whole reports it afterwards. Whole for another prefix does not read that part.
+// without an error, and VerifyTables reports it afterwards. VerifyTables for another prefix does not read that part.
 func TestDamageWithinAPrefix(t *testing.T) {
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	for i := uint64(1); i <= 120; i++ {
@@ -81,11 +81,11 @@ func TestDamageWithinAPrefix(t *testing.T) {
 	defer v.Close()
 	damageBlock(t, db.engine.Load().dir, []byte("kv:b/"))
 	for _, prefix := range []string{"kv:a/", "kv:c/", "kv:none", "svc:"} {
-		if err := v.Whole(t.Context(), []byte(prefix)); err != nil {
+		if err := v.VerifyTables(t.Context(), []byte(prefix)); err != nil {
 			t.Fatalf("%s: %v", prefix, err)
 		}
 	}
-	if err := v.Whole(t.Context(), []byte("kv:b/")); !errors.Is(err, ErrCorrupt) {
+	if err := v.VerifyTables(t.Context(), []byte("kv:b/")); !errors.Is(err, ErrCorrupt) {
 		t.Fatal("kv:b/: ", err)
 	}
 	if _, err := db.View(); !errors.Is(err, ErrCorrupt) {

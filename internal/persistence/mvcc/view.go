@@ -25,7 +25,7 @@ func (db *DB) View() (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := eng.sound(); err != nil {
+	if err := eng.damageErr(); err != nil {
 		eng.release()
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func (db *DB) ViewAt(index uint64) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := eng.sound(); err != nil {
+	if err := eng.damageErr(); err != nil {
 		eng.release()
 		return nil, err
 	}

@@ -125,12 +125,12 @@ func Open(o Options) (*Log, error) {
 	s.reopen = s.opener(o)
 	var err error
 	if s.inner, err = s.reopen(); err != nil {
-		if errors.Is(err, statefile.ErrTooNew) || ioerr.Removable(err) {
+		if errors.Is(err, statefile.ErrTooNew) || ioerr.Fixable(err) {
 			return nil, fmt.Errorf("opening log: %w", err)
 		}
 		return nil, fmt.Errorf("%w: opening log %s: %w: %s", datadir.ErrDamaged, s.Dir, err, datadir.RecoverySteps(o.DataDir))
 	}
-	if err := s.checkEnd(); ioerr.Removable(err) {
+	if err := s.checkEnd(); ioerr.Fixable(err) {
 		return nil, errors.Join(fmt.Errorf("reading log: %w", err), s.Close())
 	} else if err != nil {
 		return nil, errors.Join(fmt.Errorf("reading log %s: %w: %s", s.Dir, err, datadir.RecoverySteps(o.DataDir)), s.Close())

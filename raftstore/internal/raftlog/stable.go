@@ -139,7 +139,7 @@ const stablePause = 200 * time.Millisecond
 func (s *Stable) write(do func() error) error {
 	for said := false; ; time.Sleep(stablePause) {
 		err := do()
-		if s.Logger == nil || !ioerr.Removable(err) {
+		if s.Logger == nil || !ioerr.Fixable(err) {
 			if said {
 				s.Logger.Info("the Raft term and vote can be stored again", "error", err)
 			}

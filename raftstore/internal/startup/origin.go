@@ -20,7 +20,7 @@ import (
 
 // Origin is the point from which Raft continues.
 type Origin struct {
-	// Base is the snapshot or the checkpoint after which Raft applies entries; nil = the beginning.
+	// Base is the snapshot or the checkpoint after which Raft replays the log; nil = the beginning.
 	Base *raft.SnapshotMeta
 	// Newest is the newest usable snapshot; nil = none. Header is its header.
 	Newest *raft.SnapshotMeta
@@ -149,7 +149,7 @@ func (d *decision) checkLog(base *raft.SnapshotMeta) error {
 		return nil
 	}
 	if err := d.log.Check(from, d.last); err != nil {
-		if ioerr.Removable(err) {
+		if ioerr.Fixable(err) {
 			return fmt.Errorf("reading log: %w", err)
 		}
 		return fmt.Errorf("reading log %s: %w: %s", d.log.Dir, err, datadir.RecoverySteps(d.DataDir))

@@ -61,7 +61,7 @@ func (s *snapshots) pick(check func(*raft.SnapshotMeta) (snapshot.Header, error)
 	for _, meta := range s.list {
 		s.newest = max(s.newest, meta.Index)
 		h, err := check(meta)
-		if errors.Is(err, statefile.ErrTooNew) || errors.Is(err, snapshot.ErrTooNew) || ioerr.Removable(err) {
+		if errors.Is(err, statefile.ErrTooNew) || errors.Is(err, snapshot.ErrTooNew) || ioerr.Fixable(err) {
 			return fmt.Errorf("snapshot %s: %w", meta.ID, err)
 		}
 		if err == nil {

@@ -16,7 +16,7 @@ import (
 type clientKey struct{}
 
 // ForClient names the client whose commands are applied with the context, at most
-// command.MaxClientLen bytes. What is remembered under its idempotency keys counts for its
+// command.MaxClientLen bytes. The results stored under its idempotency keys count for its
 // share. All callers without a name have one share together.
 func ForClient(ctx context.Context, client string) context.Context {
 	return context.WithValue(ctx, clientKey{}, client)
