@@ -34,15 +34,22 @@ func (h *heldEvents) hold(c *call, events []fsm.Event) (release func()) {
 		return func() {}
 	}
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	h.by[c] = events
 	h.count(events, 1)
-	for h.bytes > h.limit && h.endLongestSilent() {
-	}
+	h.mu.Unlock()
+	h.trim()
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.drop(c)
+	}
+}
+
+// trim ends watches of silent clients while the values take more than the limit.
+func (h *heldEvents) trim() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for h.bytes > h.limit && h.endLongestSilent() {
 	}
 }
 

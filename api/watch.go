@@ -169,6 +169,7 @@ func (s *eventStream) run(ctx context.Context, sub Subscription) {
 				return
 			}
 		case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
+			c.s.watches.held.trim() // this watch may be waiting for memory to read the history
 			s.complete = sub.Progress()
 			s.progress("alive")
 		case c.r.Context().Err() != nil:

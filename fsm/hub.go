@@ -4,6 +4,8 @@ import (
 	"errors"
 	"sync"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -13,6 +15,8 @@ import (
 // of slots at a time.
 type hub struct {
 	db *mvcc.DB
+	// pages and readAhead limit the subscriptions that read the history; see catchup.go.
+	pages, readAhead *semaphore.Weighted
 
 	mu     sync.RWMutex
 	ring   ring
@@ -27,7 +31,7 @@ type hub struct {
 // newHub starts with an empty ring at a published index. Older changes are read
 // from the engine's history.
 func newHub(db *mvcc.DB, at uint64) *hub {
-	return &hub{db: db, ring: newRing(at), reg: newRegistry()}
+	return &hub{db: db, ring: newRing(at), reg: newRegistry(), pages: semaphore.NewWeighted(maxPagesBytes), readAhead: semaphore.NewWeighted(maxReadAhead)}
 }
 
 // emit takes the changes of a batch that ends at last and is in the engine and

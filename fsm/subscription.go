@@ -33,7 +33,8 @@ type Subscription struct {
 	hub *hub
 	w   *watcher
 	// backlog reads the changes that the ring no longer has; nil while the ring is enough.
-	backlog *mvcc.Backlog
+	backlog         *mvcc.Backlog
+	page, readAhead share
 }
 
 // Subscribe starts a subscription after index from, which may be one that this
@@ -48,7 +49,7 @@ func (f *FSM) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Subscription{hub: f.hub, w: w}, nil
+	return &Subscription{hub: f.hub, w: w, page: share{of: f.hub.pages}, readAhead: share{of: f.hub.readAhead}}, nil
 }
 
 // Next waits for events and returns those of one or more complete indexes, in order, with the
@@ -60,15 +61,19 @@ func (f *FSM) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 // Errors: of ctx; ErrReset; ErrClosed; ErrUnsubscribed; *mvcc.CompactedError.
 func (s *Subscription) Next(ctx context.Context) ([]Event, uint64, error) {
 	for {
+		s.page.shrink(0)
 		if err := ctx.Err(); err != nil {
 			return nil, 0, err
 		}
 		slots, where, err := s.look()
+		if where.events || where.idle {
+			s.backlog = nil
+			s.release()
+		}
 		switch {
 		case err != nil:
 			return nil, 0, err
 		case where.events:
-			s.backlog = nil
 			events, err := decode(slots)
 			return events, where.complete, err
 		case where.history:
@@ -97,7 +102,10 @@ func (s *Subscription) Progress() uint64 {
 }
 
 // Close ends the subscription; a waiting Next returns ErrUnsubscribed.
-func (s *Subscription) Close() { s.hub.unwatch(s.w, ErrUnsubscribed) }
+func (s *Subscription) Close() {
+	s.hub.unwatch(s.w, ErrUnsubscribed)
+	s.release()
+}
 
 // found is the result of look.
 type found struct {
@@ -175,10 +183,7 @@ func decode(slots []*slot) ([]Event, error) {
 // moves the cursor.
 func (s *Subscription) readHistory(ctx context.Context, upTo uint64) ([]Event, uint64, error) {
 	w := s.w
-	if s.backlog == nil {
-		s.backlog = s.hub.db.Backlog(w.stored)
-	}
-	changes, complete, err := s.backlog.Next(ctx, w.cursor, upTo, historyMaxRead)
+	changes, complete, err := s.readPage(ctx, upTo)
 	if err == nil && complete <= w.cursor && len(changes) == 0 {
 		err = fmt.Errorf("no progress after index %d", w.cursor)
 	}
@@ -197,6 +202,7 @@ func (s *Subscription) readHistory(ctx context.Context, upTo uint64) ([]Event, u
 	s.hub.mu.RLock()
 	defer s.hub.mu.RUnlock()
 	if w.err != nil {
+		s.release() // Close may have run before the page was read
 		return nil, 0, w.err
 	}
 	if err != nil {

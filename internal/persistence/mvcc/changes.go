@@ -14,7 +14,7 @@ import (
 
 const (
 	// maxChangeBytes bounds what one page of a Backlog holds, beyond a single index.
-	maxChangeBytes = 8 << 20
+	maxChangeBytes = 1 << 20
 	// maxRemembered and maxRememberedBytes bound what a Backlog remembers. Each scan reads everything newer
 	// than its start, so remembering more means fewer scans.
 	maxRemembered      = 64 << 10
@@ -25,6 +25,11 @@ const (
 // from index to index. One goroutine may use it. It keeps nothing open in the engine, and its memory is
 // bounded however long the history is.
 type Backlog struct {
+	// BeforeValues, if not nil, is called before Next reads values. It may wait for memory; Next returns its error.
+	BeforeValues func(ctx context.Context) error
+	// OnePage: a scan remembers only as many changes as Next may return.
+	OnePage bool
+
 	db     *DB
 	prefix []byte
 	// next has the changes of engine after index after and up to complete, without their values.
@@ -62,6 +67,11 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 			return nil, after, err
 		}
 	}
+	if b.BeforeValues != nil {
+		if err := b.BeforeValues(ctx); err != nil {
+			return nil, after, err
+		}
+	}
 	if b.big > 0 && b.big <= v.upTo {
 		return b.piece(ctx, v, limit)
 	}
@@ -81,6 +91,9 @@ func (b *Backlog) findChanges(ctx context.Context, v *historyView, after uint64,
 	defer leave()
 	b.next, b.engine, b.after, b.complete, b.big, b.from = nil, v.engine, after, after, 0, nil
 	w := window{limit: max(b.remembers, limit)}
+	if b.OnePage {
+		w.limit = limit
+	}
 	if err := v.history(ctx, b.prefix, nil, after, w.add); err != nil {
 		return err
 	}
