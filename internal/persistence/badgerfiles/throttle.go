@@ -15,6 +15,9 @@ import (
 // of the compaction makes it smaller, and writes would wait for that. While Flatten runs, which
 // rewrites the whole engine, nothing else makes level zero smaller.
 type Throttle struct {
+	// DiskFull, if not nil, reports whether the disk has no room for a table. Set it before Badger opens.
+	DiskFull func() bool
+
 	bdb       atomic.Pointer[badger.DB] // nil until it is open
 	published *atomic.Uint64
 	closing   <-chan struct{}
@@ -37,7 +40,7 @@ const (
 	writesEnded = time.Second
 	// maxPause bounds how long one part waits for its turn.
 	maxPause = time.Second
-	// scanPoll is the time between two checks whether a scan has ended.
+	// scanPoll is the time between two checks whether a scan has ended, or the disk has room.
 	scanPoll = 100 * time.Millisecond
 	// spareTables is how many tables above the number that starts a compaction are allowed during pauses.
 	spareTables = 3
@@ -80,6 +83,7 @@ func (p *Throttle) tableMade(compactor int, took time.Duration) {
 	if bdb == nil {
 		return
 	}
+	defer p.awaitSpace()
 	pause := p.pause(time.Now(), took)
 	for pause > 0 && bdb.Levels()[0].NumTables < limit {
 		t := time.NewTimer(pause)
@@ -91,6 +95,18 @@ func (p *Throttle) tableMade(compactor int, took time.Duration) {
 		}
 		if pause = 0; p.scans.Load() > 0 && p.writing(time.Now()) {
 			pause = scanPoll
+		}
+	}
+}
+
+// awaitSpace waits while the disk is full. Badger writes a table through a memory map, where a full disk ends
+// the process with SIGBUS.
+func (p *Throttle) awaitSpace() {
+	for p.DiskFull != nil && p.DiskFull() {
+		select {
+		case <-time.After(scanPoll):
+		case <-p.closing:
+			return
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/dgraph-io/badger/v4"
 )
 
 func TestCompactionsTakeTurns(t *testing.T) {
@@ -35,4 +37,17 @@ func TestCompactionsDoNotPauseWhileWritesWait(t *testing.T) {
 			t.Errorf("%d tables start a compaction, %d make writes wait: pauses below %d", start, stall, limit)
 		}
 	}
+}
+
+func TestCompactionsWaitForSpace(t *testing.T) {
+	closing := make(chan struct{})
+	p := NewThrottle(new(atomic.Uint64), closing, 3)
+	p.Opened(new(badger.DB))
+	checks := 0
+	p.DiskFull = func() bool { checks++; return checks != 3 }
+	if p.tableMade(0, 0); checks != 3 {
+		t.Errorf("the table is written after %d checks; the third finds room", checks)
+	}
+	close(closing)
+	p.tableMade(0, 0) // returns although the disk is full
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/filesys"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/statefile"
 )
@@ -205,6 +206,10 @@ func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 		return err
 	}
 	eng.throttle = badgerfiles.NewThrottle(&eng.published, db.closing.Done(), opts.NumLevelZeroTables)
+	eng.throttle.DiskFull = func() bool {
+		_, free, _, err := filesys.Space(eng.dir)
+		return err == nil && free < db.opts.Badger.spaceFloor(0)
+	}
 	opts.Logger = badgerfiles.Watcher{Logger: opts.Logger, Compactions: eng.compactions, Throttle: eng.throttle, Guard: eng.guard.Load()}
 	if eng.bdb, err = badger.OpenManaged(opts); err != nil {
 		return classifyOpen(eng.dir, err)
