@@ -2,12 +2,9 @@ package badgerfiles
 
 import (
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/neogan74/konsul/internal/ioerr"
 )
 
 // Guard lets an engine be used before all of its tables are verified, without ever returning damaged
@@ -65,8 +62,8 @@ func NewGuard(dir string, key []byte, closing <-chan struct{}, damaged func(erro
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if gd.tables[i], errs[i] = openTable(t, keys); errs[i] != nil && !ioerr.Fixable(errs[i]) {
-				errs[i] = fmt.Errorf("%w: %s: %w", ErrCorrupt, t.path, errs[i])
+			if gd.tables[i], errs[i] = openTable(t, keys); errs[i] != nil {
+				errs[i] = readError(t.path, errs[i])
 			}
 		})
 	}

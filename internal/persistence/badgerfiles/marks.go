@@ -43,12 +43,12 @@ func NewLogs(dir string, key []byte, st LogState) *Logs {
 	return &Logs{LogState: st, dir: dir, key: key, synced: map[string]bool{}}
 }
 
-// verify reads each log up to its mark. Errors are ErrCorrupt with the path.
+// verify reads each log up to its mark. Errors: see readError.
 func (l *Logs) verify() error {
 	for name, mark := range l.Logs {
 		path := filepath.Join(l.dir, filepath.Base(name))
 		if err := verifyLog(path, mark); err != nil {
-			return fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)
+			return readError(path, err)
 		}
 	}
 	return nil

@@ -342,8 +342,11 @@ func (w *blockBuffer) decompress(b []byte, how options.CompressionType) ([]byte,
 		return b, nil
 	case options.Snappy:
 		n, err := snappy.DecodedLen(b)
-		if err != nil || n > maxTableBlock {
-			return nil, fmt.Errorf("%d bytes decompressed: %w", n, err)
+		if err != nil {
+			return nil, err
+		}
+		if n > maxTableBlock {
+			return nil, fmt.Errorf("a block of %d bytes", n)
 		}
 		w.plain = slices.Grow(w.plain[:0], n)
 		return snappy.Decode(w.plain[:n], b)

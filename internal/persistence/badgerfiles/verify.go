@@ -50,10 +50,7 @@ func VerifyTables(ctx context.Context, dir string, key []byte, live bool, prefix
 				errs[i] = err // cancelled, which is no damage
 				return
 			}
-			errs[i] = fmt.Errorf("%w: %s: %w", ErrCorrupt, t.path, err)
-			if ioerr.Fixable(err) {
-				errs[i] = fmt.Errorf("reading %s: %w", t.path, err)
-			}
+			errs[i] = readError(t.path, err)
 		})
 	}
 	wg.Wait()
@@ -87,12 +84,16 @@ func newTableKeys(dir string, key []byte) (*tableKeys, error) {
 		return nil, nil
 	}
 	registry, err := badger.OpenKeyRegistry(badger.KeyRegistryOptions{Dir: dir, ReadOnly: true, EncryptionKey: key})
-	path := filepath.Join(dir, badger.KeyRegistryFileName)
-	switch {
-	case ioerr.Fixable(err):
-		return nil, fmt.Errorf("reading %s: %w", path, err)
-	case err != nil:
-		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)
+	if err != nil {
+		return nil, readError(filepath.Join(dir, badger.KeyRegistryFileName), err)
 	}
 	return &tableKeys{registry}, nil
+}
+
+// readError returns ErrCorrupt for a file that could not be read, unless the cause is outside of the file.
+func readError(path string, err error) error {
+	if ioerr.Fixable(err) {
+		return fmt.Errorf("reading %s: %w", path, err)
+	}
+	return fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)
 }

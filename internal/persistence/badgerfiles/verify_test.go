@@ -9,8 +9,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// A process that cannot open more files cannot read KEYREGISTRY. That is no damage of the engine.
-func TestOutOfFilesIsNoDamageOfTheKeys(t *testing.T) {
+// A process that cannot open more files cannot read KEYREGISTRY or a log. That is no damage of the engine.
+func TestOutOfFilesIsNoDamage(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	dir := t.TempDir()
 	bdb, err := badger.OpenManaged(badger.DefaultOptions(dir).WithEncryptionKey(key).WithIndexCacheSize(1 << 20).WithLogger(nil))
@@ -28,10 +28,13 @@ func TestOutOfFilesIsNoDamageOfTheKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = newTableKeys(dir, key)
+	logErr := NewLogs(dir, key, LogState{Logs: map[string]int64{"00001.mem": 1}}).verify()
 	if rerr := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was); rerr != nil {
 		t.Fatal(rerr)
 	}
-	if err == nil || errors.Is(err, ErrCorrupt) {
-		t.Errorf("%v (corrupt: %v)", err, errors.Is(err, ErrCorrupt))
+	for _, err := range []error{err, logErr} {
+		if err == nil || errors.Is(err, ErrCorrupt) {
+			t.Errorf("%v (corrupt: %v)", err, errors.Is(err, ErrCorrupt))
+		}
 	}
 }
