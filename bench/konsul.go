@@ -20,16 +20,20 @@ type konsul struct {
 	about     string
 	addresses []string
 	leader    string
+	consul    bool // the load uses /v1/kv
 }
 
-// startKonsul starts three nodes. secure: with HTTPS, tokens, and TLS between them.
-func startKonsul(ctx context.Context, cfg *config, dir string, secure bool) (system, error) {
+// startKonsul starts three nodes. secure: with HTTPS, tokens, and TLS between them. consul: the load uses /v1/kv.
+func startKonsul(ctx context.Context, cfg *config, dir string, secure, consul bool) (system, error) {
 	binary, err := filepath.Abs(cfg.binary)
 	if err != nil {
 		return nil, err
 	}
-	k := &konsul{about: output(binary, "version")}
+	k := &konsul{about: output(binary, "version"), consul: consul}
 	hosts := hostsOf(1, secure)
+	if consul {
+		hosts = hostsOf(5, secure)
+	}
 	env := []string{"KONSUL_JOIN=" + strings.Join(hosts, ":8500,") + ":8500", fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", members), "KONSUL_SYNC_WRITES=true"}
 	if secure {
 		settings, err := k.secure(dir, hosts)
@@ -113,11 +117,17 @@ func (k *konsul) find(ctx context.Context) error {
 	return nil
 }
 
-func (k *konsul) name() string    { return "konsul" + k.suffix() }
+func (k *konsul) name() string {
+	if k.consul {
+		return "konsul-v1" + k.suffix()
+	}
+	return "konsul" + k.suffix()
+}
+
 func (k *konsul) version() string { return k.about }
 
 func (k *konsul) target(one, stale bool) loadgen.Target {
-	t := &loadgen.HTTPTarget{Addresses: k.addresses, Prefix: keyPrefix, Stale: stale, TLS: k.tls, Token: k.token}
+	t := &loadgen.HTTPTarget{Addresses: k.addresses, Prefix: keyPrefix, Stale: stale, Consul: k.consul, TLS: k.tls, Token: k.token}
 	if one {
 		t.Addresses = []string{k.leader}
 	}

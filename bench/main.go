@@ -47,7 +47,7 @@ func parse(args []string) (*config, error) {
 	f.StringVar(&c.markdownFile, "markdown", "", "also write the table to this file")
 	f.StringVar(&clients, "clients", clients, "numbers of clients")
 	f.StringVar(&workloads, "workloads", workloads, "what to run")
-	f.StringVar(&systems, "systems", systems, "what to compare; also konsul-secure and etcd-secure, with TLS and authentication")
+	f.StringVar(&systems, "systems", systems, "what to compare; also konsul-secure and etcd-secure, with TLS and authentication, and konsul-v1, through Consul's API")
 	f.DurationVar(&c.duration, "duration", 5*time.Second, "of one measurement")
 	f.DurationVar(&c.warmup, "warmup", time.Second, "before each measurement")
 	f.IntVar(&c.repetitions, "repetitions", 3, "measurements of each kind; the medians are printed")

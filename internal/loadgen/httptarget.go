@@ -24,6 +24,8 @@ type HTTPTarget struct {
 	Prefix string
 	// Stale reads locally instead of linearizably.
 	Stale bool
+	// Consul sends puts and gets to /v1/kv.
+	Consul bool
 	// Timeout bounds an operation (see the package's trade-offs); 0 = 10 s.
 	Timeout time.Duration
 }
@@ -88,19 +90,23 @@ func (t *HTTPTarget) appendRequest(b []byte, host string, op *Op) []byte {
 	if t.Token != "" {
 		head += "Authorization: Bearer " + t.Token + "\r\n"
 	}
+	path, stale := "/kv/", "&consistency=stale"
+	if t.Consul {
+		path, stale = "/v1/kv/", "&stale"
+	}
 	switch op.Kind {
 	case Put:
-		return fmt.Appendf(b, "PUT /kv/%s%sContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n%s",
-			t.KeyName(op.Key), head, len(op.Value), op.Value)
+		return fmt.Appendf(b, "PUT %s%s%sContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n%s",
+			path, t.KeyName(op.Key), head, len(op.Value), op.Value)
 	case Batch:
 		body := t.batchBody(op.Items)
 		return fmt.Appendf(b, "POST /batch/set%sContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", head, len(body), body)
 	}
 	query := "?raw=true"
 	if t.Stale {
-		query += "&consistency=stale"
+		query += stale
 	}
-	return fmt.Appendf(b, "GET /kv/%s%s%s\r\n", t.KeyName(op.Key), query, head)
+	return fmt.Appendf(b, "GET %s%s%s%s\r\n", path, t.KeyName(op.Key), query, head)
 }
 
 // batchBody returns the JSON of a batch. Keys and values need no escaping, because of the
