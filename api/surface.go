@@ -75,6 +75,7 @@ func Fail(status int, code, text string) error {
 type ReadRequest struct {
 	Stale    bool
 	MaxStale time.Duration // 0 = any
+	At       uint64        // an index of the history; 0 = the newest
 	// Wait, if not 0, is how long to wait for a change after index After.
 	Wait  time.Duration
 	After uint64
@@ -119,6 +120,7 @@ func (c *call) Read(r ReadRequest, filters ...fsm.Filter) (v View, changed bool,
 	if r.Stale {
 		rr.opts = raftstore.ReadOptions{Consistency: raftstore.Stale, MaxStale: r.MaxStale}
 	}
+	rr.opts.At = r.At
 	v, err = c.view(&rr, filters...)
 	if v == &c.allowed { // the next Read would replace it
 		own := c.allowed

@@ -49,7 +49,7 @@ func TestRegistrationsThatAreRefused(t *testing.T) {
 	for body, want := range map[string]string{
 		`{}`: "Missing service name", `{`: "Request decode failed", `{"Name":"a","Check":{"TTL":"15s","Status":"fluffy"}}`: "Invalid check status", `{"Name":"a","Check":{"TTL":"nope"}}`: "invalid duration",
 		`{"Name":"a","Check":{"ScriptArgs":["sh"],"Interval":"10s"}}`: "Scripts are disabled", `{"Name":"a","Check":{"DockerContainerID":"x","Interval":"10s"}}`: "Scripts are disabled",
-		`{"Name":"a","Check":{"GRPC":"x:1","Interval":"10s"}}`: "Konsul has no checks", `{"Name":"a","Check":{"TCP":"x:1"}}`: "Interval", `{"Name":"a","Check":{}}`: "must have",
+		`{"Name":"a","Check":{"GRPC":"x:1","Interval":"10s"}}`: "Konsul has no checks", `{"Name":"a","Check":{"TCP":"x:1"}}`: "Interval", `{"Name":"a","Check":{"Name":"c"}}`: "must have",
 	} {
 		if a := s.Do("PUT", "/v1/agent/service/register", body); a.Status != 400 || !strings.Contains(string(a.Body), want) {
 			t.Errorf("%s: %d %s, want %s", body, a.Status, a.Body, want)

@@ -3,7 +3,6 @@ package consul
 import (
 	"cmp"
 	"encoding/json"
-	"slices"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/fsm/command"
@@ -11,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// passive returns a check that nobody runs.
+// passive returns a check that no node runs.
 func passive(id, name string, status command.Check_Status, extra checkExtra) (*record.Check, error) {
 	check := &record.Check{Id: id, Name: name, Kind: uint32(command.Check_PASSIVE), Status: uint32(status)}
 	var err error
@@ -47,8 +46,11 @@ func (c *call) checkRegister() error {
 		if err != nil {
 			return err
 		}
-		if s.now == nil {
+		if !c.sees(s.now) {
 			return refuse500("ServiceID %q does not exist", b.ServiceID)
+		}
+		if err := e.freeCheckID(s, id); err != nil {
+			return err
 		}
 		copyState(s.now.Checks, check)
 		setCheck(s.now, check)
@@ -114,7 +116,8 @@ func (c *call) updateCheck(status command.Check_Status, output string) error {
 	}
 	update, err := c.ownCheck(id)
 	if err == nil && update == nil {
-		newest, _, err := c.Read(api.ReadRequest{}) // another node may just have stored the check
+		var newest api.View
+		newest, _, err = c.Read(api.ReadRequest{}) // another node may just have stored the check
 		if err != nil {
 			return err
 		}
@@ -151,9 +154,8 @@ func (c *call) ownCheck(id string) (*command.CheckUpdate, error) {
 	var check *record.Check
 	update := &command.CheckUpdate{Node: node, Id: id}
 	s, err := c.surface.places.find(c.HTTP().Context(), c.Node(), v, place{node, id, true})
-	if s != nil && err == nil {
-		if i := slices.IndexFunc(s.Checks, func(check *record.Check) bool { return checkID(s, check) == id }); i >= 0 {
-			check = s.Checks[i]
+	if err == nil && c.sees(s) {
+		if check = checkOf(s, id); check != nil {
 			update = &command.CheckUpdate{Service: s.Name, Instance: s.Id, Id: check.Id}
 		}
 	}

@@ -41,6 +41,11 @@ func (c *call) serviceRegister() error {
 		if err != nil {
 			return err
 		}
+		for _, check := range s.Checks {
+			if err := e.freeCheckID(have, check.Id); err != nil {
+				return err
+			}
+		}
 		for _, check := range have.now.GetChecks() {
 			if !c.has("replace-existing-checks") || strings.HasPrefix(check.Id, maintenance) {
 				addMissingCheck(s, check)
@@ -58,6 +63,11 @@ func (c *call) mayWriteService(name string) error {
 		return refuse("Missing service name")
 	}
 	return c.Require(api.OnNamed(acl.Services, acl.Write, name))
+}
+
+// sees reports whether an instance exists and the token may read it. Otherwise the answer is that for an unknown id.
+func (c *call) sees(s *record.Service) bool {
+	return s != nil && c.Allows(api.OnNamed(acl.Services, acl.Read, s.Name))
 }
 
 // done answers a request that succeeds without a result.
@@ -93,7 +103,7 @@ func (e *edit) own(param string) (*change[record.Service], error) {
 		return nil, refuse("Malformed service ID: %v", err)
 	}
 	s, err := e.service(e.c.Node().NodeID(), id)
-	if err == nil && s.now == nil {
+	if err == nil && !e.c.sees(s.now) {
 		err = notFound("Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
 	}
 	return s, err
@@ -138,7 +148,7 @@ func (c *call) serviceMaintenance() error {
 			return err
 		}
 		if check == nil {
-			s.now.Checks = slices.DeleteFunc(s.now.Checks, func(have *record.Check) bool { return have.Id == id })
+			deleteCheck(s.now, id)
 		} else {
 			setCheck(s.now, check)
 		}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/acl"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -26,10 +28,10 @@ type catalogCheck struct {
 
 // record returns the check.
 func (b *catalogCheck) record() (*record.Check, error) {
-	id := cmp.Or(b.CheckID, b.Name)
-	if id == "" {
+	if b == nil || b.CheckID+b.Name == "" {
 		return nil, refuse("Missing check ID")
 	}
+	id := cmp.Or(b.CheckID, b.Name)
 	status, err := statusOf(b.Status)
 	if err != nil {
 		return nil, err
@@ -63,6 +65,8 @@ func (e *edit) putNode(b nodeBody) *record.Node {
 	switch {
 	case c.now != nil:
 		n.Id, n.CreateIndex, n.ModifyIndex = c.now.Id, c.now.CreateIndex, c.now.ModifyIndex
+	case c.was != nil: // removed by this edit
+		n.Id = c.was.Id
 	case e.nodes.byID(n.Id).CreateIndex != 0: // the id is taken by a member
 		n.Id = "node:" + n.Id
 	}
@@ -81,12 +85,18 @@ func (e *edit) setCatalogCheck(n *record.Node, b *catalogCheck) error {
 		if err != nil {
 			return err
 		}
-		if s.now == nil {
+		if !e.c.sees(s.now) {
 			return refuse500("Unknown service ID %q for check ID %q", b.ServiceID, check.Id)
+		}
+		if err := e.freeCheckID(s, check.Id); err != nil {
+			return err
 		}
 		setCheck(s.now, check)
 		copyIndexes(s.was.GetChecks(), check)
 		return nil
+	}
+	if err := e.c.Require(api.On(acl.Checks, acl.Write)); err != nil {
+		return err
 	}
 	have, err := e.nodeCheck(n.Id, check.Id)
 	if err != nil {
@@ -110,6 +120,9 @@ func copyIndexes(was []*record.Check, check *record.Check) {
 
 // setCatalogService registers a service on a node, and keeps the checks that it has.
 func (e *edit) setCatalogService(n *record.Node, r *registration) (*change[record.Service], error) {
+	if err := e.c.mayWriteService(r.serviceName()); err != nil {
+		return nil, err
+	}
 	s, err := r.record(n)
 	if err != nil {
 		return nil, err
@@ -223,10 +236,10 @@ func (e *edit) removeCheck(node, id string) (bool, error) {
 		return true, nil
 	}
 	s, err := e.withCheck(node, id)
-	if s == nil || err != nil {
+	if s == nil || err != nil || !e.c.sees(s.now) {
 		return false, err
 	}
-	s.now.Checks = slices.DeleteFunc(s.now.Checks, func(check *record.Check) bool { return checkID(s.now, check) == id })
+	deleteCheck(s.now, id)
 	return true, nil
 }
 
@@ -237,7 +250,12 @@ func (e *edit) removeNode(n *change[record.Node]) (more bool, err error) {
 	if n.now.Member {
 		return false, refuse("Node %q is a member of the cluster: it leaves with konsul cluster leave", n.now.Name)
 	}
+	removeOn(e.checkChanges, node)
+	removeOn(e.serviceChanges, node)
 	err = e.view.NodeChecks(node, func(_ string, check *record.Check) error {
+		if find(e.checkChanges, node, check.Id) != nil {
+			return nil
+		}
 		if left--; left < 0 {
 			return mvcc.ErrStop
 		}
@@ -248,7 +266,7 @@ func (e *edit) removeNode(n *change[record.Node]) (more bool, err error) {
 		return false, err
 	}
 	err = e.view.Services(func(in registry.Instance) error {
-		if in.Node != node {
+		if in.Node != node || slices.ContainsFunc(e.serviceChanges, func(c *change[record.Service]) bool { return c.was != nil && keyOf(c.was) == keyOf(in.Service) }) {
 			return nil
 		}
 		if left--; left < 0 {

@@ -37,6 +37,15 @@ func find[T any](all []*change[T], node, id string) *change[T] {
 	return nil
 }
 
+// removeOn removes the records of a node.
+func removeOn[T any](all []*change[T], node string) {
+	for _, c := range all {
+		if c.node == node {
+			c.now = nil
+		}
+	}
+}
+
 // edit runs fn and applies its changes as one entry. If a record that fn read has changed, it runs fn again, at most
 // txnTries times.
 func (c *call) edit(fn func(*edit) error) error {
@@ -113,7 +122,7 @@ func (e *edit) track(node, id string, s *record.Service) *change[record.Service]
 // withCheck returns the instance that has a check, or nil.
 func (e *edit) withCheck(node, id string) (*change[record.Service], error) {
 	for _, c := range e.serviceChanges {
-		if c.node == node && c.now != nil && isAt(c.now, place{node, id, true}) {
+		if c.node == node && c.now != nil && checkOf(c.now, id) != nil {
 			return c, nil
 		}
 	}
@@ -169,11 +178,30 @@ func (e *edit) setService(c *change[record.Service], s *record.Service) error {
 	if err != nil {
 		return err
 	}
+	for _, earlier := range e.serviceChanges {
+		if earlier.now != nil && keyOf(earlier.now) == keyOf(s) {
+			other = earlier.now
+		}
+	}
 	if other != nil && other.Node != s.Node {
 		s.Id += "@" + s.Node // there, ids are unique within the service
 	}
 	c.now = s
 	return nil
+}
+
+// freeCheckID removes a check from the instance that has it, unless that is the instance to. The id of a check is
+// unique on a node, so registering it for another instance moves it.
+func (e *edit) freeCheckID(to *change[record.Service], id string) error {
+	from, err := e.withCheck(to.node, id)
+	if from != nil && from != to {
+		deleteCheck(from.now, id)
+	}
+	return err
+}
+
+func deleteCheck(s *record.Service, id string) {
+	s.Checks = slices.DeleteFunc(s.Checks, func(check *record.Check) bool { return checkID(s, check) == id })
 }
 
 // setCheck adds a check to an instance, or replaces the one with its id.

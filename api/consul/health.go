@@ -143,6 +143,9 @@ func (c *call) healthService() error {
 		if passing && (!in.Healthy || !allPassing(checks) || !allPassing(in.Checks)) {
 			continue
 		}
+		if !in.Healthy && !slices.ContainsFunc(checks, critical) && !slices.ContainsFunc(in.Checks, critical) {
+			checks = append(slices.Clip(checks), hiddenCheck)
+		}
 		element = c.surface.appendNode(append(element[:0], `{"Node":`...), n)
 		element = c.surface.appendService(append(element, `,"Service":`...), in.Service, catalogDefaults)
 		element = append(element, `,"Checks":[`...)
@@ -158,6 +161,14 @@ func (c *call) healthService() error {
 	}
 	return l.end()
 }
+
+// hiddenCheck stands for a critical check of a node that the token may not read. Many clients derive the health of an
+// instance from its list of checks.
+var hiddenCheck = &record.Check{
+	Id: "konsul:node-check", Name: "A check of the node", Kind: uint32(command.Check_PASSIVE), Status: uint32(command.Check_CRITICAL),
+}
+
+func critical(check *record.Check) bool { return check.Status == uint32(command.Check_CRITICAL) }
 
 func allPassing(checks []*record.Check) bool {
 	return !slices.ContainsFunc(checks, func(check *record.Check) bool { return check.Status != uint32(command.Check_PASSING) })

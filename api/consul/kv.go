@@ -69,9 +69,9 @@ func (c *call) openKey() (api.View, error) {
 	switch {
 	case err == nil && kv.ModifyIndex > c.read.After:
 		return v, nil
-	case err == nil:
+	case err == nil && kv.ModifyIndex == c.read.After: // a lower one may come from a restore, which the wait detects
 		c.read.After = v.Index()
-	case !errors.Is(err, mvcc.ErrKeyNotFound):
+	case err != nil && !errors.Is(err, mvcc.ErrKeyNotFound):
 		v.Close()
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -26,18 +27,33 @@ type instanceKey struct{ service, id string }
 
 func keyOf(s *record.Service) instanceKey { return instanceKey{s.Name, s.Id} }
 
+// claim says that an instance is at a place. The native API allows several at one place. Then the oldest counts, so that
+// one service cannot take the ids of another.
+type claim struct {
+	at    place
+	by    instanceKey
+	since uint64 // an index
+}
+
+// claimsOf returns the places of an instance and its checks.
+func claimsOf(s *record.Service) []claim {
+	all := []claim{{place{node: s.Node, id: serviceID(s)}, keyOf(s), s.CreateIndex}}
+	for _, check := range s.Checks {
+		all = append(all, claim{place{s.Node, checkID(s, check), true}, keyOf(s), check.CreateIndex})
+	}
+	return all
+}
+
 // places finds instances by place. One scan of all services fills it, and then it follows their changes, so that neither
 // the update of a check nor a registration reads all services.
 type places struct {
 	mu      sync.Mutex
 	changes api.Subscription // nil: to be filled
-	at      map[place]instanceKey
-	of      map[instanceKey][]place
-	// ambiguous: two instances on one node have the same id. The native API allows that.
-	ambiguous bool
+	at      map[place][]claim
+	of      map[instanceKey][]claim
 }
 
-// maxPlaces bounds the memory, to some 40 MB. With more instances and checks each search scans all services.
+// maxPlaces bounds the memory, to some 50 MB. With more instances and checks each search scans all services.
 const maxPlaces = 1 << 17
 
 // find returns the instance at a place in v, a view of the current state; nil if there is none.
@@ -52,17 +68,17 @@ func (p *places) find(ctx context.Context, node api.Node, v api.View, at place) 
 	if len(p.at) >= maxPlaces {
 		return scanFor(v, at)
 	}
-	key, known := p.at[at]
-	if !known {
+	if len(p.at[at]) == 0 {
 		return nil, nil
 	}
+	key := slices.MinFunc(p.at[at], func(a, b claim) int { return cmp.Compare(a.since, b.since) }).by
 	return v.Instance(key.service, key.id)
 }
 
 // fill reads all services.
 func (p *places) fill(node api.Node, v api.View) error {
 	p.stop()
-	p.at, p.of, p.ambiguous = map[place]instanceKey{}, map[instanceKey][]place{}, false
+	p.at, p.of = map[place][]claim{}, map[instanceKey][]claim{}
 	everything, err := node.ViewAt(v.Index()) // v may have only what a token allows
 	if err != nil {
 		return err
@@ -103,10 +119,8 @@ func (p *places) follow(ctx context.Context, index uint64) error {
 			return err
 		}
 		for _, e := range events {
-			if key := (instanceKey{e.Name, e.ID}); !e.Deleted {
+			if p.remove(instanceKey{e.Name, e.ID}); !e.Deleted {
 				p.add(e.Service)
-			} else if p.remove(key) && p.ambiguous {
-				return errors.New("another instance may be at this place")
 			}
 		}
 	}
@@ -115,51 +129,31 @@ func (p *places) follow(ctx context.Context, index uint64) error {
 
 // add adds an instance and its checks.
 func (p *places) add(s *record.Service) {
-	key := keyOf(s)
-	p.remove(key)
-	all := []place{{node: s.Node, id: serviceID(s)}}
-	for _, check := range s.Checks {
-		all = append(all, place{s.Node, checkID(s, check), true})
+	all := claimsOf(s)
+	for _, c := range all {
+		p.at[c.at] = append(p.at[c.at], c)
 	}
-	for _, at := range all {
-		if _, taken := p.at[at]; taken {
-			p.ambiguous = true
-		}
-		p.at[at] = key
-	}
-	p.of[key] = all
+	p.of[keyOf(s)] = all
 }
 
-// remove reports whether the instance was at a place.
-func (p *places) remove(key instanceKey) (was bool) {
-	for _, at := range p.of[key] {
-		if p.at[at] == key {
-			delete(p.at, at)
-			was = true
+func (p *places) remove(key instanceKey) {
+	for _, c := range p.of[key] {
+		if p.at[c.at] = slices.DeleteFunc(p.at[c.at], func(other claim) bool { return other == c }); len(p.at[c.at]) == 0 {
+			delete(p.at, c.at)
 		}
 	}
 	delete(p.of, key)
-	return was
-}
-
-// isAt reports whether an instance, or one of its checks, is at a place.
-func isAt(s *record.Service, at place) bool {
-	if s.Node != at.node {
-		return false
-	}
-	if !at.check {
-		return serviceID(s) == at.id
-	}
-	return slices.ContainsFunc(s.Checks, func(check *record.Check) bool { return checkID(s, check) == at.id })
 }
 
 func scanFor(v api.View, at place) (found *record.Service, err error) {
+	var since uint64
 	err = v.Services(func(in registry.Instance) error {
-		if !isAt(in.Service, at) {
-			return nil
+		for _, c := range claimsOf(in.Service) {
+			if c.at == at && (found == nil || c.since < since) {
+				found, since = in.Service, c.since
+			}
 		}
-		found = in.Service
-		return mvcc.ErrStop
+		return nil
 	})
 	return found, err
 }

@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -42,7 +43,7 @@ type keyState struct {
 // result is one element of the answer.
 type result struct {
 	key   []byte
-	op    int  // of the native transaction
+	op    int  // of the native transaction; for a tree, the one after it
 	value bool // the answer has the value
 	tree  bool // all entries under key
 	// shown, if not nil, is a node, a service or a check, and the other fields are not set.
@@ -72,9 +73,12 @@ func (p *plan) stateOf(key string) (*keyState, error) {
 
 // requireUnchanged adds a comparison of the key's modify index: the transaction runs only if the key is as in the view.
 func (p *plan) requireUnchanged(key string, s *keyState) {
-	if s.changed || s.compared {
-		return
+	if !s.changed && !s.compared {
+		p.compare(key, s)
 	}
+}
+
+func (p *plan) compare(key string, s *keyState) {
 	s.compared = true
 	p.txn.Compare = append(p.txn.Compare, &command.Compare{
 		Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_EQUAL, Number: s.modify,
@@ -104,7 +108,7 @@ func (p *plan) add(i int, op *kvOp) error {
 	key := []byte(op.Key)
 	switch op.Verb {
 	case "get-tree":
-		p.results = append(p.results, result{key: key, tree: true})
+		p.results = append(p.results, result{key: key, op: len(p.txn.Then), tree: true})
 		return nil
 	case "delete-tree":
 		return p.deleteTree(i, key)
@@ -141,6 +145,8 @@ func (p *plan) check(i int, op *kvOp, s *keyState) error {
 		return p.fail(i, "failed index check for key %q, current modify index %d != %d", op.Key, s.modify, op.Index)
 	case op.Verb == "check-session" && s.session != op.Session:
 		return p.fail(i, "failed session check for key %q, it is not held by session %q", op.Key, op.Session)
+	case op.Verb == "check-session" && s.modify != 0: // also after a set, which keeps the holder
+		p.compare(op.Key, s)
 	}
 	p.requireUnchanged(op.Key, s)
 	return p.run(i, &command.Op{Kind: command.Op_GET, Key: []byte(op.Key)}, true, op.Verb == "get")
@@ -149,7 +155,9 @@ func (p *plan) check(i int, op *kvOp, s *keyState) error {
 // remove adds the deletion of a key.
 func (p *plan) remove(i int, op *kvOp, s *keyState) error {
 	native := &command.Op{Kind: command.Op_DELETE, Key: []byte(op.Key)}
-	if op.Verb == "delete-cas" && s.exists {
+	if op.Verb == "delete-cas" && !s.exists {
+		p.requireUnchanged(op.Key, s)
+	} else if op.Verb == "delete-cas" {
 		if s.changed || s.modify != op.Index {
 			return p.fail(i, "failed to delete key %q, index is stale", op.Key)
 		}
@@ -200,19 +208,45 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 	return p.run(i, native, true, false)
 }
 
-// read returns the entry of a result: from the native transaction, or from the view if that was not needed.
-func (r *result) read(v api.View, p *plan, res *command.Result) (keyed, []byte, error) {
-	op := p.txn.Then[r.op]
-	if res != nil {
-		out := res.Results[r.op]
-		if op.Kind != command.Op_GET {
-			out.Flags = op.Flags
+// changesTree reports whether one of the operations may change a key under a prefix.
+func changesTree(ops []*command.Op, prefix []byte) bool {
+	return slices.ContainsFunc(ops, func(op *command.Op) bool {
+		return op.Kind != command.Op_GET && bytes.HasPrefix(op.Key, prefix) || op.Kind == command.Op_DELETE_PREFIX && bytes.HasPrefix(prefix, op.Key)
+	})
+}
+
+// readsBefore reports whether a result is a tree that later operations change. A tree can have any size, so it is not
+// read by the log entry, but from the version before or after that.
+func (p *plan) readsBefore(r result) bool { return r.tree && changesTree(p.txn.Then[r.op:], r.key) }
+
+// checkTrees refuses a tree that neither of these versions has.
+func (p *plan) checkTrees() error {
+	for _, r := range p.results {
+		if p.readsBefore(r) && changesTree(p.txn.Then[:r.op], r.key) {
+			return refuse("get-tree of %q is between two writes to that tree: move it before or after all of them", r.key)
 		}
-		return out, out.Value, nil
 	}
-	kv, err := v.KV(op.Key)
-	if errors.Is(err, mvcc.ErrKeyNotFound) { // get-or-empty
-		return new(record.KV), nil, nil
+	return nil
+}
+
+// read passes the entry of a result to add: from the native transaction, or from the view if that was not needed.
+func (r *result) read(v api.View, p *plan, res *command.Result, add func(key []byte, kv keyed, value []byte) error) error {
+	var entry interface {
+		keyed
+		GetValue() []byte
 	}
-	return kv, kv.GetValue(), err
+	if op := p.txn.Then[r.op]; res != nil {
+		if op.Kind != command.Op_GET {
+			res.Results[r.op].Flags = op.Flags
+		}
+		entry = res.Results[r.op]
+	} else if kv, err := v.KV(op.Key); errors.Is(err, mvcc.ErrKeyNotFound) { // get-or-empty
+		entry = new(record.KV)
+	} else if entry = kv; err != nil {
+		return err
+	}
+	if !r.value {
+		return add(r.key, entry, nil)
+	}
+	return add(r.key, entry, entry.GetValue())
 }

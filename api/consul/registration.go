@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -19,7 +20,7 @@ type registration struct {
 	Port                       uint32
 	ModifyIndex                uint64
 	Check                      *checkBody
-	Checks                     []*checkBody
+	Checks                     []*checkBody // after decoding, Check is the first of them
 
 	parts serviceExtra
 }
@@ -30,6 +31,9 @@ func (r *registration) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(r)); err != nil {
 		return err
 	}
+	// Clients send empty tags and checks for none.
+	r.Tags = slices.DeleteFunc(r.Tags, func(tag string) bool { return tag == "" })
+	r.Checks = slices.DeleteFunc(append([]*checkBody{r.Check}, r.Checks...), func(c *checkBody) bool { return c == nil || reflect.ValueOf(*c).IsZero() })
 	return json.Unmarshal(b, &r.parts)
 }
 
@@ -146,18 +150,11 @@ const defaultTimeout = 10 * time.Second
 
 // checks returns the checks of a registration with their ids.
 func (r *registration) checks(s *record.Service) (all []*record.Check, err error) {
-	bodies := r.Checks
-	if r.Check != nil {
-		bodies = append([]*checkBody{r.Check}, bodies...)
-	}
-	for i, b := range bodies {
-		if b == nil {
-			continue
-		}
+	for i, b := range r.Checks {
 		id := cmp.Or(b.CheckID, b.ID)
 		if id == "" {
 			id = "service:" + s.Id
-			if len(bodies) > 1 {
+			if len(r.Checks) > 1 {
 				id = fmt.Sprintf("%s:%d", id, i+1)
 			}
 		}

@@ -43,8 +43,7 @@ var (
 // appendExtra appends all parts of a registration that the state has no field for.
 func appendExtra(dst []byte, prefix string, e serviceExtra, defaults fieldDefaults) []byte {
 	field := func(name, value string) {
-		dst = append(append(append(dst, `,"`...), prefix...), name...)
-		dst = append(append(dst, `":`...), value...)
+		dst = append(append(appendStr(dst, ",", prefix+name), ':'), value...)
 	}
 	for _, part := range defaults {
 		if _, set := e[part.name]; !set {

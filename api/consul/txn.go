@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/acl"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -48,6 +50,13 @@ func (c *call) txn() error {
 	if len(ops) > maxTxnOps {
 		return api.Fail(http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
 	}
+	for _, op := range ops { // to the plan, a key that the token may not read looks like a missing one
+		if kv := op.KV; kv != nil && kv.Key != "" && !strings.HasSuffix(kv.Verb, "-tree") {
+			if err := c.Require(api.OnNamed(acl.Keys, acl.Read, kv.Key)); err != nil {
+				return err
+			}
+		}
+	}
 	for range txnTries {
 		done, err := c.tryTxn(ops)
 		if done || err != nil {
@@ -80,12 +89,15 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 			return false, err
 		}
 	}
+	if err := p.checkTrees(); err != nil {
+		return false, err
+	}
 	c.describe(v.Index())
 	if len(p.failures) > 0 {
 		return true, c.txnFailed(p.failures)
 	}
 	if !p.writes && (p.edit == nil || len(p.edit.batch().Parts) == 0) { // the view has all of it at one index
-		return true, c.txnResults(v, p, nil)
+		return true, c.txnResults(v, v, p, nil)
 	}
 	res, failed, again, err := c.applyPlan(p)
 	if failed != nil {
@@ -94,13 +106,22 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 	if again || err != nil {
 		return false, err
 	}
-	after, _, err := c.Read(api.ReadRequest{})
-	if err != nil {
-		return false, err
+	return true, c.txnApplied(p, res)
+}
+
+// txnApplied answers a transaction that was applied.
+func (c *call) txnApplied(p *plan, res *command.Result) (err error) {
+	var views [2]api.View // before and after the entry
+	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.shown != nil }) {
+		for i, at := range [...]uint64{res.Index - 1, res.Index} {
+			if views[i], _, err = c.Read(api.ReadRequest{At: at}); err != nil {
+				return refuse500("the transaction was applied at index %d, but reading its results failed: %v", res.Index, err)
+			}
+			defer views[i].Close()
+		}
 	}
-	defer after.Close()
 	c.describe(res.Index)
-	return true, c.txnResults(after, p, res)
+	return c.txnResults(views[0], views[1], p, res)
 }
 
 // failedOp says why an operation cannot run.
@@ -143,47 +164,32 @@ func verbOf(op *command.Op) string {
 }
 
 // txnResults answers with the results. res is nil if the transaction only reads.
-func (c *call) txnResults(v api.View, p *plan, res *command.Result) error {
+func (c *call) txnResults(before, after api.View, p *plan, res *command.Result) (err error) {
 	out := append(c.Buffer(), `{"Results":[`...)
 	n := 0
-	separate := func() {
-		if n > 0 {
-			out = append(out, ',')
-		}
+	next := func() []byte {
 		n++
+		return append(out, comma(n-1)...)
 	}
-	add := func(key []byte, kv keyed, value []byte) {
-		separate()
-		out = append(c.appendEntry(append(out, `{"KV":`...), key, kv, value), '}')
+	add := func(key []byte, kv keyed, value []byte) (err error) {
+		out, err = c.Push(append(c.appendEntry(append(next(), `{"KV":`...), key, kv, value), '}'))
+		return err
 	}
+	addStored := func(key []byte, kv *record.KV) error { return add(key, kv, kv.Value) }
 	for _, r := range p.results {
-		if r.shown != nil {
-			separate()
-			var err error
-			if out, err = c.appendShown(out, v, r.shown); err != nil {
-				return err
-			}
-			continue
+		switch {
+		case r.shown != nil:
+			out, err = c.appendShown(next(), after, r.shown)
+		case p.readsBefore(r):
+			err = eachEntry(before, r.key, addStored)
+		case r.tree:
+			err = eachEntry(after, r.key, addStored)
+		default:
+			err = r.read(after, p, res, add)
 		}
-		if r.tree {
-			err := eachEntry(v, r.key, func(key []byte, kv *record.KV) (err error) {
-				add(key, kv, kv.Value)
-				out, err = c.Push(out)
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			continue
-		}
-		kv, value, err := r.read(v, p, res)
 		if err != nil {
 			return err
 		}
-		if !r.value {
-			value = nil
-		}
-		add(r.key, kv, value)
 	}
 	return c.End(c.indented(append(out, `],"Errors":null}`...)))
 }

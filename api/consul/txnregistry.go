@@ -156,7 +156,7 @@ func (p *plan) onService(i int, o *registryOp) error {
 	if err != nil {
 		return err
 	}
-	exists := s.now != nil && (o.Verb != "get" || p.edit.c.Allows(api.OnNamed(acl.Services, acl.Read, s.now.Name)))
+	exists := s.now != nil && (o.Verb != "get" || p.edit.c.sees(s.now))
 	if !p.checkOp(i, o.Verb, fmt.Sprintf("service %q on node %q", id, name), exists, s.now.GetModifyIndex(), o.Service.ModifyIndex) {
 		return nil
 	}
@@ -197,7 +197,7 @@ func (p *plan) onCheck(i int, o *registryOp) error {
 			check = checkOf(of.now, b.CheckID)
 		}
 	}
-	exists := check != nil && (o.Verb != "get" || of == nil && p.edit.c.Allows(api.On(acl.Checks, acl.Read)) || of != nil && p.edit.c.Allows(api.OnNamed(acl.Services, acl.Read, of.now.Name)))
+	exists := check != nil && (o.Verb != "get" || of == nil && p.edit.c.Allows(api.On(acl.Checks, acl.Read)) || of != nil && p.edit.c.sees(of.now))
 	if !p.checkOp(i, o.Verb, fmt.Sprintf("check %q on node %q", b.CheckID, b.Node), exists, check.GetModifyIndex(), b.ModifyIndex) {
 		return nil
 	}
@@ -206,6 +206,9 @@ func (p *plan) onCheck(i int, o *registryOp) error {
 		return err
 	}
 	if o.Verb != "get" {
+		if s, err := p.edit.service(n.Id, b.ServiceID); err == nil && b.ServiceID != "" && !p.edit.c.sees(s.now) {
+			return p.fail(i, "service %q on node %q doesn't exist", b.ServiceID, b.Node)
+		}
 		if err := p.edit.setCatalogCheck(n, b); err != nil {
 			return err
 		}

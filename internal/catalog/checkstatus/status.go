@@ -44,9 +44,14 @@ func Read(v View, services bool, members ...string) (*State, error) {
 	if err != nil || !services {
 		return h, err
 	}
+	since := map[checkKey]uint64{}
 	return h, v.Services(func(in registry.Instance) error {
 		for _, c := range in.Checks {
-			h.serviceChecks[checkKey{in.Node, CheckID(in.Service, c)}] = command.Check_Status(c.Status)
+			// Of several checks with one id the oldest counts. Otherwise one service could end the sessions of another.
+			key := checkKey{in.Node, CheckID(in.Service, c)}
+			if other, taken := since[key]; !taken || c.CreateIndex < other {
+				h.serviceChecks[key], since[key] = command.Check_Status(c.Status), c.CreateIndex
+			}
 		}
 		return nil
 	})

@@ -1,0 +1,157 @@
+package consul_test
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/fsm/command"
+)
+
+// contains checks that the body of an answer has a text.
+func contains(t *testing.T, a *apitest.Answer, want string) {
+	t.Helper()
+	if !strings.Contains(string(a.Body), want) {
+		t.Errorf("%d %.500s\nwant it to contain %s", a.Status, a.Body, want)
+	}
+}
+
+// racing returns a server on which another client's requests come right before and after the first transaction.
+func racing(t *testing.T, l *apitest.Local, before, after func()) *apitest.Server {
+	t.Helper()
+	before, after = sync.OnceFunc(before), sync.OnceFunc(after)
+	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+		before()
+		defer after()
+		return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
+	}}
+	return apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, node, nil)
+}
+
+func TestConditionsHoldWhenATransactionIsApplied(t *testing.T) {
+	s, l := start(t)
+	racing(t, l, func() { s.Put("/kv/new", "v") }, func() {}).
+		Put("/v1/txn", `[{"KV":{"Verb":"delete-cas","Key":"new","Index":1}}]`).Want(409)
+	s.Get("/kv/new").Want(200)
+
+	session := s.Post("/sessions", "").Want(201).String("id")
+	s.Put("/kv/lock?acquire="+session, "v").Want(200)
+	racing(t, l, func() { s.Put("/kv/lock?release="+session, "") }, func() {}).
+		Put("/v1/txn", fmt.Sprintf(`[{"KV":{"Verb":"set","Key":"lock"}},{"KV":{"Verb":"check-session","Key":"lock","Session":%q}}]`, session)).Want(409)
+}
+
+func TestGetTreeReadsAtItsPlaceInTheTransaction(t *testing.T) {
+	s, l := start(t)
+	const get, set, remove = `{"KV":{"Verb":"get-tree","Key":"q/"}}`, `{"KV":{"Verb":"set","Key":"q/set"}}`, `{"KV":{"Verb":"delete-tree","Key":"q"}}`
+	for ops, entries := range map[string]int{get + "," + remove: 1, set + "," + get: 3} {
+		s.Do("DELETE", "/kv?all=true", "").Want(200)
+		a := racing(t, l, func() { s.Put("/kv/q/before", "") }, func() { s.Put("/kv/q/after", "") }).Put("/v1/txn", "["+ops+"]").Want(200)
+		if contains(t, a, "q/before"); strings.Count(string(a.Body), `"KV"`) != entries {
+			t.Errorf("%s: %s", ops, a.Body)
+		}
+	}
+	contains(t, s.Put("/v1/txn", "["+set+","+get+","+remove+"]").Want(400), "before or after")
+}
+
+func TestOperationsOnTheCatalogSeeEarlierOnes(t *testing.T) {
+	node := func(verb, name string) string {
+		return fmt.Sprintf(`{"Node":{"Verb":%q,"Node":{"Node":%q,"Address":"1.1.1.1"}}}`, verb, name)
+	}
+	service := func(verb, on string) string {
+		return fmt.Sprintf(`{"Service":{"Verb":%q,"Node":%q,"Service":{"Service":"web"}}}`, verb, on)
+	}
+	s, _ := start(t)
+	for _, step := range []struct {
+		ops       []string
+		instances int
+	}{
+		{[]string{node("set", "a"), node("set", "b"), node("set", "c"), service("set", "a"), service("set", "b")}, 2},
+		{[]string{service("set", "c"), node("delete", "c")}, 2},
+		{[]string{service("delete", "b"), node("delete", "b")}, 1},
+		{[]string{node("delete", "a"), node("set", "a")}, 0},
+	} {
+		s.Put("/v1/txn", "["+strings.Join(step.ops, ",")+"]").Want(200)
+		if got := decode[[]object](t, s, "/v1/catalog/service/web"); len(got) != step.instances {
+			t.Errorf("after %s: %v", step.ops, got)
+		}
+	}
+	s.Put("/v1/txn", `[{"Check":{"Verb":"set","Check":{"Node":"a","CheckID":"c","ServiceID":"none"}}}]`).Want(409)
+}
+
+func TestATokenDoesNotReachAnotherService(t *testing.T) {
+	s, l := startWithTokens(t)
+	join(t, l, false)
+	as := func(rules string) func(target, body string) *apitest.Answer {
+		secret, _ := l.Token(t, rules, 0)
+		return func(target, body string) *apitest.Answer {
+			return s.Put(target, body, "Authorization", "Bearer "+secret, "Content-Type", "application/json")
+		}
+	}
+	owner := as(`{"services":{"":"write"},"sessions":"write","checks":"write"}`)
+	web := as(`{"services":{"web":"write"},"keys":{"web/":"write"}}`)
+	owner("/v1/agent/service/register", `{"Name":"db","Check":{"CheckID":"service:db:c","TTL":"1h"}}`).Want(200)
+
+	const takeCheck = `{"Name":"web","Check":{"CheckID":"service:db:c","TTL":"1h"}}`
+	web("/v1/agent/service/register", takeCheck).Want(403)
+	web("/services/web", `{"id":"db","address":"a","port":1,"checks":[{"id":"c","ttl":"1h","status":"critical"}]}`).Want(200) // the same ids
+	owner("/v1/agent/check/pass/service:db:c", "").Want(200)
+	owner("/v1/session/create", `{"ServiceChecks":[{"ID":"service:db:c"}]}`).Want(200)
+	web("/v1/agent/check/fail/service:db:c", "").Want(404)
+	web("/v1/agent/check/deregister/service:db:c", "").Want(404)
+	web("/v1/agent/service/deregister/db", "").Want(404)
+
+	const same = `{"Node":"one","SkipNodeUpdate":true,"Service":{"Service":"db"}}`
+	owner("/v1/catalog/register", same).Want(200)
+	web("/v1/catalog/register", same).Want(403)
+	web("/v1/txn", `[{"KV":{"Verb":"check-not-exists","Key":"db/password"}}]`).Want(403)
+
+	owner("/v1/agent/service/register", takeCheck).Want(200) // moves the check, as in Consul
+	web("/v1/agent/check/pass/service:db:c", "").Want(200)
+}
+
+func TestHostileRegistrations(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	s.Put("/v1/agent/service/register", `{"Name":"web","a\"b":1,"Service\":\"db\",\"ID":"db"}`).Want(200)
+	if got := decode[map[string]object](t, s, "/v1/agent/services")["web"]; got["Service"] != "web" || got[`a"b`] != 1.0 {
+		t.Errorf("%v", got)
+	}
+	deep := strings.Repeat("[", 100) + strings.Repeat("]", 100)
+	contains(t, s.Put("/v1/agent/service/register", `{"Name":"web","Config":{"a":`+deep+`}}`).Want(400), "nested")
+	s.Put("/v1/catalog/register", `{"Node":"a","Address":"a","Checks":[null]}`).Want(400)
+}
+
+func TestFiltersAreBounded(t *testing.T) {
+	s, _ := start(t)
+	for filter, status := range map[string]int{
+		`any ServiceTags as a { a matches "^v[0-9]{1,3}$" }`:                200,
+		`not (any ServiceTags as a { all ServiceTags as b { a == b } })`:    400,
+		`any ServiceTags as a { all ServiceTags as b { a == b } }`:          400,
+		`Node == a or Node matches "` + strings.Repeat("a{1000}", 20) + `"`: 400,
+		`Node == "` + strings.Repeat("a", 20_000) + `"`:                     400,
+	} {
+		s.Get("/v1/catalog/service/web?filter=" + url.QueryEscape(filter)).Want(status)
+	}
+}
+
+func TestAHiddenCheckOfTheNodeCounts(t *testing.T) {
+	s, l := startWithTokens(t)
+	join(t, l, false)
+	admin, _ := l.Token(t, `{"checks":"write"}`, 0)
+	web, _ := l.Token(t, `{"services":{"web":"write"}}`, 0)
+	s.Put("/v1/agent/service/register", `{"Name":"web","Tags":[""],"Check":{}}`, "X-Consul-Token", web).Want(200)
+	const critical = "/v1/health/service/web?filter=Checks.Status==critical"
+	if a := s.Get(critical, "X-Consul-Token", web).Want(200); strings.Contains(string(a.Body), "web") {
+		t.Errorf("%s", a.Body)
+	}
+	s.Put("/v1/agent/maintenance?enable=true", "", "X-Consul-Token", admin).Want(200)
+	contains(t, s.Get(critical, "X-Consul-Token", web), `"CheckID":"konsul:node-check"`)
+}
