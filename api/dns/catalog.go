@@ -117,7 +117,7 @@ func (r *reader) addNode(n *record.Node) {
 		known.meta = append(known.meta, textOf(p.Key, p.Value))
 	}
 	name := strings.ToLower(n.Name)
-	if hostPattern.MatchString(n.Name) && len(n.Name) < 128 { // leaves room for the datacenter and the domain
+	if _, ok := wire.IsDomainName(n.Name); ok && hostPattern.MatchString(n.Name) && len(n.Name) < 128 { // leaves room for the datacenter and the domain
 		known.label = strings.TrimSuffix(n.Name, ".")
 	}
 	r.byID[n.Id], r.nodes[name], r.unhealthy[n.Id] = known, known, n.Member && n.Lost

@@ -228,6 +228,15 @@ func TestChangesAreInTheAnswers(t *testing.T) {
 	r.want("db.service.consul. A", "NXDOMAIN")
 }
 
+func TestANodeWhoseNameIsTooLongForALabel(t *testing.T) {
+	r := start(t, dns.Config{})
+	r.addNode(&command.NodeSet{Id: "1", Name: strings.Repeat("x", 64), Address: "10.0.0.7"})
+	r.addService(&command.ServiceSet{Name: "db", Id: "db", Node: "1", Port: 80})
+	if got := r.send("udp", "db.service.consul.", "SRV", 0); len(got.Answer) != 1 {
+		t.Error(got)
+	}
+}
+
 // A large answer over UDP has what fits, in random order, and says that there is more. TCP has all.
 func TestLargeAnswers(t *testing.T) {
 	r := start(t, dns.Config{})
