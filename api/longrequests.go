@@ -30,7 +30,7 @@ type longRequest struct {
 var errNoContact = &failure{status: http.StatusServiceUnavailable, code: "no_leader", retryAfter: retrySoon,
 	text: "this node has had no contact with a leader for 10 s, so the token may have been deleted"}
 
-// enter adds a request that end ends. Call leave before the request is done.
+// enter adds a request that end ends. Call leave, once or more, before the request is done.
 func (l *longRequests) enter(c *call, end context.CancelCauseFunc) (leave func()) {
 	if !l.s.cfg.ACL {
 		return func() {}

@@ -154,8 +154,7 @@ func (c *call) waitChange(rr *readRequest, filters []fsm.Filter) error {
 	c.patient(rr.wait)
 	ctx, cancel := c.waitContext()
 	defer cancel()
-	ctx, stop := context.WithTimeout(ctx, rr.wait)
-	defer stop()
+	defer time.AfterFunc(rr.wait, cancel).Stop() // less memory than another context
 	err = c.waitAllowed(ctx, filters, rr.after)
 	switch {
 	case err == nil, errors.Is(err, mvcc.ErrCompacted), errors.Is(err, fsm.ErrReset):
@@ -164,7 +163,7 @@ func (c *call) waitChange(rr *readRequest, filters []fsm.Filter) error {
 		return ended(ctx)
 	case c.r.Context().Err() != nil:
 		return errClientGone
-	case errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, context.Canceled): // by the timer
 		rr.unchanged = true
 		return nil
 	}
