@@ -117,6 +117,10 @@ func TestMovingServices(t *testing.T) {
 	from.consul("PUT", "agent/service/deregister/web-1", "")
 	copying("registered 1 instances of services, 0 are unchanged, 1 are no longer in Consul\n")
 	require.NotContains(t, same("health/service/db"), `"up"`)
-	copying("registered 0 instances of services, 1 are unchanged, deregistered 1\n", "--delete")
-	same("catalog/services")
+
+	// Both nodes have the name of this machine. web-1 has moved from one to the other, and db-1 is gone.
+	to.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80}`)
+	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","ServiceID":"db-1"}`)
+	copying("registered 0 instances of services, 0 are unchanged, deregistered 1, 1 are no longer in Consul\n", "--delete")
+	require.JSONEq(t, `{"consul":[],"web":[]}`, to.consul("GET", "catalog/services", ""))
 }

@@ -111,14 +111,14 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 		it.finish(index, own)
 		return nil, nil
 	}
-	overwrite := c.o.OnConflict == client.Overwrite || c.o.OnConflict == "" && it.last == nil
+	overwrite := c.o.OnConflict == client.Overwrite || c.o.OnConflict == "" && !c.last.exists
 	switch {
 	case untouched || overwrite:
 		op := client.OpSet(it.key, it.entry.Value).WithFlags(it.entry.Flags).WithCAS(index)
 		return &op, nil
 	case c.o.OnConflict == client.FailOnConflict:
 		return nil, fmt.Errorf("key %q exists already with another value, and --on-conflict is fail", it.key)
-	case it.last != nil:
+	case it.last != nil || c.o.OnConflict == "":
 		c.report.Kept.add(it.key, "")
 	default:
 		c.report.Skipped++

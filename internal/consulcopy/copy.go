@@ -26,8 +26,8 @@ type Options struct {
 	Prefix string
 	// Catalog is Konsul, for the services; nil = they are not copied.
 	Catalog *Source
-	// OnConflict says what happens to keys that exist with another value. Default: they are overwritten, but not if they
-	// have changed on both sides since the last pass.
+	// OnConflict says what happens to keys that exist with another value. Default: the first pass overwrites them,
+	// later ones keep and name them.
 	OnConflict client.Conflict
 	// Delete also deletes what an earlier pass has copied and Consul has no longer.
 	Delete bool

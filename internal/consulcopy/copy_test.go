@@ -172,6 +172,9 @@ func TestConflictPolicies(t *testing.T) {
 	m.pass("1 copied, 1 skipped")
 	m.has("a=1#0", "b=mine#0")
 	m.o.OnConflict = ""
+	m.pass("1 unchanged, 1 kept") // only the first pass overwrites by default
+	m.has("a=1#0", "b=mine#0")
+	m.state.Reset()
 	m.pass("1 copied, 1 unchanged")
 	m.has("a=1#0", "b=1#0")
 }

@@ -121,6 +121,9 @@ func (c *copier) eachInstance(ctx context.Context, fn func(*instance) error) err
 func (c *copier) instance(ctx context.Context, in *instance, rest map[copiedInstance]bool) error {
 	if c.members[in.Node.text("Node")] {
 		in.Checks = slices.DeleteFunc(in.Checks, func(check object) bool { return check.text("ServiceID") == "" })
+		if address := in.Node["Address"]; in.Service != nil && in.Service.text("Address") == "" { // the member may have another
+			in.Service["Address"] = address
+		}
 	}
 	doc := in.registration()
 	text, err := json.Marshal(doc)
@@ -195,6 +198,10 @@ func (c *copier) deregister(ctx context.Context, rest map[copiedInstance]bool) e
 		return nil
 	}
 	for r := range rest {
+		if c.members[r.Node] { // the program may have moved over, and registered itself under the same id
+			c.report.Services.Gone++
+			continue
+		}
 		if !c.o.DryRun {
 			err := c.o.Catalog.put(ctx, "/v1/catalog/deregister", map[string]string{"Node": r.Node, "ServiceID": r.ID})
 			if err != nil {

@@ -45,6 +45,8 @@ type copiedInstance struct {
 type stateReader struct {
 	in   *json.Decoder
 	next *copied // nil = there are no more
+	// exists: there was a last pass.
+	exists bool
 }
 
 func readState(r io.Reader, cluster string) (*stateReader, error) {
@@ -63,6 +65,7 @@ func readState(r io.Reader, cluster string) (*stateReader, error) {
 	case head.Cluster != cluster:
 		return nil, fmt.Errorf("%w: it is about a copy to another cluster (%s, and this one is %s); name a new one", ErrState, head.Cluster, cluster)
 	}
+	s.exists = true
 	return s, s.advance()
 }
 
