@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [hashicorpmetrics, cluster, fault]
+  build-tags: [hashicorpmetrics, cluster, fault, programs]
 
 linters:
   default: none

@@ -13,7 +13,7 @@ SOURCES     := $(shell find . -name '*.go' -not -path './.cluster/*') go.mod go.
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)
 
 .DEFAULT_GOAL := help
-.PHONY: FORCE help build run test test-race test-cluster test-fault test-consul test-compose fuzz bench lint fmt proto cluster up down clean
+.PHONY: FORCE help build run test test-race test-cluster test-fault test-consul test-programs test-compose fuzz bench lint fmt proto cluster up down clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -44,7 +44,13 @@ test-fault: build ## power cuts, full disks, long kills; needs root (SHORT=-shor
 	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags $(TAGS),fault -count=1 -timeout 120m $(SHORT) ./test/...
 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
-	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -C test/consul -count=1 -parallel 8 -timeout 20m $(if $(RUN),-run 'TestClient/$(RUN)')
+	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -C test/consul -count=$(or $(COUNT),1) -parallel 8 -timeout 20m $(if $(RUN),-run 'TestClient/$(RUN)')
+
+test-programs: build bin/consul-template ## programs written for Consul, through kills; needs curl, dig and python3-consul2
+	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags programs -count=1 ./test/programs
+
+bin/consul-template:
+	CGO_ENABLED=0 GOBIN=$(CURDIR)/bin $(GO) install -trimpath github.com/hashicorp/consul-template@v0.41.1
 
 test-compose: ## the docker-compose.yml as users get it; needs a Docker engine
 	deploy/test-compose.sh

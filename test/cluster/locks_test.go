@@ -12,10 +12,11 @@ import (
 )
 
 // A lock never has two holders at once, while nodes are killed and paused, leadership is
-// transferred, and holders stop without releasing their locks.
+// transferred, and holders stop without releasing their locks. Each session is used through both APIs.
 func TestLocksUnderFaults(t *testing.T) {
-	c := three(t)
+	c := three(t, "KONSUL_SESSION_TTL_MIN", "1s")
 	load := locks.Default()
+	load.BothAPIs = true
 	stop := locks.Run(t, c, load)
 	begin := time.Now()
 	for end := begin.Add(pick(12*time.Second, 10*time.Minute)); time.Now().Before(end); {

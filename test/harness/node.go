@@ -18,6 +18,7 @@ type Node struct {
 	Name    string
 	HTTP    string // API address, host:port
 	Raft    string // Raft address, host:port
+	DNS     string // host:port, with Options.DNS
 	Dir     string // working directory of the process
 	DataDir string
 	LogFile string

@@ -36,9 +36,15 @@ func (n *Node) SetSecrets(lines ...string) {
 		n.t.Fatal(err)
 	}
 	if n.Running() && n.env["KONSUL_TLS_CLUSTER_KEY_FILE"] != "" {
-		if err := n.proc.signal(syscall.SIGHUP); err != nil {
-			n.t.Fatal(err)
-		}
+		n.Reload()
 	}
 	n.env["KONSUL_TLS_CLUSTER_KEY_FILE"] = path
+}
+
+// Reload sends SIGHUP, which makes the node read its secrets and certificates again.
+func (n *Node) Reload() {
+	n.t.Helper()
+	if err := n.proc.signal(syscall.SIGHUP); err != nil {
+		n.t.Fatal(err)
+	}
 }

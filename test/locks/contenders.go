@@ -31,6 +31,8 @@ type Config struct {
 	TTL        time.Duration
 	// Timeout of one request.
 	Timeout time.Duration
+	// BothAPIs sends half of the requests to /v1. The nodes need a session_ttl_min of at most TTL.
+	BothAPIs bool
 }
 
 // Default returns a load of a few contenders for each lock, with sessions that outlive an
@@ -77,13 +79,26 @@ type contender struct {
 	renew time.Duration // when to renew next
 }
 
+// lockAPI is the native API of a node, or Consul's.
+type lockAPI interface {
+	CreateSession(ctx context.Context, ttl, lockDelay time.Duration) (string, error)
+	RenewSession(ctx context.Context, id string) error
+	DestroySession(ctx context.Context, id string) error
+	Acquire(ctx context.Context, key, session string, value []byte) (uint64, error)
+	Release(ctx context.Context, key, session string) error
+}
+
 // ask sends one request to a random node and returns when it was sent and answered.
-func (k *contender) ask(send func(ctx context.Context, n *harness.Node) error) (sent, answered time.Duration, err error) {
+func (k *contender) ask(send func(ctx context.Context, n lockAPI) error) (sent, answered time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), k.o.Timeout)
 	defer cancel()
 	node := k.nodes[rand.IntN(len(k.nodes))]
+	var api lockAPI = node
+	if k.o.BothAPIs && rand.IntN(2) == 0 {
+		api = node.Consul()
+	}
 	sent = k.j.now()
-	err = send(ctx, node)
+	err = send(ctx, api)
 	answered = k.j.now()
 	k.j.count(err)
 	return sent, answered, err
@@ -92,7 +107,7 @@ func (k *contender) ask(send func(ctx context.Context, n *harness.Node) error) (
 // round runs one session.
 func (k *contender) round(ctx context.Context) {
 	delay := []time.Duration{0, 0, 200 * time.Millisecond}[rand.IntN(3)]
-	sent, _, err := k.ask(func(ctx context.Context, n *harness.Node) (err error) {
+	sent, _, err := k.ask(func(ctx context.Context, n lockAPI) (err error) {
 		k.session, err = n.CreateSession(ctx, k.o.TTL, delay)
 		return err
 	})
@@ -108,7 +123,7 @@ func (k *contender) round(ctx context.Context) {
 		k.keep()
 		harness.Hold(ctx, time.Duration(5+rand.IntN(30))*time.Millisecond)
 	}
-	_, _, _ = k.ask(func(ctx context.Context, n *harness.Node) error { return n.DestroySession(ctx, k.session) })
+	_, _, _ = k.ask(func(ctx context.Context, n lockAPI) error { return n.DestroySession(ctx, k.session) })
 }
 
 // keep renews the session when it is due.
@@ -116,7 +131,7 @@ func (k *contender) keep() {
 	if k.j.now() < k.renew {
 		return
 	}
-	sent, answered, err := k.ask(func(ctx context.Context, n *harness.Node) error { return n.RenewSession(ctx, k.session) })
+	sent, answered, err := k.ask(func(ctx context.Context, n lockAPI) error { return n.RenewSession(ctx, k.session) })
 	k.notLost(answered, err, "a renewal")
 	if err == nil {
 		k.until, k.renew = sent+k.o.TTL, sent+k.o.TTL/3
@@ -146,7 +161,7 @@ func (k *contender) tryLock() bool {
 }
 
 func (k *contender) acquire() (token uint64, answered time.Duration, ok bool) {
-	_, answered, err := k.ask(func(ctx context.Context, n *harness.Node) (err error) {
+	_, answered, err := k.ask(func(ctx context.Context, n lockAPI) (err error) {
 		token, err = n.Acquire(ctx, k.key, k.session, []byte(k.session))
 		return err
 	})
@@ -188,7 +203,7 @@ func (k *contender) hold(h *hold) {
 // session lives.
 func (k *contender) again(h *hold) {
 	var token uint64
-	_, answered, err := k.ask(func(ctx context.Context, n *harness.Node) (err error) {
+	_, answered, err := k.ask(func(ctx context.Context, n lockAPI) (err error) {
 		token, err = n.Acquire(ctx, k.key, k.session, []byte(k.session))
 		return err
 	})
@@ -204,7 +219,7 @@ func (k *contender) again(h *hold) {
 // giveUp releases the lock or destroys the session. The holder stops relying on the lock when
 // it sends the request.
 func (k *contender) giveUp(h *hold) {
-	sent, answered, err := k.ask(func(ctx context.Context, n *harness.Node) error {
+	sent, answered, err := k.ask(func(ctx context.Context, n lockAPI) error {
 		if h.ending == "destroy" {
 			return n.DestroySession(ctx, k.session)
 		}

@@ -1,0 +1,110 @@
+//go:build programs
+
+// Package programs runs programs that were written for Consul against three nodes: `make test-programs`.
+// It needs Debian's curl, bind9-dnsutils and python3-consul2; make builds consul-template.
+package programs
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/neogan74/konsul/test/harness"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+// patience covers the pauses of programs after errors.
+const patience = 90 * time.Second
+
+// Four programs follow a service through one node. Without a restart they see its changes after the leader
+// was killed, and after their own node was killed and has come back.
+func TestProgramsFollowThroughKills(t *testing.T) {
+	follow := filepath.Join(t.TempDir(), "follow")
+	if out, err := exec.Command("go", "build", "-C", "../consul", "-o", follow, "./follow").CombinedOutput(); err != nil {
+		t.Fatalf("building the Go program: %v\n%s", err, out)
+	}
+	c := harness.Start(t, harness.Options{Nodes: 3, DNS: true})
+	leader := c.Leader()
+	agent := c.Other(leader)
+	third := c.Other(leader, agent)
+	start(t, agent, follow)
+	start(t, agent, "/usr/bin/python3", "testdata/follow.py")
+	start(t, agent, "sh", "testdata/follow.sh")
+	rendered := filepath.Join(t.TempDir(), "rendered")
+	start(t, agent, "../../bin/consul-template", "-template", "testdata/follow.tmpl:"+rendered)
+
+	change := func(port int) {
+		put(t, third, "/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Address":"127.0.0.1","Port":%d}`, port))
+		put(t, third, "/v1/kv/question", fmt.Sprint("q", port))
+	}
+	seen := func(port int) {
+		want := fmt.Sprintf("q%d %d", port, port)
+		for _, program := range []string{"go", "python", "shell"} {
+			await(t, program, want, func() ([]byte, error) {
+				e, err := third.Read(harness.Context(t, patience), "answer/"+program, "")
+				return e.Bytes(), err
+			})
+		}
+		await(t, "consul-template", want, func() ([]byte, error) { return os.ReadFile(rendered) })
+	}
+	change(1)
+	seen(1)
+
+	leader.Kill9()
+	change(2)
+	seen(2)
+	leader.Start()
+	leader.WaitReady(patience)
+
+	agent.Kill9()
+	change(3)
+	agent.Start()
+	seen(3)
+}
+
+// start runs a program that uses node n until the test ends.
+func start(t *testing.T, n *harness.Node, argv ...string) {
+	t.Helper()
+	log := filepath.Join(t.TempDir(), "log")
+	p, err := harness.StartProcess(argv, []string{"PATH=" + os.Getenv("PATH"), "CONSUL_HTTP_ADDR=" + n.HTTP, "DNS=" + n.DNS}, ".", log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = p.Kill()
+		if t.Failed() {
+			text, _ := os.ReadFile(log)
+			t.Logf("output of %v:\n%s", argv, text[max(0, len(text)-4096):])
+		}
+	})
+}
+
+// put repeats a write until it succeeds.
+func put(t *testing.T, n *harness.Node, target, body string) {
+	t.Helper()
+	harness.Eventually(t, patience, "PUT "+target, func() error {
+		a, err := n.Do(harness.Context(t, patience), http.MethodPut, target, []byte(body))
+		if err != nil {
+			return err
+		}
+		return a.Want(http.StatusOK)
+	})
+}
+
+// await waits for a program's answer.
+func await(t *testing.T, program, want string, read func() ([]byte, error)) {
+	t.Helper()
+	harness.Eventually(t, patience, "the answer of "+program, func() error {
+		got, err := read()
+		if err == nil && strings.TrimSpace(string(got)) != want {
+			err = fmt.Errorf("got %q, want %q", got, want)
+		}
+		return err
+	})
+}
