@@ -2,10 +2,14 @@ package api_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -129,6 +133,55 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 		}
 		right, _ := l.Token(t, rc.rules(rc.level, "deny"), 0)
 		if a := call(right); a.Status == 401 || a.Status == 403 {
+			t.Errorf("%s: %d %s", route, a.Status, a.Body)
+		}
+	}
+}
+
+// TestEveryRouteNeedsItsTokenOnAFollower: tokens are created through the leader, and checked by a follower.
+func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
+	c, servers := startClusterWith(t, 3, api.Config{ACL: true})
+	i := slices.Index(c.Nodes, c.Leader())
+	leader, follower := servers[i], servers[(i+1)%3]
+	var first *apitest.Answer
+	until(t, "the first token", func() bool { first = leader.Post("/acl/bootstrap", ""); return first.Status == 201 })
+	manage := func(method, target, body string) (a *apitest.Answer) {
+		until(t, target, func() bool {
+			a = leader.Do(method, target, body, "X-Konsul-Token", first.String("secret"))
+			return a.Status < 300
+		})
+		return a
+	}
+	token := func(rules, ttl string) string {
+		name := strings.ToLower(rand.Text())
+		manage("PUT", "/acl/policies/"+name, `{"rules":`+rules+`}`)
+		return manage("POST", "/acl/tokens", fmt.Sprintf(`{"policies":[%q],"expires_in":%q}`, name, ttl)).String("secret")
+	}
+	expired := token(routeCase{}.rules("", "write"), "1s")
+	until(t, "the token expires", func() bool { return follower.Get("/kv/a", "X-Konsul-Token", expired).Status == 401 })
+
+	cases := maps.Clone(routeCases)
+	cases["GET /kv/{key}?index=1&wait=1ms"] = routeCase{resource: "keys", level: "read"}
+	for route, rc := range cases {
+		if rc.resource == "" {
+			continue
+		}
+		method, target := rc.request(route)
+		call := func(secret string) (a *apitest.Answer) {
+			until(t, "a leader for "+route, func() bool {
+				a = follower.Do(method, target, rc.body, "X-Konsul-Token", secret, "Content-Type", "application/json")
+				return a.Status != 503
+			})
+			return a
+		}
+		for _, secret := range []string{"", "unknown", expired} {
+			call(secret).Want(401, "unauthenticated")
+		}
+		call(token(rc.rules(lower[rc.level], "write"), "1h")).Want(403, "forbidden")
+		if rc.resource == "cluster" && rc.level == "write" {
+			continue // these would change the members or the leader
+		}
+		if a := call(token(rc.rules(rc.level, "deny"), "1h")); a.Status == 401 || a.Status == 403 || a.Status == 500 {
 			t.Errorf("%s: %d %s", route, a.Status, a.Body)
 		}
 	}
@@ -284,4 +337,19 @@ func TestTheFirstTokenIsNotGivenThroughAProxy(t *testing.T) {
 		t.Errorf("like nginx: %s, %v", answer, err)
 	}
 	servers[0].Post("/acl/bootstrap", "").Want(201)
+}
+
+func TestTheFirstTokenIsOnlyGivenOverLoopback(t *testing.T) {
+	s := apitest.Start(t, api.Config{ACL: true}, apitest.NewLocal(t), nil)
+	for _, c := range []struct {
+		remote, local string
+		want          int
+	}{{"192.0.2.1", "127.0.0.1", 403}, {"127.0.0.1", "192.0.2.2", 403}, {"127.0.0.1", "127.0.0.1", 201}} {
+		ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.local)})
+		r, w := httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost/acl/bootstrap", nil), httptest.NewRecorder()
+		r.RemoteAddr = c.remote + ":1"
+		if s.ServeHTTP(w, r); w.Code != c.want {
+			t.Errorf("from %s to %s: %d %s", c.remote, c.local, w.Code, w.Body)
+		}
+	}
 }

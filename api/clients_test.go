@@ -18,11 +18,16 @@ import (
 )
 
 // from sends a GET from another address of this machine, and returns the status.
-func from(t *testing.T, address string, s *apitest.Server, target string) int {
+func from(t *testing.T, address string, s *apitest.Server, target string, secret ...string) int {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}
 	c := http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: 10 * time.Second}
-	resp, err := c.Get(s.HTTP.URL + target)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.HTTP.URL+target, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header["X-Konsul-Token"] = secret
+	resp, err := c.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,6 +73,9 @@ func TestOneClientCannotTakeAllWatches(t *testing.T) {
 	s.Get(target, "X-Konsul-Token", secret).Want(429, "overloaded")
 	s.Get("/kv/a?index=1", "X-Konsul-Token", secret).Want(429, "overloaded")
 	s.Get("/kv/a", "X-Konsul-Token", secret).Want(404)
+	if got := from(t, "127.0.0.2", s, "/kv/a?index=1&wait=1ms", secret); got != 429 {
+		t.Errorf("the same token from another address gets %d", got)
+	}
 	l.SetPolicy(t, "anonymous", `{"keys":{"":"read"}}`)
 	if got := from(t, "127.0.0.2", s, "/kv/a?index=1&wait=1ms"); got != 404 {
 		t.Errorf("another client gets %d", got)

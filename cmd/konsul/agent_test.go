@@ -59,6 +59,15 @@ func TestWarningsAboutWeakerPromises(t *testing.T) {
 	require.Contains(t, n.stderr.String(), "not a power cut")
 }
 
+func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
+	n, started := launch(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--port=0", "--raft-bind-addr=0.0.0.0:0", "--raft-advertise-addr=127.0.0.1:1")
+	n.await(started)
+	defer n.stop()
+	n.logs(openWarning)
+	require.Contains(t, n.body("/health"), openWarning)
+	require.Contains(t, n.body("/metrics"), "\nkonsul_peer_plaintext_allowed 1\n")
+}
+
 func TestMemoryModeWritesNothing(t *testing.T) {
 	t.Chdir(t.TempDir())
 	n := start(t, []string{"KONSUL_PERSISTENCE_ENABLED=false"})

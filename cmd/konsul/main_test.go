@@ -55,6 +55,14 @@ func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan strin
 func start(t *testing.T, env []string, args ...string) *testNode {
 	t.Helper()
 	n, started := launch(t, env, append([]string{"--port=0", "--raft-bind-addr=127.0.0.1:0"}, args...)...)
+	n.await(started)
+	return n
+}
+
+// await waits until a node that was launched is ready.
+func (n *testNode) await(started <-chan string) {
+	t := n.t
+	t.Helper()
 	select {
 	case addr := <-started:
 		n.url = "http://" + addr
@@ -71,7 +79,6 @@ func start(t *testing.T, env []string, args ...string) *testNode {
 		defer resp.Body.Close()
 		return resp.StatusCode == http.StatusOK
 	}, patience, 10*time.Millisecond, "the node did not become ready")
-	return n
 }
 
 func (n *testNode) put(key, value string) {

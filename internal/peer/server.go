@@ -162,7 +162,7 @@ func (ss *session) begin(ctx context.Context, f frame, m *method, h Handler) {
 	if dup || full {
 		stop()
 		m.release(len(f.body))
-		ss.fail(f.id, &Error{Code: CodeBusy, Text: "too many requests in hand"})
+		ss.fail(f.id, &Error{Code: CodeBusy, Text: "too many requests in flight"})
 		return
 	}
 	ss.wg.Add(1)

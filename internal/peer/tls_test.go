@@ -116,6 +116,15 @@ func TestANodeSpeaksForItselfOnly(t *testing.T) {
 	}
 }
 
+func TestANodeAnswersForItselfOnly(t *testing.T) {
+	a, b := net.Pipe()
+	defer a.Close()
+	go func() { _, _ = receive(b, who{"victim", "c"}, "client", []Kind{KindRaft}, func(hello) {}) }()
+	if _, err := greet(a, hello{KindRaft, "c", "client"}, "liar"); !errors.Is(err, ErrHandshake) {
+		t.Errorf("the certificate is of another node: %v", err)
+	}
+}
+
 // answers returns the listener's answer to b, up to the end of the connection.
 func answers(t *testing.T, l *Listener, b []byte) []byte {
 	t.Helper()

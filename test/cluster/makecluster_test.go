@@ -61,7 +61,7 @@ func TestMakeCluster(t *testing.T) {
 	for port := 8501; port <= 8503; port++ {
 		nodes = append(nodes, harness.NewClient(fmt.Sprint("127.0.0.1:", port)))
 	}
-	for _, n := range nodes {
+	for i, n := range nodes {
 		t.Cleanup(n.CloseIdle)
 		harness.Eventually(t, 30*time.Second, "a node to be ready", func() error {
 			if a, err := n.Get(soon(t), "/health/ready"); err != nil || a.Status != 200 {
@@ -69,9 +69,9 @@ func TestMakeCluster(t *testing.T) {
 			}
 			return nil
 		})
-		a, err := n.Get(soon(t), "/metrics")
-		if err != nil || !strings.Contains(string(a.Body), "\nkonsul_peer_plaintext_allowed 0\n") {
-			t.Errorf("a node takes plain text from others, or does not say: %v", err)
+		port := &harness.Node{Raft: fmt.Sprint("127.0.0.1:", 7001+i)}
+		if got := say(t, port, forgedVote("another", "n", 1)); len(got) > 0 {
+			t.Errorf("%s answers in plain text: %q", port.Raft, got)
 		}
 	}
 	if _, err := nodes[0].Put(soon(t), "a", []byte("1"), ""); err != nil {

@@ -3,10 +3,15 @@
 package cluster
 
 import (
+	"crypto/tls"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/certs/certstest"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -78,6 +83,70 @@ func TestSecretsAreReplacedUnderLoad(t *testing.T) {
 			if strings.Contains(n.Log(64<<20), strings.TrimSpace(secret)) {
 				t.Errorf("the log of %s has a secret in it", n.Name)
 			}
+		}
+	}
+}
+
+// setCertificate gives a node a new certificate of the first authority. The node trusts all of them.
+func setCertificate(t *testing.T, n *harness.Node, trusted ...*certstest.Authority) {
+	t.Helper()
+	pair, err := trusted[0].Server([]string{n.Name, "node.konsul"}, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var authorities []byte
+	for _, a := range trusted {
+		text, err := os.ReadFile(a.File)
+		if err != nil {
+			t.Fatal(err)
+		}
+		authorities = slices.Concat(authorities, text)
+	}
+	for name, text := range map[string][]byte{"CERT": pair.Cert, "KEY": pair.Key, "CA": authorities} {
+		file := filepath.Join(n.Dir, name+".pem")
+		if err := os.WriteFile(file, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n.SetEnv("KONSUL_TLS_PEER_"+name+"_FILE", file)
+	}
+}
+
+// The authority and the certificates of three nodes are replaced under load, as docs/security.md says.
+func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
+	old, next := certstest.New(t), certstest.New(t)
+	c := harness.New(t, harness.Options{Nodes: 3})
+	for _, n := range c.Nodes {
+		n.SetEnv("KONSUL_RAFT_NODE_ID", n.Name)
+		setCertificate(t, n, old)
+		n.Start()
+	}
+	c.WaitReady(60 * time.Second)
+	load := c.StartWriters("load/", 6, 200)
+	for _, trusted := range [][]*certstest.Authority{{old, next}, {next, old}, {next}} {
+		for _, n := range c.Nodes {
+			setCertificate(t, n, trusted...)
+			n.Reload()
+			harness.Hold(t.Context(), pick(200*time.Millisecond, 2*time.Second))
+		}
+	}
+	harness.Hold(t.Context(), pick(0, 17*time.Second)) // connections with the old certificates have ended
+	load.Stop()
+	load.NoWrongErrors(t)
+	c.Nodes[0].Restart() // it has never had the old authority then
+	c.WaitReady(60 * time.Second)
+	c.Verify(t, load.Ledger)
+
+	// A valid certificate does not help with an older version of TLS.
+	cfg := next.Trust(next.Node("node.konsul"))
+	cfg.ServerName = "node.konsul"
+	for version, want := range map[uint16]bool{tls.VersionTLS13: true, tls.VersionTLS12: false} {
+		cfg.MaxVersion = version
+		conn, err := tls.Dial("tcp", c.Nodes[1].Raft, cfg)
+		if err == nil {
+			_ = conn.Close()
+		}
+		if (err == nil) != want {
+			t.Errorf("%s: error %v", tls.VersionName(version), err)
 		}
 	}
 }
