@@ -3,6 +3,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 )
 
 var (
-	mixtureTime = flag.Duration("mixture", 0, "how long TestMixture lasts; default 1h, and with -short it does not run")
+	mixtureTime = flag.Duration("mixture", 0, "how long TestMixture lasts; default 1h, with -short 2m")
 	mixtureSeed = flag.Uint64("mixture-seed", 0, "the seed of TestMixture's choices; default random")
 	mixtureOnly = flag.String("mixture-only", "", "the workloads and faults of TestMixture, separated by commas; default all")
 )
@@ -45,13 +46,7 @@ type mixture struct {
 // lost, all refusals are documented, 99 % of the successful requests outside of elections take
 // less than a second, and no process ends by itself.
 func TestMixture(t *testing.T) {
-	length := *mixtureTime
-	if length == 0 {
-		if testing.Short() {
-			t.Skip("an hour has not passed without a failure yet: see DESIGN.md; -args -mixture 10m runs it")
-		}
-		length = time.Hour
-	}
+	length := cmp.Or(*mixtureTime, pick(2*time.Minute, time.Hour))
 	m := newMixture(t)
 	for end, round := time.Now().Add(length), 1; time.Now().Before(end) && !t.Failed(); round++ {
 		m.round(round, min(time.Until(end), 60*time.Second))
