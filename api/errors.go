@@ -134,6 +134,7 @@ var sentinels = []struct {
 	{raftstore.ErrOverloaded, http.StatusTooManyRequests, "overloaded", retrySoon},
 	{raftstore.ErrDiskFull, http.StatusServiceUnavailable, "disk_full", 5},
 	{mvcc.ErrMaintaining, http.StatusConflict, "already_running", 0},
+	{mvcc.ErrSuperseded, http.StatusServiceUnavailable, "not_ready", retrySoon},
 	{mvcc.ErrNoSpace, http.StatusServiceUnavailable, "disk_full", 5},
 	{raftstore.ErrShuttingDown, http.StatusServiceUnavailable, "shutting_down", retrySoon},
 	{mvcc.ErrClosed, http.StatusServiceUnavailable, "shutting_down", retrySoon},

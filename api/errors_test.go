@@ -36,6 +36,7 @@ func TestErrorTable(t *testing.T) {
 		{raftstore.ErrRemoved, 503, "not_ready", true},
 		{raftstore.ErrShuttingDown, 503, "shutting_down", true},
 		{mvcc.ErrClosed, 503, "shutting_down", true},
+		{mvcc.ErrSuperseded, 503, "not_ready", true},
 		{raftstore.ErrDiskFull, 503, "disk_full", true},
 		{fmt.Errorf("saving: %w", syscall.ENOSPC), 503, "disk_full", true},
 		{fmt.Errorf("saving: %w", syscall.EMFILE), 503, "not_ready", true},

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 type maintenance struct{ *node }
 
 // TakeSnapshot takes a snapshot now. It returns nil if nothing is new since the last one.
-// Errors: ErrDiskFull if the disk is below its minimum free space.
+// Errors: ErrDiskFull if the disk is below its minimum free space, ErrNotReady if the attempt failed.
 func (m *maintenance) TakeSnapshot(ctx context.Context) error {
 	if err := m.usable(); err != nil {
 		return err
@@ -42,10 +43,9 @@ func (m *maintenance) snapshot(ctx context.Context) error {
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
 		}
-		if full := m.Room(); full != nil { // raft keeps only the text of what went wrong
-			err = full
-		}
-		return fmt.Errorf("taking snapshot: %w", err)
+		// Raft keeps only the text of an error. Besides a stop and a full disk, a snapshot from the
+		// leader or a change of members can end the attempt.
+		return fmt.Errorf("taking snapshot: %w: %w", cmp.Or(m.usable(), m.Room(), ErrNotReady), err)
 	case <-ctx.Done():
 		return fmt.Errorf("taking snapshot: %w", ctx.Err())
 	}

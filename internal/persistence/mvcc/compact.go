@@ -50,7 +50,7 @@ func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 // writes continue. It reads and writes the complete engine once, in steps that need BadgerOptions.Reserve of
 // free disk. Under heavy writes it does not finish until they pause. When ctx ends, it continues in the
 // background and Compact returns ctx's error. Any goroutine may call it. Errors: ErrMaintaining, ErrNoSpace,
-// ErrClosed.
+// ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
 	return maintainer{db}.maintain(ctx, opCompact, maintainer{db}.compact)
 }
@@ -144,7 +144,7 @@ func (db maintainer) flatten(ctx context.Context, eng *engineDir) (all bool, err
 	all = eng.updateDiscardVersion(flushed)
 	db.floorMu.Unlock()
 	if eng.superseded.Load() {
-		return false, errSuperseded
+		return false, ErrSuperseded
 	}
 	if err := eng.bdb.Flatten(1); err != nil {
 		return false, err

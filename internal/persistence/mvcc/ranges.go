@@ -163,7 +163,7 @@ func (db *DB) WaitSwept(ctx context.Context) error {
 }
 
 // waitSwept waits until no range tombstone between two indexes affects a stored prefix: the history
-// then has every single deletion. Errors: ctx's, ErrClosed, errSuperseded.
+// then has every single deletion. Errors: ctx's, ErrClosed, ErrSuperseded.
 func (db *DB) waitSwept(ctx context.Context, eng *engineDir, prefix []byte, after, upTo uint64) error {
 	for {
 		r := eng.ranges.Load()
@@ -171,7 +171,7 @@ func (db *DB) waitSwept(ctx context.Context, eng *engineDir, prefix []byte, afte
 			return nil
 		}
 		if eng.superseded.Load() {
-			return errSuperseded
+			return ErrSuperseded
 		}
 		select {
 		case <-r.replaced:

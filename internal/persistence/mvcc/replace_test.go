@@ -235,7 +235,7 @@ func TestWaitingForSpaceEndsWithTheEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "it ends", func() bool { return len(done) > 0 })
-	if err := <-done; !errors.Is(err, errSuperseded) {
+	if err := <-done; !errors.Is(err, ErrSuperseded) {
 		t.Fatal(err)
 	}
 	if db.Waits() != nil {

@@ -99,9 +99,9 @@ func checkRoom(dir string, o BadgerOptions) error {
 	return nil
 }
 
-// errSuperseded ends work on an engine that a snapshot has replaced: its files cannot be removed before, and
+// ErrSuperseded ends work on an engine that a snapshot has replaced: its files cannot be removed before, and
 // the new one may need their space.
-var errSuperseded = errors.New("a snapshot has replaced the engine meanwhile")
+var ErrSuperseded = errors.New("a snapshot has replaced the engine meanwhile")
 
 // wait blocks until there is disk space for n more bytes: an entry of the Raft log cannot be refused,
 // but it can wait.
@@ -136,7 +136,7 @@ func (s *space) wait(db *DB, eng *engineDir, n int64) error {
 			s.mu.Lock()
 			s.waited(nil) // a wait on the new engine sets it again
 			s.mu.Unlock()
-			return fmt.Errorf("%w: %w", errSuperseded, err)
+			return fmt.Errorf("%w: %w", ErrSuperseded, err)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func (db sweeper) run() {
 		case <-db.sweep:
 		}
 		err := db.sweepAll()
-		if err == nil || db.closed.Load() || errors.Is(err, errSuperseded) {
+		if err == nil || db.closed.Load() || errors.Is(err, ErrSuperseded) {
 			continue
 		}
 		db.log.Warn("removing what was deleted by prefix; trying again", "error", err)
@@ -103,7 +103,7 @@ func (db sweeper) sweepRange(eng *engineDir, c rangeTombstone) error {
 			return ErrClosed
 		}
 		if eng.superseded.Load() {
-			return errSuperseded
+			return ErrSuperseded
 		}
 		step := time.Now()
 		if err := s.read(eng); err != nil {
