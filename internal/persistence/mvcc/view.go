@@ -3,6 +3,8 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"sort"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -205,6 +207,31 @@ func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	}
 	return item.Version(), nil
 }
+
+// DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history has no deletion.
+func (v *View) DeletedAt(key []byte) (uint64, error) {
+	if v.engine == nil {
+		return 0, ErrClosed
+	}
+	stored, ranges := keys.KVKey(key), v.engine.ranges.Load() // before the iterator: see sweeper
+	it := v.engine.iterateKey(v.txn, stored, badger.IteratorOptions{AllVersions: true})
+	defer it.Close()
+	if it.Rewind(); !it.Valid() {
+		return 0, it.Err()
+	}
+	version := it.Item().Version()
+	index := version
+	if !it.Item().IsDeletedOrExpired() { // find the first index at which a range tombstone hides it
+		index += uint64(sort.Search(int(v.index-version)+1, func(i int) bool { return ranges.hides(stored, version, version+uint64(i)) }))
+	}
+	if index > v.index || index <= v.engine.floor.Load() {
+		return 0, nil
+	}
+	return index, nil
+}
+
+// AppliedAt returns about when this node applied an index up to the view's, by its own clock; zero if it does not know.
+func (v *View) AppliedAt(index uint64) time.Time { return v.db.ages.timeOf(index, time.Now()) }
 
 // Restoring reads the restore in progress; nil if there is none.
 func (v *View) Restoring() (*record.Restore, error) {
