@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -39,6 +40,15 @@ func (v *allowedView) KV(key []byte) (*record.KV, error) {
 	}
 	return v.all.KV(key)
 }
+
+func (v *allowedView) DeletedAt(key []byte) (uint64, error) {
+	if !v.who.AllowsName(acl.Keys, key, acl.Read) {
+		return 0, nil
+	}
+	return v.all.DeletedAt(key)
+}
+
+func (v *allowedView) AppliedAt(index uint64) time.Time { return v.all.AppliedAt(index) }
 
 func (v *allowedView) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
 	return v.scan(start, acl.Read, func(start []byte, allowed func([]byte) bool) error {

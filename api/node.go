@@ -86,6 +86,10 @@ type Node interface {
 type View interface {
 	Index() uint64
 	KV(key []byte) (*record.KV, error)
+	// DeletedAt returns the index at which a key was deleted; 0 if it exists, or if the history has no deletion.
+	DeletedAt(key []byte) (uint64, error)
+	// AppliedAt returns about when this node applied an index; zero if it does not know.
+	AppliedAt(index uint64) time.Time
 	// Scan and ScanKeys visit stored keys from start on; mvcc.ErrStop ends them.
 	Scan(prefix, start []byte, fn func(key, value []byte) error) error
 	ScanKeys(prefix, start []byte, fn func(key []byte) error) error

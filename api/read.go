@@ -228,6 +228,12 @@ func (c *call) kvGet() error {
 	if err != nil {
 		return err
 	}
+	switch history, err := c.query.flag("history"); {
+	case err != nil:
+		return err
+	case history:
+		return keyHistory{c}.serve(&rr)
+	}
 	raw, err := c.query.flag("raw")
 	if err != nil {
 		return err

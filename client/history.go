@@ -1,0 +1,43 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+// Version is one change of a key.
+type Version struct {
+	Index uint64 `json:"index"`
+	// Time is about when the node that answers applied the change; zero if it does not know.
+	Time    time.Time `json:"time,omitzero"`
+	Deleted bool      `json:"deleted,omitempty"`
+	// Entry is what was written, without ExpiresIn; zero for a deletion.
+	Entry Entry `json:"entry,omitzero"`
+}
+
+// History is a page of the versions of a key, the newest first.
+type History struct {
+	Versions []Version `json:"versions"`
+	// OldestIndex is how far back the node's history goes.
+	OldestIndex uint64 `json:"oldest_index"`
+	// Next is the index for At that reads the next page; 0 = this is the last one.
+	Next uint64 `json:"next,omitempty"`
+}
+
+// History reads at most limit versions of a key; 0 = the server's default (20), at most 1,000. A key without
+// versions is no error.
+func (c *Client) History(ctx context.Context, key string, limit int, options ...ReadOption) (History, error) {
+	if err := checkKey(key); err != nil {
+		return History{}, err
+	}
+	req := (&request{method: http.MethodGet, path: keyPath(key)}).applyRead(options)
+	req.set("history", "true")
+	if limit != 0 {
+		req.set("limit", strconv.Itoa(limit))
+	}
+	var h History
+	err := c.call(ctx, req, &h)
+	return h, err
+}
