@@ -25,7 +25,7 @@ func kvCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("kv", "Read, write, list and watch keys",
 		"Read, write, list and watch keys. A key is any bytes; \"/\" has no meaning of its own.",
-		kvGet(f), kvPut(f), kvDelete(f), kvList(f), kvWatch(f))
+		kvGet(f), kvPut(f), kvDelete(f), kvList(f), kvHistory(f), kvWatch(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -45,13 +45,7 @@ func kvGet(f *kvFlags) *cobra.Command {
 		Args:              keyArgs(1, 1),
 		ValidArgsFunction: completeKeys(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var options []client.ReadOption
-			if stale {
-				options = append(options, client.Stale())
-			}
-			if cmd.Flags().Changed("at") {
-				options = append(options, client.At(at))
-			}
+			options := keyReadOptions(cmd, stale, at)
 			return f.run(cmd, "kv get "+readable([]byte(args[0])), func(c *client.Client) error {
 				entry, err := c.Get(cmd.Context(), args[0], options...)
 				if err != nil {
@@ -72,6 +66,18 @@ func kvGet(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&stale, "stale", false, "read what the node has, without asking the leader")
 	cmd.Flags().Uint64Var(&at, "at", 0, "read the past: the state at this index")
 	return cmd
+}
+
+// keyReadOptions returns the options for the flags --stale and --at.
+func keyReadOptions(cmd *cobra.Command, stale bool, at uint64) []client.ReadOption {
+	var options []client.ReadOption
+	if stale {
+		options = append(options, client.Stale())
+	}
+	if cmd.Flags().Changed("at") {
+		options = append(options, client.At(at))
+	}
+	return options
 }
 
 // orBelow adds a hint to the error of a missing key if there are keys that begin with it and a slash.

@@ -53,6 +53,11 @@ func TestRealNode(t *testing.T) {
 	has(run(t, `{"compare":[{"key":"a/bin","target":"exists","op":"=","value":true}],"then":[{"op":"set","key":"t","value":"1"},{"op":"get","key":"t"}]}`, "txn", "-"),
 		0, `"then" ran`, "t is set", "t = 1")
 	has(run(t, `{"then":[{"op":"fly","key":"t"}]}`, "txn", "-"), 2, "then[0].op")
+	has(run(t, "", "kv", "put", "t", "second"), 0)
+	has(run(t, "", "kv", "history", "t", "--limit", "1"), 0, "INDEX", "second", "continue with --at")
+	has(run(t, "", "kv", "history", "t", "--json"), 0, `"value":"second"`, `"value":"1"`)
+	has(run(t, "", "kv", "history", "a/bin"), 0, "... (100003 bytes)")
+	has(run(t, "", "kv", "history", "none"), 3, "key not found")
 	has(run(t, "", "cluster", "status"), 0, "(leader)", cluster.Nodes[0].Raft)
 	// The members of a new cluster announce their API addresses shortly after it serves.
 	harness.Eventually(t, 20*time.Second, "the node's API address among the peers", func() error {
