@@ -138,6 +138,15 @@ func (v *allowedView) Sessions(fn func(s *record.Session, deadline int64) error)
 	return v.all.Sessions(fn)
 }
 
+func (v *allowedView) Held(session string, fn func(key []byte) error) error {
+	return v.all.Held(session, func(key []byte) error {
+		if !v.who.Allows(acl.Sessions, acl.Read) || !v.who.AllowsName(acl.Keys, key, acl.Read) {
+			return nil
+		}
+		return fn(key)
+	})
+}
+
 func (v *allowedView) NodeChecks(node string, fn func(node string, c *record.Check) error) error {
 	if !v.who.Allows(acl.Checks, acl.Read) {
 		return nil

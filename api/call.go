@@ -113,7 +113,9 @@ func (c *call) finish(begin time.Time) {
 		}
 	}
 	c.release()
-	c.route.metrics.observe(c.status, time.Since(begin)-c.waited)
+	took := time.Since(begin) - c.waited
+	c.route.metrics.observe(c.status, took)
+	c.s.metrics.traffic.observe(c.route, took)
 	c.audit(begin)
 	c.recycle()
 	if p != nil {

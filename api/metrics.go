@@ -18,6 +18,7 @@ import (
 type metrics struct {
 	seconds *prometheus.HistogramVec
 	expose  http.Handler
+	traffic traffic
 }
 
 func newMetrics(cfg Config, s *Server) *metrics {

@@ -101,6 +101,8 @@ type View interface {
 	Services(fn func(registry.Instance) error) error
 	Session(id string) (s *record.Session, deadline int64, err error)
 	Sessions(fn func(s *record.Session, deadline int64) error) error
+	// Held visits the keys that a session holds.
+	Held(session string, fn func(key []byte) error) error
 	NodeChecks(node string, fn func(node string, c *record.Check) error) error
 	// Nodes are those that services and checks belong to; UserEvents the newest events, the oldest first.
 	Nodes() ([]*record.Node, error)

@@ -23,6 +23,8 @@ type Surface struct {
 	Endpoints []Endpoint
 	// Fail translates an error of this API into the surface's status and text.
 	Fail func(f Failure) (status int, text string)
+	// FailPage is used instead of Fail by a surface that answers with HTML.
+	FailPage func(r *Request, f Failure) []byte
 	// Secret returns the secret of the token that a request has; "" = none.
 	Secret func(r *http.Request) string
 	// Stale reports whether a request reads what this node has, however old it is.
@@ -252,6 +254,10 @@ func (c *call) secret() string {
 
 // refusal writes the answer for an error into c.out.
 func (c *call) refusal(f *failure) (status int, contentType []string) {
+	if sf := c.route.surface; sf != nil && sf.FailPage != nil {
+		c.out = append(c.out[:0], sf.FailPage(c, Failure{Status: f.status, Code: f.code, Text: f.text})...)
+		return f.status, contentHTML
+	}
 	if c.route.surface != nil {
 		status, text := c.route.surface.Fail(Failure{Status: f.status, Code: f.code, Text: f.text})
 		c.out = append(c.out[:0], text...)

@@ -25,6 +25,7 @@ registry. Programs talk to this address over HTTP.</p>
 <pre>curl -X PUT -d hello {{.Scheme}}://{{.Host}}/kv/greeting
 curl {{.Scheme}}://{{.Host}}/kv/greeting</pre>
 <ul>
+<li><a href="/ui/">/ui/</a>: the console</li>
 <li><a href="/cluster/status">/cluster/status</a>: the members and who leads</li>
 <li><a href="/health">/health</a>: this node's state, its disk and its data</li>
 <li><a href="/kv">/kv</a>: the keys</li>

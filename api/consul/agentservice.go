@@ -142,18 +142,41 @@ func (c *call) serviceMaintenance() error {
 		if err != nil {
 			return err
 		}
-		id := maintenance + s.id
-		check, err := c.maintain(id, "Service Maintenance Mode", "service")
+		return c.maintainService(s)
+	}))
+}
+
+// Maintain begins or ends the maintenance of an instance on any node, for another surface. The request has the
+// parameters enable and reason.
+func Maintain(r *api.Request, name, id string) error {
+	c := &call{Request: r, surface: new(surface), query: r.HTTP().URL.Query()}
+	if err := c.mayWriteService(name); err != nil {
+		return err
+	}
+	return c.edit(func(e *edit) error {
+		s, err := e.view.Instance(name, id)
 		if err != nil {
 			return err
 		}
-		if check == nil {
-			deleteCheck(s.now, id)
-		} else {
-			setCheck(s.now, check)
+		if s == nil {
+			return notFound("service %q has no instance %q any more", name, id)
 		}
-		return nil
-	}))
+		return c.maintainService(e.track(s.Node, serviceID(s), s))
+	})
+}
+
+func (c *call) maintainService(s *change[record.Service]) error {
+	id := maintenance + s.id
+	check, err := c.maintain(id, "Service Maintenance Mode", "service")
+	if err != nil {
+		return err
+	}
+	if check == nil {
+		deleteCheck(s.now, id)
+	} else {
+		setCheck(s.now, check)
+	}
+	return nil
 }
 
 // nodeMaintenance is PUT /v1/agent/maintenance.

@@ -371,3 +371,9 @@ func (v View) lease(subject []byte) (*record.Lease, error) {
 	_, err := keys.Read(v, keys.LeaseKey(subject), l)
 	return l, err
 }
+
+// Held calls fn for each key that a session holds. The key is valid during the call.
+func (v View) Held(session string, fn func(key []byte) error) error {
+	prefix := keys.HeldKeys(session)
+	return v.ScanKeys(prefix, nil, func(stored []byte) error { return fn(stored[len(prefix):]) })
+}
