@@ -7,7 +7,7 @@ LDFLAGS     := -s -w -X main.version=$(VERSION)
 TAGS        := hashicorpmetrics
 FUZZTIME    ?= 30s
 LINT        := v2.15.0
-SOURCES     := $(shell find . -name '*.go' -not -path './.cluster/*') go.mod go.sum
+SOURCES     := $(shell find . -name '*.go' -not -path './.cluster/*') $(wildcard api/ui/pages/* api/ui/assets/*) go.mod go.sum
 
 # The cluster tests of `make test`: forming, reading everywhere, losing all nodes, membership.
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)

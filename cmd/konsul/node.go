@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/dns"
+	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/audit"
 	"github.com/neogan74/konsul/internal/backup"
@@ -42,6 +43,7 @@ type node struct {
 	store    *raftstore.Store
 	cluster  *cluster.Manager
 	api      *api.Server
+	console  *ui.Console
 	http     *http.Server
 	dns      *dns.Server // nil without DNS
 	audit    *audit.Log  // nil without audit.file
@@ -109,7 +111,9 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 		return n, err
 	}
 	// 7. Serve the API before forming or joining a cluster, because nodes find each other through it.
+	n.console = ui.New(api.NodeOf(n.store), consul.Maintain)
 	n.api = api.New(n.apiConfig(metrics), n.store, n.cluster)
+	n.console.Start(n.api.Traffic)
 	n.http = n.api.HTTPServer()
 	limited := n.api.Limit(n.listener)
 	go func() {
@@ -166,6 +170,7 @@ func (n *node) stop(ctx context.Context) error {
 	if n.api != nil {
 		n.api.Drain()
 		n.api.Settle(ctx)
+		n.console.Close()
 	}
 	if n.dns != nil {
 		if err := n.dns.Close(ctx); err != nil {
@@ -312,7 +317,7 @@ func (n *node) apiConfig(metrics *prometheus.Registry) api.Config {
 		ACL: n.cfg.ACL.Enabled, MetricsPublic: n.cfg.Metrics.Public,
 		Version: programVersion(), PersistenceType: config.TypeMemory,
 		Data: n.dataConfig(), MaxConnections: maxConnections(), AllowedHosts: n.allowedHosts(),
-		Surfaces: []api.Surface{consul.Surface(consul.Config{
+		Surfaces: []api.Surface{n.console.Surface(), consul.Surface(consul.Config{
 			Datacenter: n.cfg.Datacenter, MinSessionTTL: n.cfg.SessionTTLMin, Version: programVersion(), RegistrationWait: 10 * time.Second,
 		})},
 		Warnings: n.warnings, Trouble: n.trouble, Audit: n.audit,

@@ -1,0 +1,84 @@
+// Shows the changes of keys as they happen. Names and values only ever become text nodes.
+
+const [rows, state, filter, pause] = ['changes', 'state', 'filter', 'pause'].map(id => document.getElementById(id));
+const maxRows = 500;
+const maxText = 200;
+
+// A stream can end within an index. The next one repeats that index, and skips the events that were seen.
+let index = Number(rows.dataset.from) + 1;
+let seen = 0;
+let source, timer;
+let paused = false;
+
+const hex = (c, digits) => c.codePointAt(0).toString(16).padStart(digits, '0');
+
+function readable(text, encoding) {
+  const start = text.slice(0, maxText);
+  const shown = encoding
+    ? atob(start).replace(/[^ -~]/g, c => `\\x${hex(c, 2)}`)
+    : JSON.stringify(start).slice(1, -1).replaceAll('\\"', '"').replace(/\p{C}/gu, c => `\\u${hex(c, 4)}`);
+  return text.length > maxText ? `${shown}…` : shown;
+}
+
+function applyFilter(row) {
+  row.hidden = !row.textContent.toLowerCase().includes(filter.value.toLowerCase());
+}
+
+function add(kind, e) {
+  const key = e.key_encoding ? atob(e.key).replace(/./gs, c => `%${hex(c, 2)}`) : encodeURIComponent(e.key);
+  const link = Object.assign(document.createElement('a'), {href: `/ui/keys/history?key=${key}`, textContent: readable(e.key, e.key_encoding)});
+  const badge = Object.assign(document.createElement('span'), {className: kind === 'put' ? 'badge good' : 'badge bad', textContent: kind});
+  const row = rows.insertRow(0);
+  for (const part of [e.modify_index, badge, link, readable(e.value ?? '', e.encoding)]) row.insertCell().append(part);
+  applyFilter(row);
+  rows.rows[maxRows]?.remove();
+}
+
+function stop(why) {
+  source?.close();
+  clearTimeout(timer);
+  state.textContent = why;
+}
+
+// failure returns the API's error, which an EventSource does not show if the request was refused.
+async function failure(event, url) {
+  if (event.data) return JSON.parse(event.data);
+  const answer = await fetch(url, {signal: AbortSignal.timeout(5000)});
+  return answer.ok ? answer.body.cancel() : answer.json();
+}
+
+async function reconnect(event) {
+  stop('The connection is lost. Connecting again.');
+  const e = await failure(event, source.url).catch(() => null);
+  if (paused || event.target !== source) return;
+  if (['compacted', 'reset', 'forbidden', 'unauthenticated', 'bad_request'].includes(e?.code)) {
+    stop(`The stream has ended: ${e.error}. Choose Watch to begin again.`);
+  } else {
+    timer = setTimeout(connect, 1000);
+  }
+}
+
+function connect() {
+  let skip = seen;
+  const change = event => {
+    const e = JSON.parse(event.data);
+    if (e.modify_index !== index) [index, seen, skip] = [e.modify_index, 0, 0];
+    if (skip-- > 0) return;
+    seen++;
+    add(event.type, e);
+  };
+  source = new EventSource(`/ui/activity/events?prefix=${rows.dataset.prefix}&from=${index - 1}`);
+  source.addEventListener('put', change);
+  source.addEventListener('delete', change);
+  source.onopen = () => { state.textContent = 'Live. Changes appear below, the newest first.'; };
+  source.onerror = reconnect;
+}
+
+pause.onclick = () => {
+  paused = !paused;
+  pause.textContent = paused ? 'Resume' : 'Pause';
+  if (paused) stop('Paused. The stream resumes where it stopped.');
+  else connect();
+};
+filter.oninput = () => [...rows.rows].forEach(applyFilter);
+connect();

@@ -1,0 +1,77 @@
+// Sends forms without leaving the page, so that no failure loses input, and refreshes the overview.
+
+const newID = () => crypto.getRandomValues(new Uint32Array(4)).join('-');
+const flash = document.getElementById('flash');
+let pageID = newID();
+let unsaved = false;
+
+// parse reads HTML that the node's templates have made.
+const parse = html => new DOMParser().parseFromString(html, 'text/html').body;
+
+const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
+
+function show(form, ...nodes) {
+  form.querySelector('.result')?.remove();
+  const result = form.appendChild(element('div', {className: 'result', role: 'alert', tabIndex: -1}));
+  result.append(...nodes);
+  result.focus();
+}
+
+async function send(form) {
+  const slow = form.action.includes('/ui/backups/');
+  const answer = await fetch(form.action, {
+    method: 'POST',
+    headers: {'X-Konsul-Form': pageID},
+    body: new URLSearchParams(new FormData(form)),
+    signal: AbortSignal.timeout(slow ? 3600_000 : 60_000),
+  });
+  const text = await answer.text();
+  const next = answer.headers.get('X-Konsul-Next');
+  if (!next) return show(form, ...parse(text).childNodes);
+  [unsaved, pageID] = [false, newID()];
+  sessionStorage.setItem('flash', text);
+  if ('stay' in form.dataset) location.reload();
+  else location.assign(next);
+}
+
+addEventListener('submit', async event => {
+  const form = event.target;
+  if (form.method !== 'post') return;
+  event.preventDefault();
+  if (form.ariaBusy) return;
+  form.ariaBusy = 'true';
+  flash.textContent = '';
+  try {
+    await send(form);
+  } catch {
+    show(form, element('p', {
+      className: 'notice bad',
+      textContent: 'The node did not answer. The change may or may not have been applied. Your input is still here: send it again when the node is back.',
+    }));
+  }
+  form.ariaBusy = null;
+});
+
+addEventListener('input', event => { unsaved ||= Boolean(event.target.closest('[data-guard]')); });
+addEventListener('beforeunload', event => { if (unsaved) event.preventDefault(); });
+
+async function refresh() {
+  const live = document.getElementById('live');
+  const inUse = live.contains(document.activeElement) || !getSelection().isCollapsed;
+  if (document.hidden || inUse || !document.getElementById('refresh').checked) return;
+  try {
+    const answer = await fetch(location.href, {signal: AbortSignal.timeout(4500)});
+    const scrolled = live.querySelector('.table').scrollLeft;
+    live.replaceChildren(...parse(await answer.text()).querySelector('#live').childNodes);
+    live.querySelector('.table').scrollLeft = scrolled;
+  } catch {
+    live.querySelector('.notice').replaceWith(element('p', {
+      className: 'notice bad',
+      textContent: 'This page could not be refreshed and is out of date. Reload it, or open another node.',
+    }));
+  }
+}
+
+if (document.getElementById('live')) setInterval(refresh, 5000);
+flash.textContent = sessionStorage.getItem('flash');
+sessionStorage.removeItem('flash');

@@ -1,0 +1,95 @@
+package ui
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// Bounds of a diff.
+const (
+	diffLines   = 200 // of each side, from the first difference on
+	diffWidth   = 500 // characters of a line
+	diffContext = 3
+)
+
+// line is a line of a diff. Kind is "ins", "del", "same" or "note".
+type line struct{ Kind, Text string }
+
+// diff compares two values by lines, in hex if one is binary.
+func diff(before, after []byte) []line {
+	if bytes.Equal(before, after) {
+		return []line{{"note", "No difference in the value."}}
+	}
+	format := formatOf(after)
+	if formatOf(before) == "hex" {
+		format = "hex"
+	}
+	a, b := encode(before, format), encode(after, format)
+	from := diffStart(a, b)
+	as, moreA := firstLines(a[from:])
+	bs, moreB := firstLines(b[from:])
+	lines := align(as, bs)
+	if from > 0 {
+		lines = slices.Insert(lines, 0, line{"note", "…"})
+	}
+	if moreA || moreB {
+		lines = append(lines, line{"note", "… The rest is not compared."})
+	}
+	return lines
+}
+
+// diffStart returns the offset of the line that is diffContext lines before the first difference.
+func diffStart(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	for i := 0; i <= diffContext && n >= 0; i++ {
+		n = strings.LastIndexByte(a[:n], '\n')
+	}
+	return n + 1
+}
+
+func firstLines(s string) (lines []string, more bool) {
+	for l := range strings.Lines(s) {
+		if len(lines) == diffLines {
+			return lines, true
+		}
+		lines = append(lines, l)
+	}
+	return lines, false
+}
+
+// align marks the lines that are not in the longest common subsequence.
+func align(a, b []string) (lines []line) {
+	var common [diffLines + 1][diffLines + 1]uint8
+	for i := range slices.Backward(a) {
+		for j := range slices.Backward(b) {
+			common[i][j] = max(common[i+1][j], common[i][j+1])
+			if a[i] == b[j] {
+				common[i][j] = common[i+1][j+1] + 1
+			}
+		}
+	}
+	for i, j := 0, 0; i < len(a) || j < len(b); {
+		switch {
+		case i < len(a) && j < len(b) && a[i] == b[j]:
+			lines, i, j = append(lines, lineOf("same", a[i])), i+1, j+1
+		case j == len(b) || i < len(a) && common[i+1][j] >= common[i][j+1]:
+			lines, i = append(lines, lineOf("del", a[i])), i+1
+		default:
+			lines, j = append(lines, lineOf("ins", b[j])), j+1
+		}
+	}
+	return lines
+}
+
+func lineOf(kind, text string) line {
+	text = strings.ReplaceAll(strings.TrimSuffix(text, "\n"), "\r", "␍")
+	if utf8.RuneCountInString(text) > diffWidth {
+		text = fmt.Sprintf("%.*s…", diffWidth, text)
+	}
+	return line{kind, text}
+}

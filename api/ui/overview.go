@@ -1,0 +1,70 @@
+package ui
+
+import (
+	"cmp"
+	"net/http"
+	"strings"
+
+	"github.com/neogan74/konsul/client"
+)
+
+type health struct {
+	Reason      string
+	Warnings    []string
+	Persistence client.PersistenceHealth
+}
+
+type member struct {
+	client.Peer
+	Lag uint64
+	URL string
+}
+
+// problem is something that is wrong, and a command that helps.
+type problem struct{ Text, Command string }
+
+func overviewPage(c *call) error {
+	var s client.Status
+	var h health
+	if err := cmp.Or(c.ask(http.MethodGet, "/cluster/status", nil, &s), c.ask(http.MethodGet, "/health", nil, &h)); err != nil {
+		return err
+	}
+	members := make([]member, len(s.Peers))
+	var newest uint64
+	for _, p := range s.Peers {
+		newest = max(newest, p.AppliedIndex)
+	}
+	for i, p := range s.Peers {
+		members[i] = member{p, newest - p.AppliedIndex, urlOf(p)}
+	}
+	return c.page("overview", "Overview", data{"Status": s, "Data": h.Persistence, "Members": members, "Problems": problems(s, h), "Charts": c.ui.samples.charts()})
+}
+
+func urlOf(p client.Peer) string {
+	if strings.HasPrefix(p.APIAddress, "https://") {
+		return p.APIAddress
+	}
+	return "http://" + p.APIAddress
+}
+
+func problems(s client.Status, h health) (all []problem) {
+	if s.LeaderID == "" {
+		all = append(all, problem{"There is no leader, so writes fail. Start a majority of the nodes. Only if they are lost for good, see:", "konsul cluster recover --help"})
+	} else if h.Reason != "" {
+		all = append(all, problem{Text: "This node is not healthy: " + h.Reason})
+	}
+	for _, p := range s.Peers {
+		switch {
+		case p.LastContactMS < 0:
+			all = append(all, problem{"Node " + p.ID + " does not answer. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
+		case p.DiskFull:
+			all = append(all, problem{"The disk of node " + p.ID + " is full. Add space, or delete keys and compact:", "curl -X POST " + urlOf(p) + "/admin/compact"})
+		case !p.Healthy:
+			all = append(all, problem{"Node " + p.ID + " has no contact with a leader. Check its network, and what it sees:", "konsul cluster status --http-addr " + p.APIAddress})
+		}
+	}
+	for _, w := range h.Warnings {
+		all = append(all, problem{Text: w})
+	}
+	return all
+}

@@ -1,0 +1,108 @@
+package ui
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+func invisible(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
+
+// quote returns a name as pages show it: as a Go string literal if a part of it would be invisible.
+func quote(s string) string {
+	if strings.ContainsFunc(s, invisible) || strings.HasPrefix(s, `"`) || strings.TrimSpace(s) != s {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
+// unquote is the inverse of quote, for names that a user types.
+func unquote(s string) string {
+	if plain, err := strconv.Unquote(s); err == nil && s[0] == '"' {
+		return plain
+	}
+	return s
+}
+
+// formatOf returns the format in which a value passes through a textarea unchanged.
+func formatOf(value []byte) string {
+	s := string(value)
+	lf := strings.ReplaceAll(s, "\r\n", "\n")
+	switch {
+	case !utf8.Valid(value), strings.ContainsFunc(lf, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }):
+		return "hex"
+	case lf != s && strings.ReplaceAll(lf, "\n", "\r\n") != s:
+		return "hex"
+	case lf != s:
+		return "crlf"
+	case json.Valid(value) && strings.ContainsAny(s, "{["):
+		return "json"
+	}
+	return "text"
+}
+
+func encode(value []byte, format string) string {
+	if format != "hex" {
+		return string(value)
+	}
+	var b []byte
+	for line := range slices.Chunk(value, 16) {
+		b = fmt.Appendf(b, "% x\n", line)
+	}
+	return string(b)
+}
+
+func decode(text, format string) ([]byte, error) {
+	text = strings.ReplaceAll(text, "\r\n", "\n")
+	switch format {
+	case "hex":
+		b, err := hex.DecodeString(strings.NewReplacer(" ", "", "\n", "", "\t", "").Replace(text))
+		if err != nil {
+			return nil, refuse("the value is not hex: write each byte as two digits, such as 0a ff")
+		}
+		return b, nil
+	case "crlf":
+		text = strings.ReplaceAll(text, "\n", "\r\n")
+	case "json":
+		if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(text), new(json.RawMessage))); ok {
+			return nil, refuse("the text is not JSON: line %d: %v", 1+strings.Count(text[:bad.Offset], "\n"), bad)
+		}
+	}
+	return []byte(text), nil
+}
+
+func size(n int64) string {
+	switch {
+	case n >= 1<<30:
+		return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+	case n >= 1<<20:
+		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	case n >= 1<<10:
+		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
+	}
+	return fmt.Sprintf("%d B", n)
+}
+
+// round rounds up to seconds, and to at least one.
+func round(d time.Duration) string {
+	return max((d + time.Second - 1).Truncate(time.Second), time.Second).String()
+}
+
+func ago(t time.Time) string {
+	if t.IsZero() {
+		return "time unknown"
+	}
+	return "about " + round(time.Since(t)) + " ago"
+}
+
+func indented(v any) (string, error) {
+	b, err := json.MarshalIndent(v, "", "  ")
+	return string(b), err
+}

@@ -1,0 +1,142 @@
+package ui
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/audit"
+)
+
+func serve(t *testing.T, cfg api.Config) (*apitest.Server, *apitest.Local, *Console) {
+	t.Helper()
+	l := apitest.NewLocal(t)
+	u := New(l, nil)
+	cfg.Surfaces = []api.Surface{u.Surface()}
+	return apitest.Start(t, cfg, l, nil), l, u
+}
+
+func post(s *apitest.Server, target, form string, header ...string) *apitest.Answer {
+	return s.Do(http.MethodPost, "/ui"+target, form, append([]string{formHeader, "page"}, header...)...)
+}
+
+func cookieFor(t *testing.T, s *apitest.Server, secret string) string {
+	t.Helper()
+	c, err := http.ParseSetCookie(post(s, "/sign-in", "secret="+url.QueryEscape(secret)).Want(200).Header.Get("Set-Cookie"))
+	require.NoError(t, err)
+	require.True(t, c.HttpOnly && c.SameSite == http.SameSiteStrictMode)
+	require.NotContains(t, c.Value, secret)
+	return c.Name + "=" + c.Value
+}
+
+func TestEveryRouteNeedsATokenThatAllowsIt(t *testing.T) {
+	s, l, u := serve(t, api.Config{ACL: true})
+	secret, _ := l.Token(t, `{}`, 0)
+	cookie := cookieFor(t, s, secret)
+	for _, e := range u.endpoints() {
+		if slices.Contains([]string{"", "/assets/{file}", "/sign-in", "/sign-out"}, e.Pattern) {
+			continue
+		}
+		target := "/ui" + e.Pattern + "?key=k&name=n&id=i&prefix=p/&confirm=p/&rules={}&token=t&resource=keys&level=read"
+		a := s.Do(e.Method, target, "", formHeader, "page")
+		require.Equal(t, 401, a.Status, e.Pattern)
+		require.Contains(t, a.Header.Get("Content-Security-Policy"), "default-src 'none'")
+		if e.Pattern != "/access" {
+			require.Equal(t, 403, s.Do(e.Method, target, "", formHeader, "page", "Cookie", cookie).Status, e.Pattern)
+		}
+	}
+}
+
+func TestTheCookieIsOnlyForTheConsolesOwnPages(t *testing.T) {
+	s, l, _ := serve(t, api.Config{ACL: true})
+	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	cookie := cookieFor(t, s, secret)
+	s.Get("/kv", "Cookie", cookie).Want(401)
+	require.Equal(t, 403, s.Do(http.MethodPost, "/ui/keys/save", "key=k", "Cookie", cookie).Status)
+	require.Equal(t, 403, post(s, "/keys/save", "key=k", "Cookie", cookie, "Origin", "http://other.test").Status)
+	s.Get("/kv/k", "X-Konsul-Token", secret).Want(404)
+	post(s, "/keys/save", "key=k", "Cookie", cookie).Want(200)
+	post(s, "/sign-out", "", "Cookie", cookie).Want(200)
+	require.Equal(t, 401, s.Get("/ui/keys", "Cookie", cookie).Status)
+}
+
+func TestAFormIsAuditedOnceWithItsToken(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "audit")
+	log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+	s, l, _ := serve(t, api.Config{ACL: true, Audit: log})
+	secret, id := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	post(s, "/keys/save", "key=k", "Cookie", cookieFor(t, s, secret)).Want(200)
+	s.HTTP.Close()
+	log.Close()
+	b, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.Regexp(t, `^.*"token":"`+id+`","client":"127.0.0.1","method":"PUT".*"what":\["k"\].*\n$`, string(b))
+}
+
+func TestAFormThatIsSentAgainIsAppliedOnce(t *testing.T) {
+	s, _, _ := serve(t, api.Config{})
+	post(s, "/keys/save", "key=k&value=1").Want(200)
+	post(s, "/keys/save", "key=k&value=1").Want(200)
+	require.Equal(t, 409, post(s, "/keys/save", "key=k&value=2").Status)
+	require.Len(t, s.Get("/kv/k?history").Object()["versions"], 1)
+}
+
+func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
+	s, l, _ := serve(t, api.Config{ACL: true})
+	owner, _ := l.Token(t, `{"keys":{"":"write"},"sessions":"write"}`, 0)
+	id := s.Post("/sessions", "{}", "X-Konsul-Token", owner).Want(201).String("id")
+	for _, key := range []string{"public", "private"} {
+		s.Put("/kv/"+key+"?acquire="+id, "v", "X-Konsul-Token", owner).Want(200)
+	}
+	reader, _ := l.Token(t, `{"keys":{"public":"read"},"sessions":"read"}`, 0)
+	for _, target := range []string{"/ui/sessions", "/ui/keys/key?key=public"} {
+		page := string(s.Get(target, "Cookie", cookieFor(t, s, reader)).Want(200).Body)
+		require.Contains(t, page, "public")
+		require.NotContains(t, page, "private")
+		require.NotContains(t, page, id)
+	}
+}
+
+func TestTenThousandServices(t *testing.T) {
+	s, l, _ := serve(t, api.Config{})
+	for i := range 10_000 {
+		l.Apply0(&command.ServiceSet{Name: fmt.Sprintf("s%04d", i), Id: "a", Node: "n", Address: "a", Port: 1}, command.Type_TYPE_SERVICE_SET)
+	}
+	begin := time.Now()
+	page := string(s.Get("/ui/services?skip=9800").Want(200).Body)
+	t.Log(time.Since(begin), len(page), "bytes")
+	require.Equal(t, pageSize, strings.Count(page, "name=s98"))
+	require.Contains(t, page, "?skip=9900")
+	require.Less(t, len(page), 50_000)
+}
+
+func TestPagesOfKeysAndVersionsLeaveNothingOut(t *testing.T) {
+	s, _, _ := serve(t, api.Config{})
+	for i := range pageSize + 1 {
+		s.Put(fmt.Sprintf("/kv/%%ff%d/k", i), "v").Want(200)
+		s.Put("/kv/k", fmt.Sprint(i)).Want(200)
+	}
+	for target, item := range map[string]string{"/ui/keys": `class="folder"`, "/ui/keys/history?key=k": "<ins>"} {
+		n := 0
+		for next := []string{"", target}; next != nil; {
+			page := string(s.Get(html.UnescapeString(next[1])).Want(200).Body)
+			n, next = n+strings.Count(page, item), regexp.MustCompile(`href="([^"]+)">Next page`).FindStringSubmatch(page)
+		}
+		require.Equal(t, pageSize+1, n, target)
+	}
+}
