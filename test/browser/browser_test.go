@@ -1,0 +1,181 @@
+//go:build browser
+
+// Package browser tests the console in Chromium, on three real nodes.
+package browser
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+const patience = 90 * time.Second
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+// console is a browser on one node of a cluster, and a client that sets up and checks the data.
+type console struct {
+	*testing.T
+	tab     context.Context
+	cluster *harness.Cluster
+	node    *harness.Node
+	api     *client.Client
+}
+
+// start starts a cluster and a browser. With a secret, tokens are on.
+func start(t *testing.T, secret string) *console {
+	t.Helper()
+	env := map[string]string{}
+	if secret != "" {
+		file := filepath.Join(t.TempDir(), "token")
+		require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
+		env["KONSUL_ACL_ENABLED"], env["KONSUL_ACL_BOOTSTRAP_TOKEN_FILE"] = "true", file
+		env["KONSUL_TLS_CLUSTER_KEY_FILE"] = harness.ClusterSecret(t)
+	}
+	cluster := harness.New(t, harness.Options{Nodes: 3, Env: env})
+	for _, n := range cluster.Nodes {
+		n.SetEnv("KONSUL_RAFT_NODE_ID", n.Name)
+		n.Start()
+	}
+	c := &console{T: t, tab: newTab(t), cluster: cluster, node: cluster.Nodes[0]}
+	cluster.WaitReady(patience)
+	var err error
+	c.api, err = client.New(client.Config{Addresses: strings.Split(cluster.Addresses(), ","), Token: secret, AutoIdempotency: true, RetryTimeout: patience})
+	require.NoError(t, err)
+	c.eventually("the first read", func() error { _, err := c.api.Services(t.Context()); return err })
+	return c
+}
+
+func newTab(t *testing.T) context.Context {
+	t.Helper()
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(patience),
+		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.*"))
+	browser, stop := chromedp.NewExecAllocator(context.Background(), options...)
+	t.Cleanup(stop)
+	tab, closeTab := chromedp.NewContext(browser)
+	t.Cleanup(closeTab)
+	require.NoError(t, chromedp.Do(tab, chromedp.EmulateViewport(1200, 760)), "starting chromium")
+	return tab
+}
+
+// step runs a subtest. Steps share the browser, so none runs after a failure.
+func (c *console) step(name string, fn func(*console)) {
+	if !c.Run(name, func(t *testing.T) { sub := *c; sub.T = t; fn(&sub) }) {
+		c.FailNow()
+	}
+}
+
+func (c *console) eventually(what string, fn func() error) {
+	c.Helper()
+	harness.Eventually(c.T, patience, what, fn)
+}
+
+func run[T any](c *console, a chromedp.Action[T]) (T, error) {
+	ctx, cancel := context.WithTimeout(c.tab, patience/3)
+	defer cancel()
+	return chromedp.Run(ctx, a)
+}
+
+// try runs the body of a function in the loaded page; its arguments are a and b.
+func (c *console) try(body string, args ...string) (string, error) {
+	list, _ := json.Marshal(append(args, ""))
+	return run(c, chromedp.Evaluate[string](fmt.Sprintf(`(async (a, b) => {
+		if (document.readyState != 'complete' || window.left) throw 'loading';
+		const $ = s => document.querySelector(s), all = s => [...document.querySelectorAll(s)];
+		%s})(...%s).then(String)`, body, list), chromedp.EvalAwaitPromise))
+}
+
+// js repeats try until it throws nothing.
+func (c *console) js(body string, args ...string) (result string) {
+	c.Helper()
+	c.eventually(fmt.Sprintf("%s %.100q", body, args), func() (err error) { result, err = c.try(body, args...); return err })
+	return result
+}
+
+// see waits for a text. It does what the page asks for after an election: reload, or send the form again.
+func (c *console) see(text string) {
+	c.Helper()
+	c.js(`const text = $('main').innerText;
+		if (text.includes(a)) return;
+		if (/Reload it, or use|this node's own data/.test(text)) { window.left = true; location.reload() }
+		if (text.includes('send it again')) { const form = $('.result').closest('form'); if (!form.ariaBusy) form.requestSubmit() }
+		throw Error(text.slice(0, 1500))`, text)
+}
+
+// open loads a page until it has a text and is not stale.
+func (c *console) open(page, text string) {
+	c.Helper()
+	c.eventually(fmt.Sprintf("%.100s with %.100q", page, text), func() error {
+		if _, err := run(c, chromedp.Navigate("http://"+c.node.HTTP+"/ui/"+page)); err != nil {
+			return err
+		}
+		_, err := c.try(`const text = $('main').innerText;
+			if (!text.includes(a) || /Reload it, or use|this node's own data/.test(text)) throw Error(text.slice(0, 1500))`, text)
+		return err
+	})
+}
+
+// press activates the visible control with a text, by the keyboard.
+func (c *console) press(text string) {
+	c.Helper()
+	c.js(`const e = all('a, button, summary').findLast(e => e.innerText.trim() == a && e.checkVisibility());
+		e.focus();
+		if (document.activeElement != e) throw 'no focus';
+		window.left = Boolean(e.href || e.form?.method == 'get')`, text)
+	c.keys("\r")
+}
+
+func (c *console) keys(keys string) {
+	c.Helper()
+	c.ok(run(c, chromedp.KeyEvent(keys)))
+}
+
+func (c *console) fill(selector, value string) {
+	c.Helper()
+	c.js(`$(a).value = b; $(a).dispatchEvent(new Event('input', {bubbles: true}))`, selector, value)
+}
+
+// submit presses a button and waits for a text.
+func (c *console) submit(button, text string) {
+	c.Helper()
+	c.js(`$('#flash').textContent = ''`)
+	c.press(button)
+	c.see(text)
+}
+
+func (c *console) ok(_ any, err error) {
+	c.Helper()
+	require.NoError(c, err)
+}
+
+func (c *console) put(key, value string, options ...client.WriteOption) uint64 {
+	c.Helper()
+	r, err := c.api.Put(c.Context(), key, []byte(value), options...)
+	require.NoError(c, err)
+	return r.ModifyIndex
+}
+
+func (c *console) has(key, value string) client.Entry {
+	c.Helper()
+	e, err := c.api.Get(c.Context(), key)
+	require.NoError(c, err)
+	require.True(c, value == string(e.Value), "%.50q is %.100q, want %.100q", key, e.Value, value)
+	return e
+}
+
+func (c *console) lacks(key string) {
+	c.Helper()
+	_, err := c.api.Get(c.Context(), key)
+	require.ErrorIs(c, err, client.ErrNotFound)
+}

@@ -1,0 +1,141 @@
+//go:build browser
+
+package browser
+
+import (
+	"encoding/base64"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+func TestConsole(t *testing.T) {
+	c := start(t, "")
+	c.step("empty pages", emptyPages)
+	c.step("hostile keys", hostile)
+	c.step("editing", editing)
+	c.step("activity", activity)
+	c.step("services", services)
+	c.step("sessions", sessions)
+	c.step("overview", overview)
+	c.step("killed leader", killedLeader)
+}
+
+func TestConsoleWithTokens(t *testing.T) {
+	secret := strings.TrimSpace(harness.NewSecret())
+	c := start(t, secret)
+	c.open("access", "Secret of a token")
+	c.fill("[name=secret]", "wrong")
+	c.submit("Sign in", "Nothing was changed")
+	c.look("sign-in")
+	c.signIn(secret)
+	require.Equal(t, ",401", c.js(`const {status} = await fetch('/kv'); if (status >= 500) throw status; return [document.cookie, status]`))
+	c.step("backups", backups)
+	c.step("access", access)
+}
+
+func (c *console) signIn(secret string) {
+	c.open("sign-in", "Secret of a token")
+	c.fill("[name=secret]", secret)
+	c.submit("Sign in", "You are signed in")
+}
+
+func services(c *console) {
+	c.ok(c.api.Register(c.Context(), client.Service{Name: "db", Address: "10.0.0.9", Port: 5432}))
+	c.ok(c.api.Register(c.Context(), client.Service{
+		Name: "web", ID: "web-1", Address: "10.0.0.1", Port: 80, TTL: time.Hour, Tags: []string{"prod"},
+		Meta: map[string]string{"zone": "a"}, Checks: []client.CheckSpec{{TTL: time.Hour}},
+	}))
+	c.eventually("a report", func() error { return c.api.UpdateCheck(c.Context(), "web", "web-1", "ttl", "passing", markup) })
+	c.node = c.cluster.Nodes[2] // the client begins with the first
+	c.open("services", "2 found")
+	c.look("services")
+	c.fill("[name=q]", "zone=a")
+	c.submit("Search", "1 found")
+	c.submit("web", markup)
+	c.look("service")
+	healthy := func(want ...string) {
+		names, err := c.api.Services(c.Context(), client.Healthy())
+		require.NoError(c, err)
+		require.Equal(c, want, names)
+	}
+	c.submit("Take out of rotation", "Put back in rotation")
+	healthy("db")
+	c.submit("Put back in rotation", "Take out of rotation")
+	healthy("db", "web")
+	c.press("Deregister")
+	c.submit("Deregister web-1", "is deregistered")
+	healthy("db")
+}
+
+func sessions(c *console) {
+	s, err := c.api.CreateSession(c.Context(), client.SessionSpec{Name: "nightly report", TTL: time.Hour})
+	require.NoError(c, err)
+	held, err := c.api.Acquire(c.Context(), "jobs/nightly", nil, s.ID)
+	require.NoError(c, err)
+	c.open("keys/key?key=jobs/nightly", s.ID)
+	c.fill("textarea", "edited")
+	c.submit("Save", "The key is saved")
+	require.Equal(c, s.ID, c.has("jobs/nightly", "edited").Session)
+	c.open("sessions", "jobs/nightly")
+	require.Equal(c, fmt.Sprint(held.LockIndex), c.js(`return $('td:last-child').innerText`))
+	c.press("End this session")
+	c.look("sessions")
+	c.submit("End the session", "No sessions")
+	require.Empty(c, c.has("jobs/nightly", "edited").Session)
+}
+
+func backups(c *console) {
+	c.put("kept", "before")
+	c.open("backups", "No backups")
+	c.submit("Take a backup", "Restore this backup")
+	c.put("kept", "after")
+	fetch := `const r = await fetch($(a).href); if (!r.ok) throw r.status;
+		return btoa(String.fromCharCode(...new Uint8Array(await r.arrayBuffer())))`
+	file, err := os.ReadFile(filepath.Join(c.node.Dir, "backups", c.js(`return $('h2').innerText`)))
+	require.NoError(c, err)
+	require.Equal(c, base64.StdEncoding.EncodeToString(file), c.js(fetch, "section a"))
+	require.Equal(c, base64.StdEncoding.EncodeToString(file[:6]), c.js(fetch, "form a")[:8])
+	c.press("Restore this backup")
+	c.fill("[open] input", "wrong")
+	c.submit("Replace all data", "type the first eight")
+	c.has("kept", "after")
+	c.look("backups")
+	c.fill("[open] input", c.js(`return $('[open] code').innerText`))
+	c.submit("Replace all data", "The backup is restored")
+	c.has("kept", "before")
+}
+
+func access(c *console) {
+	c.put("app/a", "1")
+	c.put("hidden", "1")
+	c.open("access", "New policy")
+	c.press("New policy")
+	c.fill("#policy [name=name]", "app")
+	c.submit("Create the policy", "The policy is saved")
+	c.open("access", "New policy")
+	c.fill("#token [name=policies]", "app")
+	c.submit("Create a token", "shown only once")
+	c.look("access")
+	secret := c.js(`return $('#secret').innerText`)
+	c.submit("Sign out", "You are signed out")
+	c.open("keys", "Secret of a token")
+	c.signIn(secret)
+	c.open("keys", "app/")
+	require.Equal(c, "app/", c.js(`return $('.tree').innerText.trim()`))
+	c.open("keys/key?key=hidden", "does not allow it")
+	c.look("error")
+	c.open("access", "Your rules from app")
+	c.fill("#check [name=name]", "app/a")
+	c.submit("Check", "Allowed")
+	c.fill("#check [name=level]", "write")
+	c.submit("Check", "Denied")
+}

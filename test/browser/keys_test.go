@@ -1,0 +1,147 @@
+//go:build browser
+
+package browser
+
+import (
+	"fmt"
+	"math"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/client"
+)
+
+func editing(c *console) {
+	config := func(pool int) string { return fmt.Sprintf("{\n  \"host\": \"db.internal\",\n  \"pool\": %d\n}", pool) }
+	c.put("shop/flags/checkout", "on")
+	c.open("keys?prefix=shop/", "flags/")
+	c.submit("New key", "Flags")
+	c.fill("[name=name]", "shop/database")
+	c.fill("select", "json")
+	c.fill("textarea", "{\n,")
+	c.submit("Save", "not JSON: line 2")
+	c.fill("textarea", config(10))
+	c.submit("Save", "The key is saved")
+	first := c.has("shop/database", config(10)).ModifyIndex
+
+	c.open("keys/key?key=shop/database", "Flags")
+	c.put("shop/database", config(20))
+	c.fill("textarea", config(50))
+	c.submit("Save", "another client has written")
+	c.has("shop/database", config(20))
+	c.look("conflict")
+	c.js(`$('[name=replace]').click()`)
+	c.submit("Save", "The key is saved")
+	c.has("shop/database", config(50))
+
+	c.open("keys/history?key=shop/database", "Bring back")
+	require.Equal(c, `  "pool": 20,  "pool": 50`, c.js(`return [$('del').textContent, $('ins').textContent]`))
+	c.look("history")
+	c.submit("Bring back", "is back")
+	c.has("shop/database", config(10))
+	deleting(c, first)
+}
+
+func deleting(c *console, before uint64) {
+	c.open("keys/key?key=shop/database", "Flags")
+	c.press("Delete this key")
+	c.submit("Delete the key", "The key is deleted")
+	c.lacks("shop/database")
+	c.open("keys?prefix=shop/", "flags/")
+	c.press("Delete this folder")
+	c.fill("[name=confirm]", "sho")
+	c.submit("Delete the folder", "type its name")
+	c.has("shop/flags/checkout", "on")
+	c.fill("[name=confirm]", "shop/")
+	c.submit("Delete the folder", "The folder is deleted")
+	c.lacks("shop/flags/checkout")
+	c.open("keys", "Prefix")
+	c.fill("[name=prefix]", "shop/")
+	c.fill("[name=at]", fmt.Sprint(before))
+	c.submit("Search", "database")
+	c.look("past")
+	c.submit("database", "Flags")
+	require.Contains(c, c.js(`return $('textarea[readonly]').value`), `"pool": 10`)
+}
+
+const markup = "<img src=x onerror=window.hacked=1>"
+
+// hostile follows the link to each key, and saves it unchanged.
+func hostile(c *console) {
+	long := strings.Repeat("é", 2046)
+	for _, k := range []struct{ name, shown, value string }{
+		{markup, markup, "</textarea>" + markup},
+		{"a\x00b", `"a\x00b"`, "a\x00b"},
+		{"🙂 %2F+&#?", "🙂 %2F+&#?", "\n\n\ufeff🙂&amp;\u2028\n"},
+		{"\u202eabc\u200f", `"\u202eabc\u200f"`, "\r\na\r\nb"},
+		{"..", "..", "a\r\nb\nc\r"},
+		{"\xff\n", `"\xff\n"`, strings.Repeat("\xff\x00", 256<<10)},
+		{long, long, strings.Repeat(strings.Repeat("<", 63)+"\n", 8<<10)},
+	} {
+		key := "odd/" + k.name
+		index := c.put(key, k.value, client.Flags(math.MaxUint64), client.TTL(time.Hour))
+		c.open("keys?prefix=odd/", k.shown)
+		c.submit(k.shown, "Flags")
+		c.ranNothing()
+		c.submit("Save", "The key is saved")
+		e := c.has(key, k.value)
+		require.Greater(c, e.ModifyIndex, index)
+		require.Equal(c, uint64(math.MaxUint64), e.Flags)
+		require.Greater(c, e.ExpiresIn, 30*time.Minute)
+		c.open("keys/history?key="+url.QueryEscape(key), "No difference")
+		c.ranNothing()
+	}
+	c.look("long")
+	c.open("keys?prefix=odd/", markup)
+	c.look("keys")
+}
+
+func activity(c *console) {
+	from := c.put("live/before", "0")
+	c.put("live/"+markup, markup)
+	c.open(fmt.Sprint("activity?prefix=live/&from=", from), "Pause")
+	c.see(markup)
+	c.put("other", "1")
+	c.put("live/one", "1")
+	c.see("live/one")
+	c.submit("Pause", "Paused")
+	c.ok(c.api.Delete(c.Context(), "live/before"))
+	rows := `return all('#changes tr:not([hidden])').length`
+	require.Equal(c, "2", c.js(rows))
+	c.submit("Resume", "live/before")
+	require.Equal(c, "3", c.js(rows))
+	c.look("activity")
+	c.fill("#filter", "live/one")
+	require.Equal(c, "1", c.js(rows))
+}
+
+// killedLeader kills the leader during an edit: first while it serves the page, then while another node does.
+func killedLeader(c *console) {
+	c.put("edit", "old")
+	c.node = c.cluster.Leader()
+	c.open("keys/key?key=edit", "Flags")
+	c.fill("textarea", "first")
+	c.node.Kill9()
+	c.submit("Save", "The node did not answer")
+	c.has("edit", "old")
+	c.node.Start()
+	c.see("The key is saved")
+	c.has("edit", "first")
+
+	leader := c.cluster.Leader()
+	c.node = c.cluster.Other(leader)
+	c.open("keys/key?key=edit", "Flags")
+	c.fill("textarea", "second")
+	leader.Kill9()
+	c.submit("Save", "The key is saved")
+	c.has("edit", "second")
+	c.open("", "konsul cluster leave "+leader.Name)
+	c.cluster.Other(c.node).Kill9()
+	c.see("There is no leader")
+	c.look("trouble")
+	c.submit("Keys", "this node's own data")
+	c.see("edit")
+}

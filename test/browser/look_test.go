@@ -1,0 +1,73 @@
+//go:build browser
+
+package browser
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/require"
+)
+
+// look checks what every page must have, wide and narrow. With KONSUL_TEST_PICTURES it saves pictures there.
+func (c *console) look(name string) {
+	c.Helper()
+	for _, width := range []int64{375, 1200} {
+		c.ok(run(c, chromedp.EmulateViewport(width, 760)))
+		c.js(`if (innerWidth != a || document.documentElement.scrollWidth > innerWidth) throw Error('wider than the window')`, fmt.Sprint(width))
+		if dir := os.Getenv("KONSUL_TEST_PICTURES"); dir != "" {
+			c.pictures(filepath.Join(dir, fmt.Sprint(name, "-", width)))
+		}
+	}
+	require.Empty(c, c.js(`return all('input:not([type=hidden]), select, textarea').filter(e => !e.labels.length).map(e => e.outerHTML)`))
+	require.Empty(c, c.js(`return all('a, button, summary, th').filter(e => !e.textContent.trim()).map(e => e.outerHTML)`))
+	require.Equal(c, "1", c.js(`return all('main h1').length`))
+	c.ranNothing()
+}
+
+func (c *console) ranNothing() {
+	c.Helper()
+	require.Equal(c, "0,false", c.js(`return [all('main img, [onerror]').length, 'hacked' in window]`))
+}
+
+func (c *console) pictures(name string) {
+	for _, scheme := range []string{"dark", "light"} {
+		c.ok(chromedp.Call(c.tab, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+		}))
+		png, err := run(c, chromedp.FullScreenshot(100))
+		require.NoError(c, err)
+		require.NoError(c, os.WriteFile(name+"-"+scheme+".png", png, 0o600))
+	}
+}
+
+func emptyPages(c *console) {
+	for page, text := range map[string]string{"keys": "No keys", "services": "No services", "sessions": "No sessions", "backups": "No backups", "activity": "Pause"} {
+		c.open(page, text)
+		c.look("empty-" + page)
+	}
+	c.keys("\t\r")
+	c.js(`if (document.activeElement != $('main')) throw 'the first link does not skip to the content'`)
+}
+
+func overview(c *console) {
+	c.open("", "The cluster is healthy")
+	c.js(`if (all('td a').length != 3 || all('figure small')[0].innerText.match(/peak (.*)/)[1] == 0) throw 'no writes in the chart'`)
+	c.look("overview")
+	c.eventually("a load within 300 ms", func() error {
+		c.open("", "leader")
+		var ms, sent float64
+		c.ok(fmt.Sscan(c.js(`const [page] = performance.getEntriesByType('navigation'), parts = performance.getEntriesByType('resource');
+			if (!page.loadEventEnd || parts.some(p => !p.name.startsWith(origin))) throw 'not loaded, or from outside';
+			return page.loadEventEnd + ' ' + parts.reduce((n, p) => n + p.transferSize, page.transferSize)`), &ms, &sent))
+		c.Logf("first page: %.0f ms, %.0f bytes", ms, sent)
+		require.True(c, sent > 0 && sent < 150_000)
+		if ms > 300 {
+			return fmt.Errorf("%.0f ms", ms)
+		}
+		return nil
+	})
+}
