@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"reflect"
 	"strings"
 
 	"github.com/neogan74/konsul/client"
@@ -45,11 +46,17 @@ func setPolicy(c *call) error {
 		return err
 	}
 	target := "/acl/policies/" + url.PathEscape(c.get("name"))
-	if c.params.Has("new") && c.ask(http.MethodGet, target, nil, nil) == nil {
+	if c.params.Has("new") && hasOtherRules(c, target, rules) {
 		return refuse("policy %q exists: edit it, or choose another name", c.get("name"))
 	}
 	policy := data{"description": c.get("description"), "rules": json.RawMessage(rules)}
 	return c.done(c.askJSON(http.MethodPut, target, policy, nil), "/ui/access", "The policy is saved.")
+}
+
+// hasOtherRules reports whether a policy exists and differs. With equal rules, the form may have been sent again.
+func hasOtherRules(c *call, target string, rules []byte) bool {
+	var have, want client.Policy
+	return c.ask(http.MethodGet, target, nil, &have) == nil && (json.Unmarshal(rules, &want.Rules) != nil || !reflect.DeepEqual(have.Rules, want.Rules))
 }
 
 func createToken(c *call) error {

@@ -16,8 +16,9 @@ type health struct {
 
 type member struct {
 	client.Peer
-	Lag uint64
-	URL string
+	Lag    uint64
+	URL    string
+	Silent bool
 }
 
 // problem is something that is wrong, and a command that helps.
@@ -35,10 +36,13 @@ func overviewPage(c *call) error {
 		newest = max(newest, p.AppliedIndex)
 	}
 	for i, p := range s.Peers {
-		members[i] = member{p, newest - p.AppliedIndex, urlOf(p)}
+		members[i] = member{p, newest - p.AppliedIndex, urlOf(p), silent(p)}
 	}
 	return c.page("overview", "Overview", data{"Status": s, "Data": h.Persistence, "Members": members, "Problems": problems(s, h), "Charts": c.ui.samples.charts()})
 }
+
+// silent reports whether a node did not answer. One that answers has no last contact either while there is no leader.
+func silent(p client.Peer) bool { return p.LastContactMS < 0 && p.Version == "" }
 
 func urlOf(p client.Peer) string {
 	if strings.HasPrefix(p.APIAddress, "https://") {
@@ -55,11 +59,13 @@ func problems(s client.Status, h health) (all []problem) {
 	}
 	for _, p := range s.Peers {
 		switch {
-		case p.LastContactMS < 0:
+		case silent(p) && s.LeaderID == "": // it cannot be removed now
+			all = append(all, problem{Text: "Node " + p.ID + " does not answer. Start it, or check its network."})
+		case silent(p):
 			all = append(all, problem{"Node " + p.ID + " does not answer. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
 		case p.DiskFull:
 			all = append(all, problem{"The disk of node " + p.ID + " is full. Add space, or delete keys and compact:", "curl -X POST " + urlOf(p) + "/admin/compact"})
-		case !p.Healthy:
+		case !p.Healthy && s.LeaderID != "":
 			all = append(all, problem{"Node " + p.ID + " has no contact with a leader. Check its network, and what it sees:", "konsul cluster status --http-addr " + p.APIAddress})
 		}
 	}

@@ -140,3 +140,18 @@ func TestPagesOfKeysAndVersionsLeaveNothingOut(t *testing.T) {
 		require.Equal(t, pageSize+1, n, target)
 	}
 }
+
+func TestChangesOfPoliciesAndTokens(t *testing.T) {
+	s, l, _ := serve(t, api.Config{ACL: true})
+	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
+	secret, id := l.Token(t, `{"keys":{"":"read"}}`, 0)
+	cookie, user := cookieFor(t, s, admin), cookieFor(t, s, secret)
+	require.Equal(t, 400, post(s, "/access/policy?new", "rules={}&name="+id, "Cookie", cookie).Status)
+	s.Get("/ui/keys", "Cookie", user).Want(200)
+	post(s, "/access/policy", "rules={}&name="+id, "Cookie", cookie).Want(200)
+	require.Equal(t, 403, s.Get("/ui/keys", "Cookie", user).Status)
+	post(s, "/access/delete-token", "id="+id, "Cookie", cookie).Want(200)
+	require.Equal(t, 401, s.Get("/ui/keys", "Cookie", user).Status)
+	post(s, "/access/delete-policy", "id="+id, "Cookie", cookie).Want(200)
+	s.Get("/acl/policies/"+id, "X-Konsul-Token", admin).Want(404)
+}

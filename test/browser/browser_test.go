@@ -108,7 +108,7 @@ func (c *console) see(text string) {
 	c.Helper()
 	c.js(`const text = $('main').innerText;
 		if (text.includes(a)) return;
-		if (/Reload it, or use|this node's own data/.test(text)) { window.left = true; location.reload() }
+		if (!$('[aria-busy], .result') && /Reload it, or use|this node's own data/.test(text)) { window.left = true; location.reload() }
 		if (text.includes('send it again')) { const form = $('.result').closest('form'); if (!form.ariaBusy) form.requestSubmit() }
 		throw Error(text.slice(0, 1500))`, text)
 }

@@ -34,7 +34,7 @@ func TestConsoleWithTokens(t *testing.T) {
 	c := start(t, secret)
 	c.open("access", "Secret of a token")
 	c.fill("[name=secret]", "wrong")
-	c.submit("Sign in", "Nothing was changed")
+	c.submit("Sign in", "Nothing was changed:")
 	c.look("sign-in")
 	c.signIn(secret)
 	require.Equal(t, ",401", c.js(`const {status} = await fetch('/kv'); if (status >= 500) throw status; return [document.cookie, status]`))

@@ -141,6 +141,7 @@ func killedLeader(c *console) {
 	c.open("", "konsul cluster leave "+leader.Name)
 	c.cluster.Other(c.node).Kill9()
 	c.see("There is no leader")
+	require.NotContains(c, c.js(`return $('main').innerText`), c.node.Name+" does not answer")
 	c.look("trouble")
 	c.submit("Keys", "this node's own data")
 	c.see("edit")

@@ -1,8 +1,7 @@
 // Sends forms without leaving the page, so that no failure loses input, and refreshes the overview.
 
-const newID = () => crypto.getRandomValues(new Uint32Array(4)).join('-');
+const pageID = crypto.getRandomValues(new Uint32Array(4)).join('-');
 const flash = document.getElementById('flash');
-let pageID = newID();
 let unsaved = false;
 
 // parse reads HTML that the node's templates have made.
@@ -11,9 +10,12 @@ const parse = html => new DOMParser().parseFromString(html, 'text/html').body;
 const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
 function show(form, ...nodes) {
+  form.ariaBusy = null;
+  const consent = form.querySelector('.result label:has(:checked)');
   form.querySelector('.result')?.remove();
   const result = form.appendChild(element('div', {className: 'result', role: 'alert', tabIndex: -1}));
   result.append(...nodes);
+  if (consent && !result.querySelector('input')) result.append(consent); // the next attempt must be the same request
   result.focus();
 }
 
@@ -28,7 +30,7 @@ async function send(form) {
   const text = await answer.text();
   const next = answer.headers.get('X-Konsul-Next');
   if (!next) return show(form, ...parse(text).childNodes);
-  [unsaved, pageID] = [false, newID()];
+  unsaved = false;
   sessionStorage.setItem('flash', text);
   if ('stay' in form.dataset) location.reload();
   else location.assign(next);
@@ -49,8 +51,10 @@ addEventListener('submit', async event => {
       textContent: 'The node did not answer. The change may or may not have been applied. Your input is still here: send it again when the node is back.',
     }));
   }
-  form.ariaBusy = null;
 });
+
+// A form that succeeded stays busy, so a page that the browser has kept must be loaded again.
+addEventListener('pageshow', event => { if (event.persisted) location.reload(); });
 
 addEventListener('input', event => { unsaved ||= Boolean(event.target.closest('[data-guard]')); });
 addEventListener('beforeunload', event => { if (unsaved) event.preventDefault(); });
