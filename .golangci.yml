@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [hashicorpmetrics, cluster, fault, programs]
+  build-tags: [hashicorpmetrics, cluster, fault, browser, programs]
 
 linters:
   default: none

@@ -13,7 +13,7 @@ SOURCES     := $(shell find . -name '*.go' -not -path './.cluster/*') $(wildcard
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)
 
 .DEFAULT_GOAL := help
-.PHONY: FORCE help build run test test-race test-cluster test-fault test-consul test-programs test-compose fuzz bench lint fmt proto cluster up down clean
+.PHONY: FORCE help build run test test-race test-cluster test-fault test-consul test-programs test-browser test-compose fuzz bench lint fmt proto cluster up down clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -51,6 +51,9 @@ test-programs: build bin/consul-template ## programs written for Consul, through
 
 bin/consul-template:
 	CGO_ENABLED=0 GOBIN=$(CURDIR)/bin $(GO) install -trimpath github.com/hashicorp/consul-template@v0.41.1
+
+test-browser: build ## the console in a real browser; needs chromium
+	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags browser -count=1 -timeout 20m ./test/browser
 
 test-compose: ## the docker-compose.yml as users get it; needs a Docker engine
 	deploy/test-compose.sh
