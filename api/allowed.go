@@ -201,8 +201,7 @@ func (c *call) waitAllowed(ctx context.Context, filters []fsm.Filter, after uint
 	end := func(err error) { ends <- err; cancel() }
 	go func() { end(c.waitAllowed(both, slices.Concat(filters[:i], filters[i+1:]), after)) }()
 	end(c.waitAllowedEvent(both, filters[i], after))
-	first := <-ends
-	<-ends
+	first, _ := <-ends, <-ends
 	return first
 }
 
