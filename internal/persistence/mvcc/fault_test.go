@@ -199,9 +199,7 @@ func TestDiskFull(t *testing.T) {
 		done <- nil
 	}()
 	waits := func() bool {
-		db.space.mu.Lock()
-		defer db.space.mu.Unlock()
-		return db.space.warned
+		return db.Waits() != nil
 	}
 	eventually(t, "applying waits for space", waits)
 	at := db.Published()

@@ -135,10 +135,7 @@ func (t *Tx) content(key []byte) (s content, found bool, err error) {
 	if t.u.err != nil {
 		return content{}, false, t.u.err
 	}
-	c := t.u.cell(key)
-	if c == nil {
-		c = t.u.newCell(key)
-	}
+	c := t.cell(key)
 	if c.tx == t.number {
 		return c.next, c.exists, nil
 	}

@@ -227,9 +227,7 @@ func TestWaitingForSpaceEndsWithTheEngine(t *testing.T) {
 		done <- db.space.wait(db, eng, 1<<60)
 	}()
 	eventually(t, "it waits for space", func() bool {
-		db.space.mu.Lock()
-		defer db.space.mu.Unlock()
-		return db.space.warned
+		return db.Waits() != nil
 	})
 	if _, err := db.Replace(t.Context(), bytes.NewReader(file)); err != nil {
 		t.Fatal(err)

@@ -3,9 +3,6 @@ package mvcc
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,7 +19,6 @@ type space struct {
 	mu     sync.Mutex
 	engine *engineDir
 	budget int64 // bytes that may be written before the next check of the disk
-	warned bool
 	// short is why wait blocks; nil if it does not.
 	short atomic.Pointer[error]
 }
@@ -118,7 +114,7 @@ func (s *space) wait(db *DB, eng *engineDir, n int64) error {
 			return nil
 		}
 		err := s.refill(eng, db.opts.Badger, n)
-		warn := err != nil && !s.warned
+		warn := err != nil && s.short.Load() == nil
 		s.waited(err)
 		s.mu.Unlock()
 		if err == nil {
@@ -143,7 +139,6 @@ func (s *space) wait(db *DB, eng *engineDir, n int64) error {
 
 // waited records whether a batch waits, and why. The caller holds mu.
 func (s *space) waited(err error) {
-	s.warned = err != nil
 	if err == nil {
 		s.short.Store(nil)
 		return
@@ -211,12 +206,8 @@ func classifyOpen(dir string, err error) error {
 	return fmt.Errorf("%w: %s: %w", ErrCorrupt, dir, err)
 }
 
-// Usage is what the engine's files take on disk, in bytes: blocks, not lengths, because Badger's logs are
-// sparse.
-type Usage struct{ SST, VLog, Mem int64 }
-
-// Total returns the sum.
-func (u Usage) Total() int64 { return u.SST + u.VLog + u.Mem }
+// Usage is what the engine's files take on disk.
+type Usage = badgerfiles.Usage
 
 // Usage adds up the files; all zero in memory.
 func (db *DB) Usage() (Usage, error) {
@@ -232,26 +223,5 @@ func (eng *engineDir) usage() (u Usage, err error) {
 	if eng.dir == "" {
 		return u, nil
 	}
-	entries, err := os.ReadDir(eng.dir)
-	if err != nil {
-		return u, err
-	}
-	for _, e := range entries {
-		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return u, err
-		}
-		switch filepath.Ext(e.Name()) {
-		case ".sst":
-			u.SST += filesys.FileUsage(info)
-		case ".vlog":
-			u.VLog += filesys.FileUsage(info)
-		case ".mem":
-			u.Mem += filesys.FileUsage(info)
-		}
-	}
-	return u, nil
+	return badgerfiles.UsageOf(eng.dir)
 }

@@ -25,15 +25,20 @@ type Tx struct {
 // Index returns the entry's index, which is the version of all it writes.
 func (t *Tx) Index() uint64 { return t.index }
 
+// cell returns the cell of a key, and creates it if needed.
+func (t *Tx) cell(key []byte) *cell {
+	if c := t.u.cell(key); c != nil {
+		return c
+	}
+	return t.u.newCell(key)
+}
+
 // Get reads a key: what this entry wrote, or the state before it. The value may be kept but not changed.
 func (t *Tx) Get(key []byte) (value []byte, found bool, err error) {
 	if t.u.err != nil {
 		return nil, false, t.u.err
 	}
-	c := t.u.cell(key)
-	if c == nil {
-		c = t.u.newCell(key)
-	}
+	c := t.cell(key)
 	if c.tx == t.number {
 		value, err = t.u.complete(c.key, c.next)
 		return value, c.exists, err
@@ -65,10 +70,7 @@ func (t *Tx) put(key []byte, next content, exists bool) {
 		t.u.Fail(fmt.Errorf("entry %d: stored key of %d bytes", t.index, len(key)))
 		return
 	}
-	c := t.u.cell(key)
-	if c == nil {
-		c = t.u.newCell(key)
-	}
+	c := t.cell(key)
 	if c.tx != t.number {
 		c.tx = t.number
 		t.touched = append(t.touched, c)

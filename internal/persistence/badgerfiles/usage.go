@@ -1,0 +1,43 @@
+package badgerfiles
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/neogan74/konsul/internal/filesys"
+)
+
+// Usage is what the engine's files take on disk, in bytes: blocks, not lengths, because Badger's logs are
+// sparse.
+type Usage struct{ SST, VLog, Mem int64 }
+
+// Total returns the sum.
+func (u Usage) Total() int64 { return u.SST + u.VLog + u.Mem }
+
+// UsageOf adds up Badger's files in dir.
+func UsageOf(dir string) (u Usage, err error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return u, err
+	}
+	for _, e := range entries {
+		info, err := e.Info()
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return u, err
+		}
+		switch filepath.Ext(e.Name()) {
+		case ".sst":
+			u.SST += filesys.FileUsage(info)
+		case ".vlog":
+			u.VLog += filesys.FileUsage(info)
+		case ".mem":
+			u.Mem += filesys.FileUsage(info)
+		}
+	}
+	return u, nil
+}
