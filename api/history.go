@@ -40,6 +40,9 @@ func (h keyHistory) serve(rr *readRequest) error {
 		return err
 	}
 	defer v.Close()
+	if err := h.take(maxVersionBytes); err != nil {
+		return err
+	}
 	page, next, err := h.page(v, int(cmp.Or(limit, defaultVersions)))
 	if err != nil {
 		return err
@@ -61,7 +64,7 @@ func (h keyHistory) page(v View, limit int) (page []version, next uint64, err er
 
 // newest returns the last change of the key up to v.
 func (h keyHistory) newest(v View) (version, error) {
-	kv, err := h.value(v)
+	kv, err := v.KV(h.key)
 	if errors.Is(err, mvcc.ErrKeyNotFound) {
 		index, err := v.DeletedAt(h.key)
 		return version{index: index}, err

@@ -28,12 +28,22 @@ func Relay(r *Request, req *http.Request) {
 	serveInner(r, r.w, req)
 }
 
-// Reserve waits until r may use n more bytes of memory.
-func Reserve(r *Request, n int) error { return r.take(n) }
+// Reserve claims n more bytes of memory for r. Only the first claim waits: requests that hold memory and wait for more
+// would block each other.
+func Reserve(r *Request, n int) error {
+	if r.claim.Held() == 0 {
+		return r.take(n)
+	}
+	r.claim.Owe(int64(n))
+	return nil
+}
 
 func serveInner(r *Request, w http.ResponseWriter, req *http.Request) {
 	r.release() // req takes its place
-	req = req.WithContext(context.WithValue(r.r.Context(), chi.RouteCtxKey, nil))
+	ctx, cancel := context.WithCancel(r.r.Context())
+	defer cancel()
+	defer context.AfterFunc(req.Context(), cancel)()
+	req = req.WithContext(context.WithValue(ctx, chi.RouteCtxKey, nil))
 	req.Host, req.RemoteAddr, req.TLS, req.ProtoMajor = r.r.Host, r.r.RemoteAddr, r.r.TLS, r.r.ProtoMajor
 	req.Header.Set("X-Request-Id", r.id[0])
 	if secretOf(req.Header) == "" {
@@ -59,7 +69,7 @@ func (w *recorder) Write(p []byte) (int, error) {
 	case size > maxInnerAnswer:
 		w.err = tooLarge("the data of this page", maxInnerAnswer)
 	case size > usualSize && w.err == nil:
-		w.err = w.outer.take(len(p))
+		w.err = Reserve(w.outer, len(p))
 	}
 	if w.err != nil {
 		return 0, w.err

@@ -40,7 +40,7 @@ type Endpoint struct {
 	Serve   func(r *Request) error
 	// Needs is what the token must allow, see On, OnNamed and OnEach.
 	Needs Need
-	// Reads: it changes nothing, although it is no GET.
+	// Reads: it changes nothing itself, although it is no GET. So it is not audited as a write.
 	Reads bool
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"reflect"
+	"strconv"
 	"strings"
 
 	"github.com/neogan74/konsul/client"
@@ -46,17 +47,21 @@ func setPolicy(c *call) error {
 		return err
 	}
 	target := "/acl/policies/" + url.PathEscape(c.get("name"))
-	if c.params.Has("new") && hasOtherRules(c, target, rules) {
-		return refuse("policy %q exists: edit it, or choose another name", c.get("name"))
+	if replacesUnseen(c, target, rules) {
+		return refuse("policy %q exists in a version that this form does not show: copy your input and reload the page", c.get("name"))
 	}
 	policy := data{"description": c.get("description"), "rules": json.RawMessage(rules)}
 	return c.done(c.askJSON(http.MethodPut, target, policy, nil), "/ui/access", "The policy is saved.")
 }
 
-// hasOtherRules reports whether a policy exists and differs. With equal rules, the form may have been sent again.
-func hasOtherRules(c *call, target string, rules []byte) bool {
+// replacesUnseen reports whether the form would replace a version of a policy that the user has not seen. If that is
+// equal to the form, the form may have been sent again.
+func replacesUnseen(c *call, target string, rules []byte) bool {
 	var have, want client.Policy
-	return c.ask(http.MethodGet, target, nil, &have) == nil && (json.Unmarshal(rules, &want.Rules) != nil || !reflect.DeepEqual(have.Rules, want.Rules))
+	if c.ask(http.MethodGet, target, nil, &have) != nil || strconv.FormatUint(have.ModifyIndex, 10) == cas(c) {
+		return false
+	}
+	return json.Unmarshal(rules, &want.Rules) != nil || !reflect.DeepEqual(have.Rules, want.Rules) || have.Description != c.get("description")
 }
 
 func createToken(c *call) error {

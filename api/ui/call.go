@@ -125,7 +125,8 @@ func (c *call) ask(method, target string, body []byte, out any, header ...string
 
 // relay answers with a stream of the API.
 func (c *call) relay(target string) error {
-	req, err := http.NewRequest(c.HTTP().Method, target, http.NoBody)
+	ctx := cmp.Or(c.ui.logins.of(c.HTTP()).active, c.HTTP().Context())
+	req, err := http.NewRequestWithContext(ctx, c.HTTP().Method, target, http.NoBody)
 	if err == nil {
 		api.Relay(c.Request, req)
 	}

@@ -2,16 +2,14 @@ package ui
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
 // Bounds of a diff.
 const (
 	diffLines   = 200 // of each side, from the first difference on
-	diffWidth   = 500 // characters of a line
+	diffWidth   = 120 // characters of a line
 	diffContext = 3
 )
 
@@ -27,7 +25,7 @@ func diff(before, after []byte) []line {
 	if formatOf(before) == "hex" {
 		format = "hex"
 	}
-	a, b := encode(before, format), encode(after, format)
+	a, b := wrap(encode(before, format)), wrap(encode(after, format))
 	from := diffStart(a, b)
 	as, moreA := firstLines(a[from:])
 	bs, moreB := firstLines(b[from:])
@@ -87,9 +85,21 @@ func align(a, b []string) (lines []line) {
 }
 
 func lineOf(kind, text string) line {
-	text = strings.ReplaceAll(strings.TrimSuffix(text, "\n"), "\r", "␍")
-	if utf8.RuneCountInString(text) > diffWidth {
-		text = fmt.Sprintf("%.*s…", diffWidth, text)
+	return line{kind, strings.ReplaceAll(strings.TrimSuffix(text, "\n"), "\r", "␍")}
+}
+
+// wrap breaks long lines, so that a diff finds a difference anywhere in them.
+func wrap(s string) string {
+	var out strings.Builder
+	column := 0
+	for _, r := range s {
+		if column++; r == '\n' {
+			column = 0
+		} else if column > diffWidth {
+			out.WriteString("…\n")
+			column = 1
+		}
+		out.WriteRune(r)
 	}
-	return line{kind, text}
+	return out.String()
 }

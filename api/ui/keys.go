@@ -96,7 +96,7 @@ func newKeyPage(c *call) error {
 
 func keyPage(c *call) error {
 	key := c.get("key")
-	if err := api.Reserve(c.Request, maxForm); err != nil {
+	if err := api.Reserve(c.Request, maxForm); err != nil { // the page has the form with the value
 		return err
 	}
 	e, err := readEntry(c, key, c.at)

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -19,9 +20,11 @@ const (
 
 // login is a browser that has signed in.
 type login struct {
-	cookie        [sha256.Size]byte
-	token, secret string
-	since         time.Time
+	cookie          [sha256.Size]byte
+	tokenID, secret string
+	// active ends with the login, and ends its streams.
+	active context.Context
+	end    context.CancelFunc
 }
 
 // logins are in the memory of one node, the oldest first.
@@ -45,7 +48,7 @@ func (l *logins) of(r *http.Request) login {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, one := range l.all {
-		if one.cookie == sum && time.Since(one.since) < loginTime {
+		if one.cookie == sum && one.active.Err() == nil {
 			return one
 		}
 	}
@@ -53,25 +56,31 @@ func (l *logins) of(r *http.Request) login {
 }
 
 // add returns the cookie of a new login. At a limit it ends the oldest one.
-func (l *logins) add(token, secret string) string {
+func (l *logins) add(tokenID, secret string) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	oldest, n := 0, 0
 	for i, one := range slices.Backward(l.all) {
-		if one.token == token {
+		if one.tokenID == tokenID {
 			oldest, n = i, n+1
 		}
 	}
 	if n >= loginsPerToken || len(l.all) >= maxLogins {
+		l.all[oldest].end()
 		l.all = slices.Delete(l.all, oldest, oldest+1)
 	}
 	cookie := rand.Text()
-	l.all = append(l.all, login{sha256.Sum256([]byte(cookie)), token, strings.Clone(secret), time.Now()})
+	active, end := context.WithTimeout(context.Background(), loginTime)
+	l.all = append(l.all, login{sha256.Sum256([]byte(cookie)), tokenID, strings.Clone(secret), active, end})
 	return cookie
 }
 
 func (l *logins) remove(r *http.Request) {
 	old := l.of(r)
+	if old.active == nil {
+		return
+	}
+	old.end()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all = slices.DeleteFunc(l.all, func(one login) bool { return one.cookie == old.cookie })

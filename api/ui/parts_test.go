@@ -31,6 +31,8 @@ func TestDiffBeginsAtTheFirstDifference(t *testing.T) {
 	lines := diff([]byte(same+"a\nb\n"+same), []byte(same+"b\nc\n"+same))
 	require.Equal(t, []line{{"same", "x"}, {"del", "a"}, {"same", "b"}, {"ins", "c"}}, lines[3:7])
 	require.Less(t, len(lines), 2*diffLines)
+	long := strings.Repeat("x", 1000*diffWidth)
+	require.Contains(t, diff([]byte(long+"theirs"), []byte(long+"mine")), line{"del", "theirs"})
 }
 
 func TestOneTokenCannotEndTheLoginsOfOthers(t *testing.T) {
@@ -39,7 +41,7 @@ func TestOneTokenCannotEndTheLoginsOfOthers(t *testing.T) {
 	for range maxLogins {
 		l.add("greedy", "")
 	}
-	require.Equal(t, "first", l.all[0].token)
+	require.Equal(t, "first", l.all[0].tokenID)
 	for i := range maxLogins {
 		l.add(fmt.Sprint(i), "")
 	}

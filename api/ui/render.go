@@ -57,7 +57,7 @@ func (c *call) render(status int, name string, d data) error {
 
 func (u *Console) execute(r *http.Request, name string, d data) ([]byte, error) {
 	d["Section"], _, _ = strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
-	d["Who"], d["Path"] = u.logins.of(r).token, r.URL.Path
+	d["Who"], d["Path"] = u.logins.of(r).tokenID, r.URL.Path
 	var b bytes.Buffer
 	err := u.pages.ExecuteTemplate(&b, name, d)
 	return b.Bytes(), err

@@ -65,7 +65,12 @@ type chart struct {
 func (s *samples) charts() []chart {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	leaders := s.chart("Leader changes", func(a, b sample) float64 { return float64(min(a.term, b.term-a.term, 1)) })
+	leaders := s.chart("Leader changes", func(a, b sample) float64 {
+		if a.term > 0 && b.term != a.term {
+			return 1
+		}
+		return 0
+	})
 	leaders.Value = leaders.sum
 	return []chart{
 		s.chart("Writes a second", func(a, b sample) float64 { return float64(b.Writes-a.Writes) / b.at.Sub(a.at).Seconds() }),

@@ -86,6 +86,9 @@ func rotation(c *call) error {
 }
 
 func deregister(c *call) error {
+	if c.get("id") == "" { // the API would deregister all instances
+		return refuse("the form names no instance: reload the page")
+	}
 	err := c.write(http.MethodDelete, link("/services/"+url.PathEscape(c.get("name")), "id", c.get("id")), nil)
 	return c.done(err, "/ui/services", "The instance is deregistered.")
 }

@@ -29,7 +29,7 @@ func (u *Console) Surface() api.Surface {
 	return api.Surface{Prefix: "/ui", Endpoints: u.endpoints(), FailPage: u.failPage, Secret: u.secret, Stale: u.stale}
 }
 
-// endpoints returns the routes. One that is api.Open has no rights: it sends requests to the API, which decides
+// endpoints returns the routes. One that is api.Open checks no rights itself: it sends requests to the API, which decides
 // about them and audits them.
 func (u *Console) endpoints() (all []api.Endpoint) {
 	get := func(pattern string, needs api.Need, serve func(*call) error) {

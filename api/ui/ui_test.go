@@ -3,6 +3,7 @@ package ui
 import (
 	"fmt"
 	"html"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -146,12 +147,34 @@ func TestChangesOfPoliciesAndTokens(t *testing.T) {
 	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
 	secret, id := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	cookie, user := cookieFor(t, s, admin), cookieFor(t, s, secret)
-	require.Equal(t, 400, post(s, "/access/policy?new", "rules={}&name="+id, "Cookie", cookie).Status)
+	require.Equal(t, 400, post(s, "/access/policy", "rules={}&name="+id, "Cookie", cookie).Status)
 	s.Get("/ui/keys", "Cookie", user).Want(200)
-	post(s, "/access/policy", "rules={}&name="+id, "Cookie", cookie).Want(200)
+	seen := s.Get("/acl/policies/"+id, "X-Konsul-Token", admin).Uint("modify_index")
+	require.Equal(t, 400, post(s, fmt.Sprint("/access/policy?cas=", seen-1), "rules={}&name="+id, "Cookie", cookie).Status)
+	require.Contains(t, string(s.Get("/ui/access", "Cookie", cookie).Body), fmt.Sprint("cas=", seen))
+	post(s, fmt.Sprint("/access/policy?cas=", seen), "rules={}&name="+id, "Cookie", cookie).Want(200)
 	require.Equal(t, 403, s.Get("/ui/keys", "Cookie", user).Status)
 	post(s, "/access/delete-token", "id="+id, "Cookie", cookie).Want(200)
 	require.Equal(t, 401, s.Get("/ui/keys", "Cookie", user).Status)
 	post(s, "/access/delete-policy", "id="+id, "Cookie", cookie).Want(200)
 	s.Get("/acl/policies/"+id, "X-Konsul-Token", admin).Want(404)
+}
+
+func TestAPageDoesNotWaitForMemoryThatItHolds(t *testing.T) {
+	s, _, _ := serve(t, api.Config{MaxMemory: maxForm})
+	s.Put("/kv/k", "v").Want(200)
+	s.Get("/ui/keys/key?key=k").Want(200)
+}
+
+func TestSigningOutEndsStreams(t *testing.T) {
+	s, l, _ := serve(t, api.Config{ACL: true})
+	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
+	cookie := cookieFor(t, s, secret)
+	stream, err := (&http.Client{Timeout: time.Minute}).Do(s.Request(http.MethodGet, fmt.Sprint("/ui/activity/events?from=", l.Published()), nil, "Cookie", cookie))
+	require.NoError(t, err)
+	defer stream.Body.Close()
+	require.Equal(t, 200, stream.StatusCode)
+	post(s, "/sign-out", "", "Cookie", cookie).Want(200)
+	_, err = io.Copy(io.Discard, stream.Body)
+	require.NoError(t, err)
 }

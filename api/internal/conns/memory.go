@@ -66,6 +66,9 @@ func (c *Claim) Reset(m *Memory, conn Client) {
 // that need memory at the same time.
 func (c *Claim) WaitLast() { c.last = true }
 
+// Held returns the claimed bytes.
+func (c *Claim) Held() int64 { return c.bytes.Load() }
+
 // Lost reports whether the memory was taken for other requests because the client was silent.
 func (c *Claim) Lost() bool { return c.lost.Load() }
 

@@ -1,6 +1,7 @@
 // Sends forms without leaving the page, so that no failure loses input, and refreshes the overview.
 
-const pageID = crypto.getRandomValues(new Uint32Array(4)).join('-');
+const newID = () => crypto.getRandomValues(new Uint32Array(4)).join('-');
+let pageID = newID();
 const flash = document.getElementById('flash');
 let unsaved = false;
 
@@ -28,6 +29,7 @@ async function send(form) {
     signal: AbortSignal.timeout(slow ? 3600_000 : 60_000),
   });
   const text = await answer.text();
+  if (answer.status === 409) pageID = newID(); // the node would repeat this refusal
   const next = answer.headers.get('X-Konsul-Next');
   if (!next) return show(form, ...parse(text).childNodes);
   unsaved = false;
