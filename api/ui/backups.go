@@ -33,7 +33,12 @@ func takeBackup(c *call) error {
 	return c.done(c.ask(http.MethodPost, "/backup", nil, nil), "/ui/backups", "The backup is saved.")
 }
 
-func download(c *call) error { return c.relay("/snapshot") }
+func download(c *call) error {
+	if c.stale {
+		return c.relay("/snapshot?consistency=stale")
+	}
+	return c.relay("/snapshot")
+}
 
 func downloadFile(c *call) error { return api.SendBackupFile(c.Request, c.get("path")) }
 

@@ -62,7 +62,7 @@ func problems(s client.Status, h health) (all []problem) {
 		case silent(p) && s.LeaderID == "": // it cannot be removed now
 			all = append(all, problem{Text: "Node " + p.ID + " does not answer. Start it, or check its network."})
 		case silent(p):
-			all = append(all, problem{"Node " + p.ID + " does not answer. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
+			all = append(all, problem{"Node " + p.ID + " does not answer. Writes go on while a majority runs. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
 		case p.DiskFull:
 			all = append(all, problem{"The disk of node " + p.ID + " is full. Add space, or delete keys and compact:", "curl -X POST " + urlOf(p) + "/admin/compact"})
 		case !p.Healthy && s.LeaderID != "":

@@ -45,7 +45,7 @@ func (c *call) page(name, title string, d data) error {
 }
 
 func (c *call) render(status int, name string, d data) error {
-	b, err := c.ui.execute(c.HTTP(), name, d)
+	b, err := c.ui.execute(c.Request, name, d)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,9 @@ func (c *call) render(status int, name string, d data) error {
 	return c.Send(status, "text/html; charset=utf-8", b)
 }
 
-func (u *Console) execute(r *http.Request, name string, d data) ([]byte, error) {
+func (u *Console) execute(req *api.Request, name string, d data) ([]byte, error) {
+	r := req.HTTP()
+	d["ACL"] = req.ACL()
 	d["Section"], _, _ = strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
 	d["Who"], d["Path"] = u.logins.of(r).tokenID, r.URL.Path
 	var b bytes.Buffer
@@ -81,7 +83,7 @@ func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
 	case f.Status == http.StatusUnauthorized:
 		name, d["Title"] = "sign-in", "Sign in"
 	}
-	b, err := u.execute(r.HTTP(), name, d)
+	b, err := u.execute(r, name, d)
 	if err != nil {
 		return []byte(template.HTMLEscapeString(f.Text))
 	}

@@ -29,7 +29,7 @@ func kvHistory(f *kvFlags) *cobra.Command {
 				case err != nil:
 					return err
 				case len(h.Versions) == 0:
-					text := fmt.Sprintf("%s: key not found in the history, which goes back to index %d", what, h.OldestIndex)
+					text := fmt.Sprintf("%s: key not found in the history, which goes back to index %d", what, max(h.OldestIndex, 1))
 					return &ExitError{Code: exitNotFound, Err: &explained{text: text, cause: &client.Error{Code: "key_not_found", Op: -1}}}
 				case f.json:
 					return printJSON(cmd.OutOrStdout(), h)

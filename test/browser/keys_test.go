@@ -145,4 +145,5 @@ func killedLeader(c *console) {
 	c.look("trouble")
 	c.submit("Keys", "this node's own data")
 	c.see("edit")
+	c.js(`const r = await fetch('/ui/backups/download'); if (!r.ok) throw r.status`)
 }
