@@ -20,20 +20,24 @@ type konsul struct {
 	about     string
 	addresses []string
 	leader    string
-	consul    bool // the load uses /v1/kv
+	kind      string // a key of konsuls
 }
 
-// startKonsul starts three nodes. secure: with HTTPS, tokens, and TLS between them. consul: the load uses /v1/kv.
-func startKonsul(ctx context.Context, cfg *config, dir string, secure, consul bool) (system, error) {
-	binary, err := filepath.Abs(cfg.binary)
+// konsuls has the number for hostsOf of each kind: the plain one, with the load on /v1/kv, and another binary.
+var konsuls = map[string]int{"konsul": 1, "konsul-v1": 5, "konsul-before": 6}
+
+// startKonsul starts three nodes. secure: with HTTPS, tokens, and TLS between them.
+func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool) (system, error) {
+	binary := cfg.binary
+	if kind == "konsul-before" {
+		binary = cfg.before
+	}
+	binary, err := filepath.Abs(binary)
 	if err != nil {
 		return nil, err
 	}
-	k := &konsul{about: output(binary, "version"), consul: consul}
-	hosts := hostsOf(1, secure)
-	if consul {
-		hosts = hostsOf(5, secure)
-	}
+	k := &konsul{about: output(binary, "version"), kind: kind}
+	hosts := hostsOf(konsuls[kind], secure)
 	env := []string{"KONSUL_JOIN=" + strings.Join(hosts, ":8500,") + ":8500", fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", members), "KONSUL_SYNC_WRITES=true"}
 	if secure {
 		settings, err := k.secure(dir, hosts)
@@ -117,17 +121,11 @@ func (k *konsul) find(ctx context.Context) error {
 	return nil
 }
 
-func (k *konsul) name() string {
-	if k.consul {
-		return "konsul-v1" + k.suffix()
-	}
-	return "konsul" + k.suffix()
-}
-
+func (k *konsul) name() string    { return k.kind + k.suffix() }
 func (k *konsul) version() string { return k.about }
 
 func (k *konsul) target(one, stale bool) loadgen.Target {
-	t := &loadgen.HTTPTarget{Addresses: k.addresses, Prefix: keyPrefix, Stale: stale, Consul: k.consul, TLS: k.tls, Token: k.token}
+	t := &loadgen.HTTPTarget{Addresses: k.addresses, Prefix: keyPrefix, Stale: stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
 	if one {
 		t.Addresses = []string{k.leader}
 	}

@@ -26,15 +26,15 @@ func main() {
 
 // config has the options of a run.
 type config struct {
-	binary, dir, jsonFile, markdownFile string
-	clients                             []int
-	workloads                           []string
-	duration, warmup                    time.Duration
-	repetitions                         int
-	keys                                uint64
-	valueSize                           int
-	etcdConnections                     int
-	systems                             []string
+	binary, before, dir, jsonFile, markdownFile string
+	clients                                     []int
+	workloads                                   []string
+	duration, warmup                            time.Duration
+	repetitions                                 int
+	keys                                        uint64
+	valueSize                                   int
+	etcdConnections                             int
+	systems                                     []string
 }
 
 func parse(args []string) (*config, error) {
@@ -42,6 +42,7 @@ func parse(args []string) (*config, error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	clients, workloads, systems := "1,64,256", strings.Join(allWorkloads, ","), "konsul,etcd"
 	f.StringVar(&c.binary, "konsul", "bin/konsul", "the Konsul binary")
+	f.StringVar(&c.before, "before", "bin/konsul-before", "the binary of the system konsul-before, to compare two versions")
 	f.StringVar(&c.dir, "dir", "", "directory for all data, on the disk to measure (default: a temporary one here)")
 	f.StringVar(&c.jsonFile, "json", "", "also write every measurement to this file")
 	f.StringVar(&c.markdownFile, "markdown", "", "also write the table to this file")

@@ -104,8 +104,8 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 		var s system
 		kind, secure := strings.CutSuffix(name, secureSuffix)
 		switch kind {
-		case "konsul", "konsul-v1":
-			s, err = startKonsul(ctx, cfg, filepath.Join(dir, name), secure, kind == "konsul-v1")
+		case "konsul", "konsul-v1", "konsul-before":
+			s, err = startKonsul(ctx, cfg, filepath.Join(dir, name), kind, secure)
 		case "etcd":
 			if _, missing := exec.LookPath("etcd"); missing != nil {
 				fmt.Fprintln(os.Stderr, "etcd is not installed (Debian: etcd-server): measuring Konsul alone, there is no comparison")
@@ -113,7 +113,7 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 			}
 			s, err = startEtcd(ctx, cfg, filepath.Join(dir, name), secure)
 		default:
-			err = fmt.Errorf("system %q: konsul, konsul-v1, konsul-secure, etcd or etcd-secure", name)
+			err = fmt.Errorf("system %q: konsul, konsul-v1, konsul-before, konsul-secure, etcd or etcd-secure", name)
 		}
 		if err != nil {
 			return all, err
