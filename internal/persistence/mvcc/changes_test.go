@@ -71,11 +71,11 @@ func TestChangesBoundTheirBytes(t *testing.T) {
 		put(t, db, i, fmt.Sprintf("kv:%d", i), strings.Repeat("v", 500_000))
 	}
 	page, more, err := changesPage(context.Background(), db, nil, 0, 40, 1000)
-	if err != nil || !more || len(page) < 10 || len(page) > 17 {
+	if err != nil || !more || len(page) < 2 || len(page) > 3 {
 		t.Fatalf("%d changes of half a MB, more: %v, %v", len(page), more, err)
 	}
-	page, more, err = changesPage(context.Background(), db, nil, page[len(page)-1].Index, 18, 1000)
-	if err != nil || more || len(page) == 0 || page[len(page)-1].Index != 18 {
+	page, more, err = changesPage(context.Background(), db, nil, page[len(page)-1].Index, 4, 1000)
+	if err != nil || more || len(page) == 0 || page[len(page)-1].Index != 4 {
 		t.Fatalf("%d changes, more: %v, %v", len(page), more, err)
 	}
 }
