@@ -39,6 +39,7 @@ var levels = map[string]hclog.Level{
 	// Every first start of a cluster, and every election after that.
 	"heartbeat timeout reached, starting election":           hclog.Info,
 	"Election timeout reached, restarting election":          hclog.Info,
+	"peer has newer term, stopping replication":              hclog.Info, // also in a transfer of leadership
 	"entering candidate state":                               hclog.Info,
 	"pre-vote campaign failed, waiting for election timeout": hclog.Info,
 	"not part of stable configuration, aborting election":    hclog.Info,
