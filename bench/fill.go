@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/loadgen"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -78,6 +80,9 @@ func fill(ctx context.Context, set filler, most, keys, valueSize int) error {
 
 // preload writes every key once.
 func preload(ctx context.Context, cfg *config, s system) error {
+	if strings.HasSuffix(s.name(), secureSuffix) {
+		return putEach(ctx, cfg, s.target(true, false))
+	}
 	var set filler
 	most := 128 // etcd's limit for a transaction
 	switch s := s.(type) {
@@ -91,4 +96,26 @@ func preload(ctx context.Context, cfg *config, s system) error {
 		set = etcdFiller(s.leader)
 	}
 	return fill(ctx, set, most, int(cfg.keys), cfg.valueSize)
+}
+
+// putEach writes every key with the client of the load. Unlike the fillers, that has TLS and a token.
+func putEach(ctx context.Context, cfg *config, target loadgen.Target) error {
+	const streams = 16
+	var wg sync.WaitGroup
+	errs := make([]error, streams)
+	for i := range streams {
+		var w loadgen.Worker
+		if w, errs[i] = target.NewWorker(ctx, i); errs[i] != nil {
+			break
+		}
+		wg.Go(func() {
+			defer w.Close()
+			rnd := rand.NewChaCha8([32]byte{byte(i)})
+			for key := uint64(i); key < cfg.keys && errs[i] == nil; key += streams {
+				errs[i] = w.Do(ctx, &loadgen.Op{Kind: loadgen.Put, Key: key, Value: randomValue(rnd, cfg.valueSize)})
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }
