@@ -24,7 +24,7 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b strings.Builder
-	table(&b, cfg, []system{&konsul{}, &etcd{}}, all)
+	table(&b, cfg, []system{&konsul{kind: "konsul"}, &etcd{}}, all)
 	if !strings.Contains(b.String(), "| put | 64 | konsul | 400 | etcd **2.00** (1.50 to 2.00) |") {
 		t.Error(b.String())
 	}
