@@ -44,7 +44,7 @@ test-fault: build ## power cuts, full disks, long kills; needs root (SHORT=-shor
 	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags $(TAGS),fault -count=1 -timeout 120m $(SHORT) ./test/...
 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
-	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -C test/consul -count=$(or $(COUNT),1) -parallel 8 -timeout 20m $(if $(RUN),-run 'TestClient/$(RUN)')
+	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -C test/consul -count=$(or $(COUNT),1) -timeout 60m $(if $(RUN),-run TestClient -only '$(RUN)')
 
 test-programs: build bin/consul-template ## programs written for Consul, through kills; needs curl, dig and python3-consul2
 	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags programs -count=1 ./test/programs

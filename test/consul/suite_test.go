@@ -3,14 +3,14 @@ package suite
 
 import (
 	"bytes"
-	"context"
+	"encoding/json"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	_ "github.com/hashicorp/consul/api" // these imports keep the modules in go.mod
 	_ "github.com/hashicorp/consul/api/watch"
@@ -40,21 +40,6 @@ func readList(t *testing.T, file string) (all []listed) {
 	return all
 }
 
-// built has the programs that the tests need.
-type built struct{ dir string }
-
-func build(t *testing.T) built {
-	t.Helper()
-	b := built{t.TempDir()}
-	command(t, "go", "build", "-o", filepath.Join(b.dir, "consul"), "./consul")
-	for name, pkg := range packages {
-		command(t, "go", "test", "-c", "-o", b.tests(name), pkg)
-	}
-	return b
-}
-
-func (b built) tests(pkg string) string { return filepath.Join(b.dir, pkg+".test") }
-
 // command returns the output of a program that must succeed.
 func command(t *testing.T, name string, args ...string) string {
 	t.Helper()
@@ -68,38 +53,61 @@ func command(t *testing.T, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// TestClient runs every test of allowed.txt in a process of its own, so that one that hangs or panics ends no other.
+var only = flag.String("only", "", "TestClient runs only the tests that have this in their name")
+
+// TestClient runs the tests of allowed.txt.
+//
+// One process runs all tests of a package, and one process runs at a time. Each process reserves one of 15 blocks of ports
+// at random, and panics if ten tries fail (sdk/freeport). So processes side by side fail now and then.
 func TestClient(t *testing.T) {
 	if os.Getenv("KONSUL_TEST_BINARY") == "" {
 		t.Fatal("KONSUL_TEST_BINARY does not name the program to test: run make test-consul")
 	}
-	b := build(t)
-	sources := map[string]string{}
-	for name, pkg := range packages {
-		sources[name] = command(t, "go", "list", "-f", "{{.Dir}}", pkg) // the tests read files there
-	}
+	bin := t.TempDir()
+	command(t, "go", "build", "-o", bin, "./consul")
+	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	names := map[string][]string{}
 	for _, test := range readList(t, "allowed.txt") {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			b.run(t, test, sources[test.pkg])
-		})
+		if strings.Contains(test.name, *only) {
+			names[test.pkg] = append(names[test.pkg], test.name)
+		}
+	}
+	if len(names) == 0 {
+		t.Fatalf("no test of allowed.txt has %q in its name", *only)
+	}
+	for pkg := range names {
+		t.Run(pkg, func(t *testing.T) { mustPass(t, packages[pkg], names[pkg]) })
 	}
 }
 
-const timeout = time.Minute
-
-func (b built) run(t *testing.T, test listed, dir string) {
-	ctx, cancel := context.WithTimeout(t.Context(), timeout+5*time.Second)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, b.tests(test.pkg), "-test.run", "^"+test.name+"$", "-test.v", "-test.timeout", timeout.String())
-	cmd.Dir = dir
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONSUL_") }),
-		"PATH="+b.dir+string(os.PathListSeparator)+os.Getenv("PATH"), "TMPDIR="+t.TempDir())
-	cmd.WaitDelay = 5 * time.Second // for servers that the test leaves behind
-	out, err := cmd.CombinedOutput()
-	if err != nil || !bytes.Contains(out, []byte("--- PASS: "+test.name+" ")) {
-		t.Errorf("%v\n%s", err, end(out))
-		keep(t, out)
+// mustPass runs the named tests of a package. A test that is skipped or does not exist counts as failed.
+func mustPass(t *testing.T, pkg string, names []string) {
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-json", "-vet=off", "-count=1", "-parallel=8", "-timeout=5m",
+		"-run", "^("+strings.Join(names, "|")+")$", pkg)
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONSUL_") }), "TMPDIR="+t.TempDir())
+	events, err := cmd.CombinedOutput()
+	passed, output := map[string]bool{}, map[string][]byte{}
+	for line := range bytes.Lines(events) {
+		var e struct{ Action, Test, Output string }
+		if json.Unmarshal(line, &e) != nil {
+			e.Output = string(line) // from the go command
+		}
+		if e.Action == "pass" {
+			passed[e.Test] = true
+		}
+		name, _, _ := strings.Cut(e.Test, "/")
+		output[name] = append(output[name], e.Output...)
+	}
+	if err != nil {
+		t.Errorf("go test %s: %v\n%s", pkg, err, end(output[""]))
+	}
+	for _, name := range names {
+		t.Run(name, func(t *testing.T) {
+			if !passed[name] {
+				t.Errorf("the test did not pass:\n%s", end(output[name]))
+				keep(t, output[name])
+			}
+		})
 	}
 }
 
