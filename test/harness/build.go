@@ -20,7 +20,7 @@ const (
 	// Format1 and Format2 are commits whose log has that format, for rolling upgrades. They are built from
 	// the repository's history, which a shallow clone lacks.
 	Format1 Variant = "fdf9786b1fe8652efbd6c678146fd0572efea67b"
-	Format2 Variant = "e75f0b50f0ffd98bb06cc828f1afc700c9f761ba"
+	Format2 Variant = "69bb5bdd6de64d699e8027924482cdd6bbb26473"
 )
 
 // builds holds one binary per variant for the whole test run.
