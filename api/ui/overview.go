@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 type health struct {
@@ -38,7 +40,27 @@ func overviewPage(c *call) error {
 	for i, p := range s.Peers {
 		members[i] = member{p, newest - p.AppliedIndex, urlOf(p), silent(p)}
 	}
-	return c.page("overview", "Overview", data{"Status": s, "Data": h.Persistence, "Members": members, "Problems": problems(s, h), "Charts": c.ui.samples.charts()})
+	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Problems": problems(s, h), "Charts": c.ui.samples.charts()}
+	if n, err := unhealthyInstances(c); err == nil { // the page must also work on a node that cannot read its data
+		d["Unhealthy"] = n
+	}
+	return c.page("overview", "Overview", d)
+}
+
+// unhealthyInstances counts those that the token may read. It does not wait for the leader.
+func unhealthyInstances(c *call) (n int, err error) {
+	v, _, err := c.Read(api.ReadRequest{Stale: true})
+	if err != nil {
+		return 0, err
+	}
+	defer v.Close()
+	err = v.Services(func(in registry.Instance) error {
+		if !in.Healthy {
+			n++
+		}
+		return nil
+	})
+	return n, err
 }
 
 // silent reports whether a node did not answer. One that answers has no last contact either while there is no leader.

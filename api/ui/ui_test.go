@@ -113,6 +113,21 @@ func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
 	}
 }
 
+func TestTheOverviewCountsUnhealthyInstancesThatTheTokenMaySee(t *testing.T) {
+	s, l, _ := serve(t, api.Config{ACL: true})
+	for name, status := range map[string]command.Check_Status{"web": command.Check_CRITICAL, "db": command.Check_CRITICAL, "dns": command.Check_PASSING} {
+		check := &command.Check{Id: "c", Kind: command.Check_TTL, Ttl: int64(time.Hour), Status: status}
+		l.Apply0(&command.ServiceSet{Name: name, Id: "a", Node: "n", Address: "a", Port: 1, Checks: []*command.Check{check}}, command.Type_TYPE_SERVICE_SET)
+	}
+	overview := func(service string) string {
+		secret, _ := l.Token(t, fmt.Sprintf(`{"cluster":"read","services":{%q:"read"}}`, service), 0)
+		return string(s.Get("/ui/", "Cookie", cookieFor(t, s, secret)).Want(200).Body)
+	}
+	require.Contains(t, overview(""), "2 service instances are unhealthy")
+	require.Contains(t, overview("web"), "One service instance is unhealthy")
+	require.NotContains(t, overview("dns"), "unhealthy")
+}
+
 func TestTenThousandServices(t *testing.T) {
 	s, l, _ := serve(t, api.Config{})
 	for i := range 10_000 {
@@ -124,6 +139,9 @@ func TestTenThousandServices(t *testing.T) {
 	require.Equal(t, pageSize, strings.Count(page, "name=s98"))
 	require.Contains(t, page, "?skip=9900")
 	require.Less(t, len(page), 50_000)
+	begin = time.Now()
+	s.Get("/ui/").Want(200)
+	t.Log("the overview:", time.Since(begin))
 }
 
 func TestPagesOfKeysAndVersionsLeaveNothingOut(t *testing.T) {
