@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -290,6 +291,29 @@ func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 		}
 		return metric(t, s, "konsul_watchers") < stuck+1
 	})
+}
+
+// Events without values take memory, too.
+func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
+	t.Parallel()
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, api.Config{MaxMemory: 1 << 20, SendTimeout: time.Hour, Keepalive: 50 * time.Millisecond}, l, nil)
+	from := s.Put("/kv/first", "").Want(200).Index()
+	txn := new(command.Txn)
+	for i := range 200 {
+		txn.Then = append(txn.Then, &command.Op{Kind: command.Op_SET, Key: fmt.Appendf(nil, "%04000d", i)})
+	}
+	for range 12 { // more than the connection's buffers hold
+		l.Apply0(txn, command.Type_TYPE_TXN)
+	}
+	s.Watch("/watch?key=idle")
+	const stuck = 3
+	for range stuck {
+		if got := status(raw(t, s, fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", from))); got != 200 {
+			t.Fatalf("status %d", got)
+		}
+	}
+	until(t, "a watch that does not read ends", func() bool { return metric(t, s, "konsul_watchers") < stuck+1 })
 }
 
 // An import or restore whose client is silent is replaced by the next one.

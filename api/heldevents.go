@@ -8,9 +8,10 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// heldEvents bounds the memory of the large values that watches are sending. Watches share their events,
-// so each value counts once. Beyond the limit the watches whose clients have been silent for longest
-// end; their clients can resume from the last event on a new connection.
+// heldEvents bounds the memory of the events that watches are sending. Watches share values, so each value
+// counts once. Beyond the limit the watches whose clients have been silent for longest end; their clients
+// can resume from the last event on a new connection. That also frees the memory for which other watches
+// wait in fsm.Subscription.Next.
 type heldEvents struct {
 	limit int
 
@@ -28,7 +29,7 @@ func newHeldEvents(limit int64) *heldEvents {
 func (h *heldEvents) hold(c *call, events []fsm.Event) (release func()) {
 	size := 0
 	for i := range events {
-		size += len(events[i].Record.GetValue())
+		size += events[i].Overhead() + len(events[i].Record.GetValue())
 	}
 	if size <= usualSize {
 		return func() {}
@@ -45,7 +46,7 @@ func (h *heldEvents) hold(c *call, events []fsm.Event) (release func()) {
 	}
 }
 
-// trim ends watches of silent clients while the values take more than the limit.
+// trim ends watches of silent clients while the events take more than the limit.
 func (h *heldEvents) trim() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,6 +57,7 @@ func (h *heldEvents) trim() {
 // count adds by to the number of watches that send the events. The caller holds mu.
 func (h *heldEvents) count(events []fsm.Event, by int) {
 	for i := range events {
+		h.bytes += by * events[i].Overhead()
 		kv := events[i].Record
 		if kv == nil {
 			continue
