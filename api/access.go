@@ -130,16 +130,16 @@ func (a *access) allows(n need) error {
 	if n.metBy(a.who) {
 		return nil
 	}
-	return a.refuse(n)
+	return a.refuse(n.String())
 }
 
 // refuse says what is needed, and never whether it exists.
-func (a *access) refuse(n need) *failure {
+func (a *access) refuse(needed string) *failure {
 	if a.who.Token == nil {
 		return &failure{status: http.StatusUnauthorized, code: "unauthenticated",
-			text: fmt.Sprintf("%s is needed, and the request has no token: send the header Authorization: Bearer SECRET", n)}
+			text: fmt.Sprintf("%s is needed, and the request has no token: send the header Authorization: Bearer SECRET", needed)}
 	}
-	return &failure{status: http.StatusForbidden, code: "forbidden", text: fmt.Sprintf("%s is needed, and token %s does not allow it", n, a.who.Token.ID)}
+	return &failure{status: http.StatusForbidden, code: "forbidden", text: fmt.Sprintf("%s is needed, and token %s does not allow it", needed, a.who.Token.ID)}
 }
 
 var errUnknownToken = &failure{status: http.StatusUnauthorized, code: "unauthenticated", text: acl.ErrUnknown.Error()}

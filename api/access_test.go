@@ -321,6 +321,21 @@ func TestWithoutALeaderOnlyStaleReadsGoOn(t *testing.T) {
 	s.Get("/kv/a", "X-Konsul-Token", secret).Want(200)
 }
 
+func TestANodeTrustsItsTokensForTenSeconds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes 10 s")
+	}
+	t.Parallel()
+	l := apitest.NewLocal(t)
+	node, connect := cutOff(l)
+	s := apitest.Start(t, api.Config{ACL: true}, node, nil)
+	secret, _ := l.Token(t, keysWrite, 0)
+	s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
+	connect(false)
+	time.Sleep(10 * time.Second)
+	s.Put("/kv/a", "y", "X-Konsul-Token", secret).Want(503, "no_leader")
+}
+
 // A proxy on the node's machine connects from there for others.
 func TestTheFirstTokenIsNotGivenThroughAProxy(t *testing.T) {
 	_, servers := startClusterWith(t, 1, api.Config{ACL: true})

@@ -100,7 +100,11 @@ func TestATokenDoesNotReachAnotherService(t *testing.T) {
 	owner("/v1/agent/service/register", `{"Name":"db","Check":{"CheckID":"service:db:c","TTL":"1h"}}`).Want(200)
 
 	const takeCheck = `{"Name":"web","Check":{"CheckID":"service:db:c","TTL":"1h"}}`
-	web("/v1/agent/service/register", takeCheck).Want(403)
+	for _, body := range []string{takeCheck, `{"Name":"web","ID":"db"}`} {
+		if a := web("/v1/agent/service/register", body).Want(403); strings.Contains(string(a.Body), `"db"`) {
+			t.Errorf("the refusal names a service that the token may not see: %s", a.Body)
+		}
+	}
 	web("/services/web", `{"id":"db","address":"a","port":1,"checks":[{"id":"c","ttl":"1h","status":"critical"}]}`).Want(200) // the same ids
 	owner("/v1/agent/check/pass/service:db:c", "").Want(200)
 	owner("/v1/session/create", `{"ServiceChecks":[{"ID":"service:db:c"}]}`).Want(200)
