@@ -72,6 +72,12 @@ func (c *call) notePart(p *command.Part) {
 		c.note(p.ServiceSet)
 	case p.ServiceDelete != nil:
 		c.names.add([]byte(p.ServiceDelete.Name))
+	case p.CheckSet != nil:
+		c.names.add([]byte(p.CheckSet.Check.GetId()))
+	case p.CheckDelete != nil:
+		c.names.add([]byte(p.CheckDelete.Id))
+	case p.CheckUpdate != nil:
+		c.names.add([]byte(p.CheckUpdate.Id))
 	case p.NodeSet != nil:
 		c.names.add([]byte(p.NodeSet.Name))
 	case p.NodeDelete != nil:
@@ -87,7 +93,7 @@ func (c *call) noteTarget() {
 	if len(c.key) > 0 {
 		c.names.add(c.key)
 	}
-	for _, param := range [...]string{"name", "check", "id"} {
+	for _, param := range [...]string{"name", "service", "check", "event", "id"} {
 		if name, err := c.pathParam(param); err == nil && name != "" {
 			c.names.add([]byte(name))
 		}

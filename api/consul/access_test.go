@@ -2,15 +2,22 @@ package consul_test
 
 import (
 	"fmt"
+	"net/url"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/audit"
 )
 
 // documentedNeeds returns what docs/consul.md says that the token of a request to each endpoint must allow.
@@ -133,4 +140,61 @@ func TestDerivedSessionIDs(t *testing.T) {
 	if a := s.Get("/v1/session/info/"+id[1], "X-Consul-Token", reader).Want(200); !strings.Contains(string(a.Body), `"Name":"job"`) {
 		t.Errorf("%s", a.Body)
 	}
+}
+
+func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "audit")
+	log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+	_, l := start(t)
+	join(t, l, false)
+	s := apitest.Start(t, api.Config{Audit: log, Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil)
+	requests := []struct{ target, body, what string }{
+		{"/v1/event/fire/deploy", "", "deploy"},
+		{"/v1/agent/maintenance?enable=true", "", "_node_maintenance"},
+		{"/v1/agent/maintenance?enable=false", "", "_node_maintenance"},
+		{"/v1/agent/check/register", `{"Name":"load","TTL":"1m"}`, "load"},
+		{"/v1/agent/check/pass/load", "", "load"},
+		{"/v1/agent/service/deregister/unknown", "", "unknown"},
+	}
+	for i, r := range requests {
+		s.Put(r.target, r.body, "X-Request-Id", fmt.Sprint(i))
+	}
+	s.HTTP.Close()
+	log.Close()
+	lines, err := os.ReadFile(file)
+	require.NoError(t, err)
+	for i, r := range requests {
+		require.Regexp(t, fmt.Sprintf(`"request_id":"%d".*"what":\[%q\]`, i, r.what), string(lines))
+	}
+}
+
+// FuzzDeniedKeys: whatever the path is, no request of a token reaches a key that its rules deny.
+func FuzzDeniedKeys(f *testing.F) {
+	for _, rest := range []string{
+		"", "/", "/s", "/secret/", "/secret/x", "/secret%2fx", "%2fsecret/x", "/%73ecret/x", "//secret/x", "/a/../secret/x", "/a/%2e%2e/secret/x",
+		"/secret/x%00", "/secret/" + strings.Repeat("%41", 4089),
+	} {
+		f.Add(rest)
+	}
+	f.Fuzz(func(t *testing.T, rest string) {
+		if _, err := url.ParseRequestURI("/v1/kv" + rest); err != nil || strings.ContainsAny(rest, "?#") {
+			return
+		}
+		s, l := startWithTokens(t)
+		owner, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+		other, _ := l.Token(t, `{"keys":{"":"write","secret/":"deny"}}`, 0)
+		s.Put("/v1/kv/secret/x", "TOP SECRET", "X-Consul-Token", owner).Want(200)
+		denied := func() string { return string(s.Get("/v1/kv/secret/?recurse", "X-Consul-Token", owner).Want(200).Body) }
+		before := denied()
+		for _, query := range []string{"", "?raw", "?recurse", "?keys", "?keys&separator=/", "?cas=0"} {
+			target := "/v1/kv" + rest + query
+			if a := s.Get(target, "X-Consul-Token", other); a.Status == 200 {
+				require.NotRegexp(t, `TOP SECRET|[[:,]"secret/`, string(a.Body), target)
+			}
+			for _, method := range []string{"PUT", "DELETE"} {
+				s.Do(method, target, "", "X-Consul-Token", other)
+				require.Equal(t, before, denied(), "%s %s", method, target)
+			}
+		}
+	})
 }
