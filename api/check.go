@@ -90,7 +90,7 @@ func (cr *checkReader) field(r *jsonwire.Reader, name []byte) (err error) {
 	switch string(name) {
 	case "id":
 		if c.Id, err = r.String(); err == nil {
-			err = checkName(cr.where+"id", c.Id)
+			err = checkID(cr.where+"id", c.Id)
 		}
 	case "name":
 		c.Name, err = r.String()

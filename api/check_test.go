@@ -98,7 +98,7 @@ func TestBadChecks(t *testing.T) {
 		``, `{}`, `[]`, `{"ttl":"0s"}`, `{"ttl":"1ms"}`, `{"ttl":1}`, `{"ttl":"1s","http":"http://h"}`, `{"ttl":"1s","interval":"1s"}`, `{"ttl":"1s","timeout":"1s"}`, `{"ttl":"1s","passing_after":2}`,
 		`{"http":""}`, `{"http":"h:1"}`, `{"http":"ftp://h"}`, `{"http":"http://"}`, `{"tcp":"h"}`, `{"tcp":":1"}`, `{"tcp":"h:0"}`, `{"tcp":"h:99999"}`,
 		`{"tcp":"h:1","interval":"0s"}`, `{"tcp":"h:1","interval":"500ms"}`, `{"tcp":"h:1","interval":"25h"}`, `{"tcp":"h:1","timeout":"11s"}`, `{"tcp":"h:1","timeout":"0s"}`,
-		`{"tcp":"h:1","interval":"2m","timeout":"61s"}`, `{"tcp":"h:1","passing_after":-1}`, `{"tcp":"h:1","status":"good"}`, `{"tcp":"h:1","id":"other"}`, `{"tcp":"h:1","id":"a/b"}`,
+		`{"tcp":"h:1","interval":"2m","timeout":"61s"}`, `{"tcp":"h:1","passing_after":-1}`, `{"tcp":"h:1","status":"good"}`, `{"tcp":"h:1","id":"other"}`, `{"tcp":"h:1","id":"a\nb"}`,
 		`{"script":"rm"}`, `{"tcp":"h:1","tcp":"h:1"}`, `{"tcp":"h:1"}x`,
 	} {
 		s.PutJSON("/checks/a", body).Want(400, "bad_request")
@@ -111,11 +111,11 @@ func TestBadChecks(t *testing.T) {
 		s.PutJSON("/services/a/checks/b", body).Want(400, "bad_request")
 	}
 	const ok = `{"ttl":"1s"}`
-	s.PutJSON("/checks/a%2Fb", ok).Want(400, "bad_request")
+	s.PutJSON("/checks/a%0Ab", ok).Want(400, "bad_request")
 	s.PutJSON("/checks/a?node=n", ok).Want(400, "bad_request")
 	s.Delete("/checks/a?node=").Want(400, "bad_request")
 	s.PutJSON("/checks/a/status?node=a%2Fb", `{"status":"passing"}`).Want(400, "bad_request")
-	s.PutJSON("/services/a/checks/b%2F", `{"status":"passing"}`).Want(400, "bad_request")
+	s.PutJSON("/services/a/checks/b%0A", `{"status":"passing"}`).Want(400, "bad_request")
 	s.PutJSON("/services/a/checks/b?id=%00", `{"status":"passing"}`).Want(400, "bad_request")
 	s.Get("/checks?node=a%0Ab").Want(400, "bad_request")
 	s.Get("/checks?service=a").Want(400, "bad_request")

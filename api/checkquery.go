@@ -57,7 +57,7 @@ func (c *call) serviceCheckUpdate() error {
 	if err != nil {
 		return err
 	}
-	check, err := c.pathName("check", "check id")
+	check, err := c.checkInPath()
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (c *call) checkList() error {
 
 // checkRegister handles PUT /checks/{id}: it registers a check of this node.
 func (c *call) checkRegister() error {
-	id, err := c.pathName("check", "check id")
+	id, err := c.checkInPath()
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (c *call) checkRegister() error {
 
 // nodeCheckNamed returns the node, by default this one, and the check of a request.
 func (c *call) nodeCheckNamed() (node, id string, err error) {
-	if id, err = c.pathName("check", "check id"); err != nil {
+	if id, err = c.checkInPath(); err != nil {
 		return "", "", err
 	}
 	node, err = c.queryName("node", c.s.node.NodeID())

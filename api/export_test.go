@@ -498,7 +498,7 @@ func TestExportAndImportServices(t *testing.T) {
 	for _, bad := range []string{
 		`"web":{"address":"x"}`, `"web":{"port":1}`, `"web":{"address":"x","port":70000}`, `"web":{"name":"api","address":"x","port":1}`,
 		`"w/b":{"address":"x","port":1}`, `"web":{"address":"x","port":1,"colour":1}`, `"web":{"address":"x","port":1,"ttl":"1ns"}`,
-		`"web":{"instances":[{"id":"a/b","address":"x","port":1}]}`, `"web":[]`, `"web":{"data":"!","data_encoding":"base64"}`,
+		`"web":{"instances":[{"id":"a\nb","address":"x","port":1}]}`, `"web":[]`, `"web":{"data":"!","data_encoding":"base64"}`,
 	} {
 		if a := other.Post("/import", `{"services":{`+bad+`}}`).Want(400, "bad_request"); !strings.Contains(a.String("error"), "line 1") {
 			t.Errorf("%s: %s", bad, a.Body)

@@ -191,5 +191,5 @@ func (rr *registrationReader) done() (err error) {
 	} else if set.Address == "" || !rr.hasPort {
 		return badRequest("%saddress and port are required", rr.where)
 	}
-	return checkName(rr.where+"id", set.Id)
+	return checkID(rr.where+"id", set.Id)
 }

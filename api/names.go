@@ -35,12 +35,42 @@ func (c *call) queryName(param, otherwise string) (string, error) {
 	return name, checkName("parameter "+param, name)
 }
 
-// checkName checks the name or id of a service, check, session or node.
-func checkName(what, name string) error {
-	if keys.CheckName(name) == nil {
-		return nil
+// checkInPath returns the id of the check in the path.
+func (c *call) checkInPath() (string, error) {
+	id, err := c.pathParam("check")
+	if err != nil {
+		return "", badRequest("malformed check id: %v", err)
 	}
-	f := badRequest("%s must be 1 to %d bytes of printable text without a slash", what, keys.MaxNameLen)
+	return id, checkID("check id", id)
+}
+
+// instanceInQuery returns the id of the instance in the query; otherwise is the default.
+func (c *call) instanceInQuery(otherwise string) (string, error) {
+	id, given := c.query.text("id")
+	if !given {
+		return otherwise, nil
+	}
+	return id, checkID("parameter id", id)
+}
+
+// checkName checks what names a service, session or node.
+func checkName(what, name string) error {
+	if keys.CheckName(name) != nil {
+		return badName(what, name, "printable text without a slash")
+	}
+	return nil
+}
+
+// checkID checks the id of an instance or a check.
+func checkID(what, id string) error {
+	if keys.CheckID(id) != nil {
+		return badName(what, id, "printable text")
+	}
+	return nil
+}
+
+func badName(what, name, rule string) error {
+	f := badRequest("%s must be 1 to %d bytes of %s", what, keys.MaxNameLen, rule)
 	if len(name) > keys.MaxNameLen {
 		f.numbers = []number{{"limit", keys.MaxNameLen}}
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
@@ -32,6 +33,8 @@ type route struct {
 type router struct {
 	mux  *chi.Mux // every route but the keys'
 	keys []keyRoutes
+	// beforeRest has the paths of surfaces that are followed by one parameter, the rest of the path.
+	beforeRest []string
 	// for paths without a route, and for wrong methods
 	notFound, notAllowed *route
 }
@@ -58,6 +61,23 @@ func (rt *router) forKey(u *url.URL) (of *keyRoutes, key string) {
 		}
 	}
 	return nil, ""
+}
+
+// escapeRest returns the request with the slashes encoded that belong to a parameter, see Endpoint.Pattern. Wildcards
+// of the mux would not do: GET /service/{id} would also match /service/deregister/{id}, which must answer 405.
+func (rt *router) escapeRest(r *http.Request) *http.Request {
+	path, longest := cmp.Or(r.URL.RawPath, r.URL.Path), ""
+	for _, before := range rt.beforeRest {
+		if len(before) > len(longest) && strings.HasPrefix(path, before) {
+			longest = before
+		}
+	}
+	if longest == "" || !strings.Contains(path[len(longest):], "/") {
+		return r
+	}
+	r = r.Clone(r.Context())
+	r.URL.RawPath = longest + url.PathEscape(r.URL.Path[len(longest):])
+	return r
 }
 
 func (s *Server) routes() {

@@ -159,7 +159,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.serveKey(of, key, w, r)
 		return
 	}
-	s.router.mux.ServeHTTP(w, r)
+	s.router.mux.ServeHTTP(w, s.router.escapeRest(r))
 }
 
 // nodeHeaders has the headers that name this node and the leader, so that an answer does not allocate them.

@@ -77,7 +77,7 @@ func (c *call) readService(name string) (*command.ServiceSet, error) {
 	case !hasPort:
 		return nil, badRequest("port is missing")
 	}
-	return set, checkName("id", set.Id)
+	return set, checkID("id", set.Id)
 }
 
 func readPort(r *jsonwire.Reader) (uint32, error) {
@@ -143,7 +143,7 @@ func (c *call) instanceNamed() (name, id string, err error) {
 	if name, err = c.pathName("name", "service name"); err != nil {
 		return "", "", err
 	}
-	id, err = c.queryName("id", name)
+	id, err = c.instanceInQuery(name)
 	return name, id, err
 }
 
@@ -168,7 +168,7 @@ func (c *call) serviceDeregister() error {
 	if err != nil {
 		return err
 	}
-	id, err := c.queryName("id", "")
+	id, err := c.instanceInQuery("")
 	if err != nil {
 		return err
 	}

@@ -380,15 +380,17 @@ func TestBadServices(t *testing.T) {
 		s.Get("/services/"+name).Want(400, "bad_request")
 		s.Delete("/services/"+name).Want(400, "bad_request")
 		s.Do("PUT", "/services/"+name+"/heartbeat", "").Want(400, "bad_request")
-		s.Do("PUT", "/services/web/heartbeat?id="+name, "").Want(400, "bad_request")
-		s.Delete("/services/web?id="+name).Want(400, "bad_request")
 		s.Get("/watch?service="+name).Want(400, "bad_request")
+	}
+	for _, id := range []string{long, "a%00", "a%0A", "a.%FF"} {
+		s.Do("PUT", "/services/web/heartbeat?id="+id, "").Want(400, "bad_request")
+		s.Delete("/services/web?id="+id).Want(400, "bad_request")
 	}
 	for _, body := range []string{
 		``, `null`, `[]`, `{}`, `{"address":"h"}`, `{"port":1}`, `{"address":"","port":1}`, `{"address":1,"port":1}`, `{"address":"h","port":"1"}`,
 		`{"address":"h","port":-1}`, `{"address":"h","port":65536}`, `{"address":"h","port":99999999999}`, `{"address":"h","port":1.5}`,
 		`{"address":"h","port":1,"prot":2}`, `{"address":"h","address":"h","port":1}`, `{"address":"h","port":1}x`, `{"name":"web","address":"h","port":1}`,
-		`{"address":"h","port":1,"id":""}`, `{"address":"h","port":1,"id":"a/b"}`, `{"address":"h","port":1,"id":"` + long + `"}`,
+		`{"address":"h","port":1,"id":""}`, `{"address":"h","port":1,"id":"a\nb"}`, `{"address":"h","port":1,"id":"` + long + `"}`,
 		`{"address":"h","port":1,"ttl":30}`, `{"address":"h","port":1,"ttl":"30"}`, `{"address":"h","port":1,"ttl":"-1s"}`, `{"address":"h","port":1,"ttl":"99ms"}`,
 		`{"address":"h","port":1,"ttl":"99999999h"}`, `{"address":"h","port":1,"ttl":"876000h"}`, `{"address":"h","port":1,"ttl":""}`,
 		`{"address":"h","port":1,"tags":"a"}`, `{"address":"h","port":1,"tags":[1]}`, `{"address":"h","port":1,"tags":[""]}`, `{"address":"h","port":1,"tags":null}`,

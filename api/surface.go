@@ -34,8 +34,8 @@ type Surface struct {
 // Endpoint is a route of a Surface.
 type Endpoint struct {
 	Method string
-	// Pattern is the path after the prefix, with parameters as {name}. The parameter of "/kv/{key}" is the complete rest
-	// of the path; see Request.Key.
+	// Pattern is the path after the prefix. It may end with a parameter as {name}, which is the complete rest of the path,
+	// slashes included. Request.Param returns it, or Request.Key for "/kv/{key}".
 	Pattern string
 	Serve   func(r *Request) error
 	// Needs is what the token must allow, see On, OnNamed and OnEach.
@@ -236,6 +236,9 @@ func (s *Server) surfaceRoutes() (table []route) {
 			if e.Pattern == keyPrefix+"{key}" {
 				keys.byMethod[e.Method] = s.route(rt)
 				continue
+			}
+			if before, _, ok := strings.Cut(rt.pattern, "{"); ok {
+				s.router.beforeRest = append(s.router.beforeRest, before)
 			}
 			table = append(table, rt)
 		}

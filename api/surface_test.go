@@ -41,7 +41,7 @@ func echo() api.Surface {
 		Prefix: "/echo",
 		Endpoints: []api.Endpoint{
 			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Needs: api.OnEach(acl.Read, acl.Keys)},
-			{Method: http.MethodPut, Pattern: "/{name}", Needs: api.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
+			{Method: http.MethodPut, Pattern: "/say/{name}", Needs: api.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
 				name, err := r.Param("name")
 				if err != nil {
 					return err
@@ -74,9 +74,9 @@ func TestASurfaceHasItsOwnForm(t *testing.T) {
 		{"GET", "/echo/kv/other?secret=" + secret, "", 404, "sorry: key"},
 		{"GET", "/echo/kv/teapot?secret=" + secret, "", 418, "sorry: short and stout"},
 		{"PUT", "/echo/kv/a?secret=" + secret, "", 405, "sorry: this endpoint has other methods: GET, HEAD"},
-		{"PUT", "/echo/x%20y?secret=" + secret, "z", 200, "x yz\n"},
-		{"PUT", "/echo/x?secret=" + secret, "longer than ten", 413, "sorry: body too large"},
-		{"PUT", "/echo/x", "", 401, "sorry: sessions: write"},
+		{"PUT", "/echo/say/x%20/y?secret=" + secret, "z", 200, "x /yz\n"},
+		{"PUT", "/echo/say/x?secret=" + secret, "longer than ten", 413, "sorry: body too large"},
+		{"PUT", "/echo/say/x", "", 401, "sorry: sessions: write"},
 		{"GET", "/echo/none/at/all", "", 404, "sorry: no such endpoint"},
 		{"GET", "/echoes", "", 404, `{"error":"no such endpoint`},
 	} {

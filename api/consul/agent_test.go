@@ -175,3 +175,43 @@ func TestRegistrationWithTheCatalog(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+// Patroni, for example, registers its instances as CLUSTER/MEMBER, and does not encode the slash in paths.
+func TestIDsWithSlashes(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	status := func(check, want string) {
+		t.Helper()
+		got := decode[map[string]object](t, s, "/v1/agent/checks")[check]
+		if fmt.Sprint(got["Status"], " ", got["Output"]) != want {
+			t.Errorf("check %s: %v, want %s", check, got, want)
+		}
+	}
+	// Joined by slashes, the ids of both checks would be pg/a/b/c.
+	s.Put("/v1/agent/service/register", `{"Name":"pg","ID":"a","Check":{"CheckID":"b/c","TTL":"1h"}}`).Want(200)
+	s.Put("/v1/agent/service/register", `{"Name":"pg","ID":"a/b","Check":{"CheckID":"c","TTL":"10s"}}`).Want(200)
+	s.Put("/v1/agent/check/register", `{"Name":"disk /var/100%","TTL":"10s"}`).Want(200)
+	for _, target := range []string{"c", "b/c?note=1", "b%2Fc?note=2", "disk%20/var/100%25"} {
+		s.Put("/v1/agent/check/pass/"+target, "").Want(200)
+	}
+	s.Put("/v1/session/create", `{"ServiceChecks":[{"ID":"b/c"}]}`).Want(200)
+	l.Advance(20 * time.Second)
+	status("b/c", "passing 2")
+	status("c", "critical TTL expired")
+	status("disk /var/100%", "critical TTL expired")
+	l.Advance(2 * time.Hour)
+	status("b/c", "critical TTL expired")
+
+	contains(t, s.Get("/v1/agent/service/a/b").Want(200), `"ID":"a/b"`)
+	s.Put("/v1/agent/service/maintenance/a/b?enable=true", "").Want(200)
+	s.Get("/v1/agent/health/service/id/a/b").Want(503)
+	s.Get("/v1/agent/service/deregister/a/b").Want(405)
+	s.PutJSON("/services/pg/checks/b%2Fc?id=a", `{"status":"passing"}`).Want(200)
+	watch := s.Watch("/watch?service=pg")
+	s.Put("/v1/agent/service/deregister/a/b", "").Want(200)
+	if f := watch.Next(); f.Event != "delete" || !strings.Contains(f.Data, `"id":"a/b"`) {
+		t.Errorf("%+v", f)
+	}
+	status("b/c", "passing ")
+	s.Put("/v1/agent/service/register", `{"Name":"p/g"}`).Want(400)
+}

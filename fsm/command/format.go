@@ -21,7 +21,7 @@ const (
 	Format3 uint32 = 3
 
 	// Format4 adds Batch, nodes with their own records, user events, passive checks, the checks of sessions,
-	// names with any printable character but a slash, and longer tags.
+	// names and ids with more characters (keys.CheckID), and longer tags.
 	Format4 uint32 = 4
 
 	// NewestFormat is the newest one that this version reads.

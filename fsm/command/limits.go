@@ -34,7 +34,8 @@ const (
 	MaxResultBytes = 768 << 10
 )
 
-// Limits of the registry. Names and ids are 1 to MaxNameLen bytes of printable text without a slash.
+// Limits of the registry. Names and ids are 1 to MaxNameLen bytes of printable text. Only the ids of instances and
+// checks may have a slash.
 const (
 	MaxNameLen      = keys.MaxNameLen
 	MaxServiceBytes = keys.MaxServiceBytes // bytes of a ServiceSet

@@ -144,7 +144,7 @@ func (o *Op) validate() error {
 		}
 		return o.validateWrite()
 	case Op_ACQUIRE:
-		if err := checkID("session", o.Session); err != nil {
+		if err := checkSegment("session", o.Session); err != nil {
 			return err
 		}
 		return o.validateWrite()
@@ -180,7 +180,7 @@ func (o *Op) validateWrite() error {
 }
 
 func (o *Op) validateRelease() error {
-	if err := checkID("session", o.Session); err != nil {
+	if err := checkSegment("session", o.Session); err != nil {
 		return err
 	}
 	switch {

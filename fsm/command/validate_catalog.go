@@ -1,15 +1,18 @@
 package command
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 func (m *NodeSet) validate() error {
-	if err := checkIDs("id", m.Id, "name", m.Name); err != nil {
+	if err := cmp.Or(checkSegment("id", m.Id), checkSegment("name", m.Name)); err != nil {
 		return err
 	}
 	if err := checkText("address", m.Address, MaxServiceAddressLen); err != nil {
 		return err
 	}
-	if err := checkOptionalID("uuid", m.Uuid); err != nil {
+	if err := optional(checkSegment, "uuid", m.Uuid); err != nil {
 		return err
 	}
 	if err := checkPairs("addresses", m.Addresses); err != nil {
@@ -18,10 +21,10 @@ func (m *NodeSet) validate() error {
 	return checkPairs("meta", m.Meta)
 }
 
-func (m *NodeDelete) validate() error { return checkID("id", m.Id) }
+func (m *NodeDelete) validate() error { return checkSegment("id", m.Id) }
 
 func (m *UserEvent) validate() error {
-	if err := checkIDs("id", m.Id, "name", m.Name); err != nil {
+	if err := cmp.Or(checkSegment("id", m.Id), checkSegment("name", m.Name)); err != nil {
 		return err
 	}
 	if n := len(m.Payload); n > MaxEventPayload {
@@ -84,13 +87,13 @@ func (e *Expect) validate() error {
 		if e.Node != "" || e.Check != "" {
 			return &InvalidError{Field: "node and check", Problem: "are not for an instance"}
 		}
-		return checkIDs("service", e.Service, "instance", e.Instance)
+		return cmp.Or(checkSegment("service", e.Service), checkID("instance", e.Instance))
 	}
 	if e.Instance != "" {
 		return &InvalidError{Field: "service", Problem: "is missing"}
 	}
-	if err := checkID("node", e.Node); err != nil {
+	if err := checkSegment("node", e.Node); err != nil {
 		return err
 	}
-	return checkOptionalID("check", e.Check)
+	return optional(checkID, "check", e.Check)
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -16,10 +17,10 @@ import (
 )
 
 func (m *ServiceSet) validate() error {
-	if err := checkIDs("name", m.Name, "id", m.Id); err != nil {
+	if err := cmp.Or(checkSegment("name", m.Name), checkID("id", m.Id)); err != nil {
 		return err
 	}
-	if err := checkOptionalID("node", m.Node); err != nil {
+	if err := optional(checkSegment, "node", m.Node); err != nil {
 		return err
 	}
 	if err := checkText("address", m.Address, MaxServiceAddressLen); err != nil {
@@ -199,32 +200,36 @@ func checkHostPort(target string) error {
 }
 
 func (m *ServiceDelete) validate() error {
-	if err := checkID("name", m.Name); err != nil {
+	if err := checkSegment("name", m.Name); err != nil {
 		return err
 	}
-	return checkOptionalID("id", m.Id)
+	return optional(checkID, "id", m.Id)
 }
 
-func (m *Heartbeat) validate() error { return checkIDs("name", m.Name, "id", m.Id) }
+func (m *Heartbeat) validate() error {
+	return cmp.Or(checkSegment("name", m.Name), checkID("id", m.Id))
+}
 
 func (m *CheckSet) validate() error {
-	if err := checkID("node", m.Node); err != nil {
+	if err := checkSegment("node", m.Node); err != nil {
 		return err
 	}
 	return m.Check.validate()
 }
 
-func (m *CheckDelete) validate() error { return checkIDs("node", m.Node, "id", m.Id) }
+func (m *CheckDelete) validate() error {
+	return cmp.Or(checkSegment("node", m.Node), checkID("id", m.Id))
+}
 
 func (m *CheckUpdate) validate() error {
 	if m.Node != "" && (m.Service != "" || m.Instance != "") {
 		return &InvalidError{Field: "node", Problem: "is not for the check of a service"}
 	}
 	if m.Node != "" {
-		if err := checkID("node", m.Node); err != nil {
+		if err := checkSegment("node", m.Node); err != nil {
 			return err
 		}
-	} else if err := checkIDs("service", m.Service, "instance", m.Instance); err != nil {
+	} else if err := cmp.Or(checkSegment("service", m.Service), checkID("instance", m.Instance)); err != nil {
 		return err
 	}
 	if err := checkID("id", m.Id); err != nil {
@@ -237,7 +242,7 @@ func (m *CheckUpdate) validate() error {
 }
 
 func (m *SessionCreate) validate() error {
-	if err := checkID("id", m.Id); err != nil {
+	if err := checkSegment("id", m.Id); err != nil {
 		return err
 	}
 	if err := checkText("name", m.Name, MaxDescriptionLen); err != nil {
@@ -249,7 +254,7 @@ func (m *SessionCreate) validate() error {
 	if err := checkAll("service_checks", m.ServiceChecks); err != nil {
 		return err
 	}
-	if err := checkOptionalID("node", m.Node); err != nil {
+	if err := optional(checkSegment, "node", m.Node); err != nil {
 		return err
 	}
 	if err := checkTTL("ttl", m.Ttl); err != nil {
@@ -277,9 +282,9 @@ func checkAll(field string, ids []string) error {
 	return nil
 }
 
-func (m *SessionRenew) validate() error { return checkID("id", m.Id) }
+func (m *SessionRenew) validate() error { return checkSegment("id", m.Id) }
 
-func (m *SessionDestroy) validate() error { return checkID("id", m.Id) }
+func (m *SessionDestroy) validate() error { return checkSegment("id", m.Id) }
 
 // CutOutput makes a check's output valid for CheckUpdate: valid UTF-8 of at most
 // MaxCheckOutput bytes.
@@ -303,17 +308,25 @@ func checkTTL(field string, ttl int64) error {
 	return nil
 }
 
-// checkID checks a name or id of the registry.
+// checkID checks the id of an instance or a check.
 func checkID(field, s string) error {
 	switch {
 	case s == "":
 		return &InvalidError{Field: field, Problem: "is empty"}
 	case len(s) > MaxNameLen:
 		return &LimitError{What: field, Limit: MaxNameLen, Got: len(s)}
-	case keys.CheckName(s) != nil:
-		return &InvalidError{Field: field, Problem: "may only contain printable characters and no slash"}
+	case keys.CheckID(s) != nil:
+		return &InvalidError{Field: field, Problem: "may only contain printable characters"}
 	}
 	return nil
+}
+
+// checkSegment checks the other names and ids of the registry. Each is one segment of a path, so it has no slash.
+func checkSegment(field, s string) error {
+	if strings.Contains(s, "/") {
+		return &InvalidError{Field: field, Problem: "may not contain a slash"}
+	}
+	return checkID(field, s)
 }
 
 // checkPlainID checks the name or id of a policy or token.
@@ -321,21 +334,15 @@ func checkPlainID(field, s string) error {
 	if !keys.PlainName(s) {
 		return &InvalidError{Field: field, Problem: "may only contain A-Z a-z 0-9 . _ -"}
 	}
-	return checkID(field, s)
+	return checkSegment(field, s)
 }
 
-func checkOptionalID(field, s string) error {
+// optional checks a field that may be empty.
+func optional(check func(field, s string) error, field, s string) error {
 	if s == "" {
 		return nil
 	}
-	return checkID(field, s)
-}
-
-func checkIDs(field1, s1, field2, s2 string) error {
-	if err := checkID(field1, s1); err != nil {
-		return err
-	}
-	return checkID(field2, s2)
+	return check(field, s)
 }
 
 // checkText checks text that may be empty.

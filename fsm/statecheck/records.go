@@ -160,9 +160,12 @@ func checkLease(c *checker, _ snapshot.Record, subject []byte, m proto.Message) 
 	return c.ends(subject, l)
 }
 
-func checkGone(c *checker, r snapshot.Record, rest []byte, m proto.Message) error {
-	name, id, _ := bytes.Cut(rest, []byte("/"))
-	if err := errors.Join(keys.CheckName(string(name)), keys.CheckName(string(id))); err != nil {
+func checkGone(c *checker, r snapshot.Record, _ []byte, m proto.Message) error {
+	name, id, ok := keys.GoneName(r.Key)
+	if !ok {
+		return errors.New("its key names no instance")
+	}
+	if err := errors.Join(keys.CheckName(name), keys.CheckID(id)); err != nil {
 		return err
 	}
 	return c.ends(r.Key, m.(*record.Lease))

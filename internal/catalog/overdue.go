@@ -54,7 +54,7 @@ func (o *overdue) left(s *record.Service, still map[string]*mono.Instant) (left 
 		if c.DeregisterAfter == 0 || command.Check_Status(c.Status) != command.Check_CRITICAL {
 			continue
 		}
-		key := fmt.Sprintf("%s/%s/%s@%d", s.Name, s.Id, c.Id, c.ModifyIndex) // another index: it was not critical meanwhile
+		key := fmt.Sprintf("%q %q %q %d", s.Name, s.Id, c.Id, c.ModifyIndex) // another index: it was not critical meanwhile
 		since := o.since[key]
 		if since == nil {
 			since = new(mono.Instant)

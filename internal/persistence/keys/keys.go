@@ -38,7 +38,7 @@ import (
 //
 // A subject is the stored key of what has a deadline: kv:, svc:, chk:, ses:,
 // sys:gone: or sys:delay:, or one without a lease: sys:acl-token: or sys:idem-window. The TTL check of an instance has no key of
-// its own: its subject is svc:<name>/<id>/<check>. Names, ids and nodes have no slash in them.
+// its own: its subject is svc:<name>/<id>/<check>. A slash in an id is stored as two other bytes (storedSlash).
 //
 // All of this is replicated: the key space has nothing that is local to a node, or the digests of replicas
 // would differ.

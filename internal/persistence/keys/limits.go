@@ -73,16 +73,24 @@ func CheckValue(value []byte) error {
 	return nil
 }
 
-// CheckName checks a name or id of the registry: 1 to MaxNameLen bytes of printable UTF-8 without a slash, which
-// separates names in stored keys.
-func CheckName(name string) error {
-	if name == "" || len(name) > MaxNameLen {
-		return fmt.Errorf("%w: %d bytes, must be 1 to %d", ErrBadName, len(name), MaxNameLen)
+// CheckID checks the id of an instance or a check: 1 to MaxNameLen bytes of printable UTF-8.
+func CheckID(id string) error {
+	if id == "" || len(id) > MaxNameLen {
+		return fmt.Errorf("%w: %d bytes, must be 1 to %d", ErrBadName, len(id), MaxNameLen)
 	}
-	for _, c := range name {
-		if c == '/' || c == utf8.RuneError || !unicode.IsPrint(c) {
-			return fmt.Errorf("%w: %q may only have printable characters and no slash in it", ErrBadName, name)
-		}
+	if strings.ContainsFunc(id, func(c rune) bool { return c == utf8.RuneError || !unicode.IsPrint(c) }) {
+		return fmt.Errorf("%w: %q may only have printable characters in it", ErrBadName, id)
+	}
+	return nil
+}
+
+// CheckName checks what names a service, node or session. The rule is that of CheckID, without the slash.
+func CheckName(name string) error {
+	if err := CheckID(name); err != nil {
+		return err
+	}
+	if strings.Contains(name, "/") {
+		return fmt.Errorf("%w: %q may not have a slash in it", ErrBadName, name)
 	}
 	return nil
 }

@@ -9,7 +9,14 @@ import (
 
 // The stored keys of services, checks and sessions, and of deadlines.
 
-// path joins names, which have no slash, to a stored key.
+// storedSlash replaces a slash in an id, because slashes separate the parts of a stored key. UTF-8 text never contains
+// it, and it sorts like a slash: after all text that begins with ".", and before "0".
+const storedSlash = ".\xff"
+
+// idOf returns the id that a part of a stored key has.
+func idOf(part string) string { return strings.ReplaceAll(part, storedSlash, "/") }
+
+// path joins names and ids to a stored key.
 func path(prefix string, names ...string) []byte {
 	n := len(prefix)
 	for _, name := range names {
@@ -20,7 +27,7 @@ func path(prefix string, names ...string) []byte {
 		if i > 0 {
 			b = append(b, '/')
 		}
-		b = append(b, name...)
+		b = append(b, strings.ReplaceAll(name, "/", storedSlash)...)
 	}
 	return b
 }
@@ -77,6 +84,9 @@ func TimeKey() []byte { return []byte(timeKey) }
 // GoneKey returns the stored key that marks an instance as expired.
 func GoneKey(name, id string) []byte { return path(gonePrefix, name, id) }
 
+// GoneName is the inverse of GoneKey.
+func GoneName(stored []byte) (name, id string, ok bool) { return cutPath(stored, gonePrefix) }
+
 // GoneInstances returns the prefix of the markers of a service's expired instances.
 func GoneInstances(name string) []byte { return path(gonePrefix, name, "") }
 
@@ -118,13 +128,14 @@ func DueAt(stored []byte) (deadline int64, subject []byte, ok bool) {
 	return int64(min(binary.BigEndian.Uint64(rest), math.MaxInt64)), rest[8:], true
 }
 
-// cutPath splits prefix<first>/<second>.
-func cutPath(stored []byte, prefix string) (first, second string, ok bool) {
+// cutPath splits prefix<name>/<id>.
+func cutPath(stored []byte, prefix string) (name, id string, ok bool) {
 	rest, ok := strings.CutPrefix(string(stored), prefix)
 	if !ok {
 		return "", "", false
 	}
-	return strings.Cut(rest, "/")
+	name, id, ok = strings.Cut(rest, "/")
+	return name, idOf(id), ok && !strings.Contains(id, "/")
 }
 
 // Subject is what a deadline belongs to. One of the groups of fields is set.
@@ -151,8 +162,12 @@ func ParseSubject(subject []byte) (Subject, bool) {
 		return Subject{Key: key}, true
 	}
 	if name, id, ok := ServiceName(subject); ok {
-		id, check, _ := strings.Cut(id, "/")
-		return Subject{Service: name, Instance: id, Check: check}, true
+		return Subject{Service: name, Instance: id}, true
+	}
+	if last := bytes.LastIndexByte(subject, '/'); last >= 0 {
+		if name, id, ok := ServiceName(subject[:last]); ok {
+			return Subject{Service: name, Instance: id, Check: idOf(string(subject[last+1:]))}, true
+		}
 	}
 	if node, id, ok := NodeCheckName(subject); ok {
 		return Subject{Node: node, Check: id}, true

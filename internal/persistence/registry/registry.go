@@ -3,7 +3,6 @@
 package registry
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -99,36 +98,33 @@ func (v View) instances(prefix []byte, checks func(node string) []byte) ([]Insta
 // addLeases adds the data of the leases of instances and of their checks: the deadlines, and
 // the newest outputs.
 func (v View) addLeases(prefix []byte, found []Instance) error {
-	byKey := make(map[string]*Instance)
+	type key struct{ name, id string }
+	byKey := make(map[key]*Instance)
 	for i := range found {
 		in := &found[i]
 		if in.Ttl > 0 || slices.ContainsFunc(in.Checks, func(c *record.Check) bool { return c.Ttl > 0 }) {
-			byKey[string(keys.ServiceKey(in.Name, in.Id))] = in
+			byKey[key{in.Name, in.Id}] = in
 		}
 	}
 	if len(byKey) == 0 {
 		return nil
 	}
 	return v.Scan(keys.LeaseKey(prefix), nil, func(stored, value []byte) error {
-		subject := stored[len(keys.LeasePrefix):]
-		in, check := byKey[string(subject)], []byte(nil)
+		of, _ := keys.ParseSubject(stored[len(keys.LeasePrefix):])
+		in := byKey[key{of.Service, of.Instance}]
 		if in == nil {
-			last := bytes.LastIndexByte(subject, '/')
-			if in = byKey[string(subject[:max(last, 0)])]; in == nil {
-				return nil
-			}
-			check = subject[last+1:]
+			return nil
 		}
 		var l record.Lease
 		if err := keys.DecodeAt(stored, value, &l); err != nil {
 			return err
 		}
-		if check == nil {
+		if of.Check == "" {
 			in.Deadline = l.Deadline
 			return nil
 		}
 		for _, c := range in.Checks {
-			if c.Id == string(check) {
+			if c.Id == of.Check {
 				newestOutput(c, &l)
 			}
 		}
