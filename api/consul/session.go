@@ -24,6 +24,10 @@ const (
 	maxLockDelay     = time.Minute
 )
 
+// ttlFactor is for how many TTLs Consul keeps a session. Programs rely on it: Patroni and libkv send half of the time
+// that they need, so a session that ends after one TTL gives their lock two holders (hashicorp/consul#524).
+const ttlFactor = 2
+
 // sessionRequest is the body of session/create.
 type sessionRequest struct {
 	Name, Node, Behavior, TTL string
@@ -81,7 +85,7 @@ func (c *call) readTimes(in *sessionRequest, create *command.SessionCreate) erro
 	if least := c.surface.cfg.MinSessionTTL; err != nil || ttl != 0 && (ttl < least || ttl > maxSessionTTL) {
 		return refuse500("Invalid Session TTL '%s': it must be between %v and %v", in.TTL, least, maxSessionTTL)
 	}
-	create.Ttl = int64(ttl)
+	create.Ttl = int64(ttlFactor * ttl)
 	return nil
 }
 
@@ -300,7 +304,7 @@ type session struct {
 func (c *call) session(all nodes, s *record.Session) session {
 	out := session{
 		ID: c.shownSession(s.Id), Name: s.Name, Node: all.byID(s.Node).Name,
-		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(time.Duration(s.Ttl)),
+		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(requestedTTL(s)),
 		NodeChecks:  slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool { return id == checkstatus.NodeExists }),
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
@@ -311,6 +315,14 @@ func (c *call) session(all nodes, s *record.Session) session {
 		out.ServiceChecks = append(out.ServiceChecks, serviceCheck{id})
 	}
 	return out
+}
+
+// requestedTTL returns the TTL that the creator of a session sent.
+func requestedTTL(s *record.Session) time.Duration {
+	if native := len(s.NodeChecks) == 0; native { // see sessionRequest.checks
+		return time.Duration(s.Ttl)
+	}
+	return time.Duration(s.Ttl) / ttlFactor
 }
 
 // ttlText formats a TTL in seconds, as most clients write it, because some of them read no other form.

@@ -113,10 +113,24 @@ func TestSessionsOfBothAPIs(t *testing.T) {
 	ask(t, s, "PUT", "/v1/session/destroy/"+ours, "", 200, "true")
 	s.Get("/sessions/" + ours).Want(404)
 	s.Put("/sessions/"+theirs+"/renew", "").Want(200)
-	l.Advance(6 * time.Second)
+	l.Advance(16 * time.Second)
 	ask(t, s, "PUT", "/v1/kv/lock?acquire="+theirs, "x", 200, "true")
-	l.Advance(11 * time.Second)
+	l.Advance(5 * time.Second)
 	ask(t, s, "GET", "/v1/session/list", "", 200, "[]")
+}
+
+// Patroni sends 15 s for its ttl of 30 s. An isolated primary accepts writes for up to 20 s.
+func TestASessionLastsTwiceItsTTL(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	primary, replica := session(t, s, `{"TTL":"15s","Checks":[],"LockDelay":"0s","Behavior":"delete"}`), session(t, s, "")
+	ask(t, s, "PUT", "/v1/kv/leader?acquire="+primary, "", 200, "true")
+	contains(t, s.Get("/v1/session/info/"+primary), `"TTL":"15s"`)
+	contains(t, s.Get("/sessions/"+primary), `"ttl":"30s"`)
+	l.Advance(29 * time.Second)
+	ask(t, s, "PUT", "/v1/kv/leader?acquire="+replica, "", 200, "false")
+	l.Advance(2 * time.Second)
+	ask(t, s, "PUT", "/v1/kv/leader?acquire="+replica, "", 200, "true")
 }
 
 func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
