@@ -66,24 +66,27 @@ const (
 // tables.
 func (m *maintenance) makeRoom() {
 	var (
-		tried mvcc.Counts // at the last attempt; deletions and writes change them, renewals do not
-		due   time.Time   // of the next one; zero = there is nothing to gain
+		compacted mvcc.Counts // at the last successful attempt; deletions and writes change them, renewals do not
+		due       time.Time   // of the next attempt; zero = there is nothing to gain
 	)
 	pause := makeRoomPause
 	m.every(makeRoomEvery, func() {
 		full := m.disk.belowMinimum()
 		m.db.SetLowSpace(full)
 		switch now := m.db.Counts(); {
-		case !full || now == tried:
+		case !full || now == compacted:
 			due = time.Time{}
 		case due.IsZero():
 			due = time.Now().Add(pause)
 		case time.Now().After(due):
 			begin := time.Now()
-			if _, err := m.Compact(m.stopping); err != nil && !errors.Is(err, mvcc.ErrMaintaining) && m.stopping.Err() == nil {
+			switch _, err := m.Compact(m.stopping); {
+			case err == nil:
+				compacted = now
+			case !errors.Is(err, mvcc.ErrMaintaining) && m.stopping.Err() == nil:
 				m.log.Warn("making room on a full disk", "error", err)
 			}
-			tried, due, pause = now, time.Time{}, max(makeRoomPause, makeRoomShare*time.Since(begin))
+			due, pause = time.Time{}, max(makeRoomPause, makeRoomShare*time.Since(begin))
 		}
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -86,4 +88,17 @@ func TestTheLeaderIsWhereThereIsSpace(t *testing.T) {
 	others[0].Store.SetDiskShort(true)
 	old.Store.SetDiskShort(true)
 	eventually(t, "the member with space to lead", func() bool { return others[1].Store.IsLeader() })
+}
+
+// A full node refuses writes, so no later change would start another attempt.
+func TestAFailedAttemptToMakeRoomIsRepeated(t *testing.T) {
+	raftstoretest.Long(t)
+	t.Parallel()
+	log := &lines{}
+	n := raftstoretest.New(t, 1, func(_ int, c *raftstore.Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: log}) }).Leader()
+	n.MustPut("a", "1")
+	n.Store.SetDiskShort(true) // with 0 bytes free, so no snapshot fits
+	for attempts := 1; attempts <= 2; attempts++ {
+		eventually(t, "an attempt to make room", func() bool { return len(log.with("making room")) >= attempts })
+	}
 }
