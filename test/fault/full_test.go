@@ -56,17 +56,11 @@ func TestOutOfInodesOnOneNode(t *testing.T) {
 	harness.Hold(t.Context(), time.Second)
 	dir := filepath.Join(small.mount, "files")
 	must(t, os.Mkdir(dir, 0o700))
-	for i := 0; ; i++ {
-		f, err := os.Create(filepath.Join(dir, fmt.Sprint(i)))
-		if errors.Is(err, syscall.ENOSPC) {
-			// Raft ends the process if it cannot store its term, so a few inodes must be left.
-			for j := range 16 {
-				must(t, os.Remove(filepath.Join(dir, fmt.Sprint(i-1-j))))
-			}
-			break
-		}
-		must(t, err)
-		must(t, f.Close())
+	var fs syscall.Statfs_t
+	must(t, syscall.Statfs(dir, &fs))
+	for i := 0; fs.Ffree > 16; i++ { // Raft ends the process if it cannot store its term, so a few inodes must be left
+		must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), nil, 0o600))
+		must(t, syscall.Statfs(dir, &fs))
 	}
 	harness.Eventually(t, 20*time.Second, "the full node to say disk_full", func() error { return saysDiskFull(victim) })
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -106,10 +100,8 @@ func TestDeletionsMakeRoom(t *testing.T) {
 		return err
 	}
 	harness.Eventually(t, 3*time.Minute, "the disks to be full", func() error {
-		for i := range 50 {
-			if err := put(c.Nodes[i%3], fmt.Sprintf("fill/%d", time.Now().UnixNano())); err != nil {
-				break
-			}
+		for i := range 50 { // the disks do not run full at the same moment: some nodes refuse, others go on
+			_ = put(c.Nodes[i%3], fmt.Sprintf("fill/%d", time.Now().UnixNano()))
 		}
 		for _, n := range c.Nodes {
 			if err := saysDiskFull(n); err != nil {

@@ -54,16 +54,16 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 		must(m.t, sh("tc qdisc del dev kv%d root", i))
 		n.WaitReady(60 * time.Second)
 	}},
-	{"full-disk", func(ctx context.Context, m *mixture, _ int) {
+	{"full-disk", func(_ context.Context, m *mixture, _ int) {
 		n := m.Nodes[0]
 		before := len(n.Log(math.MaxInt))
 		ballast, err := m.disk.fill()
 		must(m.t, err)
-		harness.Hold(ctx, 5*time.Second)
+		harness.Hold(m.t.Context(), 5*time.Second) // also at the end of a round: a process needs time to end
 		must(m.t, os.Remove(ballast))
 		// docs/operations.md allows only this cause, after which a service manager restarts the
 		// node.
-		if !n.Running() && strings.Contains(n.Log(math.MaxInt)[before:], "signal SIGBUS") {
+		if n.TryReady(60*time.Second) != nil && strings.Contains(n.Log(math.MaxInt)[before:], "signal SIGBUS") {
 			n.MarkEnded()
 			n.Start()
 			m.pids[0], m.busErrors = n.PID(), m.busErrors+1
