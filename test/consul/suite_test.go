@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -57,7 +58,7 @@ var only = flag.String("only", "", "TestClient runs only the tests that have thi
 
 // TestClient runs the tests of allowed.txt.
 //
-// One process runs all tests of a package, and one process runs at a time. Each process reserves one of 15 blocks of ports
+// Tests share a process, and one process runs at a time. Each process reserves one of 15 blocks of ports
 // at random, and panics if ten tries fail (sdk/freeport). So processes side by side fail now and then.
 func TestClient(t *testing.T) {
 	if os.Getenv("KONSUL_TEST_BINARY") == "" {
@@ -66,23 +67,37 @@ func TestClient(t *testing.T) {
 	bin := t.TempDir()
 	command(t, "go", "build", "-o", bin, "./consul")
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
-	names := map[string][]string{}
+	groups := map[group][]string{}
 	for _, test := range readList(t, "allowed.txt") {
+		g := group{test.pkg, 8}
+		if slices.Contains(timed, test.name) {
+			g.parallel = 1
+		}
 		if strings.Contains(test.name, *only) {
-			names[test.pkg] = append(names[test.pkg], test.name)
+			groups[g] = append(groups[g], test.name)
 		}
 	}
-	if len(names) == 0 {
+	if len(groups) == 0 {
 		t.Fatalf("no test of allowed.txt has %q in its name", *only)
 	}
-	for pkg := range names {
-		t.Run(pkg, func(t *testing.T) { mustPass(t, packages[pkg], names[pkg]) })
+	for g, names := range groups {
+		g.mustPass(t, names)
 	}
 }
 
-// mustPass runs the named tests of a package. A test that is skipped or does not exist counts as failed.
-func mustPass(t *testing.T, pkg string, names []string) {
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-json", "-vet=off", "-count=1", "-parallel=8", "-timeout=5m",
+// timed are tests that allow a request a second or less. They run while no other nodes start.
+var timed = []string{"TestAPI_LockOneShot", "TestAPI_SemaphoreOneShot", "TestAPI_LockForceInvalidate", "TestAPI_SemaphoreForceInvalidate", "TestAPI_SessionRenewPeriodic_Cancel"}
+
+// group is a process that runs tests of a package, so many at a time.
+type group struct {
+	pkg      string
+	parallel int
+}
+
+// mustPass runs the named tests. A test that is skipped or does not exist counts as failed.
+func (g group) mustPass(t *testing.T, names []string) {
+	pkg := packages[g.pkg]
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-json", "-vet=off", "-count=1", "-parallel", strconv.Itoa(g.parallel), "-timeout=5m",
 		"-run", "^("+strings.Join(names, "|")+")$", pkg)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONSUL_") }), "TMPDIR="+t.TempDir())
 	events, err := cmd.CombinedOutput()
