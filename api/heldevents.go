@@ -4,32 +4,34 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// heldEvents bounds the memory of the events that watches are sending. Watches share values, so each value
+// heldEvents bounds the memory of the events that watches are sending. Watches share records, so each record
 // counts once. Beyond the limit the watches whose clients have been silent for longest end; their clients
 // can resume from the last event on a new connection. That also frees the memory for which other watches
 // wait in fsm.Subscription.Next.
 type heldEvents struct {
 	limit int
 
-	mu     sync.Mutex
-	bytes  int
-	values map[*record.KV]int // how many watches are sending each
-	by     map[*call][]fsm.Event
+	mu      sync.Mutex
+	bytes   int
+	records map[proto.Message]int // how many watches are sending each
+	by      map[*call][]fsm.Event
 }
 
 func newHeldEvents(limit int64) *heldEvents {
-	return &heldEvents{limit: int(limit), values: make(map[*record.KV]int), by: make(map[*call][]fsm.Event)}
+	return &heldEvents{limit: int(limit), records: make(map[proto.Message]int), by: make(map[*call][]fsm.Event)}
 }
 
 // hold counts the events that c is about to send; release ends that.
 func (h *heldEvents) hold(c *call, events []fsm.Event) (release func()) {
 	size := 0
 	for i := range events {
-		size += events[i].Overhead() + len(events[i].Record.GetValue())
+		_, shared := recordOf(&events[i])
+		size += shared + ownSize(&events[i])
 	}
 	if size <= usualSize {
 		return func() {}
@@ -57,19 +59,35 @@ func (h *heldEvents) trim() {
 // count adds by to the number of watches that send the events. The caller holds mu.
 func (h *heldEvents) count(events []fsm.Event, by int) {
 	for i := range events {
-		h.bytes += by * events[i].Overhead()
-		kv := events[i].Record
-		if kv == nil {
-			continue
-		}
-		switch h.values[kv] += by; {
-		case h.values[kv] == 0:
-			delete(h.values, kv)
-			h.bytes -= len(kv.Value)
-		case h.values[kv] == 1 && by > 0:
-			h.bytes += len(kv.Value)
+		shared, size := recordOf(&events[i])
+		h.bytes += by * ownSize(&events[i])
+		switch h.records[shared] += by; {
+		case h.records[shared] == 0:
+			delete(h.records, shared)
+			h.bytes -= size
+		case h.records[shared] == 1 && by > 0:
+			h.bytes += size
 		}
 	}
+}
+
+// recordOf returns the record of an event and its size in bytes; nil for a deletion.
+func recordOf(e *fsm.Event) (shared proto.Message, size int) {
+	switch {
+	case e.Record != nil:
+		return e.Record, len(e.Key) + len(e.Record.Value)
+	case e.Service != nil:
+		return e.Service, proto.Size(e.Service)
+	}
+	return nil, 0
+}
+
+// ownSize returns the bytes of an event that count for each watch.
+func ownSize(e *fsm.Event) int {
+	if e.Deleted {
+		return fsm.EventOverhead + len(e.Key)
+	}
+	return fsm.EventOverhead
 }
 
 func (h *heldEvents) drop(c *call) {

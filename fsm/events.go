@@ -35,14 +35,6 @@ type Event struct {
 	Check *record.Check
 }
 
-// Overhead estimates the memory of the event without the value of a key, in bytes.
-func (e *Event) Overhead() int {
-	if e.Service != nil {
-		return eventOverhead + proto.Size(e.Service)
-	}
-	return eventOverhead + len(e.Key)
-}
-
 // Filter says what to watch: one key, every key with a prefix, the instances of one
 // service or of all, the checks of one node or of all. The first field that is set
 // counts.

@@ -222,8 +222,8 @@ const (
 	maxPagesBytes = 96 << 20
 	// pageBytes is reserved for one read of the history, until its size is known.
 	pageBytes = 12 << 20
-	// eventOverhead is the memory of an event besides its key and value, in bytes.
-	eventOverhead = 256
+	// EventOverhead is the memory of an event besides its key and value, in bytes.
+	EventOverhead = 256
 	// maxReadAhead is how many subscriptions remember changes beyond their page, some MB each. The others scan more often.
 	maxReadAhead = 16
 )
@@ -255,7 +255,7 @@ func (s *Subscription) readPage(ctx context.Context, upTo uint64) ([]mvcc.Change
 	changes, complete, err := s.backlog.Next(ctx, s.w.cursor, upTo, historyMaxRead)
 	size := 0
 	for _, c := range changes {
-		size += len(c.Key) + len(c.Value) + eventOverhead
+		size += len(c.Key) + len(c.Value) + EventOverhead
 	}
 	s.page.shrink(int64(size))
 	return changes, complete, err
