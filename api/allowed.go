@@ -265,8 +265,9 @@ func (a *access) mayProposePart(p *command.Part) error {
 	default:
 		return a.allows(on(acl.Checks, acl.Write))
 	}
-	if !a.who.AllowsName(acl.Services, []byte(service), acl.List) { // the name may come from the state
-		return a.refuse("services: write on every service that the request changes")
+	// A request can reach a service by the id of an instance or check. The refusal must not reveal a hidden name.
+	if !a.who.AllowsName(acl.Services, []byte(service), acl.List) {
+		return a.refuse("write access to each changed service")
 	}
 	if err := a.allows(onNamed(acl.Services, acl.Write).to([]byte(service))); err != nil || p.ServiceSet == nil {
 		return err

@@ -33,8 +33,8 @@ type route struct {
 type router struct {
 	mux  *chi.Mux // every route but the keys'
 	keys []keyRoutes
-	// beforeRest has the paths of surfaces that are followed by one parameter, the rest of the path.
-	beforeRest []string
+	// paramPrefixes has what precedes the parameter in each pattern of a surface. None has an encoded byte.
+	paramPrefixes []string
 	// for paths without a route, and for wrong methods
 	notFound, notAllowed *route
 }
@@ -67,7 +67,7 @@ func (rt *router) forKey(u *url.URL) (of *keyRoutes, key string) {
 // of the mux would not do: GET /service/{id} would also match /service/deregister/{id}, which must answer 405.
 func (rt *router) escapeRest(r *http.Request) *http.Request {
 	path, longest := cmp.Or(r.URL.RawPath, r.URL.Path), ""
-	for _, before := range rt.beforeRest {
+	for _, before := range rt.paramPrefixes {
 		if len(before) > len(longest) && strings.HasPrefix(path, before) {
 			longest = before
 		}

@@ -238,7 +238,7 @@ func (s *Server) surfaceRoutes() (table []route) {
 				continue
 			}
 			if before, _, ok := strings.Cut(rt.pattern, "{"); ok {
-				s.router.beforeRest = append(s.router.beforeRest, before)
+				s.router.paramPrefixes = append(s.router.paramPrefixes, before)
 			}
 			table = append(table, rt)
 		}

@@ -13,7 +13,7 @@ import (
 // it, and it sorts like a slash: after all text that begins with ".", and before "0".
 const storedSlash = ".\xff"
 
-// idOf returns the id that a part of a stored key has.
+// idOf turns a part of a stored key back into an id.
 func idOf(part string) string { return strings.ReplaceAll(part, storedSlash, "/") }
 
 // path joins names and ids to a stored key.
