@@ -219,3 +219,41 @@ func TestCriticalInstancesAreDeregistered(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(critical), 500*time.Millisecond, "deregistered too early")
 	require.Equal(t, []string{"stays"}, left())
 }
+
+func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
+	n := raftstoretest.New(t, 1).Leader()
+	register := func(name string) {
+		check := &command.Check{Id: name, Kind: command.Check_PASSIVE, Status: command.Check_PASSING, Extra: []byte("{}")}
+		apply(t, n, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: name, Id: name, Node: "foo", Checks: []*command.Check{check}})
+	}
+	create := func(id, check string) {
+		apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Node: "foo", ServiceChecks: []string{check}})
+	}
+	flap := func(name string, through command.Check_Status) {
+		for _, status := range []command.Check_Status{through, command.Check_PASSING} {
+			apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: name, Instance: name, Id: name, Status: status})
+		}
+	}
+	for _, name := range []string{"failed", "restarted", "warned"} {
+		register(name)
+		create(name, name)
+	}
+	ender := newSessionEnder(newCatalog(n.Store, Config{}, hclog.NewNullLogger()))
+	left := func(want ...string) {
+		t.Helper()
+		_, _, err := ender.once(t.Context(), ender.duty())
+		require.NoError(t, err)
+		require.Equal(t, want, sessions(t, n))
+	}
+	left("failed", "restarted", "warned")
+
+	flap("failed", command.Check_CRITICAL)
+	create("later", "failed")
+	flap("failed", command.Check_WARNING)
+	apply(t, n, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "restarted"})
+	register("restarted")
+	flap("warned", command.Check_WARNING)
+	register("warned")
+	left("later", "warned")
+	left("later", "warned")
+}

@@ -115,7 +115,7 @@ func (c *Catalog) lead() {
 	var duties sync.WaitGroup
 	defer duties.Wait()
 	defer cancel()
-	for _, d := range []duty{newMembers(c).duty(), {name: "ending sessions", plan: c.endSessions}, newOverdue(c.log).duty()} {
+	for _, d := range []duty{newMembers(c).duty(), newSessionEnder(c).duty(), newOverdue(c.log).duty()} {
 		duties.Go(func() { c.perform(ctx, d) })
 	}
 	for ctx.Err() == nil {

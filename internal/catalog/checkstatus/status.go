@@ -14,7 +14,7 @@ type State struct {
 	nodes   map[string]*record.Node
 	members []string
 	// nodeChecks and serviceChecks are those of all nodes, by node and id.
-	nodeChecks, serviceChecks map[checkKey]command.Check_Status
+	nodeChecks, serviceChecks map[checkKey]*record.Check
 }
 
 type checkKey struct{ node, id string }
@@ -29,7 +29,7 @@ type View interface {
 // Read reads the status of all nodes and their checks, and, if services is set, of the checks of their instances.
 // members are ids of members of the cluster: a new one has no record for a moment.
 func Read(v View, services bool, members ...string) (*State, error) {
-	h := &State{members: members, nodes: map[string]*record.Node{}, nodeChecks: map[checkKey]command.Check_Status{}, serviceChecks: map[checkKey]command.Check_Status{}}
+	h := &State{members: members, nodes: map[string]*record.Node{}, nodeChecks: map[checkKey]*record.Check{}, serviceChecks: map[checkKey]*record.Check{}}
 	nodes, err := v.Nodes()
 	if err != nil {
 		return nil, err
@@ -38,19 +38,18 @@ func Read(v View, services bool, members ...string) (*State, error) {
 		h.nodes[n.Id] = n
 	}
 	err = v.NodeChecks("", func(node string, c *record.Check) error {
-		h.nodeChecks[checkKey{node, c.Id}] = command.Check_Status(c.Status)
+		h.nodeChecks[checkKey{node, c.Id}] = c
 		return nil
 	})
 	if err != nil || !services {
 		return h, err
 	}
-	since := map[checkKey]uint64{}
 	return h, v.Services(func(in registry.Instance) error {
 		for _, c := range in.Checks {
 			// Of several checks with one id the oldest counts. Otherwise one service could end the sessions of another.
 			key := checkKey{in.Node, CheckID(in.Service, c)}
-			if other, taken := since[key]; !taken || c.CreateIndex < other {
-				h.serviceChecks[key], since[key] = command.Check_Status(c.Status), c.CreateIndex
+			if other := h.serviceChecks[key]; other == nil || c.CreateIndex < other.CreateIndex {
+				h.serviceChecks[key] = c
 			}
 		}
 		return nil
@@ -59,8 +58,8 @@ func Read(v View, services bool, members ...string) (*State, error) {
 
 // Node returns the status of a check of a node; ok is false if there is none.
 func (h *State) Node(node, id string) (status command.Check_Status, ok bool) {
-	if status, ok = h.nodeChecks[checkKey{node, id}]; ok {
-		return status, true
+	if c, ok := h.nodeChecks[checkKey{node, id}]; ok {
+		return command.Check_Status(c.Status), true
 	}
 	n := h.nodes[node]
 	if n == nil && slices.Contains(h.members, node) {
@@ -79,8 +78,8 @@ func (h *State) Node(node, id string) (status command.Check_Status, ok bool) {
 
 // Service returns the status of a check of an instance on a node; ok is false if there is none.
 func (h *State) Service(node, id string) (status command.Check_Status, ok bool) {
-	status, ok = h.serviceChecks[checkKey{node, id}]
-	return status, ok
+	c, ok := h.serviceChecks[checkKey{node, id}]
+	return command.Check_Status(c.GetStatus()), ok
 }
 
 // Failed returns the first check of the session that is critical or missing.
@@ -96,6 +95,18 @@ func (h *State) Failed(s *record.Session) (id string, failed bool) {
 		}
 	}
 	return "", false
+}
+
+// LastChange returns the index since which the session's node and checks have their present status.
+func (h *State) LastChange(s *record.Session) uint64 {
+	index := h.nodes[s.Node].GetModifyIndex()
+	for _, id := range s.NodeChecks {
+		index = max(index, h.nodeChecks[checkKey{s.Node, id}].GetModifyIndex())
+	}
+	for _, id := range s.ServiceChecks {
+		index = max(index, h.serviceChecks[checkKey{s.Node, id}].GetModifyIndex())
+	}
+	return index
 }
 
 // Former reports whether a node was a member of the cluster and is none any more. Its record stays as long as instances or
