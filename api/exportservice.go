@@ -120,7 +120,7 @@ func appendDefinition(dst []byte, c *record.Check, complete bool) []byte {
 	}
 	dst = appendString(dst, `,"`+checkKinds[kind]+`":`, target)
 	dst = appendDuration(dst, `,"interval":`, time.Duration(c.Interval))
-	dst = appendDuration(dst, `,"timeout":`, time.Duration(c.Timeout))
+	dst = appendDuration(dst, `,"timeout":`, time.Duration(min(c.Timeout, c.Interval))) // only /v1 accepts a longer one
 	if c.PassingAfter > 0 {
 		dst = appendUint(dst, `,"passing_after":`, uint64(c.PassingAfter))
 	}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 )
@@ -214,4 +216,21 @@ func TestIDsWithSlashes(t *testing.T) {
 	}
 	status("b/c", "passing ")
 	s.Put("/v1/agent/service/register", `{"Name":"p/g"}`).Want(400)
+}
+
+func TestChecksKeepConsulsRules(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	s.Put("/v1/agent/service/register", `{"Name":"a","Check":{"HTTP":"http://[127.0.0.1]:9/health","Interval":"1s","Timeout":"3s","DeregisterCriticalServiceAfter":"5s"}}`).Want(200)
+	v, err := l.ViewAt(l.Published())
+	require.NoError(t, err)
+	defer v.Close()
+	stored, err := v.Instance("a", "a")
+	require.NoError(t, err)
+	require.Equal(t, "http://127.0.0.1:9/health", stored.Checks[0].Target)
+	require.EqualValues(t, 3*time.Second, stored.Checks[0].Timeout)
+	require.EqualValues(t, time.Minute, stored.Checks[0].DeregisterAfter)
+
+	other, _ := start(t)
+	other.Post("/import", string(s.Get("/export").Want(200).Body)).Want(200)
 }

@@ -3,6 +3,7 @@ package consul
 import (
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/internal/acl"
@@ -35,6 +36,8 @@ func fail(f api.Failure) (status int, text string) {
 			return http.StatusForbidden, "ACL not found: " + f.Text
 		}
 		return http.StatusForbidden, "Permission denied: " + f.Text
+	case "too_large": // Vault and OpenBao search for these words
+		return f.Status, strings.Replace(f.Text, "value too large", "value is too large", 1)
 	case "outcome_unknown":
 		return http.StatusInternalServerError, "rpc error: outcome unknown: " + f.Text
 	case "not_ready", "shutting_down":

@@ -122,6 +122,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, a.Status, a.Body, c.status, c.want)
 		}
 	}
+	contains(t, s.Put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a","Value":"`+strings.Repeat("AAAA", 175_000)+`"}}]`).Want(413), "is too large")
 	if a := s.Do("PUT", "/v1/kv/a", strings.Repeat("x", 512<<10+1)); a.Status != 413 || !strings.Contains(string(a.Body), "too large") {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
 	"time"
 
@@ -120,12 +121,15 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 		return nil, err
 	}
 	check := &record.Check{Id: id, Name: b.Name, Status: uint32(cmp.Or(status, command.Check_CRITICAL)), DeregisterAfter: int64(b.DeregisterCriticalServiceAfter)}
+	if check.DeregisterAfter > 0 {
+		check.DeregisterAfter = max(check.DeregisterAfter, int64(minDeregisterAfter))
+	}
 	extra := checkExtra{Notes: b.Notes}
 	switch {
 	case b.TTL != 0:
 		check.Kind, check.Ttl = uint32(command.Check_TTL), int64(b.TTL)
 	case b.HTTP != "":
-		check.Kind, check.Target = uint32(command.Check_HTTP), b.HTTP
+		check.Kind, check.Target = uint32(command.Check_HTTP), bracketedIPv4.ReplaceAllString(b.HTTP, "$1$2")
 		extra.Method, extra.Header, extra.Body, extra.TLSSkipVerify = b.Method, b.Header, b.Body, b.TLSSkipVerify
 	case b.TCP != "":
 		check.Kind, check.Target = uint32(command.Check_TCP), b.TCP
@@ -137,7 +141,7 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 			return nil, refuse("Invalid check %q: Interval must be > 0 for a check with HTTP or TCP", id)
 		}
 		interval := max(time.Duration(b.Interval), command.MinCheckInterval)
-		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), interval, command.MaxCheckTimeout)
+		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), command.MaxCheckTimeout)
 		check.Interval, check.Timeout = int64(interval), int64(max(timeout, command.MinCheckTimeout))
 		check.PassingAfter, check.CriticalAfter = b.SuccessBeforePassing, b.FailuresBeforeCritical
 	}
@@ -145,8 +149,16 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 	return check, err
 }
 
-// defaultTimeout is that of a check that does not have one.
-const defaultTimeout = 10 * time.Second
+const (
+	// defaultTimeout is that of a check that does not have one.
+	defaultTimeout = 10 * time.Second
+	// minDeregisterAfter is Consul's documented minimum. A new check is critical, so a shorter time would deregister
+	// a program that is still starting.
+	minDeregisterAfter = time.Minute
+)
+
+// bracketedIPv4 matches the start of a URL such as http://[10.0.0.1]:80, which Fabio sends and net/url refuses.
+var bracketedIPv4 = regexp.MustCompile(`^(https?://)\[([0-9.]+)\]`)
 
 // checks returns the checks of a registration with their ids.
 func (r *registration) checks(s *record.Service) (all []*record.Check, err error) {

@@ -165,14 +165,18 @@ func (c *Check) validatePassive() error {
 // validateActive checks a check that a node runs.
 func (c *Check) validateActive() error {
 	interval, timeout := time.Duration(c.Interval), time.Duration(c.Timeout)
+	longest := min(interval, MaxCheckTimeout)
+	if len(c.Extra) > 0 { // registered through /v1: in Consul the timeout does not depend on the interval
+		longest = MaxCheckTimeout
+	}
 	switch {
 	case c.Ttl != 0:
 		return &InvalidError{Field: "ttl", Problem: "is only for a check of that kind"}
 	case interval < MinCheckInterval || interval > MaxCheckInterval:
 		return &InvalidError{Field: "interval", Problem: fmt.Sprintf("is %v, must be %v to %v", interval, MinCheckInterval, MaxCheckInterval)}
-	case timeout < MinCheckTimeout || timeout > min(interval, MaxCheckTimeout):
+	case timeout < MinCheckTimeout || timeout > longest:
 		return &InvalidError{Field: "timeout",
-			Problem: fmt.Sprintf("is %v, must be %v to %v", timeout, MinCheckTimeout, min(interval, MaxCheckTimeout))}
+			Problem: fmt.Sprintf("is %v, must be %v to %v", timeout, MinCheckTimeout, longest)}
 	}
 	// In a request, the target's field is named after the check's kind.
 	if c.Kind == Check_TCP {
