@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -194,6 +195,9 @@ func (n *Node) Log(max int) string {
 	return string(b)
 }
 
+// crash matches the line with which the Go runtime ends a process.
+var crash = regexp.MustCompile(`(?m)^(panic|fatal error): `)
+
 // cleanup ends the process and, if the test failed, prints its log and keeps log and data.
 func (n *Node) cleanup() {
 	if n.proc != nil {
@@ -206,10 +210,14 @@ func (n *Node) cleanup() {
 		return
 	}
 	n.t.Logf("---- %s (%s), end of its log ----\n%s", n.Name, n.HTTP, n.Log(6000))
+	log := n.Log(64 << 20)
+	if at := crash.FindStringIndex(log); at != nil { // the end of the log has only other goroutines
+		n.t.Logf("---- %s crashed ----\n%.3000s", n.Name, log[at[0]:])
+	}
 	if keep := os.Getenv("KONSUL_TEST_KEEP"); keep != "" {
 		name := filepath.Join(keep, strings.ReplaceAll(n.t.Name(), "/", "_")+"-"+n.Name)
 		_ = os.MkdirAll(keep, 0o700)
-		_ = os.WriteFile(name+".log", []byte(n.Log(64<<20)), 0o600)
+		_ = os.WriteFile(name+".log", []byte(log), 0o600)
 		_ = os.CopyFS(name+"-data", os.DirFS(n.DataDir))
 	}
 }
