@@ -10,27 +10,33 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// heapShare is the share of the available memory above which Go collects garbage more often, with up to
-// half of the CPU time. The rest is for memory that Go does not count, heap fragmentation and the kernel.
-const heapShare = 0.8
+// Above these shares of a limit Go collects garbage more often, with up to half of the CPU time.
+const (
+	// memoryShare leaves room for memory that Go does not count, and for the kernel.
+	memoryShare = 0.8
+	// dataShare is for ulimit -d, which also counts pages that Go has returned to the kernel. Badger's large buffers
+	// fragment the heap: with a share of 0.8, nodes mapped all of 1 GiB and ended.
+	dataShare = 0.5
+)
 
 // limitHeap sets Go's memory limit, unless GOMEMLIMIT is set.
 func limitHeap(log hclog.Logger) {
-	if _, err := memlimit.Set(memlimit.WithRatio(heapShare), memlimit.WithProvider(mayUse)); err != nil {
+	if _, err := memlimit.Set(memlimit.WithRatio(1), memlimit.WithProvider(heapLimit)); err != nil {
 		log.Warn("the memory limit of this process is unknown: set GOMEMLIMIT to 80 % of it", "error", err)
 	}
 }
 
-// mayUse returns how many bytes of memory this process may use: the limit of its control group, or else
-// the machine's memory, and at most ulimit -d.
-func mayUse() (uint64, error) {
-	limit, err := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)()
+// heapLimit returns Go's memory limit in bytes: a share of the control group's limit, or else of the machine's
+// memory, and at most a share of ulimit -d.
+func heapLimit() (uint64, error) {
+	memory, err := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)()
 	if err != nil {
-		limit = math.MaxInt64
+		memory = math.MaxInt64 / 2 // below an unlimited ulimit on every system
 	}
+	limit := memoryShare * float64(memory)
 	var data syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_DATA, &data) == nil && data.Cur < limit {
-		return data.Cur, nil
+	if syscall.Getrlimit(syscall.RLIMIT_DATA, &data) == nil && dataShare*float64(data.Cur) < limit {
+		return uint64(dataShare * float64(data.Cur)), nil
 	}
-	return limit, err
+	return uint64(limit), err
 }

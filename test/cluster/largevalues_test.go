@@ -22,6 +22,9 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 	little := func(int) []string { return []string{"prlimit", fmt.Sprintf("--data=%d", 1<<30)} }
 	c := harness.Start(t, harness.Options{Nodes: 3, Env: settings(), Prefix: little})
 	n := c.Leader()
+	if limit := n.MustMetric("go_gc_gomemlimit_bytes"); limit != 512<<20 { // a higher one ends a node only now and then
+		t.Errorf("Go's memory limit is %.0f bytes, want half of ulimit -d", limit)
+	}
 	ask := func(method, path, body string, answer any) (int, error) {
 		req, err := http.NewRequestWithContext(soon(t), method, "http://"+n.HTTP+path, strings.NewReader(body))
 		if err != nil {
