@@ -194,7 +194,9 @@ func TestAgesAnswerByBytes(t *testing.T) {
 // The history of a store that is overwritten is limited to the size of the store,
 // whatever the rules for age and number allow.
 func TestHistoryIsBoundedInBytes(t *testing.T) {
-	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: time.Hour, MinIndexes: 1 << 40, MaxIndexes: 1 << 40, MaxBytes: 20 << 20}})
+	noCompactions := small // so the tables, and with them the budget, only grow
+	noCompactions.NumLevelZeroTables = 32
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: noCompactions, History: History{MinAge: time.Hour, MinIndexes: 1 << 40, MaxIndexes: 1 << 40, MaxBytes: 20 << 20}})
 	const size, total = 1 << 18, 120 << 20
 	index := uint64(0)
 	for n := 0; n < total; n += size {
@@ -204,10 +206,13 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 	if err := db.MakeDurable(context.Background(), index); err != nil {
 		t.Fatal(err)
 	}
+	budget := func() int64 {
+		stored, _ := db.engine.Load().stored()
+		return max(20<<20, stored/historyShare)
+	}
+	least := budget() - 2*noteEvery
 	db.AdvanceFloor(index)
-	stored, _ := db.engine.Load().stored()
-	budget := max(20<<20, stored/historyShare)
-	if kept := int64(index-db.Floor()) * size; kept > budget || kept < budget-2*noteEvery {
-		t.Errorf("%d bytes of history are kept, of at most %d", kept, budget)
+	if kept, most := int64(index-db.Floor())*size, budget(); kept < least || kept > most {
+		t.Errorf("%d bytes of history are kept, want %d to %d", kept, least, most)
 	}
 }
