@@ -197,11 +197,13 @@ func TestAListSkipsWhatItLeavesOut(t *testing.T) {
 	}
 	all, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	took := func(secret string) time.Duration {
-		begin := time.Now()
+		least := time.Hour // a busy machine only adds time
 		for range 20 {
+			begin := time.Now()
 			s.Get("/kv?limit=10000&after=m/05", "X-Konsul-Token", secret).Want(200)
+			least = min(least, time.Since(begin))
 		}
-		return time.Since(begin)
+		return least
 	}
 	if few, many := took(secret), took(all); few > many {
 		t.Errorf("a list of two keys took %v, one of 10,000 %v", few, many)

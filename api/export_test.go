@@ -417,13 +417,17 @@ func TestImportEndsWhenTheNodeStops(t *testing.T) {
 
 func TestImportsAreBounded(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
+	// This client sends a body only when the server reads it. So an import has its place when the first write returns.
+	client := &http.Client{Transport: &http.Transport{ExpectContinueTimeout: time.Minute}}
+	defer client.CloseIdleConnections()
 	var bodies []*io.PipeWriter
 	done := make(chan int, 8)
 	for range 4 {
 		r, w := io.Pipe()
+		t.Cleanup(func() { w.Close() })
 		bodies = append(bodies, w)
 		go func() {
-			resp, err := s.HTTP.Client().Do(s.Request(http.MethodPost, "/import", r, "Content-Type", "application/json"))
+			resp, err := client.Do(s.Request(http.MethodPost, "/import", r, "Content-Type", "application/json", "Expect", "100-continue"))
 			if err != nil {
 				done <- 0
 				return
@@ -435,7 +439,7 @@ func TestImportsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "a full house", func() bool { return s.Get("/export").Status == http.StatusTooManyRequests })
+	s.Get("/export").Want(http.StatusTooManyRequests)
 	for _, w := range bodies {
 		if _, err := w.Write([]byte("}}")); err != nil {
 			t.Fatal(err)

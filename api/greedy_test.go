@@ -322,7 +322,11 @@ func TestStalledTransfersGiveWay(t *testing.T) {
 	s := greedy(t, api.Config{SendTimeout: 4 * time.Second})
 	var stalled []net.Conn
 	for range 4 {
-		stalled = append(stalled, raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{\"kv\":{"))
+		conn := raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{")
+		if got := status(conn); got != 100 { // the node asks for the body when the import has its place
+			t.Fatalf("status %d, want 100", got)
+		}
+		stalled = append(stalled, conn)
 	}
 	until(t, "an import gets a place", func() bool { return s.Post("/import", `{"kv":{"a":"b"}}`).Status == 200 })
 	s.Get("/export").Want(200)
