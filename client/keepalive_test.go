@@ -45,7 +45,7 @@ func TestKeepAlive(t *testing.T) {
 		reply(w, 200, registered)
 	})
 	var again, troubles atomic.Int32
-	r, err := to(t, d).KeepAlive(testContext(t), client.Service{Name: "web", Address: "a", Port: 1, TTL: 60 * time.Millisecond},
+	r, err := inOrderTo(t, d).KeepAlive(testContext(t), client.Service{Name: "web", Address: "a", Port: 1, TTL: 60 * time.Millisecond},
 		client.KeepAliveOptions{OnRegister: func(r client.RegisterResult) { again.Add(int32(r.ModifyIndex)) }, OnTrouble: func(error) { troubles.Add(1) }})
 	if err != nil || r.ID != "web-1" || r.ModifyIndex != 9 {
 		t.Fatalf("%+v, %v", r, err)
@@ -179,7 +179,7 @@ func TestKeepAliveFollowsRegister(t *testing.T) {
 // A second Registration replaces the first, and after its Close the instance stays deregistered.
 func TestKeepAliveTwice(t *testing.T) {
 	g := newRegistry(t)
-	c := to(t, g.double)
+	c := inOrderTo(t, g.double)
 	keep := func(port int) *client.Registration {
 		r, err := c.KeepAlive(testContext(t), client.Service{Name: "web", Address: "a", Port: port, TTL: 60 * time.Millisecond}, client.KeepAliveOptions{})
 		if err != nil {
@@ -302,4 +302,24 @@ func TestWatchOfServices(t *testing.T) {
 	if lines := append(d.lines(), d2.lines()...); lines[0] != "GET /watch?services=true" || lines[2] != "GET /watch?from=3&service=web" {
 		t.Errorf("asked %q", lines)
 	}
+}
+
+// inOrder completes each request before the next, so that a cancelled one cannot arrive late.
+type inOrder struct {
+	mu   sync.Mutex
+	next http.RoundTripper
+}
+
+func (o *inOrder) RoundTrip(r *http.Request) (*http.Response, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	return o.next.RoundTrip(r.WithContext(context.WithoutCancel(r.Context())))
+}
+
+func inOrderTo(t *testing.T, d *double) *client.Client {
+	t.Helper()
+	return newClient(t, client.Config{Addresses: []string{d.URL}, HTTPClient: &http.Client{Transport: &inOrder{next: d.Client().Transport}}})
 }

@@ -102,7 +102,11 @@ func TestWaitingBelowTheFloor(t *testing.T) {
 		"ahead of this node":               {fsm.Filter{Prefix: []byte("k")}, 1000, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+			wait := 20 * time.Millisecond
+			if tc.now {
+				wait = 20 * time.Second // nothing is written, so a call that waits still fails
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), wait)
 			defer cancel()
 			err := m.WaitChange(ctx, tc.after, tc.filter)
 			if tc.now && err != nil || !tc.now && !errors.Is(err, context.DeadlineExceeded) {

@@ -41,9 +41,14 @@ func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan strin
 		stdin: strings.NewReader(""), stdout: io.Discard, stderr: n.stderr, env: env, signals: n.signals,
 		started: func(addr string) { started <- addr },
 	}
-	go func() { n.exit <- run(ctx, args, p, func() {}) }()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		n.exit <- run(ctx, args, p, func() {})
+	}()
 	t.Cleanup(func() {
 		cancel()
+		<-ended // a node that stops writes to its directory, which is removed next
 		if t.Failed() {
 			t.Logf("log of the node:\n%s", n.stderr)
 		}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,8 +52,11 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	case <-time.After(patience):
 		t.Fatal("it does not serve")
 	}
-	n4.stop()
-	n3.stop()
+	require.Eventually(t, func() bool {
+		peers := n1.status().Peers
+		return len(peers) == 4 && !slices.ContainsFunc(peers, func(p client.Peer) bool { return !p.Voter })
+	}, patience, 10*time.Millisecond)
+	n3.stop() // n4 keeps the majority until n3 has left
 	reset := func(name string, asked *testNode, more ...string) (code int, text string) {
 		t.Helper()
 		code, stdout, stderr := command(t, nil, append([]string{"cluster", "reset", "--yes", "--data-dir=" + dir(name), "--http-addr=" + asked.url}, more...)...)
@@ -92,6 +96,7 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	require.Contains(t, text, "Nothing to do")
 
 	// A reset that was interrupted after the node had left.
+	n4.stop()
 	code, _, stderr = command(t, nil, "cluster", "leave", "n4", "--http-addr="+n1.url)
 	require.Zero(t, code, stderr)
 	code, text = reset("n4", n1)

@@ -74,7 +74,7 @@ func TestAMemberWithAnotherSecretSaysSo(t *testing.T) {
 	args := []string{"--data-dir=" + t.TempDir(), "--join=" + first.url}
 	member := start(t, nil, append(args, "--tls-cluster-key-file="+files[0])...)
 	require.Eventually(t, func() bool {
-		peers := first.status().Peers
+		peers := member.status().Peers // its own log must have the promotion
 		return len(peers) == 2 && peers[0].Voter && peers[1].Voter
 	}, patience, patience/1000)
 	member.stop()

@@ -80,16 +80,21 @@ func TestAFileThatHangs(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "pipe")
 	require.NoError(t, syscall.Mkfifo(path, 0o600))
 	l := open(t, path, true)
+	held := func() int {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.queue) + l.taken
+	}
 	line := append(bytes.Repeat([]byte("x"), MaxLine-1), '\n')
 	for range maxQueue / MaxLine {
 		l.Write(line, true)
 	}
-	require.Equal(t, maxQueue/2, len(l.queue)+l.taken)
+	require.Equal(t, maxQueue/2, held())
 	require.Equal(t, maxQueue/MaxLine/2, l.lost)
 	for range maxQueue / MaxLine {
 		l.Write(line, false)
 	}
-	require.Equal(t, maxQueue, len(l.queue)+l.taken)
+	require.Equal(t, maxQueue, held())
 	require.Error(t, l.Ready())
 
 	reader, err := os.Open(path)

@@ -136,7 +136,7 @@ func TestSwitchingProtocolsDoesNotHang(t *testing.T) {
 	defer srv.Close()
 	defer close(done)
 	got := make(chan result, 1)
-	go func() { got <- probeOnce(t, command.Check_HTTP, srv.URL, 100*time.Millisecond) }()
+	go func() { got <- probeOnce(t, command.Check_HTTP, srv.URL, patience/2) }()
 	select {
 	case res := <-got:
 		require.Equal(t, result{status: command.Check_CRITICAL, output: "GET " + srv.URL + ": 101 Switching Protocols"}, res)

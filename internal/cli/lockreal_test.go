@@ -300,6 +300,10 @@ func lockWaits(t *lockTest) {
 		if sessions, err := t.client.Sessions(t.ctx()); err != nil || len(sessions) != 2 {
 			return fmt.Errorf("%+v, %w", sessions, err)
 		}
+		// It has the id of its session when it waits for the key. The other read is the holder's.
+		if n, err := t.node.Metric(t.ctx(), "konsul_http_waiting"); err != nil || n != 2 {
+			return fmt.Errorf("%v reads wait, %w", n, err)
+		}
 		return nil
 	})
 	waiting.signal(syscall.SIGUSR1) // does not end the wait
@@ -339,7 +343,7 @@ func registerKeepsAlive(t *lockTest) {
 	}
 	harness.Eventually(t, 20*time.Second, "the service", there)
 	least := time.Duration(1<<63 - 1)
-	harness.Eventually(t, 20*time.Second, "a heartbeat", func() error {
+	heartbeat := func() error {
 		now, err := t.client.Service(t.ctx(), "web")
 		if err != nil {
 			return err
@@ -349,11 +353,14 @@ func registerKeepsAlive(t *lockTest) {
 			return fmt.Errorf("it lives for %v more", left)
 		}
 		return nil
-	})
+	}
+	harness.Eventually(t, 20*time.Second, "a heartbeat", heartbeat)
 	if err := t.client.Deregister(t.ctx(), "web", "web-1"); err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, 20*time.Second, "the service again", there)
+	least = 1<<63 - 1 // the next heartbeat shows that the program has the answer
+	harness.Eventually(t, 20*time.Second, "another heartbeat", heartbeat)
 	p.signal(syscall.SIGTERM)
 	p.exit(0, "web/web-1 was gone and is registered again")
 	if !strings.HasSuffix(p.stdout.String(), "web/web-1 is deregistered\n") {

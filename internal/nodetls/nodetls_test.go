@@ -110,7 +110,6 @@ func TestAConnectionEndsWhenItsSecretIsWithdrawn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server.grace = 50 * time.Millisecond
 	a, b := net.Pipe()
 	go func() {
 		if conn, err := client.Client(b, "client"); err == nil {
@@ -137,9 +136,11 @@ func TestAConnectionEndsWhenItsSecretIsWithdrawn(t *testing.T) {
 		if changed, err := server.Reload(); err != nil || !changed {
 			t.Fatal(changed, err)
 		}
+		server.grace = time.Hour
 		if err := say(); err != nil {
 			t.Fatalf("requests in progress do not get their time: %v", err)
 		}
+		server.grace = 50 * time.Millisecond
 		time.Sleep(2 * server.grace)
 		if err := say(); strings.Contains(lines, first) != (err == nil) || err != nil && !errors.Is(err, ErrWithdrawn) {
 			t.Errorf("afterwards: %v", err)

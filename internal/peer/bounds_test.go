@@ -62,6 +62,12 @@ func TestMethodsKeepTheirBounds(t *testing.T) {
 	if got := code(call(bounded, 11)); got != CodeTooLarge {
 		t.Errorf("a request over its bound: code %d", got)
 	}
+	// A request is released after its answer is queued.
+	for begin := time.Now(); l.server.method(bounded, KindRPC).inFlight.Load() != 0; time.Sleep(time.Millisecond) {
+		if time.Since(begin) > 20*time.Second {
+			t.Fatal("an answered request is still in flight")
+		}
+	}
 	if got := code(call(bounded, 6)); got != CodeTooLarge {
 		t.Errorf("an answer over its bound: code %d", got)
 	}

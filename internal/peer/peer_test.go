@@ -109,7 +109,15 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 	if _, err := c.Call(timeout(t, time.Second), addr, echo, make([]byte, MaxBody+1)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("too large: %v", err)
 	}
-	if _, err := c.Call(timeout(t, 50*time.Millisecond), addr, hang, nil); !errors.Is(err, ErrInterrupted) {
+	const late = 204
+	waiting, giveUp := context.WithCancel(timeout(t, 20*time.Second))
+	defer giveUp()
+	l.server.Handle(late, roomy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		<-ctx.Done()
+		time.AfterFunc(50*time.Millisecond, giveUp) // a wrong answer would arrive before
+		return nil, ctx.Err()
+	})
+	if _, err := c.Call(nearDeadline{waiting}, addr, late, nil); !errors.Is(err, ErrInterrupted) {
 		t.Errorf("no answer in time: %v", err)
 	}
 	done := make(chan error, 1)
@@ -316,3 +324,8 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 		t.Errorf("closing took %v", took)
 	}
 }
+
+// nearDeadline gives the server 50 ms, however long the client needs to send the request.
+type nearDeadline struct{ context.Context }
+
+func (nearDeadline) Deadline() (time.Time, bool) { return time.Now().Add(50 * time.Millisecond), true }
