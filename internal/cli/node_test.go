@@ -17,7 +17,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // TestRealNode tests the commands with a real node.
 func TestRealNode(t *testing.T) {

@@ -2,7 +2,6 @@ package loadgen_test
 
 import (
 	"context"
-	"os"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -14,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // load configures a run against addresses.
 func load(t *testing.T, workload loadgen.Workload, addresses ...string) loadgen.Config {

@@ -22,7 +22,7 @@ import (
 
 const patience = 90 * time.Second
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // console is a browser on one node of a cluster, and a client that sets up and checks the data.
 type console struct {

@@ -8,14 +8,13 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // pick returns the first value in the short form, otherwise the second.
 func pick[T any](short, long T) T {

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "preparing the namespaces (are you root?):", err)
 		os.Exit(1)
 	}
-	os.Exit(harness.Main(m))
+	harness.Main(m)
 }
 
 func prepare() error {

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Variant is a way to build the program.
@@ -122,11 +124,12 @@ func Root() string {
 	}
 }
 
-// Main runs a suite and removes the binaries that it built; call it from TestMain.
-func Main(m *testing.M) int {
-	code := m.Run()
-	if builds.dir != "" {
-		_ = os.RemoveAll(builds.dir)
-	}
-	return code
+// Main is testkit.Main for a package that starts nodes. It also removes the binaries that it built.
+func Main(m *testing.M) { testkit.Main(suite{m}) }
+
+type suite struct{ m *testing.M }
+
+func (s suite) Run() int {
+	defer func() { _ = os.RemoveAll(builds.dir) }()
+	return s.m.Run()
 }

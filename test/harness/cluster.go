@@ -7,10 +7,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Options configure a cluster. The zero value is one plain node.
@@ -33,9 +36,8 @@ type Cluster struct {
 	hosts func(i int) string
 }
 
-// New creates the nodes without starting them. Each has the ports 8500 and 7000 on a separate
-// host address, so that no other process can take its port while it is down. All have the same
-// join list, which includes their own address.
+// New creates the nodes without starting them. Each keeps its ports while it is down. All have the
+// same join list, which includes their own address.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	if o.Nodes == 0 {
@@ -43,7 +45,7 @@ func New(t testing.TB, o Options) *Cluster {
 	}
 	c := &Cluster{t: t, o: o, root: t.TempDir(), hosts: o.Host}
 	if c.hosts == nil {
-		c.hosts = loopback(t)
+		c.hosts = loopback
 	}
 	for i := range o.Nodes {
 		c.add(i)
@@ -79,9 +81,9 @@ func (c *Cluster) AddNode() *Node {
 // add creates node i.
 func (c *Cluster) add(i int) *Node {
 	c.t.Helper()
-	host := c.hosts(i)
+	host, port := c.hosts(i), testkit.Port(c.t)
 	n := &Node{
-		Name: fmt.Sprintf("node%d", i+1), HTTP: net.JoinHostPort(host, "8500"), Raft: net.JoinHostPort(host, "7000"),
+		Name: fmt.Sprintf("node%d", i+1), HTTP: net.JoinHostPort(host, port), Raft: net.JoinHostPort(host, testkit.Port(c.t)),
 		t: c.t, binary: Binary(c.t, c.o.Variant), env: map[string]string{},
 	}
 	n.Client = NewClient(n.HTTP)
@@ -99,11 +101,11 @@ func (c *Cluster) add(i int) *Node {
 	for k, v := range c.o.Env {
 		n.env[k] = v
 	}
-	n.env["KONSUL_HOST"], n.env["KONSUL_PORT"] = host, "8500"
+	n.env["KONSUL_HOST"], n.env["KONSUL_PORT"] = host, port
 	n.env["KONSUL_RAFT_BIND_ADDR"] = n.Raft
 	n.env["KONSUL_DATA_DIR"] = n.DataDir
 	if c.o.DNS {
-		n.DNS = net.JoinHostPort(host, "8600")
+		n.DNS = net.JoinHostPort(host, testkit.Port(c.t))
 		n.env["KONSUL_DNS_ADDR"] = n.DNS
 	}
 	c.Nodes = append(c.Nodes, n)
@@ -149,20 +151,12 @@ next:
 	return nil
 }
 
-// loopback returns unused addresses 127.x.y.1, .2, ...
-func loopback(t testing.TB) func(i int) string {
-	t.Helper()
-	for range 100 {
-		base := fmt.Sprintf("127.%d.%d.", 16+rand.IntN(200), rand.IntN(256))
-		l, err := net.Listen("tcp", base+"1:8500")
-		if err != nil {
-			continue
-		}
-		_ = l.Close()
-		return func(i int) string { return base + strconv.Itoa(i+1) }
+// loopback returns the address of node i. Only Linux has more than one loopback address by default.
+func loopback(i int) string {
+	if runtime.GOOS != "linux" {
+		return "127.0.0.1"
 	}
-	t.Fatal("no free loopback addresses")
-	return nil
+	return "127.0.1." + strconv.Itoa(i+1)
 }
 
 // Context returns a context that ends with the test or after d.

@@ -17,7 +17,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // patience covers the pauses of programs after errors.
 const patience = 90 * time.Second

@@ -1,0 +1,55 @@
+// Package testkit has the helpers that the tests of all packages share: the leak check, polling,
+// ports, and the choice of a suite. Only tests import it. test/DESIGN.md has the rules.
+package testkit
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+)
+
+// parallel is the default of -parallel. Go's default is the number of processors, which is too low
+// for tests that mostly wait.
+const parallel = "8"
+
+// leakTimeout is the time that goroutines have to end after the last test. goleak itself waits less
+// than a second, which is not enough on a busy machine.
+const leakTimeout = 10 * time.Second
+
+// Main runs the tests of a package and exits. The package fails if its tests leave a goroutine
+// behind. Call it from TestMain.
+func Main(m goleak.TestingM, ignore ...goleak.Option) {
+	if err := flag.Set("test.parallel", parallel); err != nil { // m.Run parses the command line later
+		panic(err)
+	}
+	if code := m.Run(); code != 0 {
+		os.Exit(code)
+	}
+	ignore = append(ignore, goleak.IgnoreAnyFunction("os/signal.NotifyContext.func1")) // of go test -fuzz
+	if err := Poll(leakTimeout, func() error { return goleak.Find(ignore...) }); err != nil {
+		fmt.Fprintln(os.Stderr, "FAIL: the tests left goroutines behind:", err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
+
+// Long skips the test in the short form (-short). `make test-all` runs it.
+func Long(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long: make test-all runs it")
+	}
+}
+
+// Size returns the size or duration of a test for the form that runs: short with -short,
+// otherwise long.
+func Size[T any](short, long T) T {
+	if testing.Short() {
+		return short
+	}
+	return long
+}
