@@ -154,31 +154,3 @@ func (c *call) healthOf(m server) serverHealth {
 	}
 	return h
 }
-
-// statusLeader is GET /v1/status/leader. It reads what this node knows, so it also works without a leader.
-func (c *call) statusLeader() error {
-	_, addr, _ := c.Node().Leader()
-	c.describe(c.Node().Published())
-	return c.reply(addr)
-}
-
-// statusPeers is GET /v1/status/peers.
-func (c *call) statusPeers() error {
-	addrs := []string{}
-	for _, p := range c.Cluster().Peers(c.HTTP().Context()) {
-		addrs = append(addrs, p.Address)
-	}
-	c.describe(c.Node().Published())
-	return c.reply(addrs)
-}
-
-// snapshotGet is GET /v1/snapshot: a backup of the native API, which Consul's clients pass on without reading it.
-func (c *call) snapshotGet() error { return c.SendBackup(c.read.Stale, c.describe) }
-
-// snapshotPut is PUT /v1/snapshot.
-func (c *call) snapshotPut() error {
-	if err := c.RestoreBody(); err != nil {
-		return err
-	}
-	return c.Send(http.StatusOK, mediaJSON, nil)
-}
