@@ -7,20 +7,6 @@ import (
 	"time"
 )
 
-// retention is the state that determines how much history a DB keeps.
-type retention struct {
-	// floorMu is held while the floor and Badger's discard version move.
-	floorMu sync.Mutex
-	ages    ages
-	written written
-	// newestSnapshot is the newest index that AdvanceFloor was called with. The janitor uses it to
-	// advance the floor between snapshots.
-	newestSnapshot atomic.Uint64
-	lowSpace       atomic.Bool // see SetLowSpace
-	// lostBackup is the last backup whose history was dropped because it was too large.
-	lostBackup atomic.Uint64
-}
-
 // written counts what was written since the engine was opened: keys and values, in bytes, and versions.
 type written struct{ bytes, versions atomic.Int64 }
 
@@ -28,15 +14,15 @@ type written struct{ bytes, versions atomic.Int64 }
 const noteEvery = 16 << 20
 
 // wrote counts a committed run.
-func (r *retention) wrote(bytes int64, versions int, published uint64) {
-	r.written.versions.Add(int64(versions))
-	if now := r.written.bytes.Add(bytes); now/noteEvery != (now-bytes)/noteEvery {
-		r.noteAge(time.Now(), published)
+func (db *DB) wrote(bytes int64, versions int, published uint64) {
+	db.written.versions.Add(int64(versions))
+	if now := db.written.bytes.Add(bytes); now/noteEvery != (now-bytes)/noteEvery {
+		db.noteAge(time.Now(), published)
 	}
 }
 
-func (r *retention) noteAge(now time.Time, published uint64) {
-	r.ages.note(ageSample{now, published, r.written.bytes.Load(), r.written.versions.Load()})
+func (db *DB) noteAge(now time.Time, published uint64) {
+	db.ages.note(ageSample{now, published, db.written.bytes.Load(), db.written.versions.Load()})
 }
 
 // ages has samples of the published index over time, by the local clock: the history rule limits disk
@@ -164,10 +150,10 @@ func (a *ages) reset() {
 }
 
 // writtenSince returns approximately what was written after index, rounded up.
-func (r *retention) writtenSince(index uint64) (bytes, versions int64) {
-	s, known := r.ages.since(index)
+func (db *DB) writtenSince(index uint64) (bytes, versions int64) {
+	s, known := db.ages.since(index)
 	if !known {
 		return 0, 0
 	}
-	return r.written.bytes.Load() - s.bytes, r.written.versions.Load() - s.versions
+	return db.written.bytes.Load() - s.bytes, db.written.versions.Load() - s.versions
 }

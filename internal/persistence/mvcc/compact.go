@@ -25,7 +25,7 @@ const gcRatio = 0.5
 // continues in the background and CollectGarbage returns ctx's error. Any goroutine may call it.
 // Errors: ErrMaintaining, ErrClosed.
 func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
-	return maintainer{db}.maintain(ctx, opGC, func(ctx context.Context, eng *engineDir) error {
+	return db.maintain(ctx, opGC, func(ctx context.Context, eng *engineDir) error {
 		if eng.dir == "" {
 			return nil
 		}
@@ -52,15 +52,12 @@ func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 // background and Compact returns ctx's error. Any goroutine may call it. Errors: ErrMaintaining, ErrNoSpace,
 // ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
-	return maintainer{db}.maintain(ctx, opCompact, maintainer{db}.compact)
+	return db.maintain(ctx, opCompact, db.compact)
 }
-
-// maintainer is the part of a DB that compacts, collects garbage and reserves space.
-type maintainer struct{ *DB }
 
 // maintain runs work in a goroutine, one at a time. The work continues when ctx ends, and stops only
 // when the engine closes.
-func (db maintainer) maintain(ctx context.Context, op string, work func(context.Context, *engineDir) error) (m Maintained, err error) {
+func (db *DB) maintain(ctx context.Context, op string, work func(context.Context, *engineDir) error) (m Maintained, err error) {
 	select {
 	case db.compacting <- struct{}{}:
 	default:
@@ -98,7 +95,7 @@ func (db maintainer) maintain(ctx context.Context, op string, work func(context.
 	return m, err
 }
 
-func (db maintainer) compact(ctx context.Context, eng *engineDir) error {
+func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 	if snapshot := db.newestSnapshot.Load(); snapshot > 0 {
 		db.AdvanceFloor(snapshot)
 	}
@@ -128,7 +125,7 @@ func (db maintainer) compact(ctx context.Context, eng *engineDir) error {
 }
 
 // flatten merges all tables into one level, and reports whether everything that may be dropped was dropped.
-func (db maintainer) flatten(ctx context.Context, eng *engineDir) (all bool, err error) {
+func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error) {
 	floor, flushed := eng.floor.Load(), uint64(0)
 	if floor > 0 {
 		done, err := db.rewriteTables(ctx, eng, floor)
@@ -156,7 +153,7 @@ func (db maintainer) flatten(ctx context.Context, eng *engineDir) (all bool, err
 // roomToCompact returns an error if the disk may be too full: tables are written through memory maps, where a
 // full disk is a SIGBUS. A step of a compaction takes some tables of one level and those below them, and
 // removes them at its end, unless the whole state is being read.
-func (db maintainer) roomToCompact(eng *engineDir) error {
+func (db *DB) roomToCompact(eng *engineDir) error {
 	if eng.dir == "" {
 		return nil
 	}
@@ -179,7 +176,7 @@ func (db maintainer) roomToCompact(eng *engineDir) error {
 }
 
 // historyVersions returns the approximate number of versions in the history.
-func (db maintainer) historyVersions(eng *engineDir) int64 {
+func (db *DB) historyVersions(eng *engineDir) int64 {
 	_, versions := db.writtenSince(eng.floor.Load())
 	return versions
 }
@@ -194,7 +191,7 @@ const (
 )
 
 // worthCompacting reports whether a scheduled compaction should run now.
-func (db maintainer) worthCompacting(eng *engineDir, now time.Time) bool {
+func (db *DB) worthCompacting(eng *engineDir, now time.Time) bool {
 	before, known := db.ages.before(now, quietTime)
 	if !known || float64(db.written.bytes.Load()-before.bytes) > quietRate*now.Sub(before.at).Seconds() {
 		return false
@@ -207,7 +204,7 @@ func (db maintainer) worthCompacting(eng *engineDir, now time.Time) bool {
 }
 
 // maintenance collects garbage and compacts on schedule, until Close.
-func (db maintainer) maintenance() {
+func (db *DB) maintenance() {
 	every := db.opts.MaintenanceInterval
 	if every <= 0 {
 		return
@@ -224,7 +221,7 @@ func (db maintainer) maintenance() {
 	}
 }
 
-func (db maintainer) maintainOnce(ctx context.Context) {
+func (db *DB) maintainOnce(ctx context.Context) {
 	if _, err := db.CollectGarbage(ctx); err != nil && !errors.Is(err, ErrMaintaining) && ctx.Err() == nil {
 		db.log.Warn("collecting garbage", "error", err)
 	}

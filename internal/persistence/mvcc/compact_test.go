@@ -209,7 +209,7 @@ func TestScheduledCompaction(t *testing.T) {
 	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, 12, 1000)
 	eng := db.engine.Load()
 	now := time.Now()
-	if (maintainer{db}).worthCompacting(eng, now) {
+	if db.worthCompacting(eng, now) {
 		t.Fatal("it is not quiet yet")
 	}
 	db.ages.reset()
@@ -217,16 +217,16 @@ func TestScheduledCompaction(t *testing.T) {
 	db.noteAge(now.Add(quietTime), db.Published())
 	now = now.Add(2 * quietTime)
 	stored, versions := eng.stored()
-	worth := maintainer{db}.worthCompacting(eng, now)
+	worth := db.worthCompacting(eng, now)
 	garbage := stored / max(versions, 1) * (versions - 10000)
 	if worth != (garbage > garbageBytes && versions > 12500) {
 		t.Fatalf("worth it: %v, with %d versions and %d bytes of garbage", worth, versions, garbage)
 	}
-	maintainer{db}.maintainOnce(context.Background())
+	db.maintainOnce(context.Background())
 	if _, err := db.Compact(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if (maintainer{db}).worthCompacting(eng, now) {
+	if db.worthCompacting(eng, now) {
 		t.Fatal("it was just compacted")
 	}
 }

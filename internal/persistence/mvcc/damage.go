@@ -11,7 +11,7 @@ import (
 )
 
 // verifyOrGuard verifies all tables of eng, or, with inBackground, sets a guard that verifies them later.
-func verifyOrGuard(db *DB, eng *engineDir, inBackground bool) error {
+func (db *DB) verifyOrGuard(eng *engineDir, inBackground bool) error {
 	if !inBackground {
 		return badgerfiles.VerifyTables(context.Background(), eng.dir, db.opts.EncryptionKey, false, nil)
 	}

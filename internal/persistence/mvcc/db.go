@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
 // DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an Update,
@@ -33,7 +32,18 @@ type DB struct {
 	// update is the one Update in use, kept to reuse its memory.
 	update Update
 	recent recent
-	retention
+
+	// floorMu is held while the floor and Badger's discard version move.
+	floorMu sync.Mutex
+	ages    ages
+	written written
+	// newestSnapshot is the newest index that AdvanceFloor was called with. The janitor uses it to
+	// advance the floor between snapshots.
+	newestSnapshot atomic.Uint64
+	lowSpace       atomic.Bool // see SetLowSpace
+	// lostBackup is the last backup whose history was dropped because it was too large.
+	lostBackup atomic.Uint64
+
 	// compacting has a token while a compaction or a garbage collection runs.
 	compacting chan struct{}
 	// others is how many versions the last compaction left that are neither keys nor
@@ -76,10 +86,10 @@ func Open(o Options, log hclog.Logger) (*DB, error) {
 	db.ages.note(eng.before)
 	db.noteAge(eng.before.at, db.Published())
 	eng.writtenSince = db.writtenSince
-	db.wg.Go(maintainer{db}.janitor)
-	db.wg.Go(maintainer{db}.maintenance)
+	db.wg.Go(db.janitor)
+	db.wg.Go(db.maintenance)
 	if !o.withoutSweeper {
-		db.wg.Go(sweeper{db}.run)
+		db.wg.Go(db.sweeper)
 	}
 	db.verifyInBackground()
 	return db, nil
@@ -107,7 +117,7 @@ func (db *DB) open() (err error) {
 			return err
 		}
 	}
-	eng, err := openEngineDir(db, name, db.opts.VerifyInBackground)
+	eng, err := db.openEngineDir(name, db.opts.VerifyInBackground)
 	if err != nil {
 		return err
 	}
@@ -170,47 +180,6 @@ func (db *DB) MaxVersion() uint64 {
 	}
 	defer eng.release()
 	return eng.bdb.MaxVersion()
-}
-
-// reserveEvery is how often space is reserved ahead of need.
-const reserveEvery = 500 * time.Millisecond
-
-// janitor advances the floor and reserves space until Close.
-func (db maintainer) janitor() {
-	age, room := time.NewTicker(ageStep), time.NewTicker(reserveEvery)
-	defer age.Stop()
-	defer room.Stop()
-	for {
-		select {
-		case <-db.closing.Done():
-			return
-		case now := <-age.C:
-			db.noteAge(now, db.Published())
-			if snapshot := db.newestSnapshot.Load(); db.opts.Standalone {
-				db.AdvanceFloor(db.Published())
-			} else if snapshot > 0 {
-				db.AdvanceFloor(snapshot)
-			}
-		case <-room.C:
-			db.reserveAhead()
-		}
-	}
-}
-
-// reserveAhead allocates disk before the state machine needs it, and releases memory that Badger does not use.
-func (db maintainer) reserveAhead() {
-	eng, err := db.acquire()
-	if err != nil {
-		return
-	}
-	defer eng.release()
-	badgerfiles.TrimBuilders(eng.bdb)
-	if db.space.low(eng, db.opts.Badger) {
-		db.space.reserve(eng, db.opts.Badger)
-		eng.stateMu.Lock()
-		_ = eng.logs.RemoveRetained() // retried the next time, or at the next start
-		eng.stateMu.Unlock()
-	}
 }
 
 // IsNoSpace reports whether err means that the disk has no space, inodes or quota left.

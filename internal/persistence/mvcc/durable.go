@@ -2,13 +2,9 @@ package mvcc
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 // DurableIndex returns the index up to which everything survives a power cut,
@@ -63,75 +59,4 @@ func (eng *engineDir) syncFiles(ctx context.Context) error {
 		return nil
 	}
 	return eng.logs.Sync(ctx)
-}
-
-const (
-	stateFile = "state.json"
-	// stateFormat is the newest format. Format 2 adds Ranges. Without them deleted keys would exist
-	// again, so an older version must refuse the file. While there are none, the file has format 1.
-	stateFormat        = 2
-	stateWithoutRanges = 1
-)
-
-// state is the metadata of an engine directory. It is a file of its own and not in the key space,
-// because it is local to the node and the key space must be equal on all nodes.
-type state struct {
-	// Durable: everything at or below this index survives a power cut.
-	Durable uint64 `json:"durable_index"`
-	// Floor is the oldest index that can be read. It is written before Badger may
-	// drop older versions, so that no start offers what is gone.
-	Floor uint64 `json:"floor"`
-	// HistoryBytes and HistoryVersions approximate what was written after Floor.
-	HistoryBytes    int64 `json:"history_bytes,omitempty"`
-	HistoryVersions int64 `json:"history_versions,omitempty"`
-	// LogState describes the logs of the memtables and their durable records.
-	badgerfiles.LogState
-	// MemTableSize is the largest size that a memtable with a log here may have; 0 if an
-	// older version wrote this. See drainLogs.
-	MemTableSize int64 `json:"memtable_size,omitempty"`
-	// Ranges are the range tombstones up to Durable that are not swept yet.
-	Ranges []rangeTombstone `json:"ranges,omitempty"`
-	// Damaged, if not empty, is the damage that was found in this engine. It must
-	// not be used any more.
-	Damaged string `json:"damaged,omitempty"`
-}
-
-// readState reads dir's state; known is false if dir has none.
-func readState(dir string) (st state, known bool, err error) {
-	path := filepath.Join(dir, stateFile)
-	known, err = statefile.Read(path, stateFormat, &st)
-	if errors.Is(err, statefile.ErrDamaged) {
-		return state{}, false, fmt.Errorf("%w: %w", ErrCorrupt, err)
-	}
-	if err == nil && st.Damaged != "" {
-		err = fmt.Errorf("%w: %s: %s", ErrCorrupt, dir, st.Damaged)
-	}
-	return st, known, err
-}
-
-// writeState writes state.json. The caller holds stateMu, except while the engine is opened.
-func (eng *engineDir) writeState() error {
-	if eng.dir == "" {
-		return nil
-	}
-	st := state{Durable: eng.durable.Load(), Floor: eng.floor.Load(), LogState: eng.logs.LogState, MemTableSize: eng.memTableSize}
-	st.Ranges = eng.storedRanges(st.Durable)
-	if eng.writtenSince != nil {
-		st.HistoryBytes, st.HistoryVersions = eng.writtenSince(st.Floor)
-	}
-	if err := eng.broken.Load(); err != nil {
-		st.Damaged = (*err).Error()
-	}
-	return st.write(eng.dir)
-}
-
-func (st *state) write(dir string) error {
-	format := stateWithoutRanges
-	if len(st.Ranges) > 0 {
-		format = stateFormat
-	}
-	if err := statefile.Write(filepath.Join(dir, stateFile), format, st); err != nil {
-		return fmt.Errorf("writing engine state: %w", err)
-	}
-	return nil
 }

@@ -32,35 +32,18 @@ type engineDir struct {
 	before ageSample
 	gaps   gaps
 
-	lifetime
-	readers
-	durability
-	discarding
-	health
-	deletedRanges
-	tally
-}
-
-// lifetime closes an engine directory when nothing uses it any more.
-type lifetime struct {
 	refs       atomic.Int64 // one of the DB, and one of each reader
 	superseded atomic.Bool
 	done       chan struct{} // closed when Badger is
 	closeErr   error
-}
 
-// readers tracks open readers, and keeps the history that they read.
-type readers struct {
 	// pinMu guards pins (open readers by index) and every change of floor, so that no reader is admitted
 	// below a floor that is about to move.
 	pinMu sync.Mutex
 	pins  map[uint64]int
 	// floor is the oldest index that can be read.
 	floor atomic.Uint64
-}
 
-// durability tracks what survives a power cut.
-type durability struct {
 	// tombstoneMu is held while tombstones with old versions are written, and by MakeDurable: all that a log
 	// has up to an index must be on disk when that index is recorded. It is taken before stateMu, which
 	// must not wait for Badger's writes.
@@ -71,10 +54,7 @@ type durability struct {
 	logs    *badgerfiles.Logs
 	// memTableSize is the one in state.json; see drainLogs.
 	memTableSize int64
-}
 
-// discarding tracks how far Badger may drop old versions.
-type discarding struct {
 	// savedFloor is the floor in state.json, and discardVersion the one that Badger was given. The
 	// DB's floorMu guards them.
 	savedFloor, discardVersion uint64
@@ -82,10 +62,7 @@ type discarding struct {
 	// newestAtSweep is its value when the sweeper last finished writing tombstones with old
 	// versions; see updateDiscardVersion.
 	newestWrite, newestAtSweep atomic.Uint64
-}
 
-// health is the state of the checks on Badger and its files.
-type health struct {
 	// guard verifies tables before they are read; nil when all were verified.
 	guard atomic.Pointer[badgerfiles.Guard]
 	// compactions and throttle are nil in memory.
@@ -94,26 +71,20 @@ type health struct {
 	// damaged is called with damage that is found. broken is the first damage; later reads fail.
 	damaged func(error)
 	broken  atomic.Pointer[error]
-}
 
-// deletedRanges are the range tombstones.
-type deletedRanges struct {
-	rangeMu sync.Mutex // held while ranges changes
-	rangeID uint64     // the last one given
-	ranges  atomic.Pointer[ranges]
-}
+	rangeMu sync.Mutex             // held while ranges changes
+	rangeID uint64                 // the last one given
+	ranges  atomic.Pointer[ranges] // the range tombstones
 
-// tally counts users' keys and services.
-type tally struct {
+	// keys and services count users' keys and services.
 	keys, services atomic.Int64
 	counted        atomic.Bool // SetCounts was called
 }
 
 // openEngineDir opens engine directory name and reads its state.json. With inBackground its tables may be verified
 // later.
-func openEngineDir(db *DB, name string, inBackground bool) (*engineDir, error) {
-	eng := &engineDir{name: name}
-	eng.done, eng.pins = make(chan struct{}), map[uint64]int{}
+func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) {
+	eng := &engineDir{name: name, done: make(chan struct{}), pins: map[uint64]int{}}
 	eng.refs.Store(1)
 	eng.damaged = func(err error) { db.damaged(eng, err) }
 	var st state
@@ -139,7 +110,7 @@ func openEngineDir(db *DB, name string, inBackground bool) (*engineDir, error) {
 		if err := eng.prepareLogs(&st); err != nil {
 			return nil, err
 		}
-		if err := verifyOrGuard(db, eng, inBackground); err != nil {
+		if err := db.verifyOrGuard(eng, inBackground); err != nil {
 			return nil, err
 		}
 		err = checkRoom(eng.dir, db.opts.Badger)
@@ -290,67 +261,4 @@ func (eng *engineDir) unpin(index uint64) {
 	if eng.pins[index]--; eng.pins[index] <= 0 {
 		delete(eng.pins, index)
 	}
-}
-
-// oldMemTableSize is the default of versions that did not store the size in state.json.
-const oldMemTableSize = 16 << 20
-
-// drainLogs turns logs into tables whose memtables were larger than the configured size. Badger would
-// read them into a memtable that is too small, and end the process (skl.Arena, "Arena too small";
-// badger issue 2002). So after a crash with a larger size the engine is opened with that size once and
-// closed. The size is on disk before the first log that may need it.
-func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) error {
-	size := db.opts.Badger.MemTableSize
-	was, err := eng.largestMemTable(st, known)
-	if err != nil {
-		return err
-	}
-	if was > size {
-		db.log.Info("making tables of the logs of larger memtables", "dir", eng.dir, "bytes", was, "now", size)
-		if err := eng.openBadger(db, was); err != nil {
-			return err
-		}
-		err := eng.bdb.Close()
-		eng.unwatch()
-		eng.guard.Store(nil)
-		if err != nil {
-			return fmt.Errorf("making tables of the logs in %s: %w", eng.dir, err)
-		}
-		if err := eng.damageErr(); err != nil { // it is in state.json, and must stay there
-			return err
-		}
-		if err := eng.prepareLogs(st); err != nil {
-			return err
-		}
-		if err := verifyOrGuard(db, eng, inBackground); err != nil {
-			return err
-		}
-	}
-	eng.memTableSize = size
-	if !known || st.MemTableSize == size {
-		return nil
-	}
-	st.MemTableSize = size
-	return st.write(eng.dir)
-}
-
-// largestMemTable returns the memtable size that the logs in eng.dir may need; 0 if there are none.
-func (eng *engineDir) largestMemTable(st *state, known bool) (int64, error) {
-	logs, err := badgerfiles.LogFiles(eng.dir)
-	if err != nil {
-		return 0, err
-	}
-	longest := int64(0)
-	for _, size := range logs {
-		longest = max(longest, size)
-	}
-	switch {
-	case !known || longest == 0:
-		return 0, nil
-	case st.MemTableSize > 0:
-		return st.MemTableSize, nil
-	}
-	// Badger truncates a log to its records when it reads it, and a memtable of small records
-	// takes up to twice as much as its log.
-	return min(max(oldMemTableSize, 2*longest), maxMemTableSize), nil
 }

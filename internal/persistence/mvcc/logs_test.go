@@ -209,7 +209,7 @@ func TestSecondNamesGo(t *testing.T) {
 		if err := db.MakeDurable(context.Background(), db.Published()); err != nil {
 			t.Fatal(err)
 		}
-		maintainer{db}.reserveAhead()
+		db.reserveAhead()
 		held, err := badgerfiles.RetainedLogs(db.engine.Load().dir)
 		if err != nil {
 			t.Fatal(err)

@@ -34,14 +34,11 @@ func (db *DB) Replace(ctx context.Context, r io.Reader) (h snapshot.Header, err 
 	if err != nil {
 		return h, fmt.Errorf("replacing engine: %w", err)
 	}
-	return sr.Header(), replacer{db}.replaceFrom(ctx, sr)
+	return sr.Header(), db.replaceFrom(ctx, sr)
 }
 
-// replacer is the part of a DB that replaces its engine directory.
-type replacer struct{ *DB }
-
 // build creates an engine directory from a snapshot: verified, durable and open, but not live yet.
-func (db replacer) build(ctx context.Context, sr snapshot.Source) (*engineDir, error) {
+func (db *DB) build(ctx context.Context, sr snapshot.Source) (*engineDir, error) {
 	name, dir, err := db.newDir()
 	if err != nil {
 		return nil, err
@@ -65,14 +62,14 @@ func (db replacer) build(ctx context.Context, sr snapshot.Source) (*engineDir, e
 	}
 	failpoint.Hit("replace.after-sync")
 	// Opening reads every table again and verifies its checksums.
-	eng, err := openEngineDir(db.DB, name, false)
+	eng, err := db.openEngineDir(name, false)
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	return eng, nil
 }
 
-func (db replacer) newDir() (name, dir string, err error) {
+func (db *DB) newDir() (name, dir string, err error) {
 	if db.opts.InMemory {
 		return "", "", nil
 	}
@@ -83,8 +80,8 @@ func (db replacer) newDir() (name, dir string, err error) {
 	return name, dir, os.Mkdir(dir, 0o700)
 }
 
-func (db replacer) buildInMemory(ctx context.Context, sr snapshot.Source) (*engineDir, error) {
-	eng, err := openEngineDir(db.DB, "", false)
+func (db *DB) buildInMemory(ctx context.Context, sr snapshot.Source) (*engineDir, error) {
+	eng, err := db.openEngineDir("", false)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +100,7 @@ func (db replacer) buildInMemory(ctx context.Context, sr snapshot.Source) (*engi
 }
 
 // fill writes the snapshot's records into a new Badger in dir and closes it.
-func (db replacer) fill(ctx context.Context, dir string, sr snapshot.Source) error {
+func (db *DB) fill(ctx context.Context, dir string, sr snapshot.Source) error {
 	bdb, err := badger.OpenManaged(db.opts.badgerOptions(dir, db.log.Named("badger")))
 	if err != nil {
 		return err
@@ -194,7 +191,7 @@ func load(ctx context.Context, dir string, bdb *badger.DB, sr snapshot.Source) (
 }
 
 // switchTo makes eng the live engine directory, on disk and then for readers.
-func (db replacer) switchTo(eng *engineDir) error {
+func (db *DB) switchTo(eng *engineDir) error {
 	if eng.dir != "" {
 		failpoint.Hit("replace.before-switch")
 		if err := writeCurrent(db.root, eng.name); err != nil {
@@ -219,7 +216,7 @@ func (db replacer) switchTo(eng *engineDir) error {
 
 // undoSwitch is called when CURRENT could not be written: it may name either directory now, and must name the
 // old one before the new one's files are removed.
-func (db replacer) undoSwitch(cause error) error {
+func (db *DB) undoSwitch(cause error) error {
 	old := db.engine.Load().name
 	if err := writeCurrent(db.root, old); err != nil {
 		if name, rerr := readCurrent(db.root); rerr != nil || name != old {
@@ -230,7 +227,7 @@ func (db replacer) undoSwitch(cause error) error {
 }
 
 // removeUnused removes an engine directory that was never live, unless CURRENT names it.
-func (db replacer) removeUnused(eng *engineDir) {
+func (db *DB) removeUnused(eng *engineDir) {
 	if name, err := readCurrent(db.root); err == nil && name != eng.name {
 		eng.superseded.Store(true)
 	}
@@ -241,10 +238,10 @@ func (db replacer) removeUnused(eng *engineDir) {
 // after it has verified everything that it returned.
 func (db *DB) ReplaceFrom(ctx context.Context, src snapshot.Source) (err error) {
 	defer db.metrics.time(opReplace)(&err)
-	return replacer{db}.replaceFrom(ctx, src)
+	return db.replaceFrom(ctx, src)
 }
 
-func (db replacer) replaceFrom(ctx context.Context, src snapshot.Source) error {
+func (db *DB) replaceFrom(ctx context.Context, src snapshot.Source) error {
 	h := src.Header()
 	if h.Since != 0 {
 		return fmt.Errorf("replacing engine: the snapshot is an increment since %d", h.Since)

@@ -20,12 +20,12 @@ const rewriteKeyLen = keys.MaxStoredKeyLen + 16
 // memtable flushed. It writes deletions of keys that cannot exist, at the floor: no reader sees them,
 // and the compaction drops them. (To write existing records again would be wrong: one that is deleted
 // meanwhile could exist again.) flushed reports that everything written before is in tables.
-func (db maintainer) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (flushed bool, err error) {
+func (db *DB) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (flushed bool, err error) {
 	mark, err := eng.nextRewriteMark()
 	if err != nil {
 		return false, err
 	}
-	w := tableRewriter{db: db.DB, eng: eng, floor: floor, places: eng.places()}
+	w := tableRewriter{db: db, eng: eng, floor: floor, places: eng.places()}
 	// One round over all places, and the mark: when the memtable with the mark is flushed,
 	// all before it are.
 	if err := w.write(ctx, len(w.places), mark); err != nil {
@@ -38,7 +38,7 @@ func (db maintainer) rewriteTables(ctx context.Context, eng *engineDir, floor ui
 	if err := w.write(ctx, fill-fill/16, nil); err != nil {
 		return false, err
 	}
-	if done, err := eng.awaitFlush(ctx, db.DB, mark, flushSoon); done || err != nil {
+	if done, err := eng.awaitFlush(ctx, db, mark, flushSoon); done || err != nil {
 		return done, err
 	}
 	// Badger checks whether a memtable is full before it writes, so one more write is needed.
@@ -47,7 +47,7 @@ func (db maintainer) rewriteTables(ctx context.Context, eng *engineDir, floor ui
 			return false, err
 		}
 	}
-	return eng.awaitFlush(ctx, db.DB, mark, flushPatience)
+	return eng.awaitFlush(ctx, db, mark, flushPatience)
 }
 
 // places returns keys at which writes overlap with every table: the first of each table below level zero.

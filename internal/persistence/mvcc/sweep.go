@@ -31,9 +31,6 @@ const (
 	sweepAgain = time.Second
 )
 
-// sweeper is the part of a DB that sweeps range tombstones.
-type sweeper struct{ *DB }
-
 func (db *DB) wakeSweeper() {
 	select {
 	case db.sweep <- struct{}{}:
@@ -41,8 +38,8 @@ func (db *DB) wakeSweeper() {
 	}
 }
 
-// run sweeps range tombstones until Close.
-func (db sweeper) run() {
+// sweeper sweeps range tombstones until Close.
+func (db *DB) sweeper() {
 	db.wakeSweeper() // for those in state.json
 	for {
 		select {
@@ -64,7 +61,7 @@ func (db sweeper) run() {
 	}
 }
 
-func (db sweeper) sweepAll() error {
+func (db *DB) sweepAll() error {
 	eng, err := db.acquire()
 	if err != nil {
 		return err
@@ -95,7 +92,7 @@ func (db sweeper) sweepAll() error {
 
 // sweepRange writes the tombstones for one range tombstone. While there are other writes it pauses
 // after each step for as long as the step took.
-func (db sweeper) sweepRange(eng *engineDir, c rangeTombstone) error {
+func (db *DB) sweepRange(eng *engineDir, c rangeTombstone) error {
 	begin := time.Now()
 	s := sweepStep{of: c, from: keys.KVKey(c.Prefix)}
 	for count := 0; s.from != nil; {
@@ -220,9 +217,9 @@ func (s *sweepStep) delete(stored []byte) {
 	s.bytes += int64(len(stored))
 }
 
-func (db sweeper) writeTombstones(eng *engineDir, s *sweepStep) error {
+func (db *DB) writeTombstones(eng *engineDir, s *sweepStep) error {
 	if len(s.dead) > 0 {
-		if err := db.space.wait(db.DB, eng, s.bytes+int64(len(s.dead))*perWrite); err != nil {
+		if err := db.space.wait(db, eng, s.bytes+int64(len(s.dead))*perWrite); err != nil {
 			return err
 		}
 		if err := eng.writeDeletions(s.dead, s.of.Index); err != nil {
@@ -247,7 +244,7 @@ func (eng *engineDir) writeDeletions(keys [][]byte, index uint64) error {
 
 // countHidden subtracts the keys that a range tombstone hides from Counts. It runs before the sweep,
 // which takes many times as long.
-func (db sweeper) countHidden(eng *engineDir, x rangeTombstone) error {
+func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 	view := eng.bdb.NewTransactionAt(x.Index-1, false)
 	defer view.Discard()
 	count := int64(0)

@@ -1,0 +1,48 @@
+package mvcc
+
+import (
+	"time"
+
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+)
+
+// reserveEvery is how often space is reserved ahead of need.
+const reserveEvery = 500 * time.Millisecond
+
+// janitor advances the floor and reserves space until Close.
+func (db *DB) janitor() {
+	age, room := time.NewTicker(ageStep), time.NewTicker(reserveEvery)
+	defer age.Stop()
+	defer room.Stop()
+	for {
+		select {
+		case <-db.closing.Done():
+			return
+		case now := <-age.C:
+			db.noteAge(now, db.Published())
+			if snapshot := db.newestSnapshot.Load(); db.opts.Standalone {
+				db.AdvanceFloor(db.Published())
+			} else if snapshot > 0 {
+				db.AdvanceFloor(snapshot)
+			}
+		case <-room.C:
+			db.reserveAhead()
+		}
+	}
+}
+
+// reserveAhead allocates disk before the state machine needs it, and releases memory that Badger does not use.
+func (db *DB) reserveAhead() {
+	eng, err := db.acquire()
+	if err != nil {
+		return
+	}
+	defer eng.release()
+	badgerfiles.TrimBuilders(eng.bdb)
+	if db.space.low(eng, db.opts.Badger) {
+		db.space.reserve(eng, db.opts.Badger)
+		eng.stateMu.Lock()
+		_ = eng.logs.RemoveRetained() // retried the next time, or at the next start
+		eng.stateMu.Unlock()
+	}
+}
