@@ -17,7 +17,7 @@ import (
 // interval is set to never.
 func TestACalmLeaderDoesNothing(t *testing.T) {
 	store, err := raftstore.Open(raftstore.Config{
-		NodeID: "a", DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", InMemory: true, EngineOptions: raftstore.EngineOptions{Badger: mvcc.DefaultBadgerOptions()},
+		NodeID: "a", DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", InMemory: true, Badger: mvcc.DefaultBadgerOptions(),
 		Registerer: prometheus.NewRegistry(), Fatal: func(err error) { panic(err) },
 	})
 	if err != nil {

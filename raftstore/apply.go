@@ -17,16 +17,6 @@ import (
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
-// writes proposes commands: on this node if it leads, else on the leader.
-type writes struct {
-	*node
-	leader  *leadership
-	members *membership
-	reads   *reads
-	guard   *diskGuard
-	queue   *proposalQueue
-}
-
 // Apply proposes a command and returns its result when the leader has applied it. Any node may
 // be asked: a follower forwards to the leader. It waits at most Config.ElectionWait for a
 // leader. A failed condition is a result, not an error. A command that exceeds the work limit
@@ -36,31 +26,31 @@ type writes struct {
 // which NotApplied holds; ErrOutcomeUnknown, after which the command may have been applied or
 // may still be; mvcc.CompactedError if the idempotency key was used before and the
 // values of the first answer are no longer in the history.
-func (w *writes) Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error) {
+func (s *Store) Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error) {
 	if err := command.Validate(t, m); err != nil {
 		return nil, err
 	}
-	if err := command.CheckFormat(t, m, w.Format()); err != nil {
+	if err := command.CheckFormat(t, m, s.Format()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	data, err := command.Encode(w.header(ctx, idempotencyKey), t, m)
+	data, err := command.Encode(s.commandHeader(ctx, idempotencyKey), t, m)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := w.withDeadline(ctx)
+	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	res, err := w.applyAnywhere(ctx, data)
+	res, err := s.applyAnywhere(ctx, data)
 	if err == nil && res.More {
-		res, err = w.finish(ctx, t, m, res)
+		res, err = s.applyRest(ctx, t, m, res)
 	}
-	w.metrics.proposed(err)
+	s.metrics.proposed(err)
 	if err == nil && res.WithoutValues {
-		if err := w.readAgain(ctx, m, res); err != nil {
+		if err := s.readAgain(ctx, m, res); err != nil {
 			return nil, err
 		}
 	}
 	if txn, ok := m.(*command.Txn); ok && err == nil {
-		if err := w.fsm.CountDeleted(ctx, txn, res); err != nil {
+		if err := s.fsm.CountDeleted(ctx, txn, res); err != nil {
 			return nil, fmt.Errorf("%w: entry %d took effect, but the number of keys that it deleted cannot be read on this node: %w", ErrOutcomeUnknown, res.Index, err)
 		}
 	}
@@ -70,11 +60,11 @@ func (w *writes) Apply(ctx context.Context, t command.Type, m proto.Message, ide
 // maxPause bounds the pause between the entries of one command.
 const maxPause = 100 * time.Millisecond
 
-// finish repeats a command that has reached the limit of one entry until nothing is left, and
+// applyRest repeats a command that has reached the limit of one entry until nothing is left, and
 // returns the sum of the results. It pauses as long as an entry takes, so that others' entries
 // are applied in between. If it fails a part is done, and repeating the command does the rest;
 // the end of a session continues by itself.
-func (w *writes) finish(ctx context.Context, t command.Type, m proto.Message, first *command.Result) (*command.Result, error) {
+func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, first *command.Result) (*command.Result, error) {
 	if all, ok := m.(*command.ServiceDelete); ok {
 		// A retry under the same idempotency key must not remove what was registered later.
 		m = &command.ServiceDelete{Name: all.Name, Id: all.Id, UpTo: first.Index}
@@ -89,7 +79,7 @@ func (w *writes) finish(ctx context.Context, t command.Type, m proto.Message, fi
 			return nil, fmt.Errorf("%w: a part is done: %w", ErrOutcomeUnknown, err)
 		}
 		begin := time.Now()
-		res, err := w.applyAnywhere(ctx, data)
+		res, err := s.applyAnywhere(ctx, data)
 		pause = min(time.Since(begin), maxPause)
 		switch {
 		case errors.Is(err, ErrOverloaded) && ctx.Err() == nil:
@@ -107,21 +97,21 @@ func (w *writes) finish(ctx context.Context, t command.Type, m proto.Message, fi
 
 // applyAnywhere tries until the outcome is known or the time is up. It repeats only attempts
 // that were certainly not applied.
-func (w *writes) applyAnywhere(ctx context.Context, data []byte) (*command.Result, error) {
-	deadline := time.Now().Add(w.cfg.ElectionWait)
+func (s *Store) applyAnywhere(ctx context.Context, data []byte) (*command.Result, error) {
+	deadline := time.Now().Add(s.cfg.ElectionWait)
 	for attempt := 0; ; attempt++ {
-		if err := w.usable(); err != nil {
+		if err := s.usable(); err != nil {
 			return nil, err
 		}
-		if err := w.guard.admit(data); err != nil {
+		if err := s.guard.admit(data); err != nil {
 			return nil, err
 		}
-		changed := w.leader.LeaderChanges()
-		res, err := w.tryApply(ctx, data)
+		changed := s.LeaderChanges()
+		res, err := s.tryApply(ctx, data)
 		if err == nil || !again(err) || !time.Now().Before(deadline) {
 			return res, err
 		}
-		w.leader.pause(ctx, changed, attempt)
+		s.leadership.pause(ctx, changed, attempt)
 		if ctx.Err() != nil {
 			return nil, err
 		}
@@ -134,26 +124,26 @@ func again(err error) bool {
 		!errors.Is(err, ErrNotMember) && !errors.Is(err, ErrWrongCluster)
 }
 
-func (w *writes) tryApply(ctx context.Context, data []byte) (*command.Result, error) {
-	if w.raft.State() == raft.Leader {
-		return w.propose(ctx, data)
+func (s *Store) tryApply(ctx context.Context, data []byte) (*command.Result, error) {
+	if s.raft.State() == raft.Leader {
+		return s.propose(ctx, data)
 	}
-	id, addr, ok := w.Leader()
-	if !ok || id == w.id.NodeID() {
+	id, addr, ok := s.Leader()
+	if !ok || id == s.id.NodeID() {
 		return nil, ErrNoLeader
 	}
-	return w.forward(ctx, addr, data)
+	return s.forward(ctx, addr, data)
 }
 
 // forward has the leader propose a command.
-func (w *writes) forward(ctx context.Context, addr string, data []byte) (*command.Result, error) {
+func (s *Store) forward(ctx context.Context, addr string, data []byte) (*command.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stop := w.leader.afterChange(addr, cancel)
+	stop := s.leadership.afterChange(addr, cancel)
 	defer stop()
-	b, err := w.client.Call(ctx, addr, methodApply, data)
+	b, err := s.client.Call(ctx, addr, methodApply, data)
 	if err != nil {
-		return nil, w.remoteApply(addr, err)
+		return nil, s.remoteApply(addr, err)
 	}
 	res := new(command.Result)
 	if err := proto.Unmarshal(b, res); err != nil {
@@ -162,13 +152,13 @@ func (w *writes) forward(ctx context.Context, addr string, data []byte) (*comman
 	return res, nil
 }
 
-func (w *writes) remoteApply(addr string, err error) error {
+func (s *Store) remoteApply(addr string, err error) error {
 	var remote *peer.Error
 	switch {
 	case errors.As(err, &remote):
 		err = status.Decode(remote)
 		if errors.Is(err, ErrNotMember) {
-			w.members.refused()
+			s.removal.refused()
 		}
 		return err
 	case errors.Is(err, peer.ErrNotSent):
@@ -178,36 +168,36 @@ func (w *writes) remoteApply(addr string, err error) error {
 }
 
 // propose hands a command to raft, on the leader, and waits for its result.
-func (w *writes) propose(ctx context.Context, data []byte) (*command.Result, error) {
+func (s *Store) propose(ctx context.Context, data []byte) (*command.Result, error) {
 	runtime.Gosched() // lets other ready goroutines add to the same batch
-	p, err := w.newProposal(data)
+	p, err := s.newProposal(data)
 	if err != nil {
 		return nil, err
 	}
 	p.done = make(chan struct{})
-	w.queue.put(p)
+	s.queue.put(p)
 	return p.wait(ctx)
 }
 
 // newProposal admits a command to the proposal queue, on the leader.
-func (w *writes) newProposal(data []byte) (*proposal, error) {
-	if err := w.guard.admit(data); err != nil {
+func (s *Store) newProposal(data []byte) (*proposal, error) {
+	if err := s.guard.admit(data); err != nil {
 		return nil, err
 	}
-	if w.raft.State() != raft.Leader {
+	if s.raft.State() != raft.Leader {
 		return nil, ErrNotLeader
 	}
-	if restore.Pending(w.fsm, w.raft) {
+	if restore.Pending(s.fsm, s.raft) {
 		return nil, fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
 	size := int64(len(data))
-	if !w.queue.reservePlace(size) {
+	if !s.queue.reservePlace(size) {
 		return nil, ErrOverloaded
 	}
 	// Checked after admission: Shutdown first refuses new work and then waits for admitted
 	// proposals, because raft drops its queue when it stops.
-	if err := w.usable(); err != nil {
-		w.queue.release(size)
+	if err := s.usable(); err != nil {
+		s.queue.release(size)
 		return nil, err
 	}
 	return &proposal{data: data}, nil

@@ -2,18 +2,12 @@ package raftstore
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"time"
-
-	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/sleep"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/raftstore/internal/snapstore"
-	"github.com/neogan74/konsul/raftstore/restore"
 )
 
 // BackupOptions say what a backup holds.
@@ -108,57 +102,4 @@ func (p *pacer) Write(b []byte) (int, error) {
 	}
 	p.since = now
 	return n, nil
-}
-
-// newRestorer is called when raft runs.
-func (s *Store) newRestorer() *restore.Restorer {
-	return restore.New(restore.Options{
-		NodeID: s.NodeID(), Raft: s.raft, FSM: s.fsm, DB: s.db, Snapshots: s.snaps, Server: s.server, Client: s.client,
-		Disk: restore.Disk{Dir: s.cfg.dir(), MinFree: s.cfg.MinFreeSpace},
-		Apply: func(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
-			return s.Apply(ctx, t, m, "")
-		},
-		FirstEntry: s.firstEntry, IsLeader: s.IsLeader, Usable: s.usable, Room: s.Room,
-		RequestTimeout: s.cfg.RequestTimeout, Logger: s.log,
-	})
-}
-
-// RestoreOptions are options of a restore.
-type RestoreOptions = restore.Choices
-
-// Restore replaces the state of the whole cluster by that of src, a complete backup, which may
-// be another cluster's. The members and the cluster id stay, and without o.WithACL the policies and
-// tokens. It returns the index from which
-// on the state is the backup's; it is above every earlier index. When it returns, writes are
-// accepted again and every reachable member has the new state. Any node may be asked. Watches
-// end with fsm.ErrReset.
-//
-// Nothing changes before all of src was read and its records checked without an error
-// (snapshot.ErrCorrupt), and every member that answers has room for it (ErrDiskFull). After
-// ErrOutcomeUnknown the restore may have happened; after any other error it has not and will
-// not.
-func (s *Store) Restore(ctx context.Context, src snapshot.Source, o RestoreOptions) (uint64, error) {
-	if err := s.usable(); err != nil {
-		return 0, err
-	}
-	return s.restorer.Restore(ctx, src, o)
-}
-
-// RoomFor returns ErrDiskFull if this node has no room for a second state with so many bytes
-// of keys and values.
-func (s *Store) RoomFor(bytes uint64) error { return s.restorer.Disk.Fits(0, bytes) }
-
-// checkReceived checks a snapshot that a leader sends, while it arrives.
-func (s *Store) checkReceived(req *raft.InstallSnapshotRequest, r io.Reader) error {
-	footer, err := snapstore.CheckReceived(r, req.LastLogIndex, s.ClusterID(), func(err error) {
-		s.log.Warn("the leader's snapshot is used nevertheless, since every member has these records", "index", req.LastLogIndex, "error", err)
-	})
-	if err == nil {
-		err = restore.Disk{Dir: s.cfg.dir()}.Fits(footer.Records, footer.Bytes)
-	}
-	if err != nil {
-		s.log.Error("this node keeps its state: the leader's snapshot cannot be used", "index", req.LastLogIndex, "error", err)
-		return fmt.Errorf("refusing the leader's snapshot: %w", err)
-	}
-	return nil
 }

@@ -7,7 +7,7 @@ import (
 
 func TestClusterClock(t *testing.T) {
 	now := time.Now()
-	c := &clusterClock{node: &node{cfg: Config{testHooks: testHooks{now: func() time.Time { return now }}}}}
+	c := &clusterClock{node: &node{cfg: Config{now: func() time.Time { return now }}}}
 	if _, ok := c.at(3); ok {
 		t.Fatal("a time before any office")
 	}
@@ -34,7 +34,7 @@ func TestClusterClock(t *testing.T) {
 // The pause of a process does not shorten leases that could not be renewed meanwhile.
 func TestAPauseHardlyCounts(t *testing.T) {
 	now := time.Now()
-	c := &clusterClock{node: &node{cfg: Config{testHooks: testHooks{now: func() time.Time { return now }}}}}
+	c := &clusterClock{node: &node{cfg: Config{now: func() time.Time { return now }}}}
 	c.begin(1, 0)
 	for range 10 {
 		now = now.Add(tickEvery)

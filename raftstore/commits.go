@@ -41,11 +41,11 @@ func decodeIndexAnswer(b []byte) (indexAnswer, error) {
 }
 
 // answerFor describes a read index of this leader.
-func (r *reads) answerFor(index uint64) indexAnswer {
-	a := indexAnswer{index: index, term: r.leader.ready()}
+func (s *Store) answerFor(index uint64) indexAnswer {
+	a := indexAnswer{index: index, term: s.leadership.ready()}
 	// If this node no longer led when the index was fetched, the index is another leader's, and this
 	// node's own entry there may never have been committed.
-	if term := r.logs.TermOf(index); r.leads(a.term) {
+	if term := s.logs.TermOf(index); s.leads(a.term) {
 		a.entryTerm = term
 	}
 	return a

@@ -18,12 +18,6 @@ import (
 
 // Config configures a node. A zero field means the default that its comment gives.
 type Config struct {
-	Timing
-	SnapshotPolicy
-	EngineOptions
-	Limits
-	testHooks
-
 	// NodeID is the node's name in the cluster. Empty: the one kept in the data
 	// directory, or a new random one. One that differs from the kept one is an error.
 	NodeID string
@@ -50,6 +44,42 @@ type Config struct {
 	// InMemory keeps nothing on disk: a cluster of one, for tests and trials.
 	InMemory bool
 
+	// Heartbeat: a follower without contact to the leader for this long starts an election
+	// (500 ms); the leader sends heartbeats ten times as often. Election is the time limit of
+	// one attempt (500 ms). LeaderLease: a leader that reaches no majority for this long steps
+	// down (500 ms). CommitTimeout: a follower gets a new commit index after one to two times
+	// this interval, when no entries follow (50 ms).
+	Heartbeat, Election, LeaderLease, CommitTimeout time.Duration
+	// RequestTimeout bounds a write or read whose context has no deadline (10 s).
+	RequestTimeout time.Duration
+	// ElectionWait bounds how long a request waits for a leader to appear (5 s).
+	ElectionWait time.Duration
+	// StallTimeout: a leader whose log append takes longer loses leadership (5 s).
+	StallTimeout time.Duration
+
+	// SnapshotThreshold is the number of entries after which a snapshot is taken (8192),
+	// checked every SnapshotInterval to twice that (30 s). TrailingLogs entries below a
+	// snapshot stay in the log, for followers that lag (10240).
+	SnapshotThreshold uint64
+	SnapshotInterval  time.Duration
+	TrailingLogs      uint64
+	// SnapshotRetention is how many snapshots are kept (2).
+	SnapshotRetention int
+
+	Badger  mvcc.BadgerOptions
+	History mvcc.History
+	// MaintenanceInterval is how often the engine's garbage is collected and, if it is
+	// worth it, its tables compacted. 0 = only on request.
+	MaintenanceInterval time.Duration
+
+	// MaxAppendEntries bounds the entries of one message and of one batch (512, at most 1024).
+	MaxAppendEntries int
+	// QueueDepth bounds the proposals in flight on this node (4096); more are ErrOverloaded.
+	QueueDepth int
+	// MinFreeSpace is the minimum free space, in bytes, of the data directory's disk: below it
+	// this node refuses writes that add data. 0 = none.
+	MinFreeSpace int64
+
 	Logger hclog.Logger
 	// Registerer gets this node's metrics; nil for none. Two nodes must not share one.
 	Registerer prometheus.Registerer
@@ -63,58 +93,9 @@ type Config struct {
 	TLS *nodetls.Credentials
 	// Wrap is for tests of networks; nil for none.
 	Wrap peer.WrapFunc
-}
 
-// Timing has the time limits of a node.
-type Timing struct {
-	// Heartbeat: a follower without contact to the leader for this long starts an election
-	// (500 ms); the leader sends heartbeats ten times as often. Election is the time limit of
-	// one attempt (500 ms). LeaderLease: a leader that reaches no majority for this long steps
-	// down (500 ms). CommitTimeout: a follower gets a new commit index after one to two times
-	// this interval, when no entries follow (50 ms).
-	Heartbeat, Election, LeaderLease, CommitTimeout time.Duration
-	// RequestTimeout bounds a write or read whose context has no deadline (10 s).
-	RequestTimeout time.Duration
-	// ElectionWait bounds how long a request waits for a leader to appear (5 s).
-	ElectionWait time.Duration
-	// StallTimeout: a leader whose log append takes longer loses leadership (5 s).
-	StallTimeout time.Duration
-}
+	// Only tests set the remaining fields.
 
-// SnapshotPolicy says how often snapshots are taken, and what is kept.
-type SnapshotPolicy struct {
-	// SnapshotThreshold is the number of entries after which a snapshot is taken (8192),
-	// checked every SnapshotInterval to twice that (30 s). TrailingLogs entries below a
-	// snapshot stay in the log, for followers that lag (10240).
-	SnapshotThreshold uint64
-	SnapshotInterval  time.Duration
-	TrailingLogs      uint64
-	// SnapshotRetention is how many snapshots are kept (2).
-	SnapshotRetention int
-}
-
-// EngineOptions configure the engine.
-type EngineOptions struct {
-	Badger  mvcc.BadgerOptions
-	History mvcc.History
-	// MaintenanceInterval is how often the engine's garbage is collected and, if it is
-	// worth it, its tables compacted. 0 = only on request.
-	MaintenanceInterval time.Duration
-}
-
-// Limits bound what a node accepts.
-type Limits struct {
-	// MaxAppendEntries bounds the entries of one message and of one batch (512, at most 1024).
-	MaxAppendEntries int
-	// QueueDepth bounds the proposals in flight on this node (4096); more are ErrOverloaded.
-	QueueDepth int
-	// MinFreeSpace is the minimum free space, in bytes, of the data directory's disk: below it
-	// this node refuses writes that add data. 0 = none.
-	MinFreeSpace int64
-}
-
-// testHooks are set by this package's tests only.
-type testHooks struct {
 	// trustVerifyLeader makes reads rely on raft.VerifyLeader alone. A test shows that
 	// this fails.
 	trustVerifyLeader bool

@@ -48,7 +48,7 @@ func openNode(t *testing.T, id string) *Store {
 	t.Helper()
 	s, err := Open(Config{
 		NodeID: id, DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", SyncWrites: true,
-		Timing: Timing{Heartbeat: time.Minute, Election: time.Minute, LeaderLease: time.Minute, StallTimeout: time.Second},
+		Heartbeat: time.Minute, Election: time.Minute, LeaderLease: time.Minute, StallTimeout: time.Second,
 		Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry(),
 		Fatal: func(err error) { t.Error(err) },
 	})

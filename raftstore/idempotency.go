@@ -28,13 +28,13 @@ func WithRequestID(ctx context.Context, id string) context.Context {
 	return peer.WithRequestID(ctx, id)
 }
 
-// header makes the header of a command, in the format that the log has.
-func (w *writes) header(ctx context.Context, idempotencyKey string) *command.Header {
+// commandHeader makes the header of a command, in the format that the log has.
+func (s *Store) commandHeader(ctx context.Context, idempotencyKey string) *command.Header {
 	if idempotencyKey == "" {
 		return nil
 	}
 	h := &command.Header{IdempotencyKey: idempotencyKey}
-	if w.fsm.Format() >= command.Format2 {
+	if s.fsm.Format() >= command.Format2 {
 		h.Client, _ = ctx.Value(clientKey{}).(string)
 	}
 	return h
@@ -42,7 +42,7 @@ func (w *writes) header(ctx context.Context, idempotencyKey string) *command.Hea
 
 // readAgain completes the answer to a repeated idempotency key with the values that the
 // first answer had. They are not stored with it, but they are in the history.
-func (w *writes) readAgain(ctx context.Context, m proto.Message, res *command.Result) error {
+func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Result) error {
 	txn, ok := m.(*command.Txn)
 	if !ok {
 		return fmt.Errorf("%w: the answer to %T lacks values", ErrOutcomeUnknown, m)
@@ -51,9 +51,9 @@ func (w *writes) readAgain(ctx context.Context, m proto.Message, res *command.Re
 	if !res.Succeeded {
 		ops = txn.Else
 	}
-	err := w.reads.waitApplied(ctx, res.Index)
+	err := s.waitApplied(ctx, res.Index)
 	if err == nil {
-		err = w.readValues(ops, res)
+		err = s.readValues(ops, res)
 	}
 	var compacted *mvcc.CompactedError
 	switch {
@@ -68,8 +68,8 @@ func (w *writes) readAgain(ctx context.Context, m proto.Message, res *command.Re
 
 // readValues reads what the GETs of an applied transaction returned: what an earlier
 // operation of it wrote, or else what was there before it.
-func (w *writes) readValues(ops []*command.Op, res *command.Result) error {
-	view, err := w.db.ViewAt(res.Index - 1)
+func (s *Store) readValues(ops []*command.Op, res *command.Result) error {
+	view, err := s.db.ViewAt(res.Index - 1)
 	if err != nil {
 		return err
 	}

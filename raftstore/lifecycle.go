@@ -21,7 +21,7 @@ type loop struct {
 func (s *Store) loops(ticks *ticker) []loop {
 	return []loop{
 		{"leadership", s.leadership.watch},
-		{"membership", s.membership.watch},
+		{"membership", s.removal.watch},
 		{"proposal queue", s.queue.run},
 		{"commit index", s.commits.run},
 		{"ticker", ticks.run},
@@ -101,7 +101,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 	s.startClosing() // 1. new requests are refused; those in progress go on
 	s.handOver(ctx)  // 2. so that the others need not wait for an election
 	s.drain(ctx)     // 3. raft drops queued futures when it stops
-	errs := []error{s.directorySync.atStop()}
+	errs := []error{s.syncAtStop()}
 	s.fsm.StopSnapshots() // 4. raft would wait for one to be written
 	errs = append(errs, s.disconnect(), s.stopRaft())
 	s.startStopping()
@@ -124,7 +124,7 @@ func (s *Store) drain(ctx context.Context) {
 	defer cancel()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for s.queue.count.Load() > 0 || s.reads.indexes.busy() {
+	for s.queue.count.Load() > 0 || s.indexes.busy() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

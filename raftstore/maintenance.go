@@ -12,32 +12,29 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// maintenance takes snapshots and compacts the engine, on request and when the disk is full.
-type maintenance struct{ *node }
-
 // TakeSnapshot takes a snapshot now. It returns nil if nothing is new since the last one.
 // Errors: ErrDiskFull if the disk is below its minimum free space, ErrNotReady if the attempt failed.
-func (m *maintenance) TakeSnapshot(ctx context.Context) error {
-	if err := m.usable(); err != nil {
+func (s *Store) TakeSnapshot(ctx context.Context) error {
+	if err := s.usable(); err != nil {
 		return err
 	}
-	ctx, cancel := m.withDeadline(ctx)
+	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if err := m.Room(); err != nil {
+	if err := s.Room(); err != nil {
 		return fmt.Errorf("taking snapshot: %w", err)
 	}
-	return m.snapshot(ctx)
+	return s.snapshot(ctx)
 }
 
 // snapshot is TakeSnapshot, but works on a full disk if that leaves enough for deletions.
-func (m *maintenance) snapshot(ctx context.Context) error {
-	if m.disk.belowMinimum() {
-		if err := m.snapshotFits(ctx); err != nil {
+func (s *Store) snapshot(ctx context.Context) error {
+	if s.disk.belowMinimum() {
+		if err := s.snapshotFits(ctx); err != nil {
 			return err
 		}
 	}
 	done := make(chan error, 1)
-	go func() { done <- m.raft.Snapshot().Error() }() // ends with raft at the latest
+	go func() { done <- s.raft.Snapshot().Error() }() // ends with raft at the latest
 	select {
 	case err := <-done:
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -45,7 +42,7 @@ func (m *maintenance) snapshot(ctx context.Context) error {
 		}
 		// Raft keeps only the text of an error. Besides a stop and a full disk, a snapshot from the
 		// leader or a change of members can end the attempt.
-		return fmt.Errorf("taking snapshot: %w: %w", cmp.Or(m.usable(), m.Room(), ErrNotReady), err)
+		return fmt.Errorf("taking snapshot: %w: %w", cmp.Or(s.usable(), s.Room(), ErrNotReady), err)
 	case <-ctx.Done():
 		return fmt.Errorf("taking snapshot: %w", ctx.Err())
 	}
@@ -64,27 +61,27 @@ const (
 // makeRoom frees the space of deleted data while the disk is full: a new snapshot replaces the
 // log and older snapshots, the history is dropped, and a compaction removes the rest from the
 // tables.
-func (m *maintenance) makeRoom() {
+func (s *Store) makeRoom() {
 	var (
 		compacted mvcc.Counts // at the last successful attempt; deletions and writes change them, renewals do not
 		due       time.Time   // of the next attempt; zero = there is nothing to gain
 	)
 	pause := makeRoomPause
-	m.every(makeRoomEvery, func() {
-		full := m.disk.belowMinimum()
-		m.db.SetLowSpace(full)
-		switch now := m.db.Counts(); {
+	s.every(makeRoomEvery, func() {
+		full := s.disk.belowMinimum()
+		s.db.SetLowSpace(full)
+		switch now := s.db.Counts(); {
 		case !full || now == compacted:
 			due = time.Time{}
 		case due.IsZero():
 			due = time.Now().Add(pause)
 		case time.Now().After(due):
 			begin := time.Now()
-			switch _, err := m.Compact(m.stopping); {
+			switch _, err := s.Compact(s.stopping); {
 			case err == nil:
 				compacted = now
-			case !errors.Is(err, mvcc.ErrMaintaining) && m.stopping.Err() == nil:
-				m.log.Warn("making room on a full disk", "error", err)
+			case !errors.Is(err, mvcc.ErrMaintaining) && s.stopping.Err() == nil:
+				s.log.Warn("making room on a full disk", "error", err)
 			}
 			due, pause = time.Time{}, max(makeRoomPause, makeRoomShare*time.Since(begin))
 		}
@@ -95,24 +92,24 @@ func (m *maintenance) makeRoom() {
 // versions since the last one, and compacts the engine. It needs less free disk than writes do. If ctx ends,
 // the compaction goes on; ErrNotReady means that ctx ended before it began. Other errors:
 // ErrDiskFull and those of mvcc.DB.Compact.
-func (m *maintenance) Compact(ctx context.Context) (mvcc.Maintained, error) {
-	if err := m.usable(); err != nil {
+func (s *Store) Compact(ctx context.Context) (mvcc.Maintained, error) {
+	if err := s.usable(); err != nil {
 		return mvcc.Maintained{}, err
 	}
-	err := m.snapshot(ctx)
+	err := s.snapshot(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	if err != nil {
 		return mvcc.Maintained{}, err
 	}
-	return m.db.Compact(ctx)
+	return s.db.Compact(ctx)
 }
 
 // snapshotFits checks whether a snapshot would leave the reserve free. Its size is known only
 // when it is made, so it is made and discarded. Errors: ErrDiskFull.
-func (m *maintenance) snapshotFits(ctx context.Context) error {
-	_, _, err := m.fsm.Backup(ctx, &allowance{m.disk.free.Load() - m.disk.reserve - m.disk.reserve/4}, 0, nil)
+func (s *Store) snapshotFits(ctx context.Context) error {
+	_, _, err := s.fsm.Backup(ctx, &allowance{s.disk.free.Load() - s.disk.reserve - s.disk.reserve/4}, 0, nil)
 	if err != nil {
 		return fmt.Errorf("a snapshot does not fit: %w", err)
 	}

@@ -18,7 +18,7 @@ func TestRemovalIsFoundInTheLog(t *testing.T) {
 	}
 	with := Configuration([]Server{{ID: "n1", Voter: true}, {ID: "n2", Voter: true}})
 	without := Configuration([]Server{{ID: "n2", Voter: true}})
-	m := &membership{node: &node{id: id, log: hclog.NewNullLogger()}}
+	m := &removal{node: &node{id: id, log: hclog.NewNullLogger()}}
 	for i, step := range []struct {
 		conf    raft.Configuration
 		removed bool

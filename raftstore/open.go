@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -38,21 +39,22 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// newStore connects the parts. Each refers only to parts that were created before it.
+// newStore connects the parts.
 func newStore(cfg Config) *Store {
 	n := newNode(cfg)
 	s := &Store{node: n, server: peer.NewServer()}
 	s.queue = newProposalQueue(n)
 	s.clusterClock = &clusterClock{node: n}
 	s.leadership = newLeadership(n, s.clusterClock, s.queue)
-	s.membership = &membership{node: n}
+	s.removal = &removal{node: n}
 	s.guard = &diskGuard{node: n, leader: s.leadership}
-	s.reads = newReads(n, s.leadership, s.membership)
-	s.writes = &writes{node: n, leader: s.leadership, members: s.membership, reads: s.reads, guard: s.guard, queue: s.queue}
-	s.maintenance = &maintenance{node: n}
-	s.directorySync = &directorySync{node: n, maintenance: s.maintenance}
+	s.indexes = &indexBatcher{fetch: s.fetchIndex, ctx: n.closing, done: func(readers int, took time.Duration, err error) {
+		n.metrics.round(readers, took, err)
+	}}
+	s.commits = newCommitNotifier(n)
+	s.reported, s.confirmed = &stalenessTracker{node: n}, &stalenessTracker{node: n}
 	s.repair = &repair{node: n}
-	s.machine = &stateMachine{node: n, clock: s.clusterClock, members: s.membership}
+	s.machine = &stateMachine{node: n, clock: s.clusterClock, removal: s.removal}
 	return s
 }
 
@@ -112,7 +114,7 @@ func (s *Store) continueFrom(from startup.Origin) {
 		s.snaps.StartFrom(from.Base)
 	}
 	if from.Base != nil {
-		s.membership.begin(from.Base.Configuration)
+		s.removal.begin(from.Base.Configuration)
 	}
 }
 

@@ -125,11 +125,11 @@ func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]b
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	index, err := s.reads.indexes.wait(ctx)
+	index, err := s.indexes.wait(ctx)
 	if err != nil {
 		return nil, status.Encode(err)
 	}
-	return s.reads.answerFor(index).encode(), nil
+	return s.answerFor(index).encode(), nil
 }
 
 func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte, error) {
@@ -156,7 +156,7 @@ func (s *Store) serves(ctx context.Context, from string) error {
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if _, err := s.reads.indexes.wait(ctx); err != nil {
+	if _, err := s.indexes.wait(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	if s.raft.State() == raft.Leader && !s.isMember(from) {

@@ -23,7 +23,7 @@ type stateMachine struct {
 	*fsm.FSM
 	node        *node
 	clock       *clusterClock
-	members     *membership
+	removal     *removal
 	checkpoints *checkpoints
 	schedule    *snapstore.Schedule
 	// ticker is nil until the node is open: raft applies entries before.
@@ -65,7 +65,7 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 	}
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
-			m.members.applied(raft.DecodeConfiguration(l.Data))
+			m.removal.applied(raft.DecodeConfiguration(l.Data))
 		}
 	}
 	return out
@@ -111,7 +111,7 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 		m.clock.restored()
 		t.applied()
 		if confIndex > 0 { // sent by a leader; the configuration that a start restores may be old
-			m.members.applied(conf)
+			m.removal.applied(conf)
 		}
 	}
 	return nil

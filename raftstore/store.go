@@ -4,6 +4,7 @@ package raftstore
 
 import (
 	"net"
+	"os"
 	"sync"
 
 	"github.com/neogan74/konsul/internal/peer"
@@ -15,24 +16,29 @@ import (
 // Store is one node. Its methods are safe for concurrent use, also after Shutdown: requests
 // then fail with ErrShuttingDown.
 //
-// It consists of parts, which newStore connects. A part with exported methods is embedded, so they
-// are methods of the Store.
+// Its parts own state, and newStore connects them. A part with exported methods is embedded, so
+// they are methods of the Store.
 type Store struct {
-	*node          // node.go: Raft and what it is built on; the node's identity and state
-	*reads         // readindex.go, view.go: View, ReadIndex, Ready
-	*writes        // apply.go: Apply
-	*leadership    // leader.go, transfer.go, campaign.go: IsLeader, Transfer
-	*membership    // membership.go: Bootstrap, Servers, Promote
-	*clusterClock  // clock.go: ClusterTime
-	*maintenance   // maintenance.go: TakeSnapshot, Compact
-	*repair        // repair.go: Degraded
-	*directorySync // sync.go: Sync
+	*node         // node.go: Raft and what it is built on; the node's identity and state
+	*leadership   // leader.go, transfer.go, campaign.go: IsLeader, Transfer
+	*clusterClock // clock.go: ClusterTime
+	*repair       // repair.go: Degraded
 
 	queue    *proposalQueue
 	guard    *diskGuard
+	removal  *removal
 	machine  *stateMachine
 	schedule *snapstore.Schedule
 	restorer *restore.Restorer
+
+	indexes   *indexBatcher
+	commits   *commitNotifier
+	reported  *stalenessTracker // from the leader's messages
+	confirmed *stalenessTracker // from this node's read-index requests
+
+	syncMu   sync.Mutex // one Sync at a time; guards syncDir and syncLock
+	syncDir  string     // the directory that Sync has written; "" before the first
+	syncLock *os.File
 
 	files     *startup.Files
 	server    *peer.Server

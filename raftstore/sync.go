@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/internal/backup"
@@ -15,16 +13,6 @@ import (
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
-
-// directorySync is the data directory to which a node in memory was synced.
-type directorySync struct {
-	*node
-	maintenance *maintenance
-
-	mu   sync.Mutex // one Sync at a time
-	dir  string     // "" before the first Sync
-	lock *os.File
-}
 
 // Synced says what a Sync has written.
 type Synced struct {
@@ -40,80 +28,80 @@ type Synced struct {
 // other end the directory has the state of the last Sync. dir must be absent, empty, of an
 // earlier Sync of this node, or of one that failed. Errors: ErrBadConfig, ErrLocked,
 // ErrDiskFull, and those of the disk; the node keeps running after each.
-func (c *directorySync) Sync(ctx context.Context, dir string) (out Synced, err error) {
-	if !c.cfg.InMemory {
+func (s *Store) Sync(ctx context.Context, dir string) (out Synced, err error) {
+	if !s.cfg.InMemory {
 		return out, fmt.Errorf("%w: this node is not in memory: its data is on disk already", ErrBadConfig)
 	}
-	if err := c.usable(); err != nil {
+	if err := s.usable(); err != nil {
 		return out, err
 	}
-	if c.ClusterID() == "" {
+	if s.ClusterID() == "" {
 		return out, ErrNotReady
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.dir != "" && c.dir != dir {
-		return out, fmt.Errorf("%w: it is synced to %s already", ErrBadConfig, c.dir)
+	s.syncMu.Lock()
+	defer s.syncMu.Unlock()
+	if s.syncDir != "" && s.syncDir != dir {
+		return out, fmt.Errorf("%w: it is synced to %s already", ErrBadConfig, s.syncDir)
 	}
-	if c.dir == "" {
-		if c.lock, err = datadir.Begin(dir); err != nil {
+	if s.syncDir == "" {
+		if s.syncLock, err = datadir.Begin(dir); err != nil {
 			return out, fmt.Errorf("syncing to %s: %w", dir, err)
 		}
 		failpoint.Hit("sync.after-marker")
 	}
-	if out, err = c.writeCopy(ctx, dir); err == nil {
-		c.dir = dir
-	} else if c.dir == "" {
-		err = errors.Join(err, c.lock.Close())
+	if out, err = s.writeCopy(ctx, dir); err == nil {
+		s.syncDir = dir
+	} else if s.syncDir == "" {
+		err = errors.Join(err, s.syncLock.Close())
 	}
 	return out, err
 }
 
-// atStop is the Sync of a clean stop.
-func (c *directorySync) atStop() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.dir == "" {
+// syncAtStop is the Sync of a clean stop.
+func (s *Store) syncAtStop() error {
+	s.syncMu.Lock()
+	defer s.syncMu.Unlock()
+	if s.syncDir == "" {
 		return nil
 	}
-	_, err := c.writeCopy(context.Background(), c.dir)
+	_, err := s.writeCopy(context.Background(), s.syncDir)
 	if err != nil {
 		err = fmt.Errorf("%w: the directory has the state of the last sync, and later writes are lost", err)
 	}
-	return errors.Join(err, c.lock.Close())
+	return errors.Join(err, s.syncLock.Close())
 }
 
 // writeCopy writes the state to a locked directory. If it fails, a state that was written
 // there before is still complete.
-func (c *directorySync) writeCopy(ctx context.Context, dir string) (out Synced, err error) {
+func (s *Store) writeCopy(ctx context.Context, dir string) (out Synced, err error) {
 	begin := time.Now()
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("syncing to %s: %w", dir, err)
 		}
 	}()
-	if err := c.maintenance.snapshot(ctx); err != nil {
+	if err := s.snapshot(ctx); err != nil {
 		return out, err
 	}
-	list, err := c.snaps.List()
+	list, err := s.snaps.List()
 	if err != nil || len(list) == 0 {
 		return out, errors.Join(ErrNotReady, err)
 	}
-	header, err := c.snaps.Verify(list[0])
+	header, err := s.snaps.Verify(list[0])
 	if err != nil {
 		return out, err
 	}
-	meta, state, err := c.snaps.Open(list[0].ID)
+	meta, state, err := s.snaps.Open(list[0].ID)
 	if err != nil {
 		return out, err
 	}
 	defer state.Close() // only read
-	keys, _, err := encryption.OpenDirectory(dir, c.cfg.Encryption, true)
+	keys, _, err := encryption.OpenDirectory(dir, s.cfg.Encryption, true)
 	if err != nil {
 		return out, err
 	}
-	room := func() error { return BackupRoom(dir, c.cfg.MinFreeSpace)(dir) }
-	files := c.cfg.Files()
+	room := func() error { return BackupRoom(dir, s.cfg.MinFreeSpace)(dir) }
+	files := s.cfg.Files()
 	files.DataDir = dir
 	err = startup.Create(files, keys, meta, func(w io.Writer) error {
 		_, err := io.Copy(startup.UntilDone(ctx, backup.WhileRoom(w, room)), state)
@@ -123,7 +111,7 @@ func (c *directorySync) writeCopy(ctx context.Context, dir string) (out Synced, 
 		return out, err
 	}
 	failpoint.Hit("sync.after-snapshot")
-	if err := c.id.CopyTo(dir); err != nil {
+	if err := s.id.CopyTo(dir); err != nil {
 		return out, err
 	}
 	failpoint.Hit("sync.after-identity")
@@ -132,6 +120,6 @@ func (c *directorySync) writeCopy(ctx context.Context, dir string) (out Synced, 
 	}
 	failpoint.Hit("sync.after-done")
 	out = Synced{Dir: dir, Index: meta.Index, Keys: header.Keys, Services: header.Services, Took: time.Since(begin)}
-	c.log.Info("synced to a data directory", "dir", dir, "index", out.Index, "keys", out.Keys, "took", out.Took.Round(time.Millisecond))
+	s.log.Info("synced to a data directory", "dir", dir, "index", out.Index, "keys", out.Keys, "took", out.Took.Round(time.Millisecond))
 	return out, nil
 }

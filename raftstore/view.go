@@ -50,27 +50,27 @@ type ReadInfo struct {
 // View opens a version of the data for reading; close it soon.
 // Errors: those of ReadIndex; ErrDiskFull if this node cannot catch up because
 // its disk is full; mvcc.CompactedError and FutureIndexError for At.
-func (r *reads) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, error) {
+func (s *Store) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, error) {
 	var info ReadInfo
-	info.Leader, _, _ = r.Leader()
+	info.Leader, _, _ = s.Leader()
 	if o.Consistency == Stale {
-		info.Staleness = r.staleness()
-		if o.MaxStale > 0 && !r.within(o.MaxStale) {
+		info.Staleness = s.staleness()
+		if o.MaxStale > 0 && !s.freshWithin(o.MaxStale) {
 			o.Consistency, info.Staleness = Linearizable, 0
 		}
 	}
 	need := o.MinIndex
 	if o.Consistency == Linearizable {
-		index, err := r.ReadIndex(ctx)
+		index, err := s.ReadIndex(ctx)
 		if err != nil {
 			return nil, info, err
 		}
 		need = max(need, index)
 	}
-	if err := r.waitApplied(ctx, need); err != nil {
+	if err := s.waitApplied(ctx, need); err != nil {
 		return nil, info, err
 	}
-	view, err := r.viewAt(o.At)
+	view, err := s.viewAt(o.At)
 	if err != nil {
 		return nil, info, err
 	}
@@ -78,34 +78,34 @@ func (r *reads) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, 
 	return view, info, nil
 }
 
-func (r *reads) viewAt(index uint64) (*mvcc.View, error) {
+func (s *Store) viewAt(index uint64) (*mvcc.View, error) {
 	if index == 0 {
-		return r.db.View()
+		return s.db.View()
 	}
-	return r.db.ViewAt(index)
+	return s.db.ViewAt(index)
 }
 
 // waitApplied waits until readers on this node can see index.
-func (r *reads) waitApplied(ctx context.Context, index uint64) error {
-	if r.db.Published() >= index {
+func (s *Store) waitApplied(ctx context.Context, index uint64) error {
+	if s.db.Published() >= index {
 		return nil
 	}
-	ctx, cancel := r.withDeadline(ctx)
+	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if r.disk.belowReserve() {
+	if s.disk.belowReserve() {
 		// This node accepts no entries from the leader, so a long wait is useless.
 		var stop context.CancelFunc
-		ctx, stop = context.WithTimeout(ctx, 2*r.cfg.CommitTimeout)
+		ctx, stop = context.WithTimeout(ctx, 2*s.cfg.CommitTimeout)
 		defer stop()
 	}
-	err := r.waitVisible(ctx, index)
+	err := s.waitVisible(ctx, index)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, mvcc.ErrClosed):
 		return ErrShuttingDown
-	case r.disk.belowReserve():
-		return r.disk.err()
+	case s.disk.belowReserve():
+		return s.disk.err()
 	}
 	return fmt.Errorf("%w: waiting for index %d: %w", ErrNotReady, index, err)
 }
@@ -114,22 +114,22 @@ func (r *reads) waitApplied(ctx context.Context, index uint64) error {
 // machine does not see no-ops and barriers.
 // The leader lowers index to such an entry, but cannot where its log was compacted, so this
 // also checks the local log from time to time.
-func (r *reads) waitVisible(ctx context.Context, index uint64) error {
+func (s *Store) waitVisible(ctx context.Context, index uint64) error {
 	for {
-		step, cancel := context.WithTimeout(ctx, r.cfg.CommitTimeout)
-		err := r.db.WaitPublished(step, index)
+		step, cancel := context.WithTimeout(ctx, s.cfg.CommitTimeout)
+		err := s.db.WaitPublished(step, index)
 		cancel()
 		if err == nil || !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return err
 		}
-		if r.raft.CommitIndex() < index {
+		if s.raft.CommitIndex() < index {
 			continue
 		}
-		need, err := r.logs.LastApplicable(index, r.db.Published)
+		need, err := s.logs.LastApplicable(index, s.db.Published)
 		if err != nil {
 			return err
 		}
-		if need <= r.db.Published() {
+		if need <= s.db.Published() {
 			return nil
 		}
 	}
@@ -155,9 +155,9 @@ const (
 )
 
 // leaderReported is called with the leader's commit index for each message from it.
-func (r *reads) leaderReported(commit uint64, at time.Time) {
-	r.leader.abstains.Clear()
-	r.reported.note(commit, at)
+func (s *Store) leaderReported(commit uint64, at time.Time) {
+	s.leadership.abstains.Clear()
+	s.reported.note(commit, at)
 }
 
 // note records that at this time nothing above commit was committed.
@@ -211,38 +211,38 @@ func (f *stalenessTracker) age() time.Duration {
 // staleness is the time since this node's version was the newest, by the leader's messages; -1
 // = there was none. A message may have been delayed, above all if this node was paused, so
 // this is information, not a bound.
-func (r *reads) staleness() time.Duration {
-	if r.raft.State() == raft.Leader {
-		return r.leaderStaleness()
+func (s *Store) staleness() time.Duration {
+	if s.raft.State() == raft.Leader {
+		return s.leaderStaleness()
 	}
-	return r.reported.age()
+	return s.reported.age()
 }
 
-// within reports whether this node's version was certainly the newest at some time within
+// freshWithin reports whether this node's version was certainly the newest at some time within
 // limit. A follower uses its own read index requests; the leader uses the send time of the newest
 // acknowledged heartbeats.
-func (r *reads) within(limit time.Duration) bool {
+func (s *Store) freshWithin(limit time.Duration) bool {
 	var age time.Duration
-	if r.raft.State() == raft.Leader {
-		age = r.leaderStaleness()
+	if s.raft.State() == raft.Leader {
+		age = s.leaderStaleness()
 	} else {
-		age = r.confirmed.age()
+		age = s.confirmed.age()
 	}
 	return age >= 0 && age <= limit
 }
 
 // leaderStaleness is the time since a majority certainly accepted this node as leader.
-func (r *reads) leaderStaleness() time.Duration {
-	voters := r.voters()
+func (s *Store) leaderStaleness() time.Duration {
+	voters := s.voters()
 	if len(voters) == 1 {
 		return 0
 	}
 	var ages []time.Duration
 	for _, id := range voters {
-		if string(id) == r.id.NodeID() {
+		if string(id) == s.id.NodeID() {
 			continue
 		}
-		if at, ok := r.acks.Last(id); ok {
+		if at, ok := s.acks.Last(id); ok {
 			ages = append(ages, time.Since(at))
 		}
 	}

@@ -43,10 +43,8 @@ func (n *Node) Start() {
 	log := hclog.New(&hclog.LoggerOptions{Name: n.API, Level: n.opts.Log})
 	sc := raftstore.Config{
 		DataDir: n.Dir, BindAddr: n.Raft, SegmentSize: 1 << 20,
-		EngineOptions: raftstore.EngineOptions{Badger: mvcc.DefaultBadgerOptions()},
-		Timing: raftstore.Timing{
-			Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, LeaderLease: 300 * time.Millisecond, CommitTimeout: 10 * time.Millisecond,
-		},
+		Badger:    mvcc.DefaultBadgerOptions(),
+		Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, LeaderLease: 300 * time.Millisecond, CommitTimeout: 10 * time.Millisecond,
 		Logger: log, Registerer: prometheus.NewRegistry(),
 		Fatal: func(err error) { panic(err) },
 	}

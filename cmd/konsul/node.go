@@ -267,18 +267,12 @@ func (n *node) storeConfig(keys *encryption.Keys, metrics *prometheus.Registry, 
 		NodeID: raft.NodeID, DataDir: data.DataDir, InMemory: n.cfg.InMemory(),
 		BindAddr: raft.BindAddr, AdvertiseAddr: raft.AdvertiseAddr, TLS: n.creds.peers, BootstrapToken: n.creds.firstToken,
 		SyncWrites: data.SyncWrites, Encryption: keys,
-		EngineOptions: raftstore.EngineOptions{
-			Badger: data.Badger.EngineOptions(), History: mvcc.History{DiskShare: data.HistoryShare}, MaintenanceInterval: data.Maintenance,
-		},
-		SnapshotPolicy: raftstore.SnapshotPolicy{
-			SnapshotThreshold: raft.SnapshotThreshold, SnapshotInterval: raft.SnapshotInterval,
-			TrailingLogs: raft.TrailingLogs, SnapshotRetention: raft.SnapshotRetention,
-		},
-		Timing: raftstore.Timing{
-			Heartbeat: raft.HeartbeatTimeout, Election: raft.ElectionTimeout,
-			LeaderLease: raft.LeaderLeaseTimeout, CommitTimeout: raft.CommitTimeout,
-		},
-		Limits: raftstore.Limits{MaxAppendEntries: raft.MaxAppendEntries, MinFreeSpace: int64(data.MinFreeSpace)},
+		Badger: data.Badger.EngineOptions(), History: mvcc.History{DiskShare: data.HistoryShare}, MaintenanceInterval: data.Maintenance,
+		SnapshotThreshold: raft.SnapshotThreshold, SnapshotInterval: raft.SnapshotInterval,
+		TrailingLogs: raft.TrailingLogs, SnapshotRetention: raft.SnapshotRetention,
+		Heartbeat: raft.HeartbeatTimeout, Election: raft.ElectionTimeout,
+		LeaderLease: raft.LeaderLeaseTimeout, CommitTimeout: raft.CommitTimeout,
+		MaxAppendEntries: raft.MaxAppendEntries, MinFreeSpace: int64(data.MinFreeSpace),
 		Logger: n.log, Registerer: metrics, Fatal: fatal,
 	}
 }

@@ -55,13 +55,11 @@ func Config(t testing.TB, id string) raftstore.Config {
 	}
 	return raftstore.Config{
 		NodeID: id, DataDir: filepath.Join(t.TempDir(), id), BindAddr: "127.0.0.1:0", SyncWrites: true,
-		Timing: raftstore.Timing{
-			Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond, LeaderLease: 500 * time.Millisecond, CommitTimeout: 10 * time.Millisecond,
-		},
-		SegmentSize:   1 << 20,
-		EngineOptions: raftstore.EngineOptions{Badger: mvcc.BadgerOptions{MemTableSize: 8 << 20}},
-		Logger:        out,
-		Fatal:         func(err error) { panic(fmt.Sprintf("node %s: %v", id, err)) },
+		Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond, LeaderLease: 500 * time.Millisecond, CommitTimeout: 10 * time.Millisecond,
+		SegmentSize: 1 << 20,
+		Badger:      mvcc.BadgerOptions{MemTableSize: 8 << 20},
+		Logger:      out,
+		Fatal:       func(err error) { panic(fmt.Sprintf("node %s: %v", id, err)) },
 	}
 }
 

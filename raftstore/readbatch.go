@@ -1,0 +1,77 @@
+package raftstore
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// indexBatcher batches requests for a read index. Those that arrive while one is fetched share the
+// next one. So one at a time serves any number of readers, each with an index that was fetched after
+// its call.
+type indexBatcher struct {
+	// fetch returns a read index.
+	fetch func(ctx context.Context) (uint64, error)
+	// done is called with the number of readers that a batch had and its duration.
+	done func(readers int, took time.Duration, err error)
+	ctx  context.Context // ends when the node accepts no new work
+
+	mu      sync.Mutex
+	next    *indexBatch
+	running bool
+}
+
+// indexBatch is readers that wait for one index.
+type indexBatch struct {
+	readers int
+	ended   chan struct{}
+	index   uint64
+	err     error
+}
+
+// wait returns a read index that was fetched after the call.
+func (b *indexBatcher) wait(ctx context.Context) (uint64, error) {
+	b.mu.Lock()
+	if b.next == nil {
+		b.next = &indexBatch{ended: make(chan struct{})}
+	}
+	batch := b.next
+	batch.readers++
+	if !b.running {
+		b.running = true
+		go b.run()
+	}
+	b.mu.Unlock()
+	select {
+	case <-batch.ended:
+		return batch.index, batch.err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
+// run fetches indexes until no reader waits.
+func (b *indexBatcher) run() {
+	for {
+		b.mu.Lock()
+		batch := b.next
+		b.next = nil
+		if batch == nil {
+			b.running = false
+			b.mu.Unlock()
+			return
+		}
+		b.mu.Unlock()
+		start := time.Now()
+		batch.index, batch.err = b.fetch(b.ctx)
+		b.done(batch.readers, time.Since(start), batch.err)
+		close(batch.ended)
+	}
+}
+
+// busy reports whether a reader waits.
+func (b *indexBatcher) busy() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.running
+}
