@@ -3,44 +3,44 @@ package cluster
 import "context"
 
 // Bootstrap answers POST /cluster/bootstrap, with which nodes without TLS form a cluster.
-func (b *bootstrapper) Bootstrap(ctx context.Context, req BootstrapRequest) (BootstrapResponse, error) {
-	if b.cfg.TLS && !b.cfg.Permissive {
+func (m *Manager) Bootstrap(ctx context.Context, req BootstrapRequest) (BootstrapResponse, error) {
+	if m.cfg.TLS && !m.cfg.Permissive {
 		return BootstrapResponse{}, &InvalidError{Field: "from", Why: "must be proved: nodes with TLS form a cluster over their Raft port, see docs/security.md"}
 	}
-	return b.agree(ctx, req)
+	return m.agree(ctx, req)
 }
 
 // agree answers another node that asks for this node's vote for a new cluster, or sends the decided
 // one. A refusal is an answer, not an error.
-func (b *bootstrapper) agree(_ context.Context, req BootstrapRequest) (BootstrapResponse, error) {
+func (m *Manager) agree(_ context.Context, req BootstrapRequest) (BootstrapResponse, error) {
 	if err := checkBootstrap(req); err != nil {
 		return BootstrapResponse{}, err
 	}
-	resp, err := b.vote(req)
-	resp.NodeID, resp.Incarnation, resp.HasState = b.cfg.NodeID, b.store.Incarnation(), b.store.HasState()
+	resp, err := m.vote(req)
+	resp.NodeID, resp.Incarnation, resp.HasState = m.cfg.NodeID, m.store.Incarnation(), m.store.HasState()
 	return resp, err
 }
 
-func (b *bootstrapper) vote(req BootstrapRequest) (BootstrapResponse, error) {
+func (m *Manager) vote(req BootstrapRequest) (BootstrapResponse, error) {
 	switch {
-	case b.store.Removed():
+	case m.store.Removed():
 		return BootstrapResponse{Reason: "this node was removed from its cluster"}, nil
-	case b.store.HasState():
-		same := req.Value != nil && req.Value.ClusterID == b.store.ClusterID()
+	case m.store.HasState():
+		same := req.Value != nil && req.Value.ClusterID == m.store.ClusterID()
 		return BootstrapResponse{OK: req.Phase == PhaseDecide && same, Reason: "this node has state"}, nil
 	case req.Phase == PhaseDecide:
-		if err := b.form(req.Value); err != nil {
+		if err := m.form(req.Value); err != nil {
 			return BootstrapResponse{Reason: err.Error()}, err
 		}
 		return BootstrapResponse{OK: true}, nil
-	case b.cfg.BootstrapExpect == 0 || req.Expect != b.cfg.BootstrapExpect:
+	case m.cfg.BootstrapExpect == 0 || req.Expect != m.cfg.BootstrapExpect:
 		return BootstrapResponse{Reason: "this node expects another number of nodes"}, nil
-	case b.store.ClusterID() != "" && b.votes.decided() == nil:
-		return BootstrapResponse{Reason: "this node is joining cluster " + b.store.ClusterID()}, nil
+	case m.store.ClusterID() != "" && m.votes.decided() == nil:
+		return BootstrapResponse{Reason: "this node is joining cluster " + m.store.ClusterID()}, nil
 	case req.Phase == PhasePrepare:
-		return b.votes.prepare(req.Ballot)
+		return m.votes.prepare(req.Ballot)
 	default:
-		return b.votes.accept(req.Ballot, req.Value)
+		return m.votes.accept(req.Ballot, req.Value)
 	}
 }
 

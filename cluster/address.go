@@ -17,25 +17,25 @@ import (
 // If the node at the address is new, the data directory of the member was cleared, and the member is
 // removed. If the node is a member too (moved), machines have exchanged addresses: the other member is
 // kept and will announce its new address.
-func (o *operations) freeAddress(ctx context.Context, other raftstore.Server, servers []raftstore.Server, moved bool) error {
-	if other.ID == o.cfg.NodeID {
+func (m *Manager) freeAddress(ctx context.Context, other raftstore.Server, servers []raftstore.Server, moved bool) error {
+	if other.ID == m.cfg.NodeID {
 		return fmt.Errorf("%s is the address of node %s, the leader: %w", other.Address, other.ID, ErrAddressInUse)
 	}
-	if err := o.checkReplaced(ctx, other); err != nil {
+	if err := m.checkReplaced(ctx, other); err != nil {
 		return err
 	}
 	if moved {
-		o.log.Info("the address of a member now belongs to another member; waiting for its new address", "member", other.ID, "address", other.Address)
-		if err := o.store.AddNonvoter(ctx, other.ID, unknownAddress(other.ID)); err != nil {
+		m.log.Info("the address of a member now belongs to another member; waiting for its new address", "member", other.ID, "address", other.Address)
+		if err := m.store.AddNonvoter(ctx, other.ID, unknownAddress(other.ID)); err != nil {
 			return fmt.Errorf("freeing the address %s: %w", other.Address, err)
 		}
 		return nil
 	}
-	if err := o.checkQuorum(ctx, other, servers); err != nil {
+	if err := m.checkQuorum(ctx, other, servers); err != nil {
 		return fmt.Errorf("another node answers at address %s of member %s, which cannot be removed: %w", other.Address, other.ID, err)
 	}
-	o.log.Warn("a new node has the address of a member; removing that member", "member", other.ID, "address", other.Address)
-	return o.remove(ctx, other)
+	m.log.Warn("a new node has the address of a member; removing that member", "member", other.ID, "address", other.Address)
+	return m.remove(ctx, other)
 }
 
 // unknownAddress returns a placeholder for a member whose new address is not known yet. Raft needs a
@@ -44,15 +44,15 @@ func unknownAddress(id string) string { return id + ".moved.invalid:1" }
 
 // checkReplaced returns nil if another node answers at a member's address. It tries again, because a
 // connection to the ended process may still be cached.
-func (o *operations) checkReplaced(ctx context.Context, other raftstore.Server) error {
-	if other.Address == o.cfg.RaftAddr { // it is this node's address; calls to itself are refused
+func (m *Manager) checkReplaced(ctx context.Context, other raftstore.Server) error {
+	if other.Address == m.cfg.RaftAddr { // it is this node's address; calls to itself are refused
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.time.ask)
+	ctx, cancel := context.WithTimeout(ctx, m.time.ask)
 	defer cancel()
 	b := backoff{min: 20 * time.Millisecond, max: 200 * time.Millisecond}
 	for {
-		info, err := o.ask(ctx, other.Address)
+		info, err := m.ask(ctx, other.Address)
 		switch {
 		case err == nil && info.ID != other.ID, errors.Is(err, peer.ErrNoCluster), errors.Is(err, peer.ErrWrongCluster):
 			return nil

@@ -20,18 +20,18 @@ import (
 //
 // Errors: raftstore.ErrWrongCluster; ErrNotFormed; ErrMemberExists; ErrAddressInUse; ErrLastVoter
 // (voter false for the only voter); *InvalidError; and those of raftstore.Store.Apply.
-func (o *operations) Join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
+func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if err := checkJoin(req); err != nil {
 		return JoinResponse{}, err
 	}
-	if own := o.store.ClusterID(); own == "" || !o.store.HasState() {
+	if own := m.store.ClusterID(); own == "" || !m.store.HasState() {
 		return JoinResponse{}, fmt.Errorf("this node is %w", ErrNotFormed)
 	} else if req.ClusterID != "" && req.ClusterID != own {
 		return JoinResponse{}, wrongCluster(req.ClusterID, own)
 	}
-	resp, err := onLeader(ctx, o.node, methodJoin, req, true, o.joinHere)
+	resp, err := onLeader(ctx, m, methodJoin, req, true, m.joinHere)
 	if errors.Is(err, raftstore.ErrNoLeader) {
-		return resp, o.explainNoLeader(req, err)
+		return resp, m.explainNoLeader(req, err)
 	}
 	return resp, err
 }
@@ -73,60 +73,60 @@ func checkAddress(name, addr string) error {
 }
 
 // joinHere is Join on the leader.
-func (o *operations) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, error) {
+func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if err := checkJoin(req); err != nil {
 		return JoinResponse{}, err
 	}
-	if own := o.store.ClusterID(); req.ClusterID != "" && req.ClusterID != own {
+	if own := m.store.ClusterID(); req.ClusterID != "" && req.ClusterID != own {
 		return JoinResponse{}, wrongCluster(req.ClusterID, own)
 	}
-	defer o.changes.begin()()
-	if err := o.checkFormat(req); err != nil {
+	defer m.beginChange()()
+	if err := m.checkFormat(req); err != nil {
 		return JoinResponse{}, err
 	}
-	servers, err := o.store.Servers()
+	servers, err := m.store.Servers()
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("reading configuration: %w", err)
 	}
 	self, other := find(servers, req.NodeID, req.Address)
-	records, err := o.members()
+	records, err := m.members()
 	if err != nil {
 		return JoinResponse{}, err
 	}
-	refused := o.checkDirectory(req, self, records[req.NodeID])
+	refused := m.checkDirectory(req, self, records[req.NodeID])
 	switch {
 	case req.Rejoin && (self == nil || refused != nil): // it was removed, or replaced by another directory
-		return o.confirmRemoved(ctx, req.NodeID)
+		return m.confirmRemoved(ctx, req.NodeID)
 	case refused != nil:
 		return JoinResponse{}, refused
 	}
-	if err := o.checkCopy(ctx, req, self); err != nil {
+	if err := m.checkCopy(ctx, req, self); err != nil {
 		return JoinResponse{}, err
 	}
 	if other != nil {
-		if err := o.freeAddress(ctx, *other, servers, self != nil); err != nil {
+		if err := m.freeAddress(ctx, *other, servers, self != nil); err != nil {
 			return JoinResponse{}, err
 		}
 	}
-	if err := o.admit(ctx, req, self, servers, records[req.NodeID]); err != nil {
+	if err := m.admit(ctx, req, self, servers, records[req.NodeID]); err != nil {
 		return JoinResponse{}, err
 	}
 	voter := self != nil && self.Voter && (req.Voter == nil || *req.Voter)
-	return JoinResponse{ClusterID: o.store.ClusterID(), NodeID: req.NodeID, LeaderID: o.cfg.NodeID, Voter: voter, Skipped: o.store.Skipped()}, nil
+	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: req.NodeID, LeaderID: m.cfg.NodeID, Voter: voter, Skipped: m.store.Skipped()}, nil
 }
 
 // confirmRemoved answers that a node was removed, but only after confirming that this node still leads:
 // a former leader may have missed that the node was added.
-func (o *operations) confirmRemoved(ctx context.Context, id string) (JoinResponse, error) {
-	if _, err := o.store.ReadIndex(ctx); err != nil {
+func (m *Manager) confirmRemoved(ctx context.Context, id string) (JoinResponse, error) {
+	if _, err := m.store.ReadIndex(ctx); err != nil {
 		return JoinResponse{}, fmt.Errorf("confirming leadership: %w", err)
 	}
-	return JoinResponse{ClusterID: o.store.ClusterID(), NodeID: id, LeaderID: o.cfg.NodeID, Removed: true}, nil
+	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: id, LeaderID: m.cfg.NodeID, Removed: true}, nil
 }
 
 // admit updates the member record and the configuration as req asks. The record comes first, because
 // only it says whether the node is to get a vote.
-func (o *operations) admit(ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member) error {
+func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member) error {
 	want := wantVoter(req, have)
 	demote := self != nil && self.Voter && !want
 	if demote && voters(servers) == 1 {
@@ -134,20 +134,20 @@ func (o *operations) admit(ctx context.Context, req JoinRequest, self *raftstore
 	}
 	rec := &command.MemberSet{Id: req.NodeID, RaftAddress: req.Address, ApiAddress: req.APIAddress, WantVoter: want, Incarnation: req.Incarnation}
 	if rec.Incarnation == "" {
-		rec.Incarnation = o.directoryOf(req.NodeID, have)
+		rec.Incarnation = m.directoryOf(req.NodeID, have)
 	}
-	if err := o.setMember(ctx, have, rec); err != nil {
+	if err := m.setMember(ctx, have, rec); err != nil {
 		return err
 	}
 	if self == nil || self.Address != req.Address {
 		// For a member this only changes the address; a voter keeps its vote.
-		if err := o.store.AddNonvoter(ctx, req.NodeID, req.Address); err != nil {
+		if err := m.store.AddNonvoter(ctx, req.NodeID, req.Address); err != nil {
 			return fmt.Errorf("adding node %s: %w", req.NodeID, err)
 		}
-		o.log.Info("node admitted", "node", req.NodeID, "address", req.Address, "new", self == nil, "voter", want)
+		m.log.Info("node admitted", "node", req.NodeID, "address", req.Address, "new", self == nil, "voter", want)
 	}
 	if demote {
-		if err := o.store.Demote(ctx, req.NodeID); err != nil {
+		if err := m.store.Demote(ctx, req.NodeID); err != nil {
 			return fmt.Errorf("removing the vote of node %s: %w", req.NodeID, err)
 		}
 	}

@@ -11,39 +11,30 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// announcer keeps the cluster informed of this node's addresses.
-type announcer struct {
-	*node
-	finder  *finder
-	trouble *trouble
-	boot    *bootstrapper
-	ops     *operations
-}
-
-// run keeps this node's member record up to date, and finds the cluster again after addresses
+// announceLoop keeps this node's member record up to date, and finds the cluster again after addresses
 // have changed, until ctx ends. A removed node only logs that it was removed.
-func (a *announcer) run(ctx context.Context) {
+func (m *Manager) announceLoop(ctx context.Context) {
 	heard, led := time.Now(), false
 	for {
-		elected := a.store.LeaderChanges()
-		wait, wasLed := a.time.announce, led
-		if _, _, led = a.store.Leader(); led || wasLed {
+		elected := m.store.LeaderChanges()
+		wait, wasLed := m.time.announce, led
+		if _, _, led = m.store.Leader(); led || wasLed {
 			heard = time.Now()
 		}
 		switch {
-		case a.store.Removed():
-			a.logRemoved()
-			wait = a.time.idle
+		case m.store.Removed():
+			m.logRemoved()
+			wait = m.time.idle
 		case led:
-			if a.announce(ctx) {
-				wait = a.time.idle
+			if m.announce(ctx) {
+				wait = m.time.idle
 			}
 		default:
-			if v := a.votes.decided(); v.has(a.cfg.NodeID, a.store.Incarnation()) && v.ClusterID == a.store.ClusterID() {
-				a.boot.tellMembers(ctx, v) // some may not have received it; repeating it is harmless
+			if v := m.votes.decided(); v.has(m.cfg.NodeID, m.store.Incarnation()) && v.ClusterID == m.store.ClusterID() {
+				m.tellMembers(ctx, v) // some may not have received it; repeating it is harmless
 			}
-			if time.Since(heard) > a.time.lost {
-				a.announceOverHTTP(ctx)
+			if time.Since(heard) > m.time.lost {
+				m.announceOverHTTP(ctx)
 			}
 		}
 		if pauseOr(ctx, wait, elected, nil) != nil {
@@ -54,45 +45,45 @@ func (a *announcer) run(ctx context.Context) {
 
 // announce sends this node's addresses to the leader if its record differs. It reports whether the
 // record was up to date.
-func (a *announcer) announce(ctx context.Context) (settled bool) {
-	records, err := a.members()
+func (m *Manager) announce(ctx context.Context) (settled bool) {
+	records, err := m.members()
 	if err != nil {
-		a.notices.log(hclog.Warn, "announce", "cannot read own member record", "error", err)
+		m.notices.log(hclog.Warn, "announce", "cannot read own member record", "error", err)
 		return false
 	}
 	if len(records) > 0 { // none: nothing has been applied yet since the start
-		a.remember(records)
+		m.remember(records)
 	}
-	rec := records[a.cfg.NodeID]
-	if rec != nil && rec.RaftAddress == a.cfg.RaftAddr && rec.ApiAddress == a.cfg.APIAddr && rec.Incarnation == a.store.Incarnation() {
+	rec := records[m.cfg.NodeID]
+	if rec != nil && rec.RaftAddress == m.cfg.RaftAddr && rec.ApiAddress == m.cfg.APIAddr && rec.Incarnation == m.store.Incarnation() {
 		return true
 	}
-	resp, err := a.ops.Join(ctx, a.announcement(true, a.cfg.NewestFormat))
+	resp, err := m.Join(ctx, m.announcement(true, m.cfg.NewestFormat))
 	if err == nil && !resp.Removed {
-		a.log.Info("announced own addresses", "address", a.cfg.RaftAddr, "api_address", a.cfg.APIAddr)
+		m.log.Info("announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
 	}
-	a.handleAnswer(ctx, resp, err)
+	m.handleAnswer(ctx, resp, err)
 	return false
 }
 
 // announceOverHTTP sends the announcement to the HTTP API of other nodes while no leader reaches this
 // one: the leader cannot find a node whose Raft address has changed, and does not contact a removed one.
 // A node that knows the leader forwards it.
-func (a *announcer) announceOverHTTP(ctx context.Context) {
-	for _, s := range a.finder.discoverQuietly(ctx, a.knownAPIs()).nodes {
+func (m *Manager) announceOverHTTP(ctx context.Context) {
+	for _, s := range m.discoverQuietly(ctx, m.knownAPIs()).nodes {
 		if !s.status.HasState || s.status.LeaderID == "" {
 			continue
 		}
-		if s.status.ClusterID != a.store.ClusterID() {
-			a.trouble.logForeign(s)
+		if s.status.ClusterID != m.store.ClusterID() {
+			m.logForeign(s)
 			continue
 		}
-		jctx, cancel := context.WithTimeout(ctx, a.time.joinCall)
+		jctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
 		var resp JoinResponse
-		err := a.finder.askOutside(jctx, s, "/cluster/join", methodEnter, a.announcement(true, s.status.NewestFormat), &resp)
+		err := m.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true, s.status.NewestFormat), &resp)
 		cancel()
-		a.handleAnswer(ctx, resp, err)
-		if err == nil || a.store.Removed() {
+		m.handleAnswer(ctx, resp, err)
+		if err == nil || m.store.Removed() {
 			return
 		}
 	}
@@ -100,17 +91,17 @@ func (a *announcer) announceOverHTTP(ctx context.Context) {
 
 // knownAPIs returns the API addresses at which other members may be: the join addresses, those of the
 // last known members, and those of the initial members.
-func (a *announcer) knownAPIs() []string {
-	kept := a.votes.current()
+func (m *Manager) knownAPIs() []string {
+	kept := m.votes.current()
 	more := slices.Clone(kept.Others)
 	if kept.Decided {
 		for _, v := range kept.Value.Members {
 			more = append(more, v.APIAddress)
 		}
 	}
-	out := slices.Clone(a.cfg.Join)
+	out := slices.Clone(m.cfg.Join)
 	for _, addr := range more {
-		if addr != "" && addr != a.cfg.APIAddr && !slices.Contains(out, addr) {
+		if addr != "" && addr != m.cfg.APIAddr && !slices.Contains(out, addr) {
 			out = append(out, addr)
 		}
 	}
@@ -118,26 +109,26 @@ func (a *announcer) knownAPIs() []string {
 }
 
 // remember stores the others' API addresses, for a start after this node's address has changed.
-func (a *announcer) remember(records map[string]*record.Member) {
+func (m *Manager) remember(records map[string]*record.Member) {
 	var others []string
 	for id, r := range records {
-		if id != a.cfg.NodeID && r.ApiAddress != "" {
+		if id != m.cfg.NodeID && r.ApiAddress != "" {
 			others = append(others, r.ApiAddress)
 		}
 	}
 	slices.Sort(others)
-	if err := a.votes.remember(others); err != nil {
-		a.notices.log(hclog.Warn, "remember", "cannot store the addresses of the other members", "error", err)
+	if err := m.votes.remember(others); err != nil {
+		m.notices.log(hclog.Warn, "remember", "cannot store the addresses of the other members", "error", err)
 	}
 }
 
 // handleAnswer handles the answer to an announcement.
-func (a *announcer) handleAnswer(ctx context.Context, resp JoinResponse, err error) {
-	a.store.SetDisplaced(errors.Is(err, ErrMemberExists))
+func (m *Manager) handleAnswer(ctx context.Context, resp JoinResponse, err error) {
+	m.store.SetDisplaced(errors.Is(err, ErrMemberExists))
 	if err == nil && resp.Removed {
-		err = a.markRemoved()
+		err = m.markRemoved()
 	}
 	if err != nil && ctx.Err() == nil {
-		a.notices.log(hclog.Warn, "announce", "cannot announce own addresses yet", "error", err)
+		m.notices.log(hclog.Warn, "announce", "cannot announce own addresses yet", "error", err)
 	}
 }

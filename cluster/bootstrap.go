@@ -15,22 +15,6 @@ import (
 // maxBootstrapMembers bounds what a bootstrap request may name.
 const maxBootstrapMembers = 101
 
-// bootstrapper forms a new cluster together with other nodes. It proposes one, and answers the proposals
-// of others (accept.go).
-type bootstrapper struct {
-	*node
-	finder  *finder
-	trouble *trouble
-
-	// mu serializes setting the cluster id.
-	mu sync.Mutex
-
-	// Only joiner.enter uses these: since when this node could propose a cluster, and the highest round
-	// of another proposer.
-	turnSince time.Time
-	highest   uint64
-}
-
 // electorate is the set of nodes that could form a cluster.
 type electorate struct {
 	candidates []foundNode // nodes without state that expect the same number, sorted by id, without this one
@@ -39,19 +23,19 @@ type electorate struct {
 
 // candidates returns the nodes that could form a cluster. An address that does not answer counts,
 // because the node there may have voted; nodes that only join do not count.
-func (b *bootstrapper) candidates(v discovery) electorate {
+func (m *Manager) candidates(v discovery) electorate {
 	universe := 1 + len(v.silent)
 	var f electorate
 	for _, s := range v.nodes {
 		switch s.status.BootstrapExpect {
-		case b.cfg.BootstrapExpect:
+		case m.cfg.BootstrapExpect:
 			f.candidates = append(f.candidates, s)
 			universe++
 		case 0:
 		default:
 			universe++
-			b.notices.log(hclog.Warn, "expect "+s.status.NodeID, "node has another bootstrap_expect and is ignored; set the same on all nodes",
-				"node", s.status.NodeID, "its", s.status.BootstrapExpect, "ours", b.cfg.BootstrapExpect)
+			m.notices.log(hclog.Warn, "expect "+s.status.NodeID, "node has another bootstrap_expect and is ignored; set the same on all nodes",
+				"node", s.status.NodeID, "its", s.status.BootstrapExpect, "ours", m.cfg.BootstrapExpect)
 		}
 	}
 	slices.SortFunc(f.candidates, func(a, b foundNode) int { return cmp.Compare(a.status.NodeID, b.status.NodeID) })
@@ -62,89 +46,89 @@ func (b *bootstrapper) candidates(v discovery) electorate {
 // proposeInTurn proposes a cluster when there are enough nodes: the node with the smallest id at once,
 // each next one after a further delay, in case those before it fail. Several proposers at once are safe
 // (see votes), only slower.
-func (b *bootstrapper) proposeInTurn(ctx context.Context, v discovery) error {
-	f := b.candidates(v)
+func (m *Manager) proposeInTurn(ctx context.Context, v discovery) error {
+	f := m.candidates(v)
 	have := 1 + len(f.candidates)
-	enough := have >= b.cfg.BootstrapExpect
+	enough := have >= m.cfg.BootstrapExpect
 	// An earlier vote may have decided already. To find out, a majority is enough.
-	again := b.votes.current().Value != nil
+	again := m.votes.current().Value != nil
 	if have < f.majority || !enough && !again {
-		b.loseTurn()
-		b.logWaiting(f)
+		m.loseTurn()
+		m.logWaiting(f)
 		return nil
 	}
-	if b.turnSince.IsZero() {
-		b.turnSince = time.Now()
+	if m.turnSince.IsZero() {
+		m.turnSince = time.Now()
 	}
 	rank := 0
 	for _, c := range f.candidates {
-		if c.status.NodeID < b.cfg.NodeID {
+		if c.status.NodeID < m.cfg.NodeID {
 			rank++
 		}
 	}
-	if time.Since(b.turnSince) < time.Duration(rank)*b.time.turn {
-		b.notices.log(hclog.Info, "bootstrap", "there are enough nodes; waiting for "+f.candidates[0].status.NodeID+" to form the cluster")
+	if time.Since(m.turnSince) < time.Duration(rank)*m.time.turn {
+		m.notices.log(hclog.Info, "bootstrap", "there are enough nodes; waiting for "+f.candidates[0].status.NodeID+" to form the cluster")
 		return nil
 	}
-	return b.propose(ctx, f)
+	return m.propose(ctx, f)
 }
 
 // loseTurn makes this node wait for its turn again before it proposes a cluster.
-func (b *bootstrapper) loseTurn() { b.turnSince = time.Time{} }
+func (m *Manager) loseTurn() { m.turnSince = time.Time{} }
 
-func (b *bootstrapper) logWaiting(f electorate) {
-	names := []string{b.cfg.NodeID + " (this node)"}
+func (m *Manager) logWaiting(f electorate) {
+	names := []string{m.cfg.NodeID + " (this node)"}
 	for _, c := range f.candidates {
 		names = append(names, c.status.NodeID)
 	}
-	missing := max(b.cfg.BootstrapExpect, f.majority) - len(names)
-	b.notices.log(hclog.Info, "bootstrap", fmt.Sprintf("waiting for %d more node(s): seen %s", missing, strings.Join(names, ", ")))
+	missing := max(m.cfg.BootstrapExpect, f.majority) - len(names)
+	m.notices.log(hclog.Info, "bootstrap", fmt.Sprintf("waiting for %d more node(s): seen %s", missing, strings.Join(names, ", ")))
 }
 
 // propose runs one round of the agreement. It also returns nil if there was no agreement; the caller
 // tries again.
-func (b *bootstrapper) propose(ctx context.Context, f electorate) error {
-	kept := b.votes.current()
-	ballot := Ballot{Round: max(kept.Promised.Round, b.highest) + 1, Node: b.cfg.NodeID}
-	promised, value, err := b.runPhase(ctx, f, BootstrapRequest{Phase: PhasePrepare, Ballot: ballot})
+func (m *Manager) propose(ctx context.Context, f electorate) error {
+	kept := m.votes.current()
+	ballot := Ballot{Round: max(kept.Promised.Round, m.highest) + 1, Node: m.cfg.NodeID}
+	promised, value, err := m.runPhase(ctx, f, BootstrapRequest{Phase: PhasePrepare, Ballot: ballot})
 	if err != nil || len(promised) < f.majority {
 		return err
 	}
 	if value == nil { // nothing was accepted before, so this node may choose
-		if len(promised) < b.cfg.BootstrapExpect {
+		if len(promised) < m.cfg.BootstrapExpect {
 			return nil
 		}
-		value = b.newValue(promised)
+		value = m.newValue(promised)
 	}
-	accepted, _, err := b.runPhase(ctx, f, BootstrapRequest{Phase: PhaseAccept, Ballot: ballot, Value: value})
+	accepted, _, err := m.runPhase(ctx, f, BootstrapRequest{Phase: PhaseAccept, Ballot: ballot, Value: value})
 	if err != nil || len(accepted) < f.majority {
 		return err
 	}
-	b.log.Info("agreed on a cluster", "cluster_id", value.ClusterID, "members", len(value.Members))
-	return b.finish(ctx, value)
+	m.log.Info("agreed on a cluster", "cluster_id", value.ClusterID, "members", len(value.Members))
+	return m.finish(ctx, value)
 }
 
 // newValue returns a new cluster of those nodes with the smallest ids that have promised.
-func (b *bootstrapper) newValue(promised []BootstrapMember) *BootstrapValue {
+func (m *Manager) newValue(promised []BootstrapMember) *BootstrapValue {
 	slices.SortFunc(promised, func(a, b BootstrapMember) int { return cmp.Compare(a.ID, b.ID) })
-	return &BootstrapValue{ClusterID: newClusterID(), Members: slices.Clone(promised[:b.cfg.BootstrapExpect])}
+	return &BootstrapValue{ClusterID: newClusterID(), Members: slices.Clone(promised[:m.cfg.BootstrapExpect])}
 }
 
 // runPhase sends one phase to all candidates and this node itself. It returns the nodes that agreed, and
 // the value with the highest ballot among those that they had accepted before. It returns no nodes if
 // one of them has state (this node then joins it) or knows the decided value (this node takes it over at
 // once).
-func (b *bootstrapper) runPhase(ctx context.Context, f electorate, req BootstrapRequest) ([]BootstrapMember, *BootstrapValue, error) {
-	req.From, req.Expect = b.cfg.NodeID, b.cfg.BootstrapExpect
-	own, err := b.agree(ctx, req)
+func (m *Manager) runPhase(ctx context.Context, f electorate, req BootstrapRequest) ([]BootstrapMember, *BootstrapValue, error) {
+	req.From, req.Expect = m.cfg.NodeID, m.cfg.BootstrapExpect
+	own, err := m.agree(ctx, req)
 	if err != nil {
 		return nil, nil, err
 	}
-	members, answers := []BootstrapMember{b.self()}, []*BootstrapResponse{&own}
+	members, answers := []BootstrapMember{m.self()}, []*BootstrapResponse{&own}
 	for _, c := range f.candidates {
 		members = append(members, BootstrapMember{ID: c.status.NodeID, Address: c.status.Address, APIAddress: c.status.APIAddress})
 	}
-	answers = append(answers, b.askAll(ctx, f, req)...)
+	answers = append(answers, m.askAll(ctx, f, req)...)
 	var yes []BootstrapMember
 	var best *BootstrapResponse
 	for i, a := range answers {
@@ -154,12 +138,12 @@ func (b *bootstrapper) runPhase(ctx context.Context, f electorate, req Bootstrap
 		case a.HasState:
 			return nil, nil, nil
 		case a.Decided && a.Value != nil:
-			return nil, nil, b.finish(ctx, a.Value)
+			return nil, nil, m.finish(ctx, a.Value)
 		case a.NodeID != members[i].ID: // another node answers at its address
 			continue
 		case !a.OK:
-			b.highest = max(b.highest, a.Promised.Round)
-			b.notices.log(hclog.Info, "refusal "+members[i].ID, "node does not agree yet", "node", members[i].ID, "reason", a.Reason)
+			m.highest = max(m.highest, a.Promised.Round)
+			m.notices.log(hclog.Info, "refusal "+members[i].ID, "node does not agree yet", "node", members[i].ID, "reason", a.Reason)
 			continue
 		}
 		members[i].Incarnation = a.Incarnation
@@ -175,16 +159,16 @@ func (b *bootstrapper) runPhase(ctx context.Context, f electorate, req Bootstrap
 }
 
 // askAll sends req to all candidates in parallel; nil where there is no answer.
-func (b *bootstrapper) askAll(ctx context.Context, f electorate, req BootstrapRequest) []*BootstrapResponse {
-	ctx, cancel := context.WithTimeout(ctx, b.time.probe)
+func (m *Manager) askAll(ctx context.Context, f electorate, req BootstrapRequest) []*BootstrapResponse {
+	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
 	out := make([]*BootstrapResponse, len(f.candidates))
 	var wg sync.WaitGroup
 	for i, c := range f.candidates {
 		wg.Go(func() {
 			var r BootstrapResponse
-			if err := b.finder.askOutside(ctx, c, "/cluster/bootstrap", methodVote, req, &r); err != nil {
-				b.notices.log(hclog.Debug, "bootstrap "+c.base, "node does not answer", "address", c.base, "error", err)
+			if err := m.askOutside(ctx, c, "/cluster/bootstrap", methodVote, req, &r); err != nil {
+				m.notices.log(hclog.Debug, "bootstrap "+c.base, "node does not answer", "address", c.base, "error", err)
 				return
 			}
 			out[i] = &r

@@ -20,26 +20,26 @@ import (
 //
 // If the member's directory id is not known, a node with the state of the cluster is accepted as that
 // member. A node without state is accepted only if the member has no vote.
-func (o *operations) checkDirectory(req JoinRequest, self *raftstore.Server, have *record.Member) error {
+func (m *Manager) checkDirectory(req JoinRequest, self *raftstore.Server, have *record.Member) error {
 	if self == nil || req.Incarnation == "" {
 		return nil
 	}
-	known := o.directoryOf(req.NodeID, have)
+	known := m.directoryOf(req.NodeID, have)
 	if known == req.Incarnation || known == "" && (req.Rejoin || !self.Voter) {
 		return nil
 	}
-	return newDirectory(req.NodeID, o.store.ClusterID())
+	return newDirectory(req.NodeID, m.store.ClusterID())
 }
 
 // checkCopy refuses new addresses of a member while another process answers as that member at
 // the old one: one of the two uses a copy of the other's data directory.
-func (o *operations) checkCopy(ctx context.Context, req JoinRequest, self *raftstore.Server) error {
+func (m *Manager) checkCopy(ctx context.Context, req JoinRequest, self *raftstore.Server) error {
 	if self == nil || self.Address == req.Address || req.Incarnation == "" {
 		return nil
 	}
-	lives := o.cfg.RaftAddr
-	if req.NodeID != o.cfg.NodeID {
-		info, err := o.ask(ctx, self.Address)
+	lives := m.cfg.RaftAddr
+	if req.NodeID != m.cfg.NodeID {
+		info, err := m.ask(ctx, self.Address)
 		if err != nil || info.ID != req.NodeID {
 			return nil //nolint:nilerr // the member is not there any more
 		}
@@ -50,16 +50,16 @@ func (o *operations) checkCopy(ctx context.Context, req JoinRequest, self *rafts
 	}
 	err := fmt.Errorf("%w: node %s is running at %s, and the process at %s uses a copy of its data directory: stop one of them",
 		ErrMemberExists, req.NodeID, lives, req.Address)
-	o.notices.logEvery(o.time.alarm, hclog.Error, "copy of "+req.NodeID, "two processes run as the same member", "error", err)
+	m.notices.logEvery(m.time.alarm, hclog.Error, "copy of "+req.NodeID, "two processes run as the same member", "error", err)
 	return err
 }
 
 // directoryOf returns the directory id of a member; "" if it is not known.
-func (o *operations) directoryOf(id string, have *record.Member) string {
+func (m *Manager) directoryOf(id string, have *record.Member) string {
 	if have != nil {
 		return have.Incarnation
 	}
-	if f := o.initialMember(id); f != nil {
+	if f := m.initialMember(id); f != nil {
 		return f.Incarnation
 	}
 	return ""
@@ -67,14 +67,14 @@ func (o *operations) directoryOf(id string, have *record.Member) string {
 
 // explainNoLeader returns, for a join that found no leader, the refusal that a leader would return by
 // what this node knows, so that the operator sees the cause although there is no leader.
-func (o *operations) explainNoLeader(req JoinRequest, err error) error {
-	servers, serr := o.store.Servers()
-	records, rerr := o.members()
+func (m *Manager) explainNoLeader(req JoinRequest, err error) error {
+	servers, serr := m.store.Servers()
+	records, rerr := m.members()
 	if req.Rejoin || serr != nil || rerr != nil {
 		return err
 	}
 	self, _ := find(servers, req.NodeID, "")
-	if refused := o.checkDirectory(req, self, records[req.NodeID]); refused != nil {
+	if refused := m.checkDirectory(req, self, records[req.NodeID]); refused != nil {
 		return fmt.Errorf("%w (there is no leader now)", refused)
 	}
 	return err

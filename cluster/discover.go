@@ -19,16 +19,6 @@ type former interface {
 	CallFormingOver(ctx context.Context, conn net.Conn, addr string, method uint16, body []byte) ([]byte, error)
 }
 
-// finder finds nodes by their API addresses and sends requests to them, also before this node shares a
-// cluster with them.
-type finder struct {
-	*node
-	http   *httpClient
-	former former // set by New
-	// made is when New was called.
-	made time.Time
-}
-
 // foundNode is one node found through an address.
 type foundNode struct {
 	base   string
@@ -45,31 +35,31 @@ type discovery struct {
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
 // recognises itself by its id.
-func (f *finder) discover(ctx context.Context, addrs []string) discovery {
-	return f.discoverWith(ctx, addrs, f.logSilent)
+func (m *Manager) discover(ctx context.Context, addrs []string) discovery {
+	return m.discoverWith(ctx, addrs, m.logSilent)
 }
 
 // discoverQuietly is discover without a warning for addresses that do not answer.
-func (f *finder) discoverQuietly(ctx context.Context, addrs []string) discovery {
-	return f.discoverWith(ctx, addrs, func(string, error) {})
+func (m *Manager) discoverQuietly(ctx context.Context, addrs []string) discovery {
+	return m.discoverWith(ctx, addrs, func(string, error) {})
 }
 
-func (f *finder) discoverWith(ctx context.Context, addrs []string, silent func(addr string, err error)) discovery {
-	ctx, cancel := context.WithTimeout(ctx, f.time.probe)
+func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(addr string, err error)) discovery {
+	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
 	found := make([]*foundNode, len(addrs))
 	var wg sync.WaitGroup
 	for i, a := range addrs {
-		wg.Go(func() { found[i] = f.probe(ctx, a, silent) })
+		wg.Go(func() { found[i] = m.probe(ctx, a, silent) })
 	}
 	wg.Wait()
 	var v discovery
-	ids := map[string]bool{f.cfg.NodeID: true}
+	ids := map[string]bool{m.cfg.NodeID: true}
 	for i, s := range found {
 		switch {
 		case s == nil:
 			v.silent = append(v.silent, addrs[i])
-		case s.status.NodeID == f.cfg.NodeID:
+		case s.status.NodeID == m.cfg.NodeID:
 			v.self = true
 		case !ids[s.status.NodeID]:
 			ids[s.status.NodeID] = true
@@ -80,8 +70,8 @@ func (f *finder) discoverWith(ctx context.Context, addrs []string, silent func(a
 }
 
 // probe asks one address for its status; nil if no node answers.
-func (f *finder) probe(ctx context.Context, addr string, silent func(addr string, err error)) *foundNode {
-	s, err := f.askStatus(ctx, addr)
+func (m *Manager) probe(ctx context.Context, addr string, silent func(addr string, err error)) *foundNode {
+	s, err := m.askStatus(ctx, addr)
 	if err != nil {
 		if ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			silent(addr, err)
@@ -91,18 +81,18 @@ func (f *finder) probe(ctx context.Context, addr string, silent func(addr string
 	return s
 }
 
-func (f *finder) askStatus(ctx context.Context, addr string) (*foundNode, error) {
+func (m *Manager) askStatus(ctx context.Context, addr string) (*foundNode, error) {
 	base, err := baseURL(addr)
 	if err != nil {
 		return nil, err
 	}
 	s := &foundNode{base: base}
-	conn, err := f.http.status(ctx, base, &s.status)
+	conn, err := m.http.status(ctx, base, &s.status)
 	if conn != nil {
-		err = exchange(ctx, f.over(conn), base, methodStatus, none{}, &s.status)
+		err = exchange(ctx, m.over(conn), base, methodStatus, none{}, &s.status)
 	}
 	if errors.Is(err, peer.ErrSameNode) { // it refuses its own calls
-		s.status.NodeID, err = f.cfg.NodeID, nil
+		s.status.NodeID, err = m.cfg.NodeID, nil
 	}
 	if err != nil {
 		return nil, err
@@ -115,8 +105,8 @@ func (f *finder) askStatus(ctx context.Context, addr string) (*foundNode, error)
 
 // logSilent logs that no node answers at an address. It does not during the first seconds, because other
 // nodes may still be starting.
-func (f *finder) logSilent(addr string, err error) {
-	if time.Since(f.made) < f.time.silent/5 {
+func (m *Manager) logSilent(addr string, err error) {
+	if time.Since(m.made) < m.time.silent/5 {
 		return
 	}
 	text := "no konsul node answers at this address"
@@ -126,22 +116,22 @@ func (f *finder) logSilent(addr string, err error) {
 	if advice := explainTLS(err); advice != "" {
 		text = "cannot connect to the node at this address: " + advice
 	}
-	f.notices.logEvery(f.time.silent, hclog.Warn, "probe "+addr, text, "address", addr, "error", err)
+	m.notices.logEvery(m.time.silent, hclog.Warn, "probe "+addr, text, "address", addr, "error", err)
 }
 
 // over returns the function for one request over a connection that an API has handed over.
-func (f *finder) over(conn net.Conn) func(context.Context, string, uint16, []byte) ([]byte, error) {
+func (m *Manager) over(conn net.Conn) func(context.Context, string, uint16, []byte) ([]byte, error) {
 	return func(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error) {
-		return f.former.CallFormingOver(ctx, conn, addr, method, body)
+		return m.former.CallFormingOver(ctx, conn, addr, method, body)
 	}
 }
 
 // askOutside sends a request to a node that may not be in this node's cluster. Where nodes have TLS, the
 // answer comes from one that has proved itself. Whether a node has it is taken from its status, which
 // anybody could forge, in permissive mode only. Without TLS the request goes to the node's API.
-func (f *finder) askOutside(ctx context.Context, s foundNode, path string, method uint16, req, resp any) error {
-	if !f.cfg.TLS || f.cfg.Permissive && !s.status.TLS {
-		return f.http.post(ctx, s.base, path, req, resp)
+func (m *Manager) askOutside(ctx context.Context, s foundNode, path string, method uint16, req, resp any) error {
+	if !m.cfg.TLS || m.cfg.Permissive && !s.status.TLS {
+		return m.http.post(ctx, s.base, path, req, resp)
 	}
-	return exchange(ctx, f.former.CallForming, s.status.Address, method, req, resp)
+	return exchange(ctx, m.former.CallForming, s.status.Address, method, req, resp)
 }

@@ -12,27 +12,27 @@ import (
 )
 
 // alone handles a node without join addresses: it forms a cluster of its own, or waits for SendJoin.
-func (b *bootstrapper) alone() error {
+func (m *Manager) alone() error {
 	switch {
-	case b.cfg.BootstrapExpect > 1:
-		b.notices.log(hclog.Warn, "bootstrap", "bootstrap_expect is more than 1, but there are no join addresses to find the others",
-			"bootstrap_expect", b.cfg.BootstrapExpect)
+	case m.cfg.BootstrapExpect > 1:
+		m.notices.log(hclog.Warn, "bootstrap", "bootstrap_expect is more than 1, but there are no join addresses to find the others",
+			"bootstrap_expect", m.cfg.BootstrapExpect)
 		return nil
-	case b.cfg.BootstrapExpect == 0 || b.store.ClusterID() != "":
-		b.notices.log(hclog.Info, "bootstrap", "no join addresses: waiting for `konsul cluster join`")
+	case m.cfg.BootstrapExpect == 0 || m.store.ClusterID() != "":
+		m.notices.log(hclog.Info, "bootstrap", "no join addresses: waiting for `konsul cluster join`")
 		return nil
 	}
-	return b.form(&BootstrapValue{ClusterID: newClusterID(), Members: []BootstrapMember{b.self()}})
+	return m.form(&BootstrapValue{ClusterID: newClusterID(), Members: []BootstrapMember{m.self()}})
 }
 
 // finish stores the decided value, forms the cluster here if this node is a member, and sends the value
 // to the other members.
-func (b *bootstrapper) finish(ctx context.Context, value *BootstrapValue) error {
-	err := b.form(value)
+func (m *Manager) finish(ctx context.Context, value *BootstrapValue) error {
+	err := m.form(value)
 	if err != nil && !errors.Is(err, ErrMemberExists) {
 		return err
 	}
-	b.tellMembers(ctx, value)
+	m.tellMembers(ctx, value)
 	return err
 }
 
@@ -41,73 +41,73 @@ func (b *bootstrapper) finish(ctx context.Context, value *BootstrapValue) error 
 //
 // It returns ErrMemberExists if the member with this node's id has another data directory: that member
 // may have votes and acknowledged writes that this directory does not have.
-func (b *bootstrapper) form(value *BootstrapValue) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	self := value.member(b.cfg.NodeID)
-	if self != nil && self.Incarnation != b.store.Incarnation() && !b.store.HasState() {
-		return b.trouble.newDirectory(value.ClusterID)
+func (m *Manager) form(value *BootstrapValue) error {
+	m.formMu.Lock()
+	defer m.formMu.Unlock()
+	self := value.member(m.cfg.NodeID)
+	if self != nil && self.Incarnation != m.store.Incarnation() && !m.store.HasState() {
+		return m.newDirectory(value.ClusterID)
 	}
-	if err := b.votes.decide(value); err != nil {
+	if err := m.votes.decide(value); err != nil {
 		return err
 	}
-	if self == nil || b.store.HasState() {
+	if self == nil || m.store.HasState() {
 		return nil
 	}
 	servers := make([]raftstore.Server, len(value.Members))
 	for i, v := range value.Members {
 		servers[i] = raftstore.Server{ID: v.ID, Address: v.Address, Voter: true}
 	}
-	if err := b.store.Bootstrap(value.ClusterID, servers); err != nil {
+	if err := m.store.Bootstrap(value.ClusterID, servers); err != nil {
 		return fmt.Errorf("bootstrapping cluster %s: %w", value.ClusterID, err)
 	}
-	b.log.Info("bootstrapped", "cluster_id", value.ClusterID, "members", len(servers))
+	m.log.Info("bootstrapped", "cluster_id", value.ClusterID, "members", len(servers))
 	return nil
 }
 
 // adopt stores the id of the cluster that has accepted this node's join. From then on this node accepts
 // connections of the leader.
-func (b *bootstrapper) adopt(resp JoinResponse) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if err := b.store.SetClusterID(resp.ClusterID); err != nil {
+func (m *Manager) adopt(resp JoinResponse) error {
+	m.formMu.Lock()
+	defer m.formMu.Unlock()
+	if err := m.store.SetClusterID(resp.ClusterID); err != nil {
 		return fmt.Errorf("storing cluster id %s: %w", resp.ClusterID, err)
 	}
-	if b.store.HasState() {
+	if m.store.HasState() {
 		return nil
 	}
 	if resp.Skipped != "" {
-		if err := b.store.SetSkipped(resp.Skipped); err != nil {
+		if err := m.store.SetSkipped(resp.Skipped); err != nil {
 			return fmt.Errorf("storing the skipped entries: %w", err)
 		}
 	}
-	b.notices.log(hclog.Info, "join", "joined, waiting for the leader to reach this node", "cluster_id", resp.ClusterID,
-		"leader", resp.LeaderID, "address", b.cfg.RaftAddr)
+	m.notices.log(hclog.Info, "join", "joined, waiting for the leader to reach this node", "cluster_id", resp.ClusterID,
+		"leader", resp.LeaderID, "address", m.cfg.RaftAddr)
 	return nil
 }
 
 // tellMembers sends the decided value to the other members that have not formed the cluster yet, unless
-// they have another data directory than the one that voted. The announcer repeats it while there is no
+// they have another data directory than the one that voted. announceLoop repeats it while there is no
 // leader.
-func (b *bootstrapper) tellMembers(ctx context.Context, value *BootstrapValue) {
+func (m *Manager) tellMembers(ctx context.Context, value *BootstrapValue) {
 	var addrs []string
 	for _, v := range value.Members {
-		if _, err := baseURL(v.APIAddress); err == nil && v.ID != b.cfg.NodeID {
+		if _, err := baseURL(v.APIAddress); err == nil && v.ID != m.cfg.NodeID {
 			addrs = append(addrs, v.APIAddress)
 		}
 	}
 	var f electorate
-	for _, s := range b.finder.discoverQuietly(ctx, addrs).nodes {
+	for _, s := range m.discoverQuietly(ctx, addrs).nodes {
 		if !s.status.HasState && value.has(s.status.NodeID, s.status.Incarnation) {
 			f.candidates = append(f.candidates, s)
 		}
 	}
-	b.askAll(ctx, f, BootstrapRequest{Phase: PhaseDecide, From: b.cfg.NodeID, Expect: b.cfg.BootstrapExpect, Value: value})
+	m.askAll(ctx, f, BootstrapRequest{Phase: PhaseDecide, From: m.cfg.NodeID, Expect: m.cfg.BootstrapExpect, Value: value})
 }
 
 // self returns this node as a member of a new cluster.
-func (b *bootstrapper) self() BootstrapMember {
-	return BootstrapMember{ID: b.cfg.NodeID, Address: b.cfg.RaftAddr, APIAddress: b.cfg.APIAddr, Incarnation: b.store.Incarnation()}
+func (m *Manager) self() BootstrapMember {
+	return BootstrapMember{ID: m.cfg.NodeID, Address: m.cfg.RaftAddr, APIAddress: m.cfg.APIAddr, Incarnation: m.store.Incarnation()}
 }
 
 // newClusterID returns a random UUID (version 4).

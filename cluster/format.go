@@ -31,44 +31,44 @@ func (k knownFormats) lowest(servers []raftstore.Server) (format uint32, who str
 
 // checkFormat refuses a node that cannot read the log's format. A request of an operator has no format
 // and is not checked.
-func (o *operations) checkFormat(req JoinRequest) error {
-	reads, format := max(req.Format, command.Format1), o.store.Format()
+func (m *Manager) checkFormat(req JoinRequest) error {
+	reads, format := max(req.Format, command.Format1), m.store.Format()
 	if req.Incarnation == "" || reads >= format {
 		return nil
 	}
 	return &InvalidError{Field: "format", Why: fmt.Sprintf("node %s reads the log up to format %d, and the log of this cluster has format %d: "+
-		"install Konsul %s, the version of the leader, or a later one on it", req.NodeID, reads, format, o.cfg.Version)}
+		"install Konsul %s, the version of the leader, or a later one on it", req.NodeID, reads, format, m.cfg.Version)}
 }
 
 // raiseFormat raises the format of the log to the newest one that every member reads.
-func (r *reconciler) raiseFormat(ctx context.Context, known knownFormats) error {
-	if r.store.Format() >= command.NewestFormat {
+func (m *Manager) raiseFormat(ctx context.Context, known knownFormats) error {
+	if m.store.Format() >= command.NewestFormat {
 		return nil
 	}
-	servers, err := r.store.Servers()
+	servers, err := m.store.Servers()
 	if err != nil {
 		return fmt.Errorf("reading configuration: %w", err)
 	}
-	for id, info := range r.askSome(ctx, servers, func(raftstore.Server) bool { return true }) {
+	for id, info := range m.askSome(ctx, servers, func(raftstore.Server) bool { return true }) {
 		known[id] = info.Format
 	}
-	r.changes.mu.Lock() // so that no node joins meanwhile
-	defer r.changes.mu.Unlock()
-	if servers, err = r.store.Servers(); err != nil {
+	m.changeMu.Lock() // so that no node joins meanwhile
+	defer m.changeMu.Unlock()
+	if servers, err = m.store.Servers(); err != nil {
 		return fmt.Errorf("reading configuration: %w", err)
 	}
 	format, who := known.lowest(servers)
 	if who != "" {
-		r.notices.log(hclog.Info, "format", "the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",
+		m.notices.log(hclog.Info, "format", "the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",
 			"node", who, "reads", format, "newest", command.NewestFormat)
 	}
-	if format <= r.store.Format() {
+	if format <= m.store.Format() {
 		return nil
 	}
-	res, err := r.store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: format}, "")
+	res, err := m.store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: format}, "")
 	if err != nil || !res.Succeeded { // entries have no effect while a restore is in progress
 		return errors.Join(fmt.Errorf("the format of the log was not raised to %d: %v", format, res.GetCode()), err)
 	}
-	r.log.Info("raised the format of the log: nodes of earlier versions cannot join any more", "format", format)
+	m.log.Info("raised the format of the log: nodes of earlier versions cannot join any more", "format", format)
 	return nil
 }

@@ -12,9 +12,9 @@ import (
 
 // leading returns ErrNotLeader if this node does not lead. A forwarded operation is never forwarded
 // again, so there are no loops; the sender finds the leader again.
-func leading[Req, Resp any](n *node, fn func(context.Context, Req) (Resp, error)) func(context.Context, Req) (Resp, error) {
+func leading[Req, Resp any](m *Manager, fn func(context.Context, Req) (Resp, error)) func(context.Context, Req) (Resp, error) {
 	return func(ctx context.Context, req Req) (Resp, error) {
-		if !n.store.IsLeader() {
+		if !m.store.IsLeader() {
 			var nothing Resp
 			return nothing, raftstore.ErrNotLeader
 		}
@@ -26,17 +26,17 @@ func leading[Req, Resp any](n *node, fn func(context.Context, Req) (Resp, error)
 // most timing.forward.
 //
 // again says that the operation may be repeated even if an earlier attempt may have taken effect.
-func onLeader[Req, Resp any](ctx context.Context, n *node, method uint16, req Req, again bool,
+func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req, again bool,
 	here func(context.Context, Req) (Resp, error)) (Resp, error) {
 	var nothing Resp
-	if n.store.Removed() {
-		return nothing, n.removedError()
+	if m.store.Removed() {
+		return nothing, m.removedError()
 	}
-	patience := time.Now().Add(n.time.forward)
+	patience := time.Now().Add(m.time.forward)
 	b := backoff{min: 20 * time.Millisecond, max: 250 * time.Millisecond}
 	for {
-		changed := n.store.LeaderChanges()
-		resp, err := tryLeader(ctx, n, method, req, here)
+		changed := m.store.LeaderChanges()
+		resp, err := tryLeader(ctx, m, method, req, here)
 		if err == nil || !repeatable(err, again) {
 			return resp, err
 		}
@@ -47,17 +47,17 @@ func onLeader[Req, Resp any](ctx context.Context, n *node, method uint16, req Re
 }
 
 // tryLeader makes one attempt at the node that this one considers the leader.
-func tryLeader[Req, Resp any](ctx context.Context, n *node, method uint16, req Req,
+func tryLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req,
 	here func(context.Context, Req) (Resp, error)) (Resp, error) {
 	var nothing Resp
-	if n.store.IsLeader() {
+	if m.store.IsLeader() {
 		return here(ctx, req)
 	}
-	id, addr, ok := n.store.Leader()
-	if !ok || id == n.cfg.NodeID { // elected, but not ready to lead yet
+	id, addr, ok := m.store.Leader()
+	if !ok || id == m.cfg.NodeID { // elected, but not ready to lead yet
 		return nothing, raftstore.ErrNoLeader
 	}
-	resp, err := call[Resp](ctx, n, addr, method, req)
+	resp, err := call[Resp](ctx, m, addr, method, req)
 	return resp, outcome(err)
 }
 

@@ -10,23 +10,15 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// joiner brings this node into a cluster.
-type joiner struct {
-	*node
-	finder  *finder
-	trouble *trouble
-	boot    *bootstrapper
-}
-
 // enter brings a node without state into a cluster, a new or an existing one. It returns when the node
 // has state, or with an error that further attempts would repeat.
-func (j *joiner) enter(ctx context.Context) error {
-	b := backoff{min: j.time.retryMin, max: j.time.retryMax}
-	for !j.store.HasState() && !j.store.Removed() {
-		if err := j.attempt(ctx); err != nil {
+func (m *Manager) enter(ctx context.Context) error {
+	b := backoff{min: m.time.retryMin, max: m.time.retryMax}
+	for !m.store.HasState() && !m.store.Removed() {
+		if err := m.attempt(ctx); err != nil {
 			return err
 		}
-		if j.store.HasState() {
+		if m.store.HasState() {
 			break
 		}
 		if err := b.wait(ctx); err != nil {
@@ -37,27 +29,27 @@ func (j *joiner) enter(ctx context.Context) error {
 }
 
 // attempt makes one attempt. It only returns errors that further attempts would repeat.
-func (j *joiner) attempt(ctx context.Context) error {
-	if v := j.votes.decided(); v.has(j.cfg.NodeID, j.store.Incarnation()) {
-		return j.boot.finish(ctx, v) // crashed between the agreement and the bootstrap
+func (m *Manager) attempt(ctx context.Context) error {
+	if v := m.votes.decided(); v.has(m.cfg.NodeID, m.store.Incarnation()) {
+		return m.finish(ctx, v) // crashed between the agreement and the bootstrap
 	}
-	if len(j.cfg.Join) == 0 {
-		return j.boot.alone()
+	if len(m.cfg.Join) == 0 {
+		return m.alone()
 	}
-	v := j.finder.discover(ctx, j.cfg.Join)
+	v := m.discover(ctx, m.cfg.Join)
 	var err error
 	if old := formed(v); len(old) > 0 {
-		j.boot.loseTurn()
-		err = j.joinAny(ctx, old)
-	} else if j.cfg.BootstrapExpect > 0 && j.store.ClusterID() == "" {
-		err = j.boot.proposeInTurn(ctx, v)
+		m.loseTurn()
+		err = m.joinAny(ctx, old)
+	} else if m.cfg.BootstrapExpect > 0 && m.store.ClusterID() == "" {
+		err = m.proposeInTurn(ctx, v)
 	} else {
-		j.notices.log(hclog.Info, "join", "waiting for a cluster", "join", j.cfg.Join)
+		m.notices.log(hclog.Info, "join", "waiting for a cluster", "join", m.cfg.Join)
 	}
 	if errors.Is(err, ErrMemberExists) {
-		j.trouble.reportNewDirectory(err)
+		m.reportNewDirectory(err)
 	} else if err != nil && ctx.Err() == nil {
-		j.notices.log(hclog.Warn, "join failed", "could not join yet, trying again", "error", err)
+		m.notices.log(hclog.Warn, "join failed", "could not join yet, trying again", "error", err)
 	}
 	return nil
 }
@@ -75,7 +67,7 @@ func formed(v discovery) []foundNode {
 
 // joinAny sends a join to one node after the other until one succeeds. Nodes of different clusters are
 // an error of the configuration, because this node could join the wrong one.
-func (j *joiner) joinAny(ctx context.Context, nodes []foundNode) error {
+func (m *Manager) joinAny(ctx context.Context, nodes []foundNode) error {
 	for _, s := range nodes[1:] {
 		if s.status.ClusterID != nodes[0].status.ClusterID && s.status.ClusterID != "" && nodes[0].status.ClusterID != "" {
 			return fmt.Errorf("the join addresses lead to different clusters: %s is in %s, %s in %s: %w", nodes[0].base,
@@ -84,7 +76,7 @@ func (j *joiner) joinAny(ctx context.Context, nodes []foundNode) error {
 	}
 	var last error
 	for _, s := range nodes {
-		_, err := j.joinThrough(ctx, s)
+		_, err := m.joinThrough(ctx, s)
 		if err == nil {
 			return nil
 		}
@@ -97,17 +89,17 @@ func (j *joiner) joinAny(ctx context.Context, nodes []foundNode) error {
 }
 
 // joinThrough sends one join and stores the cluster's id.
-func (j *joiner) joinThrough(ctx context.Context, s foundNode) (JoinResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, j.time.joinCall)
+func (m *Manager) joinThrough(ctx context.Context, s foundNode) (JoinResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
 	defer cancel()
 	var resp JoinResponse
-	if err := j.finder.askOutside(ctx, s, "/cluster/join", methodEnter, j.announcement(false, s.status.NewestFormat), &resp); err != nil {
+	if err := m.askOutside(ctx, s, "/cluster/join", methodEnter, m.announcement(false, s.status.NewestFormat), &resp); err != nil {
 		return resp, err
 	}
 	if resp.ClusterID == "" {
 		return resp, errors.New("the answer has no cluster id")
 	}
-	return resp, j.boot.adopt(resp)
+	return resp, m.adopt(resp)
 }
 
 // SendJoin makes this node join the cluster of the node whose API is at addr, and returns when the
@@ -115,22 +107,22 @@ func (j *joiner) joinThrough(ctx context.Context, s foundNode) (JoinResponse, er
 // another cluster; ErrNotFormed if the node at addr has no cluster; ErrUnreachable if there is no node;
 // raftstore.ErrRemoved if this node was removed; ErrMemberExists if the member with this node's id has
 // another data directory.
-func (j *joiner) SendJoin(ctx context.Context, addr string) (JoinResponse, error) {
+func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	var resp JoinResponse
-	if j.store.Removed() {
-		return resp, j.removedError()
+	if m.store.Removed() {
+		return resp, m.removedError()
 	}
-	s, err := j.reach(ctx, j.cfg.withScheme(addr))
+	s, err := m.reach(ctx, m.cfg.withScheme(addr))
 	if err != nil {
 		return resp, fmt.Errorf("joining through %s: %w", addr, err)
 	}
-	if err := j.checkTarget(s); err != nil {
+	if err := m.checkTarget(s); err != nil {
 		return resp, err
 	}
-	b := backoff{min: j.time.retryMin, max: j.time.retryMax}
+	b := backoff{min: m.time.retryMin, max: m.time.retryMax}
 	for {
-		resp, err = j.joinThrough(ctx, *s)
-		if err == nil && j.store.HasState() {
+		resp, err = m.joinThrough(ctx, *s)
+		if err == nil && m.store.HasState() {
 			return resp, nil
 		}
 		if err != nil && !temporary(err) {
@@ -144,10 +136,10 @@ func (j *joiner) SendJoin(ctx context.Context, addr string) (JoinResponse, error
 
 // reach returns the node at an address from an operator. The error is ErrUnreachable, unless a node
 // answered with an error of its own.
-func (j *joiner) reach(ctx context.Context, addr string) (*foundNode, error) {
-	ctx, cancel := context.WithTimeout(ctx, j.time.probe)
+func (m *Manager) reach(ctx context.Context, addr string) (*foundNode, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
-	s, err := j.finder.askStatus(ctx, addr)
+	s, err := m.askStatus(ctx, addr)
 	if err == nil || Code(err) != "" {
 		return s, err
 	}
@@ -163,9 +155,9 @@ func (j *joiner) reach(ctx context.Context, addr string) (*foundNode, error) {
 }
 
 // checkTarget returns an error if this node cannot join the cluster of s.
-func (j *joiner) checkTarget(s *foundNode) error {
-	switch own, its := j.store.ClusterID(), s.status.ClusterID; {
-	case s.status.NodeID == j.cfg.NodeID:
+func (m *Manager) checkTarget(s *foundNode) error {
+	switch own, its := m.store.ClusterID(), s.status.ClusterID; {
+	case s.status.NodeID == m.cfg.NodeID:
 		return &InvalidError{Field: "join", Why: s.base + " is this node itself"}
 	case !s.status.HasState:
 		return fmt.Errorf("%s: %w", s.base, ErrNotFormed)

@@ -14,14 +14,14 @@ import (
 //
 // Errors: ErrUnknownMember; ErrLastVoter; ErrWouldLoseQuorum; ErrTransferFailed;
 // and those of raftstore.Store.Apply.
-func (o *operations) Leave(ctx context.Context, id string) error {
+func (m *Manager) Leave(ctx context.Context, id string) error {
 	if id == "" {
 		return &InvalidError{Field: "id", Why: "is empty"}
 	}
 	// An attempt with an unknown outcome may have succeeded; then the next one does not find the member.
-	_, err := onLeader(ctx, o.node, methodLeave, idRequest{ID: id}, false, o.leaveHere)
+	_, err := onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
 	for tries := 0; tries < 3 && errors.Is(err, raftstore.ErrOutcomeUnknown); tries++ {
-		_, err = onLeader(ctx, o.node, methodLeave, idRequest{ID: id}, false, o.leaveHere)
+		_, err = onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
 		if errors.Is(err, ErrUnknownMember) {
 			return nil
 		}
@@ -31,21 +31,21 @@ func (o *operations) Leave(ctx context.Context, id string) error {
 
 // LeaveSelf removes this node before its process ends for good. It returns ErrLastVoter for a single
 // node, which keeps its data.
-func (o *operations) LeaveSelf(ctx context.Context) error {
-	if o.store.Removed() || !o.store.HasState() {
+func (m *Manager) LeaveSelf(ctx context.Context) error {
+	if m.store.Removed() || !m.store.HasState() {
 		return nil
 	}
-	err := o.Leave(ctx, o.cfg.NodeID)
+	err := m.Leave(ctx, m.cfg.NodeID)
 	if err != nil && !errors.Is(err, ErrUnknownMember) && !errors.Is(err, raftstore.ErrRemoved) {
 		return err
 	}
-	return o.markRemoved()
+	return m.markRemoved()
 }
 
 // leaveHere is Leave on the leader.
-func (o *operations) leaveHere(ctx context.Context, req idRequest) (none, error) {
-	defer o.changes.begin()()
-	servers, err := o.store.Servers()
+func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
+	defer m.beginChange()()
+	servers, err := m.store.Servers()
 	if err != nil {
 		return none{}, fmt.Errorf("reading configuration: %w", err)
 	}
@@ -54,46 +54,46 @@ func (o *operations) leaveHere(ctx context.Context, req idRequest) (none, error)
 		return none{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
 	}
 	if server.Voter {
-		if err := o.checkQuorum(ctx, *server, servers); err != nil {
+		if err := m.checkQuorum(ctx, *server, servers); err != nil {
 			return none{}, err
 		}
 	}
-	if server.ID == o.cfg.NodeID {
-		if _, err := o.handOver(ctx, ""); err != nil {
+	if server.ID == m.cfg.NodeID {
+		if _, err := m.handOver(ctx, ""); err != nil {
 			return none{}, err
 		}
 		return none{}, fmt.Errorf("leadership was transferred: %w", raftstore.ErrNotLeader) // the new leader removes this node
 	}
-	if err := o.remove(ctx, *server); err != nil {
+	if err := m.remove(ctx, *server); err != nil {
 		return none{}, err
 	}
-	o.log.Info("node removed", "node", server.ID, "address", server.Address)
-	o.tellRemoved(ctx, *server)
+	m.log.Info("node removed", "node", server.ID, "address", server.Address)
+	m.tellRemoved(ctx, *server)
 	return none{}, nil
 }
 
-// remove removes a member from the configuration, and its record. If the latter fails, the reconciler
+// remove removes a member from the configuration, and its record. If the latter fails, reconcileLoop
 // removes the record.
-func (o *operations) remove(ctx context.Context, s raftstore.Server) error {
-	if err := o.store.RemoveServer(ctx, s.ID); err != nil {
+func (m *Manager) remove(ctx context.Context, s raftstore.Server) error {
+	if err := m.store.RemoveServer(ctx, s.ID); err != nil {
 		return fmt.Errorf("removing node %s: %w", s.ID, err)
 	}
-	return o.dropMember(ctx, s.ID)
+	return m.dropMember(ctx, s.ID)
 }
 
 // tellRemoved notifies a removed node. If that fails, the answer to the node's next announcement says
 // it.
-func (o *operations) tellRemoved(ctx context.Context, s raftstore.Server) {
-	ctx, cancel := context.WithTimeout(ctx, o.time.ask)
+func (m *Manager) tellRemoved(ctx context.Context, s raftstore.Server) {
+	ctx, cancel := context.WithTimeout(ctx, m.time.ask)
 	defer cancel()
-	if _, err := call[none](ctx, o.node, s.Address, methodRemoved, idRequest{ID: s.ID}); err != nil {
-		o.log.Debug("removed node does not answer", "node", s.ID, "error", err)
+	if _, err := call[none](ctx, m, s.Address, methodRemoved, idRequest{ID: s.ID}); err != nil {
+		m.log.Debug("removed node does not answer", "node", s.ID, "error", err)
 	}
 }
 
 // checkQuorum returns an error if the cluster would have no majority without a member: no voter would
 // remain, or too few of them answer.
-func (o *operations) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
+func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
 	var rest []raftstore.Server
 	for _, s := range servers {
 		if s.Voter && s.ID != leaving.ID {
@@ -107,8 +107,8 @@ func (o *operations) checkQuorum(ctx context.Context, leaving raftstore.Server, 
 		return ErrLastVoter
 	}
 	alive := 0
-	for i, info := range o.askServers(ctx, rest) {
-		if rest[i].ID == o.cfg.NodeID || info != nil && info.ID == rest[i].ID && !info.Removed {
+	for i, info := range m.askServers(ctx, rest) {
+		if rest[i].ID == m.cfg.NodeID || info != nil && info.ID == rest[i].ID && !info.Removed {
 			alive++
 		}
 	}

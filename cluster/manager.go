@@ -4,30 +4,55 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/raftstore"
 )
 
 // Manager manages the membership of one node. Its methods may be called at any time and from any
 // goroutine; Run does the background work.
-//
-// It consists of parts, which newManager connects. A part with exported methods is embedded, so they
-// are methods of the Manager.
 type Manager struct {
-	*node         // node.go: this node and its calls to members; Joined, Removed
-	*trouble      // trouble.go: Trouble
-	*bootstrapper // bootstrap.go, accept.go, form.go: Bootstrap
-	*joiner       // join.go: SendJoin
-	*operations   // operations.go: Join, Leave, Transfer, TakeSnapshot
+	cfg     Config
+	log     hclog.Logger
+	time    timing
+	store   Store
+	peers   caller
+	former  former // set by New
+	http    *httpClient
+	votes   *votes
+	notices *notices
+	// members reads the member records, by id.
+	members func() (map[string]*record.Member, error)
 
-	finder     *finder
-	reconciler *reconciler
-	announcer  *announcer
-
+	// made is when New was called.
+	made time.Time
 	// broken is the error that New found and Run returns.
 	broken error
+
+	// changeMu serializes the changes of membership while this node leads.
+	changeMu sync.Mutex
+	// changed wakes reconcileLoop after such a change.
+	changed chan struct{}
+
+	// formMu serializes setting the cluster id.
+	formMu sync.Mutex
+
+	// Only enter uses these: since when this node could propose a cluster, and the highest round of
+	// another proposer.
+	turnSince time.Time
+	highest   uint64
+
+	troubleMu sync.Mutex // guards lost and elsewhere
+	// lost: another data directory belongs to the member with this node's id.
+	lost error
+	// elsewhere: the join addresses lead to another cluster than this node's own.
+	elsewhere error
 }
 
 // New returns a node's manager and registers its methods with the store's peer server. Run returns
@@ -35,25 +60,41 @@ type Manager struct {
 func New(cfg Config, store *raftstore.Store) *Manager {
 	m := newManager(cfg, store, store.PeerClient())
 	m.register(store.PeerServer())
-	m.finder.former = store.PeerClient()
+	m.former = store.PeerClient()
 	m.registerForming(store.PeerServer())
 	return m
 }
 
-// newManager connects the parts, from the lowest to the highest.
 func newManager(cfg Config, store Store, peers caller) *Manager {
-	n := newNode(cfg, store, peers)
-	broken := n.open()
-	find := &finder{node: n, http: newHTTPClient(n.cfg.HTTP), made: time.Now()}
-	problems := &trouble{node: n, finder: find}
-	boot := &bootstrapper{node: n, finder: find, trouble: problems}
-	ops := &operations{node: n, changes: &changes{made: make(chan struct{}, 1)}}
-	return &Manager{
-		node: n, trouble: problems, bootstrapper: boot, operations: ops, finder: find, broken: broken,
-		joiner:     &joiner{node: n, finder: find, trouble: problems, boot: boot},
-		reconciler: &reconciler{node: n, changes: ops.changes},
-		announcer:  &announcer{node: n, finder: find, trouble: problems, boot: boot, ops: ops},
+	cfg = cfg.withDefaults(store)
+	m := &Manager{
+		cfg: cfg, log: cfg.Logger.Named("cluster"), time: defaultTiming(), store: store, peers: peers,
+		http: newHTTPClient(cfg.HTTP), made: time.Now(), changed: make(chan struct{}, 1),
 	}
+	m.notices = newNotices(m.log, m.time.repeat)
+	m.members = func() (map[string]*record.Member, error) { return memberRecords(store) }
+	m.broken = m.open()
+	return m
+}
+
+// open reads cluster-state.json and checks the join addresses.
+func (m *Manager) open() error {
+	var err error
+	m.votes, err = openVotes(m.cfg.DataDir)
+	if errors.Is(err, statefile.ErrDamaged) && m.store.HasState() {
+		// The votes in it do not matter any more once the node is in a cluster.
+		m.log.Warn("replacing a damaged file: it only matters before a node is in its cluster", "error", err)
+		err = nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, a := range m.cfg.Join {
+		if _, err := baseURL(a); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Run brings the node into a cluster and does the background work until ctx ends; then it returns nil.
@@ -67,7 +108,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	wg.Go(func() { m.reconciler.run(work) })
+	wg.Go(func() { m.reconcileLoop(work) })
 	if err := m.enter(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -75,6 +116,19 @@ func (m *Manager) Run(ctx context.Context) error {
 		return err
 	}
 	wg.Go(func() { m.checkJoinAddresses(work) })
-	m.announcer.run(ctx)
+	m.announceLoop(ctx)
 	return nil
+}
+
+// beginChange starts a change of membership; there is only one at a time. The function that it
+// returns ends the change and wakes reconcileLoop.
+func (m *Manager) beginChange() (done func()) {
+	m.changeMu.Lock()
+	return func() {
+		m.changeMu.Unlock()
+		select {
+		case m.changed <- struct{}{}:
+		default:
+		}
+	}
 }

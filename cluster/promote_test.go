@@ -57,7 +57,7 @@ func TestAJoinerVotesOnlyWhenItHasCaughtUp(t *testing.T) {
 				if r.joiner > 0 {
 					infos["new"] = nodeInfo{ID: "new", Applied: r.joiner}
 				}
-				if err := m.reconciler.promote(t.Context(), p, servers, records, infos); err != nil {
+				if err := m.promote(t.Context(), p, servers, records, infos); err != nil {
 					t.Fatal(err)
 				}
 				if got, want := len(s.promoted) > 0, c.prom > 0 && i+1 >= c.prom; got != want {

@@ -11,34 +11,28 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// reconciler does the leader's background work.
-type reconciler struct {
-	*node
-	changes *changes
-}
-
-// run runs on every node and works while the node leads. It keeps the cluster's id in the replicated
+// reconcileLoop runs on every node and works while the node leads. It keeps the cluster's id in the replicated
 // state, raises the format of the log, keeps exactly one member record for each server of the Raft
 // configuration, and gives votes to nodes that have caught up.
-func (r *reconciler) run(ctx context.Context) {
+func (m *Manager) reconcileLoop(ctx context.Context) {
 	p, known := promoter{}, knownFormats{}
 	for {
-		elected := r.store.LeaderChanges()
+		elected := m.store.LeaderChanges()
 		busy := false
-		if r.store.IsLeader() && !r.store.Removed() {
+		if m.store.IsLeader() && !m.store.Removed() {
 			var err error
-			if busy, err = r.reconcile(ctx, &p, known); err != nil && ctx.Err() == nil {
-				r.notices.log(hclog.Warn, "duties", "cannot update the member records or votes; trying again", "error", err)
+			if busy, err = m.reconcile(ctx, &p, known); err != nil && ctx.Err() == nil {
+				m.notices.log(hclog.Warn, "duties", "cannot update the member records or votes; trying again", "error", err)
 			}
 		} else {
 			clear(known) // a member may be started with an earlier version before this node leads again
 		}
 		var err error
 		if busy {
-			err = pause(ctx, r.time.reconcile)
+			err = pause(ctx, m.time.reconcile)
 		} else { // until something changes; the interval is for missed notifications
 			p = promoter{}
-			err = pauseOr(ctx, r.time.idle, elected, r.changes.made)
+			err = pauseOr(ctx, m.time.idle, elected, m.changed)
 		}
 		if err != nil {
 			return
@@ -47,23 +41,23 @@ func (r *reconciler) run(ctx context.Context) {
 }
 
 // reconcile does one pass. busy says that another one is needed soon.
-func (r *reconciler) reconcile(ctx context.Context, p *promoter, known knownFormats) (busy bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, r.time.forward)
+func (m *Manager) reconcile(ctx context.Context, p *promoter, known knownFormats) (busy bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, m.time.forward)
 	defer cancel()
-	if r.store.FSM().ClusterID() == "" {
-		init := &command.ClusterInit{ClusterId: r.store.ClusterID()}
-		if _, err := r.store.Apply(ctx, command.Type_TYPE_CLUSTER_INIT, init, ""); err != nil {
+	if m.store.FSM().ClusterID() == "" {
+		init := &command.ClusterInit{ClusterId: m.store.ClusterID()}
+		if _, err := m.store.Apply(ctx, command.Type_TYPE_CLUSTER_INIT, init, ""); err != nil {
 			return true, fmt.Errorf("recording cluster id: %w", err)
 		}
 	}
-	if err := r.raiseFormat(ctx, known); err != nil {
+	if err := m.raiseFormat(ctx, known); err != nil {
 		return true, err
 	}
-	servers, records, err := r.configuration()
+	servers, records, err := m.configuration()
 	if err != nil || reconciled(servers, records) {
 		return err != nil, err
 	}
-	return true, r.reconcileMembers(ctx, p, servers, records)
+	return true, m.reconcileMembers(ctx, p, servers, records)
 }
 
 // reconciled reports whether every server has a correct record and the vote that it is to have, and
@@ -78,42 +72,42 @@ func reconciled(servers []raftstore.Server, records map[string]*record.Member) b
 	return len(records) == len(servers)
 }
 
-func (r *reconciler) reconcileMembers(ctx context.Context, p *promoter, servers []raftstore.Server, records map[string]*record.Member) error {
+func (m *Manager) reconcileMembers(ctx context.Context, p *promoter, servers []raftstore.Server, records map[string]*record.Member) error {
 	// The requests take up to a second, so the lock is taken after them.
-	infos := r.askSome(ctx, servers, func(s raftstore.Server) bool {
+	infos := m.askSome(ctx, servers, func(s raftstore.Server) bool {
 		rec := records[s.ID]
 		return rec == nil || !s.Voter && rec.WantVoter
 	})
-	r.changes.mu.Lock()
-	defer r.changes.mu.Unlock()
+	m.changeMu.Lock()
+	defer m.changeMu.Unlock()
 	// A join or leave may have changed the configuration.
-	servers, records, err := r.configuration()
+	servers, records, err := m.configuration()
 	if err != nil {
 		return err
 	}
-	if err := r.fixRecords(ctx, servers, records, infos); err != nil {
+	if err := m.fixRecords(ctx, servers, records, infos); err != nil {
 		return err
 	}
-	return r.promote(ctx, p, servers, records, infos)
+	return m.promote(ctx, p, servers, records, infos)
 }
 
 // fixRecords updates the member records from the Raft configuration, which decides who is a member and
 // at which Raft address.
-func (r *reconciler) fixRecords(ctx context.Context, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
+func (m *Manager) fixRecords(ctx context.Context, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
 	in := map[string]bool{}
 	for _, s := range servers {
 		in[s.ID] = true
 		want := &command.MemberSet{Id: s.ID, RaftAddress: s.Address}
 		if rec := records[s.ID]; rec != nil {
 			want.ApiAddress, want.WantVoter, want.Incarnation = rec.ApiAddress, rec.WantVoter, rec.Incarnation
-		} else if initialMember := r.initialMember(s.ID); initialMember != nil && s.Voter {
+		} else if initialMember := m.initialMember(s.ID); initialMember != nil && s.Voter {
 			want.ApiAddress, want.WantVoter, want.Incarnation = initialMember.APIAddress, true, initialMember.Incarnation
 		} else if info, ok := infos[s.ID]; ok && s.Voter {
 			want.ApiAddress, want.WantVoter, want.Incarnation = info.APIAddress, true, info.Incarnation
 		} else {
 			continue // the node will announce itself
 		}
-		if err := r.setMember(ctx, records[s.ID], want); err != nil {
+		if err := m.setMember(ctx, records[s.ID], want); err != nil {
 			return err
 		}
 	}
@@ -121,7 +115,7 @@ func (r *reconciler) fixRecords(ctx context.Context, servers []raftstore.Server,
 		if in[id] {
 			continue
 		}
-		if err := r.dropMember(ctx, id); err != nil {
+		if err := m.dropMember(ctx, id); err != nil {
 			return err
 		}
 	}
@@ -145,9 +139,9 @@ type promoter struct {
 // promote gives a vote to joining nodes that have caught up: in one round the node has everything that
 // this node had applied a round before, and in the next ones it lags by at most nearby entries. There is
 // no time limit, because a node may be installing a snapshot.
-func (r *reconciler) promote(ctx context.Context, p *promoter, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
+func (m *Manager) promote(ctx context.Context, p *promoter, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
 	target, steady := p.target, map[string]int{}
-	p.target = r.store.AppliedIndex()
+	p.target = m.store.AppliedIndex()
 	defer func() { p.steady = steady }()
 	if target == 0 {
 		return nil
@@ -162,17 +156,17 @@ func (r *reconciler) promote(ctx context.Context, p *promoter, servers []raftsto
 			slack = nearby
 		}
 		if info.Applied == 0 || info.Applied+slack < target {
-			r.notices.log(hclog.Info, "catching up "+s.ID, "node is catching up before it gets a vote", "node", s.ID)
+			m.notices.log(hclog.Info, "catching up "+s.ID, "node is catching up before it gets a vote", "node", s.ID)
 			continue
 		}
 		steady[s.ID] = p.steady[s.ID] + 1
 		if steady[s.ID] < steadyRounds {
 			continue
 		}
-		if err := r.store.Promote(ctx, s.ID); err != nil {
+		if err := m.store.Promote(ctx, s.ID); err != nil {
 			return fmt.Errorf("giving node %s a vote: %w", s.ID, err)
 		}
-		r.log.Info("node has caught up and votes now", "node", s.ID, "applied", info.Applied)
+		m.log.Info("node has caught up and votes now", "node", s.ID, "applied", info.Applied)
 	}
 	return nil
 }

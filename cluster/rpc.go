@@ -53,19 +53,19 @@ const longestCall = 10 * time.Minute
 // register registers this package's methods for calls of other nodes.
 func (m *Manager) register(s *peer.Server) {
 	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) { return m.info(), nil }))
-	join := forItself(leading(m.node, m.joinHere), func(r JoinRequest) string { return r.NodeID })
-	s.Handle(methodJoin, peer.Small(longestCall), m.ofMembers(handler(leading(m.node, m.joinHere)), join))
-	s.Handle(methodLeave, peer.Small(longestCall), m.ofMembers(handler(leading(m.node, m.leaveHere)), m.refuse))
-	s.Handle(methodTransfer, peer.Small(longestCall), m.ofMembers(handler(leading(m.node, m.transferHere)), m.refuse))
-	s.Handle(methodSnapshot, peer.Small(longestCall), m.ofMembers(handler(leading(m.node, m.snapshotHere)), m.refuse))
+	join := forItself(leading(m, m.joinHere), func(r JoinRequest) string { return r.NodeID })
+	s.Handle(methodJoin, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.joinHere)), join))
+	s.Handle(methodLeave, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.leaveHere)), m.refuse))
+	s.Handle(methodTransfer, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.transferHere)), m.refuse))
+	s.Handle(methodSnapshot, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.snapshotHere)), m.refuse))
 	s.Handle(methodRemoved, peer.Small(longestCall), m.ofMembers(handler(m.removedHere), m.refuse))
 }
 
 // ofMembers serves requests of members with one handler, and those of other nodes with another one: a removed
 // node still has its certificate.
-func (n *node) ofMembers(members, others peer.Handler) peer.Handler {
+func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 	return func(ctx context.Context, from string, body []byte) ([]byte, error) {
-		servers, err := n.store.Servers()
+		servers, err := m.store.Servers()
 		if err != nil {
 			return json.Marshal(envelope{Error: toWire(err)})
 		}
@@ -78,9 +78,9 @@ func (n *node) ofMembers(members, others peer.Handler) peer.Handler {
 
 // refuse answers a request of a node that is not a member. A node that does not lead may not know all members,
 // so it only says that it does not lead, and the caller looks for the leader again.
-func (n *node) refuse(_ context.Context, from string, _ []byte) ([]byte, error) {
+func (m *Manager) refuse(_ context.Context, from string, _ []byte) ([]byte, error) {
 	err := fmt.Errorf("%s: %w", from, ErrUnknownMember)
-	if !n.store.IsLeader() {
+	if !m.store.IsLeader() {
 		err = raftstore.ErrNotLeader
 	}
 	return json.Marshal(envelope{Error: toWire(err)})
@@ -108,11 +108,11 @@ func forItself[Req, Resp any](fn func(context.Context, Req) (Resp, error), who f
 
 // removedHere handles the notification that this node was removed. It may be meant for a node that had
 // this address before.
-func (n *node) removedHere(_ context.Context, req idRequest) (none, error) {
-	if req.ID != "" && req.ID != n.cfg.NodeID { // "": the leader has an older version
+func (m *Manager) removedHere(_ context.Context, req idRequest) (none, error) {
+	if req.ID != "" && req.ID != m.cfg.NodeID { // "": the leader has an older version
 		return none{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
 	}
-	return none{}, n.markRemoved()
+	return none{}, m.markRemoved()
 }
 
 // handler turns a function into a peer handler.
@@ -144,9 +144,9 @@ func toWire(err error) *wireError {
 
 // call sends a request to the node at a Raft address. An error of internal/peer means that there was no
 // answer; any other comes from the node.
-func call[Resp any](ctx context.Context, n *node, addr string, method uint16, req any) (Resp, error) {
+func call[Resp any](ctx context.Context, m *Manager, addr string, method uint16, req any) (Resp, error) {
 	var resp Resp
-	err := exchange(ctx, n.peers.Call, addr, method, req, &resp)
+	err := exchange(ctx, m.peers.Call, addr, method, req, &resp)
 	return resp, err
 }
 

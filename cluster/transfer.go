@@ -12,16 +12,16 @@ import (
 //
 // Errors: ErrUnknownMember; ErrNotVoter; ErrLastVoter (there is no other voter); ErrTransferFailed (this
 // leader still leads); and those of raftstore.Store.Apply.
-func (o *operations) Transfer(ctx context.Context, to string) (string, error) {
-	resp, err := onLeader(ctx, o.node, methodTransfer, idRequest{ID: to}, false, o.transferHere)
+func (m *Manager) Transfer(ctx context.Context, to string) (string, error) {
+	resp, err := onLeader(ctx, m, methodTransfer, idRequest{ID: to}, false, m.transferHere)
 	return resp.ID, err
 }
 
 // transferHere is Transfer on the leader.
-func (o *operations) transferHere(ctx context.Context, req idRequest) (idRequest, error) {
-	o.changes.mu.Lock()
-	defer o.changes.mu.Unlock()
-	servers, err := o.store.Servers()
+func (m *Manager) transferHere(ctx context.Context, req idRequest) (idRequest, error) {
+	m.changeMu.Lock()
+	defer m.changeMu.Unlock()
+	servers, err := m.store.Servers()
 	if err != nil {
 		return idRequest{}, fmt.Errorf("reading configuration: %w", err)
 	}
@@ -30,7 +30,7 @@ func (o *operations) transferHere(ctx context.Context, req idRequest) (idRequest
 		switch {
 		case server == nil:
 			return idRequest{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
-		case req.ID == o.cfg.NodeID:
+		case req.ID == m.cfg.NodeID:
 			return req, nil
 		case !server.Voter:
 			return idRequest{}, fmt.Errorf("%s: %w", req.ID, ErrNotVoter)
@@ -39,22 +39,22 @@ func (o *operations) transferHere(ctx context.Context, req idRequest) (idRequest
 	if voters(servers) == 1 {
 		return idRequest{}, fmt.Errorf("there is no other voter to lead: %w", ErrLastVoter)
 	}
-	id, err := o.handOver(ctx, req.ID)
+	id, err := m.handOver(ctx, req.ID)
 	return idRequest{ID: id}, err
 }
 
 // handOver transfers leadership to a voter, or to any if to is "", and waits until this node knows the
 // new leader.
-func (o *operations) handOver(ctx context.Context, to string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, o.time.forward)
+func (m *Manager) handOver(ctx context.Context, to string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.time.forward)
 	defer cancel()
-	if err := o.store.Transfer(ctx, to); err != nil {
+	if err := m.store.Transfer(ctx, to); err != nil {
 		return "", fmt.Errorf("%w: %w", ErrTransferFailed, err)
 	}
 	for {
-		changed := o.store.LeaderChanges()
-		if id, _, ok := o.store.Leader(); ok && id != o.cfg.NodeID {
-			o.log.Info("leadership transferred", "to", id)
+		changed := m.store.LeaderChanges()
+		if id, _, ok := m.store.Leader(); ok && id != m.cfg.NodeID {
+			m.log.Info("leadership transferred", "to", id)
 			return id, nil
 		}
 		select {
@@ -67,14 +67,14 @@ func (o *operations) handOver(ctx context.Context, to string) (string, error) {
 
 // TakeSnapshot makes the leader take a Raft snapshot now. Any node forwards it. It returns an index that
 // the snapshot includes. Errors: raftstore.ErrDiskFull.
-func (o *operations) TakeSnapshot(ctx context.Context) (uint64, error) {
-	resp, err := onLeader(ctx, o.node, methodSnapshot, none{}, true, o.snapshotHere)
+func (m *Manager) TakeSnapshot(ctx context.Context) (uint64, error) {
+	resp, err := onLeader(ctx, m, methodSnapshot, none{}, true, m.snapshotHere)
 	return resp.Index, err
 }
 
-func (o *operations) snapshotHere(ctx context.Context, _ none) (indexResponse, error) {
-	index := o.store.AppliedIndex()
-	if err := o.store.TakeSnapshot(ctx); err != nil {
+func (m *Manager) snapshotHere(ctx context.Context, _ none) (indexResponse, error) {
+	index := m.store.AppliedIndex()
+	if err := m.store.TakeSnapshot(ctx); err != nil {
 		return indexResponse{}, fmt.Errorf("taking snapshot: %w", err)
 	}
 	return indexResponse{Index: index}, nil

@@ -8,7 +8,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -16,37 +15,25 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// trouble has the problems that only an operator can solve.
-type trouble struct {
-	*node
-	finder *finder
-
-	mu sync.Mutex
-	// lost: another data directory belongs to the member with this node's id.
-	lost error
-	// elsewhere: the join addresses lead to another cluster than this node's own.
-	elsewhere error
-}
-
 // Trouble returns an error if this node must not get requests although Raft may work: it was removed,
 // its data directory is not the member's, or its join addresses lead to another cluster.
-func (t *trouble) Trouble() error {
-	if t.store.Removed() {
-		return t.removedError()
+func (m *Manager) Trouble() error {
+	if m.store.Removed() {
+		return m.removedError()
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.lost != nil && !t.store.HasState() {
-		return t.lost
+	m.troubleMu.Lock()
+	defer m.troubleMu.Unlock()
+	if m.lost != nil && !m.store.HasState() {
+		return m.lost
 	}
-	return t.elsewhere
+	return m.elsewhere
 }
 
-func (t *trouble) reportNewDirectory(err error) {
-	t.mu.Lock()
-	t.lost = err
-	t.mu.Unlock()
-	t.notices.logEvery(t.time.alarm, hclog.Error, "new directory", "this node stays out of the cluster", "error", err)
+func (m *Manager) reportNewDirectory(err error) {
+	m.troubleMu.Lock()
+	m.lost = err
+	m.troubleMu.Unlock()
+	m.notices.logEvery(m.time.alarm, hclog.Error, "new directory", "this node stays out of the cluster", "error", err)
 }
 
 // answered reports whether something answered a request, although not a node. If not, the node at the
@@ -77,12 +64,12 @@ func explainTLS(err error) string {
 	return ""
 }
 
-func (t *trouble) logForeign(s foundNode) {
-	t.notices.logEvery(t.time.alarm, hclog.Error, "wrong cluster "+s.base, t.foreign(s).Error(), "address", s.base)
+func (m *Manager) logForeign(s foundNode) {
+	m.notices.logEvery(m.time.alarm, hclog.Error, "wrong cluster "+s.base, m.foreign(s).Error(), "address", s.base)
 }
 
-func (t *trouble) foreign(s foundNode) error {
-	own := t.store.ClusterID()
+func (m *Manager) foreign(s foundNode) error {
+	own := m.store.ClusterID()
 	return fmt.Errorf("this node has the state of cluster %s, but the join address %s leads to cluster %s: correct the join addresses, "+
 		"or, to give up the data of this node and join %s, stop it, clear its data directory and start it: %w",
 		own, s.base, s.status.ClusterID, s.status.ClusterID, raftstore.ErrWrongCluster)
@@ -90,34 +77,34 @@ func (t *trouble) foreign(s foundNode) error {
 
 // checkJoinAddresses compares the cluster at the join addresses with this node's own until it finds a
 // member of its own there. One such member is enough, even if other addresses lead to another cluster.
-func (t *trouble) checkJoinAddresses(ctx context.Context) {
-	for len(t.cfg.Join) > 0 && !t.store.Removed() {
-		v := t.finder.discoverQuietly(ctx, t.cfg.Join)
+func (m *Manager) checkJoinAddresses(ctx context.Context) {
+	for len(m.cfg.Join) > 0 && !m.store.Removed() {
+		v := m.discoverQuietly(ctx, m.cfg.Join)
 		var wrong error
 		for _, s := range v.nodes {
-			if id := s.status.ClusterID; id != "" && id != t.store.ClusterID() {
-				t.logForeign(s)
-				wrong = t.foreign(s)
+			if id := s.status.ClusterID; id != "" && id != m.store.ClusterID() {
+				m.logForeign(s)
+				wrong = m.foreign(s)
 			}
 		}
-		home := slices.ContainsFunc(v.nodes, func(s foundNode) bool { return s.status.ClusterID == t.store.ClusterID() })
+		home := slices.ContainsFunc(v.nodes, func(s foundNode) bool { return s.status.ClusterID == m.store.ClusterID() })
 		if home {
 			wrong = nil
 		}
 		if wrong != nil || len(v.silent) == 0 || home { // an address that does not answer proves nothing
-			t.mu.Lock()
-			t.elsewhere = wrong
-			t.mu.Unlock()
+			m.troubleMu.Lock()
+			m.elsewhere = wrong
+			m.troubleMu.Unlock()
 		}
-		if home || len(v.nodes) == 0 && len(v.silent) == 0 || pause(ctx, t.time.joinCheck) != nil {
+		if home || len(v.nodes) == 0 && len(v.silent) == 0 || pause(ctx, m.time.joinCheck) != nil {
 			return
 		}
 	}
 }
 
 // newDirectory reports that another data directory belongs to the member with this node's id.
-func (t *trouble) newDirectory(clusterID string) error {
-	err := newDirectory(t.cfg.NodeID, clusterID)
-	t.reportNewDirectory(err)
+func (m *Manager) newDirectory(clusterID string) error {
+	err := newDirectory(m.cfg.NodeID, clusterID)
+	m.reportNewDirectory(err)
 	return err
 }
