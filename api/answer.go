@@ -1,21 +1,6 @@
 package api
 
-import (
-	"net/http"
-	"strconv"
-)
-
-// answer is the answer to a request, as far as it exists.
-type answer struct {
-	w      http.ResponseWriter
-	out    []byte // what is not sent yet
-	status int    // sent; 0 = nothing yet
-	index  uint64 // X-Konsul-Index; 0 = none
-
-	// now is the cluster time from which expires_in is computed, once it is known.
-	now      int64
-	nowKnown bool
-}
+import "strconv"
 
 // Header values that never change: shared, so that setting one allocates nothing.
 var (
@@ -26,18 +11,18 @@ var (
 )
 
 // send writes a complete answer. Errors of the connection are ignored, because no client can get them.
-func (a *answer) send(status int, contentType []string, body []byte) error {
+func (c *call) send(status int, contentType []string, body []byte) error {
 	if len(body) > 1024 { // net/http counts the small ones itself
-		a.w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
+		c.w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	}
-	a.begin(status, contentType)
-	_, _ = a.w.Write(body)
+	c.begin(status, contentType)
+	_, _ = c.w.Write(body)
 	return nil
 }
 
 // begin sends the header of an answer.
-func (a *answer) begin(status int, contentType []string) {
-	a.w.Header()["Content-Type"] = contentType
-	a.status = status
-	a.w.WriteHeader(status)
+func (c *call) begin(status int, contentType []string) {
+	c.w.Header()["Content-Type"] = contentType
+	c.status = status
+	c.w.WriteHeader(status)
 }

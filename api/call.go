@@ -31,7 +31,14 @@ type call struct {
 	body    []byte // what readBody read
 	arrived bool   // the whole body was read
 
-	answer
+	w      http.ResponseWriter
+	out    []byte // what is not sent yet
+	status int    // sent; 0 = nothing yet
+	index  uint64 // X-Konsul-Index; 0 = none
+
+	// now is the cluster time from which expires_in is computed, once it is known.
+	now      int64
+	nowKnown bool
 
 	counts counts
 	waited time.Duration // spent waiting for a change, not working
@@ -127,7 +134,7 @@ func (c *call) recycle() {
 	s := c.s
 	c.claim.Release()
 	c.conn.Done()
-	fresh := call{key: c.key[:0], body: small(c.body), answer: answer{out: small(c.out)}, claim: c.claim, names: names{json: c.names.json[:0]}}
+	fresh := call{key: c.key[:0], body: small(c.body), out: small(c.out), claim: c.claim, names: names{json: c.names.json[:0]}}
 	*c = fresh
 	s.calls.Put(c)
 }

@@ -23,37 +23,34 @@ type version struct {
 	kv    *record.KV
 }
 
-// keyHistory is a request for the versions of a key. The route has decided that the token may read the key.
-type keyHistory struct{ *call }
-
-// serve handles GET /kv/{key}?history=true.
-func (h keyHistory) serve(rr *readRequest) error {
-	limit, given, err := h.query.number("limit")
-	if err := cmp.Or(err, h.query.done()); err != nil {
+// keyHistory handles GET /kv/{key}?history=true. The route has checked the permission to read.
+func (c *call) keyHistory(rr *readRequest) error {
+	limit, given, err := c.query.number("limit")
+	if err := cmp.Or(err, c.query.done()); err != nil {
 		return err
 	}
 	if given && (limit < 1 || limit > maxVersions) {
 		return badRequest("parameter limit must be 1 to %d", maxVersions)
 	}
-	v, err := h.view(rr, fsm.Filter{Key: h.key})
+	v, err := c.view(rr, fsm.Filter{Key: c.key})
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	if err := h.take(maxVersionBytes); err != nil {
+	if err := c.take(maxVersionBytes); err != nil {
 		return err
 	}
-	page, next, err := h.page(v, int(cmp.Or(limit, defaultVersions)))
+	page, next, err := c.versions(v, int(cmp.Or(limit, defaultVersions)))
 	if err != nil {
 		return err
 	}
-	return h.sendPage(v, page, next)
+	return c.sendVersions(v, page, next)
 }
 
-// page returns the newest versions up to v, and the index at which the next page is read; 0 = there is none.
-func (h keyHistory) page(v View, limit int) (page []version, next uint64, err error) {
-	one, err := h.newest(v)
-	for size := 0; err == nil && one.index > 0; one, err = h.before(one.index) {
+// versions returns the newest versions up to v, and the index at which the next page is read; 0 = there is none.
+func (c *call) versions(v View, limit int) (page []version, next uint64, err error) {
+	one, err := c.newestVersion(v)
+	for size := 0; err == nil && one.index > 0; one, err = c.versionBefore(one.index) {
 		if len(page) == limit || size >= maxVersionBytes {
 			return page, page[len(page)-1].index - 1, nil
 		}
@@ -62,22 +59,22 @@ func (h keyHistory) page(v View, limit int) (page []version, next uint64, err er
 	return page, 0, err
 }
 
-// newest returns the last change of the key up to v.
-func (h keyHistory) newest(v View) (version, error) {
-	kv, err := v.KV(h.key)
+// newestVersion returns the last change of the key up to v.
+func (c *call) newestVersion(v View) (version, error) {
+	kv, err := v.KV(c.key)
 	if errors.Is(err, mvcc.ErrKeyNotFound) {
-		index, err := v.DeletedAt(h.key)
+		index, err := v.DeletedAt(c.key)
 		return version{index: index}, err
 	}
 	return version{kv.GetModifyIndex(), kv}, err
 }
 
-// before returns the last change of the key before index, if the history has it.
-func (h keyHistory) before(index uint64) (version, error) {
+// versionBefore returns the last change of the key before index, if the history has it.
+func (c *call) versionBefore(index uint64) (version, error) {
 	if index <= 1 {
 		return version{}, nil
 	}
-	v, err := h.s.node.ViewAt(index - 1)
+	v, err := c.s.node.ViewAt(index - 1)
 	if errors.Is(err, mvcc.ErrCompacted) {
 		return version{}, nil
 	}
@@ -85,43 +82,43 @@ func (h keyHistory) before(index uint64) (version, error) {
 		return version{}, err
 	}
 	defer v.Close()
-	return h.newest(v)
+	return c.newestVersion(v)
 }
 
-func (h keyHistory) sendPage(v View, page []version, next uint64) error {
-	past, err := h.s.node.History()
+func (c *call) sendVersions(v View, page []version, next uint64) error {
+	past, err := c.s.node.History()
 	if err != nil {
 		return err
 	}
-	h.out = append(h.out[:0], `{"versions":[`...)
+	c.out = append(c.out[:0], `{"versions":[`...)
 	for i, one := range page {
-		h.out = append(h.out, comma(i)...)
-		if err := h.appendVersion(one, v.AppliedAt(one.index)); err != nil {
+		c.out = append(c.out, comma(i)...)
+		if err := c.appendVersion(one, v.AppliedAt(one.index)); err != nil {
 			return err
 		}
 	}
-	h.out = appendUint(h.out, `],"oldest_index":`, past.Oldest)
+	c.out = appendUint(c.out, `],"oldest_index":`, past.Oldest)
 	if next > 0 {
-		h.out = appendUint(h.out, `,"next":`, next)
+		c.out = appendUint(c.out, `,"next":`, next)
 	}
-	h.out = append(h.out, '}')
-	return h.endJSON()
+	c.out = append(c.out, '}')
+	return c.endJSON()
 }
 
-func (h keyHistory) appendVersion(one version, applied time.Time) error {
-	h.out = appendUint(h.out, `{"index":`, one.index)
+func (c *call) appendVersion(one version, applied time.Time) error {
+	c.out = appendUint(c.out, `{"index":`, one.index)
 	if !applied.IsZero() {
-		h.out = appendString(h.out, `,"time":`, applied.UTC().Format(time.RFC3339))
+		c.out = appendString(c.out, `,"time":`, applied.UTC().Format(time.RFC3339))
 	}
 	if one.kv == nil {
-		h.out = append(h.out, `,"deleted":true}`...)
+		c.out = append(c.out, `,"deleted":true}`...)
 		return nil
 	}
-	h.out = append(h.out, `,"entry":`...)
+	c.out = append(c.out, `,"entry":`...)
 	one.kv.Deadline = 0 // a version that was replaced does not expire
-	if err := h.entry(h.key, one.kv, h.pushJSON); err != nil {
+	if err := c.entry(c.key, one.kv, c.pushJSON); err != nil {
 		return err
 	}
-	h.out = append(h.out, '}')
-	return h.pushJSON()
+	c.out = append(c.out, '}')
+	return c.pushJSON()
 }

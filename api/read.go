@@ -232,7 +232,7 @@ func (c *call) kvGet() error {
 	case err != nil:
 		return err
 	case history:
-		return keyHistory{c}.serve(&rr)
+		return c.keyHistory(&rr)
 	}
 	raw, err := c.query.flag("raw")
 	if err != nil {
