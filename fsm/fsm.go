@@ -238,34 +238,6 @@ func (f *FSM) Advance(index uint64) {
 	f.hub.emit(nil, index)
 }
 
-// The engine counts keys and services by adding up the net effect of what is
-// committed. That is exact only if every entry is added once, in order. At a
-// start it is not: the log is replayed from a checkpoint or snapshot onto an engine
-// that has later entries already. So a start takes the counts from the
-// snapshot's header (DB.SetCounts), which takes the same time for any number of
-// keys. The state machine counts by a scan only if the header's counts were not
-// set, or if the replay starts before the snapshot's index.
-
-// recount sets the counts to those of an index. The state does not depend on
-// them, so a failure is only logged.
-func (f *FSM) recount(index uint64) {
-	counts, err := countAt(f.db, index)
-	if err != nil {
-		f.log.Warn("counting keys", "index", index, "error", err)
-		return
-	}
-	f.db.SetCounts(counts)
-}
-
-func countAt(db *mvcc.DB, index uint64) (mvcc.Counts, error) {
-	view, err := db.ViewAt(index)
-	if err != nil {
-		return mvcc.Counts{}, fmt.Errorf("viewing index %d: %w", index, err)
-	}
-	defer view.Close()
-	return view.CountAt()
-}
-
 // die ends this replica: its state would differ from the others' from here on.
 func (f *FSM) die(err error) {
 	f.fatal(err)
