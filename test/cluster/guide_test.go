@@ -272,7 +272,7 @@ func runGuide(t *testing.T, n *harness.Node) (map[int]string, error) {
 	if err := os.Symlink(harness.Binary(t, harness.Plain), filepath.Join(n.Dir, "konsul")); err != nil {
 		t.Fatal(err)
 	}
-	host, _, _ := strings.Cut(n.HTTP, ":")
+	host, port, _ := strings.Cut(n.HTTP, ":")
 	rc := fmt.Sprintf("silent\nshow-error\nfail-with-body\nmax-time = 20\nconnect-to = \"localhost:8500:%s\"\n", n.HTTP)
 	if err := os.WriteFile(filepath.Join(n.Dir, ".curlrc"), []byte(rc), 0o600); err != nil {
 		t.Fatal(err)
@@ -296,7 +296,8 @@ func runGuide(t *testing.T, n *harness.Node) (map[int]string, error) {
 			cmd.Env = append(cmd.Env, kv)
 		}
 	}
-	cmd.Env = append(cmd.Env, "CURL_HOME="+n.Dir, "KONSUL_HOST="+host, "KONSUL_RAFT_BIND_ADDR="+n.Raft, "KONSUL_HTTP_ADDR=http://"+n.HTTP,
+	cmd.Env = append(cmd.Env, "CURL_HOME="+n.Dir, "KONSUL_HOST="+host, "KONSUL_PORT="+port,
+		"KONSUL_RAFT_BIND_ADDR="+n.Raft, "KONSUL_HTTP_ADDR=http://"+n.HTTP,
 		// The node starts often, and each start waits for a heartbeat timeout.
 		"KONSUL_RAFT_HEARTBEAT_TIMEOUT=200ms", "KONSUL_RAFT_ELECTION_TIMEOUT=200ms", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT=100ms")
 	out, err := os.Create(filepath.Join(n.Dir, "all"))
