@@ -29,12 +29,16 @@ func Main(m goleak.TestingM, ignore ...goleak.Option) {
 	if code := m.Run(); code != 0 {
 		os.Exit(code)
 	}
-	ignore = append(ignore, goleak.IgnoreAnyFunction("os/signal.NotifyContext.func1")) // of go test -fuzz
-	if err := Poll(leakTimeout, func() error { return goleak.Find(ignore...) }); err != nil {
+	if err := findLeaks(leakTimeout, ignore...); err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL: the tests left goroutines behind:", err)
 		os.Exit(1)
 	}
 	os.Exit(0)
+}
+
+func findLeaks(timeout time.Duration, ignore ...goleak.Option) error {
+	ignore = append(ignore, goleak.IgnoreAnyFunction("os/signal.NotifyContext.func1")) // of go test -fuzz
+	return Poll(timeout, func() error { return goleak.Find(ignore...) })
 }
 
 // Long skips the test in the short form (-short). `make test-all` runs it.

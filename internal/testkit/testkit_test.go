@@ -1,0 +1,93 @@
+package testkit
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"runtime"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// recorder is a test that records its failure.
+type recorder struct {
+	testing.TB
+	failure string
+}
+
+func (r *recorder) Errorf(format string, args ...any) { r.failure += fmt.Sprintf(format, args...) }
+func (r *recorder) Fatalf(format string, args ...any) { r.Errorf(format, args...); runtime.Goexit() }
+func (r *recorder) Fatal(args ...any)                 { r.Fatalf("%s", fmt.Sprint(args...)) }
+
+// failure returns the message with which fn fails, or "".
+func failure(t testing.TB, fn func(r *recorder)) string {
+	r := &recorder{TB: t}
+	var wg sync.WaitGroup
+	wg.Go(func() { fn(r) })
+	wg.Wait()
+	return r.failure
+}
+
+func TestPolling(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, broken := time.Now(), errors.New("broken")
+		assert.Equal(t, broken, Poll(time.Hour, func() error { return Permanent(broken) }))
+		assert.Zero(t, time.Since(start))
+
+		Until(t, "a second", func() bool { return time.Since(start) > time.Second })
+		assert.WithinDuration(t, start.Add(time.Second), time.Now(), maxInterval)
+		assert.Equal(t, "waiting for a repair: timed out after 1m0s: broken", failure(t, func(r *recorder) {
+			Eventually(r, "a repair", func() error { return broken })
+		}))
+
+		start = time.Now()
+		holdsForAMinute := func() error {
+			if time.Since(start) > time.Minute {
+				return broken
+			}
+			return nil
+		}
+		Consistently(t, time.Second, holdsForAMinute)
+		assert.Equal(t, "broken", failure(t, func(r *recorder) { Consistently(r, time.Minute, holdsForAMinute) }))
+	})
+}
+
+func TestOnlyThePerformanceSuiteChecksBounds(t *testing.T) {
+	bounds := func(r *recorder) {
+		AtMost(r, "a", 2, 2)
+		AtMost(r, "b", 3, 2)
+		AtLeast(r, "c", 2, 2)
+		AtLeast(r, " d", 1, 2)
+	}
+	t.Setenv("KONSUL_TEST_PERF", "")
+	assert.Contains(t, failure(t, bounds), "is not in the performance suite")
+	Perf(t)
+	defer perfTests.Clear()
+	assert.Empty(t, failure(t, bounds))
+	t.Setenv("KONSUL_TEST_PERF", "1")
+	assert.Equal(t, "b: 3, want at most 2 d: 1, want at least 2", failure(t, bounds))
+}
+
+func TestAReservedPortIsNotGivenOutAgain(t *testing.T) {
+	port, err := strconv.Atoi(Port(t))
+	require.NoError(t, err)
+	_, err = reserve(port)
+	assert.Error(t, err)
+	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+	require.NoError(t, err)
+	require.NoError(t, ln.Close())
+}
+
+func TestALeakedGoroutineIsFound(t *testing.T) {
+	stop := make(chan struct{})
+	go func() { <-stop }()
+	assert.ErrorContains(t, findLeaks(0), "TestALeakedGoroutineIsFound")
+	close(stop)
+	assert.NoError(t, findLeaks(Timeout))
+}
