@@ -8,20 +8,33 @@ TAGS        := hashicorpmetrics
 FUZZTIME    ?= 30s
 LINT        := v2.15.0
 SOURCES     := $(shell find . -name '*.go' -not -path './.cluster/*') $(wildcard api/ui/pages/* api/ui/assets/*) go.mod go.sum
+PROTOS       = $(shell find fsm internal -name '*.proto')
 
+# The program, the tests and the programs that tests build use the same settings, so Go compiles
+# each package once. Only the race detector needs a C compiler.
+export CGO_ENABLED := 0
+export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
+
+# Results are never cached, because Go does not see that a test depends on bin/konsul. `make lint` runs vet.
+GOTEST      := KONSUL_TEST_BINARY="$(CURDIR)/bin/konsul" $(GO) test
+TESTFLAGS    = -count=1 -vet=off $(if $(SHORT),-short -timeout 15m,-timeout 180m) $(if $(RUN),-run '$(RUN)')
+# Go starts packages in this order. The slowest come first, so that none runs alone at the end.
+PACKAGES    := ./raftstore ./cluster ./internal/persistence/mvcc ./cmd/konsul ./internal/cli ./...
 # The cluster tests of `make test`: forming, reading everywhere, losing all nodes, membership.
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)
 
 .DEFAULT_GOAL := help
-.PHONY: FORCE help build run test test-race test-cluster test-fault test-consul test-programs test-browser test-compose fuzz bench lint fmt proto cluster up down clean
+.PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-perf test-consul
+.PHONY: test-programs test-browser test-compose fuzz bench lint check-modules check-proto check-platforms fmt proto cluster up down clean
 
 help: ## this list
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@echo; echo '  SHORT=1 selects the short form of a suite, and RUN=REGEXP some of its tests.'
 
 build: bin/konsul ## one static binary: bin/konsul
 
 bin/konsul: $(SOURCES) bin/.version
-	CGO_ENABLED=0 $(GO) build -trimpath -tags $(TAGS) -ldflags '$(LDFLAGS)' -o $@ ./cmd/konsul
+	$(GO) build -tags $(TAGS) -ldflags '$(LDFLAGS)' -o $@ ./cmd/konsul
 
 # The version that bin/konsul has in it: written only when it is another one, as after a tag or a commit.
 bin/.version: FORCE
@@ -30,55 +43,90 @@ bin/.version: FORCE
 run: build ## a durable single node in ./data on 127.0.0.1:8500
 	exec bin/konsul
 
-test: ## unit tests, and real clusters: a few minutes
-	$(GO) test -short -p 4 -tags $(TAGS) ./...
-	$(MAKE) test-cluster SHORT='-short -run "$(QUICK)"'
+test: ## the short form of all unit tests, and a few real clusters; needs only Go and make
+	@$(MAKE) --no-print-directory --keep-going -j2 SHORT=1 test-unit test-quick-cluster
 
-test-race: ## the unit tests under the race detector
-	$(GO) test -race -timeout 30m -tags $(TAGS) ./internal/persistence/mvcc ./raftstore ./... # the longest first
+test-all: ## every check, and every suite in its long form: hours; as root it installs its tools
+	.ci/run all
 
-test-cluster: build ## tests with real processes (SHORT=-short for the quick form)
-	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags $(TAGS),cluster -count=1 -timeout 60m $(SHORT) ./test/...
+test-unit: build ## the tests next to the code
+	$(GOTEST) -tags $(TAGS) -p 4 $(TESTFLAGS) $(PACKAGES)
 
-test-fault: build ## power cuts, full disks, long kills; needs root (SHORT=-short for the quick form)
-	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags $(TAGS),fault -count=1 -timeout 120m $(SHORT) ./test/...
+test-quick-cluster: RUN = $(QUICK)
+test-quick-cluster: test-cluster
+
+test-race: build ## the same tests under the race detector; needs a C compiler
+	CGO_ENABLED=1 $(GOTEST) -tags $(TAGS) -race -parallel 4 $(TESTFLAGS) $(PACKAGES)
+
+test-cluster: build ## real processes: kills, pauses, joins, watches, backups
+	$(GOTEST) -tags $(TAGS),cluster -parallel 3 $(TESTFLAGS) ./test/cluster
+
+test-fault: build ## power cuts, full disks, broken networks; needs root
+	$(GOTEST) -tags $(TAGS),fault $(TESTFLAGS) ./test/fault
+
+test-perf: FILES = $(shell grep -rl --include='*_test.go' 'testkit\.Perf' .)
+test-perf: RUN = ^($(shell awk -f test/perf.awk $(FILES)))$$
+test-perf: build ## bounds on latency, CPU time and memory, one test at a time; needs an idle machine, root and chromium
+	KONSUL_TEST_PERF=1 $(GOTEST) -tags $(TAGS),cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(sort $(dir $(FILES)))
 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
-	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -C test/consul -count=$(or $(COUNT),1) -timeout 60m $(if $(RUN),-run TestClient -only '$(RUN)')
+	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
 
 test-programs: build bin/consul-template ## programs written for Consul, through kills; needs curl, dig and python3-consul2
-	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags programs -count=1 ./test/programs
+	$(GOTEST) -tags programs $(TESTFLAGS) ./test/programs
 
 bin/consul-template:
-	CGO_ENABLED=0 GOBIN=$(CURDIR)/bin $(GO) install -trimpath github.com/hashicorp/consul-template@v0.41.1
+	GOBIN="$(CURDIR)/bin" $(GO) install github.com/hashicorp/consul-template@v0.41.1
 
 test-browser: build ## the console in a real browser; needs chromium
-	KONSUL_TEST_BINARY=$(CURDIR)/bin/konsul $(GO) test -tags browser -count=1 -timeout 20m ./test/browser
+	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser
 
 test-compose: ## the docker-compose.yml as users get it; needs a Docker engine
 	deploy/test-compose.sh
 
 fuzz: ## every fuzz target for FUZZTIME each
-	@set -e; for pkg in $$($(GO) list -tags $(TAGS) ./...); do \
+	@status=0; for pkg in $$($(GO) list -tags $(TAGS) ./...); do \
 	  for target in $$($(GO) test -tags $(TAGS) -list '^Fuzz' $$pkg | grep '^Fuzz' || true); do \
 	    echo "fuzzing $$pkg $$target for $(FUZZTIME)"; \
-	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg; \
-	  done; done
+	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg || status=1; \
+	  done; done; exit $$status
 
 bench: build ## compare with etcd (Debian's etcd-server), if it is installed
 	$(GO) run -tags $(TAGS) ./bench
 
-lint: $(if $(shell golangci-lint version 2>/dev/null | grep -F '$(LINT:v%=%)'),,bin/golangci-lint) ## golangci-lint, pinned
+lint: $(if $(shell golangci-lint version 2>/dev/null | grep -F '$(LINT:v%=%)'),,bin/golangci-lint) ## golangci-lint, pinned: formatting, vet and the import rules
 	PATH="$(CURDIR)/bin:$$PATH" golangci-lint run
 
 bin/golangci-lint:
-	GOBIN=$(CURDIR)/bin $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT)
+	GOBIN="$(CURDIR)/bin" $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT)
+
+check-modules: ## go.mod and go.sum are tidy, and the module test/consul passes vet and gofmt
+	$(GO) mod tidy -diff
+	$(GO) -C test/consul mod tidy -diff
+	$(GO) -C test/consul vet ./...
+	! gofmt -l test/consul | grep .
+
+check-platforms: ## everything compiles for macOS, and the command line for Windows
+	GOOS=darwin GOARCH=arm64 $(GO) vet -tags $(TAGS),failpoints ./...
+	GOOS=windows GOARCH=amd64 $(GO) build -tags $(TAGS) -o /dev/null ./cmd/konsul ./client
 
 fmt: ## gofmt
-	@gofmt -l -w $$(git ls-files -co --exclude-standard '*.go')
+	@gofmt -l -w .
 
-proto: ## generate the .pb.go files (needs protoc and protoc-gen-go)
-	@for f in $$(git ls-files '*.proto'); do protoc --go_out=. --go_opt=paths=source_relative $$f; done
+PROTOC = protoc --plugin=bin/protoc-gen-go --go_opt=paths=source_relative $(PROTOS)
+
+proto: bin/protoc-gen-go ## generate the .pb.go files; needs protoc
+	$(PROTOC) --go_out=.
+
+# The comparison ignores the comment with the version of protoc.
+check-proto: bin/protoc-gen-go ## the .pb.go files match the .proto files; needs protoc
+	@mkdir -p bin/proto && $(PROTOC) --go_out=bin/proto
+	@status=0; for f in $(PROTOS:.proto=.pb.go); do \
+	  diff -u -I '^//.*protoc  *v' $$f bin/proto/$$f || { echo "$$f is out of date: run make proto"; status=1; }; \
+	done; exit $$status
+
+bin/protoc-gen-go: go.mod
+	$(GO) build -o $@ google.golang.org/protobuf/cmd/protoc-gen-go
 
 cluster: build ## three local nodes on 8501-8503 without Docker; Ctrl-C stops all
 	@exec deploy/cluster.sh

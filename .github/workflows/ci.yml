@@ -5,10 +5,9 @@ permissions:
 jobs:
   linux:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-        with: {fetch-depth: 0} # the upgrade test builds an earlier version
       - uses: actions/setup-go@v5
         with: {go-version-file: test/consul/go.mod} # Consul's client needs a newer Go than Konsul
       - run: sudo -E env "PATH=$PATH" .ci/run
