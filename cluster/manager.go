@@ -36,7 +36,7 @@ type Manager struct {
 	broken error
 
 	// changeMu serializes the changes of membership while this node leads.
-	changeMu sync.Mutex
+	changeMu chanMutex
 	// changed wakes reconcileLoop after such a change.
 	changed chan struct{}
 
@@ -55,6 +55,13 @@ type Manager struct {
 	elsewhere error
 }
 
+// chanMutex is a lock whose holder may wait for timers. A wait for a sync.Mutex would stop the clock
+// of a synctest bubble.
+type chanMutex chan struct{}
+
+func (m chanMutex) Lock()   { m <- struct{}{} }
+func (m chanMutex) Unlock() { <-m }
+
 // New returns a node's manager and registers its methods with the store's peer server. Run returns
 // errors in cfg or cluster-state.json.
 func New(cfg Config, store *raftstore.Store) *Manager {
@@ -69,7 +76,7 @@ func newManager(cfg Config, store Store, peers caller) *Manager {
 	cfg = cfg.withDefaults(store)
 	m := &Manager{
 		cfg: cfg, log: cfg.Logger.Named("cluster"), time: defaultTiming(), store: store, peers: peers,
-		http: newHTTPClient(cfg.HTTP), made: time.Now(), changed: make(chan struct{}, 1),
+		http: newHTTPClient(cfg.HTTP), made: time.Now(), changeMu: make(chanMutex, 1), changed: make(chan struct{}, 1),
 	}
 	m.notices = newNotices(m.log, m.time.repeat)
 	m.members = func() (map[string]*record.Member, error) { return memberRecords(store) }

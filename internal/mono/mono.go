@@ -3,6 +3,7 @@
 package mono
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 )
@@ -13,11 +14,12 @@ var start = time.Now()
 // Instant is a point in time of this process, or unset. The zero value is unset. It is safe for
 // concurrent use.
 type Instant struct {
-	ns atomic.Int64 // since start, plus 1; 0 = unset
+	ns atomic.Int64 // since start, with the sign bit flipped; 0 = unset
 }
 
-// Set stores t, which time.Now or a ticker returned in this process.
-func (i *Instant) Set(t time.Time) { i.ns.Store(max(int64(t.Sub(start)), 0) + 1) }
+// Set stores t, which time.Now or a ticker returned in this process. In a synctest bubble it
+// lies before start.
+func (i *Instant) Set(t time.Time) { i.ns.Store(int64(t.Sub(start)) ^ math.MinInt64) }
 
 // Clear unsets the instant.
 func (i *Instant) Clear() { i.ns.Store(0) }
@@ -28,7 +30,7 @@ func (i *Instant) Since() (d time.Duration, ok bool) {
 	if ns == 0 {
 		return 0, false
 	}
-	return time.Since(start) - time.Duration(ns-1), true
+	return time.Since(start) - time.Duration(ns^math.MinInt64), true
 }
 
 // Longer reports whether more than d has passed since the instant; false if it is unset.

@@ -34,21 +34,19 @@ type Reader struct {
 // BufferSize is a sufficient buffer for the input of a Reader: large reads bypass the buffer.
 const BufferSize = 8 << 10
 
-// unpacker is what a reader needs only while it unpacks a block.
-type unpacker struct {
-	dec   *zstd.Decoder
-	frame []byte // the compressed block
-}
+// frames has buffers for compressed blocks. A reader needs one only while it unpacks a block.
+var frames = sync.Pool{New: func() any { return new([]byte) }}
 
-// unpackers are shared by all readers. A decoder without a stream needs no Close.
-var unpackers = sync.Pool{New: func() any {
-	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+// decoder is shared by all readers, and unpacks up to four blocks at a time. Without a stream it
+// needs no Close. It is not pooled: one that a synctest bubble creates works in that bubble only.
+var decoder = func() *zstd.Decoder {
+	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(4), zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxMemory(maxBlockLen), zstd.WithDecoderMaxWindow(8<<20))
 	if err != nil {
 		panic(err) // the options above are invalid
 	}
-	return &unpacker{dec: dec}
-}}
+	return dec
+}()
 
 // NewReader reads and checks the header.
 func NewReader(r io.Reader) (*Reader, error) {
@@ -191,15 +189,15 @@ func (sr *Reader) nextFrame() error {
 }
 
 func (sr *Reader) readBlock(head []byte, packed, plain int) error {
-	u := unpackers.Get().(*unpacker)
-	defer unpackers.Put(u)
-	u.frame = grow(u.frame, packed)
-	if err := sr.readFull(u.frame, "block"); err != nil {
+	frame := frames.Get().(*[]byte)
+	defer frames.Put(frame)
+	*frame = grow(*frame, packed)
+	if err := sr.readFull(*frame, "block"); err != nil {
 		return err
 	}
 	sr.sum.Write(head)
-	sr.sum.Write(u.frame)
-	raw, err := u.dec.DecodeAll(u.frame, grow(sr.raw, plain)[:0])
+	sr.sum.Write(*frame)
+	raw, err := decoder.DecodeAll(*frame, grow(sr.raw, plain)[:0])
 	if err != nil {
 		return corrupt("block at byte %d: %v", sr.footer.Size, err)
 	}
