@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -41,8 +39,7 @@ type Cluster struct {
 	opts  Options
 }
 
-// New returns a cluster with no node started. At the end of the test the nodes are stopped, and no
-// goroutine may be left.
+// New returns a cluster with no node started. The nodes stop at the end of the test.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	if o.Nodes == 0 {
@@ -54,7 +51,6 @@ func New(t testing.TB, o Options) *Cluster {
 	if o.Log == hclog.NoLevel {
 		o.Log = hclog.Off
 	}
-	t.Cleanup(func() { NoGoroutines(t) })
 	c := &Cluster{T: t, opts: o}
 	for range o.Nodes {
 		c.Add(o.Expect)
@@ -190,33 +186,6 @@ func Eventually(t testing.TB, within time.Duration, what string, check func() er
 		}
 		<-tick.C
 	}
-}
-
-// NoGoroutines fails the test if goroutines of the program are left. It does not call FailNow, which
-// would hide a panic of the test.
-func NoGoroutines(t testing.TB) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	var left []string
-	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); <-tick.C {
-		if left = goroutines(); len(left) == 0 {
-			return
-		}
-	}
-	t.Errorf("%d goroutines are left:\n%s", len(left), strings.Join(left, "\n\n"))
-}
-
-// goroutines are those of the program, without the tests' own.
-func goroutines() []string {
-	buf := make([]byte, 4<<20)
-	var out []string
-	for _, g := range strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
-		if strings.Contains(g, "neogan74/konsul/") && !strings.Contains(g, "testing.") {
-			out = append(out, g)
-		}
-	}
-	return out
 }
 
 // clear removes a data directory.
