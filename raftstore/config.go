@@ -91,6 +91,8 @@ type Config struct {
 	BootstrapToken [sha256.Size]byte
 	// TLS secures connections between nodes; nil for plain text.
 	TLS *nodetls.Credentials
+	// Network connects the nodes; nil for TCP.
+	Network peer.Network
 	// Wrap is for tests of networks; nil for none.
 	Wrap peer.WrapFunc
 

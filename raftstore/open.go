@@ -130,7 +130,7 @@ func (n *node) tableBytes() int64 {
 
 // connect binds the port and makes raft's transport.
 func (s *Store) connect() (raft.Transport, error) {
-	dialer := &peer.Dialer{Identity: peerIdentity{s.id}, TLS: s.cfg.TLS, Wrap: s.cfg.Wrap}
+	dialer := &peer.Dialer{Identity: peerIdentity{s.id}, TLS: s.cfg.TLS, Network: s.cfg.Network, Wrap: s.cfg.Wrap}
 	s.client = peer.NewClient(dialer)
 	s.registerMethods()
 	if s.cfg.InMemory {
@@ -140,7 +140,7 @@ func (s *Store) connect() (raft.Transport, error) {
 	}
 	ln, err := peer.Listen(peer.Options{
 		BindAddr: s.cfg.BindAddr, AdvertiseAddr: s.cfg.AdvertiseAddr,
-		Identity: peerIdentity{s.id}, TLS: s.cfg.TLS, Wrap: s.cfg.Wrap, Logger: s.log.Named("peer"),
+		Identity: peerIdentity{s.id}, TLS: s.cfg.TLS, Network: s.cfg.Network, Wrap: s.cfg.Wrap, Logger: s.log.Named("peer"),
 	}, s.server)
 	if err != nil {
 		return nil, err

@@ -17,11 +17,32 @@ const (
 	dialTimeout = 3 * time.Second
 )
 
+// Network provides listeners and connections. Tests have one in memory.
+type Network interface {
+	Listen(network, addr string) (net.Listener, error)
+	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+type systemNetwork struct{ net.Dialer }
+
+func (*systemNetwork) Listen(network, addr string) (net.Listener, error) {
+	return net.Listen(network, addr)
+}
+
+func orTCP(n Network) Network {
+	if n == nil {
+		return &systemNetwork{}
+	}
+	return n
+}
+
 // Dialer opens connections to other nodes and performs the handshake.
 type Dialer struct {
 	Identity Identity
 	// TLS is nil for plain text.
 	TLS *nodetls.Credentials
+	// Network is nil for TCP.
+	Network Network
 	// Wrap is for tests of network faults; nil for none.
 	Wrap WrapFunc
 }
@@ -85,8 +106,7 @@ func (d *Dialer) secure(ctx context.Context, addr string) (conn net.Conn, certif
 
 // connect returns a connection with a deadline for the handshakes.
 func (d *Dialer) connect(ctx context.Context, addr string) (net.Conn, error) {
-	var nd net.Dialer
-	conn, err := nd.DialContext(ctx, "tcp", addr)
+	conn, err := orTCP(d.Network).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to node at %s: %w", addr, err)
 	}

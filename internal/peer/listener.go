@@ -43,6 +43,8 @@ type Options struct {
 	Identity      Identity
 	// TLS is nil for plain text.
 	TLS *nodetls.Credentials
+	// Network is nil for TCP.
+	Network Network
 	// Wrap is for tests of network faults; nil for none.
 	Wrap   WrapFunc
 	Logger hclog.Logger
@@ -77,7 +79,7 @@ func Listen(opts Options, server *Server) (*Listener, error) {
 			return nil, err
 		}
 	}
-	ln, err := net.Listen("tcp", opts.BindAddr)
+	ln, err := orTCP(opts.Network).Listen("tcp", opts.BindAddr)
 	if err != nil {
 		return nil, fmt.Errorf("listening for other nodes on %s: %w", opts.BindAddr, err)
 	}

@@ -28,7 +28,8 @@ func (l *Listener) SameNodeAt(ctx context.Context, d *Dialer, addr string) bool 
 	l.mu.Lock()
 	l.asked[question] = false
 	l.mu.Unlock()
-	asker := Dialer{Identity: questioner{d.Identity, question}, TLS: d.TLS, Wrap: d.Wrap}
+	asker := *d
+	asker.Identity = questioner{d.Identity, question}
 	conn, _, err := asker.Dial(ctx, addr, KindRPC)
 	if err == nil {
 		_ = conn.Close()

@@ -1,0 +1,220 @@
+package bubble
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
+)
+
+// Network is a network in memory inside a bubble, and the real one outside.
+type Network struct{}
+
+// All bubbles share the addresses. A port is used by one bubble only.
+var (
+	listeners    sync.Map // by address
+	ports, conns atomic.Int64
+)
+
+// Conns returns the number of open ends of connections in all bubbles.
+func Conns() int { return int(conns.Load()) }
+
+func newAddr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 10000 + int(ports.Add(1)%50000)}
+}
+
+// Addr is testkit.Addr for Network.
+func Addr(t testing.TB) string {
+	t.Helper()
+	if !Inside() {
+		return testkit.Addr(t)
+	}
+	return newAddr().String()
+}
+
+// Listen is net.Listen, for an address from Addr or with port 0.
+func (Network) Listen(network, addr string) (net.Listener, error) {
+	if !Inside() {
+		return net.Listen(network, addr)
+	}
+	if strings.HasSuffix(addr, ":0") {
+		addr = newAddr().String()
+	}
+	l := &listener{addr: address(addr), conns: make(chan net.Conn), closed: make(chan struct{})}
+	if _, used := listeners.LoadOrStore(addr, l); used {
+		return nil, opError("listen", l.addr, syscall.EADDRINUSE)
+	}
+	return l, nil
+}
+
+// DialContext is the method of net.Dialer.
+func (Network) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	if !Inside() {
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	from, to := address("127.0.0.1:0"), address(addr)
+	if found, ok := listeners.Load(addr); ok {
+		l, up, down := found.(*listener), newStream(), newStream()
+		select {
+		case l.conns <- &conn{in: up, out: down, local: to, remote: from}:
+			conns.Add(2)
+			return &conn{in: down, out: up, local: from, remote: to}, nil
+		case <-ctx.Done():
+			return nil, opError("dial", to, ctx.Err())
+		case <-l.closed:
+		}
+	}
+	return nil, opError("dial", to, syscall.ECONNREFUSED)
+}
+
+func opError(op string, addr net.Addr, err error) error {
+	return &net.OpError{Op: op, Net: "tcp", Addr: addr, Err: err}
+}
+
+type address string
+
+func (address) Network() string  { return "tcp" }
+func (a address) String() string { return string(a) }
+
+type listener struct {
+	addr   address
+	conns  chan net.Conn
+	closed chan struct{}
+}
+
+func (l *listener) Addr() net.Addr { return l.addr }
+
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.closed:
+		return nil, opError("accept", l.addr, net.ErrClosed)
+	}
+}
+
+func (l *listener) Close() error {
+	if listeners.CompareAndDelete(l.addr.String(), l) {
+		close(l.closed)
+	}
+	return nil
+}
+
+// window is the number of unread bytes from which a write blocks. net.Pipe has no buffer: two ends
+// that write at the same time would block each other.
+const window = 256 << 10
+
+// stream is one direction of a connection.
+type stream struct {
+	changed        *sync.Cond
+	unread         bytes.Buffer
+	reader, writer end
+}
+
+type end struct {
+	closed   bool
+	deadline time.Time
+}
+
+func newStream() *stream { return &stream{changed: sync.NewCond(new(sync.Mutex))} }
+
+// update runs fn under the lock and wakes both ends.
+func (s *stream) update(fn func()) {
+	s.changed.L.Lock()
+	defer s.changed.L.Unlock()
+	fn()
+	s.changed.Broadcast()
+}
+
+// await blocks one end until it is ready, closed or past its deadline. The lock is held.
+func (s *stream) await(e *end, ready func() bool) error {
+	for {
+		switch {
+		case e.closed:
+			return net.ErrClosed
+		case !e.deadline.IsZero() && time.Until(e.deadline) <= 0:
+			return os.ErrDeadlineExceeded
+		case ready():
+			return nil
+		case e.deadline.IsZero():
+			s.changed.Wait()
+		default:
+			timer := time.AfterFunc(time.Until(e.deadline), func() { s.update(func() {}) })
+			s.changed.Wait()
+			timer.Stop()
+		}
+	}
+}
+
+type conn struct {
+	in, out       *stream
+	local, remote address
+}
+
+func (c *conn) LocalAddr() net.Addr  { return c.local }
+func (c *conn) RemoteAddr() net.Addr { return c.remote }
+
+func (c *conn) Read(b []byte) (n int, err error) {
+	s := c.in
+	s.update(func() {
+		switch err = s.await(&s.reader, func() bool { return s.unread.Len() > 0 || s.writer.closed }); {
+		case err != nil:
+			err = opError("read", c.remote, err)
+		case s.unread.Len() == 0:
+			err = io.EOF
+		default:
+			n, err = s.unread.Read(b)
+		}
+	})
+	return n, err
+}
+
+func (c *conn) Write(b []byte) (n int, err error) {
+	s := c.out
+	s.update(func() {
+		switch err = s.await(&s.writer, func() bool { return s.unread.Len() < window || s.reader.closed }); {
+		case err != nil:
+			err = opError("write", c.remote, err)
+		case s.reader.closed:
+			err = opError("write", c.remote, syscall.EPIPE)
+		default:
+			n, err = s.unread.Write(b)
+		}
+	})
+	return n, err
+}
+
+func (c *conn) Close() error {
+	c.in.update(func() {
+		if !c.in.reader.closed {
+			conns.Add(-1)
+		}
+		c.in.reader.closed = true
+	})
+	c.out.update(func() { c.out.writer.closed = true })
+	return nil
+}
+
+func (c *conn) SetDeadline(t time.Time) error {
+	_ = c.SetReadDeadline(t)
+	return c.SetWriteDeadline(t)
+}
+
+func (c *conn) SetReadDeadline(t time.Time) error {
+	c.in.update(func() { c.in.reader.deadline = t })
+	return nil
+}
+
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	c.out.update(func() { c.out.writer.deadline = t })
+	return nil
+}
