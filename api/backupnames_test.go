@@ -292,7 +292,7 @@ func damageFiles(t *testing.T, s *apitest.Server) {
 		files[name] = b
 	}
 	same := unchanged(t, s)
-	codes := []string{"backup_corrupt", "not_a_backup", "backup_too_new", "backup_key"}
+	codes := []string{"backup_corrupt", "not_a_backup", "backup_too_new", "backup_too_old", "backup_key"}
 	refused := func(what, name string, damaged []byte) {
 		t.Helper()
 		if err := os.WriteFile("backups/bad.snap", damaged, 0o600); err != nil {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/fsm/command"
 )
 
 func TestServiceChecks(t *testing.T) {
@@ -127,7 +126,6 @@ func TestBadChecks(t *testing.T) {
 
 func TestPassiveChecks(t *testing.T) {
 	s, l := apitest.StartLocal(t)
-	l.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
 	web := `{"address":"h","port":1,"checks":[{"passive":true,"status":"passing"}]}`
 	s.PutJSON("/services/web", web).Want(200)
 	s.PutJSON("/services/web", `{"address":"h","port":1,"checks":[{"passive":false}]}`).Want(400, "bad_request")

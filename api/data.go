@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/acl"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -415,6 +416,8 @@ func dataFailure(err error) error {
 		return refuse(http.StatusBadRequest, "not_a_backup")
 	case errors.Is(err, snapshot.ErrTooNew):
 		return refuse(http.StatusBadRequest, "backup_too_new")
+	case errors.Is(err, logformat.ErrTooOld):
+		return refuse(http.StatusBadRequest, "backup_too_old")
 	case errors.Is(err, encryption.ErrNoKey), errors.Is(err, encryption.ErrWrongKey):
 		return refuse(http.StatusBadRequest, "backup_key")
 	case errors.Is(err, snapshot.ErrCorrupt), errors.Is(err, encryption.ErrDamaged):

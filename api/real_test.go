@@ -11,7 +11,6 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/cluster/clustertest"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -157,10 +156,6 @@ func TestRealClusterWithoutQuorum(t *testing.T) {
 // forwards the request.
 func TestAnswersCountForTheClient(t *testing.T) {
 	c, servers := startCluster(t, 2)
-	raise := &command.FormatRaise{Format: command.Format2}
-	if _, err := c.Leader().Store.Apply(t.Context(), command.Type_TYPE_FORMAT_RAISE, raise, ""); err != nil {
-		t.Fatal(err)
-	}
 	for i, s := range servers {
 		last := s.Put(fmt.Sprint("/kv/", i), "v", "Idempotency-Key", fmt.Sprint("key-", i)).Want(200).Uint("modify_index")
 		view, _, err := c.Nodes[i].Store.View(t.Context(), raftstore.ReadOptions{MinIndex: last})

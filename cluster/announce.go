@@ -58,7 +58,7 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 	if rec != nil && rec.RaftAddress == m.cfg.RaftAddr && rec.ApiAddress == m.cfg.APIAddr && rec.Incarnation == m.store.Incarnation() {
 		return true
 	}
-	resp, err := m.Join(ctx, m.announcement(true, m.cfg.NewestFormat))
+	resp, err := m.Join(ctx, m.announcement(true))
 	if err == nil && !resp.Removed {
 		m.log.Info("announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
 	}
@@ -80,7 +80,7 @@ func (m *Manager) announceOverHTTP(ctx context.Context) {
 		}
 		jctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
 		var resp JoinResponse
-		err := m.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true, s.status.NewestFormat), &resp)
+		err := m.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true), &resp)
 		cancel()
 		m.handleAnswer(ctx, resp, err)
 		if err == nil || m.store.Removed() {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // Config describes this node and how it finds its cluster.
@@ -28,7 +28,7 @@ type Config struct {
 	// a scheme; else http://.
 	Secure  bool
 	Version string
-	// NewestFormat is the newest format of the log that this node announces; 0 = command.NewestFormat.
+	// NewestFormat is the newest format of the log that this node announces; 0 = logformat.Newest.
 	// Tests of mixed versions set it.
 	NewestFormat uint32
 	// TLS says whether nodes prove to each other who they are. Then what they agree on goes over the port
@@ -50,7 +50,7 @@ func (c Config) withDefaults(store identity) Config {
 		c.NodeID = store.NodeID()
 	}
 	if c.NewestFormat == 0 {
-		c.NewestFormat = command.NewestFormat
+		c.NewestFormat = logformat.Newest
 	}
 	if c.Clock == nil {
 		c.Clock = time.Now

@@ -8,19 +8,19 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore"
 )
 
 // knownFormats has the newest format of the log that each member reads, by node id, from its last answer
-// since this node leads. A member without an entry counts as one of the first version, which does not
-// report a format.
+// since this node leads. A member without an entry keeps the format from rising.
 type knownFormats map[string]uint32
 
-func (k knownFormats) of(id string) uint32 { return max(k[id], command.Format1) }
+func (k knownFormats) of(id string) uint32 { return max(k[id], logformat.First) }
 
 // lowest returns the newest format that all servers read, and a server that reads no newer one.
 func (k knownFormats) lowest(servers []raftstore.Server) (format uint32, who string) {
-	format = command.NewestFormat
+	format = logformat.Newest
 	for _, s := range servers {
 		if f := k.of(s.ID); f < format {
 			format, who = f, s.ID
@@ -32,7 +32,7 @@ func (k knownFormats) lowest(servers []raftstore.Server) (format uint32, who str
 // checkFormat refuses a node that cannot read the log's format. A request of an operator has no format
 // and is not checked.
 func (m *Manager) checkFormat(req JoinRequest) error {
-	reads, format := max(req.Format, command.Format1), m.store.Format()
+	reads, format := req.Format, m.store.Format()
 	if req.Incarnation == "" || reads >= format {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (m *Manager) checkFormat(req JoinRequest) error {
 
 // raiseFormat raises the format of the log to the newest one that every member reads.
 func (m *Manager) raiseFormat(ctx context.Context, known knownFormats) error {
-	if m.store.Format() >= command.NewestFormat {
+	if m.store.Format() >= logformat.Newest {
 		return nil
 	}
 	servers, err := m.store.Servers()
@@ -60,7 +60,7 @@ func (m *Manager) raiseFormat(ctx context.Context, known knownFormats) error {
 	format, who := known.lowest(servers)
 	if who != "" {
 		m.notices.log(hclog.Info, "format", "the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",
-			"node", who, "reads", format, "newest", command.NewestFormat)
+			"node", who, "reads", format, "newest", logformat.Newest)
 	}
 	if format <= m.store.Format() {
 		return nil

@@ -93,7 +93,7 @@ func (m *Manager) joinThrough(ctx context.Context, s foundNode) (JoinResponse, e
 	ctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
 	defer cancel()
 	var resp JoinResponse
-	if err := m.askOutside(ctx, s, "/cluster/join", methodEnter, m.announcement(false, s.status.NewestFormat), &resp); err != nil {
+	if err := m.askOutside(ctx, s, "/cluster/join", methodEnter, m.announcement(false), &resp); err != nil {
 		return resp, err
 	}
 	if resp.ClusterID == "" {

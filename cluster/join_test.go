@@ -10,7 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -209,7 +209,7 @@ func TestAJoinerThatNeedsASnapshot(t *testing.T) {
 func TestACopyDoesNotReplaceAMember(t *testing.T) {
 	c := clustertest.Started(t, clustertest.Options{})
 	for _, n := range c.Nodes {
-		req := cluster.JoinRequest{NodeID: n.ID(), Address: "127.0.0.1:1", APIAddress: "127.0.0.1:2", Incarnation: n.Store.Incarnation(), Rejoin: true, Format: command.NewestFormat}
+		req := cluster.JoinRequest{NodeID: n.ID(), Address: "127.0.0.1:1", APIAddress: "127.0.0.1:2", Incarnation: n.Store.Incarnation(), Rejoin: true, Format: logformat.Newest}
 		if _, err := c.Nodes[0].Manager.Join(soon(t), req); !errors.Is(err, cluster.ErrMemberExists) || !strings.Contains(err.Error(), n.Raft) {
 			t.Errorf("a copy of %s joined: %v", n.ID(), err)
 		}

@@ -56,17 +56,12 @@ func (m *Manager) removedError() error {
 		m.store.ClusterID(), m.cfg.DataDir, raftstore.ErrRemoved)
 }
 
-// announcement returns this node's own join request. theirs is the newest format that the receiver has
-// reported; a receiver without one is of a version that refuses the field.
-func (m *Manager) announcement(rejoin bool, theirs uint32) JoinRequest {
-	r := JoinRequest{
+// announcement returns this node's own join request.
+func (m *Manager) announcement(rejoin bool) JoinRequest {
+	return JoinRequest{
 		NodeID: m.cfg.NodeID, Address: m.cfg.RaftAddr, APIAddress: m.cfg.APIAddr,
-		ClusterID: m.store.ClusterID(), Rejoin: rejoin, Incarnation: m.store.Incarnation(),
+		ClusterID: m.store.ClusterID(), Rejoin: rejoin, Incarnation: m.store.Incarnation(), Format: m.cfg.NewestFormat,
 	}
-	if theirs > 0 {
-		r.Format = m.cfg.NewestFormat
-	}
-	return r
 }
 
 // initialMember returns one of the initial members of the cluster, or nil. A member record, if there is

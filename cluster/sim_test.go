@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -40,7 +41,7 @@ func (s *simStore) State() string                        { return "follower" }
 func (s *simStore) Term() uint64                         { return 0 }
 func (s *simStore) CommitIndex() uint64                  { return 0 }
 func (s *simStore) AppliedIndex() uint64                 { return 0 }
-func (s *simStore) Format() uint32                       { return 1 }
+func (s *simStore) Format() uint32                       { return logformat.First }
 func (s *simStore) Servers() ([]raftstore.Server, error) { return nil, errors.New("not here") }
 
 func (s *simStore) ClusterID() string { s.mu.Lock(); defer s.mu.Unlock(); return s.clusterID }

@@ -53,7 +53,7 @@ func mustAllow(t *testing.T, m *Machine, now time.Duration, secret, key string, 
 
 // A request that waits for an index asks for the tokens as soon as it is woken.
 func TestTheTokensAreNotOlderThanThePublishedIndex(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	const all = 300
 	base := m.DB.Published() // every entry from here on makes a policy
 	checked := make(chan error)
@@ -77,7 +77,7 @@ func TestTheTokensAreNotOlderThanThePublishedIndex(t *testing.T) {
 
 // Permissions follow each change at once, and a change wakes who waits for it.
 func TestPermissionsFollowPoliciesAndTokens(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	_, before := m.ACL()
 	mustCode(t, access(m, 1, policyOf("app", `{"keys":{"app/":"write"}}`)), command.Result_OK, "")
 	select {
@@ -114,7 +114,7 @@ func TestPermissionsFollowPoliciesAndTokens(t *testing.T) {
 
 // An expired token is refused before a tick removes it.
 func TestTokensExpire(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	access(m, time.Second, tokenOf("short", time.Minute, acl.Management))
 	access(m, time.Second, tokenOf("long", 0, acl.Management))
 	mustAllow(t, m, time.Minute, "short", "k", acl.Write, true)
@@ -131,7 +131,7 @@ func TestTokensExpire(t *testing.T) {
 }
 
 func TestTheFirstTokenIsCreatedOnce(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	first := func(id string) *command.Acl {
 		c := tokenOf(id, 0)
 		c.Step = command.Acl_BOOTSTRAP
@@ -167,7 +167,7 @@ func applyAll(m *Machine, n int, c func(i int) *command.Acl) []*command.Result {
 }
 
 func TestLimitsOfPoliciesAndTokens(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	policies := applyAll(m, command.MaxPolicies+1, func(i int) *command.Acl { return policyOf(fmt.Sprint(i), "{}") })
 	tokens := applyAll(m, command.MaxTokens+1, func(i int) *command.Acl { return tokenOf(fmt.Sprint(i), 0) })
 	for i, last := range []*command.Result{policies[command.MaxPolicies], tokens[command.MaxTokens]} {
@@ -212,14 +212,14 @@ func mustBeSound(t *testing.T, file []byte) {
 // A restore keeps the policies and tokens of the cluster, so that it gives nobody rights. With
 // with_acl they are the backup's.
 func TestRestoreAndTokens(t *testing.T) {
-	from := newest(t)
+	from := New(t)
 	access(from, time.Hour, policyOf("backup", `{"keys":{"":"read"}}`))
 	access(from, time.Hour, tokenOf("in-the-backup", time.Hour, "backup"))
 	from.Txn(Set("k", "v"))
 	from.Tick(90 * time.Minute) // nothing is due there until then
 	file := backupOf(t, from)
 	for _, withACL := range []bool{false, true} {
-		m := newest(t)
+		m := New(t)
 		access(m, time.Minute, policyOf("cluster", `{"keys":{"":"read"}}`))
 		access(m, time.Minute, tokenOf("short", 2*time.Hour, "cluster"))
 		access(m, time.Minute, tokenOf("expired", time.Minute, "cluster")) // before the backup's time
@@ -255,7 +255,7 @@ func TestRestoreAndTokens(t *testing.T) {
 // A follower that gets a snapshot has the leader's tokens, and a replay of old entries never brings
 // back a deleted one.
 func TestTokensInSnapshotsAndReplays(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	access(m, 1, tokenOf("kept", 0, acl.ReadOnly))
 	access(m, 1, tokenOf("deleted", 0, acl.ReadOnly))
 	access(m, 1, &command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "deleted"})
@@ -278,7 +278,7 @@ func TestTokensInSnapshotsAndReplays(t *testing.T) {
 
 // Watchers of all keys see keys only.
 func TestTokensAreNotWatched(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	sub, err := m.Subscribe(fsm.Filter{}, m.DB.Published())
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// The queue of stored answers from format 2 of the log on. An answer is kept for
+// The queue of stored answers. An answer is kept for
 // command.AnswerTime of cluster time, whatever other clients do. The window is bounded
 // because new keys are refused when it is full: the answers of one client may take as much
 // as is still free. So one client alone gets half of the window, two get a third each, and
@@ -137,9 +137,6 @@ func expireAnswers(tx *entryTx, due mvcc.Due, now int64) (cost int, err error) {
 
 // returnShare subtracts a removed answer from its client's share.
 func returnShare(tx *entryTx, oldest *record.IdempotencyQueue) error {
-	if oldest.Deadline == 0 {
-		return nil // an answer of format 1 is in no share
-	}
 	stored := keys.IdempotencyShareKey(oldest.Client)
 	share := new(record.IdempotencyShare)
 	if _, err := tx.read(stored, share); err != nil {

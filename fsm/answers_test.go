@@ -14,14 +14,6 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// newFormat2 returns a machine whose log has format 2 from index 2 on.
-func newFormat2(t *testing.T) *Machine {
-	t.Helper()
-	m := New(t)
-	raise(m)
-	return m
-}
-
 func from(client string, at time.Duration, c Command) Command {
 	c.Client, c.Stamp = client, int64(at)
 	return c
@@ -42,7 +34,7 @@ func largeAnswer(m *Machine) []*command.Op {
 // The keys of one client cannot evict another's answers: when its share is full, new keys are refused
 // until its answers are 10 minutes old.
 func TestAnswersStayWhateverOthersDo(t *testing.T) {
-	m := newFormat2(t)
+	m := New(t)
 	gets := largeAnswer(m)
 	paid := from("shop", time.Minute, once("payment", Set("order", "paid")))
 	first := m.Do(paid)
@@ -81,17 +73,12 @@ func TestAnswersStayWhateverOthersDo(t *testing.T) {
 	}
 }
 
-// Answers of format 1 stay valid after the upgrade to format 2, and are removed in the end.
-func TestAnswersOfFormat1StayAfterTheUpgrade(t *testing.T) {
+func TestExpiredAnswersLeaveNoRecords(t *testing.T) {
 	m := New(t)
-	m.Txn(Set("k", "1"))
-	first := m.Do(once("old", Get("k")))
-	raise(m)
-	m.Txn(Set("k", "2"))
-	equal(t, m.Do(once("old", Get("k"))), first)
-	m.Do(from("c", time.Hour, once("new", Get("k"))))
+	c := from("c", time.Hour, once("i", Set("k", "v")))
+	first := m.Do(c)
 	m.Tick(time.Hour + command.AnswerTime - 1)
-	equal(t, m.Do(once("old", Get("k"))), first)
+	equal(t, m.Do(c), first)
 	m.Tick(time.Hour + command.AnswerTime)
 	if w := window(t, m); w.Count != 0 || w.Bytes != 0 || w.Due != 0 {
 		t.Errorf("window %v", w)
@@ -111,7 +98,7 @@ func TestAnswersOfFormat1StayAfterTheUpgrade(t *testing.T) {
 
 // Answers are stored without values, which would fill the window within seconds.
 func TestAnswersAreKeptWithoutValues(t *testing.T) {
-	m := newFormat2(t)
+	m := New(t)
 	m.Txn(Set("k", strings.Repeat("x", keys.MaxValueLen)))
 	c := once("i", Get("k"), Get("none"))
 	first := m.Do(c)
@@ -129,7 +116,7 @@ func TestAnswersAreKeptWithoutValues(t *testing.T) {
 // One tick removes a bounded number of answers, however many are due.
 func TestATickForgetsABoundedNumberOfAnswers(t *testing.T) {
 	const n = 2*command.MaxExpiriesPerTick + 10
-	m := newFormat2(t)
+	m := New(t)
 	for i := range n {
 		m.Entry(from("c", time.Second, once(fmt.Sprint(i), Get("k"))))
 	}

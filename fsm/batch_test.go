@@ -29,7 +29,7 @@ func viewOf(t *testing.T, m *Machine) registry.View {
 }
 
 func TestABatchIsOneEntry(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	web := &command.ServiceSet{Name: "web", Id: "a:1", Node: "db 1", Checks: []*command.Check{{Id: "service:a:1", Kind: command.Check_PASSIVE}}}
 	res := batch(m, &command.Batch{Parts: []*command.Part{
 		{NodeSet: &command.NodeSet{Id: "db 1", Name: "db 1", Address: "10.0.0.1"}},
@@ -47,7 +47,7 @@ func TestABatchIsOneEntry(t *testing.T) {
 }
 
 func TestARefusedBatchChangesNothing(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	created := m.At(1, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "a"}).Index
 	before, digest := m.DB.Published(), m.MustDigest(m.DB.Published())
 	set := &command.Part{ServiceSet: &command.ServiceSet{Name: "web", Id: "b"}}
@@ -79,7 +79,7 @@ func TestARefusedBatchChangesNothing(t *testing.T) {
 }
 
 func TestTheNewestUserEventsAreKept(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	const more = 10
 	for i := range command.MaxUserEvents + more {
 		m.At(1, command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: fmt.Sprint(i), Name: "deploy"})
@@ -92,7 +92,7 @@ func TestTheNewestUserEventsAreKept(t *testing.T) {
 
 // A put of /v1 that writes what is there wakes no reader.
 func TestTheSameValueIsNoChange(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	session(m, 1, &command.SessionCreate{Id: "s"})
 	put := func(kind command.Op_Kind, value, holder string) *command.OpResult {
 		t.Helper()
@@ -119,7 +119,7 @@ func TestTheSameValueIsNoChange(t *testing.T) {
 }
 
 func TestNodesAndSessionsWakeReaders(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	at := m.DB.Published()
 	m.At(1, command.Type_TYPE_NODE_SET, &command.NodeSet{Id: "n", Name: "n"})
 	session(m, 1, &command.SessionCreate{Id: "s"})

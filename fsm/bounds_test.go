@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // largestService returns an instance with as many checks and bytes as one may have.
@@ -96,7 +97,7 @@ var heavy = map[command.Type][]struct {
 	command.Type_TYPE_CLUSTER_INIT:  {{m: &command.ClusterInit{ClusterId: strings.Repeat("c", command.MaxNodeIDLen)}}},
 	command.Type_TYPE_MEMBER_SET:    {{m: &command.MemberSet{Id: "n", RaftAddress: strings.Repeat("a", command.MaxAddressLen)}}},
 	command.Type_TYPE_MEMBER_REMOVE: {{m: &command.MemberRemove{Id: "n"}}},
-	command.Type_TYPE_FORMAT_RAISE:  {{m: &command.FormatRaise{Format: command.NewestFormat}}},
+	command.Type_TYPE_FORMAT_RAISE:  {{m: &command.FormatRaise{Format: logformat.Newest}}},
 	command.Type_TYPE_BACKUP_MARK:   {{m: &command.BackupMark{Index: 1, Done: true}}},
 	command.Type_TYPE_ACL: {
 		{m: largestPolicy("p")},
@@ -147,7 +148,7 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 		}
 		for i, c := range heavy[ct] {
 			t.Run(fmt.Sprint(ct, i), func(t *testing.T) {
-				m := newest(t)
+				m := New(t)
 				if c.before != nil {
 					c.before(m)
 				}

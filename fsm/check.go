@@ -51,15 +51,9 @@ func sameCheck(a, b *record.Check) bool {
 }
 
 // previous returns the check that c replaces and whose state c keeps: one with the same kind and
-// target. It returns nil if there is none. In format 1 the complete definition must be the same.
-func previous(tx *entryTx, old []*record.Check, c *record.Check) *record.Check {
+// target. It returns nil if there is none.
+func previous(old []*record.Check, c *record.Check) *record.Check {
 	have, found := findCheck(old, c.Id)
-	if tx.format() < command.Format2 {
-		if found && sameCheck(have, c) {
-			return have
-		}
-		return nil
-	}
 	if found && have.Kind == c.Kind && have.Target == c.Target {
 		return have
 	}
@@ -130,7 +124,7 @@ func applyCheckSet(tx *entryTx, m *command.CheckSet) (*command.Result, error) {
 		res.CreateIndex = have.CreateIndex
 		return res, nil
 	}
-	if was := previous(tx, []*record.Check{have}, c); found && was != nil {
+	if was := previous([]*record.Check{have}, c); found && was != nil {
 		err = continueCheck(tx, key, was, c)
 	} else {
 		err = startCheck(tx, key, c)
@@ -211,7 +205,7 @@ func updateCheck(tx *entryTx, subject []byte, c *record.Check, m *command.CheckU
 	if err := tx.lease(subject, c.Ttl); err != nil {
 		return nil, false, err
 	}
-	if tx.format() >= command.Format2 && c.Status == uint32(m.Status) && c.Output != m.Output {
+	if c.Status == uint32(m.Status) && c.Output != m.Output {
 		return res, false, tx.SetOutput(subject, &m.Output)
 	}
 	return res, setStatus(tx, c, uint32(m.Status), m.Output), tx.SetOutput(subject, nil)

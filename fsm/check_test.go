@@ -39,7 +39,7 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 		{name: "another TTL check", was: ttl, edit: func(c *command.Check) { c.Id = "other" }, anew: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := newest(t)
+			m := New(t)
 			web := &command.ServiceSet{Name: "web", Id: "a", Checks: []*command.Check{c.was}}
 			created := setService(m, 0, web).Index
 			m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "a", Id: c.was.Id, Status: command.Check_PASSING, Output: "fine"})
@@ -73,7 +73,7 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 
 // Registrations and results that change nothing wake no watcher; the newest output can be read.
 func TestWhatChangesNoStatusWakesNoWatcher(t *testing.T) {
-	m := newest(t)
+	m := New(t)
 	check := &command.Check{Id: "ttl", Kind: command.Check_TTL, Ttl: int64(10 * time.Second), Status: command.Check_PASSING}
 	web := &command.ServiceSet{Name: "web", Id: "a", Ttl: int64(time.Minute), Checks: []*command.Check{check}}
 	setService(m, 0, web)

@@ -20,11 +20,11 @@ import (
 // nothing but its key.
 type entryTx struct {
 	*mvcc.Tx
-	stamp   int64
-	time    *record.Time // as this entry sees it; nil = not read yet
-	formats *formats
-	work    work
-	access  bool // it may have changed policies or tokens
+	stamp  int64
+	time   *record.Time // as this entry sees it; nil = not read yet
+	work   work
+	access bool   // it may have changed policies or tokens
+	raised uint32 // the format to which it has raised the log; 0 = none
 }
 
 // work is what an entry does that its own size does not bound.
@@ -41,23 +41,18 @@ func (w *work) add(records, bytes int) { w.records, w.bytes = w.records+records,
 // spent reports whether an entry that ends records has reached its bound and leaves
 // the rest to the next entry.
 func (tx *entryTx) spent() bool {
-	return tx.format() >= command.Format2 && (tx.work.records >= command.MaxExpiriesPerTick || tx.work.bytes >= command.MaxStoredBytes)
+	return tx.work.records >= command.MaxExpiriesPerTick || tx.work.bytes >= command.MaxStoredBytes
 }
 
 // excessive reports whether a transaction has compared or rewritten more bytes
 // than it may.
 func (tx *entryTx) excessive() bool {
-	return tx.work.bytes > command.MaxStoredBytes && tx.format() >= command.Format2
+	return tx.work.bytes > command.MaxStoredBytes
 }
 
-func (tx *entryTx) begin(t *mvcc.Tx, stamp int64, f *formats) {
-	*tx = entryTx{Tx: t, stamp: stamp, formats: f}
+func (tx *entryTx) begin(t *mvcc.Tx, stamp int64) {
+	*tx = entryTx{Tx: t, stamp: stamp}
 }
-
-// format returns the format of the log at this entry. A change of what an entry does
-// or answers must depend on it, because replicas of an earlier version apply the same
-// entries.
-func (tx *entryTx) format() uint32 { return tx.formats.at(tx.Index()) }
 
 // Rollback undoes what the entry wrote.
 func (tx *entryTx) Rollback() {

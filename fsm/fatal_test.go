@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -72,7 +73,7 @@ func TestAnEntryThatCannotBeAppliedEndsTheProcess(t *testing.T) {
 		"not a tick's":   append(raw(command.Type_TYPE_TICK, &command.Tick{}), protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1)...),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := command.CheckEntry(data, command.NewestFormat); err == nil {
+			if err := command.CheckEntry(data, logformat.Newest); err == nil {
 				t.Error("the leader would propose it")
 			}
 			good := MustEncode(t, Command{Type: command.Type_TYPE_TXN, Message: txn(Set("a", "b"))})

@@ -42,7 +42,7 @@ type FSM struct {
 	// up to it have no effect; skipped is the newest of these that was seen.
 	restoreIndex, skipped atomic.Uint64
 
-	formats   formats
+	format    atomic.Uint32
 	clock     clock
 	deadlines deadlines
 	acl       aclState
@@ -94,7 +94,7 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	if err := f.loadRestoreIndex(); err != nil {
 		return nil, err
 	}
-	if err := f.formats.load(db); err != nil {
+	if err := f.loadFormat(); err != nil {
 		return nil, err
 	}
 	if err := f.acl.load(); err != nil {
@@ -202,13 +202,16 @@ func (f *FSM) applySome(logs []*raft.Log, answers []any) (r run, err error) {
 			return r, fmt.Errorf("entry %d: %w", l.Index, err)
 		}
 		r.newest = max(r.newest, stamp)
-		tx.begin(update.At(l.Index), stamp, &f.formats)
+		tx.begin(update.At(l.Index), stamp)
 		res, err := f.table.applyEntry(tx, l.Data)
 		if err != nil {
 			return r, fmt.Errorf("entry %d: %w", l.Index, err)
 		}
 		answers[i] = res
 		r.commands++
+		if tx.raised > f.Format() {
+			f.format.Store(tx.raised)
+		}
 		if tx.access && access == 0 {
 			access = l.Index
 		}

@@ -17,12 +17,10 @@ import (
 // that a client may retry after a leader change, a restart or a restore:
 //
 //	sys:idem:<key>        request hash, encoded Result, index
-//	sys:idem-queue:<seq>  key, size, and from format 2 on until when; seq is dense, oldest first
+//	sys:idem-queue:<seq>  key, size, deadline; seq is dense, oldest first
 //	sys:idem-window       count, bytes, first seq
 //
-// Which answers are stored and removed depends on the log alone. In format 1 the oldest answers
-// are removed as soon as the window exceeds command.IdempotencyMaxAnswers or
-// command.IdempotencyMaxBytes; answers.go has the rule of format 2.
+// Which answers are stored and removed depends on the log alone. answers.go has the rule.
 
 // applyWithKey applies an entry that has an idempotency key, or returns the answer
 // of the first entry with that key. Refusals (CAS_CONFLICT) are stored as well:
@@ -37,14 +35,7 @@ func applyWithKey(tx *entryTx, key string, e command.Entry, h handler) (*command
 	if found {
 		return rememberedResult(tx, b, hash[:])
 	}
-	if tx.format() >= command.Format2 {
-		return applyWithinShare(tx, e, hash[:], h)
-	}
-	res, err := h(tx, e.Payload)
-	if err != nil {
-		return nil, err
-	}
-	return res, remember(tx, key, hash[:], res)
+	return applyWithinShare(tx, e, hash[:], h)
 }
 
 // requestHash identifies a request by its type and payload, without the node that a
@@ -95,34 +86,6 @@ func rememberedResult(tx *entryTx, stored, hash []byte) (*command.Result, error)
 		return nil, fmt.Errorf("decoding remembered result: %w", err)
 	}
 	return res, nil
-}
-
-// remember stores an answer and removes the oldest ones beyond the bounds of format
-// 1.
-func remember(tx *entryTx, key string, hash []byte, res *command.Result) error {
-	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(res)
-	if err != nil {
-		return fmt.Errorf("encoding result: %w", err)
-	}
-	window, err := readWindow(tx)
-	if err != nil {
-		return err
-	}
-	err = enqueueAnswer(tx, window, &record.Idempotency{RequestHash: hash, Result: encoded, Index: tx.Index()},
-		&record.IdempotencyQueue{Key: key, Bytes: uint64(len(key) + len(encoded))})
-	if err != nil {
-		return err
-	}
-	for window.Count > command.IdempotencyMaxAnswers || window.Bytes > command.IdempotencyMaxBytes {
-		oldest, err := readOldest(tx, window)
-		if err != nil {
-			return err
-		}
-		if err := forgetOldest(tx, window, oldest); err != nil {
-			return err
-		}
-	}
-	return setRecord(tx, keys.IdempotencyWindowKey(), window)
 }
 
 // enqueueAnswer stores an answer and its entry in the queue. The caller stores the window.

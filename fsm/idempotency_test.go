@@ -2,7 +2,6 @@ package fsm_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -88,44 +87,6 @@ func countStored(t *testing.T, view *mvcc.View, prefix string) (n int) {
 		t.Fatal(err)
 	}
 	return n
-}
-
-func TestTheWindowIsBoundedByCount(t *testing.T) {
-	const over = 10
-	m := New(t)
-	for i := range command.IdempotencyMaxAnswers + over {
-		m.Entry(once(fmt.Sprint(i), Get("k")))
-	}
-	m.ApplyIn(m.Log, func() int { return 512 })
-	w := window(t, m)
-	if w.Count != command.IdempotencyMaxAnswers || w.First != over {
-		t.Errorf("window %v", w)
-	}
-	forgotten := m.Do(once(fmt.Sprint(over-1), Get("k")))
-	if forgotten.Index != uint64(len(m.Log)) {
-		t.Errorf("the oldest answer was not forgotten: index %d", forgotten.Index)
-	}
-	kept := m.Do(once(fmt.Sprint(over+1), Get("k")))
-	if kept.Index != over+2 {
-		t.Errorf("an answer within the window was forgotten: index %d", kept.Index)
-	}
-}
-
-func TestTheWindowIsBoundedByBytes(t *testing.T) {
-	m := New(t)
-	size := keys.MaxValueLen
-	m.Txn(Set("k", strings.Repeat("x", size)))
-	n := command.IdempotencyMaxBytes/size + 10
-	for i := range n {
-		m.Do(once(fmt.Sprint(i), Get("k")))
-	}
-	w := window(t, m)
-	if w.Bytes > command.IdempotencyMaxBytes || w.Bytes < command.IdempotencyMaxBytes-uint64(size)-1024 {
-		t.Errorf("window %v", w)
-	}
-	if w.First+w.Count != uint64(n) {
-		t.Errorf("window %v ends elsewhere than at %d", w, n)
-	}
 }
 
 // A client that got no answer tries again on another node, which puts its own id into the command. It is

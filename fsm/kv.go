@@ -163,40 +163,9 @@ func kvForget(tx *entryTx, stored []byte, deadline int64, session string) error 
 // kvDeletePrefix removes every key that starts with the operation's key. There may be any
 // number, so it neither counts them nor updates the counts of their sessions (see recountHeld).
 func kvDeletePrefix(tx *entryTx, op *command.Op, out *command.OpResult) error {
-	if tx.format() < command.Format2 {
-		return kvDeleteEach(tx, op, out)
-	}
 	if err := tx.DeleteRange(op.Key); err != nil {
 		return fmt.Errorf("deleting %q: %w", op.Key, err)
 	}
 	out.Uncounted = true
-	return nil
-}
-
-// kvDeleteEach is kvDeletePrefix of format 1, which deletes one key after the
-// other.
-func kvDeleteEach(tx *entryTx, op *command.Op, out *command.OpResult) error {
-	type bound struct {
-		stored   []byte
-		deadline int64
-		session  string
-	}
-	var bounds []bound
-	n, err := tx.DeletePrefix(keys.KVKey(op.Key), func(stored, value []byte) error {
-		deadline, session, err := keys.KVBounds(value)
-		if err == nil && (deadline != 0 || session != "") {
-			bounds = append(bounds, bound{bytes.Clone(stored), deadline, session})
-		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("deleting %q: %w", op.Key, err)
-	}
-	for _, b := range bounds {
-		if err := kvForget(tx, b.stored, b.deadline, b.session); err != nil {
-			return err
-		}
-	}
-	out.Deleted = n
 	return nil
 }

@@ -46,21 +46,10 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 		if err := hold(tx, ses, op.Key); err != nil {
 			return nil, err
 		}
-		countLock(tx, kv)
+		kv.LockCount++
 		kv.Session, kv.LockIndex = op.Session, tx.Index()
 	}
 	return nil, kvPut(tx, stored, kv, op, out)
-}
-
-// countLock counts an acquisition. Those before format 4 count as one.
-func countLock(tx *entryTx, kv *record.KV) {
-	if tx.format() < command.Format4 {
-		return
-	}
-	if kv.LockCount == 0 && kv.LockIndex != 0 {
-		kv.LockCount = 1
-	}
-	kv.LockCount++
 }
 
 // checkAcquire returns a refusal if a session cannot become the holder of a
@@ -82,7 +71,7 @@ func checkAcquire(tx *entryTx, key []byte, kv *record.KV, ses *record.Session) (
 			return &command.Result{Code: command.Result_LOCK_DELAY, Wait: delay.Deadline - now}, nil
 		}
 	}
-	if ses.Held >= command.MaxSessionKeys && tx.format() >= command.Format2 {
+	if ses.Held >= command.MaxSessionKeys {
 		if err := recountHeld(tx, ses); err != nil {
 			return nil, err
 		}

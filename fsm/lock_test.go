@@ -193,12 +193,12 @@ func TestSessionKeys(t *testing.T) {
 	if res := m.Txn(acquire("one more", "a")); res.Code != command.Result_OK {
 		t.Fatalf("%v", res)
 	}
-	// A tick does not stop in the middle of a session, but after it.
+	// The session takes several ticks, and the next one waits for it.
 	session(m, 1, &command.SessionCreate{Id: "b", Ttl: int64(time.Second)})
-	if res := m.At(time.Minute, command.Type_TYPE_TICK, &command.Tick{}); res.Count != 1 || !res.More {
+	if res := m.At(time.Minute, command.Type_TYPE_TICK, &command.Tick{}); res.Count != 0 || !res.More {
 		t.Fatalf("%v", res)
 	}
-	if n := m.Tick(time.Minute); n != 1 {
+	if n := m.Tick(time.Minute); n != 2 {
 		t.Fatalf("%d ended", n)
 	}
 	wantNothingLeft(t, m)
@@ -248,7 +248,6 @@ func TestSessions(t *testing.T) {
 // The deletion of a prefix unlocks its keys at once, and its session can hold others.
 func TestDeletingAPrefixFreesLocks(t *testing.T) {
 	m := New(t)
-	m.At(1, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: command.Format2})
 	session(m, 1, &command.SessionCreate{Id: "a"})
 	session(m, 1, &command.SessionCreate{Id: "b"})
 	fill := func(name string) {

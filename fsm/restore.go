@@ -65,7 +65,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 		at = index
 		f.db.Publish(at)
 	}
-	if err := errors.Join(f.loadRestoreIndex(), f.formats.load(f.db), f.acl.load(), f.startClock()); err != nil {
+	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.acl.load(), f.startClock()); err != nil {
 		return header, err
 	}
 	f.hub.resume(at)

@@ -19,7 +19,6 @@ import (
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/snapshot"
 )
 
 // restoreSteps are the entries of a restore of file.
@@ -67,40 +66,6 @@ func TestACommitThatCannotBeJudged(t *testing.T) {
 		}
 	}()
 	f.ApplyBatch([]*raft.Log{{Index: 2, Data: data}})
-}
-
-// A backup of a later format than the log's has records that other replicas may not know. All replicas
-// refuse it, and none stops.
-func TestARestoreOfALaterFormatIsRefused(t *testing.T) {
-	backup := func(m *Machine) []byte {
-		var b bytes.Buffer
-		if _, _, err := m.Backup(context.Background(), &b, 0, nil); err != nil {
-			t.Fatal(err)
-		}
-		return b.Bytes()
-	}
-	newer := New(t)
-	raise(newer)
-	newer.Txn(Set("k", "of format 2"))
-	m := New(t)
-	m.Txn(Set("k", "v"))
-	unknown := backup(m)
-	unknown[9] = snapshot.NewestFormat + 1
-	for name, file := range map[string][]byte{"the newest format": backup(newer), "an unknown format": unknown} {
-		for i, s := range restoreSteps(name, file) {
-			res := m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: s})
-			if want := i == len(restoreSteps(name, file))-1; (res.Code == command.Result_RESTORE_REFUSED) != want {
-				t.Errorf("%s: step %d: %v", name, i, res.Code)
-			}
-		}
-	}
-	raise(m)
-	for _, s := range restoreSteps("again", backup(newer)) {
-		if res := m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: s}); res.Code != command.Result_OK {
-			t.Errorf("after the log's format was raised: %v", res.Code)
-		}
-	}
-	mustFormat(t, m, command.Format2)
 }
 
 // A blocking read with an index from before a restore answers at once, also after a restart.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -113,7 +114,11 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 		return nil, err
 	}
 	defer view.Close()
-	commit := &restoreCommit{Restore: m, index: l.Index, stamp: stamp, format: f.formats.at(l.Index), view: view}
+	format, err := readFormat(view)
+	if err != nil {
+		return nil, err
+	}
+	commit := &restoreCommit{Restore: m, index: l.Index, stamp: stamp, format: format, view: view}
 	res, header, err := commit.check()
 	if err != nil {
 		return nil, err
@@ -190,7 +195,8 @@ func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
 // every replica. A format that this version does not know is later than the log's, so newer
 // versions refuse it, too.
 func refusable(err error) bool {
-	return errors.Is(err, snapshot.ErrCorrupt) || errors.Is(err, snapshot.ErrNotSnapshot) || errors.Is(err, snapshot.ErrTooNew)
+	return errors.Is(err, snapshot.ErrCorrupt) || errors.Is(err, snapshot.ErrNotSnapshot) ||
+		errors.Is(err, snapshot.ErrTooNew) || errors.Is(err, logformat.ErrTooOld)
 }
 
 // pieces reads the pieces of the current restore as one file.

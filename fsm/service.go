@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"fmt"
-	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -53,7 +52,7 @@ func applyServiceSet(tx *entryTx, m *command.ServiceSet) (*command.Result, error
 	}
 	res := answer(tx, command.Result_OK)
 	res.CreateIndex = s.CreateIndex
-	if s.ModifyIndex = old.ModifyIndex; found && tx.format() >= command.Format2 && proto.Equal(s, old) {
+	if s.ModifyIndex = old.ModifyIndex; found && proto.Equal(s, old) {
 		return res, nil // wake no watcher
 	}
 	return res, writeService(tx, s)
@@ -83,7 +82,7 @@ func replaceChecks(tx *entryTx, m *command.ServiceSet, old []*record.Check) ([]*
 		check, subject := newCheck(tx, def), keys.InstanceCheckSubject(m.Name, m.Id, def.Id)
 		checks = append(checks, check)
 		var err error
-		if have := previous(tx, old, check); have != nil {
+		if have := previous(old, check); have != nil {
 			err = continueCheck(tx, subject, have, check)
 		} else {
 			err = startCheck(tx, subject, check)
@@ -104,15 +103,11 @@ func replaceChecks(tx *entryTx, m *command.ServiceSet, old []*record.Check) ([]*
 }
 
 // applyServiceDelete deregisters one instance of a service or all, and removes the markers of
-// expired ones. From format 2 on it stops at the bound of one entry, and answers whether there
-// are more.
+// expired ones. It stops at the bound of one entry, and answers whether there are more.
 func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result, error) {
 	live, gone := [][]byte{keys.ServiceKey(m.Name, m.Id)}, [][]byte{keys.GoneKey(m.Name, m.Id)}
 	if m.Id == "" {
-		limit := uint64(math.MaxUint64)
-		if tx.format() >= command.Format2 {
-			limit = command.MaxExpiriesPerTick + 1
-		}
+		const limit = command.MaxExpiriesPerTick + 1
 		var err error
 		if live, err = keysUnder(tx, keys.ServiceInstances(m.Name), limit); err != nil {
 			return nil, err

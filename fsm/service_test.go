@@ -102,7 +102,7 @@ func TestServiceAgain(t *testing.T) {
 	first := wantCode(t, setService(m, 1, web), command.Result_OK)
 	m.At(1, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web", Id: "b", Status: command.Check_WARNING, Output: "slow"})
 	again := proto.CloneOf(web)
-	again.Checks[0].Ttl++
+	again.Checks[0].Id = "a2"
 	again.Ttl = 0
 	if res := wantCode(t, setService(m, 2, again), command.Result_OK); res.CreateIndex != first.Index {
 		t.Fatalf("create index %d", res.CreateIndex)

@@ -123,10 +123,7 @@ func leaveSession(tx *entryTx, stored []byte, ses *record.Session) error {
 // heldKeys lists the keys that a session holds, at most one more than an entry may end. It
 // stops at the last key, because many tombstones of former keys may follow.
 func heldKeys(tx *entryTx, ses *record.Session) ([][]byte, error) {
-	limit := ses.Held
-	if tx.format() >= command.Format2 {
-		limit = min(limit, command.MaxExpiriesPerTick+1)
-	}
+	limit := min(ses.Held, command.MaxExpiriesPerTick+1)
 	prefix := keys.HeldKeys(ses.Id)
 	names, err := keysUnder(tx, prefix, limit)
 	for i := range names {

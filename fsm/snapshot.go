@@ -34,7 +34,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 		CreatedAt: time.Now().UnixNano(), //nolint:forbidigo // a date, decides nothing
 		Keys:      counts.Keys,
 		Services:  counts.Services,
-		Format:    f.formats.at(index + 1),
+		Format:    f.Format(),
 	}}, nil
 }
 

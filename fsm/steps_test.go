@@ -11,14 +11,6 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
-// newest returns a machine whose log has the newest format.
-func newest(t *testing.T) *Machine {
-	t.Helper()
-	m := New(t)
-	m.Do(Command{Type: command.Type_TYPE_FORMAT_RAISE, Message: &command.FormatRaise{Format: command.NewestFormat}})
-	return m
-}
-
 // holders counts the keys that a session holds, and checks that no value was lost.
 func holders(t *testing.T, m *Machine, session string, keys int) (held int) {
 	t.Helper()
@@ -38,7 +30,7 @@ func holders(t *testing.T, m *Machine, session string, keys int) (held int) {
 // bytes. Until the last one its remaining keys are locked, and it can neither be renewed nor acquire.
 func TestSessionEndsInSteps(t *testing.T) {
 	const keys = 40
-	m := newest(t)
+	m := New(t)
 	holdLarge(m, &command.SessionCreate{Id: "a", LockDelay: int64(time.Hour)}, keys)
 	session(m, 1, &command.SessionCreate{Id: "b"})
 	if res := destroy(m, time.Second, "a"); res.Code != command.Result_OK || !res.More {
@@ -79,7 +71,7 @@ func TestSessionEndsInSteps(t *testing.T) {
 // The number of keys is bounded as well, and expiry is like destruction.
 func TestSessionOfManyKeysExpiresInSteps(t *testing.T) {
 	const keys = command.MaxExpiriesPerTick + 100
-	m := newest(t)
+	m := New(t)
 	session(m, 1, &command.SessionCreate{Id: "a", Ttl: int64(time.Second), Behavior: command.SessionCreate_DELETE})
 	for i := range keys {
 		m.Txn(acquire(fmt.Sprint("k", i), "a"))
@@ -97,7 +89,7 @@ func TestSessionOfManyKeysExpiresInSteps(t *testing.T) {
 // not count.
 func TestTransactionOverManyLargeValues(t *testing.T) {
 	const keys = command.MaxStoredBytes/command.MaxValueLen + 1
-	m := newest(t)
+	m := New(t)
 	holdLarge(m, &command.SessionCreate{Id: "a"}, keys)
 	compares := func(target command.Compare_Target, op command.Compare_Operator) *command.Txn {
 		txn := &command.Txn{Then: []*command.Op{Set("compared", "x")}}
@@ -136,7 +128,7 @@ func TestTransactionOverManyLargeValues(t *testing.T) {
 // The instances of a service are deregistered in several entries. Those registered meanwhile stay.
 func TestServiceOfManyInstancesGoesInSteps(t *testing.T) {
 	const instances = command.MaxExpiriesPerTick + 100
-	m := newest(t)
+	m := New(t)
 	register := func(id string) {
 		m.Do(Command{Type: command.Type_TYPE_SERVICE_SET, Message: &command.ServiceSet{Name: "web", Id: id}})
 	}

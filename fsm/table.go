@@ -58,13 +58,12 @@ var (
 	ofMany = bounds{
 		records: command.MaxExpiriesPerTick * (4 + 2*(command.MaxChecks+1)),
 		writes:  4 * command.MaxStoredBytes, memory: 256 << 20, answer: 256,
-		except: "entries of format 1 have no bound: they end a session with up to 4,096 keys, or a service with all its instances",
 	}
 	// ofTxn is for transactions: the size of the entry, and MaxStoredBytes.
 	ofTxn = bounds{
 		records: 8 * command.MaxOps, writes: 8*command.MaxEntryBytes + command.MaxStoredBytes,
 		memory: 128 << 20, answer: command.MaxResultBytes + 256*command.MaxOps,
-		except: "DELETE_PREFIX of format 1 changes every key with the prefix; for the head of a large record the engine may have to read all of it",
+		except: "for the head of a large record the engine may have to read all of it",
 	}
 	// ofNode is for the record of a node, with its addresses and meta.
 	ofNode = bounds{records: 1, writes: 4 * command.MaxServiceBytes, memory: 8 << 20, answer: 256}

@@ -41,7 +41,7 @@ func TestOperationsSeeEarlierOnes(t *testing.T) {
 	equal(t, res, &command.Result{Index: 2, Succeeded: true, Results: []*command.OpResult{
 		{CreateIndex: 2, ModifyIndex: 2},
 		{Found: true, Value: []byte("y"), CreateIndex: 2, ModifyIndex: 2},
-		{Deleted: 2},
+		{Uncounted: true},
 		{},
 		{CreateIndex: 2, ModifyIndex: 2},
 		{Found: true, Deleted: 1},
@@ -163,7 +163,7 @@ func TestResultTooLarge(t *testing.T) {
 	if m.MustDigest(3) != before {
 		t.Error("something was written")
 	}
-	// The largest answer there can be is remembered as well.
+	// The largest answer there can be is remembered as well, without its values.
 	m.Txn(Set("s", strings.Repeat("y", command.MaxResultBytes-len(big)-1022)), Set("one", "1"))
 	ops := []*command.Op{Get("k"), Get("s")}
 	for range 1022 {
@@ -173,6 +173,10 @@ func TestResultTooLarge(t *testing.T) {
 	first := m.Do(c)
 	if first.Code != command.Result_OK || proto.Size(first) < command.MaxResultBytes {
 		t.Fatalf("code %v, %d bytes", first.Code, proto.Size(first))
+	}
+	first.WithoutValues = true
+	for _, r := range first.Results {
+		r.Value = nil
 	}
 	equal(t, m.Do(c), first)
 }

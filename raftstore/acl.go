@@ -39,9 +39,8 @@ func (s *Store) prepareACL() {
 	}
 }
 
-// proposeACL proposes a command until it is applied, also while there is no leader, no cluster yet, or no
-// format of the log with policies and tokens. The command may be repeated. It returns false if
-// the store stops.
+// proposeACL proposes a command until it is applied, also while there is no leader or no cluster
+// yet. The command may be repeated. It returns false if the store stops.
 func (s *Store) proposeACL(m *command.Acl) bool {
 	for pause := aclRetry; ; pause = min(2*pause, aclRetryMax) {
 		if state, _ := s.fsm.ACL(); m.Step == command.Acl_BOOTSTRAP && state.Bootstrapped {

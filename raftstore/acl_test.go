@@ -79,8 +79,7 @@ func TestResetOfTheFirstToken(t *testing.T) {
 // Every node of a new cluster may have the first token in its configuration. Also a cluster whose log
 // still has an earlier format gets it.
 func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
-	c := raftstoretest.NewOfFormat1(t, 3, func(_ int, cfg *raftstore.Config) { cfg.BootstrapToken = sha256.Sum256([]byte("configured")) })
-	c.RaiseFormat()
+	c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.BootstrapToken = sha256.Sum256([]byte("configured")) })
 	for _, n := range c.Nodes {
 		mustManage(t, n, "configured")
 	}

@@ -33,7 +33,7 @@ func (s *Store) Apply(ctx context.Context, t command.Type, m proto.Message, idem
 	if err := command.CheckFormat(t, m, s.Format()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	data, err := command.Encode(s.commandHeader(ctx, idempotencyKey), t, m)
+	data, err := command.Encode(commandHeader(ctx, idempotencyKey), t, m)
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ const markTime = 2 * time.Second
 // markBackup makes every member keep the history since a backup. If it fails the backup is
 // still good, but the next increment may have to be a full one.
 func (s *Store) markBackup(ctx context.Context, h snapshot.Header, done bool) {
-	if _, _, known := s.Leader(); !known || s.fsm.Format() < command.Format2 {
+	if _, _, known := s.Leader(); !known {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTime)

@@ -12,7 +12,7 @@ import (
 // Without later writes raft itself would send a follower the commit index after CommitTimeout,
 // which is longer here than any read waits.
 func TestAFollowerReadsAWriteThatNothingFollows(t *testing.T) {
-	c := raftstoretest.NewOfFormat1(t, 3, func(_ int, cfg *raftstore.Config) { cfg.CommitTimeout = 5 * time.Minute })
+	c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.CommitTimeout = 5 * time.Minute })
 	leader := c.Leader()
 	for i := range 20 {
 		want := fmt.Sprint("value-", i)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -39,7 +40,7 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 		"an operation that is not known": encode(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: 77, Key: []byte("k")}}}),
 		"an entry that is not known":     {command.FormatV1, 99, 0},
 		"a key that is too long":         encode(command.Type_TYPE_TXN, raftstoretest.Set(string(make([]byte, command.MaxKeyLen+1)), "")),
-		"a format":                       encode(command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: command.NewestFormat}),
+		"a format":                       encode(command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: logformat.Newest}),
 		"nothing":                        {},
 	}
 	for name, body := range refused {

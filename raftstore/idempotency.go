@@ -28,16 +28,13 @@ func WithRequestID(ctx context.Context, id string) context.Context {
 	return peer.WithRequestID(ctx, id)
 }
 
-// commandHeader makes the header of a command, in the format that the log has.
-func (s *Store) commandHeader(ctx context.Context, idempotencyKey string) *command.Header {
+// commandHeader returns the header of a command; nil without an idempotency key.
+func commandHeader(ctx context.Context, idempotencyKey string) *command.Header {
 	if idempotencyKey == "" {
 		return nil
 	}
-	h := &command.Header{IdempotencyKey: idempotencyKey}
-	if s.fsm.Format() >= command.Format2 {
-		h.Client, _ = ctx.Value(clientKey{}).(string)
-	}
-	return h
+	client, _ := ctx.Value(clientKey{}).(string)
+	return &command.Header{IdempotencyKey: idempotencyKey, Client: client}
 }
 
 // readAgain completes the answer to a repeated idempotency key with the values that the

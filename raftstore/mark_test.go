@@ -6,7 +6,6 @@ import (
 	"io"
 	"testing"
 
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -19,10 +18,6 @@ func TestABackupIsHeldOnEveryNode(t *testing.T) {
 	})
 	ctx := within(t, raftstoretest.Patience)
 	leader := c.Leader()
-	raise := &command.FormatRaise{Format: command.Format2}
-	if _, err := leader.Store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, raise, ""); err != nil {
-		t.Fatal(err)
-	}
 	leader.MustPut("a", "1")
 	full, _, err := c.Followers()[0].Store.Backup(ctx, io.Discard, raftstore.BackupOptions{})
 	if err != nil {

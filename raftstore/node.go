@@ -119,7 +119,7 @@ func (n *node) CommitIndex() uint64 { return n.raft.CommitIndex() }
 func (n *node) AppliedIndex() uint64 { return n.db.Published() }
 
 // Format is the log format as of the newest entry that this node has applied. It decides what
-// may be proposed and what applying it does. See command.NewestFormat.
+// may be proposed and what applying it does. See package logformat.
 func (n *node) Format() uint32 { return n.fsm.Format() }
 
 // LastContact is how long ago this node received a message of a leader; 0 on the leader itself, -1

@@ -24,10 +24,6 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 	})
 	leader := c.Leader()
 	ctx := within(t, raftstoretest.Patience)
-	raise := &command.FormatRaise{Format: command.Format2}
-	if _, err := leader.Store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, raise, ""); err != nil {
-		t.Fatal(err)
-	}
 	leader.MustPut("a", "before")
 	large := strings.Repeat("x", keys.MaxValueLen)
 	txn := &command.Txn{Then: []*command.Op{get("a"), raftstoretest.Set("a", large).Then[0], get("a"), get("none")}}

@@ -16,7 +16,6 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/audit"
 )
 
@@ -60,7 +59,6 @@ var queries = map[string]string{"GET /v1/kv/{key}": "?keys"}
 // TestEveryEndpointNeedsItsToken calls all endpoints without a token, and with unknown, too weak and sufficient ones.
 func TestEveryEndpointNeedsItsToken(t *testing.T) {
 	l := apitest.NewLocal(t)
-	l.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
 	surface := consul.Surface(consul.Config{})
 	s := apitest.Start(t, api.Config{ACL: true, Surfaces: []api.Surface{surface}}, l, nil)
 	needs := documentedNeeds(t)
@@ -106,7 +104,6 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 func startWithTokens(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	l.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
 	return apitest.Start(t, api.Config{ACL: true, Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil), l
 }
 

@@ -207,7 +207,6 @@ func TestBlockingOnServices(t *testing.T) {
 
 func BenchmarkHealthService(b *testing.B) {
 	l := apitest.NewLocal(b)
-	l.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
 	h := api.NewServer(api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, &apitest.Cluster{}).HTTPServer().Handler
 	for i := range 3 {
 		id := fmt.Sprint("node", i)

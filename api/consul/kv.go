@@ -136,7 +136,6 @@ func (c *call) kvKeys() error {
 // keyed is a record of a key: *record.KV, or the result of an operation.
 type keyed interface {
 	GetFlags() uint64
-	GetLockIndex() uint64
 	GetLockCount() uint64
 	GetSession() string
 	GetCreateIndex() uint64
@@ -145,11 +144,7 @@ type keyed interface {
 
 // appendEntry appends an entry as Consul writes it.
 func (c *call) appendEntry(dst, key []byte, kv keyed, value []byte) []byte {
-	count := kv.GetLockCount()
-	if count == 0 && kv.GetLockIndex() != 0 {
-		count = 1 // acquired by an earlier version
-	}
-	dst = strconv.AppendUint(append(dst, `{"LockIndex":`...), count, 10)
+	dst = strconv.AppendUint(append(dst, `{"LockIndex":`...), kv.GetLockCount(), 10)
 	dst = appendText(append(dst, `,"Key":`...), key)
 	dst = strconv.AppendUint(append(dst, `,"Flags":`...), kv.GetFlags(), 10)
 	dst = append(dst, `,"Value":`...)

@@ -10,13 +10,11 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/fsm/command"
 )
 
 func start(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	l.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
 	return apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil), l
 }
 

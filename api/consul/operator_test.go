@@ -11,7 +11,6 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/fsm/command"
 )
 
 // threeNodes is a cluster whose third member does not answer. calls has what was asked of it.
@@ -41,7 +40,6 @@ func threeNodes() (cl *apitest.Cluster, calls *[]string) {
 func startCluster(t *testing.T, cl api.Cluster) *apitest.Server {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	l.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
 	return apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, cl)
 }
 

@@ -1,21 +1,14 @@
 package consul_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/raftstore"
 )
 
 // session creates a session and returns its id.
@@ -196,28 +189,5 @@ func TestUserEvents(t *testing.T) {
 	ask(t, s, "GET", "/v1/event/list?name=deploy", "", 200, "[]")
 	if a := s.Do("PUT", "/v1/event/fire/big", strings.Repeat("x", 8<<10+1)); a.Status != 413 {
 		t.Errorf("%d %s", a.Status, a.Body)
-	}
-}
-
-// newCluster is a node whose log gets the newest format only at the third attempt to write.
-type newCluster struct {
-	*apitest.Local
-	tries atomic.Int32
-}
-
-func (n *newCluster) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
-	if n.tries.Add(1) < 3 {
-		return nil, fmt.Errorf("%w: %w", raftstore.ErrNotReady, command.CheckFormat(t, m, command.Format1))
-	}
-	return n.Local.Apply(ctx, t, m, key)
-}
-
-func TestTheFirstWritesOfAClusterWaitForItsFormat(t *testing.T) {
-	n := &newCluster{Local: apitest.NewLocal(t)}
-	n.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
-	s := apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, n, nil)
-	session(t, s, "")
-	if n.tries.Load() != 3 {
-		t.Errorf("%d attempts", n.tries.Load())
 	}
 }

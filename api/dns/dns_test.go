@@ -31,7 +31,6 @@ type resolver struct {
 func start(t testing.TB, cfg dns.Config) *resolver {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	l.Apply0(&command.FormatRaise{Format: command.NewestFormat}, command.Type_TYPE_FORMAT_RAISE)
 	reg := prometheus.NewRegistry()
 	cfg.Addr, cfg.Domain, cfg.Datacenter, cfg.Logger, cfg.Registerer = "127.0.0.1:0", "consul", "dc1", hclog.NewNullLogger(), reg
 	s, err := dns.Start(cfg, l)

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -91,16 +90,15 @@ func (c *Cluster) APIs() []string {
 }
 
 // WaitVoters waits until all nodes see exactly this number of members, all of them voters, the same
-// leader and the same cluster id, and the log has the newest format that all of them read.
+// leader and the same cluster id.
 func (c *Cluster) WaitVoters(voters int, nodes ...*Node) {
 	c.T.Helper()
 	Eventually(c.T, 30*time.Second, fmt.Sprintf("%d voters", voters), func() error {
 		first := nodes[0].Manager.Status(context.Background())
 		for _, n := range nodes {
 			s := n.Manager.Status(context.Background())
-			have, format := 0, command.NewestFormat
+			have := 0
 			for _, p := range s.Peers {
-				format = min(format, p.Format)
 				if p.Voter && p.Healthy && p.APIAddress != "" {
 					have++
 				}
@@ -112,8 +110,6 @@ func (c *Cluster) WaitVoters(voters int, nodes ...*Node) {
 				return fmt.Errorf("%s takes %q for the leader, %s takes %q", s.NodeID, s.LeaderID, first.NodeID, first.LeaderID)
 			case s.ClusterID == "" || s.ClusterID != first.ClusterID:
 				return fmt.Errorf("%s is in %q, %s in %q", s.NodeID, s.ClusterID, first.NodeID, first.ClusterID)
-			case s.Format < format:
-				return fmt.Errorf("%s has a log of format %d, all read %d", s.NodeID, s.Format, format)
 			}
 		}
 		return nil

@@ -4,9 +4,6 @@ import (
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-
-	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // messages has the payload message of each type of entry.
@@ -76,77 +73,4 @@ func CheckEntry(b []byte, format uint32) error {
 		return err
 	}
 	return CheckFormat(e.Type, m, format)
-}
-
-// FormatError is returned for a command that needs a later format of the log than the
-// cluster has.
-type FormatError struct {
-	// What is the part of the command that needs it: the name of a type, field or value.
-	What        string
-	Needs, Have uint32
-}
-
-func (e *FormatError) Error() string {
-	return fmt.Sprintf("%s needs format %d of the log, and the cluster has format %d until every member reads a newer one: "+
-		"upgrade all members (`konsul cluster status` shows their formats)", e.What, e.Needs, e.Have)
-}
-
-// CheckFormat returns a *FormatError if a command needs a later format of the log than
-// the given one.
-func CheckFormat(t Type, m proto.Message, format uint32) error {
-	if format >= NewestFormat || t == Type_TYPE_FORMAT_RAISE { // it is in the log before the format that it starts
-		return nil
-	}
-	if err := needs(t.Descriptor().Values().ByNumber(t.Number()), format); err != nil {
-		return err
-	}
-	return checkParts(m.ProtoReflect(), format)
-}
-
-func needs(d protoreflect.Descriptor, format uint32) error {
-	if d == nil {
-		return nil // a value that no version knows: Validate refuses it
-	}
-	if f := formatNeeded[d.FullName()]; f > format {
-		return &FormatError{What: string(d.FullName()), Needs: f, Have: format}
-	}
-	return nil
-}
-
-// checkParts looks at every field that is set, at any depth.
-func checkParts(m protoreflect.Message, format uint32) (err error) {
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		if err = needs(f, format); err != nil {
-			return false
-		}
-		switch {
-		case f.FullName() == "konsul.command.v1.ServiceSet.tags":
-			err = checkOldTags(v.List(), format)
-		case f.Kind() == protoreflect.StringKind && !f.IsList() && plainNames[f.FullName()] && format < Format4 && !keys.PlainName(v.String()):
-			err = &FormatError{What: fmt.Sprintf("the name %q", v.String()), Needs: Format4, Have: format}
-		case f.Enum() != nil:
-			err = needs(f.Enum().Values().ByNumber(v.Enum()), format)
-		case f.Message() == nil:
-		case f.IsList():
-			for i := 0; i < v.List().Len() && err == nil; i++ {
-				err = checkParts(v.List().Get(i).Message(), format)
-			}
-		default:
-			err = checkParts(v.Message(), format)
-		}
-		return err == nil
-	})
-	return err
-}
-
-// oldTagLen is the longest tag before Format4, in bytes.
-const oldTagLen = 128
-
-func checkOldTags(tags protoreflect.List, format uint32) error {
-	for i := range tags.Len() {
-		if n := len(tags.Get(i).String()); n > oldTagLen && format < Format4 {
-			return &FormatError{What: fmt.Sprintf("a tag of %d bytes", n), Needs: Format4, Have: format}
-		}
-	}
-	return nil
 }

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// FormatV1 is the first byte of every entry: how it is encoded. It is not the format of the log (format.go).
+// FormatV1 is the first byte of every entry: how it is encoded. It is not the format of the log.
 const FormatV1 = 1
 
 // prefixLen is the format byte and the type byte.

@@ -321,7 +321,7 @@ const (
 	Check_TTL              Check_Kind = 1 // critical unless updated within ttl
 	Check_HTTP             Check_Kind = 2 // GET target; 2xx passes, 429 warns, all else is critical
 	Check_TCP              Check_Kind = 3 // connect to target
-	// PASSIVE is critical, warning or passing as it was updated last; it has no ttl. Format 4.
+	// PASSIVE is critical, warning or passing as it was updated last; it has no ttl.
 	Check_PASSIVE Check_Kind = 4
 )
 
@@ -629,14 +629,14 @@ const (
 	// LIMIT: the session holds as many keys as it may: Result.limit.
 	Result_LIMIT Result_Code = 13
 	// ANSWERS_FULL: the client's share of the stored answers is full; nothing was changed or
-	// stored. Format 2.
+	// stored.
 	Result_ANSWERS_FULL Result_Code = 14
-	// Answers to Acl; Result.name is the policy or token that is meant. Format 3.
+	// Answers to Acl; Result.name is the policy or token that is meant.
 	Result_ACL_EXISTS       Result_Code = 15
 	Result_ACL_NOT_FOUND    Result_Code = 16
 	Result_ACL_IN_USE       Result_Code = 17
 	Result_ACL_BOOTSTRAPPED Result_Code = 18
-	// NODE_NOT_FOUND: there is no such node. Format 4.
+	// NODE_NOT_FOUND: there is no such node.
 	Result_NODE_NOT_FOUND Result_Code = 19
 	// RESTORING: the entry's index is below that of the restored state. It had no effect and
 	// never will.
@@ -733,7 +733,7 @@ type Header struct {
 	// idempotency_key, if not empty, makes a repeated command return the first result.
 	IdempotencyKey string `protobuf:"bytes,1,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// client identifies the sender of a command with an idempotency key. The answer
-	// counts for this client's share of the stored answers. Format 2.
+	// counts for this client's share of the stored answers.
 	Client        string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -801,7 +801,7 @@ type Op struct {
 	// has_value: RELEASE also writes value and flags.
 	HasValue bool `protobuf:"varint,8,opt,name=has_value,json=hasValue,proto3" json:"has_value,omitempty"`
 	// unless_same: SET and ACQUIRE change nothing, not even the modify_index, if the key has the value,
-	// the flags and the holder already, and no deadline. Format 4.
+	// the flags and the holder already, and no deadline.
 	UnlessSame    bool `protobuf:"varint,9,opt,name=unless_same,json=unlessSame,proto3" json:"unless_same,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1269,10 +1269,10 @@ type Check struct {
 	CriticalAfter uint32 `protobuf:"varint,9,opt,name=critical_after,json=criticalAfter,proto3" json:"critical_after,omitempty"`
 	// status is the initial status; unspecified means CRITICAL.
 	Status Check_Status `protobuf:"varint,10,opt,name=status,proto3,enum=konsul.command.v1.Check_Status" json:"status,omitempty"`
-	// extra has the parts of the definition that have no field here, as JSON (package api/consul). Format 4.
+	// extra has the parts of the definition that have no field here, as JSON (package api/consul).
 	Extra []byte `protobuf:"bytes,11,opt,name=extra,proto3" json:"extra,omitempty"`
 	// deregister_after is how long the check may be critical before its instance is
-	// deregistered, in nanoseconds; 0 = for ever. Format 4.
+	// deregistered, in nanoseconds; 0 = for ever.
 	DeregisterAfter int64 `protobuf:"varint,12,opt,name=deregister_after,json=deregisterAfter,proto3" json:"deregister_after,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1463,7 +1463,7 @@ type ServiceSet struct {
 	Checks []*Check `protobuf:"bytes,9,rep,name=checks,proto3" json:"checks,omitempty"`
 	// data is what the engine's SetService was given; not interpreted.
 	Data []byte `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`
-	// extra has the parts of the registration that have no field here, as JSON (package api/consul). Format 4.
+	// extra has the parts of the registration that have no field here, as JSON (package api/consul).
 	Extra         []byte `protobuf:"bytes,11,opt,name=extra,proto3" json:"extra,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1582,7 +1582,7 @@ type ServiceDelete struct {
 	// id of the instance; "" = all instances. If there are too many for one
 	// entry, Result.more is set.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// up_to, if not 0, leaves out instances that were created after this index. From format 2 on.
+	// up_to, if not 0, leaves out instances that were created after this index.
 	UpTo          uint64 `protobuf:"varint,3,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1904,7 +1904,7 @@ type SessionCreate struct {
 	Behavior  SessionCreate_Behavior `protobuf:"varint,5,opt,name=behavior,proto3,enum=konsul.command.v1.SessionCreate_Behavior" json:"behavior,omitempty"`
 	LockDelay int64                  `protobuf:"varint,6,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// The session ends when one of these checks becomes critical or is removed. node_checks are the ids of
-	// checks of the session's node, service_checks those of instances on it. Format 4.
+	// checks of the session's node, service_checks those of instances on it.
 	NodeChecks    []string `protobuf:"bytes,7,rep,name=node_checks,json=nodeChecks,proto3" json:"node_checks,omitempty"`
 	ServiceChecks []string `protobuf:"bytes,8,rep,name=service_checks,json=serviceChecks,proto3" json:"service_checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2086,7 +2086,7 @@ func (x *SessionDestroy) GetId() string {
 }
 
 // Batch applies several commands as one entry: all of them, or none if an expectation or a comparison of its
-// transaction does not hold (CAS_CONFLICT), or a command is refused. Format 4.
+// transaction does not hold (CAS_CONFLICT), or a command is refused.
 type Batch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Expect        []*Expect              `protobuf:"bytes,1,rep,name=expect,proto3" json:"expect,omitempty"`
@@ -2140,7 +2140,7 @@ func (x *Batch) GetParts() []*Part {
 }
 
 // Expect is a condition on the state before the entry: the record was modified at an index, or does not
-// exist (0). CAS_CONFLICT. Format 4.
+// exist (0). CAS_CONFLICT.
 type Expect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The record of an instance (service and instance), of a check of a node (node and check), or of a node
@@ -2219,7 +2219,7 @@ func (x *Expect) GetModifyIndex() uint64 {
 	return 0
 }
 
-// Part is one command of a Batch; one field is set. Format 4.
+// Part is one command of a Batch; one field is set.
 type Part struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Txn           *Txn                   `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
@@ -2321,7 +2321,7 @@ func (x *Part) GetNodeDelete() *NodeDelete {
 }
 
 // NodeSet registers a node that services and checks belong to, or replaces its record. The members of the
-// cluster are such nodes, and there may be others, whose checks nobody runs. Format 4.
+// cluster are such nodes, and there may be others, whose checks nobody runs.
 type NodeSet struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// id is that of the member, or the name of another node.
@@ -2428,7 +2428,7 @@ func (x *NodeSet) GetLost() bool {
 	return false
 }
 
-// NodeDelete removes the record of a node. Its services and checks remain. Format 4.
+// NodeDelete removes the record of a node. Its services and checks remain.
 type NodeDelete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2473,7 +2473,7 @@ func (x *NodeDelete) GetId() string {
 	return ""
 }
 
-// UserEvent is a message to all who watch for events. The state has the newest MaxUserEvents of them. Format 4.
+// UserEvent is a message to all who watch for events. The state has the newest MaxUserEvents of them.
 type UserEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// id is random; the proposer chooses it.
@@ -2561,7 +2561,7 @@ func (x *UserEvent) GetTagFilter() string {
 }
 
 // BackupMark records that a backup has begun or is complete, so that every member keeps
-// the history that later increments need. Format 2.
+// the history that later increments need.
 type BackupMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// index is the backup's index; since is the index that an increment starts from, 0 = a
@@ -2624,7 +2624,7 @@ func (x *BackupMark) GetDone() bool {
 	return false
 }
 
-// Acl changes the policies and tokens that say who may do what. Format 3.
+// Acl changes the policies and tokens that say who may do what.
 type Acl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Step  Acl_Step               `protobuf:"varint,1,opt,name=step,proto3,enum=konsul.command.v1.Acl_Step" json:"step,omitempty"`
@@ -2721,7 +2721,7 @@ func (x *Acl) GetTtl() int64 {
 	return 0
 }
 
-// FormatRaise raises the format of the log (format.go). It is proposed only when every
+// FormatRaise raises the format of the log (package logformat). It is proposed only when every
 // member reads the new format.
 type FormatRaise struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2784,7 +2784,7 @@ type Restore struct {
 	// sha256 is of all pieces, for COMMIT.
 	Sha256 []byte `protobuf:"bytes,7,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	// with_acl, for COMMIT: the policies and tokens are those of the backup, not those of the
-	// cluster. Format 3.
+	// cluster.
 	WithAcl       bool `protobuf:"varint,8,opt,name=with_acl,json=withAcl,proto3" json:"with_acl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2900,18 +2900,18 @@ type Result struct {
 	// create_index of what was set.
 	CreateIndex uint64 `protobuf:"varint,12,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
 	// more: the entry has reached its bound and there is more to do. The next Tick continues;
-	// from format 2 on the proposer repeats a SessionDestroy or ServiceDelete.
+	// the proposer repeats a SessionDestroy or ServiceDelete.
 	More bool `protobuf:"varint,13,opt,name=more,proto3" json:"more,omitempty"`
 	// ttl is the TTL that Heartbeat or SessionRenew has renewed, in nanoseconds; 0 = it has
 	// none.
 	Ttl int64 `protobuf:"varint,14,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// without_values: the answer to a repeated idempotency key lacks the values that the GETs
-	// returned. The proposer reads them as they were at index. Format 2.
+	// returned. The proposer reads them as they were at index.
 	WithoutValues bool `protobuf:"varint,15,opt,name=without_values,json=withoutValues,proto3" json:"without_values,omitempty"`
-	// name is of a policy or token, for the codes of Acl. Format 3.
+	// name is of a policy or token, for the codes of Acl.
 	Name string `protobuf:"bytes,16,opt,name=name,proto3" json:"name,omitempty"`
 	// parts are the answers of a Batch, or up to the part that was refused: the last one. If an expectation did
-	// not hold, there is none, and failed_op is its number. Format 4.
+	// not hold, there is none, and failed_op is its number.
 	Parts         []*Result `protobuf:"bytes,17,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3078,10 +3078,10 @@ type OpResult struct {
 	Deleted   uint64 `protobuf:"varint,6,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	LockIndex uint64 `protobuf:"varint,7,opt,name=lock_index,json=lockIndex,proto3" json:"lock_index,omitempty"`
 	Session   string `protobuf:"bytes,8,opt,name=session,proto3" json:"session,omitempty"`
-	// lock_count is how often sessions have acquired the key. Format 4.
+	// lock_count is how often sessions have acquired the key.
 	LockCount uint64 `protobuf:"varint,10,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
 	// uncounted: a DELETE_PREFIX took effect, and deleted is not known. The proposer counts the
-	// keys in the state before the entry. Format 2.
+	// keys in the state before the entry.
 	Uncounted     bool `protobuf:"varint,9,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -17,16 +17,14 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-var update = flag.Bool("update", false, "write golden entries that are missing")
+var update = flag.Bool("update", false, "write golden entries that are missing, and testdata/schema.txt")
 
 func set(key, value string) *command.Op {
 	return &command.Op{Kind: command.Op_SET, Key: []byte(key), Value: []byte(value)}
 }
 
-// golden has one entry of every kind that has ever been written to a log. The
-// files under testdata were written by the versions of their time, and must
-// always decode to the same. To change the format, add entries here; never edit
-// one.
+// golden has entries whose encoding is in testdata/golden. From version 0.1.0 on these files must
+// always decode to the same: add entries here, and never edit one.
 var golden = map[string]struct {
 	header *command.Header
 	typ    command.Type

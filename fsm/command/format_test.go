@@ -2,12 +2,17 @@ package command
 
 import (
 	"errors"
+	"flag"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // definitions returns the full name of every part of command.proto, with what must not
@@ -44,11 +49,22 @@ func definitions() map[string]string {
 	return out
 }
 
-// Everything in command.proto belongs to a format: what the first version had is listed in
-// testdata/format1.txt and never changes; all else is in the table of later formats.
+// Everything in command.proto belongs to a format: testdata/schema.txt has the parts of the first
+// format, and logformat.Added has the others. From version 0.1.0 on the file never changes.
 func TestEveryPartHasAFormat(t *testing.T) {
 	defs := definitions()
-	b, err := os.ReadFile("testdata/format1.txt")
+	if flag.Lookup("update").Value.String() == "true" {
+		var text []byte
+		for _, name := range slices.Sorted(maps.Keys(defs)) {
+			if logformat.Added[name] == 0 {
+				text = fmt.Appendln(text, name, defs[name])
+			}
+		}
+		if err := os.WriteFile("testdata/schema.txt", text, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b, err := os.ReadFile("testdata/schema.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,21 +72,21 @@ func TestEveryPartHasAFormat(t *testing.T) {
 	for line := range strings.Lines(string(b)) {
 		name, def, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if first[name] = def; defs[name] != def {
-			t.Errorf("%s was %q in format 1 and is %q now: old entries would mean something else", name, def, defs[name])
+			t.Errorf("%s was %q in the first format and is %q now: old entries would mean something else", name, def, defs[name])
 		}
 	}
 	for name := range defs {
-		format, listed := formatNeeded[protoreflect.FullName(name)]
+		format, listed := logformat.Added[name]
 		switch _, old := first[name]; {
 		case old == listed:
-			t.Errorf("%s: add it to the table of later formats in format.go, with the format that it belongs to", name)
-		case listed && (format <= Format1 || format > NewestFormat):
+			t.Errorf("%s: add it to logformat.Added with its format; before version 0.1.0, run this test with -update instead", name)
+		case listed && (format <= logformat.First || format > logformat.Newest):
 			t.Errorf("%s: there is no format %d", name, format)
 		}
 	}
-	for name := range formatNeeded {
-		if _, there := defs[string(name)]; !there {
-			t.Errorf("%s is in the table of later formats, but not in command.proto", name)
+	for name := range logformat.Added {
+		if _, there := defs[name]; !there {
+			t.Errorf("%s is in logformat.Added, but not in command.proto", name)
 		}
 	}
 }
@@ -92,42 +108,24 @@ func TestEveryTypeHasItsMessage(t *testing.T) {
 	}
 }
 
+// This test changes process-wide state, so it is serial.
 func TestALaterFormatIsNotProposed(t *testing.T) {
 	put := &Txn{Then: []*Op{{Kind: Op_SET, Key: []byte("k"), Flags: 7}}}
 	b, err := Encode(nil, Type_TYPE_TXN, put)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func(kept map[protoreflect.FullName]uint32) { formatNeeded = kept }(formatNeeded)
-	for _, name := range []protoreflect.FullName{"konsul.command.v1.TYPE_TXN", "konsul.command.v1.Txn.then", "konsul.command.v1.Op.flags", "konsul.command.v1.Op.SET"} {
-		formatNeeded = map[protoreflect.FullName]uint32{name: Format2}
+	added, newest := logformat.Added, logformat.Newest
+	defer func() { logformat.Added, logformat.Newest = added, newest }()
+	logformat.Newest++
+	for _, name := range []string{"konsul.command.v1.TYPE_TXN", "konsul.command.v1.Txn.then", "konsul.command.v1.Op.flags", "konsul.command.v1.Op.SET"} {
+		logformat.Added = map[string]uint32{name: logformat.Newest}
 		var refused *FormatError
-		if err := CheckEntry(b, Format1); !errors.As(err, &refused) || refused.What != string(name) {
+		if err := CheckEntry(b, logformat.First); !errors.As(err, &refused) || refused.What != name {
 			t.Errorf("%s: %v", name, err)
 		}
-		if err := CheckEntry(b, Format2); err != nil {
+		if err := CheckEntry(b, logformat.Newest); err != nil {
 			t.Errorf("%s in a log of its format: %v", name, err)
-		}
-	}
-}
-
-// Replicas of earlier versions refuse a state with such names.
-func TestNamesOfALaterFormat(t *testing.T) {
-	for name, m := range map[string]*ServiceSet{
-		"of the service": {Name: "a b", Id: "i"},
-		"a long tag":     {Name: "a", Id: "i", Tags: []string{strings.Repeat("t", 129)}},
-		"of a check":     {Name: "a", Id: "i", Checks: []*Check{{Id: "service:a", Kind: Check_TTL, Ttl: 1e9}}},
-	} {
-		b, err := Encode(nil, Type_TYPE_SERVICE_SET, m)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var refused *FormatError
-		if err := CheckEntry(b, Format3); !errors.As(err, &refused) || refused.Needs != Format4 {
-			t.Errorf("%s in format 3: %v", name, err)
-		}
-		if err := CheckEntry(b, Format4); err != nil {
-			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
@@ -138,15 +136,13 @@ func BenchmarkCheckEntry(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		for _, format := range []uint32{Format1, NewestFormat} {
-			b.Run(fmt.Sprintf("%dB/format%d", size, format), func(b *testing.B) {
-				b.ReportAllocs()
-				for b.Loop() {
-					if err := CheckEntry(entry, format); err != nil {
-						b.Fatal(err)
-					}
+		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				if err := CheckEntry(entry, logformat.Newest); err != nil {
+					b.Fatal(err)
 				}
-			})
-		}
+			}
+		})
 	}
 }

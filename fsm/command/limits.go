@@ -44,7 +44,7 @@ const (
 
 	MaxServiceAddressLen = 255
 	MaxTags              = 64
-	MaxTagLen            = 2048 // and oldTagLen before Format4
+	MaxTagLen            = 2048
 	MaxMeta              = 64
 	MaxMetaKeyLen        = 128
 	MaxMetaValueLen      = 1024
@@ -66,8 +66,8 @@ const (
 	// takes long to apply. A session counts as one record plus one for each key
 	// that it holds. The last session may exceed the bound.
 	MaxExpiriesPerTick = 1024
-	// MaxStoredBytes bounds the stored values that one entry compares or rewrites, in bytes,
-	// from format 2 on. The values in the entry itself do not count. The bound depends on the
+	// MaxStoredBytes bounds the stored values that one entry compares or rewrites, in bytes.
+	// The values in the entry itself do not count. The bound depends on the
 	// state, so it is checked when applying: a transaction beyond it is refused with
 	// RESULT_TOO_LARGE; an entry that ends records stops after the one that exceeds it, and
 	// answers `more`.
@@ -96,8 +96,7 @@ const (
 	MaxDescriptionLen = 1024
 )
 
-// Bounds of the stored answers to idempotency keys, from format 2 of the log
-// on. Constants of the format.
+// Bounds of the stored answers to idempotency keys. Constants of the format.
 const (
 	// AnswerTime is the minimum time for which an answer is kept, in cluster
 	// time.
@@ -109,15 +108,6 @@ const (
 	// (twice), its client and its encoded Result without values. It bounds the number of
 	// answers.
 	AnswerOverhead = 128
-)
-
-// The bounds in format 1. The oldest answer is removed as soon as either bound is
-// exceeded. Constants of the format: every replica must remove it at the same
-// entry.
-const (
-	IdempotencyMaxAnswers = 65536
-	// IdempotencyMaxBytes counts the keys and the encoded Results.
-	IdempotencyMaxBytes = 64 << 20
 )
 
 // LimitError is returned for a part of a command that is larger than the format

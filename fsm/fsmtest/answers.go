@@ -15,7 +15,7 @@ type answer struct {
 	result  *command.Result
 	client  string
 	size    uint64
-	// deadline is when it may be removed; 0 = it is of format 1.
+	// deadline is when it may be removed.
 	deadline int64
 }
 
@@ -26,19 +26,16 @@ type answers struct {
 	due  int64
 }
 
-func (m *Model) remember(c Command, format uint32, request []byte, res *command.Result) {
-	a := answer{request: request, result: res}
-	if format >= command.Format2 {
-		a.result = proto.CloneOf(res)
-		for _, r := range a.result.Results {
-			a.result.WithoutValues = a.result.WithoutValues || len(r.Value) > 0
-			r.Value = nil
-		}
-		a.client, a.deadline = c.Client, m.after(int64(command.AnswerTime))
-		a.size = uint64(2*len(c.Key) + len(c.Client) + proto.Size(a.result) + command.AnswerOverhead)
-		if m.answers.due == 0 {
-			m.answers.due = a.deadline
-		}
+func (m *Model) remember(c Command, request []byte, res *command.Result) {
+	a := answer{request: request, result: proto.CloneOf(res)}
+	for _, r := range a.result.Results {
+		a.result.WithoutValues = a.result.WithoutValues || len(r.Value) > 0
+		r.Value = nil
+	}
+	a.client, a.deadline = c.Client, m.after(int64(command.AnswerTime))
+	a.size = uint64(2*len(c.Key) + len(c.Client) + proto.Size(a.result) + command.AnswerOverhead)
+	if m.answers.due == 0 {
+		m.answers.due = a.deadline
 	}
 	m.answered[c.Key] = a
 	m.answers.keys = append(m.answers.keys, c.Key)
@@ -92,9 +89,7 @@ func (m *Model) dumpAnswers() (lines []string) {
 	}
 	shares := map[string]uint64{}
 	for _, a := range m.answered {
-		if a.deadline != 0 {
-			shares[a.client] += a.size
-		}
+		shares[a.client] += a.size
 	}
 	for client, size := range shares {
 		lines = append(lines, dumpMessage("sys:idem-share:"+client, &record.IdempotencyShare{Bytes: size}))

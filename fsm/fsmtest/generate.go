@@ -47,18 +47,15 @@ func (g *Generator) Next(model *Model) Command {
 
 func (g *Generator) next(model *Model) Command {
 	r := g.Rand
-	if r.IntN(200) == 0 {
-		return Command{Type: command.Type_TYPE_FORMAT_RAISE, Message: &command.FormatRaise{Format: command.NewestFormat}}
-	}
-	if model.Format >= command.Format2 && model.Index > 0 && r.IntN(50) == 0 {
+	if model.Index > 0 && r.IntN(50) == 0 {
 		mark := &command.BackupMark{Index: 1 + r.Uint64N(model.Index+1), Done: r.IntN(2) == 0}
 		mark.Since = r.Uint64N(mark.Index) * r.Uint64N(2)
 		return Command{Type: command.Type_TYPE_BACKUP_MARK, Message: mark}
 	}
-	if model.Format >= command.Format3 && r.IntN(6) == 0 {
+	if r.IntN(6) == 0 {
 		return Command{Type: command.Type_TYPE_ACL, Message: g.access()}
 	}
-	if model.Format >= command.Format4 && r.IntN(20) == 0 {
+	if r.IntN(20) == 0 {
 		if r.IntN(3) == 0 {
 			return Command{Type: command.Type_TYPE_NODE_DELETE, Message: &command.NodeDelete{Id: g.node()}}
 		}
@@ -86,9 +83,7 @@ func (g *Generator) next(model *Model) Command {
 	}
 	if r.IntN(8) == 0 {
 		c.Key = fmt.Sprintf("idem-%d", r.Uint64())
-		if model.Format >= command.Format2 {
-			c.Client = fmt.Sprintf("client-%d", r.IntN(3))
-		}
+		c.Client = fmt.Sprintf("client-%d", r.IntN(3))
 		g.sent = append(g.sent, c)
 	}
 	return c
@@ -169,7 +164,7 @@ func (g *Generator) op(model *Model) *command.Op {
 // again makes some operations write what is there, unless that is the same.
 func (g *Generator) again(model *Model, op *command.Op) *command.Op {
 	have, exists := model.Keys()[string(op.Key)]
-	if model.Format < command.Format4 || !exists || g.Rand.IntN(3) > 0 {
+	if !exists || g.Rand.IntN(3) > 0 {
 		return op
 	}
 	op.UnlessSame, op.Value, op.Flags, op.Ttl = true, []byte(have.Value), have.Flags, op.Ttl*int64(g.Rand.IntN(2))

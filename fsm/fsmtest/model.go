@@ -36,12 +36,10 @@ type Change struct {
 // Model implements the state machine as simply as possible, with a map that is copied for every version.
 // Tests compare the real one with it.
 type Model struct {
-	Index   uint64
-	States  []map[string]KV // States[i] is the state after entry i
-	Changes []Change        // in (index, key) order
-	Cluster string
-	// Format is the log's format at the next entry.
-	Format   uint32
+	Index    uint64
+	States   []map[string]KV // States[i] is the state after entry i
+	Changes  []Change        // in (index, key) order
+	Cluster  string
 	Members  map[string]*command.MemberSet
 	answered map[string]answer
 	answers  answers
@@ -68,7 +66,6 @@ func NewModel() *Model {
 		States:   []map[string]KV{{}},
 		Members:  map[string]*command.MemberSet{},
 		answered: map[string]answer{},
-		Format:   command.Format1,
 		Registry: newRegistry(),
 		ACL:      newACL(),
 		Times:    []int64{0},
@@ -112,10 +109,9 @@ func (m *Model) Apply(c Command) *command.Result {
 		}
 		return first.result
 	}
-	format := m.Format
 	res := m.apply(c)
 	if c.Key != "" {
-		m.remember(c, format, request, res)
+		m.remember(c, request, res)
 	}
 	return res
 }
@@ -132,8 +128,6 @@ func (m *Model) apply(c Command) *command.Result {
 		if m.Cluster != msg.ClusterId {
 			res.Code, res.Succeeded = command.Result_WRONG_CLUSTER, false
 		}
-	case *command.FormatRaise:
-		m.Format = max(m.Format, msg.Format)
 	case *command.Acl:
 		return m.access(msg)
 	case *command.BackupMark:
@@ -219,12 +213,7 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 			if refusal := m.checkAcquire(state, key, op.Session); refusal != nil {
 				return refusal
 			}
-			if m.Format >= command.Format4 {
-				if kv.Lock != 0 {
-					kv.LockCount = max(kv.LockCount, 1)
-				}
-				kv.LockCount++
-			}
+			kv.LockCount++
 			kv.Session, kv.Lock = op.Session, m.Index
 		}
 		put()
@@ -253,15 +242,13 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 			if strings.HasPrefix(k, key) {
 				delete(state, k)
 				out.Deleted++
-				if kv.Session != "" && m.Format >= command.Format2 {
+				if kv.Session != "" {
 					m.unheld[kv.Session]++
 				}
 			}
 		}
-		if m.Format >= command.Format2 {
-			m.Deleted[m.Index] = append(m.Deleted[m.Index], out.Deleted)
-			out.Deleted, out.Uncounted = 0, true
-		}
+		m.Deleted[m.Index] = append(m.Deleted[m.Index], out.Deleted)
+		out.Deleted, out.Uncounted = 0, true
 	}
 	return nil
 }

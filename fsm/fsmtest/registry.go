@@ -178,7 +178,7 @@ func (m *Model) serviceSet(msg *command.ServiceSet, res *command.Result) {
 		delete(m.Registry.Leases, "svc:"+name)
 	}
 	res.CreateIndex = s.CreateIndex
-	if old != nil && m.Format >= command.Format2 {
+	if old != nil {
 		s.ModifyIndex = old.ModifyIndex
 		if dumpMessage("", s) == dumpMessage("", old) {
 			return
@@ -191,13 +191,10 @@ func (m *Model) serviceSet(msg *command.ServiceSet, res *command.Result) {
 
 // previous returns the check whose state c keeps.
 func (m *Model) previous(old []*record.Check, c *record.Check) *record.Check {
-	at := slices.IndexFunc(old, func(h *record.Check) bool { return h.Id == c.Id && alike(h, c) })
 	same := func(h *record.Check) bool { return h.Kind == c.Kind && h.Target == c.Target }
-	if at < 0 && m.Format >= command.Format2 {
-		at = slices.IndexFunc(old, func(h *record.Check) bool { return same(h) && h.Id == c.Id })
-		if at < 0 && c.Kind != uint32(command.Check_TTL) {
-			at = slices.IndexFunc(old, same)
-		}
+	at := slices.IndexFunc(old, func(h *record.Check) bool { return same(h) && h.Id == c.Id })
+	if at < 0 && c.Kind != uint32(command.Check_TTL) {
+		at = slices.IndexFunc(old, same)
 	}
 	if at < 0 {
 		return nil
@@ -316,7 +313,7 @@ func (m *Model) checkUpdate(msg *command.CheckUpdate, res *command.Result) comma
 		m.lease(subject, c.Ttl)
 		l := m.Registry.Leases[subject]
 		l.Output = nil
-		if m.Format >= command.Format2 && c.Status == uint32(msg.Status) && c.Output != msg.Output {
+		if c.Status == uint32(msg.Status) && c.Output != msg.Output {
 			l.Output = &msg.Output
 		}
 		m.Registry.Leases[subject] = l

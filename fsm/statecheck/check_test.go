@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"testing"
 	"time"
 
@@ -57,23 +56,6 @@ func fixture(t testing.TB) []byte {
 		m.Do(c)
 	}
 	return save(t, m, 0)
-}
-
-// What earlier versions wrote is accepted.
-func TestOldBackupsAreAccepted(t *testing.T) {
-	var files [][]byte
-	for _, name := range []string{"full.snap", "inc.snap"} {
-		b, err := os.ReadFile("../../test/testdata/backup-0.1/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, b)
-	}
-	for _, chain := range [][][]byte{files[:1], files[1:], files} {
-		if err := read(t, statecheck.Backup, chain...); err != nil {
-			t.Error(err)
-		}
-	}
 }
 
 // Every state that random commands lead to is accepted, and so are its increments.
@@ -154,7 +136,6 @@ func TestTheBoundsMoveFasterThanClusters(t *testing.T) {
 // A backup between the entries that end a session has a part of it.
 func TestAStateBetweenStepsIsAccepted(t *testing.T) {
 	m := fsmtest.New(t)
-	m.Do(fsmtest.Command{Type: command.Type_TYPE_FORMAT_RAISE, Message: &command.FormatRaise{Format: command.NewestFormat}})
 	m.At(time.Second, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s", LockDelay: int64(time.Minute)})
 	for i := range 3 {
 		var ops []*command.Op

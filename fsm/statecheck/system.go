@@ -25,15 +25,8 @@ func checkCluster(c *checker, r snapshot.Record, _ []byte, m proto.Message) erro
 	return checkIndexes(r, rec.CreateIndex, rec.CreateIndex)
 }
 
-func checkFormat(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
-	before := uint64(1)
-	for _, index := range m.(*record.Format).Since { // one entry may raise it by several formats
-		if index < before || index > r.Version {
-			return fmt.Errorf("a format since %d, after one since %d", index, before)
-		}
-		before = index
-	}
-	return nil
+func checkFormat(_ *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
+	return command.Validate(command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: m.(*record.Format).Format})
 }
 
 func checkMember(_ *checker, r snapshot.Record, id []byte, m proto.Message) error {
@@ -62,17 +55,14 @@ func checkQueue(c *checker, _ snapshot.Record, rest []byte, m proto.Message) err
 	if want := c.answers.queue.First + c.answers.queue.Count; seq != want {
 		return fmt.Errorf("number %d is followed by %d", want-1, seq)
 	}
-	if rec.Bytes > command.AnswersMaxBytes || rec.Deadline < 0 {
+	if rec.Bytes > command.AnswersMaxBytes || rec.Deadline <= 0 {
 		return fmt.Errorf("an answer of %d bytes until %d, at most %d together", rec.Bytes, rec.Deadline, command.AnswersMaxBytes)
 	}
 	c.answers.queue.Count++
 	c.answers.queue.Bytes += rec.Bytes
-	size := rec.Bytes
-	if rec.Deadline != 0 { // of format 2
-		size -= uint64(len(rec.Key) + len(rec.Client) + command.AnswerOverhead)
-		c.deadlines.latest = max(c.deadlines.latest, rec.Deadline)
-		c.answers.shares += rec.Bytes * maphash.String(c.seed, rec.Client)
-	}
+	size := rec.Bytes - uint64(len(rec.Key)+len(rec.Client)+command.AnswerOverhead)
+	c.deadlines.latest = max(c.deadlines.latest, rec.Deadline)
+	c.answers.shares += rec.Bytes * maphash.String(c.seed, rec.Client)
 	c.take(&c.answers.balance, c.item(size, []byte(rec.Key)))
 	return nil
 }

@@ -23,8 +23,6 @@ type Node interface {
 	contact.Node
 	// Addr returns the host:port at which other nodes reach this one.
 	Addr() string
-	// Format returns the format of the log.
-	Format() uint32
 	FSM() *fsm.FSM
 	DB() *mvcc.DB
 	IsLeader() bool

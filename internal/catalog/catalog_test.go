@@ -104,16 +104,6 @@ func TestMembersRegisterThemselves(t *testing.T) {
 	nodes(t, leader, "the right address", func(all []*record.Node) bool { return find(all, "n2").Address == "127.0.0.1" })
 }
 
-func TestNothingIsWrittenInAnOlderFormat(t *testing.T) {
-	c := raftstoretest.NewOfFormat1(t, 1)
-	before := c.Leader().Store.DB().Published()
-	run(t, c.Nodes[0], Config{Name: "host"})
-	time.Sleep(200 * time.Millisecond)
-	require.Equal(t, before, c.Nodes[0].Store.DB().Published())
-	c.RaiseFormat()
-	nodes(t, c.Nodes[0], "the node", func(all []*record.Node) bool { return len(all) == 1 })
-}
-
 func TestLostAndRemovedMembers(t *testing.T) {
 	c := raftstoretest.New(t, 3)
 	gone, leader := c.Followers()[0], c.Leader()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/sleep"
 	"github.com/neogan74/konsul/raftstore"
@@ -34,8 +33,6 @@ var retry = reason{after: time.Nanosecond}
 
 // perform does a duty until ctx ends, at most once in c.every.
 func (c *Catalog) perform(ctx context.Context, d duty) {
-	for c.node.Format() < command.Format4 && sleep.For(ctx, c.every/10) == nil { // a new cluster has it within a moment
-	}
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
 		index, next, err := c.once(ctx, d)
@@ -55,11 +52,8 @@ func (c *Catalog) perform(ctx context.Context, d duty) {
 	}
 }
 
-// once does a duty with the newest state of this node. Before format 4 of the log there is nothing to do.
+// once does a duty with the newest state of this node.
 func (c *Catalog) once(ctx context.Context, d duty) (index uint64, next reason, err error) {
-	if c.node.Format() < command.Format4 {
-		return 0, retry, nil
-	}
 	v, err := c.node.DB().View()
 	if err != nil {
 		return 0, next, err

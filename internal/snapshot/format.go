@@ -32,10 +32,6 @@ const (
 	// MaxHeaderBytes is enough to see the whole header of any file.
 	MaxHeaderBytes = fixedHeader + maxHeaderLen
 
-	// NewestFormat is the newest format that this version reads. It equals the format of the
-	// Raft log whose state the file holds (fsm/command), because the records follow it.
-	NewestFormat = 4
-
 	frameBlock  = 1
 	frameFooter = 2
 
@@ -66,8 +62,8 @@ type Header struct {
 	CreatedAt int64
 	// Keys and Services count user keys and services at Index.
 	Keys, Services uint64
-	// Format is the format of the log whose state this is; 0 is written as 1. A version that
-	// does not know it refuses the file.
+	// Format is the format of the log whose state this is; 0 is written as logformat.First.
+	// A version that does not know it refuses the file.
 	Format uint32
 }
 

@@ -13,6 +13,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // Reader reads one snapshot. It is for one goroutine. Until Next returns io.EOF nothing is
@@ -69,11 +71,14 @@ func (sr *Reader) readHeader() error {
 	if err != nil {
 		return sr.readError("header", err)
 	}
-	v := binary.BigEndian.Uint16(fixed[8:])
-	if v > NewestFormat {
-		return fmt.Errorf("%w: it has format %d, this one reads up to %d: install the version that wrote it, or a later one", ErrTooNew, v, NewestFormat)
-	} else if v == 0 {
+	v := uint32(binary.BigEndian.Uint16(fixed[8:]))
+	switch {
+	case v > logformat.Newest:
+		return fmt.Errorf("%w: it has format %d, this one reads up to %d: install the version that wrote it, or a later one", ErrTooNew, v, logformat.Newest)
+	case v == 0:
 		return corrupt("format version 0")
+	case v < logformat.First:
+		return logformat.TooOld("the file")
 	}
 	size := binary.BigEndian.Uint32(fixed[10:])
 	if size > maxHeaderLen {
@@ -86,7 +91,7 @@ func (sr *Reader) readHeader() error {
 	sr.sum.Write(fixed[:])
 	sr.sum.Write(msg)
 	sr.footer.Size = int64(len(fixed) + len(msg))
-	sr.header.Format = uint32(v)
+	sr.header.Format = v
 	return sr.decodeHeader(msg)
 }
 

@@ -14,9 +14,11 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
-var testHeader = Header{ClusterID: "c1", Index: 1000, CreatedAt: 1700000000000000000, Keys: 5, Services: 2, Format: 1}
+var testHeader = Header{ClusterID: "c1", Index: 1000, CreatedAt: 1700000000000000000, Keys: 5, Services: 2, Format: logformat.First}
 
 // randomRecords makes n records in key order.
 func randomRecords(seed uint64, n, maxValue int) []Record {
@@ -268,19 +270,20 @@ func TestDamageIsFoundInLargeFiles(t *testing.T) {
 }
 
 func isFormatError(err error) bool {
-	return errors.Is(err, ErrNotSnapshot) || errors.Is(err, ErrTooNew) || errors.Is(err, ErrCorrupt)
+	return errors.Is(err, ErrNotSnapshot) || errors.Is(err, ErrTooNew) || errors.Is(err, logformat.ErrTooOld) || errors.Is(err, ErrCorrupt)
 }
 
 func TestWrongBeginnings(t *testing.T) {
 	file, _ := encode(t, testHeader, nil)
 	newer := bytes.Clone(file)
-	newer[9] = NewestFormat + 1
+	newer[9] = byte(logformat.Newest + 1)
 	for _, c := range []struct {
 		file string
 		want error
 	}{
 		{"", ErrNotSnapshot}, {"hello, this is not one", ErrNotSnapshot}, {"KONSNAP", ErrNotSnapshot},
 		{"KONSNAP\x00", ErrCorrupt}, {string(newer), ErrTooNew},
+		{"KONSNAP\x00\x00\x04\x00\x00\x00\x00", logformat.ErrTooOld},
 	} {
 		if _, err := NewReader(strings.NewReader(c.file)); !errors.Is(err, c.want) {
 			t.Errorf("%.20q: %v, want %v", c.file, err, c.want)

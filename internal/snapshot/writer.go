@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // Writer writes one snapshot. It is for one goroutine. While that goroutine fills a block,
@@ -65,7 +68,7 @@ func (sw *Writer) writeHeader(h Header) error {
 		return fmt.Errorf("encoding snapshot header: %d bytes, at most %d", len(msg), maxHeaderLen)
 	}
 	b := append([]byte(nil), magic[:]...)
-	b = binary.BigEndian.AppendUint16(b, uint16(max(h.Format, 1)))
+	b = binary.BigEndian.AppendUint16(b, uint16(cmp.Or(h.Format, logformat.First)))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(msg)))
 	return sw.out.emit(append(b, msg...))
 }

@@ -6,12 +6,9 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/statefile"
 )
-
-// clusterFormat is the newest format of cluster.json that is read; written is that of the log.
-const clusterFormat = int(command.NewestFormat)
 
 // clusterRecord is the content of cluster.json.
 type clusterRecord struct {
@@ -21,9 +18,8 @@ type clusterRecord struct {
 	Incarnation string `json:"incarnation"`
 	// Removed: this node knows that it was removed from the cluster.
 	Removed bool `json:"removed,omitempty"`
-	// Format is the newest format of the log that was applied here, 0 for 1. The file has the
-	// same format, so that a version that cannot read the log or its state refuses the
-	// directory.
+	// Format is the newest format of the log that was applied here; 0 = logformat.First.
+	// The file has the same format, so that a version that cannot read the log refuses the directory.
 	Format uint32 `json:"format,omitempty"`
 	// Skipped are the indexes of entries that have no effect here, in order, with commas; see Skip.
 	Skipped string `json:"skipped,omitempty"`
@@ -72,7 +68,7 @@ func Load(dir, configured string) (*Identity, error) {
 		return id, nil
 	}
 	path := filepath.Join(dir, ClusterFile)
-	found, err := statefile.Read(path, clusterFormat, &id.rec)
+	found, err := statefile.Read(path, int(logformat.Newest), &id.rec)
 	if errors.Is(err, statefile.ErrDamaged) {
 		return nil, fmt.Errorf("%w: %w: %s", ErrDamaged, err, RecoverySteps(dir))
 	}
@@ -146,7 +142,7 @@ func (id *Identity) SetRemoved(removed bool) error {
 func (id *Identity) SetFormat(format uint32) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	if format <= max(id.rec.Format, command.Format1) {
+	if format <= max(id.rec.Format, logformat.First) {
 		return nil
 	}
 	rec := id.rec
@@ -173,7 +169,7 @@ func (id *Identity) storeLocked(rec clusterRecord) error {
 	}
 	rec.NodeID, rec.Incarnation = id.nodeID, id.directoryID
 	if id.dir != "" {
-		if err := statefile.Write(filepath.Join(id.dir, ClusterFile), int(max(rec.Format, command.Format1)), rec); err != nil {
+		if err := statefile.Write(filepath.Join(id.dir, ClusterFile), int(max(rec.Format, logformat.First)), rec); err != nil {
 			return err
 		}
 	}

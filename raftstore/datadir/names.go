@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/statefile"
 )
 
@@ -41,7 +42,7 @@ func NodeIDOf(dir string) (string, error) {
 
 func nodeIDIn(dir string) (string, error) {
 	var rec clusterRecord
-	if found, err := statefile.Read(filepath.Join(dir, ClusterFile), clusterFormat, &rec); err == nil && found {
+	if found, err := statefile.Read(filepath.Join(dir, ClusterFile), int(logformat.Newest), &rec); err == nil && found {
 		return rec.NodeID, nil
 	}
 	b, err := os.ReadFile(filepath.Join(dir, nodeIDFile))
@@ -63,7 +64,7 @@ func ClusterIDOf(dir string) string {
 	}
 	for _, place := range places {
 		var rec clusterRecord
-		if found, err := statefile.Read(filepath.Join(place, ClusterFile), clusterFormat, &rec); err == nil && found {
+		if found, err := statefile.Read(filepath.Join(place, ClusterFile), int(logformat.Newest), &rec); err == nil && found {
 			return rec.ClusterID
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -175,7 +176,7 @@ func (r *recovery) apply(l *raft.Log) (err error) {
 	}()
 	logs := startup.WithoutSkipped(r.ID, []*raft.Log{l})
 	if l = logs[0]; l.Type == raft.LogCommand {
-		if err := command.CheckEntry(l.Data, command.NewestFormat); errors.Is(err, command.ErrUndecodable) {
+		if err := command.CheckEntry(l.Data, logformat.Newest); errors.Is(err, command.ErrUndecodable) {
 			return cannot(err)
 		}
 	}

@@ -11,11 +11,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -150,7 +150,7 @@ func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source)
 		return "", err
 	}
 	clusterID = datadir.NewID()
-	if err := errors.Join(id.SetClusterID(clusterID), id.SetFormat(command.NewestFormat)); err != nil {
+	if err := errors.Join(id.SetClusterID(clusterID), id.SetFormat(logformat.Newest)); err != nil {
 		return "", err
 	}
 	failpoint.Hit("offline.after-identity")
@@ -176,16 +176,12 @@ func newClusterState(src snapshot.Source, clusterID string, index uint64) (snaps
 		return nil, err
 	}
 	// Its only member reads every format that this version does, the backup's among them.
-	var format record.Format
-	for range command.NewestFormat - command.Format1 {
-		format.Since = append(format.Since, index)
-	}
-	f, err := keys.EncodeRecord(&format)
+	f, err := keys.EncodeRecord(&record.Format{Format: logformat.Newest})
 	if err != nil {
 		return nil, err
 	}
 	h := src.Header()
-	h.ClusterID, h.Index, h.Format = clusterID, index, command.NewestFormat
+	h.ClusterID, h.Index, h.Format = clusterID, index, logformat.Newest
 	own := []snapshot.Record{{Key: keys.ClusterKey(), Version: index, Value: b}, {Key: keys.FormatKey(), Version: index, Value: f}}
 	return mvcc.NewRestored(src, h, own, false, 0), nil
 }

@@ -70,37 +70,9 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// New starts n voters with a log of the newest format and waits for their leader. change
+// New starts n voters and waits for their leader. change
 // may adjust each node's configuration; i counts from 0.
 func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Cluster {
-	t.Helper()
-	c := NewOfFormat1(t, n, change...)
-	c.RaiseFormat()
-	return c
-}
-
-// RaiseFormat raises the format of the log to the newest one, which is the work of package
-// cluster otherwise, and waits until every node has applied it.
-func (c *Cluster) RaiseFormat() {
-	c.T.Helper()
-	Eventually(c.T, func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), Patience)
-		defer cancel()
-		_, err := c.Leader().Store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: command.NewestFormat}, "")
-		return err
-	})
-	Eventually(c.T, func() error { // without a read or a write: tests count on the first one
-		for _, n := range c.Up() {
-			if f := n.Store.Format(); f != command.NewestFormat {
-				return fmt.Errorf("%s has a log of format %d", n.ID, f)
-			}
-		}
-		return nil
-	})
-}
-
-// NewOfFormat1 is New with a log as the first version writes it.
-func NewOfFormat1(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{T: t}
 	var servers []raftstore.Server

@@ -35,7 +35,7 @@ type proposer struct {
 
 // Choices are what a client chooses for one restore.
 type Choices struct {
-	// WithACL replaces the cluster's policies and tokens by those of the backup. Format 3.
+	// WithACL replaces the cluster's policies and tokens by those of the backup.
 	WithACL bool
 }
 

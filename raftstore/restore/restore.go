@@ -93,9 +93,6 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 		return 0, fmt.Errorf("%w: the backup needs format %d of the log, and the cluster has format %d until every member reads a newer one: "+
 			"upgrade all members (`konsul cluster status` shows their formats)", snapshot.ErrTooNew, needs, has)
 	}
-	if err := command.CheckFormat(command.Type_TYPE_RESTORE, &command.Restore{WithAcl: c.WithACL}, r.FSM.Format()); err != nil {
-		return 0, err
-	}
 	id := datadir.NewID()
 	if err := r.begin(id); err != nil {
 		return 0, err

@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,12 +16,11 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// test/testdata/backup-* has backups of earlier versions: a full one, an increment on it, their
-// expected content, and the key if they are encrypted. KONSUL_WRITE_BACKUPS=NAME creates them
-// with the current version.
+// The files of a test: a full backup, an increment on it, and the key if they are encrypted.
 const (
 	keptFull, keptInc = "full.snap", "inc.snap"
 	keptKey           = "key"
@@ -32,32 +30,21 @@ const (
 // because another cluster has other members.
 type kept map[string]expected
 
-func TestBackupsOfEarlierVersions(t *testing.T) {
-	if name := os.Getenv("KONSUL_WRITE_BACKUPS"); name != "" {
-		writeBackups(t, filepath.Join(testdata, "backup-"+name), false)
-		writeBackups(t, filepath.Join(testdata, "backup-"+name+"-encrypted"), true)
-	}
-	dirs, err := filepath.Glob(filepath.Join(testdata, "backup-*"))
-	if err != nil || len(dirs) < 2 {
-		t.Fatal("no backups of earlier versions", dirs, err)
-	}
-	for _, dir := range dirs {
-		t.Run(filepath.Base(dir), func(t *testing.T) { readBackups(t, dir) })
+func TestBackupsRestoreAllKindsOfData(t *testing.T) {
+	t.Parallel()
+	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			readBackups(t, dir, writeBackups(t, dir, encrypted))
+		})
 	}
 }
 
 // readBackups verifies, lists and restores the backups in dir, into a running node and into an
 // empty data directory.
-func readBackups(t *testing.T, dir string) {
+func readBackups(t *testing.T, dir string, want kept) {
 	t.Helper()
-	var want kept
-	b, err := os.ReadFile(filepath.Join(dir, "expected.json"))
-	if err == nil {
-		err = json.Unmarshal(b, &want)
-	}
-	if err != nil || len(want) != 2 {
-		t.Fatalf("%d files expected, %v", len(want), err)
-	}
 	n := harness.New(t, harness.Options{Nodes: 1}).Nodes[0]
 	backups := filepath.Join(n.Dir, "backups")
 	var withKey []string
@@ -83,8 +70,8 @@ func readBackups(t *testing.T, dir string) {
 		}
 	}
 	n.Start()
-	n.WaitReady(60 * time.Second)
-	list, err := n.Get(soon(t), "/backups")
+	n.WaitReady(testkit.Timeout)
+	list, err := n.Get(testkit.Context(t), "/backups")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +87,7 @@ func readBackups(t *testing.T, dir string) {
 		if name == keptInc {
 			chain = append(chain, keptInc)
 		}
-		a, err := n.Post(soon(t), "/restore", map[string]any{"path": chain})
+		a, err := n.Post(testkit.Context(t), "/restore", map[string]any{"path": chain})
 		if err == nil {
 			err = a.Want(http.StatusOK)
 		}
@@ -115,7 +102,7 @@ func readBackups(t *testing.T, dir string) {
 		other.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", withKey[1])
 	}
 	other.Start()
-	other.WaitReady(60 * time.Second)
+	other.WaitReady(testkit.Timeout)
 	sameAsKept(t, other, want[keptInc], want[keptInc])
 	mustPut(t, other, "goes on", "x")
 }
@@ -138,7 +125,7 @@ func sameAsKept(t *testing.T, n *harness.Node, want, all expected) {
 			t.Errorf("%s answers %s, it was %s", path, got.Answers[path], answer)
 		}
 	}
-	list, err := n.List(soon(t), "", "")
+	list, err := n.List(testkit.Context(t), "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,98 +155,24 @@ func sizeOf(t *testing.T, dir, name string) int64 {
 	return info.Size()
 }
 
-// A backup of an unknown format is refused as such through every interface and changes nothing.
-// So is an encrypted one.
-func TestABackupOfALaterVersion(t *testing.T) {
-	c := harness.New(t, harness.Options{Nodes: 1})
-	n := c.Nodes[0]
-	key := filepath.Join(n.Dir, "key")
-	if err := os.WriteFile(key, []byte(encryption.NewKeyLine()), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	n.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", key)
-	n.Start()
-	n.WaitReady(60 * time.Second)
-	mustPut(t, n, "mine", "stays")
-	clear, err := os.ReadFile(filepath.Join(testdata, "backup-0.1", keptFull))
-	if err != nil {
-		t.Fatal(err)
-	}
-	clear[9] = 0xff // the format number
-	keys, err := encryption.ReadKeyFile(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var sealed bytes.Buffer
-	w, err := keys.Files().Writer(&sealed)
-	if err == nil {
-		_, err = w.Write(clear)
-		err = errors.Join(err, w.Close())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, file := range map[string][]byte{"clear.snap": clear, "sealed.snap": sealed.Bytes()} {
-		path := filepath.Join(n.Dir, "backups", name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, file, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		for what, ask := range map[string]func() (*harness.Answer, error){
-			"POST /restore": func() (*harness.Answer, error) {
-				return n.Post(soon(t), "/restore", map[string]any{"path": name})
-			},
-			"PUT /snapshot": func() (*harness.Answer, error) { return n.Do(soon(t), http.MethodPut, "/snapshot", file) },
-		} {
-			a, err := ask()
-			if err == nil {
-				err = a.Want(http.StatusBadRequest)
-			}
-			if err != nil || !strings.Contains(string(a.Body), `"backup_too_new"`) {
-				t.Errorf("%s of %s: %v, %s", what, name, err, a.Body)
-			}
-		}
-		for _, args := range [][]string{{"inspect", name}, {"restore", "--yes", name, "--http-addr", n.HTTP}, {"restore", name, "--data-dir", filepath.Join(n.Dir, "fresh")}} {
-			if out := konsulIn(t, n, 1, append(append([]string{"backup"}, args...), "--key-file", key)...); !strings.Contains(out, "too new") {
-				t.Errorf("%v: %s", args, out)
-			}
-		}
-	}
-	if entries, err := os.ReadDir(filepath.Join(n.Dir, "fresh")); err == nil {
-		t.Errorf("there is a data directory: %v", entries)
-	}
-	if err := wantValue(n, "mine", "stays", 0); err != nil {
-		t.Error(err)
-	}
-}
-
 // writeBackups fills a node with all kinds of data and saves backups of it.
-func writeBackups(t *testing.T, to string, encrypted bool) {
+func writeBackups(t *testing.T, to string, encrypted bool) kept {
 	t.Helper()
 	n := harness.New(t, harness.Options{Nodes: 1}).Nodes[0]
 	n.SetEnv("KONSUL_RAFT_NODE_ID", "n1")
-	if err := os.MkdirAll(to, 0o750); err != nil {
-		t.Fatal(err)
-	}
 	if encrypted {
 		key := filepath.Join(to, keptKey)
 		if err := os.WriteFile(key, []byte(encryption.NewKeyLine()), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		abs, err := filepath.Abs(key)
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", abs)
+		n.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", key)
 	}
 	n.Start()
-	n.WaitReady(60 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	all := kept{}
 	save := func(name string, since uint64, keys map[string]string) {
 		t.Helper()
-		a, err := n.Post(soon(t), "/backup", map[string]any{"path": name, "since": since})
+		a, err := n.Post(testkit.Context(t), "/backup", map[string]any{"path": name, "since": since})
 		if err == nil {
 			err = a.Want(http.StatusOK)
 		}
@@ -278,16 +191,126 @@ func writeBackups(t *testing.T, to string, encrypted bool) {
 		all[name] = e
 	}
 	keys := fillWithSome(t, n, func(keys map[string]string) { save(keptFull, 0, keys) })
-	if _, err := n.Delete(soon(t), "dir/07"); err != nil { // it is in the full backup
+	if _, err := n.Delete(testkit.Context(t), "dir/07"); err != nil { // it is in the full backup
 		t.Fatal(err)
 	}
 	mustPut(t, n, "dir/08", "changed")
 	save(keptInc, all[keptFull].Index, keys)
-	b, err := json.MarshalIndent(all, "", " ")
-	if err == nil {
-		err = os.WriteFile(filepath.Join(to, "expected.json"), append(b, '\n'), 0o600)
+	return all
+}
+
+// expected is the content of a backup.
+type expected struct {
+	Index, Records uint64
+	Entries        map[string]string // key -> response to GET /kv/key
+	Answers        map[string]string // path -> response
+}
+
+// reads are requests whose answers are compared.
+var reads = []string{"/services", "/services?detail=true&tag=blue", "/kv?prefix=dir/&limit=100"}
+
+// withoutTime removes values that count down from an answer.
+func withoutTime(answer string) string {
+	var v any
+	if json.Unmarshal([]byte(answer), &v) != nil {
+		return answer
 	}
+	drop(v)
+	b, _ := json.Marshal(v) // v was decoded from JSON
+	return string(b)
+}
+
+func drop(v any) {
+	switch x := v.(type) {
+	case map[string]any:
+		delete(x, "expires_in")
+		for _, inner := range x {
+			drop(inner)
+		}
+	case []any:
+		for _, inner := range x {
+			drop(inner)
+		}
+	}
+}
+
+// look sends all requests that are compared.
+func look(t *testing.T, n *harness.Node, keys map[string]string) expected {
+	t.Helper()
+	out := expected{Entries: map[string]string{}, Answers: map[string]string{}}
+	get := func(path string) string {
+		a, err := n.Get(testkit.Context(t), path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return withoutTime(string(a.Body))
+	}
+	for key := range keys {
+		out.Entries[key] = get(harness.KeyPath(key))
+	}
+	for _, path := range reads {
+		out.Answers[path] = get(path)
+	}
+	return out
+}
+
+// fillWithSome writes all kinds of data and returns the keys. It calls between after a part of
+// them, with the keys written so far.
+func fillWithSome(t *testing.T, n *harness.Node, between func(keys map[string]string)) map[string]string {
+	t.Helper()
+	do := func(method, path string, body any, header ...string) *harness.Answer {
+		t.Helper()
+		var raw []byte
+		switch b := body.(type) {
+		case nil:
+		case []byte:
+			raw = b
+		default:
+			var err error
+			if raw, err = json.Marshal(b); err != nil {
+				t.Fatal(err)
+			}
+			header = append(header, "Content-Type", "application/json")
+		}
+		a, err := n.Do(testkit.Context(t), method, path, raw, header...)
+		if err == nil && a.Status/100 != 2 {
+			err = a.Err()
+		}
+		if err != nil {
+			t.Fatalf("%s %s: %v", method, path, err)
+		}
+		return a
+	}
+	keys := map[string]string{}
+	put := func(key string, body any, header ...string) {
+		keys[key] = ""
+		do("PUT", harness.KeyPath(key), body, header...)
+	}
+	for i := range 60 {
+		put(fmt.Sprintf("dir/%02d", i), map[string]any{"value": fmt.Sprint("value ", i), "flags": i})
+	}
+	put("binary", []byte{0, 255, 1, 254}, "Content-Type", "application/octet-stream")
+	put("over and over", map[string]any{"value": "first"})
+	put("over and over", map[string]any{"value": "second"})
+	put("a ttl", map[string]any{"value": "for a long time", "ttl": "87600h"})
+	put("once", map[string]any{"value": "only"}, "Idempotency-Key", "the same")
+	put("gone", map[string]any{"value": "soon"})
+	do("DELETE", harness.KeyPath("gone"), nil)
+	do("POST", "/batch/set", map[string]any{"items": map[string]string{"batch/a": "1", "batch/b": "2"}})
+	between(keys)
+	// Data after the snapshot is only in the log, or in an increment.
+	do("PUT", "/services/web", map[string]any{"id": "web-1", "address": "10.0.0.1", "port": 80, "tags": []string{"blue"}, "meta": map[string]string{"zone": "a"}, "ttl": "24h"})
+	do("PUT", "/services/web", map[string]any{"id": "web-2", "address": "10.0.0.2", "port": 80})
+	do("PUT", "/services/old", map[string]any{"address": "10.0.0.3", "port": 1})
+	do("DELETE", "/services/old", nil)
+	session, err := n.CreateSession(testkit.Context(t), 23*time.Hour, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+	keys["locked"] = ""
+	if _, err := n.Acquire(testkit.Context(t), "locked", session, []byte("by a session")); err != nil {
+		t.Fatal(err)
+	}
+	put("last", map[string]any{"value": "of all"})
+	return keys
 }

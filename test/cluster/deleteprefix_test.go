@@ -24,7 +24,6 @@ func TestDeletingAPrefixWithManyKeys(t *testing.T) {
 	keys := pick(100_000, 1_000_000)
 	c := three(t)
 	n := c.Other(c.Leader())
-	waitForFormat(t, c, 2)
 	fillPrefix(t, n, "mass/", keys)
 	start := mustPut(t, n, "mass", "not below the prefix")
 	full := mustBackup(t, n, "full.snap", 0)
@@ -63,27 +62,6 @@ func TestDeletingAPrefixWithManyKeys(t *testing.T) {
 		t.Errorf("%d keys after the restore, want 2: %v", len(list), err)
 	}
 	t.Logf("%d records before, %d after the restore", before.Records, c.SameDigest().Records)
-}
-
-// waitForFormat waits until every node has applied the change to a log format.
-func waitForFormat(t *testing.T, c *harness.Cluster, want int) {
-	t.Helper()
-	harness.Eventually(t, 30*time.Second, "the log's format", func() error {
-		for _, n := range c.Nodes {
-			var s struct{ Format int }
-			a, err := n.Get(soon(t), "/cluster/status")
-			if err == nil {
-				err = a.JSON(&s)
-			}
-			if err == nil && s.Format < want {
-				err = fmt.Errorf("%s: format %d, want %d", n.Name, s.Format, want)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
 }
 
 // fillPrefix imports keys below a prefix.

@@ -3,84 +3,97 @@
 package cluster
 
 import (
-	"encoding/json"
 	"fmt"
+	"net/http"
 	"slices"
+	"strings"
 	"testing"
-	"time"
 
-	log "github.com/neogan74/konsul/fsm/command"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// Three nodes of a version with an earlier format are replaced one by one under load. No
-// acknowledged write is lost, the replicas stay equal while versions are mixed, and the format
-// is raised only after the last node is replaced.
+// Three nodes are replaced one by one, under writes, by a version with one more format (package
+// formattest). No acknowledged write is lost, the replicas stay equal while versions are mixed, and
+// the format rises after the last node.
 func TestRollingUpgrade(t *testing.T) {
-	for name, from := range map[string]struct {
-		version     harness.Variant
-		format      int
-		leaderFirst bool
-	}{
-		"from format 1, the leader first": {harness.Format1, 1, true},
-		"from format 2, the leader last":  {harness.Format2, 2, false},
-	} {
+	t.Parallel()
+	for name, leaderAt := range map[string]int{"the leader first": 0, "the leader last": 2} {
 		t.Run(name, func(t *testing.T) {
-			c := harness.Start(t, harness.Options{Nodes: 3, Variant: from.version, Env: settings("KONSUL_RAFT_TRAILING_LOGS", "100")})
+			t.Parallel()
+			next := harness.Binary(t, harness.Failpoints)
+			c := harness.Start(t, harness.Options{Nodes: 3, Env: settings("KONSUL_RAFT_TRAILING_LOGS", "100")})
 			fillWithSome(t, c.Nodes[0], func(map[string]string) { snapshotNow(t, c.Nodes[0]) })
 			leader := c.Leader()
 			order := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == leader })
-			if from.leaderFirst {
-				order = slices.Insert(order, 0, leader)
-			} else {
-				order = append(order, leader)
-			}
+			order = slices.Insert(order, leaderAt, leader)
 			load := c.StartWriters("load/", 6, 200)
-			for i, n := range order {
-				n.Stop()
-				n.SetBinary(harness.Binary(t, harness.Plain))
-				n.Start()
-				n.WaitReady(60 * time.Second)
-				harness.Hold(t.Context(), time.Second) // run mixed versions under load for a while
+			moreWrites := func() {
+				want := load.Acked() + 200
+				testkit.Until(t, "more writes", func() bool { return load.Acked() >= want })
 				c.SameDigest()
-				if format := formatOf(t, n); i < 2 && format != from.format {
-					t.Fatalf("with %d of 3 replaced, the log has format %d", i+1, format)
-				}
 			}
-			harness.Eventually(t, 20*time.Second, "the newest format on all nodes", func() error {
-				for _, n := range c.Nodes {
-					if format := formatOf(t, n); format != int(log.NewestFormat) {
-						return fmt.Errorf("%s has a log of format %d", n.Name, format)
-					}
+			for i, n := range order {
+				moreWrites()
+				for _, upgraded := range order[:i] {
+					require.Equal(t, logformat.First, formatOf(t, upgraded))
+					require.ErrorContains(t, useNextFormat(t, upgraded), "upgrade all members")
 				}
-				return nil
-			})
+				n.Stop()
+				n.SetBinary(next)
+				n.SetEnv("KONSUL_FAILPOINTS", "format.next=on")
+				n.Start()
+				n.WaitReady(testkit.Timeout)
+			}
+			for _, n := range c.Nodes {
+				testkit.Until(t, "the next format", func() bool { return formatOf(t, n) == logformat.First+1 })
+				testkit.Eventually(t, "the new feature", func() error { return useNextFormat(t, n) })
+			}
+			moreWrites()
 			load.Stop()
 			load.NoWrongErrors(t)
 			c.Verify(t, load.Ledger)
-			mustPut(t, c.Nodes[1], "after the upgrade", "v")
-			c.SameDigest()
 
-			back := order[0] // a version that cannot read the log reports that and changes nothing
-			back.Stop()
-			back.SetBinary(harness.Binary(t, from.version))
-			if err := back.TryStart(); err == nil && back.TryReady(5*time.Second) == nil {
-				t.Error("the earlier version serves from a data directory of the later one")
+			logs := func(n *harness.Node, text string) {
+				testkit.Until(t, "the log line "+text, func() bool { return strings.Contains(n.Log(1<<20), text) })
 			}
+			late := c.AddNode()
+			late.Start()
+			logs(late, "the version of the leader, or a later one")
+			late.Stop()
+
+			back := order[0]
+			back.Stop()
+			back.SetBinary(harness.Binary(t, harness.Plain))
+			_ = back.TryStart() // the process may end before or after it returns
+			logs(back, "install the version that ran here last")
+			testkit.Until(t, "the end of the old version", func() bool { return !back.Running() })
+			back.SetBinary(next)
+			back.Start()
+			back.WaitReady(testkit.Timeout)
 		})
 	}
+}
+
+// useNextFormat sends a request that needs the format of package formattest.
+func useNextFormat(t *testing.T, n *harness.Node) error {
+	t.Helper()
+	a, err := n.Do(testkit.Context(t), http.MethodPut, "/v1/event/fire/deploy", nil)
+	if err == nil && a.Status != http.StatusOK {
+		err = fmt.Errorf("status %d: %s", a.Status, a.Body)
+	}
+	return err
 }
 
 // formatOf returns the format of the log that a node has applied.
 func formatOf(t *testing.T, n *harness.Node) int {
 	t.Helper()
-	a, err := n.Get(soon(t), "/cluster/status")
-	if err != nil {
-		t.Fatal(err)
-	}
+	a, err := n.Get(testkit.Context(t), "/cluster/status")
+	require.NoError(t, err)
 	var s struct{ Format int }
-	if err := json.Unmarshal(a.Body, &s); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, a.JSON(&s))
 	return s.Format
 }

@@ -151,16 +151,14 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	}
 }
 
-// A cluster in plain text switches to TLS under load. In the long form it starts with an
-// earlier version.
+// A cluster in plain text switches to TLS under load.
 func TestFromPlainTextToTLS(t *testing.T) {
-	c := harness.Start(t, harness.Options{Nodes: 3, Variant: pick(harness.Plain, harness.Format1)})
+	c := harness.Start(t, harness.Options{Nodes: 3})
 	load := c.StartWriters("load/", 6, 200)
 	secret := harness.NewSecret()
 	for _, mode := range []string{"permissive", ""} {
 		for _, n := range c.Nodes {
 			n.Stop()
-			n.SetBinary(harness.Binary(t, harness.Plain))
 			n.SetSecrets(secret)
 			n.SetEnv("KONSUL_TLS_PEER_MODE", mode)
 			n.Start()

@@ -19,10 +19,6 @@ const (
 	Plain      Variant = ""           // as `make build` does (or with -race if KONSUL_TEST_RACE=1)
 	Race       Variant = "race"       // with the race detector
 	Failpoints Variant = "failpoints" // with -tags failpoints
-	// Format1 and Format2 are commits whose log has that format, for rolling upgrades. They are built from
-	// the repository's history, which a shallow clone lacks.
-	Format1 Variant = "fdf9786b1fe8652efbd6c678146fd0572efea67b"
-	Format2 Variant = "69bb5bdd6de64d699e8027924482cdd6bbb26473"
 )
 
 // builds holds one binary per variant for the whole test run.
@@ -76,35 +72,13 @@ func build(v Variant) (string, error) {
 	case Failpoints:
 		out, tags = out+"-failpoints", tags+",failpoints"
 	}
-	from := Root()
-	if v == Format1 || v == Format2 {
-		out, from = out+"-"+string(v), filepath.Join(builds.dir, string(v))
-		if err := checkOut(string(v), from); err != nil {
-			return "", err
-		}
-	}
 	args := append([]string{"build", "-o", out, "-tags", tags}, race...)
 	cmd := exec.Command("go", append(args, "./cmd/konsul")...)
-	cmd.Dir = from
+	cmd.Dir = Root()
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building konsul %s: %w\n%s", v, err, text)
 	}
 	return out, nil
-}
-
-// checkOut writes the files of a commit to dir.
-func checkOut(commit, dir string) error {
-	file := dir + ".tar"
-	for _, argv := range [][]string{
-		{"git", "-C", Root(), "archive", "-o", file, commit},
-		{"mkdir", "-p", dir},
-		{"tar", "-xf", file, "-C", dir},
-	} {
-		if text, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%v: %w\n%s", argv, err, text)
-		}
-	}
-	return nil
 }
 
 // Root returns the top directory of the repository: the nearest parent directory with a go.mod.

@@ -43,12 +43,11 @@ import (
 // All of this is replicated: the key space has nothing that is local to a node, or the digests of replicas
 // would differ.
 const (
-	KVPrefix      = "kv:"
-	ServicePrefix = "svc:"
-	CheckPrefix   = "chk:"
-	SessionPrefix = "ses:"
-	SysPrefix     = "sys:"
-	// NodePrefix and UserEventPrefix are used from format 4 of the log on.
+	KVPrefix        = "kv:"
+	ServicePrefix   = "svc:"
+	CheckPrefix     = "chk:"
+	SessionPrefix   = "ses:"
+	SysPrefix       = "sys:"
 	NodePrefix      = "nod:"
 	UserEventPrefix = "evt:"
 

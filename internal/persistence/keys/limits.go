@@ -95,8 +95,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// PlainName reports whether a name has only A-Z a-z 0-9 . _ - in it, like the ids of members and all names before
-// format 4 of the log.
+// PlainName reports whether a name has only A-Z a-z 0-9 . _ - in it, like the ids of members.
 func PlainName(name string) bool {
 	return !strings.ContainsFunc(name, func(c rune) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-'

@@ -48,11 +48,14 @@ func DecodeAt(stored, value []byte, m proto.Message) error {
 	return nil
 }
 
+// Getter reads stored keys: a view or a transaction.
+type Getter interface {
+	Get(stored []byte) (value []byte, found bool, err error)
+}
+
 // Read decodes the record under a stored key into m; false if there is none. from is a view or the
 // entry being applied.
-func Read(from interface {
-	Get(stored []byte) (value []byte, found bool, err error)
-}, stored []byte, m proto.Message) (found bool, err error) {
+func Read(from Getter, stored []byte, m proto.Message) (found bool, err error) {
 	value, found, err := from.Get(stored)
 	if err != nil {
 		return false, fmt.Errorf("reading %q: %w", stored, err)

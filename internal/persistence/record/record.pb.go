@@ -42,8 +42,7 @@ type KV struct {
 	Session string `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`
 	// deadline is when the key expires, in nanoseconds of cluster time; 0 = never.
 	Deadline int64 `protobuf:"varint,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// lock_count is how often sessions have acquired the key since it was created; 0 for a key with a
-	// lock_index means that it was before format 4 of the log.
+	// lock_count is how often sessions have acquired the key since it was created.
 	LockCount     uint64 `protobuf:"varint,8,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -155,7 +154,7 @@ type Service struct {
 	// ttl in nanoseconds; 0 = until it is deregistered.
 	Ttl    int64    `protobuf:"varint,12,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Checks []*Check `protobuf:"bytes,13,rep,name=checks,proto3" json:"checks,omitempty"`
-	// extra is that of konsul.command.v1.ServiceSet. From format 4 of the log on.
+	// extra is that of konsul.command.v1.ServiceSet.
 	Extra         []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -353,7 +352,7 @@ type Check struct {
 	CreateIndex   uint64 `protobuf:"varint,12,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
 	// modify_index is that of the last change of the status.
 	ModifyIndex uint64 `protobuf:"varint,13,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
-	// extra and deregister_after are those of konsul.command.v1.Check. From format 4 of the log on.
+	// extra and deregister_after are those of konsul.command.v1.Check.
 	Extra           []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
 	DeregisterAfter int64  `protobuf:"varint,15,opt,name=deregister_after,json=deregisterAfter,proto3" json:"deregister_after,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -511,9 +510,9 @@ type Session struct {
 	// held is how many keys it holds.
 	Held uint64 `protobuf:"varint,9,opt,name=held,proto3" json:"held,omitempty"`
 	// ending: the session is over, but keys are still to be released. It has a deadline that has
-	// passed, so ticks go on with it. From format 2 of the log on.
+	// passed, so ticks go on with it.
 	Ending bool `protobuf:"varint,10,opt,name=ending,proto3" json:"ending,omitempty"`
-	// node_checks and service_checks are those of konsul.command.v1.SessionCreate. From format 4 of the log on.
+	// node_checks and service_checks are those of konsul.command.v1.SessionCreate.
 	NodeChecks    []string `protobuf:"bytes,11,rep,name=node_checks,json=nodeChecks,proto3" json:"node_checks,omitempty"`
 	ServiceChecks []string `protobuf:"bytes,12,rep,name=service_checks,json=serviceChecks,proto3" json:"service_checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -634,7 +633,7 @@ func (x *Session) GetServiceChecks() []string {
 	return nil
 }
 
-// Node is the value under "nod:" + id: a node that services and checks belong to. From format 4 of the log on.
+// Node is the value under "nod:" + id: a node that services and checks belong to.
 type Node struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -751,7 +750,7 @@ func (x *Node) GetModifyIndex() uint64 {
 	return 0
 }
 
-// UserEvent is the value under "evt:" + its place in the ring. From format 4 of the log on.
+// UserEvent is the value under "evt:" + its place in the ring.
 type UserEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -864,7 +863,7 @@ type Lease struct {
 	// before deadline. A renewal leaves the index alone; the tick moves the entry.
 	Indexed int64 `protobuf:"varint,2,opt,name=indexed,proto3" json:"indexed,omitempty"`
 	// output, of a check's lease, is its newest output, if that is another than in the check's
-	// record: like a renewal it is no change that watchers see. From format 2 of the log on.
+	// record: like a renewal it is no change that watchers see.
 	Output        *string `protobuf:"bytes,3,opt,name=output,proto3,oneof" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1121,12 +1120,10 @@ func (x *Cluster) GetCreateIndex() uint64 {
 	return 0
 }
 
-// Format is the value under "sys:format": the format of the log.
+// Format is the value under "sys:format": the format of the log, once it has been raised.
 type Format struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// since has an entry for each format after the first: since[i] is the Raft index of the
-	// entry that raised the log to format i+2. Later entries have that format.
-	Since         []uint64 `protobuf:"varint,1,rep,packed,name=since,proto3" json:"since,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1161,11 +1158,11 @@ func (*Format) Descriptor() ([]byte, []int) {
 	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
 }
 
-func (x *Format) GetSince() []uint64 {
+func (x *Format) GetFormat() uint32 {
 	if x != nil {
-		return x.Since
+		return x.Format
 	}
-	return nil
+	return 0
 }
 
 // Backups is the value under "sys:backups": the indexes that the history is kept for, so that
@@ -1302,8 +1299,7 @@ type IdempotencyQueue struct {
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// bytes is what the answer counts for in IdempotencyWindow.bytes.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// deadline is until when the answer is kept, in cluster time; 0 = it was given in format 1
-	// of the log, and goes with the first one behind it that has a deadline.
+	// deadline is until when the answer is kept, in cluster time.
 	Deadline int64 `protobuf:"varint,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// client is whose share the answer counts for, if it has a deadline.
 	Client        string `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"`
@@ -1632,7 +1628,7 @@ func (x *Reset) GetBackupIndex() uint64 {
 	return 0
 }
 
-// Acl is the value under "sys:acl". From format 3 of the log on, like its policies and tokens.
+// Acl is the value under "sys:acl".
 type Acl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// bootstrapped: the first token was created, and no reset has allowed another one.
@@ -1876,7 +1872,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\asession\x18\x06 \x01(\tR\asession\x12\x1a\n" +
 	"\bdeadline\x18\a \x01(\x03R\bdeadline\x12\x1d\n" +
 	"\n" +
-	"lock_count\x18\b \x01(\x04R\tlockCount\"\xe8\x02\n" +
+	"lock_count\x18\b \x01(\x04R\tlockCount\"\xe2\x02\n" +
 	"\aService\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +
@@ -1891,7 +1887,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04meta\x18\v \x03(\v2\x16.konsul.record.v1.PairR\x04meta\x12\x10\n" +
 	"\x03ttl\x18\f \x01(\x03R\x03ttl\x12/\n" +
 	"\x06checks\x18\r \x03(\v2\x17.konsul.record.v1.CheckR\x06checks\x12\x14\n" +
-	"\x05extra\x18\x0e \x01(\fR\x05extraJ\x04\b\x04\x10\x05\".\n" +
+	"\x05extra\x18\x0e \x01(\fR\x05extra\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xa2\x03\n" +
@@ -1970,9 +1966,9 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\vincarnation\x18\x06 \x01(\tR\vincarnation\"<\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
-	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\"\x1e\n" +
-	"\x06Format\x12\x14\n" +
-	"\x05since\x18\x01 \x03(\x04R\x05since\"Q\n" +
+	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\" \n" +
+	"\x06Format\x12\x16\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\"Q\n" +
 	"\aBackups\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x1c\n" +
 	"\tincrement\x18\x02 \x01(\x04R\tincrement\x12\x14\n" +

@@ -12,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/logformat"
 )
 
 // read returns what raft reads for one message.
@@ -144,7 +145,7 @@ func TestNothingTakesAPlaceholder(t *testing.T) {
 	if err := s.StoreLogs(entries); !errors.Is(err, errPlaceholder) {
 		t.Errorf("stored: %v", err)
 	}
-	if err := command.CheckEntry(entries[0].Data, command.NewestFormat); !errors.Is(err, command.ErrUndecodable) {
+	if err := command.CheckEntry(entries[0].Data, logformat.Newest); !errors.Is(err, command.ErrUndecodable) {
 		t.Errorf("the state machine takes it: %v", err)
 	}
 }

@@ -1,0 +1,34 @@
+// Package logformat numbers the formats of the Raft log. Snapshots, backups and data directories
+// have the format of the log that they come from.
+//
+// Every kind of entry, field and enumeration value belongs to a format. So does every change of
+// what an entry does. A cluster raises its format when every member reads the new one, and never
+// lowers it. fsm/DESIGN.md says how to add a format.
+package logformat
+
+import (
+	"errors"
+	"fmt"
+)
+
+// First is the format of a new cluster, and the oldest one that this version reads. Lower numbers
+// belong to versions that were never released.
+const First = 5
+
+// Only package formattest changes these variables, before any node starts.
+var (
+	// Newest is the newest format that this version reads.
+	Newest uint32 = First
+
+	// Added has the format of each part of command.proto that First does not have, by its full name.
+	Added = map[string]uint32{}
+)
+
+// ErrTooOld means that data or a node has a format before First.
+var ErrTooOld = errors.New("the format is too old")
+
+// TooOld returns ErrTooOld with the steps that move the data to this version.
+func TooOld(subject string) error {
+	return fmt.Errorf("%w: %s is from a development version before format %d; run `konsul export` with that version, "+
+		"then `konsul import` into a new cluster of this version", ErrTooOld, subject, First)
+}
