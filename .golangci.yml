@@ -173,6 +173,9 @@ linters:
       # Tests may read what is below their floor to set the stage.
       - path: _test\.go
         linters: [errcheck, forbidigo, revive]
+      # A function literal, as for bubble.Test, is a part of its test.
+      - source: 'func\(t \*testing\.T'
+        linters: [thelper]
 
 formatters:
   enable: [gofmt, goimports]

@@ -9,6 +9,8 @@ import (
 
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -25,7 +27,7 @@ func named(also map[string]string) func(*raftstore.Config) {
 // staysOut waits until the node reports that its directory is not the member's.
 func staysOut(t *testing.T, n *clustertest.Node) {
 	t.Helper()
-	clustertest.Eventually(t, 20*time.Second, "the node to report its new directory", func() error {
+	testkit.Eventually(t, "the node to report its new directory", func() error {
 		if n.Store.HasState() || n.Store.ClusterID() != "" {
 			t.Fatalf("%s took part: cluster id %q", n.ID(), n.Store.ClusterID())
 		}
@@ -39,124 +41,132 @@ func staysOut(t *testing.T, n *clustertest.Node) {
 // Writes that n2 and n3 acknowledged while n1 was down must not be lost because n2 comes back with an
 // empty directory and votes for n1.
 func TestAWipedVoterIsNotCountedAgain(t *testing.T) {
-	c := clustertest.Started(t, clustertest.Options{Store: named(nil)})
-	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	id := n2.ID()
-	n1.Stop()
-	c.WaitLeader(n2, n3)
-	var keys []string
-	for i := range 20 {
-		keys = append(keys, fmt.Sprint("k", i))
-		n3.MustPut(keys[i], keys[i])
-	}
-	n2.Stop()
-	n3.Stop()
-	n2.Wipe()
-	n2.Start()
-	n1.Start()
-	staysOut(t, n2)
-	if _, _, led := n1.Store.Leader(); led {
-		t.Fatal("one of three voters has a leader")
-	}
-	n3.Start()
-	c.WaitLeader(n1, n3)
-	wantAll(t, n1, keys)
-	staysOut(t, n2)
-	if _, err := n2.Manager.SendJoin(soon(t), n1.API); !errors.Is(err, cluster.ErrMemberExists) {
-		t.Errorf("told to join: %v", err)
-	}
-	if err := n1.Manager.Leave(soon(t), id); err != nil {
-		t.Fatal(err)
-	}
-	c.WaitVoters(3, c.Nodes...)
-	wantAll(t, n2, keys)
-	if err := n2.Manager.Trouble(); err != nil {
-		t.Errorf("still in trouble: %v", err)
-	}
-	// The first configuration of the cluster has the id of the cleared directory.
-	for _, n := range c.Nodes {
-		n.Stop()
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-	c.WaitVoters(3, c.Nodes...)
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.Started(t, clustertest.Options{Store: named(nil)})
+		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		id := n2.ID()
+		n1.Stop()
+		c.WaitLeader(n2, n3)
+		var keys []string
+		for i := range 20 {
+			keys = append(keys, fmt.Sprint("k", i))
+			n3.MustPut(keys[i], keys[i])
+		}
+		n2.Stop()
+		n3.Stop()
+		n2.Wipe()
+		n2.Start()
+		n1.Start()
+		staysOut(t, n2)
+		if _, _, led := n1.Store.Leader(); led {
+			t.Fatal("one of three voters has a leader")
+		}
+		n3.Start()
+		c.WaitLeader(n1, n3)
+		wantAll(t, n1, keys)
+		staysOut(t, n2)
+		if _, err := n2.Manager.SendJoin(testkit.Context(t), n1.API); !errors.Is(err, cluster.ErrMemberExists) {
+			t.Errorf("told to join: %v", err)
+		}
+		if err := n1.Manager.Leave(testkit.Context(t), id); err != nil {
+			t.Fatal(err)
+		}
+		c.WaitVoters(3, c.Nodes...)
+		wantAll(t, n2, keys)
+		if err := n2.Manager.Trouble(); err != nil {
+			t.Errorf("still in trouble: %v", err)
+		}
+		// The first configuration of the cluster has the id of the cleared directory.
+		for _, n := range c.Nodes {
+			n.Stop()
+		}
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		c.WaitVoters(3, c.Nodes...)
+	})
 }
 
 func TestAnImpostorChangesNothing(t *testing.T) {
-	also := map[string]string{}
-	c := clustertest.Started(t, clustertest.Options{Store: named(also)})
-	real := c.Followers()[0]
-	impostor := c.Add(0)
-	also[impostor.Raft] = real.ID()
-	impostor.Start()
-	staysOut(t, impostor)
-	clustertest.Never(t, time.Second, func() error {
-		for _, n := range c.Nodes[:3] {
-			if p := peerOf(t, n, real.ID()); p.Address != real.Raft || p.APIAddress != real.API || !p.Voter {
-				return fmt.Errorf("%s sees %+v", n.ID(), p)
+	bubble.Test(t, func(t *testing.T) {
+		also := map[string]string{}
+		c := clustertest.Started(t, clustertest.Options{Store: named(also)})
+		real := c.Followers()[0]
+		impostor := c.Add(0)
+		also[impostor.Raft] = real.ID()
+		impostor.Start()
+		staysOut(t, impostor)
+		testkit.Consistently(t, time.Second, func() error {
+			for _, n := range c.Nodes[:3] {
+				if p := peerOf(t, n, real.ID()); p.Address != real.Raft || p.APIAddress != real.API || !p.Voter {
+					return fmt.Errorf("%s sees %+v", n.ID(), p)
+				}
 			}
-		}
-		return nil
+			return nil
+		})
+		impostor.Stop()
+		c.WaitVoters(3, c.Nodes[:3]...)
 	})
-	impostor.Stop()
-	c.WaitVoters(3, c.Nodes[:3]...)
 }
 
 // The old directory of a node comes back after a new one has replaced it.
 func TestADirectoryWhosePlaceIsTakenIsRemoved(t *testing.T) {
-	also := map[string]string{}
-	c := clustertest.Started(t, clustertest.Options{Store: named(also)})
-	old := c.Followers()[0]
-	id := old.ID()
-	old.Stop()
-	if err := c.Leader().Manager.Leave(soon(t), id); err != nil {
-		t.Fatal(err)
-	}
-	next := c.Add(0)
-	also[next.Raft] = id
-	next.Start()
-	rest := append([]*clustertest.Node{c.Leader()}, c.Followers()...)
-	c.WaitVoters(3, rest...)
-	old.Start()
-	clustertest.Eventually(t, 20*time.Second, "the old directory to be refused", func() error {
-		if !old.Manager.Removed() {
-			return errors.New("it does not know")
+	bubble.Test(t, func(t *testing.T) {
+		also := map[string]string{}
+		c := clustertest.Started(t, clustertest.Options{Store: named(also)})
+		old := c.Followers()[0]
+		id := old.ID()
+		old.Stop()
+		if err := c.Leader().Manager.Leave(testkit.Context(t), id); err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		next := c.Add(0)
+		also[next.Raft] = id
+		next.Start()
+		rest := append([]*clustertest.Node{c.Leader()}, c.Followers()...)
+		c.WaitVoters(3, rest...)
+		old.Start()
+		testkit.Eventually(t, "the old directory to be refused", func() error {
+			if !old.Manager.Removed() {
+				return errors.New("it does not know")
+			}
+			return nil
+		})
+		c.WaitVoters(3, rest...)
+		if p := peerOf(t, c.Leader(), id); p.Address != next.Raft {
+			t.Errorf("%+v", p)
+		}
 	})
-	c.WaitVoters(3, rest...)
-	if p := peerOf(t, c.Leader(), id); p.Address != next.Raft {
-		t.Errorf("%+v", p)
-	}
 }
 
 func TestANodeWithStateAtTheAddressesOfAnotherCluster(t *testing.T) {
-	c := clustertest.New(t, clustertest.Options{Nodes: 2})
-	other, n := c.Nodes[0], c.Nodes[1]
-	for _, n := range c.Nodes { // each for itself
-		n.Expect, n.Join = 1, nil
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, clustertest.Options{Nodes: 2})
+		other, n := c.Nodes[0], c.Nodes[1]
+		for _, n := range c.Nodes { // each for itself
+			n.Expect, n.Join = 1, nil
+			n.Start()
+			c.WaitVoters(1, n)
+		}
+		n.MustPut("a", "1")
+		n.Stop()
+		n.Join = []string{other.API}
+		n.Start()
+		testkit.Eventually(t, "the node to notice", func() error {
+			if err := n.Manager.Trouble(); !errors.Is(err, raftstore.ErrWrongCluster) {
+				return fmt.Errorf("trouble %w", err)
+			}
+			return nil
+		})
+		if v, err := n.Value("a"); v != "1" || err != nil {
+			t.Errorf("read %q, %v", v, err)
+		}
+		n.Stop()
+		n.Join = []string{n.API}
 		n.Start()
 		c.WaitVoters(1, n)
-	}
-	n.MustPut("a", "1")
-	n.Stop()
-	n.Join = []string{other.API}
-	n.Start()
-	clustertest.Eventually(t, 10*time.Second, "the node to notice", func() error {
-		if err := n.Manager.Trouble(); !errors.Is(err, raftstore.ErrWrongCluster) {
-			return fmt.Errorf("trouble %w", err)
+		if err := n.Manager.Trouble(); err != nil {
+			t.Errorf("trouble %v", err)
 		}
-		return nil
 	})
-	if v, err := n.Value("a"); v != "1" || err != nil {
-		t.Errorf("read %q, %v", v, err)
-	}
-	n.Stop()
-	n.Join = []string{n.API}
-	n.Start()
-	c.WaitVoters(1, n)
-	if err := n.Manager.Trouble(); err != nil {
-		t.Errorf("trouble %v", err)
-	}
 }

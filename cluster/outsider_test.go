@@ -7,6 +7,8 @@ import (
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 type outsider struct{ cluster string }
@@ -16,50 +18,52 @@ func (o outsider) ClusterID() string { return o.cluster }
 
 // A removed node keeps its certificate and knows the cluster's id. It may still ask for itself.
 func TestARemovedNodeChangesNothing(t *testing.T) {
-	c := clustertest.Started(t, clustertest.Options{})
-	leader, victim := c.Leader(), c.Followers()[0]
-	client := peer.NewClient(&peer.Dialer{Identity: outsider{leader.Store.ClusterID()}})
-	defer client.Close()
-	ask := func(n *clustertest.Node, method uint16, request string) string {
-		t.Helper()
-		b, err := client.Call(soon(t), n.Store.Addr(), method, []byte(request))
-		if err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.Started(t, clustertest.Options{})
+		leader, victim := c.Leader(), c.Followers()[0]
+		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: outsider{leader.Store.ClusterID()}})
+		defer client.Close()
+		ask := func(n *clustertest.Node, method uint16, request string) string {
+			t.Helper()
+			b, err := client.Call(testkit.Context(t), n.Store.Addr(), method, []byte(request))
+			if err != nil {
+				t.Fatal(err)
+			}
+			var answer struct {
+				Error  struct{ Code, Field string }
+				Result cluster.JoinResponse
+			}
+			if err := json.Unmarshal(b, &answer); err != nil {
+				t.Fatal(err)
+			}
+			if answer.Result.Removed {
+				return "removed"
+			}
+			return answer.Error.Code + answer.Error.Field
 		}
-		var answer struct {
-			Error  struct{ Code, Field string }
-			Result cluster.JoinResponse
+		of := `{"id":"` + victim.ID() + `"}`
+		for _, test := range []struct {
+			what    string
+			node    *clustertest.Node
+			method  uint16
+			request string
+			want    string
+		}{
+			{"the removal of a member", leader, 102, of, "member_not_found"},
+			{"the same, of a follower", victim, 102, of, "not_leader"},
+			{"a transfer", leader, 103, of, "member_not_found"},
+			{"a snapshot", leader, 104, `{}`, "member_not_found"},
+			{"telling a member that it was removed", victim, 105, of, "not_leader"},
+			{"joining for another node", leader, 101, `{"node_id":"other","address":"127.0.0.1:1"}`, "bad_requestnode_id"},
+			{"whether it was removed", leader, 101, `{"node_id":"removed","address":"127.0.0.1:1","rejoin":true}`, "removed"},
+		} {
+			if got := ask(test.node, test.method, test.request); got != test.want {
+				t.Errorf("%s: %q, want %q", test.what, got, test.want)
+			}
 		}
-		if err := json.Unmarshal(b, &answer); err != nil {
-			t.Fatal(err)
+		if victim.Store.Removed() {
+			t.Error("a member believes that it was removed")
 		}
-		if answer.Result.Removed {
-			return "removed"
-		}
-		return answer.Error.Code + answer.Error.Field
-	}
-	of := `{"id":"` + victim.ID() + `"}`
-	for _, test := range []struct {
-		what    string
-		node    *clustertest.Node
-		method  uint16
-		request string
-		want    string
-	}{
-		{"the removal of a member", leader, 102, of, "member_not_found"},
-		{"the same, of a follower", victim, 102, of, "not_leader"},
-		{"a transfer", leader, 103, of, "member_not_found"},
-		{"a snapshot", leader, 104, `{}`, "member_not_found"},
-		{"telling a member that it was removed", victim, 105, of, "not_leader"},
-		{"joining for another node", leader, 101, `{"node_id":"other","address":"127.0.0.1:1"}`, "bad_requestnode_id"},
-		{"whether it was removed", leader, 101, `{"node_id":"removed","address":"127.0.0.1:1","rejoin":true}`, "removed"},
-	} {
-		if got := ask(test.node, test.method, test.request); got != test.want {
-			t.Errorf("%s: %q, want %q", test.what, got, test.want)
-		}
-	}
-	if victim.Store.Removed() {
-		t.Error("a member believes that it was removed")
-	}
-	c.WaitVoters(3, c.Nodes...)
+		c.WaitVoters(3, c.Nodes...)
+	})
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,64 +11,58 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
 // A leader with nothing to reconcile reads no records, and still notices a change at once. The idle
 // interval is set to never.
 func TestACalmLeaderDoesNothing(t *testing.T) {
-	store, err := raftstore.Open(raftstore.Config{
-		NodeID: "a", DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", InMemory: true, Badger: mvcc.DefaultBadgerOptions(),
-		Registerer: prometheus.NewRegistry(), Fatal: func(err error) { panic(err) },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer store.Close()
-	m := newManager(Config{RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1}, store, store.PeerClient())
-	m.time.idle = time.Hour
-	var reads atomic.Int64
-	m.members = func() (map[string]*record.Member, error) { reads.Add(1); return memberRecords(store) }
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error)
-	go func() { done <- m.Run(ctx) }()
-	defer func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
+	bubble.Test(t, func(t *testing.T) {
+		store, err := raftstore.Open(raftstore.Config{
+			NodeID: "a", DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", InMemory: true, Badger: mvcc.DefaultBadgerOptions(),
+			Network: bubble.Network{}, Registerer: prometheus.NewRegistry(), Fatal: func(err error) { panic(err) },
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}()
+		defer store.Close()
+		m := newManager(Config{RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1}, store, store.PeerClient())
+		m.time.idle = time.Hour
+		var reads atomic.Int64
+		m.members = func() (map[string]*record.Member, error) { reads.Add(1); return memberRecords(store) }
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error)
+		go func() { done <- m.Run(ctx) }()
+		defer func() {
+			cancel()
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+		}()
 
-	calm := func() {
-		t.Helper()
-		deadline := time.Now().Add(10 * time.Second)
-		for {
-			before := reads.Load()
-			if err := pause(t.Context(), 4*m.time.announce); err != nil {
-				t.Fatal(err)
-			}
-			records, err := memberRecords(store)
-			if err == nil && len(records) == 1 && reads.Load() == before {
-				return
-			}
-			if time.Now().After(deadline) {
-				t.Fatalf("%d records, %v, read %d times within %s", len(records), err, reads.Load()-before, 4*m.time.announce)
-			}
+		calm := func() {
+			t.Helper()
+			testkit.Eventually(t, "the leader to rest", func() error {
+				before := reads.Load()
+				time.Sleep(4 * m.time.announce)
+				records, err := memberRecords(store)
+				if err == nil && (len(records) != 1 || reads.Load() != before) {
+					err = fmt.Errorf("%d records, read %d times", len(records), reads.Load()-before)
+				}
+				return err
+			})
 		}
-	}
-	calm()
-	if _, err := m.Join(t.Context(), JoinRequest{NodeID: "b", Address: "127.0.0.1:1"}); err != nil {
-		t.Fatal(err)
-	}
-	joined := reads.Load()
-	for deadline := time.Now().Add(10 * time.Second); reads.Load() < joined+4; {
-		if time.Now().After(deadline) {
-			t.Fatal("the new node is not promoted")
+		calm()
+		if _, err := m.Join(t.Context(), JoinRequest{NodeID: "b", Address: "127.0.0.1:1"}); err != nil {
+			t.Fatal(err)
 		}
-		_ = pause(t.Context(), 10*time.Millisecond)
-	}
-	if err := m.Leave(t.Context(), "b"); err != nil {
-		t.Fatal(err)
-	}
-	calm()
+		joined := reads.Load()
+		testkit.Until(t, "attempts to promote the new node", func() bool { return reads.Load() >= joined+4 })
+		if err := m.Leave(t.Context(), "b"); err != nil {
+			t.Fatal(err)
+		}
+		calm()
+	})
 }

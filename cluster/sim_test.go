@@ -12,11 +12,12 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -277,6 +278,7 @@ func (net *simNet) settled() bool {
 }
 
 func TestOneClusterWhateverHappens(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name          string
 		nodes, expect int
@@ -285,8 +287,9 @@ func TestOneClusterWhateverHappens(t *testing.T) {
 		{"two of seven", 7, 2}, {"one of three", 3, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for range 20 {
-				synctest.Test(t, func(t *testing.T) { storm(t, c.nodes, c.expect, 0) })
+			t.Parallel()
+			for range testkit.Size(5, 20) {
+				bubble.Serial(t, func(t *testing.T) { storm(t, c.nodes, c.expect, 0) })
 			}
 		})
 	}
@@ -295,10 +298,12 @@ func TestOneClusterWhateverHappens(t *testing.T) {
 // A data directory that is cleared at any moment, with the same node id, does not lead to a second
 // cluster, and never replaces the directory that voted.
 func TestOneClusterThoughADirectoryIsCleared(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{2, 3, 5} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			for range 20 {
-				synctest.Test(t, func(t *testing.T) { storm(t, nodes, nodes, 1) })
+			t.Parallel()
+			for range testkit.Size(5, 20) {
+				bubble.Serial(t, func(t *testing.T) { storm(t, nodes, nodes, 1) })
 			}
 		})
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -84,8 +86,14 @@ func TestStrangersAtAJoinAddress(t *testing.T) {
 		"a redirect": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) },
 		"an error":   func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusInternalServerError) },
 	} {
-		s := httptest.NewServer(h)
+		ln, err := net.Listen("tcp", testkit.Addr(t)) // no other test takes it after Close
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &httptest.Server{Listener: ln, Config: &http.Server{Handler: h}}
+		s.Start()
 		m := newManager(Config{NodeID: "a"}, &simStore{id: "a"}, nil)
+		m.time.probe = testkit.Timeout
 		if got, err := m.askStatus(context.Background(), s.URL); err == nil {
 			t.Errorf("%s: %+v", name, got)
 		}

@@ -9,53 +9,59 @@ import (
 
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
 // Every member's full disk and wrong clock are seen from any node.
 func TestStatusShowsFullDisksAndWrongClocks(t *testing.T) {
-	var odd atomic.Value // the data directory of the node with both
-	odd.Store("")
-	c := clustertest.Started(t, clustertest.Options{
-		Store: func(s *raftstore.Config) {
-			if s.DataDir == odd.Load() {
-				s.MinFreeSpace = 1 << 60
+	bubble.Test(t, func(t *testing.T) {
+		var odd atomic.Value // the data directory of the node with both
+		odd.Store("")
+		c := clustertest.Started(t, clustertest.Options{
+			Store: func(s *raftstore.Config) {
+				if s.DataDir == odd.Load() {
+					s.MinFreeSpace = 1 << 60
+				}
+			},
+			Cluster: func(m *cluster.Config) {
+				if m.DataDir == odd.Load() {
+					m.Clock = func() time.Time { return time.Now().Add(-time.Hour) }
+				}
+			},
+		})
+		n := c.Followers()[0]
+		id := n.ID()
+		odd.Store(n.Dir)
+		n.Stop()
+		n.Start()
+		testkit.Eventually(t, "the status to show both", func() error {
+			for _, p := range c.Leader().Manager.Status(testkit.Context(t)).Peers {
+				offset := time.Duration(p.ClockOffsetMS) * time.Millisecond
+				wrong := offset < -50*time.Minute && offset > -70*time.Minute
+				if p.DiskFull != (p.ID == id) || wrong != (p.ID == id) {
+					return fmt.Errorf("%+v", p)
+				}
 			}
-		},
-		Cluster: func(m *cluster.Config) {
-			if m.DataDir == odd.Load() {
-				m.Clock = func() time.Time { return time.Now().Add(-time.Hour) }
-			}
-		},
-	})
-	n := c.Followers()[0]
-	id := n.ID()
-	odd.Store(n.Dir)
-	n.Stop()
-	n.Start()
-	clustertest.Eventually(t, 20*time.Second, "the status to show both", func() error {
-		for _, p := range c.Leader().Manager.Status(soon(t)).Peers {
-			offset := time.Duration(p.ClockOffsetMS) * time.Millisecond
-			wrong := offset < -50*time.Minute && offset > -70*time.Minute
-			if p.DiskFull != (p.ID == id) || wrong != (p.ID == id) {
-				return fmt.Errorf("%+v", p)
-			}
-		}
-		return nil
+			return nil
+		})
 	})
 }
 
 // A removed node says why it serves no more.
 func TestARemovedNodeSaysSo(t *testing.T) {
-	c := clustertest.Started(t, clustertest.Options{})
-	n := c.Followers()[0]
-	if err := c.Leader().Manager.Leave(soon(t), n.ID()); err != nil {
-		t.Fatal(err)
-	}
-	clustertest.Eventually(t, 20*time.Second, "the node to say that it was removed", func() error {
-		if err := n.Manager.Trouble(); !errors.Is(err, raftstore.ErrRemoved) {
-			return fmt.Errorf("trouble: %w", err)
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.Started(t, clustertest.Options{})
+		n := c.Followers()[0]
+		if err := c.Leader().Manager.Leave(testkit.Context(t), n.ID()); err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		testkit.Eventually(t, "the node to say that it was removed", func() error {
+			if err := n.Manager.Trouble(); !errors.Is(err, raftstore.ErrRemoved) {
+				return fmt.Errorf("trouble: %w", err)
+			}
+			return nil
+		})
 	})
 }

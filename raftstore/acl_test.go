@@ -9,6 +9,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/offline"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -27,7 +29,7 @@ func firstToken(t *testing.T, n *raftstoretest.Node, id string) command.Result_C
 
 func mustManage(t *testing.T, n *raftstoretest.Node, secret string) {
 	t.Helper()
-	raftstoretest.Eventually(t, func() error {
+	testkit.Eventually(t, "the first token", func() error {
 		state, _ := n.Store.FSM().ACL()
 		id, err := state.Authenticate(secret, 0)
 		if err == nil && !id.Allows(acl.ACL, acl.Write) {
@@ -40,87 +42,93 @@ func mustManage(t *testing.T, n *raftstoretest.Node, secret string) {
 // A request in the data directory of a stopped node lets the running cluster accept one more first
 // token, once.
 func TestResetOfTheFirstToken(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	if code := firstToken(t, c.Nodes[0], "lost"); code != command.Result_OK {
-		t.Fatal(code)
-	}
-	n := c.Nodes[1]
-	if err := offline.ResetACL(n.Config); !errors.Is(err, raftstore.ErrLocked) {
-		t.Errorf("of a running node: %v", err)
-	}
-	n.Stop()
-	for range 2 {
-		if err := offline.ResetACL(n.Config); err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		if code := firstToken(t, c.Nodes[0], "lost"); code != command.Result_OK {
+			t.Fatal(code)
 		}
-	}
-	n.Start()
-	raftstoretest.Eventually(t, func() error {
-		_, err := os.Stat(filepath.Join(n.Config.DataDir, "acl-reset"))
-		if errors.Is(err, os.ErrNotExist) {
-			return nil
+		n := c.Nodes[1]
+		if err := offline.ResetACL(n.Config); !errors.Is(err, raftstore.ErrLocked) {
+			t.Errorf("of a running node: %v", err)
 		}
-		return errors.Join(errors.New("the request is still there"), err)
+		n.Stop()
+		for range 2 {
+			if err := offline.ResetACL(n.Config); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n.Start()
+		testkit.Eventually(t, "the request to be removed", func() error {
+			_, err := os.Stat(filepath.Join(n.Config.DataDir, "acl-reset"))
+			if errors.Is(err, os.ErrNotExist) {
+				return nil
+			}
+			return errors.Join(errors.New("the request is still there"), err)
+		})
+		if code := firstToken(t, n, "found"); code != command.Result_OK {
+			t.Errorf("after the reset: %v", code)
+		}
+		n.Stop()
+		n.Start() // without a request
+		if code := firstToken(t, n, "found-again"); code != command.Result_ACL_BOOTSTRAPPED {
+			t.Errorf("after a start without a request: %v", code)
+		}
+		mustManage(t, c.Nodes[0], "found")
+		if err := offline.ResetACL(raftstoretest.Config(t, "none")); !errors.Is(err, raftstore.ErrBadConfig) {
+			t.Errorf("without a data directory: %v", err)
+		}
 	})
-	if code := firstToken(t, n, "found"); code != command.Result_OK {
-		t.Errorf("after the reset: %v", code)
-	}
-	n.Stop()
-	n.Start() // without a request
-	if code := firstToken(t, n, "found-again"); code != command.Result_ACL_BOOTSTRAPPED {
-		t.Errorf("after a start without a request: %v", code)
-	}
-	mustManage(t, c.Nodes[0], "found")
-	if err := offline.ResetACL(raftstoretest.Config(t, "none")); !errors.Is(err, raftstore.ErrBadConfig) {
-		t.Errorf("without a data directory: %v", err)
-	}
 }
 
 // Every node of a new cluster may have the first token in its configuration. Also a cluster whose log
 // still has an earlier format gets it.
 func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
-	c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.BootstrapToken = sha256.Sum256([]byte("configured")) })
-	for _, n := range c.Nodes {
-		mustManage(t, n, "configured")
-	}
-	if state, _ := c.Leader().Store.FSM().ACL(); len(state.Tokens) != 1 {
-		t.Errorf("%d tokens", len(state.Tokens))
-	}
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.BootstrapToken = sha256.Sum256([]byte("configured")) })
+		for _, n := range c.Nodes {
+			mustManage(t, n, "configured")
+		}
+		if state, _ := c.Leader().Store.FSM().ACL(); len(state.Tokens) != 1 {
+			t.Errorf("%d tokens", len(state.Tokens))
+		}
+	})
 }
 
 // The first start from a backup has its tokens; a restore into a running cluster keeps the cluster's,
 // unless the backup's are asked for.
 func TestRestoresAndTokens(t *testing.T) {
-	old := raftstoretest.New(t, 1)
-	raftstoretest.Init(t, old, "old")
-	firstToken(t, old.Nodes[0], "of-the-backup")
-	full := raftstoretest.Save(t, old.Nodes[0], 0)
-	src, err := raftstoretest.Chain(t, full).Source(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := raftstoretest.Config(t, "new")
-	if _, err := offline.Restore(t.Context(), cfg, src); err != nil {
-		t.Fatal(err)
-	}
-	mustManage(t, raftstoretest.Start(t, cfg), "of-the-backup")
-
-	c := raftstoretest.New(t, 3)
-	firstToken(t, c.Nodes[0], "of-the-cluster")
-	restore(t, c.Nodes[1], full)
-	for _, n := range c.Nodes {
-		mustManage(t, n, "of-the-cluster")
-	}
-	if src, err = raftstoretest.Chain(t, full).Source(t.Context(), nil); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Nodes[2].Store.Restore(t.Context(), src, raftstore.RestoreOptions{WithACL: true}); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range c.Nodes {
-		mustManage(t, n, "of-the-backup")
-		if state, _ := n.Store.FSM().ACL(); len(state.Tokens) != 1 {
-			t.Errorf("%s has %d tokens", n.ID, len(state.Tokens))
+	bubble.Test(t, func(t *testing.T) {
+		old := raftstoretest.New(t, 1)
+		raftstoretest.Init(t, old, "old")
+		firstToken(t, old.Nodes[0], "of-the-backup")
+		full := raftstoretest.Save(t, old.Nodes[0], 0)
+		src, err := raftstoretest.Chain(t, full).Source(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		cfg := raftstoretest.Config(t, "new")
+		if _, err := offline.Restore(t.Context(), cfg, src); err != nil {
+			t.Fatal(err)
+		}
+		mustManage(t, raftstoretest.Start(t, cfg), "of-the-backup")
+
+		c := raftstoretest.New(t, 3)
+		firstToken(t, c.Nodes[0], "of-the-cluster")
+		restore(t, c.Nodes[1], full)
+		for _, n := range c.Nodes {
+			mustManage(t, n, "of-the-cluster")
+		}
+		if src, err = raftstoretest.Chain(t, full).Source(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Nodes[2].Store.Restore(t.Context(), src, raftstore.RestoreOptions{WithACL: true}); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range c.Nodes {
+			mustManage(t, n, "of-the-backup")
+			if state, _ := n.Store.FSM().ACL(); len(state.Tokens) != 1 {
+				t.Errorf("%s has %d tokens", n.ID, len(state.Tokens))
+			}
+		}
+	})
 }

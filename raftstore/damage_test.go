@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -18,105 +20,109 @@ import (
 // A start after a clean stop continues from what is durable in the engine: it applies nothing
 // again, though there is no snapshot.
 func TestStartGoesOnFromACheckpoint(t *testing.T) {
-	n := raftstoretest.Filled(t, false)
-	before := n.Store.AppliedIndex()
-	if err := restart(t, n, func(string) {}); err != nil {
-		t.Fatal(err)
-	}
-	if from := n.Store.StartedFrom(); from < before {
-		t.Errorf("started from %d, %d was applied", from, before)
-	}
-	raftstoretest.CheckFilled(t, n)
-	// A checkpoint is no snapshot: without the engine the log is applied from its start.
-	if err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "engine")) }); err != nil {
-		t.Fatal(err)
-	}
-	if from := n.Store.StartedFrom(); from != 0 {
-		t.Errorf("started from %d without an engine", from)
-	}
-	raftstoretest.CheckFilled(t, n)
-	// A damaged one does no harm.
-	if err := restart(t, n, func(dir string) { write(t, filepath.Join(dir, "checkpoint.json"), `{"index":99}`) }); err != nil {
-		t.Fatal(err)
-	}
-	raftstoretest.CheckFilled(t, n)
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, false)
+		before := n.Store.AppliedIndex()
+		if err := restart(t, n, func(string) {}); err != nil {
+			t.Fatal(err)
+		}
+		if from := n.Store.StartedFrom(); from < before {
+			t.Errorf("started from %d, %d was applied", from, before)
+		}
+		raftstoretest.CheckFilled(t, n)
+		// A checkpoint is no snapshot: without the engine the log is applied from its start.
+		if err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "engine")) }); err != nil {
+			t.Fatal(err)
+		}
+		if from := n.Store.StartedFrom(); from != 0 {
+			t.Errorf("started from %d without an engine", from)
+		}
+		raftstoretest.CheckFilled(t, n)
+		// A damaged one does no harm.
+		if err := restart(t, n, func(dir string) { write(t, filepath.Join(dir, "checkpoint.json"), `{"index":99}`) }); err != nil {
+			t.Fatal(err)
+		}
+		raftstoretest.CheckFilled(t, n)
+	})
 }
 
 // TestFlippedBits flips bits in a stopped node's files, except for the engine's, which have
 // their own tests. The node serves all its data, or does not start and names the recovery steps.
 func TestFlippedBits(t *testing.T) {
-	raftstoretest.Long(t)
-	n := raftstoretest.Filled(t, true)
-	for i := range 30 {
-		n.MustPut(fmt.Sprintf("more%d", i), strings.Repeat("v", 100*i))
-	}
-	n.Stop()
-	dir := n.Config.DataDir
-	whole := filepath.Join(t.TempDir(), "whole")
-	if err := os.CopyFS(whole, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
-	var files []string
-	for _, pattern := range []string{"raft/*.wal", "raft/state.json", "snapshots/*/*", "checkpoint.json", "cluster.json", "node-id", "incarnation", "clean"} {
-		found := glob(t, whole, pattern)
-		if len(found) == 0 {
-			t.Errorf("no %s", pattern)
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		for i := range 30 {
+			n.MustPut(fmt.Sprintf("more%d", i), strings.Repeat("v", 100*i))
 		}
-		files = append(files, found...)
-	}
-	r := rand.New(rand.NewPCG(1, 8))
-	refused, served := 0, 0
-	for _, file := range files {
-		name, err := filepath.Rel(whole, file)
-		if err != nil {
+		n.Stop()
+		dir := n.Config.DataDir
+		whole := filepath.Join(t.TempDir(), "whole")
+		if err := os.CopyFS(whole, os.DirFS(dir)); err != nil {
 			t.Fatal(err)
 		}
-		rounds := 3
-		if filepath.Ext(name) == ".wal" {
-			rounds = 20
+		var files []string
+		for _, pattern := range []string{"raft/*.wal", "raft/state.json", "snapshots/*/*", "checkpoint.json", "cluster.json", "node-id", "incarnation", "clean"} {
+			found := glob(t, whole, pattern)
+			if len(found) == 0 {
+				t.Errorf("no %s", pattern)
+			}
+			files = append(files, found...)
 		}
-		for range rounds {
-			remove(t, dir)
-			if err := os.CopyFS(dir, os.DirFS(whole)); err != nil {
+		r := rand.New(rand.NewPCG(1, 8))
+		refused, served := 0, 0
+		for _, file := range files {
+			name, err := filepath.Rel(whole, file)
+			if err != nil {
 				t.Fatal(err)
 			}
-			what := flip(t, filepath.Join(dir, name), r)
-			if err := n.TryStart(); err != nil {
-				refused++
-				if !errors.Is(err, raftstore.ErrDamaged) && !errors.Is(err, raftstore.ErrBadConfig) || !strings.Contains(err.Error(), dir) {
-					t.Errorf("%s: not a clear refusal: %v", what, err)
+			rounds := testkit.Size(1, 3)
+			if filepath.Ext(name) == ".wal" {
+				rounds = testkit.Size(5, 20)
+			}
+			for range rounds {
+				remove(t, dir)
+				if err := os.CopyFS(dir, os.DirFS(whole)); err != nil {
+					t.Fatal(err)
 				}
-				continue
-			}
-			served++
-			if got := n.Store.NodeID(); got != n.ID {
-				t.Errorf("%s: it calls itself %s", what, got)
-			}
-			raftstoretest.CheckFilled(t, n)
-			for i := range 30 {
-				if got := n.MustGet(fmt.Sprintf("more%d", i)); got != strings.Repeat("v", 100*i) {
-					t.Errorf("%s: wrong value of more%d", what, i)
+				what := flip(t, filepath.Join(dir, name), r)
+				if err := n.TryStart(); err != nil {
+					refused++
+					if !errors.Is(err, raftstore.ErrDamaged) && !errors.Is(err, raftstore.ErrBadConfig) || !strings.Contains(err.Error(), dir) {
+						t.Errorf("%s: not a clear refusal: %v", what, err)
+					}
+					continue
 				}
+				served++
+				if got := n.Store.NodeID(); got != n.ID {
+					t.Errorf("%s: it calls itself %s", what, got)
+				}
+				raftstoretest.CheckFilled(t, n)
+				for i := range 30 {
+					if got := n.MustGet(fmt.Sprintf("more%d", i)); got != strings.Repeat("v", 100*i) {
+						t.Errorf("%s: wrong value of more%d", what, i)
+					}
+				}
+				n.MustPut("after", "1")
+				n.Stop()
 			}
-			n.MustPut("after", "1")
-			n.Stop()
 		}
-	}
-	t.Logf("%d refused, %d served", refused, served)
-	remove(t, dir)
-	if err := os.CopyFS(dir, os.DirFS(whole)); err != nil {
-		t.Fatal(err)
-	}
-	n.Start()
+		t.Logf("%d refused, %d served", refused, served)
+		remove(t, dir)
+		if err := os.CopyFS(dir, os.DirFS(whole)); err != nil {
+			t.Fatal(err)
+		}
+		n.Start()
+	})
 }
 
 // A file of the engine is missing after a kill. Badger would open without it, and without its
 // data. The engine is rebuilt.
 func TestRemovedFiles(t *testing.T) {
-	raftstoretest.Long(t)
+	t.Parallel()
 	for _, pattern := range []string{"engine/*/MANIFEST", "engine/*/*.mem", "engine/*/state.json"} {
-		t.Run(filepath.Base(pattern), func(t *testing.T) {
+		bubble.Run(t, filepath.Base(pattern), func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
+			bubble.Tick() // no file changes during the copy
 			killed := filepath.Join(t.TempDir(), "killed")
 			if err := os.CopyFS(killed, os.DirFS(n.Config.DataDir)); err != nil {
 				t.Fatal(err)
@@ -148,30 +154,32 @@ func TestRemovedFiles(t *testing.T) {
 // The log's file is truncated: whatever is missing, the start says that the log is damaged and
 // what can be done.
 func TestCutOffLog(t *testing.T) {
-	n := raftstoretest.Filled(t, true)
-	for i := range 30 {
-		n.MustPut(fmt.Sprintf("more%d", i), strings.Repeat("v", 1000))
-	}
-	n.Stop()
-	path := glob(t, n.Config.DataDir, "raft/*.wal")[0]
-	whole, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	used := len(bytes.TrimRight(whole, "\x00"))
-	for size := 0; size < used; size += 997 {
-		write(t, path, string(whole[:size]))
-		err := n.TryStart()
-		if !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "cluster reset") || !strings.Contains(err.Error(), n.Config.DataDir) {
-			t.Errorf("%d of %d bytes: not a clear refusal: %v", size, used, err)
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		for i := range 30 {
+			n.MustPut(fmt.Sprintf("more%d", i), strings.Repeat("v", 1000))
 		}
-		if err == nil {
-			n.Stop()
+		n.Stop()
+		path := glob(t, n.Config.DataDir, "raft/*.wal")[0]
+		whole, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	write(t, path, string(whole))
-	n.Start()
-	raftstoretest.CheckFilled(t, n)
+		used := len(bytes.TrimRight(whole, "\x00"))
+		for size := 0; size < used; size += testkit.Size(5, 1) * 997 {
+			write(t, path, string(whole[:size]))
+			err := n.TryStart()
+			if !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "cluster reset") || !strings.Contains(err.Error(), n.Config.DataDir) {
+				t.Errorf("%d of %d bytes: not a clear refusal: %v", size, used, err)
+			}
+			if err == nil {
+				n.Stop()
+			}
+		}
+		write(t, path, string(whole))
+		n.Start()
+		raftstoretest.CheckFilled(t, n)
+	})
 }
 
 func flip(t *testing.T, path string, r *rand.Rand) (what string) {
@@ -190,46 +198,48 @@ func flip(t *testing.T, path string, r *rand.Rand) (what string) {
 // A damaged entry below the applied index does no harm: a follower that needs it gets a
 // snapshot.
 func TestSnapshotStandsInForADamagedEntry(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	leader := c.Leader()
-	away := c.Followers()[0]
-	away.MustPut("before", "1")
-	away.Stop()
-	for i := range 20 {
-		leader.MustPut(fmt.Sprintf("k%d", i), "marked-"+fmt.Sprint(i))
-	}
-	path := glob(t, leader.Config.DataDir, "raft/*.wal")[0]
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := bytes.Index(b, []byte("marked-7"))
-	if at < 0 {
-		t.Fatal("no such entry")
-	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.WriteAt([]byte("M"), int64(at)); err != nil {
-		t.Fatal(err)
-	}
-	if err := f.Close(); err != nil {
-		t.Fatal(err)
-	}
-	leader.Store.ForgetLogCache()
-	away.Start()
-	if got := away.MustGet("k7"); got != "marked-7" {
-		t.Fatalf("got %q", got)
-	}
-	c.CheckEqual()
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		leader := c.Leader()
+		away := c.Followers()[0]
+		away.MustPut("before", "1")
+		away.Stop()
+		for i := range 20 {
+			leader.MustPut(fmt.Sprintf("k%d", i), "marked-"+fmt.Sprint(i))
+		}
+		path := glob(t, leader.Config.DataDir, "raft/*.wal")[0]
+		b, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := bytes.Index(b, []byte("marked-7"))
+		if at < 0 {
+			t.Fatal("no such entry")
+		}
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := f.WriteAt([]byte("M"), int64(at)); err != nil {
+			t.Fatal(err)
+		}
+		if err := f.Close(); err != nil {
+			t.Fatal(err)
+		}
+		leader.Store.ForgetLogCache()
+		away.Start()
+		if got := away.MustGet("k7"); got != "marked-7" {
+			t.Fatalf("got %q", got)
+		}
+		c.CheckEqual()
+	})
 }
 
 // A file that a newer version wrote is refused by its name, and nothing is changed.
 func TestNewerFormatsAreRefused(t *testing.T) {
-	raftstoretest.Long(t)
+	t.Parallel()
 	for _, pattern := range []string{"engine/*/state.json", "raft/state.json", "cluster.json", "checkpoint.json", "snapshots/*/konsul.json"} {
-		t.Run(pattern, func(t *testing.T) {
+		bubble.Run(t, pattern, func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
 			var path, was string
 			err := restart(t, n, func(dir string) {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -37,98 +39,101 @@ func masterKeys(t *testing.T, lines ...string) *encryption.Keys {
 // and one without: log, engine and snapshots of the encrypted ones hold nothing in
 // the clear, snapshots pass between all of them, and a key can be replaced.
 func TestEncryptedNodes(t *testing.T) {
-	raftstoretest.Long(t)
-	lines := []string{encryption.NewKeyLine(), encryption.NewKeyLine()}
-	c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
-		tiny(i, cfg)
-		if i < len(lines) {
-			cfg.Encryption = masterKeys(t, lines[i])
+	bubble.Test(t, func(t *testing.T) {
+		lines := []string{encryption.NewKeyLine(), encryption.NewKeyLine()}
+		c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
+			tiny(i, cfg)
+			if i < len(lines) {
+				cfg.Encryption = masterKeys(t, lines[i])
+			}
+		})
+		// Each in turn lags and installs a snapshot of one of the other two.
+		const secret = "the secret is out"
+		written := 0
+		for _, behind := range c.Nodes {
+			behind.Stop()
+			leader := c.Leader()
+			for range testkit.Size(80, 150) {
+				written++
+				leader.MustPut(fmt.Sprintf("secret key %d", written), secret)
+			}
+			behind.Start()
+			c.CheckEqual()
+		}
+		for _, n := range c.Nodes {
+			if err := n.Store.TakeSnapshot(context.Background()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i, n := range c.Nodes {
+			n.Stop()
+			clear := clearFiles(t, n.Config.DataDir, "secret key", secret)
+			if encrypted := i < len(lines); encrypted != (len(clear) == 0) {
+				t.Errorf("%s, encrypted %v: in the clear: %v", n.ID, encrypted, clear)
+			}
+		}
+
+		// Starts that fail, and change nothing.
+		first, plain := c.Nodes[0], c.Nodes[2]
+		for name, want := range map[string]struct {
+			keys *encryption.Keys
+			err  error
+		}{
+			"no key":      {nil, encryption.ErrNoKey},
+			"another key": {masterKeys(t, lines[1]), encryption.ErrWrongKey},
+		} {
+			first.Config.Encryption = want.keys
+			if err := first.TryStart(); !errors.Is(err, want.err) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		plain.Config.Encryption = masterKeys(t, lines[0])
+		if err := plain.TryStart(); !errors.Is(err, encryption.ErrNotEncrypted) {
+			t.Errorf("a key for data in the clear: %v", err)
+		}
+
+		// The key is replaced: new and old, then the new one alone.
+		next := encryption.NewKeyLine()
+		plain.Config.Encryption = nil
+		first.Config.Encryption = masterKeys(t, next, lines[0])
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		c.CheckEqual()
+		first.Stop()
+		first.Config.Encryption = masterKeys(t, lines[0])
+		if err := first.TryStart(); !errors.Is(err, encryption.ErrWrongKey) {
+			t.Errorf("the old key alone: %v", err)
+		}
+		first.Config.Encryption = masterKeys(t, next)
+		first.Start()
+		c.Leader().MustPut("after", "it")
+		c.CheckEqual()
+		if got := first.MustGet("secret key 1"); got != secret {
+			t.Errorf("got %q", got)
 		}
 	})
-	// Each in turn lags and installs a snapshot of one of the other two.
-	const secret = "the secret is out"
-	written := 0
-	for _, behind := range c.Nodes {
-		behind.Stop()
-		leader := c.Leader()
-		for range 150 {
-			written++
-			leader.MustPut(fmt.Sprintf("secret key %d", written), secret)
-		}
-		behind.Start()
-		c.CheckEqual()
-	}
-	for _, n := range c.Nodes {
-		if err := n.Store.TakeSnapshot(context.Background()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for i, n := range c.Nodes {
-		n.Stop()
-		clear := clearFiles(t, n.Config.DataDir, "secret key", secret)
-		if encrypted := i < len(lines); encrypted != (len(clear) == 0) {
-			t.Errorf("%s, encrypted %v: in the clear: %v", n.ID, encrypted, clear)
-		}
-	}
-
-	// Starts that fail, and change nothing.
-	first, plain := c.Nodes[0], c.Nodes[2]
-	for name, want := range map[string]struct {
-		keys *encryption.Keys
-		err  error
-	}{
-		"no key":      {nil, encryption.ErrNoKey},
-		"another key": {masterKeys(t, lines[1]), encryption.ErrWrongKey},
-	} {
-		first.Config.Encryption = want.keys
-		if err := first.TryStart(); !errors.Is(err, want.err) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	plain.Config.Encryption = masterKeys(t, lines[0])
-	if err := plain.TryStart(); !errors.Is(err, encryption.ErrNotEncrypted) {
-		t.Errorf("a key for data in the clear: %v", err)
-	}
-
-	// The key is replaced: new and old, then the new one alone.
-	next := encryption.NewKeyLine()
-	plain.Config.Encryption = nil
-	first.Config.Encryption = masterKeys(t, next, lines[0])
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-	c.CheckEqual()
-	first.Stop()
-	first.Config.Encryption = masterKeys(t, lines[0])
-	if err := first.TryStart(); !errors.Is(err, encryption.ErrWrongKey) {
-		t.Errorf("the old key alone: %v", err)
-	}
-	first.Config.Encryption = masterKeys(t, next)
-	first.Start()
-	c.Leader().MustPut("after", "it")
-	c.CheckEqual()
-	if got := first.MustGet("secret key 1"); got != secret {
-		t.Errorf("got %q", got)
-	}
 }
 
 // TestLostDataKey: without encryption.json nothing can be read any more, and nothing is overwritten.
 func TestLostDataKey(t *testing.T) {
-	c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.Encryption = masterKeys(t, encryption.NewKeyLine()) })
-	n := c.Nodes[0]
-	n.MustPut("k", "value")
-	err := restart(t, n, func(dir string) {
-		if err := os.Rename(filepath.Join(dir, encryption.File), filepath.Join(dir, "away")); err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.Encryption = masterKeys(t, encryption.NewKeyLine()) })
+		n := c.Nodes[0]
+		n.MustPut("k", "value")
+		err := restart(t, n, func(dir string) {
+			if err := os.Rename(filepath.Join(dir, encryption.File), filepath.Join(dir, "away")); err != nil {
+				t.Fatal(err)
+			}
+		})
+		if !errors.Is(err, encryption.ErrNotEncrypted) {
+			t.Errorf("without its data key: %v", err)
+		}
+		n.Config.Encryption = nil
+		if err := n.TryStart(); err == nil {
+			t.Error("an encrypted directory was opened without a key")
 		}
 	})
-	if !errors.Is(err, encryption.ErrNotEncrypted) {
-		t.Errorf("without its data key: %v", err)
-	}
-	n.Config.Encryption = nil
-	if err := n.TryStart(); err == nil {
-		t.Error("an encrypted directory was opened without a key")
-	}
 }
 
 // clearFiles lists the files under dir that hold one of the words.

@@ -13,6 +13,8 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/engine"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -51,7 +53,7 @@ func setTTL(key string, ttl time.Duration) *command.Txn {
 
 // put writes a key through the node; one with an unknown outcome is not watched.
 func (l *lives) put(n *raftstoretest.Node, key string, ttl time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), raftstoretest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	sent := time.Now()
 	_, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, setTTL(key, ttl), "")
@@ -106,7 +108,7 @@ func (l *lives) watch(n *raftstoretest.Node) {
 // allowed. It prints how late they were.
 func (l *lives) judge(allowed time.Duration) {
 	l.t.Helper()
-	raftstoretest.Eventually(l.t, func() error {
+	testkit.Eventually(l.t, "all keys to expire", func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for key, li := range l.of {
@@ -142,172 +144,153 @@ func (l *lives) judge(allowed time.Duration) {
 func randomTTL() time.Duration { return 100*time.Millisecond + rand.N(3*time.Second) }
 
 func TestTTLIsNeverEarlyAndHardlyLate(t *testing.T) {
-	raftstoretest.Long(t)
-	c := raftstoretest.New(t, 3, hourApart)
-	l := newLives(t)
-	l.watch(c.Followers()[0])
-	for i := range 300 {
-		l.put(c.Nodes[i%3], fmt.Sprintf("ttl/%d", i), randomTTL())
-	}
-	l.judge(1500 * time.Millisecond)
-	c.CheckEqual()
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, hourApart)
+		l := newLives(t)
+		l.watch(c.Followers()[0])
+		for i := range testkit.Size(100, 300) {
+			l.put(c.Nodes[i%3], fmt.Sprintf("ttl/%d", i), randomTTL())
+		}
+		l.judge(1500 * time.Millisecond)
+		c.CheckEqual()
+	})
 }
 
 // Leaders vanish, and come back with clocks that have gone on meanwhile. Nothing expires
 // early, or later than the outages and 2 s.
 func TestTTLOverLeaderChanges(t *testing.T) {
-	raftstoretest.Long(t)
-	c := raftstoretest.New(t, 3, hourApart)
-	l := newLives(t)
-	for _, n := range c.Nodes {
-		l.watch(n)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	var wg sync.WaitGroup
-	for w, n := range c.Nodes {
-		wg.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
-				l.put(n, fmt.Sprintf("ttl/%d-%d", w, i), randomTTL())
-				<-time.After(10 * time.Millisecond) // not a wait: a rate
-			}
-		})
-	}
-	var outages time.Duration
-	for range 4 {
-		old := c.Leader()
-		began := time.Now()
-		old.Isolate()
-		c.Leader(old)
-		outages += time.Since(began)
-		raftstoretest.Eventually(t, func() error {
-			if time.Since(began) < 2*time.Second {
-				return errors.New("the old leader's clock shall be ahead")
-			}
-			return nil
-		})
-		old.Rejoin()
-		raftstoretest.Eventually(t, func() error { // it becomes leader with a clock that stood at another time
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			defer cancel()
-			if old.Store.IsLeader() {
-				return nil
-			}
-			_ = c.Leader().Store.Transfer(ctx, old.ID)
-			return errors.New("not the leader")
-		})
-	}
-	stop()
-	wg.Wait()
-	t.Logf("4 outages of %s in all", outages)
-	l.judge(outages + 2*time.Second)
-	c.CheckEqual()
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, hourApart)
+		l := newLives(t)
+		for _, n := range c.Nodes {
+			l.watch(n)
+		}
+		ctx, stop := context.WithCancel(context.Background())
+		defer stop()
+		var wg sync.WaitGroup
+		for w, n := range c.Nodes {
+			wg.Go(func() {
+				for i := 0; ctx.Err() == nil; i++ {
+					l.put(n, fmt.Sprintf("ttl/%d-%d", w, i), randomTTL())
+					time.Sleep(testkit.Size(100*time.Millisecond, 10*time.Millisecond))
+				}
+			})
+		}
+		var outages time.Duration
+		for range 4 {
+			old := c.Leader()
+			began := time.Now()
+			old.Isolate()
+			c.Leader(old)
+			outages += time.Since(began)
+			time.Sleep(2*time.Second - time.Since(began)) // the old leader's clock gets ahead
+			old.Rejoin()
+			c.MoveTo(old) // it leads with a clock that stood at another time
+		}
+		stop()
+		wg.Wait()
+		t.Logf("4 outages of %s in all", outages)
+		l.judge(outages + 2*time.Second)
+		c.CheckEqual()
+	})
 }
 
 // Without a deadline the log stands still; a deadline far away makes cluster time
 // move once a second; a nearer one is not missed for that.
 func TestTicksOnlyWhileThereIsADeadline(t *testing.T) {
-	raftstoretest.Long(t)
-	c := raftstoretest.New(t, 1)
-	n := c.Nodes[0]
-	n.MustPut("a", "b")
-	before := n.Store.Raft().LastIndex()
-	for began := time.Now(); time.Since(began) < 1500*time.Millisecond; {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Nodes[0]
+		n.MustPut("a", "b")
+		before := n.Store.Raft().LastIndex()
+		time.Sleep(1500 * time.Millisecond)
 		if now := n.Store.Raft().LastIndex(); now != before {
 			t.Fatalf("entry %d came by itself, though nothing has a deadline", now)
 		}
-		<-time.After(20 * time.Millisecond)
-	}
-	l := newLives(t)
-	l.watch(n)
-	if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("far", time.Hour), ""); err != nil {
-		t.Fatal(err)
-	}
-	from, began := n.Store.Raft().LastIndex(), time.Now()
-	raftstoretest.Eventually(t, func() error {
-		if n.Store.Raft().LastIndex() < from+3 { // the first may come at once
-			return errors.New("no ticks")
+		l := newLives(t)
+		l.watch(n)
+		if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("far", time.Hour), ""); err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		from, began := n.Store.Raft().LastIndex(), time.Now()
+		testkit.Eventually(t, "three ticks", func() error {
+			if n.Store.Raft().LastIndex() < from+3 { // the first may come at once
+				return errors.New("no ticks")
+			}
+			return nil
+		})
+		if took := time.Since(began); took < 1500*time.Millisecond || took > 5*time.Second {
+			t.Errorf("three ticks took %s", took)
+		}
+		l.put(n, "ttl/near", 200*time.Millisecond)
+		l.judge(600 * time.Millisecond)
+		if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN,
+			&command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("far")}}}, ""); err != nil {
+			t.Fatal(err)
+		}
+		v, _, err := n.Store.View(t.Context(), raftstore.ReadOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer v.Close()
+		now, err := v.Time()
+		if err != nil || now <= 0 || n.Store.ClusterTime() < now {
+			t.Errorf("cluster time is %d, in the state %d: %v", n.Store.ClusterTime(), now, err)
+		}
 	})
-	if took := time.Since(began); took < 1500*time.Millisecond || took > 5*time.Second {
-		t.Errorf("three ticks took %s", took)
-	}
-	l.put(n, "ttl/near", 200*time.Millisecond)
-	l.judge(600 * time.Millisecond)
-	if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN,
-		&command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte("far")}}}, ""); err != nil {
-		t.Fatal(err)
-	}
-	v, _, err := n.Store.View(t.Context(), raftstore.ReadOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer v.Close()
-	now, err := v.Time()
-	if err != nil || now <= 0 || n.Store.ClusterTime() < now {
-		t.Errorf("cluster time is %d, in the state %d: %v", n.Store.ClusterTime(), now, err)
-	}
 }
 
 // What is due while the disk is full goes when there is room again.
 func TestTicksWaitForRoomOnTheDisk(t *testing.T) {
-	c := raftstoretest.New(t, 1)
-	n := c.Nodes[0]
-	l := newLives(t)
-	l.watch(n)
-	l.put(n, "ttl/a", 300*time.Millisecond)
-	began := time.Now()
-	n.Store.SetDiskFull(true)
-	raftstoretest.Eventually(t, func() error {
-		if time.Since(began) < time.Second {
-			return errors.New("it is not long due")
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Nodes[0]
+		l := newLives(t)
+		l.watch(n)
+		l.put(n, "ttl/a", 300*time.Millisecond)
+		began := time.Now()
+		n.Store.SetDiskFull(true)
+		time.Sleep(time.Second)
+		if got, err := n.Get("ttl/a", raftstore.ReadOptions{Consistency: raftstore.Stale}); err != nil || got != "v" {
+			t.Fatalf("%q, %v", got, err)
 		}
-		return nil
+		n.Store.SetDiskFull(false)
+		l.judge(time.Since(began) + 2*time.Second)
 	})
-	if got, err := n.Get("ttl/a", raftstore.ReadOptions{Consistency: raftstore.Stale}); err != nil || got != "v" {
-		t.Fatalf("%q, %v", got, err)
-	}
-	n.Store.SetDiskFull(false)
-	l.judge(time.Since(began) + 2*time.Second)
 }
 
 // Time goes on where it stood after all nodes were down, and a service that expires
 // says so for an hour.
 func TestTTLOverRestarts(t *testing.T) {
-	raftstoretest.Long(t)
-	c := raftstoretest.New(t, 3, hourApart)
-	e := engine.New(c.Leader().Store, engine.Options{})
-	if err := e.SetService("web", []byte("data"), 3*time.Second); err != nil {
-		t.Fatal(err)
-	}
-	began := time.Now()
-	for _, n := range c.Nodes {
-		n.Stop()
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-	e = engine.New(c.Leader().Store, engine.Options{})
-	for {
-		got, err := e.GetService("web")
-		if errors.Is(err, registry.ErrServiceExpired) {
-			break
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, hourApart)
+		e := engine.New(c.Leader().Store, engine.Options{})
+		if err := e.SetService("web", []byte("data"), 3*time.Second); err != nil {
+			t.Fatal(err)
 		}
-		if err != nil || string(got) != "data" {
-			t.Fatalf("%q, %v", got, err)
+		began := time.Now()
+		for _, n := range c.Nodes {
+			n.Stop()
 		}
-		if time.Since(began) > raftstoretest.Patience {
-			t.Fatal("it does not expire")
+		for _, n := range c.Nodes {
+			n.Start()
 		}
-		<-time.After(5 * time.Millisecond)
-	}
-	if lived := time.Since(began); lived < 3*time.Second-50*time.Millisecond {
-		t.Errorf("it lived %s only", lived)
-	}
-	names, err := e.ListServices()
-	if err != nil || len(names) != 0 {
-		t.Errorf("%v, %v", names, err)
-	}
-	c.CheckEqual()
+		e = engine.New(c.Leader().Store, engine.Options{})
+		testkit.Until(t, "the service to expire", func() bool {
+			got, err := e.GetService("web")
+			expired := errors.Is(err, registry.ErrServiceExpired)
+			if !expired && (err != nil || string(got) != "data") {
+				t.Fatalf("%q, %v", got, err)
+			}
+			return expired
+		})
+		if lived := time.Since(began); lived < 3*time.Second-50*time.Millisecond {
+			t.Errorf("it lived %s only", lived)
+		}
+		names, err := e.ListServices()
+		if err != nil || len(names) != 0 {
+			t.Errorf("%v, %v", names, err)
+		}
+		c.CheckEqual()
+	})
 }

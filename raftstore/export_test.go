@@ -39,14 +39,6 @@ func (s *Store) Raft() *raft.Raft { return s.raft }
 // RoundsBegun is the number of read rounds begun so far.
 func (s *Store) RoundsBegun() uint64 { return s.acks.Begun.Load() }
 
-// WaitMainLoop returns when raft's main goroutine has taken the verification
-// that a round has just queued: more of them than its queue holds.
-func (s *Store) WaitMainLoop() {
-	for range 200 {
-		_ = s.raft.VerifyLeader()
-	}
-}
-
 // FirstLogIndex is where the log starts.
 func (s *Store) FirstLogIndex() uint64 {
 	first, err := s.logs.FirstIndex()

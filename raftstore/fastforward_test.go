@@ -5,18 +5,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
 // A snapshot that began before the fast-forward, and ends after it, would be raft's newest.
+// The restore waits for a mutex, so the test runs in real time.
 func TestASnapshotDoesNotOutliveTheJump(t *testing.T) {
-	raftstoretest.Long(t)
+	t.Parallel()
 	old := raftstoretest.New(t, 1).Nodes[0]
-	for old.MustPut("a", "1") < 300 {
+	for old.MustPut("a", "1") < testkit.Size[uint64](50, 300) {
 	}
 	full := raftstoretest.Save(t, old, 0)
 	for name, whole := range map[string]bool{"one that is being written fails": false, "one that is whole ends first": true} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			n := raftstoretest.New(t, 1).Nodes[0]
 			n.MustPut("b", "2")
 			snap, err := n.Store.BeginSnapshot()

@@ -7,37 +7,40 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
 // A command that exceeds the work limit of one entry is complete when it is answered, also
 // under an idempotency key.
 func TestLargeCommandsAreCompleteWhenAnswered(t *testing.T) {
-	const keys = 2*command.MaxStoredBytes/command.MaxValueLen + 2
-	n := raftstoretest.New(t, 1).Nodes[0]
-	apply := func(ct command.Type, m proto.Message, idempotencyKey string) *command.Result {
-		t.Helper()
-		res, err := n.Store.Apply(t.Context(), ct, m, idempotencyKey)
-		if err != nil || res.Code != command.Result_OK {
-			t.Fatal(res, err)
+	bubble.Test(t, func(t *testing.T) {
+		const keys = 2*command.MaxStoredBytes/command.MaxValueLen + 2
+		n := raftstoretest.New(t, 1).Nodes[0]
+		apply := func(ct command.Type, m proto.Message, idempotencyKey string) *command.Result {
+			t.Helper()
+			res, err := n.Store.Apply(t.Context(), ct, m, idempotencyKey)
+			if err != nil || res.Code != command.Result_OK {
+				t.Fatal(res, err)
+			}
+			return res
 		}
-		return res
-	}
-	apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s"}, "")
-	value := make([]byte, command.MaxValueLen)
-	for i := range keys {
-		apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Value: value, Session: "s"}}}, "")
-	}
-	before := n.Store.Raft().LastIndex()
-	res := apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s"}, "once")
-	if entries := n.Store.Raft().LastIndex() - before; res.More || entries < 3 {
-		t.Fatalf("%v, after %d entries", res, entries)
-	}
-	apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "other"}, "")
-	for i := range keys { // refused if it is still held
-		apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Session: "other"}}}, "")
-	}
-	if again := apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s"}, "once"); again.More {
-		t.Fatal(again)
-	}
+		apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s"}, "")
+		value := make([]byte, command.MaxValueLen)
+		for i := range keys {
+			apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Value: value, Session: "s"}}}, "")
+		}
+		before := n.Store.Raft().LastIndex()
+		res := apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s"}, "once")
+		if entries := n.Store.Raft().LastIndex() - before; res.More || entries < 3 {
+			t.Fatalf("%v, after %d entries", res, entries)
+		}
+		apply(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "other"}, "")
+		for i := range keys { // refused if it is still held
+			apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_ACQUIRE, Key: fmt.Append(nil, i), Session: "other"}}}, "")
+		}
+		if again := apply(command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: "s"}, "once"); again.More {
+			t.Fatal(again)
+		}
+	})
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -47,7 +49,7 @@ type sender func(m *raft.AppendEntriesRequest, last, term uint64)
 func openNode(t *testing.T, id string) *Store {
 	t.Helper()
 	s, err := Open(Config{
-		NodeID: id, DataDir: t.TempDir(), BindAddr: "127.0.0.1:0", SyncWrites: true,
+		NodeID: id, DataDir: t.TempDir(), Network: bubble.Network{}, BindAddr: "127.0.0.1:0", SyncWrites: true, SegmentSize: 1 << 20,
 		Heartbeat: time.Minute, Election: time.Minute, LeaderLease: time.Minute, StallTimeout: time.Second,
 		Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry(),
 		Fatal: func(err error) { t.Error(err) },
@@ -63,12 +65,12 @@ func openNode(t *testing.T, id string) *Store {
 func speaker(t *testing.T, id string) *raft.NetworkTransport {
 	t.Helper()
 	me := member{id, "c"}
-	ln, err := peer.Listen(peer.Options{BindAddr: "127.0.0.1:0", Identity: me, Logger: hclog.NewNullLogger()}, peer.NewServer())
+	ln, err := peer.Listen(peer.Options{Network: bubble.Network{}, BindAddr: "127.0.0.1:0", Identity: me, Logger: hclog.NewNullLogger()}, peer.NewServer())
 	if err != nil {
 		t.Fatal(err)
 	}
 	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: streams{ln, &peer.Dialer{Identity: me}}, MaxPool: 1, Timeout: 30 * time.Second, Logger: hclog.NewNullLogger(),
+		Stream: streams{ln, &peer.Dialer{Network: bubble.Network{}, Identity: me}}, MaxPool: 1, Timeout: 30 * time.Second, Logger: hclog.NewNullLogger(),
 	})
 	t.Cleanup(func() { _ = trans.Close() })
 	return trans
@@ -101,58 +103,61 @@ func follower(t *testing.T) (*Store, *raft.NetworkTransport, sender) {
 
 // A follower has entries of a deposed leader after the last one that a message compares.
 func TestOnlyComparedEntriesAreCommitted(t *testing.T) {
-	s, _, send := follower(t)
-	send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1, LeaderCommitIndex: 1}, 5, 10)
-	send(&raft.AppendEntriesRequest{Term: 11, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 5}, 2, 11)
-	if got := s.raft.CommitIndex(); got != 2 {
-		t.Errorf("%d is committed, and only 2 was compared", got)
-	}
-	send(&raft.AppendEntriesRequest{Term: 11, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 5}, 6, 11)
-	if got, term := s.raft.CommitIndex(), s.logs.TermOf(4); got != 5 || term != 11 {
-		t.Errorf("%d is committed, entry 4 is of term %d", got, term)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		s, _, send := follower(t)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1, LeaderCommitIndex: 1}, 5, 10)
+		send(&raft.AppendEntriesRequest{Term: 11, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 5}, 2, 11)
+		if got := s.raft.CommitIndex(); got != 2 {
+			t.Errorf("%d is committed, and only 2 was compared", got)
+		}
+		send(&raft.AppendEntriesRequest{Term: 11, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 5}, 6, 11)
+		if got, term := s.raft.CommitIndex(), s.logs.TermOf(4); got != 5 || term != 11 {
+			t.Errorf("%d is committed, entry 4 is of term %d", got, term)
+		}
+	})
 }
 
 // A follower that has only the first part of the missing entries does not count as up to date.
 func TestAPartOfAMessageProvesNoFreshness(t *testing.T) {
-	s, _, send := follower(t)
-	send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 2, 10)
-	// The first of 1000 entries: a part commits at most its own entries.
-	send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 3}, 3, 10)
-	if err := s.db.WaitPublished(t.Context(), 3); err != nil {
-		t.Fatal(err)
-	}
-	if age := s.staleness(); age >= 0 {
-		t.Errorf("stale by %s, with 3 of 1000 entries", age)
-	}
-	send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 3}, 3, 10)
-	if age := s.staleness(); age < 0 {
-		t.Error("not up to date with all entries")
-	}
+	bubble.Test(t, func(t *testing.T) {
+		s, _, send := follower(t)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 2, 10)
+		// The first of 1000 entries: a part commits at most its own entries.
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 3}, 3, 10)
+		if err := s.db.WaitPublished(t.Context(), 3); err != nil {
+			t.Fatal(err)
+		}
+		if age := s.staleness(); age >= 0 {
+			t.Errorf("stale by %s, with 3 of 1000 entries", age)
+		}
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 3}, 3, 10)
+		if age := s.staleness(); age < 0 {
+			t.Error("not up to date with all entries")
+		}
+	})
 }
 
 // A leader freezes while it sends a snapshot, and the others elect the next one.
 func TestAFrozenSnapshotDoesNotKeepANodeFromVoting(t *testing.T) {
-	s, trans, send := follower(t)
-	send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 2, 10)
-	data, w := io.Pipe()
-	defer w.Close()
-	head := headOf("n2")
-	to := raft.ServerAddress(s.Addr())
-	go func() {
-		m := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: 10, LastLogIndex: 9, LastLogTerm: 10, Size: 1 << 20, Configuration: raft.EncodeConfiguration(s.raft.GetConfiguration().Configuration())}
-		_ = trans.InstallSnapshot("n1", to, m, &raft.InstallSnapshotResponse{}, data)
-	}()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
-		if begun, err := filepath.Glob(filepath.Join(datadir.SnapshotDir(s.cfg.DataDir), "*.tmp")); err != nil || time.Now().After(deadline) {
-			t.Fatal("the snapshot does not arrive", err)
-		} else if len(begun) > 0 {
-			break
+	bubble.Test(t, func(t *testing.T) {
+		s, trans, send := follower(t)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 2, 10)
+		data, w := io.Pipe()
+		defer w.Close()
+		head := headOf("n2")
+		to := raft.ServerAddress(s.Addr())
+		go func() {
+			m := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: 10, LastLogIndex: 9, LastLogTerm: 10, Size: 1 << 20, Configuration: raft.EncodeConfiguration(s.raft.GetConfiguration().Configuration())}
+			_ = trans.InstallSnapshot("n1", to, m, &raft.InstallSnapshotResponse{}, data)
+		}()
+		testkit.Until(t, "the snapshot to arrive", func() bool {
+			begun, _ := filepath.Glob(filepath.Join(datadir.SnapshotDir(s.cfg.DataDir), "*.tmp"))
+			return len(begun) > 0
+		})
+		var resp raft.RequestVoteResponse
+		vote := &raft.RequestVoteRequest{RPCHeader: head, Term: 11, LastLogIndex: 9, LastLogTerm: 10, LeadershipTransfer: true}
+		if err := trans.RequestVote("n1", to, vote, &resp); err != nil || !resp.Granted {
+			t.Errorf("no vote: %+v, %v", resp, err)
 		}
-	}
-	var resp raft.RequestVoteResponse
-	vote := &raft.RequestVoteRequest{RPCHeader: head, Term: 11, LastLogIndex: 9, LastLogTerm: 10, LeadershipTransfer: true}
-	if err := trans.RequestVote("n1", to, vote, &resp); err != nil || !resp.Granted {
-		t.Errorf("no vote: %+v, %v", resp, err)
-	}
+	})
 }

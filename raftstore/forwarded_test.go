@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -20,46 +21,48 @@ import (
 // A command that a member forwards may be of a later version, or invalid. Once in the log it
 // would end every node, at every start.
 func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
-	const apply = 1 // the method's number
-	log := &journal{}
-	c := raftstoretest.New(t, 2, func(_ int, cfg *raftstore.Config) {
-		cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Debug})
+	bubble.Test(t, func(t *testing.T) {
+		const apply = 1 // the method's number
+		log := &journal{}
+		c := raftstoretest.New(t, 2, func(_ int, cfg *raftstore.Config) {
+			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Debug})
+		})
+		leader, follower := c.Leader(), c.Followers()[0]
+		encode := func(typ command.Type, m proto.Message) []byte {
+			b, err := command.Encode(nil, typ, m)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return b
+		}
+		put := encode(command.Type_TYPE_TXN, raftstoretest.Set("k", "v"))
+		newerField := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
+		refused := map[string][]byte{
+			"a field of a later version":     append(put[:len(put):len(put)], newerField...),
+			"an operation that is not known": encode(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: 77, Key: []byte("k")}}}),
+			"an entry that is not known":     {command.FormatV1, 99, 0},
+			"a key that is too long":         encode(command.Type_TYPE_TXN, raftstoretest.Set(string(make([]byte, command.MaxKeyLen+1)), "")),
+			"a format":                       encode(command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: logformat.Newest}),
+			"nothing":                        {},
+		}
+		for name, body := range refused {
+			before := leader.Store.CommitIndex()
+			id := strings.ReplaceAll(name, " ", "-")
+			_, err := follower.Store.PeerClient().Call(raftstore.WithRequestID(t.Context(), id), leader.Store.Addr(), apply, body)
+			var remote *peer.Error
+			if !errors.As(err, &remote) || !errors.Is(status.Decode(remote), raftstore.ErrNotReady) {
+				t.Errorf("%s: %v", name, err)
+			}
+			if after := leader.Store.CommitIndex(); after != before {
+				t.Errorf("%s: the log grew from %d to %d", name, before, after)
+			}
+			if !log.has("request_id=" + id) {
+				t.Errorf("%s: the leader's log has no line with the id of the request", name)
+			}
+		}
+		if _, err := follower.Store.PeerClient().Call(t.Context(), leader.Store.Addr(), apply, put); err != nil {
+			t.Errorf("a put: %v", err)
+		}
+		c.CheckEqual()
 	})
-	leader, follower := c.Leader(), c.Followers()[0]
-	encode := func(typ command.Type, m proto.Message) []byte {
-		b, err := command.Encode(nil, typ, m)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
-	}
-	put := encode(command.Type_TYPE_TXN, raftstoretest.Set("k", "v"))
-	newerField := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
-	refused := map[string][]byte{
-		"a field of a later version":     append(put[:len(put):len(put)], newerField...),
-		"an operation that is not known": encode(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: 77, Key: []byte("k")}}}),
-		"an entry that is not known":     {command.FormatV1, 99, 0},
-		"a key that is too long":         encode(command.Type_TYPE_TXN, raftstoretest.Set(string(make([]byte, command.MaxKeyLen+1)), "")),
-		"a format":                       encode(command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: logformat.Newest}),
-		"nothing":                        {},
-	}
-	for name, body := range refused {
-		before := leader.Store.CommitIndex()
-		id := strings.ReplaceAll(name, " ", "-")
-		_, err := follower.Store.PeerClient().Call(raftstore.WithRequestID(t.Context(), id), leader.Store.Addr(), apply, body)
-		var remote *peer.Error
-		if !errors.As(err, &remote) || !errors.Is(status.Decode(remote), raftstore.ErrNotReady) {
-			t.Errorf("%s: %v", name, err)
-		}
-		if after := leader.Store.CommitIndex(); after != before {
-			t.Errorf("%s: the log grew from %d to %d", name, before, after)
-		}
-		if !log.has("request_id=" + id) {
-			t.Errorf("%s: the leader's log has no line with the id of the request", name)
-		}
-	}
-	if _, err := follower.Store.PeerClient().Call(t.Context(), leader.Store.Addr(), apply, put); err != nil {
-		t.Errorf("a put: %v", err)
-	}
-	c.CheckEqual()
 }

@@ -1,6 +1,7 @@
 package raftstore_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,23 +13,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// settledGoroutines waits until the number of goroutines is at most want, and
-// shows them if it does not come to that.
+// settledGoroutines waits until the number of goroutines is at most want.
 func settledGoroutines(t *testing.T, want int) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for runtime.NumGoroutine() > want {
-		if time.Now().After(deadline) {
-			buf := make([]byte, 1<<20)
-			buf = buf[:runtime.Stack(buf, true)]
-			t.Fatalf("%d goroutines, expected at most %d:\n%s", runtime.NumGoroutine(), want, buf)
+	testkit.Eventually(t, "goroutines to end", func() error {
+		if n := runtime.NumGoroutine(); n > want {
+			return fmt.Errorf("%d goroutines, want at most %d", n, want)
 		}
-		<-time.After(20 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 func openFiles(t *testing.T) int {
@@ -37,63 +36,67 @@ func openFiles(t *testing.T) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return len(list)
+	return len(list) + bubble.Conns()
 }
 
 func TestShutdownLeavesNothingBehind(t *testing.T) {
-	before, files := runtime.NumGoroutine(), openFiles(t)
-	c := raftstoretest.New(t, 3)
-	for i := range 20 {
-		c.Nodes[i%3].MustPut(fmt.Sprint(i), "v")
-		c.Nodes[i%3].MustGet(fmt.Sprint(i))
-	}
-	store := c.Nodes[0].Store
-	for _, n := range c.Nodes {
-		n.Stop()
-	}
-	if err := store.Close(); err != nil {
-		t.Errorf("a second Close: %v", err)
-	}
-	if _, err := store.ReadIndex(context.Background()); !errors.Is(err, raftstore.ErrShuttingDown) {
-		t.Errorf("reading a closed store: %v", err)
-	}
-	settledGoroutines(t, before+1)
-	if now := openFiles(t); now > files+2 {
-		t.Errorf("%d open files, before %d", now, files)
-	}
+	bubble.Serial(t, func(t *testing.T) {
+		before, files := runtime.NumGoroutine(), openFiles(t)
+		c := raftstoretest.New(t, 3)
+		for i := range 20 {
+			c.Nodes[i%3].MustPut(fmt.Sprint(i), "v")
+			c.Nodes[i%3].MustGet(fmt.Sprint(i))
+		}
+		store := c.Nodes[0].Store
+		for _, n := range c.Nodes {
+			n.Stop()
+		}
+		if err := store.Close(); err != nil {
+			t.Errorf("a second Close: %v", err)
+		}
+		if _, err := store.ReadIndex(context.Background()); !errors.Is(err, raftstore.ErrShuttingDown) {
+			t.Errorf("reading a closed store: %v", err)
+		}
+		settledGoroutines(t, before+1)
+		if now := openFiles(t); now > files+2 {
+			t.Errorf("%d open files, before %d", now, files)
+		}
+	})
 }
 
 func TestLeaderChangesAndSnapshotsLeaveNothingBehind(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	for i := range 9 { // every connection there will be
-		c.MoveTo(c.Nodes[i%3])
-		for _, n := range c.Nodes {
-			n.MustPut(fmt.Sprint(i), "v")
-			n.MustGet(fmt.Sprint(i))
+	bubble.Serial(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		for i := range 9 { // every connection there will be
+			c.MoveTo(c.Nodes[i%3])
+			for _, n := range c.Nodes {
+				n.MustPut(fmt.Sprint(i), "v")
+				n.MustGet(fmt.Sprint(i))
+			}
 		}
-	}
-	snapshotAll(t, c, 0)
-	goroutines, files := runtime.NumGoroutine(), openFiles(t)
-	for i := range 50 {
-		leader := c.Leader()
-		next := c.Nodes[(i+1)%3]
-		if next == leader {
-			next = c.Nodes[(i+2)%3]
+		snapshotAll(t, c, 0)
+		goroutines, files := runtime.NumGoroutine(), openFiles(t)
+		for i := range 50 {
+			leader := c.Leader()
+			next := c.Nodes[(i+1)%3]
+			if next == leader {
+				next = c.Nodes[(i+2)%3]
+			}
+			c.MoveTo(next)
+			c.Nodes[i%3].MustPut("k", fmt.Sprint(i))
+			if got := c.Nodes[(i+1)%3].MustGet("k"); got != fmt.Sprint(i) {
+				t.Fatalf("after change %d: %q", i, got)
+			}
 		}
-		c.MoveTo(next)
-		c.Nodes[i%3].MustPut("k", fmt.Sprint(i))
-		if got := c.Nodes[(i+1)%3].MustGet("k"); got != fmt.Sprint(i) {
-			t.Fatalf("after change %d: %q", i, got)
+		for i := range 20 {
+			snapshotAll(t, c, i)
 		}
-	}
-	for i := range 20 {
-		snapshotAll(t, c, i)
-	}
-	settledGoroutines(t, goroutines+20)
-	if now := openFiles(t); now > files+20 {
-		t.Errorf("%d open files, before %d", now, files)
-	}
-	c.CheckEqual()
+		settledGoroutines(t, goroutines+20)
+		if now := openFiles(t); now > files+20 {
+			t.Errorf("%d open files, before %d", now, files)
+		}
+		c.CheckEqual()
+	})
 }
 
 func snapshotAll(t *testing.T, c *raftstoretest.Cluster, round int) {
@@ -108,124 +111,129 @@ func snapshotAll(t *testing.T, c *raftstoretest.Cluster, round int) {
 }
 
 func TestWritesGoOnAfterTheLeaderIsGone(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	c.Leader().MustPut("a", "1")
-	gone := c.Leader()
-	gone.Isolate()
-	start := time.Now()
-	for _, n := range c.Nodes {
-		if n != gone {
-			n.MustPut("a", "2")
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		c.Leader().MustPut("a", "1")
+		gone := c.Leader()
+		gone.Isolate()
+		start := time.Now()
+		for _, n := range c.Nodes {
+			if n != gone {
+				n.MustPut("a", "2")
+			}
 		}
-	}
-	t.Logf("writes resumed after %s", time.Since(start))
-	gone.Rejoin()
-	if got := gone.MustGet("a"); got != "2" {
-		t.Fatalf("the old leader read %q", got)
-	}
-	c.CheckEqual()
+		t.Logf("writes resumed after %s", time.Since(start))
+		gone.Rejoin()
+		if got := gone.MustGet("a"); got != "2" {
+			t.Fatalf("the old leader read %q", got)
+		}
+		c.CheckEqual()
+	})
 }
 
 func TestNoMajority(t *testing.T) {
-	c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-		cfg.ElectionWait, cfg.RequestTimeout = 500*time.Millisecond, 2*time.Second
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
+			cfg.ElectionWait, cfg.RequestTimeout = 500*time.Millisecond, 2*time.Second
+		})
+		leader := c.Leader()
+		leader.MustPut("a", "1")
+		for _, n := range c.Followers() {
+			n.Stop()
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		_, err := leader.Store.Apply(ctx, 1, raftstoretest.Set("a", "2"), "")
+		if !errors.Is(err, raftstore.ErrOutcomeUnknown) && !errors.Is(err, raftstore.ErrNoLeader) {
+			t.Fatalf("a write without a majority: %v", err)
+		}
+		if _, err := leader.Get("a", raftstore.ReadOptions{}); err == nil {
+			t.Fatal("a linearizable read without a majority succeeded")
+		}
+		if got, err := leader.Get("a", raftstore.ReadOptions{Consistency: raftstore.Stale}); err != nil || got != "1" {
+			t.Fatalf("a stale read: %q, %v", got, err)
+		}
 	})
-	leader := c.Leader()
-	leader.MustPut("a", "1")
-	for _, n := range c.Followers() {
-		n.Stop()
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	_, err := leader.Store.Apply(ctx, 1, raftstoretest.Set("a", "2"), "")
-	if !errors.Is(err, raftstore.ErrOutcomeUnknown) && !errors.Is(err, raftstore.ErrNoLeader) {
-		t.Fatalf("a write without a majority: %v", err)
-	}
-	if _, err := leader.Get("a", raftstore.ReadOptions{}); err == nil {
-		t.Fatal("a linearizable read without a majority succeeded")
-	}
-	if got, err := leader.Get("a", raftstore.ReadOptions{Consistency: raftstore.Stale}); err != nil || got != "1" {
-		t.Fatalf("a stale read: %q, %v", got, err)
-	}
 }
 
 // Raft doubles its pause with each failure to reach a follower, up to 10 s.
 func TestFollowerGetsEntriesSoonAfterItIsBack(t *testing.T) {
-	raftstoretest.Long(t)
-	c := raftstoretest.New(t, 3)
-	away := c.Followers()[0]
-	away.Stop()
-	stopped := time.Now()
-	for i := range 300 { // each a failure
-		c.Leader().MustPut("k", fmt.Sprint(i))
-	}
-	raftstoretest.Eventually(t, func() error {
-		if time.Since(stopped) < 2*time.Second {
-			return errors.New("not away long enough for raft to make long pauses")
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		away := c.Followers()[0]
+		away.Stop()
+		stopped := time.Now()
+		for i := range 300 { // each a failure
+			c.Leader().MustPut("k", fmt.Sprint(i))
 		}
-		return nil
+		time.Sleep(2*time.Second - time.Since(stopped)) // raft's pauses grow
+		away.Start()
+		start := time.Now()
+		if got := away.MustGet("k"); got != "299" {
+			t.Fatalf("got %q", got)
+		}
+		took := time.Since(start)
+		t.Logf("caught up after %s", took)
+		if took > 2*time.Second {
+			t.Errorf("it took %s to catch up", took)
+		}
 	})
-	away.Start()
-	start := time.Now()
-	if got := away.MustGet("k"); got != "299" {
-		t.Fatalf("got %q", got)
-	}
-	took := time.Since(start)
-	t.Logf("caught up after %s", took)
-	if took > 2*time.Second {
-		t.Errorf("it took %s to catch up", took)
-	}
 }
 
 // A leader vanishes: writers that wait for its answer get an unknown outcome as soon as
 // another node leads, and continue.
 func TestWritersGoOnWhenTheLeaderVanishes(t *testing.T) {
-	raftstoretest.Long(t)
-	c := raftstoretest.New(t, 3, production)
-	for round := range 4 {
-		gone := c.Leader()
-		var last, gap atomic.Int64
-		ctx, stop := context.WithCancel(context.Background())
-		var wg sync.WaitGroup
-		for w, n := range c.Nodes {
-			if n == gone {
-				continue
-			}
-			for i := range 4 {
-				wg.Add(1)
-				go func() {
-					defer wg.Done()
-					for j := 0; ctx.Err() == nil; j++ {
-						if _, err := n.Put(fmt.Sprintf("%d-%d-%d", w, i, j), "v"); err == nil {
-							now := time.Now().UnixNano()
-							gap.Store(max(gap.Load(), now-last.Swap(now)))
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		c.Delay(testkit.Size(40*time.Millisecond, 4*time.Millisecond))
+		for round := range testkit.Size(2, 4) {
+			gone := c.Leader()
+			var last, gap atomic.Int64
+			var mu sync.Mutex // orders their updates
+			ctx, stop := context.WithCancel(context.Background())
+			var wg sync.WaitGroup
+			for w, n := range c.Nodes {
+				if n == gone {
+					continue
+				}
+				for i := range 4 {
+					wg.Add(1)
+					go func() {
+						defer wg.Done()
+						for j := 0; ctx.Err() == nil; j++ {
+							if _, err := n.Put(fmt.Sprintf("%d-%d-%d", w, i, j), "v"); err == nil {
+								mu.Lock()
+								now := time.Now().UnixNano()
+								gap.Store(max(gap.Load(), now-cmp.Or(last.Load(), now)))
+								last.Store(now)
+								mu.Unlock()
+							}
 						}
-					}
-				}()
+					}()
+				}
 			}
+			testkit.Eventually(t, "the first write", func() error {
+				if last.Load() == 0 {
+					return errors.New("no write yet")
+				}
+				return nil
+			})
+			gone.Vanish()
+			at := time.Now()
+			testkit.Eventually(t, "writes under a new leader", func() error {
+				if time.Since(at) < 2*time.Second || last.Load() < at.Add(500*time.Millisecond).UnixNano() {
+					return errors.New("no write beside the leader that vanished")
+				}
+				return nil
+			})
+			t.Logf("round %d: %s without a write", round, time.Duration(gap.Load()))
+			if gap.Load() > int64(4*time.Second) {
+				t.Errorf("%s without a write", time.Duration(gap.Load()))
+			}
+			stop()
+			wg.Wait()
+			gone.Appear()
+			c.CheckEqual()
 		}
-		raftstoretest.Eventually(t, func() error {
-			if last.Load() == 0 {
-				return errors.New("no write yet")
-			}
-			return nil
-		})
-		gap.Store(0)
-		gone.Vanish()
-		at := time.Now()
-		raftstoretest.Eventually(t, func() error {
-			if time.Since(at) < 2*time.Second || last.Load() < at.Add(500*time.Millisecond).UnixNano() {
-				return errors.New("no write beside the leader that vanished")
-			}
-			return nil
-		})
-		t.Logf("round %d: %s without a write", round, time.Duration(gap.Load()))
-		if gap.Load() > int64(4*time.Second) {
-			t.Errorf("%s without a write", time.Duration(gap.Load()))
-		}
-		stop()
-		wg.Wait()
-		gone.Appear()
-		c.CheckEqual()
-	}
+	})
 }

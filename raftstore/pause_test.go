@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/engine"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -16,44 +18,36 @@ import (
 // Leases outlive a pause of the only node that accepts renewals, and still expire without
 // renewals.
 func TestAPauseExpiresNothingThatIsRenewed(t *testing.T) {
-	raftstoretest.Long(t)
-	var paused atomic.Int64
-	n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
-		cfg.SetClock(func() time.Time { return time.Now().Add(time.Duration(paused.Load())) })
-	}).Nodes[0]
-	apply := func(typ command.Type, m proto.Message) command.Result_Code {
-		t.Helper()
-		res, err := n.Store.Apply(t.Context(), typ, m, "")
-		if err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		var paused atomic.Int64
+		n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
+			cfg.SetClock(func() time.Time { return time.Now().Add(time.Duration(paused.Load())) })
+		}).Nodes[0]
+		apply := func(typ command.Type, m proto.Message) command.Result_Code {
+			t.Helper()
+			res, err := n.Store.Apply(t.Context(), typ, m, "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return res.Code
 		}
-		return res.Code
-	}
-	const ttl = 10 * time.Second
-	apply(command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Ttl: int64(ttl)})
-	paused.Add(int64(time.Hour))
-	// Two ticks: the first may have been on its way.
-	begin := time.Now()
-	for before := n.Store.AppliedIndex(); n.Store.AppliedIndex() < before+2; time.Sleep(time.Millisecond) {
-		if time.Since(begin) > raftstoretest.Patience {
-			t.Fatal("no ticks")
+		const ttl = 10 * time.Second
+		apply(command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Ttl: int64(ttl)})
+		paused.Add(int64(time.Hour))
+		// Two ticks: the first may have been on its way.
+		before := n.Store.AppliedIndex()
+		testkit.Until(t, "two ticks", func() bool { return n.Store.AppliedIndex() >= before+2 })
+		if code := apply(command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: "web", Id: "web"}); code != command.Result_OK {
+			t.Fatalf("a heartbeat after the pause: %s", code)
 		}
-	}
-	if code := apply(command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: "web", Id: "web"}); code != command.Result_OK {
-		t.Fatalf("a heartbeat after the pause: %s", code)
-	}
-	for begin = time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		names, err := engine.New(n.Store, engine.Options{}).ListServices()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(names) == 0 {
-			return
-		}
-		if time.Since(begin) > raftstoretest.Patience {
-			t.Fatal("it lives for ever")
-		}
-		paused.Add(int64(time.Second)) // time that passes is read before the next second has
-		n.Store.ClusterTime()
-	}
+		testkit.Until(t, "the service to expire", func() bool {
+			names, err := engine.New(n.Store, engine.Options{}).ListServices()
+			if err != nil {
+				t.Fatal(err)
+			}
+			paused.Add(int64(time.Second)) // time that passes is read before the next second has
+			n.Store.ClusterTime()
+			return len(names) == 0
+		})
+	})
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // requests are the messages with which a node can disturb another one.
@@ -39,65 +41,69 @@ func requests(s *Store, trans *raft.NetworkTransport, head raft.RPCHeader, term,
 
 // A term is stored for good, and one near the end of its range would end the cluster.
 func TestImpossibleTermsAreNotStored(t *testing.T) {
-	s, trans, send := follower(t)
-	send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 1, 10)
-	count := 0
-	for _, terms := range [][2]uint64{{1 << 63, 10}, {1<<64 - 1, 1<<64 - 1}, {11 + 1<<32, 10}, {10, 11}} {
-		for name, request := range requests(s, trans, headOf("n2"), terms[0], terms[1]) {
-			if name == "a heartbeat" && terms[0] == 10 {
-				continue // it has no entry
-			}
-			count++
-			if ok, err := request(); ok || err == nil || !strings.Contains(err.Error(), "refused") {
-				t.Errorf("%s of term %d with an entry of term %d: %t, %v", name, terms[0], terms[1], ok, err)
-			}
-		}
-	}
-	families, err := s.cfg.Registerer.(*prometheus.Registry).Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range families {
-		if f.GetName() == "konsul_raft_refused_messages_total" {
-			for _, m := range f.GetMetric() {
-				count -= int(m.GetCounter().GetValue())
+	bubble.Test(t, func(t *testing.T) {
+		s, trans, send := follower(t)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 1, 10)
+		count := 0
+		for _, terms := range [][2]uint64{{1 << 63, 10}, {1<<64 - 1, 1<<64 - 1}, {11 + 1<<32, 10}, {10, 11}} {
+			for name, request := range requests(s, trans, headOf("n2"), terms[0], terms[1]) {
+				if name == "a heartbeat" && terms[0] == 10 {
+					continue // it has no entry
+				}
+				count++
+				if ok, err := request(); ok || err == nil || !strings.Contains(err.Error(), "refused") {
+					t.Errorf("%s of term %d with an entry of term %d: %t, %v", name, terms[0], terms[1], ok, err)
+				}
 			}
 		}
-	}
-	if count != 0 {
-		t.Errorf("%d messages more were refused than are counted", count)
-	}
-	if term, err := s.files.Stable.GetUint64([]byte("CurrentTerm")); err != nil || term != 10 || s.Term() != 10 {
-		t.Errorf("term %d, and %d on disk, %v", s.Term(), term, err)
-	}
-	if granted, err := requests(s, trans, headOf("n2"), 10+1<<32, 10)["a vote"](); !granted || err != nil {
-		t.Errorf("the highest possible term: %t, %v", granted, err)
-	}
+		families, err := s.cfg.Registerer.(*prometheus.Registry).Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range families {
+			if f.GetName() == "konsul_raft_refused_messages_total" {
+				for _, m := range f.GetMetric() {
+					count -= int(m.GetCounter().GetValue())
+				}
+			}
+		}
+		if count != 0 {
+			t.Errorf("%d messages more were refused than are counted", count)
+		}
+		if term, err := s.files.Stable.GetUint64([]byte("CurrentTerm")); err != nil || term != 10 || s.Term() != 10 {
+			t.Errorf("term %d, and %d on disk, %v", s.Term(), term, err)
+		}
+		if granted, err := requests(s, trans, headOf("n2"), 10+1<<32, 10)["a vote"](); !granted || err != nil {
+			t.Errorf("the highest possible term: %t, %v", granted, err)
+		}
+	})
 }
 
 // A removed node has a valid certificate and the cluster's id.
 func TestOnlyMembersDisturbAFollower(t *testing.T) {
-	s, trans, send := follower(t)
-	send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 1, 10)
-	stranger := speaker(t, "n3")
-	for _, name := range []string{"n3", "n2", ""} {
-		for what, request := range requests(s, stranger, headOf(name), 11, 10) {
-			if ok, err := request(); ok || err == nil && (what != "a vote" || name != "n3") {
-				t.Errorf("%s of n3, which says that it is %q: %t, %v", what, name, ok, err)
+	bubble.Test(t, func(t *testing.T) {
+		s, trans, send := follower(t)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 1, 10)
+		stranger := speaker(t, "n3")
+		for _, name := range []string{"n3", "n2", ""} {
+			for what, request := range requests(s, stranger, headOf(name), 11, 10) {
+				if ok, err := request(); ok || err == nil && (what != "a vote" || name != "n3") {
+					t.Errorf("%s of n3, which says that it is %q: %t, %v", what, name, ok, err)
+				}
+			}
+			if err := stranger.TimeoutNow("n1", raft.ServerAddress(s.Addr()), &raft.TimeoutNowRequest{RPCHeader: headOf(name)}, &raft.TimeoutNowResponse{}); err == nil {
+				t.Errorf("n3, which says that it is %q, starts an election", name)
 			}
 		}
-		if err := stranger.TimeoutNow("n1", raft.ServerAddress(s.Addr()), &raft.TimeoutNowRequest{RPCHeader: headOf(name)}, &raft.TimeoutNowResponse{}); err == nil {
-			t.Errorf("n3, which says that it is %q, starts an election", name)
+		if _, leader, _ := s.Leader(); s.Term() != 10 || leader != "n2:1" || s.State() != "follower" {
+			t.Fatalf("a %s of %s in term %d", s.State(), leader, s.Term())
 		}
-	}
-	if _, leader, _ := s.Leader(); s.Term() != 10 || leader != "n2:1" || s.State() != "follower" {
-		t.Fatalf("a %s of %s in term %d", s.State(), leader, s.Term())
-	}
-	// Without a leader n3 may be the next one, added by an entry that this node does not have yet.
-	if granted, err := requests(s, trans, headOf("n2"), 11, 10)["a vote"](); !granted || err != nil {
-		t.Fatal(granted, err)
-	}
-	if ok, err := requests(s, stranger, headOf("n3"), 12, 12)["an entry"](); !ok || err != nil {
-		t.Errorf("a leader that was added meanwhile: %t, %v", ok, err)
-	}
+		// Without a leader n3 may be the next one, added by an entry that this node does not have yet.
+		if granted, err := requests(s, trans, headOf("n2"), 11, 10)["a vote"](); !granted || err != nil {
+			t.Fatal(granted, err)
+		}
+		if ok, err := requests(s, stranger, headOf("n3"), 12, 12)["an entry"](); !ok || err != nil {
+			t.Errorf("a leader that was added meanwhile: %t, %v", ok, err)
+		}
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -15,22 +17,24 @@ import (
 // acknowledgement must not confirm a read that begins now. raft.VerifyLeader accepts it: the
 // second test shows that this situation really occurs here.
 func TestOldAcknowledgementsDoNotConfirmARead(t *testing.T) {
-	raftstoretest.Long(t)
-	value, err := readAfterPause(t, false)
-	if err == nil {
-		t.Fatalf("a deposed leader answered a linearizable read with %q", value)
-	}
-	if !errors.Is(err, raftstore.ErrNotReady) && !errors.Is(err, raftstore.ErrNotLeader) && !errors.Is(err, raftstore.ErrNoLeader) {
-		t.Fatalf("unexpected error: %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		value, err := readAfterPause(t, false)
+		if err == nil {
+			t.Fatalf("a deposed leader answered a linearizable read with %q", value)
+		}
+		if !errors.Is(err, raftstore.ErrNotReady) && !errors.Is(err, raftstore.ErrNotLeader) && !errors.Is(err, raftstore.ErrNoLeader) {
+			t.Fatalf("unexpected error: %v", err)
+		}
+	})
 }
 
 func TestVerifyLeaderAloneIsFooled(t *testing.T) {
-	raftstoretest.Long(t)
-	value, err := readAfterPause(t, true)
-	if err != nil || value != "old" {
-		t.Fatalf("the situation was not brought about: value %q, error %v", value, err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		value, err := readAfterPause(t, true)
+		if err != nil || value != "old" {
+			t.Fatalf("the situation was not brought about: value %q, error %v", value, err)
+		}
+	})
 }
 
 // readAfterPause returns what the paused leader reads of a key that was "old"
@@ -60,7 +64,7 @@ func readAfterPause(t *testing.T, trustVerifyLeader bool) (string, error) {
 		select {
 		case peer := <-held:
 			seen[peer] = true
-		case <-time.After(raftstoretest.Patience):
+		case <-time.After(testkit.Timeout):
 			t.Fatal("no heartbeat")
 		}
 	}
@@ -84,18 +88,18 @@ func readAfterPause(t *testing.T, trustVerifyLeader bool) (string, error) {
 	}()
 	// The read has begun once a verification is waiting for a vote; only then the
 	// old acknowledgements arrive.
-	raftstoretest.Eventually(t, func() error {
+	testkit.Eventually(t, "the read to begin", func() error {
 		if old.Store.RoundsBegun() == before {
 			return errors.New("the read has not begun")
 		}
 		return nil
 	})
-	old.Store.WaitMainLoop()
+	bubble.Tick()
 	close(release)
 	old.Store.HoldHeartbeats(nil)
 	a := <-got
 	old.Rejoin()
-	raftstoretest.Eventually(t, func() error { // or it would try to hand over what it has lost
+	testkit.Eventually(t, "the old leader to step down", func() error { // or it would try to hand over what it has lost
 		if old.Store.IsLeader() {
 			return errors.New("it has not heard of its deposition")
 		}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -44,40 +46,40 @@ func (l *lines) with(texts ...string) (found []string) {
 // The first start of a cluster warns of nothing. A member that is down is one line with its name,
 // and its return another. A stop logs no error.
 func TestTheLogNamesAMemberThatIsDown(t *testing.T) {
-	raftstoretest.Long(t)
-	log := &lines{}
-	c := raftstoretest.New(t, 3, func(_ int, c *raftstore.Config) {
-		c.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
-		c.Heartbeat, c.Election, c.LeaderLease = 2*time.Second, 2*time.Second, 2*time.Second // no election on a busy machine
-	})
-	shows := func(text string) {
-		t.Helper()
-		raftstoretest.Eventually(t, func() error {
-			if len(log.with(text)) == 0 {
-				return fmt.Errorf("no line has %q", text)
-			}
-			return nil
+	bubble.Test(t, func(t *testing.T) {
+		log := &lines{}
+		c := raftstoretest.New(t, 3, func(_ int, c *raftstore.Config) {
+			c.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
 		})
-	}
-	bad := func() []string { return log.with("[WARN]  raftstore", "[ERROR] raftstore") }
-	if found := bad(); len(found) > 0 {
-		t.Errorf("first start: %q", found)
-	}
-	down := c.Followers()[0]
-	down.Stop()
-	shows(down.ID + " does not answer")
-	time.Sleep(2 * time.Second) // raft has six more lines in that time
-	if found := bad(); len(found) != 1 {
-		t.Errorf("a member is down: %q", found)
-	}
-	down.Start()
-	shows(down.ID + " answers again")
-	for _, n := range c.Nodes {
-		n.Stop()
-	}
-	for _, line := range log.with("[ERROR]") {
-		if !strings.Contains(line, "no majority") { // the last one to stop may wait for the others
-			t.Errorf("after the stop: %s", line)
+		shows := func(text string) {
+			t.Helper()
+			testkit.Eventually(t, "a log line", func() error {
+				if len(log.with(text)) == 0 {
+					return fmt.Errorf("no line has %q", text)
+				}
+				return nil
+			})
 		}
-	}
+		bad := func() []string { return log.with("[WARN]  raftstore", "[ERROR] raftstore") }
+		if found := bad(); len(found) > 0 {
+			t.Errorf("first start: %q", found)
+		}
+		down := c.Followers()[0]
+		down.Stop()
+		shows(down.ID + " does not answer")
+		time.Sleep(2 * time.Second) // raft has six more lines in that time
+		if found := bad(); len(found) != 1 {
+			t.Errorf("a member is down: %q", found)
+		}
+		down.Start()
+		shows(down.ID + " answers again")
+		for _, n := range c.Nodes {
+			n.Stop()
+		}
+		for _, line := range log.with("[ERROR]") {
+			if !strings.Contains(line, "no majority") { // the last one to stop may wait for the others
+				t.Errorf("after the stop: %s", line)
+			}
+		}
+	})
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -20,28 +22,30 @@ func tiny(_ int, c *raftstore.Config) {
 }
 
 func TestFollowerCatchesUpBySnapshot(t *testing.T) {
-	c := raftstoretest.New(t, 3, tiny)
-	away := c.Followers()[0]
-	away.MustPut("before", "1")
-	away.Stop()
-	leader := c.Leader()
-	for i := range 300 {
-		leader.MustPut(fmt.Sprintf("k%d", i%50), fmt.Sprint(i))
-	}
-	raftstoretest.Eventually(t, func() error {
-		if first := leader.Store.FirstLogIndex(); first < 100 {
-			return fmt.Errorf("the log still starts at %d", first)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, tiny)
+		away := c.Followers()[0]
+		away.MustPut("before", "1")
+		away.Stop()
+		leader := c.Leader()
+		for i := range 300 {
+			leader.MustPut(fmt.Sprintf("k%d", i%50), fmt.Sprint(i))
 		}
-		return nil
+		testkit.Eventually(t, "the log to be truncated", func() error {
+			if first := leader.Store.FirstLogIndex(); first < 100 {
+				return fmt.Errorf("the log still starts at %d", first)
+			}
+			return nil
+		})
+		away.Start()
+		if got := away.MustGet("k49"); got != "299" {
+			t.Fatalf("got %q", got)
+		}
+		c.CheckEqual()
+		away.Stop() // and from what it installed
+		away.Start()
+		c.CheckEqual()
 	})
-	away.Start()
-	if got := away.MustGet("k49"); got != "299" {
-		t.Fatalf("got %q", got)
-	}
-	c.CheckEqual()
-	away.Stop() // and from what it installed
-	away.Start()
-	c.CheckEqual()
 }
 
 // restart with something done to the data directory in between.
@@ -60,16 +64,16 @@ func remove(t *testing.T, path string) {
 }
 
 func TestEngineIsRebuilt(t *testing.T) {
-	raftstoretest.Long(t)
+	t.Parallel()
 	for _, snapshot := range []bool{false, true} {
-		for name, damage := range map[string]func(dir string){
-			"lost":           func(dir string) { remove(t, filepath.Join(dir, "engine")) },
-			"CURRENT is bad": func(dir string) { write(t, filepath.Join(dir, "engine", "CURRENT"), "nonsense\n") },
-			"state is bad":   func(dir string) { write(t, glob(t, dir, "engine/*/state.json")[0], "{") },
+		for name, damage := range map[string]func(t *testing.T, dir string){
+			"lost":           func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "engine")) },
+			"CURRENT is bad": func(t *testing.T, dir string) { write(t, filepath.Join(dir, "engine", "CURRENT"), "nonsense\n") },
+			"state is bad":   func(t *testing.T, dir string) { write(t, glob(t, dir, "engine/*/state.json")[0], "{") },
 		} {
-			t.Run(fmt.Sprintf("%s, snapshot %v", name, snapshot), func(t *testing.T) {
+			bubble.Run(t, fmt.Sprintf("%s, snapshot %v", name, snapshot), func(t *testing.T) {
 				n := raftstoretest.Filled(t, snapshot)
-				if err := restart(t, n, damage); err != nil {
+				if err := restart(t, n, func(dir string) { damage(t, dir) }); err != nil {
 					t.Fatal(err)
 				}
 				raftstoretest.CheckFilled(t, n)
@@ -79,52 +83,56 @@ func TestEngineIsRebuilt(t *testing.T) {
 }
 
 func TestUncleanEndWithoutSync(t *testing.T) {
-	n := raftstoretest.Filled(t, true)
-	n.Config.SyncWrites = false
-	if err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "clean")) }); err != nil {
-		t.Fatal(err)
-	}
-	raftstoretest.CheckFilled(t, n)
-	if err := restart(t, n, func(string) {}); err != nil { // a clean one
-		t.Fatal(err)
-	}
-	raftstoretest.CheckFilled(t, n)
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		n.Config.SyncWrites = false
+		if err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "clean")) }); err != nil {
+			t.Fatal(err)
+		}
+		raftstoretest.CheckFilled(t, n)
+		if err := restart(t, n, func(string) {}); err != nil { // a clean one
+			t.Fatal(err)
+		}
+		raftstoretest.CheckFilled(t, n)
+	})
 }
 
 func TestLostLogIsRefused(t *testing.T) {
-	n := raftstoretest.Filled(t, false)
-	err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "raft")) })
-	if !errors.Is(err, raftstore.ErrDamaged) {
-		t.Fatalf("starting without the log: %v", err)
-	}
-	if !strings.Contains(err.Error(), n.Config.DataDir) {
-		t.Errorf("the error does not say where: %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, false)
+		err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "raft")) })
+		if !errors.Is(err, raftstore.ErrDamaged) {
+			t.Fatalf("starting without the log: %v", err)
+		}
+		if !strings.Contains(err.Error(), n.Config.DataDir) {
+			t.Errorf("the error does not say where: %v", err)
+		}
+	})
 }
 
 // A start that would lose data is refused, and changes nothing: when the missing files are put
 // back, all data is there.
 func TestLostPartsAreRefused(t *testing.T) {
-	raftstoretest.Long(t)
-	for name, lose := range map[string]func(dir string){
-		"the log": func(dir string) { remove(t, filepath.Join(dir, "raft")) },
-		"the log and the engine": func(dir string) {
+	t.Parallel()
+	for name, lose := range map[string]func(t *testing.T, dir string){
+		"the log": func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "raft")) },
+		"the log and the engine": func(t *testing.T, dir string) {
 			remove(t, filepath.Join(dir, "raft"))
 			remove(t, filepath.Join(dir, "engine"))
 		},
-		"what is in the log": func(dir string) {
+		"what is in the log": func(t *testing.T, dir string) {
 			for _, path := range glob(t, dir, "raft/*.wal") {
 				write(t, path, "")
 			}
 		},
-		"the node id":          func(dir string) { remove(t, filepath.Join(dir, "node-id")) },
-		"half of it":           func(dir string) { write(t, filepath.Join(dir, "node-id"), "\n") },
-		"a node id in letters": func(dir string) { write(t, filepath.Join(dir, "node-id"), "\x00\x01n") },
-		"its cluster": func(dir string) {
+		"the node id":          func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "node-id")) },
+		"half of it":           func(t *testing.T, dir string) { write(t, filepath.Join(dir, "node-id"), "\n") },
+		"a node id in letters": func(t *testing.T, dir string) { write(t, filepath.Join(dir, "node-id"), "\x00\x01n") },
+		"its cluster": func(t *testing.T, dir string) {
 			write(t, filepath.Join(dir, "cluster.json"), `{"format":1,"cluster_id":"another"}`)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
 			n.Config.NodeID = ""
 			whole := filepath.Join(t.TempDir(), "whole")
@@ -133,7 +141,7 @@ func TestLostPartsAreRefused(t *testing.T) {
 				if err := os.CopyFS(whole, os.DirFS(dir)); err != nil {
 					t.Fatal(err)
 				}
-				lose(dir)
+				lose(t, dir)
 			})
 			if !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), dir) {
 				t.Fatalf("starting without it: %v", err)
@@ -161,21 +169,24 @@ func copyPart(t *testing.T, from, to string) {
 }
 
 func TestLostClusterIDComesFromTheSnapshot(t *testing.T) {
-	n := raftstoretest.Filled(t, true)
-	was := n.Store.ClusterID()
-	err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "cluster.json")) })
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := n.Store.ClusterID(); got != was || got == "" {
-		t.Errorf("cluster %q, was %q", got, was)
-	}
-	raftstoretest.CheckFilled(t, n)
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		was := n.Store.ClusterID()
+		err := restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "cluster.json")) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := n.Store.ClusterID(); got != was || got == "" {
+			t.Errorf("cluster %q, was %q", got, was)
+		}
+		raftstoretest.CheckFilled(t, n)
+	})
 }
 
 func TestCorruptSnapshot(t *testing.T) {
-	raftstoretest.Long(t)
-	corrupt := func(dir string) {
+	t.Parallel()
+	corrupt := func(t *testing.T, dir string) {
+		t.Helper()
 		path := glob(t, dir, "snapshots/*/state.bin")[0]
 		b, err := os.ReadFile(path)
 		if err != nil {
@@ -184,20 +195,20 @@ func TestCorruptSnapshot(t *testing.T) {
 		b[len(b)/2] ^= 1
 		write(t, path, string(b))
 	}
-	t.Run("the log does not reach back, the engine is lost", func(t *testing.T) {
+	bubble.Run(t, "the log does not reach back, the engine is lost", func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
-		err := restart(t, n, func(dir string) { corrupt(dir); remove(t, filepath.Join(dir, "engine")) })
+		err := restart(t, n, func(dir string) { corrupt(t, dir); remove(t, filepath.Join(dir, "engine")) })
 		if !errors.Is(err, raftstore.ErrDamaged) {
 			t.Fatalf("starting with a corrupt snapshot: %v", err)
 		}
 	})
-	t.Run("the engine is sound", func(t *testing.T) {
+	bubble.Run(t, "the engine is sound", func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
-		if err := restart(t, n, corrupt); err != nil {
+		if err := restart(t, n, func(dir string) { corrupt(t, dir) }); err != nil {
 			t.Fatal(err)
 		}
 		raftstoretest.CheckFilled(t, n)
-		raftstoretest.Eventually(t, func() error {
+		testkit.Eventually(t, "the repair", func() error {
 			if aside := glob(t, n.Config.DataDir, "damaged-snapshot-*"); len(aside) != 1 {
 				return fmt.Errorf("set aside: %v", aside)
 			}
@@ -209,7 +220,7 @@ func TestCorruptSnapshot(t *testing.T) {
 		}
 		raftstoretest.CheckFilled(t, n)
 	})
-	t.Run("the log reaches back", func(t *testing.T) {
+	bubble.Run(t, "the log reaches back", func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		n := c.Nodes[0]
 		for _, key := range []string{"k0", "k19"} {
@@ -219,7 +230,7 @@ func TestCorruptSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.MustPut("last", "v")
-		if err := restart(t, n, corrupt); err != nil {
+		if err := restart(t, n, func(dir string) { corrupt(t, dir) }); err != nil {
 			t.Fatal(err)
 		}
 		raftstoretest.CheckFilled(t, n)
@@ -229,8 +240,9 @@ func TestCorruptSnapshot(t *testing.T) {
 // Raft's metadata of a snapshot have no checksum of their own: if they contradict the record
 // beside them the snapshot is corrupt, though its data are complete.
 func TestSnapshotWithOtherMetadata(t *testing.T) {
-	raftstoretest.Long(t)
-	edit := func(pattern, old, made string) func(dir string) {
+	t.Parallel()
+	edit := func(t *testing.T, pattern, old, made string) func(dir string) {
+		t.Helper()
 		return func(dir string) {
 			remove(t, filepath.Join(dir, "checkpoint.json"))
 			remove(t, filepath.Join(dir, "engine"))
@@ -245,13 +257,13 @@ func TestSnapshotWithOtherMetadata(t *testing.T) {
 			write(t, path, strings.Replace(string(b), old, made, 1))
 		}
 	}
-	t.Run("raft's", func(t *testing.T) {
+	bubble.Run(t, "raft's", func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
 		for what, damage := range map[string]func(dir string){
-			"the configuration": edit("snapshots/*/meta.json", `"Address":"`, `"Address":"9`),
-			"the index":         edit("snapshots/*/meta.json", `"Index":2`, `"Index":1`),
-			"the id":            edit("snapshots/*/meta.json", `"ID":"`, `"ID":"7`),
-			"the size":          edit("snapshots/*/meta.json", `"Size":`, `"Size":1`),
+			"the configuration": edit(t, "snapshots/*/meta.json", `"Address":"`, `"Address":"9`),
+			"the index":         edit(t, "snapshots/*/meta.json", `"Index":2`, `"Index":1`),
+			"the id":            edit(t, "snapshots/*/meta.json", `"ID":"`, `"ID":"7`),
+			"the size":          edit(t, "snapshots/*/meta.json", `"Size":`, `"Size":1`),
 			"the checksum": func(dir string) {
 				path := glob(t, dir, "snapshots/*/meta.json")[0]
 				b, err := os.ReadFile(path)
@@ -262,11 +274,11 @@ func TestSnapshotWithOtherMetadata(t *testing.T) {
 				if b[at]++; b[at] > 'z' || b[at] == '+'+1 || b[at] == '9'+1 || b[at] == 'Z'+1 {
 					b[at] = 'k' // still base64
 				}
-				edit("snapshots/*/meta.json", `"CRC"`, `"CRC"`)(dir)
+				edit(t, "snapshots/*/meta.json", `"CRC"`, `"CRC"`)(dir)
 				write(t, path, string(b))
 			},
-			"the version": edit("snapshots/*/meta.json", `"Version":1`, `"Version":9`),
-			"all of it":   edit("snapshots/*/meta.json", `{`, ``),
+			"the version": edit(t, "snapshots/*/meta.json", `"Version":1`, `"Version":9`),
+			"all of it":   edit(t, "snapshots/*/meta.json", `{`, ``),
 		} {
 			var path, whole string
 			err := restart(t, n, func(dir string) {
@@ -286,7 +298,7 @@ func TestSnapshotWithOtherMetadata(t *testing.T) {
 			raftstoretest.CheckFilled(t, n)
 		}
 	})
-	t.Run("the log reaches back", func(t *testing.T) {
+	bubble.Run(t, "the log reaches back", func(t *testing.T) {
 		n := raftstoretest.New(t, 1).Nodes[0]
 		for _, key := range []string{"k0", "k19", "last"} {
 			n.MustPut(key, "v")
@@ -294,14 +306,14 @@ func TestSnapshotWithOtherMetadata(t *testing.T) {
 		if err := n.Store.TakeSnapshot(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		if err := restart(t, n, edit("snapshots/*/meta.json", `"ID":"`, `"ID":"7`)); err != nil {
+		if err := restart(t, n, edit(t, "snapshots/*/meta.json", `"ID":"`, `"ID":"7`)); err != nil {
 			t.Fatal(err)
 		}
 		raftstoretest.CheckFilled(t, n)
 	})
-	t.Run("the record", func(t *testing.T) {
+	bubble.Run(t, "the record", func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
-		if err := restart(t, n, edit("snapshots/*/konsul.json", `"index"`, `"jndex"`)); err != nil {
+		if err := restart(t, n, edit(t, "snapshots/*/konsul.json", `"index"`, `"jndex"`)); err != nil {
 			t.Fatal(err)
 		}
 		raftstoretest.CheckFilled(t, n)
@@ -312,40 +324,44 @@ func TestSnapshotWithOtherMetadata(t *testing.T) {
 }
 
 func TestLeftoversAreSwept(t *testing.T) {
-	n := raftstoretest.Filled(t, true)
-	err := restart(t, n, func(dir string) {
-		if err := os.MkdirAll(filepath.Join(dir, "snapshots", "9-9-9.tmp"), 0o700); err != nil {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		err := restart(t, n, func(dir string) {
+			if err := os.MkdirAll(filepath.Join(dir, "snapshots", "9-9-9.tmp"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		})
+		if err != nil {
 			t.Fatal(err)
 		}
+		if left := glob(t, n.Config.DataDir, "snapshots/*.tmp"); len(left) > 0 {
+			t.Errorf("left behind: %v", left)
+		}
+		raftstoretest.CheckFilled(t, n)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if left := glob(t, n.Config.DataDir, "snapshots/*.tmp"); len(left) > 0 {
-		t.Errorf("left behind: %v", left)
-	}
-	raftstoretest.CheckFilled(t, n)
 }
 
 func TestIdentity(t *testing.T) {
-	n := raftstoretest.Filled(t, false)
-	n.Config.NodeID = "another"
-	if err := restart(t, n, func(string) {}); !errors.Is(err, raftstore.ErrBadConfig) {
-		t.Fatalf("another node id: %v", err)
-	}
-	n.Config.NodeID = ""
-	n.Start()
-	if got := n.Store.NodeID(); got != n.ID {
-		t.Fatalf("node id %q", got)
-	}
-	if err := n.Store.SetClusterID("other"); !errors.Is(err, raftstore.ErrWrongCluster) {
-		t.Fatalf("another cluster id: %v", err)
-	}
-	second := n.Config
-	second.BindAddr = "127.0.0.1:0"
-	if _, err := raftstore.Open(second); !errors.Is(err, raftstore.ErrLocked) {
-		t.Fatalf("a second node on the directory: %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, false)
+		n.Config.NodeID = "another"
+		if err := restart(t, n, func(string) {}); !errors.Is(err, raftstore.ErrBadConfig) {
+			t.Fatalf("another node id: %v", err)
+		}
+		n.Config.NodeID = ""
+		n.Start()
+		if got := n.Store.NodeID(); got != n.ID {
+			t.Fatalf("node id %q", got)
+		}
+		if err := n.Store.SetClusterID("other"); !errors.Is(err, raftstore.ErrWrongCluster) {
+			t.Fatalf("another cluster id: %v", err)
+		}
+		second := n.Config
+		second.BindAddr = "127.0.0.1:0"
+		if _, err := raftstore.Open(second); !errors.Is(err, raftstore.ErrLocked) {
+			t.Fatalf("a second node on the directory: %v", err)
+		}
+	})
 }
 
 func write(t *testing.T, path, content string) {
@@ -368,48 +384,49 @@ func glob(t *testing.T, dir, pattern string) []string {
 // takes as long as the engine is large. The log of a node that is restarted often, and
 // counts anew each time, is cut as well.
 func TestALargeEngineIsNotWrittenForFewBytes(t *testing.T) {
-	raftstoretest.Long(t)
-	const value = 256 << 10
-	c := raftstoretest.New(t, 1, tiny, func(_ int, c *raftstore.Config) {
-		c.SegmentSize = 1 << 20
-		c.SetLargeEngine(8 << 20)
-	})
-	n := c.Nodes[0]
-	big := func(count int) {
-		for i := range count {
-			n.MustPut(fmt.Sprint("big", i), strings.Repeat("v", value))
+	bubble.Test(t, func(t *testing.T) {
+		const value = 256 << 10
+		c := raftstoretest.New(t, 1, tiny, func(_ int, c *raftstore.Config) {
+			c.SegmentSize = 1 << 20
+			c.SetLargeEngine(8 << 20)
+		})
+		n := c.Nodes[0]
+		big := func(count int) {
+			for i := range count {
+				n.MustPut(fmt.Sprint("big", i), strings.Repeat("v", value))
+			}
 		}
-	}
-	big(80) // 20 MiB: two memtables
-	raftstoretest.Eventually(t, func() error {
-		if u, err := n.Store.DB().Usage(); err != nil || u.SST < 8<<20 {
-			return fmt.Errorf("tables of %d bytes, %w", u.SST, err)
+		big(80) // 20 MiB: two memtables
+		testkit.Eventually(t, "a large engine", func() error {
+			if u, err := n.Store.DB().Usage(); err != nil || u.SST < 8<<20 {
+				return fmt.Errorf("tables of %d bytes, %w", u.SST, err)
+			}
+			return nil
+		})
+		time.Sleep(200 * time.Millisecond) // one may have been asked for before
+		if err := n.Store.TakeSnapshot(context.Background()); err != nil {
+			t.Fatal(err)
 		}
-		return nil
-	})
-	time.Sleep(200 * time.Millisecond) // one may have been asked for before
-	if err := n.Store.TakeSnapshot(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	before := n.Store.SnapshotIndex()
-	for i := range 200 {
-		n.MustPut("small", fmt.Sprint(i))
-	}
-	time.Sleep(500 * time.Millisecond) // entries are counted every 20 to 40 ms
-	if now := n.Store.SnapshotIndex(); now != before {
-		t.Errorf("a snapshot at %d after the one at %d", now, before)
-	}
-	big(48) // 12 MiB
-	if now := n.Store.SnapshotIndex(); now != before {
-		t.Logf("a snapshot at %d already: less is shown", now)
-	}
-	if err := restart(t, n, func(string) {}); err != nil {
-		t.Fatal(err)
-	}
-	raftstoretest.Eventually(t, func() error {
-		if now := n.Store.SnapshotIndex(); now <= before+200 {
-			return fmt.Errorf("the newest snapshot is still at %d", now)
+		before := n.Store.SnapshotIndex()
+		for i := range 200 {
+			n.MustPut("small", fmt.Sprint(i))
 		}
-		return nil
+		time.Sleep(500 * time.Millisecond) // entries are counted every 20 to 40 ms
+		if now := n.Store.SnapshotIndex(); now != before {
+			t.Errorf("a snapshot at %d after the one at %d", now, before)
+		}
+		big(48) // 12 MiB
+		if now := n.Store.SnapshotIndex(); now != before {
+			t.Logf("a snapshot at %d already: less is shown", now)
+		}
+		if err := restart(t, n, func(string) {}); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "a snapshot", func() error {
+			if now := n.Store.SnapshotIndex(); now <= before+200 {
+				return fmt.Errorf("the newest snapshot is still at %d", now)
+			}
+			return nil
+		})
 	})
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -19,40 +21,42 @@ func get(key string) *command.Op { return &command.Op{Kind: command.Op_GET, Key:
 // A repeated transaction answers what the first one did, on every node, though the values
 // are not stored with its answer.
 func TestARepeatReadsTheFirstValues(t *testing.T) {
-	c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-		cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 50}
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
+			cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 50}
+		})
+		leader := c.Leader()
+		ctx := testkit.Context(t)
+		leader.MustPut("a", "before")
+		large := strings.Repeat("x", keys.MaxValueLen)
+		txn := &command.Txn{Then: []*command.Op{get("a"), raftstoretest.Set("a", large).Then[0], get("a"), get("none")}}
+		first, err := leader.Store.Apply(ctx, command.Type_TYPE_TXN, txn, "key")
+		if err != nil || string(first.Results[0].Value) != "before" || string(first.Results[2].Value) != large {
+			t.Fatalf("%d results, %v", len(first.GetResults()), err)
+		}
+		leader.MustPut("a", "after")
+		for _, n := range c.Nodes {
+			again, err := n.Store.Apply(raftstore.ForClient(ctx, "elsewhere"), command.Type_TYPE_TXN, txn, "key")
+			if err != nil || !proto.Equal(again, first) {
+				t.Errorf("%s answers another thing: %v", n.Store.NodeID(), err)
+			}
+		}
+		// When the history does not reach back any more, that is said, and nothing is applied.
+		testkit.Eventually(t, "the history to end", func() error {
+			for range 60 {
+				leader.MustPut("b", "y")
+			}
+			if err := leader.Store.Raft().Snapshot().Error(); err != nil {
+				return err
+			}
+			_, err := leader.Store.Apply(ctx, command.Type_TYPE_TXN, txn, "key")
+			if !errors.Is(err, mvcc.ErrCompacted) || !strings.Contains(err.Error(), "is not applied again") {
+				return errors.New("the history reaches back still")
+			}
+			return nil
+		})
+		if got := leader.MustGet("a"); got != "after" {
+			t.Errorf("a is %q: applied twice", got[:min(len(got), 10)])
+		}
 	})
-	leader := c.Leader()
-	ctx := within(t, raftstoretest.Patience)
-	leader.MustPut("a", "before")
-	large := strings.Repeat("x", keys.MaxValueLen)
-	txn := &command.Txn{Then: []*command.Op{get("a"), raftstoretest.Set("a", large).Then[0], get("a"), get("none")}}
-	first, err := leader.Store.Apply(ctx, command.Type_TYPE_TXN, txn, "key")
-	if err != nil || string(first.Results[0].Value) != "before" || string(first.Results[2].Value) != large {
-		t.Fatalf("%d results, %v", len(first.GetResults()), err)
-	}
-	leader.MustPut("a", "after")
-	for _, n := range c.Nodes {
-		again, err := n.Store.Apply(raftstore.ForClient(ctx, "elsewhere"), command.Type_TYPE_TXN, txn, "key")
-		if err != nil || !proto.Equal(again, first) {
-			t.Errorf("%s answers another thing: %v", n.Store.NodeID(), err)
-		}
-	}
-	// When the history does not reach back any more, that is said, and nothing is applied.
-	raftstoretest.Eventually(t, func() error {
-		for range 60 {
-			leader.MustPut("b", "y")
-		}
-		if err := leader.Store.Raft().Snapshot().Error(); err != nil {
-			return err
-		}
-		_, err := leader.Store.Apply(ctx, command.Type_TYPE_TXN, txn, "key")
-		if !errors.Is(err, mvcc.ErrCompacted) || !strings.Contains(err.Error(), "is not applied again") {
-			return errors.New("the history reaches back still")
-		}
-		return nil
-	})
-	if got := leader.MustGet("a"); got != "after" {
-		t.Errorf("a is %q: applied twice", got[:min(len(got), 10)])
-	}
 }

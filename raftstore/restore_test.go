@@ -2,7 +2,6 @@ package raftstore_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -16,6 +15,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -26,8 +27,7 @@ func restore(t *testing.T, n *raftstoretest.Node, files ...raftstoretest.Saved) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*raftstoretest.Patience)
-	defer cancel()
+	ctx := testkit.Context(t)
 	index, err := n.Store.Restore(ctx, src, raftstore.RestoreOptions{})
 	if err != nil {
 		t.Fatalf("restoring through %s: %v", n.ID, err)
@@ -37,60 +37,62 @@ func restore(t *testing.T, n *raftstoretest.Node, files ...raftstoretest.Saved) 
 
 // A chain of increments with deletions, restored into the running cluster it is of.
 func TestRestoreIntoTheSameCluster(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	raftstoretest.Init(t, c, raftstoretest.ClusterID)
-	raftstoretest.Churn(t, c, 1, 100)
-	full := raftstoretest.Save(t, c.Nodes[0], 0)
-	var incs []raftstoretest.Saved
-	since := full.Header.Index
-	for i := range 3 {
-		raftstoretest.Churn(t, c, uint64(10+i), 40)
-		inc := raftstoretest.Save(t, c.Nodes[i], since) // from another node each time
-		incs, since = append(incs, inc), inc.Header.Index
-	}
-	want := raftstoretest.Contents(t, c.Nodes[0])
-	before := c.Leader().MustPut("later", "x")
-	raftstoretest.Churn(t, c, 99, 50)
-
-	sub, err := c.Nodes[1].Store.FSM().Subscribe(fsm.Filter{}, before)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer sub.Close()
-	index := restore(t, c.Followers()[0], append([]raftstoretest.Saved{full}, incs...)...)
-	if index <= before {
-		t.Errorf("restored at %d, which is not after %d", index, before)
-	}
-	for _, n := range c.Nodes {
-		raftstoretest.WantContents(t, n, want)
-	}
-	c.CheckEqual()
-	for _, n := range c.Nodes {
-		oneEngine(t, n)
-	}
-	if err := drain(t, sub); !errors.Is(err, fsm.ErrReset) {
-		t.Errorf("a watcher ended with %v, want ErrReset", err)
-	}
-	if _, err := c.Nodes[1].Store.FSM().Subscribe(fsm.Filter{}, before); !errors.Is(err, mvcc.ErrCompacted) {
-		t.Errorf("a watch from before: %v, want compacted", err)
-	}
-	for _, n := range c.Nodes {
-		if id := n.Store.FSM().ClusterID(); id != raftstoretest.ClusterID {
-			t.Errorf("%s is in cluster %q now", n.ID, id)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		raftstoretest.Init(t, c, raftstoretest.ClusterID)
+		raftstoretest.Churn(t, c, 1, 100)
+		full := raftstoretest.Save(t, c.Nodes[0], 0)
+		var incs []raftstoretest.Saved
+		since := full.Header.Index
+		for i := range 3 {
+			raftstoretest.Churn(t, c, uint64(10+i), 40)
+			inc := raftstoretest.Save(t, c.Nodes[i], since) // from another node each time
+			incs, since = append(incs, inc), inc.Header.Index
 		}
-	}
-	if after := c.Leader().MustPut("after", "y"); after <= index {
-		t.Errorf("a write after it has index %d, restored at %d", after, index)
-	}
-	if _, err := tryBackup(t, c.Nodes[0], since); !errors.Is(err, mvcc.ErrCompacted) {
-		t.Errorf("an increment that reaches back behind the restore: %v", err)
-	}
-	restartAll(t, c)
-	want["after"] = raftstoretest.Contents(t, c.Nodes[0])["after"]
-	for _, n := range c.Nodes {
-		raftstoretest.WantContents(t, n, want)
-	}
-	c.CheckEqual()
+		want := raftstoretest.Contents(t, c.Nodes[0])
+		before := c.Leader().MustPut("later", "x")
+		raftstoretest.Churn(t, c, 99, 50)
+
+		sub, err := c.Nodes[1].Store.FSM().Subscribe(fsm.Filter{}, before)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sub.Close()
+		index := restore(t, c.Followers()[0], append([]raftstoretest.Saved{full}, incs...)...)
+		if index <= before {
+			t.Errorf("restored at %d, which is not after %d", index, before)
+		}
+		for _, n := range c.Nodes {
+			raftstoretest.WantContents(t, n, want)
+		}
+		c.CheckEqual()
+		for _, n := range c.Nodes {
+			oneEngine(t, n)
+		}
+		if err := drain(t, sub); !errors.Is(err, fsm.ErrReset) {
+			t.Errorf("a watcher ended with %v, want ErrReset", err)
+		}
+		if _, err := c.Nodes[1].Store.FSM().Subscribe(fsm.Filter{}, before); !errors.Is(err, mvcc.ErrCompacted) {
+			t.Errorf("a watch from before: %v, want compacted", err)
+		}
+		for _, n := range c.Nodes {
+			if id := n.Store.FSM().ClusterID(); id != raftstoretest.ClusterID {
+				t.Errorf("%s is in cluster %q now", n.ID, id)
+			}
+		}
+		if after := c.Leader().MustPut("after", "y"); after <= index {
+			t.Errorf("a write after it has index %d, restored at %d", after, index)
+		}
+		if _, err := tryBackup(t, c.Nodes[0], since); !errors.Is(err, mvcc.ErrCompacted) {
+			t.Errorf("an increment that reaches back behind the restore: %v", err)
+		}
+		restartAll(t, c)
+		want["after"] = raftstoretest.Contents(t, c.Nodes[0])["after"]
+		for _, n := range c.Nodes {
+			raftstoretest.WantContents(t, n, want)
+		}
+		c.CheckEqual()
+	})
 }
 
 func tryBackup(t *testing.T, n *raftstoretest.Node, since uint64) (snapshot.Header, error) {
@@ -103,8 +105,7 @@ func tryBackup(t *testing.T, n *raftstoretest.Node, since uint64) (snapshot.Head
 // drain reads a subscription to its end.
 func drain(t *testing.T, sub *fsm.Subscription) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), raftstoretest.Patience)
-	defer cancel()
+	ctx := testkit.Context(t)
 	for {
 		if _, _, err := sub.Next(ctx); err != nil {
 			return err
@@ -126,16 +127,18 @@ func restartAll(t *testing.T, c *raftstoretest.Cluster) {
 // A backup of a cluster with a long log is restored into new clusters with short ones: the log
 // is fast-forwarded on all nodes, and stays there after restarts and for joiners.
 func TestRestoreIntoANewCluster(t *testing.T) {
-	raftstoretest.Long(t)
-	old := raftstoretest.New(t, 1)
-	raftstoretest.Init(t, old, "old")
-	raftstoretest.Churn(t, old, 1, 300)
-	for old.Nodes[0].MustPut("last", "z") < 400 {
-	}
-	full := raftstoretest.Save(t, old.Nodes[0], 0)
-	want := raftstoretest.Contents(t, old.Nodes[0])
+	t.Parallel()
 	for _, size := range []int{1, 3} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
+		bubble.Run(t, fmt.Sprint(size), func(t *testing.T) {
+			old := raftstoretest.New(t, 1)
+			raftstoretest.Init(t, old, "old")
+			raftstoretest.Churn(t, old, 1, testkit.Size(60, 300))
+			for old.Nodes[0].MustPut("last", "z") < testkit.Size[uint64](80, 400) {
+			}
+			full := raftstoretest.Save(t, old.Nodes[0], 0)
+			want := raftstoretest.Contents(t, old.Nodes[0])
+			old.Nodes[0].Stop()
+
 			c := raftstoretest.New(t, size)
 			raftstoretest.Init(t, c, raftstoretest.ClusterID)
 			c.Nodes[0].MustPut("mine", "goes")
@@ -171,9 +174,6 @@ func TestRestoreIntoANewCluster(t *testing.T) {
 				want[k] = raftstoretest.Contents(t, c.Nodes[0])[k]
 			}
 			raftstoretest.WantContents(t, joiner, want)
-			for _, k := range []string{"after", "again"} {
-				delete(want, k)
-			}
 		})
 	}
 }
@@ -181,16 +181,16 @@ func TestRestoreIntoANewCluster(t *testing.T) {
 // Writers continue during the restore: what is acknowledged before the restore is gone, what
 // is acknowledged after it is there, and the nodes agree.
 func TestRestoreUnderLoad(t *testing.T) {
-	raftstoretest.Long(t)
+	t.Parallel()
 	for name, ahead := range map[string]bool{"of this cluster": false, "of one that is ahead": true} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			c := raftstoretest.New(t, 3)
 			raftstoretest.Init(t, c, raftstoretest.ClusterID)
 			raftstoretest.Churn(t, c, 1, 60)
 			from := c
 			if ahead {
 				from = raftstoretest.New(t, 1)
-				raftstoretest.Churn(t, from, 1, 2000)
+				raftstoretest.Churn(t, from, 1, testkit.Size(500, 2000))
 			}
 			full := raftstoretest.Save(t, from.Nodes[0], 0)
 			type ack struct {
@@ -199,6 +199,7 @@ func TestRestoreUnderLoad(t *testing.T) {
 			}
 			var mu sync.Mutex
 			var acks []ack
+			c.Delay(4 * time.Millisecond)
 			stop := make(chan struct{})
 			var wg sync.WaitGroup
 			for w := range 6 {
@@ -222,7 +223,7 @@ func TestRestoreUnderLoad(t *testing.T) {
 			acked := func() int { mu.Lock(); defer mu.Unlock(); return len(acks) }
 			grow := func(by int) {
 				n := acked() + by
-				raftstoretest.Eventually(t, func() error {
+				testkit.Eventually(t, "more writes", func() error {
 					if acked() < n {
 						return errors.New("the writers do not get on")
 					}
@@ -234,6 +235,7 @@ func TestRestoreUnderLoad(t *testing.T) {
 			grow(50)
 			close(stop)
 			wg.Wait()
+			c.Delay(0)
 			c.CheckEqual()
 			got := raftstoretest.Contents(t, c.Nodes[2])
 			for _, a := range acks {
@@ -248,26 +250,28 @@ func TestRestoreUnderLoad(t *testing.T) {
 
 // Leftovers of an abandoned restore are removed from the state.
 func TestAnUnfinishedRestoreIsTidiedUp(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	raftstoretest.Churn(t, c, 1, 20)
-	full := raftstoretest.Save(t, c.Nodes[0], 0)
-	want := raftstoretest.Contents(t, c.Nodes[0])
-	broken := &breaking{Source: raftstoretest.Source(t, full), after: 5}
-	if _, err := c.Nodes[1].Store.Restore(t.Context(), broken, raftstore.RestoreOptions{}); !errors.Is(err, errBroken) {
-		t.Fatal(err)
-	}
-	noPieces(t, c)
-	// A restore whose node died: no process is carrying it out.
-	for _, m := range []*command.Restore{
-		{Step: command.Restore_BEGIN, Id: "gone", Node: c.Nodes[2].ID},
-		{Step: command.Restore_CHUNK, Id: "gone", Data: bytes.Repeat([]byte("x"), 1000)},
-	} {
-		if _, err := c.Nodes[0].Store.Apply(t.Context(), command.Type_TYPE_RESTORE, m, ""); err != nil {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		raftstoretest.Churn(t, c, 1, 20)
+		full := raftstoretest.Save(t, c.Nodes[0], 0)
+		want := raftstoretest.Contents(t, c.Nodes[0])
+		broken := &breaking{Source: raftstoretest.Source(t, full), after: 5}
+		if _, err := c.Nodes[1].Store.Restore(t.Context(), broken, raftstore.RestoreOptions{}); !errors.Is(err, errBroken) {
 			t.Fatal(err)
 		}
-	}
-	noPieces(t, c)
-	raftstoretest.WantContents(t, c.Nodes[0], want)
+		noPieces(t, c)
+		// A restore whose node died: no process is carrying it out.
+		for _, m := range []*command.Restore{
+			{Step: command.Restore_BEGIN, Id: "gone", Node: c.Nodes[2].ID},
+			{Step: command.Restore_CHUNK, Id: "gone", Data: bytes.Repeat([]byte("x"), 1000)},
+		} {
+			if _, err := c.Nodes[0].Store.Apply(t.Context(), command.Type_TYPE_RESTORE, m, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		noPieces(t, c)
+		raftstoretest.WantContents(t, c.Nodes[0], want)
+	})
 }
 
 var errBroken = errors.New("broken")
@@ -287,7 +291,7 @@ func (b *breaking) Next() (snapshot.Record, error) {
 
 func noPieces(t *testing.T, c *raftstoretest.Cluster) {
 	t.Helper()
-	raftstoretest.Eventually(t, func() error {
+	testkit.Eventually(t, "the leftovers to be removed", func() error {
 		v, err := c.Leader().Store.DB().View()
 		if err != nil {
 			return err
@@ -300,79 +304,84 @@ func noPieces(t *testing.T, c *raftstoretest.Cluster) {
 // A backup taken while writers write holds exactly what was acknowledged at or below
 // its index.
 func TestBackupUnderLoadIsConsistent(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	type ack struct {
-		key   string
-		index uint64
-	}
-	acks := make([][]ack, 6)
-	stop := make(chan struct{})
-	var wg sync.WaitGroup
-	for w := range acks {
-		wg.Go(func() {
-			for i := 0; ; i++ {
-				select {
-				case <-stop:
-					return
-				default:
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		type ack struct {
+			key   string
+			index uint64
+		}
+		acks := make([][]ack, 6)
+		stop := make(chan struct{})
+		var wg sync.WaitGroup
+		for w := range acks {
+			wg.Go(func() {
+				for i := 0; ; i++ {
+					select {
+					case <-stop:
+						return
+					default:
+					}
+					key := fmt.Sprintf("load/%d/%d", w, i)
+					acks[w] = append(acks[w], ack{key, c.Nodes[w%3].MustPut(key, "v")})
 				}
-				key := fmt.Sprintf("load/%d/%d", w, i)
-				acks[w] = append(acks[w], ack{key, c.Nodes[w%3].MustPut(key, "v")})
+			})
+		}
+		var backups []raftstoretest.Saved
+		since := uint64(0)
+		for i := range 8 {
+			bubble.Tick() // the writers continue at the same moment
+			b := raftstoretest.Save(t, c.Nodes[i%3], since)
+			if i > 0 && b.Header.Index < since {
+				t.Fatalf("a backup at %d after one at %d", b.Header.Index, since)
 			}
-		})
-	}
-	var backups []raftstoretest.Saved
-	since := uint64(0)
-	for i := range 8 {
-		b := raftstoretest.Save(t, c.Nodes[i%3], since)
-		if i > 0 && b.Header.Index < since {
-			t.Fatalf("a backup at %d after one at %d", b.Header.Index, since)
+			backups, since = append(backups, b), b.Header.Index
 		}
-		backups, since = append(backups, b), b.Header.Index
-	}
-	close(stop)
-	wg.Wait()
-	for n := range backups {
-		src, err := raftstoretest.Chain(t, backups[:n+1]...).Source(t.Context(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		has := map[string]uint64{}
-		for {
-			r, err := src.Next()
+		close(stop)
+		wg.Wait()
+		for n := range backups {
+			src, err := raftstoretest.Chain(t, backups[:n+1]...).Source(t.Context(), nil)
 			if err != nil {
-				break
+				t.Fatal(err)
 			}
-			if key, ok := keys.UserKey(r.Key); ok {
-				has[string(key)] = r.Version
+			has := map[string]uint64{}
+			for {
+				r, err := src.Next()
+				if err != nil {
+					break
+				}
+				if key, ok := keys.UserKey(r.Key); ok {
+					has[string(key)] = r.Version
+				}
+			}
+			at := backups[n].Header.Index
+			for _, a := range slices.Concat(acks...) {
+				if got := has[a.key]; (a.index <= at) != (got == a.index) {
+					t.Fatalf("backup %d, of index %d: %s, acknowledged at %d, is in it at %d", n, at, a.key, a.index, got)
+				}
 			}
 		}
-		at := backups[n].Header.Index
-		for _, a := range slices.Concat(acks...) {
-			if got := has[a.key]; (a.index <= at) != (got == a.index) {
-				t.Fatalf("backup %d, of index %d: %s, acknowledged at %d, is in it at %d", n, at, a.key, a.index, got)
-			}
-		}
-	}
+	})
 }
 
 // Cluster time does not go back with the data, and what was set in it comes along.
 func TestRestoreKeepsTime(t *testing.T) {
-	c := raftstoretest.New(t, 1)
-	n := c.Nodes[0]
-	n.MustPut("a", "1")
-	full := raftstoretest.Save(t, n, 0)
-	before := n.Store.ClusterTime()
-	restore(t, n, full)
-	if after := n.Store.ClusterTime(); after < before {
-		t.Fatalf("cluster time went from %v back to %v", time.Duration(before), time.Duration(after))
-	}
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Nodes[0]
+		n.MustPut("a", "1")
+		full := raftstoretest.Save(t, n, 0)
+		before := n.Store.ClusterTime()
+		restore(t, n, full)
+		if after := n.Store.ClusterTime(); after < before {
+			t.Fatalf("cluster time went from %v back to %v", time.Duration(before), time.Duration(after))
+		}
+	})
 }
 
 // oneEngine waits until the engine that a restore replaced is gone.
 func oneEngine(t *testing.T, n *raftstoretest.Node) {
 	t.Helper()
-	raftstoretest.Eventually(t, func() error {
+	testkit.Eventually(t, "the old engine to be removed", func() error {
 		dirs, err := filepath.Glob(filepath.Join(n.Config.DataDir, "engine", "[0-9]*"))
 		if err == nil && len(dirs) != 1 {
 			err = fmt.Errorf("engines of %s: %v", n.ID, dirs)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -39,53 +40,57 @@ func refused(t *testing.T, n *raftstoretest.Node, dir string) {
 
 // A disk without space fails a sync, but not the node.
 func TestASyncToAFullDisk(t *testing.T) {
-	n := memory(t, 1<<60)
-	dir := filepath.Join(t.TempDir(), "data")
-	if _, err := n.Store.Sync(t.Context(), dir); !errors.Is(err, raftstore.ErrDiskFull) {
-		t.Fatalf("synced: %v", err)
-	}
-	n.MustPut("after", "v")
-	left, err := os.ReadDir(filepath.Join(dir, "snapshots"))
-	if err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
-	}
-	n.Stop()
-	refused(t, n, dir)
+	bubble.Test(t, func(t *testing.T) {
+		n := memory(t, 1<<60)
+		dir := filepath.Join(t.TempDir(), "data")
+		if _, err := n.Store.Sync(t.Context(), dir); !errors.Is(err, raftstore.ErrDiskFull) {
+			t.Fatalf("synced: %v", err)
+		}
+		n.MustPut("after", "v")
+		left, err := os.ReadDir(filepath.Join(dir, "snapshots"))
+		if err != nil || len(left) > 0 {
+			t.Errorf("left: %v, %v", left, err)
+		}
+		n.Stop()
+		refused(t, n, dir)
+	})
 }
 
 // A clean stop writes the state again. After any other end the directory has the state of the
 // last Sync.
 func TestSync(t *testing.T) {
-	n := memory(t, 0)
-	dir, crashed := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "crashed")
-	for _, value := range []string{"first", "second"} {
-		n.MustPut("synced", value)
-		if done, err := n.Store.Sync(t.Context(), dir); err != nil || done.Keys != 2 || done.Index == 0 {
-			t.Fatalf("%+v, %v", done, err)
+	bubble.Test(t, func(t *testing.T) {
+		n := memory(t, 0)
+		dir, crashed := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "crashed")
+		for _, value := range []string{"first", "second"} {
+			n.MustPut("synced", value)
+			if done, err := n.Store.Sync(t.Context(), dir); err != nil || done.Keys != 2 || done.Index == 0 {
+				t.Fatalf("%+v, %v", done, err)
+			}
 		}
-	}
-	if _, err := n.Store.Sync(t.Context(), crashed); !errors.Is(err, raftstore.ErrBadConfig) {
-		t.Errorf("synced to a second directory: %v", err)
-	}
-	after := n.MustPut("after", "v")
-	if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
-	n.Stop()
-	n.Config.InMemory = false
-	for _, c := range []struct{ dir, after string }{{crashed, ""}, {dir, "v"}} {
-		n.Config.DataDir = c.dir
-		n.Start()
-		if got := n.MustGet("synced"); got != "second" {
-			t.Errorf("%s: synced = %q", c.dir, got)
+		if _, err := n.Store.Sync(t.Context(), crashed); !errors.Is(err, raftstore.ErrBadConfig) {
+			t.Errorf("synced to a second directory: %v", err)
 		}
-		if got := n.MustGet("after"); got != c.after {
-			t.Errorf("%s: after = %q, not %q", c.dir, got, c.after)
-		}
-		next := n.MustPut("next", "v")
-		if c.after != "" && next <= after {
-			t.Errorf("index %d after %d", next, after)
+		after := n.MustPut("after", "v")
+		if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
+			t.Fatal(err)
 		}
 		n.Stop()
-	}
+		n.Config.InMemory = false
+		for _, c := range []struct{ dir, after string }{{crashed, ""}, {dir, "v"}} {
+			n.Config.DataDir = c.dir
+			n.Start()
+			if got := n.MustGet("synced"); got != "second" {
+				t.Errorf("%s: synced = %q", c.dir, got)
+			}
+			if got := n.MustGet("after"); got != c.after {
+				t.Errorf("%s: after = %q, not %q", c.dir, got, c.after)
+			}
+			next := n.MustPut("next", "v")
+			if c.after != "" && next <= after {
+				t.Errorf("index %d after %d", next, after)
+			}
+			n.Stop()
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -12,6 +13,7 @@ import (
 // Leadership is handed again and again to a voter that cannot store entries. Each transfer is
 // refused and writes go on. Without a name the other voter gets it, as before a shutdown.
 func TestTransferToAVoterThatCannotLead(t *testing.T) {
+	t.Parallel()
 	for name, breakIt := range map[string]func(*raftstoretest.Node) (repair func()){
 		"it is down":     func(n *raftstoretest.Node) func() { n.Stop(); return n.Start },
 		"its disk hangs": func(n *raftstoretest.Node) func() { return n.Store.HangAppends() },
@@ -20,8 +22,7 @@ func TestTransferToAVoterThatCannotLead(t *testing.T) {
 			return func() { n.Store.SetDiskLow(false) }
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		bubble.Run(t, name, func(t *testing.T) {
 			c := raftstoretest.New(t, 3)
 			lead, broken, other := c.Leader(), c.Followers()[0], c.Followers()[1]
 			repair := breakIt(broken)

@@ -1,5 +1,5 @@
-// Package clustertest runs clusters in one process: real stores on real ports and disks, their managers,
-// and the part of the HTTP API that nodes need to form a cluster.
+// Package clustertest runs clusters in one process: real stores and their managers, and the part of
+// the HTTP API that nodes need to form a cluster. Like raftstoretest, it works best in bubble.Test.
 package clustertest
 
 import (
@@ -9,13 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
-	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
 // Options of a cluster. The defaults are in parentheses.
@@ -74,7 +74,7 @@ func Started(t testing.TB, o Options) *Cluster {
 // Add adds a node, which is not started and will join through the others.
 func (c *Cluster) Add(expect int) *Node {
 	c.T.Helper()
-	n := &Node{t: c.T, opts: c.opts, Dir: filepath.Join(c.T.TempDir(), "data"), API: raftstoretest.FreeAddr(c.T), Raft: raftstoretest.FreeAddr(c.T), Expect: expect, Join: c.APIs()}
+	n := &Node{t: c.T, opts: c.opts, Dir: filepath.Join(c.T.TempDir(), "data"), API: bubble.Addr(c.T), Raft: bubble.Addr(c.T), Expect: expect, Join: c.APIs()}
 	c.Nodes = append(c.Nodes, n)
 	c.T.Cleanup(n.Stop)
 	return n
@@ -93,7 +93,7 @@ func (c *Cluster) APIs() []string {
 // leader and the same cluster id.
 func (c *Cluster) WaitVoters(voters int, nodes ...*Node) {
 	c.T.Helper()
-	Eventually(c.T, 30*time.Second, fmt.Sprintf("%d voters", voters), func() error {
+	testkit.Eventually(c.T, fmt.Sprintf("%d voters", voters), func() error {
 		first := nodes[0].Manager.Status(context.Background())
 		for _, n := range nodes {
 			s := n.Manager.Status(context.Background())
@@ -119,7 +119,7 @@ func (c *Cluster) WaitVoters(voters int, nodes ...*Node) {
 // WaitLeader waits until the nodes see the same leader, which is one of them.
 func (c *Cluster) WaitLeader(nodes ...*Node) {
 	c.T.Helper()
-	Eventually(c.T, 20*time.Second, "the same leader", func() error {
+	testkit.Eventually(c.T, "the same leader", func() error {
 		lead := false
 		first, _, _ := nodes[0].Store.Leader()
 		for _, n := range nodes {
@@ -140,7 +140,8 @@ func (c *Cluster) WaitLeader(nodes ...*Node) {
 func (c *Cluster) Leader() *Node {
 	c.T.Helper()
 	var leader *Node
-	Eventually(c.T, 20*time.Second, "a leader", func() error {
+	testkit.Eventually(c.T, "a leader", func() error {
+		bubble.Tick() // an election or a transfer in progress ends
 		for _, n := range c.Nodes {
 			if n.Store != nil && n.Store.IsLeader() && !n.Store.Removed() {
 				leader = n
@@ -165,43 +166,10 @@ func (c *Cluster) Followers() []*Node {
 	return out
 }
 
-// Eventually polls until check returns nil, and fails the test with its last
-// error if it does not in time.
-func Eventually(t testing.TB, within time.Duration, what string, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(within)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("waited %s for %s: %v", within, what, err)
-		}
-		<-tick.C
-	}
-}
-
 // clear removes a data directory.
 func clear(t testing.TB, dir string) {
 	t.Helper()
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// Never polls for a while and fails the test as soon as check returns an error.
-func Never(t testing.TB, during time.Duration, check func() error) {
-	t.Helper()
-	end := time.Now().Add(during)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for time.Now().Before(end) {
-		if err := check(); err != nil {
-			t.Fatal(err)
-		}
-		<-tick.C
 	}
 }

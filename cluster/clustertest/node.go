@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net"
 	"net/http"
 	"testing"
 	"time"
@@ -14,7 +13,8 @@ import (
 
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -41,14 +41,12 @@ type Node struct {
 func (n *Node) Start() {
 	n.t.Helper()
 	log := hclog.New(&hclog.LoggerOptions{Name: n.API, Level: n.opts.Log})
-	sc := raftstore.Config{
-		DataDir: n.Dir, BindAddr: n.Raft, SegmentSize: 1 << 20,
-		Badger:    mvcc.DefaultBadgerOptions(),
-		Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, LeaderLease: 300 * time.Millisecond, CommitTimeout: 10 * time.Millisecond,
-		Logger: log, Registerer: prometheus.NewRegistry(),
-		Fatal: func(err error) { panic(err) },
+	sc := raftstoretest.Config(n.t, "")
+	sc.DataDir, sc.BindAddr, sc.SyncWrites = n.Dir, n.Raft, false
+	sc.Logger, sc.Registerer = log, prometheus.NewRegistry()
+	if n.opts.Nodes == 1 {
+		raftstoretest.Alone(&sc)
 	}
-	sc.Badger.MemTableSize = 8 << 20
 	if n.opts.Store != nil {
 		n.opts.Store(&sc)
 	}
@@ -59,6 +57,7 @@ func (n *Node) Start() {
 	cc := cluster.Config{
 		NodeID: store.NodeID(), RaftAddr: n.Raft, APIAddr: n.API, DataDir: n.Dir,
 		BootstrapExpect: n.Expect, Join: n.Join, Logger: log,
+		HTTP: &http.Transport{DialContext: bubble.Network{}.DialContext, DisableKeepAlives: true},
 	}
 	if n.opts.Cluster != nil {
 		n.opts.Cluster(&cc)
@@ -73,7 +72,7 @@ func (n *Node) Start() {
 func (n *Node) serve() {
 	n.t.Helper()
 	n.http = &http.Server{Handler: Mux(n.Manager), ReadHeaderTimeout: 5 * time.Second}
-	ln, err := net.Listen("tcp", n.API)
+	ln, err := bubble.Network{}.Listen("tcp", n.API)
 	if err != nil {
 		n.t.Fatal(err) // Stop, a cleanup, closes the store
 	}
@@ -96,6 +95,7 @@ func (n *Node) Stop() {
 		n.t.Errorf("closing node %s: %v", n.API, err)
 	}
 	n.Store, n.Manager = nil, nil
+	bubble.Tick() // the others notice
 }
 
 // Wipe clears the data directory of a stopped node.
@@ -104,7 +104,7 @@ func (n *Node) Wipe() { n.t.Helper(); clear(n.t, n.Dir) }
 // Move gives a stopped node another Raft address and another API address.
 func (n *Node) Move() {
 	n.t.Helper()
-	n.Raft, n.API = raftstoretest.FreeAddr(n.t), raftstoretest.FreeAddr(n.t)
+	n.Raft, n.API = bubble.Addr(n.t), bubble.Addr(n.t)
 }
 
 // ID is the running node's id.
@@ -123,7 +123,7 @@ func (n *Node) Put(ctx context.Context, key, value string) (uint64, error) {
 // MustPut is Put, but fails the test on an error.
 func (n *Node) MustPut(key, value string) uint64 {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	i, err := n.Put(ctx, key, value)
 	if err != nil {
@@ -134,7 +134,7 @@ func (n *Node) MustPut(key, value string) uint64 {
 
 // Value reads a key from this node, linearizably.
 func (n *Node) Value(key string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	v, _, err := n.Store.View(ctx, raftstore.ReadOptions{})
 	if err != nil {

@@ -1,7 +1,7 @@
 package catalog
 
 import (
-	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -14,11 +14,11 @@ import (
 	"github.com/neogan74/konsul/internal/catalog/checkstatus"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
-
-const patience = 20 * time.Second
 
 // run runs the catalog on a node until the test ends or stop is called.
 func run(t *testing.T, n *raftstoretest.Node, cfg Config) (stop func()) {
@@ -48,10 +48,10 @@ func read(t *testing.T, n *raftstoretest.Node, fn func(registry.View)) {
 // nodes waits until the nodes are as wanted.
 func nodes(t *testing.T, n *raftstoretest.Node, what string, are func([]*record.Node) bool) (all []*record.Node) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testkit.Until(t, what, func() bool {
 		read(t, n, func(v registry.View) { all, _ = v.Nodes() })
 		return are(all)
-	}, patience, 5*time.Millisecond, what)
+	})
 	return all
 }
 
@@ -75,175 +75,184 @@ func sessions(t *testing.T, n *raftstoretest.Node) (ids []string) {
 }
 
 func TestMembersRegisterThemselves(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	for _, n := range c.Nodes {
-		run(t, n, Config{Name: "host", Meta: map[string]string{"rack": "r1", "a": "b"}})
-	}
-	leader := c.Leader()
-	all := nodes(t, leader, "one name for each node", func(all []*record.Node) bool {
-		got := names(all)
-		return len(got) == 3 && got[0] == "host" && len(slices.Compact(got)) == 3
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		for _, n := range c.Nodes {
+			run(t, n, Config{Name: "host", Meta: map[string]string{"rack": "r1", "a": "b"}})
+		}
+		leader := c.Leader()
+		all := nodes(t, leader, "one name for each node", func(all []*record.Node) bool {
+			got := names(all)
+			return len(got) == 3 && got[0] == "host" && len(slices.Compact(got)) == 3
+		})
+		n := find(all, "n2")
+		require.True(t, n.Member && !n.Lost)
+		require.Equal(t, "127.0.0.1", n.Address)
+		require.Equal(t, []string{"a", "rack"}, []string{n.Meta[0].Key, n.Meta[1].Key})
+		require.Regexp(t, uuidPattern, n.Uuid)
+
+		// Nothing is written while nothing changes. A proposal may still be in flight at first.
+		testkit.Until(t, "the log to rest", func() bool {
+			before := leader.Store.DB().Published()
+			time.Sleep(300 * time.Millisecond) // many times c.every
+			return leader.Store.DB().Published() == before
+		})
+
+		// A record that somebody changed is corrected.
+		wrong := nodeSet(n)
+		wrong.Address = "10.0.0.9"
+		apply(t, leader, command.Type_TYPE_NODE_SET, wrong)
+		nodes(t, leader, "the right address", func(all []*record.Node) bool { return find(all, "n2").Address == "127.0.0.1" })
 	})
-	n := find(all, "n2")
-	require.True(t, n.Member && !n.Lost)
-	require.Equal(t, "127.0.0.1", n.Address)
-	require.Equal(t, []string{"a", "rack"}, []string{n.Meta[0].Key, n.Meta[1].Key})
-	require.Regexp(t, uuidPattern, n.Uuid)
-
-	// Nothing is written while nothing changes. A proposal may still be in flight at first.
-	require.Eventually(t, func() bool {
-		before := leader.Store.DB().Published()
-		time.Sleep(300 * time.Millisecond) // many times c.every
-		return leader.Store.DB().Published() == before
-	}, patience, time.Millisecond)
-
-	// A record that somebody changed is corrected.
-	wrong := nodeSet(n)
-	wrong.Address = "10.0.0.9"
-	apply(t, leader, command.Type_TYPE_NODE_SET, wrong)
-	nodes(t, leader, "the right address", func(all []*record.Node) bool { return find(all, "n2").Address == "127.0.0.1" })
 }
 
 func TestLostAndRemovedMembers(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	gone, leader := c.Followers()[0], c.Leader()
-	var stop func()
-	for _, n := range c.Nodes {
-		if end := run(t, n, Config{Name: n.ID}); n == gone {
-			stop = end
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		gone, leader := c.Followers()[0], c.Leader()
+		var stop func()
+		for _, n := range c.Nodes {
+			if end := run(t, n, Config{Name: n.ID}); n == gone {
+				stop = end
+			}
 		}
-	}
-	nodes(t, leader, "all nodes", func(all []*record.Node) bool { return len(all) == 3 })
-	for id, s := range map[string]*command.SessionCreate{
-		"native": {}, "serf": {NodeChecks: []string{checkstatus.SerfHealth}}, "none": {NodeChecks: []string{checkstatus.NodeExists}}, "own": {NodeChecks: []string{checkstatus.SerfHealth}, Node: leader.ID},
-	} {
-		s.Id = id
-		if s.Node == "" {
-			s.Node = gone.ID
+		nodes(t, leader, "all nodes", func(all []*record.Node) bool { return len(all) == 3 })
+		for id, s := range map[string]*command.SessionCreate{
+			"native": {}, "serf": {NodeChecks: []string{checkstatus.SerfHealth}}, "none": {NodeChecks: []string{checkstatus.NodeExists}}, "own": {NodeChecks: []string{checkstatus.SerfHealth}, Node: leader.ID},
+		} {
+			s.Id = id
+			if s.Node == "" {
+				s.Node = gone.ID
+			}
+			apply(t, leader, command.Type_TYPE_SESSION_CREATE, s)
 		}
-		apply(t, leader, command.Type_TYPE_SESSION_CREATE, s)
-	}
-	apply(t, leader, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Node: gone.ID, Address: "10.0.0.1"})
+		apply(t, leader, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Node: gone.ID, Address: "10.0.0.1"})
 
-	stop()
-	gone.Stop()
-	nodes(t, leader, "a lost node", func(all []*record.Node) bool { n := find(all, gone.ID); return n.Member && n.Lost })
-	require.Eventually(t, func() bool { return len(sessions(t, leader)) == 3 }, patience, 5*time.Millisecond, "the session with serfHealth goes on")
-	require.Equal(t, []string{"native", "none", "own"}, sessions(t, leader))
+		stop()
+		gone.Stop()
+		nodes(t, leader, "a lost node", func(all []*record.Node) bool { n := find(all, gone.ID); return n.Member && n.Lost })
+		testkit.Until(t, "the session with serfHealth to end", func() bool { return len(sessions(t, leader)) == 3 })
+		require.Equal(t, []string{"native", "none", "own"}, sessions(t, leader))
 
-	// A new leader has not heard from the lost node either.
-	before := find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex
-	next := c.Followers()[slices.IndexFunc(c.Followers(), func(n *raftstoretest.Node) bool { return n != gone })]
-	require.NoError(t, leader.Store.Transfer(t.Context(), next.ID))
-	require.Eventually(t, next.Store.IsLeader, patience, time.Millisecond)
-	time.Sleep(300 * time.Millisecond) // many times c.every
-	leader = next
-	require.Equal(t, before, find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex)
+		// A new leader has not heard from the lost node either.
+		before := find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex
+		next := c.Followers()[slices.IndexFunc(c.Followers(), func(n *raftstoretest.Node) bool { return n != gone })]
+		require.NoError(t, leader.Store.Transfer(t.Context(), next.ID))
+		testkit.Until(t, "the new leader", next.Store.IsLeader)
+		time.Sleep(300 * time.Millisecond) // many times c.every
+		leader = next
+		require.Equal(t, before, find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex)
 
-	gone.Start()
-	run(t, gone, Config{Name: gone.ID})
-	nodes(t, leader, "the node is back", func(all []*record.Node) bool { return !find(all, gone.ID).Lost })
+		gone.Start()
+		run(t, gone, Config{Name: gone.ID})
+		nodes(t, leader, "the node is back", func(all []*record.Node) bool { return !find(all, gone.ID).Lost })
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	require.NoError(t, leader.Store.RemoveServer(ctx, gone.ID))
-	nodes(t, leader, "no member any more", func(all []*record.Node) bool { n := find(all, gone.ID); return n != nil && !n.Member })
-	require.Eventually(t, func() bool { return len(sessions(t, leader)) == 2 }, patience, 5*time.Millisecond)
-	require.Equal(t, []string{"native", "own"}, sessions(t, leader), "a session of the native API needs no node")
-	apply(t, leader, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"})
-	nodes(t, leader, "the record goes with the last instance", func(all []*record.Node) bool { return find(all, gone.ID) == nil })
+		ctx := testkit.Context(t)
+		require.NoError(t, leader.Store.RemoveServer(ctx, gone.ID))
+		nodes(t, leader, "no member any more", func(all []*record.Node) bool { n := find(all, gone.ID); return n != nil && !n.Member })
+		testkit.Until(t, "the sessions of the node to end", func() bool { return len(sessions(t, leader)) == 2 })
+		require.Equal(t, []string{"native", "own"}, sessions(t, leader), "a session of the native API needs no node")
+		apply(t, leader, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"})
+		nodes(t, leader, "the record goes with the last instance", func(all []*record.Node) bool { return find(all, gone.ID) == nil })
+	})
 }
 
 func TestSessionsEndWithTheirChecks(t *testing.T) {
-	c := raftstoretest.New(t, 1)
-	n := c.Leader()
-	passing := func(id string) *command.Check {
-		return &command.Check{Id: id, Kind: command.Check_PASSIVE, Status: command.Check_PASSING, Extra: []byte("{}")}
-	}
-	apply(t, n, command.Type_TYPE_NODE_SET, &command.NodeSet{Id: "foo", Name: "foo"})
-	apply(t, n, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "foo", Check: passing("alive")})
-	apply(t, n, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Node: "foo", Checks: []*command.Check{passing("web:up")}})
-	create := func(id string, node, service []string) {
-		apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Node: "foo", NodeChecks: node, ServiceChecks: service})
-	}
-	create("a-missing", []string{"none"}, nil) // a new leader finds it
-	create("b-node", []string{"alive"}, nil)
-	create("c-service", nil, []string{"web:up"})
-	create("d-exists", []string{checkstatus.NodeExists}, nil)
-	run(t, n, Config{Name: "host"})
-	left := func(want ...string) {
-		t.Helper()
-		require.Eventually(t, func() bool { return slices.Equal(want, sessions(t, n)) }, patience, 5*time.Millisecond, "%v", want)
-	}
-	left("b-node", "c-service", "d-exists")
-	apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web", Id: "web:up", Status: command.Check_CRITICAL})
-	left("b-node", "d-exists")
-	apply(t, n, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: "foo", Id: "alive"})
-	left("d-exists")
-	apply(t, n, command.Type_TYPE_NODE_DELETE, &command.NodeDelete{Id: "foo"})
-	left()
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Leader()
+		passing := func(id string) *command.Check {
+			return &command.Check{Id: id, Kind: command.Check_PASSIVE, Status: command.Check_PASSING, Extra: []byte("{}")}
+		}
+		apply(t, n, command.Type_TYPE_NODE_SET, &command.NodeSet{Id: "foo", Name: "foo"})
+		apply(t, n, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "foo", Check: passing("alive")})
+		apply(t, n, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Node: "foo", Checks: []*command.Check{passing("web:up")}})
+		create := func(id string, node, service []string) {
+			apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Node: "foo", NodeChecks: node, ServiceChecks: service})
+		}
+		create("a-missing", []string{"none"}, nil) // a new leader finds it
+		create("b-node", []string{"alive"}, nil)
+		create("c-service", nil, []string{"web:up"})
+		create("d-exists", []string{checkstatus.NodeExists}, nil)
+		run(t, n, Config{Name: "host"})
+		left := func(want ...string) {
+			t.Helper()
+			testkit.Until(t, fmt.Sprint("sessions ", want), func() bool { return slices.Equal(want, sessions(t, n)) })
+		}
+		left("b-node", "c-service", "d-exists")
+		apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web", Id: "web:up", Status: command.Check_CRITICAL})
+		left("b-node", "d-exists")
+		apply(t, n, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: "foo", Id: "alive"})
+		left("d-exists")
+		apply(t, n, command.Type_TYPE_NODE_DELETE, &command.NodeDelete{Id: "foo"})
+		left()
+	})
 }
 
 func TestCriticalInstancesAreDeregistered(t *testing.T) {
-	c := raftstoretest.New(t, 1)
-	n := c.Leader()
-	run(t, n, Config{Name: "host"})
-	for _, id := range []string{"stays", "goes"} {
-		apply(t, n, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: id, Checks: []*command.Check{
-			{Id: "c", Kind: command.Check_PASSIVE, Status: command.Check_PASSING, DeregisterAfter: int64(500 * time.Millisecond)},
-		}})
-	}
-	critical := time.Now()
-	apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "goes", Id: "c", Status: command.Check_CRITICAL})
-	left := func() (ids []string) {
-		read(t, n, func(v registry.View) {
-			all, err := v.Instances("web")
-			require.NoError(t, err)
-			for _, in := range all {
-				ids = append(ids, in.Id)
-			}
-		})
-		return ids
-	}
-	require.Eventually(t, func() bool { return len(left()) == 1 }, patience, 5*time.Millisecond)
-	require.GreaterOrEqual(t, time.Since(critical), 500*time.Millisecond, "deregistered too early")
-	require.Equal(t, []string{"stays"}, left())
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Leader()
+		run(t, n, Config{Name: "host"})
+		for _, id := range []string{"stays", "goes"} {
+			apply(t, n, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: id, Checks: []*command.Check{
+				{Id: "c", Kind: command.Check_PASSIVE, Status: command.Check_PASSING, DeregisterAfter: int64(500 * time.Millisecond)},
+			}})
+		}
+		critical := time.Now()
+		apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "goes", Id: "c", Status: command.Check_CRITICAL})
+		left := func() (ids []string) {
+			read(t, n, func(v registry.View) {
+				all, err := v.Instances("web")
+				require.NoError(t, err)
+				for _, in := range all {
+					ids = append(ids, in.Id)
+				}
+			})
+			return ids
+		}
+		testkit.Until(t, "the deregistration", func() bool { return len(left()) == 1 })
+		require.GreaterOrEqual(t, time.Since(critical), 500*time.Millisecond, "deregistered too early")
+		require.Equal(t, []string{"stays"}, left())
+	})
 }
 
 func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
-	n := raftstoretest.New(t, 1).Leader()
-	register := func(name string) {
-		check := &command.Check{Id: name, Kind: command.Check_PASSIVE, Status: command.Check_PASSING, Extra: []byte("{}")}
-		apply(t, n, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: name, Id: name, Node: "foo", Checks: []*command.Check{check}})
-	}
-	create := func(id, check string) {
-		apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Node: "foo", ServiceChecks: []string{check}})
-	}
-	flap := func(name string, through command.Check_Status) {
-		for _, status := range []command.Check_Status{through, command.Check_PASSING} {
-			apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: name, Instance: name, Id: name, Status: status})
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Leader()
+		register := func(name string) {
+			check := &command.Check{Id: name, Kind: command.Check_PASSIVE, Status: command.Check_PASSING, Extra: []byte("{}")}
+			apply(t, n, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: name, Id: name, Node: "foo", Checks: []*command.Check{check}})
 		}
-	}
-	for _, name := range []string{"failed", "restarted", "warned"} {
-		register(name)
-		create(name, name)
-	}
-	ender := newSessionEnder(newCatalog(n.Store, Config{}, hclog.NewNullLogger()))
-	left := func(want ...string) {
-		t.Helper()
-		_, _, err := ender.once(t.Context(), ender.duty())
-		require.NoError(t, err)
-		require.Equal(t, want, sessions(t, n))
-	}
-	left("failed", "restarted", "warned")
+		create := func(id, check string) {
+			apply(t, n, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id, Node: "foo", ServiceChecks: []string{check}})
+		}
+		flap := func(name string, through command.Check_Status) {
+			for _, status := range []command.Check_Status{through, command.Check_PASSING} {
+				apply(t, n, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: name, Instance: name, Id: name, Status: status})
+			}
+		}
+		for _, name := range []string{"failed", "restarted", "warned"} {
+			register(name)
+			create(name, name)
+		}
+		ender := newSessionEnder(newCatalog(n.Store, Config{}, hclog.NewNullLogger()))
+		left := func(want ...string) {
+			t.Helper()
+			_, _, err := ender.once(t.Context(), ender.duty())
+			require.NoError(t, err)
+			require.Equal(t, want, sessions(t, n))
+		}
+		left("failed", "restarted", "warned")
 
-	flap("failed", command.Check_CRITICAL)
-	create("later", "failed")
-	flap("failed", command.Check_WARNING)
-	apply(t, n, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "restarted"})
-	register("restarted")
-	flap("warned", command.Check_WARNING)
-	register("warned")
-	left("later", "warned")
-	left("later", "warned")
+		flap("failed", command.Check_CRITICAL)
+		create("later", "failed")
+		flap("failed", command.Check_WARNING)
+		apply(t, n, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "restarted"})
+		register("restarted")
+		flap("warned", command.Check_WARNING)
+		register("warned")
+		left("later", "warned")
+		left("later", "warned")
+	})
 }

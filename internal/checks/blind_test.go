@@ -13,12 +13,15 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -49,15 +52,16 @@ func TestTheNodesOwnFaultSaysNothingOfTheService(t *testing.T) {
 // An unknown authority means either that the service's certificate is bad or that this machine
 // has no root certificates. The latter is tested in a separate process.
 func TestCertificates(t *testing.T) {
+	t.Parallel()
 	const bare = "KONSUL_TEST_NO_AUTHORITIES"
 	srv := httptest.NewTLSServer(http.NotFoundHandler())
 	defer srv.Close()
 	if os.Getenv(bare) != "" {
-		require.Equal(t, command.Check_Status(unknown), probeOnce(t, command.Check_HTTP, srv.URL, patience).status)
+		require.Equal(t, command.Check_Status(unknown), probeOnce(t, command.Check_HTTP, srv.URL, testkit.Timeout).status)
 		return
 	}
 	if haveRoots() {
-		require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, srv.URL, patience).status)
+		require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, srv.URL, testkit.Timeout).status)
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^TestCertificates$")
 	cmd.Env = append(os.Environ(), bare+"=1", "SSL_CERT_FILE=/nowhere", "SSL_CERT_DIR=/nowhere")
@@ -65,58 +69,76 @@ func TestCertificates(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 }
 
+// timedOut reports the cancellation of its context as a timeout.
+type timedOut struct{ context.Context }
+
+func (timedOut) Value(any) any { return nil } // hides the cause
+
+func (c timedOut) Err() error {
+	if c.Context.Err() != nil {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
 // A name server that does not answer uses up the whole timeout of a check.
 func TestAHangingNameServer(t *testing.T) {
-	p := newProber()
-	p.dial.Resolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}}
 	for kind, target := range map[command.Check_Kind]string{command.Check_HTTP: "http://web.test/", command.Check_TCP: "web.test:80"} {
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		res := p.run(ctx, &record.Check{Kind: uint32(kind), Target: target})
+		ctx, cancel := context.WithCancel(t.Context())
+		p := newProber()
+		p.dial.Resolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+			cancel() // the timeout ends during the lookup
+			<-t.Context().Done()
+			return nil, net.ErrClosed
+		}}
+		res := p.run(timedOut{ctx}, &record.Check{Kind: uint32(kind), Target: target})
 		cancel()
 		require.Equal(t, command.Check_Status(unknown), res.status, "%s", res.output)
 	}
 }
 
 func TestAnUnknownResultKeepsTheStatus(t *testing.T) {
-	node, runs := &fakeNode{}, atomic.Int64{}
-	r := newTestRunner(t, node, func(context.Context, *record.Check) result {
-		runs.Add(1)
-		return result{output: notChecked + "no files"}
-	})
-	passing := httpCheck("http", command.Check_PASSING)
-	r.set(web, here, []*record.Check{passing}, 0)
-	eventually(t, func() bool { return runs.Load() > 20 }, "runs")
-	require.Empty(t, node.updates())
+	bubble.Test(t, func(t *testing.T) {
+		node, runs := &fakeNode{}, atomic.Int64{}
+		r := newTestRunner(t, node, func(context.Context, *record.Check) result {
+			runs.Add(1)
+			return result{output: notChecked + "no files"}
+		})
+		passing := httpCheck("http", command.Check_PASSING)
+		r.set(web, here, []*record.Check{passing}, 0)
+		testkit.Until(t, "runs", func() bool { return runs.Load() > 20 })
+		require.Empty(t, node.updates())
 
-	// A check that was never run gets the reason as its output.
-	r.set(web, here, []*record.Check{httpCheck("new", command.Check_CRITICAL)}, 0)
-	eventually(t, func() bool { return len(node.updates()) > 0 }, "the reason")
-	require.Equal(t, command.Check_CRITICAL, node.updates()[0].Status)
-	require.Equal(t, notChecked+"no files", node.updates()[0].Output)
+		// A check that was never run gets the reason as its output.
+		r.set(web, here, []*record.Check{httpCheck("new", command.Check_CRITICAL)}, 0)
+		testkit.Until(t, "the reason", func() bool { return len(node.updates()) > 0 })
+		require.Equal(t, command.Check_CRITICAL, node.updates()[0].Status)
+		require.Equal(t, notChecked+"no files", node.updates()[0].Output)
+	})
 }
 
 // The result of a run replaces the reason why a check was not run, even if the status is the
 // same.
 func TestAResultReplacesTheReason(t *testing.T) {
-	node, s := &fakeNode{}, &script{}
-	s.status.Store(int32(command.Check_CRITICAL))
-	r := newTestRunner(t, node, s.run)
-	c := httpCheck("http", command.Check_CRITICAL)
-	c.Output = notChecked + "no files"
-	r.set(web, here, []*record.Check{c}, 0)
-	eventually(t, func() bool { return len(node.updates()) > 0 }, "the result")
-	require.Equal(t, "as told", node.updates()[0].Output)
+	bubble.Test(t, func(t *testing.T) {
+		node, s := &fakeNode{}, &script{}
+		s.status.Store(int32(command.Check_CRITICAL))
+		r := newTestRunner(t, node, s.run)
+		c := httpCheck("http", command.Check_CRITICAL)
+		c.Output = notChecked + "no files"
+		r.set(web, here, []*record.Check{c}, 0)
+		testkit.Until(t, "the result", func() bool { return len(node.updates()) > 0 })
+		require.Equal(t, "as told", node.updates()[0].Output)
+	})
 }
 
+// The test stops the whole process, so it is serial.
 func TestAPauseIsSeen(t *testing.T) {
-	require.Eventually(t, func() bool { // a busy machine may pause the test itself
+	synctest.Test(t, func(t *testing.T) {
 		paused := watchPauses(100 * time.Millisecond)
-		time.Sleep(time.Millisecond)
-		return !paused()
-	}, patience, time.Millisecond)
+		time.Sleep(time.Second)
+		require.False(t, paused())
+	})
 	stopped := watchPauses(time.Millisecond)
 	child, err := os.StartProcess("/bin/sh", []string{"sh", "-c", fmt.Sprintf("kill -STOP %d; sleep 0.3; kill -CONT %d", os.Getpid(), os.Getpid())}, &os.ProcAttr{})
 	require.NoError(t, err)
@@ -127,29 +149,33 @@ func TestAPauseIsSeen(t *testing.T) {
 
 // Slow checks wait for each other and do not occupy the slots of the others.
 func TestSlowChecksDoNotDelayTheOthers(t *testing.T) {
-	var quick atomic.Int64
-	r := newTestRunner(t, &fakeNode{}, func(ctx context.Context, c *record.Check) result {
-		if c.Id == "quick" {
-			quick.Add(1)
-			return result{status: command.Check_PASSING}
+	bubble.Test(t, func(t *testing.T) {
+		var quick atomic.Int64
+		r := newTestRunner(t, &fakeNode{}, func(ctx context.Context, c *record.Check) result {
+			if c.Id == "quick" {
+				quick.Add(1)
+				return result{status: command.Check_PASSING}
+			}
+			<-ctx.Done()
+			return result{status: command.Check_CRITICAL}
+		})
+		for i := range 4 * minPlaces {
+			c := httpCheck("hangs", command.Check_CRITICAL)
+			c.Timeout = int64(slowRun + 100*time.Millisecond)
+			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{c}, 0)
 		}
-		<-ctx.Done()
-		return result{status: command.Check_CRITICAL}
+		testkit.Until(t, "all slow checks among themselves", func() bool { return len(r.slow) == minPlaces && len(r.run) == 0 })
+		r.set(web, here, []*record.Check{httpCheck("quick", command.Check_CRITICAL)}, 0)
+		testkit.Until(t, "quick runs", func() bool { return quick.Load() > 10 })
+		synctest.Wait()
+		require.Len(t, r.slow, minPlaces)
 	})
-	for i := range 4 * minPlaces {
-		c := httpCheck("hangs", command.Check_CRITICAL)
-		c.Timeout = int64(slowRun + 100*time.Millisecond)
-		r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{c}, 0)
-	}
-	eventually(t, func() bool { return len(r.slow) == minPlaces && len(r.run) == 0 }, "all slow checks among themselves")
-	r.set(web, here, []*record.Check{httpCheck("quick", command.Check_CRITICAL)}, 0)
-	eventually(t, func() bool { return quick.Load() > 10 }, "quick runs")
-	require.Len(t, r.slow, minPlaces)
 }
 
 // Only the node itself can reach its loopback interface. Heartbeats show whether the instance
 // is alive; without them it becomes critical with its node.
 func TestLoopbackTargetsOfAnAbsentNode(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name       string
 		mine, far  string
@@ -163,7 +189,7 @@ func TestLoopbackTargetsOfAnAbsentNode(t *testing.T) {
 		{"a cluster on one machine", "127.0.0.1:7000", "", "http://127.0.0.1:80/", true, command.Check_WARNING},
 		{"an address for all", "10.0.0.1:7000", "10.0.0.2:7000", "http://10.0.0.9:80/", true, command.Check_WARNING},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		bubble.Run(t, c.name, func(t *testing.T) {
 			node, s := &fakeNode{leader: true, servers: []raftstore.Server{{ID: "n1", Address: c.mine}}}, &script{}
 			if c.far != "" {
 				node.servers = append(node.servers, raftstore.Server{ID: "n2", Address: c.far})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,15 +17,10 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
-
-const patience = 20 * time.Second
-
-func eventually(t *testing.T, fn func() bool, what string) {
-	t.Helper()
-	require.Eventually(t, fn, patience, time.Millisecond, what)
-}
 
 // fakeNode records proposals; answer may refuse them.
 type fakeNode struct {
@@ -106,128 +100,143 @@ var (
 )
 
 func TestOnlyChangesAreTold(t *testing.T) {
-	node, s := &fakeNode{}, &script{}
-	s.status.Store(int32(command.Check_PASSING))
-	r := newTestRunner(t, node, s.run)
-	r.set(web, here, []*record.Check{httpCheck("http", command.Check_CRITICAL)}, 0)
-	eventually(t, func() bool { return len(node.updates()) > 0 }, "the first result")
-	u := node.updates()[0]
-	require.True(t, proto.Equal(u, &command.CheckUpdate{Service: "web", Instance: "web-1", Id: "http",
-		Status: command.Check_PASSING, Output: "as told", CreateIndex: 7}), "%v", u)
+	bubble.Test(t, func(t *testing.T) {
+		node, s := &fakeNode{}, &script{}
+		s.status.Store(int32(command.Check_PASSING))
+		r := newTestRunner(t, node, s.run)
+		r.set(web, here, []*record.Check{httpCheck("http", command.Check_CRITICAL)}, 0)
+		testkit.Until(t, "the first result", func() bool { return len(node.updates()) > 0 })
+		u := node.updates()[0]
+		require.True(t, proto.Equal(u, &command.CheckUpdate{Service: "web", Instance: "web-1", Id: "http",
+			Status: command.Check_PASSING, Output: "as told", CreateIndex: 7}), "%v", u)
 
-	passing := httpCheck("http", command.Check_PASSING)
-	passing.Output = "as told"
-	r.set(web, here, []*record.Check{passing}, 0) // as after replication
-	told, runs := len(node.updates()), s.runs.Load()
-	eventually(t, func() bool { return s.runs.Load() > runs+50 }, "more runs")
-	require.LessOrEqual(t, len(node.updates()), told+1, "a status that had not changed was told (one may have been on its way)")
+		passing := httpCheck("http", command.Check_PASSING)
+		passing.Output = "as told"
+		r.set(web, here, []*record.Check{passing}, 0) // as after replication
+		told, runs := len(node.updates()), s.runs.Load()
+		testkit.Until(t, "more runs", func() bool { return s.runs.Load() > runs+50 })
+		require.LessOrEqual(t, len(node.updates()), told+1, "a status that had not changed was told (one may have been on its way)")
 
-	s.status.Store(int32(command.Check_WARNING))
-	eventually(t, func() bool { l := node.updates(); return l[len(l)-1].Status == command.Check_WARNING }, "the change")
+		s.status.Store(int32(command.Check_WARNING))
+		testkit.Until(t, "the change", func() bool { l := node.updates(); return l[len(l)-1].Status == command.Check_WARNING })
+	})
 }
 
 // A check starts as critical. If its first run fails, the reason is replicated once.
 func TestTheFirstResultIsToldAlsoIfItChangesNothing(t *testing.T) {
-	node, s := &fakeNode{}, &script{}
-	s.status.Store(int32(command.Check_CRITICAL))
-	r := newTestRunner(t, node, s.run)
-	c := httpCheck("http", command.Check_CRITICAL)
-	c.CriticalAfter = 1000
-	r.set(web, here, []*record.Check{c}, 0)
-	eventually(t, func() bool { return len(node.updates()) > 0 }, "the first result")
-	u := node.updates()[0]
-	require.True(t, proto.Equal(u, &command.CheckUpdate{Service: "web", Instance: "web-1", Id: "http",
-		Status: command.Check_CRITICAL, Output: "as told", CreateIndex: 7}), "%v", u)
+	bubble.Test(t, func(t *testing.T) {
+		node, s := &fakeNode{}, &script{}
+		s.status.Store(int32(command.Check_CRITICAL))
+		r := newTestRunner(t, node, s.run)
+		c := httpCheck("http", command.Check_CRITICAL)
+		c.CriticalAfter = 1000
+		r.set(web, here, []*record.Check{c}, 0)
+		testkit.Until(t, "the first result", func() bool { return len(node.updates()) > 0 })
+		u := node.updates()[0]
+		require.True(t, proto.Equal(u, &command.CheckUpdate{Service: "web", Instance: "web-1", Id: "http",
+			Status: command.Check_CRITICAL, Output: "as told", CreateIndex: 7}), "%v", u)
 
-	said := httpCheck("http", command.Check_CRITICAL)
-	said.CriticalAfter, said.Output = 1000, "as told" // as after replication
-	r.set(web, here, []*record.Check{said}, 0)
-	told, runs := len(node.updates()), s.runs.Load()
-	eventually(t, func() bool { return s.runs.Load() > runs+50 }, "more runs")
-	require.LessOrEqual(t, len(node.updates()), told+1, "the same was told again (one may have been on its way)")
+		said := httpCheck("http", command.Check_CRITICAL)
+		said.CriticalAfter, said.Output = 1000, "as told" // as after replication
+		r.set(web, here, []*record.Check{said}, 0)
+		told, runs := len(node.updates()), s.runs.Load()
+		testkit.Until(t, "more runs", func() bool { return s.runs.Load() > runs+50 })
+		require.LessOrEqual(t, len(node.updates()), told+1, "the same was told again (one may have been on its way)")
+	})
 }
 
 func TestNodesOwnChecksAreToldForTheNode(t *testing.T) {
-	node, s := &fakeNode{}, &script{}
-	s.status.Store(int32(command.Check_PASSING))
-	r := newTestRunner(t, node, s.run)
-	r.set(owner{node: "n1", instance: "disk"}, here, []*record.Check{httpCheck("disk", command.Check_CRITICAL)}, 0)
-	eventually(t, func() bool { return len(node.updates()) > 0 }, "the first result")
-	u := node.updates()[0]
-	require.Equal(t, []string{"n1", "disk", "", ""}, []string{u.Node, u.Id, u.Service, u.Instance})
+	bubble.Test(t, func(t *testing.T) {
+		node, s := &fakeNode{}, &script{}
+		s.status.Store(int32(command.Check_PASSING))
+		r := newTestRunner(t, node, s.run)
+		r.set(owner{node: "n1", instance: "disk"}, here, []*record.Check{httpCheck("disk", command.Check_CRITICAL)}, 0)
+		testkit.Until(t, "the first result", func() bool { return len(node.updates()) > 0 })
+		u := node.updates()[0]
+		require.Equal(t, []string{"n1", "disk", "", ""}, []string{u.Node, u.Id, u.Service, u.Instance})
+	})
 }
 
 func TestAFailedProposalIsTriedAgain(t *testing.T) {
-	var fail atomic.Int64
-	node := &fakeNode{answer: func(*command.CheckUpdate) (*command.Result, error) {
-		if fail.Add(1) <= 3 {
-			return nil, errors.New("no leader")
-		}
-		return &command.Result{}, nil
-	}}
-	s := &script{}
-	s.status.Store(int32(command.Check_PASSING))
-	r := newTestRunner(t, node, s.run)
-	c := httpCheck("http", command.Check_CRITICAL)
-	r.set(web, here, []*record.Check{c}, 0)
-	eventually(t, func() bool { return fail.Load() > 3 }, "a proposal that succeeds")
+	bubble.Test(t, func(t *testing.T) {
+		var fail atomic.Int64
+		node := &fakeNode{answer: func(*command.CheckUpdate) (*command.Result, error) {
+			if fail.Add(1) <= 3 {
+				return nil, errors.New("no leader")
+			}
+			return &command.Result{}, nil
+		}}
+		s := &script{}
+		s.status.Store(int32(command.Check_PASSING))
+		r := newTestRunner(t, node, s.run)
+		c := httpCheck("http", command.Check_CRITICAL)
+		r.set(web, here, []*record.Check{c}, 0)
+		testkit.Until(t, "a proposal that succeeds", func() bool { return fail.Load() > 3 })
+	})
 }
 
 func TestRegisteredAnewAndRemoved(t *testing.T) {
-	node, s := &fakeNode{}, &script{}
-	s.status.Store(int32(command.Check_PASSING))
-	r := newTestRunner(t, node, s.run)
-	r.set(web, here, []*record.Check{httpCheck("http", command.Check_CRITICAL)}, 0)
-	eventually(t, func() bool { return len(node.updates()) > 0 }, "the first result")
+	bubble.Test(t, func(t *testing.T) {
+		node, s := &fakeNode{}, &script{}
+		s.status.Store(int32(command.Check_PASSING))
+		r := newTestRunner(t, node, s.run)
+		r.set(web, here, []*record.Check{httpCheck("http", command.Check_CRITICAL)}, 0)
+		testkit.Until(t, "the first result", func() bool { return len(node.updates()) > 0 })
 
-	anew := httpCheck("http", command.Check_CRITICAL)
-	anew.CreateIndex = 9
-	r.set(web, here, []*record.Check{anew, {Id: "ttl", Kind: uint32(command.Check_TTL), Ttl: int64(time.Second)}}, 0)
-	require.Equal(t, 1, r.Count(), "a TTL check is not ours to run")
-	eventually(t, func() bool { l := node.updates(); return l[len(l)-1].CreateIndex == 9 }, "a result for the new one")
+		anew := httpCheck("http", command.Check_CRITICAL)
+		anew.CreateIndex = 9
+		r.set(web, here, []*record.Check{anew, {Id: "ttl", Kind: uint32(command.Check_TTL), Ttl: int64(time.Second)}}, 0)
+		require.Equal(t, 1, r.Count(), "a TTL check is not ours to run")
+		testkit.Until(t, "a result for the new one", func() bool { l := node.updates(); return l[len(l)-1].CreateIndex == 9 })
 
-	r.keep(map[owner]bool{})
-	require.Zero(t, r.Count())
-	eventually(t, func() bool { return len(r.run) == 0 }, "the end of runs under way")
+		r.keep(map[owner]bool{})
+		require.Zero(t, r.Count())
+		testkit.Until(t, "the end of runs under way", func() bool { return len(r.run) == 0 })
+	})
 }
 
 func TestAtMostSoManyAtOnce(t *testing.T) {
-	var now, most atomic.Int64
-	release := make(chan struct{})
-	r := newTestRunner(t, &fakeNode{}, func(ctx context.Context, _ *record.Check) result {
-		most.Store(max(most.Load(), now.Add(1)))
-		defer now.Add(-1)
-		select {
-		case <-release:
-		case <-ctx.Done():
+	bubble.Test(t, func(t *testing.T) {
+		var now atomic.Int64
+		release := make(chan struct{})
+		r := newTestRunner(t, &fakeNode{}, func(ctx context.Context, _ *record.Check) result {
+			if n := now.Add(1); n > minPlaces {
+				t.Errorf("%d checks run at once", n)
+			}
+			defer now.Add(-1)
+			select {
+			case <-release:
+			case <-ctx.Done():
+			}
+			return result{status: command.Check_CRITICAL}
+		})
+		for i := range 5 * minPlaces {
+			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{httpCheck("http", command.Check_CRITICAL)}, 0)
 		}
-		return result{status: command.Check_CRITICAL}
+		testkit.Until(t, "a full house", func() bool { return now.Load() == minPlaces })
+		bubble.Tick()
+		close(release)
+		testkit.Until(t, "the end of some", func() bool { return now.Load() < minPlaces })
 	})
-	for i := range 5 * minPlaces {
-		r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{httpCheck("http", command.Check_CRITICAL)}, 0)
-	}
-	eventually(t, func() bool { return now.Load() == minPlaces }, "a full house")
-	close(release)
-	eventually(t, func() bool { return now.Load() < minPlaces }, "the end of some")
-	require.LessOrEqual(t, most.Load(), int64(minPlaces))
 }
 
+// The bubble fails the test if a goroutine is left.
 func TestCloseLeavesNothingBehind(t *testing.T) {
-	before := runtime.NumGoroutine()
-	r := newRunner(&fakeNode{}, hclog.NewNullLogger(), 0, func(ctx context.Context, _ *record.Check) result {
-		<-ctx.Done() // a service that does not answer
-		return critical("")
+	bubble.Test(t, func(t *testing.T) {
+		r := newRunner(&fakeNode{}, hclog.NewNullLogger(), 0, func(ctx context.Context, _ *record.Check) result {
+			<-ctx.Done() // a service that does not answer
+			return critical("")
+		})
+		for i := range 300 {
+			c := httpCheck("http", command.Check_PASSING)
+			c.Timeout = int64(time.Hour)
+			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{c}, 0)
+		}
+		testkit.Until(t, "a full house", func() bool { return len(r.run) == minPlaces })
+		r.Close()
+		r.set(web, here, []*record.Check{httpCheck("http", command.Check_PASSING)}, 0)
+		require.Zero(t, r.Count(), "a closed runner took a check")
 	})
-	for i := range 300 {
-		c := httpCheck("http", command.Check_PASSING)
-		c.Timeout = int64(time.Hour)
-		r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{c}, 0)
-	}
-	eventually(t, func() bool { return len(r.run) == minPlaces }, "a full house")
-	r.Close()
-	eventually(t, func() bool { return runtime.NumGoroutine() <= before+1 }, "the end of all goroutines")
-	r.set(web, here, []*record.Check{httpCheck("http", command.Check_PASSING)}, 0)
-	require.Zero(t, r.Count(), "a closed runner took a check")
 }
 
 func TestStreaks(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,14 +15,39 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
+// serve starts a service in the bubble and returns its address.
+func serve(t *testing.T, h http.Handler) string {
+	t.Helper()
+	ln, err := bubble.Network{}.Listen("tcp", bubble.Addr(t))
+	require.NoError(t, err)
+	srv := &http.Server{Handler: h}
+	go srv.Serve(ln)
+	t.Cleanup(func() { _ = srv.Close() })
+	return ln.Addr().String()
+}
+
+// bubbleProbe sends HTTP checks to services in the bubble. TCP checks pass.
+func bubbleProbe() func(context.Context, *record.Check) result {
+	p := newProber()
+	p.http.Transport.(*http.Transport).DialContext = bubble.Network{}.DialContext
+	return func(ctx context.Context, c *record.Check) result {
+		if c.Kind == uint32(command.Check_TCP) {
+			return result{status: command.Check_PASSING, output: "connected"}
+		}
+		return p.run(ctx, c)
+	}
+}
+
 // runOn runs checks on a node of a cluster until the test ends; they stop before the node does.
 func runOn(t *testing.T, n *raftstoretest.Node) *Runner {
 	t.Helper()
-	r := newRunner(n.Store, hclog.NewNullLogger(), 0, newProber().run)
+	r := newRunner(n.Store, hclog.NewNullLogger(), 0, bubbleProbe())
 	r.absentAfter, r.absentEvery = time.Second, 50*time.Millisecond
 	r.start()
 	t.Cleanup(r.Close)
@@ -68,58 +92,59 @@ func checkOf(t *testing.T, n *raftstoretest.Node, id, check string) (found *reco
 }
 
 func TestChecksOfACluster(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	var code, asked atomic.Int64
-	code.Store(200)
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		asked.Add(1)
-		w.WriteHeader(int(code.Load()))
-		fmt.Fprint(w, "as told")
-	}))
-	defer srv.Close()
-	home := c.Followers()[0]
-	// Earlier registrations are read at the start, later ones arrive as events.
-	register(t, home, "early", check("http", command.Check_HTTP, srv.URL))
-	runners := map[string]*Runner{}
-	for _, n := range c.Nodes {
-		runners[n.ID] = runOn(t, n)
-	}
-	register(t, home, "late", check("http", command.Check_HTTP, srv.URL), check("tcp", command.Check_TCP, srv.Listener.Addr().String()))
-	_, err := home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: home.ID,
-		Check: check("own", command.Check_TCP, srv.Listener.Addr().String())}, "")
-	require.NoError(t, err)
-	wait := func(id, check string, want command.Check_Status) {
-		t.Helper()
-		require.Eventually(t, func() bool { return statusOf(t, c.Nodes[0], id, check) == want }, patience, 5*time.Millisecond, id+" "+check)
-	}
-	wait("early", "http", command.Check_PASSING)
-	wait("late", "http", command.Check_PASSING)
-	wait("late", "tcp", command.Check_PASSING)
-	require.Eventually(t, func() bool { return nodeCheck(t, home, home.ID, "own") == command.Check_PASSING }, patience, 5*time.Millisecond)
-	require.Contains(t, checkOf(t, home, "late", "http").Output, "200 OK: as told")
-	require.Equal(t, 4, runners[home.ID].Count())
-	for _, n := range c.Nodes {
-		if n != home {
-			require.Zero(t, runners[n.ID].Count(), "another node runs them")
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		var code, asked atomic.Int64
+		code.Store(200)
+		addr := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			asked.Add(1)
+			w.WriteHeader(int(code.Load()))
+			fmt.Fprint(w, "as told")
+		}))
+		home := c.Followers()[0]
+		// Earlier registrations are read at the start, later ones arrive as events.
+		register(t, home, "early", check("http", command.Check_HTTP, "http://"+addr))
+		runners := map[string]*Runner{}
+		for _, n := range c.Nodes {
+			runners[n.ID] = runOn(t, n)
 		}
-	}
+		register(t, home, "late", check("http", command.Check_HTTP, "http://"+addr), check("tcp", command.Check_TCP, addr))
+		_, err := home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: home.ID,
+			Check: check("own", command.Check_TCP, addr)}, "")
+		require.NoError(t, err)
+		wait := func(id, check string, want command.Check_Status) {
+			t.Helper()
+			testkit.Until(t, id+" "+check, func() bool { return statusOf(t, c.Nodes[0], id, check) == want })
+		}
+		wait("early", "http", command.Check_PASSING)
+		wait("late", "http", command.Check_PASSING)
+		wait("late", "tcp", command.Check_PASSING)
+		testkit.Until(t, "the node's check", func() bool { return nodeCheck(t, home, home.ID, "own") == command.Check_PASSING })
+		require.Contains(t, checkOf(t, home, "late", "http").Output, "200 OK: as told")
+		require.Equal(t, 4, runners[home.ID].Count())
+		for _, n := range c.Nodes {
+			if n != home {
+				require.Zero(t, runners[n.ID].Count(), "another node runs them")
+			}
+		}
 
-	// Nothing is written while nothing changes.
-	before := checkOf(t, home, "early", "http").ModifyIndex
-	runs := asked.Load()
-	require.Eventually(t, func() bool { return asked.Load() > runs+4 }, patience, 5*time.Millisecond)
-	require.Equal(t, before, checkOf(t, home, "early", "http").ModifyIndex)
+		// Nothing is written while nothing changes.
+		before := checkOf(t, home, "early", "http").ModifyIndex
+		runs := asked.Load()
+		testkit.Until(t, "more runs", func() bool { return asked.Load() > runs+4 })
+		require.Equal(t, before, checkOf(t, home, "early", "http").ModifyIndex)
 
-	code.Store(http.StatusTooManyRequests)
-	wait("early", "http", command.Check_WARNING)
-	code.Store(http.StatusInternalServerError)
-	wait("early", "http", command.Check_CRITICAL)
+		code.Store(http.StatusTooManyRequests)
+		wait("early", "http", command.Check_WARNING)
+		code.Store(http.StatusInternalServerError)
+		wait("early", "http", command.Check_CRITICAL)
 
-	_, err = home.Store.Apply(t.Context(), command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"}, "")
-	require.NoError(t, err)
-	_, err = home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: home.ID, Id: "own"}, "")
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return runners[home.ID].Count() == 0 }, patience, 5*time.Millisecond)
+		_, err = home.Store.Apply(t.Context(), command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web"}, "")
+		require.NoError(t, err)
+		_, err = home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: home.ID, Id: "own"}, "")
+		require.NoError(t, err)
+		testkit.Until(t, "the checks to end", func() bool { return runners[home.ID].Count() == 0 })
+	})
 }
 
 func nodeCheck(t *testing.T, n *raftstoretest.Node, node, id string) (status command.Check_Status) {
@@ -140,50 +165,50 @@ func nodeCheck(t *testing.T, n *raftstoretest.Node, node, id string) (status com
 // The leader runs the checks of a node that is down until the node is back, or permanently if
 // it is no longer a member.
 func TestChecksOfAnAbsentNodeAreTakenOver(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	var code atomic.Int64
-	code.Store(200)
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(code.Load())) }))
-	defer srv.Close()
-	home, leader := c.Followers()[0], c.Leader()
-	runners := map[string]*Runner{}
-	for _, n := range c.Nodes {
-		if n != home {
-			runners[n.ID] = runOn(t, n)
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		var code atomic.Int64
+		code.Store(200)
+		addr := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(code.Load())) }))
+		home, leader := c.Followers()[0], c.Leader()
+		runners := map[string]*Runner{}
+		for _, n := range c.Nodes {
+			if n != home {
+				runners[n.ID] = runOn(t, n)
+			}
 		}
-	}
-	r := newRunner(home.Store, hclog.NewNullLogger(), 0, newProber().run)
-	r.start()
-	register(t, home, "a", check("http", command.Check_HTTP, srv.URL))
-	_, err := home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: home.ID,
-		Check: check("own", command.Check_TCP, srv.Listener.Addr().String())}, "")
-	require.NoError(t, err)
-	until := func(want command.Check_Status) {
-		t.Helper()
-		require.Eventually(t, func() bool { return statusOf(t, leader, "a", "http") == want }, patience, 5*time.Millisecond)
-	}
-	until(command.Check_PASSING)
-	require.Eventually(t, func() bool { return nodeCheck(t, leader, home.ID, "own") == command.Check_PASSING }, patience, 5*time.Millisecond)
-	passed := checkOf(t, leader, "a", "http").ModifyIndex
-	r.Close()
-	home.Stop()
-	require.Eventually(t, func() bool { return runners[leader.ID].Count() == 2 }, patience, 5*time.Millisecond, "nobody runs the checks")
-	require.Equal(t, passed, checkOf(t, leader, "a", "http").ModifyIndex, "the status changed although the service did not")
-	code.Store(500)
-	until(command.Check_CRITICAL)
-	code.Store(200)
-	until(command.Check_PASSING)
+		r := newRunner(home.Store, hclog.NewNullLogger(), 0, bubbleProbe())
+		r.start()
+		register(t, home, "a", check("http", command.Check_HTTP, "http://"+addr))
+		_, err := home.Store.Apply(t.Context(), command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: home.ID,
+			Check: check("own", command.Check_TCP, addr)}, "")
+		require.NoError(t, err)
+		until := func(want command.Check_Status) {
+			t.Helper()
+			testkit.Until(t, "the status", func() bool { return statusOf(t, leader, "a", "http") == want })
+		}
+		until(command.Check_PASSING)
+		testkit.Until(t, "the node's check", func() bool { return nodeCheck(t, leader, home.ID, "own") == command.Check_PASSING })
+		passed := checkOf(t, leader, "a", "http").ModifyIndex
+		r.Close()
+		home.Stop()
+		testkit.Until(t, "the leader to run the checks", func() bool { return runners[leader.ID].Count() == 2 })
+		require.Equal(t, passed, checkOf(t, leader, "a", "http").ModifyIndex, "the status changed although the service did not")
+		code.Store(500)
+		until(command.Check_CRITICAL)
+		code.Store(200)
+		until(command.Check_PASSING)
 
-	home.Start()
-	back := runOn(t, home)
-	require.Eventually(t, func() bool { return runners[leader.ID].Count() == 0 && back.Count() == 2 }, patience, 5*time.Millisecond, "two nodes run the checks")
-	code.Store(500)
-	until(command.Check_CRITICAL)
+		home.Start()
+		back := runOn(t, home)
+		testkit.Until(t, "the checks to return to their node", func() bool { return runners[leader.ID].Count() == 0 && back.Count() == 2 })
+		code.Store(500)
+		until(command.Check_CRITICAL)
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	require.NoError(t, leader.Store.RemoveServer(ctx, home.ID))
-	back.Close()
-	code.Store(200)
-	until(command.Check_PASSING)
+		ctx := testkit.Context(t)
+		require.NoError(t, leader.Store.RemoveServer(ctx, home.ID))
+		back.Close()
+		code.Store(200)
+		until(command.Check_PASSING)
+	})
 }

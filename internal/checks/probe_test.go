@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func probeOnce(t *testing.T, kind command.Check_Kind, target string, timeout time.Duration) result {
@@ -37,13 +38,13 @@ func TestHTTPStatus(t *testing.T) {
 		"/ok": command.Check_PASSING, "/empty": command.Check_PASSING, "/busy": command.Check_WARNING,
 		"/bad": command.Check_CRITICAL, "/lost": command.Check_CRITICAL, "/moved": command.Check_CRITICAL,
 	} {
-		require.Equal(t, want, probeOnce(t, command.Check_HTTP, srv.URL+path, patience).status, path)
+		require.Equal(t, want, probeOnce(t, command.Check_HTTP, srv.URL+path, testkit.Timeout).status, path)
 	}
 	require.Equal(t, "GET "+srv.URL+"/bad: 503 Service Unavailable: out of \uFFFD cheese",
-		probeOnce(t, command.Check_HTTP, srv.URL+"/bad", patience).output)
+		probeOnce(t, command.Check_HTTP, srv.URL+"/bad", testkit.Timeout).output)
 	host := strings.TrimPrefix(srv.URL, "http://")
 	require.Equal(t, "GET http://xxxxx@"+host+"/ok?token=xxxxx: 200 OK",
-		probeOnce(t, command.Check_HTTP, "http://probe:secret@"+host+"/ok?token=secret", patience).output)
+		probeOnce(t, command.Check_HTTP, "http://probe:secret@"+host+"/ok?token=secret", testkit.Timeout).output)
 }
 
 // What a check of Consul's API has beyond the URL is sent, and is in no output.
@@ -57,8 +58,7 @@ func TestRequestsWithMethodHeadersAndBody(t *testing.T) {
 	defer srv.Close()
 	check := &record.Check{Kind: uint32(command.Check_HTTP), Target: srv.URL,
 		Extra: []byte(`{"Method":"POST","Header":{"Host":["web.example"],"x-token":["secret"]},"Body":"private","TLSSkipVerify":true}`)}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
+	ctx := testkit.Context(t)
 	res := newProber().run(ctx, check)
 	require.Equal(t, result{status: command.Check_PASSING, output: "POST " + srv.URL + ": 200 OK"}, res)
 	check.Extra = []byte(`{"Method":"POST"}`)
@@ -74,7 +74,7 @@ func TestOutputIsBounded(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	res := probeOnce(t, command.Check_HTTP, srv.URL, patience)
+	res := probeOnce(t, command.Check_HTTP, srv.URL, testkit.Timeout)
 	require.Equal(t, command.Check_PASSING, res.status)
 	require.LessOrEqual(t, len(res.output), command.MaxCheckOutput)
 	require.Greater(t, len(res.output), command.MaxCheckOutput-4)
@@ -92,10 +92,10 @@ func TestRedirectsStayWithinTheHost(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	require.Equal(t, command.Check_PASSING, probeOnce(t, command.Check_HTTP, srv.URL+"/near", patience).status)
-	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, srv.URL+"/away", patience).status)
+	require.Equal(t, command.Check_PASSING, probeOnce(t, command.Check_HTTP, srv.URL+"/near", testkit.Timeout).status)
+	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, srv.URL+"/away", testkit.Timeout).status)
 	require.False(t, asked, "the check went elsewhere")
-	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, srv.URL+"/round", patience).status)
+	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, srv.URL+"/round", testkit.Timeout).status)
 }
 
 func TestTimeoutsAndRefusals(t *testing.T) {
@@ -107,17 +107,17 @@ func TestTimeoutsAndRefusals(t *testing.T) {
 	require.Equal(t, command.Check_CRITICAL, res.status)
 	require.Contains(t, res.output, "no answer within")
 
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", testkit.Addr(t)) // no other test takes it after Close
 	require.NoError(t, err)
 	addr := ln.Addr().String()
-	require.Equal(t, result{status: command.Check_PASSING, output: "connected to " + addr}, probeOnce(t, command.Check_TCP, addr, patience))
+	require.Equal(t, result{status: command.Check_PASSING, output: "connected to " + addr}, probeOnce(t, command.Check_TCP, addr, testkit.Timeout))
 	require.NoError(t, ln.Close())
-	res = probeOnce(t, command.Check_TCP, addr, patience)
+	res = probeOnce(t, command.Check_TCP, addr, testkit.Timeout)
 	require.Equal(t, command.Check_CRITICAL, res.status)
 	require.Contains(t, res.output, "refused")
-	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, "http://user:secret@"+addr, patience).status)
-	require.NotContains(t, probeOnce(t, command.Check_HTTP, "http://user:secret@"+addr, patience).output, "secret")
-	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_TTL, addr, patience).status)
+	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_HTTP, "http://user:secret@"+addr, testkit.Timeout).status)
+	require.NotContains(t, probeOnce(t, command.Check_HTTP, "http://user:secret@"+addr, testkit.Timeout).output, "secret")
+	require.Equal(t, command.Check_CRITICAL, probeOnce(t, command.Check_TTL, addr, testkit.Timeout).status)
 }
 
 // After a 101 response the HTTP client no longer controls the connection, and the check's
@@ -136,11 +136,11 @@ func TestSwitchingProtocolsDoesNotHang(t *testing.T) {
 	defer srv.Close()
 	defer close(done)
 	got := make(chan result, 1)
-	go func() { got <- probeOnce(t, command.Check_HTTP, srv.URL, patience/2) }()
+	go func() { got <- probeOnce(t, command.Check_HTTP, srv.URL, testkit.Timeout/2) }()
 	select {
 	case res := <-got:
 		require.Equal(t, result{status: command.Check_CRITICAL, output: "GET " + srv.URL + ": 101 Switching Protocols"}, res)
-	case <-time.After(patience):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("the check hangs")
 	}
 }
@@ -151,6 +151,8 @@ func TestNoProxy(t *testing.T) {
 	defer proxy.Close()
 	t.Setenv("HTTP_PROXY", proxy.URL)
 	t.Setenv("http_proxy", proxy.URL)
-	probeOnce(t, command.Check_HTTP, "http://konsul-check.invalid/", patience)
+	p := newProber()
+	p.dial.Resolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }}
+	p.run(testkit.Context(t), &record.Check{Kind: uint32(command.Check_HTTP), Target: "http://konsul-check.invalid/"})
 	require.False(t, used)
 }

@@ -2,6 +2,7 @@ package mono
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 	"unsafe"
 )
@@ -35,7 +36,7 @@ func TestNone(t *testing.T) {
 	if _, ok := i.Since(); ok || i.Longer(-time.Hour) {
 		t.Error("a new instant is set")
 	}
-	i.Set(start) // the earliest instant is not unset
+	i.Set(start) // an offset of 0 is not unset
 	if !i.Longer(0) {
 		t.Error("the first instant of the process counts as none")
 	}
@@ -43,4 +44,16 @@ func TestNone(t *testing.T) {
 	if _, ok := i.Since(); ok {
 		t.Error("a cleared instant is set")
 	}
+}
+
+// The clock of a bubble lies before the start of the process.
+func TestInABubble(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var i Instant
+		i.Set(time.Now())
+		time.Sleep(time.Hour)
+		if got, ok := i.Since(); !ok || got != time.Hour {
+			t.Errorf("Since = %s, %v, want an hour", got, ok)
+		}
+	})
 }

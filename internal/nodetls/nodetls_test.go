@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func write(t *testing.T, name, text string) string {
@@ -100,52 +101,54 @@ func TestCertificatesThatNoNodeMayHave(t *testing.T) {
 }
 
 func TestAConnectionEndsWhenItsSecretIsWithdrawn(t *testing.T) {
-	first := encryption.NewKeyLine()
-	path, other := write(t, "secret", first), write(t, "secret", first)
-	server, err := Open(Config{ClusterKey: path})
-	if err != nil {
-		t.Fatal(err)
-	}
-	client, err := Open(Config{ClusterKey: other})
-	if err != nil {
-		t.Fatal(err)
-	}
-	a, b := net.Pipe()
-	go func() {
-		if conn, err := client.Client(b, "client"); err == nil {
-			_, _ = io.Copy(conn, conn)
-		}
-		_ = b.Close()
-	}()
-	conn, peer, err := server.Server(a, "server")
-	if err != nil || peer != "client" {
-		t.Fatal(peer, err)
-	}
-	defer conn.Close()
-	say := func() error {
-		if _, err := conn.Write([]byte("x")); err != nil {
-			return err
-		}
-		_, err := conn.Read(make([]byte, 1))
-		return err
-	}
-	for _, lines := range []string{encryption.NewKeyLine() + first, encryption.NewKeyLine()} {
-		if err := os.WriteFile(path, []byte(lines), 0o600); err != nil {
+	bubble.Test(t, func(t *testing.T) {
+		first := encryption.NewKeyLine()
+		path, other := write(t, "secret", first), write(t, "secret", first)
+		server, err := Open(Config{ClusterKey: path})
+		if err != nil {
 			t.Fatal(err)
 		}
-		if changed, err := server.Reload(); err != nil || !changed {
-			t.Fatal(changed, err)
+		client, err := Open(Config{ClusterKey: other})
+		if err != nil {
+			t.Fatal(err)
 		}
-		server.grace = time.Hour
-		if err := say(); err != nil {
-			t.Fatalf("requests in progress do not get their time: %v", err)
+		a, b := net.Pipe()
+		go func() {
+			if conn, err := client.Client(b, "client"); err == nil {
+				_, _ = io.Copy(conn, conn)
+			}
+			_ = b.Close()
+		}()
+		conn, peer, err := server.Server(a, "server")
+		if err != nil || peer != "client" {
+			t.Fatal(peer, err)
 		}
-		server.grace = 50 * time.Millisecond
-		time.Sleep(2 * server.grace)
-		if err := say(); strings.Contains(lines, first) != (err == nil) || err != nil && !errors.Is(err, ErrWithdrawn) {
-			t.Errorf("afterwards: %v", err)
+		defer conn.Close()
+		say := func() error {
+			if _, err := conn.Write([]byte("x")); err != nil {
+				return err
+			}
+			_, err := conn.Read(make([]byte, 1))
+			return err
 		}
-	}
+		for _, lines := range []string{encryption.NewKeyLine() + first, encryption.NewKeyLine()} {
+			if err := os.WriteFile(path, []byte(lines), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if changed, err := server.Reload(); err != nil || !changed {
+				t.Fatal(changed, err)
+			}
+			server.grace = time.Hour
+			if err := say(); err != nil {
+				t.Fatalf("requests in progress do not get their time: %v", err)
+			}
+			server.grace = 50 * time.Millisecond
+			time.Sleep(2 * server.grace)
+			if err := say(); strings.Contains(lines, first) != (err == nil) || err != nil && !errors.Is(err, ErrWithdrawn) {
+				t.Errorf("afterwards: %v", err)
+			}
+		}
+	})
 }
 
 func TestFilesThatAreRefused(t *testing.T) {

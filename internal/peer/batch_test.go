@@ -9,6 +9,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 const (
@@ -59,7 +62,7 @@ func batches(t *testing.T) (l *Listener, calls, requests *atomic.Int64) {
 func TestBatchesAnswerEachRequest(t *testing.T) {
 	l, calls, requests := batches(t)
 	c := client(t, "c")
-	ctx := timeout(t, 20*time.Second)
+	ctx := testkit.Context(t)
 	var wg sync.WaitGroup
 	for i := range 1000 {
 		wg.Add(1)
@@ -90,32 +93,34 @@ func TestErrorsOfBatchesCrossTheWire(t *testing.T) {
 	l, _, _ := batches(t)
 	c := client(t, "c")
 	var remote *Error
-	_, err := c.Call(timeout(t, 5*time.Second), l.Addr().String(), refused, nil)
+	_, err := c.Call(testkit.Context(t), l.Addr().String(), refused, nil)
 	if !errors.As(err, &remote) || remote.Code != 123 {
 		t.Errorf("refused: %v", err)
 	}
-	_, err = c.Call(timeout(t, 5*time.Second), l.Addr().String(), big, nil)
+	_, err = c.Call(testkit.Context(t), l.Addr().String(), big, nil)
 	if !errors.As(err, &remote) || remote.Code != CodeTooLarge {
 		t.Errorf("too large an answer: %v", err)
 	}
 }
 
 func TestBatchesAreToldTheDeadline(t *testing.T) {
-	l, _, _ := batches(t)
-	c := client(t, "c")
-	const left = 215
-	l.server.HandleBatch(left, roomy, func(rs []*Request) {
-		for _, r := range rs {
-			r.Answer([]byte(fmt.Sprint(r.Deadline.IsZero(), time.Until(r.Deadline) > 3*time.Second)), nil)
-			r.Flush()
+	bubble.Test(t, func(t *testing.T) {
+		l, _, _ := batches(t)
+		c := client(t, "c")
+		const left = 215
+		l.server.HandleBatch(left, roomy, func(rs []*Request) {
+			for _, r := range rs {
+				r.Answer([]byte(fmt.Sprint(r.Deadline.IsZero(), time.Until(r.Deadline) > testkit.Timeout-2*time.Second)), nil)
+				r.Flush()
+			}
+		})
+		if got, err := c.Call(testkit.Context(t), l.Addr().String(), left, nil); err != nil || string(got) != "false true" {
+			t.Errorf("with a deadline: %s, %v", got, err)
+		}
+		if got, err := c.Call(context.Background(), l.Addr().String(), left, nil); err != nil || string(got) != "true false" {
+			t.Errorf("without one: %s, %v", got, err)
 		}
 	})
-	if got, err := c.Call(timeout(t, 5*time.Second), l.Addr().String(), left, nil); err != nil || string(got) != "false true" {
-		t.Errorf("with a deadline: %s, %v", got, err)
-	}
-	if got, err := c.Call(context.Background(), l.Addr().String(), left, nil); err != nil || string(got) != "true false" {
-		t.Errorf("without one: %s, %v", got, err)
-	}
 }
 
 // The id of the client's request arrives with that call and with no other.
@@ -131,7 +136,7 @@ func TestRequestIDsArrive(t *testing.T) {
 	})
 	for _, method := range []uint16{one, batch} {
 		for given, want := range map[string]string{"": "", "order-4711": "order-4711", strings.Repeat("x", maxRequestID+1): ""} {
-			ctx := timeout(t, 5*time.Second)
+			ctx := testkit.Context(t)
 			if given != "" {
 				ctx = WithRequestID(ctx, given)
 			}
@@ -144,23 +149,25 @@ func TestRequestIDsArrive(t *testing.T) {
 
 // A caller that is gone or does not read must not block the answering goroutine.
 func TestAnswersNeverWait(t *testing.T) {
-	ss := &session{w: newWriter(nil)}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for i := range 10 {
-			r := &Request{ss: ss, m: newMethod(1, roomy), frame: frame{id: uint64(i)}}
-			r.Answer(make([]byte, MaxBody), nil)
-			r.Flush()
+	bubble.Test(t, func(t *testing.T) {
+		ss := &session{w: newWriter(nil)}
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for i := range 10 {
+				r := &Request{ss: ss, m: newMethod(1, roomy), frame: frame{id: uint64(i)}}
+				r.Answer(make([]byte, MaxBody), nil)
+				r.Flush()
+			}
+		}()
+		select {
+		case <-done:
+		case <-time.After(5 * time.Second):
+			t.Fatal("an answer waits for a caller that does not read")
 		}
-	}()
-	select {
-	case <-done:
-	case <-time.After(5 * time.Second):
-		t.Fatal("an answer waits for a caller that does not read")
-	}
-	ss.w.close() // ends the waiting for room
-	(&Request{ss: ss, m: newMethod(1, roomy)}).Answer(nil, nil)
+		ss.w.close() // ends the waiting for room
+		(&Request{ss: ss, m: newMethod(1, roomy)}).Answer(nil, nil)
+	})
 }
 
 func TestAMethodIsRegisteredOnce(t *testing.T) {

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 type who struct{ node, cluster string }
@@ -41,7 +44,7 @@ func node(t *testing.T, cluster string) *Listener {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	})
-	l, err := Listen(Options{BindAddr: "127.0.0.1:0", Identity: who{"server", cluster}, Logger: hclog.NewNullLogger()}, s)
+	l, err := Listen(Options{Network: bubble.Network{}, BindAddr: "127.0.0.1:0", Identity: who{"server", cluster}, Logger: hclog.NewNullLogger()}, s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,21 +54,14 @@ func node(t *testing.T, cluster string) *Listener {
 
 func client(t *testing.T, cluster string) *Client {
 	t.Helper()
-	c := NewClient(&Dialer{Identity: who{"client", cluster}})
+	c := NewClient(&Dialer{Identity: who{"client", cluster}, Network: bubble.Network{}})
 	t.Cleanup(c.Close)
 	return c
 }
 
-func timeout(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 func TestCallsManyAtATime(t *testing.T) {
 	l, c := node(t, "c"), client(t, "c")
-	ctx := timeout(t, 20*time.Second)
+	ctx := testkit.Context(t)
 	var wg sync.WaitGroup
 	for i := range 500 {
 		wg.Add(1)
@@ -83,7 +79,7 @@ func TestCallsManyAtATime(t *testing.T) {
 
 func TestErrorsCrossTheWire(t *testing.T) {
 	l, c := node(t, "c"), client(t, "c")
-	ctx := timeout(t, 20*time.Second)
+	ctx := testkit.Context(t)
 	for _, test := range []struct {
 		method uint16
 		want   Error
@@ -101,59 +97,57 @@ func TestErrorsCrossTheWire(t *testing.T) {
 }
 
 func TestWhatWasNotSentSaysSo(t *testing.T) {
-	l, c := node(t, "c"), client(t, "c")
-	addr := l.Addr().String()
-	if _, err := c.Call(timeout(t, time.Second), "127.0.0.1:1", echo, nil); !errors.Is(err, ErrNotSent) {
-		t.Errorf("nobody listens: %v", err)
-	}
-	if _, err := c.Call(timeout(t, time.Second), addr, echo, make([]byte, MaxBody+1)); !errors.Is(err, ErrNotSent) {
-		t.Errorf("too large: %v", err)
-	}
-	const late = 204
-	waiting, giveUp := context.WithCancel(timeout(t, 20*time.Second))
-	defer giveUp()
-	l.server.Handle(late, roomy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
-		<-ctx.Done()
-		time.AfterFunc(50*time.Millisecond, giveUp) // a wrong answer would arrive before
-		return nil, ctx.Err()
+	bubble.Test(t, func(t *testing.T) {
+		l, c := node(t, "c"), client(t, "c")
+		addr := l.Addr().String()
+		if _, err := c.Call(testkit.Context(t), "127.0.0.1:1", echo, nil); !errors.Is(err, ErrNotSent) {
+			t.Errorf("nobody listens: %v", err)
+		}
+		if _, err := c.Call(testkit.Context(t), addr, echo, make([]byte, MaxBody+1)); !errors.Is(err, ErrNotSent) {
+			t.Errorf("too large: %v", err)
+		}
+		const late = 204
+		waiting, giveUp := context.WithCancel(testkit.Context(t))
+		defer giveUp()
+		l.server.Handle(late, roomy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+			<-ctx.Done()
+			time.AfterFunc(50*time.Millisecond, giveUp) // a wrong answer would arrive before
+			return nil, ctx.Err()
+		})
+		if _, err := c.Call(nearDeadline{waiting}, addr, late, nil); !errors.Is(err, ErrInterrupted) {
+			t.Errorf("no answer in time: %v", err)
+		}
+		done := make(chan error, 1)
+		go func() {
+			_, err := c.Call(context.Background(), addr, hang, nil)
+			done <- err
+		}()
+		bubble.Tick() // the call has been sent
+		if _, err := c.Call(testkit.Context(t), addr, echo, nil); err != nil {
+			t.Fatal(err)
+		}
+		_ = l.Close()
+		if err := <-done; err == nil {
+			t.Error("a call to a node that is gone was answered")
+		}
+		if _, err := c.Call(testkit.Context(t), addr, echo, nil); err == nil {
+			t.Error("a closed listener answered")
+		}
 	})
-	if _, err := c.Call(nearDeadline{waiting}, addr, late, nil); !errors.Is(err, ErrInterrupted) {
-		t.Errorf("no answer in time: %v", err)
-	}
-	done := make(chan error, 1)
-	started := make(chan struct{})
-	go func() {
-		close(started)
-		_, err := c.Call(context.Background(), addr, hang, nil)
-		done <- err
-	}()
-	<-started
-	// After an echo on the same connection the earlier call has very likely been sent.
-	if _, err := c.Call(timeout(t, 5*time.Second), addr, echo, nil); err != nil {
-		t.Fatal(err)
-	}
-	_ = l.Close()
-	if err := <-done; err == nil {
-		t.Error("a call to a node that is gone was answered")
-	}
-	if _, err := c.Call(timeout(t, time.Second), addr, echo, nil); err == nil {
-		t.Error("a closed listener answered")
-	}
 }
 
 func TestReconnects(t *testing.T) {
-	l, c := node(t, "c"), client(t, "c")
-	ctx := timeout(t, 20*time.Second)
-	for range 5 {
-		for {
-			if _, err := c.Call(ctx, l.Addr().String(), echo, nil); err == nil {
-				break
-			} else if ctx.Err() != nil {
-				t.Fatal(err)
-			}
+	bubble.Test(t, func(t *testing.T) {
+		l, c := node(t, "c"), client(t, "c")
+		ctx := testkit.Context(t)
+		for range 5 {
+			testkit.Eventually(t, "a new connection", func() error {
+				_, err := c.Call(ctx, l.Addr().String(), echo, nil)
+				return err
+			})
+			l.DropConnections()
 		}
-		l.DropConnections()
-	}
+	})
 }
 
 func TestForeignersAreRefused(t *testing.T) {
@@ -169,7 +163,7 @@ func TestForeignersAreRefused(t *testing.T) {
 			l := node(t, test.server)
 			for _, kind := range []Kind{KindRaft, KindRPC} {
 				d := &Dialer{Identity: who{"client", test.client}}
-				_, _, err := d.Dial(timeout(t, 5*time.Second), l.Addr().String(), kind)
+				_, _, err := d.Dial(testkit.Context(t), l.Addr().String(), kind)
 				if !errors.Is(err, test.want) {
 					t.Errorf("kind %d: %v", kind, err)
 				}
@@ -181,7 +175,7 @@ func TestForeignersAreRefused(t *testing.T) {
 func TestRaftStreamsAreAccepted(t *testing.T) {
 	l := node(t, "c")
 	d := &Dialer{Identity: who{"client", "c"}}
-	conn, id, err := d.Dial(timeout(t, 5*time.Second), l.Addr().String(), KindRaft)
+	conn, id, err := d.Dial(testkit.Context(t), l.Addr().String(), KindRaft)
 	if err != nil || id != "server" {
 		t.Fatalf("dialling %q: %v", id, err)
 	}
@@ -204,24 +198,26 @@ func TestRaftStreamsAreAccepted(t *testing.T) {
 }
 
 func TestGarbageIsHungUpOn(t *testing.T) {
-	l := node(t, "c")
-	for _, garbage := range []string{"GET / HTTP/1.1\r\n\r\n", "KNSL\x02\x01", "KNSL\x01\x09\x01c\x01x", "KNSL\x01\x02\x01c\x01x\xff\xff\xff\xff"} {
-		conn, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		l := node(t, "c")
+		for _, garbage := range []string{"GET / HTTP/1.1\r\n\r\n", "KNSL\x02\x01", "KNSL\x01\x09\x01c\x01x", "KNSL\x01\x02\x01c\x01x\xff\xff\xff\xff"} {
+			conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", l.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = conn.Write([]byte(garbage))
+			_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+			buf := make([]byte, 1024)
+			for err == nil {
+				_, err = conn.Read(buf)
+			}
+			var ne net.Error
+			if errors.As(err, &ne) && ne.Timeout() {
+				t.Errorf("%q: still connected", garbage)
+			}
+			_ = conn.Close()
 		}
-		_, _ = conn.Write([]byte(garbage))
-		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
-		buf := make([]byte, 1024)
-		for err == nil {
-			_, err = conn.Read(buf)
-		}
-		var ne net.Error
-		if errors.As(err, &ne) && ne.Timeout() {
-			t.Errorf("%q: still connected", garbage)
-		}
-		_ = conn.Close()
-	}
+	})
 }
 
 func FuzzFrame(f *testing.F) {
@@ -300,29 +296,31 @@ func BenchmarkCall(b *testing.B) {
 
 // Idle connections must not keep out nodes that complete the handshake.
 func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
-	l := node(t, "c")
-	begin := time.Now()
-	for range 5 * maxHandshakes {
-		conn, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		l := node(t, "c")
+		begin := time.Now()
+		for range 5 * maxHandshakes {
+			conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", l.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
 		}
-		defer conn.Close()
-	}
-	got, err := client(t, "c").Call(timeout(t, 10*time.Second), l.Addr().String(), echo, []byte("x"))
-	if err != nil || string(got) != "client:x" {
-		t.Fatalf("%q, %v", got, err)
-	}
-	if took := time.Since(begin); took >= handshakeTimeout {
-		t.Errorf("it had to wait %v, until the others timed out", took)
-	}
-	begin = time.Now()
-	if err := l.Close(); err != nil {
-		t.Error(err)
-	}
-	if took := time.Since(begin); took >= handshakeTimeout-time.Second {
-		t.Errorf("closing took %v", took)
-	}
+		got, err := client(t, "c").Call(testkit.Context(t), l.Addr().String(), echo, []byte("x"))
+		if err != nil || string(got) != "client:x" {
+			t.Fatalf("%q, %v", got, err)
+		}
+		if took := time.Since(begin); took >= handshakeTimeout {
+			t.Errorf("it had to wait %v, until the others timed out", took)
+		}
+		begin = time.Now()
+		if err := l.Close(); err != nil {
+			t.Error(err)
+		}
+		if took := time.Since(begin); took >= handshakeTimeout-time.Second {
+			t.Errorf("closing took %v", took)
+		}
+	})
 }
 
 // nearDeadline gives the server 50 ms, however long the client needs to send the request.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/nodetls"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 const form = 210 // a method for nodes of other clusters
@@ -64,7 +65,7 @@ func ask(t *testing.T, l *Listener, id string, creds *nodetls.Credentials) error
 	t.Helper()
 	c := NewClient(&Dialer{Identity: who{id, "c"}, TLS: creds})
 	defer c.Close()
-	got, err := c.Call(timeout(t, 10*time.Second), l.Addr().String(), echo, []byte("x"))
+	got, err := c.Call(testkit.Context(t), l.Addr().String(), echo, []byte("x"))
 	if err == nil && string(got) != id+":x" {
 		t.Errorf("answer %q", got)
 	}
@@ -106,11 +107,11 @@ func TestANodeSpeaksForItselfOnly(t *testing.T) {
 	l := secured(t, credentials(t, path, false))
 	// The certificate is issued for the first id that is requested.
 	d := &Dialer{Identity: &as{who: who{"victim", "c"}, calls: 1}, TLS: credentials(t, path, false)}
-	if _, _, err := d.Dial(timeout(t, 5*time.Second), l.Addr().String(), KindRaft); err != nil {
+	if _, _, err := d.Dial(testkit.Context(t), l.Addr().String(), KindRaft); err != nil {
 		t.Fatal(err)
 	}
 	d = &Dialer{Identity: &as{who: who{"victim", "c"}}, TLS: credentials(t, path, false)}
-	_, _, err := d.Dial(timeout(t, 5*time.Second), l.Addr().String(), KindRaft)
+	_, _, err := d.Dial(testkit.Context(t), l.Addr().String(), KindRaft)
 	if err == nil || !strings.Contains(err.Error(), "its certificate is of node") {
 		t.Errorf("the certificate is of another node: %v", err)
 	}
@@ -184,7 +185,7 @@ func TestPermissiveNodesTalkToAll(t *testing.T) {
 func TestNodesWithoutAClusterMayFormOne(t *testing.T) {
 	path := secret(t, encryption.NewKeyLine())
 	l := secured(t, credentials(t, path, true))
-	addr, ctx := l.Addr().String(), timeout(t, 20*time.Second)
+	addr, ctx := l.Addr().String(), testkit.Context(t)
 	c := NewClient(&Dialer{Identity: who{"new", ""}, TLS: credentials(t, path, false)})
 	defer c.Close()
 	if got, err := c.CallForming(ctx, addr, form, nil); err != nil || string(got) != "new" {
@@ -221,7 +222,7 @@ func taken(t *testing.T, l *Listener, c *Client, method uint16) ([]byte, error) 
 		t.Fatal(err)
 	}
 	l.Take(accepted)
-	return c.CallFormingOver(timeout(t, 10*time.Second), conn, "node", method, nil)
+	return c.CallFormingOver(testkit.Context(t), conn, "node", method, nil)
 }
 
 func TestConnectionsFromAnotherPort(t *testing.T) {
@@ -273,7 +274,7 @@ func TestSecretsAreReplacedWithoutAFailedCall(t *testing.T) {
 			if _, err := node.creds.Reload(); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.Call(timeout(t, 10*time.Second), l.Addr().String(), echo, nil); err != nil {
+			if _, err := c.Call(testkit.Context(t), l.Addr().String(), echo, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -285,7 +286,7 @@ func TestSecretsAreReplacedWithoutAFailedCall(t *testing.T) {
 	if _, err := creds.Reload(); err == nil {
 		t.Error("a damaged file was taken")
 	}
-	if _, err := c.Call(timeout(t, 10*time.Second), l.Addr().String(), echo, nil); err != nil {
+	if _, err := c.Call(testkit.Context(t), l.Addr().String(), echo, nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -3,24 +3,24 @@ package engine_test
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/enginetest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/engine"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// calm: the suite takes an unknown outcome for a failure, so no election may come
-// because the machine is busy.
-func calm(_ int, c *raftstore.Config) {
-	c.Heartbeat, c.Election, c.LeaderLease = 2*time.Second, 2*time.Second, 2*time.Second
+// longTimeouts allows for a busy machine. The suite has subtests, so it cannot run in a bubble.
+func longTimeouts(_ int, c *raftstore.Config) {
+	c.RequestTimeout, c.ElectionWait, c.StallTimeout = testkit.Timeout, testkit.Timeout, testkit.Timeout
 }
 
 func TestEngineOnTheLeader(t *testing.T) {
-	c := raftstoretest.New(t, 3, calm)
+	t.Parallel()
+	c := raftstoretest.New(t, 3, longTimeouts)
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {
 		t.Helper()
 		return emptied(t, c.Leader())
@@ -28,8 +28,8 @@ func TestEngineOnTheLeader(t *testing.T) {
 }
 
 func TestEngineThroughAFollower(t *testing.T) {
-	raftstoretest.Long(t)
-	c := raftstoretest.New(t, 3, calm)
+	t.Parallel()
+	c := raftstoretest.New(t, 3, longTimeouts)
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {
 		t.Helper()
 		return emptied(t, c.Followers()[0])
@@ -41,7 +41,7 @@ func TestEngineThroughAFollower(t *testing.T) {
 func emptied(t *testing.T, n *raftstoretest.Node) persistence.Engine {
 	t.Helper()
 	e := engine.New(n.Store, engine.Options{})
-	raftstoretest.Eventually(t, func() error {
+	testkit.Eventually(t, "an empty store", func() error {
 		list, err := e.List("")
 		if err != nil || len(list) == 0 {
 			return err

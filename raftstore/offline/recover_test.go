@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 	"github.com/neogan74/konsul/raftstore/offline"
@@ -20,111 +21,117 @@ import (
 // A recovery was killed after its snapshot: the checkpoint and the log are still those of the
 // old members. A start completes it, with the new members only.
 func TestAStartEndsARecovery(t *testing.T) {
-	n := raftstoretest.Filled(t, true)
-	self := raftstore.Server{ID: n.ID, Address: n.Store.Addr(), Voter: true}
-	other := raftstore.Server{ID: "other", Address: "127.0.0.1:1"}
-	n.Stop() // takes a checkpoint
-	dir := n.Config.DataDir
-	r, err := offline.Recover(t.Context(), n.Config, []raftstore.Server{self, other}, func(offline.Recovery) error { return nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	kept := snapshots(t, r.Backup)
-	var made string
-	for _, path := range snapshots(t, dir) {
-		if len(kept) == 0 || filepath.Base(path) != filepath.Base(kept[0]) {
-			made = filepath.Base(path)
-		}
-	}
-	if made == "" {
-		t.Fatal("no snapshot was made")
-	}
-	for _, name := range []string{"raft", "checkpoint.json"} {
-		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		self := raftstore.Server{ID: n.ID, Address: n.Store.Addr(), Voter: true}
+		other := raftstore.Server{ID: "other", Address: "127.0.0.1:1"}
+		n.Stop() // takes a checkpoint
+		dir := n.Config.DataDir
+		r, err := offline.Recover(t.Context(), n.Config, []raftstore.Server{self, other}, func(offline.Recovery) error { return nil })
+		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Rename(filepath.Join(r.Backup, name), filepath.Join(dir, name)); err != nil {
+		kept := snapshots(t, r.Backup)
+		var made string
+		for _, path := range snapshots(t, dir) {
+			if len(kept) == 0 || filepath.Base(path) != filepath.Base(kept[0]) {
+				made = filepath.Base(path)
+			}
+		}
+		if made == "" {
+			t.Fatal("no snapshot was made")
+		}
+		for _, name := range []string{"raft", "checkpoint.json"} {
+			if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.Rename(filepath.Join(r.Backup, name), filepath.Join(dir, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		record := filepath.Join(dir, "recovering.json")
+		if err := statefile.Write(record, 2, map[string]string{"snapshot": made}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	record := filepath.Join(dir, "recovering.json")
-	if err := statefile.Write(record, 2, map[string]string{"snapshot": made}); err != nil {
-		t.Fatal(err)
-	}
-	n.Start()
-	raftstoretest.CheckFilled(t, n)
-	if members, err := n.Store.Servers(); err != nil || len(members) != 2 {
-		t.Errorf("members %v, %v", members, err)
-	}
-	n.Stop()
-	if first := firstIndex(t, n.Config); first <= r.Index {
-		t.Errorf("the log still begins at %d, the recovery ended at %d", first, r.Index)
-	}
-	if _, err := os.Stat(record); !errors.Is(err, os.ErrNotExist) {
-		t.Error("the record is still there: ", err)
-	}
+		n.Start()
+		raftstoretest.CheckFilled(t, n)
+		if members, err := n.Store.Servers(); err != nil || len(members) != 2 {
+			t.Errorf("members %v, %v", members, err)
+		}
+		n.Stop()
+		if first := firstIndex(t, n.Config); first <= r.Index {
+			t.Errorf("the log still begins at %d, the recovery ended at %d", first, r.Index)
+		}
+		if _, err := os.Stat(record); !errors.Is(err, os.ErrNotExist) {
+			t.Error("the record is still there: ", err)
+		}
+	})
 }
 
 // A recovery that ended before its snapshot may have applied entries that no majority ever
 // had: the node does not start with its old members, and a repeated recovery completes.
 func TestAHalfRecoveryIsRepeated(t *testing.T) {
-	n := raftstoretest.Filled(t, true)
-	self := []raftstore.Server{{ID: n.ID, Address: n.Store.Addr(), Voter: true}}
-	n.Stop()
-	record := filepath.Join(n.Config.DataDir, "recovering.json")
-	for _, snapshot := range []string{"", "9-999999-1"} {
-		if err := statefile.Write(record, 2, map[string]string{"snapshot": snapshot}); err != nil {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		self := []raftstore.Server{{ID: n.ID, Address: n.Store.Addr(), Voter: true}}
+		n.Stop()
+		record := filepath.Join(n.Config.DataDir, "recovering.json")
+		for _, snapshot := range []string{"", "9-999999-1"} {
+			if err := statefile.Write(record, 2, map[string]string{"snapshot": snapshot}); err != nil {
+				t.Fatal(err)
+			}
+			if err := n.TryStart(); !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "konsul cluster recover") {
+				t.Fatalf("started: %v", err)
+			}
+		}
+		if _, err := offline.Recover(t.Context(), n.Config, self, func(offline.Recovery) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.TryStart(); !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), "konsul cluster recover") {
-			t.Fatalf("started: %v", err)
+		n.Start()
+		raftstoretest.CheckFilled(t, n)
+		if _, err := os.Stat(record); !errors.Is(err, os.ErrNotExist) {
+			t.Error("the record is still there: ", err)
 		}
-	}
-	if _, err := offline.Recover(t.Context(), n.Config, self, func(offline.Recovery) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
-	n.Start()
-	raftstoretest.CheckFilled(t, n)
-	if _, err := os.Stat(record); !errors.Is(err, os.ErrNotExist) {
-		t.Error("the record is still there: ", err)
-	}
+	})
 }
 
 // Indexes that the lost nodes assigned after this node's last entry are not used again:
 // neither for another write, nor as the base of an increment.
 func TestIndexesDoNotComeBackAfterARecovery(t *testing.T) {
-	n := raftstoretest.Filled(t, true)
-	self := []raftstore.Server{{ID: n.ID, Address: n.Store.Addr(), Voter: true}}
-	n.Stop()
-	r, err := offline.Recover(t.Context(), n.Config, self, func(offline.Recovery) error { return nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.Start()
-	raftstoretest.CheckFilled(t, n)
-	lost := r.Index + 1000
-	for _, since := range []uint64{r.Index - 1, r.Index, lost} {
-		var compacted *mvcc.CompactedError
-		if _, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since}); !errors.As(err, &compacted) {
-			t.Errorf("an increment since %d: %v", since, err)
-		}
-		if _, err := n.Store.FSM().Subscribe(fsm.Filter{}, since); !errors.As(err, &compacted) {
-			t.Errorf("a watch from %d: %v", since, err)
-		}
-	}
-	for range 2 {
-		n.MustPut("after", "v")
-		h, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		self := []raftstore.Server{{ID: n.ID, Address: n.Store.Addr(), Voter: true}}
+		n.Stop()
+		r, err := offline.Recover(t.Context(), n.Config, self, func(offline.Recovery) error { return nil })
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.Index <= lost {
-			t.Errorf("index %d was given out again; the last one here was %d", h.Index, r.Index)
-		}
-		n.Stop()
 		n.Start()
 		raftstoretest.CheckFilled(t, n)
-	}
+		lost := r.Index + 1000
+		for _, since := range []uint64{r.Index - 1, r.Index, lost} {
+			var compacted *mvcc.CompactedError
+			if _, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since}); !errors.As(err, &compacted) {
+				t.Errorf("an increment since %d: %v", since, err)
+			}
+			if _, err := n.Store.FSM().Subscribe(fsm.Filter{}, since); !errors.As(err, &compacted) {
+				t.Errorf("a watch from %d: %v", since, err)
+			}
+		}
+		for range 2 {
+			n.MustPut("after", "v")
+			h, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if h.Index <= lost {
+				t.Errorf("index %d was given out again; the last one here was %d", h.Index, r.Index)
+			}
+			n.Stop()
+			n.Start()
+			raftstoretest.CheckFilled(t, n)
+		}
+	})
 }
 
 func snapshots(t *testing.T, dir string) []string {

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 	"github.com/neogan74/konsul/raftstore/offline"
@@ -15,71 +17,80 @@ import (
 )
 
 func TestRecoverNamesTheEntryThatCannotBeApplied(t *testing.T) {
-	n := raftstoretest.New(t, 1).Nodes[0]
-	n.MustPut("k", "v")
-	n.Stop()
-	bad, err := appendRaw(n.Config, 0, []byte{1, 99, 0})
-	if err != nil {
-		t.Fatal(err)
-	}
-	members := []raftstore.Server{{ID: n.ID, Address: n.Config.BindAddr, Voter: true}}
-	recoverNode := func() error {
-		_, err := offline.Recover(t.Context(), n.Config, members, func(offline.Recovery) error { return nil })
-		return err
-	}
-	if err := recoverNode(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("--skip %d ", bad)) {
-		t.Fatalf("recovering a log that cannot be applied: %v", err)
-	}
-	if err := offline.Skip(n.Config, 1); !errors.Is(err, raftstore.ErrBadConfig) {
-		t.Errorf("skipping an entry that was applied: %v", err)
-	}
-	if err := offline.Skip(n.Config, bad+1); !errors.Is(err, raftstore.ErrBadConfig) {
-		t.Errorf("skipping an entry that is not there: %v", err)
-	}
-	if err := offline.Skip(n.Config, bad); err != nil {
-		t.Fatal(err)
-	}
-	if err := recoverNode(); err != nil {
-		t.Fatal(err)
-	}
-	n.Start()
-	if got := n.MustGet("k"); got != "v" {
-		t.Errorf("k is %q", got)
-	}
-}
-
-func TestNodesSkipTheSameEntries(t *testing.T) {
-	c := raftstoretest.New(t, 3)
-	c.Leader().MustPut("k", "v")
-	c.CheckEqual()
-	for _, n := range c.Nodes {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Nodes[0]
+		n.MustPut("k", "v")
 		n.Stop()
-	}
-	const bad = 40
-	for _, n := range c.Nodes {
-		if _, err := appendRaw(n.Config, bad, []byte{1, 99, 0}); err != nil {
+		bad, err := appendRaw(n.Config, 0, []byte{1, 99, 0})
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	last := c.Nodes[2]
-	for _, n := range c.Nodes[:2] {
+		members := []raftstore.Server{{ID: n.ID, Address: n.Config.BindAddr, Voter: true}}
+		recoverNode := func() error {
+			_, err := offline.Recover(t.Context(), n.Config, members, func(offline.Recovery) error { return nil })
+			return err
+		}
+		if err := recoverNode(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("--skip %d ", bad)) {
+			t.Fatalf("recovering a log that cannot be applied: %v", err)
+		}
+		if err := offline.Skip(n.Config, 1); !errors.Is(err, raftstore.ErrBadConfig) {
+			t.Errorf("skipping an entry that was applied: %v", err)
+		}
+		if err := offline.Skip(n.Config, bad+1); !errors.Is(err, raftstore.ErrBadConfig) {
+			t.Errorf("skipping an entry that is not there: %v", err)
+		}
 		if err := offline.Skip(n.Config, bad); err != nil {
 			t.Fatal(err)
 		}
+		if err := recoverNode(); err != nil {
+			t.Fatal(err)
+		}
 		n.Start()
-	}
-	c.Leader().MustPut("k", "w")
-	last.Start()
-	_, err := last.Store.PeerClient().Call(t.Context(), c.Leader().Store.Addr(), 3, nil)
-	if err == nil || !strings.Contains(err.Error(), "recover --skip") {
-		t.Errorf("a node that skips nothing: %v", err)
-	}
-	last.Stop()
-	if err := offline.Skip(last.Config, bad); err != nil {
-		t.Fatal(err)
-	}
-	last.Start()
-	c.CheckEqual()
+		if got := n.MustGet("k"); got != "v" {
+			t.Errorf("k is %q", got)
+		}
+	})
+}
+
+func TestNodesSkipTheSameEntries(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		c.Leader().MustPut("k", "v")
+		c.CheckEqual()
+		for _, n := range c.Nodes {
+			n.Isolate()
+		}
+		time.Sleep(2 * time.Second) // the leader steps down, so the logs stay equal during the stop
+		for _, n := range c.Nodes {
+			n.Stop()
+			n.Rejoin()
+		}
+		const bad = 40
+		for _, n := range c.Nodes {
+			if _, err := appendRaw(n.Config, bad, []byte{1, 99, 0}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		last := c.Nodes[2]
+		for _, n := range c.Nodes[:2] {
+			if err := offline.Skip(n.Config, bad); err != nil {
+				t.Fatal(err)
+			}
+			n.Start()
+		}
+		c.Leader().MustPut("k", "w")
+		last.Start()
+		_, err := last.Store.PeerClient().Call(t.Context(), c.Leader().Store.Addr(), 3, nil)
+		if err == nil || !strings.Contains(err.Error(), "recover --skip") {
+			t.Errorf("a node that skips nothing: %v", err)
+		}
+		last.Stop()
+		if err := offline.Skip(last.Config, bad); err != nil {
+			t.Fatal(err)
+		}
+		last.Start()
+		c.CheckEqual()
+	})
 }
 
 // appendRaw appends an entry to the log of a node that is not running, at an index that its log

@@ -1,5 +1,6 @@
-// Package raftstoretest runs clusters in one process, on loopback and port 0,
-// with short timeouts. Everything is cleaned up with the test.
+// Package raftstoretest runs clusters in one process, and stops them with the test.
+//
+// Use it inside bubble.Test. Outside a bubble the nodes use real sockets, and elections are slow.
 package raftstoretest
 
 import (
@@ -7,8 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -19,11 +18,10 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
-
-// Patience is how long anything may take before a test gives up.
-const Patience = 30 * time.Second
 
 // ClusterID is the id of every cluster made here.
 const ClusterID = "test-cluster"
@@ -53,13 +51,25 @@ func Config(t testing.TB, id string) raftstore.Config {
 	if os.Getenv("KONSUL_TEST_LOG") != "" {
 		out = hclog.New(&hclog.LoggerOptions{Name: id, Level: hclog.Debug, Output: testWriter{t}})
 	}
+	timeout := 500 * time.Millisecond
+	if !bubble.Inside() {
+		timeout = 3 * time.Second // longer than the pauses of a busy machine
+	}
 	return raftstore.Config{
-		NodeID: id, DataDir: filepath.Join(t.TempDir(), id), BindAddr: "127.0.0.1:0", SyncWrites: true,
-		Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond, LeaderLease: 500 * time.Millisecond, CommitTimeout: 10 * time.Millisecond,
+		NodeID: id, DataDir: filepath.Join(t.TempDir(), id), SyncWrites: true,
+		Network: bubble.Network{}, BindAddr: "127.0.0.1:0",
+		Heartbeat: timeout, Election: timeout, LeaderLease: timeout,
 		SegmentSize: 1 << 20,
-		Badger:      mvcc.BadgerOptions{MemTableSize: 8 << 20},
+		Badger:      mvcc.BadgerOptions{ValueLogFileSize: 1 << 20},
 		Logger:      out,
 		Fatal:       func(err error) { panic(fmt.Sprintf("node %s: %v", id, err)) },
+	}
+}
+
+// Alone shortens the first election of a single node in real time. Such a node cannot lose a lease.
+func Alone(cfg *raftstore.Config) {
+	if !bubble.Inside() {
+		cfg.Heartbeat, cfg.LeaderLease = 50*time.Millisecond, 50*time.Millisecond
 	}
 }
 
@@ -78,7 +88,10 @@ func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Clust
 	var servers []raftstore.Server
 	for i := range n {
 		cfg := Config(t, fmt.Sprintf("n%d", i+1))
-		cfg.BindAddr = FreeAddr(t) // the same after a restart
+		cfg.BindAddr = bubble.Addr(t) // the same after a restart
+		if n == 1 {
+			Alone(&cfg)
+		}
 		for _, fn := range change {
 			fn(i, &cfg)
 		}
@@ -93,23 +106,6 @@ func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Clust
 	}
 	c.Leader()
 	return c
-}
-
-// FreeAddr finds a port below those that the system gives to outgoing
-// connections: one of these could take it while its node is stopped.
-func FreeAddr(t testing.TB) string {
-	t.Helper()
-	var last error
-	for range 100 {
-		ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 12000+rand.N(20000)))
-		if err == nil {
-			defer ln.Close()
-			return ln.Addr().String()
-		}
-		last = err
-	}
-	t.Fatal(last)
-	return ""
 }
 
 // Start starts one node and stops it when the test ends.
@@ -153,6 +149,7 @@ func (n *Node) Stop() {
 		n.t.Errorf("stopping %s: %v", n.ID, err)
 	}
 	n.Store = nil
+	bubble.Tick() // the others notice
 }
 
 // Isolate disconnects the node from the others; Rejoin undoes it.
@@ -167,6 +164,14 @@ func (n *Node) Vanish() { n.wire.setSwallow(true) }
 
 // Appear undoes Vanish.
 func (n *Node) Appear() { n.wire.setSwallow(false) }
+
+// Delay makes each message take a random time of up to d. Without it a request in a bubble takes no
+// time, so a fault meets no request in progress.
+func (c *Cluster) Delay(d time.Duration) {
+	for _, n := range c.Nodes {
+		n.wire.delay.Store(int64(d))
+	}
+}
 
 // Up are the nodes that run.
 func (c *Cluster) Up() []*Node {
@@ -183,7 +188,8 @@ func (c *Cluster) Up() []*Node {
 func (c *Cluster) Leader(except ...*Node) *Node {
 	c.T.Helper()
 	var leader *Node
-	Eventually(c.T, func() error {
+	testkit.Eventually(c.T, "a leader", func() error {
+		bubble.Tick() // an election or a transfer in progress ends
 	nodes:
 		for _, n := range c.Up() {
 			for _, e := range except {
@@ -217,22 +223,22 @@ func (c *Cluster) Followers() []*Node {
 // MoveTo makes n the leader.
 func (c *Cluster) MoveTo(n *Node) {
 	c.T.Helper()
-	Eventually(c.T, func() error {
-		if n.Store.IsLeader() {
+	testkit.Eventually(c.T, n.ID+" to lead", func() error {
+		if c.Leader() == n {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		if err := c.Leader().Store.Transfer(ctx, n.ID); err != nil {
+		if err := c.Leader().Store.Transfer(c.T.Context(), n.ID); err != nil {
 			return err
 		}
 		return errors.New("transfer has not ended")
 	})
 }
 
-// Put writes a key through the node and returns the entry's index.
+// Put writes a key through the node and returns the entry's index. In a bubble it waits for the
+// next tick first, so that a loop of writes does not stop the clock.
 func (n *Node) Put(key, value string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	bubble.Tick()
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	res, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, Set(key, value), "")
 	if err != nil {
@@ -258,7 +264,7 @@ func Set(key, value string) *command.Txn {
 
 // Get reads a key through the node; "" means absent.
 func (n *Node) Get(key string, o raftstore.ReadOptions) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	v, _, err := n.Store.View(ctx, o)
 	if err != nil {
@@ -289,7 +295,7 @@ func (n *Node) MustGet(key string) string {
 // and fails if their states differ.
 func (c *Cluster) CheckEqual() {
 	c.T.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	index, err := c.Leader().Store.ReadIndex(ctx)
 	if err != nil {
@@ -309,23 +315,5 @@ func (c *Cluster) CheckEqual() {
 		} else if sum != want {
 			c.T.Errorf("%s differs from %s at index %d (%d records)", n.ID, c.Up()[0].ID, index, records)
 		}
-	}
-}
-
-// Eventually tries fn until it returns nil.
-func Eventually(t testing.TB, fn func() error) {
-	t.Helper()
-	deadline := time.Now().Add(Patience)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := fn()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up after %s: %v", Patience, err)
-		}
-		<-tick.C
 	}
 }

@@ -2,8 +2,10 @@ package raftstoretest
 
 import (
 	"errors"
+	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +16,8 @@ var errCut = errors.New("raftstoretest: the network is cut")
 // wire is one node's connection to the network. It can be cut, so that the others notice at
 // once, or drop everything without an error.
 type wire struct {
+	delay atomic.Int64 // the longest time that a write takes
+
 	mu      sync.Mutex
 	cut     bool
 	swallow chan struct{} // not nil while it swallows; closed at the end
@@ -90,6 +94,7 @@ func (c *wireConn) Read(b []byte) (int, error) {
 
 // Write reports success while the network swallows.
 func (c *wireConn) Write(b []byte) (int, error) {
+	time.Sleep(time.Duration(rand.N(1 + c.w.delay.Load())))
 	if c.w.hole() != nil {
 		return len(b), nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -24,7 +25,7 @@ type Saved struct {
 func Save(t testing.TB, n *Node, since uint64) Saved {
 	t.Helper()
 	var b bytes.Buffer
-	ctx, cancel := context.WithTimeout(t.Context(), Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	h, _, err := n.Store.Backup(ctx, &b, raftstore.BackupOptions{Since: since})
 	if err != nil {
@@ -52,7 +53,7 @@ func Chain(t testing.TB, files ...Saved) *backup.Chain {
 // Contents are the users' keys on a node, with their indexes.
 func Contents(t testing.TB, n *Node) map[string]string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	v, _, err := n.Store.View(ctx, raftstore.ReadOptions{})
 	if err != nil {
@@ -95,7 +96,7 @@ func WantContents(t testing.TB, n *Node, want map[string]string) {
 // Init gives the cluster its id, which is the work of package cluster otherwise.
 func Init(t testing.TB, c *Cluster, id string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	if _, err := c.Leader().Store.Apply(ctx, command.Type_TYPE_CLUSTER_INIT, &command.ClusterInit{ClusterId: id}, ""); err != nil {
 		t.Fatal(err)
@@ -113,7 +114,7 @@ func Churn(t testing.TB, c *Cluster, seed uint64, n int) {
 			node.MustPut(key, fmt.Sprint("value ", rnd.Uint64()))
 			continue
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 		_, err := node.Store.Apply(ctx, command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{{Kind: command.Op_DELETE, Key: []byte(key)}}}, "")
 		cancel()
 		if err != nil {

@@ -53,6 +53,7 @@ func encryptedLog(t *testing.T) *Log {
 
 // Raft reads 100 entries of 400 KB and retains almost nothing; what is sent and applied is complete.
 func TestRaftHoldsNoLargeEntries(t *testing.T) {
+	t.Parallel()
 	memory, err := Open(Options{Logger: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)

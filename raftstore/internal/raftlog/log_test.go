@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -268,19 +269,21 @@ func (f *failingStable) SetUint64(key []byte, v uint64) error {
 
 // Raft panics if its term cannot be stored, so a lack of files or permissions is waited for.
 func TestTheTermWaitsForFiles(t *testing.T) {
-	live := &failingStable{raft.NewInmemStore(), 2, &os.PathError{Op: "open", Path: "state.json.tmp", Err: syscall.EMFILE}}
-	s, err := newStable(func() raft.StableStore { return live })
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Logger = hclog.NewNullLogger()
-	if err := s.SetUint64(keyCurrentTerm, 2); err != nil || live.left >= 0 {
-		t.Errorf("%v, %d attempts left", err, live.left)
-	}
-	live.left, live.err = 1, syscall.EIO
-	if err := s.SetUint64(keyCurrentTerm, 3); !errors.Is(err, syscall.EIO) {
-		t.Errorf("a broken disk: %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		live := &failingStable{raft.NewInmemStore(), 2, &os.PathError{Op: "open", Path: "state.json.tmp", Err: syscall.EMFILE}}
+		s, err := newStable(func() raft.StableStore { return live })
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Logger = hclog.NewNullLogger()
+		if err := s.SetUint64(keyCurrentTerm, 2); err != nil || live.left >= 0 {
+			t.Errorf("%v, %d attempts left", err, live.left)
+		}
+		live.left, live.err = 1, syscall.EIO
+		if err := s.SetUint64(keyCurrentTerm, 3); !errors.Is(err, syscall.EIO) {
+			t.Errorf("a broken disk: %v", err)
+		}
+	})
 }
 
 // A batch that begins like a truncated one, whose sync had continued, is a new one.

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
 
@@ -38,12 +39,12 @@ func (r *fakeRaft) Configuration() raft.Configuration {
 func pair(t *testing.T, answer func(raft.RPC)) (*Transport, *fakeRaft, *Transport) {
 	t.Helper()
 	open := func(id member) *Transport {
-		ln, err := peer.Listen(peer.Options{BindAddr: "127.0.0.1:0", Identity: id, Logger: hclog.NewNullLogger()}, peer.NewServer())
+		ln, err := peer.Listen(peer.Options{Network: bubble.Network{}, BindAddr: "127.0.0.1:0", Identity: id, Logger: hclog.NewNullLogger()}, peer.NewServer())
 		if err != nil {
 			t.Fatal(err)
 		}
 		tr := New(Options{
-			Listener: ln, Dialer: &peer.Dialer{Identity: id}, StallTimeout: time.Minute, Log: new(raftlog.Log), Acks: NewAcks(),
+			Listener: ln, Dialer: &peer.Dialer{Network: bubble.Network{}, Identity: id}, StallTimeout: time.Minute, Log: new(raftlog.Log), Acks: NewAcks(),
 			MayCampaign:   func(bool) bool { return true },
 			CheckSnapshot: func(*raft.InstallSnapshotRequest, io.Reader) error { return nil },
 			Refused:       func(string) {},
@@ -85,66 +86,74 @@ func (d deposing) Read(b []byte) (int, error) {
 
 // A snapshot that takes minutes ends with the leadership of its sender.
 func TestADeposedLeaderSendsNoSnapshot(t *testing.T) {
-	n1, r, n2 := pair(t, func(rpc raft.RPC) {
-		_, err := io.Copy(io.Discard, rpc.Reader)
-		rpc.Respond(nil, err)
+	bubble.Test(t, func(t *testing.T) {
+		n1, r, n2 := pair(t, func(rpc raft.RPC) {
+			_, err := io.Copy(io.Discard, rpc.Reader)
+			rpc.Respond(nil, err)
+		})
+		m := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 1, Size: 1 << 30}
+		if err := n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{}, deposing{r}); !errors.Is(err, errMuted) {
+			t.Errorf("it ended with %v", err)
+		}
 	})
-	m := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 1, Size: 1 << 30}
-	if err := n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{}, deposing{r}); !errors.Is(err, errMuted) {
-		t.Errorf("it ended with %v", err)
-	}
 }
 
 // A follower with a full disk has some of the entries, and refuses the rest.
 func TestARefusedPartIsNotSentAgainAtOnce(t *testing.T) {
-	n1, _, n2 := pair(t, func(rpc raft.RPC) {
-		m := rpc.Command.(*raft.AppendEntriesRequest)
-		rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: m.Entries[len(m.Entries)-1].Index <= 2}, nil)
+	bubble.Test(t, func(t *testing.T) {
+		n1, _, n2 := pair(t, func(rpc raft.RPC) {
+			m := rpc.Command.(*raft.AppendEntriesRequest)
+			rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: m.Entries[len(m.Entries)-1].Index <= 2}, nil)
+		})
+		m := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1, Entries: logs(2, 3, maxMessage)}
+		for _, e := range m.Entries {
+			e.Term = 1
+		}
+		begin := time.Now()
+		if err := n1.AppendEntries("n2", n2.LocalAddr(), m, &raft.AppendEntriesResponse{}); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(begin); len(m.Entries) != 1 || took < refusedPause {
+			t.Errorf("%d entries were accepted in %s", len(m.Entries), took)
+		}
+		if got := n1.Acks.Stored("n2", 1); got != 2 {
+			t.Errorf("the follower has entries up to %d", got)
+		}
 	})
-	m := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1, Entries: logs(2, 3, maxMessage)}
-	for _, e := range m.Entries {
-		e.Term = 1
-	}
-	begin := time.Now()
-	if err := n1.AppendEntries("n2", n2.LocalAddr(), m, &raft.AppendEntriesResponse{}); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(begin); len(m.Entries) != 1 || took < refusedPause {
-		t.Errorf("%d entries were accepted in %s", len(m.Entries), took)
-	}
-	if got := n1.Acks.Stored("n2", 1); got != 2 {
-		t.Errorf("the follower has entries up to %d", got)
-	}
 }
 
 // Raft keeps connections. Those to a restarted node are dead, and would cost a candidate its
 // vote.
 func TestARestartedNodeIsAskedForItsVote(t *testing.T) {
-	n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestPreVoteResponse{Term: 1, Granted: true}, nil) })
-	ask := func() error {
-		m := &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
-		return n1.RequestPreVote("n2", n2.LocalAddr(), m, &raft.RequestPreVoteResponse{})
-	}
-	var wg sync.WaitGroup
-	for range maxPool { // several connections at a time
-		wg.Go(func() {
-			if err := ask(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	wg.Wait()
-	n2.Listener.DropConnections() // like the end of its process
-	if err := ask(); err != nil {
-		t.Errorf("a running node was not asked: %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestPreVoteResponse{Term: 1, Granted: true}, nil) })
+		ask := func() error {
+			m := &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
+			return n1.RequestPreVote("n2", n2.LocalAddr(), m, &raft.RequestPreVoteResponse{})
+		}
+		var wg sync.WaitGroup
+		for range maxPool { // several connections at a time
+			wg.Go(func() {
+				if err := ask(); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		n2.Listener.DropConnections() // like the end of its process
+		if err := ask(); err != nil {
+			t.Errorf("a running node was not asked: %v", err)
+		}
+	})
 }
 
 // A candidate adopts the term of an answer.
 func TestImpossibleTermsOfAnswersAreErrors(t *testing.T) {
-	n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestVoteResponse{Term: 1 << 63}, nil) })
-	m := &raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
-	if err := n1.RequestVote("n2", n2.LocalAddr(), m, &raft.RequestVoteResponse{}); err == nil {
-		t.Error("raft gets an answer of term 2^63")
-	}
+	bubble.Test(t, func(t *testing.T) {
+		n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestVoteResponse{Term: 1 << 63}, nil) })
+		m := &raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
+		if err := n1.RequestVote("n2", n2.LocalAddr(), m, &raft.RequestVoteResponse{}); err == nil {
+			t.Error("raft gets an answer of term 2^63")
+		}
+	})
 }
