@@ -11,16 +11,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
-
-const patience = 90 * time.Second
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
@@ -49,17 +47,17 @@ func start(t *testing.T, secret string) *console {
 		n.Start()
 	}
 	c := &console{T: t, tab: newTab(t), cluster: cluster, node: cluster.Nodes[0]}
-	cluster.WaitReady(patience)
+	cluster.WaitReady(testkit.Timeout)
 	var err error
-	c.api, err = client.New(client.Config{Addresses: strings.Split(cluster.Addresses(), ","), Token: secret, AutoIdempotency: true, RetryTimeout: patience})
+	c.api, err = client.New(client.Config{Addresses: strings.Split(cluster.Addresses(), ","), Token: secret, AutoIdempotency: true, RetryTimeout: testkit.Timeout})
 	require.NoError(t, err)
-	c.eventually("the first read", func() error { _, err := c.api.Services(t.Context()); return err })
+	testkit.Eventually(c, "the first read", func() error { _, err := c.api.Services(t.Context()); return err })
 	return c
 }
 
 func newTab(t *testing.T) context.Context {
 	t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(patience),
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(testkit.Timeout),
 		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.*"))
 	browser, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(stop)
@@ -76,13 +74,8 @@ func (c *console) step(name string, fn func(*console)) {
 	}
 }
 
-func (c *console) eventually(what string, fn func() error) {
-	c.Helper()
-	harness.Eventually(c.T, patience, what, fn)
-}
-
 func run[T any](c *console, a chromedp.Action[T]) (T, error) {
-	ctx, cancel := context.WithTimeout(c.tab, patience/3)
+	ctx, cancel := context.WithTimeout(c.tab, testkit.Timeout/2)
 	defer cancel()
 	return chromedp.Run(ctx, a)
 }
@@ -99,7 +92,7 @@ func (c *console) try(body string, args ...string) (string, error) {
 // js repeats try until it throws nothing.
 func (c *console) js(body string, args ...string) (result string) {
 	c.Helper()
-	c.eventually(fmt.Sprintf("%s %.100q", body, args), func() (err error) { result, err = c.try(body, args...); return err })
+	testkit.Eventually(c, fmt.Sprintf("%s %.100q", body, args), func() (err error) { result, err = c.try(body, args...); return err })
 	return result
 }
 
@@ -116,7 +109,7 @@ func (c *console) see(text string) {
 // open loads a page until it has a text and is not stale.
 func (c *console) open(page, text string) {
 	c.Helper()
-	c.eventually(fmt.Sprintf("%.100s with %.100q", page, text), func() error {
+	testkit.Eventually(c, fmt.Sprintf("%.100s with %.100q", page, text), func() error {
 		if _, err := run(c, chromedp.Navigate("http://"+c.node.HTTP+"/ui/"+page)); err != nil {
 			return err
 		}

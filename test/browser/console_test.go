@@ -14,10 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 func TestConsole(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	c := start(t, "")
 	c.step("empty pages", emptyPages)
 	c.step("hostile keys", hostile)
@@ -30,6 +33,7 @@ func TestConsole(t *testing.T) {
 }
 
 func TestConsoleWithTokens(t *testing.T) {
+	harness.Parallel(t)
 	secret := strings.TrimSpace(harness.NewSecret())
 	c := start(t, secret)
 	c.open("access", "Secret of a token")
@@ -54,7 +58,7 @@ func services(c *console) {
 		Name: "web", ID: "web-1", Address: "10.0.0.1", Port: 80, TTL: time.Hour, Tags: []string{"prod"},
 		Meta: map[string]string{"zone": "a"}, Checks: []client.CheckSpec{{TTL: time.Hour}},
 	}))
-	c.eventually("a report", func() error { return c.api.UpdateCheck(c.Context(), "web", "web-1", "ttl", "passing", markup) })
+	testkit.Eventually(c, "a report", func() error { return c.api.UpdateCheck(c.Context(), "web", "web-1", "ttl", "passing", markup) })
 	c.node = c.cluster.Nodes[2] // the client begins with the first
 	c.open("services", "2 found")
 	c.look("services")

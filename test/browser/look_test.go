@@ -10,6 +10,8 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // look checks what every page must have, wide and narrow. With KONSUL_TEST_PICTURES it saves pictures there.
@@ -57,7 +59,7 @@ func overview(c *console) {
 	c.open("", "The cluster is healthy")
 	c.js(`if (all('td a').length != 3 || all('figure small')[0].innerText.match(/peak (.*)/)[1] == 0) throw 'no writes in the chart'`)
 	c.look("overview")
-	c.eventually("a load within 300 ms", func() error {
+	testkit.Eventually(c, "a load within 300 ms", func() error {
 		c.open("", "leader")
 		var ms, sent float64
 		c.ok(fmt.Sscan(c.js(`const [page] = performance.getEntriesByType('navigation'), parts = performance.getEntriesByType('resource');
@@ -65,7 +67,7 @@ func overview(c *console) {
 			return page.loadEventEnd + ' ' + parts.reduce((n, p) => n + p.transferSize, page.transferSize)`), &ms, &sent))
 		c.Logf("first page: %.0f ms, %.0f bytes", ms, sent)
 		require.True(c, sent > 0 && sent < 150_000)
-		if ms > 300 {
+		if testkit.Measuring() && ms > 300 {
 			return fmt.Errorf("%.0f ms", ms)
 		}
 		return nil

@@ -5,7 +5,6 @@ package cluster
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -28,7 +28,7 @@ func manage(t *testing.T, c *harness.Client, method, path string, body any) issu
 	if body != nil {
 		text, _ = json.Marshal(body)
 	}
-	a, err := c.Do(soon(t), method, "/acl/"+path, text)
+	a, err := c.Do(testkit.Context(t), method, "/acl/"+path, text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func manage(t *testing.T, c *harness.Client, method, path string, body any) issu
 // statusOf returns the status of a request, 0 without an answer.
 func statusOf(t *testing.T, c *harness.Client, method, target, body string) int {
 	t.Helper()
-	a, err := c.Do(soon(t), method, target, []byte(body))
+	a, err := c.Do(testkit.Context(t), method, target, []byte(body))
 	if err != nil {
 		t.Error(err)
 		return 0
@@ -56,25 +56,13 @@ func statusOf(t *testing.T, c *harness.Client, method, target, body string) int 
 // guarded starts three nodes that need tokens.
 func guarded(t *testing.T, secret string) (c *harness.Cluster, management string) {
 	t.Helper()
-	c = harness.New(t, harness.Options{Nodes: 3, Env: settings("KONSUL_ACL_ENABLED", "true")})
+	c = harness.New(t, harness.Options{Nodes: 3, Env: stableSettings("KONSUL_ACL_ENABLED", "true")})
 	for _, n := range c.Nodes {
 		n.SetSecrets(secret)
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
-	// The log gets its newest format shortly after the cluster was formed.
-	harness.Eventually(t, 30*time.Second, "the first token", func() error {
-		a, err := c.Nodes[0].Post(soon(t), "/acl/bootstrap", map[string]any{})
-		if err != nil {
-			return err
-		}
-		var first issued
-		if err := errors.Join(a.Want(201), a.JSON(&first)); err != nil {
-			return err
-		}
-		management = first.Secret
-		return nil
-	})
+	c.WaitReady(testkit.Timeout)
+	management = manage(t, c.Nodes[0].Client, "POST", "bootstrap", map[string]any{}).Secret
 	for _, n := range c.Nodes {
 		n.Token = management
 	}
@@ -82,6 +70,8 @@ func guarded(t *testing.T, secret string) (c *harness.Cluster, management string
 }
 
 func TestTokens(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	secret := harness.NewSecret()
 	c, management := guarded(t, secret)
 	nobody := c.Nodes[1].As("")
@@ -98,11 +88,11 @@ func TestTokens(t *testing.T) {
 	app := manage(t, c.Nodes[2].Client, "POST", "tokens", map[string]any{"policies": []string{"app"}})
 	leader := c.Leader()
 	through, other := c.Other(leader).As(app.Secret), leader.As(app.Secret)
-	harness.Eventually(t, 5*time.Second, "the token to be known", func() error {
-		_, err := through.Put(soon(t), "app/a", []byte("1"), "")
+	testkit.Eventually(t, "the token to be known", func() error {
+		_, err := through.Put(testkit.Context(t), "app/a", []byte("1"), "")
 		return err
 	})
-	if e, err := other.Read(soon(t), "app/a", ""); err != nil || e.Value != "1" {
+	if e, err := other.Read(testkit.Context(t), "app/a", ""); err != nil || e.Value != "1" {
 		t.Errorf("%q, %v", e.Value, err)
 	}
 	for _, target := range []string{"/kv/other", "/cluster/status", "/snapshot", "/acl/tokens"} {
@@ -111,20 +101,21 @@ func TestTokens(t *testing.T) {
 		}
 	}
 
+	c.SameDigest() // every node has the token
 	endsWatches(t, c, app)
 	for _, n := range c.Nodes {
 		n.Restart()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	if got := statusOf(t, through, "GET", "/kv/app/a", ""); got != 401 {
 		t.Errorf("a deleted token after a restart: %d", got)
 	}
 	late := c.AddNode()
 	late.SetSecrets(secret)
 	late.Start()
-	late.WaitReady(60 * time.Second)
+	late.WaitReady(testkit.Timeout)
 	late.Token = management
-	if e, err := late.Read(soon(t), "app/a", ""); err != nil || e.Value != "1" {
+	if e, err := late.Read(testkit.Context(t), "app/a", ""); err != nil || e.Value != "1" {
 		t.Errorf("through the new node: %q, %v", e.Value, err)
 	}
 	restores(t, c)
@@ -143,14 +134,14 @@ func bringsIn(t *testing.T, c *harness.Cluster, secret string) {
 		out, err := exec.Command(n.Binary(), "cluster", "join", c.Nodes[0].HTTP, "--http-addr", n.HTTP).CombinedOutput()
 		return string(out), err
 	}
-	harness.Eventually(t, 30*time.Second, "the node to join", func() error {
+	testkit.Eventually(t, "the node to join", func() error {
 		out, err := join()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
 	})
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	if out, err := join(); err == nil || !strings.Contains(out, "cluster: write is needed") {
 		t.Errorf("a member needs no token: %v, %s", err, out)
 	}
@@ -161,7 +152,7 @@ func endsWatches(t *testing.T, c *harness.Cluster, app issued) {
 	t.Helper()
 	ended := make(chan time.Time, len(c.Nodes))
 	for _, n := range c.Nodes {
-		w, err := n.As(app.Secret).Watch(harness.Context(t, 30*time.Second), "prefix=app/", 0)
+		w, err := n.As(app.Secret).Watch(t.Context(), "prefix=app/", 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -178,10 +169,8 @@ func endsWatches(t *testing.T, c *harness.Cluster, app issued) {
 	for range c.Nodes {
 		select {
 		case at := <-ended:
-			if took := at.Sub(deleted); took > time.Second {
-				t.Errorf("a watch went on for %v", took)
-			}
-		case <-time.After(5 * time.Second):
+			testkit.AtMost(t, "time until a watch ends", at.Sub(deleted), time.Second)
+		case <-time.After(testkit.Timeout):
 			t.Fatal("a watch of the deleted token goes on")
 		}
 	}
@@ -191,7 +180,7 @@ func endsWatches(t *testing.T, c *harness.Cluster, app issued) {
 func restores(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	n := c.Nodes[0]
-	backup, err := n.Get(harness.Context(t, time.Minute), "/snapshot")
+	backup, err := n.Get(testkit.Context(t), "/snapshot")
 	if err != nil || backup.Status != 200 {
 		t.Fatalf("%v, %v", backup, err)
 	}
@@ -200,12 +189,12 @@ func restores(t *testing.T, c *harness.Cluster) {
 		query string
 		want  int
 	}{{"", 200}, {"?with_acl=true", 401}} {
-		a, err := n.Do(harness.Context(t, time.Minute), "PUT", "/snapshot"+restore.query, backup.Body)
+		a, err := n.Do(testkit.Context(t), "PUT", "/snapshot"+restore.query, backup.Body)
 		if err != nil || a.Status != 200 {
 			t.Fatalf("restore%s: %v, %v", restore.query, a.Err(), err)
 		}
 		for _, each := range c.Nodes {
-			harness.Eventually(t, 10*time.Second, "the node to follow", func() error {
+			testkit.Eventually(t, "the node to follow", func() error {
 				if got := statusOf(t, each.As(later.Secret), "GET", "/kv/app/a", ""); got != restore.want {
 					return fmt.Errorf("after restore%s a later token gets %d", restore.query, got)
 				}
@@ -220,6 +209,7 @@ func restores(t *testing.T, c *harness.Cluster) {
 
 // No secret leaves the answer that it is for.
 func TestSecretsAreShownNowhere(t *testing.T) {
+	harness.Parallel(t)
 	secret := harness.NewSecret()
 	c, management := guarded(t, secret)
 	n := c.Nodes[0]
@@ -227,9 +217,10 @@ func TestSecretsAreShownNowhere(t *testing.T) {
 	rotated := manage(t, n.Client, "POST", "tokens/"+token.ID+"/rotate", nil)
 	secrets := []string{strings.TrimSpace(secret), management, token.Secret, rotated.Secret}
 
+	c.SameDigest() // every node has the new secret
 	places := map[string][]byte{}
 	read := func(name string, c *harness.Client, method, target string) {
-		a, err := c.Do(soon(t), method, target, nil)
+		a, err := c.Do(testkit.Context(t), method, target, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +250,7 @@ func TestSecretsAreShownNowhere(t *testing.T) {
 	_ = follow.Process.Kill()
 	_ = follow.Wait()
 
-	backup, err := n.Get(soon(t), "/snapshot")
+	backup, err := n.Get(testkit.Context(t), "/snapshot")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -294,6 +285,7 @@ func TestSecretsAreShownNowhere(t *testing.T) {
 
 // The first token comes from a file, and again after all management tokens were lost.
 func TestTheFirstToken(t *testing.T) {
+	harness.Parallel(t)
 	n := harness.New(t, harness.Options{Env: settings("KONSUL_ACL_ENABLED", "true", "KONSUL_METRICS_PUBLIC", "true")}).Nodes[0]
 	file, secret := filepath.Join(n.Dir, "token"), strings.TrimSpace(harness.NewSecret())
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
@@ -302,10 +294,10 @@ func TestTheFirstToken(t *testing.T) {
 	n.SetSecrets(harness.NewSecret())
 	n.SetEnv("KONSUL_ACL_BOOTSTRAP_TOKEN_FILE", file)
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	want := func(token, method, target string, status int) {
 		t.Helper()
-		harness.Eventually(t, 10*time.Second, "the answer", func() error {
+		testkit.Eventually(t, "the answer", func() error {
 			if got := statusOf(t, n.As(token), method, target, ""); got != status {
 				return fmt.Errorf("%s %s: %d, want %d", method, target, got, status)
 			}
@@ -331,7 +323,7 @@ func TestTheFirstToken(t *testing.T) {
 	}
 	n.SetEnv("KONSUL_ACL_BOOTSTRAP_TOKEN_FILE", "")
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	want("", "POST", "/acl/bootstrap", 201)
 	want("", "POST", "/acl/bootstrap", 409)
 	want(secret, "GET", "/acl/tokens", 200)

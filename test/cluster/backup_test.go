@@ -17,12 +17,14 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A node is killed at each point of saving a backup. Afterwards the old file or the new one
 // exists, complete, and the next start removes everything else.
 func TestACrashAtAnyPointOfABackup(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1, Variant: harness.Failpoints})
 	n := c.Nodes[0]
 	dir := filepath.Join(n.Dir, "backups")
@@ -31,18 +33,18 @@ func TestACrashAtAnyPointOfABackup(t *testing.T) {
 			mustPut(t, n, "round", fmt.Sprint(i))
 			n.SetEnv("KONSUL_FAILPOINTS", "")
 			n.Restart()
-			n.WaitReady(30 * time.Second)
+			n.WaitReady(testkit.Timeout)
 			old := saveOnNode(t, n)
 			mustPut(t, n, "round", fmt.Sprint(i, " again"))
 			n.SetEnv("KONSUL_FAILPOINTS", point+"=kill")
 			n.Restart()
-			n.WaitReady(30 * time.Second)
-			if _, err := n.Post(soon(t), "/backup", map[string]any{"path": "a.snap", "overwrite": true}); err == nil {
+			n.WaitReady(testkit.Timeout)
+			if _, err := n.Post(testkit.Context(t), "/backup", map[string]any{"path": "a.snap", "overwrite": true}); err == nil {
 				t.Fatal("it was not killed")
 			}
 			n.SetEnv("KONSUL_FAILPOINTS", "")
 			n.Restart()
-			n.WaitReady(30 * time.Second)
+			n.WaitReady(testkit.Timeout)
 			entries, err := os.ReadDir(dir)
 			if err != nil || len(entries) != 1 {
 				t.Fatalf("in the backup directory: %v, %v", entries, err)
@@ -57,7 +59,7 @@ func TestACrashAtAnyPointOfABackup(t *testing.T) {
 
 func saveOnNode(t *testing.T, n *harness.Node) snapshot.Header {
 	t.Helper()
-	a, err := n.Post(soon(t), "/backup", map[string]any{"path": "a.snap", "overwrite": true})
+	a, err := n.Post(testkit.Context(t), "/backup", map[string]any{"path": "a.snap", "overwrite": true})
 	if err == nil {
 		err = a.Want(200)
 	}
@@ -85,6 +87,7 @@ func headerOf(t *testing.T, path string) snapshot.Header {
 // the new one, complete, and accept writes. One case restores a backup of the cluster's own
 // past, the other one with a much higher index, which makes Raft fast-forward its log.
 func TestACrashAtAnyPointOfARestore(t *testing.T) {
+	harness.Parallel(t)
 	points := []string{"restore.after-begin", "restore.after-piece", "restore.after-upload", "restore.before-replace",
 		"replace.after-mkdir", "replace.after-fill", "replace.after-sync", "replace.before-switch", "replace.after-switch",
 		"replace.after-swap", "restore.after-replace", "restore.after-commit"}
@@ -94,6 +97,7 @@ func TestACrashAtAnyPointOfARestore(t *testing.T) {
 	}
 	for name, ahead := range map[string]uint64{"of its own past": 0, "far ahead": 5_000_000} {
 		t.Run(name, func(t *testing.T) {
+			harness.Parallel(t)
 			c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints})
 			for i := range 40 {
 				mustPut(t, c.Nodes[i%3], fmt.Sprintf("state/%02d", i), "new")
@@ -126,22 +130,17 @@ func crashInRestore(t *testing.T, c *harness.Cluster, file []byte, point string)
 	victim := c.Nodes[0]
 	victim.SetEnv("KONSUL_FAILPOINTS", point+"=kill")
 	victim.Restart()
-	victim.WaitReady(60 * time.Second)
+	victim.WaitReady(testkit.Timeout)
 	lead(t, c, victim)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	status, err := putSnapshot(ctx, victim, file)
 	if err == nil && point != "restore.after-jump" { // the answer may be sent before the crash
 		t.Fatalf("it was not killed: status %d", status)
 	}
-	harness.Eventually(t, 20*time.Second, "the crash at "+point, func() error {
-		if victim.Running() {
-			return errors.New("it still runs")
-		}
-		return nil
-	})
+	victim.WaitExit(t)
 	other := c.Other(victim)
-	harness.Eventually(t, 60*time.Second, "the others to go on", func() error {
+	testkit.Eventually(t, "the others to go on", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := other.Put(ctx, "after/"+point, []byte("x"), "")
@@ -149,7 +148,7 @@ func crashInRestore(t *testing.T, c *harness.Cluster, file []byte, point string)
 	})
 	victim.SetEnv("KONSUL_FAILPOINTS", "")
 	victim.Start()
-	c.WaitReady(90 * time.Second)
+	c.WaitReady(testkit.Timeout)
 }
 
 // oldOrNew checks that all nodes have one of the two complete states, and that no temporary
@@ -159,7 +158,7 @@ func oldOrNew(t *testing.T, c *harness.Cluster) {
 	mustPut(t, c.Nodes[1], "goes/on", "x")
 	c.SameDigest()
 	for _, n := range c.Nodes {
-		list, err := n.List(soon(t), "state/", "")
+		list, err := n.List(testkit.Context(t), "state/", "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +179,7 @@ func oldOrNew(t *testing.T, c *harness.Cluster) {
 			t.Errorf("left over: %v, %v", left, err)
 		}
 	}
-	harness.Eventually(t, 20*time.Second, "the old engine to go", func() error {
+	testkit.Eventually(t, "the old engine to go", func() error {
 		engines, err := filepath.Glob(filepath.Join(c.Nodes[0].DataDir, "engine", "[0-9]*"))
 		if err == nil && len(engines) != 1 {
 			err = fmt.Errorf("there are %v", engines)
@@ -192,22 +191,22 @@ func oldOrNew(t *testing.T, c *harness.Cluster) {
 // lead makes a node the leader.
 func lead(t *testing.T, c *harness.Cluster, n *harness.Node) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, n.Name+" to lead", func() error {
-		s, err := n.Status(soon(t))
+	testkit.Eventually(t, n.Name+" to lead", func() error {
+		s, err := n.Status(testkit.Context(t))
 		if err != nil {
 			return err
 		}
 		if s.LeaderID == s.NodeID && s.State == "leader" {
 			return nil
 		}
-		_, err = n.Post(soon(t), "/cluster/transfer", map[string]string{"to": s.NodeID})
+		_, err = n.Post(testkit.Context(t), "/cluster/transfer", map[string]string{"to": s.NodeID})
 		return errors.Join(fmt.Errorf("%s leads", s.LeaderID), err)
 	})
 }
 
 func backupOf(t *testing.T, n *harness.Node) []byte {
 	t.Helper()
-	req, err := http.NewRequestWithContext(soon(t), http.MethodGet, "http://"+n.HTTP+"/snapshot", nil)
+	req, err := http.NewRequestWithContext(testkit.Context(t), http.MethodGet, "http://"+n.HTTP+"/snapshot", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,6 +266,7 @@ func putSnapshot(ctx context.Context, n *harness.Node, file []byte) (int, error)
 
 // A node is killed at each point of creating a data directory from a backup.
 func TestACrashAtAnyPointOfAnOfflineRestore(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	mustPut(t, c.Nodes[0], "a", "saved")
 	dir := t.TempDir()
@@ -303,7 +303,7 @@ func TestACrashAtAnyPointOfAnOfflineRestore(t *testing.T) {
 	fresh := harness.New(t, harness.Options{Nodes: 1, DataDir: func(int) string { return filepath.Join(dir, "data") }})
 	fresh.Nodes[0].SetEnv("KONSUL_RAFT_NODE_ID", "restored-1") // another id would be refused
 	fresh.Nodes[0].Start()
-	fresh.WaitReady(30 * time.Second)
+	fresh.WaitReady(testkit.Timeout)
 	if err := wantValue(fresh.Nodes[0], "a", "saved", 0); err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -132,7 +133,7 @@ func (m *backupModel) book(a *harness.Answer, err error, ops []modelOp, touched 
 // write runs one random write. own is a prefix that only this writer uses; the other keys are
 // shared.
 func (m *backupModel) write(ctx context.Context, n *harness.Node, own string, large int) {
-	key := func() string { return fmt.Sprintf("model/all/%04d/", rand.IntN(pick(300, 3000))) }
+	key := func() string { return fmt.Sprintf("model/all/%04d/", rand.IntN(testkit.Size(300, 3000))) }
 	set := func(key string) modelOp {
 		size := 256
 		if large > 0 && rand.IntN(16) == 0 {
@@ -218,20 +219,22 @@ func (b *modelBackup) chain() []string {
 // put, delete, and send batches and transactions. Each backup, restored into another cluster,
 // has exactly the writes acknowledged at or below its index.
 func TestBackupsUnderLoadAreTheStateAtTheirIndex(t *testing.T) {
-	c, m := three(t), &backupModel{}
+	harness.Parallel(t)
+	c, m := stable(t), &backupModel{}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var writers sync.WaitGroup
 	for w := range 64 {
 		writers.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				one, done := context.WithTimeout(context.Background(), 15*time.Second)
-				m.write(one, c.Nodes[(w+i)%3], fmt.Sprintf("model/own/%02d/", w), pick(0, 64<<10))
+				one, done := context.WithTimeout(context.Background(), testkit.Timeout)
+				m.write(one, c.Nodes[(w+i)%3], fmt.Sprintf("model/own/%02d/", w), testkit.Size(0, 64<<10))
 				done()
 			}
 		})
 	}
-	harness.Hold(ctx, pick(500*time.Millisecond, 5*time.Second))
+	harness.Hold(ctx, testkit.Size(0, 5*time.Second))
+	m.await(t, 1000)
 	backups := takeBackups(t, c, m)
 	cancel()
 	writers.Wait()
@@ -239,7 +242,7 @@ func TestBackupsUnderLoadAreTheStateAtTheirIndex(t *testing.T) {
 	defer m.mu.Unlock()
 	slices.SortFunc(m.writes, func(a, b modelWrite) int { return cmp.Compare(a.index, b.index) })
 	m.sane(t)
-	other := harness.Start(t, harness.Options{Nodes: pick(1, 3)})
+	other := harness.Start(t, harness.Options{Nodes: testkit.Size(1, 3)})
 	for _, b := range backups {
 		m.check(t, other, b)
 	}
@@ -247,6 +250,25 @@ func TestBackupsUnderLoadAreTheStateAtTheirIndex(t *testing.T) {
 		len(backups), len(m.writes), len(m.writes)-m.after(backups[0].index), m.refused, len(m.doubts))
 	if m.after(backups[0].index) < 500 {
 		t.Error("there was little to get wrong")
+	}
+}
+
+// await waits for n more acknowledged writes, on any goroutine.
+func (m *backupModel) await(t *testing.T, n int) {
+	t.Helper()
+	count := func() int {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return len(m.writes)
+	}
+	before := count()
+	if err := testkit.Poll(testkit.Timeout, func() error {
+		if got := count() - before; got < n {
+			return fmt.Errorf("%d of %d writes are acknowledged", got, n)
+		}
+		return nil
+	}); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -282,8 +304,9 @@ func takeBackups(t *testing.T, c *harness.Cluster, m *backupModel) []*modelBacku
 	var nodes sync.WaitGroup
 	for i, n := range c.Nodes {
 		nodes.Go(func() {
-			for j := range pick(4, 10) {
-				harness.Hold(t.Context(), pick(150*time.Millisecond, 2*time.Second))
+			for j := range testkit.Size(4, 10) {
+				harness.Hold(t.Context(), testkit.Size(0, 2*time.Second))
+				m.await(t, 250)
 				b := &modelBackup{file: filepath.Join(dir, fmt.Sprintf("%d-%d.snap", i, j))}
 				m.mu.Lock()
 				b.newest = m.newest
@@ -374,7 +397,7 @@ func (m *backupModel) check(t *testing.T, other *harness.Cluster, b *modelBackup
 			t.Fatal(err)
 		}
 	}
-	a, err := n.Post(harness.Context(t, time.Minute), "/restore", map[string]any{"path": names})
+	a, err := n.Post(testkit.Context(t), "/restore", map[string]any{"path": names})
 	if err == nil {
 		err = a.Want(http.StatusOK)
 	}
@@ -382,7 +405,7 @@ func (m *backupModel) check(t *testing.T, other *harness.Cluster, b *modelBackup
 		t.Fatalf("restoring %v: %v", names, err)
 	}
 	for _, n := range other.Nodes {
-		list, err := n.List(soon(t), "model/", "")
+		list, err := n.List(testkit.Context(t), "model/", "")
 		if err != nil {
 			t.Fatal(err)
 		}

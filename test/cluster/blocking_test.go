@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -42,8 +43,8 @@ func (p *poller) run(ctx context.Context) {
 // awaitCurrent waits until the poller has what a linearizable read returns.
 func (p *poller) awaitCurrent(t *testing.T, after string) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s on %s after %s", p.target, p.nodes[0].Name, after), func() error {
-		a, err := p.nodes[0].Get(soon(t), p.target)
+	testkit.Eventually(t, fmt.Sprintf("%s on %s after %s", p.target, p.nodes[0].Name, after), func() error {
+		a, err := p.nodes[0].Get(testkit.Context(t), p.target)
 		if err == nil && p.body.Load() != string(a.Body) {
 			err = fmt.Errorf("the client has %q, the cluster %q", p.body.Load(), a.Body)
 		}
@@ -54,8 +55,8 @@ func (p *poller) awaitCurrent(t *testing.T, after string) {
 // eventuallyOK repeats a request until it succeeds.
 func eventuallyOK(t *testing.T, n *harness.Node, method, target, body string) (a *harness.Answer) {
 	t.Helper()
-	harness.Eventually(t, 60*time.Second, method+" "+target, func() (err error) {
-		if a, err = n.Do(harness.Context(t, time.Minute), method, target, []byte(body)); err != nil {
+	testkit.Eventually(t, method+" "+target, func() (err error) {
+		if a, err = n.Do(testkit.Context(t), method, target, []byte(body)); err != nil {
 			return err
 		}
 		return a.Want(http.StatusOK)
@@ -65,6 +66,7 @@ func eventuallyOK(t *testing.T, n *harness.Node, method, target, body string) (a
 
 // Clients that loop with the last index miss no change, also if their node is down at that time.
 func TestBlockingQueriesMissNothing(t *testing.T) {
+	harness.Parallel(t)
 	c := three(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -78,7 +80,7 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 			running.Go(func() { p.run(ctx) })
 		}
 	}
-	c.StartClients("other", 2, 60, 10*time.Millisecond)
+	c.StartClients("other", 2, 60, testkit.Size(50*time.Millisecond, 10*time.Millisecond))
 	version := 0
 	put := func(n *harness.Node) {
 		version++
@@ -97,7 +99,7 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 		apply func(*harness.Node)
 	}{{"a put", put}, {"a restore", restore}, {"a deletion", remove}, {"a put of a new key", put}}
 
-	rounds := pick(2, 9)
+	rounds := testkit.Size(2, 9)
 	for round := range rounds {
 		for _, change := range changes {
 			leader := c.Leader()
@@ -108,7 +110,7 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 			change.apply(c.Other(cmp.Or(down, leader)))
 			if down != nil {
 				down.Start()
-				down.WaitReady(60 * time.Second)
+				down.WaitReady(testkit.Timeout)
 			}
 			for _, p := range pollers {
 				p.awaitCurrent(t, fmt.Sprintf("%s in round %d", change.name, round))
@@ -124,6 +126,7 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 
 // 5,000 blocking queries for keys and services take little memory and CPU time while nothing changes.
 func TestIdleBlockingQueriesCostLittle(t *testing.T) {
+	testkit.PerfOnly(t)
 	const queries, period = 5000, 5 * time.Second
 	c := harness.Start(t, harness.Options{})
 	n := c.Nodes[0]
@@ -141,7 +144,7 @@ func TestIdleBlockingQueriesCostLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	harness.Eventually(t, 30*time.Second, "all queries to wait", func() error {
+	testkit.Eventually(t, "all queries to wait", func() error {
 		if waiting := n.MustMetric("konsul_http_waiting"); waiting != queries {
 			return fmt.Errorf("%v wait", waiting)
 		}
@@ -153,7 +156,7 @@ func TestIdleBlockingQueriesCostLittle(t *testing.T) {
 	percent, grown := 100*(n.CPU()-used).Seconds()/period.Seconds(), n.Memory()-before
 	t.Logf("%d idle queries: %.1f %% of a core, %d MB", queries, percent, grown/1e6)
 	// The timing of garbage collections changes the result by some MB, more so on a busy machine.
-	if limit := pick[int64](130e6, 100e6); percent >= 5 || grown >= limit {
+	if limit := testkit.Size[int64](130e6, 100e6); percent >= 5 || grown >= limit {
 		t.Errorf("want less than 5 %% and %d MB", limit/1e6)
 	}
 }

@@ -12,13 +12,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // While 64 clients work, a node has thousands of other connections, half of them slow or silent. The 99th
 // percentile of the clients at most doubles, and the node's memory is bounded.
 func TestManyConnections(t *testing.T) {
-	connections, period := pick(1000, 10_000), pick(3*time.Second, 10*time.Second)
+	testkit.PerfOnly(t)
+	connections, period := testkit.Size(1000, 10_000), testkit.Size(3*time.Second, 10*time.Second)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	mustPut(t, n, "large", strings.Repeat("v", 400<<10))
@@ -44,7 +46,7 @@ func TestManyConnections(t *testing.T) {
 	// Below 10 ms the scheduler of a busy machine decides. With a single processor, which the node shares with
 	// this test, the ratio is only reported: the garbage collector's work for the connections delays requests.
 	// The short form runs beside other work, so it only finds connections that block the clients.
-	if quiet := max(alone.At, after.At, pick(250*time.Millisecond, 10*time.Millisecond)); among.At > 2*quiet {
+	if quiet := max(alone.At, after.At, testkit.Size(250*time.Millisecond, 10*time.Millisecond)); among.At > 2*quiet {
 		report := t.Errorf
 		if runtime.NumCPU() < 2 {
 			report = t.Logf

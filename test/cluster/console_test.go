@@ -11,8 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -83,7 +83,7 @@ func runAsPrinted(t *testing.T, page, bin string, all []command) {
 	dir := t.TempDir()
 	for _, c := range all {
 		t.Logf("%s:%d: $ %s", page, c.line, c.text)
-		cmd := exec.Command("timeout", "-k", "1", "20", "bash", "-c", c.text)
+		cmd := exec.Command("timeout", "-k", "1", fmt.Sprint(testkit.Timeout.Seconds()), "bash", "-c", c.text)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
 		var out bytes.Buffer
@@ -101,7 +101,7 @@ func startDocumentedNodes(t *testing.T, all []command) {
 	single := harness.New(t, harness.Options{Nodes: 1})
 	bare(single.Nodes[0], "8500", "7000")
 	single.Nodes[0].Start()
-	single.WaitReady(30 * time.Second)
+	single.WaitReady(testkit.Timeout)
 	for _, c := range all {
 		if !c.clustered {
 			continue
@@ -112,7 +112,7 @@ func startDocumentedNodes(t *testing.T, all []command) {
 			n.SetEnv("KONSUL_JOIN", "127.0.0.1:8501,127.0.0.1:8502,127.0.0.1:8503")
 			n.Start()
 		}
-		trio.WaitReady(60 * time.Second)
+		trio.WaitReady(testkit.Timeout)
 		return
 	}
 }

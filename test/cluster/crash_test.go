@@ -7,14 +7,15 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A node is killed at each point of taking a snapshot under load. It restarts and has all
 // acknowledged writes. This needs a binary with failpoints.
 func TestACrashAtAnyPointOfTakingASnapshot(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints,
 		Env: settings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "50", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
 	for _, point := range []string{"snapshot.before-persist", "snapshot.after-stream", "snapshot.after-durable", "snapshot.after-close", "durable.after-sync"} {
@@ -33,8 +34,9 @@ func TestACrashAtAnyPointOfTakingASnapshot(t *testing.T) {
 // A node that was down needs entries that the log no longer has, so it installs a snapshot. It
 // is killed at each point of the installation, each time from the same old state.
 func TestACrashAtAnyPointOfInstallingASnapshot(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints,
-		Env: settings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "500ms")})
+		Env: stableSettings("KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "500ms")})
 	victim := c.Other(c.Leader())
 	mustPut(t, victim, "before", "here")
 	victim.Kill9()
@@ -42,9 +44,9 @@ func TestACrashAtAnyPointOfInstallingASnapshot(t *testing.T) {
 	if err := os.CopyFS(old, os.DirFS(victim.DataDir)); err != nil {
 		t.Fatal(err)
 	}
-	putMany(t, c, victim, pick(6_000, 13_000)) // 36 or 78 MB: see value
+	putMany(t, c, victim, testkit.Size(6_000, 13_000)) // 36 or 78 MB: see value
 	snapshotNow(t, c.Other(victim))
-	for _, point := range pick(
+	for _, point := range testkit.Size(
 		[]string{"replace.after-fill", "replace.before-switch", "replace.after-switch"},
 		[]string{"replace.after-mkdir", "replace.after-fill", "replace.after-sync", "replace.before-switch", "replace.after-switch", "replace.after-swap"}) {
 		t.Run(point, func(t *testing.T) {
@@ -70,25 +72,21 @@ func crashAt(t *testing.T, victim *harness.Node, point string) {
 	t.Helper()
 	victim.SetEnv("KONSUL_FAILPOINTS", point+"=kill")
 	victim.Start()
-	harness.Eventually(t, 40*time.Second, "the crash at "+point, func() error {
-		if victim.Running() {
-			return errors.New("it still runs")
-		}
-		return nil
-	})
+	victim.WaitExit(t)
 	victim.SetEnv("KONSUL_FAILPOINTS", "")
 	victim.Start()
-	victim.WaitReady(60 * time.Second)
+	victim.WaitReady(testkit.Timeout)
 }
 
 // A stop does not wait for a snapshot that is being written, because that can take longer than
 // service managers wait.
 func TestAStopEndsTheSnapshotBeingWritten(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1, Variant: harness.Failpoints,
-		Env: settings("KONSUL_FAILPOINTS", "snapshot.before-persist=sleep(2s)", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
+		Env: settings("KONSUL_FAILPOINTS", "snapshot.before-persist=sleep(5s)", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")})
 	n := c.Nodes[0]
 	mustPut(t, n, "k", "v")
-	harness.Eventually(t, 10*time.Second, "a snapshot begins", func() error {
+	testkit.Eventually(t, "a snapshot begins", func() error {
 		begun, err := filepath.Glob(filepath.Join(n.DataDir, "snapshots", "*.tmp"))
 		if err == nil && len(begun) == 0 {
 			err = errors.New("not yet")
@@ -102,7 +100,7 @@ func TestAStopEndsTheSnapshotBeingWritten(t *testing.T) {
 	}
 	n.SetEnv("KONSUL_FAILPOINTS", "")
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	if err := wantValue(n, "k", "v", 0); err != nil {
 		t.Error(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -31,7 +32,7 @@ type crash struct {
 func asked(target string) func(*testing.T, *harness.Node) {
 	return func(t *testing.T, n *harness.Node) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 		t.Cleanup(cancel)
 		go func() { _, _ = n.Post(ctx, target, struct{}{}) }()
 	}
@@ -40,6 +41,7 @@ func asked(target string) func(*testing.T, *harness.Node) {
 // A node is killed between every two steps of operations that change its files. Afterwards it
 // has all acknowledged writes and no leftover files.
 func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
+	harness.Parallel(t)
 	snapshot, compact := asked("/cluster/snapshot"), asked("/admin/compact")
 	r := newCrashRig(t)
 	for _, c := range []crash{
@@ -62,7 +64,7 @@ func TestACrashAtAnyPointOfUpkeep(t *testing.T) {
 			}
 		}},
 	} {
-		for _, point := range c.points[:pick(c.short, len(c.points))] {
+		for _, point := range c.points[:testkit.Size(c.short, len(c.points))] {
 			t.Run(c.name+"/"+strings.ReplaceAll(point, "/", "_"), func(t *testing.T) { r.crash(t, point, c.do) })
 			if t.Failed() {
 				return
@@ -105,6 +107,7 @@ func (r *crashRig) crash(t *testing.T, point string, do func(*testing.T, *harnes
 	load := r.c.StartWriters(fmt.Sprintf("crash%d", len(r.ledgers)), 2, 2000)
 	defer load.Stop()
 	harness.Hold(t.Context(), 200*time.Millisecond)
+	testkit.Until(t, "some writes", func() bool { return load.Acked() >= 30 || !r.n.Running() })
 	do(t, r.n)
 	r.dies(t, point)
 	load.Stop()
@@ -117,7 +120,7 @@ func (r *crashRig) launch(t *testing.T, failpoints string) bool {
 	r.stop(t)
 	r.n.SetEnv("KONSUL_FAILPOINTS", failpoints)
 	r.n.Start()
-	if err := r.n.TryReady(40 * time.Second); err != nil {
+	if err := r.n.TryReady(testkit.Timeout); err != nil {
 		if r.n.Running() || failpoints == "" {
 			t.Fatal(err)
 		}
@@ -150,12 +153,7 @@ func (r *crashRig) stop(t *testing.T) {
 
 func (r *crashRig) dies(t *testing.T, point string) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, "the crash at "+point, func() error {
-		if r.n.Running() {
-			return errors.New("it still runs")
-		}
-		return nil
-	})
+	r.n.WaitExit(t)
 	if log := r.n.Log(4000); strings.Contains(log, "panic:") {
 		t.Fatalf("%s: it was not killed:\n%s", point, log)
 	}
@@ -164,7 +162,7 @@ func (r *crashRig) dies(t *testing.T, point string) {
 // nothingLeft waits until a node's data directory has no temporary files and only one engine.
 func nothingLeft(t *testing.T, n *harness.Node) {
 	t.Helper()
-	harness.Eventually(t, 10*time.Second, "no leftovers", func() error {
+	testkit.Eventually(t, "no leftovers", func() error {
 		var left []string
 		err := filepath.WalkDir(n.DataDir, func(path string, d fs.DirEntry, err error) error {
 			if errors.Is(err, fs.ErrNotExist) {
@@ -193,22 +191,23 @@ func nothingLeft(t *testing.T, n *harness.Node) {
 // After damage the engine is rebuilt, from the log and then from a snapshot. The node is killed
 // between every two steps.
 func TestACrashAtAnyPointOfMakingTheEngineAnew(t *testing.T) {
+	harness.Parallel(t)
 	r := newCrashRig(t)
 	load := r.c.StartWriters("before", 4, 2000)
-	harness.Hold(t.Context(), 300*time.Millisecond)
+	load.Run(t, 300*time.Millisecond)
 	load.Stop()
 	r.ledgers = append(r.ledgers, load.Ledger)
 	points := []string{
 		"wrote.engine/CURRENT", "engine.after-open", "engine.before-reset", "engine.after-mkdir", "write.engine/CURRENT", "engine.after-reset",
 	}
 	restored := []string{"replace.after-switch", "replace.after-fill"}
-	for i, point := range append(points[:pick(1, len(points))], restored[:pick(1, len(restored))]...) {
+	for i, point := range append(points[:testkit.Size(1, len(points))], restored[:testkit.Size(1, len(restored))]...) {
 		t.Run(strings.ReplaceAll(point, "/", "_"), func(t *testing.T) {
 			if strings.HasPrefix(point, "replace.") {
 				snapshotNow(t, r.n)
 			}
 			r.n.Kill9()
-			for _, path := range globbed(t, r.n, pick("engine/*/MANIFEST", []string{"engine/*/MANIFEST", "engine/*/*.mem"}[i%2])) {
+			for _, path := range globbed(t, r.n, testkit.Size("engine/*/MANIFEST", []string{"engine/*/MANIFEST", "engine/*/*.mem"}[i%2])) {
 				if err := os.Remove(path); err != nil {
 					t.Fatal(err)
 				}
@@ -237,12 +236,13 @@ func globbed(t *testing.T, n *harness.Node, pattern string) []string {
 // The master key is replaced. A node that is killed during that starts with both keys, and then
 // with the new one alone.
 func TestACrashAtAnyPointOfReplacingTheKey(t *testing.T) {
+	harness.Parallel(t)
 	dir := t.TempDir()
 	keyFile := filepath.Join(dir, "0.key")
 	r := newCrashRig(t, "KONSUL_ENCRYPTION_KEY_FILE", writeKey(t, keyFile))
 	mustPut(t, r.n, "secret", "kept")
 	points := []string{"write.data/encryption.json", "wrote.data/encryption.json", "keys.after-replace"}
-	for i, point := range points[:pick(1, len(points))] {
+	for i, point := range points[:testkit.Size(1, len(points))] {
 		t.Run(strings.ReplaceAll(point, "/", "_"), func(t *testing.T) {
 			next, both := filepath.Join(dir, fmt.Sprint(i+1, ".key")), filepath.Join(dir, fmt.Sprint(i+1, "both.key"))
 			writeKey(t, next)
@@ -291,16 +291,17 @@ func killedAt(t *testing.T, n *harness.Node, point string, args ...string) {
 // command completes it. A node started before that has the old state or the new one, or refuses
 // to start.
 func TestACrashAtAnyPointOfResetAndRecover(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.New(t, harness.Options{Nodes: 3, Variant: harness.Failpoints})
 	for i, n := range c.Nodes {
 		n.SetEnv("KONSUL_RAFT_NODE_ID", fmt.Sprint("n", i+1))
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	load := c.StartWriters("before", 4, 2000)
-	harness.Hold(t.Context(), 300*time.Millisecond)
+	load.Run(t, 300*time.Millisecond)
 	load.Stop()
-	for _, point := range pick(
+	for _, point := range testkit.Size(
 		[]string{"reset.moved.node-id"},
 		[]string{"reset.moved.node-id", "reset.after-leave", "reset.after-mkdir", "reset.moved.cluster.json", "reset.moved.engine", "reset.before-rename", "reset.after-rename"}) {
 		t.Run(point, func(t *testing.T) { crashReset(t, c, point, load.Ledger) })
@@ -315,7 +316,7 @@ func TestACrashAtAnyPointOfResetAndRecover(t *testing.T) {
 	if err := os.CopyFS(old, os.DirFS(c.Nodes[0].DataDir)); err != nil {
 		t.Fatal(err)
 	}
-	for _, point := range pick(
+	for _, point := range testkit.Size(
 		[]string{"recover.kept.snapshots", "recover.after-snapshot"},
 		[]string{
 			"recover.kept.raft", "recover.kept.snapshots", "recover.before-rename", "recover.after-backup", "recover.after-begin", "recover.after-apply",
@@ -354,7 +355,7 @@ func crashReset(t *testing.T, c *harness.Cluster, point string, l *harness.Ledge
 		t.Fatal(err)
 	}
 	victim.Start()
-	victim.WaitReady(60 * time.Second)
+	victim.WaitReady(testkit.Timeout)
 	nothingLeft(t, victim)
 	wantPeers(t, c.Nodes[0], 3)
 	c.Verify(t, l)
@@ -398,7 +399,7 @@ func crashRecover(t *testing.T, c *harness.Cluster, old, point string, l *harnes
 		}
 	}
 	n.Start()
-	n.WaitReady(60 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	wantPeers(t, n, 1)
 	nothingLeft(t, n)
 	c.Verify(t, l)

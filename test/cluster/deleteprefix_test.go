@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -21,8 +22,10 @@ const othersWait = 2 * time.Second
 // One request deletes any number of keys at once without blocking other clients. Watchers get
 // an event for every key, and the nodes, increments and restores agree.
 func TestDeletingAPrefixWithManyKeys(t *testing.T) {
-	keys := pick(100_000, 1_000_000)
-	c := three(t)
+	testkit.Perf(t)
+	harness.Parallel(t)
+	keys := harness.Size(20_000, 100_000, 1_000_000)
+	c := stable(t)
 	n := c.Other(c.Leader())
 	fillPrefix(t, n, "mass/", keys)
 	start := mustPut(t, n, "mass", "not below the prefix")
@@ -35,7 +38,7 @@ func TestDeletingAPrefixWithManyKeys(t *testing.T) {
 		}
 		end := mustPut(t, n, "mass/again", "after it")
 		for _, n := range c.Nodes {
-			if list, err := n.List(soon(t), "mass/", ""); err != nil || len(list) != 1 {
+			if list, err := n.List(testkit.Context(t), "mass/", ""); err != nil || len(list) != 1 {
 				t.Errorf("%s lists %d keys after the deletion: %v", n.Name, len(list), err)
 			}
 		}
@@ -44,21 +47,19 @@ func TestDeletingAPrefixWithManyKeys(t *testing.T) {
 			t.Errorf("the watcher has %d events, want %d: %v", len(seen), keys+1, err)
 		}
 	})
-	if slowest > othersWait {
-		t.Errorf("another client waited %v", slowest)
-	}
+	testkit.AtMost(t, "slowest request of another client", slowest, othersWait)
 	t.Logf("another client waited %v at most", slowest)
 	before := c.SameDigest()
 
 	mustBackup(t, n, "inc.snap", full)
-	a, err := n.Post(harness.Context(t, time.Minute), "/restore", map[string]any{"path": []string{"full.snap", "inc.snap"}})
+	a, err := n.Post(testkit.Context(t), "/restore", map[string]any{"path": []string{"full.snap", "inc.snap"}})
 	if err == nil {
 		err = a.Want(http.StatusOK)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if list, err := n.List(soon(t), "mass", ""); err != nil || len(list) != 2 {
+	if list, err := n.List(testkit.Context(t), "mass", ""); err != nil || len(list) != 2 {
 		t.Errorf("%d keys after the restore, want 2: %v", len(list), err)
 	}
 	t.Logf("%d records before, %d after the restore", before.Records, c.SameDigest().Records)
@@ -90,7 +91,7 @@ func fillPrefix(t *testing.T, n *harness.Node, prefix string, keys int) {
 func mustBackup(t *testing.T, n *harness.Node, path string, since uint64) uint64 {
 	t.Helper()
 	var made struct{ Index uint64 }
-	a, err := n.Post(harness.Context(t, time.Minute), "/backup", map[string]any{"path": path, "since": since})
+	a, err := n.Post(testkit.Context(t), "/backup", map[string]any{"path": path, "since": since})
 	if err == nil {
 		err = a.Want(http.StatusOK)
 	}
@@ -106,7 +107,7 @@ func mustBackup(t *testing.T, n *harness.Node, path string, since uint64) uint64
 func deletePrefix(t *testing.T, n *harness.Node, prefix string) int {
 	t.Helper()
 	var out struct{ Deleted int }
-	a, err := n.Do(harness.Context(t, time.Minute), http.MethodDelete, "/kv?prefix="+prefix, nil)
+	a, err := n.Do(testkit.Context(t), http.MethodDelete, "/kv?prefix="+prefix, nil)
 	if err == nil {
 		err = a.Want(http.StatusOK)
 	}
@@ -131,8 +132,8 @@ func othersWhile(t *testing.T, c *harness.Cluster, fn func()) (slowest time.Dura
 			key := fmt.Sprint("other/", i)
 			for ctx.Err() == nil {
 				for _, request := range []func() error{
-					func() error { _, err := n.Put(soon(t), key, []byte("x"), ""); return err },
-					func() error { _, err := n.Read(soon(t), key, ""); return err },
+					func() error { _, err := n.Put(testkit.Context(t), key, []byte("x"), ""); return err },
+					func() error { _, err := n.Read(testkit.Context(t), key, ""); return err },
 				} {
 					begin := time.Now()
 					err := request()

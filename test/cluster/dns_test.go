@@ -15,11 +15,14 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 func TestDNS(t *testing.T) {
-	c := harness.Start(t, harness.Options{Nodes: 3, DNS: true})
+	testkit.Perf(t)
+	harness.Parallel(t)
+	c := harness.Start(t, harness.Options{Nodes: 3, DNS: true, Env: stableSettings()})
 	n := c.Nodes[0]
 	addresses := []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}
 	for i, address := range addresses {
@@ -52,13 +55,13 @@ func TestDNS(t *testing.T) {
 		r := &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, n.DNS)
 		}}
-		_, records, err := r.LookupSRV(soon(t), "web", "tcp", "service.consul.")
+		_, records, err := r.LookupSRV(testkit.Context(t), "web", "tcp", "service.consul.")
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got []string
 		for _, srv := range records {
-			hosts, err := r.LookupHost(soon(t), srv.Target)
+			hosts, err := r.LookupHost(testkit.Context(t), srv.Target)
 			if err != nil || srv.Port != 80 {
 				t.Fatalf("%+v: %v", srv, err)
 			}
@@ -70,7 +73,7 @@ func TestDNS(t *testing.T) {
 	})
 
 	t.Run("10,000 queries a second beside other clients", func(t *testing.T) {
-		period := pick(2*time.Second, 10*time.Second)
+		period := harness.Size(300*time.Millisecond, 2*time.Second, 10*time.Second)
 		clients := c.StartClients("ordinary", 8, 128, 10*time.Millisecond)
 		var answers atomic.Int64
 		var askers sync.WaitGroup
@@ -83,9 +86,7 @@ func TestDNS(t *testing.T) {
 		c.Verify(t, clients.Ledger)
 		rate := float64(answers.Load()) / period.Seconds()
 		t.Logf("%.0f queries a second beside %.0f puts and as many gets", rate, float64(clients.Acked())/period.Seconds())
-		if least := pick(1000.0, 10_000); rate < least { // the short form also runs on busy machines
-			t.Errorf("want %.0f queries a second", least)
-		}
+		testkit.AtLeast(t, "queries a second", rate, testkit.Size(1000.0, 10_000))
 	})
 }
 
@@ -103,8 +104,8 @@ func dialDNS(t *testing.T, n *harness.Node) net.Conn {
 func askDNS(t *testing.T, conn net.Conn, query []byte, records int, period time.Duration) (answers int64) {
 	t.Helper()
 	end := time.Now().Add(period)
-	_ = conn.SetDeadline(end.Add(10 * time.Second))
-	for buf := make([]byte, dns.MinMsgSize); time.Now().Before(end); answers++ {
+	_ = conn.SetDeadline(end.Add(testkit.Timeout))
+	for buf := make([]byte, dns.MinMsgSize); answers == 0 || time.Now().Before(end); answers++ {
 		var answer dns.Msg
 		size, err := conn.Write(query)
 		if err == nil {

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -19,6 +19,7 @@ import (
 // be restored only with the key, into a data directory that is also encrypted. The key can be
 // replaced.
 func TestEncryptedAtRest(t *testing.T) {
+	harness.Parallel(t)
 	const secret = "the-secret-is-out"
 	c := harness.New(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
@@ -42,9 +43,9 @@ func TestEncryptedAtRest(t *testing.T) {
 	n.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", key)
 	n.SetEnv("KONSUL_BACKUP_DIR", backups)
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	for _, k := range []string{"a", "b", secret} {
-		if _, err := n.Put(soon(t), k, []byte(secret+" "+k), ""); err != nil {
+		if _, err := n.Put(testkit.Context(t), k, []byte(secret+" "+k), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,12 +72,12 @@ func TestEncryptedAtRest(t *testing.T) {
 	}
 	n.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", filepath.Join(n.Dir, "both.key"))
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	n.Stop()
 	n.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", next)
 	n.Start()
-	n.WaitReady(30 * time.Second)
-	if e, err := n.Read(soon(t), "a", ""); err != nil || string(e.Bytes()) != secret+" a" {
+	n.WaitReady(testkit.Timeout)
+	if e, err := n.Read(testkit.Context(t), "a", ""); err != nil || string(e.Bytes()) != secret+" a" {
 		t.Fatalf("%q, %v", e.Bytes(), err)
 	}
 	n.Stop()
@@ -94,8 +95,8 @@ func TestEncryptedAtRest(t *testing.T) {
 	nothingOf(t, other.DataDir, secret)
 	other.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", key)
 	other.Start()
-	other.WaitReady(30 * time.Second)
-	if e, err := other.Read(soon(t), secret, ""); err != nil || string(e.Bytes()) != secret+" "+secret {
+	other.WaitReady(testkit.Timeout)
+	if e, err := other.Read(testkit.Context(t), secret, ""); err != nil || string(e.Bytes()) != secret+" "+secret {
 		t.Fatalf("%q, %v", e.Bytes(), err)
 	}
 }
@@ -103,12 +104,7 @@ func TestEncryptedAtRest(t *testing.T) {
 // stopsWith waits for a node to end with this reason.
 func stopsWith(t *testing.T, n *harness.Node, why string) {
 	t.Helper()
-	harness.Eventually(t, 20*time.Second, n.Name+" to give up", func() error {
-		if n.Running() {
-			return os.ErrProcessDone
-		}
-		return nil
-	})
+	n.WaitExit(t)
 	if !bytes.Contains(read(t, n.LogFile), []byte(why)) {
 		t.Errorf("its log does not say %q", why)
 	}

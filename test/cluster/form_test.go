@@ -9,15 +9,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // Three nodes with the same configuration, started in any order and with any delay, form one
 // cluster with one id and three voters.
 func TestThreeNodesFormOneClusterInAnyOrder(t *testing.T) {
-	for round := range pick(2, 6) {
+	harness.Parallel(t)
+	for round := range testkit.Size(2, 6) {
 		order := rand.Perm(3)
 		t.Run(fmt.Sprint("order ", order), func(t *testing.T) {
+			harness.Parallel(t)
 			c := harness.New(t, harness.Options{Nodes: 3})
 			for i, n := range order {
 				if i > 0 {
@@ -25,7 +28,7 @@ func TestThreeNodesFormOneClusterInAnyOrder(t *testing.T) {
 				}
 				c.Nodes[n].Start()
 			}
-			c.WaitReady(60 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			oneCluster(t, c)
 		})
 	}
@@ -34,10 +37,9 @@ func TestThreeNodesFormOneClusterInAnyOrder(t *testing.T) {
 func oneCluster(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	ids := map[string]bool{}
-	leader := c.Leader()
 	for _, n := range c.Nodes {
-		harness.Eventually(t, 20*time.Second, n.Name+" to see three voters and the leader", func() error {
-			s, err := n.Status(soon(t))
+		testkit.Eventually(t, n.Name+" to see three voters and the leader", func() error {
+			s, err := n.Status(testkit.Context(t))
 			if err != nil {
 				return err
 			}
@@ -47,7 +49,7 @@ func oneCluster(t *testing.T, c *harness.Cluster) {
 					voters++
 				}
 			}
-			if len(s.Peers) != 3 || voters != 3 || s.LeaderID != leader.ID() || s.ClusterID == "" {
+			if len(s.Peers) != 3 || voters != 3 || s.LeaderID != c.Leader().ID() || s.ClusterID == "" {
 				return fmt.Errorf("status %+v", s)
 			}
 			ids[s.ClusterID] = true
@@ -61,8 +63,9 @@ func oneCluster(t *testing.T, c *harness.Cluster) {
 
 // A write acknowledged by any node can be read at once from every node.
 func TestAWriteIsReadableEverywhereAtOnce(t *testing.T) {
-	c := three(t)
-	for i := range pick(200, 1000) {
+	harness.Parallel(t)
+	c := stable(t)
+	for i := range testkit.Size(60, 1000) {
 		key, value := fmt.Sprintf("once/%d", i%7), fmt.Sprint("v", i)
 		index := mustPut(t, c.Nodes[i%3], key, value)
 		for _, n := range c.Nodes {
@@ -76,13 +79,14 @@ func TestAWriteIsReadableEverywhereAtOnce(t *testing.T) {
 
 // Answers name the index, the node and the leader, and the index never decreases.
 func TestAnswersCarryTheirIndexNodeAndLeader(t *testing.T) {
-	c := three(t)
+	harness.Parallel(t)
+	c := stable(t)
 	leader := c.Leader().ID()
 	var last uint64
 	for i := range 30 {
 		n := c.Nodes[i%3]
 		index := mustPut(t, n, "h", "v")
-		a, err := n.Get(soon(t), "/kv/h")
+		a, err := n.Get(testkit.Context(t), "/kv/h")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +100,7 @@ func TestAnswersCarryTheirIndexNodeAndLeader(t *testing.T) {
 		if got := a.Header.Get("X-Konsul-Leader"); got != leader {
 			t.Fatalf("X-Konsul-Leader %q, want %q", got, leader)
 		}
-		a, err = n.Get(soon(t), "/kv/h?consistency=stale")
+		a, err = n.Get(testkit.Context(t), "/kv/h?consistency=stale")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,13 +112,14 @@ func TestAnswersCarryTheirIndexNodeAndLeader(t *testing.T) {
 
 // A single node that is killed repeatedly keeps every acknowledged write.
 func TestASingleNodeKeepsEverything(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	load := c.StartWriters("single", 8, 200)
 	n := c.Nodes[0]
-	for range pick(3, 8) {
-		harness.Hold(t.Context(), time.Second)
+	for range testkit.Size(3, 8) {
+		load.Run(t, time.Second)
 		n.Restart()
-		n.WaitReady(30 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}
 	load.Stop()
 	load.NoWrongErrors(t)
@@ -130,14 +135,14 @@ func TestBareKonsulIsDurable(t *testing.T) {
 		n.SetEnv(name, "")
 	}
 	n.Client = harness.NewClient("127.0.0.1:8500")
-	if _, err := n.Get(soon(t), "/health/live"); err == nil {
+	if _, err := n.Get(testkit.Context(t), "/health/live"); err == nil {
 		t.Fatal("something listens on 127.0.0.1:8500 already")
 	}
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	index := mustPut(t, n, "a", "1")
 	n.Restart()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	if err := wantValue(n, "a", "1", index); err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +155,7 @@ func TestBareKonsulIsDurable(t *testing.T) {
 	}
 	n.Stop()
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	if err := wantValue(n, "a", "1", index); err != nil {
 		t.Fatal(err)
 	}

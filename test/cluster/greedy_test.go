@@ -10,12 +10,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // Unfinished bodies of 8 MiB use a limited part of a node's memory, and other requests are
 // served.
 func TestUnfinishedBodiesDoNotFillTheMemory(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	const clients, size = 40, 8 << 20
 	n := harness.Start(t, harness.Options{Nodes: 1}).Nodes[0]
 	mustPut(t, n, "a", "before")
@@ -34,9 +37,7 @@ func TestUnfinishedBodiesDoNotFillTheMemory(t *testing.T) {
 		})
 	}
 	sent.Wait()
-	if grown := n.Memory() - before; grown > clients*size*3/4 {
-		t.Errorf("%d unfinished bodies of %d MiB take %d MiB", clients, size>>20, grown>>20)
-	}
+	testkit.AtMost(t, "bytes of memory for unfinished bodies", n.Memory()-before, clients*size*3/4)
 	mustPut(t, n, "a", "after")
 	if err := wantValue(n, "a", "after", 0); err != nil {
 		t.Error(err)
@@ -46,6 +47,7 @@ func TestUnfinishedBodiesDoNotFillTheMemory(t *testing.T) {
 // Watchers that lag behind the recent changes in memory each read their own copy from the history. While
 // their clients do not read, these copies use a limited part of a node's memory, which is free again afterwards.
 func TestLaggingWatchersDoNotFillTheMemory(t *testing.T) {
+	testkit.PerfOnly(t)
 	const watchers, values = 600, 200 // 40 MB: more than the recent changes hold
 	n := harness.Start(t, harness.Options{Nodes: 1}).Nodes[0]
 	from := mustPut(t, n, "first", "")

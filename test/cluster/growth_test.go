@@ -6,8 +6,8 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -29,7 +29,8 @@ func measure(t *testing.T, c *harness.Cluster) []use {
 // 1,000 watches, 50 leadership transfers and 20 snapshots leave no goroutines, file descriptors
 // or files behind.
 func TestNothingGrows(t *testing.T) {
-	c := three(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1000000", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "1h")
+	harness.Parallel(t)
+	c := stable(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1000000", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "1h")
 	warmUp := func() {
 		watches(t, c, 30)
 		transfers(t, c, 4)
@@ -38,13 +39,13 @@ func TestNothingGrows(t *testing.T) {
 	warmUp()
 	leader := c.Leader()
 	before := measure(t, c)
-	watches(t, c, pick(300, 1000))
-	transfers(t, c, pick(10, 50))
-	snapshotsWithWrites(t, c, pick(6, 20))
+	watches(t, c, testkit.Size(300, 1000))
+	transfers(t, c, testkit.Size(10, 50))
+	snapshotsWithWrites(t, c, testkit.Size(6, 20))
 	if c.Leader() != leader { // the leader has connections and goroutines for the others
-		transferTo(t, leader, c, nil)
+		transferTo(t, leader, c, leader)
 	}
-	harness.Eventually(t, 60*time.Second, "goroutines and descriptors to go back to where they were", func() error {
+	testkit.Eventually(t, "goroutines and descriptors to go back to where they were", func() error {
 		for i, now := range measure(t, c) {
 			was := before[i]
 			if now.goroutines > was.goroutines+10 || now.fds > was.fds+10 || now.disk > was.disk+64<<20 {

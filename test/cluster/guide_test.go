@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -227,13 +228,14 @@ curl http://localhost:8500/kv/test`, "700\n700\n600\n" + `{"message":"Restore co
 
 // guideShell is the beginning of the shell script. CURL_HOME/.curlrc redirects the guide's
 // addresses to the node; pgrep finds only processes of this shell. When the test ends, it
-// closes the pipe on descriptor 3, which ends all of them.
+// closes the pipe on descriptor 3, which ends all of them. start waits for the end of the previous
+// process, which may still report that it is ready.
 const guideShell = `
 (read -r -u 3; kill -KILL 0) &
 pgrep() { command pgrep -g 0 -x "$@"; }
 start() {
   ./konsul "$@" >> log 2>&1 &
-  until curl http://localhost:8500/health/ready > /dev/null 2>&1; do
+  until [ "$(pgrep konsul)" = $! ] && curl http://localhost:8500/health/ready > /dev/null 2>&1; do
     kill -0 $! || { tail -5 log; return 1; }
     sleep 0.05
   done
@@ -243,6 +245,7 @@ gone() { while pgrep konsul > /dev/null; do sleep 0.05; done; }
 
 // The complete users' guide, in one session of one shell.
 func TestTheUsersGuide(t *testing.T) {
+	harness.Parallel(t)
 	n := harness.New(t, harness.Options{Nodes: 1}).Nodes[0]
 	outputs, err := runGuide(t, n)
 	for i, s := range guide {
@@ -273,7 +276,7 @@ func runGuide(t *testing.T, n *harness.Node) (map[int]string, error) {
 		t.Fatal(err)
 	}
 	host, port, _ := strings.Cut(n.HTTP, ":")
-	rc := fmt.Sprintf("silent\nshow-error\nfail-with-body\nmax-time = 20\nconnect-to = \"localhost:8500:%s\"\n", n.HTTP)
+	rc := fmt.Sprintf("silent\nshow-error\nfail-with-body\nmax-time = 60\nconnect-to = \"localhost:8500:%s\"\n", n.HTTP)
 	if err := os.WriteFile(filepath.Join(n.Dir, ".curlrc"), []byte(rc), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -312,7 +315,7 @@ func runGuide(t *testing.T, n *harness.Node) (map[int]string, error) {
 	// End the shell and all processes that it has started.
 	end := func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	defer end()
-	defer time.AfterFunc(2*time.Minute, end).Stop()
+	defer time.AfterFunc(5*testkit.Timeout, end).Stop()
 	runErr := cmd.Wait()
 	all, err := os.ReadFile(out.Name())
 	if err != nil {

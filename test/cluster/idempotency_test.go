@@ -8,22 +8,24 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A request repeated with the same Idempotency-Key through another node gets the first answer
 // and changes nothing: a successful compare-and-set does not fail the second time.
 func TestTheSameIdempotencyKeyAppliesOnce(t *testing.T) {
-	c := three(t)
-	for i := range pick(10, 50) {
+	harness.Parallel(t)
+	c := stable(t)
+	for i := range testkit.Size(10, 50) {
 		key, id := fmt.Sprint("idem/", i), fmt.Sprintf("order-%d", i)
-		first, err := c.Nodes[i%3].Put(soon(t), key, []byte("first"), "cas=0", "Idempotency-Key", id)
+		first, err := c.Nodes[i%3].Put(testkit.Context(t), key, []byte("first"), "cas=0", "Idempotency-Key", id)
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustPut(t, c.Nodes[(i+1)%3], key, "in between")
 		for _, n := range c.Nodes {
-			again, err := n.Put(soon(t), key, []byte("first"), "cas=0", "Idempotency-Key", id)
+			again, err := n.Put(testkit.Context(t), key, []byte("first"), "cas=0", "Idempotency-Key", id)
 			if err != nil || again != first {
 				t.Fatalf("%s: the first answer was %+v, again %+v (%v)", n.Name, first, again, err)
 			}
@@ -39,20 +41,24 @@ func TestTheSameIdempotencyKeyAppliesOnce(t *testing.T) {
 // while leaders are killed. A counter incremented by compare-and-set in a transaction then
 // counts each step once.
 func TestRetriesWithAKeyCountOnceAcrossKills(t *testing.T) {
+	harness.Parallel(t)
 	c := three(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	steps := make(chan int, 1)
 	go func() { steps <- count(ctx, c) }()
-	for range pick(3, 10) {
-		harness.Hold(ctx, 1500*time.Millisecond)
+	for round := range testkit.Size(3, 10) {
+		harness.Hold(ctx, testkit.Size(0, 1500*time.Millisecond))
+		testkit.Eventually(t, "more steps", func() error {
+			return wantValue(c.Nodes[0], fmt.Sprintf("count/%06d", 200*(round+1)), "x", 0)
+		})
 		leader := c.Leader()
 		leader.Restart()
-		leader.WaitReady(30 * time.Second)
+		leader.WaitReady(testkit.Timeout)
 	}
 	cancel()
 	done := <-steps
-	list, err := c.Nodes[0].List(soon(t), "count/", "")
+	list, err := c.Nodes[0].List(testkit.Context(t), "count/", "")
 	if err != nil {
 		t.Fatal(err)
 	}

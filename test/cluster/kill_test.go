@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -15,23 +16,20 @@ const resumeWithin = 3 * time.Second
 // The leader is killed with SIGKILL five times in a row under 16 writers on all nodes; then all
 // three nodes at once.
 func TestLeaderKilledFiveTimesUnderLoad(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	c := three(t)
 	load := c.StartWriters("kill", 16, 256)
 	for round := range 5 {
-		harness.Hold(t.Context(), pick(1500*time.Millisecond, 4*time.Second))
+		load.Run(t, testkit.Size(1500*time.Millisecond, 4*time.Second))
 		leader := c.Leader()
 		killed := time.Now()
 		leader.Kill9()
-		harness.Eventually(t, 20*time.Second, "a write after the kill", func() error {
-			return since(load, killed)
-		})
-		gap := load.Gap(killed)
+		gap := load.WaitWrite(t, killed)
 		t.Logf("round %d: %s killed; writes resumed after %s", round+1, leader.Name, gap.Round(time.Millisecond))
-		if gap > resumeWithin {
-			t.Errorf("round %d: writes resumed after %s, allowed are %s", round+1, gap, resumeWithin)
-		}
+		testkit.AtMost(t, "time until writes resume", gap, resumeWithin)
 		leader.Start()
-		leader.WaitReady(30 * time.Second)
+		leader.WaitReady(testkit.Timeout)
 	}
 	load.Stop()
 	load.NoWrongErrors(t)
@@ -42,10 +40,11 @@ func TestLeaderKilledFiveTimesUnderLoad(t *testing.T) {
 
 // All three are killed at once under load, several times.
 func TestAllKilledAtOnceUnderLoad(t *testing.T) {
+	harness.Parallel(t)
 	c := three(t)
 	load := c.StartWriters("all", 16, 256)
-	for range pick(2, 6) {
-		harness.Hold(t.Context(), 2*time.Second)
+	for range testkit.Size(2, 6) {
+		load.Run(t, 2*time.Second)
 		killAll(t, c)
 	}
 	load.Stop()
@@ -68,12 +67,5 @@ func killAll(t *testing.T, c *harness.Cluster) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
-}
-
-func since(load *harness.Load, when time.Time) error {
-	if load.Gap(when) > time.Hour {
-		return errNone
-	}
-	return nil
+	c.WaitReady(testkit.Timeout)
 }

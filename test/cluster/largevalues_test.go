@@ -9,15 +9,16 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A session that holds locks on hundreds of the largest values ends on nodes with 1 GiB of
 // memory, and the nodes can restart.
 func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
-	keys := pick(400, 700)
+	testkit.Long(t)
+	const keys = 700
 	// From the start on: a node reads then how much memory it may have.
 	little := func(int) []string { return []string{"prlimit", fmt.Sprintf("--data=%d", 1<<30)} }
 	c := harness.Start(t, harness.Options{Nodes: 3, Env: settings(), Prefix: little})
@@ -26,7 +27,7 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 		t.Errorf("Go's memory limit is %.0f bytes, want half of ulimit -d", limit)
 	}
 	ask := func(method, path, body string, answer any) (int, error) {
-		req, err := http.NewRequestWithContext(soon(t), method, "http://"+n.HTTP+path, strings.NewReader(body))
+		req, err := http.NewRequestWithContext(testkit.Context(t), method, "http://"+n.HTTP+path, strings.NewReader(body))
 		if err != nil {
 			return 0, err
 		}
@@ -52,7 +53,7 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 		}
 	}
 	_, _ = ask("DELETE", "/sessions/"+session.ID, "", &ignored) // on a slow machine this may take longer than the request's timeout
-	harness.Eventually(t, 2*time.Minute, "the session to release its keys", func() error {
+	if err := testkit.Poll(2*testkit.Timeout, func() error {
 		for _, node := range c.Nodes {
 			if !node.Running() {
 				t.Fatalf("%s has ended: %s", node.Name, node.Log(2000))
@@ -67,8 +68,10 @@ func TestASessionOfLargeValuesEndsInLittleMemory(t *testing.T) {
 			}
 		}
 		return nil
-	})
+	}); err != nil {
+		t.Fatalf("waiting for the session to release its keys: %v", err)
+	}
 	n.Restart()
-	n.WaitReady(time.Minute)
+	n.WaitReady(testkit.Timeout)
 	mustPut(t, n, "after", "it")
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -34,13 +35,14 @@ func wantStatus(t *testing.T, status int) func(*harness.Answer, error) *harness.
 // Requests above a limit are refused with the documented status and code, through leader and
 // follower, and change nothing. Requests exactly at the limit are accepted.
 func TestLimits(t *testing.T) {
+	harness.Parallel(t)
 	c := settled(t)
 	leader := c.Leader()
 	mustPut(t, leader, "limit/key", "before")
 	for _, n := range []*harness.Node{leader, c.Other(leader)} {
 		before := c.SameDigest()
 		for name, r := range overTheLimits() {
-			a, err := n.Do(soon(t), r.method, r.target, r.body, "Content-Type", r.ctype)
+			a, err := n.Do(testkit.Context(t), r.method, r.target, r.body, "Content-Type", r.ctype)
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
 				continue
@@ -112,12 +114,12 @@ func items(m map[string]string) []byte {
 func atTheLimits(t *testing.T, n *harness.Node) {
 	t.Helper()
 	value := bytes.Repeat([]byte("v"), 512<<10)
-	wantStatus(t, 200)(n.Do(soon(t), "PUT", "/kv/limit/big", value, "Content-Type", "application/octet-stream"))
-	wantStatus(t, 200)(n.Do(soon(t), "PUT", "/kv/"+strings.Repeat("k", 4096), []byte("v"), "Content-Type", "text/plain"))
+	wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT", "/kv/limit/big", value, "Content-Type", "application/octet-stream"))
+	wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT", "/kv/"+strings.Repeat("k", 4096), []byte("v"), "Content-Type", "text/plain"))
 	many := map[string]string{}
 	for i := range 1024 {
 		many[fmt.Sprint("limit/", i)] = "v"
 	}
-	wantStatus(t, 200)(n.Do(soon(t), "POST", "/batch/set", items(many), "Content-Type", "application/json"))
-	wantStatus(t, 200)(n.Do(soon(t), "DELETE", "/kv?prefix=limit/", nil))
+	wantStatus(t, 200)(n.Do(testkit.Context(t), "POST", "/batch/set", items(many), "Content-Type", "application/json"))
+	wantStatus(t, 200)(n.Do(testkit.Context(t), "DELETE", "/kv?prefix=limit/", nil))
 }

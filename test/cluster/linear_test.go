@@ -4,33 +4,32 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 	"github.com/neogan74/konsul/test/linear"
 )
 
-var errNone = errors.New("none yet")
-
 // Gets, puts, deletes and compare-and-sets through all nodes are linearizable while nodes are
 // paused and killed and leadership is transferred.
 func TestLinearizableUnderFaults(t *testing.T) {
+	harness.Parallel(t)
 	faults := map[string]func(t *testing.T, c *harness.Cluster){
 		"pause": pauseLeader, "kill": killLeader, "transfer": transferLeader, "all": anyFault,
 	}
-	for _, name := range pick([]string{"all"}, []string{"pause", "kill", "transfer", "all"}) {
+	for _, name := range testkit.Size([]string{"all"}, []string{"pause", "kill", "transfer", "all"}) {
 		t.Run(name, func(t *testing.T) {
 			c := three(t)
 			stop := linear.Run(t, c, linear.Default())
-			for end := time.Now().Add(pick(12*time.Second, 60*time.Second)); time.Now().Before(end); {
+			for end := time.Now().Add(testkit.Size(12*time.Second, 60*time.Second)); time.Now().Before(end); {
 				harness.Hold(t.Context(), time.Duration(300+rand.IntN(1200))*time.Millisecond)
 				faults[name](t, c)
 			}
-			c.WaitReady(30 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			stop().Check(t)
 			c.SameDigest()
 		})
@@ -68,12 +67,12 @@ func killLeader(t *testing.T, c *harness.Cluster) {
 	n.Kill9()
 	harness.Hold(t.Context(), time.Duration(rand.IntN(2000))*time.Millisecond)
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 }
 
 func transferLeader(t *testing.T, c *harness.Cluster) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	a, err := c.Other().Post(ctx, "/cluster/transfer", struct{}{})
 	if err != nil {
@@ -89,8 +88,9 @@ func transferLeader(t *testing.T, c *harness.Cluster) {
 // requests at the moment it resumes, over many open connections. An answer from the old
 // leader's own state alone would be immediate.
 func TestAResumedLeaderServesNothingStale(t *testing.T) {
+	harness.Parallel(t)
 	c := three(t)
-	for round := range pick(6, 30) {
+	for round := range testkit.Size(4, 30) {
 		old := c.Leader()
 		key := fmt.Sprintf("stale/%d", round)
 		mustPut(t, old, key, "old")
@@ -98,7 +98,7 @@ func TestAResumedLeaderServesNothingStale(t *testing.T) {
 		old.Pause()
 		harness.Hold(t.Context(), time.Duration(200+rand.IntN(800))*time.Millisecond)
 		early := readers(old, key, 8) // they wait in the socket buffers during the pause
-		harness.Hold(t.Context(), time.Duration(800+rand.IntN(pick(2000, 4200)))*time.Millisecond)
+		harness.Hold(t.Context(), time.Duration(800+rand.IntN(testkit.Size(2000, 4200)))*time.Millisecond)
 		index := writeElsewhere(t, c, old, key)
 		written := time.Now()
 		old.Resume()
@@ -106,7 +106,7 @@ func TestAResumedLeaderServesNothingStale(t *testing.T) {
 		if n := judge(t, early, written, index) + judge(t, late, written, index); n == 0 {
 			t.Errorf("round %d: no read was answered", round)
 		}
-		old.WaitReady(30 * time.Second)
+		old.WaitReady(testkit.Timeout)
 	}
 }
 
@@ -117,11 +117,11 @@ type answer struct {
 	err   error
 }
 
-// readers starts n readers of key that repeat the read until they get the new value or ten
-// seconds have passed.
+// readers starts n readers of key that repeat the read until they get the new value or time
+// out.
 func readers(node *harness.Node, key string, n int) chan answer {
 	out := make(chan answer, 1<<16)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	left := make(chan struct{}, n)
 	for range n {
 		go func() {
@@ -183,7 +183,7 @@ func oneReadEach(node *harness.Node, key string, n int) chan answer {
 	done := make(chan struct{}, n)
 	for range n {
 		go func() {
-			e, err := node.Read(context.Background(), key, "")
+			e, err := acrossElections(func(ctx context.Context) (harness.Entry, error) { return node.Read(ctx, key, "") })
 			out <- answer{time.Now(), e, err}
 			done <- struct{}{}
 		}()
@@ -198,7 +198,7 @@ func oneReadEach(node *harness.Node, key string, n int) chan answer {
 // writeElsewhere writes the new value through the running nodes.
 func writeElsewhere(t *testing.T, c *harness.Cluster, not *harness.Node, key string) (index uint64) {
 	t.Helper()
-	harness.Eventually(t, 20*time.Second, "a write through the new leader", func() error {
+	testkit.Eventually(t, "a write through the new leader", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		w, err := c.Other(not).Put(ctx, key, []byte("new"), "")

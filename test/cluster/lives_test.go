@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -60,7 +61,7 @@ func (l *lives) stop() {
 
 // put records a life if the write was acknowledged.
 func (l *lives) put(n *harness.Node, key string, ttl time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	sent := time.Now()
 	_, err := n.Put(ctx, key, []byte("v"), "ttl="+ttl.String())
@@ -105,8 +106,13 @@ func (l *lives) out(from, to time.Time) {
 // allowed plus the outages during its life, and logs the delays.
 func (l *lives) judge(t *testing.T, allowed time.Duration) {
 	t.Helper()
+	testkit.Until(t, "enough keys", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.of) >= 100
+	})
 	l.stop()
-	harness.Eventually(t, 60*time.Second, "all keys to go", func() error {
+	testkit.Eventually(t, "all keys to go", func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for key, li := range l.of {
@@ -128,9 +134,8 @@ func (l *lives) judge(t *testing.T, allowed time.Duration) {
 		}
 		by := li.gone.Sub(li.acked.Add(li.ttl))
 		late = append(late, by)
-		if by -= l.within(li); by > allowed {
-			t.Errorf("%s with ttl %s went %s late, besides the outages", key, li.ttl, by)
-		}
+		by -= l.within(li)
+		testkit.AtMost(t, "delay of "+key+" besides the outages", by, allowed)
 		net = append(net, by)
 	}
 	if len(late) == 0 {

@@ -7,22 +7,16 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-// pick returns the first value in the short form, otherwise the second.
-func pick[T any](short, long T) T {
-	if testing.Short() {
-		return short
-	}
-	return long
-}
 
 // three starts three nodes.
 func three(t *testing.T, env ...string) *harness.Cluster {
@@ -30,11 +24,26 @@ func three(t *testing.T, env ...string) *harness.Cluster {
 	return harness.Start(t, harness.Options{Nodes: 3, Env: settings(env...)})
 }
 
+// stable starts three nodes for a test that needs no election after the first.
+func stable(t *testing.T, env ...string) *harness.Cluster {
+	t.Helper()
+	return harness.Start(t, harness.Options{Nodes: 3, Env: stableSettings(env...)})
+}
+
+// stableSettings is settings with Raft timeouts so long that other tests on the same processors
+// cause no election.
+func stableSettings(env ...string) map[string]string {
+	if harness.Light() {
+		env = append(env, "KONSUL_RAFT_HEARTBEAT_TIMEOUT", "3s", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT", "3s")
+	}
+	return settings(env...)
+}
+
 // settled starts three nodes and waits until they stop writing by themselves: each announces
 // its addresses soon after it has joined.
 func settled(t *testing.T) *harness.Cluster {
 	t.Helper()
-	c := three(t)
+	c := stable(t)
 	standStill(t, c)
 	return c
 }
@@ -42,9 +51,14 @@ func settled(t *testing.T) *harness.Cluster {
 // standStill waits until the nodes write nothing by themselves.
 func standStill(t *testing.T, c *harness.Cluster) {
 	t.Helper()
+	testkit.Until(t, "all nodes to register", func() bool {
+		var checks []any
+		a, err := c.Nodes[0].Get(testkit.Context(t), "/v1/health/state/passing")
+		return err == nil && a.JSON(&checks) == nil && len(checks) >= len(c.Nodes)
+	})
 	last, since := uint64(0), time.Now()
-	harness.Eventually(t, 30*time.Second, "the index to stand still", func() error {
-		s, err := c.Nodes[0].Status(soon(t))
+	testkit.Eventually(t, "the index to stand still", func() error {
+		s, err := c.Nodes[0].Status(testkit.Context(t))
 		if err == nil && (s.AppliedIndex != last || time.Since(since) < 2*time.Second) {
 			err = fmt.Errorf("applied %d, before %d", s.AppliedIndex, last)
 		}
@@ -64,18 +78,30 @@ func settings(env ...string) map[string]string {
 	return m
 }
 
-// soon returns a context for one request.
-func soon(t testing.TB) context.Context {
-	t.Helper()
-	return harness.Context(t, 15*time.Second)
+// acrossElections repeats a request while it fails with one of the errors of a change of leader.
+// It does so only in a Light run, where other tests can cause an election at any time.
+func acrossElections[T any](send func(context.Context) (T, error)) (result T, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
+	defer cancel()
+	_ = testkit.Poll(testkit.Timeout, func() error {
+		result, err = send(ctx)
+		if e, ok := errors.AsType[*harness.APIError](err); ok && harness.Light() && (e.Code == "no_leader" || e.Code == "outcome_unknown") {
+			return err
+		}
+		return nil
+	})
+	return result, err
+}
+
+// tryPut writes through node.
+func tryPut(n *harness.Node, key, value string) (harness.Written, error) {
+	return acrossElections(func(ctx context.Context) (harness.Written, error) { return n.Put(ctx, key, []byte(value), "") })
 }
 
 // mustPut writes through node and returns the index.
 func mustPut(t testing.TB, n *harness.Node, key, value string) uint64 {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
-	defer cancel()
-	w, err := n.Put(ctx, key, []byte(value), "")
+	w, err := tryPut(n, key, value)
 	if err != nil {
 		t.Fatalf("%s: put %q: %v", n.Name, key, err)
 	}
@@ -84,9 +110,7 @@ func mustPut(t testing.TB, n *harness.Node, key, value string) uint64 {
 
 // wantValue reads linearizably through node and compares value and index (0: any).
 func wantValue(n *harness.Node, key, value string, index uint64) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
-	defer cancel()
-	e, err := n.Read(ctx, key, "")
+	e, err := acrossElections(func(ctx context.Context) (harness.Entry, error) { return n.Read(ctx, key, "") })
 	if err != nil {
 		return fmt.Errorf("%s: get %q: %w", n.Name, key, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -47,7 +48,7 @@ func TestMakeCluster(t *testing.T) {
 		select {
 		case err := <-ended:
 			return err
-		case <-time.After(30 * time.Second):
+		case <-time.After(testkit.Timeout):
 			return fmt.Errorf("it goes on after Ctrl-C")
 		}
 	}
@@ -63,8 +64,8 @@ func TestMakeCluster(t *testing.T) {
 	}
 	for i, n := range nodes {
 		t.Cleanup(n.CloseIdle)
-		harness.Eventually(t, 30*time.Second, "a node to be ready", func() error {
-			if a, err := n.Get(soon(t), "/health/ready"); err != nil || a.Status != 200 {
+		testkit.Eventually(t, "a node to be ready", func() error {
+			if a, err := n.Get(testkit.Context(t), "/health/ready"); err != nil || a.Status != 200 {
 				return fmt.Errorf("%v %w", a, err)
 			}
 			return nil
@@ -74,10 +75,10 @@ func TestMakeCluster(t *testing.T) {
 			t.Errorf("%s answers in plain text: %q", port.Raft, got)
 		}
 	}
-	if _, err := nodes[0].Put(soon(t), "a", []byte("1"), ""); err != nil {
+	if _, err := nodes[0].Put(testkit.Context(t), "a", []byte("1"), ""); err != nil {
 		t.Fatal(err)
 	}
-	if e, err := nodes[2].Read(soon(t), "a", ""); err != nil || e.Value != "1" {
+	if e, err := nodes[2].Read(testkit.Context(t), "a", ""); err != nil || e.Value != "1" {
 		t.Errorf("%q, %v", e.Value, err)
 	}
 	stopped = true

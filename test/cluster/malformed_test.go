@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -78,13 +79,14 @@ var malformed = []request{
 // Malformed requests of every kind get the documented 4xx, through leader and
 // follower, and change nothing.
 func TestMalformedRequests(t *testing.T) {
+	harness.Parallel(t)
 	c := settled(t)
 	leader := c.Leader()
 	mustPut(t, leader, "m", "before")
 	for _, n := range []*harness.Node{leader, c.Other(leader)} {
 		before := c.SameDigest()
 		for _, r := range malformed {
-			a, err := n.Do(soon(t), r.method, r.target, r.body, "Content-Type", r.ctype)
+			a, err := n.Do(testkit.Context(t), r.method, r.target, r.body, "Content-Type", r.ctype)
 			if err != nil {
 				t.Errorf("%s %s %.60q: %v", r.method, r.target, r.body, err)
 				continue
@@ -106,13 +108,14 @@ func TestMalformedRequests(t *testing.T) {
 
 // Bytes that are not HTTP, and mutations of valid requests, never cause a 5xx or a crash.
 func TestGarbageNeverMakesAServerError(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	var wg sync.WaitGroup
 	const senders = 16
 	for s := range senders {
 		wg.Go(func() {
-			for i := s; i < pick(2000, 20000); i += senders {
+			for i := s; i < testkit.Size(2000, 20000); i += senders {
 				raw := garbage(i)
 				status, err := exchange(n, raw)
 				if err != nil {
@@ -126,9 +129,7 @@ func TestGarbageNeverMakesAServerError(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if err := n.TryReady(5 * time.Second); err != nil {
-		t.Fatal(err)
-	}
+	n.WaitReady(testkit.Timeout)
 }
 
 // garbage returns a request of the table above, or random bytes, with some bytes changed.

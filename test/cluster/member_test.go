@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -18,14 +19,16 @@ const waitAllowed = 3 * time.Second
 // A fourth node joins under load, is promoted, becomes the leader and leaves. No acknowledged
 // write is lost, and writes never stop for long.
 func TestJoinTransferAndLeaveUnderLoad(t *testing.T) {
-	c := three(t)
+	testkit.Perf(t)
+	harness.Parallel(t)
+	c := stable(t)
 	load := c.StartWriters("member", 8, 200)
 	steady(t, load, "start", func() {})
 
 	fourth := c.AddNode()
 	steady(t, load, "join", func() {
 		fourth.Start()
-		fourth.WaitReady(60 * time.Second)
+		fourth.WaitReady(testkit.Timeout)
 		wantPeers(t, c.Nodes[0], 4)
 	})
 	steady(t, load, "transfer to the new node", func() { transferTo(t, c.Nodes[0], c, fourth) })
@@ -34,7 +37,7 @@ func TestJoinTransferAndLeaveUnderLoad(t *testing.T) {
 		transferTo(t, c.Nodes[2], c, fourth)
 	}
 	steady(t, load, "leave of the leader", func() {
-		a, err := c.Nodes[0].Do(soon(t), "DELETE", "/cluster/leave/"+fourth.ID(), nil)
+		a, err := c.Nodes[0].Do(testkit.Context(t), "DELETE", "/cluster/leave/"+fourth.ID(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,18 +58,16 @@ func steady(t *testing.T, load *harness.Load, what string, change func()) {
 	t.Helper()
 	begin := time.Now()
 	change()
-	harness.Hold(t.Context(), time.Second)
-	if gap := load.LongestGap(begin, time.Now()); gap > waitAllowed {
-		t.Errorf("%s: no write was acknowledged for %s", what, gap)
-	} else {
-		t.Logf("%s: longest time without an acknowledged write %s", what, gap.Round(time.Millisecond))
-	}
+	load.Run(t, time.Second)
+	gap := load.LongestGap(begin, time.Now())
+	t.Logf("%s: longest time without an acknowledged write %s", what, gap.Round(time.Millisecond))
+	testkit.AtMost(t, what+": time without an acknowledged write", gap, waitAllowed)
 }
 
 func wantPeers(t *testing.T, n *harness.Node, voters int) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, fmt.Sprint(voters, " voters"), func() error {
-		s, err := n.Status(soon(t))
+	testkit.Eventually(t, fmt.Sprint(voters, " voters"), func() error {
+		s, err := n.Status(testkit.Context(t))
 		if err != nil {
 			return err
 		}
@@ -92,14 +93,14 @@ func transferTo(t *testing.T, node *harness.Node, c *harness.Cluster, to *harnes
 	if to != nil {
 		body["to"] = to.ID()
 	}
-	harness.Eventually(t, 20*time.Second, "the transfer", func() error {
-		a, err := node.Post(soon(t), "/cluster/transfer", body)
+	testkit.Eventually(t, "the transfer", func() error {
+		a, err := node.Post(testkit.Context(t), "/cluster/transfer", body)
 		if err != nil {
 			return err
 		}
 		return a.Want(200)
 	})
-	harness.Eventually(t, 10*time.Second, "the new leader", func() error {
+	testkit.Eventually(t, "the new leader", func() error {
 		now, err := c.TryLeader()
 		if err != nil {
 			return err
@@ -115,7 +116,7 @@ func transferTo(t *testing.T, node *harness.Node, c *harness.Cluster, to *harnes
 // writes.
 func removedServesNothing(t *testing.T, n *harness.Node) {
 	t.Helper()
-	harness.Eventually(t, 10*time.Second, "the removed node to refuse", func() error {
+	testkit.Eventually(t, "the removed node to refuse", func() error {
 		if !n.Running() {
 			return nil
 		}
@@ -134,15 +135,16 @@ func removedServesNothing(t *testing.T, n *harness.Node) {
 
 // A node of one cluster is refused by another: the ids differ.
 func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
-	a := three(t)
+	harness.Parallel(t)
+	a := stable(t)
 	b := harness.Start(t, harness.Options{Nodes: 1})
 	mustPut(t, b.Nodes[0], "mine", "b")
 	mustPut(t, a.Nodes[0], "mine", "a")
-	s, err := b.Nodes[0].Status(soon(t))
+	s, err := b.Nodes[0].Status(testkit.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	ans, err := a.Nodes[1].Post(soon(t), "/cluster/join", map[string]any{
+	ans, err := a.Nodes[1].Post(testkit.Context(t), "/cluster/join", map[string]any{
 		"node_id": s.NodeID, "address": b.Nodes[0].Raft, "api_address": b.Nodes[0].HTTP, "cluster_id": s.ClusterID})
 	if err != nil {
 		t.Fatal(err)
@@ -160,13 +162,15 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 // On SIGTERM a leader transfers its leadership before it exits: the gap is short and the exit
 // status 0.
 func TestARollingRestartIsHardlyNoticed(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	c := three(t)
 	load := c.StartWriters("rolling", 8, 200)
 	for range 3 {
 		leader := c.Leader()
 		steady(t, load, "SIGTERM of the leader", leader.Stop)
 		leader.Start()
-		leader.WaitReady(30 * time.Second)
+		leader.WaitReady(testkit.Timeout)
 	}
 	load.Stop()
 	load.NoWrongErrors(t)

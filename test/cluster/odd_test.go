@@ -12,6 +12,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -31,7 +32,8 @@ var oddValues = map[string][]byte{
 // Every odd key works on every path, written and read through leader and follower, as bytes and
 // as JSON.
 func TestOddKeysRoundTrip(t *testing.T) {
-	c := three(t)
+	harness.Parallel(t)
+	c := stable(t)
 	leader := c.Leader()
 	follower := c.Other(leader)
 	for i, key := range oddKeys {
@@ -57,36 +59,36 @@ func single(t *testing.T, to, from *harness.Node, key, value string) {
 	if err := wantValue(from, key, value, index); err != nil {
 		t.Fatal(err)
 	}
-	e, err := from.Read(soon(t), key, "")
+	e, err := from.Read(testkit.Context(t), key, "")
 	if err != nil || e.Key != key {
 		t.Fatalf("the entry names the key %q (%v)", e.Key, err)
 	}
-	wantStatus(t, 200)(to.SendJSON(soon(t), "PUT", harness.KeyPath(key), map[string]any{"value": value + "j"}))
+	wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "PUT", harness.KeyPath(key), map[string]any{"value": value + "j"}))
 	if err := wantValue(from, key, value+"j", 0); err != nil {
 		t.Fatal(err)
 	}
-	a := wantStatus(t, 200)(from.Get(soon(t), harness.KeyPath(key)+"?raw=true"))
+	a := wantStatus(t, 200)(from.Get(testkit.Context(t), harness.KeyPath(key)+"?raw=true"))
 	if string(a.Body) != value+"j" {
 		t.Fatalf("raw: %q", a.Body)
 	}
-	if was, err := from.Delete(soon(t), key); err != nil || !was {
+	if was, err := from.Delete(testkit.Context(t), key); err != nil || !was {
 		t.Fatalf("delete: %v %v", was, err)
 	}
-	wantStatus(t, 404)(to.Get(soon(t), harness.KeyPath(key)))
+	wantStatus(t, 404)(to.Get(testkit.Context(t), harness.KeyPath(key)))
 }
 
 func inBatch(t *testing.T, to, from *harness.Node, key, value string) {
 	t.Helper()
-	wantStatus(t, 200)(to.Post(soon(t), "/batch/set", map[string]any{"items": map[string]string{key: value}}))
+	wantStatus(t, 200)(to.Post(testkit.Context(t), "/batch/set", map[string]any{"items": map[string]string{key: value}}))
 	var got struct {
 		Found    map[string]string `json:"found"`
 		NotFound []string          `json:"not_found"`
 	}
-	a := wantStatus(t, 200)(from.Post(soon(t), "/batch/get", map[string]any{"keys": []string{key, key + "x"[:min(1, 4096-len(key))]}}))
+	a := wantStatus(t, 200)(from.Post(testkit.Context(t), "/batch/get", map[string]any{"keys": []string{key, key + "x"[:min(1, 4096-len(key))]}}))
 	if err := a.JSON(&got); err != nil || got.Found[key] != value {
 		t.Fatalf("batch/get: %s %v", a.Body, err)
 	}
-	a = wantStatus(t, 200)(from.Post(soon(t), "/batch/delete", map[string]any{"keys": []string{key}}))
+	a = wantStatus(t, 200)(from.Post(testkit.Context(t), "/batch/delete", map[string]any{"keys": []string{key}}))
 	var n struct{ Deleted int }
 	if err := a.JSON(&n); err != nil || n.Deleted != 1 {
 		t.Fatalf("batch/delete: %s %v", a.Body, err)
@@ -95,7 +97,7 @@ func inBatch(t *testing.T, to, from *harness.Node, key, value string) {
 
 func inTxn(t *testing.T, to, from *harness.Node, key, value string) {
 	t.Helper()
-	a := wantStatus(t, 200)(to.Post(soon(t), "/txn", map[string]any{
+	a := wantStatus(t, 200)(to.Post(testkit.Context(t), "/txn", map[string]any{
 		"compare": []any{map[string]any{"key": key, "target": "exists", "op": "=", "value": false}},
 		"then":    []any{map[string]any{"op": "set", "key": key, "value": value}, map[string]any{"op": "get", "key": key}},
 	}))
@@ -111,11 +113,11 @@ func inTxn(t *testing.T, to, from *harness.Node, key, value string) {
 // inList finds the existing key in lists and in a watch.
 func inList(t *testing.T, n *harness.Node, key string) {
 	t.Helper()
-	list, err := n.List(soon(t), key, "")
+	list, err := n.List(testkit.Context(t), key, "")
 	if err != nil || !slices.ContainsFunc(list, func(e harness.Entry) bool { return e.Key == key }) {
 		t.Fatalf("not in the list of its own prefix: %+v %v", list, err)
 	}
-	e, err := n.Read(soon(t), key, "")
+	e, err := n.Read(testkit.Context(t), key, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,25 +137,26 @@ func inList(t *testing.T, n *harness.Node, key string) {
 }
 
 func TestOddValuesRoundTrip(t *testing.T) {
-	c := three(t)
+	harness.Parallel(t)
+	c := stable(t)
 	nodes := []*harness.Node{c.Leader(), c.Other(c.Leader())}
 	for name, value := range oddValues {
 		for i, to := range nodes {
 			from := nodes[1-i]
 			key := fmt.Sprint("value/", name, "/", i)
-			if _, err := to.Put(soon(t), key, value, ""); err != nil {
+			if _, err := to.Put(testkit.Context(t), key, value, ""); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
 			wantBytes(t, from, key, value)
-			wantStatus(t, 200)(to.SendJSON(soon(t), "PUT", harness.KeyPath(key), map[string]any{"value": base64.StdEncoding.EncodeToString(value), "encoding": "base64", "flags": 7}))
+			wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "PUT", harness.KeyPath(key), map[string]any{"value": base64.StdEncoding.EncodeToString(value), "encoding": "base64", "flags": 7}))
 			if e := wantBytes(t, from, key, value); e.Flags != 7 {
 				t.Errorf("%s: flags %d", name, e.Flags)
 			}
 			if utf8.Valid(value) {
-				wantStatus(t, 200)(to.SendJSON(soon(t), "POST", harness.KeyPath(key), map[string]any{"value": string(value)}))
+				wantStatus(t, 200)(to.SendJSON(testkit.Context(t), "POST", harness.KeyPath(key), map[string]any{"value": string(value)}))
 				wantBytes(t, from, key, value)
 			}
-			wantStatus(t, 200)(to.Post(soon(t), "/txn", map[string]any{"then": []any{
+			wantStatus(t, 200)(to.Post(testkit.Context(t), "/txn", map[string]any{"then": []any{
 				map[string]any{"op": "set", "key": key, "value": base64.StdEncoding.EncodeToString(value), "encoding": "base64"}}}))
 			wantBytes(t, from, key, value)
 		}
@@ -164,22 +167,22 @@ func TestOddValuesRoundTrip(t *testing.T) {
 // wantBytes compares the value in JSON, as bytes, in a list and in a watch.
 func wantBytes(t *testing.T, n *harness.Node, key string, value []byte) harness.Entry {
 	t.Helper()
-	e, err := n.Read(soon(t), key, "")
+	e, err := n.Read(testkit.Context(t), key, "")
 	if err != nil || !bytes.Equal(e.Bytes(), value) {
 		t.Fatalf("%s: %q: got %.40q %q (%v), want %.40q", n.Name, key, e.Value, e.Encoding, err, value)
 	}
 	if utf8.Valid(value) == (e.Encoding == "base64") {
 		t.Errorf("%q: encoding %q of a value that is valid UTF-8: %v", key, e.Encoding, utf8.Valid(value))
 	}
-	a := wantStatus(t, 200)(n.Get(soon(t), harness.KeyPath(key)+"?raw=true"))
+	a := wantStatus(t, 200)(n.Get(testkit.Context(t), harness.KeyPath(key)+"?raw=true"))
 	if !bytes.Equal(a.Body, value) || a.Header.Get("Content-Type") != "application/octet-stream" {
 		t.Fatalf("%q raw: %.40q as %s", key, a.Body, a.Header.Get("Content-Type"))
 	}
-	list, err := n.List(soon(t), key, "")
+	list, err := n.List(testkit.Context(t), key, "")
 	if err != nil || len(list) != 1 || !bytes.Equal(list[0].Bytes(), value) {
 		t.Fatalf("%q in a list: %d entries, %v", key, len(list), err)
 	}
-	s, err := n.Watch(soon(t), "key="+queryEscape(key)+fmt.Sprintf("&from=%d", e.ModifyIndex-1), 0)
+	s, err := n.Watch(testkit.Context(t), "key="+queryEscape(key)+fmt.Sprintf("&from=%d", e.ModifyIndex-1), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,6 +195,7 @@ func wantBytes(t *testing.T, n *harness.Node, key string, value []byte) harness.
 
 // The path after /kv/ is decoded once and not changed otherwise.
 func TestPathsAreDecodedOnce(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	for target, key := range map[string]string{
@@ -199,11 +203,11 @@ func TestPathsAreDecodedOnce(t *testing.T) {
 		"/kv/../b": "../b", "/kv/%2e%2e/b": "../b", "/kv/./b": "./b", "/kv/a+b": "a+b", "/kv/a%20b": "a b", "/kv/a:b@c!$&'()*,;=": "a:b@c!$&'()*,;=", "/kv/%61": "a",
 	} {
 		want := fmt.Sprintf("value of %s", target)
-		wantStatus(t, 200)(n.Do(soon(t), "PUT", target, []byte(want), "Content-Type", "text/plain"))
+		wantStatus(t, 200)(n.Do(testkit.Context(t), "PUT", target, []byte(want), "Content-Type", "text/plain"))
 		if err := wantValue(n, key, want, 0); err != nil {
 			t.Errorf("%s: %v", target, err)
 		}
-		a, err := n.Get(soon(t), target)
+		a, err := n.Get(testkit.Context(t), target)
 		if err != nil || a.Want(200) != nil {
 			t.Errorf("%s: %v %v", target, a, err)
 			continue

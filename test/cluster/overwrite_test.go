@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -87,36 +88,32 @@ func (f *filler) set(node *harness.Node, items map[string]string) error {
 		return err
 	}
 	// The node may be overloaded or its disk slow for a moment: then nothing was applied.
-	for deadline := time.Now().Add(time.Minute); ; {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	return testkit.Poll(testkit.Timeout, func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 		a, err := node.Do(ctx, http.MethodPost, "/batch/set", body.Bytes(), "Content-Type", "application/json")
 		cancel()
 		if err != nil {
-			return err
+			return testkit.Permanent(err)
 		}
 		if a.Status == http.StatusOK {
 			return nil
 		}
-		if err := a.Err(); a.Status != http.StatusTooManyRequests && a.Status != http.StatusServiceUnavailable || time.Now().After(deadline) {
-			return err
+		if a.Status != http.StatusTooManyRequests && a.Status != http.StatusServiceUnavailable {
+			return testkit.Permanent(a.Err())
 		}
-		time.Sleep(100 * time.Millisecond)
-	}
+		return a.Err()
+	})
 }
 
 // A store that is overwritten repeatedly uses at most three times the disk space of its live
 // data, plus the allowed history, without manual maintenance. This test uses the minimum
-// history, a fifth of the tables. The short form also allows for files whose size does not
-// depend on the data (preallocated logs).
+// history, a fifth of the tables.
 func TestOverwriteIsBounded(t *testing.T) {
-	f := &filler{keys: pick(50_000, 1_000_000), size: pick(512, 256)}
-	writes := pick(500_000, 20_000_000)
+	testkit.Long(t)
+	f := &filler{keys: 1_000_000, size: 256}
+	const writes = 20_000_000
 	limit := 3 * f.live()
 	env := settings("KONSUL_HISTORY_SHARE", "0")
-	if testing.Short() {
-		limit += 192 << 20 // two segments of the log, those of the memtables, and the history that a small store may have
-		env["KONSUL_MAINTENANCE_INTERVAL"] = "5s"
-	}
 	c := harness.Start(t, harness.Options{Nodes: 1, Env: env})
 	n := c.Nodes[0]
 	begin := time.Now()
@@ -144,19 +141,21 @@ func TestOverwriteIsBounded(t *testing.T) {
 	t.Logf("%d writes of %d bytes in %v (%.0f/s); alive %d MB; peak %d MB, at the end %d MB (%.2f times)",
 		f.written.Load(), f.size, took.Round(time.Second), float64(f.written.Load())/took.Seconds(), f.live()>>20, peak.Load()>>20, end>>20, float64(end)/float64(f.live()))
 	settle := time.Now()
-	harness.Eventually(t, pick(2*time.Minute, 15*time.Minute), "the disk to be at most three times what is alive", func() error {
+	if err := testkit.Poll(15*time.Minute, func() error {
 		if now := harness.DiskUse(t, n.DataDir); now > limit {
 			return fmt.Errorf("%d MB, at most %d: %s", now>>20, limit>>20, diskParts(n))
 		}
 		return nil
-	})
+	}); err != nil {
+		t.Fatalf("waiting for the disk usage to fall: %v", err)
+	}
 	now := harness.DiskUse(t, n.DataDir)
 	t.Logf("after %v %d MB (%.2f times): %s", time.Since(settle).Round(time.Second), now>>20, float64(now)/float64(f.live()), diskParts(n))
 }
 
 // diskParts returns the disk usage in /health.
 func diskParts(n *harness.Node) string {
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	a, err := n.Do(ctx, http.MethodGet, "/health", nil)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -25,16 +26,11 @@ func offline(n *harness.Node, args ...string) (string, error) {
 // Two nodes of three are lost permanently. The third one has every acknowledged write after its
 // recovery, and new nodes join it.
 func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
+	harness.Parallel(t)
 	c := withIDs(t)
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	load := c.StartWriters("before/", 4, 200)
-	harness.Eventually(t, 30*time.Second, "some writes", func() error {
-		s, err := n1.Status(soon(t))
-		if err == nil && s.AppliedIndex < 500 {
-			err = fmt.Errorf("applied %d", s.AppliedIndex)
-		}
-		return err
-	})
+	load.Run(t, time.Second)
 	load.Stop()
 	mustPut(t, n2, "last", "acknowledged")
 	if err := wantValue(n1, "last", "acknowledged", 0); err != nil {
@@ -64,20 +60,20 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 		t.Fatalf("recovering: %v\n%s", err, out)
 	}
 	n1.Start()
-	n1.WaitReady(60 * time.Second)
+	n1.WaitReady(testkit.Timeout)
 	if err := wantValue(n1, "last", "acknowledged", 0); err != nil {
 		t.Fatal(err)
 	}
 	n2.Start()
 	n3.Start()
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	wantPeers(t, n1, 3)
 	mustPut(t, n3, "after", "v")
 	c.Verify(t, load.Ledger)
 	c.SameDigest()
 	for _, n := range c.Nodes {
 		n.Restart()
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}
 	c.SameDigest()
 }
@@ -86,14 +82,15 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 // with all data, or it ends with an error and recovers: by itself at the next start, or with
 // the command that the error names.
 func TestADamagedNodeComesBack(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.New(t, harness.Options{Nodes: 3, Env: settings("KONSUL_RAFT_TRAILING_LOGS", "300", "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "1000", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "300ms")})
 	for i, n := range c.Nodes {
 		n.SetEnv("KONSUL_RAFT_NODE_ID", fmt.Sprint("n", i+1))
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	victim := c.Nodes[2]
-	putMany(t, c, victim, pick(3000, 13_000))
+	putMany(t, c, victim, testkit.Size(3000, 13_000))
 	putMany(t, c, victim, 200)
 	r := rand.New(rand.NewPCG(3, 3))
 	for _, pattern := range []string{
@@ -101,7 +98,7 @@ func TestADamagedNodeComesBack(t *testing.T) {
 		"raft/*.wal", "raft/state.json", "snapshots/*/state.bin", "snapshots/*/meta.json", "snapshots/*/konsul.json",
 		"checkpoint.json", "cluster.json", "cluster-state.json", "node-id", "incarnation",
 	} {
-		for range pick(1, 4) {
+		for range testkit.Size(1, 4) {
 			t.Run(pattern, func(t *testing.T) { damageOne(t, c, victim, pattern, r) })
 			if t.Failed() {
 				return
@@ -120,7 +117,7 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 	if strings.HasPrefix(pattern, "snapshots") {
 		// After a reset the node has no snapshot yet.
 		putMany(t, c, victim, 1200)
-		harness.Eventually(t, 20*time.Second, "a snapshot", func() error {
+		testkit.Eventually(t, "a snapshot", func() error {
 			if found, err := filepath.Glob(filepath.Join(victim.DataDir, pattern)); err != nil || len(found) == 0 {
 				return fmt.Errorf("there is none: %w", err)
 			}
@@ -138,7 +135,7 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 	}
 	if len(found) == 0 {
 		victim.Start() // after a clean stop there is no memtable log
-		victim.WaitReady(60 * time.Second)
+		victim.WaitReady(testkit.Timeout)
 		return
 	}
 	path, at := found[0], -1
@@ -157,7 +154,7 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 		all := victim.Log(64 << 20)
 		return all[min(before, len(all)):]
 	}
-	harness.Eventually(t, 90*time.Second, "the damaged node is back", func() error {
+	testkit.Eventually(t, "the damaged node is back", func() error {
 		if victim.Running() {
 			if err := victim.TryReady(10 * time.Second); err != nil {
 				return err
@@ -171,16 +168,16 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 				reset = true
 				out, err := offline(victim, "cluster", "reset", "--data-dir", victim.DataDir, "--http-addr", c.Nodes[0].HTTP, "--yes")
 				if err != nil {
-					return harness.Stop(fmt.Errorf("reset: %w\n%s", err, out))
+					return testkit.Permanent(fmt.Errorf("reset: %w\n%s", err, out))
 				}
 			case strings.Contains(text, "start the node again"):
 			default:
-				return harness.Stop(fmt.Errorf("byte %d of %s: it ended and does not say how to go on:\n%s", at, path, text))
+				return testkit.Permanent(fmt.Errorf("byte %d of %s: it ended and does not say how to go on:\n%s", at, path, text))
 			}
 		}
 		before = len(victim.Log(64 << 20))
 		if starts++; starts > 4 {
-			return harness.Stop(fmt.Errorf("byte %d of %s: it does not come back:\n%s", at, path, said()))
+			return testkit.Permanent(fmt.Errorf("byte %d of %s: it does not come back:\n%s", at, path, said()))
 		}
 		return fmt.Errorf("start %d: %w", starts, victim.TryStart())
 	})

@@ -10,12 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A start must not read the data: neither the engine's tables nor the newest snapshot. This
 // test checks the bytes read; `bench restart` measures the time.
 func TestAStartDoesNotReadTheData(t *testing.T) {
+	testkit.Long(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	const batches, perBatch, size = 300, 80, 12_000 // 288 MB
@@ -25,7 +27,7 @@ func TestAStartDoesNotReadTheData(t *testing.T) {
 		for j := range perBatch {
 			items[fmt.Sprintf("bulk/%03d/%03d", i, j)] = letters(r, size)
 		}
-		a, err := n.Post(soon(t), "/batch/set", map[string]any{"items": items})
+		a, err := n.Post(testkit.Context(t), "/batch/set", map[string]any{"items": items})
 		if err == nil {
 			err = a.Want(200)
 		}
@@ -48,7 +50,7 @@ func TestAStartDoesNotReadTheData(t *testing.T) {
 	}
 	begin := time.Now()
 	n.Start()
-	n.WaitReady(60 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	took := time.Since(begin)
 	unverified := int64(n.MustMetric("konsul_persistence_unverified_bytes"))
 	read, err := harness.BytesRead(n.PID())
@@ -61,7 +63,7 @@ func TestAStartDoesNotReadTheData(t *testing.T) {
 		t.Errorf("ready after %v, with %d of %d MB of tables to verify: read %d MB, allowed %d", took, unverified>>20, total>>20, read>>20, most>>20)
 	}
 	t.Logf("ready after %v: read %d MB, there are %d MB in tables", took, read>>20, total>>20)
-	harness.Eventually(t, 60*time.Second, "the tables are verified", func() error {
+	testkit.Eventually(t, "the tables are verified", func() error {
 		if left := n.MustMetric("konsul_persistence_unverified_bytes"); left > 0 {
 			return fmt.Errorf("%.0f bytes are left", left)
 		}

@@ -20,10 +20,10 @@ import (
 // formattest). No acknowledged write is lost, the replicas stay equal while versions are mixed, and
 // the format rises after the last node.
 func TestRollingUpgrade(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	for name, leaderAt := range map[string]int{"the leader first": 0, "the leader last": 2} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			next := harness.Binary(t, harness.Failpoints)
 			c := harness.Start(t, harness.Options{Nodes: 3, Env: settings("KONSUL_RAFT_TRAILING_LOGS", "100")})
 			fillWithSome(t, c.Nodes[0], func(map[string]string) { snapshotNow(t, c.Nodes[0]) })
@@ -32,8 +32,7 @@ func TestRollingUpgrade(t *testing.T) {
 			order = slices.Insert(order, leaderAt, leader)
 			load := c.StartWriters("load/", 6, 200)
 			moreWrites := func() {
-				want := load.Acked() + 200
-				testkit.Until(t, "more writes", func() bool { return load.Acked() >= want })
+				load.Run(t, 0)
 				c.SameDigest()
 			}
 			for i, n := range order {

@@ -6,19 +6,20 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A session that was made through /v1 depends on its node: when that is killed, the session ends and its lock is free.
 // Sessions on other nodes, and those of the native API, go on.
 func TestSessionsEndWhenTheirNodeIsKilled(t *testing.T) {
+	harness.Parallel(t)
 	c := three(t, "KONSUL_NODE_NAME", "host") // the same for all
 	create := func(n *harness.Node) string {
 		var out struct{ ID string }
-		harness.Eventually(t, 30*time.Second, "a session on "+n.Name, func() error {
-			a, err := n.Do(soon(t), http.MethodPut, "/v1/session/create", []byte(`{"LockDelay":"0s"}`))
+		testkit.Eventually(t, "a session on "+n.Name, func() error {
+			a, err := n.Do(testkit.Context(t), http.MethodPut, "/v1/session/create", []byte(`{"LockDelay":"0s"}`))
 			if err != nil {
 				return err
 			}
@@ -31,28 +32,28 @@ func TestSessionsEndWhenTheirNodeIsKilled(t *testing.T) {
 	}
 	killed, other := c.Nodes[0], c.Nodes[1]
 	lost, kept := create(killed), create(other)
-	native, err := killed.CreateSession(soon(t), 0, 0)
+	native, err := killed.CreateSession(testkit.Context(t), 0, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := other.Acquire(soon(t), "lock", lost, []byte("x")); err != nil {
+	if _, err := other.Acquire(testkit.Context(t), "lock", lost, []byte("x")); err != nil {
 		t.Fatal(err)
 	}
 	killed.Kill9()
-	harness.Eventually(t, 60*time.Second, "the end of the session", func() error {
-		if _, err := other.Acquire(soon(t), "lock", kept, []byte("y")); err != nil {
+	testkit.Eventually(t, "the end of the session", func() error {
+		if _, err := other.Acquire(testkit.Context(t), "lock", kept, []byte("y")); err != nil {
 			return fmt.Errorf("the lock of the killed node's session: %w", err)
 		}
 		return nil
 	})
 	for id, want := range map[string]int{lost: http.StatusNotFound, kept: http.StatusOK, native: http.StatusOK} {
-		a, err := other.Do(soon(t), http.MethodGet, "/sessions/"+id, nil)
+		a, err := other.Do(testkit.Context(t), http.MethodGet, "/sessions/"+id, nil)
 		if err != nil || a.Status != want {
 			t.Errorf("session %s: %d, want %d; %v", id, a.Status, want, err)
 		}
 	}
 	killed.Start()
-	c.WaitReady(30 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	create(killed)
 	c.SameDigest()
 }

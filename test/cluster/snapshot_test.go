@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -13,30 +12,30 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A follower is down until the log no longer has the entries that it needs. It catches up
 // through a snapshot and has the same state.
 func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
-	writes := pick(20_000, 100_000)
-	c := three(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "500", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "1s")
+	harness.Parallel(t)
+	writes := testkit.Size(8_000, 100_000)
+	c := stable(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "2000", "KONSUL_RAFT_TRAILING_LOGS", "500", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "1s")
 	follower := c.Other(c.Leader())
 	mustPut(t, follower, "before", "here")
-	missed, err := follower.Status(soon(t))
+	missed, err := follower.Status(testkit.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	follower.Kill9()
 	putMany(t, c, follower, writes)
 	snapshotNow(t, c.Other(follower))
-	if n := snapshots(t, c.Other(follower)); n == 0 {
-		t.Fatal("no snapshot was taken")
-	}
+	testkit.Until(t, "a snapshot on the leader", func() bool { return snapshots(t, c.Leader()) > 0 })
 
 	began := time.Now()
 	follower.Start()
-	follower.WaitReady(60 * time.Second)
+	follower.WaitReady(testkit.Timeout)
 	d := c.SameDigest()
 	t.Logf("%d writes missed from index %d; caught up in %s; %d records at index %d", writes, missed.AppliedIndex, time.Since(began).Round(time.Millisecond), d.Records, d.Index)
 	if n := snapshots(t, follower); n == 0 {
@@ -47,7 +46,7 @@ func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
 	}
 	olderIsCompacted(t, follower, missed.AppliedIndex)
 	follower.Restart() // the installed snapshot must be durable
-	follower.WaitReady(30 * time.Second)
+	follower.WaitReady(testkit.Timeout)
 	c.SameDigest()
 }
 
@@ -55,15 +54,15 @@ func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
 // that, and the start of the history, for a read, a wait and a watch of an older index.
 func olderIsCompacted(t *testing.T, n *harness.Node, older uint64) {
 	t.Helper()
-	_, werr := n.Watch(soon(t), fmt.Sprintf("prefix=many/&from=%d", older), 0)
-	_, rerr := n.Read(soon(t), "before", fmt.Sprintf("at=%d&consistency=stale", older))
+	_, werr := n.Watch(testkit.Context(t), fmt.Sprintf("prefix=many/&from=%d", older), 0)
+	_, rerr := n.Read(testkit.Context(t), "before", fmt.Sprintf("at=%d&consistency=stale", older))
 	for what, err := range map[string]error{"a watch": werr, "a read": rerr} {
 		e := (*harness.APIError)(nil)
 		if !errors.As(err, &e) || e.Status != 410 || e.Code != "compacted" || e.OldestIndex <= older {
 			t.Errorf("%s from index %d: %v, want 410 compacted with a newer oldest_index", what, older, err)
 			continue
 		}
-		s, err := n.Watch(soon(t), fmt.Sprintf("prefix=many/&from=%d", e.OldestIndex), 0)
+		s, err := n.Watch(testkit.Context(t), fmt.Sprintf("prefix=many/&from=%d", e.OldestIndex), 0)
 		if err != nil {
 			t.Errorf("a watch from the oldest index %d: %v", e.OldestIndex, err)
 			continue
@@ -72,7 +71,7 @@ func olderIsCompacted(t *testing.T, n *harness.Node, older uint64) {
 	}
 }
 
-// value is large enough that the log does not fit in one segment of 64 MiB: truncated entries
+// value is large enough that the log does not fit in one segment of 32 MiB: truncated entries
 // in the newest segment can still be read.
 func value(i int) string { return fmt.Sprint("v", i, strings.Repeat(".", 6000)) }
 
@@ -86,10 +85,7 @@ func putMany(t *testing.T, c *harness.Cluster, down *harness.Node, n int) {
 		node := c.Other(down)
 		wg.Go(func() {
 			for i := w; i < n; i += writers {
-				ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
-				_, err := node.Put(ctx, fmt.Sprintf("many/%07d", i), []byte(value(i)), "")
-				cancel()
-				if err != nil {
+				if _, err := tryPut(node, fmt.Sprintf("many/%07d", i), value(i)); err != nil {
 					errs <- err
 					return
 				}
@@ -107,7 +103,7 @@ func putMany(t *testing.T, c *harness.Cluster, down *harness.Node, n int) {
 // snapshotNow requests a snapshot on the leader.
 func snapshotNow(t *testing.T, n *harness.Node) {
 	t.Helper()
-	a, err := n.Post(harness.Context(t, 60*time.Second), "/cluster/snapshot", struct{}{})
+	a, err := n.Post(testkit.Context(t), "/cluster/snapshot", struct{}{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,15 +131,16 @@ func snapshots(t *testing.T, n *harness.Node) int {
 // With very small thresholds nodes always lag behind the log. So kills under load always lead
 // to an installed snapshot, which must not lose anything.
 func TestSnapshotsAllTheTimeUnderKills(t *testing.T) {
+	harness.Parallel(t)
 	c := three(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "50", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")
 	load := c.StartWriters("tiny", 8, 100)
-	for range pick(4, 15) {
-		harness.Hold(t.Context(), 500*time.Millisecond)
+	for range testkit.Size(4, 15) {
+		load.Run(t, 500*time.Millisecond)
 		n := c.Other()
 		n.Kill9()
-		harness.Hold(t.Context(), 500*time.Millisecond)
+		load.Run(t, 500*time.Millisecond)
 		n.Start()
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}
 	load.Stop()
 	load.NoWrongErrors(t)

@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/internal/certs/certstest"
 	"github.com/neogan74/konsul/internal/nodetls"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -162,7 +164,7 @@ func toTLS(t *testing.T, c *harness.Cluster, ca *certstest.Authority) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 }
 
 // sayOverTLS is say with TLS. It trusts the node whatever certificate that has.
@@ -174,7 +176,7 @@ func sayOverTLS(t *testing.T, n *harness.Node, cfg *tls.Config, b []byte) []byte
 		return nil
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(testkit.Timeout))
 	_, _ = conn.Write(b)
 	answer, err := io.ReadAll(conn)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -186,33 +188,28 @@ func sayOverTLS(t *testing.T, n *harness.Node, cfg *tls.Config, b []byte) []byte
 // Whoever has no certificate of a node gets a TLS alert at most. The cluster speaks plain text first: there the
 // same messages are answered, and a forged vote removes the leader.
 func TestStrangersGetNothing(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.New(t, harness.Options{Nodes: 3})
 	recorders := map[*harness.Node]*recorder{}
 	for _, n := range c.Nodes {
 		recorders[n] = record(t, n)
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	mustPut(t, c.Nodes[0], "kept", "v")
 	leader := c.Leader()
 	target, other := c.Other(leader), leader.ID() // a follower: no node sends entries to a leader
 	cluster, term := clusterOf(t, target), termOf(t, target)
-	say(t, target, forgedVote(cluster, other, term+1000))
-	if after := termOf(t, target); after < term+1000 {
-		t.Fatalf("the forged vote does nothing without TLS either: term %d, then %d", term, after)
-	}
-	c.WaitReady(60 * time.Second)
+	testkit.Until(t, "the forged vote to raise the term without TLS", func() bool {
+		say(t, target, forgedVote(cluster, other, term+1000))
+		return termOf(t, target) >= term+1000
+	})
+	c.WaitReady(testkit.Timeout)
 	mustPut(t, c.Nodes[0], "kept", "w")
 	plain := recorders[target].conversations()
-	answered := 0
-	for _, b := range plain {
-		if len(say(t, target, b)) > 50 { // more than the handshake
-			answered++
-		}
-	}
-	if answered == 0 {
-		t.Fatalf("none of %d recorded conversations is answered without TLS", len(plain))
-	}
+	testkit.Until(t, "a response to a recorded conversation without TLS", func() bool {
+		return slices.ContainsFunc(plain, func(b []byte) bool { return len(say(t, target, b)) > 50 }) // more than the handshake
+	})
 
 	ours := certstest.New(t)
 	toTLS(t, c, ours)
@@ -246,7 +243,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	wantWrongCluster(t, target, ours)
 	randomBytes(t, target, alert)
 	ballot := map[string]any{"phase": "prepare", "from": "x", "expect": 3, "ballot": map[string]any{"round": 1 << 40, "node": "x"}}
-	if a, err := target.Post(soon(t), "/cluster/bootstrap", ballot); err != nil || a.Status != 400 {
+	if a, err := target.Post(testkit.Context(t), "/cluster/bootstrap", ballot); err != nil || a.Status != 400 {
 		t.Errorf("a stranger takes part in forming clusters: %v, %v", a, err)
 	}
 	// A busy machine may hold an election of its own, which adds one. Each attack would add 1000.
@@ -264,7 +261,7 @@ func wantWrongCluster(t *testing.T, n *harness.Node, ca *certstest.Authority) {
 		t.Fatal(err)
 	}
 	d := peer.Dialer{Identity: foreign{}, TLS: creds}
-	if _, _, err := d.Dial(soon(t), n.Raft, peer.KindRaft); !errors.Is(err, peer.ErrWrongCluster) {
+	if _, _, err := d.Dial(testkit.Context(t), n.Raft, peer.KindRaft); !errors.Is(err, peer.ErrWrongCluster) {
 		t.Errorf("a node of another cluster with the same authority: %v", err)
 	}
 }
@@ -277,12 +274,12 @@ func (foreign) ClusterID() string { return "another" }
 // randomBytes sends them to a node from many connections, some with the start of a handshake.
 func randomBytes(t *testing.T, n *harness.Node, check func(what string, b, answer []byte)) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), pick(2*time.Second, time.Minute))
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Size(time.Second, time.Minute))
 	defer cancel()
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			for ctx.Err() == nil {
+			for sent := 0; sent < 10 || ctx.Err() == nil; sent++ {
 				b := make([]byte, 300)
 				_, _ = rand.Read(b)
 				copy(b, []string{"", "KNSL\x01\x01", "\x16\x03\x01\x01\x00\x01", "\x16\x03\x03"}[b[299]%4])
@@ -295,7 +292,7 @@ func randomBytes(t *testing.T, n *harness.Node, check func(what string, b, answe
 
 func termOf(t *testing.T, n *harness.Node) uint64 {
 	t.Helper()
-	s, err := n.Status(soon(t))
+	s, err := n.Status(testkit.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -26,7 +26,7 @@ func inMemory(t *testing.T, variant harness.Variant) (*harness.Cluster, *harness
 
 func post(t *testing.T, n *harness.Node, target, body string) *harness.Answer {
 	t.Helper()
-	a, err := n.Do(soon(t), http.MethodPost, target, []byte(body), "Content-Type", "application/json")
+	a, err := n.Do(testkit.Context(t), http.MethodPost, target, []byte(body), "Content-Type", "application/json")
 	if err != nil {
 		t.Fatalf("%s: %v", target, err)
 	}
@@ -52,6 +52,7 @@ func onDisk(n *harness.Node) {
 // A node in memory moves to disk under load. A clean stop after the sync loses nothing, and
 // indexes continue. After a kill the directory has the state of the last sync.
 func TestMoveFromMemoryToDisk(t *testing.T) {
+	harness.Parallel(t)
 	for _, clean := range []bool{true, false} {
 		t.Run(fmt.Sprintf("clean=%v", clean), func(t *testing.T) {
 			c, n := inMemory(t, harness.Plain)
@@ -59,6 +60,7 @@ func TestMoveFromMemoryToDisk(t *testing.T) {
 				t.Errorf("a sync without /admin/config: %d %s", a.Status, a.Body)
 			}
 			load := c.StartWriters("move/", 8, 400)
+			load.Run(t, 0)
 			if a := mustPost(t, n, "/admin/config", toBadger); !strings.Contains(string(a.Body), n.DataDir) {
 				t.Errorf("%s", a.Body)
 			}
@@ -77,7 +79,7 @@ func TestMoveFromMemoryToDisk(t *testing.T) {
 				n.Kill9()
 			}
 			onDisk(n)
-			c.WaitReady(30 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			if err := wantValue(n, "first", "1", first); err != nil {
 				t.Error(err)
 			}
@@ -90,7 +92,7 @@ func TestMoveFromMemoryToDisk(t *testing.T) {
 			}
 			n.Kill9()
 			n.Start() // as an ordinary node on disk
-			c.WaitReady(30 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			if err := wantValue(n, "next", "4", 0); err != nil {
 				t.Error(err)
 			}
@@ -101,31 +103,32 @@ func TestMoveFromMemoryToDisk(t *testing.T) {
 // After a kill at any point of a sync, the directory has the complete state or is refused, and
 // a second attempt succeeds.
 func TestACrashAtAnyPointOfASync(t *testing.T) {
+	harness.Parallel(t)
 	for _, point := range []string{"sync.after-marker", "offline.after-log", "sync.after-snapshot", "sync.after-identity", "sync.after-done"} {
 		t.Run(point, func(t *testing.T) {
 			c, n := inMemory(t, harness.Failpoints)
 			n.Kill9()
 			n.SetEnv("KONSUL_FAILPOINTS", point+"=kill")
 			n.Start()
-			c.WaitReady(30 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			for i := range 200 {
 				mustPut(t, n, fmt.Sprint("k", i), "v")
 			}
 			mustPost(t, n, "/admin/config", toBadger)
-			if a, err := n.Do(soon(t), http.MethodPost, "/admin/sync", nil); err == nil {
+			if a, err := n.Do(testkit.Context(t), http.MethodPost, "/admin/sync", nil); err == nil {
 				t.Fatalf("it was not killed: %s", a.Body)
 			}
 			n.Kill9() // waits until the process has ended
 			n.SetEnv("KONSUL_FAILPOINTS", "")
 			onDisk(n)
 			if point == "sync.after-done" {
-				c.WaitReady(30 * time.Second)
+				c.WaitReady(testkit.Timeout)
 				if err := wantValue(n, "k199", "v", 0); err != nil {
 					t.Fatal(err)
 				}
 				return
 			}
-			harness.Eventually(t, 20*time.Second, "the node to refuse half a sync", func() error {
+			testkit.Eventually(t, "the node to refuse half a sync", func() error {
 				log, err := os.ReadFile(n.LogFile)
 				if err == nil && !strings.Contains(string(log), "holds a sync that did not finish") {
 					err = errors.New("it does not say so")
@@ -138,13 +141,13 @@ func TestACrashAtAnyPointOfASync(t *testing.T) {
 			n.Kill9()
 			n.SetEnv("KONSUL_PERSISTENCE_ENABLED", "false")
 			n.Start()
-			c.WaitReady(30 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			mustPut(t, n, "second", "attempt")
 			mustPost(t, n, "/admin/config", toBadger)
 			mustPost(t, n, "/admin/sync", "")
 			n.Kill9()
 			onDisk(n)
-			c.WaitReady(30 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			if err := wantValue(n, "second", "attempt", 0); err != nil {
 				t.Error(err)
 			}
@@ -154,6 +157,7 @@ func TestACrashAtAnyPointOfASync(t *testing.T) {
 
 // A sync does not overwrite unrelated files or the data of another node.
 func TestASyncNeedsADirectoryOfItsOwn(t *testing.T) {
+	harness.Parallel(t)
 	_, n := inMemory(t, harness.Plain)
 	if err := os.MkdirAll(n.DataDir, 0o700); err != nil {
 		t.Fatal(err)

@@ -6,23 +6,24 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"strings"
 )
 
-// peerHasIt reports whether the other end of the connection with the local address local is
+// peerHasIt reports whether the other end of the connection is
 // still ESTABLISHED (or half closed by this end), from /proc/net/tcp. After a server has closed
 // the connection of a peer that does not read, the state is FIN_WAIT or the entry is gone.
-func peerHasIt(local string) bool {
-	want := procAddr(local)
+func peerHasIt(conn net.Conn) bool {
+	server, client := procAddr(conn.RemoteAddr().String()), procAddr(conn.LocalAddr().String())
 	b, err := os.ReadFile("/proc/net/tcp")
 	if err != nil {
 		return true
 	}
 	for line := range strings.Lines(string(b)) {
 		f := strings.Fields(line)
-		if len(f) > 3 && f[2] == want && (f[3] == "01" || f[3] == "08") { // remote address, state
+		if len(f) > 3 && f[1] == server && f[2] == client && (f[3] == "01" || f[3] == "08") { // addresses, state
 			return true
 		}
 	}

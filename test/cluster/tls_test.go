@@ -12,24 +12,25 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/certs/certstest"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // secured starts three nodes that share a secret.
 func secured(t *testing.T, secret string) *harness.Cluster {
 	t.Helper()
-	c := harness.New(t, harness.Options{Nodes: 3})
+	c := harness.New(t, harness.Options{Nodes: 3, Env: stableSettings()})
 	for _, n := range c.Nodes {
 		n.SetSecrets(secret)
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	return c
 }
 
 func clusterOf(t *testing.T, n *harness.Node) string {
 	t.Helper()
-	s, err := n.Status(soon(t))
+	s, err := n.Status(testkit.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,31 +38,33 @@ func clusterOf(t *testing.T, n *harness.Node) string {
 }
 
 func TestANodeWithAnotherSecretStaysOut(t *testing.T) {
+	harness.Parallel(t)
 	c := secured(t, harness.NewSecret())
 	stranger := c.AddNode()
 	stranger.SetSecrets(harness.NewSecret())
 	stranger.Start()
-	if err := stranger.TryReady(pick(5*time.Second, 20*time.Second)); err == nil {
+	if err := stranger.TryReady(testkit.Size(5*time.Second, 20*time.Second)); err == nil {
 		t.Fatal("it is a member")
 	}
 	mustPut(t, c.Nodes[0], "k", "v")
-	if !strings.Contains(stranger.Log(1<<20)+c.Leader().Log(1<<20), "certificate") {
-		t.Error("no log says why")
-	}
+	testkit.Until(t, "the reason in a log", func() bool {
+		return strings.Contains(stranger.Log(1<<20)+c.Leader().Log(1<<20), "certificate")
+	})
 }
 
 // The secret is replaced on three nodes without an effect on the load.
 func TestSecretsAreReplacedUnderLoad(t *testing.T) {
+	harness.Parallel(t)
 	old, next := harness.NewSecret(), harness.NewSecret()
 	c := secured(t, old)
 	load := c.StartWriters("load/", 6, 200)
 	for _, lines := range [][]string{{old, next}, {next, old}, {next}} {
 		for _, n := range c.Nodes {
 			n.SetSecrets(lines...)
-			harness.Hold(t.Context(), pick(200*time.Millisecond, 2*time.Second))
+			harness.Hold(t.Context(), testkit.Size(200*time.Millisecond, 2*time.Second))
 		}
 	}
-	harness.Hold(t.Context(), pick(0, 17*time.Second)) // connections with the old secret have ended
+	harness.Hold(t.Context(), testkit.Size(0, 17*time.Second)) // connections with the old secret have ended
 	load.Stop()
 	load.NoWrongErrors(t)
 	if len(load.Errors) > 0 {
@@ -77,7 +80,7 @@ func TestSecretsAreReplacedUnderLoad(t *testing.T) {
 	late.Kill9()
 	late.SetSecrets(next)
 	late.Start()
-	late.WaitReady(60 * time.Second)
+	late.WaitReady(testkit.Timeout)
 	for _, n := range c.Nodes {
 		for _, secret := range []string{old, next} {
 			if strings.Contains(n.Log(64<<20), strings.TrimSpace(secret)) {
@@ -113,6 +116,7 @@ func setCertificate(t *testing.T, n *harness.Node, trusted ...*certstest.Authori
 
 // The authority and the certificates of three nodes are replaced under load, as docs/security.md says.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
+	harness.Parallel(t)
 	old, next := certstest.New(t), certstest.New(t)
 	c := harness.New(t, harness.Options{Nodes: 3})
 	for _, n := range c.Nodes {
@@ -120,20 +124,20 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 		setCertificate(t, n, old)
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	load := c.StartWriters("load/", 6, 200)
 	for _, trusted := range [][]*certstest.Authority{{old, next}, {next, old}, {next}} {
 		for _, n := range c.Nodes {
 			setCertificate(t, n, trusted...)
 			n.Reload()
-			harness.Hold(t.Context(), pick(200*time.Millisecond, 2*time.Second))
+			harness.Hold(t.Context(), testkit.Size(200*time.Millisecond, 2*time.Second))
 		}
 	}
-	harness.Hold(t.Context(), pick(0, 17*time.Second)) // connections with the old certificates have ended
+	harness.Hold(t.Context(), testkit.Size(0, 17*time.Second)) // connections with the old certificates have ended
 	load.Stop()
 	load.NoWrongErrors(t)
 	c.Nodes[0].Restart() // it has never had the old authority then
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	c.Verify(t, load.Ledger)
 
 	// A valid certificate does not help with an older version of TLS.
@@ -153,6 +157,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 
 // A cluster in plain text switches to TLS under load.
 func TestFromPlainTextToTLS(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	load := c.StartWriters("load/", 6, 200)
 	secret := harness.NewSecret()
@@ -162,7 +167,7 @@ func TestFromPlainTextToTLS(t *testing.T) {
 			n.SetSecrets(secret)
 			n.SetEnv("KONSUL_TLS_PEER_MODE", mode)
 			n.Start()
-			n.WaitReady(60 * time.Second)
+			n.WaitReady(testkit.Timeout)
 		}
 	}
 	load.Stop()

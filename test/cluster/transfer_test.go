@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -24,8 +25,10 @@ const transferMemory = 400 << 20
 // Export and import need only the memory for a chunk and for the engine, on every node, however
 // many keys there are.
 func TestImportAndExportTakeLittleMemory(t *testing.T) {
-	keys := pick(400_000, 10_000_000)
-	c := three(t)
+	testkit.Perf(t)
+	harness.Parallel(t)
+	keys := harness.Size(40_000, 400_000, 10_000_000)
+	c := stable(t)
 	follower := c.Other(c.Leader())
 	mustPut(t, follower, "first", "1")
 	idle := memories(c)
@@ -66,7 +69,9 @@ func TestImportAndExportTakeLittleMemory(t *testing.T) {
 
 // memories returns the resident memory of each node after some idle seconds.
 func memories(c *harness.Cluster) (all []int64) {
-	time.Sleep(2 * time.Second)
+	if testkit.Measuring() {
+		time.Sleep(2 * time.Second)
+	}
 	for _, n := range c.Nodes {
 		all = append(all, n.Memory())
 	}
@@ -99,9 +104,7 @@ func watchMemory(t *testing.T, c *harness.Cluster, idle []int64, what string) fu
 		wg.Wait()
 		for i, n := range most {
 			t.Logf("%s: %s had at most %d MiB more than idle (%d MiB)", what, c.Nodes[i].Name, n>>20, idle[i]>>20)
-			if n > transferMemory {
-				t.Errorf("%s: %s took %d MiB more than when idle, allowed are %d", what, c.Nodes[i].Name, n>>20, transferMemory>>20)
-			}
+			testkit.AtMost(t, what+": additional bytes of memory on "+c.Nodes[i].Name, n, transferMemory)
 		}
 		t.Logf("%s: %v", what, took.Round(time.Millisecond))
 	}

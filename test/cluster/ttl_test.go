@@ -11,14 +11,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // Without faults a TTL is never early and at most 1.5 s late.
 func TestTTLWithoutFaults(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	c := three(t)
 	l := startLives(t, c, 3*time.Second)
-	harness.Hold(t.Context(), pick(5*time.Second, 20*time.Second))
+	harness.Hold(t.Context(), harness.Size(0, 5*time.Second, 20*time.Second))
 	l.judge(t, 1500*time.Millisecond)
 	c.SameDigest()
 }
@@ -26,17 +29,19 @@ func TestTTLWithoutFaults(t *testing.T) {
 // Ten leaders in a row are killed with SIGKILL. No key expires early, or later than the outages
 // plus 2 s.
 func TestTTLWhileLeadersAreKilled(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	c := three(t)
 	l := startLives(t, c, 5*time.Second)
 	probe := c.StartWriters("probe", 4, 16)
-	for range pick(3, 10) {
+	for range testkit.Size(3, 10) {
 		harness.Hold(t.Context(), time.Second)
 		leader := c.Leader()
 		killed := time.Now()
 		leader.Kill9()
 		l.outageSince(t, killed, c.Other(leader))
 		leader.Start()
-		leader.WaitReady(30 * time.Second)
+		leader.WaitReady(testkit.Timeout)
 	}
 	probe.Stop()
 	probe.NoWrongErrors(t)
@@ -47,9 +52,11 @@ func TestTTLWhileLeadersAreKilled(t *testing.T) {
 // The leader is paused for 5 s. Another node is elected in the meantime, while the clock of the
 // first one continues. Then the first one becomes the leader again.
 func TestTTLWhileTheLeaderSleeps(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	c := three(t)
 	l := startLives(t, c, 8*time.Second)
-	for range pick(1, 4) {
+	for range testkit.Size(1, 4) {
 		harness.Hold(t.Context(), time.Second)
 		leader := c.Leader()
 		paused := time.Now()
@@ -57,12 +64,12 @@ func TestTTLWhileTheLeaderSleeps(t *testing.T) {
 		l.outageSince(t, paused, c.Other(leader))
 		harness.Hold(t.Context(), 5*time.Second-time.Since(paused))
 		leader.Resume()
-		leader.WaitReady(30 * time.Second)
-		harness.Eventually(t, 30*time.Second, leader.Name+" to lead again", func() error {
+		leader.WaitReady(testkit.Timeout)
+		testkit.Eventually(t, leader.Name+" to lead again", func() error {
 			if now, err := c.TryLeader(); err != nil || now == leader {
 				return err
 			}
-			_, err := c.Leader().SendJSON(soon(t), http.MethodPost, "/cluster/transfer", map[string]string{"to": leader.ID()})
+			_, err := c.Leader().SendJSON(testkit.Context(t), http.MethodPost, "/cluster/transfer", map[string]string{"to": leader.ID()})
 			return fmt.Errorf("not yet: %w", err)
 		})
 	}
@@ -74,7 +81,7 @@ func TestTTLWhileTheLeaderSleeps(t *testing.T) {
 // between.
 func (l *lives) outageSince(t *testing.T, fault time.Time, other *harness.Node) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, "a write after the fault", func() error {
+	testkit.Eventually(t, "a write after the fault", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		_, err := other.Put(ctx, "outage", []byte("over"), "")
@@ -93,7 +100,7 @@ func register(t *testing.T, c *harness.Cluster, ttl func() time.Duration) {
 	t.Helper()
 	each(t, 48, func(i int) error {
 		body := map[string]any{"address": "10.0.0.1", "port": 8000 + i%1000, "tags": []string{"v1"}, "ttl": ttl().String()}
-		a, err := c.Nodes[i%len(c.Nodes)].SendJSON(soon(t), http.MethodPut, fmt.Sprintf("/services/service-%d", i), body)
+		a, err := c.Nodes[i%len(c.Nodes)].SendJSON(testkit.Context(t), http.MethodPut, fmt.Sprintf("/services/service-%d", i), body)
 		if err == nil {
 			err = a.Want(http.StatusOK)
 		}
@@ -126,11 +133,12 @@ const servicesMetric = "konsul_persistence_services"
 
 // 10,000 services expire at the same time under 16 writers: no election, no failed write.
 func TestAStormOfExpiries(t *testing.T) {
+	testkit.PerfOnly(t)
 	c := three(t)
 	n := c.Nodes[0]
-	at := time.Now().Add(pick(20*time.Second, 60*time.Second))
+	at := time.Now().Add(testkit.Size(20*time.Second, 60*time.Second))
 	register(t, c, func() time.Duration { return time.Until(at).Round(time.Millisecond) })
-	harness.Eventually(t, 10*time.Second, "all services on "+n.Name, func() error {
+	testkit.Eventually(t, "all services on "+n.Name, func() error {
 		if got := n.MustMetric(servicesMetric); got != services {
 			return fmt.Errorf("%v services", got)
 		}
@@ -141,7 +149,7 @@ func TestAStormOfExpiries(t *testing.T) {
 		t.Fatalf("registering took too long: %s are left", left)
 	}
 	t.Logf("%d services registered, %s before they expire", services, left.Round(time.Second))
-	before, err := n.Status(soon(t))
+	before, err := n.Status(testkit.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +159,7 @@ func TestAStormOfExpiries(t *testing.T) {
 	if got := n.MustMetric(servicesMetric); got != services {
 		t.Errorf("%v of %d services are left before they are due", got, services)
 	}
-	harness.Eventually(t, 60*time.Second, "all services to expire", func() error {
+	testkit.Eventually(t, "all services to expire", func() error {
 		if got := n.MustMetric(servicesMetric); got != 0 {
 			return fmt.Errorf("%v are left", got)
 		}
@@ -161,7 +169,7 @@ func TestAStormOfExpiries(t *testing.T) {
 	harness.Hold(t.Context(), time.Second)
 	load.Stop()
 	end := time.Now()
-	after, err := n.Status(soon(t))
+	after, err := n.Status(testkit.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,6 +187,7 @@ func TestAStormOfExpiries(t *testing.T) {
 
 // The cost of 10,000 services with a TTL of 10 s and a heartbeat every 5 s.
 func TestTenThousandHeartbeats(t *testing.T) {
+	testkit.PerfOnly(t)
 	const ttl, every = 10 * time.Second, 5 * time.Second
 	c := three(t)
 	register(t, c, func() time.Duration { return time.Minute })
@@ -211,7 +220,7 @@ func TestTenThousandHeartbeats(t *testing.T) {
 		used[i] = n.CPU()
 	}
 	ticks := c.Leader().MustMetric("konsul_raft_ticks_total")
-	harness.Hold(ctx, pick(5*time.Second, 60*time.Second))
+	harness.Hold(ctx, testkit.Size(5*time.Second, 60*time.Second))
 	took, done := time.Since(start), beats.Load()-from
 	var sum time.Duration
 	for i, n := range c.Nodes {
@@ -231,7 +240,7 @@ func TestTenThousandHeartbeats(t *testing.T) {
 }
 
 func heartbeat(c *harness.Cluster, i int) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	a, err := c.Nodes[i%len(c.Nodes)].Do(ctx, http.MethodPut, fmt.Sprintf("/services/service-%d/heartbeat", i), nil)
 	if err == nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -24,6 +25,7 @@ func status(err error) int {
 // while the leader is killed and nodes restart. So does a watcher that starts afterwards at any
 // older index.
 func TestWatchersMissAndRepeatNothing(t *testing.T) {
+	harness.Parallel(t)
 	c := three(t)
 	from := mustPut(t, c.Nodes[0], "w/first", "1")
 	var ws []*watcher
@@ -34,18 +36,18 @@ func TestWatchersMissAndRepeatNothing(t *testing.T) {
 
 	load := c.StartWriters("w/load", 6, 60)
 	stopGroups := writeGroups(t, c)
-	for i := range pick(3, 10) {
-		harness.Hold(t.Context(), 1200*time.Millisecond)
+	for i := range testkit.Size(3, 10) {
+		load.Run(t, 1200*time.Millisecond)
 		n := c.Leader()
 		if i%3 == 2 {
 			n = c.Other(n)
 		}
 		n.Restart()
-		n.WaitReady(30 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}
 	load.Stop()
 	stopGroups()
-	c.WaitReady(30 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	end := mustPut(t, c.Nodes[1], "w/last", "1")
 
 	all := ws[0].upTo(t, end)
@@ -86,7 +88,7 @@ func acknowledgedOnce(t *testing.T, l *harness.Ledger, all []change) {
 // group.
 func fromAnyIndex(t *testing.T, c *harness.Cluster, all []change, end uint64) {
 	t.Helper()
-	for range pick(10, 50) {
+	for range testkit.Size(10, 50) {
 		i := rand.IntN(len(all))
 		from := all[i].index
 		rest := all[i:]
@@ -121,7 +123,7 @@ func writeGroups(t *testing.T, c *harness.Cluster) (stop func()) {
 			if i%5 == 4 {
 				_, _ = nodes[i%3].Do(ctx, "DELETE", "/kv?prefix=w/group/1", nil)
 			}
-			harness.Hold(ctx, 5*time.Millisecond)
+			harness.Hold(ctx, testkit.Size(20*time.Millisecond, 5*time.Millisecond))
 		}
 	}()
 	stop = func() { cancel(); <-done }
@@ -131,14 +133,16 @@ func writeGroups(t *testing.T, c *harness.Cluster) (stop func()) {
 
 // A blocking read ends only when the data it covers changes.
 func TestBlockingReads(t *testing.T) {
-	c := three(t)
+	testkit.Perf(t)
+	harness.Parallel(t)
+	c := stable(t)
 	last := mustPut(t, c.Nodes[0], "b/key", "1")
 	for _, n := range c.Nodes {
 		got, index := make(chan error, 1), last
 		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 			defer cancel()
-			e, err := n.Read(ctx, "b/key", fmt.Sprintf("index=%d&wait=15s", index))
+			e, err := n.Read(ctx, "b/key", fmt.Sprintf("index=%d&wait=5m", index))
 			if err == nil && (e.ModifyIndex <= index || e.Value == "1") {
 				err = fmt.Errorf("woke with %+v", e)
 			}
@@ -156,10 +160,12 @@ func TestBlockingReads(t *testing.T) {
 		}
 	}
 	begin := time.Now()
-	if _, err := c.Nodes[1].Read(soon(t), "b/key", fmt.Sprintf("index=%d&wait=1s", last)); err != nil {
+	if _, err := c.Nodes[1].Read(testkit.Context(t), "b/key", fmt.Sprintf("index=%d&wait=1s", last)); err != nil {
 		t.Fatal(err)
 	}
-	if d := time.Since(begin); d < 900*time.Millisecond || d > 5*time.Second {
+	d := time.Since(begin)
+	testkit.AtMost(t, "duration of a wait of 1s", d, 5*time.Second)
+	if d < 900*time.Millisecond {
 		t.Errorf("a wait of 1s took %s", d)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -31,7 +32,7 @@ func idleConn(t *testing.T, n *harness.Node, prefix string, buffer int) net.Conn
 		t.Fatal(err)
 	}
 	head := make([]byte, 12)
-	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
+	_ = conn.SetReadDeadline(time.Now().Add(testkit.Timeout))
 	if _, err := io.ReadFull(conn, head); err != nil || string(head) != "HTTP/1.1 200" {
 		t.Fatalf("opening a watch: %q %v", head, err)
 	}
@@ -41,6 +42,7 @@ func idleConn(t *testing.T, n *harness.Node, prefix string, buffer int) net.Conn
 
 // 1,000 idle watchers need little memory, and no CPU time when other keys change.
 func TestAThousandIdleWatchersCostLittle(t *testing.T) {
+	testkit.PerfOnly(t)
 	const watchers = 1000
 	c := three(t)
 	n := c.Nodes[0]
@@ -55,7 +57,7 @@ func TestAThousandIdleWatchersCostLittle(t *testing.T) {
 	if each > idleWatcherBytes {
 		t.Errorf("an idle watcher costs %d bytes, allowed are %d", each, idleWatcherBytes)
 	}
-	rate, cpu := loadFor(t, c, "unrelated", pick(3*time.Second, 10*time.Second))
+	rate, cpu := loadFor(t, c, "unrelated", testkit.Size(3*time.Second, 10*time.Second))
 	t.Logf("with the watchers idle: %d writes/s, %s of processor time per write on this node", rate, cpu)
 }
 
@@ -73,10 +75,14 @@ func loadFor(t *testing.T, c *harness.Cluster, prefix string, d time.Duration) (
 // Consumers that never read are disconnected, while others get all events. Events are not
 // buffered for them: 20 times the 50 MB that they do not read would be 1 GB.
 func TestConsumersThatNeverReadAreCutOff(t *testing.T) {
-	c := three(t)
+	testkit.Perf(t)
+	harness.Parallel(t)
+	c := stable(t)
 	n := c.Nodes[0]
 	const writes, consumers = 250, 20
-	putLarge(t, n, 2*writes) // caches, memtables and the engine's buffers reach their full size
+	if !harness.Light() {
+		putLarge(t, n, 2*writes) // caches, memtables and the engine's buffers reach their full size
+	}
 	before := n.Memory()
 
 	from := mustPut(t, n, "slow/first", "1")
@@ -91,9 +97,7 @@ func TestConsumersThatNeverReadAreCutOff(t *testing.T) {
 	}
 	grown := n.Memory() - before
 	t.Logf("memory before %d MiB, grown by %d MiB", before>>20, grown>>20)
-	if grown > 800<<20 {
-		t.Errorf("memory grew by %d MiB", grown>>20)
-	}
+	testkit.AtMost(t, "additional bytes of memory", grown, 800<<20)
 	for _, conn := range dead {
 		wantCutOff(t, conn, 120*time.Second)
 	}
@@ -115,11 +119,14 @@ func wantCutOff(t *testing.T, conn net.Conn, d time.Duration) {
 	t.Helper()
 	local := conn.LocalAddr().String()
 	begin := time.Now()
-	harness.Eventually(t, d, "the server to give up the connection of the one that does not read", func() error {
-		if peerHasIt(local) {
+	if err := testkit.Poll(d, func() error {
+		if peerHasIt(conn) {
+			harness.Hold(t.Context(), time.Second) // reading the table of connections is expensive
 			return fmt.Errorf("it is still open from %s", local)
 		}
 		return nil
-	})
+	}); err != nil {
+		t.Fatalf("waiting for the server to close the connection: %v", err)
+	}
 	t.Logf("cut off %s after the last write", time.Since(begin).Round(time.Second))
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -145,11 +146,11 @@ func (w *watcher) fail(err error) {
 // index.
 func (w *watcher) upTo(t *testing.T, index uint64) []change {
 	t.Helper()
-	harness.Eventually(t, 60*time.Second, fmt.Sprintf("%s to see index %d", w.name, index), func() error {
+	testkit.Eventually(t, fmt.Sprintf("%s to see index %d", w.name, index), func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.failure != nil {
-			return harness.Stop(w.failure)
+			return testkit.Permanent(w.failure)
 		}
 		if n := len(w.seen); n == 0 || w.seen[n-1].index < index {
 			return fmt.Errorf("%d events, complete to %d", n, w.complete)

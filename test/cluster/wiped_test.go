@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -21,7 +23,7 @@ func withIDs(t *testing.T) *harness.Cluster {
 		n.SetEnv("KONSUL_RAFT_NODE_ID", fmt.Sprint("n", i+1))
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	oneCluster(t, c)
 	return c
 }
@@ -30,13 +32,14 @@ func withIDs(t *testing.T) *harness.Cluster {
 // the former voter: it must neither form a majority with the one node that missed the writes,
 // nor receive the cluster's first configuration again.
 func TestAVoterWithoutItsDataIsNotCountedAgain(t *testing.T) {
+	harness.Parallel(t)
 	c := withIDs(t)
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	n1.Stop()
 	const writes = 50
 	for i := range writes {
-		harness.Eventually(t, 20*time.Second, "a write without n1", func() error {
-			_, err := n3.Put(soon(t), fmt.Sprint("kept/", i), []byte("v"), "")
+		testkit.Eventually(t, "a write without n1", func() error {
+			_, err := n3.Put(testkit.Context(t), fmt.Sprint("kept/", i), []byte("v"), "")
 			return err
 		})
 	}
@@ -47,16 +50,16 @@ func TestAVoterWithoutItsDataIsNotCountedAgain(t *testing.T) {
 	}
 	n2.Start()
 	n1.Start()
-	outside(t, n2, 15*time.Second, func() error {
-		if a, err := n1.Get(soon(t), "/cluster/leader"); err == nil && a.Status == 200 {
+	outside(t, n2, testkit.Size(5*time.Second, 15*time.Second), func() error {
+		if a, err := n1.Get(testkit.Context(t), "/cluster/leader"); err == nil && a.Status == 200 {
 			return fmt.Errorf("n1 has a leader: %s", a.Body)
 		}
 		return nil
 	})
 
 	n3.Start()
-	n3.WaitReady(60 * time.Second)
-	n1.WaitReady(60 * time.Second)
+	n3.WaitReady(testkit.Timeout)
+	n1.WaitReady(testkit.Timeout)
 	for i := range writes {
 		if err := wantValue(n1, fmt.Sprint("kept/", i), "v", 0); err != nil {
 			t.Fatal(err)
@@ -65,7 +68,7 @@ func TestAVoterWithoutItsDataIsNotCountedAgain(t *testing.T) {
 	outside(t, n2, 3*time.Second, func() error { return nil })
 
 	// The procedure of docs/operations.md, "Replace a lost disk".
-	a, err := n1.Do(soon(t), "DELETE", "/cluster/leave/n2", nil)
+	a, err := n1.Do(testkit.Context(t), "DELETE", "/cluster/leave/n2", nil)
 	if err == nil {
 		err = a.Want(200)
 	}
@@ -73,7 +76,7 @@ func TestAVoterWithoutItsDataIsNotCountedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	n2.Restart()
-	n2.WaitReady(60 * time.Second)
+	n2.WaitReady(testkit.Timeout)
 	wantPeers(t, n1, 3)
 	if err := wantValue(n2, "kept/0", "v", 0); err != nil {
 		t.Fatal(err)
@@ -86,47 +89,49 @@ func TestAVoterWithoutItsDataIsNotCountedAgain(t *testing.T) {
 func outside(t *testing.T, n *harness.Node, during time.Duration, also func() error) {
 	t.Helper()
 	n.ID() // waits for its API
-	for end := time.Now().Add(during); time.Now().Before(end); harness.Hold(t.Context(), 200*time.Millisecond) {
-		s, err := n.Status(soon(t))
+	testkit.Consistently(t, during, func() error {
+		s, err := n.Status(testkit.Context(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if s.ClusterID != "" || s.Term != 0 || s.AppliedIndex != 0 || s.LeaderID != "" || len(s.Peers) != 0 {
 			t.Fatalf("%s takes part: %+v", n.Name, s)
 		}
-		if a, err := n.Get(soon(t), "/health/ready"); err != nil || a.Status != 503 {
+		if a, err := n.Get(testkit.Context(t), "/health/ready"); err != nil || a.Status != 503 {
 			t.Fatalf("%s: /health/ready %v, %v", n.Name, a, err)
 		}
-		if err := also(); err != nil {
-			t.Fatal(err)
-		}
-	}
+		return also()
+	})
 }
 
 // A second process with the id of a live member and an empty directory is refused, and the
 // member's address does not change.
 func TestASecondNodeWithTheIDOfAMemberIsRefused(t *testing.T) {
+	harness.Parallel(t)
 	c := withIDs(t)
 	impostor := c.AddNode()
 	impostor.SetEnv("KONSUL_RAFT_NODE_ID", "n2")
 	impostor.Start()
 	outside(t, impostor, 4*time.Second, func() error { return nil })
-	a, err := impostor.Post(soon(t), "/cluster/join", map[string]any{"join": []string{c.Nodes[0].HTTP}})
+	a, err := impostor.Post(testkit.Context(t), "/cluster/join", map[string]any{"join": []string{c.Nodes[0].HTTP}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if e := (*harness.APIError)(nil); a.Status != 409 || !errors.As(a.Err(), &e) || e.Code != "member_exists" {
 		t.Errorf("the impostor is told to join: %v, want 409 member_exists", a.Err())
 	}
-	s, err := c.Nodes[0].Status(soon(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, p := range s.Peers {
-		if p.ID == "n2" && (p.Address != c.Nodes[1].Raft || p.APIAddress != c.Nodes[1].HTTP || !p.Healthy) {
-			t.Errorf("n2 is %+v", p)
+	testkit.Until(t, "n2 to be healthy", func() bool {
+		s, err := c.Nodes[0].Status(testkit.Context(t))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		return slices.ContainsFunc(s.Peers, func(p harness.Peer) bool {
+			if p.ID == "n2" && (p.Address != c.Nodes[1].Raft || p.APIAddress != c.Nodes[1].HTTP) {
+				t.Fatalf("n2 is %+v", p)
+			}
+			return p.ID == "n2" && p.Healthy
+		})
+	})
 	impostor.Kill9()
 	mustPut(t, c.Nodes[1], "a", "1")
 	c.SameDigest()

@@ -14,12 +14,14 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A backup that unpacks to more than a member's disk can hold is refused before anything
 // changes, whichever node receives it, and the cluster continues to work.
 func TestABackupLargerThanADisk(t *testing.T) {
+	testkit.Long(t)
 	small := newDisk(t, "xfs", 800)
 	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(i int) string {
 		if i == 0 {
@@ -43,7 +45,7 @@ func TestABackupLargerThanADisk(t *testing.T) {
 			t.Errorf("%s has %q, %v", n.Name, e.Bytes(), err)
 		}
 	}
-	c.WaitReady(30 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	c.SameDigest()
 }
 

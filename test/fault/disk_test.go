@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"unsafe"
+
+	"github.com/neogan74/konsul/test/harness"
 )
 
 // disk is a separate file system in a file. It can lose its power or run full without an effect
@@ -80,6 +82,7 @@ func (d *disk) cutPower() error {
 
 // A node uses a read to check whether it can rely on a successful sync.
 func TestAFileSystemThatHasShutDownRefusesReads(t *testing.T) {
+	harness.Parallel(t)
 	for _, kind := range []string{"xfs", "ext4"} {
 		d := newDisk(t, kind, 512)
 		f, err := os.Create(filepath.Join(d.mount, "f"))
@@ -113,24 +116,31 @@ func (d *disk) replug() error {
 // atOnce is the free space that fill leaves at first: more than a node's min_free_space.
 const atOnce = 300 << 20
 
+// leave allocates all but free bytes at once and returns the file that occupies the space.
+func (d *disk) leave(free int64) (string, error) {
+	path := filepath.Join(d.mount, "ballast")
+	var fs syscall.Statfs_t
+	if err := syscall.Statfs(d.mount, &fs); err != nil {
+		return "", err
+	}
+	if rest := int64(fs.Bfree)*fs.Bsize - free; rest > 0 {
+		return path, sh("fallocate -l %d %s", rest, path)
+	}
+	return path, nil
+}
+
 // fill uses up all space and returns the file that occupies it. It writes the last part as fast
 // as the disk allows, like another program that fills the disk.
 func (d *disk) fill() (string, error) {
-	path := filepath.Join(d.mount, "ballast")
+	path, err := d.leave(atOnce)
+	if err != nil {
+		return "", err
+	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	var fs syscall.Statfs_t
-	if err := syscall.Statfs(d.mount, &fs); err != nil {
-		return "", err
-	}
-	if rest := int64(fs.Bfree)*fs.Bsize - atOnce; rest > 0 {
-		if err := syscall.Fallocate(int(f.Fd()), 0, 0, rest); err != nil {
-			return "", fmt.Errorf("taking %d bytes: %w", rest, err)
-		}
-	}
 	buf := make([]byte, 1<<20)
 	for size := len(buf); size > 0; {
 		_, err := f.Write(buf[:size])

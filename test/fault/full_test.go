@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -20,7 +21,9 @@ import (
 // disk_full and the cluster continues to work. When there is space again, the same process has
 // the same state as the others.
 func TestDiskFullOnOneNode(t *testing.T) {
-	for _, kind := range pick([]string{"xfs"}, []string{"xfs", "ext4"}) {
+	testkit.Perf(t)
+	harness.Parallel(t)
+	for _, kind := range testkit.Size([]string{"xfs"}, []string{"xfs", "ext4"}) {
 		t.Run(kind, func(t *testing.T) {
 			small := newDisk(t, kind, 1500)
 			c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(i int) string {
@@ -29,14 +32,14 @@ func TestDiskFullOnOneNode(t *testing.T) {
 				}
 				return filepath.Join(t.TempDir(), "data")
 			}})
-			for round := range pick(1, 3) {
+			for round := range testkit.Size(1, 3) {
 				makeLeader(t, c, c.Nodes[0])
 				full(t, c, small, fmt.Sprintf("leader%d", round))
 				makeLeader(t, c, c.Nodes[1])
 				full(t, c, small, fmt.Sprintf("follower%d", round))
 			}
 			c.Nodes[0].Restart()
-			c.WaitReady(60 * time.Second)
+			c.WaitReady(testkit.Timeout)
 			c.SameDigest()
 		})
 	}
@@ -44,6 +47,7 @@ func TestDiskFullOnOneNode(t *testing.T) {
 
 // A disk with free space but without inodes for new files is also full.
 func TestOutOfInodesOnOneNode(t *testing.T) {
+	harness.Parallel(t)
 	small := newDisk(t, "ext4 -N 2000", 600)
 	c := harness.Start(t, harness.Options{Nodes: 3, DataDir: func(i int) string {
 		if i == 0 {
@@ -53,7 +57,7 @@ func TestOutOfInodesOnOneNode(t *testing.T) {
 	}})
 	victim := c.Nodes[0]
 	load := c.StartWriters("inodes", 8, 1024)
-	harness.Hold(t.Context(), time.Second)
+	load.Run(t, time.Second)
 	dir := filepath.Join(small.mount, "files")
 	must(t, os.Mkdir(dir, 0o700))
 	var fs syscall.Statfs_t
@@ -62,21 +66,21 @@ func TestOutOfInodesOnOneNode(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), nil, 0o600))
 		must(t, syscall.Statfs(dir, &fs))
 	}
-	harness.Eventually(t, 20*time.Second, "the full node to say disk_full", func() error { return saysDiskFull(victim) })
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	testkit.Eventually(t, "the full node to say disk_full", func() error { return saysDiskFull(victim) })
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	if a, err := victim.Post(ctx, "/admin/compact", map[string]string{}); err == nil && a.Status == 200 {
 		t.Errorf("it compacts, without a file for the tables: %s", a.Body)
 	}
-	harness.Hold(t.Context(), pick(3*time.Second, 10*time.Second))
+	harness.Hold(t.Context(), testkit.Size(3*time.Second, 10*time.Second))
 	must(t, os.RemoveAll(dir))
-	harness.Eventually(t, 30*time.Second, "the node to take writes again", func() error {
+	testkit.Eventually(t, "the node to take writes again", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		_, err := victim.Put(ctx, "full/again", []byte("x"), "")
 		return err
 	})
-	victim.WaitReady(30 * time.Second)
+	victim.WaitReady(testkit.Timeout)
 	load.Stop()
 	load.NoWrongErrors(t)
 	c.Verify(t, load.Ledger)
@@ -86,6 +90,7 @@ func TestOutOfInodesOnOneNode(t *testing.T) {
 // The disks of all nodes run full of keys. Deletions still work and make room for writes,
 // without an operator and without a restart.
 func TestDeletionsMakeRoom(t *testing.T) {
+	testkit.Long(t)
 	c := harness.Start(t, harness.Options{
 		Nodes: 3, DataDir: func(int) string { return filepath.Join(newDisk(t, "ext4", 400).mount, "data") },
 		Env: map[string]string{"KONSUL_MIN_FREE_SPACE": "160MiB"},
@@ -94,12 +99,12 @@ func TestDeletionsMakeRoom(t *testing.T) {
 	_, err := rand.Read(value)
 	must(t, err)
 	put := func(n *harness.Node, key string) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 		defer cancel()
 		_, err := n.Put(ctx, key, value, "")
 		return err
 	}
-	harness.Eventually(t, 3*time.Minute, "the disks to be full", func() error {
+	if err := testkit.Poll(3*time.Minute, func() error {
 		for i := range 50 { // the disks do not run full at the same moment: some nodes refuse, others go on
 			_ = put(c.Nodes[i%3], fmt.Sprintf("fill/%d", time.Now().UnixNano()))
 		}
@@ -109,22 +114,24 @@ func TestDeletionsMakeRoom(t *testing.T) {
 			}
 		}
 		return nil
-	})
+	}); err != nil {
+		t.Fatalf("waiting for the disks to be full: %v", err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	a, err := c.Nodes[1].Do(ctx, "DELETE", "/kv?prefix=fill/", nil)
 	must(t, err)
 	must(t, a.Want(200))
 	for _, n := range c.Nodes {
-		harness.Eventually(t, 60*time.Second, n.Name+" to take writes again", func() error { return put(n, "again") })
+		testkit.Eventually(t, n.Name+" to take writes again", func() error { return put(n, "again") })
 	}
-	c.WaitReady(30 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	c.SameDigest()
 }
 
 func makeLeader(t *testing.T, c *harness.Cluster, n *harness.Node) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, n.Name+" to lead", func() error {
+	testkit.Eventually(t, n.Name+" to lead", func() error {
 		leader, err := c.TryLeader()
 		if err == nil && leader == n {
 			return nil
@@ -144,24 +151,30 @@ func full(t *testing.T, c *harness.Cluster, small *disk, name string) {
 	t.Helper()
 	victim, pid := c.Nodes[0], c.Nodes[0].PID()
 	load := c.StartWriters("full/"+name, 8, 1024)
-	harness.Hold(t.Context(), time.Second)
-	ballast, err := small.fill()
+	load.Run(t, time.Second)
+	// The node gets time to stop its engine. A faster program may end it with SIGBUS
+	// (docs/operations.md, "Full disks"), which TestMixture covers.
+	_, err := small.leave(80 << 20)
 	must(t, err)
 	filled := time.Now()
-	harness.Eventually(t, 20*time.Second, "the full node to say disk_full", func() error { return saysDiskFull(victim) })
-	harness.Eventually(t, 20*time.Second, "the full node to be degraded", func() error { return degraded(victim) })
-	harness.Hold(t.Context(), pick(3*time.Second, 10*time.Second))
-	if gap := load.LongestGap(filled, time.Now()); gap > 5*time.Second {
-		t.Errorf("%s: the cluster stood still for %s", name, gap)
-	}
+	testkit.Eventually(t, "the node to notice the lack of space", func() error { return saysDiskFull(victim) })
+	ballast, err := small.fill()
+	must(t, err)
+	testkit.Eventually(t, "the full node to say disk_full", func() error { return saysDiskFull(victim) })
+	testkit.Eventually(t, "the full node to be degraded", func() error { return degraded(victim) })
+	harness.Hold(t.Context(), testkit.Size(3*time.Second, 10*time.Second))
+	load.WaitWrite(t, time.Now())
+	testkit.AtMost(t, name+": time without an acknowledged write", load.LongestGap(filled, time.Now()), 5*time.Second)
 	must(t, os.Remove(ballast))
-	harness.Eventually(t, 30*time.Second, "the node to take writes again", func() error {
+	freed := time.Now()
+	testkit.Eventually(t, "the node to take writes again", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		_, err := victim.Put(ctx, "full/again", []byte(name), "")
 		return err
 	})
-	victim.WaitReady(30 * time.Second)
+	testkit.AtMost(t, name+": time until the node takes writes again", time.Since(freed), 30*time.Second)
+	victim.WaitReady(testkit.Timeout)
 	load.Stop()
 	load.NoWrongErrors(t)
 	c.Verify(t, load.Ledger)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 	"github.com/neogan74/konsul/test/locks"
 )
@@ -16,13 +17,14 @@ import (
 // A lock never has two holders at once during partitions. All nodes get requests all the time,
 // including an isolated former leader.
 func TestLocksUnderPartitions(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	w := newNetwork(t, 3)
 	c := harness.Start(t, w.options())
 	load := locks.Default()
-	stop := locks.Run(t, c, load)
+	judge := locks.Run(t, c, load)
 	names := slices.Sorted(maps.Keys(cuts))
-	begin := time.Now()
-	for end := begin.Add(pick(25*time.Second, 10*time.Minute)); time.Now().Before(end); {
+	for end := time.Now().Add(harness.Size(8*time.Second, 25*time.Second, 10*time.Minute)); time.Now().Before(end); {
 		harness.Hold(t.Context(), time.Duration(300+rand.IntN(1500))*time.Millisecond)
 		l, f, g := roles(c)
 		cuts[names[rand.IntN(len(names))]](w, l, f, g)
@@ -30,8 +32,7 @@ func TestLocksUnderPartitions(t *testing.T) {
 		w.heal()
 		recovers(t, c)
 	}
-	took := time.Since(begin)
-	stop().Check(t, int(took/(3*time.Second)))
+	judge.Check(t)
 	locks.Settled(t, c, load)
 	c.SameDigest()
 }

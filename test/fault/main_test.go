@@ -59,11 +59,3 @@ func must(t testing.TB, err error) {
 		t.Fatal(err)
 	}
 }
-
-// pick returns the first value in the short form, otherwise the second.
-func pick[T any](short, long T) T {
-	if testing.Short() {
-		return short
-	}
-	return long
-}

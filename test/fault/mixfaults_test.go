@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -20,21 +21,21 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 		harness.Hold(ctx, 2*time.Second)
 		n.Start()
 		m.pids[i] = n.PID()
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}},
 	{"stop", func(_ context.Context, m *mixture, i int) {
 		n := m.Nodes[i]
 		n.Stop()
 		n.Start()
 		m.pids[i] = n.PID()
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}},
 	{"pause", func(ctx context.Context, m *mixture, i int) {
 		n := m.Nodes[i]
 		n.Pause()
 		harness.Hold(ctx, 4*time.Second)
 		n.Resume()
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}},
 	{"isolate", func(ctx context.Context, m *mixture, i int) {
 		n := m.Nodes[i]
@@ -42,17 +43,17 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 		m.net.isolate(i)
 		harness.Hold(ctx, 4*time.Second)
 		m.net.heal()
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}},
 	{"slow-link", func(ctx context.Context, m *mixture, i int) {
 		n := m.Nodes[i]
 		n.MarkDown() // the slow link also affects its clients
-		must(m.t, sh("ip netns exec %s tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 100ms", ns(i)))
-		must(m.t, sh("tc qdisc add dev kv%d root tbf rate 20mbit burst 64kb latency 100ms", i))
+		must(m.t, sh("ip netns exec %s tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 100ms", m.net.name(i)))
+		must(m.t, sh("tc qdisc add dev %s root tbf rate 20mbit burst 64kb latency 100ms", m.net.name(i)))
 		harness.Hold(ctx, 8*time.Second)
-		must(m.t, sh("ip netns exec %s tc qdisc del dev eth0 root", ns(i)))
-		must(m.t, sh("tc qdisc del dev kv%d root", i))
-		n.WaitReady(60 * time.Second)
+		must(m.t, sh("ip netns exec %s tc qdisc del dev eth0 root", m.net.name(i)))
+		must(m.t, sh("tc qdisc del dev %s root", m.net.name(i)))
+		n.WaitReady(testkit.Timeout)
 	}},
 	{"full-disk", func(_ context.Context, m *mixture, _ int) {
 		n := m.Nodes[0]
@@ -68,7 +69,7 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 			n.Start()
 			m.pids[0], m.busErrors = n.PID(), m.busErrors+1
 		}
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}},
 	{"hung-disk", func(ctx context.Context, m *mixture, _ int) {
 		n := m.Nodes[0]
@@ -76,6 +77,6 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 		must(m.t, sh("fsfreeze -f %s", m.disk.mount))
 		harness.Hold(ctx, 4*time.Second)
 		must(m.t, sh("fsfreeze -u %s", m.disk.mount))
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}},
 }

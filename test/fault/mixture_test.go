@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -46,7 +47,11 @@ type mixture struct {
 // lost, all refusals are documented, 99 % of the successful requests outside of elections take
 // less than a second, and no process ends by itself.
 func TestMixture(t *testing.T) {
-	length := cmp.Or(*mixtureTime, pick(2*time.Minute, time.Hour))
+	testkit.Perf(t)
+	if !testkit.Measuring() {
+		testkit.Long(t)
+	}
+	length := cmp.Or(*mixtureTime, testkit.Size(2*time.Minute, time.Hour))
 	m := newMixture(t)
 	for end, round := time.Now().Add(length), 1; time.Now().Before(end) && !t.Failed(); round++ {
 		m.round(round, min(time.Until(end), 60*time.Second))
@@ -64,7 +69,7 @@ func newMixture(t *testing.T) *mixture {
 	m := &mixture{t: t, net: newNetwork(t, 3), rand: rand.New(rand.NewPCG(seed, 0)), errors: harness.NewLedger("")}
 	o := m.net.options()
 	inside := o.Prefix
-	o.Prefix = func(i int) []string { return append(inside(i), limitMemory(t, ns(i), nodeMemory)...) }
+	o.Prefix = func(i int) []string { return append(inside(i), limitMemory(t, m.net.name(i), nodeMemory)...) }
 	o.DataDir = func(i int) string {
 		d := newMemoryDisk(t, "ext4", 2500)
 		if i == 0 {
@@ -124,15 +129,16 @@ func (m *mixture) round(number int, d time.Duration) {
 		if !n.Running() || n.PID() != m.pids[i] {
 			m.t.Fatalf("round %d: the process of %s has ended by itself:\n%s", number, n.Name, log.String())
 		}
-		n.WaitReady(60 * time.Second)
+		n.WaitReady(testkit.Timeout)
 	}
 	clients.Stop()
 	elections.Stop()
 	took := clients.Percentile(0.99, elections)
 	m.t.Logf("round %d: %d requests, 99 %% below %s, longest %s; %s", number, took.N, took.At.Round(time.Millisecond), took.Longest.Round(time.Millisecond), log.String())
 	m.t.Logf("the slow ones began at and took: %s", strings.Join(took.Slow, ", "))
-	if took.At > time.Second || took.N == 0 {
-		m.t.Errorf("round %d: the 99th percentile of %d ordinary requests is %s", number, took.N, took.At)
+	testkit.AtMost(m.t, "99th percentile of the ordinary requests", took.At, time.Second)
+	if took.N == 0 {
+		m.t.Errorf("round %d: no ordinary request succeeded", number)
 	}
 	clients.NoWrongErrors(m.t)
 	m.errors.NoWrongErrors(m.t)
@@ -142,7 +148,7 @@ func (m *mixture) round(number int, d time.Duration) {
 
 // clear deletes all keys, so that the data of an hour fits on the disk.
 func (m *mixture) clear() {
-	harness.Eventually(m.t, 60*time.Second, "the deletion of all keys", func() error {
+	testkit.Eventually(m.t, "the deletion of all keys", func() error {
 		ctx, cancel := context.WithTimeout(m.t.Context(), 30*time.Second)
 		defer cancel()
 		a, err := m.Nodes[0].Do(ctx, "DELETE", "/kv?all=true", nil)

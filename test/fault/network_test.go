@@ -4,6 +4,7 @@ package fault
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/neogan74/konsul/test/harness"
@@ -14,43 +15,47 @@ import (
 type network struct {
 	t     testing.TB
 	nodes int
+	id    int32 // makes names and addresses differ from those of other tests
 }
+
+var networks atomic.Int32
 
 func newNetwork(t testing.TB, nodes int) *network {
 	t.Helper()
-	w := &network{t, nodes}
-	w.remove() // left by an earlier test
-	must(t, sh("ip link add kbr0 type bridge && ip addr add 10.213.7.254/24 dev kbr0 && ip link set kbr0 up"))
-	for i := range nodes {
-		must(t, sh("ip netns add %[2]s && ip link add kv%[1]d type veth peer name eth0 netns %[2]s && ip link set kv%[1]d master kbr0 up && "+
-			"ip -n %[2]s addr add %[3]s/24 dev eth0 && ip -n %[2]s link set eth0 up && ip -n %[2]s link set lo up", i, ns(i), ip(i)))
-	}
+	w := &network{t, nodes, networks.Add(1) % 256}
 	t.Cleanup(w.remove)
+	must(t, sh("ip link add kbr%[1]d type bridge && ip addr add 10.213.%[1]d.254/24 dev kbr%[1]d && ip link set kbr%[1]d up", w.id))
+	for i := range nodes {
+		must(t, sh("ip netns add %[2]s && ip link add %[2]s type veth peer name eth0 netns %[2]s && ip link set %[2]s master kbr%[1]d up && "+
+			"ip -n %[2]s addr add %[3]s/24 dev eth0 && ip -n %[2]s link set eth0 up && ip -n %[2]s link set lo up", w.id, w.name(i), w.ip(i)))
+	}
 	return w
 }
 
-func ns(i int) string { return fmt.Sprintf("knode%d", i+1) }
-func ip(i int) string { return fmt.Sprintf("10.213.7.%d", i+1) }
+// name returns the name of a node's namespace and of its link on the bridge.
+func (w *network) name(i int) string { return fmt.Sprintf("knode%d-%d", w.id, i+1) }
+
+func (w *network) ip(i int) string { return fmt.Sprintf("10.213.%d.%d", w.id, i+1) }
 
 func (w *network) remove() {
 	for i := range w.nodes {
-		_ = sh("ip link del kv%d", i) // the namespace may exist longer than its name
-		_ = sh("ip netns del %s", ns(i))
+		_ = sh("ip link del %s", w.name(i)) // the namespace may exist longer than its name
+		_ = sh("ip netns del %s", w.name(i))
 	}
-	_ = sh("ip link del kbr0")
+	_ = sh("ip link del kbr%d", w.id)
 }
 
 // options returns the options of a cluster in the network. Unlike "ip netns exec", nsenter leaves /sys as it
 // is, where a node reads its memory limit.
 func (w *network) options() harness.Options {
-	return harness.Options{Nodes: w.nodes, Host: ip, Env: map[string]string{"KONSUL_TLS_CLUSTER_KEY_FILE": harness.ClusterSecret(w.t)},
-		Prefix: func(i int) []string { return []string{"nsenter", "--net=/run/netns/" + ns(i)} }}
+	return harness.Options{Nodes: w.nodes, Host: w.ip, Env: map[string]string{"KONSUL_TLS_CLUSTER_KEY_FILE": harness.ClusterSecret(w.t)},
+		Prefix: func(i int) []string { return []string{"nsenter", "--net=/run/netns/" + w.name(i)} }}
 }
 
 // deafen drops all packets from node b at node a, without an error at the sender.
 func (w *network) deafen(a, b int) {
 	w.t.Helper()
-	must(w.t, sh("ip netns exec %s iptables -w -A INPUT -s %s -j DROP", ns(a), ip(b)))
+	must(w.t, sh("ip netns exec %s iptables -w -A INPUT -s %s -j DROP", w.name(a), w.ip(b)))
 }
 
 // isolate disconnects a from all other nodes in both directions.
@@ -68,6 +73,6 @@ func (w *network) isolate(a int) {
 func (w *network) heal() {
 	w.t.Helper()
 	for i := range w.nodes {
-		must(w.t, sh("ip netns exec %s iptables -w -F", ns(i)))
+		must(w.t, sh("ip netns exec %s iptables -w -F", w.name(i)))
 	}
 }

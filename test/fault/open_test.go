@@ -9,17 +9,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // A node that cannot open its files reports the file and the reason. It neither panics nor
 // discards its data.
 func TestAStartThatCannotOpenFiles(t *testing.T) {
+	harness.Parallel(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	_, err := n.Put(ctx, "kept", []byte("x"), "")
 	must(t, err)
@@ -45,7 +46,7 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 		}
 	}
 	n.Start()
-	n.WaitReady(30 * time.Second)
+	n.WaitReady(testkit.Timeout)
 	if a, err := n.Get(ctx, "/kv/kept"); err != nil || a.Status != 200 {
 		t.Errorf("afterwards: %v, %v", a, err)
 	}
@@ -54,11 +55,11 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 // refused starts a node that must end by itself with an error, and returns its output.
 func refused(t *testing.T, command, dir string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=/", "KONSUL_DATA_DIR=" + dir, "KONSUL_BACKUP_DIR=" + dir + "-backups",
-		"KONSUL_HOST=127.0.0.1", "KONSUL_PORT=28500", "KONSUL_RAFT_BIND_ADDR=127.0.0.1:27000"}
+		"KONSUL_HOST=127.0.0.1", "KONSUL_PORT=" + testkit.Port(t), "KONSUL_RAFT_BIND_ADDR=" + testkit.Addr(t)}
 	out, err := cmd.CombinedOutput()
 	if err == nil || ctx.Err() != nil || strings.Contains(string(out), "panic") {
 		t.Errorf("%s: %v, %v\n%s", command, err, ctx.Err(), out)

@@ -4,11 +4,11 @@ package fault
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 	"github.com/neogan74/konsul/test/linear"
 )
@@ -27,12 +27,15 @@ var cuts = map[string]func(w *network, l, f, g int){
 // Reads and writes through all nodes, including an isolated one, are linearizable. After the
 // network is repaired all nodes have the same state.
 func TestLinearizableUnderPartitions(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	for name, cut := range cuts {
 		t.Run(name, func(t *testing.T) {
+			harness.Parallel(t)
 			w := newNetwork(t, 3)
 			c := harness.Start(t, w.options())
 			stop := linear.Run(t, c, linear.Default())
-			for range pick(2, 6) {
+			for range harness.Size(1, 2, 6) {
 				harness.Hold(t.Context(), time.Duration(300+rand.IntN(700))*time.Millisecond)
 				l, f, g := roles(c)
 				cut(w, l, f, g)
@@ -65,36 +68,37 @@ func roles(c *harness.Cluster) (l, f, g int) {
 func recovers(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		harness.Eventually(t, 15*time.Second, n.Name+" to take a write after the partition", func() error {
+		begin := time.Now()
+		testkit.Eventually(t, n.Name+" to take a write after the partition", func() error {
 			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 			defer cancel()
 			_, err := n.Put(ctx, "healed", []byte(n.Name), "")
 			return err
 		})
+		testkit.AtMost(t, "time until "+n.Name+" takes a write", time.Since(begin), 15*time.Second)
 	}
 }
 
 // While the leader is isolated the others accept writes again within a few seconds, and no
 // write is lost.
 func TestWritesGoOnBesideAnIsolatedLeader(t *testing.T) {
+	testkit.Perf(t)
+	harness.Parallel(t)
 	w := newNetwork(t, 3)
 	c := harness.Start(t, w.options())
 	load := c.StartWriters("isolated", 12, 128)
-	for round := range pick(2, 8) {
-		harness.Hold(t.Context(), time.Second)
+	for round := range harness.Size(1, 2, 8) {
+		load.Run(t, time.Second)
 		l, _, _ := roles(c)
 		c.Nodes[l].MarkDown()
 		cutAt := time.Now()
 		w.isolate(l)
-		harness.Eventually(t, 15*time.Second, "a write beside the isolated leader", func() error {
-			if load.Gap(cutAt.Add(time.Second)) > time.Hour { // no write that started later than a second after the cut was acknowledged
-				return fmt.Errorf("none yet")
-			}
-			return nil
-		})
+		isolated := time.Now()
+		load.WaitWrite(t, isolated.Add(time.Second))
+		testkit.AtMost(t, "time until writes resume", time.Since(isolated), 15*time.Second)
 		t.Logf("round %d: longest time without a write %s", round+1, load.LongestGap(cutAt, time.Now()).Round(time.Millisecond))
 		w.heal()
-		c.Nodes[l].WaitReady(30 * time.Second)
+		c.Nodes[l].WaitReady(testkit.Timeout)
 		recovers(t, c)
 	}
 	load.Stop()

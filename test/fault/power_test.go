@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -93,9 +95,10 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 		load := p.StartWriters(fmt.Sprintf("power/%02d", round), 16, 256)
 		harness.Hold(p.t.Context(), time.Duration(500+rand.IntN(1500))*time.Millisecond)
 		nodes := which(round)
+		load.Run(p.t, 0)
 		as := []cutAs{goingOn, frozen}[(round+round/2)%2] // which() may alternate, too
 		p.cut(as, nodes...)
-		p.WaitReady(60 * time.Second)
+		p.WaitReady(testkit.Timeout)
 		load.Stop()
 		p.t.Logf("round %d: power cut on %v, %s", round+1, nodes, as)
 		load.NoWrongErrors(p.t)
@@ -109,12 +112,17 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 
 // smallSnapshots makes snapshots frequent, so that the power cuts also test their durability.
 func smallSnapshots() map[string]string {
-	return map[string]string{"KONSUL_RAFT_SNAPSHOT_THRESHOLD": "3000", "KONSUL_RAFT_TRAILING_LOGS": "500", "KONSUL_RAFT_SNAPSHOT_INTERVAL": "500ms"}
+	return map[string]string{
+		"KONSUL_RAFT_SNAPSHOT_THRESHOLD": testkit.Size("200", "3000"),
+		"KONSUL_RAFT_TRAILING_LOGS":      testkit.Size("50", "500"),
+		"KONSUL_RAFT_SNAPSHOT_INTERVAL":  "500ms",
+	}
 }
 
 func TestPowerCutOnOneNode(t *testing.T) {
+	harness.Parallel(t)
 	p := newPowered(t, 3, "xfs", harness.Options{Env: smallSnapshots()})
-	p.rounds(pick(2, 10), func(round int) []int {
+	p.rounds(testkit.Size(2, 10), func(round int) []int {
 		if round%2 == 0 { // the leader in every other round
 			for i, n := range p.Nodes {
 				if n == p.Leader() {
@@ -127,19 +135,23 @@ func TestPowerCutOnOneNode(t *testing.T) {
 }
 
 func TestPowerCutOnAllNodes(t *testing.T) {
+	harness.Parallel(t)
 	for _, kind := range []string{"xfs", "ext4"} {
 		t.Run(kind, func(t *testing.T) {
+			harness.Parallel(t)
 			p := newPowered(t, 3, kind, harness.Options{Env: smallSnapshots()})
-			p.rounds(pick(2, 10), func(int) []int { return []int{0, 1, 2} })
+			p.rounds(testkit.Size(2, 10), func(int) []int { return []int{0, 1, 2} })
 		})
 	}
 }
 
 func TestPowerCutOnASingleNodeCluster(t *testing.T) {
+	harness.Parallel(t)
 	for _, kind := range []string{"xfs", "ext4"} {
 		t.Run(kind, func(t *testing.T) {
+			harness.Parallel(t)
 			p := newPowered(t, 1, kind, harness.Options{Env: smallSnapshots()})
-			p.rounds(pick(2, 10), func(int) []int { return []int{0} })
+			p.rounds(testkit.Size(2, 10), func(int) []int { return []int{0} })
 		})
 	}
 }
@@ -147,6 +159,7 @@ func TestPowerCutOnASingleNodeCluster(t *testing.T) {
 // Without the log's fsync the same test must fail. That proves that the power cuts lose data
 // and that the checks detect it.
 func TestPowerCutWithoutFsyncIsNoticed(t *testing.T) {
+	harness.Parallel(t)
 	const tries = 5
 	for try := range tries {
 		noticed := false
@@ -157,15 +170,22 @@ func TestPowerCutWithoutFsyncIsNoticed(t *testing.T) {
 			// ahead of its log refuses to start: that also detects the loss, but not through
 			// the checks.
 			load := p.StartWriters("nofsync", 4, 256)
-			harness.Hold(t.Context(), 500*time.Millisecond)
+			load.Run(t, 500*time.Millisecond)
 			for _, d := range p.disks { // the kernel does this every half minute; without it no cluster would be left to check
 				must(t, d.flush())
 			}
-			harness.Hold(t.Context(), 300*time.Millisecond)
+			load.Run(t, 300*time.Millisecond)
 			p.cut(frozen, 0, 1, 2)
 			for _, n := range p.Nodes {
-				if err := n.TryReady(15 * time.Second); err != nil {
+				if err := n.TryReady(testkit.Timeout); err != nil {
 					t.Logf("%v", err)
+				}
+			}
+			// Check waits for the last acknowledged index, which new writes reach sooner than its
+			// timeout.
+			if !slices.ContainsFunc(p.Nodes, func(n *harness.Node) bool { return !n.Running() }) {
+				for before := load.Acked(); load.Acked() < 2*before; {
+					load.Run(t, 0)
 				}
 			}
 			load.Stop()

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -13,6 +14,7 @@ import (
 // send than the timeout of one message. It catches up. In the meantime leadership is not
 // transferred to it, and writes continue after each attempt.
 func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
+	testkit.Long(t)
 	w := newNetwork(t, 3)
 	c := harness.Start(t, w.options())
 	l, f, _ := roles(c)
@@ -28,7 +30,7 @@ func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	for range 30 { // 12 MB take 16 s at 6 Mbit/s
 		put()
 	}
-	must(t, sh("tc qdisc add dev kv%d root tbf rate 6mbit burst 64kb latency 100ms", f))
+	must(t, sh("tc qdisc add dev %s root tbf rate 6mbit burst 64kb latency 100ms", w.name(f)))
 	follower.Start()
 	for range 3 {
 		a, err := leader.Post(harness.Context(t, 10*time.Second), "/cluster/transfer", map[string]string{"to": id})
@@ -40,6 +42,6 @@ func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 		}
 		put()
 	}
-	follower.WaitReady(2 * time.Minute)
+	must(t, follower.TryReady(2*time.Minute))
 	c.SameDigest()
 }

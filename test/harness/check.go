@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Verify fails the test unless the state of every running node matches the ledger.
@@ -58,7 +60,7 @@ func (l *Ledger) against(n *Node, newest uint64) []string {
 func (n *Node) ownState(prefix string, index uint64) (map[string]Entry, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
 	defer cancel()
-	err := Poll(30*time.Second, func() error {
+	err := testkit.Poll(testkit.Timeout, func() error {
 		s, err := n.Status(ctx)
 		if err == nil && s.AppliedIndex < index {
 			err = fmt.Errorf("applied %s, want %s", strconv.FormatUint(s.AppliedIndex, 10), strconv.FormatUint(index, 10))

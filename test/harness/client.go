@@ -13,7 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Client implements the HTTP contract with net/http only.
@@ -34,7 +35,7 @@ func (c *Client) As(token string) *Client {
 // a context with a deadline.
 func NewClient(addr string) *Client {
 	tr := &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
+		DialContext:         (&net.Dialer{Timeout: testkit.Timeout}).DialContext,
 		MaxIdleConnsPerHost: 512,
 		DisableCompression:  true,
 	}

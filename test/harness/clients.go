@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Clients are ordinary clients that run besides other work. Each writes a key of its own, reads
@@ -61,7 +63,7 @@ func (l *Clients) once(turn int, working bool, key, value string) {
 	}
 	l.note(node, "put", start)
 	node = l.from(turn+1, working)
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), Size(testkit.Timeout, requestTimeout, requestTimeout))
 	defer cancel()
 	start = time.Now()
 	e, err := node.Read(ctx, key, "")

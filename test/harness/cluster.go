@@ -66,7 +66,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitReady(60 * time.Second)
+	c.WaitReady(testkit.Timeout)
 	return c
 }
 

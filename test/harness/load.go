@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Ledger records the results of writes. Every key is written only once, by one writer.
@@ -48,15 +52,25 @@ type Load struct {
 	nodes  []*Node // the nodes at the start; later ones get no traffic from it
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+	burst  atomic.Int64 // writes left that a Light run sends without a pause
 }
 
+const (
+	// requestTimeout bounds a request of a load while the test has the processors for itself.
+	requestTimeout = 15 * time.Second
+	// burstWrites is the number of acknowledged writes that Run waits for.
+	burstWrites = 200
+	// lightInterval is the time between two writes of all writers in a Light run.
+	lightInterval = 15 * time.Millisecond
+)
+
 // StartWriters starts n writers that write to all nodes in turn until Stop. Values are size
-// bytes of text.
+// bytes of text. In a Light run the writers are slow outside of Run.
 func (c *Cluster) StartWriters(prefix string, n, size int) *Load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Load{nodes: slices.Clone(c.Nodes), cancel: cancel, Ledger: NewLedger(prefix)}
 	for w := range n {
-		l.wg.Go(func() { l.run(ctx, w, size) })
+		l.wg.Go(func() { l.writer(ctx, w, n, size) })
 	}
 	c.t.Cleanup(l.Stop)
 	return l
@@ -68,11 +82,29 @@ func (l *Load) Stop() {
 	l.wg.Wait()
 }
 
-func (l *Load) run(ctx context.Context, w, size int) {
+// Run lets the writers work at full speed until burstWrites more writes are acknowledged. It takes
+// at least d unless the run is Light. The writers keep their speed for a moment afterwards, so that
+// a fault meets writes in progress.
+func (l *Load) Run(t testing.TB, d time.Duration) {
+	t.Helper()
+	want := l.Acked() + burstWrites
+	if !Light() {
+		Hold(t.Context(), d)
+	}
+	testkit.Until(t, "more acknowledged writes", func() bool {
+		l.burst.Store(burstWrites)
+		return l.Acked() >= want
+	})
+}
+
+func (l *Load) writer(ctx context.Context, w, writers, size int) {
 	for i := 0; ctx.Err() == nil; i++ {
 		node := l.nodes[(w+i)%len(l.nodes)]
 		key := fmt.Sprintf("%s/%02d/%07d", l.Prefix, w, i)
-		if l.write(node, key, Text(size)) != nil {
+		switch err := l.write(node, key, Text(size)); {
+		case Light() && l.burst.Add(-1) < 0:
+			Hold(ctx, time.Duration(writers)*lightInterval)
+		case err != nil:
 			Hold(ctx, 20*time.Millisecond) // a node that is down refuses at once
 		}
 	}
@@ -80,7 +112,7 @@ func (l *Load) run(ctx context.Context, w, size int) {
 
 // write sends one write and records its result.
 func (l *Load) write(node *Node, key, value string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), Size(testkit.Timeout, requestTimeout, requestTimeout))
 	defer cancel()
 	start := time.Now()
 	w, err := node.Put(ctx, key, []byte(value), "")
@@ -167,13 +199,21 @@ func (l *Ledger) Unknowns() map[string]string {
 func (l *Ledger) Gap(t time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	best := time.Duration(1<<63 - 1)
+	best := time.Duration(math.MaxInt64)
 	for _, a := range l.acked {
 		if a.Start.After(t) {
 			best = min(best, a.End.Sub(t))
 		}
 	}
 	return best
+}
+
+// WaitWrite waits until a write that started after the given time is acknowledged, and returns
+// the Gap.
+func (l *Ledger) WaitWrite(t testing.TB, after time.Time) time.Duration {
+	t.Helper()
+	testkit.Until(t, "an acknowledged write", func() bool { return l.Gap(after) < math.MaxInt64 })
+	return l.Gap(after)
 }
 
 // NoWrongErrors fails the test if a client got an undocumented error.

@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Metric returns the sum of all samples of one metric on /metrics.
@@ -38,7 +39,7 @@ func (n *Node) Metric(ctx context.Context, name string) (float64, error) {
 // MustMetric is Metric, but ends the test on an error.
 func (n *Node) MustMetric(name string) float64 {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	v, err := n.Metric(ctx, name)
 	if err != nil {

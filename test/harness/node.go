@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Node is one Konsul process with its addresses, data directory and log, which persist across
@@ -93,15 +95,14 @@ func (n *Node) TryKill9() error {
 	return n.proc.Kill()
 }
 
-// Stop sends SIGTERM. It fails the test unless the process exits with status 0 within 30
-// seconds.
+// Stop sends SIGTERM. It fails the test unless the process exits with status 0.
 func (n *Node) Stop() {
 	n.t.Helper()
 	n.down.begin()
 	if err := n.proc.signal(syscall.SIGTERM); err != nil {
 		n.t.Fatalf("%s: stopping: %v", n.Name, err)
 	}
-	if err := n.proc.wait(30 * time.Second); err != nil {
+	if err := n.proc.wait(testkit.Timeout); err != nil {
 		n.t.Fatalf("%s: stopping: %v", n.Name, err)
 	}
 	if code := n.proc.state.ExitCode(); code != 0 {
@@ -123,7 +124,7 @@ func (n *Node) Freeze() error {
 	if err := n.proc.signal(syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("%s: freezing: %w", n.Name, err)
 	}
-	return Poll(30*time.Second, func() error {
+	return testkit.Poll(testkit.Timeout, func() error {
 		states, err := n.threadStates()
 		if err != nil {
 			return err
@@ -140,6 +141,14 @@ func (n *Node) Resume() { _ = n.proc.signal(syscall.SIGCONT) }
 
 // Running reports whether the process exists, even if it is paused.
 func (n *Node) Running() bool { return n.proc != nil && n.proc.Running() }
+
+// WaitExit waits until the process has ended by itself.
+func (n *Node) WaitExit(t testing.TB) {
+	t.Helper()
+	if err := n.proc.wait(testkit.Timeout); err != nil {
+		t.Fatalf("%s: %v", n.Name, err)
+	}
+}
 
 // SetBinary sets the program for the next start.
 func (n *Node) SetBinary(path string) { n.binary = path }
@@ -167,9 +176,9 @@ func (n *Node) WaitReady(d time.Duration) {
 
 // TryReady is WaitReady for a caller that handles the error, on any goroutine.
 func (n *Node) TryReady(d time.Duration) error {
-	err := Poll(d, func() error {
+	err := testkit.Poll(d, func() error {
 		if !n.Running() {
-			return Stop(fmt.Errorf("%s: the process has ended", n.Name))
+			return testkit.Permanent(fmt.Errorf("%s: the process has ended", n.Name))
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Process is one run of a program. It ends with the process that started it.
@@ -96,7 +98,7 @@ func (p *Process) Kill() error {
 	if err := p.signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 		return err
 	}
-	return p.wait(30 * time.Second)
+	return p.wait(testkit.Timeout)
 }
 
 // downtime records when a node was killed, stopped or paused on purpose.

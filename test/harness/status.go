@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Status is GET /cluster/status.
@@ -43,7 +45,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 func (n *Node) ID() string {
 	n.t.Helper()
 	var id string
-	Eventually(n.t, 20*time.Second, n.Name+" to say its id", func() error {
+	testkit.Eventually(n.t, n.Name+" to say its id", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		s, err := n.Status(ctx)
@@ -60,7 +62,7 @@ func (n *Node) ID() string {
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
 	var leader *Node
-	Eventually(c.t, 30*time.Second, "a leader", func() (err error) {
+	testkit.Eventually(c.t, "a leader", func() (err error) {
 		leader, err = c.TryLeader()
 		return err
 	})
@@ -124,7 +126,7 @@ func (c *Cluster) SameDigest() Digest {
 
 // TrySameDigest is SameDigest for a caller that handles the error.
 func (c *Cluster) TrySameDigest() (Digest, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	var at uint64
 	for _, n := range c.Nodes {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -23,11 +24,15 @@ type Config struct {
 
 // Default returns a load that two processors can carry together with three nodes.
 func Default() Config {
-	return Config{Clients: 8, Keys: 3, KeyLife: 6 * time.Second, Think: 4 * time.Millisecond, Timeout: 4 * time.Second}
+	think := harness.Size[time.Duration](15, 4, 4) * time.Millisecond
+	return Config{Clients: 8, Keys: 3, KeyLife: 6 * time.Second, Think: think, Timeout: 4 * time.Second}
 }
 
+// minOperations is the least size of a history.
+const minOperations = 500
+
 // Run starts clients that read and write a few keys through all nodes. The returned function
-// stops them and returns the history.
+// waits for minOperations, stops the clients and returns the history.
 func Run(t testing.TB, c *harness.Cluster, o Config) (stop func() *History) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -42,13 +47,16 @@ func Run(t testing.TB, c *harness.Cluster, o Config) (stop func() *History) {
 			}
 		})
 	}
-	stop = func() *History {
+	end := func() {
 		cancel()
 		wg.Wait()
+	}
+	t.Cleanup(end)
+	return func() *History {
+		testkit.Until(t, "enough operations", func() bool { return h.Len() >= minOperations })
+		end()
 		return h
 	}
-	t.Cleanup(func() { stop() })
-	return stop
 }
 
 // seen is a value and its modify_index in the last answer.

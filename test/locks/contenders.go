@@ -41,9 +41,8 @@ func Default() Config {
 	return Config{Contenders: 9, Locks: 3, TTL: time.Second, Timeout: 2 * time.Second}
 }
 
-// Run starts contenders. The returned function stops them and returns the judge with their
-// results.
-func Run(t testing.TB, c *harness.Cluster, o Config) (stop func() *Judge) {
+// Run starts contenders. They run until the Check of the returned judge.
+func Run(t testing.TB, c *harness.Cluster, o Config) *Judge {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	j := newJudge()
@@ -56,13 +55,12 @@ func Run(t testing.TB, c *harness.Cluster, o Config) (stop func() *Judge) {
 			}
 		})
 	}
-	stop = func() *Judge {
+	j.stop = func() {
 		cancel()
 		wg.Wait()
-		return j
 	}
-	t.Cleanup(func() { stop() })
-	return stop
+	t.Cleanup(j.stop)
+	return j
 }
 
 // contender creates one session after the other and tries to hold one lock.

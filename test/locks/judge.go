@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -25,6 +26,7 @@ func (h hold) String() string {
 
 // Judge collects the results of all contenders.
 type Judge struct {
+	stop    func() // ends the contenders
 	mu      sync.Mutex
 	started time.Time
 	holds   []hold
@@ -91,9 +93,14 @@ func (j *Judge) Holds() int {
 	return len(j.holds)
 }
 
-// Check fails the test if a lock was held by two at once, or if fewer than least were held.
-func (j *Judge) Check(t testing.TB, least int) {
+// Check stops the contenders after one hold for every three seconds so far. It fails the test if a
+// lock was held by two at once. The test must have called testkit.Perf.
+func (j *Judge) Check(t testing.TB) {
 	t.Helper()
+	least := int(j.now() / (3 * time.Second))
+	testkit.AtLeast(t, "holds of locks", j.Holds(), least)
+	testkit.Until(t, "enough holds of locks", func() bool { return j.Holds() >= least })
+	j.stop()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	endings := map[string]int{}
@@ -108,9 +115,6 @@ func (j *Judge) Check(t testing.TB, least int) {
 			break
 		}
 		t.Error(fault)
-	}
-	if len(j.holds) < least {
-		t.Errorf("locks were held %d times, want at least %d", len(j.holds), least)
 	}
 }
 
@@ -145,12 +149,12 @@ func Settled(t testing.TB, c *harness.Cluster, o Config) {
 // grab acquires a lock and releases it. The token must be greater than last.
 func grab(t testing.TB, n *harness.Node, key string, last uint64) (token uint64) {
 	t.Helper()
-	ctx := harness.Context(t, time.Minute)
-	session, err := n.CreateSession(ctx, 30*time.Second, 0)
+	ctx := testkit.Context(t)
+	session, err := n.CreateSession(ctx, time.Hour, 0)
 	if err != nil {
 		t.Fatalf("%s: making a session: %v", n.Name, err)
 	}
-	harness.Eventually(t, 15*time.Second, key+" to be free on "+n.Name, func() (err error) {
+	testkit.Eventually(t, key+" to be free on "+n.Name, func() (err error) {
 		token, err = n.Acquire(ctx, key, session, []byte("settled"))
 		return err
 	})

@@ -12,15 +12,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-// patience covers the pauses of programs after errors.
-const patience = 90 * time.Second
 
 // Four programs follow a service through one node. Without a restart they see its changes after the leader
 // was killed, and after their own node was killed and has come back.
@@ -47,7 +44,7 @@ func TestProgramsFollowThroughKills(t *testing.T) {
 		want := fmt.Sprintf("q%d %d", port, port)
 		for _, program := range []string{"go", "python", "shell"} {
 			await(t, program, want, func() ([]byte, error) {
-				e, err := third.Read(harness.Context(t, patience), "answer/"+program, "")
+				e, err := third.Read(testkit.Context(t), "answer/"+program, "")
 				return e.Bytes(), err
 			})
 		}
@@ -60,7 +57,7 @@ func TestProgramsFollowThroughKills(t *testing.T) {
 	change(2)
 	seen(2)
 	leader.Start()
-	leader.WaitReady(patience)
+	leader.WaitReady(testkit.Timeout)
 
 	agent.Kill9()
 	change(3)
@@ -88,8 +85,8 @@ func start(t *testing.T, n *harness.Node, argv ...string) {
 // put repeats a write until it succeeds.
 func put(t *testing.T, n *harness.Node, target, body string) {
 	t.Helper()
-	harness.Eventually(t, patience, "PUT "+target, func() error {
-		a, err := n.Do(harness.Context(t, patience), http.MethodPut, target, []byte(body))
+	testkit.Eventually(t, "PUT "+target, func() error {
+		a, err := n.Do(testkit.Context(t), http.MethodPut, target, []byte(body))
 		if err != nil {
 			return err
 		}
@@ -100,11 +97,15 @@ func put(t *testing.T, n *harness.Node, target, body string) {
 // await waits for a program's answer.
 func await(t *testing.T, program, want string, read func() ([]byte, error)) {
 	t.Helper()
-	harness.Eventually(t, patience, "the answer of "+program, func() error {
+	// Some programs pause for a long time after an error.
+	err := testkit.Poll(2*testkit.Timeout, func() error {
 		got, err := read()
 		if err == nil && strings.TrimSpace(string(got)) != want {
 			err = fmt.Errorf("got %q, want %q", got, want)
 		}
 		return err
 	})
+	if err != nil {
+		t.Fatalf("waiting for the answer of %s: %v", program, err)
+	}
 }
