@@ -1,6 +1,10 @@
 package cluster
 
-import "context"
+import (
+	"context"
+
+	"github.com/neogan74/konsul/internal/logformat"
+)
 
 // Bootstrap answers POST /cluster/bootstrap, with which nodes without TLS form a cluster.
 func (m *Manager) Bootstrap(ctx context.Context, req BootstrapRequest) (BootstrapResponse, error) {
@@ -46,6 +50,9 @@ func (m *Manager) vote(req BootstrapRequest) (BootstrapResponse, error) {
 
 // checkBootstrap checks a request from outside: nodes of this version send only valid ones.
 func checkBootstrap(req BootstrapRequest) error {
+	if req.Format < logformat.First {
+		return &InvalidError{Field: "format", Why: logformat.TooOld("the caller").Error()}
+	}
 	switch req.Phase {
 	case PhasePrepare:
 		return checkBallot(req.Ballot)

@@ -119,7 +119,7 @@ func (m *Manager) newValue(promised []BootstrapMember) *BootstrapValue {
 // one of them has state (this node then joins it) or knows the decided value (this node takes it over at
 // once).
 func (m *Manager) runPhase(ctx context.Context, f electorate, req BootstrapRequest) ([]BootstrapMember, *BootstrapValue, error) {
-	req.From, req.Expect = m.cfg.NodeID, m.cfg.BootstrapExpect
+	req.From, req.Expect, req.Format = m.cfg.NodeID, m.cfg.BootstrapExpect, m.cfg.NewestFormat
 	own, err := m.agree(ctx, req)
 	if err != nil {
 		return nil, nil, err

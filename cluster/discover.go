@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
 )
 
@@ -100,6 +101,9 @@ func (m *Manager) askStatus(ctx context.Context, addr string) (*foundNode, error
 	if s.status.NodeID == "" {
 		return nil, fmt.Errorf("%s does not answer as a konsul node", base)
 	}
+	if s.status.NodeID != m.cfg.NodeID && s.status.NewestFormat < logformat.First {
+		return nil, logformat.TooOld("the node at " + base)
+	}
 	return s, nil
 }
 
@@ -112,6 +116,9 @@ func (m *Manager) logSilent(addr string, err error) {
 	text := "no konsul node answers at this address"
 	if answered(err) {
 		text = "this is not the API address of a konsul node; use the API address, not the Raft address"
+	}
+	if errors.Is(err, logformat.ErrTooOld) {
+		text = "this node cannot share a cluster with the node at this address"
 	}
 	if advice := explainTLS(err); advice != "" {
 		text = "cannot connect to the node at this address: " + advice

@@ -102,7 +102,7 @@ func (m *Manager) tellMembers(ctx context.Context, value *BootstrapValue) {
 			f.candidates = append(f.candidates, s)
 		}
 	}
-	m.askAll(ctx, f, BootstrapRequest{Phase: PhaseDecide, From: m.cfg.NodeID, Expect: m.cfg.BootstrapExpect, Value: value})
+	m.askAll(ctx, f, BootstrapRequest{Phase: PhaseDecide, From: m.cfg.NodeID, Expect: m.cfg.BootstrapExpect, Format: m.cfg.NewestFormat, Value: value})
 }
 
 // self returns this node as a member of a new cluster.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -142,6 +143,9 @@ func (m *Manager) reach(ctx context.Context, addr string) (*foundNode, error) {
 	s, err := m.askStatus(ctx, addr)
 	if err == nil || Code(err) != "" {
 		return s, err
+	}
+	if errors.Is(err, logformat.ErrTooOld) {
+		return nil, &InvalidError{Field: "join", Why: err.Error()}
 	}
 	// The cause is not wrapped: a deadline in it would make the outcome of the join look unknown.
 	hint := "check that a node runs there and that no firewall is in between"

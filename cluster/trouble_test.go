@@ -108,7 +108,7 @@ func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
 		var log lines
 		there := answers(func(*http.Request) (*http.Response, error) {
 			rec := httptest.NewRecorder()
-			fmt.Fprint(rec, `{"node_id":"b","cluster_id":"theirs","has_state":true}`)
+			fmt.Fprint(rec, `{"node_id":"b","cluster_id":"theirs","has_state":true,"newest_format":5}`)
 			return rec.Result(), nil
 		})
 		n := &simNode{store: &simStore{id: "a", clusterID: "ours", state: true}, config: Config{

@@ -25,6 +25,9 @@ func prepareDataDir(cfg *config.Result, log hclog.Logger) error {
 		return nil
 	}
 	dir := cfg.Persistence.DataDir
+	if err := datadir.CheckFormat(dir); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return wrap("making the data directory (persistence.data_dir)", explainPermission(cfg, err))
 	}

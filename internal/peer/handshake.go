@@ -22,16 +22,18 @@ import (
 //	| "KNSL" | version (1) | status (1) | node len (1)| node id | text len (1)| text |
 //	+--------+-------------+------------+-------------+---------+-------------+------+
 //
-// A listener answers with its own version, so that a dialler of a later version can report the
+// A listener answers with its own version, so that a dialler of another version can report the
 // mismatch.
 const (
 	magic   = "KNSL"
-	version = 1
+	version = 2 // 1 belongs to the log formats before logformat.First
 
 	// handshakeTimeout bounds the duration of a handshake.
 	handshakeTimeout = 5 * time.Second
 	maxIDLen         = 255
 )
+
+var errVersion = fmt.Errorf("%w: these versions of Konsul cannot share a cluster", ErrHandshake)
 
 // Kind is the purpose of a connection.
 type Kind byte
@@ -108,6 +110,9 @@ func greet(conn net.Conn, h hello, certified string) (string, error) {
 // match certified if that is set. The caller has set a deadline, which receive clears.
 func receive(conn net.Conn, self Identity, certified string, allowed []Kind, heard func(hello)) (hello, error) {
 	kind, err := readPreamble(conn)
+	if errors.Is(err, errVersion) {
+		_, _ = conn.Write(append([]byte(magic), version, statusRefused)) // err is the cause to report
+	}
 	if err != nil {
 		return hello{}, err
 	}
@@ -208,7 +213,7 @@ func readPreamble(r io.Reader) (byte, error) {
 		return 0, fmt.Errorf("%w: not a Konsul node", ErrHandshake)
 	}
 	if v := b[len(magic)]; v != version {
-		return 0, fmt.Errorf("%w: the other node speaks version %d, this one %d", ErrHandshake, v, version)
+		return 0, fmt.Errorf("%w: the other node speaks version %d, this one %d", errVersion, v, version)
 	}
 	return b[len(magic)+1], nil
 }

@@ -200,7 +200,7 @@ func TestRaftStreamsAreAccepted(t *testing.T) {
 func TestGarbageIsHungUpOn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := node(t, "c")
-		for _, garbage := range []string{"GET / HTTP/1.1\r\n\r\n", "KNSL\x02\x01", "KNSL\x01\x09\x01c\x01x", "KNSL\x01\x02\x01c\x01x\xff\xff\xff\xff"} {
+		for _, garbage := range []string{"GET / HTTP/1.1\r\n\r\n", "KNSL\x03\x01", "KNSL\x02\x09\x01c\x01x", "KNSL\x02\x02\x01c\x01x\xff\xff\xff\xff"} {
 			conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", l.Addr().String())
 			if err != nil {
 				t.Fatal(err)
@@ -252,7 +252,7 @@ func FuzzFrame(f *testing.F) {
 }
 
 func FuzzHandshake(f *testing.F) {
-	f.Add([]byte("KNSL\x01\x02\x01c\x06client"))
+	f.Add([]byte("KNSL\x02\x02\x01c\x06client"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, z := net.Pipe()
 		defer a.Close()

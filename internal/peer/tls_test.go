@@ -146,7 +146,7 @@ func answers(t *testing.T, l *Listener, b []byte) []byte {
 
 func TestStrangersGetNothing(t *testing.T) {
 	l := secured(t, credentials(t, secret(t, encryption.NewKeyLine()), false))
-	for _, b := range []string{"", "KNSL\x01\x02\x01c\x06client", "KNSL\x01\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
+	for _, b := range []string{"", "KNSL\x02\x02\x01c\x06client", "KNSL\x02\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
 		if got := answers(t, l, []byte(b)); len(got) > 7 || len(got) > 0 && got[0] != 21 {
 			t.Errorf("%q was answered %q, which is no alert", b, got)
 		}
@@ -157,7 +157,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
-	_, _ = conn.Write([]byte("KNSL\x01\x02\x01c\x06client"))
+	_, _ = conn.Write([]byte("KNSL\x02\x02\x01c\x06client"))
 	if n, err := conn.Read(make([]byte, 100)); n > 0 || err == nil {
 		t.Errorf("a client without a certificate was answered: %d bytes, %v", n, err)
 	}

@@ -37,6 +37,7 @@ const (
 
 	ClusterFile  = "cluster.json"
 	LogName      = "raft"
+	LogStateFile = "state.json" // in LogName
 	SnapshotName = "snapshots"
 )
 
@@ -55,8 +56,11 @@ func Make(dir string) error {
 }
 
 // Lock keeps other processes, and other nodes of this one, out of the data directory dir until
-// the file is closed. Errors: ErrLocked.
+// the file is closed. Errors: ErrLocked, logformat.ErrTooOld.
 func Lock(dir string) (*os.File, error) {
+	if err := CheckFormat(dir); err != nil {
+		return nil, err
+	}
 	f, err := filesys.Lock(filepath.Join(dir, lockFile))
 	if errors.Is(err, filesys.ErrLocked) {
 		return nil, fmt.Errorf("%w: another Konsul is running on %s", ErrLocked, dir)

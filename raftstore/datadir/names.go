@@ -119,8 +119,7 @@ func ValidNodeID(id string) bool {
 	return id != "" && len(id) <= 128 && !strings.ContainsFunc(id, func(r rune) bool { return !plain(r) })
 }
 
-// loadDirectoryID reads the directory id. It makes one for a new directory, and for one of a
-// version without ids.
+// loadDirectoryID reads the directory id. It makes one for a new directory.
 func (id *Identity) loadDirectoryID() error {
 	path := filepath.Join(id.dir, directoryIDFile)
 	b, err := os.ReadFile(path)

@@ -12,6 +12,9 @@ import (
 // is not running; the node proposes the reset after its next start. Policies and tokens
 // stay. Durable on return; repeating it changes nothing. Errors: ErrLocked, ErrBadConfig.
 func ResetACL(cfg raftstore.Config) error {
+	if err := datadir.CheckFormat(cfg.DataDir); err != nil {
+		return err
+	}
 	if datadir.ClusterIDOf(cfg.DataDir) == "" {
 		return fmt.Errorf("%w: %s is not the data directory of a member", raftstore.ErrBadConfig, cfg.DataDir)
 	}

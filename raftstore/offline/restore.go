@@ -122,6 +122,9 @@ func giveUp(dir string) error {
 }
 
 func emptyDir(dir string) error {
+	if err := datadir.CheckFormat(dir); err != nil {
+		return err
+	}
 	entries, err := os.ReadDir(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -9,12 +9,14 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 const (
-	walMetaFile   = "state.json"
-	walMetaFormat = 1
+	walMetaFile   = datadir.LogStateFile
+	walMetaFormat = logformat.First // datadir.CheckFormat refuses lower ones
 )
 
 // walMeta stores raft-wal's record of its segments and raft's term and vote in one small file with
