@@ -19,7 +19,7 @@ type Peer struct {
 	AppliedIndex  uint64 `json:"applied_index"`
 	Healthy       bool   `json:"healthy"`
 	// Version and Format are the member's version and the newest format of the log that it reads; "" and
-	// 0 if it did not answer, or has a version that does not report them.
+	// 0 if it did not answer.
 	Version string `json:"version"`
 	Format  uint32 `json:"format"`
 	// DiskFull: its disk is too full for new data.
@@ -51,7 +51,7 @@ type Status struct {
 	Incarnation string `json:"incarnation,omitempty"`
 	Version     string `json:"version"`
 	// Format is the format of the replicated log. It is raised when every member reads a newer one.
-	// NewestFormat is the newest one that this node reads. 0: the node's version does not report them.
+	// NewestFormat is the newest one that this node reads.
 	Format       uint32 `json:"format"`
 	NewestFormat uint32 `json:"newest_format"`
 }

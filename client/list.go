@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"net/http"
 	"strconv"
@@ -122,8 +121,7 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 		Keys         []string `json:"keys"`
 		KeysEncoding string   `json:"keys_encoding"`
 		Entries      []Entry  `json:"entries"`
-		Next         *string  `json:"next"`
-		NextEncoding string   `json:"next_encoding"` // older nodes encode a key that is not UTF-8 this way
+		Next         string   `json:"next"`
 	}
 	if err := c.call(ctx, req, &answer); err != nil {
 		return Page{}, err
@@ -132,13 +130,7 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 		return Page{}, err
 	}
 	page.Keys, page.Entries = answer.Keys, answer.Entries
-	if answer.Next != nil && *answer.Next != "" {
-		next, err := decodeText(*answer.Next, answer.NextEncoding)
-		if err != nil {
-			return Page{}, fmt.Errorf("decoding next: %w", err)
-		}
-		page.Next, page.More = string(next), true
-	}
+	page.Next, page.More = answer.Next, answer.Next != ""
 	if asked != nil {
 		*asked = page.Meta
 	}

@@ -151,8 +151,8 @@ func TestRequestsAndAnswers(t *testing.T) {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListKeys(ctx, client.ListOptions{})
 			},
-			sent: "GET /kv", answer: `{"keys":["/w=="],"keys_encoding":"base64","next":"/w==","next_encoding":"base64"}`,
-			want: client.Page{Keys: []string{"\xff"}, Next: "\xff", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
+			sent: "GET /kv", answer: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w"}`,
+			want: client.Page{Keys: []string{"\xff"}, Next: "base64:_w", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
 		},
 		"list after a key that is not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {

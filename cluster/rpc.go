@@ -109,7 +109,7 @@ func forItself[Req, Resp any](fn func(context.Context, Req) (Resp, error), who f
 // removedHere handles the notification that this node was removed. It may be meant for a node that had
 // this address before.
 func (m *Manager) removedHere(_ context.Context, req idRequest) (none, error) {
-	if req.ID != "" && req.ID != m.cfg.NodeID { // "": the leader has an older version
+	if req.ID != m.cfg.NodeID {
 		return none{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
 	}
 	return none{}, m.markRemoved()

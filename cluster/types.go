@@ -24,7 +24,7 @@ type Status struct {
 	TLS             bool   `json:"tls"` // between nodes
 	Version         string `json:"version"`
 	// Format is the format of the log, as far as this node has applied it; NewestFormat is the newest
-	// one that this node reads. The first version reports neither.
+	// one that this node reads.
 	Format       uint32 `json:"format"`
 	NewestFormat uint32 `json:"newest_format"`
 }
@@ -44,7 +44,7 @@ type Peer struct {
 	// Healthy: the member answered, and is the leader or has contact with it.
 	Healthy bool `json:"healthy"`
 	// Version and Format are the member's version and the newest log format that it reads; "" and 0 if
-	// it did not answer or has a version that does not report them.
+	// it did not answer.
 	Version string `json:"version"`
 	Format  uint32 `json:"format"`
 	// DiskFull: the member's disk is too full for new data.
@@ -76,7 +76,7 @@ type JoinRequest struct {
 	// Incarnation is the id of the node's data directory. Requests of nodes always have it. Without it,
 	// the request comes from an operator, who changes a member or adds one in advance.
 	Incarnation string `json:"incarnation,omitempty"`
-	// Format is the newest format of the log that the node reads; 0: it has the first version.
+	// Format is the newest format of the log that the node reads.
 	Format uint32 `json:"format,omitempty"`
 }
 
@@ -157,9 +157,9 @@ type nodeInfo struct {
 	Removed       bool   `json:"removed"`
 	Incarnation   string `json:"incarnation"`
 	Version       string `json:"version"`
-	Format        uint32 `json:"format"` // the newest log format that the node reads; 0: the first version
+	Format        uint32 `json:"format"` // the newest log format that the node reads
 	DiskFull      bool   `json:"disk_full,omitempty"`
-	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970; 0: the first version
+	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970
 
 	// offset is Clock minus this node's clock in the middle of the call; the caller sets it.
 	offset time.Duration

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -51,10 +52,11 @@ func applyRestore(tx *entryTx, m *command.Restore) (*command.Result, error) {
 }
 
 func forgetPieces(tx *entryTx) error {
-	if _, err := tx.DeletePrefix(keys.RestoreChunkPrefix(), nil); err != nil {
-		return fmt.Errorf("removing the pieces of a restore: %w", err)
+	pieces, err := keysUnder(tx, keys.RestoreChunkPrefix(), math.MaxUint64)
+	for _, stored := range pieces {
+		tx.Delete(stored)
 	}
-	return nil
+	return err
 }
 
 func lost(res *command.Result) *command.Result {

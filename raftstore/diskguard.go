@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -11,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/peer"
 )
 
 const (
@@ -148,11 +146,7 @@ func (g *diskGuard) askVoters(ctx context.Context) map[raft.ServerID]room {
 
 func (g *diskGuard) roomOf(ctx context.Context, addr string) room {
 	b, err := g.client.Call(ctx, addr, methodRoom, nil)
-	var remote *peer.Error
-	switch {
-	case errors.As(err, &remote) && remote.Code == peer.CodeUnknownMethod:
-		return roomForAll
-	case err != nil || len(b) != 1:
+	if err != nil || len(b) != 1 {
 		return roomUnknown
 	}
 	return min(room(b[0]), noRoom)

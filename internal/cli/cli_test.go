@@ -143,7 +143,7 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (10.0.0.1:7000)\nterm           3\ncommit index   121\napplied index  120\nlog format     1 (2 when every member reads it)\n\n" + peersTable},
 		"status with troubles": {args: "cluster status", answer: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"cluster_id":"c-1","node_id":"n1","state":"leader","has_state":true,"leader_id":"n1","leader_addr":"a:1",
 			"peers":[{"id":"n1","clock_offset_ms":-3400},{"id":"n2","disk_full":true,"clock_offset_ms":3600},{"id":"n3","clock_offset_ms":-3600000}]}`},
-			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (a:1)\nterm           0\ncommit index   0\napplied index  0\n\n" +
+			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (a:1)\nterm           0\ncommit index   0\napplied index  0\nlog format     0\n\n" +
 				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  LAST CONTACT  VERSION  FORMAT\n" +
 				"n1                               non-voter  no       0        0 ms          -        -\n" +
 				"n2                               non-voter  no       0        0 ms          -        -\n" +
@@ -151,11 +151,11 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 				"\nn2: the disk is full; the node takes no new data\nn2: the clock is 4s ahead of that of n1; synchronise the clocks (NTP)\nn3: the clock is 1h0m0s behind that of n1; synchronise the clocks (NTP)\n"},
 		"join": {args: "cluster join h:8500", answer: map[string]string{"POST /cluster/join": `200 {"cluster_id":"c-1","node_id":"n4","leader_id":"n1","voter":false}`}, body: `{"join":["h:8500"]}`, out: "n4 has joined the cluster c-1\n"},
 		"status without a cluster": {args: "cluster status", answer: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"node_id":"n1","state":"follower","api_address":"h:1"}`},
-			out: "cluster        \nnode           n1 (follower)\nleader         none\nterm           0\ncommit index   0\napplied index  0\n\nnot in a cluster yet: it joins when a node in raft.join lets it, or with `konsul cluster join ADDR --http-addr h:1`\n"},
+			out: "cluster        \nnode           n1 (follower)\nleader         none\nterm           0\ncommit index   0\napplied index  0\nlog format     0\n\nnot in a cluster yet: it joins when a node in raft.join lets it, or with `konsul cluster join ADDR --http-addr h:1`\n"},
 		"status of a node that stays out": {args: "cluster status", answer: map[string]string{"GET /health/ready": `503 {"error":"n1 is a member, but this data directory is new","code":"not_ready"}`, "GET /cluster/status": `200 {"node_id":"n1","state":"follower"}`},
-			out: "cluster        \nnode           n1 (follower)\nleader         none\nterm           0\ncommit index   0\napplied index  0\n\nnot ready: n1 is a member, but this data directory is new\n"},
+			out: "cluster        \nnode           n1 (follower)\nleader         none\nterm           0\ncommit index   0\napplied index  0\nlog format     0\n\nnot ready: n1 is a member, but this data directory is new\n"},
 		"status of a removed node": {args: "cluster status", answer: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"node_id":"n1","state":"removed"}`},
-			out: "cluster        \nnode           n1 (removed)\nleader         none\nterm           0\ncommit index   0\napplied index  0\n\nremoved from its cluster: to come back it needs an empty data directory\n"},
+			out: "cluster        \nnode           n1 (removed)\nleader         none\nterm           0\ncommit index   0\napplied index  0\nlog format     0\n\nremoved from its cluster: to come back it needs an empty data directory\n"},
 		"completion of nodes":    {args: "__complete cluster leave n", answer: map[string]string{"GET /cluster/peers": "200 " + peers + "}"}, out: "n1\tleader\nnode-two\tvoter\nn3\tnon-voter\n:4\n"},
 		"completion of workload": {args: "__complete bench --workload g", out: "put\nget\nmixed\nbatch\nwatch\n:4\n"},
 		"leave":                  {args: "cluster leave n4", answer: map[string]string{"DELETE /cluster/leave/n4": "200 {}"}, out: "n4 has left the cluster\n"},

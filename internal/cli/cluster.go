@@ -64,9 +64,7 @@ func printStatus(out io.Writer, s client.Status, why string) error {
 		{"term", number(s.Term)},
 		{"commit index", number(s.CommitIndex)},
 		{"applied index", number(s.AppliedIndex)},
-	}
-	if s.Format > 0 { // else the node's version does not report it
-		rows = append(rows, []string{"log format", logFormat(s)})
+		{"log format", logFormat(s)},
 	}
 	err := table(out, rows)
 	switch {

@@ -111,7 +111,7 @@ func appendRequest(b []byte, id uint64, method uint16, leftMS uint32, body []byt
 	return append(b, body...)
 }
 
-// appendRequestID goes before the request with the same id. Earlier versions ignore it.
+// appendRequestID goes before the request with the same id.
 func appendRequestID(b []byte, id uint64, requestID string) []byte {
 	return append(appendHead(b, frameRequestID, id, len(requestID)), requestID...)
 }

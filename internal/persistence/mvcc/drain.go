@@ -6,16 +6,13 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
-// oldMemTableSize is the default of versions that did not store the size in state.json.
-const oldMemTableSize = 16 << 20
-
 // drainLogs turns logs into tables whose memtables were larger than the configured size. Badger would
 // read them into a memtable that is too small, and end the process (skl.Arena, "Arena too small";
 // badger issue 2002). So after a crash with a larger size the engine is opened with that size once and
 // closed. The size is on disk before the first log that may need it.
 func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) error {
 	size := db.opts.Badger.MemTableSize
-	was, err := eng.largestMemTable(st, known)
+	was, err := eng.largestMemTable(st)
 	if err != nil {
 		return err
 	}
@@ -49,22 +46,15 @@ func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) err
 }
 
 // largestMemTable returns the memtable size that the logs in eng.dir may need; 0 if there are none.
-func (eng *engineDir) largestMemTable(st *state, known bool) (int64, error) {
+func (eng *engineDir) largestMemTable(st *state) (int64, error) {
 	logs, err := badgerfiles.LogFiles(eng.dir)
 	if err != nil {
 		return 0, err
 	}
-	longest := int64(0)
 	for _, size := range logs {
-		longest = max(longest, size)
+		if size > 0 {
+			return st.MemTableSize, nil
+		}
 	}
-	switch {
-	case !known || longest == 0:
-		return 0, nil
-	case st.MemTableSize > 0:
-		return st.MemTableSize, nil
-	}
-	// Badger truncates a log to its records when it reads it, and a memtable of small records
-	// takes up to twice as much as its log.
-	return min(max(oldMemTableSize, 2*longest), maxMemTableSize), nil
+	return 0, nil
 }

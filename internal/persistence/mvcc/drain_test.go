@@ -26,52 +26,32 @@ func TestLogsOfLargerMemtables(t *testing.T) {
 		}
 		put(t, db, uint64(i), pairs...)
 	}
-	copied := func(t *testing.T, old bool) string {
-		t.Helper()
-		dir := t.TempDir()
-		copyEngine(t, live, dir)
-		if old { // as written by a version that did not store the size
-			sub := filepath.Join(dir, EngineDir, "1")
-			st, known, err := readState(sub)
-			if err != nil || !known || st.MemTableSize != 16<<20 {
-				t.Fatalf("%+v, %v, %v", st, known, err)
-			}
-			st.MemTableSize = 0
-			if err := st.write(sub); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if logs, err := badgerfiles.LogFiles(filepath.Join(dir, EngineDir, "1")); err != nil || len(logs) == 0 {
-			t.Fatalf("logs %v, %v: the test proves nothing", logs, err)
-		}
-		return dir
+	dir := t.TempDir()
+	copyEngine(t, live, dir)
+	if logs, err := badgerfiles.LogFiles(filepath.Join(dir, EngineDir, "1")); err != nil || len(logs) == 0 {
+		t.Fatalf("logs %v, %v: the test proves nothing", logs, err)
 	}
-	for name, old := range map[string]bool{"noted": false, "by an older version": true} {
-		t.Run(name, func(t *testing.T) {
-			dir := copied(t, old)
-			for _, size := range []int64{8 << 20, 32 << 20} {
-				db := openTest(t, Options{Dir: dir, Badger: BadgerOptions{MemTableSize: size}, VerifyInBackground: true})
-				if got := db.MaxVersion(); got != entries {
-					t.Fatalf("entries up to %d, want %d", got, entries)
-				}
-				st, _, err := readState(filepath.Join(dir, EngineDir, "1"))
-				if err != nil || st.MemTableSize != size {
-					t.Fatalf("noted %d, %v, want %d", st.MemTableSize, err, size)
-				}
-				db.Publish(entries)
-				v, err := db.View()
-				if err != nil {
-					t.Fatal(err)
-				}
-				n := 0
-				err = v.Scan([]byte("k"), nil, func(_, _ []byte) error { n++; return nil })
-				v.Close()
-				if err != nil || n != entries*each {
-					t.Fatalf("%d keys, %v", n, err)
-				}
-				closeDB(t, db)
-			}
-		})
+	for _, size := range []int64{8 << 20, 32 << 20} {
+		db := openTest(t, Options{Dir: dir, Badger: BadgerOptions{MemTableSize: size}, VerifyInBackground: true})
+		if got := db.MaxVersion(); got != entries {
+			t.Fatalf("entries up to %d, want %d", got, entries)
+		}
+		st, _, err := readState(filepath.Join(dir, EngineDir, "1"))
+		if err != nil || st.MemTableSize != size {
+			t.Fatalf("noted %d, %v, want %d", st.MemTableSize, err, size)
+		}
+		db.Publish(entries)
+		v, err := db.View()
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := 0
+		err = v.Scan([]byte("k"), nil, func(_, _ []byte) error { n++; return nil })
+		v.Close()
+		if err != nil || n != entries*each {
+			t.Fatalf("%d keys, %v", n, err)
+		}
+		closeDB(t, db)
 	}
 }
 

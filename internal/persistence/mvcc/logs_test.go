@@ -147,7 +147,7 @@ func TestALogsNameIsUsedAgain(t *testing.T) {
 }
 
 // A kill at any moment while a log is removed is no damage: flushed, truncated, removed,
-// its mark removed, its second name removed. An older version has no second names.
+// its mark removed, its second name removed. Some file systems have no second names.
 func TestTheEndOfALogIsNoDamage(t *testing.T) {
 	const log = "00004.mem"
 	for name, c := range map[string]struct {
@@ -161,8 +161,8 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 		"its second name removed":         {nil, false, true},
 		"allocated ahead":                 {map[string]string{log: "", log + retainedSuffix: ""}, false, true},
 		"allocated ahead, no second name": {map[string]string{log: ""}, false, true},
-		"of an older version":             {nil, true, false},
-		"of an older version, cut":        {map[string]string{log: ""}, true, false},
+		"without hard links":              {nil, true, false},
+		"without hard links, cut":         {map[string]string{log: ""}, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, sum := closedEngine(t, 50)

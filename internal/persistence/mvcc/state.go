@@ -10,11 +10,8 @@ import (
 )
 
 const (
-	stateFile = "state.json"
-	// stateFormat is the newest format. Format 2 adds Ranges. Without them deleted keys would exist
-	// again, so an older version must refuse the file. While there are none, the file has format 1.
-	stateFormat        = 2
-	stateWithoutRanges = 1
+	stateFile   = "state.json"
+	stateFormat = 1
 )
 
 // state is the metadata of an engine directory. It is a file of its own and not in the key space,
@@ -30,8 +27,7 @@ type state struct {
 	HistoryVersions int64 `json:"history_versions,omitempty"`
 	// LogState describes the logs of the memtables and their durable records.
 	badgerfiles.LogState
-	// MemTableSize is the largest size that a memtable with a log here may have; 0 if an
-	// older version wrote this. See drainLogs.
+	// MemTableSize is the largest size that a memtable with a log here may have. See drainLogs.
 	MemTableSize int64 `json:"memtable_size,omitempty"`
 	// Ranges are the range tombstones up to Durable that are not swept yet.
 	Ranges []rangeTombstone `json:"ranges,omitempty"`
@@ -70,11 +66,7 @@ func (eng *engineDir) writeState() error {
 }
 
 func (st *state) write(dir string) error {
-	format := stateWithoutRanges
-	if len(st.Ranges) > 0 {
-		format = stateFormat
-	}
-	if err := statefile.Write(filepath.Join(dir, stateFile), format, st); err != nil {
+	if err := statefile.Write(filepath.Join(dir, stateFile), stateFormat, st); err != nil {
 		return fmt.Errorf("writing engine state: %w", err)
 	}
 	return nil

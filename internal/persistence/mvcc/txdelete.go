@@ -30,51 +30,6 @@ func (p *prefixes) reset() {
 	*p = prefixes{set: p.set[:0]}
 }
 
-// DeletePrefix removes every key with prefix that Get would find, and returns how many those were. seen, if
-// not nil, is called for each with its value; the slices are valid during the call, in which the Tx must not
-// be used.
-func (t *Tx) DeletePrefix(prefix []byte, seen func(key, value []byte) error) (uint64, error) {
-	if t.u.err != nil {
-		return 0, t.u.err
-	}
-	n, err := t.deleteOwn(prefix, seen)
-	if err != nil {
-		return n, err
-	}
-	if g := t.prefixes.covering(prefix); g != nil {
-		return n, nil // only its own writes can be left there
-	}
-	for _, del := range []func([]byte, func(key, value []byte) error) (uint64, error){t.deleteEarlier, t.deleteSeen} {
-		more, err := del(prefix, seen)
-		n += more
-		if err != nil {
-			return n, err
-		}
-	}
-	t.prefixes.add(prefix)
-	return n, nil
-}
-
-// deleteOwn deletes what this entry wrote.
-func (t *Tx) deleteOwn(prefix []byte, seen func(key, value []byte) error) (n uint64, err error) {
-	kept := t.prefixes.set[:0]
-	for _, c := range t.prefixes.set {
-		switch {
-		case c.tx != t.number || !c.exists: // deleted since
-		case !bytes.HasPrefix(c.key, prefix):
-			kept = append(kept, c)
-		default:
-			if seen != nil && err == nil {
-				err = seen(c.key, c.next.value)
-			}
-			t.Delete(c.key)
-			n++
-		}
-	}
-	t.prefixes.set = kept
-	return n, err
-}
-
 // earlier lists the cells under a stored prefix that earlier entries of the run wrote, in order.
 func (t *Tx) earlier(prefix []byte) []*cell {
 	p := &t.prefixes
@@ -93,53 +48,6 @@ func (t *Tx) earlier(prefix []byte) []*cell {
 		to++
 	}
 	return p.before[from:to]
-}
-
-// deleteEarlier deletes what earlier entries of the run wrote.
-func (t *Tx) deleteEarlier(prefix []byte, seen func(key, value []byte) error) (n uint64, err error) {
-	for _, c := range t.earlier(prefix) {
-		if c.found && c.tx != t.number {
-			if seen != nil {
-				if err := seen(c.key, c.value); err != nil {
-					return n, err
-				}
-			}
-			t.Delete(c.key)
-			n++
-		}
-	}
-	return n, nil
-}
-
-// deleteSeen deletes what the view shows and this run did not write.
-func (t *Tx) deleteSeen(prefix []byte, seen func(key, value []byte) error) (n uint64, err error) {
-	it := t.u.engine.iterate(t.u.view, badger.IteratorOptions{Prefix: prefix})
-	defer it.Close()
-	for it.Seek(prefix); it.Valid(); {
-		key := it.Item().Key()
-		if g := t.prefixes.covering(key); g != nil {
-			next := keys.PrefixEnd(g)
-			if next == nil {
-				break
-			}
-			it.Seek(next)
-			continue
-		}
-		if c := t.u.cell(key); c == nil || (!c.written && c.tx != t.number) {
-			if seen != nil {
-				if err := it.Item().Value(func(value []byte) error { return seen(key, value) }); err != nil {
-					return n, err
-				}
-			}
-			t.Delete(key)
-			n++
-		}
-		it.Next()
-	}
-	if err := it.Err(); err != nil {
-		t.u.Fail(err)
-	}
-	return n, t.u.err
 }
 
 // covering returns the deleted prefix that key starts with; nil if there is none.

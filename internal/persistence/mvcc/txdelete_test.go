@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// deleteByScan is the reference for DeletePrefix: it deletes every key that Scan returns.
-func deleteByScan(t *testing.T, tx *Tx, prefix []byte) uint64 {
+// deleteByScan is the reference for DeleteRange: it deletes every key that Scan returns.
+func deleteByScan(t *testing.T, tx *Tx, prefix []byte) {
 	t.Helper()
 	var keys [][]byte
 	err := tx.Scan(prefix, func(key, _ []byte) error {
@@ -23,14 +23,13 @@ func deleteByScan(t *testing.T, tx *Tx, prefix []byte) uint64 {
 	for _, key := range keys {
 		tx.Delete(key)
 	}
-	return uint64(len(keys))
 }
 
 // Two engines apply the same random entries of few, nested keys; one deletes
 // prefixes with deleteByScan.
-func TestDeletePrefixIsAScanAndDeletes(t *testing.T) {
+func TestDeleteRangeIsAScanAndDeletes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 11))
-	one := openTest(t, Options{InMemory: true, Badger: small})
+	one := openTest(t, Options{RangeAfter: 1 << 20, InMemory: true, Badger: small})
 	two := openTest(t, Options{InMemory: true, Badger: small})
 	name := func() []byte {
 		b := []byte("kv:")
@@ -47,10 +46,10 @@ func TestDeletePrefixIsAScanAndDeletes(t *testing.T) {
 				key := name()
 				switch rnd.IntN(8) {
 				case 0, 1, 2:
-					got, err := x.DeletePrefix(key, nil)
-					if want := deleteByScan(t, y, key); err != nil || got != want {
-						t.Fatalf("index %d, prefix %q: %d keys (%v), want %d", index, key, got, err, want)
+					if err := x.DeleteRange(key[len("kv:"):]); err != nil {
+						t.Fatal(err)
 					}
+					deleteByScan(t, y, key)
 				case 3:
 					x.Delete(key)
 					y.Delete(key)
@@ -60,7 +59,7 @@ func TestDeletePrefixIsAScanAndDeletes(t *testing.T) {
 						y.Rollback()
 					}
 				default:
-					value := []byte(fmt.Sprint(rnd.IntN(100)))
+					value := asKV([]byte(fmt.Sprint(rnd.IntN(100))))
 					x.Set(key, value)
 					y.Set(key, value)
 				}
@@ -90,7 +89,7 @@ func TestManyPrefixesOfOneEntryAreCheap(t *testing.T) {
 	u := db.NewUpdate(1)
 	tx := u.At(1)
 	for i := range keys {
-		tx.Set(fmt.Appendf(nil, "%s%05d", deep, i), []byte("v"))
+		tx.Set(fmt.Appendf(nil, "%s%05d", deep, i), asKV([]byte("v")))
 	}
 	if _, err := u.Commit(1); err != nil {
 		t.Fatal(err)
@@ -98,17 +97,15 @@ func TestManyPrefixesOfOneEntryAreCheap(t *testing.T) {
 	begin := time.Now()
 	u = db.NewUpdate(2)
 	tx = u.At(2)
-	var deleted uint64
 	for i := range ops { // each prefix is wider than the one before
-		n, err := tx.DeletePrefix([]byte(deep[:len(deep)-i]), nil)
-		if err != nil {
+		if err := tx.DeleteRange([]byte(deep[len("kv:") : len(deep)-i])); err != nil {
 			t.Fatal(err)
 		}
-		deleted += n
-		tx.Set([]byte(deep), []byte("again"))
+		tx.Set([]byte(deep), asKV([]byte("again")))
 	}
-	if deleted != keys+ops-1 {
-		t.Errorf("%d keys deleted, want %d", deleted, keys+ops-1)
+	left := 0
+	if err := tx.ScanKeys([]byte("kv:"), func([]byte) error { left++; return nil }); err != nil || left != 1 {
+		t.Errorf("%d keys are left, want 1: %v", left, err)
 	}
 	if _, err := u.Commit(2); err != nil {
 		t.Fatal(err)

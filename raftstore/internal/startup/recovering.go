@@ -13,10 +13,8 @@ import (
 )
 
 const (
-	recoveringFile = "recovering.json"
-	// Format 1 was written after everything was applied: a version that reads only that
-	// takes a record without a snapshot for one whose snapshot exists.
-	recoveringFormat = 2
+	recoveringFile   = "recovering.json"
+	recoveringFormat = 1
 )
 
 // recovering records that offline.Recover is in progress. It may apply entries that no majority
