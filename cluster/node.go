@@ -131,9 +131,7 @@ func (m *Manager) ask(ctx context.Context, addr string) (nodeInfo, error) {
 	if err != nil {
 		return nodeInfo{}, fmt.Errorf("asking node at %s: %w", addr, err)
 	}
-	if info.Clock != 0 {
-		info.offset = time.UnixMilli(info.Clock).Sub(m.cfg.Clock().Add(-time.Since(begin) / 2))
-	}
+	info.offset = time.UnixMilli(info.Clock).Sub(m.cfg.Clock().Add(-time.Since(begin) / 2))
 	return info, nil
 }
 
