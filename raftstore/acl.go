@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/sleep"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -19,6 +18,7 @@ const (
 // prepareACL proposes a reset that offline.ResetACL has requested, and then the first token of the
 // configuration. It returns when both are done, or when the store stops.
 func (s *Store) prepareACL() {
+	defer close(s.aclPrepared)
 	if !s.cfg.InMemory {
 		id, err := datadir.ACLReset(s.cfg.DataDir)
 		if err == nil && id != "" {
@@ -46,6 +46,7 @@ func (s *Store) proposeACL(m *command.Acl) bool {
 		if state, _ := s.fsm.ACL(); m.Step == command.Acl_BOOTSTRAP && state.Bootstrapped {
 			return true
 		}
+		changed := s.LeaderChanges()
 		res, err := s.Apply(context.Background(), command.Type_TYPE_ACL, m, "")
 		switch {
 		case err != nil:
@@ -53,7 +54,11 @@ func (s *Store) proposeACL(m *command.Acl) bool {
 		case res.Code == command.Result_OK, res.Code == command.Result_ACL_BOOTSTRAPPED:
 			return true
 		}
-		if sleep.For(s.closing, pause) != nil {
+		select {
+		case <-time.After(pause):
+		case <-changed:
+			pause = aclRetry
+		case <-s.closing.Done():
 			return false
 		}
 	}

@@ -80,12 +80,17 @@ func TestResetOfTheFirstToken(t *testing.T) {
 	})
 }
 
-// Every node of a new cluster may have the first token in its configuration. Also a cluster whose log
-// still has an earlier format gets it.
+// Every node of a new cluster may have the first token in its configuration. A ready node has it.
 func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.BootstrapToken = sha256.Sum256([]byte("configured")) })
 		for _, n := range c.Nodes {
+			if err := n.Store.Ready(testkit.Context(t)); err != nil {
+				t.Fatal(err)
+			}
+			if state, _ := n.Store.FSM().ACL(); !state.Bootstrapped {
+				t.Errorf("%s is ready without the token", n.ID)
+			}
 			mustManage(t, n, "configured")
 		}
 		if state, _ := c.Leader().Store.FSM().ACL(); len(state.Tokens) != 1 {

@@ -42,7 +42,7 @@ func Open(cfg Config) (*Store, error) {
 // newStore connects the parts.
 func newStore(cfg Config) *Store {
 	n := newNode(cfg)
-	s := &Store{node: n, server: peer.NewServer()}
+	s := &Store{node: n, server: peer.NewServer(), aclPrepared: make(chan struct{})}
 	s.queue = newProposalQueue(n)
 	s.clusterClock = &clusterClock{node: n}
 	s.leadership = newLeadership(n, s.clusterClock, s.queue)

@@ -39,10 +39,16 @@ func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
 }
 
 // Ready is nil if a leader is known and this node has everything that was
-// committed when it was asked. It waits as long as ctx allows.
+// committed when it was asked. That includes the first token of the configuration.
+// It waits as long as ctx allows.
 func (s *Store) Ready(ctx context.Context) error {
 	if err := s.Room(); err != nil {
 		return err
+	}
+	select {
+	case <-s.aclPrepared:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: waiting for the first token: %w", ErrNotReady, ctx.Err())
 	}
 	index, err := s.ReadIndex(ctx)
 	if err != nil {

@@ -36,6 +36,8 @@ type Store struct {
 	reported  *stalenessTracker // from the leader's messages
 	confirmed *stalenessTracker // from this node's read-index requests
 
+	aclPrepared chan struct{} // closed when prepareACL has returned
+
 	syncMu   sync.Mutex // one Sync at a time; guards syncDir and syncLock
 	syncDir  string     // the directory that Sync has written; "" before the first
 	syncLock *os.File

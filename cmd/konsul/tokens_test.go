@@ -34,11 +34,8 @@ func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
 func firstToken(t *testing.T, n *testNode) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "admin.token")
-	// The log gets its newest format shortly after the cluster was formed.
-	require.Eventually(t, func() bool {
-		code, _, _ := command(t, nil, "acl", "bootstrap", "--out", file, "--http-addr", n.url)
-		return code == 0
-	}, patience, patience/100)
+	code, _, stderr := command(t, nil, "acl", "bootstrap", "--out", file, "--timeout=1m", "--http-addr", n.url)
+	require.Zero(t, code, stderr)
 	return file
 }
 

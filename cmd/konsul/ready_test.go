@@ -1,0 +1,67 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
+)
+
+// A new cluster accepts every kind of request as soon as a node is ready. No request is repeated.
+func TestANewClusterServesAsSoonAsItIsReady(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		nodes int
+		token string // from the configuration
+	}{
+		"one node":                            {nodes: 1},
+		"three nodes":                         {nodes: 3},
+		"three nodes with a configured token": {nodes: 3, token: "a-secret-of-the-first-token-0123456789"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			args := []string{"--acl-enabled", "--tls-cluster-key-file=" + tempFile(t, encryption.NewKeyLine()),
+				fmt.Sprint("--bootstrap-expect=", c.nodes), "--dns-addr="}
+			if c.token != "" {
+				args = append(args, "--acl-bootstrap-token-file="+tempFile(t, c.token))
+			}
+			var ports []string
+			for range c.nodes {
+				ports = append(ports, testkit.Port(t))
+			}
+			if c.nodes > 1 {
+				args = append(args, "--join=127.0.0.1:"+strings.Join(ports, ",127.0.0.1:"))
+			}
+			var n *testNode
+			for _, port := range ports {
+				var started <-chan string
+				n, started = launch(t, nil, append(args, "--port="+port, "--raft-bind-addr="+testkit.Addr(t), "--data-dir="+t.TempDir())...)
+				testkit.Until(t, "the API", func() bool { return len(started) > 0 })
+				n.url = "http://" + <-started
+			}
+			testkit.Until(t, "the node to be ready", func() bool {
+				status, _ := n.send("GET", "/health/ready", "", "")
+				return status == http.StatusOK
+			})
+			if c.token == "" {
+				secret, err := os.ReadFile(firstToken(t, n))
+				require.NoError(t, err)
+				c.token = strings.TrimSpace(string(secret))
+			}
+			for _, r := range [][3]string{
+				{"PUT", "/v1/session/create", `{}`},
+				{"PUT", "/v1/agent/service/register", `{"Name":"web"}`},
+				{"POST", "/sessions", `{"ttl":"1m"}`},
+			} {
+				status, body := n.send(r[0], r[1], c.token, r[2])
+				require.Contains(t, []int{http.StatusOK, http.StatusCreated}, status, "%s: %s", r[1], body)
+			}
+		})
+	}
+}
