@@ -1,12 +1,9 @@
 package cluster_test
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -16,53 +13,56 @@ import (
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // Package test/upgrade tests the raise of the format.
 
 func TestANodeOfAnOldFormatCannotEnter(t *testing.T) {
-	t.Parallel()
-	n := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
-	for format := range uint32(logformat.First) {
-		_, err := n.Manager.Join(t.Context(), cluster.JoinRequest{NodeID: "old", Address: "127.0.0.1:1", Incarnation: "i", Format: format})
-		require.ErrorContains(t, err, "install Konsul")
-	}
-	servers, err := n.Store.Servers()
-	require.NoError(t, err)
-	require.Len(t, servers, 1)
+	bubble.Test(t, func(t *testing.T) {
+		n := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
+		for format := range uint32(logformat.First) {
+			_, err := n.Manager.Join(t.Context(), cluster.JoinRequest{NodeID: "old", Address: "127.0.0.1:1", Incarnation: "i", Format: format})
+			require.ErrorContains(t, err, "install Konsul")
+		}
+		servers, err := n.Store.Servers()
+		require.NoError(t, err)
+		require.Len(t, servers, 1)
 
-	conn, err := net.Dial("tcp", n.Raft)
-	require.NoError(t, err)
-	defer conn.Close()
-	require.NoError(t, conn.SetDeadline(time.Now().Add(testkit.Timeout)))
-	_, err = io.WriteString(conn, "KNSL\x01\x01") // the old handshake for Raft
-	require.NoError(t, err)
-	response, err := io.ReadAll(conn)
-	require.NoError(t, err)
-	require.Equal(t, "KNSL\x02\x03", string(response), "a refusal with this node's version")
+		conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", n.Raft)
+		require.NoError(t, err)
+		defer conn.Close()
+		require.NoError(t, conn.SetDeadline(time.Now().Add(testkit.Timeout)))
+		_, err = io.WriteString(conn, "KNSL\x01\x01") // the old handshake for Raft
+		require.NoError(t, err)
+		response, err := io.ReadAll(conn)
+		require.NoError(t, err)
+		require.Equal(t, "KNSL\x02\x03", string(response), "a refusal with this node's version")
+	})
 }
 
 func TestANodeStaysOutOfAClusterOfAnOldFormat(t *testing.T) {
-	t.Parallel()
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodGet {
-			t.Errorf("the old node got %s %s", r.Method, r.URL)
-		}
-		fmt.Fprint(w, `{"node_id":"old","cluster_id":"c","has_state":true,"format":4,"newest_format":4}`)
-	}))
-	t.Cleanup(old.Close)
-	n := clustertest.New(t, clustertest.Options{Nodes: 1, Expect: 2}).Nodes[0]
-	n.Join = []string{old.URL}
-	n.Start()
-	var err error
-	testkit.Until(t, "a response of the old node", func() bool {
-		_, err = n.Manager.SendJoin(t.Context(), old.URL)
-		return !errors.Is(err, cluster.ErrUnreachable)
+	bubble.Test(t, func(t *testing.T) {
+		old := bubble.Addr(t)
+		ln, err := bubble.Network{}.Listen("tcp", old)
+		require.NoError(t, err)
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodGet {
+				t.Errorf("the old node got %s %s", r.Method, r.URL)
+			}
+			fmt.Fprint(w, `{"node_id":"old","cluster_id":"c","has_state":true,"format":4,"newest_format":4}`)
+		})}
+		go func() { _ = server.Serve(ln) }()
+		defer server.Close()
+		n := clustertest.New(t, clustertest.Options{Nodes: 1, Expect: 2}).Nodes[0]
+		n.Join = []string{old}
+		n.Start()
+		_, err = n.Manager.SendJoin(t.Context(), old)
+		require.ErrorContains(t, err, "konsul export")
+		_, err = n.Manager.Bootstrap(t.Context(), cluster.BootstrapRequest{
+			Phase: cluster.PhasePrepare, From: "old", Expect: 2, Ballot: cluster.Ballot{Round: 1, Node: "old"},
+		})
+		require.ErrorContains(t, err, "konsul export")
+		require.Empty(t, n.Store.ClusterID())
 	})
-	require.ErrorContains(t, err, "konsul export")
-	_, err = n.Manager.Bootstrap(t.Context(), cluster.BootstrapRequest{
-		Phase: cluster.PhasePrepare, From: "old", Expect: 2, Ballot: cluster.Ballot{Round: 1, Node: "old"},
-	})
-	require.ErrorContains(t, err, "konsul export")
-	require.Empty(t, n.Store.ClusterID())
 }

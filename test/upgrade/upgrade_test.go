@@ -5,7 +5,6 @@ package upgrade
 import (
 	"bytes"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -25,6 +24,7 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/offline"
@@ -119,113 +119,113 @@ func TestReplicasRefuseABackupOfAnotherFormat(t *testing.T) {
 
 // The previous version would not notice the raise by itself once a snapshot has replaced the entry.
 func TestTheDataDirectoryHasTheFormat(t *testing.T) {
-	t.Parallel()
-	n := raftstoretest.New(t, 1).Nodes[0]
-	readAsPrevious := func() error {
-		_, err := statefile.Read(filepath.Join(n.Config.DataDir, datadir.ClusterFile), logformat.First, new(struct{}))
-		return err
-	}
-	require.NoError(t, readAsPrevious())
-	raiseStore(t, n.Store)
-	n.Stop()
-	require.ErrorIs(t, readAsPrevious(), statefile.ErrTooNew)
-	n.Start()
-	awaitRaise(t, n.Store)
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Nodes[0]
+		readAsPrevious := func() error {
+			_, err := statefile.Read(filepath.Join(n.Config.DataDir, datadir.ClusterFile), logformat.First, new(struct{}))
+			return err
+		}
+		require.NoError(t, readAsPrevious())
+		raiseStore(t, n.Store)
+		n.Stop()
+		require.ErrorIs(t, readAsPrevious(), statefile.ErrTooNew)
+		n.Start()
+		awaitRaise(t, n.Store)
+	})
 }
 
 func TestABackupOfTheNextFormatNeedsTheRaise(t *testing.T) {
-	t.Parallel()
-	ctx, file := testkit.Context(t), nextBackup(t)
-	read := func() snapshot.Source {
-		r, err := snapshot.NewReader(bytes.NewReader(file))
+	bubble.Test(t, func(t *testing.T) {
+		ctx, file := testkit.Context(t), nextBackup(t)
+		read := func() snapshot.Source {
+			r, err := snapshot.NewReader(bytes.NewReader(file))
+			require.NoError(t, err)
+			return r
+		}
+		n := raftstoretest.New(t, 1).Nodes[0]
+		before := n.MustPut("k", "v")
+		_, err := n.Store.Restore(ctx, read(), raftstore.RestoreOptions{})
+		require.ErrorIs(t, err, snapshot.ErrTooNew)
+		require.Equal(t, before, n.Store.CommitIndex())
+		raiseStore(t, n.Store)
+		_, err = n.Store.Restore(ctx, read(), raftstore.RestoreOptions{})
 		require.NoError(t, err)
-		return r
-	}
-	n := raftstoretest.New(t, 1).Nodes[0]
-	before := n.MustPut("k", "v")
-	_, err := n.Store.Restore(ctx, read(), raftstore.RestoreOptions{})
-	require.ErrorIs(t, err, snapshot.ErrTooNew)
-	require.Equal(t, before, n.Store.CommitIndex())
-	raiseStore(t, n.Store)
-	_, err = n.Store.Restore(ctx, read(), raftstore.RestoreOptions{})
-	require.NoError(t, err)
-	require.Equal(t, "backup", n.MustGet("k"))
+		require.Equal(t, "backup", n.MustGet("k"))
 
-	cfg := raftstoretest.Config(t, "alone")
-	_, err = offline.Restore(ctx, cfg, read())
-	require.NoError(t, err)
-	alone := raftstoretest.Start(t, cfg)
-	testkit.Until(t, "a leader", alone.Store.IsLeader)
-	require.Equal(t, next, alone.Store.Format())
-	require.Equal(t, "backup", alone.MustGet("k"))
+		cfg := raftstoretest.Config(t, "alone")
+		_, err = offline.Restore(ctx, cfg, read())
+		require.NoError(t, err)
+		alone := raftstoretest.Start(t, cfg)
+		testkit.Until(t, "a leader", alone.Store.IsLeader)
+		require.Equal(t, next, alone.Store.Format())
+		require.Equal(t, "backup", alone.MustGet("k"))
+	})
 }
 
 func TestTheFormatRisesWhenEveryMemberReadsIt(t *testing.T) {
-	t.Parallel()
-	old := ""
-	c := clustertest.New(t, clustertest.Options{Cluster: func(cfg *cluster.Config) {
-		if cfg.APIAddr == old {
-			cfg.NewestFormat = first
+	bubble.Test(t, func(t *testing.T) {
+		old := ""
+		c := clustertest.New(t, clustertest.Options{Cluster: func(cfg *cluster.Config) {
+			if cfg.APIAddr == old {
+				cfg.NewestFormat = first
+			}
+		}})
+		last := c.Nodes[2]
+		old = last.API
+		for _, n := range c.Nodes {
+			n.Start()
 		}
-	}})
-	last := c.Nodes[2]
-	old = last.API
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-	c.WaitVoters(3, c.Nodes...)
-	useNextFormat := func(n *clustertest.Node) error {
-		_, err := n.Store.Apply(t.Context(), command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e", Name: "e"}, "")
-		return err
-	}
-	refused := func() error {
-		for _, n := range c.Nodes[:2] {
-			require.Equal(t, first, n.Store.Format())
-			require.ErrorContains(t, useNextFormat(n), "upgrade all members")
+		c.WaitVoters(3, c.Nodes...)
+		useNextFormat := func(n *clustertest.Node) error {
+			_, err := n.Store.Apply(t.Context(), command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e", Name: "e"}, "")
+			return err
 		}
-		return nil
-	}
-	const pass = 1500 * time.Millisecond // the leader asks the members every second
-	testkit.Consistently(t, pass, refused)
-	last.Stop()
-	c.WaitLeader(c.Nodes[:2]...)
-	testkit.Consistently(t, pass, refused)
-	old = ""
-	last.Start()
-	for _, n := range c.Nodes {
-		awaitRaise(t, n.Store)
-		testkit.Eventually(t, "the new feature", func() error { return useNextFormat(n) })
-	}
-	testkit.Until(t, "all members to report the format", func() bool {
-		peers := last.Manager.Peers(t.Context())
-		return len(peers) == 3 && !slices.ContainsFunc(peers, func(p cluster.Peer) bool { return p.Format != next })
+		refused := func() error {
+			for _, n := range c.Nodes[:2] {
+				require.Equal(t, first, n.Store.Format())
+				require.ErrorContains(t, useNextFormat(n), "upgrade all members")
+			}
+			return nil
+		}
+		const pass = 5 * time.Second // the leader asks the members every second
+		testkit.Consistently(t, pass, refused)
+		last.Stop()
+		c.WaitLeader(c.Nodes[:2]...)
+		testkit.Consistently(t, pass, refused)
+		old = ""
+		last.Start()
+		for _, n := range c.Nodes {
+			awaitRaise(t, n.Store)
+			testkit.Eventually(t, "the new feature", func() error { return useNextFormat(n) })
+		}
+		testkit.Until(t, "all members to report the format", func() bool {
+			peers := last.Manager.Peers(t.Context())
+			return len(peers) == 3 && !slices.ContainsFunc(peers, func(p cluster.Peer) bool { return p.Format != next })
+		})
 	})
 }
 
 func TestThePreviousVersionCannotJoinAfterTheRaise(t *testing.T) {
-	t.Parallel()
-	old := ""
-	c := clustertest.Started(t, clustertest.Options{Nodes: 1, Cluster: func(cfg *cluster.Config) {
-		if cfg.Version = "9.9"; cfg.APIAddr == old {
-			cfg.NewestFormat = first
-		}
-	}})
-	leader, late := c.Nodes[0], c.Add(0)
-	awaitRaise(t, leader.Store)
-	old, late.Join = late.API, nil
-	late.Start()
-	var err error
-	testkit.Until(t, "a response of the leader", func() bool {
-		_, err = late.Manager.SendJoin(t.Context(), leader.API)
-		return !errors.Is(err, cluster.ErrUnreachable)
+	bubble.Test(t, func(t *testing.T) {
+		old := ""
+		c := clustertest.Started(t, clustertest.Options{Nodes: 1, Cluster: func(cfg *cluster.Config) {
+			if cfg.Version = "9.9"; cfg.APIAddr == old {
+				cfg.NewestFormat = first
+			}
+		}})
+		leader, late := c.Nodes[0], c.Add(0)
+		awaitRaise(t, leader.Store)
+		old, late.Join = late.API, nil
+		late.Start()
+		_, err := late.Manager.SendJoin(t.Context(), leader.API)
+		require.ErrorContains(t, err, "install Konsul 9.9")
+		require.Equal(t, "bad_request", cluster.Code(err))
+		servers, err := leader.Store.Servers()
+		require.NoError(t, err)
+		require.Len(t, servers, 1)
+		late.Stop()
+		old, late.Join = "", c.APIs()
+		late.Start()
+		c.WaitVoters(2, c.Nodes...)
 	})
-	require.ErrorContains(t, err, "install Konsul 9.9")
-	require.Equal(t, "bad_request", cluster.Code(err))
-	servers, err := leader.Store.Servers()
-	require.NoError(t, err)
-	require.Len(t, servers, 1)
-	late.Stop()
-	old, late.Join = "", c.APIs()
-	late.Start()
-	c.WaitVoters(2, c.Nodes...)
 }
