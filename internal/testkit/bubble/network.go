@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"strings"
 	"sync"
@@ -160,7 +161,12 @@ type conn struct {
 	local, remote address
 }
 
-func (c *conn) LocalAddr() net.Addr  { return c.local }
+// LocalAddr returns a *net.TCPAddr, from which a server sees that it is a loopback address.
+func (c *conn) LocalAddr() net.Addr {
+	addr, _ := netip.ParseAddrPort(string(c.local))
+	return net.TCPAddrFromAddrPort(addr)
+}
+
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
 func (c *conn) Read(b []byte) (n int, err error) {
