@@ -1,18 +1,17 @@
 package client_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // seen is a request that a double has received.
@@ -35,7 +34,7 @@ type answerFunc func(w http.ResponseWriter, r *http.Request, n int)
 func newDouble(t *testing.T, answer answerFunc) *double {
 	t.Helper()
 	d := &double{arrived: make(chan struct{}, 1000)}
-	d.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	d.Server = bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		d.mu.Lock()
 		n := len(d.seen)
@@ -47,7 +46,6 @@ func newDouble(t *testing.T, answer answerFunc) *double {
 		}
 		answer(w, r, n)
 	}))
-	t.Cleanup(d.Close)
 	return d
 }
 
@@ -91,7 +89,10 @@ func hangUp(w http.ResponseWriter, _ *http.Request, _ int) {
 func newClient(t *testing.T, cfg client.Config) *client.Client {
 	t.Helper()
 	if cfg.RetryTimeout == 0 {
-		cfg.RetryTimeout = 5 * time.Second
+		cfg.RetryTimeout = testkit.Timeout / 2
+	}
+	if bubble.Inside() {
+		cfg.HTTPClient = &http.Client{Transport: &http.Transport{DialContext: bubble.Network{}.DialContext}}
 	}
 	c, err := client.New(cfg)
 	if err != nil {
@@ -108,24 +109,6 @@ func to(t *testing.T, doubles ...*double) *client.Client {
 		addresses = append(addresses, d.URL)
 	}
 	return newClient(t, client.Config{Addresses: addresses})
-}
-
-// refusing returns an address without a listener.
-func refusing(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
-func testContext(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	t.Cleanup(cancel)
-	return ctx
 }
 
 func sameJSON(t *testing.T, got, want string) {

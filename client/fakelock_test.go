@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // fakeLock is a node with one key and sessions. Nothing expires by itself, because the tests check what the
@@ -43,8 +46,7 @@ func newFakeLock(t *testing.T) *fakeLock {
 	t.Helper()
 	f := &fakeLock{index: 10, sessions: map[string]bool{}, answers: map[string]fakeAnswer{}, before: func(string) string { return "" }}
 	f.changed = sync.NewCond(&f.mu)
-	f.Server = httptest.NewServer(f)
-	t.Cleanup(f.Close)
+	f.Server = bubble.NewServer(t, f)
 	return f
 }
 
@@ -195,11 +197,7 @@ func (f *fakeLock) set(holder string) {
 func (f *fakeLock) read(r *http.Request) (int, string) {
 	var after int
 	fmt.Sscan(r.URL.Query().Get("index"), &after)
-	defer time.AfterFunc(10*time.Second, f.changed.Broadcast).Stop()
-	go func() {
-		<-r.Context().Done()
-		f.changed.Broadcast()
-	}()
+	defer context.AfterFunc(r.Context(), func() { f.change(func() {}) })()
 	for r.URL.Query().Has("index") && f.modified <= after && r.Context().Err() == nil {
 		f.changed.Wait()
 	}

@@ -9,9 +9,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // lines returns the requests as "METHOD /path".
@@ -27,61 +30,66 @@ const registered = `{"message":"service registered","name":"web","id":"web-1","m
 // TestKeepAlive checks the heartbeats, the registration after the instance was lost, and the deregistration
 // at the end.
 func TestKeepAlive(t *testing.T) {
-	var beats atomic.Int32
-	d := newDouble(t, func(w http.ResponseWriter, r *http.Request, _ int) {
-		if strings.HasSuffix(r.URL.Path, "/heartbeat") {
-			switch beats.Add(1) {
-			case 2:
-				reply(w, 410, `{"error":"service expired","code":"service_expired"}`)
-				return
-			case 3:
-				reply(w, 404, `{"error":"service not found","code":"service_not_found"}`)
-				return
-			case 4:
-				reply(w, 403, `{"error":"forbidden","code":"forbidden"}`)
-				return
+	bubble.Test(t, func(t *testing.T) {
+		var beats atomic.Int32
+		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, _ int) {
+			if strings.HasSuffix(r.URL.Path, "/heartbeat") {
+				switch beats.Add(1) {
+				case 2:
+					reply(w, 410, `{"error":"service expired","code":"service_expired"}`)
+					return
+				case 3:
+					reply(w, 404, `{"error":"service not found","code":"service_not_found"}`)
+					return
+				case 4:
+					reply(w, 403, `{"error":"forbidden","code":"forbidden"}`)
+					return
+				}
 			}
+			reply(w, 200, registered)
+		})
+		var again, troubles atomic.Int32
+		r, err := to(t, d).KeepAlive(testkit.Context(t), client.Service{Name: "web", Address: "a", Port: 1, TTL: 60 * time.Millisecond},
+			client.KeepAliveOptions{OnRegister: func(r client.RegisterResult) { again.Add(int32(r.ModifyIndex)) }, OnTrouble: func(error) { troubles.Add(1) }})
+		if err != nil || r.ID != "web-1" || r.ModifyIndex != 9 {
+			t.Fatalf("%+v, %v", r, err)
 		}
-		reply(w, 200, registered)
+		testkit.Until(t, "heartbeats", func() bool { return beats.Load() >= 6 })
+		synctest.Wait() // a heartbeat that Close cancels could arrive after the deregistration
+		if err := r.Close(testkit.Context(t)); err != nil {
+			t.Fatal(err)
+		}
+		lines := d.lines()
+		const beat, register = "PUT /services/web/heartbeat?id=web-1", "PUT /services/web"
+		want := []string{register, beat, beat, register, beat, register, beat, beat}
+		if !slices.Equal(lines[:8], want) || lines[len(lines)-1] != "DELETE /services/web?id=web-1" {
+			t.Errorf("asked %q", lines)
+		}
+		if again.Load() != 18 || troubles.Load() != 1 {
+			t.Errorf("registered again with indexes of %d in all, %d troubles", again.Load(), troubles.Load())
+		}
+		if r.Close(testkit.Context(t)) != nil || len(d.lines()) != len(lines) {
+			t.Errorf("a second Close: %q", d.lines())
+		}
 	})
-	var again, troubles atomic.Int32
-	r, err := inOrderTo(t, d).KeepAlive(testContext(t), client.Service{Name: "web", Address: "a", Port: 1, TTL: 60 * time.Millisecond},
-		client.KeepAliveOptions{OnRegister: func(r client.RegisterResult) { again.Add(int32(r.ModifyIndex)) }, OnTrouble: func(error) { troubles.Add(1) }})
-	if err != nil || r.ID != "web-1" || r.ModifyIndex != 9 {
-		t.Fatalf("%+v, %v", r, err)
-	}
-	eventually(t, "heartbeats", func() bool { return beats.Load() >= 6 })
-	if err := r.Close(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	lines := d.lines()
-	const beat, register = "PUT /services/web/heartbeat?id=web-1", "PUT /services/web"
-	want := []string{register, beat, beat, register, beat, register, beat, beat}
-	if !slices.Equal(lines[:8], want) || lines[len(lines)-1] != "DELETE /services/web?id=web-1" {
-		t.Errorf("asked %q", lines)
-	}
-	if again.Load() != 18 || troubles.Load() != 1 {
-		t.Errorf("registered again with indexes of %d in all, %d troubles", again.Load(), troubles.Load())
-	}
-	if r.Close(testContext(t)) != nil || len(d.lines()) != len(lines) {
-		t.Errorf("a second Close: %q", d.lines())
-	}
 }
 
 // The end of the context closes the Registration, and Close waits for that.
 func TestKeepAliveEndsWithTheContext(t *testing.T) {
-	d := newDouble(t, script(says(200, registered), says(404, `{"error":"service not found","code":"service_not_found"}`)))
-	ctx, cancel := context.WithCancel(t.Context())
-	r, err := to(t, d).KeepAlive(ctx, client.Service{Name: "web", Address: "a"}, client.KeepAliveOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	sameJSON(t, d.requests()[0].Body, `{"address":"a","port":0,"ttl":"30s"}`)
-	cancel()
-	eventually(t, "the deregistration", func() bool { return len(d.lines()) == 2 })
-	if err := r.Close(testContext(t)); err != nil || d.lines()[1] != "DELETE /services/web?id=web-1" {
-		t.Errorf("%v, asked %q", err, d.lines())
-	}
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, script(says(200, registered), says(404, `{"error":"service not found","code":"service_not_found"}`)))
+		ctx, cancel := context.WithCancel(t.Context())
+		r, err := to(t, d).KeepAlive(ctx, client.Service{Name: "web", Address: "a"}, client.KeepAliveOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		sameJSON(t, d.requests()[0].Body, `{"address":"a","port":0,"ttl":"30s"}`)
+		cancel()
+		testkit.Until(t, "the deregistration", func() bool { return len(d.lines()) == 2 })
+		if err := r.Close(testkit.Context(t)); err != nil || d.lines()[1] != "DELETE /services/web?id=web-1" {
+			t.Errorf("%v, asked %q", err, d.lines())
+		}
+	})
 }
 
 // registry is a double with one instance, which the test can remove.
@@ -142,184 +150,177 @@ func (g *registry) state() (there bool, port string) {
 func (g *registry) beats(t *testing.T) {
 	t.Helper()
 	before := len(g.lines())
-	eventually(t, "heartbeats", func() bool { return len(g.lines()) >= before+2 })
+	testkit.Until(t, "heartbeats", func() bool { return len(g.lines()) >= before+2 })
+	synctest.Wait()
 }
 
 // A lost instance is registered again with the latest registration.
 func TestKeepAliveFollowsRegister(t *testing.T) {
-	g := newRegistry(t)
-	c := to(t, g.double)
-	web := client.Service{Name: "web", Address: "a", Port: 80, TTL: 60 * time.Millisecond}
-	r, err := c.KeepAlive(testContext(t), web, client.KeepAliveOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	web.Port = 81
-	if _, err := c.Register(testContext(t), web); err != nil {
-		t.Fatal(err)
-	}
-	g.set(false)
-	eventually(t, "the instance again", func() bool { there, _ := g.state(); return there })
-	if _, port := g.state(); port != "81" {
-		t.Errorf("registered with port %s", port)
-	}
-	g.refuse(true)
-	if err := r.Close(testContext(t)); !errors.Is(err, client.ErrForbidden) {
-		t.Errorf("Close: %v", err)
-	}
-	g.refuse(false)
-	if err := r.Close(testContext(t)); err != nil {
-		t.Errorf("Close again: %v", err)
-	}
-	if there, _ := g.state(); there {
-		t.Error("it is still registered")
-	}
+	bubble.Test(t, func(t *testing.T) {
+		g := newRegistry(t)
+		c := to(t, g.double)
+		web := client.Service{Name: "web", Address: "a", Port: 80, TTL: 60 * time.Millisecond}
+		r, err := c.KeepAlive(testkit.Context(t), web, client.KeepAliveOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		web.Port = 81
+		if _, err := c.Register(testkit.Context(t), web); err != nil {
+			t.Fatal(err)
+		}
+		g.set(false)
+		testkit.Until(t, "the instance again", func() bool { there, _ := g.state(); return there })
+		if _, port := g.state(); port != "81" {
+			t.Errorf("registered with port %s", port)
+		}
+		g.refuse(true)
+		if err := r.Close(testkit.Context(t)); !errors.Is(err, client.ErrForbidden) {
+			t.Errorf("Close: %v", err)
+		}
+		g.refuse(false)
+		if err := r.Close(testkit.Context(t)); err != nil {
+			t.Errorf("Close again: %v", err)
+		}
+		if there, _ := g.state(); there {
+			t.Error("it is still registered")
+		}
+	})
 }
 
 // A second Registration replaces the first, and after its Close the instance stays deregistered.
 func TestKeepAliveTwice(t *testing.T) {
-	g := newRegistry(t)
-	c := inOrderTo(t, g.double)
-	keep := func(port int) *client.Registration {
-		r, err := c.KeepAlive(testContext(t), client.Service{Name: "web", Address: "a", Port: port, TTL: 60 * time.Millisecond}, client.KeepAliveOptions{})
-		if err != nil {
+	bubble.Test(t, func(t *testing.T) {
+		g := newRegistry(t)
+		c := to(t, g.double)
+		keep := func(port int) *client.Registration {
+			r, err := c.KeepAlive(testkit.Context(t), client.Service{Name: "web", Address: "a", Port: port, TTL: 60 * time.Millisecond}, client.KeepAliveOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r
+		}
+		first, second := keep(80), keep(81)
+		if err := first.Close(testkit.Context(t)); err != nil {
 			t.Fatal(err)
 		}
-		return r
-	}
-	first, second := keep(80), keep(81)
-	if err := first.Close(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	if there, port := g.state(); !there || port != "81" {
-		t.Errorf("after the first is closed: %v, port %s", there, port)
-	}
-	g.beats(t)
-	first = second
-	second = keep(82)
-	if err := second.Close(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	asked := len(g.lines())
-	if err := first.Close(testContext(t)); err != nil || len(g.lines()) != asked {
-		t.Errorf("the first: %v, asked %q", err, g.lines()[asked:])
-	}
-	if there, _ := g.state(); there {
-		t.Error("it is registered again")
-	}
-	keep(83)
-	if err := c.Deregister(testContext(t), "web", ""); err != nil {
-		t.Fatal(err)
-	}
-	asked = len(g.lines())
-	time.Sleep(100 * time.Millisecond) // time for five heartbeats; on a slow machine the test may miss a bug
-	if there, _ := g.state(); there || len(g.lines()) != asked {
-		t.Errorf("it is kept after Deregister: %q", g.lines()[asked:])
-	}
+		if there, port := g.state(); !there || port != "81" {
+			t.Errorf("after the first is closed: %v, port %s", there, port)
+		}
+		g.beats(t)
+		first = second
+		second = keep(82)
+		if err := second.Close(testkit.Context(t)); err != nil {
+			t.Fatal(err)
+		}
+		asked := len(g.lines())
+		if err := first.Close(testkit.Context(t)); err != nil || len(g.lines()) != asked {
+			t.Errorf("the first: %v, asked %q", err, g.lines()[asked:])
+		}
+		if there, _ := g.state(); there {
+			t.Error("it is registered again")
+		}
+		keep(83)
+		if err := c.Deregister(testkit.Context(t), "web", ""); err != nil {
+			t.Fatal(err)
+		}
+		asked = len(g.lines())
+		time.Sleep(100 * time.Millisecond) // five heartbeats
+		if there, _ := g.state(); there || len(g.lines()) != asked {
+			t.Errorf("it is kept after Deregister: %q", g.lines()[asked:])
+		}
+	})
 }
 
 // A callback of KeepAlive may deregister the instance.
 func TestKeepAliveEndsInACallback(t *testing.T) {
-	g := newRegistry(t)
-	c := to(t, g.double)
-	done := make(chan error)
-	_, err := c.KeepAlive(testContext(t), client.Service{Name: "web", Address: "a", Port: 80, TTL: 60 * time.Millisecond},
-		client.KeepAliveOptions{OnRegister: func(r client.RegisterResult) { done <- c.Deregister(context.Background(), r.Name, r.ID) }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	g.set(false)
-	select {
-	case err = <-done:
-	case <-testContext(t).Done():
-		t.Fatal("Deregister waits for its caller")
-	}
-	if there, _ := g.state(); there || err != nil {
-		t.Errorf("registered %v, %v", there, err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		g := newRegistry(t)
+		c := to(t, g.double)
+		done := make(chan error)
+		_, err := c.KeepAlive(testkit.Context(t), client.Service{Name: "web", Address: "a", Port: 80, TTL: 60 * time.Millisecond},
+			client.KeepAliveOptions{OnRegister: func(r client.RegisterResult) { done <- c.Deregister(context.Background(), r.Name, r.ID) }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		g.set(false)
+		select {
+		case err = <-done:
+		case <-testkit.Context(t).Done():
+			t.Fatal("Deregister waits for its caller")
+		}
+		if there, _ := g.state(); there || err != nil {
+			t.Errorf("registered %v, %v", there, err)
+		}
+	})
 }
 
 func TestKeepAliveFailsAtFirst(t *testing.T) {
-	d := newDouble(t, failure(400, "bad_request"))
-	if _, err := to(t, d).KeepAlive(testContext(t), client.Service{Name: "web"}, client.KeepAliveOptions{}); !errors.Is(err, client.ErrBadRequest) {
-		t.Error(err)
-	}
-	d = newDouble(t, script(says(200, registered), failure(403, "forbidden")))
-	r, err := to(t, d).KeepAlive(testContext(t), client.Service{Name: "web"}, client.KeepAliveOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := r.Close(testContext(t)); !errors.Is(err, client.ErrForbidden) {
-		t.Errorf("Close: %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, failure(400, "bad_request"))
+		if _, err := to(t, d).KeepAlive(testkit.Context(t), client.Service{Name: "web"}, client.KeepAliveOptions{}); !errors.Is(err, client.ErrBadRequest) {
+			t.Error(err)
+		}
+		d = newDouble(t, script(says(200, registered), failure(403, "forbidden")))
+		r, err := to(t, d).KeepAlive(testkit.Context(t), client.Service{Name: "web"}, client.KeepAliveOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := r.Close(testkit.Context(t)); !errors.Is(err, client.ErrForbidden) {
+			t.Errorf("Close: %v", err)
+		}
+	})
 }
 
 // TestWatchService checks that only changes are yielded, including an empty list, and that the watch
 // survives a lost connection.
 func TestWatchService(t *testing.T) {
-	at := func(index, body string, status int) answerFunc {
-		return func(w http.ResponseWriter, _ *http.Request, _ int) {
-			w.Header().Set("X-Konsul-Index", index)
-			reply(w, status, body)
+	bubble.Test(t, func(t *testing.T) {
+		at := func(index, body string, status int) answerFunc {
+			return func(w http.ResponseWriter, _ *http.Request, _ int) {
+				w.Header().Set("X-Konsul-Index", index)
+				reply(w, status, body)
+			}
 		}
-	}
-	one := `{"instances":[` + instanceJSON + `]}`
-	d := newDouble(t, script(at("5", one, 200), at("6", strings.Replace(one, "12.5s", "9s", 1), 200), hangUp,
-		at("7", `{"error":"service expired","code":"service_expired"}`, 410), at("8", strings.Replace(one, "true", "false", 1), 200), failure(400, "bad_request")))
-	var seen []int
-	var last error
-	for instances, err := range to(t, d).WatchService(testContext(t), "web", client.Healthy()) {
-		if last = err; err == nil {
-			seen = append(seen, len(instances))
+		one := `{"instances":[` + instanceJSON + `]}`
+		d := newDouble(t, script(at("5", one, 200), at("6", strings.Replace(one, "12.5s", "9s", 1), 200), hangUp,
+			at("7", `{"error":"service expired","code":"service_expired"}`, 410), at("8", strings.Replace(one, "true", "false", 1), 200), failure(400, "bad_request")))
+		var seen []int
+		var last error
+		for instances, err := range to(t, d).WatchService(testkit.Context(t), "web", client.Healthy()) {
+			if last = err; err == nil {
+				seen = append(seen, len(instances))
+			}
 		}
-	}
-	if !slices.Equal(seen, []int{1, 0, 1}) || !errors.Is(last, client.ErrBadRequest) {
-		t.Errorf("seen %v, %v", seen, last)
-	}
-	want := []string{"GET /services/web?healthy=true", "GET /services/web?healthy=true&index=5", "GET /services/web?healthy=true&index=6",
-		"GET /services/web?healthy=true&index=6", "GET /services/web?healthy=true&index=7", "GET /services/web?healthy=true&index=8"}
-	if lines := d.lines(); !slices.Equal(lines, want) {
-		t.Errorf("asked %q", lines)
-	}
+		if !slices.Equal(seen, []int{1, 0, 1}) || !errors.Is(last, client.ErrBadRequest) {
+			t.Errorf("seen %v, %v", seen, last)
+		}
+		want := []string{"GET /services/web?healthy=true", "GET /services/web?healthy=true&index=5", "GET /services/web?healthy=true&index=6",
+			"GET /services/web?healthy=true&index=6", "GET /services/web?healthy=true&index=7", "GET /services/web?healthy=true&index=8"}
+		if lines := d.lines(); !slices.Equal(lines, want) {
+			t.Errorf("asked %q", lines)
+		}
+	})
 }
 
 func TestWatchOfServices(t *testing.T) {
-	d := newDouble(t, script(stream("4", "id: 5\nevent: put\ndata: {\"name\":\"web\","+strings.ReplaceAll(instanceJSON[1:], "\n", "")+"\n\n"+
-		"id: 6\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\n"), failure(410, "compacted")))
-	var events []client.Event
-	for event, err := range to(t, d).Watch(testContext(t), client.WatchOptions{Services: true}) {
-		if err == nil {
-			events = append(events, event)
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, script(stream("4", "id: 5\nevent: put\ndata: {\"name\":\"web\","+strings.ReplaceAll(instanceJSON[1:], "\n", "")+"\n\n"+
+			"id: 6\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\n"), failure(410, "compacted")))
+		var events []client.Event
+		for event, err := range to(t, d).Watch(testkit.Context(t), client.WatchOptions{Services: true}) {
+			if err == nil {
+				events = append(events, event)
+			}
 		}
-	}
-	if len(events) != 2 || events[0].Key != "web/web-1" || events[0].Instance.Port != 80 || events[0].Index != 5 ||
-		events[1].Type != client.EventDelete || events[1].Key != "web/web-1" || events[1].Instance.ID != "web-1" {
-		t.Errorf("events %+v", events)
-	}
-	d2 := newDouble(t, failure(410, "compacted"))
-	for range to(t, d2).Watch(testContext(t), client.WatchOptions{Service: "web", From: 3}) {
-	}
-	if lines := append(d.lines(), d2.lines()...); lines[0] != "GET /watch?services=true" || lines[2] != "GET /watch?from=3&service=web" {
-		t.Errorf("asked %q", lines)
-	}
-}
-
-// inOrder completes each request before the next, so that a cancelled one cannot arrive late.
-type inOrder struct {
-	mu   sync.Mutex
-	next http.RoundTripper
-}
-
-func (o *inOrder) RoundTrip(r *http.Request) (*http.Response, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if err := r.Context().Err(); err != nil {
-		return nil, err
-	}
-	return o.next.RoundTrip(r.WithContext(context.WithoutCancel(r.Context())))
-}
-
-func inOrderTo(t *testing.T, d *double) *client.Client {
-	t.Helper()
-	return newClient(t, client.Config{Addresses: []string{d.URL}, HTTPClient: &http.Client{Transport: &inOrder{next: d.Client().Transport}}})
+		if len(events) != 2 || events[0].Key != "web/web-1" || events[0].Instance.Port != 80 || events[0].Index != 5 ||
+			events[1].Type != client.EventDelete || events[1].Key != "web/web-1" || events[1].Instance.ID != "web-1" {
+			t.Errorf("events %+v", events)
+		}
+		d2 := newDouble(t, failure(410, "compacted"))
+		for range to(t, d2).Watch(testkit.Context(t), client.WatchOptions{Service: "web", From: 3}) {
+		}
+		if lines := append(d.lines(), d2.lines()...); lines[0] != "GET /watch?services=true" || lines[2] != "GET /watch?from=3&service=web" {
+			t.Errorf("asked %q", lines)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // TestKeysArriveAsTheyAre reads the request line from a socket, because an HTTP server could normalize it.
@@ -40,7 +41,7 @@ func TestKeysArriveAsTheyAre(t *testing.T) {
 		t.Run(fmt.Sprintf("%q", key), func(t *testing.T) {
 			address, lines := rawNode(t)
 			c := newClient(t, client.Config{Addresses: []string{address}})
-			if _, err := c.Put(testContext(t), key, []byte("v")); err != nil {
+			if _, err := c.Put(testkit.Context(t), key, []byte("v")); err != nil {
 				t.Fatal(err)
 			}
 			if got := <-lines; got != "PUT "+path+" HTTP/1.1" {
@@ -101,7 +102,7 @@ func serveRaw(conn net.Conn, lines chan<- string) {
 func TestKeysThatNoServerTakesAreNotSent(t *testing.T) {
 	d := newDouble(t, says(200, `{}`))
 	c := to(t, d)
-	ctx := testContext(t)
+	ctx := testkit.Context(t)
 	for name, call := range map[string]func(key string) error{
 		"get":    func(key string) error { _, err := c.Get(ctx, key); return err },
 		"put":    func(key string) error { _, err := c.Put(ctx, key, nil); return err },

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 const entryJSON = `{"key":"k","value":"v","create_index":3,"modify_index":9,"flags":4,"lock_index":2,"session":"s"}`
@@ -225,7 +227,7 @@ func TestRequestsAndAnswers(t *testing.T) {
 		"live":  {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Live(ctx) }, sent: "GET /health/live"},
 		"ready": {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Ready(ctx) }, sent: "GET /health/ready"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 				h := w.Header()
 				h.Set("X-Konsul-Index", "77")
@@ -233,7 +235,7 @@ func TestRequestsAndAnswers(t *testing.T) {
 				h.Set("X-Konsul-Leader", "n2")
 				reply(w, 200, tc.answer)
 			})
-			got, err := tc.call(testContext(t), to(t, d))
+			got, err := tc.call(testkit.Context(t), to(t, d))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -272,7 +274,7 @@ func TestMetaTokenAndKeyOfARequest(t *testing.T) {
 	})
 	c := newClient(t, client.Config{Addresses: []string{d.URL}, Token: "secret"})
 	var meta client.Meta
-	if _, err := c.Put(testContext(t), "k", nil, client.IdempotencyKey("once"), client.WithMeta(&meta)); err != nil {
+	if _, err := c.Put(testkit.Context(t), "k", nil, client.IdempotencyKey("once"), client.WithMeta(&meta)); err != nil {
 		t.Fatal(err)
 	}
 	if meta.Index != 5 || meta.Staleness < 1000*time.Hour {
@@ -291,34 +293,36 @@ func TestNotFoundHasAnIndex(t *testing.T) {
 		reply(w, 404, `{"error":"key not found","code":"key_not_found"}`)
 	})
 	var meta client.Meta
-	if _, err := to(t, d).Get(testContext(t), "k", client.WithMeta(&meta)); !client.IsNotFound(err) || meta.Index != 5 {
+	if _, err := to(t, d).Get(testkit.Context(t), "k", client.WithMeta(&meta)); !client.IsNotFound(err) || meta.Index != 5 {
 		t.Errorf("meta %+v, %v", meta, err)
 	}
 }
 
 func TestListGoesThroughAllPages(t *testing.T) {
-	d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
-		w.Header().Set("X-Konsul-Index", "50")
-		reply(w, 200, []string{`{"keys":["a","b"],"next":"b"}`, `{"keys":["c"],"next":"c"}`, `{"keys":[],"next":null}`}[n])
-	})
-	var keys []string
-	for key, err := range to(t, d).Keys(testContext(t), client.ListOptions{PageSize: 2, OneVersion: true}) {
-		if err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
+			w.Header().Set("X-Konsul-Index", "50")
+			reply(w, 200, []string{`{"keys":["a","b"],"next":"b"}`, `{"keys":["c"],"next":"c"}`, `{"keys":[],"next":null}`}[n])
+		})
+		var keys []string
+		for key, err := range to(t, d).Keys(testkit.Context(t), client.ListOptions{PageSize: 2, OneVersion: true}) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			keys = append(keys, key)
 		}
-		keys = append(keys, key)
-	}
-	if strings.Join(keys, " ") != "a b c" {
-		t.Errorf("keys %v", keys)
-	}
-	var uris []string
-	for _, r := range d.requests() {
-		uris = append(uris, r.URI)
-	}
-	want := []string{"/kv?limit=2", "/kv?after=b&at=50&limit=2", "/kv?after=c&at=50&limit=2"}
-	if !reflect.DeepEqual(uris, want) {
-		t.Errorf("asked %v, want %v", uris, want)
-	}
+		if strings.Join(keys, " ") != "a b c" {
+			t.Errorf("keys %v", keys)
+		}
+		var uris []string
+		for _, r := range d.requests() {
+			uris = append(uris, r.URI)
+		}
+		want := []string{"/kv?limit=2", "/kv?after=b&at=50&limit=2", "/kv?after=c&at=50&limit=2"}
+		if !reflect.DeepEqual(uris, want) {
+			t.Errorf("asked %v, want %v", uris, want)
+		}
+	})
 }
 
 func TestListEndsWithAnErrorOrABreak(t *testing.T) {
@@ -326,21 +330,21 @@ func TestListEndsWithAnErrorOrABreak(t *testing.T) {
 	c := to(t, d)
 	n := 0
 	var last error
-	for _, err := range c.List(testContext(t), client.ListOptions{}) {
+	for _, err := range c.List(testkit.Context(t), client.ListOptions{}) {
 		n++
 		last = err
 	}
 	if n != 3 || !client.IsCompacted(last) {
 		t.Errorf("%d steps, the last with %v", n, last)
 	}
-	for range to(t, newDouble(t, says(200, `{"keys":["a","b"],"next":"b"}`))).Keys(testContext(t), client.ListOptions{}) {
+	for range to(t, newDouble(t, says(200, `{"keys":["a","b"],"next":"b"}`))).Keys(testkit.Context(t), client.ListOptions{}) {
 		break
 	}
 }
 
 func TestUnhealthyIsAnAnswer(t *testing.T) {
 	d := newDouble(t, says(503, `{"status":"unhealthy","persistence":{}}`))
-	health, err := to(t, d).Health(testContext(t))
+	health, err := to(t, d).Health(testkit.Context(t))
 	if err != nil || health.Status != "unhealthy" {
 		t.Errorf("%+v, %v", health, err)
 	}

@@ -12,29 +12,41 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// TestRealCluster tests the client with three real nodes.
+// startCluster starts three real nodes and returns a client of all of them.
+func startCluster(t *testing.T, env map[string]string) (*harness.Cluster, *client.Client) {
+	t.Helper()
+	cluster := harness.Start(t, harness.Options{Nodes: 3, Env: env})
+	return cluster, newClient(t, client.Config{Addresses: strings.Split(cluster.Addresses(), ","), AutoIdempotency: true})
+}
+
 func TestRealCluster(t *testing.T) {
-	cluster := harness.Start(t, harness.Options{Nodes: 3})
-	c := newClient(t, client.Config{Addresses: strings.Split(cluster.Addresses(), ","), AutoIdempotency: true, RetryTimeout: 30 * time.Second})
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	t.Run("odd keys and values survive every path", func(t *testing.T) { oddKeys(ctx, t, c) })
-	t.Run("conditions", func(t *testing.T) { conditions(ctx, t, c) })
-	t.Run("blocking reads", func(t *testing.T) { blockingRead(ctx, t, c) })
-	t.Run("cluster", func(t *testing.T) { clusterCalls(ctx, t, c, cluster) })
-	t.Run("services", func(t *testing.T) { services(ctx, t, c) })
-	t.Run("checks of nodes", func(t *testing.T) { nodeChecks(ctx, t, c) })
-	t.Run("sessions and locks", func(t *testing.T) { sessionsAndLocks(ctx, t, c) })
-	t.Run("a lock on a key in use", func(t *testing.T) { lockKeepsTheRest(ctx, t, c) })
-	t.Run("a lock and a service outlive the leader", func(t *testing.T) { helpersOutlive(ctx, t, c, cluster) })
-	t.Run("planned restarts", func(t *testing.T) { plannedRestarts(ctx, t, c, cluster) })
-	t.Run("a node that hangs", func(t *testing.T) { hangingNode(ctx, t, c, cluster) })
-	t.Run("a killed leader", func(t *testing.T) { killedLeader(ctx, t, c, cluster) })
+	t.Parallel()
+	// A busy machine must not cause an election, which fails writes without idempotency keys.
+	cluster, c := startCluster(t, map[string]string{"KONSUL_RAFT_HEARTBEAT_TIMEOUT": "2s", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT": "2s"})
+	t.Run("odd keys and values survive every path", func(t *testing.T) { oddKeys(testkit.Context(t), t, c) })
+	t.Run("conditions", func(t *testing.T) { conditions(testkit.Context(t), t, c) })
+	t.Run("blocking reads", func(t *testing.T) { blockingRead(testkit.Context(t), t, c) })
+	t.Run("cluster", func(t *testing.T) { clusterCalls(testkit.Context(t), t, c, cluster) })
+	t.Run("services", func(t *testing.T) { services(testkit.Context(t), t, c) })
+	t.Run("checks of nodes", func(t *testing.T) { nodeChecks(testkit.Context(t), t, c) })
+	t.Run("sessions and locks", func(t *testing.T) { sessionsAndLocks(testkit.Context(t), t, c) })
+	t.Run("a lock on a key in use", func(t *testing.T) { lockKeepsTheRest(testkit.Context(t), t, c) })
+	t.Run("planned restarts", func(t *testing.T) { plannedRestarts(testkit.Context(t), t, c, cluster) })
+}
+
+func TestRealClusterWithFailures(t *testing.T) {
+	t.Parallel()
+	testkit.Perf(t)
+	cluster, c := startCluster(t, nil)
+	t.Run("a lock and a service outlive the leader", func(t *testing.T) { helpersOutlive(testkit.Context(t), t, c, cluster) })
+	t.Run("a node that hangs", func(t *testing.T) { hangingNode(testkit.Context(t), t, c, cluster) })
+	t.Run("a killed leader", func(t *testing.T) { killedLeader(testkit.Context(t), t, c, cluster) })
 }
 
 func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
@@ -211,12 +223,13 @@ func clusterCalls(ctx context.Context, t *testing.T, c *client.Client, cluster *
 			t.Fatal(err)
 		}
 		digests[digest] = true
-		if health, err := one.Health(ctx); err != nil || health.Status != "healthy" {
-			t.Errorf("%s: health %+v, %v", n.Name, health, err)
-		}
-		if err := one.Ready(ctx); err != nil {
-			t.Errorf("%s: %v", n.Name, err)
-		}
+		testkit.Eventually(t, "the health of "+n.Name, func() error {
+			health, err := one.Health(ctx)
+			if err == nil && health.Status != "healthy" {
+				err = fmt.Errorf("%+v", health)
+			}
+			return errors.Join(err, one.Ready(ctx))
+		})
 	}
 	if len(digests) != 1 {
 		t.Errorf("digests differ: %v", digests)

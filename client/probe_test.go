@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// leaveWithin is how long a request may wait for a hanging node: 5 s, and more for a busy machine. Without
-// probes and comments it would be at least 45 s.
+// leaveWithin is how long a request may wait for a node that hangs: 5 s, and more for a busy
+// machine. Without probes and comments it would be at least 45 s.
 const leaveWithin = 12 * time.Second
 
 // hangs reads a request, a probe included, and never answers it.
@@ -58,13 +60,11 @@ func TestWaitingLeavesANodeThatHangs(t *testing.T) {
 			return c.Heartbeat(ctx, "web", "")
 		}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		bubble.Run(t, name, func(t *testing.T) {
 			c := newClient(t, client.Config{Addresses: []string{newDouble(t, tc.hanging).URL, newDouble(t, tc.well).URL}, Timeout: time.Minute})
-			ctx, cancel := context.WithTimeout(context.Background(), leaveWithin)
-			defer cancel()
-			if err := tc.wait(ctx, c); err != nil {
-				t.Error(err)
+			begin := time.Now()
+			if err := tc.wait(testkit.Context(t), c); err != nil || time.Since(begin) > leaveWithin {
+				t.Errorf("after %v: %v", time.Since(begin), err)
 			}
 		})
 	}
@@ -72,49 +72,51 @@ func TestWaitingLeavesANodeThatHangs(t *testing.T) {
 
 // TestWaitingStaysAtALivingNode checks that long reads stay at a node that answers probes, and share them.
 func TestWaitingStaysAtALivingNode(t *testing.T) {
-	t.Parallel()
-	const reads = 20
-	d := newDouble(t, func(w http.ResponseWriter, r *http.Request, _ int) {
-		if r.URL.Path != "/health/live" {
-			select {
-			case <-time.After(4 * time.Second):
-			case <-r.Context().Done():
+	bubble.Test(t, func(t *testing.T) {
+		const reads = 20
+		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, _ int) {
+			if r.URL.Path != "/health/live" {
+				select {
+				case <-time.After(4 * time.Second):
+				case <-r.Context().Done():
+				}
+			}
+			withIndex("9", `{"key":"k","value":"new","modify_index":9}`)(w, r, 0)
+		})
+		c := to(t, d)
+		errs := make(chan error, reads)
+		for range reads {
+			go func() {
+				_, err := c.Get(testkit.Context(t), "k", client.Wait(4, 0))
+				errs <- err
+			}()
+		}
+		for range reads {
+			if err := <-errs; err != nil {
+				t.Error(err)
 			}
 		}
-		withIndex("9", `{"key":"k","value":"new","modify_index":9}`)(w, r, 0)
+		probes := 0
+		for _, r := range d.requests() {
+			if r.URI == "/health/live" {
+				probes++
+			}
+		}
+		if n := len(d.requests()) - probes; n != reads || probes != 2 {
+			t.Errorf("%d reads arrived, want %d; %d probes", n, reads, probes)
+		}
 	})
-	c := to(t, d)
-	errs := make(chan error, reads)
-	for range reads {
-		go func() {
-			_, err := c.Get(testContext(t), "k", client.Wait(4, 0))
-			errs <- err
-		}()
-	}
-	for range reads {
-		if err := <-errs; err != nil {
-			t.Error(err)
-		}
-	}
-	probes := 0
-	for _, r := range d.requests() {
-		if r.URI == "/health/live" {
-			probes++
-		}
-	}
-	if n := len(d.requests()) - probes; n != reads || probes == 0 || probes > 4 {
-		t.Errorf("%d reads arrived, want %d; %d probes", n, reads, probes)
-	}
 }
 
 func TestAHangingNodeIsNamed(t *testing.T) {
-	t.Parallel()
-	c := newClient(t, client.Config{Addresses: []string{newDouble(t, hangs).URL}, RetryTimeout: -1})
-	_, err := c.Get(testContext(t), "k", client.Wait(4, 0))
-	var failed *client.Error
-	if !errors.As(err, &failed) || failed.Code != "connection_lost" || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("error %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		c := newClient(t, client.Config{Addresses: []string{newDouble(t, hangs).URL}, RetryTimeout: -1})
+		_, err := c.Get(testkit.Context(t), "k", client.Wait(4, 0))
+		var failed *client.Error
+		if !errors.As(err, &failed) || failed.Code != "connection_lost" || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("error %v", err)
+		}
+	})
 }
 
 // hangingNode pauses a follower with waiting requests, which must get the changes from the other nodes.
@@ -163,7 +165,7 @@ func hangingNode(ctx context.Context, t *testing.T, c *client.Client, cluster *h
 			done <- err
 		}()
 	}
-	eventually(t, "all wait", func() bool {
+	testkit.Until(t, "all wait", func() bool {
 		n, err := hanging.Metric(ctx, "konsul_http_waiting")
 		return err == nil && int(n) == len(waits)
 	})
@@ -179,17 +181,13 @@ func hangingNode(ctx context.Context, t *testing.T, c *client.Client, cluster *h
 	if _, err := writer.Register(ctx, client.Service{Name: "hang", Address: "h", TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	late := time.After(leaveWithin)
+	begin := time.Now()
 	for range waits {
-		select {
-		case err := <-done:
-			if err != nil {
-				t.Error(err)
-			}
-		case <-late:
-			t.Fatal("still waiting at the node that hangs")
+		if err := <-done; err != nil {
+			t.Error(err)
 		}
 	}
+	testkit.AtMost(t, "time to leave the node", time.Since(begin), leaveWithin)
 }
 
 // plannedRestarts restarts each node during writes without idempotency keys, which must all succeed.
@@ -197,7 +195,7 @@ func plannedRestarts(ctx context.Context, t *testing.T, c *client.Client, cluste
 	t.Helper()
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
-	const writers = 16
+	writers := testkit.Size(4, 16)
 	done := make(chan error, writers)
 	for i := range writers {
 		one := newClient(t, client.Config{Addresses: c.Addresses(), RetryTimeout: time.Minute})

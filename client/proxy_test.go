@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // TestAProxyIsNamed checks that errors between the client and the node name the proxy.
@@ -23,7 +24,7 @@ func TestAProxyIsNamed(t *testing.T) {
 		"Konsul's own error":  {failure(403, "forbidden"), "it is forbidden (forbidden, HTTP 403)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			at := "http://" + refusing(t)
+			at := "http://" + testkit.Addr(t)
 			if tc.proxy != nil {
 				at = newDouble(t, tc.proxy).URL
 			}
@@ -33,7 +34,7 @@ func TestAProxyIsNamed(t *testing.T) {
 			}
 			c := newClient(t, client.Config{Addresses: []string{"node.example"}, RetryTimeout: -1,
 				HTTPClient: &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(proxy)}}})
-			_, err = c.Get(testContext(t), "k")
+			_, err = c.Get(testkit.Context(t), "k")
 			var failed *client.Error
 			if !errors.As(err, &failed) || !strings.Contains(err.Error(), strings.ReplaceAll(tc.says, "proxy P", "proxy "+proxy.Host)) {
 				t.Errorf("error %v", err)

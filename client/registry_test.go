@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 const instanceJSON = `{"id":"web-1","address":"10.0.0.7","port":80,"tags":["a"],"meta":{"z":"b"},"ttl":"30s","expires_in":"12.5s",
@@ -181,12 +183,12 @@ func TestRegistryRequests(t *testing.T) {
 			sent: "GET /cluster/status", answered: `{"node_id":"n1","incarnation":"i-1"}`, want: client.Status{NodeID: "n1", Incarnation: "i-1"},
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			if tc.answered == "" {
 				tc.answered = `{"message":"done"}`
 			}
 			d := newDouble(t, says(200, tc.answered))
-			got, err := tc.call(testContext(t), to(t, d))
+			got, err := tc.call(testkit.Context(t), to(t, d))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -231,53 +233,55 @@ func TestRegistryJSON(t *testing.T) {
 }
 
 func TestRegistryErrors(t *testing.T) {
-	for code, tc := range map[string]struct {
-		status   int
-		is       error
-		notFound bool
-	}{
-		"service_not_found": {404, client.ErrServiceNotFound, true},
-		"service_expired":   {410, client.ErrServiceExpired, true},
-		"session_not_found": {404, client.ErrSessionNotFound, true},
-		"check_not_found":   {404, client.ErrCheckNotFound, true},
-		"lock_held":         {409, client.ErrLockHeld, false},
-		"lock_delay":        {409, client.ErrLockDelay, false},
-		"not_holder":        {409, client.ErrNotHolder, false},
-		"limit_reached":     {409, client.ErrLimitReached, false},
-	} {
-		d := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
-			w.Header().Set("X-Konsul-Index", "5")
-			reply(w, tc.status, `{"error":"no","code":"`+code+`","modify_index":7,"session":"s-2","wait":"1.5s","limit":4096}`)
-		})
-		var meta client.Meta
-		_, err := to(t, d).Service(testContext(t), "web", client.WithMeta(&meta))
-		var e *client.Error
-		if !errors.Is(err, tc.is) || client.IsNotFound(err) != tc.notFound || client.IsNotApplied(err) || !errors.As(err, &e) {
-			t.Fatalf("%s: %v", code, err)
+	bubble.Test(t, func(t *testing.T) {
+		for code, tc := range map[string]struct {
+			status   int
+			is       error
+			notFound bool
+		}{
+			"service_not_found": {404, client.ErrServiceNotFound, true},
+			"service_expired":   {410, client.ErrServiceExpired, true},
+			"session_not_found": {404, client.ErrSessionNotFound, true},
+			"check_not_found":   {404, client.ErrCheckNotFound, true},
+			"lock_held":         {409, client.ErrLockHeld, false},
+			"lock_delay":        {409, client.ErrLockDelay, false},
+			"not_holder":        {409, client.ErrNotHolder, false},
+			"limit_reached":     {409, client.ErrLimitReached, false},
+		} {
+			d := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
+				w.Header().Set("X-Konsul-Index", "5")
+				reply(w, tc.status, `{"error":"no","code":"`+code+`","modify_index":7,"session":"s-2","wait":"1.5s","limit":4096}`)
+			})
+			var meta client.Meta
+			_, err := to(t, d).Service(testkit.Context(t), "web", client.WithMeta(&meta))
+			var e *client.Error
+			if !errors.Is(err, tc.is) || client.IsNotFound(err) != tc.notFound || client.IsNotApplied(err) || !errors.As(err, &e) {
+				t.Fatalf("%s: %v", code, err)
+			}
+			if e.Session != "s-2" || e.Wait != 1500*time.Millisecond || e.ModifyIndex != 7 || e.Limit != 4096 {
+				t.Errorf("%s: %+v", code, e)
+			}
+			if tc.notFound != (meta.Index == 5) {
+				t.Errorf("%s: meta %+v", code, meta)
+			}
+			if len(d.requests()) != 1 {
+				t.Errorf("%s is sent again", code)
+			}
 		}
-		if e.Session != "s-2" || e.Wait != 1500*time.Millisecond || e.ModifyIndex != 7 || e.Limit != 4096 {
-			t.Errorf("%s: %+v", code, e)
+		d := newDouble(t, says(409, `{"error":"no","code":"lock_delay","wait":{"of":"another shape"}}`))
+		if _, err := to(t, d).Acquire(testkit.Context(t), "k", nil, "s"); !errors.Is(err, client.ErrLockDelay) {
+			t.Errorf("a wait of another shape: %v", err)
 		}
-		if tc.notFound != (meta.Index == 5) {
-			t.Errorf("%s: meta %+v", code, meta)
+		c := to(t, newDouble(t, says(500, `{}`)))
+		ctx := testkit.Context(t)
+		_, register := c.Register(ctx, client.Service{})
+		_, acquire := c.Acquire(ctx, "k", nil, "")
+		_, release := c.PutAndRelease(ctx, "k", nil, "s")
+		for _, err := range []error{register, acquire, release, c.Heartbeat(ctx, "", ""), c.RenewSession(ctx, ""), c.Release(ctx, "k", ""),
+			c.UpdateCheck(ctx, "web", "", "", client.Passing, ""), c.UpdateNodeCheck(ctx, "", client.Passing, "")} {
+			if !errors.Is(err, client.ErrBadRequest) {
+				t.Errorf("%v", err)
+			}
 		}
-		if len(d.requests()) != 1 {
-			t.Errorf("%s is sent again", code)
-		}
-	}
-	d := newDouble(t, says(409, `{"error":"no","code":"lock_delay","wait":{"of":"another shape"}}`))
-	if _, err := to(t, d).Acquire(testContext(t), "k", nil, "s"); !errors.Is(err, client.ErrLockDelay) {
-		t.Errorf("a wait of another shape: %v", err)
-	}
-	c := to(t, newDouble(t, says(500, `{}`)))
-	ctx := testContext(t)
-	_, register := c.Register(ctx, client.Service{})
-	_, acquire := c.Acquire(ctx, "k", nil, "")
-	_, release := c.PutAndRelease(ctx, "k", nil, "s")
-	for _, err := range []error{register, acquire, release, c.Heartbeat(ctx, "", ""), c.RenewSession(ctx, ""), c.Release(ctx, "k", ""),
-		c.UpdateCheck(ctx, "web", "", "", client.Passing, ""), c.UpdateNodeCheck(ctx, "", client.Passing, "")} {
-		if !errors.Is(err, client.ErrBadRequest) {
-			t.Errorf("%v", err)
-		}
-	}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -45,7 +46,7 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 			if got != want {
 				t.Errorf("the healthy instances are%s, want%s", got, want)
 			}
-		case <-time.After(20 * time.Second):
+		case <-ctx.Done():
 			t.Fatalf("no change of the healthy instances, want%s", want)
 		}
 	}
@@ -257,28 +258,21 @@ func lockKeepsTheRest(ctx context.Context, t *testing.T, c *client.Client) {
 	if e := cycle(client.LockOptions{}); string(e.Value) != "\x00\xff" || e.Flags != 7 || e.ExpiresIn <= 0 || e.ExpiresIn > time.Hour {
 		t.Errorf("after a lock: %+v", e)
 	}
-	counted := make(chan int)
-	stop := make(chan struct{})
-	go func() { // no write may be lost
-		defer close(counted)
-		for n := 0; ; n++ {
-			select {
-			case <-stop:
-				counted <- n
+	// No write may be lost. Their number is fixed, because each one can make Lock try again.
+	n := testkit.Size(50, 500)
+	writing, written := context.WithCancel(ctx)
+	go func() {
+		defer written()
+		for i := range n {
+			if _, err := c.Put(ctx, "used", fmt.Append(nil, i+1)); err != nil {
+				t.Error(err)
 				return
-			default:
-				if _, err := c.Put(ctx, "used", []byte(fmt.Sprint(n+1))); err != nil {
-					t.Error(err)
-					return
-				}
 			}
 		}
 	}()
-	for range 5 {
+	for i := 0; i < 5 || writing.Err() == nil; i++ {
 		cycle(client.LockOptions{})
 	}
-	close(stop)
-	n := <-counted
 	if e, err := c.Get(ctx, "used"); err != nil || string(e.Value) != fmt.Sprint(n) {
 		t.Errorf("%d puts beside locks left %+v, %v", n, e, err)
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 const putOK = `{"modify_index":9,"create_index":9}`
@@ -72,9 +74,9 @@ func TestWhatIsSentAgain(t *testing.T) {
 		"transfer, lost":            {transfer, hangUp, 1, client.ErrOutcomeUnknown},
 		"transfer, not formed":      {transfer, failure(503, "not_formed"), 2, nil},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, script(tc.first, says(200, putOK)))
-			err := tc.call(testContext(t), to(t, d))
+			err := tc.call(testkit.Context(t), to(t, d))
 			if n := len(d.requests()); n != tc.times {
 				t.Errorf("arrived %d times, want %d", n, tc.times)
 			}
@@ -104,53 +106,57 @@ func redirect(w http.ResponseWriter, r *http.Request, _ int) {
 // TestAutomaticKeys checks that all attempts of a write have the same key, that the next write has another
 // one, and that requests for which the server accepts no key have none.
 func TestAutomaticKeys(t *testing.T) {
-	d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
-		if n == 0 {
-			hangUp(w, r, n)
-			return
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
+			if n == 0 {
+				hangUp(w, r, n)
+				return
+			}
+			reply(w, 200, putOK)
+		})
+		c := newClient(t, client.Config{Addresses: []string{d.URL}, AutoIdempotency: true})
+		ctx := testkit.Context(t)
+		for range 2 {
+			if _, err := c.Put(ctx, "k", nil); err != nil {
+				t.Fatal(err)
+			}
 		}
-		reply(w, 200, putOK)
-	})
-	c := newClient(t, client.Config{Addresses: []string{d.URL}, AutoIdempotency: true})
-	ctx := testContext(t)
-	for range 2 {
-		if _, err := c.Put(ctx, "k", nil); err != nil {
+		if _, err := c.Snapshot(ctx); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if _, err := c.Snapshot(ctx); err != nil {
-		t.Fatal(err)
-	}
-	var keys []string
-	for _, r := range d.requests() {
-		keys = append(keys, r.Header.Get("Idempotency-Key"))
-	}
-	if len(keys) != 4 || keys[0] == "" || keys[0] != keys[1] || keys[2] == "" || keys[2] == keys[1] || keys[3] != "" {
-		t.Errorf("keys %q", keys)
-	}
+		var keys []string
+		for _, r := range d.requests() {
+			keys = append(keys, r.Header.Get("Idempotency-Key"))
+		}
+		if len(keys) != 4 || keys[0] == "" || keys[0] != keys[1] || keys[2] == "" || keys[2] == keys[1] || keys[3] != "" {
+			t.Errorf("keys %q", keys)
+		}
+	})
 }
 
 // TestUnknownStaysUnknown checks that the outcome stays unknown if a later attempt was not applied.
 func TestUnknownStaysUnknown(t *testing.T) {
-	d := newDouble(t, script(hangUp, failure(503, "no_leader")))
-	c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: 300 * time.Millisecond})
-	_, err := c.Put(testContext(t), "k", nil, client.IdempotencyKey("once"))
-	if len(d.requests()) < 2 {
-		t.Fatalf("sent %d times", len(d.requests()))
-	}
-	if !client.IsUnknownOutcome(err) || client.IsNotApplied(err) {
-		t.Errorf("error %v", err)
-	}
-	if !strings.Contains(err.Error(), "it is no_leader") {
-		t.Errorf("%q does not say what came last", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, script(hangUp, failure(503, "no_leader")))
+		c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: 300 * time.Millisecond})
+		_, err := c.Put(testkit.Context(t), "k", nil, client.IdempotencyKey("once"))
+		if len(d.requests()) < 2 {
+			t.Fatalf("sent %d times", len(d.requests()))
+		}
+		if !client.IsUnknownOutcome(err) || client.IsNotApplied(err) {
+			t.Errorf("error %v", err)
+		}
+		if !strings.Contains(err.Error(), "it is no_leader") {
+			t.Errorf("%q does not say what came last", err)
+		}
+	})
 }
 
 func TestFailOverSticksToAWorkingAddress(t *testing.T) {
 	good := newDouble(t, says(200, putOK))
-	c := newClient(t, client.Config{Addresses: []string{refusing(t), refusing(t), good.URL}})
+	c := newClient(t, client.Config{Addresses: []string{testkit.Addr(t), testkit.Addr(t), good.URL}})
 	for range 3 {
-		if _, err := c.Put(testContext(t), "k", nil); err != nil {
+		if _, err := c.Put(testkit.Context(t), "k", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -161,7 +167,7 @@ func TestFailOverSticksToAWorkingAddress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := stuck.Status(testContext(t)); err != nil {
+	if _, err := stuck.Status(testkit.Context(t)); err != nil {
 		t.Error(err)
 	}
 }
@@ -171,10 +177,10 @@ func TestFailOverSticksToAWorkingAddress(t *testing.T) {
 func TestFailOverLeavesANodeThatLostAnAnswer(t *testing.T) {
 	bad, good := newDouble(t, hangUp), newDouble(t, says(200, putOK))
 	c := to(t, bad, good)
-	if _, err := c.Put(testContext(t), "k", nil); !client.IsUnknownOutcome(err) {
+	if _, err := c.Put(testkit.Context(t), "k", nil); !client.IsUnknownOutcome(err) {
 		t.Fatalf("error %v", err)
 	}
-	if _, err := c.Put(testContext(t), "k", nil); err != nil {
+	if _, err := c.Put(testkit.Context(t), "k", nil); err != nil {
 		t.Fatal(err)
 	}
 	if len(bad.requests()) != 1 || len(good.requests()) != 1 {
@@ -184,7 +190,7 @@ func TestFailOverLeavesANodeThatLostAnAnswer(t *testing.T) {
 
 func TestFailOverDoesNotSpreadOverload(t *testing.T) {
 	first, second := newDouble(t, script(failure(429, "overloaded"), says(200, putOK))), newDouble(t, says(200, putOK))
-	if _, err := to(t, first, second).Put(testContext(t), "k", nil); err != nil {
+	if _, err := to(t, first, second).Put(testkit.Context(t), "k", nil); err != nil {
 		t.Fatal(err)
 	}
 	if len(first.requests()) != 2 || len(second.requests()) != 0 {
@@ -193,61 +199,65 @@ func TestFailOverDoesNotSpreadOverload(t *testing.T) {
 }
 
 func TestRetryAfterIsWaitedForWithinTheBudget(t *testing.T) {
-	later := func(seconds string) answerFunc {
-		return func(w http.ResponseWriter, _ *http.Request, _ int) {
-			w.Header().Set("Retry-After", seconds)
-			reply(w, 429, `{"error":"busy","code":"overloaded"}`)
+	bubble.Test(t, func(t *testing.T) {
+		later := func(seconds string) answerFunc {
+			return func(w http.ResponseWriter, _ *http.Request, _ int) {
+				w.Header().Set("Retry-After", seconds)
+				reply(w, 429, `{"error":"busy","code":"overloaded"}`)
+			}
 		}
-	}
-	d := newDouble(t, script(later("1"), says(200, putOK)))
-	begin := time.Now()
-	if _, err := to(t, d).Put(testContext(t), "k", nil); err != nil {
-		t.Fatal(err)
-	}
-	if waited := time.Since(begin); waited < time.Second {
-		t.Errorf("waited only %v", waited)
-	}
-	d = newDouble(t, later("3600"))
-	begin = time.Now()
-	_, err := to(t, d).Put(testContext(t), "k", nil)
-	var e *client.Error
-	if !errors.As(err, &e) || e.RetryAfter != time.Hour || !client.IsNotApplied(err) {
-		t.Errorf("error %v", err)
-	}
-	if len(d.requests()) != 1 || time.Since(begin) > 2*time.Second {
-		t.Errorf("%d requests in %v", len(d.requests()), time.Since(begin))
-	}
+		d := newDouble(t, script(later("1"), says(200, putOK)))
+		begin := time.Now()
+		if _, err := to(t, d).Put(testkit.Context(t), "k", nil); err != nil {
+			t.Fatal(err)
+		}
+		if waited := time.Since(begin); waited != time.Second {
+			t.Errorf("waited %v", waited)
+		}
+		d = newDouble(t, later("3600"))
+		begin = time.Now()
+		_, err := to(t, d).Put(testkit.Context(t), "k", nil)
+		var e *client.Error
+		if !errors.As(err, &e) || e.RetryAfter != time.Hour || !client.IsNotApplied(err) {
+			t.Errorf("error %v", err)
+		}
+		if len(d.requests()) != 1 || time.Since(begin) > 0 {
+			t.Errorf("%d requests in %v", len(d.requests()), time.Since(begin))
+		}
+	})
 }
 
 func TestTheBudgetAndTheContextEndIt(t *testing.T) {
-	d := newDouble(t, failure(503, "no_leader"))
-	c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: 200 * time.Millisecond})
-	if _, err := c.Put(testContext(t), "k", nil); !errors.Is(err, client.ErrNoLeader) {
-		t.Errorf("error %v", err)
-	}
-	if n := len(d.requests()); n < 2 || n > 20 {
-		t.Errorf("%d requests within the budget", n)
-	}
-	never := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: -1})
-	before := len(d.requests())
-	if _, err := never.Put(testContext(t), "k", nil); !client.IsNotApplied(err) {
-		t.Errorf("error %v", err)
-	}
-	if n := len(d.requests()) - before; n != 1 {
-		t.Errorf("%d requests without a budget", n)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	if _, err := c.Put(ctx, "k", nil); !errors.Is(err, context.Canceled) || !client.IsNotApplied(err) {
-		t.Errorf("error %v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, failure(503, "no_leader"))
+		c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: 200 * time.Millisecond})
+		if _, err := c.Put(testkit.Context(t), "k", nil); !errors.Is(err, client.ErrNoLeader) {
+			t.Errorf("error %v", err)
+		}
+		if n := len(d.requests()); n < 2 || n > 20 {
+			t.Errorf("%d requests within the budget", n)
+		}
+		never := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: -1})
+		before := len(d.requests())
+		if _, err := never.Put(testkit.Context(t), "k", nil); !client.IsNotApplied(err) {
+			t.Errorf("error %v", err)
+		}
+		if n := len(d.requests()) - before; n != 1 {
+			t.Errorf("%d requests without a budget", n)
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		if _, err := c.Put(ctx, "k", nil); !errors.Is(err, context.Canceled) || !client.IsNotApplied(err) {
+			t.Errorf("error %v", err)
+		}
+	})
 }
 
 func TestACancelledWriteIsUnknown(t *testing.T) {
 	release := make(chan struct{})
 	d := newDouble(t, func(http.ResponseWriter, *http.Request, int) { <-release })
 	defer close(release)
-	ctx, cancel := context.WithCancel(testContext(t))
+	ctx, cancel := context.WithCancel(testkit.Context(t))
 	go func() {
 		<-d.arrived
 		cancel()
@@ -259,25 +269,28 @@ func TestACancelledWriteIsUnknown(t *testing.T) {
 }
 
 func TestAHungNodeIsLeftForReads(t *testing.T) {
-	release := make(chan struct{})
-	hung := newDouble(t, func(http.ResponseWriter, *http.Request, int) { <-release })
-	defer close(release)
-	good := newDouble(t, says(200, entryJSON))
-	c := newClient(t, client.Config{Addresses: []string{hung.URL, good.URL}, Timeout: 100 * time.Millisecond})
-	if _, err := c.Get(testContext(t), "k"); err != nil {
-		t.Error(err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		release := make(chan struct{})
+		hung := newDouble(t, func(http.ResponseWriter, *http.Request, int) { <-release })
+		defer close(release)
+		good := newDouble(t, says(200, entryJSON))
+		c := newClient(t, client.Config{Addresses: []string{hung.URL, good.URL}, Timeout: 100 * time.Millisecond})
+		if _, err := c.Get(testkit.Context(t), "k"); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestFailFast(t *testing.T) {
-	c := newClient(t, client.Config{Addresses: []string{refusing(t), refusing(t)}, FailFast: true, RetryTimeout: time.Hour})
-	_, err := c.Put(testContext(t), "k", nil)
+	t.Parallel()
+	c := newClient(t, client.Config{Addresses: []string{testkit.Addr(t), testkit.Addr(t)}, FailFast: true, RetryTimeout: time.Hour})
+	_, err := c.Put(testkit.Context(t), "k", nil)
 	var e *client.Error
 	if !client.IsUnreachable(err) || !client.IsNotApplied(err) || !errors.As(err, &e) || e.Address == "" {
 		t.Errorf("error %v", err)
 	}
-	patient := newClient(t, client.Config{Addresses: []string{refusing(t)}, RetryTimeout: 100 * time.Millisecond})
-	if _, err := patient.Get(testContext(t), "k"); !client.IsUnreachable(err) {
+	patient := newClient(t, client.Config{Addresses: []string{testkit.Addr(t)}, RetryTimeout: 100 * time.Millisecond})
+	if _, err := patient.Get(testkit.Context(t), "k"); !client.IsUnreachable(err) {
 		t.Errorf("error %v", err)
 	}
 }
@@ -285,7 +298,7 @@ func TestFailFast(t *testing.T) {
 // TestAStaleConnectionIsNoLostAnswer checks that nothing counts as sent if the server has closed the idle
 // connection and there is no new one.
 func TestAStaleConnectionIsNoLostAnswer(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testkit.Addr(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -293,22 +306,19 @@ func TestAStaleConnectionIsNoLostAnswer(t *testing.T) {
 		func(w http.ResponseWriter, _ *http.Request) { reply(w, 200, putOK) })}}
 	server.Start()
 	c := newClient(t, client.Config{Addresses: []string{server.URL}, FailFast: true})
-	if _, err := c.Put(testContext(t), "k", nil); err != nil {
+	if _, err := c.Put(testkit.Context(t), "k", nil); err != nil {
 		t.Fatal(err)
 	}
 	server.Close()
 	// The transport may use the closed connection once before it detects that; then the outcome is
 	// unknown. After that the node must be unreachable.
-	deadline := time.Now().Add(5 * time.Second)
-	for {
-		_, err := c.Put(testContext(t), "k", nil)
-		if client.IsUnreachable(err) {
-			return
-		}
-		if !client.IsUnknownOutcome(err) || time.Now().After(deadline) {
+	testkit.Until(t, "an unreachable node", func() bool {
+		_, err := c.Put(testkit.Context(t), "k", nil)
+		if !client.IsUnreachable(err) && !client.IsUnknownOutcome(err) {
 			t.Fatalf("error %v", err)
 		}
-	}
+		return client.IsUnreachable(err)
+	})
 }
 
 func TestErrorsCarryWhatHelps(t *testing.T) {
@@ -320,7 +330,7 @@ func TestErrorsCarryWhatHelps(t *testing.T) {
 		``:                                                             func(e *client.Error) bool { return e.Code == "http_409" },
 	} {
 		d := newDouble(t, says(409, body))
-		_, err := to(t, d).Put(testContext(t), "k", nil)
+		_, err := to(t, d).Put(testkit.Context(t), "k", nil)
 		var e *client.Error
 		if !errors.As(err, &e) || !check(e) || e.Status != 409 || e.Address != strings.TrimPrefix(d.URL, "http://") {
 			t.Errorf("%s gave %+v", body, e)
@@ -365,11 +375,11 @@ func TestARemovedNodeIsNotWaitedFor(t *testing.T) {
 	gone := newDouble(t, says(503, `{"error":"node was removed from the cluster","code":"not_ready"}`))
 	told := 0
 	cfg := client.Config{Addresses: []string{gone.URL}, FailFast: true, OnRetry: func(error) { told++ }}
-	if _, err := newClient(t, cfg).Put(testContext(t), "k", nil); !errors.Is(err, client.ErrNotReady) || len(gone.requests()) != 1 {
+	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); !errors.Is(err, client.ErrNotReady) || len(gone.requests()) != 1 {
 		t.Errorf("%v after %d requests", err, len(gone.requests()))
 	}
 	cfg.Addresses = append(cfg.Addresses, newDouble(t, says(200, putOK)).URL)
-	if _, err := newClient(t, cfg).Put(testContext(t), "k", nil); err != nil || told != 0 {
+	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); err != nil || told != 0 {
 		t.Errorf("%v, told %d times", err, told)
 	}
 }
@@ -378,29 +388,31 @@ func TestWaitingIsTold(t *testing.T) {
 	d := newDouble(t, script(failure(503, "no_leader"), says(200, putOK)))
 	var told []error
 	cfg := client.Config{Addresses: []string{d.URL}, OnRetry: func(err error) { told = append(told, err) }}
-	if _, err := newClient(t, cfg).Put(testContext(t), "k", nil); err != nil || len(told) != 1 || !errors.Is(told[0], client.ErrNoLeader) {
+	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); err != nil || len(told) != 1 || !errors.Is(told[0], client.ErrNoLeader) {
 		t.Errorf("%v, told %v", err, told)
 	}
 }
 
 // The error has the time of the attempt, and still wraps context.DeadlineExceeded.
 func TestATimeoutSaysHowLong(t *testing.T) {
-	d := newDouble(t, func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done() })
-	cfg := client.Config{Addresses: []string{d.URL}, Timeout: 100 * time.Millisecond, RetryTimeout: -1}
-	_, err := newClient(t, cfg).Get(testContext(t), "k")
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.HasPrefix(err.Error(), "no answer from "+strings.TrimPrefix(d.URL, "http://")+" within 1") {
-		t.Errorf("%v", err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done() })
+		cfg := client.Config{Addresses: []string{d.URL}, Timeout: 100 * time.Millisecond, RetryTimeout: -1}
+		_, err := newClient(t, cfg).Get(testkit.Context(t), "k")
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.HasPrefix(err.Error(), "no answer from "+strings.TrimPrefix(d.URL, "http://")+" within 100ms") {
+			t.Errorf("%v", err)
+		}
+	})
 }
 
 func TestAnotherServerIsNotKonsul(t *testing.T) {
 	for _, status := range []int{200, 404} {
 		cfg := client.Config{Addresses: []string{newDouble(t, says(status, "<html>")).URL}, RetryTimeout: -1}
-		if _, err := newClient(t, cfg).Get(testContext(t), "k"); !errors.Is(err, client.ErrNotKonsul) {
+		if _, err := newClient(t, cfg).Get(testkit.Context(t), "k"); !errors.Is(err, client.ErrNotKonsul) {
 			t.Errorf("%d: %v", status, err)
 		}
 	}
-	if _, err := to(t, newDouble(t, failure(404, "key_not_found"))).Get(testContext(t), "k"); errors.Is(err, client.ErrNotKonsul) {
+	if _, err := to(t, newDouble(t, failure(404, "key_not_found"))).Get(testkit.Context(t), "k"); errors.Is(err, client.ErrNotKonsul) {
 		t.Error(err)
 	}
 }
@@ -415,7 +427,7 @@ func TestLeavesANodeThatStops(t *testing.T) {
 	other := newDouble(t, says(200, putOK))
 	c := to(t, stopping, other)
 	for range 3 {
-		if _, err := c.Put(testContext(t), "k", nil); err != nil {
+		if _, err := c.Put(testkit.Context(t), "k", nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -31,6 +31,7 @@ func FuzzFrames(f *testing.F) {
 }
 
 func TestFramesAreBounded(t *testing.T) {
+	t.Parallel()
 	for name, stream := range map[string]string{
 		"one line":   "data: " + strings.Repeat("x", maxLine+64<<10) + "\n\n",
 		"many lines": strings.Repeat("data: "+strings.Repeat("x", 1<<20)+"\n", 17) + "\n",

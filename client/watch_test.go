@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // stream answers with an event stream and ends it like a broken connection.
@@ -70,7 +72,7 @@ func TestWatchYieldsEvents(t *testing.T) {
 	d := newDouble(t, stream("4",
 		put(5, "a", "1"), ": a comment\n\n", del(6, "a", ""), del(7, "b", `,"prev":{"key":"b","value":"old"}`),
 		"id:8\r\nevent:put\r\ndata:{\"key\":\"/w==\",\"key_encoding\":\"base64\",\r\ndata:\"value\":\"x\"}\r\n\r\n"))
-	got, err := collect(testContext(t), to(t, d), client.WatchOptions{Prefix: "a b", Previous: true}, 4)
+	got, err := collect(testkit.Context(t), to(t, d), client.WatchOptions{Prefix: "a b", Previous: true}, 4)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +85,7 @@ func TestWatchYieldsEvents(t *testing.T) {
 
 func TestWatchAsksForOneKeyFromAnIndex(t *testing.T) {
 	d := newDouble(t, stream("", put(5, "k", "1")))
-	if _, err := collect(testContext(t), to(t, d), client.WatchOptions{Key: "k", From: 4}, 1); err != nil {
+	if _, err := collect(testkit.Context(t), to(t, d), client.WatchOptions{Key: "k", From: 4}, 1); err != nil {
 		t.Fatal(err)
 	}
 	if uri := d.requests()[0].URI; uri != "/watch?from=4&key=k" {
@@ -132,11 +134,11 @@ func TestWatchResumes(t *testing.T) {
 			resumed: "4", want: []string{"5 put a=1", "6 put a=2"},
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, script(tc.streams...))
 			var lost int
 			tc.options.OnDisconnect = func(error) { lost++ }
-			got, err := collect(testContext(t), to(t, d), tc.options, len(tc.want))
+			got, err := collect(testkit.Context(t), to(t, d), tc.options, len(tc.want))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -153,13 +155,15 @@ func TestWatchResumes(t *testing.T) {
 }
 
 func TestWatchMovesToAnotherNodeAndWaitsForTheCluster(t *testing.T) {
-	first := newDouble(t, script(stream("4", put(5, "a", "1")), failure(503, "not_ready")))
-	second := newDouble(t, script(failure(503, "no_leader"), failure(503, "no_leader"), stream("9", put(5, "a", "1"), put(6, "a", "2"))))
-	got, err := collect(testContext(t), to(t, first, second), client.WatchOptions{}, 2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	sameLines(t, got, "5 put a=1", "6 put a=2")
+	bubble.Test(t, func(t *testing.T) {
+		first := newDouble(t, script(stream("4", put(5, "a", "1")), failure(503, "not_ready")))
+		second := newDouble(t, script(failure(503, "no_leader"), failure(503, "no_leader"), stream("9", put(5, "a", "1"), put(6, "a", "2"))))
+		got, err := collect(testkit.Context(t), to(t, first, second), client.WatchOptions{}, 2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sameLines(t, got, "5 put a=1", "6 put a=2")
+	})
 }
 
 func TestWatchEndsWithAnError(t *testing.T) {
@@ -178,8 +182,8 @@ func TestWatchEndsWithAnError(t *testing.T) {
 		"an event of another kind":   {[]answerFunc{stream("4", "id: 5\nevent: moved\ndata: {}\n\n")}, errAny},
 		"a status that is no stream": {[]answerFunc{says(204, "")}, errAny},
 	} {
-		t.Run(name, func(t *testing.T) {
-			_, err := collect(testContext(t), to(t, newDouble(t, script(tc.streams...))), client.WatchOptions{}, 100)
+		bubble.Run(t, name, func(t *testing.T) {
+			_, err := collect(testkit.Context(t), to(t, newDouble(t, script(tc.streams...))), client.WatchOptions{}, 100)
 			if err == nil || !errors.Is(tc.is, errAny) && !errors.Is(err, tc.is) {
 				t.Fatalf("error %v, want %v", err, tc.is)
 			}
@@ -192,41 +196,43 @@ func TestWatchEndsWithAnError(t *testing.T) {
 }
 
 func TestWatchEndsWithTheContextAndTheLoop(t *testing.T) {
-	gone := make(chan struct{}, 2)
-	d := newDouble(t, func(w http.ResponseWriter, r *http.Request, _ int) {
-		w.Header().Set("X-Konsul-Index", "4")
-		w.WriteHeader(http.StatusOK)
-		io.WriteString(w, put(5, "a", "1"))
-		w.(http.Flusher).Flush()
-		<-r.Context().Done()
-		gone <- struct{}{}
-	})
-	c := to(t, d)
-	ctx, cancel := context.WithCancel(testContext(t))
-	defer cancel()
-	var last error
-	for _, err := range c.Watch(ctx, client.WatchOptions{}) {
-		last = err
-		cancel()
-	}
-	if !errors.Is(last, context.Canceled) {
-		t.Errorf("ended with %v", last)
-	}
-	for range c.Watch(testContext(t), client.WatchOptions{}) {
-		break
-	}
-	for range 2 {
-		select {
-		case <-gone:
-		case <-time.After(10 * time.Second):
-			t.Fatal("a connection was left open")
+	bubble.Test(t, func(t *testing.T) {
+		gone := make(chan struct{}, 2)
+		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, _ int) {
+			w.Header().Set("X-Konsul-Index", "4")
+			w.WriteHeader(http.StatusOK)
+			io.WriteString(w, put(5, "a", "1"))
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+			gone <- struct{}{}
+		})
+		c := to(t, d)
+		ctx, cancel := context.WithCancel(testkit.Context(t))
+		defer cancel()
+		var last error
+		for _, err := range c.Watch(ctx, client.WatchOptions{}) {
+			last = err
+			cancel()
 		}
-	}
+		if !errors.Is(last, context.Canceled) {
+			t.Errorf("ended with %v", last)
+		}
+		for range c.Watch(testkit.Context(t), client.WatchOptions{}) {
+			break
+		}
+		for range 2 {
+			select {
+			case <-gone:
+			case <-time.After(time.Second):
+				t.Fatal("a connection was left open")
+			}
+		}
+	})
 }
 
 func TestWatchWithoutANodeFails(t *testing.T) {
-	c := newClient(t, client.Config{Addresses: []string{refusing(t)}, FailFast: true})
-	if _, err := collect(testContext(t), c, client.WatchOptions{}, 1); !client.IsUnreachable(err) {
+	c := newClient(t, client.Config{Addresses: []string{testkit.Addr(t)}, FailFast: true})
+	if _, err := collect(testkit.Context(t), c, client.WatchOptions{}, 1); !client.IsUnreachable(err) {
 		t.Errorf("error %v", err)
 	}
 }
