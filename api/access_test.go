@@ -18,6 +18,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -140,51 +142,53 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 
 // TestEveryRouteNeedsItsTokenOnAFollower: tokens are created through the leader, and checked by a follower.
 func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
-	c, servers := startClusterWith(t, 3, api.Config{ACL: true})
-	i := slices.Index(c.Nodes, c.Leader())
-	leader, follower := servers[i], servers[(i+1)%3]
-	var first *apitest.Answer
-	until(t, "the first token", func() bool { first = leader.Post("/acl/bootstrap", ""); return first.Status == 201 })
-	manage := func(method, target, body string) (a *apitest.Answer) {
-		until(t, target, func() bool {
-			a = leader.Do(method, target, body, "X-Konsul-Token", first.String("secret"))
-			return a.Status < 300
-		})
-		return a
-	}
-	token := func(rules, ttl string) string {
-		name := strings.ToLower(rand.Text())
-		manage("PUT", "/acl/policies/"+name, `{"rules":`+rules+`}`)
-		return manage("POST", "/acl/tokens", fmt.Sprintf(`{"policies":[%q],"expires_in":%q}`, name, ttl)).String("secret")
-	}
-	expired := token(routeCase{}.rules("", "write"), "1s")
-	until(t, "the token expires", func() bool { return follower.Get("/kv/a", "X-Konsul-Token", expired).Status == 401 })
-
-	cases := maps.Clone(routeCases)
-	cases["GET /kv/{key}?index=1&wait=1ms"] = routeCase{resource: "keys", level: "read"}
-	for route, rc := range cases {
-		if rc.resource == "" {
-			continue
-		}
-		method, target := rc.request(route)
-		call := func(secret string) (a *apitest.Answer) {
-			until(t, "a leader for "+route, func() bool {
-				a = follower.Do(method, target, rc.body, "X-Konsul-Token", secret, "Content-Type", "application/json")
-				return a.Status != 503
+	bubble.Test(t, func(t *testing.T) {
+		c, servers := startClusterWith(t, 3, api.Config{ACL: true})
+		i := slices.Index(c.Nodes, c.Leader())
+		leader, follower := servers[i], servers[(i+1)%3]
+		var first *apitest.Answer
+		testkit.Until(t, "the first token", func() bool { first = leader.Post("/acl/bootstrap", ""); return first.Status == 201 })
+		manage := func(method, target, body string) (a *apitest.Answer) {
+			testkit.Until(t, target, func() bool {
+				a = leader.Do(method, target, body, "X-Konsul-Token", first.String("secret"))
+				return a.Status < 300
 			})
 			return a
 		}
-		for _, secret := range []string{"", "unknown", expired} {
-			call(secret).Want(401, "unauthenticated")
+		token := func(rules, ttl string) string {
+			name := strings.ToLower(rand.Text())
+			manage("PUT", "/acl/policies/"+name, `{"rules":`+rules+`}`)
+			return manage("POST", "/acl/tokens", fmt.Sprintf(`{"policies":[%q],"expires_in":%q}`, name, ttl)).String("secret")
 		}
-		call(token(rc.rules(lower[rc.level], "write"), "1h")).Want(403, "forbidden")
-		if rc.resource == "cluster" && rc.level == "write" {
-			continue // these would change the members or the leader
+		expired := token(routeCase{}.rules("", "write"), "1s")
+		testkit.Until(t, "the token to expire", func() bool { return follower.Get("/kv/a", "X-Konsul-Token", expired).Status == 401 })
+
+		cases := maps.Clone(routeCases)
+		cases["GET /kv/{key}?index=1&wait=1ms"] = routeCase{resource: "keys", level: "read"}
+		for route, rc := range cases {
+			if rc.resource == "" {
+				continue
+			}
+			method, target := rc.request(route)
+			call := func(secret string) (a *apitest.Answer) {
+				testkit.Until(t, "a leader for "+route, func() bool {
+					a = follower.Do(method, target, rc.body, "X-Konsul-Token", secret, "Content-Type", "application/json")
+					return a.Status != 503
+				})
+				return a
+			}
+			for _, secret := range []string{"", "unknown", expired} {
+				call(secret).Want(401, "unauthenticated")
+			}
+			call(token(rc.rules(lower[rc.level], "write"), "1h")).Want(403, "forbidden")
+			if rc.resource == "cluster" && rc.level == "write" {
+				continue // these would change the members or the leader
+			}
+			if a := call(token(rc.rules(rc.level, "deny"), "1h")); a.Status == 401 || a.Status == 403 || a.Status == 500 {
+				t.Errorf("%s: %d %s", route, a.Status, a.Body)
+			}
 		}
-		if a := call(token(rc.rules(rc.level, "deny"), "1h")); a.Status == 401 || a.Status == 403 || a.Status == 500 {
-			t.Errorf("%s: %d %s", route, a.Status, a.Body)
-		}
-	}
+	})
 }
 
 func TestTokensAreSentInTwoWays(t *testing.T) {
@@ -299,45 +303,48 @@ func TestAnUnknownTokenAsksTheLeaderOnce(t *testing.T) {
 
 // A node without contact cannot find out that a token was deleted.
 func TestWithoutALeaderOnlyStaleReadsGoOn(t *testing.T) {
-	l := apitest.NewLocal(t)
-	node, connect := cutOff(l)
-	s := apitest.Start(t, api.Config{ACL: true, ReadTimeout: 50 * time.Millisecond}, node, nil)
-	secret, _ := l.Token(t, `{"keys":{"":"write"},"cluster":"read"}`, 0)
-	s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
-	connect(false)
-	s.Put("/kv/a", "y", "X-Konsul-Token", secret).Want(200) // the tokens are known to be new enough
-	s.LoseContact()
-	s.Put("/kv/a", "z", "X-Konsul-Token", secret).Want(503, "no_leader")
-	s.Get("/kv/a", "X-Konsul-Token", secret).Want(503, "no_leader")
-	s.Get("/watch?key=a&from=1", "X-Konsul-Token", secret).Want(503, "no_leader")
-	s.Get("/health", "X-Konsul-Token", secret).Want(200)
-	s.Get("/cluster/status", "X-Konsul-Token", secret).Want(200)
-	if a := s.Get("/kv/a?consistency=stale&raw", "X-Konsul-Token", secret).Want(200); string(a.Body) != "y" {
-		t.Errorf("%s", a.Body)
-	}
-	s.Get("/kv/a?consistency=stale").Want(401, "unauthenticated")
-	s.Do(http.MethodPut, "/kv/a?consistency=stale", "z", "X-Konsul-Token", secret).Want(503, "no_leader")
-	connect(true)
-	s.Get("/kv/a", "X-Konsul-Token", secret).Want(200)
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		node, connect := cutOff(l)
+		s := apitest.Start(t, api.Config{ACL: true, ReadTimeout: 50 * time.Millisecond}, node, nil)
+		secret, _ := l.Token(t, `{"keys":{"":"write"},"cluster":"read"}`, 0)
+		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
+		connect(false)
+		s.Put("/kv/a", "y", "X-Konsul-Token", secret).Want(200) // the tokens are known to be new enough
+		s.LoseContact()
+		s.Put("/kv/a", "z", "X-Konsul-Token", secret).Want(503, "no_leader")
+		s.Get("/kv/a", "X-Konsul-Token", secret).Want(503, "no_leader")
+		s.Get("/watch?key=a&from=1", "X-Konsul-Token", secret).Want(503, "no_leader")
+		s.Get("/health", "X-Konsul-Token", secret).Want(200)
+		s.Get("/cluster/status", "X-Konsul-Token", secret).Want(200)
+		if a := s.Get("/kv/a?consistency=stale&raw", "X-Konsul-Token", secret).Want(200); string(a.Body) != "y" {
+			t.Errorf("%s", a.Body)
+		}
+		s.Get("/kv/a?consistency=stale").Want(401, "unauthenticated")
+		s.Do(http.MethodPut, "/kv/a?consistency=stale", "z", "X-Konsul-Token", secret).Want(503, "no_leader")
+		connect(true)
+		s.Get("/kv/a", "X-Konsul-Token", secret).Want(200)
+	})
 }
 
 func TestANodeTrustsItsTokensForTenSeconds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes 10 s")
-	}
-	t.Parallel()
-	l := apitest.NewLocal(t)
-	node, connect := cutOff(l)
-	s := apitest.Start(t, api.Config{ACL: true}, node, nil)
-	secret, _ := l.Token(t, keysWrite, 0)
-	s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
-	connect(false)
-	time.Sleep(10 * time.Second)
-	s.Put("/kv/a", "y", "X-Konsul-Token", secret).Want(503, "no_leader")
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		node, connect := cutOff(l)
+		s := apitest.Start(t, api.Config{ACL: true}, node, nil)
+		secret, _ := l.Token(t, keysWrite, 0)
+		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
+		connect(false)
+		time.Sleep(10*time.Second - 1)
+		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
+		time.Sleep(1)
+		s.Put("/kv/a", "y", "X-Konsul-Token", secret).Want(503, "no_leader")
+	})
 }
 
 // A proxy on the node's machine connects from there for others.
 func TestTheFirstTokenIsNotGivenThroughAProxy(t *testing.T) {
+	t.Parallel()
 	_, servers := startClusterWith(t, 1, api.Config{ACL: true})
 	for _, header := range []string{"Forwarded", "Via", "X-Real-IP", "X-Forwarded-For", "X-Forwarded-Host", "x-forwarded-proto"} {
 		servers[0].Post("/acl/bootstrap", "", header, "a").Want(403, "forbidden")

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -58,12 +59,14 @@ func TestMaintenanceAnswers(t *testing.T) {
 
 // The report has the size of every part of a real node's data, and a compaction frees overwritten data.
 func TestDiskUseByPart(t *testing.T) {
+	t.Parallel()
 	c := clustertest.Started(t, clustertest.Options{Nodes: 1, Store: func(c *raftstore.Config) {
 		c.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 	}})
 	node := c.Nodes[0]
 	s := apitest.Serve(t, api.New(api.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}, node.Store, node.Manager))
-	for i := range 40 {
+	rounds := testkit.Size(5, 40)
+	for i := range rounds {
 		for k := range 4 {
 			s.Put(fmt.Sprintf("/kv/k%d", k), strings.Repeat(fmt.Sprintf("%07d ", i*1000+k), 64<<10)).Want(200)
 		}
@@ -97,7 +100,7 @@ func TestDiskUseByPart(t *testing.T) {
 		}
 	}
 	for k := range 4 {
-		if got := s.Get(fmt.Sprintf("/kv/k%d?raw=true", k)).Want(200); !strings.HasPrefix(string(got.Body), fmt.Sprintf("%07d ", 39*1000+k)) {
+		if got := s.Get(fmt.Sprintf("/kv/k%d?raw=true", k)).Want(200); !strings.HasPrefix(string(got.Body), fmt.Sprintf("%07d ", (rounds-1)*1000+k)) {
 			t.Errorf("k%d begins with %.8s", k, got.Body)
 		}
 	}
@@ -105,6 +108,7 @@ func TestDiskUseByPart(t *testing.T) {
 
 // The snapshot before the compaction took too long: no compaction continues in the background.
 func TestACompactionThatDidNotBegin(t *testing.T) {
+	t.Parallel()
 	node := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
 	s := apitest.Serve(t, api.New(api.Config{}, node.Store, node.Manager))
 	s.Put("/kv/a", "1").Want(200)

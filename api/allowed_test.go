@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,8 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 const someRules = `{"keys":{"app/":"read","app/secret/":"deny","app/secret/open":"read","names/":"list"},"services":{"web":"read","own":"write","named":"list"},"checks":"read","sessions":"read"}`
@@ -179,8 +182,22 @@ func TestWatchesLeaveOutEvents(t *testing.T) {
 	}
 }
 
+// counted is a view that counts the keys which lists visit.
+type counted struct {
+	api.View
+	visited *atomic.Int64
+}
+
+func (v counted) ScanKeys(prefix, start []byte, fn func(key []byte) error) error {
+	return v.View.ScanKeys(prefix, start, func(key []byte) error {
+		v.visited.Add(1)
+		return fn(key)
+	})
+}
+
 // TestAListSkipsWhatItLeavesOut: a token for two keys must not make the node read all others.
 func TestAListSkipsWhatItLeavesOut(t *testing.T) {
+	testkit.Perf(t)
 	l := apitest.NewLocal(t)
 	for i := range 20 {
 		txn := new(command.Txn)
@@ -189,11 +206,19 @@ func TestAListSkipsWhatItLeavesOut(t *testing.T) {
 		}
 		l.Apply0(txn, command.Type_TYPE_TXN)
 	}
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+	var visited atomic.Int64
+	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+		v, info, err := l.View(ctx, o)
+		return counted{v, &visited}, info, err
+	}}
+	s := apitest.Start(t, api.Config{ACL: true}, node, nil)
 	secret, _ := l.Token(t, `{"keys":{"m/07/0100":"read","m/13/0900":"read"}}`, 0)
 	got := s.Get("/kv", "X-Konsul-Token", secret).Want(200)
 	if want := `{"keys":["m/07/0100","m/13/0900"],"next":null}`; strings.TrimSpace(string(got.Body)) != want {
 		t.Errorf("%s", got.Body)
+	}
+	if n := visited.Load(); n < 2 || n > 100 {
+		t.Errorf("a list of two keys visited %d", n)
 	}
 	all, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	took := func(secret string) time.Duration {
@@ -205,9 +230,7 @@ func TestAListSkipsWhatItLeavesOut(t *testing.T) {
 		}
 		return least
 	}
-	if few, many := took(secret), took(all); few > many {
-		t.Errorf("a list of two keys took %v, one of 10,000 %v", few, many)
-	}
+	testkit.AtMost(t, "time for two keys, compared with 10,000", took(secret), took(all))
 }
 
 // FuzzDeniedKeys: whatever the path is, no request of a token reaches a key that its rules deny.

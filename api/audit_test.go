@@ -14,6 +14,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/audit"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func openAudit(path string, required bool) *audit.Log {
@@ -31,7 +33,7 @@ type auditLine struct {
 // auditLines returns the lines by request id, once the file has n of them.
 func auditLines(t *testing.T, path string, n int) (lines map[string]auditLine, text string) {
 	t.Helper()
-	until(t, "all lines are in the audit log", func() bool {
+	testkit.Until(t, "all lines of the audit log", func() bool {
 		b, _ := os.ReadFile(path)
 		text = string(b)
 		return strings.Count(text, "\n") >= n
@@ -52,66 +54,68 @@ func auditLines(t *testing.T, path string, n int) (lines map[string]auditLine, t
 // A real node with tokens: each write and each refusal is a line, reads are none, and no line has a value or a
 // secret.
 func TestAudit(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "audit.log")
-	log := openAudit(path, true)
-	_, servers := startClusterWith(t, 1, api.Config{ACL: true, Audit: log})
-	t.Cleanup(log.Close) // before the cluster looks for goroutines
-	s := servers[0]
-	const value = "geheim-4711"
-	first := s.Post("/acl/bootstrap", "", "X-Request-Id", "bootstrap").Want(201)
-	secret := first.String("secret")
-	as := func(id string, more ...string) []string {
-		return append([]string{"X-Request-Id", id, "Authorization", "Bearer " + secret, "Idempotency-Key", value + id}, more...)
-	}
-	put := s.Put("/kv/app/x", value, as("put")...).Want(200)
-	s.PutJSON("/kv/app/y", `{"value":"`+value+`"}`, as("put json")...).Want(200) // no valid id
-	s.Post("/txn", `{"then":[{"op":"set","key":"app/\u0000","value":"`+value+`"},{"op":"get","key":"app/read"}],"else":[{"op":"delete","key":"app/else"}]}`, as("txn")...).Want(200)
-	s.Post("/batch/set", `{"items":{"`+strings.Repeat("k", 900)+`":"`+value+`","`+strings.Repeat("l", 900)+`":"`+value+`"}}`, as("batch")...).Want(200)
-	s.Delete("/kv?prefix=app/", as("prefix")...).Want(200)
-	s.PutJSON("/services/web", `{"address":"`+value+`","port":1,"meta":{"password":"`+value+`"}}`, as("service")...).Want(200)
-	session := s.Post("/sessions", "", as("session")...).Want(201).String("id")
-	s.Do("PUT", "/sessions/"+session+"/renew", "", as("renew")...).Want(200)
-	made := s.Post("/acl/tokens", `{"id":"ci","policies":["read-only"]}`, "X-Request-Id", "token", "X-Konsul-Token", secret).Want(201).String("secret")
-	document := `{"kv":{"app/i":"` + value + `"},"services":{"api":{"address":"` + value + `","port":1}}}`
-	s.Post("/import?dry_run=true", document, "X-Request-Id", "dry", "X-Konsul-Token", secret).Want(200)
-	s.Post("/import", document, "X-Request-Id", "import", "X-Konsul-Token", secret).Want(200)
-	s.Get("/kv/app/x", as("read")...).Want(404)
-	s.Post("/batch/get", `{"keys":["a"]}`, as("read batch")...).Want(200)
-	s.Put("/kv/app/%ff", value, "X-Request-Id", "forbidden", "X-Konsul-Token", made).Want(403)
-	s.Get("/services/web", "X-Request-Id", "unknown", "X-Konsul-Token", value).Want(401)
-	s.Get("/kv?prefix=app/", "X-Request-Id", "none").Want(401)
+	bubble.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.log")
+		log := openAudit(path, true)
+		_, servers := startClusterWith(t, 1, api.Config{ACL: true, Audit: log})
+		t.Cleanup(log.Close)
+		s := servers[0]
+		const value = "geheim-4711"
+		first := s.Post("/acl/bootstrap", "", "X-Request-Id", "bootstrap").Want(201)
+		secret := first.String("secret")
+		as := func(id string, more ...string) []string {
+			return append([]string{"X-Request-Id", id, "Authorization", "Bearer " + secret, "Idempotency-Key", value + id}, more...)
+		}
+		put := s.Put("/kv/app/x", value, as("put")...).Want(200)
+		s.PutJSON("/kv/app/y", `{"value":"`+value+`"}`, as("put json")...).Want(200) // no valid id
+		s.Post("/txn", `{"then":[{"op":"set","key":"app/\u0000","value":"`+value+`"},{"op":"get","key":"app/read"}],"else":[{"op":"delete","key":"app/else"}]}`, as("txn")...).Want(200)
+		s.Post("/batch/set", `{"items":{"`+strings.Repeat("k", 900)+`":"`+value+`","`+strings.Repeat("l", 900)+`":"`+value+`"}}`, as("batch")...).Want(200)
+		s.Delete("/kv?prefix=app/", as("prefix")...).Want(200)
+		s.PutJSON("/services/web", `{"address":"`+value+`","port":1,"meta":{"password":"`+value+`"}}`, as("service")...).Want(200)
+		session := s.Post("/sessions", "", as("session")...).Want(201).String("id")
+		s.Do("PUT", "/sessions/"+session+"/renew", "", as("renew")...).Want(200)
+		made := s.Post("/acl/tokens", `{"id":"ci","policies":["read-only"]}`, "X-Request-Id", "token", "X-Konsul-Token", secret).Want(201).String("secret")
+		document := `{"kv":{"app/i":"` + value + `"},"services":{"api":{"address":"` + value + `","port":1}}}`
+		s.Post("/import?dry_run=true", document, "X-Request-Id", "dry", "X-Konsul-Token", secret).Want(200)
+		s.Post("/import", document, "X-Request-Id", "import", "X-Konsul-Token", secret).Want(200)
+		s.Get("/kv/app/x", as("read")...).Want(404)
+		s.Post("/batch/get", `{"keys":["a"]}`, as("read batch")...).Want(200)
+		s.Put("/kv/app/%ff", value, "X-Request-Id", "forbidden", "X-Konsul-Token", made).Want(403)
+		s.Get("/services/web", "X-Request-Id", "unknown", "X-Konsul-Token", value).Want(401)
+		s.Get("/kv?prefix=app/", "X-Request-Id", "none").Want(401)
 
-	lines, text := auditLines(t, path, 15)
-	for _, hidden := range []string{value, secret, made, session} {
-		if strings.Contains(text, hidden) {
-			t.Errorf("the audit log has %q:\n%s", hidden, text)
+		lines, text := auditLines(t, path, 15)
+		for _, hidden := range []string{value, secret, made, session} {
+			if strings.Contains(text, hidden) {
+				t.Errorf("the audit log has %q:\n%s", hidden, text)
+			}
 		}
-	}
-	if len(lines) != 15 || strings.Contains(text, "read") {
-		t.Errorf("%d lines:\n%s", len(lines), text)
-	}
-	management := first.String("id")
-	for id, want := range map[string]auditLine{
-		"bootstrap": {Method: "POST", Route: "/acl/bootstrap", What: []string{management}, Status: 201},
-		"put":       {Method: "PUT", Route: "/kv/{key}", What: []string{"app/x"}, Status: 200, Token: management, Index: put.Uint("modify_index")},
-		"txn":       {Method: "POST", Route: "/txn", What: []string{"app/\x00", "app/else"}, Status: 200, Token: management},
-		"batch":     {Method: "POST", Route: "/batch/set", What: []string{strings.Repeat("k", 900)}, Omitted: 1, Status: 200, Token: management},
-		"prefix":    {Method: "DELETE", Route: "/kv", What: []string{"app/"}, Status: 200, Token: management},
-		"service":   {Method: "PUT", Route: "/services/{name}", What: []string{"web"}, Status: 200, Token: management},
-		"renew":     {Method: "PUT", Route: "/sessions/{session}/renew", Status: 200, Token: management},
-		"token":     {Method: "POST", Route: "/acl/tokens", What: []string{"ci"}, Status: 201, Token: management},
-		"dry":       {Method: "POST", Route: "/import", Status: 200, Token: management},
-		"import":    {Method: "POST", Route: "/import", What: []string{"api", "app/i"}, Status: 200, Token: management},
-		"forbidden": {Method: "PUT", Route: "/kv/{key}", What: []string{"base64:YXBwL/8="}, Status: 403, Token: "ci"},
-		"unknown":   {Method: "GET", Route: "/services/{name}", What: []string{"web"}, Status: 401},
-		"none":      {Method: "GET", Route: "/kv", What: []string{"app/"}, Status: 401},
-	} {
-		got := lines[id]
-		if got.Time == "" || got.Client != "127.0.0.1" || got.Method != want.Method || got.Route != want.Route || got.Status != want.Status ||
-			got.Token != want.Token || got.Omitted != want.Omitted || strings.Join(got.What, "|") != strings.Join(want.What, "|") || want.Index > 0 && got.Index != want.Index {
-			t.Errorf("%s: %+v, want %+v", id, got, want)
+		if len(lines) != 15 || strings.Contains(text, "read") {
+			t.Errorf("%d lines:\n%s", len(lines), text)
 		}
-	}
+		management := first.String("id")
+		for id, want := range map[string]auditLine{
+			"bootstrap": {Method: "POST", Route: "/acl/bootstrap", What: []string{management}, Status: 201},
+			"put":       {Method: "PUT", Route: "/kv/{key}", What: []string{"app/x"}, Status: 200, Token: management, Index: put.Uint("modify_index")},
+			"txn":       {Method: "POST", Route: "/txn", What: []string{"app/\x00", "app/else"}, Status: 200, Token: management},
+			"batch":     {Method: "POST", Route: "/batch/set", What: []string{strings.Repeat("k", 900)}, Omitted: 1, Status: 200, Token: management},
+			"prefix":    {Method: "DELETE", Route: "/kv", What: []string{"app/"}, Status: 200, Token: management},
+			"service":   {Method: "PUT", Route: "/services/{name}", What: []string{"web"}, Status: 200, Token: management},
+			"renew":     {Method: "PUT", Route: "/sessions/{session}/renew", Status: 200, Token: management},
+			"token":     {Method: "POST", Route: "/acl/tokens", What: []string{"ci"}, Status: 201, Token: management},
+			"dry":       {Method: "POST", Route: "/import", Status: 200, Token: management},
+			"import":    {Method: "POST", Route: "/import", What: []string{"api", "app/i"}, Status: 200, Token: management},
+			"forbidden": {Method: "PUT", Route: "/kv/{key}", What: []string{"base64:YXBwL/8="}, Status: 403, Token: "ci"},
+			"unknown":   {Method: "GET", Route: "/services/{name}", What: []string{"web"}, Status: 401},
+			"none":      {Method: "GET", Route: "/kv", What: []string{"app/"}, Status: 401},
+		} {
+			got := lines[id]
+			if got.Time == "" || got.Client != "127.0.0.1" || got.Method != want.Method || got.Route != want.Route || got.Status != want.Status ||
+				got.Token != want.Token || got.Omitted != want.Omitted || strings.Join(got.What, "|") != strings.Join(want.What, "|") || want.Index > 0 && got.Index != want.Index {
+				t.Errorf("%s: %+v, want %+v", id, got, want)
+			}
+		}
+	})
 }
 
 // While a required log takes no lines, writes are refused and reads are answered. A log that is not required
@@ -126,7 +130,7 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 		t.Cleanup(log.Close)
 		s := apitest.Start(t, api.Config{Audit: log, Trouble: log.Trouble}, apitest.NewLocal(t), nil)
 		s.Put("/kv/a", "x")
-		until(t, "the disk is full", func() bool { return log.Trouble() != nil })
+		testkit.Until(t, "the error of the full disk", func() bool { return log.Trouble() != nil })
 		if a := s.Get("/health").Want(200); a.String("status") != "degraded" || !strings.Contains(a.String("reason"), syscall.ENOSPC.Error()) {
 			t.Errorf("health: %s", a.Body)
 		}

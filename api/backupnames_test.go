@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -17,13 +16,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // startBackupNode starts a real node whose backup directory is ./backups, beside other files. keys may
@@ -41,16 +40,14 @@ func startBackupNode(t *testing.T, keys *encryption.FileKeys) *apitest.Server {
 	return apitest.Serve(t, api.New(cfg, n.Store, n.Manager))
 }
 
-// request sends a request that must be answered soon: a pipe must not block it.
+// request sends a request that must be answered: a pipe must not block it.
 func request(t *testing.T, s *apitest.Server, target string, body any) (status int, code string) {
 	t.Helper()
 	b, err := json.Marshal(body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	resp, err := http.DefaultClient.Do(s.Request(http.MethodPost, target, bytes.NewReader(b)).WithContext(ctx))
+	resp, err := s.HTTP.Client().Do(s.Request(http.MethodPost, target, bytes.NewReader(b)).WithContext(testkit.Context(t)))
 	if err != nil {
 		t.Fatalf("%s %.100s: %v", target, b, err)
 	}

@@ -5,31 +5,35 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // Clients that are gone take no memory, however many there were.
 func TestClientsAreForgotten(t *testing.T) {
-	const rate, many = 10, 50_000
-	for _, limit := range []int{0, rate} {
-		cs := newClients(Config{ClientShare: 100, MaxInFlight: 1, MaxWaiting: 1, ClientRate: limit})
-		most := 0
-		for i := range many {
-			id := clientID{network: networkOf(fmt.Sprintf("10.%d.%d.%d:1", i>>16, i>>8&255, i&255))}
-			if err := cs.begin(id); err != nil {
-				t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		const rate, many = 10, 50_000
+		for _, limit := range []int{0, rate} {
+			cs := newClients(Config{ClientShare: 100, MaxInFlight: 1, MaxWaiting: 1, ClientRate: limit})
+			most := 0
+			for i := range many {
+				id := clientID{network: networkOf(fmt.Sprintf("10.%d.%d.%d:1", i>>16, i>>8&255, i&255))}
+				if err := cs.begin(id); err != nil {
+					t.Fatal(err)
+				}
+				if err := cs.begin(id); !errors.Is(err, errClientRequests) {
+					t.Fatalf("a second request: %v", err)
+				}
+				cs.end(id)
+				if most = max(most, len(cs.by)); i == many/2 {
+					time.Sleep(time.Second / rate) // now all may ask as often as a new client
+				}
 			}
-			if err := cs.begin(id); !errors.Is(err, errClientRequests) {
-				t.Fatalf("a second request: %v", err)
-			}
-			cs.end(id)
-			if most = max(most, len(cs.by)); i == many/2 {
-				time.Sleep(time.Second / rate) // now all may ask as often as a new client
+			if want := map[int]int{0: 1, rate: many * 3 / 4}[limit]; most > want {
+				t.Errorf("with a rate of %d, %d clients are remembered, want at most %d", limit, most, want)
 			}
 		}
-		if want := map[int]int{0: 1, rate: many * 3 / 4}[limit]; most > want {
-			t.Errorf("with a rate of %d, %d clients are remembered, want at most %d", limit, most, want)
-		}
-	}
+	})
 }
 
 // A token counts as a client, whatever addresses it comes from.

@@ -14,6 +14,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -21,7 +23,7 @@ import (
 func from(t *testing.T, address string, s *apitest.Server, target string, secret ...string) int {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}
-	c := http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	c := http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: testkit.Timeout}
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.HTTP.URL+target, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -81,24 +83,28 @@ func TestOneClientCannotTakeAllWatches(t *testing.T) {
 		t.Errorf("another client gets %d", got)
 	}
 	w.Close()
-	until(t, "a watch can begin again", func() bool { return s.Get("/kv/a?index=1&wait=1ms", "X-Konsul-Token", secret).Status == 404 })
+	testkit.Until(t, "a free slot for a watch", func() bool { return s.Get("/kv/a?index=1&wait=1ms", "X-Konsul-Token", secret).Status == 404 })
 }
 
 // With a rate a client gets 429 beyond it, and is served again a moment later. Health checks do not count.
 func TestRateOfAClient(t *testing.T) {
-	s := apitest.Start(t, api.Config{ClientRate: 3}, apitest.NewLocal(t), nil)
-	refused := 0
-	for range 20 {
-		s.Get("/health/ready").Want(200)
-		if a := s.Get("/kv/a"); a.Status == 429 {
-			refused++
-			if a.Header.Get("Retry-After") == "" {
-				t.Fatal("no Retry-After")
+	bubble.Test(t, func(t *testing.T) {
+		s := apitest.Start(t, api.Config{ClientRate: 3}, apitest.NewLocal(t), nil)
+		refused := 0
+		for range 20 {
+			s.Get("/health/ready").Want(200)
+			if a := s.Get("/kv/a"); a.Status == 429 {
+				refused++
+				if a.Header.Get("Retry-After") == "" {
+					t.Fatal("no Retry-After")
+				}
 			}
 		}
-	}
-	if refused == 0 {
-		t.Error("20 requests at once are allowed")
-	}
-	until(t, "the client is served again", func() bool { return s.Get("/kv/a").Status == 404 })
+		if refused != 17 {
+			t.Errorf("%d of 20 requests were refused, want 17", refused)
+		}
+		time.Sleep(334 * time.Millisecond)
+		s.Get("/kv/a").Want(404)
+		s.Get("/kv/a").Want(429)
+	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/enginetest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -387,19 +388,21 @@ func TestImportPassesOutcomesOn(t *testing.T) {
 
 // A chunk that was certainly not applied is tried again.
 func TestImportWaitsForALeader(t *testing.T) {
-	local := apitest.NewLocal(t)
-	node := &apitest.Node{Node: local}
-	s := apitest.Start(t, api.Config{}, node, nil)
-	calls := 0
-	node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
-		if calls++; calls < 4 {
-			return nil, []error{raftstore.ErrNoLeader, raftstore.ErrOverloaded, raftstore.ErrNotReady}[calls-1]
+	bubble.Test(t, func(t *testing.T) {
+		local := apitest.NewLocal(t)
+		node := &apitest.Node{Node: local}
+		s := apitest.Start(t, api.Config{}, node, nil)
+		calls := 0
+		node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
+			if calls++; calls < 4 {
+				return nil, []error{raftstore.ErrNoLeader, raftstore.ErrOverloaded, raftstore.ErrNotReady}[calls-1]
+			}
+			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
 		}
-		return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
-	}
-	if a := s.Post("/import", document(5000)).Want(200); a.Uint("kv") != 5000 {
-		t.Errorf("%s", a.Body)
-	}
+		if a := s.Post("/import", document(5000)).Want(200); a.Uint("kv") != 5000 {
+			t.Errorf("%s", a.Body)
+		}
+	})
 }
 
 func TestImportEndsWhenTheNodeStops(t *testing.T) {

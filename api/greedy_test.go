@@ -14,10 +14,13 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Clients that send nothing, send slowly or do not read must not block others.
+// Clients that send nothing, send slowly or do not read must not block others. The server detects a client
+// that does not read by its socket, so those tests cannot run in a synctest bubble.
 
 // greedy starts a server with small limits.
 func greedy(t *testing.T, cfg api.Config) *apitest.Server {
@@ -28,15 +31,25 @@ func greedy(t *testing.T, cfg api.Config) *apitest.Server {
 // raw opens a connection and sends text on it.
 func raw(t *testing.T, s *apitest.Server, text string) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", s.HTTP.Listener.Addr().String())
+	return rawTo(t, s.HTTP.Listener.Addr().String(), text)
+}
+
+func rawTo(t *testing.T, addr, text string) net.Conn {
+	t.Helper()
+	conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.(*net.TCPConn).SetReadBuffer(4 << 10)
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetReadBuffer(4 << 10)
+	}
+	_ = conn.SetDeadline(time.Now().Add(testkit.Timeout))
 	if _, err := io.WriteString(conn, text); err != nil {
 		t.Logf("sending: %v", err) // the server may have refused it already
+	}
+	if bubble.Inside() {
+		time.Sleep(time.Millisecond) // the server handles connections in order, and their ages differ
 	}
 	return conn
 }
@@ -50,7 +63,7 @@ func status(conn net.Conn) int {
 	return resp.StatusCode
 }
 
-// wantProbes checks that health checks are answered in time.
+// wantProbes checks that health checks are answered in time. Call it in a bubble.
 func wantProbes(t *testing.T, s *apitest.Server) {
 	t.Helper()
 	for _, path := range []string{"/health/live", "/health/ready", "/health"} {
@@ -69,69 +82,72 @@ func put(path string, length int, body string) string {
 }
 
 func TestSilentConnectionsGiveWay(t *testing.T) {
-	t.Parallel()
-	s := greedy(t, api.Config{MaxConnections: 20})
-	var silent []net.Conn
-	for range 100 {
-		silent = append(silent, raw(t, s, ""))
-	}
-	wantProbes(t, s)
-	s.Put("/kv/a", "x").Want(200)
-	if _, err := silent[0].Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
-		t.Errorf("the oldest connection is still open: %v", err)
-	}
-	if got := status(raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 200 {
-		t.Errorf("a new client: status %d", got)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, api.Config{MaxConnections: 20})
+		var silent []net.Conn
+		for range 100 {
+			silent = append(silent, raw(t, s, ""))
+		}
+		wantProbes(t, s)
+		s.Put("/kv/a", "x").Want(200)
+		if _, err := silent[0].Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
+			t.Errorf("the oldest connection is still open: %v", err)
+		}
+		if got := status(raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 200 {
+			t.Errorf("a new client: status %d", got)
+		}
+	})
 }
 
 func TestWatchesLeaveRoomForOthers(t *testing.T) {
-	t.Parallel()
-	s := greedy(t, api.Config{MaxConnections: 20})
-	counts := map[int]int{}
-	for i := range 40 {
-		target := []string{"/watch?prefix=a", "/kv/b?index=1000000"}[i%2]
-		if i%2 == 0 {
-			counts[status(raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n"))]++
-		} else {
-			raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, api.Config{MaxConnections: 20})
+		counts := map[int]int{}
+		for i := range 40 {
+			target := []string{"/watch?prefix=a", "/kv/b?index=1000000"}[i%2]
+			if i%2 == 0 {
+				counts[status(raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n"))]++
+			} else {
+				raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
+			}
 		}
-	}
-	if counts[200] == 0 || counts[429] == 0 || counts[200]+counts[429] != 20 {
-		t.Errorf("statuses of watches: %v", counts)
-	}
-	wantProbes(t, s)
-	s.Put("/kv/c", "x").Want(200)
+		if counts[200] == 0 || counts[429] == 0 || counts[200]+counts[429] != 20 {
+			t.Errorf("statuses of watches: %v", counts)
+		}
+		wantProbes(t, s)
+		s.Put("/kv/c", "x").Want(200)
+	})
 }
 
 // When all connections are busy, health checks still work and other requests are refused.
 func TestProbesGetThroughBusyConnections(t *testing.T) {
-	t.Parallel()
-	local := apitest.NewLocal(t)
-	hang, release := context.WithCancel(context.Background())
-	defer release()
-	node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
-		<-hang.Done()
-		return local.View(ctx, o)
-	}}
-	s := apitest.Start(t, api.Config{MaxConnections: 8}, node, nil)
-	var busy []net.Conn
-	for range 8 {
-		busy = append(busy, raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n"))
-	}
-	until(t, "all are worked for", func() bool {
-		return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_requests_in_flight 8")
-	})
-	wantProbes(t, s)
-	if got := status(raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 429 {
-		t.Errorf("one connection too many: status %d", got)
-	}
-	release()
-	for _, conn := range busy {
-		if got := status(conn); got != 404 {
-			t.Errorf("a request that was worked for: status %d", got)
+	bubble.Test(t, func(t *testing.T) {
+		local := apitest.NewLocal(t)
+		hang, release := context.WithCancel(context.Background())
+		defer release()
+		node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+			<-hang.Done()
+			return local.View(ctx, o)
+		}}
+		s := apitest.Start(t, api.Config{MaxConnections: 8}, node, nil)
+		var busy []net.Conn
+		for range 8 {
+			busy = append(busy, raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 		}
-	}
+		testkit.Until(t, "8 requests in flight", func() bool {
+			return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_requests_in_flight 8")
+		})
+		wantProbes(t, s)
+		if got := status(raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 429 {
+			t.Errorf("one connection too many: status %d", got)
+		}
+		release()
+		for _, conn := range busy {
+			if got := status(conn); got != 404 {
+				t.Errorf("a request that was worked for: status %d", got)
+			}
+		}
+	})
 }
 
 // A request counts for the limit only when its body has arrived.
@@ -154,26 +170,27 @@ func TestSlowBodiesTakeNoPlace(t *testing.T) {
 }
 
 func TestUnfinishedBodiesShareABudget(t *testing.T) {
-	t.Parallel()
-	const budget = 2 << 20
-	s := greedy(t, api.Config{MaxMemory: budget})
-	large := strings.Repeat("v", 400<<10)
-	var unfinished []net.Conn
-	for range 30 {
-		unfinished = append(unfinished, raw(t, s, put("/kv/large", len(large)+1, large)))
-		if used := metric(t, s, "konsul_http_memory_bytes"); used > budget {
-			t.Fatalf("%v bytes are in use", used)
+	bubble.Test(t, func(t *testing.T) {
+		const budget = 2 << 20
+		s := greedy(t, api.Config{MaxMemory: budget})
+		large := strings.Repeat("v", 400<<10)
+		var unfinished []net.Conn
+		for range 30 {
+			unfinished = append(unfinished, raw(t, s, put("/kv/large", len(large)+1, large)))
+			if used := metric(t, s, "konsul_http_memory_bytes"); used > budget {
+				t.Fatalf("%v bytes are in use", used)
+			}
 		}
-	}
-	s.Put("/kv/small", "x").Want(200)
-	s.Put("/kv/other", large).Want(200)
-	if got := status(unfinished[0]); got != 429 {
-		t.Errorf("the slowest client got status %d, want 429", got)
-	}
-	for _, conn := range unfinished {
-		_ = conn.Close()
-	}
-	until(t, "the memory is free again", func() bool { return metric(t, s, "konsul_http_memory_bytes") == 0 })
+		s.Put("/kv/small", "x").Want(200)
+		s.Put("/kv/other", large).Want(200)
+		if got := status(unfinished[0]); got != 429 {
+			t.Errorf("the slowest client got status %d, want 429", got)
+		}
+		for _, conn := range unfinished {
+			_ = conn.Close()
+		}
+		testkit.Until(t, "the release of the memory", func() bool { return metric(t, s, "konsul_http_memory_bytes") == 0 })
+	})
 }
 
 func TestSlowReadersShareABudget(t *testing.T) {
@@ -201,7 +218,7 @@ func TestBlockingReadsShareABudget(t *testing.T) {
 	for range reads {
 		waiting = append(waiting, raw(t, s, fmt.Sprintf("GET /kv/large?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", index)))
 	}
-	until(t, "all wait", func() bool { return metric(t, s, "konsul_http_waiting") == reads })
+	testkit.Until(t, "all reads to block", func() bool { return metric(t, s, "konsul_http_waiting") == reads })
 	s.Put("/kv/large", large).Want(200)
 	for i, conn := range waiting {
 		if used := metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // an answer of a few KiB is not refused
@@ -218,46 +235,48 @@ func TestBlockingReadsShareABudget(t *testing.T) {
 }
 
 func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
-	t.Parallel()
-	s := greedy(t, api.Config{MaxMemory: 256 << 10})
-	for range 30 {
-		raw(t, s, "GET / HTTP/1.1\r\nHost: localhost\r\nX-Long: "+strings.Repeat("x", 60<<10))
-	}
-	if used := metric(t, s, "konsul_http_memory_bytes"); used > 256<<10 {
-		t.Errorf("%v bytes are in use", used)
-	}
-	s.Put("/kv/a", "x").Want(200)
-	s.Put("/kv/large", strings.Repeat("v", 100<<10)).Want(200)
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, api.Config{MaxMemory: 256 << 10})
+		for range 30 {
+			raw(t, s, "GET / HTTP/1.1\r\nHost: localhost\r\nX-Long: "+strings.Repeat("x", 60<<10))
+		}
+		if used := metric(t, s, "konsul_http_memory_bytes"); used > 256<<10 {
+			t.Errorf("%v bytes are in use", used)
+		}
+		s.Put("/kv/a", "x").Want(200)
+		s.Put("/kv/large", strings.Repeat("v", 100<<10)).Want(200)
+	})
 }
 
 // A client that sends everything before it reads gets the answer to a refused request, and so does one
 // that stops sending.
 func TestRefusedRequestsGetTheirAnswer(t *testing.T) {
-	t.Parallel()
-	s := greedy(t, api.Config{})
-	conn := raw(t, s, put("/kv/large", 4<<20, strings.Repeat("v", 4<<20)))
-	if got := status(conn); got != 413 {
-		t.Errorf("a body too large: status %d", got)
-	}
-	begin := time.Now()
-	for target, want := range map[string]int{"/nowhere": 404, "/kv/": 400, "/kv/a?cas=x": 400} {
-		if got := status(raw(t, s, put(target, 100, "unfinished"))); got != want {
-			t.Errorf("%s: status %d, want %d", target, got, want)
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, api.Config{})
+		conn := raw(t, s, put("/kv/large", 4<<20, strings.Repeat("v", 4<<20)))
+		if got := status(conn); got != 413 {
+			t.Errorf("a body too large: status %d", got)
 		}
-	}
-	if took := time.Since(begin); took > 8*time.Second {
-		t.Errorf("the answers waited for the bodies: %s", took)
-	}
-	// After a complete refused request, the next one is served on the same connection.
-	conn = raw(t, s, put("/kv/a?cas=x", 4, "body")+put("/kv/a", 1, "x"))
-	r := bufio.NewReader(conn)
-	for _, want := range []int{400, 200} {
-		resp, err := http.ReadResponse(r, nil)
-		if err != nil || resp.StatusCode != want {
-			t.Fatalf("%+v, %v, want %d", resp, err, want)
+		begin := time.Now()
+		for target, want := range map[string]int{"/nowhere": 404, "/kv/": 400, "/kv/a?cas=x": 400} {
+			if got := status(raw(t, s, put(target, 100, "unfinished"))); got != want {
+				t.Errorf("%s: status %d, want %d", target, got, want)
+			}
 		}
-		_, _ = io.Copy(io.Discard, resp.Body)
-	}
+		if took := time.Since(begin); took > 10*time.Millisecond {
+			t.Errorf("the answers waited for the bodies: %s", took)
+		}
+		// After a complete refused request, the next one is served on the same connection.
+		conn = raw(t, s, put("/kv/a?cas=x", 4, "body")+put("/kv/a", 1, "x"))
+		r := bufio.NewReader(conn)
+		for _, want := range []int{400, 200} {
+			resp, err := http.ReadResponse(r, nil)
+			if err != nil || resp.StatusCode != want {
+				t.Fatalf("%+v, %v, want %d", resp, err, want)
+			}
+			_, _ = io.Copy(io.Discard, resp.Body)
+		}
+	})
 }
 
 // metric reads a value without labels.
@@ -284,7 +303,7 @@ func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 		write()
 		live.Next()
 	}
-	until(t, "a watch that does not read ends", func() bool {
+	testkit.Until(t, "the end of a watch that does not read", func() bool {
 		write()
 		if got := live.Next(); len(got.Data) < len(large) {
 			t.Fatalf("event %.100q", got.Data)
@@ -313,28 +332,29 @@ func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 			t.Fatalf("status %d", got)
 		}
 	}
-	until(t, "a watch that does not read ends", func() bool { return metric(t, s, "konsul_watchers") < stuck+1 })
+	testkit.Until(t, "the end of a watch that does not read", func() bool { return metric(t, s, "konsul_watchers") < stuck+1 })
 }
 
 // An import or restore whose client is silent is replaced by the next one.
 func TestStalledTransfersGiveWay(t *testing.T) {
-	t.Parallel()
-	s := greedy(t, api.Config{SendTimeout: 4 * time.Second})
-	var stalled []net.Conn
-	for range 4 {
-		conn := raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{")
-		if got := status(conn); got != 100 { // the node asks for the body when the import has its place
-			t.Fatalf("status %d, want 100", got)
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, api.Config{SendTimeout: 4 * time.Second})
+		var stalled []net.Conn
+		for range 4 {
+			conn := raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{")
+			if got := status(conn); got != 100 { // the node asks for the body when the import has its place
+				t.Fatalf("status %d, want 100", got)
+			}
+			stalled = append(stalled, conn)
 		}
-		stalled = append(stalled, conn)
-	}
-	until(t, "an import gets a place", func() bool { return s.Post("/import", `{"kv":{"a":"b"}}`).Status == 200 })
-	s.Get("/export").Want(200)
-	answers := make(chan int, len(stalled))
-	for _, conn := range stalled {
-		go func() { answers <- status(conn) }()
-	}
-	if got := <-answers; got != 429 {
-		t.Errorf("the import that gave way got status %d, want 429", got)
-	}
+		testkit.Until(t, "a slot for an import", func() bool { return s.Post("/import", `{"kv":{"a":"b"}}`).Status == 200 })
+		s.Get("/export").Want(200)
+		answers := make(chan int, len(stalled))
+		for _, conn := range stalled {
+			go func() { answers <- status(conn) }()
+		}
+		if got := <-answers; got != 429 {
+			t.Errorf("the import that gave way got status %d, want 429", got)
+		}
+	})
 }

@@ -6,15 +6,16 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/certs/certstest"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // The limits of connections and memory hold with TLS and for the streams of HTTP/2 as well.
@@ -39,19 +40,16 @@ func secure(t *testing.T, cfg api.Config) *secureServer {
 	s := api.NewServer(cfg, apitest.NewLocal(t), &apitest.Cluster{})
 	server := s.HTTPServer()
 	server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := bubble.Listen(t)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
 		_ = server.ServeTLS(s.Limit(l), "", "")
 	}()
 	client := func(http2 bool) *http.Client {
-		tr := &http.Transport{TLSClientConfig: ca.Trust(), ForceAttemptHTTP2: http2}
+		tr := &http.Transport{DialContext: bubble.Network{}.DialContext, TLSClientConfig: ca.Trust(), ForceAttemptHTTP2: http2}
 		t.Cleanup(tr.CloseIdleConnections)
-		return &http.Client{Transport: tr, Timeout: 30 * time.Second}
+		return &http.Client{Transport: tr, Timeout: testkit.Timeout}
 	}
 	t.Cleanup(func() {
 		s.Drain()
@@ -126,34 +124,23 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 		}
 		_ = resp.Body.Close()
 	}
-	until(t, "no watch is left", func() bool { return s.metric("konsul_watchers") == 0 })
+	testkit.Until(t, "the end of all watches", func() bool { return s.metric("konsul_watchers") == 0 })
 	if got := status(rawTo(t, s.addr, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 400 {
 		t.Errorf("plain HTTP: status %d", got)
 	}
 }
 
-func rawTo(t *testing.T, addr, text string) net.Conn {
-	t.Helper()
-	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-	_, _ = io.WriteString(conn, text)
-	return conn
-}
-
 func TestUnfinishedHandshakesGiveWay(t *testing.T) {
-	t.Parallel()
-	s := secure(t, api.Config{MaxConnections: 20})
-	for i := range 100 {
-		rawTo(t, s.addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
-	}
-	for _, c := range []*http.Client{s.http, s.http2} {
-		s.want(c, http.MethodGet, "/health/live", "")
-		s.want(c, http.MethodPut, "/kv/a", "x")
-	}
+	bubble.Test(t, func(t *testing.T) {
+		s := secure(t, api.Config{MaxConnections: 20})
+		for i := range 100 {
+			rawTo(t, s.addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
+		}
+		for _, c := range []*http.Client{s.http, s.http2} {
+			s.want(c, http.MethodGet, "/health/live", "")
+			s.want(c, http.MethodPut, "/kv/a", "x")
+		}
+	})
 }
 
 // slowBody sends text, and then nothing until the test ends.
@@ -174,68 +161,71 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 // Streams with unfinished bodies share the budget for memory, and the slowest gives way, though its
 // connection is used for other requests all the time.
 func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
-	t.Parallel()
-	const budget = 2 << 20
-	s := secure(t, api.Config{MaxMemory: budget})
-	large := strings.Repeat("v", 400<<10)
-	answers := make(chan int, 30)
-	for range cap(answers) {
-		go func() {
-			status, _ := s.do(s.http2, http.MethodPut, "/kv/large", slowBody(t, large))
-			answers <- status
-		}()
-	}
-	until(t, "the budget is used", func() bool { return s.metric("konsul_http_memory_bytes") > budget/2 })
-	for range 10 {
-		s.want(s.http2, http.MethodPut, "/kv/small", "x")
-		if used := s.metric("konsul_http_memory_bytes"); used > budget+64<<10 {
-			t.Fatalf("%v bytes are in use", used)
+	bubble.Test(t, func(t *testing.T) {
+		const budget = 2 << 20
+		s := secure(t, api.Config{MaxMemory: budget})
+		large := strings.Repeat("v", 400<<10)
+		answers := make(chan int, 30)
+		for range cap(answers) {
+			go func() {
+				status, _ := s.do(s.http2, http.MethodPut, "/kv/large", slowBody(t, large))
+				answers <- status
+			}()
 		}
-	}
-	s.want(s.http2, http.MethodPut, "/kv/other", large)
-	if got := <-answers; got != 429 {
-		t.Errorf("the slowest request got status %d, want 429", got)
-	}
+		testkit.Until(t, "the use of the budget", func() bool { return s.metric("konsul_http_memory_bytes") > budget/2 })
+		for range 10 {
+			s.want(s.http2, http.MethodPut, "/kv/small", "x")
+			if used := s.metric("konsul_http_memory_bytes"); used > budget+64<<10 {
+				t.Fatalf("%v bytes are in use", used)
+			}
+		}
+		s.want(s.http2, http.MethodPut, "/kv/other", large)
+		if got := <-answers; got != 429 {
+			t.Errorf("the slowest request got status %d, want 429", got)
+		}
+	})
 }
 
 // A client that does not read some of its answers loses these, and not the others.
 func TestStreamsThatAreNotReadShareABudget(t *testing.T) {
-	t.Parallel()
-	const budget = 2 << 20
-	s := secure(t, api.Config{MaxMemory: budget})
-	large := strings.Repeat("v", 500<<10)
-	s.want(s.http2, http.MethodPut, "/kv/large", large)
-	// Its window of 4 MiB for each stream takes 8 of these values.
-	target := "/batch/get"
-	keys := `{"keys":["large"` + strings.Repeat(`,"large"`, 11) + `]}`
-	for range 10 {
-		resp, err := s.http2.Post("https://"+s.addr+target, "application/json", strings.NewReader(keys))
-		if err != nil {
-			t.Fatal(err)
+	bubble.Test(t, func(t *testing.T) {
+		const budget = 2 << 20
+		s := secure(t, api.Config{MaxMemory: budget})
+		large := strings.Repeat("v", 500<<10)
+		s.want(s.http2, http.MethodPut, "/kv/large", large)
+		// Its window of 4 MiB for each stream takes 8 of these values.
+		target := "/batch/get"
+		keys := `{"keys":["large"` + strings.Repeat(`,"large"`, 11) + `]}`
+		for range 10 {
+			resp, err := s.http2.Post("https://"+s.addr+target, "application/json", strings.NewReader(keys))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = resp.Body.Close() })
 		}
-		t.Cleanup(func() { _ = resp.Body.Close() })
-	}
-	for range 3 {
-		if got := s.want(s.http2, http.MethodGet, "/kv/large?raw", ""); got != large {
-			t.Errorf("%d bytes", len(got))
+		for range 3 {
+			if got := s.want(s.http2, http.MethodGet, "/kv/large?raw", ""); got != large {
+				t.Errorf("%d bytes", len(got))
+			}
 		}
-	}
-	s.want(s.http, http.MethodPut, "/kv/other", large)
+		s.want(s.http, http.MethodPut, "/kv/other", large)
+	})
 }
 
 // Connections on which the node only waits for bodies give way like silent ones.
 func TestConnectionsOfUnfinishedStreamsGiveWay(t *testing.T) {
-	t.Parallel()
-	s := secure(t, api.Config{MaxConnections: 10})
-	for range 10 {
-		tr := &http.Transport{TLSClientConfig: s.ca.Trust(), ForceAttemptHTTP2: true}
-		t.Cleanup(tr.CloseIdleConnections)
-		for range 3 {
-			go s.do(&http.Client{Transport: tr}, http.MethodPut, "/kv/a", slowBody(t, "x"))
+	bubble.Test(t, func(t *testing.T) {
+		s := secure(t, api.Config{MaxConnections: 10})
+		for range 10 {
+			tr := &http.Transport{DialContext: bubble.Network{}.DialContext, TLSClientConfig: s.ca.Trust(), ForceAttemptHTTP2: true}
+			t.Cleanup(tr.CloseIdleConnections)
+			for range 3 {
+				go s.do(&http.Client{Transport: tr}, http.MethodPut, "/kv/a", slowBody(t, "x"))
+			}
 		}
-	}
-	time.Sleep(200 * time.Millisecond) // they connect meanwhile; the rest does not depend on it
-	s.want(s.http, http.MethodGet, "/health/live", "")
-	s.want(s.http, http.MethodPut, "/kv/b", "x")
-	s.want(s.http2, http.MethodPut, "/kv/b", "x")
+		synctest.Wait()
+		s.want(s.http, http.MethodGet, "/health/live", "")
+		s.want(s.http, http.MethodPut, "/kv/b", "x")
+		s.want(s.http2, http.MethodPut, "/kv/b", "x")
+	})
 }

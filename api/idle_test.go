@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // memory returns the memory of the process after a garbage collection, in bytes, and its goroutines.
@@ -22,6 +23,7 @@ func memory() (used uint64, goroutines int) {
 
 // TestIdleWatchers: a thousand watches take little memory, and none when they have ended.
 func TestIdleWatchers(t *testing.T) {
+	testkit.Perf(t)
 	const n = 1000
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/a", "x").Want(200)
@@ -39,19 +41,14 @@ func TestIdleWatchers(t *testing.T) {
 			t.Fatalf("watch %d: %q, %v", i, line, err)
 		}
 	}
-	until(t, "all watches are open", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1000") })
+	testkit.Until(t, "all watches", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1000") })
 	with, _ := memory()
 	each := (int64(with) - int64(before)) / n
 	t.Logf("%d bytes for each idle watch, both ends of its connection included", each)
-	if each > 64<<10 {
-		t.Errorf("an idle watch costs %d bytes", each)
-	}
+	testkit.AtMost(t, "bytes for an idle watch", each, 64<<10)
 	for _, conn := range conns {
 		conn.Close()
 	}
-	until(t, "no watch is left", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 0") })
-	until(t, "no goroutine is left", func() bool {
-		_, now := memory()
-		return now <= goroutines+5
-	})
+	testkit.Until(t, "the end of all watches", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 0") })
+	testkit.Until(t, "the end of their goroutines", func() bool { return runtime.NumGoroutine() <= goroutines+5 })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // session creates a session and returns its id.
@@ -301,38 +302,40 @@ func TestManyLocksOfOneSession(t *testing.T) {
 
 // The same Idempotency-Key again: the first answer, on any node, and nothing is applied.
 func TestIdempotencyOfTheRegistry(t *testing.T) {
-	_, servers := startCluster(t, 3)
-	first := servers[0]
-	holder := session(t, first, `{"ttl":"1h"}`)
-	first.PutJSON("/services/beating", `{"address":"h","port":1,"ttl":"1h","checks":[{"ttl":"1h"}]}`).Want(200)
-	first.PutJSON("/services/leaving", `{"address":"h","port":1}`).Want(200)
-	leaving := session(t, first, "")
-	node := first.Get("/cluster/status").Want(200).String("node_id")
-	first.PutJSON("/checks/old", `{"ttl":"1h"}`).Want(200)
-	for i, c := range []struct{ method, target, body string }{
-		{"PUT", "/services/web", webBody}, {"PUT", "/services/beating/heartbeat", ""}, {"DELETE", "/services/leaving", ""},
-		{"PUT", "/services/beating/checks/ttl", `{"status":"passing"}`}, {"DELETE", "/checks/old?node=" + node, ""},
-		{"POST", "/sessions", `{"ttl":"1h"}`}, {"PUT", "/sessions/" + holder + "/renew", ""}, {"DELETE", "/sessions/" + leaving, ""},
-		{"PUT", "/kv/lock?acquire=" + holder, "x"}, {"PUT", "/kv/lock?release=" + holder, ""}, {"PUT", "/kv/short?ttl=1h", "x"},
-		{"PUT", "/services/none/heartbeat", ""}, {"DELETE", "/services/none", ""}, {"PUT", "/kv/lock?release=" + holder, "not again"},
-	} {
-		var bodies []string
-		for _, s := range servers {
-			a := s.Do(c.method, c.target, c.body, "Idempotency-Key", fmt.Sprintf("key-%d", i))
-			bodies = append(bodies, fmt.Sprint(a.Status, string(a.Body)))
-			if a.Status >= 500 {
-				t.Fatalf("%s %s: %d %s", c.method, c.target, a.Status, a.Body)
+	bubble.Test(t, func(t *testing.T) {
+		_, servers := startCluster(t, 3)
+		first := servers[0]
+		holder := session(t, first, `{"ttl":"1h"}`)
+		first.PutJSON("/services/beating", `{"address":"h","port":1,"ttl":"1h","checks":[{"ttl":"1h"}]}`).Want(200)
+		first.PutJSON("/services/leaving", `{"address":"h","port":1}`).Want(200)
+		leaving := session(t, first, "")
+		node := first.Get("/cluster/status").Want(200).String("node_id")
+		first.PutJSON("/checks/old", `{"ttl":"1h"}`).Want(200)
+		for i, c := range []struct{ method, target, body string }{
+			{"PUT", "/services/web", webBody}, {"PUT", "/services/beating/heartbeat", ""}, {"DELETE", "/services/leaving", ""},
+			{"PUT", "/services/beating/checks/ttl", `{"status":"passing"}`}, {"DELETE", "/checks/old?node=" + node, ""},
+			{"POST", "/sessions", `{"ttl":"1h"}`}, {"PUT", "/sessions/" + holder + "/renew", ""}, {"DELETE", "/sessions/" + leaving, ""},
+			{"PUT", "/kv/lock?acquire=" + holder, "x"}, {"PUT", "/kv/lock?release=" + holder, ""}, {"PUT", "/kv/short?ttl=1h", "x"},
+			{"PUT", "/services/none/heartbeat", ""}, {"DELETE", "/services/none", ""}, {"PUT", "/kv/lock?release=" + holder, "not again"},
+		} {
+			var bodies []string
+			for _, s := range servers {
+				a := s.Do(c.method, c.target, c.body, "Idempotency-Key", fmt.Sprintf("key-%d", i))
+				bodies = append(bodies, fmt.Sprint(a.Status, string(a.Body)))
+				if a.Status >= 500 {
+					t.Fatalf("%s %s: %d %s", c.method, c.target, a.Status, a.Body)
+				}
 			}
+			if bodies[0] != bodies[1] || bodies[1] != bodies[2] {
+				t.Errorf("%s %s: answers differ: %q", c.method, c.target, bodies)
+			}
+			servers[0].Do("PUT", "/kv/other", "x", "Idempotency-Key", fmt.Sprintf("key-%d", i)).Want(400, "bad_request")
 		}
-		if bodies[0] != bodies[1] || bodies[1] != bodies[2] {
-			t.Errorf("%s %s: answers differ: %q", c.method, c.target, bodies)
+		if a := servers[1].Get("/services/web").Want(200); a.String("node") != node {
+			t.Fatalf("%s", a.Body)
 		}
-		servers[0].Do("PUT", "/kv/other", "x", "Idempotency-Key", fmt.Sprintf("key-%d", i)).Want(400, "bad_request")
-	}
-	if a := servers[1].Get("/services/web").Want(200); a.String("node") != node {
-		t.Fatalf("%s", a.Body)
-	}
-	if n := len(servers[2].Get("/sessions").Want(200).Object()["sessions"].([]any)); n != 2 {
-		t.Fatalf("%d sessions, want 2", n)
-	}
+		if n := len(servers[2].Get("/sessions").Want(200).Object()["sessions"].([]any)); n != 2 {
+			t.Fatalf("%d sessions, want 2", n)
+		}
+	})
 }

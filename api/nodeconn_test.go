@@ -40,7 +40,7 @@ func TestConnectionsOfNodes(t *testing.T) {
 				req.Header.Set("Connection", "Upgrade")
 				req.Header.Set("Upgrade", c.upgrade)
 			}
-			resp, err := http.DefaultTransport.RoundTrip(req)
+			resp, err := server.Client().Transport.RoundTrip(req)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // largeValues are written in pieces; runes of every length lie across their ends.
@@ -104,28 +105,30 @@ func (l *largest) Unwrap() http.ResponseWriter { return l.ResponseWriter }
 
 // Thousands of watches and blocking reads may get the same value, so each must take little memory.
 func TestLargeValuesAreHeldInPieces(t *testing.T) {
-	const most = 6*24<<10 + 32<<10 + 4096
-	l := apitest.NewLocal(t)
-	s := api.NewServer(api.Config{Keepalive: time.Hour}, l, nil)
-	do := func(method, target, body string) int {
-		w := &largest{ResponseWriter: httptest.NewRecorder()}
-		s.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
-		return w.size
-	}
-	do(http.MethodPut, "/kv/k", strings.Repeat("\x00", 512<<10))
-	for _, target := range []string{"/kv/k", "/kv?prefix=&values=true"} {
-		if size := do(http.MethodGet, target, ""); size == 0 || size > most {
-			t.Errorf("GET %s: %d bytes at once", target, size)
+	bubble.Test(t, func(t *testing.T) {
+		const most = 6*24<<10 + 32<<10 + 4096
+		l := apitest.NewLocal(t)
+		s := api.NewServer(api.Config{Keepalive: time.Hour}, l, nil)
+		do := func(method, target, body string) int {
+			w := &largest{ResponseWriter: httptest.NewRecorder()}
+			s.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
+			return w.size
 		}
-	}
-	if size := do(http.MethodPost, "/batch/get", `{"keys":["k"]}`); size == 0 || size > most {
-		t.Errorf("POST /batch/get: %d bytes at once", size)
-	}
-	w := &largest{ResponseWriter: httptest.NewRecorder()}
-	r := httptest.NewRequest(http.MethodGet, "/watch?prefix=&from=0", nil)
-	time.AfterFunc(time.Second, s.Drain)
-	s.ServeHTTP(w, r)
-	if w.size == 0 || w.size > most {
-		t.Errorf("GET /watch: %d bytes at once", w.size)
-	}
+		do(http.MethodPut, "/kv/k", strings.Repeat("\x00", 512<<10))
+		for _, target := range []string{"/kv/k", "/kv?prefix=&values=true"} {
+			if size := do(http.MethodGet, target, ""); size == 0 || size > most {
+				t.Errorf("GET %s: %d bytes at once", target, size)
+			}
+		}
+		if size := do(http.MethodPost, "/batch/get", `{"keys":["k"]}`); size == 0 || size > most {
+			t.Errorf("POST /batch/get: %d bytes at once", size)
+		}
+		w := &largest{ResponseWriter: httptest.NewRecorder()}
+		r := httptest.NewRequest(http.MethodGet, "/watch?prefix=&from=0", nil)
+		time.AfterFunc(time.Second, s.Drain)
+		s.ServeHTTP(w, r)
+		if w.size == 0 || w.size > most {
+			t.Errorf("GET /watch: %d bytes at once", w.size)
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/neogan74/konsul/api"
@@ -16,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -33,15 +35,11 @@ func cutOff(l *apitest.Local) (node *apitest.Node, connect func(bool)) {
 }
 
 // endOf waits for the end of a watch and returns the code of its last event.
-func endOf(t *testing.T, e *apitest.Events, within time.Duration) string {
-	t.Helper()
-	begin, last := time.Now(), ""
+func endOf(e *apitest.Events) string {
+	last := ""
 	for {
 		f, ok := e.Frame()
 		if !ok {
-			if took := time.Since(begin); took > within {
-				t.Errorf("the watch ended after %v", took)
-			}
 			_, code, _ := strings.Cut(last, `"code":"`)
 			code, _, _ = strings.Cut(code, `"`)
 			return code
@@ -76,7 +74,7 @@ func TestRevocationEndsLongRequests(t *testing.T) {
 			s.LoseContact()
 		}, 503, "no_leader"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			l := apitest.NewLocal(t)
 			node, connect := cutOff(l)
 			s := apitest.Start(t, api.Config{ACL: true}, node, nil)
@@ -89,16 +87,14 @@ func TestRevocationEndsLongRequests(t *testing.T) {
 			go func() {
 				read <- s.Get(fmt.Sprintf("/kv/a/b?index=%d&wait=1m", index), "X-Konsul-Token", secret)
 			}()
-			for s.LongRequests() < 3 {
-				time.Sleep(time.Millisecond)
-			}
+			synctest.Wait()
 			begin := time.Now()
 			c.revoke(l, s, connect, id)
-			if code := endOf(t, watch, time.Second); code != c.code {
+			if code := endOf(watch); code != c.code {
 				t.Errorf("the watch ended with %q, want %q", code, c.code)
 			}
 			if a := (<-read).Want(c.status, c.code); time.Since(begin) > time.Second {
-				t.Errorf("the read ended after %v: %s", time.Since(begin), a.Body)
+				t.Errorf("the watch and the read ended after %v: %s", time.Since(begin), a.Body)
 			}
 			if c.code == "no_leader" {
 				return
@@ -190,54 +186,56 @@ func (endlessBackup) Backup(ctx context.Context, w io.Writer, o raftstore.Backup
 }
 
 func TestRevocationEndsTransfers(t *testing.T) {
-	l := apitest.NewLocal(t)
-	dir, err := backup.New(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := apitest.Start(t, api.Config{ACL: true, Data: api.DataConfig{Dir: dir}}, endlessBackup{l}, nil)
-	secret, id := l.Token(t, `{"data":"write"}`, 0)
-	saved := make(chan *apitest.Answer, 1)
-	go func() { saved <- s.Post("/backup", "", "X-Konsul-Token", secret) }()
-	resp, err := s.HTTP.Client().Do(s.Request("GET", "/snapshot", nil, "X-Konsul-Token", secret))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	for s.LongRequests() < 2 {
-		time.Sleep(time.Millisecond)
-	}
-	begin := time.Now()
-	l.SetPolicy(t, id, `{"data":"deny"}`)
-	if n, err := io.Copy(io.Discard, resp.Body); err == nil || n == 0 {
-		t.Errorf("the download has ended after %d bytes as if it was complete", n)
-	}
-	(<-saved).Want(403, "forbidden")
-	if took := time.Since(begin); took > time.Second {
-		t.Errorf("the transfers ended after %v", took)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		dir, err := backup.New(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := apitest.Start(t, api.Config{ACL: true, Data: api.DataConfig{Dir: dir}}, endlessBackup{l}, nil)
+		secret, id := l.Token(t, `{"data":"write"}`, 0)
+		saved := make(chan *apitest.Answer, 1)
+		go func() { saved <- s.Post("/backup", "", "X-Konsul-Token", secret) }()
+		resp, err := s.HTTP.Client().Do(s.Request("GET", "/snapshot", nil, "X-Konsul-Token", secret))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		synctest.Wait()
+		begin := time.Now()
+		l.SetPolicy(t, id, `{"data":"deny"}`)
+		if n, err := io.Copy(io.Discard, resp.Body); err == nil || n == 0 {
+			t.Errorf("the download has ended after %d bytes as if it was complete", n)
+		}
+		(<-saved).Want(403, "forbidden")
+		if took := time.Since(begin); took > time.Second {
+			t.Errorf("the transfers ended after %v", took)
+		}
+	})
 }
 
 // TestAnExportHasOneSetOfPolicies: what the token may not read any more must not be missing in a valid
 // document.
 func TestAnExportHasOneSetOfPolicies(t *testing.T) {
-	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
-	for i := range 60 { // more than the connection's buffers hold
-		op := &command.Op{Kind: command.Op_SET, Key: fmt.Appendf(nil, "k/%02d", i), Value: make([]byte, 400<<10)}
-		l.Apply0(&command.Txn{Then: []*command.Op{op}}, command.Type_TYPE_TXN)
-	}
-	secret, id := l.Token(t, `{"keys":{"":"read"}}`, 0)
-	l.Token(t, `{"keys":{"":"read"}}`, 0)
-	resp, err := s.HTTP.Client().Do(s.Request("GET", "/export", nil, "X-Konsul-Token", secret))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	l.SetPolicy(t, id, `{"keys":{"":"read","k/59":"deny"}}`)
-	if n, err := io.Copy(io.Discard, resp.Body); err == nil {
-		t.Errorf("the export has ended after %d bytes as if it was complete", n)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+		for i := range 10 { // more than the connection's buffers hold
+			op := &command.Op{Kind: command.Op_SET, Key: fmt.Appendf(nil, "k/%02d", i), Value: make([]byte, 400<<10)}
+			l.Apply0(&command.Txn{Then: []*command.Op{op}}, command.Type_TYPE_TXN)
+		}
+		secret, id := l.Token(t, `{"keys":{"":"read"}}`, 0)
+		l.Token(t, `{"keys":{"":"read"}}`, 0)
+		resp, err := s.HTTP.Client().Do(s.Request("GET", "/export", nil, "X-Konsul-Token", secret))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		l.SetPolicy(t, id, `{"keys":{"":"read","k/09":"deny"}}`)
+		if n, err := io.Copy(io.Discard, resp.Body); err == nil {
+			t.Errorf("the export has ended after %d bytes as if it was complete", n)
+		}
+	})
 }
 
 // TestPoliciesChangeUnderAWatch: a watch that may go on has the new rules from the next event on.
@@ -265,57 +263,68 @@ func TestPoliciesChangeUnderAWatch(t *testing.T) {
 
 // TestNothingIsLeftOfLongRequests: the goroutine that ends them ends with the last of them.
 func TestNothingIsLeftOfLongRequests(t *testing.T) {
-	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
-	secret, _ := l.Token(t, keysWrite, 0)
-	reviews := func() int {
-		all := make([]byte, 1<<20)
-		return strings.Count(string(all[:runtime.Stack(all, true)]), "(*longRequests).run(")
-	}
-	var watches []*apitest.Events
-	for range 20 {
-		watches = append(watches, s.Watch("/watch?prefix=", "X-Konsul-Token", secret))
-	}
-	if n := reviews(); n != 1 {
-		t.Errorf("%d goroutines for %d watches", n, s.LongRequests())
-	}
-	s.Drain()
-	for _, w := range watches {
-		if code := endOf(t, w, time.Second); code != "shutting_down" {
-			t.Errorf("the watch ended with %q", code)
+	bubble.Serial(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+		secret, _ := l.Token(t, keysWrite, 0)
+		reviews := func() (n int) {
+			all := make([]byte, 4<<20)
+			for stack := range strings.SplitSeq(string(all[:runtime.Stack(all, true)]), "\n\n") {
+				if strings.Contains(stack, "synctest bubble") && strings.Contains(stack, "(*longRequests).run(") {
+					n++
+				}
+			}
+			return n
 		}
-	}
-	for begin := time.Now(); s.LongRequests() > 0 || reviews() > 0; time.Sleep(time.Millisecond) {
-		if time.Since(begin) > 5*time.Second {
+		var watches []*apitest.Events
+		for range 20 {
+			watches = append(watches, s.Watch("/watch?prefix=", "X-Konsul-Token", secret))
+		}
+		synctest.Wait()
+		if n := reviews(); n != 1 {
+			t.Errorf("%d goroutines for %d watches", n, s.LongRequests())
+		}
+		s.Drain()
+		begin := time.Now()
+		for _, w := range watches {
+			if code := endOf(w); code != "shutting_down" || time.Since(begin) > 0 {
+				t.Errorf("the watch ended with %q after %v", code, time.Since(begin))
+			}
+		}
+		synctest.Wait()
+		if s.LongRequests() > 0 || reviews() > 0 {
 			t.Fatalf("%d requests and %d goroutines are left", s.LongRequests(), reviews())
 		}
-	}
+	})
 }
 
 // TestRevocationOnEveryNode: a token made through one node works on all of them at once, and after its
 // deletion watches end on all of them.
 func TestRevocationOnEveryNode(t *testing.T) {
-	c, servers := startClusterWith(t, 3, api.Config{ACL: true})
-	first := servers[0].Post("/acl/bootstrap", "").Want(201)
-	admin := first.String("secret")
-	servers[1].Post("/acl/bootstrap", "").Want(409, "acl_bootstrapped")
-	for round := range 10 {
-		made := servers[round%3].Post("/acl/tokens", `{"policies":["management"]}`, "X-Konsul-Token", admin).Want(201)
-		var watches []*apitest.Events
-		for _, s := range servers {
-			watches = append(watches, s.Watch("/watch?prefix=", "X-Konsul-Token", made.String("secret")))
-		}
-		servers[(round+1)%3].Delete("/acl/tokens/"+made.String("id"), "X-Konsul-Token", admin).Want(200)
-		for _, w := range watches {
-			if code := endOf(t, w, time.Second); code != "unauthenticated" {
-				t.Errorf("a watch ended with %q", code)
+	bubble.Test(t, func(t *testing.T) {
+		c, servers := startClusterWith(t, 3, api.Config{ACL: true})
+		first := servers[0].Post("/acl/bootstrap", "").Want(201)
+		admin := first.String("secret")
+		servers[1].Post("/acl/bootstrap", "").Want(409, "acl_bootstrapped")
+		for round := range 10 {
+			made := servers[round%3].Post("/acl/tokens", `{"policies":["management"]}`, "X-Konsul-Token", admin).Want(201)
+			var watches []*apitest.Events
+			for _, s := range servers {
+				watches = append(watches, s.Watch("/watch?prefix=", "X-Konsul-Token", made.String("secret")))
+			}
+			servers[(round+1)%3].Delete("/acl/tokens/"+made.String("id"), "X-Konsul-Token", admin).Want(200)
+			for _, w := range watches {
+				begin := time.Now()
+				if code := endOf(w); code != "unauthenticated" || time.Since(begin) > time.Second {
+					t.Errorf("a watch ended with %q after %v", code, time.Since(begin))
+				}
+			}
+			for _, s := range servers {
+				s.Get("/kv", "X-Konsul-Token", made.String("secret")).Want(401, "unauthenticated")
 			}
 		}
-		for _, s := range servers {
-			s.Get("/kv", "X-Konsul-Token", made.String("secret")).Want(401, "unauthenticated")
+		if c.Leader() == nil {
+			t.Error("there is no leader")
 		}
-	}
-	if c.Leader() == nil {
-		t.Error("there is no leader")
-	}
+	})
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 const webBody = `{"address":"10.0.0.1","port":8080,"tags":["prod","v2"],"meta":{"zone":"a","arch":"arm"},"ttl":"30s"}`
@@ -189,7 +191,7 @@ func blocked(t *testing.T, s *apitest.Server, target string) <-chan *apitest.Ans
 	done := make(chan *apitest.Answer, 1)
 	before := waiting(t, s)
 	go func() { done <- s.Get(target) }()
-	until(t, "a waiting read", func() bool { return waiting(t, s) > before })
+	testkit.Until(t, "a waiting read", func() bool { return waiting(t, s) > before })
 	return done
 }
 
@@ -321,37 +323,39 @@ func TestEveryExpiryIsSeen(t *testing.T) {
 // TestRegistryOnRealCluster: an instance that is registered through one node is visible on every node,
 // belongs to that node, and expires.
 func TestRegistryOnRealCluster(t *testing.T) {
-	_, servers := startCluster(t, 3)
-	watch := servers[2].Watch("/watch?services=true")
-	for i, s := range servers {
-		index := s.PutJSON("/services/web", fmt.Sprintf(`{"id":"w%d","address":"h","port":1}`, i)).Want(200).Index()
-		node := s.Get("/cluster/status").Want(200).String("node_id")
-		for _, other := range servers {
-			a := other.Get("/services/web").Want(200)
-			found := false
-			for _, in := range a.Object()["instances"].([]any) {
-				in := in.(map[string]any)
-				found = found || in["id"] == fmt.Sprintf("w%d", i) && in["node"] == node
-			}
-			if !found || a.Index() < index {
-				t.Fatalf("w%d of %s: %s", i, node, a.Body)
+	bubble.Test(t, func(t *testing.T) {
+		_, servers := startCluster(t, 3)
+		watch := servers[2].Watch("/watch?services=true")
+		for i, s := range servers {
+			index := s.PutJSON("/services/web", fmt.Sprintf(`{"id":"w%d","address":"h","port":1}`, i)).Want(200).Index()
+			node := s.Get("/cluster/status").Want(200).String("node_id")
+			for _, other := range servers {
+				a := other.Get("/services/web").Want(200)
+				found := false
+				for _, in := range a.Object()["instances"].([]any) {
+					in := in.(map[string]any)
+					found = found || in["id"] == fmt.Sprintf("w%d", i) && in["node"] == node
+				}
+				if !found || a.Index() < index {
+					t.Fatalf("w%d of %s: %s", i, node, a.Body)
+				}
 			}
 		}
-	}
-	for i := range servers {
-		s := servers[(i+1)%len(servers)] // registered anew elsewhere, it belongs there
-		s.PutJSON("/services/web", fmt.Sprintf(`{"id":"w%d","address":"h","port":1,"ttl":"300ms"}`, i)).Want(200)
-	}
-	for deleted := 0; deleted < len(servers); {
-		if watch.Next().Event == "delete" {
-			deleted++
+		for i := range servers {
+			s := servers[(i+1)%len(servers)] // registered anew elsewhere, it belongs there
+			s.PutJSON("/services/web", fmt.Sprintf(`{"id":"w%d","address":"h","port":1,"ttl":"300ms"}`, i)).Want(200)
 		}
-	}
-	for _, s := range servers {
-		s.Get("/services/web").Want(410, "service_expired")
-		index := s.Put("/kv/short?ttl=200ms", "x").Want(200).Index()
-		s.Get(fmt.Sprintf("/kv/short?wait=10s&index=%d", index)).Want(404, "key_not_found")
-	}
+		for deleted := 0; deleted < len(servers); {
+			if watch.Next().Event == "delete" {
+				deleted++
+			}
+		}
+		for _, s := range servers {
+			s.Get("/services/web").Want(410, "service_expired")
+			index := s.Put("/kv/short?ttl=200ms", "x").Want(200).Index()
+			s.Get(fmt.Sprintf("/kv/short?wait=10s&index=%d", index)).Want(404, "key_not_found")
+		}
+	})
 }
 
 func TestHealthCountsServices(t *testing.T) {

@@ -3,7 +3,6 @@ package api_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -13,19 +12,9 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
-
-// until polls for a condition.
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	look := time.NewTicker(2 * time.Millisecond)
-	defer look.Stop()
-	for deadline := time.Now().Add(10 * time.Second); !ok(); <-look.C {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in 10 s: %s", what)
-		}
-	}
-}
 
 func TestWatchPrefix(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
@@ -86,22 +75,26 @@ func TestWatchKeyIsExact(t *testing.T) {
 }
 
 func TestWatchSaysItIsAlive(t *testing.T) {
-	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{Keepalive: 5 * time.Millisecond}, l, nil)
-	w := s.Watch("/watch?key=a")
-	if f, ok := w.Frame(); !ok || f.Comment == "" {
-		t.Fatalf("no comment first: %+v", f)
-	}
-	i := s.Put("/kv/other", "x").Want(200).Index()
-	for {
-		f, ok := w.Frame()
-		if !ok || f.Comment == "" || f.Event != "" {
-			t.Fatalf("%+v", f)
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		s := apitest.Start(t, api.Config{}, l, nil)
+		w := s.Watch("/watch?key=a")
+		if f, ok := w.Frame(); !ok || f.Comment == "" {
+			t.Fatalf("no comment first: %+v", f)
 		}
-		if f.ID == fmt.Sprint(i) { // progress without an event
-			return
+		i := s.Put("/kv/other", "x").Want(200).Index()
+		for range 3 {
+			begin := time.Now()
+			f, ok := w.Frame()
+			if !ok || f.Comment == "" || f.Event != "" || time.Since(begin) != 2*time.Second {
+				t.Fatalf("after %v: %+v", time.Since(begin), f)
+			}
+			if f.ID == fmt.Sprint(i) {
+				return
+			}
 		}
-	}
+		t.Error("no comment reports the progress")
+	})
 }
 
 func TestWatchRefuses(t *testing.T) {
@@ -171,7 +164,7 @@ func TestWatchersAreLimited(t *testing.T) {
 	}
 	s.Get("/kv/a?index=1").Want(429, "overloaded")
 	w.Close()
-	until(t, "the first watch is gone", func() bool {
+	testkit.Until(t, "the end of the first watch", func() bool {
 		return s.Get("/kv/a?index=1&wait=1ms").Status == 404
 	})
 }
@@ -179,20 +172,17 @@ func TestWatchersAreLimited(t *testing.T) {
 // TestWatchCutsOffWhoDoesNotRead: the connection of a client that does not read is closed when the
 // buffers are full, and the node's memory does not grow.
 func TestWatchCutsOffWhoDoesNotRead(t *testing.T) {
-	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{SendTimeout: 50 * time.Millisecond}, l, nil)
-	conn, err := net.Dial("tcp", s.HTTP.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	fmt.Fprintf(conn, "GET /watch?prefix= HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	watchers := func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1") }
-	until(t, "the watch is open", watchers)
-	value := strings.Repeat("x", 256<<10)
-	until(t, "the watch is cut off", func() bool {
-		s.Put("/kv/a", value).Want(200)
-		return !watchers()
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		s := apitest.Start(t, api.Config{SendTimeout: 50 * time.Millisecond}, l, nil)
+		raw(t, s, "GET /watch?prefix= HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		watchers := func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1") }
+		testkit.Until(t, "the watch", watchers)
+		value := strings.Repeat("x", 256<<10)
+		testkit.Until(t, "the end of the watch", func() bool {
+			s.Put("/kv/a", value).Want(200)
+			return !watchers()
+		})
 	})
 }
 
@@ -201,7 +191,7 @@ func TestDrain(t *testing.T) {
 	w := s.Watch("/watch?key=a")
 	blocked := make(chan *apitest.Answer, 1)
 	go func() { blocked <- s.Get("/kv/a?index=100&wait=1m") }()
-	until(t, "both wait", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
+	testkit.Until(t, "both to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
 	s.Drain()
 	if f := w.Next(); f.Event != "error" || !strings.Contains(f.Data, `"shutting_down"`) {
 		t.Fatalf("%+v", f)
@@ -218,31 +208,33 @@ func TestDrain(t *testing.T) {
 }
 
 func TestBlockingReads(t *testing.T) {
-	s, _ := apitest.StartLocal(t)
-	now := s.Get("/kv/a").Want(404, "key_not_found").Index()
-	answers := make(chan *apitest.Answer, 2)
-	go func() { answers <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", now)) }()
-	go func() { answers <- s.Get(fmt.Sprintf("/kv?prefix=a&index=%d&wait=10s", now)) }()
-	until(t, "both wait", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
-	s.Put("/kv/b", "unrelated").Want(200)
-	select {
-	case a := <-answers:
-		t.Fatalf("woken by an unrelated change: %s", a.Body)
-	case <-time.After(30 * time.Millisecond):
-	}
-	put := s.Put("/kv/a", "x").Want(200).Uint("modify_index")
-	for range 2 {
-		if a := (<-answers).Want(200); a.Index() < put {
-			t.Fatalf("index %d, want at least %d", a.Index(), put)
+	bubble.Test(t, func(t *testing.T) {
+		s, _ := apitest.StartLocal(t)
+		now := s.Get("/kv/a").Want(404, "key_not_found").Index()
+		answers := make(chan *apitest.Answer, 2)
+		go func() { answers <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", now)) }()
+		go func() { answers <- s.Get(fmt.Sprintf("/kv?prefix=a&index=%d&wait=10s", now)) }()
+		testkit.Until(t, "both to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
+		s.Put("/kv/b", "unrelated").Want(200)
+		select {
+		case a := <-answers:
+			t.Fatalf("woken by an unrelated change: %s", a.Body)
+		case <-time.After(30 * time.Millisecond):
 		}
-	}
-	if a := s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put-1)).Want(200); a.Uint("modify_index") != put {
-		t.Fatalf("%s", a.Body)
-	}
-	go func() { answers <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put)) }()
-	until(t, "it waits", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 1") })
-	s.Delete("/kv/a").Want(200)
-	(<-answers).Want(404, "key_not_found")
+		put := s.Put("/kv/a", "x").Want(200).Uint("modify_index")
+		for range 2 {
+			if a := (<-answers).Want(200); a.Index() < put {
+				t.Fatalf("index %d, want at least %d", a.Index(), put)
+			}
+		}
+		if a := s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put-1)).Want(200); a.Uint("modify_index") != put {
+			t.Fatalf("%s", a.Body)
+		}
+		go func() { answers <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put)) }()
+		testkit.Until(t, "the read to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 1") })
+		s.Delete("/kv/a").Want(200)
+		(<-answers).Want(404, "key_not_found")
+	})
 }
 
 func TestBlockingReadTimesOut(t *testing.T) {

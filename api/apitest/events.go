@@ -3,11 +3,13 @@ package apitest
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Frame is one block of an event stream.
@@ -19,14 +21,15 @@ type Frame struct {
 type Events struct {
 	Header http.Header
 	frames chan Frame
+	ctx    context.Context
 	cancel context.CancelFunc
 	t      testing.TB
 }
 
-// Watch opens a watch; it ends with the test.
+// Watch opens a watch. It ends with the test, or after testkit.Timeout.
 func (s *Server) Watch(target string, header ...string) *Events {
 	s.t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	s.t.Cleanup(cancel)
 	resp, err := s.HTTP.Client().Do(s.Request(http.MethodGet, target, nil, header...).WithContext(ctx))
 	if err != nil {
@@ -36,7 +39,7 @@ func (s *Server) Watch(target string, header ...string) *Events {
 		b, _ := io.ReadAll(resp.Body)
 		s.t.Fatalf("GET %s: %d %s %s", target, resp.StatusCode, ct, b)
 	}
-	e := &Events{Header: resp.Header, frames: make(chan Frame, 4096), cancel: cancel, t: s.t}
+	e := &Events{Header: resp.Header, frames: make(chan Frame, 4096), ctx: ctx, cancel: cancel, t: s.t}
 	go func() {
 		defer resp.Body.Close()
 		defer close(e.frames)
@@ -74,13 +77,11 @@ func readFrames(r *bufio.Reader, to chan<- Frame) {
 // Frame returns the next block, comments included; ok is false at the end of the stream.
 func (e *Events) Frame() (f Frame, ok bool) {
 	e.t.Helper()
-	select {
-	case f, ok = <-e.frames:
-		return f, ok
-	case <-time.After(10 * time.Second):
-		e.t.Fatal("no event for 10 s")
-		return f, false
+	f, ok = <-e.frames
+	if !ok && errors.Is(e.ctx.Err(), context.DeadlineExceeded) {
+		e.t.Fatalf("the watch timed out after %s", testkit.Timeout)
 	}
+	return f, ok
 }
 
 // Next returns the next event.

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // Server is a listening API.
@@ -22,7 +23,8 @@ type Server struct {
 	t    testing.TB
 }
 
-// Start serves the API of a node on a free port until the test ends.
+// Start serves the API of a node on a free port until the test ends. It also works inside a synctest
+// bubble.
 func Start(t testing.TB, cfg api.Config, node api.Node, cl api.Cluster) *Server {
 	t.Helper()
 	if cl == nil {
@@ -34,14 +36,10 @@ func Start(t testing.TB, cfg api.Config, node api.Node, cl api.Cluster) *Server 
 // Serve is Start for an existing server.
 func Serve(t testing.TB, s *api.Server) *Server {
 	t.Helper()
-	h := httptest.NewUnstartedServer(nil)
-	h.Config = s.HTTPServer()
-	h.Listener = s.Limit(h.Listener)
-	h.Start()
+	h := bubble.Serve(t, s.Limit(bubble.Listen(t)), s.HTTPServer())
 	t.Cleanup(func() {
 		s.Drain()
 		h.CloseClientConnections()
-		h.Close()
 	})
 	return &Server{Server: s, URL: h.URL, HTTP: h, t: t}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/internal/audit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // documentedNeeds returns what docs/consul.md says that the token of a request to each endpoint must allow.
@@ -140,29 +141,31 @@ func TestDerivedSessionIDs(t *testing.T) {
 }
 
 func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "audit")
-	log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
-	_, l := start(t)
-	join(t, l, false)
-	s := apitest.Start(t, api.Config{Audit: log, Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil)
-	requests := []struct{ target, body, what string }{
-		{"/v1/event/fire/deploy", "", "deploy"},
-		{"/v1/agent/maintenance?enable=true", "", "_node_maintenance"},
-		{"/v1/agent/maintenance?enable=false", "", "_node_maintenance"},
-		{"/v1/agent/check/register", `{"Name":"load","TTL":"1m"}`, "load"},
-		{"/v1/agent/check/pass/load", "", "load"},
-		{"/v1/agent/service/deregister/unknown", "", "unknown"},
-	}
-	for i, r := range requests {
-		s.Put(r.target, r.body, "X-Request-Id", fmt.Sprint(i))
-	}
-	s.HTTP.Close()
-	log.Close()
-	lines, err := os.ReadFile(file)
-	require.NoError(t, err)
-	for i, r := range requests {
-		require.Regexp(t, fmt.Sprintf(`"request_id":"%d".*"what":\[%q\]`, i, r.what), string(lines))
-	}
+	bubble.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "audit")
+		log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+		_, l := start(t)
+		join(t, l, false)
+		s := apitest.Start(t, api.Config{Audit: log, Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil)
+		requests := []struct{ target, body, what string }{
+			{"/v1/event/fire/deploy", "", "deploy"},
+			{"/v1/agent/maintenance?enable=true", "", "_node_maintenance"},
+			{"/v1/agent/maintenance?enable=false", "", "_node_maintenance"},
+			{"/v1/agent/check/register", `{"Name":"load","TTL":"1m"}`, "load"},
+			{"/v1/agent/check/pass/load", "", "load"},
+			{"/v1/agent/service/deregister/unknown", "", "unknown"},
+		}
+		for i, r := range requests {
+			s.Put(r.target, r.body, "X-Request-Id", fmt.Sprint(i))
+		}
+		s.HTTP.Close()
+		log.Close()
+		lines, err := os.ReadFile(file)
+		require.NoError(t, err)
+		for i, r := range requests {
+			require.Regexp(t, fmt.Sprintf(`"request_id":"%d".*"what":\[%q\]`, i, r.what), string(lines))
+		}
+	})
 }
 
 // FuzzDeniedKeys: whatever the path is, no request of a token reaches a key that its rules deny.

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func TestRegistrationWithTheAgent(t *testing.T) {
@@ -117,24 +119,27 @@ func TestMaintenanceAndHealthOfTheAgent(t *testing.T) {
 }
 
 func TestHashOfAService(t *testing.T) {
-	s, l := start(t)
-	join(t, l, false)
-	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Port":80}`, 200, "")
-	first := s.Get("/v1/agent/service/web")
-	hash := first.Header.Get("X-Consul-ContentHash")
-	if hash == "" || !strings.Contains(string(first.Body), `"ContentHash":"`+hash+`"`) {
-		t.Fatalf("%v %s", first.Header, first.Body)
-	}
-	if again := s.Get("/v1/agent/service/web?wait=20ms&hash=" + hash); again.Header.Get("X-Consul-ContentHash") != hash {
-		t.Errorf("%v", again.Header)
-	}
-	answer := make(chan *apitest.Answer)
-	go func() { answer <- s.Get("/v1/agent/service/web?wait=10s&hash=" + hash) }()
-	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"other","Port":80}`, 200, "")
-	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Port":81}`, 200, "")
-	if a := <-answer; a.Header.Get("X-Consul-ContentHash") == hash || !strings.Contains(string(a.Body), `"Port":81`) {
-		t.Errorf("%v %s", a.Header, a.Body)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		s, l := start(t)
+		join(t, l, false)
+		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Port":80}`, 200, "")
+		first := s.Get("/v1/agent/service/web")
+		hash := first.Header.Get("X-Consul-ContentHash")
+		if hash == "" || !strings.Contains(string(first.Body), `"ContentHash":"`+hash+`"`) {
+			t.Fatalf("%v %s", first.Header, first.Body)
+		}
+		if again := s.Get("/v1/agent/service/web?wait=20ms&hash=" + hash); again.Header.Get("X-Consul-ContentHash") != hash {
+			t.Errorf("%v", again.Header)
+		}
+		answer := make(chan *apitest.Answer)
+		go func() { answer <- s.Get("/v1/agent/service/web?wait=10s&hash=" + hash) }()
+		synctest.Wait()
+		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"other","Port":80}`, 200, "")
+		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Port":81}`, 200, "")
+		if a := <-answer; a.Header.Get("X-Consul-ContentHash") == hash || !strings.Contains(string(a.Body), `"Port":81`) {
+			t.Errorf("%v %s", a.Header, a.Body)
+		}
+	})
 }
 
 func TestRegistrationWithTheCatalog(t *testing.T) {

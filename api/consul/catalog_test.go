@@ -7,12 +7,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // decode reads the answer to a GET as JSON.
@@ -177,19 +179,20 @@ func TestHealth(t *testing.T) {
 
 // Blocking queries about a service also end when its node changes.
 func TestBlockingOnServices(t *testing.T) {
-	s, l := start(t)
-	populate(t, s, l)
-	for _, c := range []struct {
-		name, target string
-		change       func()
-	}{
-		{"an instance", "/v1/health/service/web", func() { s.Delete("/services/web?id=w1").Want(200) }},
-		{"a check", "/v1/health/state/any", func() { s.PutJSON("/services/web/checks/load?id=w2", `{"status":"critical"}`).Want(200) }},
-		{"a member", "/v1/health/service/web?passing", func() { join(t, l, true) }},
-		{"a check of a node", "/v1/health/service/web", func() { s.PutJSON("/checks/disk", `{"ttl":"1m"}`).Want(200) }},
-		{"a node", "/v1/catalog/nodes", func() { l.Apply0(&command.NodeDelete{Id: "far"}, command.Type_TYPE_NODE_DELETE) }},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l := start(t)
+		populate(t, s, l)
+		for _, c := range []struct {
+			name, target string
+			change       func()
+		}{
+			{"an instance", "/v1/health/service/web", func() { s.Delete("/services/web?id=w1").Want(200) }},
+			{"a check", "/v1/health/state/any", func() { s.PutJSON("/services/web/checks/load?id=w2", `{"status":"critical"}`).Want(200) }},
+			{"a member", "/v1/health/service/web?passing", func() { join(t, l, true) }},
+			{"a check of a node", "/v1/health/service/web", func() { s.PutJSON("/checks/disk", `{"ttl":"1m"}`).Want(200) }},
+			{"a node", "/v1/catalog/nodes", func() { l.Apply0(&command.NodeDelete{Id: "far"}, command.Type_TYPE_NODE_DELETE) }},
+		} {
+			t.Log(c.name)
 			at := index(t, s.Get(c.target))
 			answer := make(chan *apitest.Answer)
 			separator := "?"
@@ -197,12 +200,13 @@ func TestBlockingOnServices(t *testing.T) {
 				separator = "&"
 			}
 			go func() { answer <- s.Get(fmt.Sprintf("%s%sindex=%d&wait=10s", c.target, separator, at)) }()
+			synctest.Wait()
 			c.change()
 			if got := index(t, <-answer); got <= at {
 				t.Errorf("index %d after %d", got, at)
 			}
-		})
-	}
+		}
+	})
 }
 
 func BenchmarkHealthService(b *testing.B) {

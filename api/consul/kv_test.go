@@ -5,12 +5,16 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 func start(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
@@ -131,19 +135,20 @@ func TestRequestsThatAreRefused(t *testing.T) {
 
 // A client that loops with the last index misses nothing and is not answered without end.
 func TestBlockingQueries(t *testing.T) {
-	s, l := start(t)
-	s.Put("/kv/a", "1").Want(200)
-	for _, c := range []struct {
-		name, target string
-		change       func()
-	}{
-		{"a key", "/v1/kv/a?", func() { s.Put("/kv/a", "2").Want(200) }},
-		{"the deletion of a key", "/v1/kv/a?", func() { s.Delete("/kv/a").Want(200) }},
-		{"a missing key", "/v1/kv/new?", func() { s.Put("/kv/new", "1").Want(200) }},
-		{"a prefix", "/v1/kv/p?recurse&", func() { s.Put("/kv/p/1", "1").Want(200) }},
-		{"names", "/v1/kv/p?keys&", func() { s.Delete("/kv/p/1").Want(200) }},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l := start(t)
+		s.Put("/kv/a", "1").Want(200)
+		for _, c := range []struct {
+			name, target string
+			change       func()
+		}{
+			{"a key", "/v1/kv/a?", func() { s.Put("/kv/a", "2").Want(200) }},
+			{"the deletion of a key", "/v1/kv/a?", func() { s.Delete("/kv/a").Want(200) }},
+			{"a missing key", "/v1/kv/new?", func() { s.Put("/kv/new", "1").Want(200) }},
+			{"a prefix", "/v1/kv/p?recurse&", func() { s.Put("/kv/p/1", "1").Want(200) }},
+			{"names", "/v1/kv/p?keys&", func() { s.Delete("/kv/p/1").Want(200) }},
+		} {
+			t.Log(c.name)
 			first := s.Get(c.target)
 			at := index(t, first)
 			s.Put("/kv/unrelated", fmt.Sprint(at)).Want(200)
@@ -153,16 +158,16 @@ func TestBlockingQueries(t *testing.T) {
 			}
 			answer := make(chan *apitest.Answer)
 			go func() { answer <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
-			time.Sleep(20 * time.Millisecond) // the change may also come before the request
+			synctest.Wait()
 			c.change()
 			if a := <-answer; index(t, a) <= at || string(a.Body) == string(first.Body) {
 				t.Errorf("index %d after %d: %s", index(t, a), at, a.Body)
 			}
-		})
-	}
-	if a := s.Get(fmt.Sprintf("/v1/kv/a?index=%d&wait=1m", l.Published()+1000)); index(t, a) > l.Published() {
-		t.Errorf("an index that nobody has reached: %v", a.Header)
-	}
+		}
+		if a := s.Get(fmt.Sprintf("/v1/kv/a?index=%d&wait=1m", l.Published()+1000)); index(t, a) > l.Published() {
+			t.Errorf("an index that nobody has reached: %v", a.Header)
+		}
+	})
 }
 
 func TestLocks(t *testing.T) {

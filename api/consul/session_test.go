@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // session creates a session and returns its id.
@@ -127,19 +129,20 @@ func TestASessionLastsTwiceItsTTL(t *testing.T) {
 }
 
 func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
-	s, l := start(t)
-	join(t, l, false)
-	var id string
-	for _, c := range []struct {
-		name, target string
-		change       func()
-	}{
-		{"a new session", "/v1/session/list?", func() { id = session(t, s, "") }},
-		{"the end of a session", "/v1/session/node/one?", func() { ask(t, s, "PUT", "/v1/session/destroy/"+id, "", 200, "true") }},
-		{"the first event", "/v1/event/list?", func() { s.Do("PUT", "/v1/event/fire/a", "").Want(200) }},
-		{"another event", "/v1/event/list?name=a&", func() { s.Do("PUT", "/v1/event/fire/a", "").Want(200) }},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l := start(t)
+		join(t, l, false)
+		var id string
+		for _, c := range []struct {
+			name, target string
+			change       func()
+		}{
+			{"a new session", "/v1/session/list?", func() { id = session(t, s, "") }},
+			{"the end of a session", "/v1/session/node/one?", func() { ask(t, s, "PUT", "/v1/session/destroy/"+id, "", 200, "true") }},
+			{"the first event", "/v1/event/list?", func() { s.Do("PUT", "/v1/event/fire/a", "").Want(200) }},
+			{"another event", "/v1/event/list?name=a&", func() { s.Do("PUT", "/v1/event/fire/a", "").Want(200) }},
+		} {
+			t.Log(c.name)
 			at := index(t, s.Get(c.target))
 			s.Do("PUT", "/v1/event/fire/other", "").Want(200)
 			if c.target == "/v1/event/list?" { // which has the other event, too
@@ -150,14 +153,14 @@ func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
 			}
 			answer := make(chan *apitest.Answer)
 			go func() { answer <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
-			time.Sleep(20 * time.Millisecond) // the change may also come before the request
+			synctest.Wait()
 			c.change()
 			begin := time.Now()
-			if a := <-answer; index(t, a) == at || time.Since(begin) > 5*time.Second {
+			if a := <-answer; index(t, a) == at || time.Since(begin) > 0 {
 				t.Errorf("index %d after %d: %s", index(t, a), at, a.Body)
 			}
-		})
-	}
+		}
+	})
 }
 
 func TestUserEvents(t *testing.T) {

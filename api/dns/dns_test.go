@@ -1,7 +1,6 @@
 package dns_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -18,7 +17,10 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // resolver asks a server whose data is a real state machine.
 type resolver struct {
@@ -38,9 +40,7 @@ func start(t testing.TB, cfg dns.Config) *resolver {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		if err := s.Close(ctx); err != nil {
+		if err := s.Close(testkit.Context(t)); err != nil {
 			t.Error(err)
 		}
 	})
@@ -72,7 +72,7 @@ func (r *resolver) send(protocol, name, qtype string, size uint16) *wire.Msg {
 	if size > 0 {
 		m.SetEdns0(size, false)
 	}
-	resp, _, err := (&wire.Client{Net: protocol, Timeout: 10 * time.Second}).Exchange(m, r.addr)
+	resp, _, err := (&wire.Client{Net: protocol, Timeout: testkit.Timeout}).Exchange(m, r.addr)
 	if err != nil {
 		r.t.Fatalf("%s %s: %v", name, qtype, err)
 	}
@@ -97,24 +97,21 @@ func (r *resolver) want(question, rcode string, records ...string) {
 	r.t.Helper()
 	name, qtype, _ := strings.Cut(question, " ")
 	slices.Sort(records)
-	var got []string
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+	testkit.Eventually(r.t, "the response to "+question, func() error {
 		resp := r.send("udp", name, qtype, 1232)
-		got = texts(resp.Answer)
+		got := texts(resp.Answer)
 		for _, extra := range texts(resp.Extra) {
 			got = append(got, "+ "+extra)
 		}
 		slices.Sort(got)
-		if code := wire.RcodeToString[resp.Rcode]; code == rcode && slices.Equal(got, records) {
-			if (len(resp.Answer) == 0) != (len(resp.Ns) == 1) && rcode != "REFUSED" {
-				r.t.Errorf("%s: authority section %v", question, resp.Ns)
-			}
-			return
-		} else if time.Now().After(deadline) {
-			r.t.Errorf("%s: %s %q\nwant %s %q", question, code, got, rcode, records)
-			return
+		if code := wire.RcodeToString[resp.Rcode]; code != rcode || !slices.Equal(got, records) {
+			return fmt.Errorf("%s %q\nwant %s %q", code, got, rcode, records)
 		}
-	}
+		if (len(resp.Answer) == 0) != (len(resp.Ns) == 1) && rcode != "REFUSED" {
+			r.t.Errorf("%s: authority section %v", question, resp.Ns)
+		}
+		return nil
+	})
 }
 
 // catalog has two nodes and instances of several kinds.
@@ -327,13 +324,14 @@ func TestRecursors(t *testing.T) {
 	}
 	m := new(wire.Msg).SetQuestion("db.example.com.", wire.TypeA)
 	m.RecursionDesired = false
-	if got, err := wire.Exchange(m, r.addr); err != nil || got.Rcode != wire.RcodeRefused {
+	if got, _, err := (&wire.Client{Timeout: testkit.Timeout}).Exchange(m, r.addr); err != nil || got.Rcode != wire.RcodeRefused {
 		t.Errorf("without the wish for recursion: %v, %v", got, err)
 	}
 }
 
 // A recursor that does not answer does not delay answers for the domain.
 func TestSilentRecursor(t *testing.T) {
+	t.Parallel()
 	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -360,16 +358,14 @@ func TestSilentRecursor(t *testing.T) {
 
 // A connection that sends half a query is closed.
 func TestSlowConnection(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes 2 s")
-	}
+	t.Parallel()
 	r := start(t, dns.Config{})
 	conn, err := net.Dial("tcp", r.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(testkit.Timeout))
 	if _, err := conn.Write([]byte{0, 50, 1, 2}); err != nil {
 		t.Fatal(err)
 	}
@@ -381,15 +377,11 @@ func TestSlowConnection(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	r := start(t, dns.Config{})
 	r.send("udp", "x.service.consul.", "A", 0)
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) { // counted after the answer is sent
+	testkit.Eventually(t, "the metrics", func() error { // counted after the response is sent
 		families, err := r.reg.Gather()
-		if err != nil {
-			t.Fatal(err)
+		if text := fmt.Sprint(families); !strings.Contains(text, "konsul_dns_query_duration_seconds") || !strings.Contains(text, "nxdomain") {
+			return errors.Join(err, errors.New(text))
 		}
-		if text := fmt.Sprint(families); strings.Contains(text, "konsul_dns_query_duration_seconds") && strings.Contains(text, "nxdomain") {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(text)
-		}
-	}
+		return err
+	})
 }

@@ -8,6 +8,7 @@ import (
 	wire "github.com/miekg/dns"
 
 	"github.com/neogan74/konsul/api/dns"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // FuzzPackets sends broken packets. They change nothing: the state stays, and the next question gets its answer. No
@@ -47,7 +48,7 @@ func FuzzPackets(f *testing.F) {
 		if _, err := conn.Write(b); err != nil {
 			t.Fatal(err)
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+		_ = conn.SetReadDeadline(time.Now().Add(testkit.Timeout))
 		for {
 			n, err := conn.Read(answer)
 			if err != nil {

@@ -22,7 +22,11 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/audit"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 func serve(t *testing.T, cfg api.Config) (*apitest.Server, *apitest.Local, *Console) {
 	t.Helper()
@@ -77,16 +81,18 @@ func TestTheCookieIsOnlyForTheConsolesOwnPages(t *testing.T) {
 }
 
 func TestAFormIsAuditedOnceWithItsToken(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "audit")
-	log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
-	s, l, _ := serve(t, api.Config{ACL: true, Audit: log})
-	secret, id := l.Token(t, `{"keys":{"":"write"}}`, 0)
-	post(s, "/keys/save", "key=k", "Cookie", cookieFor(t, s, secret)).Want(200)
-	s.HTTP.Close()
-	log.Close()
-	b, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.Regexp(t, `^.*"token":"`+id+`","client":"127.0.0.1","method":"PUT".*"what":\["k"\].*\n$`, string(b))
+	bubble.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "audit")
+		log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+		s, l, _ := serve(t, api.Config{ACL: true, Audit: log})
+		secret, id := l.Token(t, `{"keys":{"":"write"}}`, 0)
+		post(s, "/keys/save", "key=k", "Cookie", cookieFor(t, s, secret)).Want(200)
+		s.HTTP.Close()
+		log.Close()
+		b, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Regexp(t, `^.*"token":"`+id+`","client":"127.0.0.1","method":"PUT".*"what":\["k"\].*\n$`, string(b))
+	})
 }
 
 func TestAFormThatIsSentAgainIsAppliedOnce(t *testing.T) {
@@ -188,7 +194,7 @@ func TestSigningOutEndsStreams(t *testing.T) {
 	s, l, _ := serve(t, api.Config{ACL: true})
 	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	cookie := cookieFor(t, s, secret)
-	stream, err := (&http.Client{Timeout: time.Minute}).Do(s.Request(http.MethodGet, fmt.Sprint("/ui/activity/events?from=", l.Published()), nil, "Cookie", cookie))
+	stream, err := s.HTTP.Client().Do(s.Request(http.MethodGet, fmt.Sprint("/ui/activity/events?from=", l.Published()), nil, "Cookie", cookie).WithContext(testkit.Context(t)))
 	require.NoError(t, err)
 	defer stream.Body.Close()
 	require.Equal(t, 200, stream.StatusCode)

@@ -5,7 +5,11 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // pair returns a connection accepted by l and the client's end of it.
 func pair(t *testing.T, l *Listener) (*Conn, net.Conn) {
@@ -48,7 +52,7 @@ func wantDone(t *testing.T, what string, done chan error) {
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(testkit.Timeout):
 		t.Fatalf("%s: not written", what)
 	}
 }
@@ -77,11 +81,7 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 	wantDone(t, "a large write", sent)
 
 	blocked := write(stuck, 64<<20)
-	for deadline := time.Now().Add(20 * time.Second); stuck.Silent() == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("a client that does not read is not silent")
-		}
-	}
+	testkit.Until(t, "the silence of a client that does not read", func() bool { return stuck.Silent() > 0 })
 	wantDone(t, "a large write beside a client that does not read", write(large, 8<<20))
 	stuck.Cut()
 	if err := <-blocked; err == nil {
