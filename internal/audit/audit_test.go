@@ -7,12 +7,16 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 func open(t *testing.T, path string, required bool) *Log {
 	t.Helper()
@@ -27,11 +31,6 @@ func open(t *testing.T, path string, required bool) *Log {
 	return l
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	require.Eventually(t, ok, 10*time.Second, 5*time.Millisecond, what)
-}
-
 func has(path, text string) func() bool {
 	return func() bool {
 		b, _ := os.ReadFile(path)
@@ -41,37 +40,41 @@ func has(path, text string) func() bool {
 
 // A file that log rotation moves gets no more lines, and no line is lost or torn.
 func TestAMovedFileIsReplaced(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "audit.log")
-	l := open(t, path, true)
-	l.Write([]byte("one\n"), false)
-	eventually(t, "the first line is written", has(path, "one\n"))
-	require.NoError(t, os.Rename(path, path+".1"))
-	l.Write([]byte("two\n"), false)
-	eventually(t, "the next line is in a new file", has(path, "two\n"))
-	require.True(t, has(path+".1", "one\n")())
-	info, err := os.Stat(path)
-	require.NoError(t, err)
-	require.Equal(t, os.FileMode(0o600), info.Mode().Perm())
-	l.Write([]byte("three\n"), false)
-	l.Close()
-	require.True(t, has(path, "two\nthree\n")(), "Close writes what is queued")
+	bubble.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.log")
+		l := open(t, path, true)
+		l.Write([]byte("one\n"), false)
+		testkit.Until(t, "the first line", has(path, "one\n"))
+		require.NoError(t, os.Rename(path, path+".1"))
+		l.Write([]byte("two\n"), false)
+		testkit.Until(t, "the next line in a new file", has(path, "two\n"))
+		require.True(t, has(path+".1", "one\n")())
+		info, err := os.Stat(path)
+		require.NoError(t, err)
+		require.Equal(t, os.FileMode(0o600), info.Mode().Perm())
+		l.Write([]byte("three\n"), false)
+		l.Close()
+		require.True(t, has(path, "two\nthree\n")(), "Close writes what is queued")
+	})
 }
 
 // While the file cannot be opened lines are kept, and written later. Only a required log refuses writes.
 func TestAFileThatCannotBeOpened(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "not there yet")
-	path := filepath.Join(dir, "audit.log")
-	for _, required := range []bool{false, true} {
-		l := open(t, path, required)
-		eventually(t, "the trouble is seen", func() bool { return l.Trouble() != nil })
-		require.ErrorContains(t, l.Trouble(), path)
-		require.Equal(t, required, l.Ready() != nil)
-		l.Write([]byte("kept\n"), false)
-		require.NoError(t, os.Mkdir(dir, 0o700))
-		eventually(t, "the line is written", has(path, "kept\n"))
-		eventually(t, "the trouble is over", func() bool { return l.Trouble() == nil && l.Ready() == nil })
-		require.NoError(t, os.RemoveAll(dir))
-	}
+	bubble.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "not there yet")
+		path := filepath.Join(dir, "audit.log")
+		for _, required := range []bool{false, true} {
+			l := open(t, path, required)
+			testkit.Until(t, "the error", func() bool { return l.Trouble() != nil })
+			require.ErrorContains(t, l.Trouble(), path)
+			require.Equal(t, required, l.Ready() != nil)
+			l.Write([]byte("kept\n"), false)
+			require.NoError(t, os.Mkdir(dir, 0o700))
+			testkit.Until(t, "the line", has(path, "kept\n"))
+			testkit.Until(t, "the end of the error", func() bool { return l.Trouble() == nil && l.Ready() == nil })
+			require.NoError(t, os.RemoveAll(dir))
+		}
+	})
 }
 
 // A file that hangs delays nobody and takes no more memory than the queue. Lines about refusals leave half of
@@ -107,19 +110,21 @@ func TestAFileThatHangs(t *testing.T) {
 		at += n
 	}
 	require.Equal(t, maxQueue/MaxLine, bytes.Count(got, line), "every line that had a place is complete")
-	eventually(t, "the log is ready again", func() bool { return l.Ready() == nil && l.Trouble() == nil })
+	testkit.Until(t, "a ready log", func() bool { return l.Ready() == nil && l.Trouble() == nil })
 }
 
 // A full disk takes a part of a line. The line is complete in the end, also if the file was moved meanwhile.
 func TestAFullDisk(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "audit.log")
-	require.NoError(t, os.Symlink("/dev/full", path))
-	l := open(t, path, true)
-	l.Write([]byte("kept\n"), false)
-	eventually(t, "the disk is full", func() bool { return l.Ready() != nil })
-	require.ErrorIs(t, l.Trouble(), syscall.ENOSPC)
-	require.NoError(t, os.Remove(path))
-	eventually(t, "the line is written", has(path, "kept\n"))
+	bubble.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.log")
+		require.NoError(t, os.Symlink("/dev/full", path))
+		l := open(t, path, true)
+		l.Write([]byte("kept\n"), false)
+		testkit.Until(t, "the error of the full disk", func() bool { return l.Ready() != nil })
+		require.ErrorIs(t, l.Trouble(), syscall.ENOSPC)
+		require.NoError(t, os.Remove(path))
+		testkit.Until(t, "the line", has(path, "kept\n"))
+	})
 }
 
 func TestNoLog(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // fakeConsul answers as the documentation of Consul's HTTP API says.
@@ -36,8 +37,7 @@ type fakeConsul struct {
 func newConsul(t *testing.T) *fakeConsul {
 	t.Helper()
 	f := &fakeConsul{keys: map[string]consulcopy.Entry{}, index: 100}
-	f.Server = httptest.NewServer(f)
-	t.Cleanup(f.Close)
+	f.Server = bubble.NewServer(t, f)
 	return f
 }
 
@@ -47,7 +47,9 @@ func (f *fakeConsul) source(t *testing.T) *consulcopy.Source {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &consulcopy.Source{Address: address, HTTP: consulcopy.NewHTTP(nil), Patience: 5 * time.Second, Name: "Consul", Advice: "see CONSUL_HTTP_TOKEN"}
+	c := consulcopy.NewHTTP(nil)
+	c.Transport.(*http.Transport).DialContext = bubble.Network{}.DialContext
+	return &consulcopy.Source{Address: address, HTTP: c, Patience: 5 * time.Second, Name: "Consul", Advice: "see CONSUL_HTTP_TOKEN"}
 }
 
 func (f *fakeConsul) put(key, value string, flags uint64) {
@@ -74,9 +76,12 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.asked = append(f.asked, r.RequestURI)
 	before := f.before
 	f.mu.Unlock()
-	if before != nil && before(w, r) {
-		return
+	if before == nil || !before(w, r) {
+		f.serve(w, r)
 	}
+}
+
+func (f *fakeConsul) serve(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.serveCatalog(w, r) {

@@ -15,7 +15,11 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // move is a copy from one Consul to one Konsul, whose passes share a file of what was copied.
 type move struct {
@@ -29,7 +33,7 @@ type move struct {
 func newMove(t *testing.T) *move {
 	t.Helper()
 	s, _ := apitest.StartLocal(t)
-	to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}})
+	to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -234,37 +238,32 @@ func TestManyKeys(t *testing.T) {
 
 // TestAnswersThatBreakOff: a request is repeated, and no key is copied twice or lost.
 func TestAnswersThatBreakOff(t *testing.T) {
-	m := newMove(t)
-	for i := range 3000 {
-		m.from.put(fmt.Sprintf("k%04d", i), strings.Repeat("v", 100), 0)
-	}
-	requests := 0
-	m.from.before = func(w http.ResponseWriter, r *http.Request) bool {
-		requests++
-		switch requests % 3 {
-		case 1:
-			http.Error(w, "No cluster leader", http.StatusInternalServerError)
-			return true
-		case 2:
-			cut := &cutWriter{ResponseWriter: w, left: 50_000}
-			m.from.mu.Lock()
-			before := m.from.before
-			m.from.before = nil
-			m.from.mu.Unlock()
-			m.from.ServeHTTP(cut, r)
-			m.from.mu.Lock()
-			m.from.before = before
-			m.from.mu.Unlock()
-			if cut.left <= 0 {
-				panic(http.ErrAbortHandler)
-			}
-			return true
+	bubble.Test(t, func(t *testing.T) {
+		m := newMove(t)
+		for i := range 3000 {
+			m.from.put(fmt.Sprintf("k%04d", i), strings.Repeat("v", 100), 0)
 		}
-		return false
-	}
-	m.pass("3000 copied")
-	m.from.before = nil
-	m.pass("3000 unchanged")
+		requests := 0
+		m.from.before = func(w http.ResponseWriter, r *http.Request) bool {
+			requests++
+			switch requests % 3 {
+			case 1:
+				http.Error(w, "No cluster leader", http.StatusInternalServerError)
+				return true
+			case 2:
+				cut := &cutWriter{ResponseWriter: w, left: 50_000}
+				m.from.serve(cut, r)
+				if cut.left <= 0 {
+					panic(http.ErrAbortHandler)
+				}
+				return true
+			}
+			return false
+		}
+		m.pass("3000 copied")
+		m.from.before = nil
+		m.pass("3000 unchanged")
+	})
 }
 
 // cutWriter sends only the first bytes of an answer.
