@@ -48,9 +48,7 @@ func rawTo(t *testing.T, addr, text string) net.Conn {
 	if _, err := io.WriteString(conn, text); err != nil {
 		t.Logf("sending: %v", err) // the server may have refused it already
 	}
-	if bubble.Inside() {
-		time.Sleep(time.Millisecond) // the server handles connections in order, and their ages differ
-	}
+	bubble.Tick() // the server handles connections in order, and their ages differ
 	return conn
 }
 

@@ -171,6 +171,7 @@ func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 				status, _ := s.do(s.http2, http.MethodPut, "/kv/large", slowBody(t, large))
 				answers <- status
 			}()
+			bubble.Tick() // their ages decide which one gives way
 		}
 		testkit.Until(t, "the use of the budget", func() bool { return s.metric("konsul_http_memory_bytes") > budget/2 })
 		for range 10 {

@@ -203,40 +203,42 @@ func TestLocksInTransactions(t *testing.T) {
 }
 
 func TestKeysWithTTL(t *testing.T) {
-	s, l := apitest.StartLocal(t)
-	w := s.Watch("/watch?prefix=&prev=true")
-	s.Put("/kv/a?ttl=10s", "x").Want(200)
-	s.PutJSON("/kv/b", `{"value":"x","ttl":"1m30s","cas":0}`).Want(200)
-	s.Put("/kv/c?ttl=0s", "x").Want(200)
-	for range 3 {
-		w.Next()
-	}
-	l.Sleep(1500 * time.Millisecond)
-	if a := s.Get("/kv/a").Want(200); a.String("expires_in") != "8.5s" {
-		t.Fatalf("%s", a.Body)
-	}
-	if a := s.Get("/kv/b").Want(200); a.String("expires_in") != "1m28.5s" {
-		t.Fatalf("%s", a.Body)
-	}
-	if a := s.Get("/kv/c").Want(200); a.Object()["expires_in"] != nil {
-		t.Fatalf("%s", a.Body)
-	}
-	answer := blocked(t, s, fmt.Sprintf("/kv/a?wait=1m&index=%d", s.Get("/kv/a").Index()))
-	l.Advance(8500 * time.Millisecond)
-	if a := (<-answer).Want(404, "key_not_found"); a.Index() != l.DB.Published() {
-		t.Fatalf("index %d, want %d", a.Index(), l.DB.Published())
-	}
-	if f := w.Next(); f.Event != "delete" || f.ID != fmt.Sprint(l.DB.Published()) || !strings.Contains(f.Data, `"prev":{"key":"a","value":"x"`) {
-		t.Fatalf("%+v", f)
-	}
-	s.Put("/kv/b", "for ever").Want(200) // each put decides anew
-	l.Advance(1000 * time.Hour)
-	s.Get("/kv/b").Want(200)
-	large := strings.Repeat("\xff", 100_000)
-	s.Put("/kv/large?ttl=1h", large).Want(200)
-	if a := s.Get("/kv/large").Want(200); a.String("expires_in") != "1h0m0s" || a.String("encoding") != "base64" {
-		t.Fatalf("%.100s", a.Body)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		s, l := apitest.StartLocal(t)
+		w := s.Watch("/watch?prefix=&prev=true")
+		s.Put("/kv/a?ttl=10s", "x").Want(200)
+		s.PutJSON("/kv/b", `{"value":"x","ttl":"1m30s","cas":0}`).Want(200)
+		s.Put("/kv/c?ttl=0s", "x").Want(200)
+		for range 3 {
+			w.Next()
+		}
+		l.Sleep(1500 * time.Millisecond)
+		if a := s.Get("/kv/a").Want(200); a.String("expires_in") != "8.5s" {
+			t.Fatalf("%s", a.Body)
+		}
+		if a := s.Get("/kv/b").Want(200); a.String("expires_in") != "1m28.5s" {
+			t.Fatalf("%s", a.Body)
+		}
+		if a := s.Get("/kv/c").Want(200); a.Object()["expires_in"] != nil {
+			t.Fatalf("%s", a.Body)
+		}
+		answer := blocked(t, s, fmt.Sprintf("/kv/a?wait=1m&index=%d", s.Get("/kv/a").Index()))
+		l.Advance(8500 * time.Millisecond)
+		if a := (<-answer).Want(404, "key_not_found"); a.Index() != l.DB.Published() {
+			t.Fatalf("index %d, want %d", a.Index(), l.DB.Published())
+		}
+		if f := w.Next(); f.Event != "delete" || f.ID != fmt.Sprint(l.DB.Published()) || !strings.Contains(f.Data, `"prev":{"key":"a","value":"x"`) {
+			t.Fatalf("%+v", f)
+		}
+		s.Put("/kv/b", "for ever").Want(200) // each put decides anew
+		l.Advance(1000 * time.Hour)
+		s.Get("/kv/b").Want(200)
+		large := strings.Repeat("\xff", 100_000)
+		s.Put("/kv/large?ttl=1h", large).Want(200)
+		if a := s.Get("/kv/large").Want(200); a.String("expires_in") != "1h0m0s" || a.String("encoding") != "base64" {
+			t.Fatalf("%.100s", a.Body)
+		}
+	})
 }
 
 // Invalid sessions, locks and TTLs are refused and change nothing.

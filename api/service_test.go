@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -185,65 +185,67 @@ func TestServicesOfThePast(t *testing.T) {
 	s.Get("/services?at=1000000").Want(400, "bad_request")
 }
 
-// blocked sends a blocking read and returns when the node counts it as waiting.
+// blocked sends a blocking read and returns when the node counts it as waiting. Call it in a bubble.
 func blocked(t *testing.T, s *apitest.Server, target string) <-chan *apitest.Answer {
 	t.Helper()
 	done := make(chan *apitest.Answer, 1)
-	before := waiting(t, s)
 	go func() { done <- s.Get(target) }()
-	testkit.Until(t, "a waiting read", func() bool { return waiting(t, s) > before })
-	return done
-}
-
-// waiting returns the number of waiting watches and blocking reads.
-func waiting(t *testing.T, s *apitest.Server) (n int) {
-	t.Helper()
-	_, rest, _ := strings.Cut(string(s.Get("/metrics").Body), "\nkonsul_http_waiting ")
-	if _, err := fmt.Sscan(rest, &n); err != nil {
-		t.Fatal(err)
+	synctest.Wait()
+	if len(done) > 0 || metric(t, s, "konsul_http_waiting") == 0 {
+		t.Fatalf("%s does not wait", target)
 	}
-	return n
+	return done
 }
 
 // A registration, a check or an expiry wakes blocking reads; a heartbeat does not.
 func TestBlockingReadsOfServices(t *testing.T) {
-	s, l := apitest.StartLocal(t)
-	index := s.PutJSON("/services/web", webBody).Want(200).Index()
-	heartbeat := func() { s.Do("PUT", "/services/web/heartbeat", "").Want(200) }
-	for _, c := range []struct {
-		target string
-		change func() uint64
-		status int
-	}{
-		{"/services/web", func() uint64 { return s.PutJSON("/services/web", webBody).Want(200).Index() }, 200},
-		{"/services", func() uint64 { return s.PutJSON("/services/db", webBody).Want(200).Index() }, 200},
-		{"/services/web/checks", func() uint64 {
-			return s.PutJSON("/services/web", strings.Replace(webBody, `"ttl"`, `"checks":[{"ttl":"10s"}],"ttl"`, 1)).Want(200).Index()
-		}, 200},
-		{"/services/web", func() uint64 { return s.PutJSON("/services/web/checks/ttl", `{"status":"passing"}`).Want(200).Index() }, 200},
-		{"/services/web?healthy", func() uint64 { return s.PutJSON("/checks/disk", `{"ttl":"10m"}`).Want(200).Index() }, 200},
-		{"/checks", func() uint64 { return s.PutJSON("/checks/disk/status", `{"status":"passing"}`).Want(200).Index() }, 200},
-		{"/services/web", func() uint64 { l.Advance(30 * time.Second); return l.DB.Published() }, 410},
-		{"/services/web", func() uint64 { return s.PutJSON("/services/web", webBody).Want(200).Index() }, 200},
-		{"/services", func() uint64 { return s.Delete("/services/web").Want(200).Index() }, 200},
-		{"/services/none", func() uint64 { return s.PutJSON("/services/none", webBody).Want(200).Index() }, 200},
-	} {
-		sep := "?"
-		if strings.Contains(c.target, "?") {
-			sep = "&"
+	bubble.Test(t, func(t *testing.T) {
+		s, l := apitest.StartLocal(t)
+		index := s.PutJSON("/services/web", webBody).Want(200).Index()
+		heartbeat := func() { s.Do("PUT", "/services/web/heartbeat", "").Want(200) }
+		for _, c := range []struct {
+			target string
+			change func() uint64
+			status int
+		}{
+			{"/services/web", func() uint64 { // the same registration again would be no change
+				return s.PutJSON("/services/web", strings.Replace(webBody, "8080", "8081", 1)).Want(200).Index()
+			}, 200},
+			{"/services", func() uint64 { return s.PutJSON("/services/db", webBody).Want(200).Index() }, 200},
+			{"/services/web/checks", func() uint64 {
+				return s.PutJSON("/services/web", strings.Replace(webBody, `"ttl"`, `"checks":[{"ttl":"10s"}],"ttl"`, 1)).Want(200).Index()
+			}, 200},
+			{"/services/web", func() uint64 { return s.PutJSON("/services/web/checks/ttl", `{"status":"passing"}`).Want(200).Index() }, 200},
+			{"/services/web?healthy", func() uint64 { return s.PutJSON("/checks/disk", `{"ttl":"10m"}`).Want(200).Index() }, 200},
+			{"/checks", func() uint64 { return s.PutJSON("/checks/disk/status", `{"status":"passing"}`).Want(200).Index() }, 200},
+			{"/services/web", func() uint64 { l.Advance(30 * time.Second); return l.DB.Published() }, 410},
+			{"/services/web", func() uint64 { return s.PutJSON("/services/web", webBody).Want(200).Index() }, 200},
+			{"/services", func() uint64 { return s.Delete("/services/web").Want(200).Index() }, 200},
+			{"/services/none", func() uint64 { return s.PutJSON("/services/none", webBody).Want(200).Index() }, 200},
+		} {
+			sep := "?"
+			if strings.Contains(c.target, "?") {
+				sep = "&"
+			}
+			if c.status == 200 && c.target == "/services/web" {
+				s.Get(c.target + sep + fmt.Sprintf("wait=1ms&index=%d", index))
+			}
+			answer := blocked(t, s, c.target+sep+fmt.Sprintf("wait=1m&index=%d", index))
+			if s.Get("/services/web").Status == 200 {
+				heartbeat()
+			}
+			if synctest.Wait(); len(answer) > 0 {
+				t.Fatalf("%s: a heartbeat ended the wait", c.target)
+			}
+			index = c.change()
+			if synctest.Wait(); len(answer) == 0 {
+				t.Errorf("%s: the change at index %d did not end the wait", c.target, index)
+			}
+			if a := <-answer; a.Status != c.status || a.Index() < index {
+				t.Fatalf("%s: %d at %d, want %d at %d: %s", c.target, a.Status, a.Index(), c.status, index, a.Body)
+			}
 		}
-		if c.status == 200 && c.target == "/services/web" {
-			s.Get(c.target + sep + fmt.Sprintf("wait=1ms&index=%d", index))
-		}
-		answer := blocked(t, s, c.target+sep+fmt.Sprintf("wait=1m&index=%d", index))
-		if s.Get("/services/web").Status == 200 {
-			heartbeat()
-		}
-		index = c.change()
-		if a := <-answer; a.Status != c.status || a.Index() < index {
-			t.Fatalf("%s: %d at %d, want %d at %d: %s", c.target, a.Status, a.Index(), c.status, index, a.Body)
-		}
-	}
+	})
 }
 
 // Watches report every registration, change and expiry with its index.
