@@ -122,6 +122,7 @@ func bare(n *harness.Node, port, raft string) {
 	n.SetEnv("KONSUL_HOST", "127.0.0.1")
 	n.SetEnv("KONSUL_PORT", port)
 	n.SetEnv("KONSUL_RAFT_BIND_ADDR", "127.0.0.1:"+raft)
+	n.SetEnv("KONSUL_DNS_ADDR", "")
 	n.SetEnv("KONSUL_DATA_DIR", "")
 	n.Client = harness.NewClient("127.0.0.1:" + port)
 }

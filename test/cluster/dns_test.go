@@ -22,7 +22,7 @@ import (
 func TestDNS(t *testing.T) {
 	testkit.Perf(t)
 	harness.Parallel(t)
-	c := harness.Start(t, harness.Options{Nodes: 3, DNS: true, Env: stableSettings()})
+	c := stable(t)
 	n := c.Nodes[0]
 	addresses := []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}
 	for i, address := range addresses {

@@ -299,7 +299,7 @@ func runGuide(t *testing.T, n *harness.Node) (map[int]string, error) {
 			cmd.Env = append(cmd.Env, kv)
 		}
 	}
-	cmd.Env = append(cmd.Env, "CURL_HOME="+n.Dir, "KONSUL_HOST="+host, "KONSUL_PORT="+port,
+	cmd.Env = append(cmd.Env, "CURL_HOME="+n.Dir, "KONSUL_HOST="+host, "KONSUL_PORT="+port, "KONSUL_DNS_ADDR="+n.DNS,
 		"KONSUL_RAFT_BIND_ADDR="+n.Raft, "KONSUL_HTTP_ADDR=http://"+n.HTTP,
 		// The node starts often, and each start waits for a heartbeat timeout.
 		"KONSUL_RAFT_HEARTBEAT_TIMEOUT=200ms", "KONSUL_RAFT_ELECTION_TIMEOUT=200ms", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT=100ms")

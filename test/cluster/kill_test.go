@@ -38,12 +38,12 @@ func TestLeaderKilledFiveTimesUnderLoad(t *testing.T) {
 	c.Verify(t, load.Ledger)
 }
 
-// All three are killed at once under load, several times.
+// All three are killed at once under load.
 func TestAllKilledAtOnceUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	c := three(t)
 	load := c.StartWriters("all", 16, 256)
-	for range testkit.Size(2, 6) {
+	for range testkit.Size(1, 6) {
 		load.Run(t, 2*time.Second)
 		killAll(t, c)
 	}

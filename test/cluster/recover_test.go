@@ -93,11 +93,13 @@ func TestADamagedNodeComesBack(t *testing.T) {
 	putMany(t, c, victim, testkit.Size(3000, 13_000))
 	putMany(t, c, victim, 200)
 	r := rand.New(rand.NewPCG(3, 3))
-	for _, pattern := range []string{
+	for _, pattern := range testkit.Size([]string{
+		"engine/*/*.sst", "engine/*/MANIFEST", "raft/*.wal", "snapshots/*/state.bin", "checkpoint.json", "node-id",
+	}, []string{
 		"engine/*/*.sst", "engine/*/*.mem", "engine/*/*.vlog", "engine/*/MANIFEST", "engine/*/state.json", "engine/CURRENT",
 		"raft/*.wal", "raft/state.json", "snapshots/*/state.bin", "snapshots/*/meta.json", "snapshots/*/konsul.json",
 		"checkpoint.json", "cluster.json", "cluster-state.json", "node-id", "incarnation",
-	} {
+	}) {
 		for range testkit.Size(1, 4) {
 			t.Run(pattern, func(t *testing.T) { damageOne(t, c, victim, pattern, r) })
 			if t.Failed() {

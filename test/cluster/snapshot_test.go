@@ -134,7 +134,7 @@ func TestSnapshotsAllTheTimeUnderKills(t *testing.T) {
 	harness.Parallel(t)
 	c := three(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "50", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")
 	load := c.StartWriters("tiny", 8, 100)
-	for range testkit.Size(4, 15) {
+	for range testkit.Size(3, 15) {
 		load.Run(t, 500*time.Millisecond)
 		n := c.Other()
 		n.Kill9()

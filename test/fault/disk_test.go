@@ -11,6 +11,7 @@ import (
 	"testing"
 	"unsafe"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -47,7 +48,7 @@ func newDiskIn(t testing.TB, dir, kind string, megabytes int) *disk {
 	must(t, sh("truncate -s %dM %s && mkfs.%s -q %s", megabytes, d.image, kind, d.image))
 	must(t, d.attach())
 	t.Cleanup(func() {
-		if err := sh("umount %s", d.mount); err != nil {
+		if err := d.detach(); err != nil {
 			t.Errorf("cleaning up: %v", err)
 			_ = sh("umount -l %s", d.mount)
 		}
@@ -57,6 +58,12 @@ func newDiskIn(t testing.TB, dir, kind string, megabytes int) *disk {
 
 // attach mounts the disk; unmounting also releases the loop device.
 func (d *disk) attach() error { return sh("mount -o loop,noatime %s %s", d.image, d.mount) }
+
+// detach unmounts the disk. A program that another test starts has the open files of this process
+// until its exec, so the disk can be busy for a moment.
+func (d *disk) detach() error {
+	return testkit.Poll(testkit.Timeout, func() error { return sh("umount %s", d.mount) })
+}
 
 // This ioctl shuts down xfs and ext4 at once: nothing reaches the device afterwards, and
 // unsynced data is lost (as with `xfs_io -x -c shutdown`).
@@ -107,7 +114,7 @@ func (d *disk) flush() error { return sh("sync -f %s", d.mount) }
 
 // replug unmounts and mounts the disk: that drops the page cache and replays the journal.
 func (d *disk) replug() error {
-	if err := sh("umount %s", d.mount); err != nil {
+	if err := d.detach(); err != nil {
 		return err
 	}
 	return d.attach()

@@ -12,6 +12,9 @@ import (
 
 // network gives each node a network namespace on one bridge. The test is also on the bridge and
 // reaches every node, even an isolated one.
+//
+// Commands enter a namespace with nsenter. "ip netns exec" and "ip -n" copy all mounts, so the file
+// system of another test would outlive its power cut.
 type network struct {
 	t     testing.TB
 	nodes int
@@ -27,7 +30,7 @@ func newNetwork(t testing.TB, nodes int) *network {
 	must(t, sh("ip link add kbr%[1]d type bridge && ip addr add 10.213.%[1]d.254/24 dev kbr%[1]d && ip link set kbr%[1]d up", w.id))
 	for i := range nodes {
 		must(t, sh("ip netns add %[2]s && ip link add %[2]s type veth peer name eth0 netns %[2]s && ip link set %[2]s master kbr%[1]d up && "+
-			"ip -n %[2]s addr add %[3]s/24 dev eth0 && ip -n %[2]s link set eth0 up && ip -n %[2]s link set lo up", w.id, w.name(i), w.ip(i)))
+			"nsenter --net=/run/netns/%[2]s sh -ec 'ip addr add %[3]s/24 dev eth0; ip link set eth0 up; ip link set lo up'", w.id, w.name(i), w.ip(i)))
 	}
 	return w
 }
@@ -55,7 +58,7 @@ func (w *network) options() harness.Options {
 // deafen drops all packets from node b at node a, without an error at the sender.
 func (w *network) deafen(a, b int) {
 	w.t.Helper()
-	must(w.t, sh("ip netns exec %s iptables -w -A INPUT -s %s -j DROP", w.name(a), w.ip(b)))
+	must(w.t, sh("nsenter --net=/run/netns/%s iptables -w -A INPUT -s %s -j DROP", w.name(a), w.ip(b)))
 }
 
 // isolate disconnects a from all other nodes in both directions.
@@ -73,6 +76,6 @@ func (w *network) isolate(a int) {
 func (w *network) heal() {
 	w.t.Helper()
 	for i := range w.nodes {
-		must(w.t, sh("ip netns exec %s iptables -w -F", w.name(i)))
+		must(w.t, sh("nsenter --net=/run/netns/%s iptables -w -F", w.name(i)))
 	}
 }

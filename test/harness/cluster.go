@@ -24,7 +24,6 @@ type Options struct {
 	DataDir func(i int) string   // default: a new directory below t.TempDir
 	Prefix  func(i int) []string // command before the binary ("ip", "netns", "exec", NAME)
 	Host    func(i int) string   // default: a separate loopback address
-	DNS     bool                 // each node answers DNS queries at Node.DNS
 }
 
 // Cluster is a set of nodes with one configuration.
@@ -104,10 +103,8 @@ func (c *Cluster) add(i int) *Node {
 	n.env["KONSUL_HOST"], n.env["KONSUL_PORT"] = host, port
 	n.env["KONSUL_RAFT_BIND_ADDR"] = n.Raft
 	n.env["KONSUL_DATA_DIR"] = n.DataDir
-	if c.o.DNS {
-		n.DNS = net.JoinHostPort(host, testkit.Port(c.t))
-		n.env["KONSUL_DNS_ADDR"] = n.DNS
-	}
+	n.DNS = net.JoinHostPort(host, testkit.Port(c.t))
+	n.env["KONSUL_DNS_ADDR"] = n.DNS
 	c.Nodes = append(c.Nodes, n)
 	c.t.Cleanup(n.cleanup)
 	return n

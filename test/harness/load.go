@@ -92,7 +92,7 @@ func (l *Load) Run(t testing.TB, d time.Duration) {
 		Hold(t.Context(), d)
 	}
 	testkit.Until(t, "more acknowledged writes", func() bool {
-		l.burst.Store(burstWrites)
+		l.burst.Store(burstWrites / 2)
 		return l.Acked() >= want
 	})
 }

@@ -21,7 +21,7 @@ type Node struct {
 	Name    string
 	HTTP    string // API address, host:port
 	Raft    string // Raft address, host:port
-	DNS     string // host:port, with Options.DNS
+	DNS     string // DNS address, host:port
 	Dir     string // working directory of the process
 	DataDir string
 	LogFile string

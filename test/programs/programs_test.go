@@ -26,7 +26,7 @@ func TestProgramsFollowThroughKills(t *testing.T) {
 	if out, err := exec.Command("go", "build", "-C", "../consul", "-o", follow, "./follow").CombinedOutput(); err != nil {
 		t.Fatalf("building the Go program: %v\n%s", err, out)
 	}
-	c := harness.Start(t, harness.Options{Nodes: 3, DNS: true})
+	c := harness.Start(t, harness.Options{Nodes: 3})
 	leader := c.Leader()
 	agent := c.Other(leader)
 	third := c.Other(leader, agent)
