@@ -120,7 +120,7 @@ func TestATickForgetsABoundedNumberOfAnswers(t *testing.T) {
 	for i := range n {
 		m.Entry(from("c", time.Second, once(fmt.Sprint(i), Get("k"))))
 	}
-	m.ApplyIn(m.Log[1:], func() int { return 512 })
+	m.ApplyIn(m.Log, func() int { return 512 })
 	for i, want := range []uint64{n - command.MaxExpiriesPerTick, n - 2*command.MaxExpiriesPerTick, 0} {
 		m.At(time.Hour+time.Duration(i), command.Type_TYPE_TICK, &command.Tick{})
 		if w := window(t, m); w.Count != want {

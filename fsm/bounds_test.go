@@ -98,7 +98,7 @@ var heavy = map[command.Type][]struct {
 	command.Type_TYPE_MEMBER_SET:    {{m: &command.MemberSet{Id: "n", RaftAddress: strings.Repeat("a", command.MaxAddressLen)}}},
 	command.Type_TYPE_MEMBER_REMOVE: {{m: &command.MemberRemove{Id: "n"}}},
 	command.Type_TYPE_FORMAT_RAISE:  {{m: &command.FormatRaise{Format: logformat.Newest}}},
-	command.Type_TYPE_BACKUP_MARK:   {{m: &command.BackupMark{Index: 1, Done: true}}},
+	command.Type_TYPE_BACKUP_MARK:   {{func(m *Machine) { m.Txn(Set("k", "v")) }, &command.BackupMark{Index: 1, Done: true}}},
 	command.Type_TYPE_ACL: {
 		{m: largestPolicy("p")},
 		{func(m *Machine) { // all tokens are read
