@@ -14,7 +14,10 @@ import (
 // send than the timeout of one message. It catches up. In the meantime leadership is not
 // transferred to it, and writes continue after each attempt.
 func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
-	testkit.Long(t)
+	testkit.Perf(t)
+	if !testkit.Measuring() {
+		testkit.Long(t)
+	}
 	w := newNetwork(t, 3)
 	c := harness.Start(t, w.options())
 	l, f, _ := roles(c)
@@ -23,9 +26,10 @@ func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	follower.Stop()
 	put := func() {
 		t.Helper()
-		if _, err := leader.Put(harness.Context(t, 5*time.Second), "large", []byte(harness.Text(400_000)), ""); err != nil {
-			t.Fatal(err)
-		}
+		begin := time.Now()
+		_, err := leader.Put(testkit.Context(t), "large", []byte(harness.Text(400_000)), "")
+		must(t, err)
+		testkit.AtMost(t, "duration of a write", time.Since(begin), 5*time.Second)
 	}
 	for range 30 { // 12 MB take 16 s at 6 Mbit/s
 		put()
@@ -33,10 +37,10 @@ func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	must(t, sh("tc qdisc add dev %s root tbf rate 6mbit burst 64kb latency 100ms", w.name(f)))
 	follower.Start()
 	for range 3 {
-		a, err := leader.Post(harness.Context(t, 10*time.Second), "/cluster/transfer", map[string]string{"to": id})
-		if err != nil {
-			t.Fatal(err)
-		}
+		begin := time.Now()
+		a, err := leader.Post(testkit.Context(t), "/cluster/transfer", map[string]string{"to": id})
+		must(t, err)
+		testkit.AtMost(t, "time until a transfer is refused", time.Since(begin), 10*time.Second)
 		if err := a.Want(503); err != nil {
 			t.Error(err)
 		}
