@@ -175,6 +175,12 @@ func TestHangingDiskCostsTheLeadership(t *testing.T) {
 		if got := old.MustGet("a"); got != "1" {
 			t.Errorf("afterwards it read %q", got)
 		}
+		time.Sleep(2 * time.Second) // it notices that the disk works
+		c.MoveTo(old)
+		time.Sleep(3 * time.Second)
+		if c.Leader() != old {
+			t.Error("it does not stay leader after its disk has recovered")
+		}
 	})
 }
 
