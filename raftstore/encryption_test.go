@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/encryption"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -53,7 +52,7 @@ func TestEncryptedNodes(t *testing.T) {
 		for _, behind := range c.Nodes {
 			behind.Stop()
 			leader := c.Leader()
-			for range testkit.Size(80, 150) {
+			for range 150 {
 				written++
 				leader.MustPut(fmt.Sprintf("secret key %d", written), secret)
 			}

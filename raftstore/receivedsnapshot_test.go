@@ -80,7 +80,6 @@ func TestAFollowerRefusesASnapshotOfNonsense(t *testing.T) {
 				forgery.Do(t, f)
 			}
 		}
-		bubble.Tick() // the name of a snapshot has the millisecond
 		for _, n := range others {
 			if err := n.Store.InsertSnapshot(f.Bytes()); err != nil {
 				t.Fatal(err)

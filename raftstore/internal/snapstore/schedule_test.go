@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -109,4 +110,25 @@ func TestEntriesMakeASnapshotDue(t *testing.T) {
 		t.Fatal(err)
 	}
 	due(110, true)
+}
+
+func TestSnapshotsOfOneMomentHaveDifferentNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Open(Options{DataDir: t.TempDir(), Retain: 1, Logger: hclog.NewNullLogger()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, trans := raft.NewInmemTransport("here")
+		name := func() string {
+			sink, err := s.Create(1, 1, 1, raft.Configuration{}, 1, trans)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer sink.Cancel()
+			return sink.ID()
+		}
+		if first, second := name(), name(); first == second {
+			t.Errorf("both are named %s", first)
+		}
+	})
 }

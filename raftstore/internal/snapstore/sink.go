@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -34,7 +35,12 @@ type sink struct {
 
 // Create implements raft.SnapshotStore.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+	// Raft names a snapshot by term, index and millisecond. A second one with that name would fail.
+	if since, ok := s.created.Since(); ok {
+		time.Sleep(time.Millisecond - since)
+	}
 	inner, err := s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
+	s.created.Set(time.Now())
 	if err != nil {
 		return nil, err
 	}

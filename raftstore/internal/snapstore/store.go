@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/mono"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -50,6 +51,8 @@ type Store struct {
 	// start, if not nil, is the only snapshot that List returns while raft starts.
 	start    atomic.Pointer[raft.SnapshotMeta]
 	replaced replacements
+	// created is when the last snapshot got its name.
+	created mono.Instant
 }
 
 // Open opens the snapshots of a data directory.
