@@ -43,6 +43,11 @@ var levels = map[string]hclog.Level{
 	"entering candidate state":                               hclog.Info,
 	"pre-vote campaign failed, waiting for election timeout": hclog.Info,
 	"not part of stable configuration, aborting election":    hclog.Info,
+	// A request for a vote can arrive after the first entry of the election's winner.
+	"rejecting vote request since we have a leader":             hclog.Info,
+	"rejecting vote request since our last term is greater":     hclog.Info,
+	"rejecting pre-vote request since we have a leader":         hclog.Info,
+	"rejecting pre-vote request since our last term is greater": hclog.Info,
 }
 
 // NewLogger returns the logger for hashicorp/raft: log without what says nothing to an operator.
