@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -16,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/config"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestNodeWithoutConfigurationKeepsItsData(t *testing.T) {
@@ -28,18 +31,19 @@ func TestNodeWithoutConfigurationKeepsItsData(t *testing.T) {
 	require.Equal(t, os.FileMode(0o700), info.Mode().Perm())
 	first.stop()
 
-	second := start(t, nil)
+	second := start(t, quickElection)
 	require.Equal(t, "hello", second.get("greeting"))
 	second.put("greeting", "again")
 	second.cancel() // ends like a signal
 	require.Equal(t, 0, second.wait())
 
-	third := start(t, nil)
+	third := start(t, quickElection)
 	require.Equal(t, "again", third.get("greeting"))
 	third.stop()
 }
 
 func TestBannerSaysWhoWhereAndHowDurable(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	n := start(t, nil, "--data-dir="+dir, "--node-id=banner-test")
 	n.stop()
@@ -53,6 +57,7 @@ func TestBannerSaysWhoWhereAndHowDurable(t *testing.T) {
 }
 
 func TestWarningsAboutWeakerPromises(t *testing.T) {
+	t.Parallel()
 	n := start(t, nil, "--data-dir="+t.TempDir(), "--persistence-sync-writes=false")
 	n.stop()
 	require.Contains(t, n.stderr.String(), "sync_writes is off")
@@ -60,8 +65,8 @@ func TestWarningsAboutWeakerPromises(t *testing.T) {
 }
 
 func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
-	n, started := launch(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--port=0", "--raft-bind-addr=0.0.0.0:0", "--raft-advertise-addr=127.0.0.1:1")
-	n.await(started)
+	t.Parallel()
+	n := start(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--raft-bind-addr=0.0.0.0:0", "--raft-advertise-addr=127.0.0.1:1")
 	defer n.stop()
 	n.logs(openWarning)
 	require.Contains(t, n.body("/health"), openWarning)
@@ -70,7 +75,7 @@ func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
 
 func TestMemoryModeWritesNothing(t *testing.T) {
 	t.Chdir(t.TempDir())
-	n := start(t, []string{"KONSUL_PERSISTENCE_ENABLED=false"})
+	n := start(t, append([]string{"KONSUL_PERSISTENCE_ENABLED=false"}, quickElection...))
 	n.put("a", "b")
 	require.Equal(t, "b", n.get("a"))
 	n.stop()
@@ -81,8 +86,10 @@ func TestMemoryModeWritesNothing(t *testing.T) {
 }
 
 func TestDataDirectoryOpenToOthersIsTightened(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	require.NoError(t, os.Mkdir(dir, 0o755))
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	require.NoError(t, os.Chmod(dir, 0o755)) // whatever the umask is
 	n := start(t, nil, "--data-dir="+dir)
 	n.stop()
 	info, err := os.Stat(dir)
@@ -92,10 +99,12 @@ func TestDataDirectoryOpenToOthersIsTightened(t *testing.T) {
 }
 
 func TestDirectoryOfOthersIsLeftAlone(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "home")
-	require.NoError(t, os.Mkdir(dir, 0o755))
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	require.NoError(t, os.Chmod(dir, 0o755)) // whatever the umask is
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "thesis.tex"), nil, 0o600))
-	n, _ := launch(t, nil, "--data-dir="+dir, "--port=0", "--raft-bind-addr=127.0.0.1:0")
+	n, _ := launch(t, nil, "--data-dir="+dir)
 	require.Equal(t, 2, n.wait())
 	require.Contains(t, n.stderr.String(), "thesis.tex")
 	info, err := os.Stat(dir)
@@ -106,10 +115,11 @@ func TestDirectoryOfOthersIsLeftAlone(t *testing.T) {
 // After `konsul cluster reset` the directory only has the old data, and possibly its old mode. The next start
 // must accept it.
 func TestDirectoryOpenToOthersAfterAReset(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	moving := filepath.Join(dir, "damaged-20260102-030405.moving")
 	require.NoError(t, os.MkdirAll(filepath.Join(moving, "raft"), 0o755))
-	n, _ := launch(t, nil, "--data-dir="+dir, "--port=0", "--raft-bind-addr=127.0.0.1:0")
+	n, _ := launch(t, nil, "--data-dir="+dir)
 	require.Equal(t, 1, n.wait())
 	require.Contains(t, n.stderr.String(), "konsul cluster reset")
 	require.NoError(t, os.Rename(moving, strings.TrimSuffix(moving, ".moving")))
@@ -118,9 +128,10 @@ func TestDirectoryOpenToOthersAfterAReset(t *testing.T) {
 }
 
 func TestOneNodePerDataDirectory(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	first := start(t, nil, "--data-dir="+dir)
-	second, _ := launch(t, nil, "--data-dir="+dir, "--port=0", "--raft-bind-addr=127.0.0.1:0")
+	second, _ := launch(t, nil, "--data-dir="+dir)
 	require.Equal(t, 1, second.wait())
 	require.Contains(t, second.stderr.String(), "--data-dir")
 	require.Contains(t, second.stderr.String(), dir)
@@ -135,8 +146,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	few := was
 	few.Cur = 600
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &few))
-	t.Chdir(t.TempDir())
-	n := start(t, nil)
+	n := start(t, quickElection, "--data-dir="+t.TempDir())
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was))
 	addr := strings.TrimPrefix(n.url, "http://")
 	var silent []net.Conn
@@ -147,13 +157,13 @@ func TestConnectionsAreBounded(t *testing.T) {
 		silent = append(silent, conn)
 	}
 	for _, path := range []string{"/health/live", "/health/ready", "/services"} {
-		resp, err := http.Get(n.url + path)
+		resp, err := httpClient.Get(n.url + path)
 		require.NoError(t, err, path)
 		_ = resp.Body.Close()
 		require.Equal(t, http.StatusOK, resp.StatusCode, path)
 	}
 	for _, conn := range silent[:50] { // 300 may be open, and a few more for health checks
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(testkit.Timeout)))
 		_, err := conn.Read(make([]byte, 1))
 		require.Error(t, err)
 		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "more than half of the files are taken by connections")
@@ -161,6 +171,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 }
 
 func TestJSONLogIsJSON(t *testing.T) {
+	t.Parallel()
 	n := start(t, []string{"KONSUL_LOG_FORMAT=json"}, "--data-dir="+t.TempDir())
 	n.stop()
 	for line := range strings.SplitSeq(strings.TrimSpace(n.stderr.String()), "\n") {
@@ -169,6 +180,7 @@ func TestJSONLogIsJSON(t *testing.T) {
 }
 
 func TestHangupReadsTheLogLevelAgain(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "konsul.yaml")
 	require.NoError(t, os.WriteFile(file, []byte("log: {level: info}"), 0o600))
 	n := start(t, nil, "--config="+file, "--data-dir="+t.TempDir())
@@ -189,18 +201,21 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 
 func (n *testNode) logs(want string) {
 	n.t.Helper()
-	require.Eventually(n.t, func() bool { return strings.Contains(n.stderr.String(), want) }, patience, 5*time.Millisecond, want)
+	testkit.Until(n.t, "the log line "+want, func() bool { return strings.Contains(n.stderr.String(), want) })
 }
 
 func TestWatchesEndAndRequestsFinishWhenTheNodeStops(t *testing.T) {
+	t.Parallel()
+	testkit.Perf(t)
 	n := start(t, nil, "--data-dir="+t.TempDir())
-	resp, err := http.Get(n.url + "/watch?prefix=a")
+	resp, err := httpClient.Get(n.url + "/watch?prefix=a")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 	before := time.Now()
 	n.stop()
-	require.Less(t, time.Since(before), 5*time.Second, "an open watch held the node up")
+	testkit.AtMost(t, "stop with an open watch", time.Since(before), 5*time.Second)
+	require.NotContains(t, n.stderr.String(), "some requests were cut off")
 }
 
 // newTestAgent returns an agent for tests without the command line. Its node is in memory, because these tests
@@ -210,11 +225,19 @@ func newTestAgent(t *testing.T, started func(string)) *agent {
 	cfg, err := config.Load(config.Input{})
 	require.NoError(t, err)
 	cfg.Persistence.Enabled = false
-	cfg.HTTP.Port, cfg.Raft.BindAddr = 0, "127.0.0.1:0"
+	cfg.HTTP.Port, cfg.Raft.BindAddr, cfg.DNS.Addr = 0, "127.0.0.1:0", ""
 	return newAgent(cfg, nil, program{stderr: &syncBuffer{}, started: started})
 }
 
 func TestFatalErrorOfTheStateMachineEndsTheProgram(t *testing.T) {
+	if os.Getenv(inChild) == "" { // after a fatal error only the end of the process stops the node
+		child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout="+testkit.Timeout.String(),
+			"-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
+		child.Env = append(os.Environ(), inChild+"=1")
+		out, err := child.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return
+	}
 	started := make(chan string, 1)
 	a := newTestAgent(t, func(addr string) { started <- addr })
 	ended := make(chan error, 1)
@@ -225,6 +248,7 @@ func TestFatalErrorOfTheStateMachineEndsTheProgram(t *testing.T) {
 }
 
 func TestSecondSignalEndsAtOnce(t *testing.T) {
+	t.Parallel()
 	signals := make(chan os.Signal, 2)
 	a := newTestAgent(t, func(string) {
 		signals <- syscall.SIGTERM
@@ -237,6 +261,7 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 
 // timeout(1) signals its child and then the complete group.
 func TestTheSameSignalTwiceStopsAsOnce(t *testing.T) {
+	t.Parallel()
 	signals := make(chan os.Signal, 3)
 	a := newTestAgent(t, func(string) {
 		signals <- syscall.SIGTERM
@@ -248,10 +273,11 @@ func TestTheSameSignalTwiceStopsAsOnce(t *testing.T) {
 }
 
 func TestStartErrorsSayWhatToDo(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	first := start(t, nil, "--data-dir="+dir)
 	defer first.stop()
-	second, _ := launch(t, nil, "--data-dir="+dir, "--port=0", "--raft-bind-addr=127.0.0.1:0")
+	second, _ := launch(t, nil, "--data-dir="+dir)
 	require.Equal(t, 1, second.wait())
 	last := lastLine(second.stderr.String())
 	require.Contains(t, last, "data directory is in use")
@@ -266,19 +292,14 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 
 // `kill PID; konsul` works as a restart, although the first node is still stopping when the second starts.
 func TestARestartWaitsForTheStop(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	first := start(t, nil, "--data-dir="+dir)
 	first.put("a", "1")
-	second, started := launch(t, nil, "--data-dir="+dir, "--port=0", "--raft-bind-addr=127.0.0.1:0")
-	require.Eventually(t, func() bool { return strings.Contains(second.stderr.String(), "waiting for the node") }, patience, 5*time.Millisecond)
+	second, started := launch(t, nil, "--data-dir="+dir)
+	second.logs("waiting for the node")
 	first.stop()
-	select {
-	case <-started:
-	case code := <-second.exit:
-		t.Fatalf("it ended with status %d:\n%s", code, second.stderr)
-	case <-time.After(patience):
-		t.Fatalf("it did not start:\n%s", second.stderr)
-	}
+	second.address(started)
 	second.stop()
 }
 
@@ -290,26 +311,22 @@ func lastLine(text string) string {
 // A node with data whose join addresses belong to another cluster reports that and accepts no writes,
 // because they would be lost when it joins that cluster.
 func TestANodeThatIsToldToJoinAnotherClusterTakesNoWrites(t *testing.T) {
-	t.Chdir(t.TempDir())
-	there := start(t, nil, "--data-dir=there", "--persistence-backup-dir=b1")
+	t.Parallel()
+	dir := t.TempDir()
+	there := start(t, nil, "--data-dir="+dir+"/there", "--persistence-backup-dir="+dir+"/b1")
 	defer there.stop()
-	own := start(t, nil, "--data-dir=own", "--persistence-backup-dir=b2")
+	own := start(t, nil, "--data-dir="+dir+"/own", "--persistence-backup-dir="+dir+"/b2")
 	own.put("a", "kept")
 	own.stop()
-	own, started := launch(t, nil, "--port=0", "--raft-bind-addr=127.0.0.1:0", "--data-dir=own", "--persistence-backup-dir=b2", "--join="+there.url)
+	own, started := launch(t, nil, "--data-dir="+dir+"/own", "--persistence-backup-dir="+dir+"/b2", "--join="+there.url)
 	defer own.stop()
-	select {
-	case addr := <-started:
-		own.url = "http://" + addr
-	case <-time.After(patience):
-		t.Fatal("the node did not start")
-	}
-	require.Eventually(t, func() bool { return strings.Contains(own.body("/health/ready"), "correct the join addresses") }, patience, 10*time.Millisecond)
+	own.url = "http://" + own.address(started)
+	testkit.Until(t, "the warning about the join addresses", func() bool { return strings.Contains(own.body("/health/ready"), "correct the join addresses") })
 	req, err := http.NewRequest(http.MethodPut, own.url+"/kv/a", strings.NewReader("lost"))
 	require.NoError(t, err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := httpClient.Do(req)
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
-	require.Eventually(t, func() bool { return own.body("/kv/a?raw=true") == "kept" }, patience, 10*time.Millisecond)
+	testkit.Until(t, "the old value", func() bool { return own.body("/kv/a?raw=true") == "kept" })
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,13 +13,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // The backup commands neither replace nor write to anything but regular files, and do not wait for a pipe. The
 // node checks names in its own backup directory.
 func TestBackupCommandsTakeFilesOnly(t *testing.T) {
 	t.Chdir(t.TempDir())
-	n := start(t, nil, "--data-dir=data", "--persistence-backup-dir=backups")
+	n := start(t, quickElection, "--data-dir=data", "--persistence-backup-dir=backups")
 	defer n.stop()
 	konsul := func(args ...string) (int, string) {
 		t.Helper()
@@ -34,7 +36,7 @@ func TestBackupCommandsTakeFilesOnly(t *testing.T) {
 		select {
 		case r := <-ended:
 			return r.code, r.text
-		case <-time.After(patience):
+		case <-time.After(testkit.Timeout):
 			t.Fatalf("konsul backup %q does not end", args)
 			return 0, ""
 		}
@@ -88,14 +90,15 @@ func TestBackupCommandsTakeFilesOnly(t *testing.T) {
 // Incomplete backups of a crashed process may be what fills the disk, so they are removed even if the node
 // cannot start.
 func TestAStartThatFailsRemovesUnfinishedBackups(t *testing.T) {
-	t.Chdir(t.TempDir())
-	require.NoError(t, os.MkdirAll("data/damaged-20260101T000000Z.moving", 0o700)) // a reset that was interrupted
-	require.NoError(t, os.Mkdir("backups", 0o700))
-	require.NoError(t, os.WriteFile("backups/.konsul-0011223344556677.tmp", []byte("half"), 0o600))
-	n, _ := launch(t, nil, "--port=0", "--raft-bind-addr=127.0.0.1:0", "--data-dir=data", "--persistence-backup-dir=backups")
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, os.MkdirAll(dir+"/data/damaged-20260101T000000Z.moving", 0o700)) // a reset that was interrupted
+	require.NoError(t, os.Mkdir(dir+"/backups", 0o700))
+	require.NoError(t, os.WriteFile(dir+"/backups/.konsul-0011223344556677.tmp", []byte("half"), 0o600))
+	n, _ := launch(t, nil, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
 	require.Equal(t, 1, n.wait())
 	require.Contains(t, n.stderr.String(), "reset` was interrupted")
-	left, err := os.ReadDir("backups")
+	left, err := os.ReadDir(dir + "/backups")
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
@@ -103,10 +106,11 @@ func TestAStartThatFailsRemovesUnfinishedBackups(t *testing.T) {
 // A new cluster that uses the backup directory of a lost one saves its own backups and keeps the existing
 // ones.
 func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
-	t.Chdir(t.TempDir())
-	require.NoError(t, os.MkdirAll("backups/scheduled", 0o700))
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, os.MkdirAll(dir+"/backups/scheduled", 0o700))
 	now := time.Now()
-	old := "backups/scheduled/konsul-" + now.UTC().Format("20060102T150405Z") + "-104211.snap"
+	old := dir + "/backups/scheduled/konsul-" + now.UTC().Format("20060102T150405Z") + "-104211.snap"
 	f, err := os.Create(old)
 	require.NoError(t, err)
 	w, err := snapshot.NewWriter(f, snapshot.Header{ClusterID: "lost", Index: 104211, CreatedAt: now.UnixNano()})
@@ -114,31 +118,32 @@ func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
 	_, err = w.Close()
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m", "KONSUL_BACKUP_KEEP=1"}, "--data-dir=data", "--persistence-backup-dir=backups")
+	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m", "KONSUL_BACKUP_KEEP=1"}, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
 	defer n.stop()
-	require.Eventually(t, func() bool { // the schedule looks every 6 s
-		left, err := filepath.Glob("backups/scheduled/*.snap")
+	testkit.Until(t, "a scheduled backup", func() bool { // the schedule looks every 6 s
+		left, err := filepath.Glob(dir + "/backups/scheduled/*.snap")
 		return err == nil && len(left) == 2 && strings.Contains(n.stderr.String(), "scheduled backup saved")
-	}, patience, 50*time.Millisecond)
+	})
 	require.FileExists(t, old)
 }
 
 // Health and metrics show that scheduled backups fail, and that they succeed again.
 func TestFailedScheduledBackupsAreSeen(t *testing.T) {
-	t.Chdir(t.TempDir())
-	require.NoError(t, os.WriteFile("backups", []byte("a file in the way"), 0o600))
-	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m"}, "--data-dir=data", "--persistence-backup-dir=backups")
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(dir+"/backups", []byte("a file in the way"), 0o600))
+	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m"}, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
 	defer n.stop()
 	shows := func(path string, want ...string) {
 		t.Helper()
-		require.Eventually(t, func() bool {
+		testkit.Until(t, fmt.Sprintf("%q in %s", want, path), func() bool {
 			text := n.body(path)
 			return !slices.ContainsFunc(want, func(w string) bool { return !strings.Contains(text, w) })
-		}, 2*patience, 50*time.Millisecond, "%s does not have %q", path, want)
+		})
 	}
 	shows("/health", `"status":"degraded"`, "scheduled backup") // the schedule looks every 6 s
 	shows("/metrics", "konsul_backup_interval_seconds 60", "konsul_backup_last_success_timestamp_seconds 0\n")
-	require.NoError(t, os.Remove("backups"))
+	require.NoError(t, os.Remove(dir+"/backups"))
 	shows("/health", `"status":"healthy"`)
 	shows("/metrics", "konsul_backup_last_success_timestamp_seconds 1.")
 }

@@ -8,9 +8,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // consul sends a request as a program written for Consul does.
@@ -18,7 +19,7 @@ func (n *testNode) consul(method, path, body string) string {
 	n.t.Helper()
 	req, err := http.NewRequest(method, n.url+"/v1/"+path, strings.NewReader(body))
 	require.NoError(n.t, err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := httpClient.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -29,7 +30,7 @@ func (n *testNode) consul(method, path, body string) string {
 
 // TestMovingOver copies from a real node's /v1 to another one, in the steps of docs/consul.md.
 func TestMovingOver(t *testing.T) {
-	from, to := start(t, nil, "--data-dir="+t.TempDir()), start(t, nil, "--data-dir="+t.TempDir())
+	from, to := start(t, quickElection, "--data-dir="+t.TempDir()), start(t, quickElection, "--data-dir="+t.TempDir())
 	t.Setenv("KONSUL_HTTP_ADDR", to.url)
 	state := filepath.Join(t.TempDir(), "copied.json")
 	copying := func(status int, args ...string) string {
@@ -86,6 +87,7 @@ func TestMovingOver(t *testing.T) {
 
 // TestMovingServices copies services between the catalogs of real nodes. Both members have the name of this machine.
 func TestMovingServices(t *testing.T) {
+	t.Parallel()
 	from, to := start(t, nil, "--data-dir="+t.TempDir()), start(t, nil, "--data-dir="+t.TempDir())
 	state := filepath.Join(t.TempDir(), "copied.json")
 	copying := func(want string, args ...string) {
@@ -102,7 +104,7 @@ func TestMovingServices(t *testing.T) {
 		return got
 	}
 	for _, n := range []*testNode{from, to} {
-		require.Eventually(t, func() bool { return strings.Contains(n.consul("GET", "catalog/services", ""), `"consul"`) }, patience, 10*time.Millisecond, "the node does not register itself")
+		testkit.Until(t, "the node to register itself", func() bool { return strings.Contains(n.consul("GET", "catalog/services", ""), `"consul"`) })
 	}
 	from.consul("PUT", "catalog/register", `{"Node":"db-host","Address":"10.0.0.9","NodeMeta":{"rack":"7"},
 		"Service":{"ID":"db-1","Service":"db","Port":5432,"Tags":["main"],"Weights":{"Passing":3,"Warning":1}},

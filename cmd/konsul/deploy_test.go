@@ -17,10 +17,11 @@ import (
 
 // An alert for a metric that does not exist never fires.
 func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
+	t.Parallel()
 	n := start(t, nil, "--data-dir="+t.TempDir(), "--persistence-backup-dir="+t.TempDir(), "--backup-schedule=24h", "--audit-file="+t.TempDir()+"/audit.log")
 	defer n.stop()
 	n.put("a", "b")
-	resp, err := http.Get(n.url + "/metrics")
+	resp, err := httpClient.Get(n.url + "/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusOK, resp.StatusCode)
@@ -56,7 +57,7 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 // The unit does not restart after the exit status for a wrong configuration. A panic must have another status
 // in the unit's environment, and must not write the data to a core dump.
 func TestTheUnitRestartsWhatPanics(t *testing.T) {
-	if os.Getenv("KONSUL_TEST_PANIC") != "" {
+	if os.Getenv(inChild) != "" {
 		go func() { panic("a bug") }() // in a new goroutine, where the test does not recover it
 		select {}
 	}
@@ -74,7 +75,7 @@ func TestTheUnitRestartsWhatPanics(t *testing.T) {
 	}
 	// The shell sets the limit, so that the test leaves no core dump.
 	child := exec.Command("sh", "-c", `ulimit -c 0; exec "$0" -test.run='^TestTheUnitRestartsWhatPanics$'`, os.Args[0])
-	child.Env = append(env, "KONSUL_TEST_PANIC=1")
+	child.Env = append(env, inChild+"=1")
 	out, err := child.CombinedOutput()
 	var exit *exec.ExitError
 	require.True(t, errors.As(err, &exit), "%v\n%s", err, out)
@@ -92,6 +93,7 @@ func TestMakeBuildsAnewForAnotherVersion(t *testing.T) {
 	text, err := os.ReadFile("../../Makefile")
 	require.NoError(t, err)
 	t.Chdir(t.TempDir())
+	t.Setenv("MAKEFLAGS", "") // of the make that runs the tests
 	require.NoError(t, os.WriteFile("Makefile", text, 0o600))
 	for _, name := range []string{"go.mod", "go.sum"} {
 		require.NoError(t, os.WriteFile(name, nil, 0o600))

@@ -16,7 +16,8 @@ import (
 // A backup with valid checksums and invalid records is refused by every API and command, with the reason, and
 // the node keeps its data.
 func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
-	t.Chdir(t.TempDir())
+	t.Parallel()
+	dir := t.TempDir()
 	m := fsmtest.New(t)
 	for _, c := range fsmtest.Fixture() {
 		m.Do(c)
@@ -25,15 +26,15 @@ func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
 	_, _, err := m.Backup(t.Context(), &good, 0, nil)
 	require.NoError(t, err)
 
-	n := start(t, nil, "--data-dir=data", "--persistence-backup-dir=backups")
+	n := start(t, nil, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
 	defer n.stop()
 	n.put("mine", "kept")
-	require.NoError(t, os.MkdirAll("backups", 0o700))
+	require.NoError(t, os.MkdirAll(dir+"/backups", 0o700))
 	for _, forgery := range fsmtest.Forgeries() {
 		f := fsmtest.ReadFile(t, good.Bytes())
 		forgery.Do(t, f)
 		forged := f.Bytes()
-		require.NoError(t, os.WriteFile("backups/forged.snap", forged, 0o600))
+		require.NoError(t, os.WriteFile(dir+"/backups/forged.snap", forged, 0o600))
 		for way, ask := range map[string]func() (int, string){
 			"POST /restore": func() (int, string) {
 				return n.ask(http.MethodPost, "/restore", strings.NewReader(`{"path":"forged.snap"}`))
@@ -44,11 +45,11 @@ func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
 			require.Equal(t, http.StatusBadRequest, code, "%s, %s: %s", way, forgery.Name, text)
 			require.Contains(t, text, "backup_corrupt", "%s, %s", way, forgery.Name)
 		}
-		for _, args := range [][]string{{"inspect", "backups/forged.snap"}, {"restore", "backups/forged.snap", "--data-dir", "new"}} {
+		for _, args := range [][]string{{"inspect", dir + "/backups/forged.snap"}, {"restore", dir + "/backups/forged.snap", "--data-dir", dir + "/new"}} {
 			code, out, errs := command(t, nil, append([]string{"backup"}, args...)...)
 			require.Equal(t, 1, code, "%s, %s: %s", args[0], forgery.Name, out)
 			require.Contains(t, errs, "snapshot is corrupt", "%s, %s", args[0], forgery.Name)
-			require.NoDirExists(t, "new")
+			require.NoDirExists(t, dir+"/new")
 		}
 		require.Equal(t, "kept", n.get("mine"), forgery.Name)
 	}
@@ -64,7 +65,7 @@ func (n *testNode) ask(method, path string, body io.Reader) (int, string) {
 	n.t.Helper()
 	req, err := http.NewRequest(method, n.url+path, body)
 	require.NoError(n.t, err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := httpClient.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

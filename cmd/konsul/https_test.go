@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -20,29 +19,24 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/certs/certstest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // startSecure runs a node with HTTPS. The returned client uses trust.
 func startSecure(t *testing.T, dir string, files certstest.Files, trust *tls.Config, args ...string) (*testNode, *client.Client) {
 	t.Helper()
-	n, started := launch(t, nil, append([]string{"--port=0", "--raft-bind-addr=127.0.0.1:0", "--data-dir=" + dir,
+	n, started := launch(t, quickElection, append([]string{"--data-dir=" + dir,
 		"--tls-cert-file=" + files.Cert, "--tls-key-file=" + files.Key}, args...)...)
-	select {
-	case addr := <-started:
-		n.url = "https://" + addr
-	case code := <-n.exit:
-		t.Fatalf("the node ended with status %d:\n%s", code, n.stderr)
-	case <-time.After(patience):
-		t.Fatalf("the node did not start:\n%s", n.stderr)
-	}
+	n.url = "https://" + n.address(started)
 	c, err := client.New(client.Config{Addresses: []string{strings.TrimPrefix(n.url, "https://")}, TLS: trust})
 	require.NoError(t, err)
 	t.Cleanup(c.CloseIdleConnections)
-	require.Eventually(t, func() bool { return c.Ready(t.Context()) == nil }, patience, 10*time.Millisecond)
+	testkit.Until(t, "the node to be ready", func() bool { return c.Ready(t.Context()) == nil })
 	return n, c
 }
 
 func TestClientCertificates(t *testing.T) {
+	t.Parallel()
 	ca, other := certstest.New(t), certstest.New(t)
 	node := ca.Node("node")
 	user, expired, stranger := ca.User("user", time.Hour), ca.User("expired", -time.Minute), other.User("stranger", time.Hour)
@@ -73,6 +67,7 @@ func TestClientCertificates(t *testing.T) {
 
 // Certificates are replaced during a watch and writes, without an error.
 func TestReloadOfCertificates(t *testing.T) {
+	t.Parallel()
 	ca := certstest.New(t)
 	files := ca.Node("node")
 	n, c := startSecure(t, t.TempDir(), files, ca.Trust())
@@ -102,7 +97,7 @@ func TestReloadOfCertificates(t *testing.T) {
 	before := serial()
 	ca.Node("node")
 	n.signals <- syscall.SIGHUP
-	require.Eventually(t, func() bool { return serial() != before }, patience, 10*time.Millisecond)
+	testkit.Until(t, "the new certificate", func() bool { return serial() != before })
 
 	before = serial()
 	require.NoError(t, os.WriteFile(files.Cert, []byte("no certificate"), 0o600))
@@ -115,14 +110,14 @@ func TestReloadOfCertificates(t *testing.T) {
 		require.NoError(t, json.NewDecoder(resp.Body).Decode(&report))
 		return report.Status + ": " + report.Reason
 	}
-	require.Eventually(t, func() bool {
+	testkit.Until(t, "degraded health", func() bool {
 		return strings.Contains(health(), "degraded: the certificate of the API was not replaced")
-	}, patience, 10*time.Millisecond)
+	})
 	require.Equal(t, before, serial())
-	require.Contains(t, n.stderr.String(), "the old one stays")
+	n.logs("the old one stays")
 	ca.Node("node")
 	n.signals <- syscall.SIGHUP
-	require.Eventually(t, func() bool { return strings.HasPrefix(health(), "healthy") }, patience, 10*time.Millisecond)
+	testkit.Until(t, "good health", func() bool { return strings.HasPrefix(health(), "healthy") })
 
 	cancel()
 	require.NoError(t, <-wrote)
@@ -135,17 +130,6 @@ func TestReloadOfCertificates(t *testing.T) {
 	require.Contains(t, lines.Text(), `"last"`, "the watch that was open from the beginning")
 }
 
-// freePort is a port that was free a moment ago.
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	_, port, err := net.SplitHostPort(l.Addr().String())
-	require.NoError(t, err)
-	return port
-}
-
 // Three nodes that require client certificates form a cluster over HTTPS with their own certificates, a fourth
 // joins, and the commands work with the environment variables.
 func TestAClusterOverHTTPS(t *testing.T) {
@@ -153,14 +137,14 @@ func TestAClusterOverHTTPS(t *testing.T) {
 	user := ca.User("user", time.Hour)
 	var ports, join []string
 	for range 4 {
-		ports = append(ports, freePort(t))
+		ports = append(ports, testkit.Port(t))
 		join = append(join, "localhost:"+ports[len(ports)-1])
 	}
 	var nodes []*testNode
 	add := func(i int, args ...string) {
 		files := ca.Node(fmt.Sprint("node", i))
 		n, _ := launch(t, []string{"KONSUL_CACERT=/nonexistent", "KONSUL_CLIENT_CERT=/nonexistent", "KONSUL_TLS_SERVER_NAME=x"}, append([]string{
-			"--port=" + ports[i], "--raft-bind-addr=127.0.0.1:0", "--data-dir=" + t.TempDir(), "--persistence-backup-dir=" + t.TempDir(), "--node-id=" + fmt.Sprint("n", i),
+			"--port=" + ports[i], "--data-dir=" + t.TempDir(), "--persistence-backup-dir=" + t.TempDir(), "--node-id=" + fmt.Sprint("n", i),
 			"--tls-cert-file=" + files.Cert, "--tls-key-file=" + files.Key, "--tls-client-ca-file=" + ca.File, "--join=" + strings.Join(join[:3], ",")}, args...)...)
 		nodes = append(nodes, n)
 	}
@@ -171,23 +155,25 @@ func TestAClusterOverHTTPS(t *testing.T) {
 	t.Setenv("KONSUL_CACERT", ca.File)
 	t.Setenv("KONSUL_CLIENT_CERT", user.Cert)
 	t.Setenv("KONSUL_CLIENT_KEY", user.Key)
-	require.Eventually(t, func() bool {
+	testkit.Until(t, "the first write", func() bool {
 		code, _, _ := command(t, nil, "kv", "put", "a", "x", "--timeout=5s")
 		return code == 0
-	}, patience, 50*time.Millisecond)
+	})
 	add(3)
 	members := func() string {
 		_, stdout, _ := command(t, nil, "cluster", "peers")
 		return stdout
 	}
-	require.Eventually(t, func() bool {
+	testkit.Until(t, "four members", func() bool {
 		return strings.Count(members(), "https://127.0.0.1:") == 4
-	}, patience, 50*time.Millisecond, "%s", members)
+	})
 	code, stdout, stderr := command(t, nil, "kv", "get", "a", "--raw", "--http-addr=https://"+join[3])
 	require.Equal(t, 0, code, stderr)
 	require.Equal(t, "x", stdout)
-	code, _, stderr = command(t, nil, "health", "--http-addr", join[0])
-	require.Equal(t, 0, code, stderr)
+	testkit.Until(t, "the first node to be ready", func() bool {
+		code, _, _ := command(t, nil, "health", "--http-addr", join[0])
+		return code == 0
+	})
 	for _, n := range nodes {
 		n.signals <- syscall.SIGTERM
 	}
@@ -201,7 +187,7 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	dir := t.TempDir()
 	n, _ := startSecure(t, dir, ca.Node("node"), ca.Trust())
 	defer n.stop()
-	plain := start(t, nil, "--data-dir="+t.TempDir())
+	plain := start(t, quickElection, "--data-dir="+t.TempDir())
 	defer plain.stop()
 	addr := strings.TrimPrefix(n.url, "https://")
 	for name, c := range map[string]struct {
@@ -227,10 +213,10 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 
 	// A container's health check only has the data directory.
 	t.Setenv("KONSUL_DATA_DIR", dir)
-	code, _, stderr = command(t, nil, "health")
+	code, _, stderr = command(t, nil, "health", "--timeout=1m")
 	require.Equal(t, 0, code, stderr)
 
-	resp, err := http.Get("http://" + addr + "/")
+	resp, err := httpClient.Get("http://" + addr + "/")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -239,6 +225,7 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 }
 
 func TestCertificateCommands(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
 	code, _, stderr := command(t, nil, "tls", "cert", "node1", "-o", dir)
 	require.Equal(t, 1, code)
@@ -268,7 +255,7 @@ func TestCertificateCommands(t *testing.T) {
 	require.Equal(t, 0, code, stderr)
 	code, _, _ = command(t, nil, "tls", "cert", "../node1", "-o", dir)
 	require.Equal(t, 2, code)
-	n, _ := launch(t, nil, "--port=0", "--raft-bind-addr=127.0.0.1:0", "--data-dir="+t.TempDir(),
+	n, _ := launch(t, nil, "--data-dir="+t.TempDir(),
 		"--tls-cert-file="+filepath.Join(dir, "node1.pem"), "--tls-key-file="+filepath.Join(dir, "me-key.pem"))
 	require.Equal(t, 2, n.wait(), "a key that does not belong to the certificate")
 	require.Contains(t, n.stderr.String(), "tls.cert_file")

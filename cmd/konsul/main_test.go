@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,10 +16,29 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// patience bounds the wait for something that should happen at once.
-const patience = 20 * time.Second
+// inChild is set in the environment of a test that runs in a process of its own.
+const inChild = "KONSUL_TEST_IN_CHILD"
+
+// Tests that start a process are serial: until its exec a child has the file locks of other tests.
+func TestMain(m *testing.M) {
+	if os.Getenv(inChild) != "" {
+		os.Exit(m.Run())
+	}
+	testkit.Main(m)
+}
+
+// httpClient has its own transport, because an httptest.Server closes the connections of the
+// default one.
+var httpClient = &http.Client{Transport: &http.Transport{}}
+
+// quickElection shortens the start of a node in serial tests. It is too short for a node with peers.
+var quickElection = []string{
+	"KONSUL_RAFT_HEARTBEAT_TIMEOUT=100ms", "KONSUL_RAFT_ELECTION_TIMEOUT=100ms", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT=100ms",
+}
 
 // testNode is the complete program, running in this process.
 type testNode struct {
@@ -30,9 +50,14 @@ type testNode struct {
 	cancel  context.CancelFunc
 }
 
-// launch runs the program without waiting for anything.
+// launch runs the program on free ports and without DNS, unless args say otherwise. It does not wait.
 func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan string) {
 	t.Helper()
+	for option, value := range map[string]string{"--port=": "0", "--raft-bind-addr=": testkit.Addr(t), "--dns-addr=": ""} {
+		if !slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, option) }) {
+			args = append([]string{option + value}, args...)
+		}
+	}
 	n := &testNode{t: t, signals: make(chan os.Signal, 4), exit: make(chan int, 1), stderr: &syncBuffer{}}
 	started := make(chan string, 1)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -56,41 +81,40 @@ func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan strin
 	return n, started
 }
 
-// start runs the program on free ports and waits until its API is ready.
+// start launches the program and waits until its API is ready.
 func start(t *testing.T, env []string, args ...string) *testNode {
 	t.Helper()
-	n, started := launch(t, env, append([]string{"--port=0", "--raft-bind-addr=127.0.0.1:0"}, args...)...)
-	n.await(started)
-	return n
-}
-
-// await waits until a node that was launched is ready.
-func (n *testNode) await(started <-chan string) {
-	t := n.t
-	t.Helper()
-	select {
-	case addr := <-started:
-		n.url = "http://" + addr
-	case code := <-n.exit:
-		t.Fatalf("the node ended with status %d:\n%s", code, n.stderr)
-	case <-time.After(patience):
-		t.Fatalf("the node did not start:\n%s", n.stderr)
-	}
-	require.Eventually(t, func() bool {
-		resp, err := http.Get(n.url + "/health/ready")
+	n, started := launch(t, env, args...)
+	n.url = "http://" + n.address(started)
+	testkit.Until(t, "the node to be ready", func() bool {
+		resp, err := httpClient.Get(n.url + "/health/ready")
 		if err != nil {
 			return false
 		}
 		defer resp.Body.Close()
 		return resp.StatusCode == http.StatusOK
-	}, patience, 10*time.Millisecond, "the node did not become ready")
+	})
+	return n
+}
+
+// address waits until a node that was launched serves, and returns the address of its API.
+func (n *testNode) address(started <-chan string) (addr string) {
+	n.t.Helper()
+	select {
+	case addr = <-started:
+	case code := <-n.exit:
+		n.t.Fatalf("the node ended with status %d", code)
+	case <-time.After(testkit.Timeout):
+		n.t.Fatal("the node did not start")
+	}
+	return addr
 }
 
 func (n *testNode) put(key, value string) {
 	n.t.Helper()
 	req, err := http.NewRequest(http.MethodPut, n.url+"/kv/"+key, strings.NewReader(value))
 	require.NoError(n.t, err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := httpClient.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	require.Equal(n.t, http.StatusOK, resp.StatusCode)
@@ -103,7 +127,7 @@ func (n *testNode) get(key string) string {
 
 func (n *testNode) body(path string) string {
 	n.t.Helper()
-	resp, err := http.Get(n.url + path)
+	resp, err := httpClient.Get(n.url + path)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
@@ -117,7 +141,7 @@ func (n *testNode) wait() int {
 	select {
 	case code := <-n.exit:
 		return code
-	case <-time.After(patience + stopTime):
+	case <-time.After(testkit.Timeout):
 		n.t.Fatalf("the node did not end:\n%s", n.stderr)
 		return -1
 	}
@@ -237,11 +261,12 @@ func TestVersionAndHelp(t *testing.T) {
 }
 
 func TestHealthCommand(t *testing.T) {
+	t.Parallel()
 	code, _, stderr := command(t, nil, "health", "--http-addr", "127.0.0.1:1")
 	require.Equal(t, 1, code)
 	require.Contains(t, stderr, "not ready")
 	n := start(t, nil, "--data-dir="+t.TempDir())
-	code, stdout, stderr := command(t, nil, "health", "--http-addr", n.url)
+	code, stdout, stderr := command(t, nil, "health", "--timeout=1m", "--http-addr", n.url)
 	require.Equal(t, 0, code, stderr)
 	require.Equal(t, "ready\n", stdout)
 	n.stop()
@@ -250,14 +275,14 @@ func TestHealthCommand(t *testing.T) {
 // A container's health check finds a node whose port comes from a flag, and does not need a leader.
 func TestHealthOfANodeWithoutALeader(t *testing.T) {
 	dir := t.TempDir()
-	n, started := launch(t, nil, "--data-dir="+dir, "--port=0", "--raft-bind-addr=127.0.0.1:0", "--raft-bootstrap-expect=2", "--raft-join=127.0.0.1:1")
+	n, started := launch(t, nil, "--data-dir="+dir, "--raft-bootstrap-expect=2", "--raft-join=127.0.0.1:1")
 	defer n.stop()
-	<-started
+	n.address(started)
 	t.Setenv("KONSUL_DATA_DIR", dir)
-	require.Eventually(t, func() bool {
+	testkit.Until(t, "the node to be alive", func() bool {
 		code, stdout, _ := command(t, nil, "health", "--live")
 		return code == 0 && stdout == "alive\n"
-	}, patience, 10*time.Millisecond)
+	})
 	code, _, stderr := command(t, nil, "health")
 	require.Equal(t, 1, code)
 	require.Contains(t, stderr, "not ready")
@@ -286,6 +311,7 @@ func TestHealthCommandGoesByTheNodesEnvironment(t *testing.T) {
 }
 
 func TestPortsInUseNameTheOption(t *testing.T) {
+	t.Parallel()
 	port := takenPort(t)
 	n, _ := launch(t, nil, "--data-dir="+t.TempDir(), "--port="+port)
 	require.Equal(t, 1, n.wait())

@@ -2,23 +2,22 @@ package main
 
 import (
 	"encoding/json"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // status returns the cluster's status as the node sees it.
 func (n *testNode) status() (s client.Status) {
 	n.t.Helper()
-	resp, err := http.Get(n.url + "/cluster/status")
+	resp, err := httpClient.Get(n.url + "/cluster/status")
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	require.NoError(n.t, json.NewDecoder(resp.Body).Decode(&s))
@@ -36,6 +35,7 @@ func (n *testNode) members() (ids []string) {
 // A reset only moves the data after the node has left its own cluster, which needs a leader. Otherwise the
 // cluster would keep a member that never votes again.
 func TestResetAsksTheNodesOwnCluster(t *testing.T) {
+	t.Parallel()
 	dirs := t.TempDir()
 	dir := func(name string) string { return filepath.Join(dirs, name) }
 	node := func(name string, args ...string) *testNode {
@@ -45,17 +45,12 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	n1 := node("n1")
 	n2, n3, n4 := node("n2", "--join="+n1.url), node("n3", "--join="+n1.url), node("n4", "--join="+n1.url)
 	other := node("other")
-	fresh, started := launch(t, nil, "--port=0", "--raft-bind-addr=127.0.0.1:0", "--bootstrap-expect=0", "--data-dir="+dir("fresh"))
-	select {
-	case addr := <-started:
-		fresh.url = "http://" + addr
-	case <-time.After(patience):
-		t.Fatal("it does not serve")
-	}
-	require.Eventually(t, func() bool {
+	fresh, started := launch(t, nil, "--bootstrap-expect=0", "--data-dir="+dir("fresh"))
+	fresh.url = "http://" + fresh.address(started)
+	testkit.Until(t, "four voters", func() bool {
 		peers := n1.status().Peers
 		return len(peers) == 4 && !slices.ContainsFunc(peers, func(p client.Peer) bool { return !p.Voter })
-	}, patience, 10*time.Millisecond)
+	})
 	n3.stop() // n4 keeps the majority until n3 has left
 	reset := func(name string, asked *testNode, more ...string) (code int, text string) {
 		t.Helper()
@@ -90,6 +85,7 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	require.Zero(t, code, stderr)
 	require.JSONEq(t, `{"node_id":"n3","moved_to":"`+strings.TrimSuffix(moving, ".moving")+`"}`, stdout)
 	require.Empty(t, stderr)
+	testkit.Until(t, "n1 to learn of the change", func() bool { return len(n1.members()) == 3 })
 	require.ElementsMatch(t, []string{"n1", "n2", "n4"}, n1.members())
 	code, text := reset("n3", fresh)
 	require.Zero(t, code, text)
@@ -103,7 +99,7 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	require.Zero(t, code, text)
 
 	n2.stop()
-	require.Eventually(t, func() bool { return n1.status().LeaderID == "" }, patience, 10*time.Millisecond)
+	testkit.Until(t, "the loss of the leader", func() bool { return n1.status().LeaderID == "" })
 	code, text = reset("n2", n1, "--timeout=2s")
 	require.Equal(t, 1, code, text)
 	require.Contains(t, text, "nothing was changed here")
@@ -115,6 +111,7 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 }
 
 func TestRecoverSaysWhatItDidInJSON(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, nil, "--node-id=n1", "--data-dir="+dir)
 	cluster := n.status().ClusterID

@@ -18,6 +18,7 @@ import (
 
 // The cluster's secret is in its file, and nowhere else: not in what a node prints, answers, or stores.
 func TestTheClustersSecretIsShownNowhere(t *testing.T) {
+	t.Parallel()
 	line := encryption.NewKeyLine()
 	text := strings.TrimSpace(line)
 	raw, err := base64.StdEncoding.DecodeString(text)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // terminal returns a pseudo terminal. What is written to keyboard is the input of tty.
@@ -33,6 +35,7 @@ func terminal(t *testing.T) (keyboard io.Writer, tty *os.File) {
 
 // The time until the question is answered does not count for the timeout of the cluster.
 func TestResetCanBeThoughtAbout(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, nil, "--node-id=n1", "--data-dir="+dir)
 	cluster := n.status().ClusterID
@@ -49,18 +52,18 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 	}))
 	defer others.Close()
 	keyboard, tty := terminal(t)
-	const timeout = time.Second
+	const timeout = 5 * time.Second
 	out, ended := &syncBuffer{}, make(chan int, 1)
 	args := []string{"cluster", "reset", "--data-dir=" + dir, "--http-addr=" + others.URL, "--timeout=" + timeout.String()}
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
-	require.Eventually(t, func() bool { return strings.Contains(out.String(), "Go on?") }, patience, time.Millisecond, out)
+	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Go on?") })
 	time.Sleep(timeout + timeout/5) // longer than the timeout
 	require.Empty(t, left, "it did not wait for the answer")
 	fmt.Fprintln(keyboard, "yes")
 	select {
 	case code := <-ended:
 		require.Zero(t, code, out)
-	case <-time.After(patience):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("it does not end")
 	}
 	require.Len(t, left, 1)
@@ -75,11 +78,11 @@ func answering(t *testing.T, answer string, args ...string) (code int, output st
 	keyboard, tty := terminal(t)
 	out, ended := &syncBuffer{}, make(chan int, 1)
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
-	require.Eventually(t, func() bool { return strings.Contains(out.String(), "Go on?") }, patience, time.Millisecond, out)
+	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Go on?") })
 	fmt.Fprintln(keyboard, answer)
 	select {
 	case code = <-ended:
-	case <-time.After(patience):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("it does not end")
 	}
 	return code, out.String()
@@ -87,11 +90,12 @@ func answering(t *testing.T, answer string, args ...string) (code int, output st
 
 // A restore shows what it replaces, and does nothing without a yes.
 func TestARestoreAsksOnATerminal(t *testing.T) {
-	t.Chdir(t.TempDir())
-	n := start(t, nil, "--data-dir=data", "--persistence-backup-dir=backups")
+	t.Parallel()
+	dir := t.TempDir()
+	n := start(t, nil, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
 	defer n.stop()
 	n.put("a", "saved")
-	code, out, errs := command(t, nil, "backup", "save", "a.snap", "--http-addr", n.url)
+	code, out, errs := command(t, nil, "backup", "save", dir+"/a.snap", "--http-addr", n.url)
 	require.Zero(t, code, out+errs)
 	n.put("a", "newer")
 	for _, c := range []struct {
@@ -99,7 +103,7 @@ func TestARestoreAsksOnATerminal(t *testing.T) {
 		code   int
 		value  string
 	}{{"no", 1, "newer"}, {"yes", 0, "saved"}} {
-		code, out := answering(t, c.answer, "backup", "restore", "a.snap", "--http-addr", n.url)
+		code, out := answering(t, c.answer, "backup", "restore", dir+"/a.snap", "--http-addr", n.url)
 		require.Equal(t, c.code, code, out)
 		require.Contains(t, out, "replaces all data of cluster "+n.status().ClusterID+" (nodes: 1, keys: 1,")
 		_, value, _ := command(t, nil, "kv", "get", "a", "--http-addr", n.url)
@@ -109,6 +113,7 @@ func TestARestoreAsksOnATerminal(t *testing.T) {
 
 // Without a management token the cluster can only be managed again from a stopped node.
 func TestDeletingTheLastManagementTokenAsks(t *testing.T) {
+	t.Parallel()
 	n := start(t, nil, "--data-dir="+t.TempDir())
 	defer n.stop()
 	own := []string{"--http-addr", n.url, "--token-file", firstToken(t, n)}

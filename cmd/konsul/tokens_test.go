@@ -9,10 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // A node without acl.enabled in a cluster with tokens is a way around them.
 func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, nil, "--data-dir="+dir)
 	warnings := func() (r struct{ Warnings []string }) {
@@ -41,6 +43,7 @@ func firstToken(t *testing.T, n *testNode) string {
 
 // The logs of a node with another secret than its cluster, and of a member there, say what to do.
 func TestANodeWithAnotherSecretSaysSo(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	secret := func(name string) string {
 		file := filepath.Join(dir, name)
@@ -51,7 +54,7 @@ func TestANodeWithAnotherSecretSaysSo(t *testing.T) {
 	const says = "different cluster secrets"
 	for _, tokens := range []string{"--acl-enabled=false", "--acl-enabled=true"} {
 		first := start(t, nil, ours, tokens, "--data-dir="+t.TempDir())
-		join := []string{"--port=0", "--raft-bind-addr=127.0.0.1:0", tokens, "--data-dir=" + t.TempDir(), "--join=" + first.url}
+		join := []string{tokens, "--data-dir=" + t.TempDir(), "--join=" + first.url}
 		stranger, _ := launch(t, nil, append(join, other)...)
 		stranger.logs(says)
 		stranger.logs(filepath.Join(dir, "other.key"))
@@ -63,6 +66,7 @@ func TestANodeWithAnotherSecretSaysSo(t *testing.T) {
 
 // A member that was restarted with another secret finds that out as a candidate.
 func TestAMemberWithAnotherSecretSaysSo(t *testing.T) {
+	t.Parallel()
 	files := []string{filepath.Join(t.TempDir(), "ours.key"), filepath.Join(t.TempDir(), "other.key")}
 	for _, file := range files {
 		require.NoError(t, os.WriteFile(file, []byte(encryption.NewKeyLine()), 0o600))
@@ -70,12 +74,12 @@ func TestAMemberWithAnotherSecretSaysSo(t *testing.T) {
 	first := start(t, nil, "--tls-cluster-key-file="+files[0], "--data-dir="+t.TempDir())
 	args := []string{"--data-dir=" + t.TempDir(), "--join=" + first.url}
 	member := start(t, nil, append(args, "--tls-cluster-key-file="+files[0])...)
-	require.Eventually(t, func() bool {
+	testkit.Until(t, "two voters", func() bool {
 		peers := member.status().Peers // its own log must have the promotion
 		return len(peers) == 2 && peers[0].Voter && peers[1].Voter
-	}, patience, patience/1000)
+	})
 	member.stop()
-	member, _ = launch(t, nil, append(args, "--port=0", "--raft-bind-addr=127.0.0.1:0", "--tls-cluster-key-file="+files[1])...)
+	member, _ = launch(t, nil, append(args, "--tls-cluster-key-file="+files[1])...)
 	member.logs("no majority: ")
 	member.logs("different cluster secrets")
 	member.stop()
@@ -84,22 +88,23 @@ func TestAMemberWithAnotherSecretSaysSo(t *testing.T) {
 
 // A restore with the tokens of the backup may remove the token that it was requested with.
 func TestARestoreOfTokensEndsWithoutItsOwn(t *testing.T) {
-	t.Chdir(t.TempDir())
-	require.NoError(t, os.WriteFile("cluster.key", []byte(encryption.NewKeyLine()), 0o600))
-	n := start(t, nil, "--data-dir=data", "--persistence-backup-dir=backups", "--acl-enabled", "--tls-cluster-key-file=cluster.key")
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(dir+"/cluster.key", []byte(encryption.NewKeyLine()), 0o600))
+	n := start(t, nil, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups", "--acl-enabled", "--tls-cluster-key-file="+dir+"/cluster.key")
 	defer n.stop()
 	first := firstToken(t, n)
 	konsul := func(token string, args ...string) (code int, output string) {
 		code, out, errs := command(t, nil, append(args, "--http-addr", n.url, "--token-file", token)...)
 		return code, out + errs
 	}
-	for _, args := range [][]string{{"backup", "save", "a.snap"}, {"acl", "token", "create", "--policy", "management", "--out", "later.token"}} {
+	for _, args := range [][]string{{"backup", "save", dir + "/a.snap"}, {"acl", "token", "create", "--policy", "management", "--out", dir + "/later.token"}} {
 		code, out := konsul(first, args...)
 		require.Zero(t, code, out)
 	}
-	code, out := konsul("later.token", "backup", "restore", "--yes", "--with-acl", "a.snap")
+	code, out := konsul(dir+"/later.token", "backup", "restore", "--yes", "--with-acl", dir+"/a.snap")
 	require.Zero(t, code, out)
-	code, out = konsul("later.token", "acl", "self")
+	code, out = konsul(dir+"/later.token", "acl", "self")
 	require.Equal(t, 1, code, out)
 	code, out = konsul(first, "acl", "self")
 	require.Zero(t, code, out)
