@@ -43,20 +43,21 @@ func handler(t *testing.T, fn http.HandlerFunc) (flag string) {
 
 // --timeout bounds each wait, not the complete transfer, because large backups take long.
 func TestBackupsTakeAsLongAsTheyTake(t *testing.T) {
+	t.Parallel()
 	whole := aBackup(t, 100)
-	const timeout = 2 * time.Second
+	const timeout = 3 * time.Second
 	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			_, _ = io.Copy(io.Discard, r.Body)
-			time.Sleep(timeout + timeout/2)
+			time.Sleep(timeout + timeout/5)
 			io.WriteString(w, `{"index":10,"backup":{"index":9,"cluster_id":"c"}}`)
 			return
 		}
-		const pieces = 6
+		const pieces = 25
 		for i := range pieces {
 			_, _ = w.Write(whole[len(whole)*i/pieces : len(whole)*(i+1)/pieces])
 			w.(http.Flusher).Flush()
-			time.Sleep(timeout / 4)
+			time.Sleep(timeout / 20)
 		}
 	})
 	file := filepath.Join(t.TempDir(), "a.snap")
@@ -70,6 +71,7 @@ func TestBackupsTakeAsLongAsTheyTake(t *testing.T) {
 
 // If a node stops sending, the command fails and removes the incomplete backup.
 func TestABackupThatStandsStill(t *testing.T) {
+	t.Parallel()
 	whole := aBackup(t, 100)
 	hang := make(chan struct{})
 	at := handler(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -79,8 +81,8 @@ func TestABackupThatStandsStill(t *testing.T) {
 	})
 	defer close(hang)
 	dir := t.TempDir()
-	o := run(t, "", "backup", "save", at, "--timeout", "300ms", filepath.Join(dir, "a.snap"))
-	if o.code != 1 || !strings.Contains(o.stderr, "nothing moved for 300ms") {
+	o := run(t, "", "backup", "save", at, "--timeout", "3s", filepath.Join(dir, "a.snap"))
+	if o.code != 1 || !strings.Contains(o.stderr, "nothing moved for 3s") {
 		t.Errorf("%+v", o)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {

@@ -14,12 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
 // An interrupt ends a save or a restore, and no incomplete file is left.
 func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
-	unignore(t)
+	t.Parallel()
 	whole := aBackup(t, 100)
 	sending, hang := make(chan struct{}, 1), make(chan struct{})
 	at := handler(t, func(w http.ResponseWriter, r *http.Request) {
@@ -36,7 +37,7 @@ func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 	konsul := func(dir string, args ...string) (end func(os.Signal) string) {
 		var said strings.Builder
 		cmd := exec.Command(harness.Binary(t, harness.Plain), append(args, at)...)
-		cmd.Dir, cmd.Stderr, cmd.WaitDelay = dir, &said, 5*time.Second
+		cmd.Dir, cmd.Stderr, cmd.WaitDelay = dir, &said, testkit.Timeout
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +46,7 @@ func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 			if err := cmd.Process.Signal(s); err != nil {
 				t.Fatal(err)
 			}
-			late := time.AfterFunc(30*time.Second, func() { _ = cmd.Process.Kill() })
+			late := time.AfterFunc(testkit.Timeout, func() { _ = cmd.Process.Kill() })
 			defer late.Stop()
 			_ = cmd.Wait()
 			if code := cmd.ProcessState.ExitCode(); code != 1 {
@@ -57,7 +58,7 @@ func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 	for _, s := range []os.Signal{os.Interrupt, syscall.SIGTERM} {
 		dir := t.TempDir()
 		end := konsul(dir, "backup", "save", "a.snap")
-		harness.Eventually(t, 20*time.Second, "the backup to begin", func() error {
+		testkit.Eventually(t, "the backup to begin", func() error {
 			if left, err := filepath.Glob(filepath.Join(dir, ".konsul-*.tmp")); err != nil || len(left) != 1 {
 				return errors.New("not yet")
 			}

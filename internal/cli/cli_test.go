@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // node answers "METHOD URI" from a table and records its requests.
@@ -50,6 +52,9 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer = `404 {"error":"key not found","code":"key_not_found"}`
 	}
 	status := int(answer[0]-'0')*100 + int(answer[1]-'0')*10 + int(answer[2]-'0')
+	if status == http.StatusGatewayTimeout {
+		w.Header().Set("Retry-After", "60") // later than the timeout, so there is one attempt
+	}
 	w.WriteHeader(status)
 	io.WriteString(w, answer[4:])
 }
@@ -62,9 +67,7 @@ type outcome struct {
 
 func run(t *testing.T, stdin string, args ...string) outcome {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	return runContext(ctx, stdin, args...)
+	return runContext(testkit.Context(t), stdin, args...)
 }
 
 // runContext runs the commands as main does.
@@ -184,7 +187,7 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 // TestFailures checks the exit codes, and the line that says what failed and what to do.
 func TestFailures(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
-	refused := refusing(t)
+	refused := testkit.Addr(t)
 	for name, tc := range map[string]struct {
 		args   string
 		stdin  string
@@ -198,7 +201,7 @@ func TestFailures(t *testing.T) {
 		"nobody there":          {args: "kv get k --http-addr " + refused, code: 1, says: []string{"kv get k: cannot connect to " + refused + ": connection refused", "Start one with `konsul`", "--http-addr"}},
 		"conflict":              {args: "kv put k v --cas 5", answer: map[string]string{"PUT /kv/k?cas=5": `409 {"error":"the key has modify_index 12, not 5","code":"cas_conflict","modify_index":12}`}, code: 1, says: []string{"kv put k: the key has modify_index 12, not 5; read the key again"}},
 		"compacted":             {args: "kv get k --at 2", answer: map[string]string{"GET /kv/k?at=2": `410 {"error":"index 2 is compacted","code":"compacted","oldest_index":30}`}, code: 1, says: []string{"begins at index 30"}},
-		"unknown":               {args: "kv put k v --timeout 300ms", answer: map[string]string{"PUT /kv/k": `504 {"error":"no answer in time","code":"outcome_unknown"}`}, code: 1, says: []string{"may or may not have been applied"}},
+		"unknown":               {args: "kv put k v", answer: map[string]string{"PUT /kv/k": `504 {"error":"no answer in time","code":"outcome_unknown"}`}, code: 1, says: []string{"may or may not have been applied"}},
 		"token missing":         {args: "kv get k", answer: map[string]string{"GET /kv/k": `401 {"error":"no token","code":"unauthenticated"}`}, code: 1, says: []string{"KONSUL_TOKEN"}},
 		"forbidden":             {args: "kv get k", answer: map[string]string{"GET /kv/k": `403 {"error":"no","code":"forbidden"}`}, code: 1, says: []string{"`konsul acl self`"}},
 		"a long text":           {args: "kv get k", answer: map[string]string{"GET /kv/k": "400 {\"error\":\"two\\nlines\",\"code\":\"bad_request\"}"}, code: 2, says: []string{"two, lines"}},
@@ -277,20 +280,34 @@ func TestFailures(t *testing.T) {
 
 // The node accepts requests and never answers.
 func TestTimeout(t *testing.T) {
+	t.Parallel()
+	testkit.Perf(t)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
 	}))
-	defer server.Close()
-	for _, args := range [][]string{{"kv", "get", "k"}, {"cluster", "leave", "n1"}, {"kv", "list"}} {
-		o := run(t, "", append(args, "--timeout", "200ms", "--http-addr", server.URL)...)
-		if o.code != 1 || !strings.Contains(o.stderr, "no answer from "+server.Listener.Addr().String()+" within 2") || strings.Contains(o.stderr, "deadline") {
-			t.Errorf("%v: %+v", args, o)
-		}
+	t.Cleanup(server.Close)
+	const timeout = 3 * time.Second // the connection must be made within it
+	says := regexp.MustCompile("no answer from " + server.Listener.Addr().String() + ` within ([\d.]+s)`)
+	for _, args := range []string{"kv get k", "cluster leave n1", "kv list"} {
+		t.Run(args, func(t *testing.T) {
+			t.Parallel()
+			o := run(t, "", append(strings.Fields(args), "--timeout", timeout.String(), "--http-addr", server.URL)...)
+			m := says.FindStringSubmatch(o.stderr)
+			if o.code != 1 || m == nil || strings.Contains(o.stderr, "deadline") {
+				t.Fatalf("%+v", o)
+			}
+			waited, err := time.ParseDuration(m[1])
+			if err != nil {
+				t.Fatal(err)
+			}
+			testkit.AtMost(t, "distance of the reported wait from the timeout", (waited - timeout).Abs(), 99*time.Millisecond)
+		})
 	}
 }
 
 func TestWrongPorts(t *testing.T) {
+	t.Parallel()
 	n := newNode(t, map[string]string{})
 	o := run(t, "", "kv", "put", "k", "v", "--http-addr", strings.Replace(n.URL, "http:", "https:", 1))
 	if o.code != 1 || !strings.Contains(o.stderr, "name it with "+n.URL) {
@@ -319,25 +336,15 @@ func TestJoinOfAMember(t *testing.T) {
 	run(t, "", "cluster", "join", other.URL, "--http-addr", own.URL).check(t, 0, "n4 is a member of the cluster c-1 already\n")
 }
 
-func refusing(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 func TestFlagsBeforeEnvironment(t *testing.T) {
 	good := newNode(t, map[string]string{"GET /kv/k": "200 " + entry})
-	t.Setenv("KONSUL_HTTP_ADDR", refusing(t))
+	t.Setenv("KONSUL_HTTP_ADDR", testkit.Addr(t))
 	t.Setenv("KONSUL_TOKEN", "from the environment")
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("from the file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(t, "", "kv", "get", "k", "--http-addr", refusing(t)+", "+good.URL, "--token-file", file).check(t, 0, "v\x00<")
+	run(t, "", "kv", "get", "k", "--http-addr", testkit.Addr(t)+", "+good.URL, "--token-file", file).check(t, 0, "v\x00<")
 	if got := good.header.Get("Authorization"); got != "Bearer from the file" {
 		t.Errorf("token %q", got)
 	}
@@ -353,6 +360,7 @@ func TestFlagsBeforeEnvironment(t *testing.T) {
 }
 
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	const frames = "id: 5\nevent: put\ndata: " + `{"key":"a b","value":"x\ny","create_index":5,"modify_index":5,"flags":0}` + "\n\nid: 6\nevent: delete\ndata: {\"key\":\"a b\"}\n\n"
 	for flag, want := range map[string]string{
 		"":       "5  put  a b  \"x\\ny\"\n6  delete  a b\n",
@@ -374,6 +382,7 @@ func TestWatch(t *testing.T) {
 
 // TestWatchOfAKey checks that the output starts with the value and has every change after it.
 func TestWatchOfAKey(t *testing.T) {
+	t.Parallel()
 	n := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Konsul-Index", "12")
 		switch r.RequestURI {
@@ -440,8 +449,10 @@ func TestHelpHasExamples(t *testing.T) {
 }
 
 func TestBench(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
+		time.Sleep(20 * time.Millisecond) // keeps the run by duration cheap
 		io.WriteString(w, `{"modify_index":1}`)
 	}))
 	defer server.Close()
@@ -458,7 +469,7 @@ func TestBench(t *testing.T) {
 	if r.Requests != 400 || r.OpsPerS <= 0 || len(r.Errors) != 0 || r.Latency["p99.9"] == nil {
 		t.Errorf("result %+v", r)
 	}
-	o = run(t, "", "bench", "--duration", "50ms", "--warmup", "0s", "--http-addr", server.URL)
+	o = run(t, "", "bench", "--duration", "2s", "--warmup", "0s", "--http-addr", server.URL)
 	if o.code != 0 || !strings.HasPrefix(o.stdout, "put, 16 clients, 10000 keys, values of 256 bytes: ") || !strings.Contains(o.stdout, "LATENCY  p50") {
 		t.Errorf("%+v", o)
 	}

@@ -9,6 +9,7 @@ import (
 
 // TestImportConsulsExport reads what `consul kv export` writes.
 func TestImportConsulsExport(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	at := "--http-addr=" + c.Nodes[0].HTTP
 	const file = "\xef\xbb\xbf [\n\t{\n\t\t\"key\": \"app/a\",\n\t\t\"flags\": 18446744073709551615,\n\t\t\"value\": \"AP4=\"\n\t},\n" +

@@ -44,7 +44,7 @@ func TestAdvice(t *testing.T) {
 	for name, tc := range map[string]struct{ args, stdin, asked, answer, out string }{
 		"an operation": {args: "txn -", stdin: "{}", asked: "POST /txn", answer: `409 {"error":"the key has modify_index 3, not 2","code":"cas_conflict","modify_index":3,"op":1}`,
 			out: "konsul: txn -: operation 1: the key has modify_index 3, not 2; read the key again and decide\n"},
-		"unknown": {args: "kv put k v --timeout 300ms", asked: "PUT /kv/k", answer: `504 {"error":"outcome unknown: it may or may not have been applied","code":"outcome_unknown"}`,
+		"unknown": {args: "kv put k v", asked: "PUT /kv/k", answer: `504 {"error":"outcome unknown: it may or may not have been applied","code":"outcome_unknown"}`,
 			out: "konsul: kv put k: outcome unknown: it may or may not have been applied; read before you try again\n"},
 		"a removed node": {args: "kv get k", asked: "GET /kv/k", answer: `503 {"error":"node was removed from the cluster","code":"not_ready"}`,
 			out: "konsul: kv get k: node was removed from the cluster; ask another node\n"},

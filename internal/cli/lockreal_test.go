@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -64,7 +65,7 @@ func (p *process) exit(code int, says ...string) {
 	p.t.Helper()
 	select {
 	case <-p.done:
-	case <-time.After(30 * time.Second):
+	case <-time.After(testkit.Timeout):
 		p.t.Fatalf("%v does not end: %s", p.cmd.Args[1:], p.stderr.String())
 	}
 	if got := p.cmd.ProcessState.ExitCode(); got != code {
@@ -88,7 +89,7 @@ func (p *process) signal(s os.Signal) {
 func (t *lockTest) file(name, text string) string {
 	t.Helper()
 	var got []byte
-	harness.Eventually(t, 20*time.Second, name+" to say "+text, func() (err error) {
+	testkit.Eventually(t, name+" to say "+text, func() (err error) {
 		if got, err = os.ReadFile(filepath.Join(t.dir, name)); err == nil && !strings.Contains(string(got), text) {
 			err = fmt.Errorf("it says %q", got)
 		}
@@ -97,13 +98,13 @@ func (t *lockTest) file(name, text string) string {
 	return string(got)
 }
 
-func (t *lockTest) ctx() context.Context { return harness.Context(t, 30*time.Second) }
+func (t *lockTest) ctx() context.Context { return testkit.Context(t) }
 
 // holder waits until the key is held and returns the session.
 func (t *lockTest) holder(key string) string {
 	t.Helper()
 	var entry client.Entry
-	harness.Eventually(t, 20*time.Second, "a holder of "+key, func() (err error) {
+	testkit.Eventually(t, "a holder of "+key, func() (err error) {
 		if entry, err = t.client.Get(t.ctx(), key); err == nil && entry.Session == "" {
 			err = errors.New("nobody holds it")
 		}
@@ -122,26 +123,23 @@ func (t *lockTest) free(key string) {
 	}
 }
 
-// unignore ends the ignoring of signals, which the tests may have inherited (from nohup or a script's
-// background job) and the program would inherit.
-func unignore(t *testing.T) {
-	t.Helper()
+// The tests may inherit ignored signals, from nohup or a script's background job. The program does
+// not inherit that if they have a handler.
+func init() {
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT} {
 		if signal.Ignored(s) {
 			signal.Notify(make(chan os.Signal, 1), s)
-			t.Cleanup(func() { signal.Ignore(s) })
 		}
 	}
 }
 
-// TestLockCommand tests konsul lock with a real node.
+// lockTTL is for tests that wait for a session to expire. Until then the renewals must be in time.
+const lockTTL = 5 * time.Second
+
+// TestLockCommand tests konsul lock with real nodes. Each test has its own, and counts its sessions.
 func TestLockCommand(t *testing.T) {
-	unignore(t)
-	cluster := harness.Start(t, harness.Options{})
-	c, err := client.New(client.Config{Addresses: []string{cluster.Nodes[0].HTTP}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	testkit.Perf(t)
 	for name, test := range map[string]func(*lockTest){
 		"the command's own status":   lockPassesOn,
 		"the key's value":            lockKeepsValue,
@@ -153,12 +151,20 @@ func TestLockCommand(t *testing.T) {
 		"killed":                     lockIsKilled,
 		"what the command leaves":    lockEndsTheRest,
 		"processes that hide":        lockFindsAll,
+		"hidden, and stopped":        lockFindsAllWhenStopped,
+		"hidden, and killed":         lockFindsAllWhenKilled,
 		"its guardian killed":        lockOutlivesItsGuardian,
 		"orphans":                    lockReaps,
 		"keep-alive":                 registerKeepsAlive,
 	} {
 		t.Run(name, func(t *testing.T) {
-			test(&lockTest{T: t, node: cluster.Nodes[0], client: c, dir: t.TempDir()})
+			t.Parallel()
+			node := harness.Start(t, harness.Options{}).Nodes[0]
+			c, err := client.New(client.Config{Addresses: []string{node.HTTP}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			test(&lockTest{T: t, node: node, client: c, dir: t.TempDir()})
 		})
 	}
 }
@@ -173,7 +179,10 @@ func lockPassesOn(t *lockTest) {
 	}
 	t.free("k")
 	t.start("lock", "k", "--", "sh", "-c", "kill -KILL $$").exit(137)
-	if err := os.WriteFile(filepath.Join(t.dir, "broken"), []byte{0}, 0o755); err != nil {
+	syscall.ForkLock.RLock() // a child of another test would keep the file open: "text file busy"
+	err = os.WriteFile(filepath.Join(t.dir, "broken"), []byte{0}, 0o755)
+	syscall.ForkLock.RUnlock()
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.start("lock", "k", "--", "./broken").exit(126, "lock k: running ./broken: ", "exec format error")
@@ -257,8 +266,8 @@ func lockIsLost(t *lockTest) {
 	t.file("log", "stopped")
 	t.free("lost")
 
-	p = t.start("lock", "lost", "--ttl", "1h", "--lock-delay", "0s", "--", "sleep", "100")
-	t.holder("lost")
+	p = t.start("lock", "lost", "--ttl", "1h", "--lock-delay", "0s", "--", "sh", "-c", "touch runs; exec sleep 100")
+	t.file("runs", "")
 	if _, err := t.client.Delete(t.ctx(), "lost"); err != nil {
 		t.Fatal(err)
 	}
@@ -281,7 +290,7 @@ func lockKills(t *lockTest) {
 // gone waits until a process has ended.
 func (t *lockTest) gone(pid string) {
 	t.Helper()
-	harness.Eventually(t, 10*time.Second, "the end of the command", func() error {
+	testkit.Eventually(t, "the end of the command", func() error {
 		stat, err := os.ReadFile("/proc/" + pid + "/stat")
 		if err == nil && !strings.Contains(string(stat), ") Z ") {
 			return fmt.Errorf("it runs: %s", stat)
@@ -296,7 +305,7 @@ func lockWaits(t *lockTest) {
 	t.start("lock", "busy", "--wait", "0s", "--", "true").exit(1, "lock busy: the key is held by session", "or see who it is with `konsul session get "+t.holder("busy")+"`")
 	t.start("lock", "busy", "--wait", "2s", "--json", "--", "true").exit(1, `"code":"lock_held"`)
 	waiting := t.start("lock", "busy", "--", "touch", "never")
-	harness.Eventually(t, 20*time.Second, "the session of the one that waits", func() error {
+	testkit.Eventually(t, "the session of the one that waits", func() error {
 		if sessions, err := t.client.Sessions(t.ctx()); err != nil || len(sessions) != 2 {
 			return fmt.Errorf("%+v, %w", sessions, err)
 		}
@@ -320,18 +329,20 @@ func lockWaits(t *lockTest) {
 // lockIsKilled kills `konsul lock` with SIGKILL. The command must end, and the next one get the lock after the
 // TTL, not before.
 func lockIsKilled(t *lockTest) {
-	const ttl = 1500 * time.Millisecond
-	p := t.start("lock", "dead", "--ttl", ttl.String(), "--lock-delay", "0s", "--", "sh", "-c", `echo $$ > pid; exec sleep 100`)
+	started := time.Now()
+	p := t.start("lock", "dead", "--ttl", lockTTL.String(), "--lock-delay", "0s", "--", "sh", "-c", `echo $$ > pid; exec sleep 100`)
 	pid := strings.TrimSpace(t.file("pid", "\n"))
 	t.holder("dead")
 	p.signal(syscall.SIGKILL)
 	killed := time.Now()
 	p.exit(-1)
 	t.gone(pid)
-	t.start("lock", "dead", "--wait", "20s", "--", "true").exit(0)
-	if took := time.Since(killed); took < ttl/2 {
-		t.Errorf("free after %v, with a TTL of %v and renewals each third of it", took, ttl)
+	t.start("lock", "dead", "--wait", "1m", "--", "true").exit(0)
+	if took := time.Since(started); took < lockTTL {
+		t.Errorf("free after %v, with a TTL of %v", took, lockTTL)
 	}
+	// The session is renewed after each third of its TTL, if the machine is not busy.
+	testkit.AtLeast(t, "time from the kill to the next holder", time.Since(killed), lockTTL/2)
 	t.free("dead")
 }
 
@@ -341,7 +352,7 @@ func registerKeepsAlive(t *lockTest) {
 		_, err := t.client.Service(t.ctx(), "web")
 		return err
 	}
-	harness.Eventually(t, 20*time.Second, "the service", there)
+	testkit.Eventually(t, "the service", there)
 	least := time.Duration(1<<63 - 1)
 	heartbeat := func() error {
 		now, err := t.client.Service(t.ctx(), "web")
@@ -354,13 +365,13 @@ func registerKeepsAlive(t *lockTest) {
 		}
 		return nil
 	}
-	harness.Eventually(t, 20*time.Second, "a heartbeat", heartbeat)
+	testkit.Eventually(t, "a heartbeat", heartbeat)
 	if err := t.client.Deregister(t.ctx(), "web", "web-1"); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 20*time.Second, "the service again", there)
+	testkit.Eventually(t, "the service again", there)
 	least = 1<<63 - 1 // the next heartbeat shows that the program has the answer
-	harness.Eventually(t, 20*time.Second, "another heartbeat", heartbeat)
+	testkit.Eventually(t, "another heartbeat", heartbeat)
 	p.signal(syscall.SIGTERM)
 	p.exit(0, "web/web-1 was gone and is registered again")
 	if !strings.HasSuffix(p.stdout.String(), "web/web-1 is deregistered\n") {

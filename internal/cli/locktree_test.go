@@ -3,17 +3,19 @@
 package cli_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // hidden starts processes that are not in the command's process group, ignore SIGTERM, or have lost their
 // parent, and writes their ids to the files one to four.
-const hidden = `hide='trap "" TERM; echo $$ > $0; while :; do sleep 0.02; done'
+const hidden = `hide='trap "" TERM; echo $$ > $0; while :; do sleep 0.5; done'
 setsid sh -c "$hide" one &
 timeout 1000 sh -c "$hide" two &
 (setsid sh -c "$hide" three &)
@@ -52,42 +54,55 @@ func (t *lockTest) mustBeGone(pids []string) {
 	}
 }
 
+// lockTree runs hidden and then a script under the lock "tree".
+func (t *lockTest) lockTree(script string) (p *process, pids []string) {
+	t.Helper()
+	return t.startHidden("lock", "tree", "--ttl", lockTTL.String(), "--lock-delay", "1s", "--kill-after", "200ms",
+		"--", "sh", "-c", hidden+script)
+}
+
+// takeOver waits for the lock "tree", and fails if one of the processes still runs then.
+func (t *lockTest) takeOver(pids []string) {
+	t.Helper()
+	t.start("lock", "tree", "--", "sh", "-c", "! kill -0 "+strings.Join(pids, " && ! kill -0 ")).exit(0)
+}
+
 // lockFindsAll checks that no process of the command is left when the lock is free.
 func lockFindsAll(t *lockTest) {
-	args := []string{"lock", "tree", "--ttl", "3s", "--lock-delay", "1s", "--kill-after", "200ms", "--", "sh", "-c"}
-	p, pids := t.startHidden(append(args, hidden)...)
+	p, pids := t.lockTree("")
 	p.exit(0)
 	t.mustBeGone(pids)
-	for how, end := range map[string]func(p *process, next []string){
-		"lost": func(p *process, _ []string) {
-			if err := t.client.DestroySession(t.ctx(), t.holder("tree")); err != nil {
-				t.Error(err)
-			}
-			p.exit(125)
-		},
-		"terminated": func(p *process, _ []string) {
-			p.signal(syscall.SIGTERM)
-			p.exit(143)
-		},
-		"stopped": func(p *process, next []string) {
-			p.signal(syscall.SIGSTOP)
-			t.start(next...).exit(0)
-			p.signal(syscall.SIGCONT)
-			p.exit(125)
-		},
-		"killed": func(p *process, next []string) {
-			p.signal(syscall.SIGKILL)
-			p.exit(-1)
-			t.start(next...).exit(0)
-		},
-	} {
-		p, pids := t.startHidden(append(args, hidden+"exec sleep 1000")...)
-		// The next holder fails if one of them still runs.
-		end(p, []string{"lock", "tree", "--", "sh", "-c", "! kill -0 " + strings.Join(pids, " && ! kill -0 ")})
-		if t.mustBeGone(pids); t.Failed() {
-			t.Fatal(how)
-		}
+
+	p, pids = t.lockTree("exec sleep 1000")
+	p.signal(syscall.SIGTERM)
+	p.exit(143)
+	t.mustBeGone(pids)
+
+	p, pids = t.lockTree("exec sleep 1000")
+	if err := t.client.DestroySession(t.ctx(), t.holder("tree")); err != nil {
+		t.Fatal(err)
 	}
+	p.exit(125)
+	t.mustBeGone(pids)
+	t.free("tree")
+}
+
+func lockFindsAllWhenStopped(t *lockTest) {
+	p, pids := t.lockTree("exec sleep 1000")
+	p.signal(syscall.SIGSTOP)
+	t.takeOver(pids)
+	p.signal(syscall.SIGCONT)
+	p.exit(125)
+	t.mustBeGone(pids)
+	t.free("tree")
+}
+
+func lockFindsAllWhenKilled(t *lockTest) {
+	p, pids := t.lockTree("exec sleep 1000")
+	p.signal(syscall.SIGKILL)
+	p.exit(-1)
+	t.takeOver(pids)
+	t.mustBeGone(pids)
 	t.free("tree")
 }
 
@@ -131,8 +146,7 @@ func lockOutlivesItsGuardian(t *lockTest) {
 func lockReaps(t *lockTest) {
 	p := t.start("lock", "orphans", "--", "sh", "-c", `for i in 1 2 3 4 5 6 7 8 9; do (sh -c 'echo $$ >> pids' &); done; touch ready; sleep 1000`)
 	t.file("ready", "")
-	deadline := time.Now().Add(20 * time.Second)
-	for {
+	testkit.Eventually(t, "the orphans to be reaped", func() error {
 		pids := strings.Fields(t.file("pids", ""))
 		left := 0
 		for _, pid := range pids {
@@ -140,14 +154,11 @@ func lockReaps(t *lockTest) {
 				left++
 			}
 		}
-		if len(pids) == 9 && left == 0 {
-			break
+		if len(pids) != 9 || left > 0 {
+			return fmt.Errorf("%d of %d are left", left, len(pids))
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d of %d are left", left, len(pids))
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return nil
+	})
 	p.signal(syscall.SIGTERM)
 	p.exit(143)
 }

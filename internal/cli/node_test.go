@@ -12,12 +12,18 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	// A command without an address must not reach a node at the default address.
+	if err := os.Setenv("KONSUL_HTTP_ADDR", "127.0.0.1:1"); err != nil {
+		panic(err)
+	}
+	harness.Main(m)
+}
 
 // TestRealNode tests the commands with a real node.
 func TestRealNode(t *testing.T) {
@@ -60,7 +66,7 @@ func TestRealNode(t *testing.T) {
 	has(run(t, "", "kv", "history", "none"), 3, "key not found")
 	has(run(t, "", "cluster", "status"), 0, "(leader)", cluster.Nodes[0].Raft)
 	// The members of a new cluster announce their API addresses shortly after it serves.
-	harness.Eventually(t, 20*time.Second, "the node's API address among the peers", func() error {
+	testkit.Eventually(t, "the node's API address among the peers", func() error {
 		if o := run(t, "", "cluster", "peers"); !strings.Contains(o.stdout, cluster.Nodes[0].HTTP) {
 			return errors.New(o.stdout + o.stderr)
 		}
@@ -96,16 +102,6 @@ func TestRealNode(t *testing.T) {
 	has(run(t, "", "bench", "--workload", "watch", "--clients", "8", "--writers", "2", "--requests", "100", "--warmup", "0s", "--keys", "2000"),
 		0, "watch, 8 watchers, 2 writers, 2000 keys, values of 256 bytes: 100 writes in ", "; 800 events, ", "\nput       ", "\ndelivery  ",
 		"events: 0 missing, 0 duplicates, 0 out of order\n")
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
-	defer proxy.Close()
-	behind := exec.Command(cluster.Nodes[0].Binary(), "kv", "get", "k", "--http-addr", "node.example", "--timeout", "1s")
-	behind.Env = append(os.Environ(), "HTTP_PROXY="+proxy.URL, "NO_PROXY=")
-	said, _ := behind.CombinedOutput()
-	for _, text := range []string{"the proxy " + strings.TrimPrefix(proxy.URL, "http://") + " answered in place of node.example:8500", "NO_PROXY"} {
-		if !strings.Contains(string(said), text) {
-			t.Errorf("behind a proxy: %q does not say %q", said, text)
-		}
-	}
 	run(t, "", "kv", "delete", "bench/", "--prefix").check(t, 0, "2000 keys are deleted\n")
 	run(t, "", "kv", "delete", "t").check(t, 0, "t is deleted\n")
 	run(t, "", "kv", "delete", "t").check(t, 0, "t was not there\n")
@@ -114,8 +110,8 @@ func TestRealNode(t *testing.T) {
 // TestBenchOfBatchesAndWatches checks the JSON output, an interrupted run, and the exit code if an event is
 // lost.
 func TestBenchOfBatchesAndWatches(t *testing.T) {
+	t.Parallel()
 	address := harness.Start(t, harness.Options{}).Nodes[0].HTTP
-	t.Setenv("KONSUL_HTTP_ADDR", address)
 	type result struct {
 		Requests   int64   `json:"requests"`
 		OpsPerSec  float64 `json:"ops_per_s"`
@@ -134,7 +130,7 @@ func TestBenchOfBatchesAndWatches(t *testing.T) {
 	}
 	bench := func(ctx context.Context, args ...string) (r result, o outcome) {
 		t.Helper()
-		o = runContext(ctx, "", append([]string{"bench", "--json", "--warmup", "0s"}, args...)...)
+		o = runContext(ctx, "", append([]string{"bench", "--json", "--warmup", "0s", "--http-addr", address}, args...)...)
 		if err := json.Unmarshal([]byte(o.stdout), &r); err != nil {
 			t.Fatalf("%v: %+v", err, o)
 		}
@@ -150,9 +146,16 @@ func TestBenchOfBatchesAndWatches(t *testing.T) {
 		w.Missing == nil || w.Duplicates == nil || w.OutOfOrder == nil || w.Interrupted {
 		t.Errorf("%+v", o)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
-	if r, o = bench(ctx, append(watch, "--duration", "1h")...); o.code != 0 || !r.Watch.Interrupted || r.Watch.Events == 0 {
+	var frames atomic.Int64
+	interrupting := harness.EventProxy(t, address, func(frame string) (string, bool) {
+		if frames.Add(1) == 400 {
+			cancel()
+		}
+		return frame, true
+	})
+	if r, o = bench(ctx, append(watch, "--duration", "1h", "--http-addr", interrupting)...); o.code != 0 || !r.Watch.Interrupted || r.Watch.Events == 0 {
 		t.Errorf("%+v", o)
 	}
 	var events atomic.Int64
@@ -165,5 +168,22 @@ func TestBenchOfBatchesAndWatches(t *testing.T) {
 	r, o = bench(t.Context(), append(watch, "--requests", "100", "--http-addr", lossy)...)
 	if o.code != 1 || r.Watch.Events != 399 || *r.Watch.Missing != 1 || !strings.Contains(o.stderr, "bench: events: 1 missing, 0 duplicates, 0 out of order") {
 		t.Errorf("%+v", o)
+	}
+}
+
+func TestAProxyRespondsInPlaceOfTheNode(t *testing.T) {
+	t.Parallel()
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Retry-After", "60") // later than the timeout, so there is one attempt
+		w.WriteHeader(http.StatusBadGateway)
+	}))
+	defer proxy.Close()
+	behind := exec.Command(harness.Binary(t, harness.Plain), "kv", "get", "k", "--http-addr", "node.example")
+	behind.Env = append(os.Environ(), "HTTP_PROXY="+proxy.URL, "NO_PROXY=", "no_proxy=")
+	said, _ := behind.CombinedOutput()
+	for _, text := range []string{"the proxy " + strings.TrimPrefix(proxy.URL, "http://") + " answered in place of node.example:8500", "NO_PROXY"} {
+		if !strings.Contains(string(said), text) {
+			t.Errorf("behind a proxy: %q does not say %q", said, text)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/internal/cli"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 const (
@@ -129,7 +130,7 @@ func TestRegistryFailures(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, map[string]string{tc.line: tc.answer})
 			t.Setenv("KONSUL_HTTP_ADDR", n.URL)
-			o := run(t, "", strings.Split(strings.Replace(tc.args, "REFUSED", refusing(t), 1), " ")...)
+			o := run(t, "", strings.Split(strings.Replace(tc.args, "REFUSED", testkit.Addr(t), 1), " ")...)
 			if o.code != tc.code || o.stdout != "" || strings.Count(o.stderr, "\n") != 1 {
 				t.Errorf("exit %d, output %q, said %q", o.code, o.stdout, o.stderr)
 			}

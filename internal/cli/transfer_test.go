@@ -11,6 +11,7 @@ import (
 
 // TestExportAndImport moves data from one cluster to another.
 func TestExportAndImport(t *testing.T) {
+	t.Parallel()
 	from, to := harness.Start(t, harness.Options{}), harness.Start(t, harness.Options{})
 	at := func(c *harness.Cluster) string { return "--http-addr=" + c.Nodes[0].HTTP }
 	for _, kv := range [][2]string{{"app/a", "1"}, {"app/\xff", "\x00\xfe"}, {"other", "é"}} {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // store is an HTTP server with a map as its data.
@@ -161,10 +163,9 @@ func TestHTTPWorkerNamesFailures(t *testing.T) {
 }
 
 func TestHTTPWorkerGoesToTheNextAddress(t *testing.T) {
-	_, gone := newStore(t)
-	gone.Close()
+	gone := "http://" + testkit.Addr(t)
 	s, server := newStore(t)
-	target := &HTTPTarget{Addresses: []string{gone.URL, server.URL}}
+	target := &HTTPTarget{Addresses: []string{gone, server.URL}}
 	w := worker(t, target)
 	if err := w.Do(t.Context(), &Op{Kind: Put, Key: 1}); err != nil {
 		t.Fatal(err)
@@ -178,17 +179,18 @@ func TestHTTPWorkerGoesToTheNextAddress(t *testing.T) {
 	if _, ok := s.value("0000000002"); !ok {
 		t.Error("it did not come back")
 	}
-	if _, err := (&HTTPTarget{Addresses: []string{gone.URL}}).NewWorker(t.Context(), 0); err == nil {
+	if _, err := (&HTTPTarget{Addresses: []string{gone}}).NewWorker(t.Context(), 0); err == nil {
 		t.Error("connected to nobody")
 	}
 }
 
 func TestHTTPWorkerGivesUpInTime(t *testing.T) {
+	t.Parallel()
 	release := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
 	defer server.Close()
 	defer close(release)
-	w := worker(t, &HTTPTarget{Addresses: []string{server.URL}, Timeout: 50 * time.Millisecond})
+	w := worker(t, &HTTPTarget{Addresses: []string{server.URL}, Timeout: 3 * time.Second}) // also for the dial
 	if err := w.Do(t.Context(), &Op{Kind: Get}); codeOf(err) != "timeout" {
 		t.Errorf("error %v", err)
 	}

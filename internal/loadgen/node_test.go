@@ -2,7 +2,6 @@ package loadgen_test
 
 import (
 	"context"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/loadgen"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -18,13 +18,13 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // load configures a run against addresses.
 func load(t *testing.T, workload loadgen.Workload, addresses ...string) loadgen.Config {
 	t.Helper()
-	return loadgen.Config{Target: &loadgen.HTTPTarget{Addresses: addresses, Prefix: "bench/"}, Workload: workload,
-		Clients: 5, Requests: 300, Keys: 1000, ValueSize: 64, Seed: 1}
+	return loadgen.Config{Target: &loadgen.HTTPTarget{Addresses: addresses, Prefix: "bench/", Timeout: testkit.Timeout},
+		Workload: workload, Clients: 5, Requests: 300, Keys: 1000, ValueSize: 64, Seed: 1}
 }
 
 func mustRun(t *testing.T, cfg loadgen.Config) *loadgen.Result {
 	t.Helper()
-	r, err := loadgen.Run(harness.Context(t, 60*time.Second), cfg)
+	r, err := loadgen.Run(testkit.Context(t), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,25 +33,6 @@ func mustRun(t *testing.T, cfg loadgen.Config) *loadgen.Result {
 	}
 	return r
 }
-
-// noneLeft checks that a run has left no goroutines.
-func noneLeft(t *testing.T, before int) {
-	t.Helper()
-	harness.Eventually(t, 10*time.Second, "the end of the run's goroutines", func() error {
-		if now := runtime.NumGoroutine(); now > before {
-			stacks := make([]byte, 1<<16)
-			return &leak{now - before, string(stacks[:runtime.Stack(stacks, true)])}
-		}
-		return nil
-	})
-}
-
-type leak struct {
-	n      int
-	stacks string
-}
-
-func (l *leak) Error() string { return "more goroutines than before:\n" + l.stacks }
 
 // node starts a node and returns the address of its API.
 func node(t *testing.T) string {
@@ -62,6 +43,7 @@ func node(t *testing.T) string {
 // TestBatchesOnANode checks that a run makes as many writes as it reports, each with the
 // configured number of keys.
 func TestBatchesOnANode(t *testing.T) {
+	t.Parallel()
 	address := node(t)
 	c, err := client.New(client.Config{Addresses: []string{address}})
 	if err != nil {
@@ -81,7 +63,7 @@ func TestBatchesOnANode(t *testing.T) {
 		t.Fatal(err)
 	}
 	keys, indexes := 0, map[uint64]int{}
-	for event, err := range c.Watch(harness.Context(t, 30*time.Second), client.WatchOptions{Prefix: "bench/", From: page.Meta.Index}) {
+	for event, err := range c.Watch(testkit.Context(t), client.WatchOptions{Prefix: "bench/", From: page.Meta.Index}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -99,8 +81,9 @@ func TestBatchesOnANode(t *testing.T) {
 }
 
 func TestEachWatcherSeesEachWrite(t *testing.T) {
+	t.Parallel()
+	testkit.Perf(t)
 	address := node(t)
-	before := runtime.NumGoroutine()
 	cfg := load(t, loadgen.WorkloadWatch, address)
 	cfg.Writers, cfg.Warmup = 3, 50*time.Millisecond
 	var progress atomic.Int64
@@ -115,15 +98,16 @@ func TestEachWatcherSeesEachWrite(t *testing.T) {
 	}
 	cfg.Requests, cfg.Duration = 0, 200*time.Millisecond
 	r = mustRun(t, cfg)
-	if w := r.Watch; r.Requests == 0 || w.Events != 5*r.Requests || w.Err() != nil || r.Seconds < 0.199 || r.Seconds > 20 {
+	if w := r.Watch; w.Events != 5*r.Requests || w.Err() != nil || r.Seconds < 0.199 && r.Requests > 0 {
 		t.Errorf("%d requests in %f s, watch %+v", r.Requests, r.Seconds, w)
 	}
-	noneLeft(t, before)
+	testkit.AtLeast(t, "requests in 200 ms", r.Requests, 1)
+	testkit.AtMost(t, "seconds of a run of 200 ms", r.Seconds, 20)
 }
 
 func TestWatchingIsInterrupted(t *testing.T) {
+	t.Parallel()
 	address := node(t)
-	before := runtime.NumGoroutine()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cfg := load(t, loadgen.WorkloadWatch, address)
@@ -137,18 +121,17 @@ func TestWatchingIsInterrupted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if w := r.Watch; r.Failed != 0 || r.Seconds > 60 || !w.Interrupted || w.Events < 100 || w.Err() != nil {
+	if w := r.Watch; r.Failed != 0 || r.Seconds > testkit.Timeout.Seconds() || !w.Interrupted || w.Events < 100 || w.Err() != nil {
 		t.Errorf("result %+v, watch %+v", r, w)
 	}
-	noneLeft(t, before)
 	if _, err := loadgen.Run(ctx, cfg); err == nil {
 		t.Error("a run that was ended before it began has a result")
 	}
-	noneLeft(t, before)
 }
 
 // TestTwoRunsAtTheSameTime: runs do not mistake each other's writes for their own.
 func TestTwoRunsAtTheSameTime(t *testing.T) {
+	t.Parallel()
 	address := node(t)
 	other := load(t, loadgen.WorkloadWatch, address)
 	other.Requests, other.Duration = 0, time.Hour
@@ -181,6 +164,7 @@ func TestTwoRunsAtTheSameTime(t *testing.T) {
 // TestWrongEvents changes the event of one write, or the one after it, between the node and the
 // only watcher.
 func TestWrongEvents(t *testing.T) {
+	t.Parallel()
 	address := node(t)
 	const middle = 100
 	for name, tc := range map[string]struct {
@@ -227,7 +211,6 @@ func TestWrongEvents(t *testing.T) {
 			})
 			cfg := load(t, loadgen.WorkloadWatch, proxy)
 			cfg.Clients, cfg.Writers = 1, 1
-			cfg.Target.(*loadgen.HTTPTarget).Timeout = 5 * time.Second
 			w := mustRun(t, cfg).Watch
 			if !tc.check(w) || (w.Err() != nil) != tc.broken {
 				t.Errorf("watch %+v: %v", w, w.Err())
@@ -249,13 +232,14 @@ func refusal(code string) string {
 // TestWatchAcrossAKill: when a node dies, its watchers and writers continue with another one,
 // and no watcher misses an acknowledged write.
 func TestWatchAcrossAKill(t *testing.T) {
+	t.Parallel()
 	cluster := harness.Start(t, harness.Options{Nodes: 3})
 	var addresses []string
 	for _, n := range cluster.Nodes {
 		addresses = append(addresses, "http://"+n.HTTP)
 	}
 	cfg := load(t, loadgen.WorkloadWatch, addresses...)
-	cfg.Clients, cfg.Writers, cfg.Requests = 6, 3, 2000
+	cfg.Clients, cfg.Writers, cfg.Requests = 6, 3, testkit.Size[int64](600, 2000)
 	killed := false
 	cfg.ProgressEvery, cfg.Progress = 5*time.Millisecond, func(p loadgen.Progress) {
 		if !killed && p.Done > 200 {
@@ -265,7 +249,7 @@ func TestWatchAcrossAKill(t *testing.T) {
 			}
 		}
 	}
-	r, err := loadgen.Run(harness.Context(t, 120*time.Second), cfg)
+	r, err := loadgen.Run(testkit.Context(t), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -132,44 +133,57 @@ func TestWorkloads(t *testing.T) {
 }
 
 func TestWarmupDoesNotCount(t *testing.T) {
-	var all atomic.Int64
-	cfg := config(&fakeTarget{do: func(context.Context, int, *Op) error { all.Add(1); return nil }})
-	cfg.Warmup = 50 * time.Millisecond
-	r, err := Run(context.Background(), cfg)
-	if err != nil || r.Requests != 300 || all.Load() <= 300 {
-		t.Errorf("%d of %d counted, %v", r.Requests, all.Load(), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var all atomic.Int64
+		cfg := config(&fakeTarget{do: func(context.Context, int, *Op) error {
+			all.Add(1)
+			time.Sleep(time.Millisecond)
+			return nil
+		}})
+		cfg.Warmup = 50 * time.Millisecond
+		r, err := Run(context.Background(), cfg)
+		if err != nil || r.Requests != 300 || all.Load() != 300+3*50 {
+			t.Errorf("%d of %d counted, %v", r.Requests, all.Load(), err)
+		}
+	})
 }
 
 func TestRunByDuration(t *testing.T) {
-	cfg := config(&fakeTarget{do: func(context.Context, int, *Op) error { return nil }})
-	cfg.Requests, cfg.Duration, cfg.ProgressEvery = 0, 100*time.Millisecond, 10*time.Millisecond
-	var reports int
-	cfg.Progress = func(Progress) { reports++ }
-	r, err := Run(context.Background(), cfg)
-	if err != nil || r.Seconds < 0.099 || r.Seconds > 5 || r.Requests == 0 || reports == 0 {
-		t.Errorf("%+v, %d reports, %v", r, reports, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cfg := config(&fakeTarget{do: func(context.Context, int, *Op) error {
+			time.Sleep(time.Millisecond)
+			return nil
+		}})
+		cfg.Requests, cfg.Duration, cfg.ProgressEvery = 0, 100*time.Millisecond, 10*time.Millisecond
+		var reports int
+		cfg.Progress = func(Progress) { reports++ }
+		r, err := Run(context.Background(), cfg)
+		if err != nil || r.Seconds != 0.1 || r.Requests != 3*100 || reports < 9 {
+			t.Errorf("%+v, %d reports, %v", r, reports, err)
+		}
+	})
 }
 
 func TestTheContextEndsARun(t *testing.T) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var n atomic.Int64
-	cfg := config(&fakeTarget{do: func(ctx context.Context, _ int, _ *Op) error {
-		if n.Add(1) == 50 {
-			cancel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(context.Background())
+		var n atomic.Int64
+		cfg := config(&fakeTarget{do: func(ctx context.Context, _ int, _ *Op) error {
+			if n.Add(1) == 50 {
+				cancel()
+			}
+			if n.Load() >= 50 {
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			return nil
+		}})
+		cfg.Requests, cfg.Duration = 0, time.Hour
+		r, err := Run(ctx, cfg)
+		if err != nil || r.Failed != 0 || r.Requests == 0 || r.Seconds != 0 {
+			t.Errorf("%+v, %v", r, err)
 		}
-		if n.Load() >= 50 {
-			<-ctx.Done()
-			return ctx.Err()
-		}
-		return nil
-	}})
-	cfg.Requests, cfg.Duration = 0, time.Hour
-	r, err := Run(ctx, cfg)
-	if err != nil || r.Failed != 0 || r.Requests == 0 || r.Seconds > 60 {
-		t.Errorf("%+v, %v", r, err)
-	}
+	})
 }
 
 func TestRunNeedsATarget(t *testing.T) {
