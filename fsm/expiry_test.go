@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func setTTL(key, value string, ttl time.Duration) *command.Op {
@@ -80,7 +81,7 @@ func TestOneEntryForEachDeadline(t *testing.T) {
 		if want := fmt.Sprintf("sys:due:%d svc:web/web", at); len(due) != 1 || due[0] != want {
 			t.Fatalf("the index has %q, want %q", due, want)
 		}
-		if got, ok := nextDeadline(m); !ok || got != int64(at) {
+		if got, ok := nextDeadline(t, m); !ok || got != int64(at) {
 			t.Fatalf("the next deadline is %d, %v, want %d", got, ok, at)
 		}
 	}
@@ -108,14 +109,14 @@ func TestOneEntryForEachDeadline(t *testing.T) {
 
 func wantNoDeadline(t *testing.T, m *Machine) {
 	t.Helper()
-	if at, ok := nextDeadline(m); ok {
+	if at, ok := nextDeadline(t, m); ok {
 		t.Fatalf("the next deadline is %d, but there is none", at)
 	}
 }
 
 // 10,000 services that expire at once do so in ticks of a bounded size.
 func TestTicksAreBounded(t *testing.T) {
-	const n = 10_000
+	n := testkit.Size(2*command.MaxExpiriesPerTick+100, 10_000)
 	m := New(t)
 	for i := range n {
 		setService(m, 1, &command.ServiceSet{Name: fmt.Sprint("s", i%7), Id: fmt.Sprint(i), Ttl: int64(time.Second)})
@@ -133,7 +134,7 @@ func TestTicksAreBounded(t *testing.T) {
 	if n := m.DB.Counts().Services; n != 0 {
 		t.Fatalf("%d services are left", n)
 	}
-	if at, ok := nextDeadline(m); !ok || at != int64(time.Minute+keys.GoneFor) {
+	if at, ok := nextDeadline(t, m); !ok || at != int64(time.Minute+keys.GoneFor) {
 		t.Fatalf("the next deadline is %d, %v: not that of the markers", at, ok)
 	}
 	m.Tick(time.Minute + keys.GoneFor)
@@ -152,7 +153,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	if n := m.Tick(0); n != 0 {
 		t.Fatal("something expired at no time")
 	}
-	if at, _ := nextDeadline(m); at != int64(11*time.Second) {
+	if at, _ := nextDeadline(t, m); at != int64(11*time.Second) {
 		t.Fatalf("the next deadline is %d", at)
 	}
 	if n := m.Tick(11 * time.Second); n != 3 {
@@ -190,7 +191,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 
 // Nothing ends before its deadline, and nothing is left of records that have ended.
 func TestNeverEarlyAndNothingLeft(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range testkit.Size[uint64](3, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			const n = 1200
 			h := newHistory(t, 50+seed, n)
@@ -284,7 +285,7 @@ func (h history) checkNextDeadline(t *testing.T, m *Machine) {
 			want, found = at, true
 		}
 	}
-	if at, ok := nextDeadline(m); ok != found || at != want {
+	if at, ok := nextDeadline(t, m); ok != found || at != want {
 		t.Fatalf("the next deadline is %d, %v, want %d, %v", at, ok, want, found)
 	}
 }
@@ -364,7 +365,7 @@ func TestRestoreOfAnOlderBackup(t *testing.T) {
 	if stamp, _ := m.Clock(); stamp != int64(6*time.Minute) {
 		t.Fatalf("the clock went back to %d", stamp)
 	}
-	if at, ok := nextDeadline(m); !ok || at != int64(11*time.Second) {
+	if at, ok := nextDeadline(t, m); !ok || at != int64(11*time.Second) {
 		t.Fatalf("the next deadline is %d, %v", at, ok)
 	}
 	if n := m.Tick(6 * time.Minute); n != 2 {
@@ -419,7 +420,7 @@ func TestNextDeadlineWhileSearching(t *testing.T) {
 	txnAt(m, time.Second, setTTL("first", "", 10*time.Second))
 	txnAt(m, time.Second, setTTL("second", "", 20*time.Second))
 	m.Txn(Delete("first"))
-	if at, ok := nextDeadline(m); !ok || at != int64(21*time.Second) {
+	if at, ok := nextDeadline(t, m); !ok || at != int64(21*time.Second) {
 		t.Fatalf("the next deadline is %d, %v, want that of the second key", at, ok)
 	}
 	m.Txn(Delete("second"))

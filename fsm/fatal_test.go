@@ -4,9 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -14,22 +12,14 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// dies runs fn on a machine and returns the error that ended it. The engine stays open, as after a real
-// failure in the middle of an update.
+// dies runs fn on a machine and returns the error that ended it.
 func dies(t *testing.T, fn func(*fsm.FSM)) (cause error) {
 	t.Helper()
-	db, err := mvcc.Open(mvcc.Options{InMemory: true, Registerer: prometheus.NewRegistry()}, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
-	f, err := fsm.New(db, hclog.NewNullLogger(), prometheus.NewRegistry(), fsm.WithFatal(func(err error) { cause = err }))
-	if err != nil {
-		t.Fatal(err)
-	}
+	db, f, fatal := mortal(t)
 	defer func() {
+		cause = *fatal
 		if recover() == nil {
 			t.Error("it went on")
 		}

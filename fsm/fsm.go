@@ -199,13 +199,13 @@ func (f *FSM) applySome(logs []*raft.Log, answers []any) (r run, err error) {
 		}
 		stamp, err := command.DecodeStamp(l.Extensions)
 		if err != nil {
-			return r, fmt.Errorf("entry %d: %w", l.Index, err)
+			return r, abort(update, l.Index, err)
 		}
 		r.newest = max(r.newest, stamp)
 		tx.begin(update.At(l.Index), stamp)
 		res, err := f.table.applyEntry(tx, l.Data)
 		if err != nil {
-			return r, fmt.Errorf("entry %d: %w", l.Index, err)
+			return r, abort(update, l.Index, err)
 		}
 		answers[i] = res
 		r.commands++
@@ -224,6 +224,13 @@ func (f *FSM) applySome(logs []*raft.Log, answers []any) (r run, err error) {
 	f.acl.expect(access)
 	r.changes, err = update.Commit(last)
 	return r, err
+}
+
+// abort ends an update whose entry has failed, and returns the error. It writes nothing.
+func abort(update *mvcc.Update, index uint64, err error) error {
+	update.Fail(err)
+	_, _ = update.Commit(index) // fails, and releases the engine
+	return fmt.Errorf("entry %d: %w", index, err)
 }
 
 // StoreConfiguration publishes the index of a membership change, so that

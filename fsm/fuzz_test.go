@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // FuzzApply: any message that passes Validate applies, does what the model says,
@@ -17,7 +17,7 @@ import (
 func FuzzApply(f *testing.F) {
 	g, model := NewGenerator(1, 6), NewModel()
 	typ, last := uint8(command.Type_TYPE_TICK), []byte{}
-	for range 120 {
+	for range testkit.Size(40, 120) {
 		c := g.Next(model)
 		model.Apply(c)
 		b, err := proto.Marshal(c.Message)
@@ -57,7 +57,7 @@ func FuzzApply(f *testing.F) {
 // record of each kind.
 func FuzzApplyChecked(f *testing.F) {
 	g, model := NewGenerator(2, 6), NewModel()
-	for range 200 {
+	for range testkit.Size(60, 200) {
 		c := g.Next(model)
 		model.Apply(c)
 		f.Add(MustEncode(f, c), MustEncode(f, c))

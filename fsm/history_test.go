@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // compacted returns a machine at index 100 whose history begins at 80: key "old" was set at 1 and
@@ -104,7 +105,7 @@ func TestWaitingBelowTheFloor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			wait := 20 * time.Millisecond
 			if tc.now {
-				wait = 20 * time.Second // nothing is written, so a call that waits still fails
+				wait = testkit.Timeout // nothing is written, so a call that waits still fails
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), wait)
 			defer cancel()
@@ -132,8 +133,7 @@ func TestWatchingAcrossARestart(t *testing.T) {
 	m = Open(t, o)
 	m.SetRing(100, 1<<20)
 	start := m.DB.Published()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testkit.Context(t)
 	var wg sync.WaitGroup
 	for i, from := range []uint64{0, durable - 1, durable, durable + 1, 500, stopped - 1, stopped, stopped + 1} {
 		for j, f := range filters {

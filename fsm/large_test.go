@@ -1,15 +1,14 @@
 package fsm_test
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // largeValue returns a value that cannot be compressed, the same for the same seed.
@@ -44,8 +43,7 @@ func TestWatchersSeeEveryLargeValue(t *testing.T) {
 	defer sub.Close()
 	for destroy(m, 2, "s").More {
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testkit.Context(t)
 	for i := 0; i < keys; {
 		events, _, err := sub.Next(ctx)
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -19,6 +18,7 @@ import (
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // restoreSteps are the entries of a restore of file.
@@ -46,6 +46,11 @@ func mortal(t *testing.T) (db *mvcc.DB, f *fsm.FSM, cause *error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() {
+		if err := errors.Join(f.Close(), db.Close()); err != nil {
+			t.Error(err)
+		}
+	})
 	return db, f, cause
 }
 
@@ -82,8 +87,7 @@ func TestABlockingReadAfterARestoreAndARestart(t *testing.T) {
 		m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: s})
 	}
 	ask := func(m *Machine) error {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
+		ctx := testkit.Context(t)
 		return m.WaitChange(ctx, seen, fsm.Filter{Key: []byte("k")})
 	}
 	if err := ask(m); err != nil {

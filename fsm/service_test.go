@@ -13,6 +13,7 @@ import (
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func instances(t *testing.T, m *Machine, name string) []registry.Instance {
@@ -141,17 +142,17 @@ func wantNothingLeft(t *testing.T, m *Machine) {
 	if len(left) != 0 {
 		t.Fatalf("left behind: %q", left)
 	}
-	if at, ok := nextDeadline(m); ok {
+	if at, ok := nextDeadline(t, m); ok {
 		t.Fatalf("the next deadline is %d, but there is none", at)
 	}
 }
 
 // nextDeadline calls NextDeadline until its search is done.
-func nextDeadline(m *Machine) (at int64, ok bool) {
-	for begin := time.Now(); time.Since(begin) < 10*time.Second; time.Sleep(time.Millisecond) {
-		if at, ok = m.NextDeadline(); m.DeadlineFound() {
-			break
-		}
-	}
+func nextDeadline(t *testing.T, m *Machine) (at int64, ok bool) {
+	t.Helper()
+	testkit.Until(t, "the search for the next deadline", func() bool {
+		at, ok = m.NextDeadline()
+		return m.DeadlineFound()
+	})
 	return at, ok
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Blocking reads in a loop see every matching change, and hardly any other, while entries are applied.
@@ -22,8 +22,7 @@ func TestWaitersMissNothing(t *testing.T) {
 			m := fsmtest.New(t)
 			m.SetRing(ring, 1<<20)
 			m.ApplyIn(h.logs[:n/4], h.sizes(1, 8))
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-			defer cancel()
+			ctx := testkit.Context(t)
 			var wg sync.WaitGroup
 			for i := range 3 * len(filters) {
 				wg.Go(func() {
@@ -85,9 +84,7 @@ func TestWaitingEnds(t *testing.T) {
 	sink := persist(t, m)
 	done := make(chan error, 1)
 	go func() { done <- m.WaitChange(t.Context(), 1, fsm.Filter{}) }()
-	for m.Watchers() == 0 {
-		runtime.Gosched()
-	}
+	testkit.Until(t, "the waiter", func() bool { return m.Watchers() > 0 })
 	if err := m.Restore(sink.Reader()); err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func filterMatches(f fsm.Filter, c fsmtest.Change) bool {
@@ -137,18 +138,17 @@ var filters = []fsm.Filter{
 // Watchers that start anywhere, leave, resume and lag see every change once and
 // in order, while entries are applied, some of them a second time.
 func TestWatchersMissNothing(t *testing.T) {
-	const n = 3000
+	n := testkit.Size(1200, 3000)
 	for i, ring := range []int{3, 50, 50, 400, 100_000} {
 		t.Run(fmt.Sprint(ring), func(t *testing.T) {
 			h := newHistory(t, uint64(20+i), n)
 			m := fsmtest.New(t)
 			m.SetRing(ring, 1<<20)
 			m.ApplyIn(h.logs[:n/4], h.sizes(1, 8))
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-			defer cancel()
+			ctx := testkit.Context(t)
 			var wg sync.WaitGroup
 			for i := range 4 * len(filters) {
-				from := uint64(i) * n / 90 // some are ahead of what is applied
+				from := uint64(i * n / 90) // some are ahead of what is applied
 				w := h.follow(m, filters[i%len(filters)], from, uint64(i))
 				wg.Go(func() {
 					if err := w.run(ctx); err != nil {
@@ -172,8 +172,7 @@ func TestWatchersMissNothing(t *testing.T) {
 
 func next(t *testing.T, sub *fsm.Subscription) ([]fsm.Event, uint64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
+	ctx := testkit.Context(t)
 	events, complete, err := sub.Next(ctx)
 	if err != nil {
 		t.Fatalf("next: %v", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // read reads files as one state, through the check.
@@ -60,7 +61,7 @@ func fixture(t testing.TB) []byte {
 
 // Every state that random commands lead to is accepted, and so are its increments.
 func TestEveryStateIsAccepted(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range testkit.Size[uint64](3, 6) {
 		m, model := fsmtest.New(t), fsmtest.NewModel()
 		g := fsmtest.NewGenerator(seed+1, 24)
 		var full, last []byte
