@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/loadgen"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // fake answers Put and Range like etcd. It uses net/http's HTTP/2, which verifies the client's
@@ -89,6 +90,7 @@ func serve(t *testing.T) (*fake, string) {
 }
 
 func TestCallsOnOwnAndSharedConnections(t *testing.T) {
+	calls := testkit.Size(75, 300)
 	for _, connections := range []int{0, 1, 3} {
 		f, address := serve(t)
 		target := &Target{Addresses: []string{address, address}, Prefix: "p/", Connections: connections}
@@ -100,8 +102,8 @@ func TestCallsOnOwnAndSharedConnections(t *testing.T) {
 			}
 			wg.Go(func() {
 				defer w.Close()
-				for i := range 300 {
-					op := loadgen.Op{Kind: loadgen.Put, Key: uint64(id*1000 + i), Value: bytes.Repeat([]byte{byte(i)}, 1+i*7)}
+				for i := range calls {
+					op := loadgen.Op{Kind: loadgen.Put, Key: uint64(id*1000 + i), Value: bytes.Repeat([]byte{byte(i)}, 1+i*2100/calls)}
 					if err := w.Do(t.Context(), &op); err != nil {
 						t.Errorf("%d connections: put: %v", connections, err)
 						return
@@ -117,8 +119,8 @@ func TestCallsOnOwnAndSharedConnections(t *testing.T) {
 		wg.Wait()
 		f.mu.Lock()
 		for id := range 9 {
-			for i := range 300 {
-				if got := f.keys[fmt.Sprintf("p/%010d", id*1000+i)]; got != string(bytes.Repeat([]byte{byte(i)}, 1+i*7)) {
+			for i := range calls {
+				if got := f.keys[fmt.Sprintf("p/%010d", id*1000+i)]; got != string(bytes.Repeat([]byte{byte(i)}, 1+i*2100/calls)) {
 					t.Fatalf("key %d of %d has %d bytes", i, id, len(got))
 				}
 			}

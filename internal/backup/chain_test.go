@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // longChain makes a full backup and increments, n files together, each with incompressible
@@ -66,7 +67,8 @@ func TestALongChainTakesLittleMemory(t *testing.T) {
 		most int64 // KiB for each file; a block is 64
 	}{"in the clear": {nil, 100}, "encrypted": {fileKeys(t), 180}} {
 		t.Run(name, func(t *testing.T) {
-			const n, records = 100, 150
+			const n = 100
+			records := testkit.Size(50, 150)
 			files, names := longChain(t, c.keys, n, records, 4096)
 			chain, err := NewChain(t.Context(), c.keys, files, names, nil)
 			if err != nil {

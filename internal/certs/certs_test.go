@@ -101,8 +101,8 @@ func TestNewFilesReplaceOldOnesOnlyIfTheyAreGood(t *testing.T) {
 	open.Reload()
 	require.NotEqual(t, first.SerialNumber, inUse().SerialNumber)
 
-	ca.Write("old", expired)
-	old, err := certs.Open(certs.Options{CertFile: strings.Replace(files.Cert, "node", "old", 1), KeyFile: strings.Replace(files.Key, "node", "old", 1), Logger: hclog.NewNullLogger()})
+	files = ca.Write("old", expired)
+	old, err := certs.Open(certs.Options{CertFile: files.Cert, KeyFile: files.Key, Logger: hclog.NewNullLogger()})
 	require.NoError(t, err, "a node starts with an expired certificate: the others need it")
 	require.ErrorContains(t, old.Trouble(), "has expired")
 }

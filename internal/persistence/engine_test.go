@@ -12,7 +12,10 @@ import (
 	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/enginetest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 func openBadger(t *testing.T, dir string, syncWrites bool) *persistence.BadgerEngine {
 	t.Helper()
@@ -29,6 +32,7 @@ func openBadger(t *testing.T, dir string, syncWrites bool) *persistence.BadgerEn
 }
 
 func TestMemoryEngine(t *testing.T) {
+	t.Parallel()
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {
 		t.Helper()
 		e := persistence.NewMemoryEngine()
@@ -38,6 +42,7 @@ func TestMemoryEngine(t *testing.T) {
 }
 
 func TestBadgerEngine(t *testing.T) {
+	t.Parallel()
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {
 		t.Helper()
 		return openBadger(t, t.TempDir(), false)
@@ -45,6 +50,7 @@ func TestBadgerEngine(t *testing.T) {
 }
 
 func TestBadgerEngineSyncWrites(t *testing.T) {
+	t.Parallel()
 	enginetest.Run(t, func(t *testing.T) persistence.Engine {
 		t.Helper()
 		return openBadger(t, t.TempDir(), true)

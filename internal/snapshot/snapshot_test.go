@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 var testHeader = Header{ClusterID: "c1", Index: 1000, CreatedAt: 1700000000000000000, Keys: 5, Services: 2, Format: logformat.First}
@@ -333,7 +334,7 @@ func zipBomb(t *testing.T, header []byte) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	packed := w.out.enc.EncodeAll(make([]byte, 256<<20), nil)
+	packed := w.out.enc.EncodeAll(make([]byte, testkit.Size(64<<20, 256<<20)), nil)
 	f := append(bytes.Clone(header), frameBlock)
 	f = binary.BigEndian.AppendUint32(f, uint32(len(packed)))
 	f = binary.BigEndian.AppendUint32(f, 1000)

@@ -4,13 +4,17 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // watched is a Badger whose compactions are followed, as the engine does it.
 type watched struct {
@@ -69,15 +73,11 @@ func (w *watched) put(t *testing.T, key string, size int) {
 // compact writes until a compaction has ended.
 func (w *watched) compact(t *testing.T) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; {
-		for _, table := range w.Tables() {
-			if table.Level > 0 {
-				return
-			}
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("there is no compaction")
-		}
+	for range 30 { // three memtables start a compaction
 		w.put(t, fmt.Sprint("fill", w.published.Load()), 1_000_000)
 	}
+	testkit.Until(t, "a compaction", func() bool {
+		w.put(t, "small", 1)
+		return slices.ContainsFunc(w.Tables(), func(table badger.TableInfo) bool { return table.Level > 0 })
+	})
 }

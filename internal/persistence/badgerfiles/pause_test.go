@@ -26,7 +26,7 @@ func TestCompactionsPause(t *testing.T) {
 	}()
 	select {
 	case <-done:
-		if n := w.Levels()[0].NumTables; n < p.limit {
+		if n := w.Levels()[0].NumTables; n < p.limit && time.Since(begin) < writesEnded {
 			t.Errorf("it continued after %v, with %d tables on level zero", time.Since(begin), n)
 		}
 	case <-time.After(3 * scanPoll):

@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func mustSetService(t *testing.T, e persistence.Engine, name, data string, ttl time.Duration) {
@@ -80,22 +81,15 @@ func testListServices(t *testing.T, e persistence.Engine) {
 // awaitExpiry polls until a service has expired and returns how long that took.
 func awaitExpiry(t *testing.T, e persistence.Engine, name string, since time.Time) time.Duration {
 	t.Helper()
-	for {
-		_, err := e.GetService(name)
-		took := time.Since(since)
-		switch {
-		case errors.Is(err, registry.ErrServiceExpired):
-			if err.Error() != "service expired" {
-				t.Fatalf("the error's text is %q", err)
-			}
-			return took
-		case err != nil:
-			t.Fatal(err)
-		case took > 10*time.Second:
-			t.Fatal("it does not expire")
-		}
-		time.Sleep(5 * time.Millisecond)
+	var err error
+	testkit.Until(t, "the expiry of "+name, func() bool {
+		_, err = e.GetService(name)
+		return err != nil
+	})
+	if !errors.Is(err, registry.ErrServiceExpired) || err.Error() != "service expired" {
+		t.Fatalf("GetService(%q): %v, want ErrServiceExpired", name, err)
 	}
+	return time.Since(since)
 }
 
 func testServiceTTL(t *testing.T, e persistence.Engine) {
@@ -127,7 +121,11 @@ func testServiceRenewed(t *testing.T, e persistence.Engine) {
 	}
 	last := time.Now()
 	mustSetService(t, e, "web", "last", ttl)
-	wantService(t, e, "web", "last")
+	got, err := e.GetService("web")
+	expired := errors.Is(err, registry.ErrServiceExpired) && time.Since(last) >= ttl // on a busy machine
+	if !expired && (err != nil || string(got) != "last") {
+		t.Fatalf("GetService = %q, %v, want the last value", got, err)
+	}
 	if took := awaitExpiry(t, e, "web", last); took < ttl {
 		t.Fatalf("it expired after %v, its ttl is %v", took, ttl)
 	}

@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // TestChangesAreWholeIndexes: an index with more changes than the limit is
@@ -52,8 +53,7 @@ func TestABacklogIsReadInFewScans(t *testing.T) {
 		}
 		defer leave()
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
+	ctx := testkit.Context(t)
 	for complete < 5000 {
 		if page, complete, err = b.Next(ctx, complete, 5000, 100); err != nil {
 			t.Fatal(err)
@@ -67,7 +67,7 @@ func TestABacklogIsReadInFewScans(t *testing.T) {
 
 func TestChangesBoundTheirBytes(t *testing.T) {
 	db := openTest(t, Options{InMemory: true, Badger: small})
-	for i := uint64(1); i <= 40; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](10, 40); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%d", i), strings.Repeat("v", 500_000))
 	}
 	page, more, err := changesPage(context.Background(), db, nil, 0, 40, 1000)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // overwrittenDB has keys that were written rounds times, each time all of them, in
@@ -28,6 +29,7 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 			put(t, db, index, pairs...)
 		}
 	}
+	awaitTable(t, db)
 	if err := db.MakeDurable(context.Background(), index); err != nil {
 		t.Fatal(err)
 	}
@@ -39,8 +41,9 @@ var noHistoryAtAll = History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 
 // A compaction continues when its caller stops waiting, even if it has only just begun.
 func TestCompactGoesOnByItself(t *testing.T) {
-	const keys = 10000
-	db, index := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, keys, 6, 1000)
+	t.Parallel()
+	keys := testkit.Size[int64](2000, 10000)
+	db, index := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, int(keys), 6, 1000)
 	before := mustDigest(t, db, index)
 	if _, versions := db.engine.Load().stored(); versions < keys*3/2 {
 		t.Fatalf("%d versions: there is nothing to compact", versions)
@@ -50,7 +53,7 @@ func TestCompactGoesOnByItself(t *testing.T) {
 	if _, err := db.Compact(ctx); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	eventually(t, "the compaction is done", func() bool {
+	testkit.Until(t, "the end of the compaction", func() bool {
 		_, versions := db.engine.Load().stored()
 		return len(db.compacting) == 0 && versions <= keys+200
 	})
@@ -61,11 +64,14 @@ func TestCompactGoesOnByItself(t *testing.T) {
 
 // A compaction keeps what exists, byte for byte.
 func TestCompactLeavesWhatIsAlive(t *testing.T) {
-	const keys, size = 10000, 1000
+	t.Parallel()
+	const size = 1000
+	keys := testkit.Size[int64](2000, 10000)
 	for name, o := range map[string]Options{"on disk": {Dir: t.TempDir()}, "in memory": {InMemory: true}} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			o.History = noHistoryAtAll
-			db, index := overwrittenDB(t, o, keys, 6, size)
+			db, index := overwrittenDB(t, o, int(keys), 6, size)
 			before := mustDigest(t, db, index)
 			m, err := db.Compact(context.Background())
 			if err != nil {
@@ -78,7 +84,7 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 			if _, versions := db.engine.Load().stored(); versions < keys || versions > keys+200 {
 				t.Errorf("%d versions in the tables, of %d keys", versions, keys)
 			}
-			if live := int64(keys * (size + 9)); !o.InMemory && (m.After.SST > live*11/10 || m.Before.SST < m.After.SST*3/2) {
+			if live := keys * (size + 9); !o.InMemory && (m.After.SST > live*11/10 || m.Before.SST < m.After.SST*3/2) {
 				t.Errorf("%d bytes before and %d after, alive are %d", m.Before.SST, m.After.SST, live)
 			}
 			if changes, _, err := changesPage(context.Background(), db, nil, db.Floor(), index, 1000); err != nil || len(changes) > 50 {
@@ -90,6 +96,7 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 
 // What was deleted is removed from the disk, and does not exist again.
 func TestCompactForgetsWhatWasDeleted(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	db, index := overwrittenDB(t, Options{Dir: dir, History: noHistoryAtAll}, 5000, 2, 1000)
 	if _, err := db.Compact(context.Background()); err != nil {
@@ -128,6 +135,7 @@ func TestCompactForgetsWhatWasDeleted(t *testing.T) {
 // Compactions during writes, deletions and reads of the past change nothing that
 // readers see.
 func TestCompactBesideEverything(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t, 11, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 200, MaxIndexes: 200}})
 	done := make(chan error, 1)
 	stop := make(chan struct{})
@@ -145,7 +153,7 @@ func TestCompactBesideEverything(t *testing.T) {
 			}
 		}
 	}()
-	for range 40 {
+	for range testkit.Size(8, 40) {
 		m.grow(50, 500)
 		index := m.db.Published()
 		if err := m.db.MakeDurable(context.Background(), index); err != nil {
@@ -167,6 +175,7 @@ func TestCompactBesideEverything(t *testing.T) {
 
 // A memtable that is nearly empty is flushed as well.
 func TestCompactFlushesAYoungMemtable(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
 		History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}})
 	for i := range uint64(20) {
@@ -190,6 +199,7 @@ func TestCompactFlushesAYoungMemtable(t *testing.T) {
 }
 
 func TestOneCompactionAtATime(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	db.compacting <- struct{}{}
 	if _, err := db.Compact(context.Background()); !errors.Is(err, ErrMaintaining) {
@@ -206,7 +216,8 @@ func TestOneCompactionAtATime(t *testing.T) {
 
 // The schedule compacts a quiet engine that is mostly garbage, once.
 func TestScheduledCompaction(t *testing.T) {
-	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, 12, 1000)
+	t.Parallel()
+	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, testkit.Size(5, 12), 1000)
 	eng := db.engine.Load()
 	now := time.Now()
 	if db.worthCompacting(eng, now) {
@@ -234,6 +245,7 @@ func TestScheduledCompaction(t *testing.T) {
 // The deletions that a compaction writes have an old version. If MakeDurable recorded as durable those
 // written after its fsync, their absence after a power cut would count as damage.
 func TestCompactionWritesNothingWhileTheStateIsMadeDurable(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	put(t, db, 1, "kv:a", "v")
 	eng := db.engine.Load()

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/dgraph-io/badger/v4/table"
@@ -12,16 +13,20 @@ import (
 // Badger leaves out a table that a compaction cannot create, without an error, and
 // removes its sources. The engine is then marked corrupt, at once and for later starts.
 func TestALostTableIsNoticed(t *testing.T) {
+	t.Parallel()
 	told := make(damageLog, 1)
 	dir := t.TempDir()
 	db, index := overwrittenDB(t, Options{Dir: dir, History: noHistoryAtAll, Damaged: told.note}, 10000, 2, 1000)
 	eng := db.engine.Load()
+	obstacle := filepath.Join(dir, "obstacle")
+	writeText(t, dir, "obstacle", "in the way")
 	var newest uint64
 	for _, tab := range eng.bdb.Tables() {
 		newest = max(newest, tab.ID)
 	}
 	for id := newest + 2; id < newest+60; id += 2 { // a name that is taken simulates a file that cannot be created
-		if err := os.WriteFile(table.NewFilename(id, eng.dir), []byte("in the way"), 0o600); err != nil {
+		// A compaction may have created the table meanwhile, so the file must not be overwritten.
+		if err := os.Link(obstacle, table.NewFilename(id, eng.dir)); err != nil && !errors.Is(err, os.ErrExist) {
 			t.Fatal(err)
 		}
 	}

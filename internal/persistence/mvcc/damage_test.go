@@ -5,13 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // damageLog receives the errors that Options.Damaged is called with.
@@ -26,7 +30,7 @@ func (d damageLog) wait(t *testing.T) {
 		if !errors.Is(err, ErrCorrupt) {
 			t.Fatal(err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("nobody was told of the damage")
 	}
 }
@@ -72,11 +76,22 @@ func behindEngine(t *testing.T) string {
 	return killed
 }
 
+// copyEngine copies an engine that may be open. The copy is only consistent if no file is created
+// or removed meanwhile.
 func copyEngine(t *testing.T, from, to string) {
 	t.Helper()
-	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
-		t.Fatal(err)
+	files := func() []string {
+		names, _ := fs.Glob(os.DirFS(from), EngineDir+"/*/*") // the pattern is valid
+		return names
 	}
+	testkit.Eventually(t, "a consistent copy of the engine", func() error {
+		before := files()
+		err := errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(from)))
+		if after := files(); !slices.Equal(before, after) {
+			return fmt.Errorf("the files changed from %v to %v", before, after)
+		}
+		return err
+	})
 }
 
 func openBehind(dir string, told damageLog) (*DB, error) {
@@ -150,7 +165,8 @@ func readAll(t *testing.T, db *DB, r *rand.Rand) error {
 // TestDamageIsNeverShown flips bits anywhere in an engine's files: either
 // everything that is read is right, or there is an error.
 func TestDamageIsNeverShown(t *testing.T) {
-	long(t)
+	t.Parallel()
+	testkit.Long(t)
 	whole := behindEngine(t)
 	var files []string
 	for _, pattern := range []string{"*.sst", "*.mem", "*.vlog", "MANIFEST", "state.json", "KEYREGISTRY", "DISCARD"} {
@@ -238,6 +254,7 @@ func flipBit(t *testing.T, path string, r *rand.Rand) (what string) {
 // TestWholeEngineBehind: without damage everything can be read, the background
 // check finishes, and the guard is removed.
 func TestWholeEngineBehind(t *testing.T) {
+	t.Parallel()
 	dir := behindEngine(t)
 	told := make(damageLog, 1)
 	db, err := Open(Options{Dir: dir, Badger: small, VerifyInBackground: true, VerifyRate: 1 << 30, Damaged: told.note}, nil)
@@ -248,7 +265,7 @@ func TestWholeEngineBehind(t *testing.T) {
 	if err := readAll(t, db, rand.New(rand.NewPCG(1, 1))); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "all tables are verified", func() bool { return db.Unverified() == 0 && db.engine.Load().guard.Load() == nil })
+	testkit.Until(t, "all tables to be verified", func() bool { return db.Unverified() == 0 && db.engine.Load().guard.Load() == nil })
 	if err := readAll(t, db, rand.New(rand.NewPCG(1, 2))); err != nil {
 		t.Fatal(err)
 	}
@@ -256,6 +273,7 @@ func TestWholeEngineBehind(t *testing.T) {
 
 // TestBackgroundFindsDamage: the damaged block is not read otherwise.
 func TestBackgroundFindsDamage(t *testing.T) {
+	t.Parallel()
 	dir := behindEngine(t)
 	tables, err := filepath.Glob(filepath.Join(dir, EngineDir, "1", "*.sst"))
 	if err != nil || len(tables) == 0 {
@@ -287,12 +305,18 @@ func TestBackgroundFindsDamage(t *testing.T) {
 // TestCompactionWaits: a compaction does not replace tables before they are
 // verified, not even when the engine closes meanwhile.
 func TestCompactionWaits(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	db := openTest(t, Options{Dir: dir, Badger: small})
-	for i := uint64(1); i <= 400; i++ {
-		put(t, db, i, fmt.Sprintf("kv:%03d", i), string(randomBytes(i, 100_000)))
+	// Level zero gets one table, which starts no compaction. Its keys span those of the lower level.
+	n := testkit.Size[uint64](60, 400)
+	for i := uint64(1); i <= n; i++ {
+		put(t, db, i, fmt.Sprintf("kv:%02d-%03d", i%30, i), string(randomBytes(i, 100_000)))
+		if i == n-30 {
+			replaceByItself(t, db)
+		}
 	}
-	if err := db.MakeDurable(context.Background(), 400); err != nil {
+	if err := db.MakeDurable(context.Background(), n); err != nil {
 		t.Fatal(err)
 	}
 	closeDB(t, db)

@@ -15,9 +15,10 @@ import (
 // after a crash a node may start with other settings or other defaults. Badger would end
 // the process at one that does not fit.
 func TestLogsOfLargerMemtables(t *testing.T) {
+	t.Parallel()
 	const entries, each = 90, 1000
 	live := t.TempDir()
-	db := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20}})
+	db := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20, ValueLogFileSize: smallValueLog}})
 	key := func(i, k int) string { return fmt.Sprintf("k%02d-%04d", i, k) }
 	for i := 1; i <= entries; i++ { // 12 MiB, in small records, which take more of a memtable than of its log
 		pairs := make([]string, 0, 2*each)
@@ -58,8 +59,9 @@ func TestLogsOfLargerMemtables(t *testing.T) {
 // Damage that a compaction finds while logs of larger memtables are drained stays in
 // state.json: the drain must not rewrite the file without it.
 func TestDamageFoundInADrainStays(t *testing.T) {
+	t.Parallel()
 	live, dir := t.TempDir(), t.TempDir()
-	db := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20}})
+	db := openTest(t, Options{Dir: live, Badger: BadgerOptions{MemTableSize: 16 << 20, ValueLogFileSize: smallValueLog}})
 	for i := uint64(1); i <= 20; i++ {
 		put(t, db, i, fmt.Sprintf("kv:%d", i), "v")
 	}

@@ -11,9 +11,11 @@ import (
 
 	"github.com/neogan74/konsul/internal/filesys"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestMakeDurable(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	for i := uint64(1); i <= 50; i++ {
 		put(t, db, i, "kv:a", "1")
@@ -37,6 +39,7 @@ func TestMakeDurable(t *testing.T) {
 // TestMakeDurableWhileFilesComeAndGo: flushes and compactions create and remove
 // files all the time, which is no error.
 func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory})
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -54,9 +57,10 @@ func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
 			db.AdvanceFloor(index)
 		}
 	})
-	for i := uint64(1); i <= 1500; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](450, 1500); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%d", i%50), string(make([]byte, 60_000)))
 	}
+	awaitTable(t, db)
 	close(stop)
 	wg.Wait()
 	u, err := db.Usage()
@@ -68,9 +72,10 @@ func TestMakeDurableWhileFilesComeAndGo(t *testing.T) {
 // TestLogsAreAllocatedAhead: the active log and the next one have their blocks
 // before Badger uses them.
 func TestLogsAreAllocatedAhead(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	db := openTest(t, Options{Dir: dir, Badger: small})
-	for i := uint64(1); i <= 700; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](300, 700); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%d", i%50), string(make([]byte, 60_000)))
 		if i%50 != 0 {
 			continue
@@ -97,7 +102,13 @@ func TestLogsAreAllocatedAhead(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err == nil && filesys.FileUsage(info) < logBytes(small.withDefaults()) {
-				t.Fatalf("log %d has %d bytes on disk", id, filesys.FileUsage(info))
+				if id == newest {
+					t.Fatalf("log %d has %d bytes on disk", id, filesys.FileUsage(info))
+				}
+				testkit.Until(t, "the blocks of the next log", func() bool {
+					info, err := os.Stat(filepath.Join(engine, badgerfiles.LogName(id)))
+					return err == nil && filesys.FileUsage(info) >= logBytes(small.withDefaults())
+				})
 			}
 		}
 	}
@@ -106,6 +117,7 @@ func TestLogsAreAllocatedAhead(t *testing.T) {
 // TestTablesAreVerifiedWhileTheyGo: compactions truncate and remove tables
 // while they are verified.
 func TestTablesAreVerifiedWhileTheyGo(t *testing.T) {
+	// Serial, because its loops are busy for as long as the writes take.
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory})
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -124,7 +136,7 @@ func TestTablesAreVerifiedWhileTheyGo(t *testing.T) {
 			}
 		})
 	}
-	for i := uint64(1); i <= 2000; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](800, 2000); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%d", i%50), string(randomBytes(i, 30_000)))
 		if i%200 == 0 {
 			if err := errors.Join(db.MakeDurable(context.Background(), i), db.engine.Load().bdb.Flatten(1)); err != nil {

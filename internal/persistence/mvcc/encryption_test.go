@@ -18,6 +18,7 @@ import (
 // TestEncryptedEngine: nothing that was stored can be read in the engine's files,
 // they open with the same key only, and damage is still found.
 func TestEncryptedEngine(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	key := bytes.Repeat([]byte{7}, 32)
 	open := func(key []byte) (*DB, error) {

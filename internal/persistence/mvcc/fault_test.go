@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // TestChildReplaces replaces the engine in its directory with snapshot "snap".
@@ -141,7 +143,7 @@ func examine(dir string, durable uint64) error {
 	}
 	index := db.DurableIndex()
 	m := newModel()
-	for i, e := range fixedLog(1, int(index)) {
+	for i, e := range fixedLog(index) {
 		m.apply(uint64(i+1), e)
 	}
 	sum, n, err := db.Digest(context.Background(), index)
@@ -201,7 +203,7 @@ func TestDiskFull(t *testing.T) {
 	waits := func() bool {
 		return db.Waits() != nil
 	}
-	eventually(t, "applying waits for space", waits)
+	testkit.Until(t, "a write to wait for space", waits)
 	at := db.Published()
 	if v, err := db.View(); err != nil || v.Index() != at {
 		t.Fatal(err)
@@ -267,7 +269,7 @@ func TestADiskThatAnotherProgramFills(t *testing.T) {
 		t.Fatal(err)
 	}
 	run(t, "fallocate", "-l", fmt.Sprint(free), ballast)
-	eventually(t, "nothing more may be written", func() bool {
+	testkit.Until(t, "an empty budget", func() bool {
 		db.space.mu.Lock()
 		defer db.space.mu.Unlock()
 		return db.space.budget == 0
@@ -277,7 +279,7 @@ func TestADiskThatAnotherProgramFills(t *testing.T) {
 		defer close(done)
 		put(t, db, 2, "kv:a", "2")
 	}()
-	eventually(t, "applying waits for space", func() bool { return errors.Is(db.Waits(), ErrNoSpace) })
+	testkit.Until(t, "a write to wait for space", func() bool { return errors.Is(db.Waits(), ErrNoSpace) })
 	run(t, "rm", ballast)
 	<-done
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // shortHistory keeps what a test needs and no more.
@@ -25,6 +27,7 @@ func filled(t *testing.T, o Options, n uint64) *DB {
 }
 
 func TestFloorFollowsTheSnapshotAndTheHistoryRule(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name     string
 		history  History
@@ -67,6 +70,7 @@ func TestAgesAnswerByTime(t *testing.T) {
 }
 
 func TestOpenReadersHoldTheFloor(t *testing.T) {
+	t.Parallel()
 	db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory}, 100)
 	old := mustDigest(t, db, 30)
 	view, err := db.ViewAt(30)
@@ -110,6 +114,7 @@ func TestOpenReadersHoldTheFloor(t *testing.T) {
 }
 
 func TestFloorSurvivesReopening(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	db := filled(t, Options{Dir: dir, Badger: small, History: shortHistory}, 100)
 	put(t, db, 101, "kv:a", "1")
@@ -130,6 +135,7 @@ func TestFloorSurvivesReopening(t *testing.T) {
 }
 
 func TestChangedSinceBelowTheFloor(t *testing.T) {
+	t.Parallel()
 	db := filled(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory}, 100)
 	put(t, db, 101, "kv:gone", "x")
 	put(t, db, 102, "kv:gone", "")
@@ -194,10 +200,12 @@ func TestAgesAnswerByBytes(t *testing.T) {
 // The history of a store that is overwritten is limited to the size of the store,
 // whatever the rules for age and number allow.
 func TestHistoryIsBoundedInBytes(t *testing.T) {
+	t.Parallel()
 	noCompactions := small // so the tables, and with them the budget, only grow
 	noCompactions.NumLevelZeroTables = 32
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: noCompactions, History: History{MinAge: time.Hour, MinIndexes: 1 << 40, MaxIndexes: 1 << 40, MaxBytes: 20 << 20}})
-	const size, total = 1 << 18, 120 << 20
+	const size = 1 << 18
+	total := testkit.Size(32<<20, 120<<20)
 	index := uint64(0)
 	for n := 0; n < total; n += size {
 		index++

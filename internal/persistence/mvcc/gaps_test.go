@@ -13,6 +13,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func queueKey(i int) string { return fmt.Sprintf("%squeue/%06d", keys.KVPrefix, i) }
@@ -82,6 +83,7 @@ func TestAQueuesHeadIsNear(t *testing.T) {
 // Readers at any index see every key that exists, whatever gaps other scans have added: a
 // scan returns what the files have.
 func TestGapsHideNothing(t *testing.T) {
+	t.Parallel()
 	const keys = 1500
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	r := rand.New(rand.NewPCG(5, 5))
@@ -102,7 +104,7 @@ func TestGapsHideNothing(t *testing.T) {
 			}
 		})
 	}
-	for index := uint64(1); index < 1500; index++ {
+	for index := uint64(1); index < testkit.Size[uint64](400, 1500); index++ {
 		u := db.NewUpdate(index)
 		tx := u.At(index)
 		from := r.IntN(keys)
@@ -158,6 +160,7 @@ func scanIsWhole(db *DB) error {
 // After a start, entries are applied again that the engine already has. Readers meanwhile see the
 // newest state, with the keys that were written after a prefix was deleted.
 func TestReplayOfADeletedPrefixHidesNoLaterKey(t *testing.T) {
+	t.Parallel()
 	o := Options{Dir: t.TempDir(), Badger: small, RangeAfter: 3}
 	db, err := Open(o, nil)
 	if err != nil {

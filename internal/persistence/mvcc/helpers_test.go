@@ -8,10 +8,19 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
+// Tests that start a process are serial: until its exec a child has the file locks of other tests.
+func TestMain(m *testing.M) { testkit.Main(m) }
+
+// smallValueLog makes an open engine cheap to copy. Its value log is empty, but has twice this size.
+const smallValueLog = 1 << 20
+
 // small makes flushes and compactions happen early.
-var small = BadgerOptions{MemTableSize: minMemTableSize, NumMemtables: 2, NumLevelZeroTables: 2, BlockCacheSize: 8 << 20}
+var small = BadgerOptions{
+	MemTableSize: minMemTableSize, NumMemtables: 2, NumLevelZeroTables: 2, BlockCacheSize: 8 << 20, ValueLogFileSize: smallValueLog,
+}
 
 // openTest opens an engine and closes it at the end of the test.
 func openTest(tb testing.TB, o Options) *DB {
@@ -94,14 +103,6 @@ func changesPage(ctx context.Context, db *DB, prefix []byte, after, upTo uint64,
 	return changes, complete < min(upTo, db.Published()), err
 }
 
-// long marks a test of many seconds: `make test` skips it, `make test-race` runs it.
-func long(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("long: make test-race runs it")
-	}
-}
-
 // mustView returns a view that is open until the end of the test.
 func (db *DB) mustView(t *testing.T) *View {
 	t.Helper()
@@ -111,4 +112,10 @@ func (db *DB) mustView(t *testing.T) *View {
 	}
 	t.Cleanup(v.Close)
 	return v
+}
+
+// awaitTable waits until a memtable has been flushed.
+func awaitTable(t *testing.T, db *DB) {
+	t.Helper()
+	testkit.Until(t, "a table", func() bool { return len(db.engine.Load().bdb.Tables()) > 0 })
 }

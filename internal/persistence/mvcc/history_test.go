@@ -13,6 +13,7 @@ import (
 // The history is kept for increments since the newest full backup, until it exceeds its
 // limit. What was written before a restart counts.
 func TestTheHistoryIsKeptForBackups(t *testing.T) {
+	t.Parallel()
 	const mib = 1 << 20
 	o := Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 5, MaxIndexes: 10, MaxBytes: 4 * mib}}
 	db := openTest(t, o)

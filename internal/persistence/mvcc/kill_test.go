@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // childDir names, in the environment of a child process, the directory it works in.
@@ -24,12 +26,17 @@ func child(t *testing.T, test, dir string, env ...string) *exec.Cmd {
 	return cmd
 }
 
-// fixedLog is a log that parent and child agree on.
-func fixedLog(seed uint64, n int) []entry {
-	r := rand.New(rand.NewPCG(seed, 3))
-	log := make([]entry, n)
+// fixedEntries returns the generator of a log that parent and child agree on.
+func fixedEntries() (next func() entry) {
+	r := rand.New(rand.NewPCG(1, 3))
+	return func() entry { return randomEntry(r, 4000) }
+}
+
+// fixedLog returns the first n entries of that log.
+func fixedLog(n uint64) []entry {
+	log, next := make([]entry, n), fixedEntries()
 	for i := range log {
-		log[i] = randomEntry(r, 4000)
+		log[i] = next()
 	}
 	return log
 }
@@ -51,11 +58,11 @@ func TestChildApplies(t *testing.T) {
 	o := killOptions
 	o.Dir = dir
 	db := openTest(t, o)
-	log := fixedLog(1, killLogLen)
+	next := fixedEntries()
 	for first := uint64(1); first <= killLogLen; first++ {
 		u := db.NewUpdate(first)
 		last := first
-		for log[last-1].run(u.At(last)); last%killBatch != 0 && !u.Full(); log[last-1].run(u.At(last)) {
+		for next().run(u.At(last)); last%killBatch != 0 && !u.Full(); next().run(u.At(last)) {
 			last++
 		}
 		if _, err := u.Commit(last); err != nil {
@@ -115,8 +122,7 @@ func judge(t *testing.T, dir string, durable uint64) {
 	t.Helper()
 	o := killOptions
 	o.Dir = dir
-	log := fixedLog(1, killLogLen)
-	m := &machine{t: t, r: rand.New(rand.NewPCG(1, 1)), o: o, model: newModel(), log: log}
+	m := &machine{t: t, r: rand.New(rand.NewPCG(1, 1)), o: o, model: newModel()}
 	m.open()
 	got := m.db.DurableIndex()
 	if got < durable {
@@ -124,8 +130,9 @@ func judge(t *testing.T, dir string, durable uint64) {
 	}
 	ahead := m.db.MaxVersion()
 	end := min(max(ahead, got)+300, killLogLen)
+	m.log = fixedLog(end)
 	for i := range end {
-		m.model.apply(i+1, log[i])
+		m.model.apply(i+1, m.log[i])
 	}
 	m.check(got)
 	m.applied = got
@@ -142,7 +149,7 @@ func judge(t *testing.T, dir string, durable uint64) {
 // TestKilledWhileApplying: after kill -9 at any moment, a replay from the durable
 // index restores everything.
 func TestKilledWhileApplying(t *testing.T) {
-	for round := range 4 {
+	for round := range testkit.Size(2, 4) {
 		dir := t.TempDir()
 		cmd, lastDurable := startApplying(t, dir, 1+round)
 		<-time.After(time.Duration(rand.IntN(60)) * time.Millisecond)

@@ -15,15 +15,20 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // While Badger's first compaction out of level zero runs, another may merge newer tables of
 // level zero with each other. It drops deletions if no lower level has their keys' range:
 // what they deleted is in the tables of the first.
 func TestADeletionOutlivesAMergeOfLevelZero(t *testing.T) {
-	long(t)
+	t.Parallel()
+	testkit.Long(t)
 	for name, low := range map[string]bool{"no lower level": false, "a lower level with other keys": true} {
-		t.Run(name, func(t *testing.T) { deletionOutlivesMerge(t, low) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			deletionOutlivesMerge(t, low)
+		})
 	}
 }
 
@@ -44,15 +49,11 @@ func deletionOutlivesMerge(t *testing.T, low bool) {
 		}
 		db.AdvanceFloor(index)
 		eng := db.engine.Load()
-		deadline := time.Now().Add(30 * time.Second) // Badger merges tables that are 10 s old
-		for !hasTable(eng, func(t badger.TableInfo) bool { return t.Level == 0 && t.OnDiskSize > 3*minMemTableSize }) {
-			if time.Now().After(deadline) {
-				t.Fatal("no tables were merged")
-			}
-			time.Sleep(50 * time.Millisecond)
-		}
+		testkit.Until(t, "a merge of level zero", func() bool { // Badger merges tables that are 10 s old
+			return hasTable(eng, func(t badger.TableInfo) bool { return t.Level == 0 && t.OnDiskSize > 3*minMemTableSize })
+		})
 		stop()
-		eventually(t, "the first compaction ends", func() bool {
+		testkit.Until(t, "the end of the first compaction", func() bool {
 			return hasTable(eng, func(t badger.TableInfo) bool { return t.Level > 0 && t.OnDiskSize > 1<<20 })
 		})
 		if value, found, err := db.mustView(t).Get([]byte("kv:key")); err != nil || found {
@@ -158,6 +159,7 @@ func hasTable(eng *engineDir, is func(badger.TableInfo) bool) bool {
 
 // Badger's discard version is withdrawn even while the floor cannot be written.
 func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
+	t.Parallel()
 	db, err := Open(Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize},
 		History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}}, hclog.NewNullLogger())
 	if err != nil {
@@ -173,7 +175,7 @@ func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
 	replaceByItself(t, db)
 	eng := db.engine.Load()
 	index := db.Published()
-	eventually(t, "Badger is told of the floor", func() bool {
+	testkit.Until(t, "a discard version", func() bool {
 		index = fillMemtable(t, db, index)
 		if err := db.MakeDurable(t.Context(), index); err != nil {
 			t.Fatal(err)
@@ -181,9 +183,9 @@ func TestTheFloorIsTakenBackWhenItCannotBeWritten(t *testing.T) {
 		db.AdvanceFloor(index)
 		return eng.discardVersion > 0
 	})
-	if err := os.Mkdir(filepath.Join(eng.dir, "state.json.tmp"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Eventually(t, "a moment without a write of the state", func() error {
+		return os.Mkdir(filepath.Join(eng.dir, "state.json.tmp"), 0o700)
+	})
 	index = fillMemtable(t, db, index)
 	if err := db.MakeDurable(t.Context(), index); err == nil {
 		t.Fatal("the state was written")

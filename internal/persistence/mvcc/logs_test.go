@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 const (
@@ -29,11 +30,11 @@ func killedEngine(t *testing.T, key []byte) (dir string, durable uint64) {
 	quiet := small // no compaction while the files are copied
 	quiet.NumLevelZeroTables = 20
 	db := openTest(t, Options{Dir: live, Badger: quiet, EncryptionKey: key})
-	for durable = 1; durable <= 300; durable++ {
+	for durable = 1; durable <= testkit.Size[uint64](160, 300); durable++ {
 		put(t, db, durable, fmt.Sprintf("kv:%d", durable%70), string(randomBytes(durable, 60_000)))
 	}
 	durable--
-	eventually(t, "full memtables are tables", func() bool { return len(logNames(t, live)) == 1 })
+	testkit.Until(t, "the flush of full memtables", func() bool { return len(logNames(t, live)) == 1 })
 	if err := db.MakeDurable(context.Background(), durable); err != nil {
 		t.Fatal(err)
 	}
@@ -62,6 +63,7 @@ func logNames(t *testing.T, dir string) []string {
 // A log that something else removed is damage, whether or not others were removed with
 // it; a flushed one is not.
 func TestALostLogIsFound(t *testing.T) {
+	t.Parallel()
 	for _, key := range [][]byte{nil, randomBytes(1, 32)} {
 		dir, durable := killedEngine(t, key)
 		names := logNames(t, dir)
@@ -107,6 +109,7 @@ func TestALostLogIsFound(t *testing.T) {
 // After a clean stop the names of logs are used again. The new logs are not compared
 // with the marks of the old ones.
 func TestALogsNameIsUsedAgain(t *testing.T) {
+	t.Parallel()
 	dir, killed := t.TempDir(), t.TempDir()
 	db := openTest(t, Options{Dir: dir, Badger: small})
 	for i := uint64(1); i <= 40; i++ {
@@ -149,6 +152,7 @@ func TestALogsNameIsUsedAgain(t *testing.T) {
 // A kill at any moment while a log is removed is no damage: flushed, truncated, removed,
 // its mark removed, its second name removed. Some file systems have no second names.
 func TestTheEndOfALogIsNoDamage(t *testing.T) {
+	t.Parallel()
 	const log = "00004.mem"
 	for name, c := range map[string]struct {
 		files  map[string]string
@@ -196,8 +200,9 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 
 // Second names are removed with their logs, even while the engine is in use.
 func TestSecondNamesGo(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-	for i := uint64(1); i <= 1500; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](700, 1500); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%d", i%50), string(make([]byte, 60_000)))
 		if i%100 == 0 {
 			if err := db.MakeDurable(context.Background(), i); err != nil {
@@ -205,7 +210,7 @@ func TestSecondNamesGo(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, "flushes end", func() bool {
+	testkit.Until(t, "the end of the flushes", func() bool {
 		if err := db.MakeDurable(context.Background(), db.Published()); err != nil {
 			t.Fatal(err)
 		}
@@ -228,46 +233,49 @@ func TestSecondNamesGo(t *testing.T) {
 // of the first and its deletion, of the second. The process ends when Badger has removed the
 // second log and not yet the first: the value must not exist again.
 func TestAFlushedLogIsNotReplayed(t *testing.T) {
-	for name, again := range map[string]bool{"at once": false, "and state.json was written meanwhile": true} {
-		t.Run(name, func(t *testing.T) {
-			live, dir := t.TempDir(), t.TempDir()
-			db, eng, ids := twoHeldLogs(t, live)
-			index := db.Published()
-			second := filepath.Join(eng.dir, badgerfiles.LogName(ids[1]))
-			if err := errors.Join(os.Truncate(second, 0), os.Remove(second)); err != nil { // as Badger does
+	t.Parallel()
+	live := t.TempDir()
+	db, eng, ids := twoHeldLogs(t, live)
+	second := filepath.Join(eng.dir, badgerfiles.LogName(ids[1]))
+	if err := errors.Join(os.Truncate(second, 0), os.Remove(second)); err != nil { // as Badger does
+		t.Fatal(err)
+	}
+	crash := func(when string) {
+		t.Helper()
+		o := Options{Dir: t.TempDir(), Badger: BadgerOptions{MemTableSize: minMemTableSize}}
+		manifest := func() string {
+			b, err := os.ReadFile(filepath.Join(eng.dir, badger.ManifestFilename))
+			if err != nil {
 				t.Fatal(err)
 			}
-			if again {
-				index++
-				put(t, db, index, "kv:again", "value")
-				if err := db.MakeDurable(t.Context(), index); err != nil {
-					t.Fatal(err)
-				}
-			}
-			eventually(t, "a copy between compactions", func() bool {
-				if err := os.RemoveAll(dir); err != nil {
-					t.Fatal(err)
-				}
-				before := eng.bdb.Tables()
-				return os.CopyFS(dir, os.DirFS(live)) == nil && sameTables(before, eng.bdb.Tables())
-			})
-			sum := mustDigest(t, db, index)
-			o := Options{Dir: dir, Badger: BadgerOptions{MemTableSize: minMemTableSize}}
-			closeDB(t, openTest(t, o))
-			db = openTest(t, o) // nor does a second start report the copy as damaged
-			db.Publish(index)
-			if mustDigest(t, db, index) != sum {
-				t.Error("another state after the start")
-			}
+			return string(b)
+		}
+		testkit.Until(t, "a copy between flushes and compactions", func() bool {
+			before := manifest()
+			copyEngine(t, live, o.Dir)
+			return manifest() == before
 		})
+		closeDB(t, openTest(t, o))
+		copied := openTest(t, o) // nor does a second start report the copy as damaged
+		index := db.Published()
+		copied.Publish(index)
+		if mustDigest(t, copied, index) != mustDigest(t, db, index) {
+			t.Errorf("%s: another state after the start", when)
+		}
 	}
+	crash("at once")
+	put(t, db, db.Published()+1, "kv:again", "value")
+	if err := db.MakeDurable(t.Context(), db.Published()); err != nil {
+		t.Fatal(err)
+	}
+	crash("after a write of state.json")
 }
 
 // twoHeldLogs creates an engine in dir with two logs, ids, of flushed memtables; the first
 // has a value, the second its deletion, and a compaction has dropped both.
 func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64) {
 	t.Helper()
-	o := Options{Dir: dir, Badger: BadgerOptions{MemTableSize: minMemTableSize, NumLevelZeroTables: 3}}
+	o := Options{Dir: dir, Badger: BadgerOptions{MemTableSize: minMemTableSize, NumLevelZeroTables: 3, ValueLogFileSize: smallValueLog}}
 	o.History = History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1, MaxBytes: 1}
 	index := uint64(0)
 	write := func(key, value string) {
@@ -287,16 +295,17 @@ func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64
 	db = openTest(t, o)
 	db.Publish(index)
 	eng = db.engine.Load()
+	hold := func() { // an iterator keeps the log of the current memtable
+		reader := eng.bdb.NewTransactionAt(index, false)
+		t.Cleanup(reader.Discard)
+		t.Cleanup(reader.NewIterator(badger.IteratorOptions{}).Close)
+	}
 	write("kv:key", "value")
+	hold()
 	fill() // the second memtable is the current one
 	write("kv:key", "")
-	reader, err := db.View()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(reader.Close)
-	held := reader.txn.NewIterator(badger.IteratorOptions{})
-	t.Cleanup(held.Close)
+	hold()
+	db.mustView(t) // holds the floor
 	fill()
 	write("kv:more", "value")
 	if err := db.MakeDurable(t.Context(), index); err != nil {
@@ -325,9 +334,4 @@ func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64
 		t.Fatalf("logs %v: the reader does not hold two", ids)
 	}
 	return db, eng, ids
-}
-
-// sameTables compares two results of Badger's Tables.
-func sameTables(a, b []badger.TableInfo) bool {
-	return slices.EqualFunc(a, b, func(a, b badger.TableInfo) bool { return a.ID == b.ID && a.Level == b.Level })
 }

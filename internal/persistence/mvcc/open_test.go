@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // closedEngine makes an engine with n entries, durable, and closes it.
@@ -25,6 +27,7 @@ func closedEngine(t *testing.T, n uint64) (dir string, sum [32]byte) {
 }
 
 func TestOpenSweepsLeftovers(t *testing.T) {
+	t.Parallel()
 	dir, sum := closedEngine(t, 20)
 	root := filepath.Join(dir, EngineDir)
 	for _, name := range []string{"2", "17"} {
@@ -48,6 +51,7 @@ func TestOpenSweepsLeftovers(t *testing.T) {
 }
 
 func TestOpenFindsDamage(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, root string){
 		"CURRENT lost":           func(t *testing.T, root string) { t.Helper(); removeFile(t, root, "CURRENT") },
 		"CURRENT is nonsense":    func(t *testing.T, root string) { t.Helper(); writeText(t, root, "CURRENT", "../../etc") },
@@ -130,6 +134,7 @@ func damageTable(t *testing.T, root string, change func([]byte) []byte) {
 // TestOpenTakesEmptyLogs: a crash after Badger truncated a flushed log and before it removed it
 // leaves a file of length 0, which Badger itself fails to open.
 func TestOpenTakesEmptyLogs(t *testing.T) {
+	t.Parallel()
 	dir, sum := closedEngine(t, 50)
 	writeText(t, filepath.Join(dir, EngineDir), "1/00003.mem", "")
 	writeText(t, filepath.Join(dir, EngineDir), "1/00009.mem", "")
@@ -141,6 +146,7 @@ func TestOpenTakesEmptyLogs(t *testing.T) {
 }
 
 func TestFilesArePrivate(t *testing.T) {
+	t.Parallel()
 	dir, _ := closedEngine(t, 5)
 	for _, name := range []string{"", "1"} {
 		info, err := os.Stat(filepath.Join(dir, EngineDir, name))
@@ -176,7 +182,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 	for range 5 {
 		life()
 	}
-	eventually(t, "goroutines end", func() bool { return runtime.NumGoroutine() <= goroutines })
+	testkit.Until(t, "the goroutines to end", func() bool { return runtime.NumGoroutine() <= goroutines })
 	if n := openFiles(t); n > files {
 		t.Fatalf("%d files open, before %d", n, files)
 	}
@@ -197,6 +203,7 @@ func openFiles(t *testing.T) int {
 // TestCloseWaitsForViews: a read in progress when the engine closes returns a
 // result or ErrClosed, and never faults.
 func TestCloseWaitsForViews(t *testing.T) {
+	t.Parallel()
 	db := filled(t, Options{Dir: t.TempDir(), Badger: small}, 20)
 	view, err := db.View()
 	if err != nil {
@@ -204,7 +211,7 @@ func TestCloseWaitsForViews(t *testing.T) {
 	}
 	closed := make(chan error)
 	go func() { closed <- db.Close() }()
-	eventually(t, "it refuses new readers", func() bool {
+	testkit.Until(t, "new readers to be refused", func() bool {
 		v, err := db.View()
 		if err == nil {
 			v.Close()

@@ -7,19 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
-)
 
-// eventually polls until cond holds.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !cond(); {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-		<-time.After(time.Millisecond)
-	}
-}
+	"github.com/neogan74/konsul/internal/testkit"
+)
 
 func TestWaitPublished(t *testing.T) {
 	db := openTest(t, Options{InMemory: true, Badger: small})
@@ -42,9 +32,9 @@ func TestWaitPublished(t *testing.T) {
 		defer db.waiters.mu.Unlock()
 		return len(db.waiters.heap)
 	}
-	eventually(t, "all wait", func() bool { return waiting() == n })
+	testkit.Until(t, "all waiters", func() bool { return waiting() == n })
 	db.Publish(n / 2)
-	eventually(t, "half of them go on", func() bool { return waiting() == n/2 })
+	testkit.Until(t, "half of the waiters to return", func() bool { return waiting() == n/2 })
 	for i := n/2 + 1; i <= n; i++ {
 		if returned[i].Load() {
 			t.Fatalf("%d returned too early", i)
@@ -74,7 +64,7 @@ func TestWaitPublishedGivesUp(t *testing.T) {
 		t.Fatal("a waiter that gave up is still in the queue")
 	}
 	go func() { done <- db.WaitPublished(context.Background(), 5) }()
-	eventually(t, "it waits", func() bool { return db.waiters.lowest.Load() == 5 })
+	testkit.Until(t, "the waiter", func() bool { return db.waiters.lowest.Load() == 5 })
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing/iotest"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // engineFiles lists the files in the engine's root.
@@ -28,6 +29,7 @@ func engineFiles(t *testing.T, dir string) []string {
 }
 
 func TestReplace(t *testing.T) {
+	t.Parallel()
 	for name, memory := range map[string]bool{"on disk": false, "in memory": true} {
 		t.Run(name, func(t *testing.T) {
 			source := newMachine(t, 21, Options{InMemory: true, Badger: small})
@@ -82,6 +84,7 @@ func TestReplace(t *testing.T) {
 
 // TestReplaceWithNothing: a snapshot at index 0, as an empty cluster makes.
 func TestReplaceWithNothing(t *testing.T) {
+	t.Parallel()
 	empty := openTest(t, Options{InMemory: true, Badger: small})
 	file := takeSnapshot(t, empty, 0, snapshot.Header{})
 	db := filled(t, Options{Dir: t.TempDir(), Badger: small}, 20)
@@ -96,6 +99,7 @@ func TestReplaceWithNothing(t *testing.T) {
 
 // TestReplaceRefusesDamage: the old engine stays, and no file of the new one is left.
 func TestReplaceRefusesDamage(t *testing.T) {
+	t.Parallel()
 	source := filled(t, Options{InMemory: true, Badger: small}, 30)
 	file := takeSnapshot(t, source, 30, snapshot.Header{})
 	increment := takeSnapshot(t, source, 30, snapshot.Header{Since: 10})
@@ -182,6 +186,7 @@ func TestIncrements(t *testing.T) {
 }
 
 func TestSnapshotWhileWriting(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t, 34, Options{Dir: t.TempDir(), Badger: small})
 	defer m.close()
 	m.grow(200, 20000)
@@ -215,6 +220,7 @@ func TestSnapshotWhileWriting(t *testing.T) {
 // A wait for disk space releases an engine that was replaced: its files may be what takes the
 // space.
 func TestWaitingForSpaceEndsWithTheEngine(t *testing.T) {
+	t.Parallel()
 	db := filled(t, Options{Dir: t.TempDir(), Badger: small}, 50)
 	file := takeSnapshot(t, db, 50, testSnapshotHeader)
 	eng, err := db.acquire()
@@ -226,18 +232,18 @@ func TestWaitingForSpaceEndsWithTheEngine(t *testing.T) {
 		defer eng.release()
 		done <- db.space.wait(db, eng, 1<<60)
 	}()
-	eventually(t, "it waits for space", func() bool {
+	testkit.Until(t, "a write to wait for space", func() bool {
 		return db.Waits() != nil
 	})
 	if _, err := db.Replace(t.Context(), bytes.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it ends", func() bool { return len(done) > 0 })
+	testkit.Until(t, "the end of the write", func() bool { return len(done) > 0 })
 	if err := <-done; !errors.Is(err, ErrSuperseded) {
 		t.Fatal(err)
 	}
 	if db.Waits() != nil {
 		t.Error("the disk counts as full for ever")
 	}
-	eventually(t, "the old engine is gone", func() bool { _, err := os.Stat(eng.dir); return errors.Is(err, os.ErrNotExist) })
+	testkit.Until(t, "the removal of the old engine", func() bool { _, err := os.Stat(eng.dir); return errors.Is(err, os.ErrNotExist) })
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // machine is an engine, the model that it must agree with, and the log of entries.
@@ -292,7 +293,8 @@ func (m *machine) checkChangedSince(index uint64) {
 // compacting and trimming history. It compares the engine with the model at random
 // indexes.
 func TestEngineBehavesLikeAMap(t *testing.T) {
-	for _, seed := range []uint64{1, 2, 3, 4} {
+	t.Parallel()
+	for _, seed := range testkit.Size([]uint64{1, 3}, []uint64{1, 2, 3, 4}) {
 		for _, memory := range []bool{false, true} {
 			if memory && seed > 2 {
 				continue
@@ -333,6 +335,7 @@ func (m *machine) turn() {
 // TestReplayOntoAnEngineThatIsAhead tests the basic rule alone: applying the
 // second half twice, with flushes between, changes nothing.
 func TestReplayOntoAnEngineThatIsAhead(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t, 7, Options{Dir: t.TempDir(), Badger: small})
 	m.grow(400, 30000)
 	before := map[uint64][32]byte{}
@@ -362,8 +365,9 @@ func TestReplayOntoAnEngineThatIsAhead(t *testing.T) {
 // TestDeletedKeysStayDeleted compacts deletions away and checks that no key
 // exists again: with Badger before 4.9.4 old values could reappear.
 func TestDeletedKeysStayDeleted(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t, 9, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}})
-	for range 6 {
+	for range testkit.Size(3, 6) {
 		m.grow(150, 60000)
 		e := entry{{kind: "delete prefix", key: "kv:"}}
 		m.log = append(m.log, e)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // deleteByScan is the reference for DeleteRange: it deletes every key that Scan returns.
@@ -83,6 +85,7 @@ func TestDeleteRangeIsAScanAndDeletes(t *testing.T) {
 // The cost of one entry that deletes the same many keys again and again, with different prefixes,
 // must not be their product: all nodes apply it, at each replay.
 func TestManyPrefixesOfOneEntryAreCheap(t *testing.T) {
+	testkit.Perf(t)
 	const keys, ops = 20000, 1024
 	db := openTest(t, Options{InMemory: true})
 	deep := "kv:" + strings.Repeat("d", ops)
@@ -110,7 +113,5 @@ func TestManyPrefixesOfOneEntryAreCheap(t *testing.T) {
 	if _, err := u.Commit(2); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(begin); took > 5*time.Second { // it takes milliseconds
-		t.Errorf("it took %v", took)
-	}
+	testkit.AtMost(t, "time of the entry", time.Since(begin), 5*time.Second) // it takes milliseconds
 }

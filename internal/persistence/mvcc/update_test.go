@@ -85,6 +85,7 @@ func TestUpdateRefusesWhatCannotBeApplied(t *testing.T) {
 // TestLargeUpdate: more than one Badger batch can have is written nevertheless,
 // and deleted again.
 func TestLargeUpdate(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	u := db.NewUpdate(1)
 	for i := uint64(1); i <= 30; i++ {

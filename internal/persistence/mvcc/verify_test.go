@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // endsAfter is a context that is cancelled after n checks.
@@ -29,11 +30,12 @@ func (c *endsAfter) Err() error {
 // A backup or a snapshot that is cancelled while the tables are verified proves nothing
 // about them: the engine must not be marked corrupt.
 func TestACancelledCheckIsNoDamage(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-	for i := uint64(1); i <= 120; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
 		put(t, db, i, fmt.Sprint("kv:", i), string(randomBytes(i, 300_000)))
 	}
-	eventually(t, "a memtable is a table", func() bool { return len(db.engine.Load().bdb.Tables()) > 0 })
+	awaitTable(t, db)
 	v, err := db.ViewAt(db.Published())
 	if err != nil {
 		t.Fatal(err)
@@ -67,10 +69,12 @@ func TestACancelledCheckIsNoDamage(t *testing.T) {
 // Damage in a table that was intact when it was first read: a scan of the damaged part ends there
 // without an error, and VerifyTables reports it afterwards. VerifyTables for another prefix does not read that part.
 func TestDamageWithinAPrefix(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-	for i := uint64(1); i <= 120; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%c/%d", 'a'+i%3, i), string(randomBytes(i, 300_000)))
 	}
+	awaitTable(t, db)
 	if _, err := db.Compact(t.Context()); err != nil { // afterwards none starts by itself
 		t.Fatal(err)
 	}
@@ -96,19 +100,21 @@ func TestDamageWithinAPrefix(t *testing.T) {
 // A state that is read to its end is complete, or the reader gets an error: Badger's iterator ends
 // at an unreadable block as if it were the last.
 func TestASnapshotFindsDamage(t *testing.T) {
+	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
-	for i := uint64(1); i <= 120; i++ {
+	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%03d", i), string(randomBytes(i, 300_000)))
 	}
+	awaitTable(t, db)
 	if _, err := db.Compact(t.Context()); err != nil { // afterwards none starts by itself
 		t.Fatal(err)
 	}
-	s, err := db.Snapshot(120)
+	s, err := db.Snapshot(db.Published())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	damageBlock(t, db.engine.Load().dir, []byte("kv:05"))
+	damageBlock(t, db.engine.Load().dir, []byte("kv:01"))
 	if _, err := s.WriteTo(t.Context(), new(memFile), snapshot.Header{}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("a snapshot of a damaged table: %v", err)
 	}
