@@ -218,8 +218,7 @@ func TestWatchesEndAndRequestsFinishWhenTheNodeStops(t *testing.T) {
 	require.NotContains(t, n.stderr.String(), "some requests were cut off")
 }
 
-// newTestAgent returns an agent for tests without the command line. Its node is in memory, because these tests
-// do not stop it.
+// newTestAgent returns an agent for tests without the command line. Its node is in memory.
 func newTestAgent(t *testing.T, started func(string)) *agent {
 	t.Helper()
 	cfg, err := config.Load(config.Input{})

@@ -132,8 +132,15 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(dir+"/backups", []byte("a file in the way"), 0o600))
-	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m"}, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
-	defer n.stop()
+	started := make(chan string, 1)
+	a := newTestAgent(t, func(addr string) { started <- addr })
+	a.cfg.Persistence.Enabled, a.cfg.Persistence.DataDir, a.cfg.Persistence.BackupDir = true, dir+"/data", dir+"/backups"
+	a.cfg.Backup.Schedule = 10 * time.Second // less than the option allows: the schedule checks each second
+	ended := make(chan error, 1)
+	go func() { ended <- a.run(t.Context()) }()
+	t.Cleanup(func() { require.NoError(t, <-ended) })
+	n := &testNode{t: t}
+	n.url = "http://" + n.address(started)
 	shows := func(path string, want ...string) {
 		t.Helper()
 		testkit.Until(t, fmt.Sprintf("%q in %s", want, path), func() bool {
@@ -141,8 +148,8 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 			return !slices.ContainsFunc(want, func(w string) bool { return !strings.Contains(text, w) })
 		})
 	}
-	shows("/health", `"status":"degraded"`, "scheduled backup") // the schedule looks every 6 s
-	shows("/metrics", "konsul_backup_interval_seconds 60", "konsul_backup_last_success_timestamp_seconds 0\n")
+	shows("/health", `"status":"degraded"`, "scheduled backup")
+	shows("/metrics", "konsul_backup_interval_seconds 10", "konsul_backup_last_success_timestamp_seconds 0\n")
 	require.NoError(t, os.Remove(dir+"/backups"))
 	shows("/health", `"status":"healthy"`)
 	shows("/metrics", "konsul_backup_last_success_timestamp_seconds 1.")

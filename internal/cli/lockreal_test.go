@@ -159,7 +159,7 @@ func TestLockCommand(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node := harness.Start(t, harness.Options{}).Nodes[0]
+			node := harness.Start(t, inMemory).Nodes[0]
 			c, err := client.New(client.Config{Addresses: []string{node.HTTP}})
 			if err != nil {
 				t.Fatal(err)
@@ -195,7 +195,7 @@ func lockKeepsValue(t *lockTest) {
 		if _, err := t.client.Put(t.ctx(), "used", []byte(value), client.Flags(7)); err != nil {
 			t.Fatal(err)
 		}
-		p := t.start("lock", "used", "--", "sh", "-c", `touch runs; while [ -e runs ]; do sleep 0.02; done`)
+		p := t.start("lock", "used", "--", "sh", "-c", `touch runs; while [ -e runs ]; do sleep 0.1; done`)
 		t.file("runs", "")
 		session, err := t.client.Session(t.ctx(), t.holder("used"))
 		if err != nil || !strings.HasPrefix(session.Name, "konsul-lock-") || !strings.HasSuffix(session.Name, "-"+strconv.Itoa(p.cmd.Process.Pid)) {
@@ -245,7 +245,7 @@ func lockExcludes(t *lockTest) {
 
 func lockForwards(t *lockTest) {
 	p := t.start("lock", "sig", "--", "sh", "-c", `for s in HUP INT QUIT USR1 USR2; do trap "echo got $s >> log" $s; done
-		trap "exit 5" TERM; echo ready >> log; while :; do sleep 0.02; done`)
+		trap "exit 5" TERM; echo ready >> log; while :; do sleep 0.1; done`)
 	t.file("log", "ready")
 	for s, name := range map[os.Signal]string{syscall.SIGHUP: "HUP", syscall.SIGINT: "INT", syscall.SIGQUIT: "QUIT", syscall.SIGUSR1: "USR1", syscall.SIGUSR2: "USR2"} {
 		p.signal(s)
@@ -257,7 +257,7 @@ func lockForwards(t *lockTest) {
 }
 
 func lockIsLost(t *lockTest) {
-	p := t.start("lock", "lost", "--ttl", "1h", "--lock-delay", "0s", "--", "sh", "-c", `trap "echo stopped >> log; exit 0" TERM; echo ready >> log; while :; do sleep 0.02; done`)
+	p := t.start("lock", "lost", "--ttl", "1h", "--lock-delay", "0s", "--", "sh", "-c", `trap "echo stopped >> log; exit 0" TERM; echo ready >> log; while :; do sleep 0.1; done`)
 	t.file("log", "ready")
 	if err := t.client.DestroySession(t.ctx(), t.holder("lost")); err != nil {
 		t.Fatal(err)
@@ -277,7 +277,7 @@ func lockIsLost(t *lockTest) {
 // lockKills checks that a command that ignores SIGTERM gets SIGKILL, and its child processes, too.
 func lockKills(t *lockTest) {
 	p := t.start("lock", "deaf", "--ttl", "1h", "--lock-delay", "0s", "--kill-after", "200ms", "--", "sh", "-c",
-		`trap "" TERM; sh -c 'echo $$ > child; while :; do sleep 0.02; done' & echo ready > log; while :; do sleep 0.02; done`)
+		`trap "" TERM; sh -c 'echo $$ > child; while :; do sleep 0.1; done' & echo ready > log; while :; do sleep 0.1; done`)
 	t.file("log", "ready")
 	child := strings.TrimSpace(t.file("child", "\n"))
 	if err := t.client.DestroySession(t.ctx(), t.holder("deaf")); err != nil {

@@ -20,7 +20,7 @@ setsid sh -c "$hide" one &
 timeout 1000 sh -c "$hide" two &
 (setsid sh -c "$hide" three &)
 setsid setsid timeout 1000 sh -c "$hide" four &
-until [ -s one ] && [ -s two ] && [ -s three ] && [ -s four ]; do sleep 0.02; done
+until [ -s one ] && [ -s two ] && [ -s three ] && [ -s four ]; do sleep 0.1; done
 `
 
 // startHidden runs a command that includes hidden, and waits until its processes run.
@@ -108,8 +108,8 @@ func lockFindsAllWhenKilled(t *lockTest) {
 
 // lockEndsTheRest checks that processes that the command leaves get SIGTERM and time, or continue with --leave.
 func lockEndsTheRest(t *lockTest) {
-	const daemon = `setsid sh -c 'trap "sleep 0.1; echo done > ended; exit" TERM; echo $$ > pid; while :; do sleep 0.02; done' > /dev/null 2>&1 &
-		until [ -s pid ]; do sleep 0.02; done; exit 3`
+	const daemon = `setsid sh -c 'trap "sleep 0.1; echo done > ended; exit" TERM; echo $$ > pid; while :; do sleep 0.1; done' > /dev/null 2>&1 &
+		until [ -s pid ]; do sleep 0.1; done; exit 3`
 	t.start("lock", "rest", "--kill-after", "1h", "--", "sh", "-c", daemon).exit(3, "not all that it started")
 	if text, err := os.ReadFile(filepath.Join(t.dir, "ended")); err != nil || string(text) != "done\n" {
 		t.Errorf("the lock was released before the daemon had ended: %q, %v", text, err)

@@ -25,6 +25,9 @@ func TestMain(m *testing.M) {
 	harness.Main(m)
 }
 
+// inMemory is for a node whose disk does not matter to the test. It takes less CPU time.
+var inMemory = harness.Options{Env: map[string]string{"KONSUL_PERSISTENCE_ENABLED": "false"}}
+
 // TestRealNode tests the commands with a real node.
 func TestRealNode(t *testing.T) {
 	cluster := harness.Start(t, harness.Options{})
@@ -111,7 +114,7 @@ func TestRealNode(t *testing.T) {
 // lost.
 func TestBenchOfBatchesAndWatches(t *testing.T) {
 	t.Parallel()
-	address := harness.Start(t, harness.Options{}).Nodes[0].HTTP
+	address := harness.Start(t, inMemory).Nodes[0].HTTP
 	type result struct {
 		Requests   int64   `json:"requests"`
 		OpsPerSec  float64 `json:"ops_per_s"`

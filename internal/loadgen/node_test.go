@@ -34,10 +34,13 @@ func mustRun(t *testing.T, cfg loadgen.Config) *loadgen.Result {
 	return r
 }
 
+// inMemory is for a node whose disk does not matter to the test. It takes less CPU time.
+var inMemory = harness.Options{Env: map[string]string{"KONSUL_PERSISTENCE_ENABLED": "false"}}
+
 // node starts a node and returns the address of its API.
 func node(t *testing.T) string {
 	t.Helper()
-	return "http://" + harness.Start(t, harness.Options{}).Nodes[0].HTTP
+	return "http://" + harness.Start(t, inMemory).Nodes[0].HTTP
 }
 
 // TestBatchesOnANode checks that a run makes as many writes as it reports, each with the
