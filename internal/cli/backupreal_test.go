@@ -74,7 +74,11 @@ func TestAnInterruptLeavesNoUnfinishedBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	end := konsul(dir, "backup", "restore", "--yes", "a.snap")
-	<-sending
+	select {
+	case <-sending:
+	case <-time.After(testkit.Timeout):
+		t.Fatalf("the restore sent nothing: %s", end(os.Kill))
+	}
 	if said := end(os.Interrupt); !strings.Contains(said, "interrupt") || !strings.Contains(said, "may or may not") {
 		t.Errorf("it says %q", said)
 	}
