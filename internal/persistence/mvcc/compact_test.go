@@ -29,7 +29,16 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 			put(t, db, index, pairs...)
 		}
 	}
-	awaitTable(t, db)
+	// With an empty level zero, the flush of Compact starts no compaction in the background. That one
+	// could run before the discard version is raised, and Compact would then free nothing.
+	eng := db.engine.Load()
+	testkit.Until(t, "the flush of full memtables", func() bool {
+		_, versions := eng.stored()
+		return (keys*rounds-int(versions))*size < minMemTableSize*9/10
+	})
+	if err := eng.bdb.Flatten(1); err != nil {
+		t.Fatal(err)
+	}
 	if err := db.MakeDurable(context.Background(), index); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +51,7 @@ var noHistoryAtAll = History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 // A compaction continues when its caller stops waiting, even if it has only just begun.
 func TestCompactGoesOnByItself(t *testing.T) {
 	t.Parallel()
-	keys := testkit.Size[int64](2000, 10000)
+	keys := testkit.Size[int64](3000, 10000)
 	db, index := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, int(keys), 6, 1000)
 	before := mustDigest(t, db, index)
 	if _, versions := db.engine.Load().stored(); versions < keys*3/2 {
@@ -66,7 +75,7 @@ func TestCompactGoesOnByItself(t *testing.T) {
 func TestCompactLeavesWhatIsAlive(t *testing.T) {
 	t.Parallel()
 	const size = 1000
-	keys := testkit.Size[int64](2000, 10000)
+	keys := testkit.Size[int64](3000, 10000)
 	for name, o := range map[string]Options{"on disk": {Dir: t.TempDir()}, "in memory": {InMemory: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

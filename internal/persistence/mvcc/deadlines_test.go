@@ -38,7 +38,7 @@ func openView(t *testing.T, db *DB) *View {
 // entries are applied one by one, for any interval.
 func TestDue(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	for round := range testkit.Size(15, 60) {
+	for round := range testkit.Size(30, 60) {
 		db := memoryDB(t)
 		live := map[string]bool{}
 		var u *Update

@@ -73,6 +73,10 @@ func TestOpenFindsDamage(t *testing.T) {
 			t.Helper()
 			damageTable(t, root, func(b []byte) []byte { return b[:len(b)/2] })
 		},
+		"a table of three bytes": func(t *testing.T, root string) {
+			t.Helper()
+			damageTable(t, root, func(b []byte) []byte { return b[:3] })
+		},
 		"a table with one bit flipped": func(t *testing.T, root string) {
 			t.Helper()
 			damageTable(t, root, func(b []byte) []byte { b[len(b)/5] ^= 4; return b })
