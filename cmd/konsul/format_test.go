@@ -65,7 +65,7 @@ func (n *testNode) send(method, path, token, body string) (int, string) {
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := httpClient.Do(req)
 	require.NoError(n.t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

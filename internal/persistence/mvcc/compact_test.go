@@ -146,6 +146,7 @@ func TestCompactForgetsWhatWasDeleted(t *testing.T) {
 func TestCompactBesideEverything(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, 11, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 200, MaxIndexes: 200}})
+	defer m.close()
 	done := make(chan error, 1)
 	stop := make(chan struct{})
 	go func() {
