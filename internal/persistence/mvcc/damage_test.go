@@ -166,7 +166,6 @@ func readAll(t *testing.T, db *DB, r *rand.Rand) error {
 // everything that is read is right, or there is an error.
 func TestDamageIsNeverShown(t *testing.T) {
 	t.Parallel()
-	testkit.Long(t)
 	whole := behindEngine(t)
 	var files []string
 	for _, pattern := range []string{"*.sst", "*.mem", "*.vlog", "MANIFEST", "state.json", "KEYREGISTRY", "DISCARD"} {
@@ -186,7 +185,7 @@ func TestDamageIsNeverShown(t *testing.T) {
 		}
 		rounds := 1
 		if ext := filepath.Ext(name); ext == ".sst" || ext == ".mem" {
-			rounds = 6
+			rounds = testkit.Size(2, 6)
 		}
 		for range rounds {
 			dir := t.TempDir()

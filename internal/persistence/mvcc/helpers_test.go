@@ -7,12 +7,19 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Tests that start a process are serial: until its exec a child has the file locks of other tests.
-func TestMain(m *testing.M) { testkit.Main(m) }
+func TestMain(m *testing.M) {
+	// Badger leaves these behind when its Open fails. An engine that stays open has others, too.
+	testkit.Main(m,
+		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4.(*DB).monitorCache"),
+		goleak.IgnoreTopFunction("github.com/dgraph-io/ristretto/v2/z.(*AllocatorPool).freeupAllocators"))
+}
 
 // smallValueLog makes an open engine cheap to copy. Its value log is empty, but has twice this size.
 const smallValueLog = 1 << 20

@@ -1,12 +1,20 @@
 package mvcc
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // After a crash the log is applied again, and Badger reads logs of memtables again, so a record that was
@@ -47,5 +55,40 @@ func TestTombstonesAreWrittenAgain(t *testing.T) {
 		if err := eng.writeDeletions(s.dead, 2); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestTheSweeperTriesAgain(t *testing.T) {
+	t.Parallel()
+	var failed atomic.Bool
+	log := hclog.New(&hclog.LoggerOptions{Exclude: func(_ hclog.Level, msg string, _ ...any) bool {
+		if strings.Contains(msg, "deleted by prefix") {
+			failed.Store(true)
+		}
+		return true
+	}})
+	db, err := Open(Options{Dir: t.TempDir(), Badger: small, RangeAfter: 1, withoutSweeper: true}, log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeDB(t, db)
+	value := string(asKV([]byte("v")))
+	put(t, db, 1, "kv:a", value, "kv:b", value)
+	u := db.NewUpdate(2)
+	if err := u.At(2).DeleteRange(nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := u.Commit(2); err != nil {
+		t.Fatal(err)
+	}
+	if err := db.MakeDurable(t.Context(), 2); err != nil {
+		t.Fatal(err)
+	}
+	obstacle := filepath.Join(db.engine.Load().dir, "state.json.tmp")
+	testkit.Eventually(t, "a moment without a write of the state", func() error { return os.Mkdir(obstacle, 0o700) })
+	db.wg.Go(db.sweeper)
+	testkit.Until(t, "the error of the sweeper", failed.Load)
+	if err := errors.Join(os.RemoveAll(obstacle), db.WaitSwept(testkit.Context(t))); err != nil {
+		t.Fatal(err)
 	}
 }
