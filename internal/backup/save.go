@@ -228,7 +228,7 @@ func (d *Dir) prune(saved Saved, keep int, log hclog.Logger) error {
 		return err
 	}
 	if n := len(unread); n > 0 {
-		log.Warn("scheduled backups that cannot be read, most likely for want of the key they were encrypted with, are never removed: remove those that nobody needs",
+		log.Warn("retention keeps scheduled backups that cannot be read: `konsul backup inspect FILE` shows the cause, such as a missing key or an old format",
 			"dir", d.Shown(scheduledDir), "count", n, "names", unread[:min(n, maxNamed)])
 	}
 	all = slices.DeleteFunc(all, func(i Info) bool { return i.Name == saved.Name })
