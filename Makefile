@@ -59,10 +59,10 @@ test-race: build ## the same tests under the race detector; needs a C compiler
 	CGO_ENABLED=1 $(GOTEST) -tags $(TAGS) -race -parallel 4 $(TESTFLAGS) $(PACKAGES)
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
-	$(GOTEST) -tags $(TAGS),cluster -parallel 3 $(TESTFLAGS) ./test/cluster
+	$(GOTEST) -tags $(TAGS),cluster -parallel 6 $(TESTFLAGS) ./test/cluster
 
 test-fault: build ## power cuts, full disks, broken networks; needs root
-	$(GOTEST) -tags $(TAGS),fault $(TESTFLAGS) ./test/fault
+	$(GOTEST) -tags $(TAGS),fault -parallel 6 $(TESTFLAGS) ./test/fault
 
 test-perf: FILES = $(shell grep -rl --include='*_test.go' 'testkit\.Perf' .)
 test-perf: RUN = ^($(shell awk -f test/perf.awk $(FILES)))$$

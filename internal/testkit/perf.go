@@ -17,7 +17,10 @@ func Measuring() bool { return os.Getenv("KONSUL_TEST_PERF") == "1" }
 
 // Perf adds a test to the performance suite. The test still runs in the other suites, without the
 // bounds of AtMost and AtLeast. Call it in the Test function itself: the Makefile finds it there.
-func Perf(t testing.TB) { perfTests.Store(t.Name(), true) }
+func Perf(t testing.TB) {
+	t.Helper()
+	perfTests.Store(t.Name(), true)
+}
 
 // PerfOnly is Perf for a test that only measures. The other suites skip the test.
 func PerfOnly(t testing.TB) {

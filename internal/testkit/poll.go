@@ -14,6 +14,7 @@ const Timeout = time.Minute
 
 // Context returns a context that ends after Timeout or with the test.
 func Context(t testing.TB) context.Context {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	t.Cleanup(cancel)
 	return ctx

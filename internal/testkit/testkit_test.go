@@ -27,6 +27,7 @@ func (r *recorder) Fatal(args ...any)                 { r.Fatalf("%s", fmt.Sprin
 
 // failure returns the message with which fn fails, or "".
 func failure(t testing.TB, fn func(r *recorder)) string {
+	t.Helper()
 	r := &recorder{TB: t}
 	var wg sync.WaitGroup
 	wg.Go(func() { fn(r) })

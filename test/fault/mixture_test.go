@@ -47,10 +47,7 @@ type mixture struct {
 // lost, all refusals are documented, 99 % of the successful requests outside of elections take
 // less than a second, and no process ends by itself.
 func TestMixture(t *testing.T) {
-	testkit.Perf(t)
-	if !testkit.Measuring() {
-		testkit.Long(t)
-	}
+	testkit.PerfOnly(t)
 	length := cmp.Or(*mixtureTime, testkit.Size(2*time.Minute, time.Hour))
 	m := newMixture(t)
 	for end, round := time.Now().Add(length), 1; time.Now().Before(end) && !t.Failed(); round++ {

@@ -1,0 +1,117 @@
+// Package gate tests the scripts that run the tests, and the rules of test/DESIGN.md.
+package gate
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// runSteps returns the summary that .ci/steps prints, without durations and alignment.
+func runSteps(commands ...string) (string, error) {
+	out, err := exec.Command("../../.ci/steps", commands...).CombinedOutput()
+	_, summary, _ := strings.Cut(string(out), "summary\n")
+	return regexp.MustCompile(` +(\d+ s +)?`).ReplaceAllString(summary, " "), err
+}
+
+func TestStepsContinueAndListAllFailures(t *testing.T) {
+	summary, err := runSteps("echo '--- FAIL: TestA'; echo details; false", "true", "exit 2", "exit 77")
+	assert.Error(t, err)
+	assert.Equal(t, `FAILED echo '--- FAIL: TestA'; echo details; false
+ --- FAIL: TestA
+ok true
+FAILED exit 2
+NOT RUN exit 77
+steps: 1 passed, 2 failed, 1 skipped
+`, summary)
+
+	_, err = runSteps("true", "exit 77")
+	assert.NoError(t, err)
+}
+
+// A test that calls testkit.Perf through a helper would have bounds that no suite checks.
+func TestThePerformanceSuiteHasEveryTestWithABound(t *testing.T) {
+	t.Setenv("MAKEFLAGS", "") // of the make that runs this test
+	command, err := exec.Command("make", "-C", "../..", "--dry-run", "test-perf").Output()
+	require.NoError(t, err)
+	list := regexp.MustCompile(`-run '\^\((.*)\)\$'`).FindSubmatch(command)
+	require.NotNil(t, list, "%s", command)
+
+	var want []string
+	forEachFunc(t, func(_ string, fn *ast.FuncDecl) {
+		if uses(fn, "testkit.Perf", "testkit.PerfOnly") {
+			assert.Regexp(t, "^Test", fn.Name.Name, "call testkit.Perf in the Test function itself")
+			want = append(want, fn.Name.Name)
+		}
+	})
+	assert.ElementsMatch(t, want, strings.Split(string(list[1]), "|"))
+}
+
+func TestPackagesWithGoroutinesCheckForLeaks(t *testing.T) {
+	starts, tested, checks := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	forEachFunc(t, func(file string, fn *ast.FuncDecl) {
+		dir := filepath.Dir(file)
+		if strings.HasSuffix(file, "_test.go") {
+			tested[dir] = true
+			checks[dir] = checks[dir] || fn.Name.Name == "TestMain" && uses(fn, "testkit.Main", "harness.Main")
+			return
+		}
+		for node := range ast.Preorder(fn) {
+			_, statement := node.(*ast.GoStmt)
+			method, _ := node.(*ast.SelectorExpr)
+			if statement || method != nil && method.Sel.Name == "Go" {
+				starts[dir] = true
+			}
+		}
+	})
+	require.NotEmpty(t, starts)
+	for dir := range starts {
+		if tested[dir] && !checks[dir] {
+			t.Errorf("%s starts goroutines: add a TestMain that calls testkit.Main", dir)
+		}
+	}
+}
+
+// forEachFunc visits the functions of all Go files in the repository.
+func forEachFunc(t *testing.T, visit func(file string, fn *ast.FuncDecl)) {
+	t.Helper()
+	for _, dir := range []string{"api", "bench", "client", "cluster", "cmd", "fsm", "internal", "raftstore", "test"} {
+		require.NoError(t, filepath.WalkDir("../../"+dir, func(file string, _ fs.DirEntry, err error) error {
+			if err != nil || filepath.Ext(file) != ".go" {
+				return err
+			}
+			parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
+			if err != nil {
+				return err
+			}
+			for _, decl := range parsed.Decls {
+				if fn, ok := decl.(*ast.FuncDecl); ok {
+					visit(file, fn)
+				}
+			}
+			return nil
+		}))
+	}
+}
+
+// uses reports whether fn mentions one of the qualified names.
+func uses(fn *ast.FuncDecl, names ...string) bool {
+	for node := range ast.Preorder(fn) {
+		if s, ok := node.(*ast.SelectorExpr); ok {
+			if pkg, ok := s.X.(*ast.Ident); ok && slices.Contains(names, pkg.Name+"."+s.Sel.Name) {
+				return true
+			}
+		}
+	}
+	return false
+}
