@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/loadgen"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
 
@@ -81,14 +82,14 @@ func (p *processes) add(dir string, env []string, argv ...string) error {
 // ready polls until check succeeds or a member has ended. An etcd with a gigabyte of data takes
 // minutes to start on two processors.
 func (p *processes) ready(ctx context.Context, check func() error) error {
-	return harness.Poll(5*time.Minute, func() error {
+	return testkit.Poll(5*time.Minute, func() error {
 		for i, m := range p.list {
 			if !m.Running() {
-				return harness.Stop(fmt.Errorf("member %d has ended; its log is %s", i+1, p.logs[i]))
+				return testkit.Permanent(fmt.Errorf("member %d has ended; its log is %s", i+1, p.logs[i]))
 			}
 		}
 		if ctx.Err() != nil {
-			return harness.Stop(ctx.Err())
+			return testkit.Permanent(ctx.Err())
 		}
 		return check()
 	})

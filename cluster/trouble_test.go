@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -87,7 +87,7 @@ type answers func(*http.Request) (*http.Response, error)
 func (a answers) RoundTrip(r *http.Request) (*http.Response, error) { return a(r) }
 
 func TestAWaitingNodeNamesTheAddressesWhereNobodyAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		var log lines
 		silence := answers(func(*http.Request) (*http.Response, error) { return nil, errLost })
 		n := &simNode{store: &simStore{id: "a"}, config: Config{
@@ -104,7 +104,7 @@ func TestAWaitingNodeNamesTheAddressesWhereNobodyAnswers(t *testing.T) {
 }
 
 func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		var log lines
 		there := answers(func(*http.Request) (*http.Response, error) {
 			rec := httptest.NewRecorder()

@@ -3,13 +3,14 @@ package raftstore
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // A loop that does not end is named, and stops nothing else.
 func TestALoopThatDoesNotEndIsNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		hang := make(chan struct{})
 		var r running
 		r.start([]loop{{"short", func() {}}, {"long", func() { <-hang }}, {"longer", func() { <-hang }}})

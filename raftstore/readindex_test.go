@@ -7,12 +7,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // Readers that arrive while an index is fetched share the next one, which was fetched after their
 // call. One who gives up does not end the others' request.
 func TestReadersShareAnIndex(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		var fetched atomic.Uint64
 		served := map[int]int{} // batches by their number of readers; done is called by one goroutine
 		b := &indexBatcher{

@@ -13,12 +13,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // stream is a backup with n records.
@@ -393,7 +393,7 @@ func TestAScheduleThatFailsBacksOff(t *testing.T) {
 		10 * time.Minute: {0, time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute, 10 * time.Minute, 10 * time.Minute, 10 * time.Minute,
 			10 * time.Minute, 10 * time.Minute},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Serial(t, func(t *testing.T) {
 			d := open(t)
 			ctx, cancel := context.WithCancel(t.Context())
 			var pauses []time.Duration

@@ -134,7 +134,7 @@ func TestAResultReplacesTheReason(t *testing.T) {
 
 // The test stops the whole process, so it is serial.
 func TestAPauseIsSeen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		paused := watchPauses(100 * time.Millisecond)
 		time.Sleep(time.Second)
 		require.False(t, paused())

@@ -7,8 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // fakeTarget is a Target made of functions.
@@ -133,7 +134,7 @@ func TestWorkloads(t *testing.T) {
 }
 
 func TestWarmupDoesNotCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		var all atomic.Int64
 		cfg := config(&fakeTarget{do: func(context.Context, int, *Op) error {
 			all.Add(1)
@@ -149,7 +150,7 @@ func TestWarmupDoesNotCount(t *testing.T) {
 }
 
 func TestRunByDuration(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		cfg := config(&fakeTarget{do: func(context.Context, int, *Op) error {
 			time.Sleep(time.Millisecond)
 			return nil
@@ -165,7 +166,7 @@ func TestRunByDuration(t *testing.T) {
 }
 
 func TestTheContextEndsARun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		var n atomic.Int64
 		cfg := config(&fakeTarget{do: func(ctx context.Context, _ int, _ *Op) error {

@@ -2,9 +2,10 @@ package mono
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 	"unsafe"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // stepped returns the time that time.Now would return with the wall clock set d ahead: the
@@ -48,7 +49,7 @@ func TestNone(t *testing.T) {
 
 // The clock of a bubble lies before the start of the process.
 func TestInABubble(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		var i Instant
 		i.Set(time.Now())
 		time.Sleep(time.Hour)

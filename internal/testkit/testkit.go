@@ -6,6 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,6 +28,7 @@ func Main(m goleak.TestingM, ignore ...goleak.Option) {
 	if err := flag.Set("test.parallel", parallel); err != nil { // m.Run parses the command line later
 		panic(err)
 	}
+	clearSettings()
 	if code := m.Run(); code != 0 {
 		os.Exit(code)
 	}
@@ -34,6 +37,18 @@ func Main(m goleak.TestingM, ignore ...goleak.Option) {
 		os.Exit(1)
 	}
 	os.Exit(0)
+}
+
+// clearSettings removes the user's settings of Konsul from the environment. An address or a token
+// there would lead the tests to the user's cluster.
+func clearSettings() {
+	setting := regexp.MustCompile(`^(KONSUL|CONSUL|BADGER)_`)
+	forTests := regexp.MustCompile(`^KONSUL_(TEST_|FAILPOINTS)`)
+	for _, pair := range os.Environ() {
+		if name, _, _ := strings.Cut(pair, "="); setting.MatchString(name) && !forTests.MatchString(name) {
+			_ = os.Unsetenv(name)
+		}
+	}
 }
 
 func findLeaks(timeout time.Duration, ignore ...goleak.Option) error {

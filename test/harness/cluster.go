@@ -1,7 +1,6 @@
 package harness
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -154,12 +153,4 @@ func loopback(i int) string {
 		return "127.0.0.1"
 	}
 	return "127.0.1." + strconv.Itoa(i+1)
-}
-
-// Context returns a context that ends with the test or after d.
-func Context(t testing.TB, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
 }

@@ -263,3 +263,12 @@ func (l *Ledger) LongestGap(from, to time.Time) (longest time.Duration) {
 	}
 	return longest
 }
+
+// Hold waits for d, or until ctx ends, while a fault or a load lasts. Do not use it to wait for
+// a condition that can be polled.
+func Hold(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

@@ -5,12 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
@@ -113,7 +113,7 @@ func TestEntriesMakeASnapshotDue(t *testing.T) {
 }
 
 func TestSnapshotsOfOneMomentHaveDifferentNames(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		s, err := Open(Options{DataDir: t.TempDir(), Retain: 1, Logger: hclog.NewNullLogger()})
 		if err != nil {
 			t.Fatal(err)

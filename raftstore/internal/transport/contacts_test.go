@@ -8,17 +8,18 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // Members that do not answer are named once, then once a minute, and again when they are back.
 // The records of a follower, and of a removed member, are dropped.
 func TestSilentMembersAreNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		var out bytes.Buffer
 		c := newContacts(hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true}))
 		down := map[raft.ServerID]bool{}
@@ -80,7 +81,7 @@ func (cutOff) Cause() error  { return &net.OpError{Op: "read", Err: net.ErrClose
 // Of raft's own lines the log keeps what is new: nothing about connections, the rest once a minute
 // for each member.
 func TestRaftsLinesAreFiltered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Serial(t, func(t *testing.T) {
 		var out bytes.Buffer
 		l := NewLogger(hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true}))
 		for range 90 { // seconds
