@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // ErrLocked means that another process, or another part of this one, holds the lock.
@@ -65,4 +67,28 @@ func Usage(dir string) (size int64) {
 		return nil
 	})
 	return size
+}
+
+// ReadWritten is os.ReadFile for a preallocated file. It omits the zeros at the end that were never
+// written, if the file system reports them as a hole.
+func ReadWritten(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	for end := int64(0); ; {
+		start, err := f.Seek(end, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) { // no data follows
+			b := make([]byte, end)
+			_, err = f.ReadAt(b, 0)
+			return b, err
+		}
+		if err == nil {
+			end, err = f.Seek(start, unix.SEEK_HOLE)
+		}
+		if err != nil || end <= start { // the file system does not report holes
+			return os.ReadFile(path)
+		}
+	}
 }

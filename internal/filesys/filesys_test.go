@@ -1,9 +1,13 @@
 package filesys
 
 import (
+	"bytes"
 	"errors"
+	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 )
 
 func TestLock(t *testing.T) {
@@ -24,5 +28,23 @@ func TestLock(t *testing.T) {
 	}
 	if err := again.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestReadWrittenKeepsDataBehindAHole(t *testing.T) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
+	require.NoError(t, err)
+	defer f.Close()
+	want := make([]byte, 4<<20)
+	require.NoError(t, Allocate(f, int64(len(want))))
+	require.NoError(t, f.Truncate(int64(len(want))))
+	for _, at := range []int{0, 2 << 20, len(want) - 1} {
+		want[at] = 1
+		_, err = f.WriteAt([]byte{1}, int64(at))
+		require.NoError(t, err)
+		got, err := ReadWritten(f.Name())
+		require.NoError(t, err)
+		require.Greater(t, len(got), at)
+		require.True(t, bytes.HasPrefix(want, got))
 	}
 }

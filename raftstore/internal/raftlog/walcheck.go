@@ -4,12 +4,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
+	"github.com/neogan74/konsul/internal/filesys"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -32,7 +32,7 @@ const (
 // checkTail looks for a batch after the readable part of the segment at path. last is
 // the last entry that raft-wal found.
 func checkTail(path string, last uint64) error {
-	b, err := os.ReadFile(path)
+	b, err := filesys.ReadWritten(path)
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", path, err)
 	}
