@@ -105,7 +105,8 @@ func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 	failpoint.Hit("compact.after-floor")
 	before := db.written.versions.Load()
 	// In a new engine the first pass only moves all tables below level zero; see updateDiscardVersion.
-	for range 2 {
+	// Another pass may only raise the discard version; see flatten.
+	for range 3 {
 		all, err := db.flatten(ctx, eng)
 		if err != nil {
 			return fmt.Errorf("compacting: %w", err)
@@ -127,6 +128,9 @@ func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 // flatten merges all tables into one level, and reports whether everything that may be dropped was dropped.
 func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error) {
 	floor, flushed := eng.floor.Load(), uint64(0)
+	db.floorMu.Lock()
+	discarding := eng.discardVersion >= floor
+	db.floorMu.Unlock()
 	if floor > 0 {
 		done, err := db.rewriteTables(ctx, eng, floor)
 		if err != nil {
@@ -140,6 +144,11 @@ func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error)
 	db.floorMu.Lock()
 	all = eng.updateDiscardVersion(flushed)
 	db.floorMu.Unlock()
+	// If level zero is full or empty, the flush has started a compaction in the background. It used
+	// the old discard version, and leaves nothing that makes Flatten rewrite the tables again.
+	if n := eng.bdb.Levels()[0].NumTables; !discarding && (n == 0 || n >= db.opts.Badger.NumLevelZeroTables) {
+		all = false
+	}
 	if eng.superseded.Load() {
 		return false, ErrSuperseded
 	}

@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // overwrittenDB has keys that were written rounds times, each time all of them, in
@@ -29,8 +32,7 @@ func overwrittenDB(t *testing.T, o Options, keys, rounds, size int) (*DB, uint64
 			put(t, db, index, pairs...)
 		}
 	}
-	// With an empty level zero, the flush of Compact starts no compaction in the background. That one
-	// could run before the discard version is raised, and Compact would then free nothing.
+	// The tests measure the tables before Compact, so the tables must be at rest.
 	eng := db.engine.Load()
 	testkit.Until(t, "the flush of full memtables", func() bool {
 		_, versions := eng.stored()
@@ -98,6 +100,33 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 			}
 			if changes, _, err := changesPage(context.Background(), db, nil, db.Floor(), index, 1000); err != nil || len(changes) > 50 {
 				t.Errorf("%d changes, %v", len(changes), err)
+			}
+		})
+	}
+}
+
+// The flush of Compact can start a compaction in the background before the discard version is
+// raised. With one table on level zero it does so in some rounds: Badger's timer has a random phase.
+func TestCompactAfterACompactionInTheBackground(t *testing.T) {
+	t.Parallel()
+	eager := small
+	eager.NumLevelZeroTables = 1
+	for round := range testkit.Size(2, 16) {
+		bubble.Run(t, fmt.Sprint(round), func(t *testing.T) {
+			db := openTest(t, Options{Dir: t.TempDir(), History: noHistoryAtAll, Badger: eager})
+			time.Sleep(time.Second) // until Badger's compactors run
+			const writes = 500
+			for index := uint64(1); index <= 2*writes; index++ {
+				put(t, db, index, "kv:a", "v")
+				if index%writes != 0 {
+					continue
+				}
+				require.NoError(t, db.MakeDurable(t.Context(), index))
+				db.AdvanceFloor(index)
+				_, err := db.Compact(t.Context())
+				require.NoError(t, err)
+				_, versions := db.engine.Load().stored()
+				require.Less(t, versions, int64(writes/2))
 			}
 		})
 	}
