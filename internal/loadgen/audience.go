@@ -116,7 +116,7 @@ func (a *audience) finish(ctx context.Context) {
 }
 
 func (a *audience) await(ctx context.Context) {
-	ticker := time.NewTicker(a.patience() / 10)
+	ticker := time.NewTicker(min(a.patience()/10, time.Second))
 	defer ticker.Stop()
 	events, since := a.events.Load(), time.Now()
 	for n := 0; n < len(a.watchers); {
@@ -130,7 +130,10 @@ func (a *audience) await(ctx context.Context) {
 		}
 		if now := a.events.Load(); now != events {
 			events, since = now, time.Now()
-		} else if time.Since(since) > a.patience() {
+			continue
+		}
+		// A watcher that started again after a reset may have skipped the end mark.
+		if time.Since(since) > a.patience() || a.mark(ctx, endMark) != nil {
 			return
 		}
 	}

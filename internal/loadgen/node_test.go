@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/loadgen"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -83,10 +85,17 @@ func TestBatchesOnANode(t *testing.T) {
 	}
 }
 
+// runHasEnded checks for leaks while the node runs: the end of the node would also end leaked
+// watchers. The test must not be parallel.
+func runHasEnded(t *testing.T, before goleak.Option) {
+	t.Helper()
+	testkit.Eventually(t, "the end of the run's goroutines", func() error { return goleak.Find(before) })
+}
+
 func TestEachWatcherSeesEachWrite(t *testing.T) {
-	t.Parallel()
 	testkit.Perf(t)
 	address := node(t)
+	defer runHasEnded(t, goleak.IgnoreCurrent())
 	cfg := load(t, loadgen.WorkloadWatch, address)
 	cfg.Writers, cfg.Warmup = 3, 50*time.Millisecond
 	var progress atomic.Int64
@@ -109,8 +118,8 @@ func TestEachWatcherSeesEachWrite(t *testing.T) {
 }
 
 func TestWatchingIsInterrupted(t *testing.T) {
-	t.Parallel()
 	address := node(t)
+	defer runHasEnded(t, goleak.IgnoreCurrent())
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cfg := load(t, loadgen.WorkloadWatch, address)
