@@ -24,8 +24,8 @@ PACKAGES    := ./raftstore ./cluster ./internal/persistence/mvcc ./cmd/konsul ./
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)
 
 .DEFAULT_GOAL := help
-.PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-perf test-consul
-.PHONY: test-programs test-browser test-compose fuzz bench lint check-modules check-proto check-platforms fmt proto cluster up down clean
+.PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-engine test-perf test-consul
+.PHONY: test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-platforms fmt proto cluster up down clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -64,6 +64,9 @@ test-cluster: build ## real processes: kills, pauses, joins, watches, backups
 test-fault: build ## power cuts, full disks, broken networks; needs root
 	$(GOTEST) -tags $(TAGS),fault -parallel 6 $(TESTFLAGS) ./test/fault
 
+test-engine: ## the engine's tests with failpoints: kills, power cuts, full disks; needs root
+	$(GOTEST) -tags $(TAGS),failpoints $(TESTFLAGS) ./internal/persistence/mvcc
+
 test-perf: FILES = $(shell grep -rl --include='*_test.go' 'testkit\.Perf' .)
 test-perf: RUN = ^($(shell awk -f test/perf.awk $(FILES)))$$
 test-perf: build ## bounds on latency, CPU time and memory, one test at a time; needs an idle machine, root and chromium
@@ -86,7 +89,8 @@ test-compose: ## the docker-compose.yml as users get it; needs a Docker engine
 
 fuzz: ## every fuzz target for FUZZTIME each
 	@status=0; for pkg in $$($(GO) list -tags $(TAGS) ./...); do \
-	  for target in $$($(GO) test -tags $(TAGS) -list '^Fuzz' $$pkg | grep '^Fuzz' || true); do \
+	  list=$$($(GO) test -tags $(TAGS) -list '^Fuzz' $$pkg) || status=1; \
+	  for target in $$(grep '^Fuzz' <<<"$$list"); do \
 	    echo "fuzzing $$pkg $$target for $(FUZZTIME)"; \
 	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg || status=1; \
 	  done; done; exit $$status
@@ -100,11 +104,12 @@ lint: $(if $(shell golangci-lint version 2>/dev/null | grep -F '$(LINT:v%=%)'),,
 bin/golangci-lint:
 	GOBIN="$(CURDIR)/bin" $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT)
 
-check-modules: ## go.mod and go.sum are tidy, and the module test/consul passes vet and gofmt
+check-sources: ## the modules are tidy, and the files that the linter does not load pass vet and gofmt
 	$(GO) mod tidy -diff
 	$(GO) -C test/consul mod tidy -diff
 	$(GO) -C test/consul vet ./...
-	! gofmt -l test/consul | grep .
+	$(GO) vet -tags $(TAGS),failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc
+	! gofmt -l . | grep .
 
 check-platforms: ## everything compiles for macOS, and the command line for Windows
 	GOOS=darwin GOARCH=arm64 $(GO) vet -tags $(TAGS),failpoints ./...
