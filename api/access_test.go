@@ -337,7 +337,7 @@ func TestANodeTrustsItsTokensForTenSeconds(t *testing.T) {
 		connect(false)
 		time.Sleep(10*time.Second - 1)
 		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		s.Put("/kv/a", "y", "X-Konsul-Token", secret).Want(503, "no_leader")
 	})
 }

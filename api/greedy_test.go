@@ -290,7 +290,7 @@ func metric(t *testing.T, s *apitest.Server, name string) (value float64) {
 // Watches whose clients do not read end when they hold too much memory, and can be resumed.
 func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 	t.Parallel()
-	s := greedy(t, api.Config{MaxMemory: 2 << 20})
+	s := greedy(t, api.Config{MaxMemory: 2 << 20, SendTimeout: time.Hour})
 	large := strings.Repeat("v", 512<<10)
 	write := func() uint64 { return s.Put("/kv/large", large).Want(200).Index() }
 	live := s.Watch("/watch?prefix=")

@@ -179,10 +179,14 @@ func TestWatchCutsOffWhoDoesNotRead(t *testing.T) {
 		watchers := func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1") }
 		testkit.Until(t, "the watch", watchers)
 		value := strings.Repeat("x", 256<<10)
+		begin := time.Now()
 		testkit.Until(t, "the end of the watch", func() bool {
 			s.Put("/kv/a", value).Want(200)
 			return !watchers()
 		})
+		if took := time.Since(begin); took > time.Second {
+			t.Errorf("the watch ended after %s", took)
+		}
 	})
 }
 

@@ -28,7 +28,7 @@ func writers(t *testing.T, nodes []*clustertest.Node) (stop func() []string) {
 	for i := range 4 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				time.Sleep(testkit.Size(10*time.Millisecond, time.Millisecond))
+				nextWrites()
 				key := fmt.Sprint("w", seq.Add(1))
 				if _, err := nodes[i%len(nodes)].Put(ctx, key, key); err == nil {
 					mu.Lock()
@@ -43,6 +43,13 @@ func writers(t *testing.T, nodes []*clustertest.Node) (stop func() []string) {
 		wg.Wait()
 		return acked
 	}
+}
+
+// nextWrites waits for the next instant at which the writers write. A write takes no time in a
+// bubble, so only an operation that starts at that instant overlaps with one.
+func nextWrites() {
+	interval := testkit.Size(10*time.Millisecond, time.Millisecond)
+	time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval)))
 }
 
 func wantAll(t *testing.T, n *clustertest.Node, keys []string) {
@@ -63,9 +70,11 @@ func TestAFourthNodeJoinsUnderWritesAndLeaves(t *testing.T) {
 		old := c.Nodes[:3]
 		stop := writers(t, old)
 		n := c.Add(0)
+		nextWrites()
 		n.Start()
 		c.WaitVoters(4, c.Nodes...)
 		id := n.ID()
+		nextWrites()
 		if err := old[0].Manager.Leave(testkit.Context(t), id); err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // largestService returns an instance with as many checks and bytes as one may have.
@@ -142,6 +143,7 @@ var heavy = map[command.Type][]struct {
 
 // The largest entries of each kind stay within the bounds of the table.
 func TestEntriesKeepTheirBounds(t *testing.T) {
+	testkit.Perf(t)
 	for ct, bound := range fsm.AllBounds() {
 		if len(heavy[ct]) == 0 {
 			t.Errorf("%v: this test has no entry of this kind", ct)
@@ -166,7 +168,8 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 					took.Writes += len(c.Key) + len(c.Value)
 				}
 				t.Logf("%+v of %+v", took, bound)
-				if took.Records > bound.Records || took.Writes > bound.Writes || took.Memory > bound.Memory || took.Answer > bound.Answer {
+				testkit.AtMost(t, "allocated bytes", took.Memory, bound.Memory)
+				if took.Records > bound.Records || took.Writes > bound.Writes || took.Answer > bound.Answer {
 					t.Errorf("takes %+v, and its bounds are %+v", took, bound)
 				}
 			})

@@ -21,7 +21,7 @@ type loop struct {
 func (s *Store) loops(ticks *ticker) []loop {
 	return []loop{
 		{"leadership", s.leadership.watch},
-		{"membership", s.removal.watch},
+		{"removal", s.removal.watch},
 		{"proposal queue", s.queue.run},
 		{"commit index", s.commits.run},
 		{"ticker", ticks.run},

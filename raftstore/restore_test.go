@@ -370,6 +370,8 @@ func TestRestoreKeepsTime(t *testing.T) {
 		n := c.Nodes[0]
 		n.MustPut("a", "1")
 		full := raftstoretest.Save(t, n, 0)
+		time.Sleep(10 * time.Second)
+		n.MustPut("a", "2")
 		before := n.Store.ClusterTime()
 		restore(t, n, full)
 		if after := n.Store.ClusterTime(); after < before {

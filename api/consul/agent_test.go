@@ -136,7 +136,8 @@ func TestHashOfAService(t *testing.T) {
 		synctest.Wait()
 		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"other","Port":80}`, 200, "")
 		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Port":81}`, 200, "")
-		if a := <-answer; a.Header.Get("X-Consul-ContentHash") == hash || !strings.Contains(string(a.Body), `"Port":81`) {
+		changed := time.Now()
+		if a := <-answer; time.Since(changed) > 0 || a.Header.Get("X-Consul-ContentHash") == hash || !strings.Contains(string(a.Body), `"Port":81`) {
 			t.Errorf("%v %s", a.Header, a.Body)
 		}
 	})

@@ -202,7 +202,8 @@ func TestBlockingOnServices(t *testing.T) {
 			go func() { answer <- s.Get(fmt.Sprintf("%s%sindex=%d&wait=10s", c.target, separator, at)) }()
 			synctest.Wait()
 			c.change()
-			if got := index(t, <-answer); got <= at {
+			changed := time.Now()
+			if got := index(t, <-answer); time.Since(changed) > 0 || got <= at {
 				t.Errorf("index %d after %d", got, at)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
@@ -160,7 +161,8 @@ func TestBlockingQueries(t *testing.T) {
 			go func() { answer <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
 			synctest.Wait()
 			c.change()
-			if a := <-answer; index(t, a) <= at || string(a.Body) == string(first.Body) {
+			changed := time.Now()
+			if a := <-answer; time.Since(changed) > 0 || index(t, a) <= at || string(a.Body) == string(first.Body) {
 				t.Errorf("index %d after %d: %s", index(t, a), at, a.Body)
 			}
 		}

@@ -290,8 +290,8 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 }
 
 // `kill PID; konsul` works as a restart, although the first node is still stopping when the second starts.
+// The test is not parallel, because the stop must end within predecessorTime.
 func TestARestartWaitsForTheStop(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	first := start(t, nil, "--data-dir="+dir)
 	first.put("a", "1")

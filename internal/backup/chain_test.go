@@ -62,6 +62,7 @@ func heap() int64 {
 // A restore reads all files of a chain at once. It needs one block for each file and little
 // more, so that a chain of 1000 files does not exhaust the node's memory.
 func TestALongChainTakesLittleMemory(t *testing.T) {
+	testkit.Perf(t)
 	for name, c := range map[string]struct {
 		keys *encryption.FileKeys
 		most int64 // KiB for each file; a block is 64
@@ -84,11 +85,7 @@ func TestALongChainTakesLittleMemory(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if each := (heap() - before) / n >> 10; each > c.most {
-				t.Errorf("%d KiB for each file, at most %d", each, c.most)
-			} else {
-				t.Logf("%d KiB for each file", each)
-			}
+			testkit.AtMost(t, "KiB for each file", (heap()-before)/n>>10, c.most)
 			rest := 0
 			for ; err == nil; rest++ {
 				_, err = src.Next()
@@ -96,9 +93,7 @@ func TestALongChainTakesLittleMemory(t *testing.T) {
 			if !errors.Is(err, io.EOF) || rest-1 != n*records/2 {
 				t.Errorf("%v after %d more records", err, rest-1)
 			}
-			if each := (heap() - before) / n >> 10; each > 8 {
-				t.Errorf("%d KiB for each file that has ended", each)
-			}
+			testkit.AtMost(t, "KiB for each file that has ended", (heap()-before)/n>>10, 8)
 			runtime.KeepAlive(src)
 		})
 	}

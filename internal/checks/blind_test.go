@@ -166,7 +166,8 @@ func TestSlowChecksDoNotDelayTheOthers(t *testing.T) {
 		}
 		testkit.Until(t, "all slow checks among themselves", func() bool { return len(r.slow) == minPlaces && len(r.run) == 0 })
 		r.set(web, here, []*record.Check{httpCheck("quick", command.Check_CRITICAL)}, 0)
-		testkit.Until(t, "quick runs", func() bool { return quick.Load() > 10 })
+		time.Sleep(slowRun / 2)
+		require.Greater(t, quick.Load(), int64(10))
 		synctest.Wait()
 		require.Len(t, r.slow, minPlaces)
 	})

@@ -301,6 +301,9 @@ func TestTimeout(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			if waited >= 30*time.Second {
+				t.Errorf("waited %s: the default applies instead of --timeout", waited)
+			}
 			testkit.AtMost(t, "distance of the reported wait from the timeout", (waited - timeout).Abs(), 99*time.Millisecond)
 		})
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/client"
 )
 
-// completionTime bounds a request for completions.
-const completionTime = time.Second
+// completionTime bounds a request for completions. Tests raise it.
+var completionTime = time.Second
 
 // completeKeys completes keys up to the next "/", if a node is running.
 func completeKeys(f *kvFlags) cobra.CompletionFunc {

@@ -17,12 +17,16 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-func TestMain(m *testing.M) {
-	// A command without an address must not reach a node at the default address.
+func TestMain(m *testing.M) { harness.Main(noDefaultNode{m}) }
+
+// noDefaultNode runs the tests so that a command without an address reaches no node of the user.
+type noDefaultNode struct{ m *testing.M }
+
+func (n noDefaultNode) Run() int {
 	if err := os.Setenv("KONSUL_HTTP_ADDR", "127.0.0.1:1"); err != nil {
 		panic(err)
 	}
-	harness.Main(m)
+	return n.m.Run()
 }
 
 // inMemory is for a node whose disk does not matter to the test. It takes less CPU time.

@@ -134,7 +134,7 @@ func answers(t *testing.T, l *Listener, b []byte) []byte {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(2 * handshakeTimeout))
+	_ = conn.SetDeadline(time.Now().Add(testkit.Timeout))
 	_, _ = conn.Write(b)
 	_ = conn.(*net.TCPConn).CloseWrite()
 	got, err := io.ReadAll(conn)

@@ -1,5 +1,5 @@
 // Package testkit has the helpers that the tests of all packages share: the leak check, polling,
-// ports, and the choice of a suite. Only tests import it. test/DESIGN.md has the rules.
+// ports, and the choice of a suite. test/DESIGN.md has the rules.
 package testkit
 
 import (

@@ -24,7 +24,7 @@ const othersWait = 2 * time.Second
 func TestDeletingAPrefixWithManyKeys(t *testing.T) {
 	testkit.Perf(t)
 	harness.Parallel(t)
-	keys := harness.Size(20_000, 100_000, 1_000_000)
+	keys := harness.Size(70_000, 100_000, 1_000_000) // more than the ring of events holds
 	c := stable(t)
 	n := c.Other(c.Leader())
 	fillPrefix(t, n, "mass/", keys)

@@ -7,7 +7,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -78,24 +77,9 @@ func settings(env ...string) map[string]string {
 	return m
 }
 
-// acrossElections repeats a request while it fails with one of the errors of a change of leader.
-// It does so only in a Light run, where other tests can cause an election at any time.
-func acrossElections[T any](send func(context.Context) (T, error)) (result T, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
-	defer cancel()
-	_ = testkit.Poll(testkit.Timeout, func() error {
-		result, err = send(ctx)
-		if e, ok := errors.AsType[*harness.APIError](err); ok && harness.Light() && (e.Code == "no_leader" || e.Code == "outcome_unknown") {
-			return err
-		}
-		return nil
-	})
-	return result, err
-}
-
 // tryPut writes through node.
 func tryPut(n *harness.Node, key, value string) (harness.Written, error) {
-	return acrossElections(func(ctx context.Context) (harness.Written, error) { return n.Put(ctx, key, []byte(value), "") })
+	return harness.AcrossElections(func(ctx context.Context) (harness.Written, error) { return n.Put(ctx, key, []byte(value), "") })
 }
 
 // mustPut writes through node and returns the index.
@@ -110,7 +94,7 @@ func mustPut(t testing.TB, n *harness.Node, key, value string) uint64 {
 
 // wantValue reads linearizably through node and compares value and index (0: any).
 func wantValue(n *harness.Node, key, value string, index uint64) error {
-	e, err := acrossElections(func(ctx context.Context) (harness.Entry, error) { return n.Read(ctx, key, "") })
+	e, err := harness.AcrossElections(func(ctx context.Context) (harness.Entry, error) { return n.Read(ctx, key, "") })
 	if err != nil {
 		return fmt.Errorf("%s: get %q: %w", n.Name, key, err)
 	}

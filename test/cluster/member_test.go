@@ -116,6 +116,8 @@ func transferTo(t *testing.T, node *harness.Node, c *harness.Cluster, to *harnes
 // writes.
 func removedServesNothing(t *testing.T, n *harness.Node) {
 	t.Helper()
+	begin := time.Now()
+	var served time.Duration
 	testkit.Eventually(t, "the removed node to refuse", func() error {
 		if !n.Running() {
 			return nil
@@ -126,11 +128,13 @@ func removedServesNothing(t *testing.T, n *harness.Node) {
 		_, werr := n.Put(ctx, "removed", []byte("x"), "")
 		for _, err := range []error{rerr, werr} {
 			if e := (*harness.APIError)(nil); err == nil || errors.As(err, &e) && e.Status < 500 {
+				served = time.Since(begin)
 				return fmt.Errorf("the removed node answered: %s", fmt.Sprint(err))
 			}
 		}
 		return nil
 	})
+	testkit.AtMost(t, "time for which a removed node serves", served, 10*time.Second)
 }
 
 // A node of one cluster is refused by another: the ids differ.

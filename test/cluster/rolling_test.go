@@ -25,7 +25,7 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
 			next := harness.Binary(t, harness.Failpoints)
-			c := harness.Start(t, harness.Options{Nodes: 3, Env: settings("KONSUL_RAFT_TRAILING_LOGS", "100")})
+			c := harness.Start(t, harness.Options{Nodes: 3, Env: stableSettings("KONSUL_RAFT_TRAILING_LOGS", "100")})
 			fillWithSome(t, c.Nodes[0], func(map[string]string) { snapshotNow(t, c.Nodes[0]) })
 			leader := c.Leader()
 			order := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == leader })

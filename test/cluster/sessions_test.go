@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"testing"
@@ -32,11 +33,11 @@ func TestSessionsEndWhenTheirNodeIsKilled(t *testing.T) {
 	}
 	killed, other := c.Nodes[0], c.Nodes[1]
 	lost, kept := create(killed), create(other)
-	native, err := killed.CreateSession(testkit.Context(t), 0, 0)
+	native, err := harness.AcrossElections(func(ctx context.Context) (string, error) { return killed.CreateSession(ctx, 0, 0) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := other.Acquire(testkit.Context(t), "lock", lost, []byte("x")); err != nil {
+	if _, err := harness.AcrossElections(func(ctx context.Context) (uint64, error) { return other.Acquire(ctx, "lock", lost, []byte("x")) }); err != nil {
 		t.Fatal(err)
 	}
 	killed.Kill9()

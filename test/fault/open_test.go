@@ -47,7 +47,7 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 	}
 	n.Start()
 	n.WaitReady(testkit.Timeout)
-	if a, err := n.Get(ctx, "/kv/kept"); err != nil || a.Status != 200 {
+	if a, err := n.Get(testkit.Context(t), "/kv/kept"); err != nil || a.Status != 200 {
 		t.Errorf("afterwards: %v, %v", a, err)
 	}
 }

@@ -94,8 +94,8 @@ func (p *powered) rounds(n int, which func(round int) []int) {
 	for round := range n {
 		load := p.StartWriters(fmt.Sprintf("power/%02d", round), 16, 256)
 		harness.Hold(p.t.Context(), time.Duration(500+rand.IntN(1500))*time.Millisecond)
-		nodes := which(round)
 		load.Run(p.t, 0)
+		nodes := which(round)
 		as := []cutAs{goingOn, frozen}[(round+round/2)%2] // which() may alternate, too
 		p.cut(as, nodes...)
 		p.WaitReady(testkit.Timeout)

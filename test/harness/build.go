@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -99,9 +101,9 @@ func Root() string {
 }
 
 // Main is testkit.Main for a package that starts nodes. It also removes the binaries that it built.
-func Main(m *testing.M) { testkit.Main(suite{m}) }
+func Main(m goleak.TestingM) { testkit.Main(suite{m}) }
 
-type suite struct{ m *testing.M }
+type suite struct{ m goleak.TestingM }
 
 func (s suite) Run() int {
 	defer func() { _ = os.RemoveAll(builds.dir) }()

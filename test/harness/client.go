@@ -211,3 +211,18 @@ func short(target string) string {
 	}
 	return target
 }
+
+// AcrossElections repeats a request while it fails with one of the errors of a change of leader.
+// It does so only in a Light run, where other tests can cause an election at any time.
+func AcrossElections[T any](send func(context.Context) (T, error)) (result T, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
+	defer cancel()
+	_ = testkit.Poll(testkit.Timeout, func() error {
+		result, err = send(ctx)
+		if e, ok := errors.AsType[*APIError](err); ok && Light() && (e.Code == "no_leader" || e.Code == "outcome_unknown") {
+			return err
+		}
+		return nil
+	})
+	return result, err
+}

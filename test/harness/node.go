@@ -102,7 +102,8 @@ func (n *Node) Stop() {
 	if err := n.proc.signal(syscall.SIGTERM); err != nil {
 		n.t.Fatalf("%s: stopping: %v", n.Name, err)
 	}
-	if err := n.proc.wait(testkit.Timeout); err != nil {
+	const grace = 30 * time.Second // as in docker-compose.yml
+	if err := n.proc.wait(Size(testkit.Timeout, grace, grace)); err != nil {
 		n.t.Fatalf("%s: stopping: %v", n.Name, err)
 	}
 	if code := n.proc.state.ExitCode(); code != 0 {

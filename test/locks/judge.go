@@ -2,6 +2,7 @@ package locks
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -150,14 +151,16 @@ func Settled(t testing.TB, c *harness.Cluster, o Config) {
 func grab(t testing.TB, n *harness.Node, key string, last uint64) (token uint64) {
 	t.Helper()
 	ctx := testkit.Context(t)
-	session, err := n.CreateSession(ctx, time.Hour, 0)
+	session, err := harness.AcrossElections(func(ctx context.Context) (string, error) { return n.CreateSession(ctx, time.Hour, 0) })
 	if err != nil {
 		t.Fatalf("%s: making a session: %v", n.Name, err)
 	}
+	begin := time.Now()
 	testkit.Eventually(t, key+" to be free on "+n.Name, func() (err error) {
 		token, err = n.Acquire(ctx, key, session, []byte("settled"))
 		return err
 	})
+	testkit.AtMost(t, "time until "+key+" is free", time.Since(begin), 15*time.Second)
 	if token <= last {
 		t.Fatalf("%s: %s has token %d after %d", n.Name, key, token, last)
 	}

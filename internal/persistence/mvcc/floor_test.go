@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // shortHistory keeps what a test needs and no more.
@@ -205,7 +203,7 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 	noCompactions.NumLevelZeroTables = 32
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: noCompactions, History: History{MinAge: time.Hour, MinIndexes: 1 << 40, MaxIndexes: 1 << 40, MaxBytes: 20 << 20}})
 	const size = 1 << 18
-	total := testkit.Size(32<<20, 120<<20)
+	const total = 120 << 20 // its share exceeds MaxBytes
 	index := uint64(0)
 	for n := 0; n < total; n += size {
 		index++

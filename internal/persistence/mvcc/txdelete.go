@@ -59,7 +59,7 @@ func (p *prefixes) covering(key []byte) []byte {
 	return nil
 }
 
-// add adds a prefix that above does not find; it replaces those that begin with it.
+// add adds a prefix that covering does not find; it replaces those that begin with it.
 func (p *prefixes) add(prefix []byte) {
 	from, found := slices.BinarySearchFunc(p.gone, prefix, bytes.Compare)
 	if found {

@@ -1301,7 +1301,7 @@ type IdempotencyQueue struct {
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// deadline is until when the answer is kept, in cluster time.
 	Deadline int64 `protobuf:"varint,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// client is whose share the answer counts for, if it has a deadline.
+	// client is whose share the answer counts for.
 	Client        string `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

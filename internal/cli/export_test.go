@@ -1,0 +1,5 @@
+package cli
+
+import "github.com/neogan74/konsul/internal/testkit"
+
+func init() { completionTime = testkit.Timeout }
