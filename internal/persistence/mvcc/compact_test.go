@@ -117,7 +117,7 @@ func TestCompactAfterACompactionInTheBackground(t *testing.T) {
 			time.Sleep(time.Second) // until Badger's compactors run
 			const writes = 500
 			for index := uint64(1); index <= 2*writes; index++ {
-				put(t, db, index, "kv:a", "v")
+				put(t, db, index, "kv:a", "v", "kv:z", "v")
 				if index%writes != 0 {
 					continue
 				}
