@@ -7,7 +7,7 @@ LDFLAGS     := -s -w -X main.version=$(VERSION)
 TAGS        := hashicorpmetrics
 FUZZTIME    ?= 30s
 LINT        := v2.15.0
-SOURCES     := $(shell find . -name '*.go' -not -path './.cluster/*') $(wildcard api/ui/pages/* api/ui/assets/*) go.mod go.sum
+SOURCES     := $(shell find . -name '*.go' -not -path '*/.*') $(wildcard api/ui/pages/* api/ui/assets/*) go.mod go.sum
 PROTOS       = $(shell find fsm internal -name '*.proto')
 
 # The program, the tests and the programs that tests build use the same settings, so Go compiles
@@ -123,11 +123,11 @@ PROTOC = protoc --plugin=bin/protoc-gen-go --go_opt=paths=source_relative $(PROT
 proto: bin/protoc-gen-go ## generate the .pb.go files; needs protoc
 	$(PROTOC) --go_out=.
 
-# The comparison ignores the comment with the version of protoc.
+# The comparison ignores the comment with the version of protoc. Go ignores a directory with a dot.
 check-proto: bin/protoc-gen-go ## the .pb.go files match the .proto files; needs protoc
-	@mkdir -p bin/proto && $(PROTOC) --go_out=bin/proto
+	@mkdir -p bin/.proto && $(PROTOC) --go_out=bin/.proto
 	@status=0; for f in $(PROTOS:.proto=.pb.go); do \
-	  diff -u -I '^//.*protoc  *v' $$f bin/proto/$$f || { echo "$$f is out of date: run make proto"; status=1; }; \
+	  diff -u -I '^//.*protoc  *v' $$f bin/.proto/$$f || { echo "$$f is out of date: run make proto"; status=1; }; \
 	done; exit $$status
 
 bin/protoc-gen-go: go.mod
