@@ -18,7 +18,9 @@ func TestMain(m *testing.M) {
 	// Badger leaves these behind when its Open fails. An engine that stays open has others, too.
 	testkit.Main(m,
 		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4.(*DB).monitorCache"),
-		goleak.IgnoreTopFunction("github.com/dgraph-io/ristretto/v2/z.(*AllocatorPool).freeupAllocators"))
+		goleak.IgnoreTopFunction("github.com/dgraph-io/ristretto/v2/z.(*AllocatorPool).freeupAllocators"),
+		// StreamWriter.Cancel does not end the workers of its last table, and has no call that does.
+		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4/table.(*Builder).handleBlock"))
 }
 
 // smallValueLog makes an open engine cheap to copy. Its value log is empty, but has twice this size.
