@@ -11,7 +11,6 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
@@ -58,7 +57,7 @@ func newData(cfg Config) data {
 	d := data{cfg.Data, newPlaces(maxSaving, cfg), newPlaces(1, cfg), newPlaces(maxTransfers, cfg)}
 	set(&d.Timeout, time.Hour)
 	if d.SpoolDir == "" {
-		d.SpoolDir = filepath.Join(os.TempDir(), "konsul-spool")
+		d.SpoolDir = os.TempDir()
 	}
 	return d
 }
