@@ -144,8 +144,8 @@ func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error)
 	db.floorMu.Lock()
 	all = eng.updateDiscardVersion(flushed)
 	db.floorMu.Unlock()
-	// If level zero is full or empty, the flush has started a compaction in the background. It used
-	// the old discard version, and leaves nothing that makes Flatten rewrite the tables again.
+	// If level zero is full or empty, the flush may have started a compaction in the background with
+	// the old discard version. It leaves nothing that makes Flatten rewrite the tables again.
 	if n := eng.bdb.Levels()[0].NumTables; !discarding && (n == 0 || n >= db.opts.Badger.NumLevelZeroTables) {
 		all = false
 	}

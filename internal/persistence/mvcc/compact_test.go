@@ -259,11 +259,11 @@ func TestScheduledCompaction(t *testing.T) {
 	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, testkit.Size(5, 12), 1000)
 	eng := db.engine.Load()
 	now := time.Now()
-	if db.worthCompacting(eng, now) {
+	db.ages.reset() // on a busy machine the last write may be older than quietTime
+	db.noteAge(now, db.Published())
+	if db.worthCompacting(eng, now.Add(quietTime/2)) {
 		t.Fatal("it is not quiet yet")
 	}
-	db.ages.reset()
-	db.noteAge(now, db.Published())
 	db.noteAge(now.Add(quietTime), db.Published())
 	now = now.Add(2 * quietTime)
 	stored, versions := eng.stored()
