@@ -106,6 +106,8 @@ type Config struct {
 	largeEngine int64
 	// now is the clock from which the leader counts cluster time, usually time.Now.
 	now func() time.Time
+	// beforeApply is called before each batch is applied.
+	beforeApply func()
 }
 
 const defaultBindAddr = "127.0.0.1:7000"

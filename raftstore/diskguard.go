@@ -117,7 +117,7 @@ func mostRoom(voters map[raft.ServerID]room, self raft.ServerID) raft.ServerID {
 	return best
 }
 
-// askVoters returns the room of each voter. One without this method counts as having room.
+// askVoters returns the room of each voter.
 func (g *diskGuard) askVoters(ctx context.Context) map[raft.ServerID]room {
 	ctx, cancel := context.WithTimeout(ctx, roomEvery)
 	defer cancel()

@@ -16,6 +16,9 @@ func (c *Config) TrustVerifyLeader() { c.trustVerifyLeader = true }
 // SetLargeEngine sets the size of the tables from which an engine is large.
 func (c *Config) SetLargeEngine(bytes int64) { c.largeEngine = bytes }
 
+// BeforeApply calls fn before each batch is applied.
+func (c *Config) BeforeApply(fn func()) { c.beforeApply = fn }
+
 // HoldHeartbeats calls fn with each answered heartbeat before raft sees the
 // answer; nil undoes it.
 func (s *Store) HoldHeartbeats(fn func(peer string)) {

@@ -34,6 +34,9 @@ var _ raft.BatchingFSM = (*stateMachine)(nil)
 
 // ApplyBatch implements raft.BatchingFSM.
 func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
+	if hook := m.node.cfg.beforeApply; hook != nil {
+		hook()
+	}
 	answers := make([]any, 0, len(logs))
 	for run, err := range m.node.logs.Loaded(logs, raftlog.ApplyBytes) {
 		if err != nil { // as raft does itself when it cannot read what is committed

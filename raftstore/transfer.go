@@ -93,8 +93,13 @@ func (l *leadership) transfer(ctx context.Context, targets []raft.Server) error 
 func (l *leadership) commitProbe(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*l.cfg.Election)
 	defer cancel()
+	next := l.raft.LastIndex() + 1
 	f := l.raft.Apply(command.Empty(), l.cfg.Election)
-	if err := await(ctx, f); err != nil {
+	err := await(ctx, f)
+	if errors.Is(err, context.DeadlineExceeded) && l.raft.CommitIndex() >= next {
+		return next, nil // raft answers after the apply, which waits while this node's disk is full
+	}
+	if err != nil {
 		return 0, err
 	}
 	return f.Index(), nil
@@ -116,10 +121,10 @@ func (l *leadership) awaitStored(ctx context.Context, term uint64, targets []raf
 func (l *leadership) transferTo(ctx context.Context, term uint64, to raft.Server) error {
 	l.queue.pause()
 	defer l.queue.resume()
-	level := func() bool {
-		return !l.leads(term) || l.queue.idle() && l.acks.Stored(to.ID, term) >= l.raft.LastIndex()
-	}
-	if !poll(ctx, l.cfg.Election, level) {
+	stored := func() bool { return l.acks.Stored(to.ID, term) >= l.raft.LastIndex() }
+	level := func() bool { return !l.leads(term) || l.queue.idle() && stored() }
+	// A batch stays in flight while this node cannot apply it. The voter only needs its entries.
+	if !poll(ctx, l.cfg.Election, level) && (ctx.Err() != nil || !stored()) {
 		return fmt.Errorf("%s does not have the newest entries in time", to.ID)
 	}
 	asked := make(chan error, 1)

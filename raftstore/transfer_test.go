@@ -2,8 +2,11 @@ package raftstore_test
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -54,4 +57,40 @@ func TestTransferToAVoterThatCannotLead(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The engine of a leader waits for disk space in the middle of a write. The others take over.
+func TestALeaderThatCannotApplyTransfersItsLeadership(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
+			cfg.BeforeApply(func() {
+				for i == 0 && full.Load() {
+					time.Sleep(10 * time.Millisecond)
+				}
+			})
+		})
+		old := c.Nodes[0]
+		c.MoveTo(old)
+		full.Store(true)
+		defer full.Store(false) // before the nodes are stopped
+		written := make(chan error, 1)
+		go func() {
+			_, err := old.Put("k", "v")
+			written <- err
+		}()
+		time.Sleep(100 * time.Millisecond)
+		old.Store.SetDiskFull(true)
+		begin := time.Now()
+
+		next := c.Leader(old)
+		next.MustPut("after", "v")
+		require.Less(t, time.Since(begin), 5*time.Second)
+		require.Equal(t, "v", next.MustGet("k"))
+
+		full.Store(false)
+		old.Store.SetDiskFull(false)
+		require.NoError(t, <-written)
+		c.CheckEqual()
+	})
 }
