@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [hashicorpmetrics, cluster, fault, browser, programs]
+  build-tags: [hashicorpmetrics, cluster, fault, browser, programs, drill]
 
 linters:
   default: none
@@ -48,12 +48,12 @@ linters:
       analyze-types: true
       forbid:
         - pattern: ^time\.Time\.Unix(Nano|Micro|Milli)?$
-          msg: the wall clock measures no durations; use internal/mono, or say that this is a date
+          msg: the wall clock measures no durations; use internal/clock/mono, or say that this is a date
     thelper:
       tb: {name: false} # t, whatever it is
-    # The floors of the house: imports go down only, each library lives in one place.
-    #   cmd/konsul -> api -> cluster -> raftstore -> fsm -> internal/persistence -> internal/snapshot
-    # Beside them: client and internal/cli speak HTTP only, internal/peer knows no floor at all.
+    # Imports go down only, and each library is used in one place.
+    #   cmd/konsul -> surfaces -> api -> api/service -> cluster -> raftstore -> fsm -> internal/persistence -> internal/snapshot
+    # Beside them: client and cmd/konsul/internal/cli use only HTTP.
     depguard:
       rules:
         badger:
@@ -86,13 +86,13 @@ linters:
           deny:
             - {pkg: github.com/hashicorp/raft$, desc: only raftstore and fsm know the Raft library}
         chi:
-          files: ["!**/api/**/*.go", "!**/api/*.go"]
+          files: ["!**/api/*.go", "!$test"]
           deny:
             - {pkg: github.com/go-chi/chi, desc: only api knows the router}
         config:
-          files: ["!**/internal/config/*.go"]
+          files: ["!**/cmd/konsul/internal/config/*.go"]
           deny:
-            - {pkg: github.com/knadh/koanf, desc: only internal/config reads configuration}
+            - {pkg: github.com/knadh/koanf, desc: only cmd/konsul/internal/config reads configuration}
         snapshot-floor:
           files: ["**/internal/snapshot/*.go"]
           deny: &above-snapshot
@@ -101,7 +101,6 @@ linters:
             - {pkg: github.com/neogan74/konsul/raftstore, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/internal/config, desc: options are handed down as plain values}
         persistence-floor:
           files: ["**/internal/persistence/**/*.go", "**/internal/persistence/*.go"]
           deny: &above-persistence
@@ -109,15 +108,13 @@ linters:
             - {pkg: github.com/neogan74/konsul/raftstore, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/internal/config, desc: options are handed down as plain values}
         fsm-floor:
           files: ["**/fsm/*.go", "**/fsm/**/*.go"]
           deny:
             - {pkg: github.com/neogan74/konsul/raftstore, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/internal/config, desc: options are handed down as plain values}
-            - {pkg: github.com/neogan74/konsul/internal/peer, desc: the state machine talks to nobody}
+            - {pkg: github.com/neogan74/konsul/internal/peer, desc: the state machine sends no requests}
         raftstore-parts-floor:
           files: ["**/raftstore/datadir/*.go", "**/raftstore/restore/*.go", "**/raftstore/internal/**/*.go"]
           deny:
@@ -137,21 +134,21 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/internal/config, desc: options are handed down as plain values}
         cluster-floor:
-          files: ["**/cluster/*.go"]
+          files: ["**/cluster/*.go", "${base-path}/cluster/**"]
           deny:
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
-            - {pkg: github.com/neogan74/konsul/internal/config, desc: options are handed down as plain values}
         acl-floor:
-          files: ["**/internal/acl/*.go"]
+          files: ["**/internal/security/acl/*.go"]
+          list-mode: lax
+          allow: [github.com/neogan74/konsul/internal/persistence/keys] # for Fold
           deny:
             - {pkg: github.com/neogan74/konsul, desc: decisions depend on rules only}
         peer-floor:
           files: ["**/internal/peer/*.go"]
           deny: *above-persistence
         client-floor:
-          files: ["**/client/*.go", "**/internal/cli/*.go", "**/internal/cli/**/*.go"]
+          files: ["**/client/*.go", "**/cmd/konsul/internal/cli/*.go", "**/cmd/konsul/internal/cli/**/*.go"]
           deny: &above-client
             - {pkg: github.com/neogan74/konsul/internal/persistence, desc: the client speaks HTTP only}
             - {pkg: github.com/neogan74/konsul/fsm, desc: the client speaks HTTP only}
@@ -159,8 +156,38 @@ linters:
             - {pkg: github.com/neogan74/konsul/cluster, desc: the client speaks HTTP only}
             - {pkg: github.com/neogan74/konsul/api, desc: the client speaks HTTP only}
         consulcopy-floor:
-          files: ["**/internal/consulcopy/*.go", "!$test"]
+          files: ["**/cmd/konsul/internal/consulcopy/*.go", "!$test"]
           deny: *above-client
+        # A surface decodes, calls api/service and encodes.
+        surfaces:
+          files: ["**/api/native/**", "**/api/consul/**", "**/api/dns/**", "**/api/ui/**", "**/api/internal/**", "!$test"]
+          deny:
+            - {pkg: github.com/neogan74/konsul/fsm/command, desc: only api/service builds commands}
+            - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: only api/service opens views}
+            - {pkg: github.com/neogan74/konsul/raftstore, desc: only api/service uses the node}
+            - {pkg: github.com/neogan74/konsul/api/native$, desc: no surface imports another}
+            - {pkg: github.com/neogan74/konsul/api/consul, desc: no surface imports another}
+            - {pkg: github.com/neogan74/konsul/api/dns, desc: no surface imports another}
+            - {pkg: github.com/neogan74/konsul/api/ui, desc: no surface imports another}
+        native-parts:
+          files: ["!**/api/native/**"]
+          deny:
+            - {pkg: github.com/neogan74/konsul/api/native/, desc: no surface imports another}
+        service:
+          files: ["**/api/service/*.go", "!$test"]
+          deny:
+            - {pkg: net/http, desc: operations do not depend on a protocol}
+            - {pkg: github.com/neogan74/konsul/api$, desc: imports go down only}
+        client:
+          files: ["**/client/*.go", "**/client/wire/*.go", "!$test"]
+          list-mode: strict
+          allow: [$gostd, github.com/neogan74/konsul/client/wire]
+        internal:
+          files: ["${base-path}/internal/**", "!$test"]
+          list-mode: lax
+          allow: [github.com/neogan74/konsul/internal]
+          deny:
+            - {pkg: github.com/neogan74/konsul, desc: internal imports nothing above it}
         logging:
           files: ["$all"]
           deny:
@@ -170,7 +197,7 @@ linters:
     generated: strict
     presets: [std-error-handling]
     rules:
-      # Tests may read what is below their floor to set the stage.
+      # Tests need no docstrings, and may ignore errors of their setup.
       - path: _test\.go
         linters: [errcheck, forbidigo, revive]
       # A function literal, as for bubble.Test, is a part of its test.

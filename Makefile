@@ -7,7 +7,7 @@ LDFLAGS     := -s -w -X main.version=$(VERSION)
 TAGS        := hashicorpmetrics
 FUZZTIME    ?= 30s
 LINT        := v2.15.0
-SOURCES     := $(shell find . -name '*.go' -not -path '*/.*') $(wildcard api/ui/pages/* api/ui/assets/*) go.mod go.sum
+SOURCES     := $(shell find . -name '*.go' -not -path '*/.*') $(wildcard api/ui/pages/* api/ui/assets/* api/native/*.yaml) go.mod go.sum
 PROTOS       = $(shell find fsm internal -name '*.proto')
 
 # The program, the tests and the programs that tests build use the same settings, so Go compiles
@@ -19,13 +19,13 @@ export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 GOTEST      := KONSUL_TEST_BINARY="$(CURDIR)/bin/konsul" $(GO) test
 TESTFLAGS    = -count=1 -vet=off $(if $(SHORT),-short -timeout 15m,-timeout 180m) $(if $(RUN),-run '$(RUN)')
 # Go starts packages in this order. The slowest come first, so that none runs alone at the end.
-PACKAGES    := ./raftstore ./cluster ./internal/persistence/mvcc ./cmd/konsul ./internal/cli ./...
+PACKAGES    := ./raftstore ./cluster ./internal/persistence/mvcc ./cmd/konsul ./cmd/konsul/internal/cli ./...
 # The cluster tests of `make test`: forming, reading everywhere, losing all nodes, membership.
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)
 
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-engine test-perf test-consul
-.PHONY: test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-platforms fmt proto cluster up down clean
+.PHONY: test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -36,14 +36,14 @@ build: bin/konsul ## one static binary: bin/konsul
 bin/konsul: $(SOURCES) bin/.version
 	$(GO) build -tags $(TAGS) -ldflags '$(LDFLAGS)' -o $@ ./cmd/konsul
 
-# The version that bin/konsul has in it: written only when it is another one, as after a tag or a commit.
+# The version of bin/konsul. The file is written only when it changes, as after a tag or a commit.
 bin/.version: FORCE
 	@mkdir -p bin && echo '$(VERSION)' | cmp -s - $@ || echo '$(VERSION)' > $@
 
 run: build ## a durable single node in ./data on 127.0.0.1:8500
 	exec bin/konsul
 
-test: ## the short form of all unit tests, and a few real clusters; needs only Go and make
+test: ## the short form of the unit tests, and a few real clusters; needs only Go and make
 	@$(MAKE) --no-print-directory --keep-going -j2 SHORT=1 test-unit test-quick-cluster
 
 test-all: ## every check, and every suite in its long form: hours; as root it installs its tools
@@ -55,7 +55,7 @@ test-unit: build ## the tests next to the code
 test-quick-cluster: RUN = $(QUICK)
 test-quick-cluster: test-cluster
 
-test-race: build ## the same tests under the race detector; needs a C compiler
+test-race: build ## the same tests, and the costly ones, under the race detector; needs a C compiler
 	CGO_ENABLED=1 $(GOTEST) -tags $(TAGS) -race -parallel 4 $(TESTFLAGS) $(PACKAGES)
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
@@ -75,7 +75,7 @@ test-perf: build ## bounds on latency, CPU time and memory, one test at a time; 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
 
-test-programs: build bin/consul-template ## programs written for Consul, through kills; needs curl, dig and python3-consul2
+test-programs: build bin/consul-template ## programs written for Consul, through kills; needs curl, dig, haproxy and python3-consul2
 	$(GOTEST) -tags programs $(TESTFLAGS) ./test/programs
 
 bin/consul-template:
@@ -84,7 +84,7 @@ bin/consul-template:
 test-browser: build ## the console in a real browser; needs chromium
 	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser
 
-test-compose: ## the docker-compose.yml as users get it; needs a Docker engine
+test-compose: ## docker-compose.yml as users get it, and the recovery drill; needs a Docker engine
 	deploy/test-compose.sh
 
 fuzz: ## every fuzz target for FUZZTIME each
@@ -95,8 +95,12 @@ fuzz: ## every fuzz target for FUZZTIME each
 	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg || status=1; \
 	  done; done; exit $$status
 
-bench: build ## compare with etcd (Debian's etcd-server), if it is installed
-	$(GO) run -tags $(TAGS) ./bench
+bench: build bin/bench ## compare with etcd (Debian's etcd-server), if it is installed; ARGS has options
+	bin/bench $(ARGS)
+
+# The benchmark with etcd's client is a separate module, so that Konsul does not depend on gRPC.
+bin/bench: $(SOURCES) bench/etcdload/go.mod
+	$(GO) -C bench/etcdload build -tags $(TAGS) -o "$(CURDIR)/$@" .
 
 lint: $(if $(shell golangci-lint version 2>/dev/null | grep -F '$(LINT:v%=%)'),,bin/golangci-lint) ## golangci-lint, pinned: formatting, vet and the import rules
 	PATH="$(CURDIR)/bin:$$PATH" golangci-lint run
@@ -106,10 +110,14 @@ bin/golangci-lint:
 
 check-sources: ## the modules are tidy, and the files that the linter does not load pass vet and gofmt
 	$(GO) mod tidy -diff
+	$(GO) -C bench/etcdload mod tidy -diff
 	$(GO) -C test/consul mod tidy -diff
 	$(GO) -C test/consul vet ./...
 	$(GO) vet -tags $(TAGS),failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc
 	! gofmt -l . | grep .
+
+check-bench: ## the module with etcd's client passes vet; it compiles gRPC, so only `.ci/run all` runs it
+	$(GO) -C bench/etcdload vet -tags $(TAGS) ./...
 
 check-platforms: ## everything compiles for macOS, and the command line for Windows
 	GOOS=darwin GOARCH=arm64 $(GO) vet -tags $(TAGS),failpoints ./...
@@ -140,7 +148,7 @@ up: ## the same three nodes in containers
 	VERSION=$(VERSION) deploy/compose.sh up --build -d
 
 down: ## stop and remove the containers; the data stays in its volumes
-	deploy/compose.sh down
+	deploy/compose.sh --profile extra down
 
-clean: ## remove what was built (not ./data)
+clean: ## remove build outputs (not ./data)
 	rm -rf bin .cluster

@@ -1,5 +1,6 @@
 # Three symmetric nodes: `docker compose up --build -d` (or `make up`, which knows docker-compose, too), then http://127.0.0.1:8501 (or 8502, 8503).
 # They differ in nothing but their own names. Any of them can be stopped, and comes back by itself.
+# "Compose" in docs/operations.md adds tokens, encryption and backups to a bucket.
 x-image: &image
   image: konsul:local
   build:
@@ -19,7 +20,7 @@ x-image: &image
 x-node: &node
   <<: *image
   restart: unless-stopped
-  # SIGTERM hands leadership over first; see "Restart and stop" in docs/operations.md.
+  # SIGTERM transfers leadership first; see "Restart and stop" in docs/operations.md.
   stop_grace_period: 30s
   depends_on:
     secret: {condition: service_completed_successfully}
@@ -27,12 +28,12 @@ x-node: &node
 x-environment: &environment
   KONSUL_RAFT_BIND_ADDR: 0.0.0.0:7000
   KONSUL_TLS_CLUSTER_KEY_FILE: /secret/cluster.key
-  # The same list everywhere; a node finds itself in it and does not mind.
+  # The same list everywhere; it may include the node's own address.
   KONSUL_JOIN: konsul1:8500,konsul2:8500,konsul3:8500
   KONSUL_BOOTSTRAP_EXPECT: "3"
 
 services:
-  # Makes the secret with which the nodes prove themselves to each other, at the first start, and ends.
+  # Generates the secret with which the nodes authenticate each other, at the first start, and exits.
   secret:
     <<: *image
     command: [keygen, --cluster, --keep, /secret/cluster.key]
@@ -73,11 +74,27 @@ services:
     ports: ["127.0.0.1:8503:8500"]
     volumes: ["data3:/data", "backups3:/backups", "secret:/secret:ro"]
 
+  # Starts only when it is named, and joins the others: `docker compose up -d konsul4`.
+  konsul4:
+    <<: *node
+    profiles: [extra]
+    hostname: konsul4
+    environment:
+      <<: *environment
+      KONSUL_BOOTSTRAP_EXPECT: "0"
+      KONSUL_RAFT_NODE_ID: konsul4
+      KONSUL_RAFT_ADVERTISE_ADDR: konsul4:7000
+      KONSUL_HTTP_ADVERTISE_ADDR: konsul4:8500
+    ports: ["127.0.0.1:8504:8500"]
+    volumes: ["data4:/data", "backups4:/backups", "secret:/secret:ro"]
+
 volumes:
   secret:
   data1:
   data2:
   data3:
+  data4:
   backups1:
   backups2:
   backups3:
+  backups4:

@@ -15,9 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -31,7 +33,7 @@ type routeCase struct {
 
 var routeCases = map[string]routeCase{
 	"GET /kv/{key}": {"keys", "read", "", ""}, "PUT /kv/{key}": {"keys", "write", "", "x"}, "POST /kv/{key}": {"keys", "write", "", "x"}, "DELETE /kv/{key}": {"keys", "write", "", ""},
-	"GET /kv": {"keys", "list", "/kv?prefix=app/", ""}, "DELETE /kv": {"keys", "write", "/kv?prefix=app/x", ""},
+	"GET /kv": {"keys", "list", "/kv?prefix=app/", ""}, "DELETE /kv": {"keys", "write", "/kv?prefix=app/x", ""}, "POST /rollback": {"keys", "write", "/rollback?prefix=app/x&to=1", ""},
 	"POST /batch/set": {"keys", "write", "", `{"items":{"app/x":"1"}}`}, "POST /batch/get": {"keys", "read", "", `{"keys":["app/x"]}`},
 	"POST /batch/delete": {"keys", "write", "", `{"keys":["app/x"]}`}, "POST /txn": {"keys", "write", "", `{"then":[{"op":"set","key":"app/x","value":"1"}]}`},
 	"GET /watch":  {"keys", "read", "/watch?key=app/x&from=999999", ""}, // too new, so it does not begin
@@ -56,7 +58,7 @@ var routeCases = map[string]routeCase{
 	"DELETE /acl/policies/{name}": {"acl", "write", "", ""}, "GET /acl/tokens": {"acl", "read", "", ""}, "POST /acl/tokens": {"acl", "write", "", `{}`},
 	"GET /acl/tokens/{id}": {"acl", "read", "", ""}, "DELETE /acl/tokens/{id}": {"acl", "write", "", ""}, "POST /acl/tokens/{id}/rotate": {"acl", "write", "", ""},
 	"GET /health": {"cluster", "read", "", ""}, "GET /metrics": {"cluster", "read", "", ""},
-	"GET /": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {},
+	"GET /": {}, "GET /openapi.json": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {},
 }
 
 var lower = map[string]string{"list": "deny", "read": "list", "write": "read"}
@@ -86,8 +88,8 @@ func (rc routeCase) request(route string) (method, target string) {
 	return method, strings.NewReplacer("{key}", "app/x", "{name}", "web", "{check}", "ttl", "{session}", "s", "{id}", "nobody").Replace(pattern)
 }
 
-// TestEveryRouteNeedsItsToken calls all routes of the router without a token, and with unknown, expired, too
-// weak and sufficient ones.
+// TestEveryRouteNeedsItsToken calls all routes of the router without a token, and with unknown,
+// expired, too weak and sufficient ones.
 func TestEveryRouteNeedsItsToken(t *testing.T) {
 	l := apitest.NewLocal(t)
 	cl := someCluster()
@@ -95,7 +97,7 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 	cl.BootstrapFunc = func(cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {
 		return cluster.BootstrapResponse{}, nil
 	}
-	s := apitest.Start(t, api.Config{ACL: true}, l, cl)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, cl)
 	expired, _ := l.Token(t, `{"keys":{"":"write"},"data":"write"}`, time.Second)
 	l.Sleep(2 * time.Second) // no tick has removed it
 	routes := s.Routes()
@@ -109,7 +111,7 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 			continue
 		}
 		method, target := rc.request(route)
-		call := func(secret string) *apitest.Answer {
+		call := func(secret string) *apitest.Response {
 			return s.Do(method, target, rc.body, "X-Konsul-Token", secret, "Content-Type", "application/json")
 		}
 		if rc == (routeCase{}) {
@@ -140,15 +142,16 @@ func TestEveryRouteNeedsItsToken(t *testing.T) {
 	}
 }
 
-// TestEveryRouteNeedsItsTokenOnAFollower: tokens are created through the leader, and checked by a follower.
+// TestEveryRouteNeedsItsTokenOnAFollower: tokens are created through the leader, and checked by a
+// follower.
 func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, servers := startClusterWith(t, 3, api.Config{ACL: true})
+		c, servers := startClusterWith(t, 3, apitest.Config{Service: service.Config{ACL: true}})
 		i := slices.Index(c.Nodes, c.Leader())
 		leader, follower := servers[i], servers[(i+1)%3]
-		var first *apitest.Answer
+		var first *apitest.Response
 		testkit.Until(t, "the first token", func() bool { first = leader.Post("/acl/bootstrap", ""); return first.Status == 201 })
-		manage := func(method, target, body string) (a *apitest.Answer) {
+		manage := func(method, target, body string) (a *apitest.Response) {
 			testkit.Until(t, target, func() bool {
 				a = leader.Do(method, target, body, "X-Konsul-Token", first.String("secret"))
 				return a.Status < 300
@@ -170,7 +173,7 @@ func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
 				continue
 			}
 			method, target := rc.request(route)
-			call := func(secret string) (a *apitest.Answer) {
+			call := func(secret string) (a *apitest.Response) {
 				testkit.Until(t, "a leader for "+route, func() bool {
 					a = follower.Do(method, target, rc.body, "X-Konsul-Token", secret, "Content-Type", "application/json")
 					return a.Status != 503
@@ -193,7 +196,7 @@ func TestEveryRouteNeedsItsTokenOnAFollower(t *testing.T) {
 
 func TestTokensAreSentInTwoWays(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	s.Put("/kv/a", "x", "Authorization", "Bearer "+secret).Want(200)
 	s.Put("/kv/a", "x", "Authorization", "bearer "+secret).Want(200)
@@ -207,19 +210,20 @@ func TestTokensAreSentInTwoWays(t *testing.T) {
 	s.Get("/kv/public/a").Want(200)
 	s.Put("/kv/public/a", "y").Want(401, "unauthenticated")
 	s.Get("/kv/a").Want(401, "unauthenticated")
-	off := apitest.Start(t, api.Config{}, l, nil)
+	off := apitest.Start(t, apitest.Config{}, l, nil)
 	off.Get("/kv/a", "X-Konsul-Token", "unknown").Want(200)
 	off.Get("/acl/tokens").Want(401, "unauthenticated") // always needs one
-	public := apitest.Start(t, api.Config{ACL: true, MetricsPublic: true}, l, nil)
+	public := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, MetricsPublic: true}}, l, nil)
 	public.Get("/metrics").Want(200)
 	public.Get("/health").Want(200)
 	public.Get("/cluster/status").Want(401, "unauthenticated")
 }
 
-// TestWritesAreRefusedAsAWhole: one thing that is not allowed is enough, before anything is written.
+// TestWritesAreRefusedAsAWhole: one thing that is not allowed is enough, before anything is
+// written.
 func TestWritesAreRefusedAsAWhole(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"app/":"write","app/secret/":"deny","shared/":"read","names/":"list"},"services":{"web":"write"}}`, 0)
 	before := l.Published()
 	for _, c := range []struct{ method, target, body, needs string }{
@@ -235,7 +239,7 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 		{"DELETE", "/kv?prefix=app/s", "", `all keys below "app/s": write`},
 		{"DELETE", "/kv?all=true", "", `all keys below "": write`},
 		{"PUT", "/services/web", `{"address":"a","port":1,"checks":[{"ttl":"1s"},{"http":"http://169.254.169.254/"}]}`, `checks: write`},
-		{"PUT", "/services/web", `{"address":"a","port":1,"checks":[{"tcp":"localhost:22"}]}`, `checks: write`},
+		{"PUT", "/services/web", `{"address":"a","port":1,"checks":[{"tcp":"b:22"}]}`, `checks: write`},
 	} {
 		a := s.Do(c.method, c.target, c.body, "X-Konsul-Token", secret, "Idempotency-Key", "k").Want(403, "forbidden")
 		if text := a.String("error"); !strings.Contains(text, c.needs) || l.Published() != before {
@@ -247,13 +251,13 @@ func TestWritesAreRefusedAsAWhole(t *testing.T) {
 	s.Do("POST", "/txn", `{"compare":[{"key":"shared/a","target":"exists","op":"=","value":true}],"then":[{"op":"get","key":"shared/a"}]}`, "X-Konsul-Token", secret).Want(200)
 }
 
-// TestNobodyRestoresThemselvesIntoPower: a backup with other tokens needs more than a restore does.
-func TestNobodyRestoresThemselvesIntoPower(t *testing.T) {
+// TestARestoreGrantsNoPermissions: a backup with other tokens needs more than a restore does.
+func TestARestoreGrantsNoPermissions(t *testing.T) {
 	l := apitest.NewLocal(t)
 	data, _ := l.Token(t, `{"data":"write"}`, 0)
 	admin, _ := l.Token(t, `{"data":"write","acl":"write"}`, 0)
 	for _, on := range []bool{true, false} {
-		s := apitest.Start(t, api.Config{ACL: on}, l, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: on}}, l, nil)
 		s.Put("/snapshot?with_acl", "x", "X-Konsul-Token", data).Want(403, "forbidden")
 		s.Post("/restore", `{"path":"x","with_acl":true}`, "X-Konsul-Token", data).Want(403, "forbidden")
 		s.Put("/snapshot?with_acl", "x").Want(401, "unauthenticated")
@@ -262,10 +266,10 @@ func TestNobodyRestoresThemselvesIntoPower(t *testing.T) {
 	}
 }
 
-// TestIdempotencyKeysBelongToTokens: a token never gets the answer to another one's request.
+// TestIdempotencyKeysBelongToTokens: a token never gets the response to another one's request.
 func TestIdempotencyKeysBelongToTokens(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	one, _ := l.Token(t, `{"keys":{"":"write"},"sessions":"write"}`, 0)
 	two, _ := l.Token(t, `{"keys":{"":"write"},"sessions":"write"}`, 0)
 	put := func(secret, value string) uint64 {
@@ -287,11 +291,11 @@ func TestIdempotencyKeysBelongToTokens(t *testing.T) {
 func TestAnUnknownTokenAsksTheLeaderOnce(t *testing.T) {
 	l := apitest.NewLocal(t)
 	var asked atomic.Int64
-	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 		asked.Add(1)
 		return l.View(ctx, o)
 	}}
-	s := apitest.Start(t, api.Config{ACL: true}, node, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200) // now the node's tokens are confirmed
 	asked.Store(0)
@@ -306,12 +310,12 @@ func TestWithoutALeaderOnlyStaleReadsGoOn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
 		node, connect := cutOff(l)
-		s := apitest.Start(t, api.Config{ACL: true, ReadTimeout: 50 * time.Millisecond}, node, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, ReadTimeout: 50 * time.Millisecond}}, node, nil)
 		secret, _ := l.Token(t, `{"keys":{"":"write"},"cluster":"read"}`, 0)
 		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
 		connect(false)
 		s.Put("/kv/a", "y", "X-Konsul-Token", secret).Want(200) // the tokens are known to be new enough
-		s.LoseContact()
+		time.Sleep(10 * time.Second)                            // the maximum age of tokens
 		s.Put("/kv/a", "z", "X-Konsul-Token", secret).Want(503, "no_leader")
 		s.Get("/kv/a", "X-Konsul-Token", secret).Want(503, "no_leader")
 		s.Get("/watch?key=a&from=1", "X-Konsul-Token", secret).Want(503, "no_leader")
@@ -327,11 +331,43 @@ func TestWithoutALeaderOnlyStaleReadsGoOn(t *testing.T) {
 	})
 }
 
+// slowBackups is a node whose backups last until the server has reviewed their tokens.
+type slowBackups struct{ service.Node }
+
+func (n slowBackups) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptions) (snapshot.Header, snapshot.Footer, error) {
+	time.Sleep(time.Second)
+	if err := ctx.Err(); err != nil {
+		return snapshot.Header{}, snapshot.Footer{}, err
+	}
+	return n.Node.Backup(ctx, w, o)
+}
+
+func TestBackupsWithoutALeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		dir, err := backup.New(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		l := apitest.NewLocal(t)
+		node, connect := cutOff(l)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Data: service.DataConfig{Dir: dir}}}, slowBackups{node}, nil)
+		secret, _ := l.Token(t, `{"data":"write"}`, 0)
+		token := []string{"X-Konsul-Token", secret}
+		connect(false)
+		s.Get("/backups").Want(401, "unauthenticated")
+		s.Get("/backups", token...).Want(200)
+		s.Get("/snapshot?consistency=stale", token...).Want(200)
+		s.Do(http.MethodPost, "/backup", `{"path":"a","stale":true}`, token...).Want(200)
+		s.Do(http.MethodPost, "/backup", `{"path":"a","stale":true,"overwrite":true}`, token...).Want(503, "no_leader")
+		s.Do(http.MethodPost, "/backup", "", token...).Want(503, "no_leader")
+	})
+}
+
 func TestANodeTrustsItsTokensForTenSeconds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
 		node, connect := cutOff(l)
-		s := apitest.Start(t, api.Config{ACL: true}, node, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
 		secret, _ := l.Token(t, keysWrite, 0)
 		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
 		connect(false)
@@ -345,7 +381,7 @@ func TestANodeTrustsItsTokensForTenSeconds(t *testing.T) {
 // A proxy on the node's machine connects from there for others.
 func TestTheFirstTokenIsNotGivenThroughAProxy(t *testing.T) {
 	t.Parallel()
-	_, servers := startClusterWith(t, 1, api.Config{ACL: true})
+	_, servers := startClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true}})
 	for _, header := range []string{"Forwarded", "Via", "X-Real-IP", "X-Forwarded-For", "X-Forwarded-Host", "x-forwarded-proto"} {
 		servers[0].Post("/acl/bootstrap", "", header, "a").Want(403, "forbidden")
 	}
@@ -355,14 +391,14 @@ func TestTheFirstTokenIsNotGivenThroughAProxy(t *testing.T) {
 	}
 	defer conn.Close()
 	fmt.Fprint(conn, "POST /acl/bootstrap HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n")
-	if answer, err := io.ReadAll(conn); err != nil || !strings.Contains(string(answer), " 403 ") {
-		t.Errorf("like nginx: %s, %v", answer, err)
+	if response, err := io.ReadAll(conn); err != nil || !strings.Contains(string(response), " 403 ") {
+		t.Errorf("like nginx: %s, %v", response, err)
 	}
 	servers[0].Post("/acl/bootstrap", "").Want(201)
 }
 
 func TestTheFirstTokenIsOnlyGivenOverLoopback(t *testing.T) {
-	s := apitest.Start(t, api.Config{ACL: true}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, apitest.NewLocal(t), nil)
 	for _, c := range []struct {
 		remote, local string
 		want          int

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -21,20 +21,22 @@ import (
 
 // maintaining is a node whose maintenance methods a test replaces.
 type maintaining struct {
-	api.Node
-	m   mvcc.Maintained
-	err error
+	service.Node
+	m       mvcc.Maintained
+	history int64
+	err     error
 }
 
-func (n *maintaining) Compact(context.Context) (mvcc.Maintained, error) { return n.m, n.err }
+func (n *maintaining) HistoryBytes(context.Context) (int64, error)            { return n.history, nil }
+func (n *maintaining) Compact(context.Context, bool) (mvcc.Maintained, error) { return n.m, n.err }
 func (n *maintaining) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 	return n.m, n.err
 }
 
-func TestMaintenanceAnswers(t *testing.T) {
+func TestMaintenanceResponses(t *testing.T) {
 	node := &maintaining{Node: apitest.NewLocal(t), m: mvcc.Maintained{
 		Before: mvcc.Usage{SST: 100, VLog: 20, Mem: 3}, After: mvcc.Usage{SST: 40, VLog: 10, Mem: 3}, Took: 7_000_000}}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	for target, message := range map[string]string{"/admin/gc": "garbage collected", "/admin/compact": "compacted"} {
 		node.err = nil
 		a := s.Post(target, "").Want(200)
@@ -57,14 +59,15 @@ func TestMaintenanceAnswers(t *testing.T) {
 	}
 }
 
-// The report has the size of every part of a real node's data, and a compaction frees overwritten data.
+// The report has the size of every part of a real node's data, and a compaction frees overwritten
+// data.
 func TestDiskUseByPart(t *testing.T) {
 	t.Parallel()
 	c := clustertest.Started(t, clustertest.Options{Nodes: 1, Store: func(c *raftstore.Config) {
 		c.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 	}})
 	node := c.Nodes[0]
-	s := apitest.Serve(t, api.New(api.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}, node.Store, node.Manager))
+	s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}}, service.NodeOf(node.Store), node.Manager))
 	rounds := testkit.Size(5, 40)
 	for i := range rounds {
 		for k := range 4 {
@@ -106,23 +109,34 @@ func TestDiskUseByPart(t *testing.T) {
 	}
 }
 
+func TestACompactionHintsAtALargeHistory(t *testing.T) {
+	node := &maintaining{Node: apitest.NewLocal(t)}
+	s := apitest.Start(t, apitest.Config{}, node, nil)
+	for history, want := range map[int64]bool{10 << 20: false, 90 << 20: true} {
+		node.m, node.history = mvcc.Maintained{After: mvcc.Usage{SST: 100 << 20}}, history
+		if a := s.Post("/admin/compact", "").Want(200); strings.Contains(string(a.Body), "--drop-history") != want {
+			t.Errorf("%d bytes of history: %s", history, a.Body)
+		}
+	}
+}
+
 // The snapshot before the compaction took too long: no compaction continues in the background.
 func TestACompactionThatDidNotBegin(t *testing.T) {
 	t.Parallel()
 	node := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
-	s := apitest.Serve(t, api.New(api.Config{}, node.Store, node.Manager))
+	s := apitest.Serve(t, apitest.New(apitest.Config{}, service.NodeOf(node.Store), node.Manager))
 	s.Put("/kv/a", "1").Want(200)
 	ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 	defer cancel()
-	answer := httptest.NewRecorder()
-	s.ServeHTTP(answer, httptest.NewRequestWithContext(ctx, http.MethodPost, "/admin/compact", nil))
-	if answer.Code != 503 || !strings.Contains(answer.Body.String(), "nothing was compacted") || answer.Header().Get("Retry-After") == "" {
-		t.Errorf("%d %s", answer.Code, answer.Body)
+	response := httptest.NewRecorder()
+	s.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodPost, "/admin/compact", nil))
+	if response.Code != 503 || !strings.Contains(response.Body.String(), "nothing was compacted") || response.Header().Get("Retry-After") == "" {
+		t.Errorf("%d %s", response.Code, response.Body)
 	}
 }
 
-func TestMoveToDiskAnswers(t *testing.T) {
-	s := apitest.Start(t, api.Config{PersistenceType: "memory", MoveTo: "/somewhere"}, apitest.NewLocal(t), nil)
+func TestMoveToDiskResponses(t *testing.T) {
+	s := apitest.Start(t, apitest.Config{Service: service.Config{PersistenceType: "memory", MoveTo: "/somewhere"}}, apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1").Want(200)
 	s.Post("/admin/sync", "").Want(409, "wrong_state")
 	for _, bad := range []string{``, `{}`, `{"persistence":{}}`, `{"persistence":{"enabled":false}}`, `{"persistence":{"type":"memory"}}`, `{"persistence":{"type":"badger","data_dir":"/etc"}}`, `{"log":{}}`} {

@@ -13,10 +13,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -27,7 +28,7 @@ const someRules = `{"keys":{"app/":"read","app/secret/":"deny","app/secret/open"
 func filled(t *testing.T) (s *apitest.Server, l *apitest.Local, admin, secret string) {
 	t.Helper()
 	l = apitest.NewLocal(t)
-	s = apitest.Start(t, api.Config{ACL: true}, l, nil)
+	s = apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	admin, _ = l.Token(t, `{"keys":{"":"write"},"services":{"":"write"},"checks":"write","sessions":"write","data":"write"}`, 0)
 	secret, _ = l.Token(t, someRules, 0)
 	for _, key := range []string{"aaa", "app/a", "app/secret/a", "app/secret/b", "app/secret/open", "app/secret/z", "app/z", "names/a", "zzz"} {
@@ -36,7 +37,7 @@ func filled(t *testing.T) (s *apitest.Server, l *apitest.Local, admin, secret st
 	for _, name := range []string{"web", "own", "named", "hidden"} {
 		body := `{"address":"a","port":1,"tags":["t"],"checks":[{"http":"http://user:password@h/"}]}`
 		s.PutJSON("/services/"+name, body, "X-Konsul-Token", admin).Want(200)
-		l.Apply0(&command.CheckUpdate{Service: name, Instance: name, Id: "http", Status: command.Check_PASSING, Output: "metadata"}, command.Type_TYPE_CHECK_UPDATE)
+		l.Apply0(&command.CheckUpdate{Service: name, Instance: name, Id: "http", Status: record.Status_PASSING, Output: "metadata"}, command.Type_TYPE_CHECK_UPDATE)
 	}
 	return s, l, admin, secret
 }
@@ -107,11 +108,11 @@ func TestOwnersSeeWhatChecksRead(t *testing.T) {
 	}
 }
 
-// TestAnImportRegistersNoChecksWithoutChecksWrite: nothing of the document is applied, not even the instance
-// before the one with the check.
+// TestAnImportRegistersNoChecksWithoutChecksWrite: nothing of the document is applied, not even the
+// instance before the one with the check.
 func TestAnImportRegistersNoChecksWithoutChecksWrite(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	data, _ := l.Token(t, `{"data":"write"}`, 0)
 	both, _ := l.Token(t, `{"data":"write","checks":"write"}`, 0)
 	before := l.Published()
@@ -137,7 +138,7 @@ func TestSessionIDsAreForThoseWhoMayEndThem(t *testing.T) {
 	s.Put("/kv/app/lock?acquire="+id, "x", "X-Konsul-Token", admin).Want(200)
 	watch := s.Watch("/watch?key=app/lock&from=1", "X-Konsul-Token", secret)
 	shown := watch.Next().Data
-	for _, a := range []*apitest.Answer{
+	for _, a := range []*apitest.Response{
 		s.Get("/kv/app/lock", "X-Konsul-Token", secret).Want(200),
 		s.Get("/kv?values=true", "X-Konsul-Token", secret).Want(200),
 		s.Get("/sessions", "X-Konsul-Token", secret).Want(200),
@@ -162,7 +163,7 @@ func TestWatchesLeaveOutEvents(t *testing.T) {
 	from := l.Published()
 	watch := s.Watch(fmt.Sprintf("/watch?prefix=&prev=true&from=%d", from), "X-Konsul-Token", secret)
 	services := s.Watch(fmt.Sprintf("/watch?services&from=%d", from), "X-Konsul-Token", secret)
-	woken := make(chan *apitest.Answer, 1)
+	woken := make(chan *apitest.Response, 1)
 	go func() {
 		woken <- s.Get(fmt.Sprintf("/kv?prefix=app/s&wait=1m&index=%d", from), "X-Konsul-Token", secret)
 	}()
@@ -184,14 +185,14 @@ func TestWatchesLeaveOutEvents(t *testing.T) {
 
 // counted is a view that counts the keys which lists visit.
 type counted struct {
-	api.View
+	service.StateView
 	visited *atomic.Int64
 }
 
-func (v counted) ScanKeys(prefix, start []byte, fn func(key []byte) error) error {
-	return v.View.ScanKeys(prefix, start, func(key []byte) error {
+func (v counted) ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error {
+	return v.StateView.ScanVersions(prefix, start, func(key []byte, version uint64) error {
 		v.visited.Add(1)
-		return fn(key)
+		return fn(key, version)
 	})
 }
 
@@ -207,11 +208,11 @@ func TestAListSkipsWhatItLeavesOut(t *testing.T) {
 		l.Apply0(txn, command.Type_TYPE_TXN)
 	}
 	var visited atomic.Int64
-	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+	node := &apitest.Node{Node: l, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 		v, info, err := l.View(ctx, o)
 		return counted{v, &visited}, info, err
 	}}
-	s := apitest.Start(t, api.Config{ACL: true}, node, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
 	secret, _ := l.Token(t, `{"keys":{"m/07/0100":"read","m/13/0900":"read"}}`, 0)
 	got := s.Get("/kv", "X-Konsul-Token", secret).Want(200)
 	if want := `{"keys":["m/07/0100","m/13/0900"],"next":null}`; strings.TrimSpace(string(got.Body)) != want {
@@ -260,7 +261,7 @@ func FuzzDeniedKeys(f *testing.F) {
 		}
 		return l.Apply(ctx, command.Type_TYPE_TXN, m, "")
 	}}
-	s := api.NewServer(api.Config{ACL: true}, node, &apitest.Cluster{})
+	s := apitest.New(apitest.Config{Service: service.Config{ACL: true}}, node, &apitest.Cluster{})
 	f.Fuzz(func(t *testing.T, method uint8, path string) {
 		u, err := url.ParseRequestURI(path)
 		if err != nil || strings.HasPrefix(u.Path, "/watch") || strings.Contains(u.RawQuery, "index") {
@@ -288,7 +289,7 @@ func benchmarkWithToken(b *testing.B, method, body string) {
 	b.Helper()
 	l := apitest.NewLocal(b)
 	secret, _ := l.Token(b, `{"keys":{"":"read","some/":"write","some/secret/":"deny"}}`, 0)
-	benchmark(b, stubOf(b, api.Config{ACL: true}, l), method, "/kv/some/key", "application/octet-stream", body, secret)
+	benchmark(b, stubOf(b, apitest.Config{Service: service.Config{ACL: true}}, l), method, "/kv/some/key", "application/octet-stream", body, secret)
 }
 
 func BenchmarkAuthenticate(b *testing.B) {

@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/internal/audit"
+	"github.com/neogan74/konsul/api/audit"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -51,13 +51,13 @@ func auditLines(t *testing.T, path string, n int) (lines map[string]auditLine, t
 	return lines, text
 }
 
-// A real node with tokens: each write and each refusal is a line, reads are none, and no line has a value or a
-// secret.
+// A real node with tokens: each write and each refusal is a line, reads are none, and no line has a
+// value or a secret.
 func TestAudit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
 		log := openAudit(path, true)
-		_, servers := startClusterWith(t, 1, api.Config{ACL: true, Audit: log})
+		_, servers := startClusterWith(t, 1, apitest.Config{Service: service.Config{ACL: true, Audit: log}})
 		t.Cleanup(log.Close)
 		s := servers[0]
 		const value = "geheim-4711"
@@ -118,8 +118,8 @@ func TestAudit(t *testing.T) {
 	})
 }
 
-// While a required log takes no lines, writes are refused and reads are answered. A log that is not required
-// stops nothing.
+// While a required log cannot be written, writes are refused and reads are served. A log that is
+// not required stops nothing.
 func TestWritesNeedARequiredAuditLog(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
 	if err := os.Symlink("/dev/full", path); err != nil {
@@ -128,7 +128,7 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 	for _, required := range []bool{true, false} {
 		log := openAudit(path, required)
 		t.Cleanup(log.Close)
-		s := apitest.Start(t, api.Config{Audit: log, Trouble: log.Trouble}, apitest.NewLocal(t), nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log, Trouble: log.Trouble}}, apitest.NewLocal(t), nil)
 		s.Put("/kv/a", "x")
 		testkit.Until(t, "the error of the full disk", func() bool { return log.Trouble() != nil })
 		if a := s.Get("/health").Want(200); a.String("status") != "degraded" || !strings.Contains(a.String("reason"), syscall.ENOSPC.Error()) {
@@ -141,5 +141,17 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 		if a := s.Put("/kv/a", "y").Want(503, "audit_failed"); a.Header.Get("Retry-After") == "" {
 			t.Error("no Retry-After")
 		}
+	}
+}
+
+func TestARefusedCheckOfTheNodeIsAuditedWithItsID(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	log := openAudit(path, false)
+	t.Cleanup(log.Close)
+	s := startMember(t, service.Config{ACL: true, Audit: log})
+	secret, _ := s.node.Token(t, `{"services":{"web":"write"}}`, 0)
+	s.Put("/v1/agent/check/register", `{"Name":"disk","TTL":"1m"}`, "X-Consul-Token", secret)
+	if _, text := auditLines(t, path, 1); !strings.Contains(text, `"what":["disk"],"status":403`) {
+		t.Error(text)
 	}
 }

@@ -17,16 +17,16 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// startBackupNode starts a real node whose backup directory is ./backups, beside other files. keys may
-// be nil.
+// startBackupNode starts a real node whose backup directory is ./backups, beside other files. keys
+// may be nil.
 func startBackupNode(t *testing.T, keys *encryption.FileKeys) *apitest.Server {
 	t.Helper()
 	t.Chdir(t.TempDir())
@@ -36,11 +36,11 @@ func startBackupNode(t *testing.T, keys *encryption.FileKeys) *apitest.Server {
 	}
 	dir.Encrypt(keys)
 	n := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
-	cfg := api.Config{Data: api.DataConfig{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}
-	return apitest.Serve(t, api.New(cfg, n.Store, n.Manager))
+	cfg := apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}
+	return apitest.Serve(t, apitest.New(cfg, service.NodeOf(n.Store), n.Manager))
 }
 
-// request sends a request that must be answered: a pipe must not block it.
+// request sends a request that must be served: a pipe must not block it.
 func request(t *testing.T, s *apitest.Server, target string, body any) (status int, code string) {
 	t.Helper()
 	b, err := json.Marshal(body)
@@ -113,8 +113,8 @@ func unchanged(t *testing.T, s *apitest.Server) func(after string) {
 	}
 }
 
-// pitfalls puts a valid backup outside of the backup directory, and files into the directory that could
-// lead to it or block. It returns the names that must be refused.
+// pitfalls puts a valid backup outside of the backup directory, and files into the directory that
+// could lead to it or block. It returns the names that must be refused.
 func pitfalls(t *testing.T) (names []string) {
 	t.Helper()
 	must := func(err error) {
@@ -159,8 +159,8 @@ func pitfalls(t *testing.T) (names []string) {
 		strings.Repeat("a", 256), strings.Repeat("a", 2000), strings.Repeat("sub/", 400)+"x", strings.Repeat("../", 40)+"etc/passwd", ".konsul-0011223344556677.tmp")
 }
 
-// For every endpoint that takes the name of a backup, and any name: nothing outside the directory is
-// read or written, the answer is a documented one, and nothing changes.
+// For every endpoint that takes the name of a backup, and any name: nothing outside the directory
+// is read or written, the response is a documented one, and nothing changes.
 func TestNoNameLeavesTheDirectory(t *testing.T) {
 	s := startBackupNode(t, nil)
 	s.Put("/kv/a", "saved")
@@ -204,7 +204,8 @@ func TestNoNameLeavesTheDirectory(t *testing.T) {
 	}
 }
 
-// Backups are saved and restored while their directory is replaced by a link to the outside and back.
+// Backups are saved and restored while their directory is replaced by a link to the outside and
+// back.
 func TestALinkThatComesAndGoes(t *testing.T) {
 	s := startBackupNode(t, nil)
 	s.Put("/kv/a", "saved")

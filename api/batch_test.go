@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/api/apitest"
 )
 
@@ -100,5 +102,15 @@ func TestBatchGetIsBounded(t *testing.T) {
 	parse(t, s.Post("/batch/get", `{"keys":[`+strings.Join(keys[:16], ",")+`]}`).Want(200).Body, &b)
 	if len(b.Found) != 16 || b.Found["k15"] != value {
 		t.Errorf("%d keys", len(b.Found))
+	}
+}
+
+// The items are a map, whose order must not change the command.
+func TestABatchIsRepeatedWithItsIdempotencyKey(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	const body = `{"items":{"d":"1","c":"2","b":"3","a":"4"}}`
+	first := s.Post("/batch/set", body, "Idempotency-Key", "k").Want(200).Index()
+	for range 10 {
+		require.Equal(t, first, s.Post("/batch/set", body, "Idempotency-Key", "k").Want(200).Index())
 	}
 }

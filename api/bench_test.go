@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
@@ -21,7 +22,7 @@ import (
 
 // fixedView has one record for every key.
 type fixedView struct {
-	api.View
+	service.StateView
 	kv *record.KV
 }
 
@@ -32,16 +33,16 @@ func (v fixedView) Close()                        {}
 // stub is a node that does nothing, so that only the handlers are measured.
 func stub(b *testing.B) *api.Server {
 	b.Helper()
-	return stubOf(b, api.Config{}, apitest.NewLocal(b))
+	return stubOf(b, apitest.Config{}, apitest.NewLocal(b))
 }
 
-func stubOf(b *testing.B, cfg api.Config, l *apitest.Local) *api.Server {
+func stubOf(b *testing.B, cfg apitest.Config, l *apitest.Local) *api.Server {
 	b.Helper()
 	view := &fixedView{kv: &record.KV{Value: []byte(strings.Repeat("v", 256)), CreateIndex: 1, ModifyIndex: 123456}}
 	res := &command.Result{Index: 123456, Succeeded: true, Results: []*command.OpResult{{CreateIndex: 1, ModifyIndex: 123456}}}
-	return api.NewServer(cfg, &apitest.Node{
+	return apitest.New(cfg, &apitest.Node{
 		Node: l,
-		ViewFunc: func(context.Context, raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+		ViewFunc: func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 			return view, raftstore.ReadInfo{Index: 123456, Leader: "n1"}, nil
 		},
 		ApplyFunc: func(context.Context, proto.Message, string) (*command.Result, error) { return res, nil },

@@ -1,114 +1,122 @@
 package api
 
 import (
+	"cmp"
 	"context"
-	"encoding/base64"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
-	"mime"
 	"net/http"
-	"reflect"
-	"slices"
-	"strings"
+	"time"
 
-	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// The largest bodies, in bytes. In JSON a byte of a value can take six bytes (\u0000), and in base64 a
-// third more.
-const (
-	maxValueBody = command.MaxValueLen
-	maxPutBody   = 6*command.MaxValueLen + 4096
-	maxTxnBody   = 8 << 20
-	maxAdminBody = 64 << 10
-	// usualSize is the size up to which a request or an answer does not count for the memory budget.
-	usualSize = 4 << 10
-)
+// SmallSize is the size in bytes up to which a body or a response does not count for the memory
+// budget.
+const SmallSize = 4 << 10
 
-// readBody reads the whole body into c.body, checks the token again and admits the request. If its announced
-// length exceeds limit, it is refused before it is read.
-func (c *call) readBody(what string, limit int) error {
-	if enc := c.r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return unsupported("content encoding %q is not supported", enc)
+// ReadBody reads the whole body into r.Body, checks the token again and admits the request. If its
+// announced length exceeds limit, it is refused before it is read.
+func (r *Request) ReadBody(subject string, limit int) error {
+	if err := r.CheckEncoding(); err != nil {
+		return err
 	}
-	if c.r.ContentLength > int64(limit) {
-		return tooLarge(what, limit)
+	if r.r.ContentLength > int64(limit) {
+		return service.TooLarge(subject, limit)
 	}
-	c.conn.Await()
-	err := c.receive(what, limit)
-	c.conn.Work()
+	r.conn.Await()
+	err := r.receive(subject, limit)
+	r.conn.Work()
 	if err != nil {
 		return err
 	}
-	c.arrived = true
-	if err := c.authoriseAgain(); err != nil {
+	r.arrived = true
+	if err := r.caller.Reauthorize(r.Context()); err != nil {
 		return err
 	}
-	return c.admit()
+	return r.admit()
+}
+
+// CheckEncoding refuses a compressed body.
+func (r *Request) CheckEncoding() error {
+	if enc := r.r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
+		return Unsupported("content encoding %q is not supported", enc)
+	}
+	return nil
 }
 
 // receive reads the body. Memory is allocated as the body arrives, not by its announced length.
-func (c *call) receive(what string, limit int) error {
+func (r *Request) receive(subject string, limit int) error {
 	most := limit + 1
-	if c.r.ContentLength >= 0 {
-		most = int(c.r.ContentLength) + 1
+	if r.r.ContentLength >= 0 {
+		most = int(r.r.ContentLength) + 1
 	}
-	if c.r.ProtoMajor > 1 { // connections bound how many small bodies arrive at a time, but not streams
-		if err := c.take(usualSize); err != nil {
+	if r.r.ProtoMajor > 1 { // the connection limit bounds concurrent small bodies, except on HTTP/2 streams
+		if err := r.Reserve(SmallSize); err != nil {
 			return err
 		}
 	}
-	c.body = grow(c.body[:0], min(most, usualSize))
+	r.Body = grow(r.Body[:0], min(most, SmallSize))
 	for {
-		n, err := c.r.Body.Read(c.body[len(c.body):cap(c.body)])
-		c.body = c.body[:len(c.body)+n]
+		n, err := r.r.Body.Read(r.Body[len(r.Body):cap(r.Body)])
+		r.Body = r.Body[:len(r.Body)+n]
 		switch {
-		case len(c.body) > limit:
-			return tooLarge(what, limit)
+		case len(r.Body) > limit:
+			return service.TooLarge(subject, limit)
 		case err == io.EOF:
 			return nil
 		case err != nil:
-			return c.bodyError(err)
+			return r.bodyError(err)
 		}
-		if len(c.body) == cap(c.body) {
-			more := min(most, max(2*cap(c.body), 16*usualSize)) - cap(c.body)
-			if err := c.take(more); err != nil {
+		if len(r.Body) == cap(r.Body) {
+			more := min(most, max(2*cap(r.Body), 16*SmallSize)) - cap(r.Body)
+			if err := r.Reserve(more); err != nil {
 				return err
 			}
-			c.body = grow(c.body, more)
+			r.Body = grow(r.Body, more)
 		}
 	}
 }
 
-// take claims memory for n more bytes of a request or an answer.
-func (c *call) take(n int) error {
-	if c.claim.TryTake(int64(n)) {
+// Reserve claims memory for n more bytes of a request or a response.
+func (r *Request) Reserve(n int) error {
+	if r.claim.TryTake(int64(n)) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), c.s.cfg.ReadTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), r.s.service.Config().ReadTimeout)
 	defer cancel()
-	if c.claim.Take(ctx, int64(n)) == nil {
+	if r.claim.Take(ctx, int64(n)) == nil {
 		return nil
 	}
-	if c.claim.Lost() {
+	if r.claim.Lost() {
 		return errSlowBody
 	}
 	return errNoMemory
 }
 
-func (c *call) bodyError(err error) error {
-	if c.claim.Lost() {
-		return errSlowBody
+// ReserveMore is Reserve for a request that may hold memory already. Only the first claim waits,
+// because requests that hold memory and wait for more would block each other.
+func (r *Request) ReserveMore(n int) error {
+	if r.claim.Held() == 0 {
+		return r.Reserve(n)
 	}
-	if c.r.Context().Err() != nil {
-		return errClientGone
-	}
-	return badRequest("the request's body did not arrive: %v", err)
+	r.claim.Owe(int64(n))
+	return nil
 }
 
-// grow makes room for n more bytes.
+func (r *Request) bodyError(err error) error {
+	if r.claim.Lost() {
+		return errSlowBody
+	}
+	if r.Context().Err() != nil {
+		return service.ErrClientGone
+	}
+	return service.BadRequest("the request's body did not arrive: %v", err)
+}
+
+// grow adds capacity for n more bytes.
 func grow(b []byte, n int) []byte {
 	if cap(b)-len(b) >= n {
 		return b
@@ -116,109 +124,83 @@ func grow(b []byte, n int) []byte {
 	return append(make([]byte, 0, len(b)+n), b...)
 }
 
-func unsupported(format string, args ...any) *failure {
-	return &failure{status: http.StatusUnsupportedMediaType, code: "unsupported_media_type", text: fmt.Sprintf(format, args...)}
+// Unsupported returns the error for a body in a form that the endpoint does not read.
+func Unsupported(format string, args ...any) *service.Error {
+	return &service.Error{Code: "unsupported_media_type", Text: fmt.Sprintf(format, args...)}
 }
 
-const (
-	mediaJSON = "application/json"
-	// mediaForm is the default of curl -d.
-	mediaForm = "application/x-www-form-urlencoded"
-)
-
-// isJSON reports whether a content type is JSON or one of others.
-func isJSON(contentType string, others ...string) bool {
-	if contentType == mediaJSON {
-		return true
+// Value reads r.Key. If there is no memory for a large value, it waits without holding the value:
+// thousands of blocking reads may wake at once, and their clients may read slowly.
+func (r *Request) Value(v service.View) (*record.KV, error) {
+	kv, size, err := r.tryValue(v)
+	if kv != nil || err != nil {
+		return kv, err
 	}
-	mediaType, _, err := mime.ParseMediaType(contentType)
-	return err == nil && (mediaType == mediaJSON || slices.Contains(others, mediaType))
-}
-
-// readJSON reads a body that must be JSON. The content type may also be missing or curl's default.
-func (c *call) readJSON(what string, limit int) (*jsonwire.Reader, error) {
-	ct := c.r.Header.Get("Content-Type")
-	if ct != "" && !isJSON(ct, mediaForm) {
-		return nil, unsupported("content type %q is not supported: send application/json", ct)
-	}
-	if err := c.readBody(what, limit); err != nil {
+	if err := r.Reserve(size); err != nil {
 		return nil, err
 	}
-	return jsonwire.NewReader(c.body), nil
+	defer r.readTurn()()
+	return v.KV(r.Key)
 }
 
-// readInto reads a small administrative request into the struct that v points to, all of whose fields
-// have a tag. jsonwire checks the document first, so it is as strict as for other requests.
-func (c *call) readInto(v any) error {
-	r, err := c.readJSON("request", maxAdminBody)
-	if err != nil {
-		return err
+// readTurn limits the number of woken blocking reads that read from the engine at the same time,
+// because each has its value in memory before it can claim memory for it.
+func (r *Request) readTurn() (done func()) {
+	if r.waited == 0 {
+		return func() {}
 	}
-	if err := readFields(r, reflect.TypeOf(v).Elem()); err != nil {
-		return err
+	r.claim.WaitLast()
+	r.s.woken <- struct{}{}
+	return func() { <-r.s.woken }
+}
+
+// tryValue returns only the size of the value if there is no memory for it.
+func (r *Request) tryValue(v service.View) (kv *record.KV, size int, err error) {
+	defer r.readTurn()()
+	if kv, err = v.KV(r.Key); err != nil {
+		return nil, 0, err
 	}
-	if err := r.End(); err != nil {
-		return err
+	if size = len(kv.Value); size > SmallSize && !r.claim.TryTake(int64(size)) {
+		return nil, size, nil
 	}
-	if err := json.Unmarshal(c.body, v); err != nil {
-		return badRequest("malformed JSON: %s", strings.TrimPrefix(err.Error(), "json: "))
-	}
-	return nil
+	return kv, size, nil
 }
 
-// blob is a string of a request that may be in base64.
-type blob struct {
-	bytes    []byte
-	given    bool
-	encoding string
+// bodyTimeout bounds the wait for the next bytes of a long body.
+const bodyTimeout = time.Minute
+
+var errSlotLost = &service.Error{Code: "overloaded", RetryAfter: 5,
+	Text: "the request's body arrived too slowly while other requests were waiting"}
+
+// LongBody returns the body of a request that runs as a job. It ends with ctx.
+func (r *Request) LongBody(ctx context.Context) io.Reader { return &longBody{ctx, r} }
+
+// longBody fills the buffer in each Read, so that a client that sends single bytes counts as
+// silent.
+type longBody struct {
+	ctx context.Context
+	r   *Request
 }
 
-func (b *blob) read(r *jsonwire.Reader) (err error) {
-	b.given = true
-	b.bytes, err = r.Bytes()
-	return err
-}
-
-func (b *blob) readEncoding(r *jsonwire.Reader) (err error) {
-	b.encoding, err = r.String()
-	return err
-}
-
-// decode returns the decoded string; name is the field, for errors.
-func (b *blob) decode(name string) ([]byte, error) {
-	switch b.encoding {
-	case "", "utf-8":
-		return b.bytes, nil
-	case "base64":
-		out, err := base64.StdEncoding.AppendDecode(nil, b.bytes)
-		if err != nil {
-			return nil, badRequest("%s is not valid base64: %v", name, err)
+// Read implements io.Reader.
+func (b *longBody) Read(p []byte) (n int, err error) {
+	r, rc := b.r, http.NewResponseController(b.r.w)
+	r.conn.Await()
+	defer r.conn.Work()
+	for n < len(p) && err == nil {
+		if err := b.ctx.Err(); err != nil {
+			return n, cmp.Or(service.Ended(b.ctx), err)
 		}
-		return out, nil
+		_ = rc.SetReadDeadline(time.Now().Add(bodyTimeout))
+		var more int
+		more, err = r.r.Body.Read(p[n:])
+		n += more
+		if r.slot.Lost() {
+			return n, errSlotLost
+		}
 	}
-	return nil, badRequest("the encoding of %s must be base64 or absent", name)
-}
-
-// checkKey checks the length of a key. Too long is 400 and not 413.
-func checkKey(name string, key []byte) error {
-	if len(key) == 0 {
-		return badRequest("%s is empty", name)
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = r.bodyError(err)
 	}
-	return checkKeyLen(name, len(key))
-}
-
-func checkKeyLen(name string, n int) error {
-	if n > command.MaxKeyLen {
-		f := badRequest("%s too long: %d bytes, at most %d", name, n, command.MaxKeyLen)
-		f.numbers = []number{{"limit", command.MaxKeyLen}}
-		return f
-	}
-	return nil
-}
-
-func checkValue(name string, value []byte) error {
-	if len(value) > command.MaxValueLen {
-		return tooLarge(name, command.MaxValueLen)
-	}
-	return nil
+	return n, err
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 func TestServiceChecks(t *testing.T) {
@@ -14,7 +17,7 @@ func TestServiceChecks(t *testing.T) {
 	i := s.PutJSON("/services/web", `{"id":"w1","address":"h","port":1,"checks":[{"ttl":"10s","name":"alive"},{"http":"http://h:1/ok","interval":"2s"},
 		{"id":"port","tcp":"h:1","timeout":"1s","passing_after":2,"critical_after":3,"status":"warning"}]}`).Want(200).Index()
 	own := func(id string) string {
-		return fmt.Sprintf(`{"service":"web","instance":"w1","node":"local","id":%q`, id)
+		return fmt.Sprintf(`{"service":"web","instance":"w1","node":"konsul-cluster","id":%q`, id)
 	}
 	numbers := fmt.Sprintf(`,"create_index":%d,"modify_index":%d`, i, i)
 	want := `{"checks":[` + own("ttl") + `,"name":"alive","kind":"ttl","status":"critical","output":""` + numbers + `,"ttl":"10s"},` +
@@ -51,10 +54,10 @@ func TestServiceChecks(t *testing.T) {
 	s.Get("/services/none/checks").Want(404, "service_not_found")
 }
 
-// A check of a node decides about every instance on it.
+// A check of a node counts for the instances that depend on the node.
 func TestNodeChecks(t *testing.T) {
 	s, l := apitest.StartLocal(t)
-	s.PutJSON("/services/web", webBody).Want(200)
+	l.Apply0(&record.Service{Name: "web", Id: "web", Node: apitest.LocalID, DependsOnNode: true}, command.Type_TYPE_SERVICE_SET)
 	a := s.PutJSON("/checks/disk", `{"ttl":"10s","status":"passing","name":"disk space"}`).Want(200)
 	if want := fmt.Sprintf(`{"message":"check registered","node":"local","id":"disk","modify_index":%d}`+"\n", a.Index()); string(a.Body) != want {
 		t.Fatalf("%s", a.Body)
@@ -96,13 +99,14 @@ func TestBadChecks(t *testing.T) {
 	for _, body := range []string{
 		``, `{}`, `[]`, `{"ttl":"0s"}`, `{"ttl":"1ms"}`, `{"ttl":1}`, `{"ttl":"1s","http":"http://h"}`, `{"ttl":"1s","interval":"1s"}`, `{"ttl":"1s","timeout":"1s"}`, `{"ttl":"1s","passing_after":2}`,
 		`{"http":""}`, `{"http":"h:1"}`, `{"http":"ftp://h"}`, `{"http":"http://"}`, `{"tcp":"h"}`, `{"tcp":":1"}`, `{"tcp":"h:0"}`, `{"tcp":"h:99999"}`,
-		`{"tcp":"h:1","interval":"0s"}`, `{"tcp":"h:1","interval":"500ms"}`, `{"tcp":"h:1","interval":"25h"}`, `{"tcp":"h:1","timeout":"11s"}`, `{"tcp":"h:1","timeout":"0s"}`,
+		`{"grpc":"h"}`, `{"http":"http://h/","tls":true}`, `{"ttl":"1s","tls":true}`, `{"tcp":"h:1","tls_server_name":"h"}`,
+		`{"tcp":"h:1","interval":"0s"}`, `{"tcp":"h:1","interval":"500ms"}`, `{"tcp":"h:1","interval":"25h"}`, `{"tcp":"h:1","timeout":"0s"}`,
 		`{"tcp":"h:1","interval":"2m","timeout":"61s"}`, `{"tcp":"h:1","passing_after":-1}`, `{"tcp":"h:1","status":"good"}`, `{"tcp":"h:1","id":"other"}`, `{"tcp":"h:1","id":"a\nb"}`,
 		`{"script":"rm"}`, `{"tcp":"h:1","tcp":"h:1"}`, `{"tcp":"h:1"}x`,
 	} {
 		s.PutJSON("/checks/a", body).Want(400, "bad_request")
 	}
-	for _, body := range []string{`{"http":"http://` + strings.Repeat("h", 2048) + `"}`, `{"tcp":"h:1","passing_after":101}`, `{"tcp":"h:1","critical_after":18446744073709551615}`, `{"tcp":"h:1","name":"` + strings.Repeat("n", 129) + `"}`} {
+	for _, body := range []string{`{"http":"http://` + strings.Repeat("h", 2048) + `"}`, `{"tcp":"h:1","passing_after":101}`, `{"tcp":"h:1","critical_after":18446744073709551615}`, `{"tcp":"h:1","name":"` + strings.Repeat("n", keys.MaxIDLen+1) + `"}`} {
 		s.PutJSON("/checks/a", body).Want(413, "too_large")
 	}
 	for _, body := range []string{``, `{}`, `{"status":"good"}`, `{"status":1}`, `{"status":""}`, `{"output":"x"}`, `{"status":"passing","output":1}`, `{"status":"passing","x":1}`, `null`} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -40,7 +41,7 @@ func from(t *testing.T, address string, s *apitest.Server, target string, secret
 // A client that uses its share of the requests in progress is refused, and others are not.
 func TestOneClientCannotTakeAllRequests(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, api.Config{MaxInFlight: 4, ClientShare: 50}, node, nil)
+	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxInFlight: 4, ClientShare: 50}}, node, nil)
 	entered, leave := make(chan struct{}), make(chan struct{})
 	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
 		entered <- struct{}{}
@@ -67,7 +68,7 @@ func TestOneClientCannotTakeAllRequests(t *testing.T) {
 // The same for watches and waiting reads, for addresses and for tokens.
 func TestOneClientCannotTakeAllWatches(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{MaxWaiting: 4, ClientShare: 50, ACL: true}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, HTTP: api.Config{MaxWaiting: 4, ClientShare: 50}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	target := "/watch?key=a"
 	w := s.Watch(target, "X-Konsul-Token", secret)
@@ -86,10 +87,11 @@ func TestOneClientCannotTakeAllWatches(t *testing.T) {
 	testkit.Until(t, "a free slot for a watch", func() bool { return s.Get("/kv/a?index=1&wait=1ms", "X-Konsul-Token", secret).Status == 404 })
 }
 
-// With a rate a client gets 429 beyond it, and is served again a moment later. Health checks do not count.
+// With a rate a client gets 429 beyond it, and is served again a moment later. Health checks do not
+// count.
 func TestRateOfAClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := apitest.Start(t, api.Config{ClientRate: 3}, apitest.NewLocal(t), nil)
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{ClientRate: 3}}, apitest.NewLocal(t), nil)
 		refused := 0
 		for range 20 {
 			s.Get("/health/ready").Want(200)

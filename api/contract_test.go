@@ -10,56 +10,58 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/client/wire"
+
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// someCluster answers every request successfully.
+// someCluster responds to every request successfully.
 func someCluster() *apitest.Cluster {
 	peer := cluster.Peer{ID: "n1", Address: "a:1", APIAddress: "a:2", Voter: true, Leader: true, Healthy: true}
 	return &apitest.Cluster{
 		StatusFunc:   func() cluster.Status { return cluster.Status{NodeID: "n1", Peers: []cluster.Peer{peer}} },
 		PeersFunc:    func() []cluster.Peer { return []cluster.Peer{peer} },
-		LeaderFunc:   func() (cluster.LeaderInfo, error) { return cluster.LeaderInfo{LeaderID: "n1"}, nil },
+		LeaderFunc:   func() (wire.Leader, error) { return wire.Leader{ID: "n1"}, nil },
 		TransferFunc: func(to string) (string, error) { return to, nil },
 		SnapshotFunc: func() (uint64, error) { return 7, nil },
 	}
 }
 
-// TestFieldNames checks that the answer of each endpoint has exactly these fields.
+// TestFieldNames checks that the response of each endpoint has exactly these fields.
 func TestFieldNames(t *testing.T) {
-	s := apitest.Start(t, api.Config{Version: "v1"}, apitest.NewLocal(t), someCluster())
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Version: "v1"}}, apitest.NewLocal(t), someCluster())
 	for _, c := range []struct {
-		do     func() *apitest.Answer
+		do     func() *apitest.Response
 		fields string
 	}{
-		{func() *apitest.Answer { return s.Put("/kv/a", "x") }, "create_index key message modify_index"},
-		{func() *apitest.Answer { return s.PutJSON("/kv/b", `{"value":"x"}`) }, "create_index key message modify_index"},
-		{func() *apitest.Answer { return s.Get("/kv/a") }, "create_index flags key modify_index value"},
-		{func() *apitest.Answer { return s.Put("/kv/bin", "\xff") }, "create_index key message modify_index"},
-		{func() *apitest.Answer { return s.Get("/kv/bin") }, "create_index encoding flags key modify_index value"},
-		{func() *apitest.Answer { return s.Get("/kv") }, "keys next"},
-		{func() *apitest.Answer { return s.Get("/kv?values=true") }, "entries next"},
-		{func() *apitest.Answer { return s.Delete("/kv/a") }, "deleted key message"},
-		{func() *apitest.Answer { return s.Delete("/kv?prefix=b") }, "deleted"},
-		{func() *apitest.Answer { return s.Post("/batch/set", `{"items":{"a":"x"}}`) }, "count message modify_index"},
-		{func() *apitest.Answer { return s.Post("/batch/get", `{"keys":["a"]}`) }, "found index not_found"},
-		{func() *apitest.Answer { return s.Post("/batch/delete", `{"keys":["a"]}`) }, "count deleted message"},
-		{func() *apitest.Answer { return s.Post("/txn", `{"then":[{"op":"get","key":"a"}]}`) }, "index results succeeded"},
-		{func() *apitest.Answer { return s.Get("/cluster/status") }, "address api_address applied_index bootstrap_expect cluster_id commit_index " +
-			"format has_state incarnation leader_addr leader_id newest_format node_id peers state term tls version"},
-		{func() *apitest.Answer { return s.Get("/cluster/leader") }, "api_address leader_addr leader_id"},
-		{func() *apitest.Answer { return s.Get("/cluster/peers") }, "peers"},
-		{func() *apitest.Answer { return s.Get("/cluster/digest") }, "digest index records"},
-		{func() *apitest.Answer { return s.Post("/cluster/transfer", `{"to":"n2"}`) }, "leader_id message"},
-		{func() *apitest.Answer { return s.Post("/cluster/snapshot", ``) }, "duration_ms index message"},
-		{func() *apitest.Answer { return s.Delete("/cluster/leave/n2") }, "message node_id"},
-		{func() *apitest.Answer { return s.Get("/health") }, "persistence raft status"},
-		{func() *apitest.Answer { return s.Get("/health/live") }, "status"},
-		{func() *apitest.Answer { return s.Get("/health/ready") }, "status"},
+		{func() *apitest.Response { return s.Put("/kv/a", "x") }, "create_index key message modify_index"},
+		{func() *apitest.Response { return s.PutJSON("/kv/b", `{"value":"x"}`) }, "create_index key message modify_index"},
+		{func() *apitest.Response { return s.Get("/kv/a") }, "create_index flags key modify_index value"},
+		{func() *apitest.Response { return s.Put("/kv/bin", "\xff") }, "create_index key message modify_index"},
+		{func() *apitest.Response { return s.Get("/kv/bin") }, "create_index encoding flags key modify_index value"},
+		{func() *apitest.Response { return s.Get("/kv") }, "keys next"},
+		{func() *apitest.Response { return s.Get("/kv?values=true") }, "entries next"},
+		{func() *apitest.Response { return s.Delete("/kv/a") }, "deleted key message"},
+		{func() *apitest.Response { return s.Delete("/kv?prefix=b") }, "deleted index"},
+		{func() *apitest.Response { return s.Post("/batch/set", `{"items":{"a":"x"}}`) }, "count message modify_index"},
+		{func() *apitest.Response { return s.Post("/batch/get", `{"keys":["a"]}`) }, "found index not_found"},
+		{func() *apitest.Response { return s.Post("/batch/delete", `{"keys":["a"]}`) }, "count deleted message"},
+		{func() *apitest.Response { return s.Post("/txn", `{"then":[{"op":"get","key":"a"}]}`) }, "index results succeeded"},
+		{func() *apitest.Response { return s.Get("/cluster/status") }, "address api_address applied_index bootstrap_expect cluster_id commit_index " +
+			"failure_tolerance format has_state incarnation last_log_index last_log_term leader_addr leader_id newest_format node_id peers state term tls version"},
+		{func() *apitest.Response { return s.Get("/cluster/leader") }, "api_address leader_addr leader_id"},
+		{func() *apitest.Response { return s.Get("/cluster/peers") }, "peers"},
+		{func() *apitest.Response { return s.Get("/cluster/digest") }, "digest index records"},
+		{func() *apitest.Response { return s.Post("/cluster/transfer", `{"to":"n2"}`) }, "leader_id message"},
+		{func() *apitest.Response { return s.Post("/cluster/snapshot", ``) }, "duration_ms index message"},
+		{func() *apitest.Response { return s.Delete("/cluster/leave/n2") }, "message node_id"},
+		{func() *apitest.Response { return s.Get("/health") }, "persistence raft status"},
+		{func() *apitest.Response { return s.Get("/health/live") }, "status"},
+		{func() *apitest.Response { return s.Get("/health/ready") }, "status"},
 	} {
 		a := c.do().Want(200)
 		if got := strings.Join(slices.Sorted(maps.Keys(a.Object())), " "); got != c.fields {
@@ -67,12 +69,12 @@ func TestFieldNames(t *testing.T) {
 		}
 	}
 	peer := s.Get("/cluster/peers").Object()["peers"].([]any)[0].(map[string]any)
-	if got := strings.Join(slices.Sorted(maps.Keys(peer)), " "); got != "address api_address applied_index clock_offset_ms disk_full format healthy id last_contact_ms leader version voter" {
+	if got := strings.Join(slices.Sorted(maps.Keys(peer)), " "); got != "address api_address applied_index clock_offset_ms disk_full diverged format healthy id last_contact_ms last_log_index last_log_term leader unreachable version voter" {
 		t.Errorf("peer: %s", got)
 	}
 	for field, want := range map[string]string{
-		"persistence": "disk disk_usage_bytes enabled healthy history num_keys num_services type",
-		"raft":        "applied_index commit_index healthy last_contact_ms leader_id node_id state term",
+		"persistence": "disk disk_usage_bytes enabled healthy history num_keys num_services registry_bytes registry_quota_bytes type",
+		"raft":        "applied_index commit_index failure_tolerance healthy last_contact_ms leader_id node_id state term",
 	} {
 		part := s.Get("/health").Object()[field].(map[string]any)
 		if got := strings.Join(slices.Sorted(maps.Keys(part)), " "); got != want {
@@ -83,7 +85,7 @@ func TestFieldNames(t *testing.T) {
 
 func TestClusterRequests(t *testing.T) {
 	cl := someCluster()
-	s := apitest.Start(t, api.Config{}, apitest.NewLocal(t), cl)
+	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	var joined cluster.JoinRequest
 	cl.JoinFunc = func(r cluster.JoinRequest) (cluster.JoinResponse, error) {
 		joined = r
@@ -123,7 +125,7 @@ func TestClusterRequests(t *testing.T) {
 
 func TestClusterErrors(t *testing.T) {
 	cl := someCluster()
-	s := apitest.Start(t, api.Config{}, apitest.NewLocal(t), cl)
+	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	for _, c := range []struct {
 		err    error
 		status int
@@ -141,7 +143,7 @@ func TestClusterErrors(t *testing.T) {
 		cl.LeaveFunc = func(string) error { return err }
 		cl.TransferFunc = func(string) (string, error) { return "", err }
 		cl.SnapshotFunc = func() (uint64, error) { return 0, err }
-		for _, a := range []*apitest.Answer{
+		for _, a := range []*apitest.Response{
 			s.Post("/cluster/join", `{"node_id":"a"}`), s.Delete("/cluster/leave/a"), s.Post("/cluster/transfer", `{}`), s.Post("/cluster/snapshot", `{}`),
 		} {
 			a.Want(c.status, c.code)
@@ -169,21 +171,36 @@ func TestDigest(t *testing.T) {
 		t.Fatalf("%s %s", d.Body, again.Body)
 	}
 	s.Get("/cluster/digest?at=x").Want(400, "bad_request")
-	short := apitest.Start(t, api.Config{AdminTimeout: time.Millisecond}, l, nil)
+	short := apitest.Start(t, apitest.Config{Service: service.Config{AdminTimeout: time.Millisecond}}, l, nil)
 	short.Get("/cluster/digest?at=1000000").Want(503, "not_ready")
+}
+
+func TestAnUnreachableVoterDegradesHealthButNotReadiness(t *testing.T) {
+	up := cluster.Peer{Voter: true, Healthy: true}
+	cl := someCluster()
+	cl.PeersFunc = func() []cluster.Peer {
+		return []cluster.Peer{up, up, up, up, {ID: "n5", Voter: true, Unreachable: true}}
+	}
+	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
+	h := s.Get("/health").Want(200)
+	tolerance := fmt.Sprint(h.Object()["raft"].(map[string]any)["failure_tolerance"])
+	if h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "konsul cluster leave n5") || tolerance != "1" {
+		t.Fatalf("%s", h.Body)
+	}
+	s.Get("/health/ready").Want(200)
 }
 
 func TestHealth(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	cl := someCluster()
-	s := apitest.Start(t, api.Config{PersistenceType: "memory"}, node, cl)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{PersistenceType: "memory"}}, node, cl)
 	s.Put("/kv/a", "x").Want(200)
 	h := s.Get("/health").Want(200).Object()
 	p := h["persistence"].(map[string]any)
 	if h["status"] != "healthy" || p["type"] != "memory" || p["enabled"] != false || fmt.Sprint(p["num_keys"]) != "1" {
 		t.Fatalf("%v", h)
 	}
-	cl.TroubleFunc = func() error { return fmt.Errorf("a member: %w", cluster.ErrMemberExists) }
+	cl.FaultFunc = func() error { return fmt.Errorf("a member: %w", cluster.ErrMemberExists) }
 	if h := s.Get("/health").Want(200); h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "a member") {
 		t.Fatalf("%s", h.Body)
 	}
@@ -191,7 +208,7 @@ func TestHealth(t *testing.T) {
 	s.Put("/kv/a", "y").Want(503, "not_ready")
 	s.Post("/import", `{"kv":{"a":"y"}}`).Want(503, "not_ready")
 	s.Get("/kv/a?raw=true").Want(200)
-	cl.TroubleFunc = nil
+	cl.FaultFunc = nil
 	node.ReadyFunc = func(context.Context) error { return fmt.Errorf("waiting: %w", raftstore.ErrNoLeader) }
 	if h := s.Get("/health").Want(200); h.String("status") != "degraded" || !strings.Contains(h.String("reason"), "no leader") {
 		t.Fatalf("%s", h.Body)
@@ -233,7 +250,7 @@ func TestDeletionsTakeNoBody(t *testing.T) {
 	cl := someCluster()
 	var left []string
 	cl.LeaveFunc = func(id string) error { left = append(left, id); return nil }
-	s := apitest.Start(t, api.Config{}, apitest.NewLocal(t), cl)
+	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	s.Put("/kv/k", "x").Want(200)
 	s.PutJSON("/services/web", `{"address":"a","port":1}`).Want(200)
 	s.PutJSON("/checks/c", `{"ttl":"30s"}`).Want(200)
@@ -253,15 +270,15 @@ func TestDeletionsTakeNoBody(t *testing.T) {
 	}
 }
 
-// Names are compared exactly in administrative requests, too, in objects within objects as well, and only an
-// object is a request.
+// Names are compared exactly in administrative requests, too, in objects within objects as well,
+// and only an object is a request.
 func TestAdministrativeFieldsAreExact(t *testing.T) {
 	cl := someCluster()
 	cl.JoinFunc = func(cluster.JoinRequest) (cluster.JoinResponse, error) { return cluster.JoinResponse{}, nil }
 	cl.BootstrapFunc = func(cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {
 		return cluster.BootstrapResponse{}, nil
 	}
-	s := apitest.Start(t, api.Config{}, apitest.NewLocal(t), cl)
+	s := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), cl)
 	for target, bodies := range map[string][]string{
 		"/restore":           {`{"path":"a","PATH":"b"}`, `{"Path":"a"}`},
 		"/backup":            {`{"Path":"a"}`, `{"stale":true,"STALE":false}`},

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
@@ -29,7 +29,7 @@ func startData(t *testing.T) (*apitest.Server, *apitest.Local, string) {
 		t.Fatal(err)
 	}
 	local := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{Data: api.DataConfig{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}, local, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}, local, nil)
 	return s, local, "./backups"
 }
 
@@ -117,7 +117,7 @@ func TestIncrementalBackupsAndTheirList(t *testing.T) {
 	s.Get("/kv/c").Want(200)
 	s.Get("/kv/d").Want(404)
 	s.Do(http.MethodPost, "/backup", fmt.Sprintf(`{"since":%d}`, full.Index)).Want(410, "compacted")
-	s.Do(http.MethodPost, "/backup", `{"since":99999999}`).Want(400)
+	s.Do(http.MethodPost, "/backup", `{"since":9007199254740991}`).Want(400)
 }
 
 func TestSnapshotStreams(t *testing.T) {
@@ -141,7 +141,7 @@ func TestSnapshotStreams(t *testing.T) {
 	s.Get("/snapshot?since=1&since=2").Want(400)
 	s.Get("/snapshot?since=x").Want(400)
 	s.Get("/snapshot?consistency=any").Want(400)
-	s.Get("/snapshot?since=99999999").Want(400)
+	s.Get("/snapshot?since=9007199254740991").Want(400)
 	if _, _, err := snapshot.Verify(bytes.NewReader(s.Get("/snapshot?consistency=stale").Want(200).Body)); err != nil {
 		t.Error(err)
 	}
@@ -225,14 +225,14 @@ func TestAFullDiskIsSaid(t *testing.T) {
 }
 
 // A backup that does not fit on the disk is refused, and leaves no file.
-func TestABackupWithoutRoom(t *testing.T) {
+func TestABackupWithoutFreeSpace(t *testing.T) {
 	t.Chdir(t.TempDir())
 	dir, err := backup.New("./backups")
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir.KeepRoom(raftstore.BackupRoom(t.TempDir(), 1<<60))
-	s := apitest.Start(t, api.Config{Data: api.DataConfig{Dir: dir}}, apitest.NewLocal(t), nil)
+	dir.SetSpaceCheck(raftstore.BackupSpaceCheck(t.TempDir(), 1<<60))
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir}}}, apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1")
 	a := s.Do(http.MethodPost, "/backup", "{}").Want(503, "disk_full")
 	if a.Header.Get("Retry-After") == "" {

@@ -1,7 +1,5 @@
-// Package api implements the HTTP API of a node, which docs/http-api.md describes.
+// Package api is the HTTP server of a node. It finds the route of a request, admits it within the
+// limits, authorizes it with package service, and records it in the metrics and the audit log.
 //
-// Server.ServeHTTP finds the route (of keys by itself, of all else with chi), Server.run counts and
-// admits the request and catches panics, the handler writes its answer into the call's buffer, and
-// call.fail maps an error to its answer with the table in errors.go. Handlers use the node only through
-// the interfaces in node.go. See DESIGN.md.
+// The routes belong to surfaces, which are the packages below this one. See DESIGN.md.
 package api

@@ -1,224 +1,86 @@
 package api
 
 import (
-	"context"
+	"cmp"
 	"errors"
-	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
-	"syscall"
-	"time"
 
-	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/ioerr"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/persistence/registry"
-	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/api/service"
 )
 
-// failure is an error as the client sees it.
-type failure struct {
+// Failure is an error with its status.
+type Failure struct {
+	Status int
+	*service.Error
+}
+
+// Fail returns an error with a status that does not follow from its code.
+func Fail(status int, code, text string) error {
+	return &statusError{status, &service.Error{Code: code, Text: text}}
+}
+
+type statusError struct {
 	status int
-	code   string
-	text   string
-	// retryAfter is in seconds; 0 = no Retry-After. It is set if and only if nothing was applied and the
-	// same request may succeed later.
-	retryAfter int
-	allow      string        // the Allow header of 405
-	numbers    []number      // modify_index, limit, oldest_index, op
-	field      string        // the invalid field of a cluster request
-	session    string        // the session that holds the key
-	wait       time.Duration // the rest of the lock delay
-	key        []byte        // the key that the error is about, if there are several
+	err    *service.Error
 }
 
-type number struct {
-	name  string
-	value uint64
+func (e *statusError) Error() string { return e.err.Text }
+func (e *statusError) Unwrap() error { return e.err }
+
+// FailureOf returns an error as the client gets it.
+func (r *Request) FailureOf(err error) Failure {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return Failure{e.status, e.err}
+	}
+	e := service.ErrorOf(r.Context(), err)
+	return Failure{cmp.Or(Statuses[e.Code], http.StatusInternalServerError), e}
 }
 
-func (f *failure) Error() string { return f.text }
-
-func (f *failure) appendJSON(dst []byte) []byte {
-	dst = append(dst, `{"error":`...)
-	dst, _ = jsonwire.AppendText(dst, []byte(strings.ToValidUTF8(f.text, "\uFFFD")))
-	dst = append(dst, `,"code":"`...)
-	dst = append(dst, f.code...)
-	dst = append(dst, '"')
-	for _, n := range f.numbers {
-		dst = append(dst, `,"`...)
-		dst = append(dst, n.name...)
-		dst = append(dst, `":`...)
-		dst = strconv.AppendUint(dst, n.value, 10)
-	}
-	if f.session != "" {
-		dst = appendString(dst, `,"session":`, f.session)
-	}
-	if f.wait > 0 {
-		dst = appendDuration(dst, `,"wait":`, f.wait)
-	}
-	if f.field != "" {
-		dst = append(dst, `,"field":`...)
-		dst = jsonwire.AppendString(dst, strings.ToValidUTF8(f.field, "\uFFFD"))
-	}
-	if f.key != nil {
-		dst = appendKey(append(dst, ','), f.key)
-	}
-	return append(dst, '}')
-}
-
-const retrySoon = 1 // second
-
-// The errors of this package.
-var (
-	errNoRoute            = &failure{status: http.StatusNotFound, code: "not_found", text: "no such endpoint: keys are at /kv/KEY, services at /services/NAME; GET / says more"}
-	errCrossOrigin        = &failure{status: http.StatusForbidden, code: "forbidden", text: "writes from a web page of another origin are refused"}
-	errTooManyRequests    = &failure{status: http.StatusTooManyRequests, code: "overloaded", text: "too many requests at the same time", retryAfter: retrySoon}
-	errTooManyConnections = &failure{status: http.StatusTooManyRequests, code: "overloaded", text: "too many connections at the same time", retryAfter: retrySoon}
-	errNoMemory           = &failure{status: http.StatusTooManyRequests, code: "overloaded", text: "too many large requests and answers at the same time", retryAfter: retrySoon}
-	errSlowBody           = &failure{status: http.StatusTooManyRequests, code: "overloaded", text: "the request's body arrived too slowly while others needed the memory", retryAfter: retrySoon}
-	errTooManyWaiting     = &failure{status: http.StatusTooManyRequests, code: "overloaded", text: "too many watches and waiting reads", retryAfter: retrySoon}
-	errAnswersFull        = &failure{status: http.StatusTooManyRequests, code: "overloaded", retryAfter: 10,
-		text: "nothing was applied: the stored answers to this client's idempotency keys of the last 10 minutes fill its share; wait, or write without a key"}
-	errDraining     = &failure{status: http.StatusServiceUnavailable, code: "shutting_down", text: "this node is shutting down", retryAfter: retrySoon}
-	errNotCompacted = &failure{status: http.StatusServiceUnavailable, code: "not_ready", retryAfter: 60,
-		text: "nothing was compacted: the snapshot that is needed first takes longer; it continues in the background, try again later"}
-	errCheckNotFound = errors.New("check not found")
-	// errClientGone: the client has closed the connection.
-	errClientGone = errors.New("client went away")
-)
-
-// statusClientGone is what is counted for a request whose client went away (nginx's number).
+// statusClientGone is counted for a request whose client has disconnected. The number is nginx's.
 const statusClientGone = 499
 
-func badRequest(format string, args ...any) *failure {
-	return &failure{status: http.StatusBadRequest, code: "bad_request", text: fmt.Sprintf(format, args...)}
-}
-
-func tooLarge(what string, limit int) *failure {
-	return &failure{
-		status: http.StatusRequestEntityTooLarge, code: "too_large",
-		text:    fmt.Sprintf("%s too large: at most %d", what, limit),
-		numbers: []number{{"limit", uint64(limit)}},
-	}
-}
-
-func methodNotAllowed(allow []string) *failure {
-	return &failure{
-		status: http.StatusMethodNotAllowed, code: "method_not_allowed",
-		text: "this endpoint has other methods: " + strings.Join(allow, ", "), allow: strings.Join(allow, ", "),
-	}
-}
-
-// sentinels maps the errors of the packages below. The first match wins, so an unknown outcome comes
-// before all others.
-var sentinels = []struct {
-	is         error
-	status     int
-	code       string
-	retryAfter int
-}{
-	{raftstore.ErrOutcomeUnknown, http.StatusGatewayTimeout, "outcome_unknown", 0},
-	{mvcc.ErrKeyNotFound, http.StatusNotFound, "key_not_found", 0},
-	{registry.ErrServiceNotFound, http.StatusNotFound, "service_not_found", 0},
-	{registry.ErrServiceExpired, http.StatusGone, "service_expired", 0},
-	{registry.ErrSessionNotFound, http.StatusNotFound, "session_not_found", 0},
-	{errCheckNotFound, http.StatusNotFound, "check_not_found", 0},
-	{raftstore.ErrWrongCluster, http.StatusConflict, "wrong_cluster", 0},
-	{raftstore.ErrBadConfig, http.StatusConflict, "wrong_state", 0},
-	{raftstore.ErrLocked, http.StatusConflict, "wrong_state", 0},
-	{raftstore.ErrOverloaded, http.StatusTooManyRequests, "overloaded", retrySoon},
-	{raftstore.ErrDiskFull, http.StatusServiceUnavailable, "disk_full", 5},
-	{mvcc.ErrMaintaining, http.StatusConflict, "already_running", 0},
-	{mvcc.ErrSuperseded, http.StatusServiceUnavailable, "not_ready", retrySoon},
-	{mvcc.ErrNoSpace, http.StatusServiceUnavailable, "disk_full", 5},
-	{raftstore.ErrShuttingDown, http.StatusServiceUnavailable, "shutting_down", retrySoon},
-	{mvcc.ErrClosed, http.StatusServiceUnavailable, "shutting_down", retrySoon},
-	{raftstore.ErrNoLeader, http.StatusServiceUnavailable, "no_leader", retrySoon},
-	{raftstore.ErrNotLeader, http.StatusServiceUnavailable, "no_leader", retrySoon},
-	{raftstore.ErrRemoved, http.StatusServiceUnavailable, "not_ready", retrySoon},
-	{raftstore.ErrNotMember, http.StatusServiceUnavailable, "not_ready", retrySoon},
-	{raftstore.ErrNotReady, http.StatusServiceUnavailable, "not_ready", retrySoon},
-
-	{cluster.ErrUnknownMember, http.StatusNotFound, "member_not_found", 0},
-	{cluster.ErrLastVoter, http.StatusConflict, "last_voter", 0},
-	{cluster.ErrWouldLoseQuorum, http.StatusConflict, "would_lose_quorum", 0},
-	{cluster.ErrNotVoter, http.StatusConflict, "not_voter", 0},
-	{cluster.ErrAddressInUse, http.StatusConflict, "address_in_use", 0},
-	{cluster.ErrMemberExists, http.StatusConflict, "member_exists", 0},
-	{cluster.ErrUnreachable, http.StatusBadRequest, "bad_request", 0},
-	{cluster.ErrTransferFailed, http.StatusServiceUnavailable, "transfer_failed", retrySoon},
-	{cluster.ErrNotFormed, http.StatusServiceUnavailable, "not_formed", retrySoon},
-
-	{fsm.ErrReset, http.StatusGone, "reset", 0},
-	{errClientGone, statusClientGone, "client_gone", 0},
-
-	{syscall.ENOSPC, http.StatusServiceUnavailable, "disk_full", 5},
-	{syscall.EDQUOT, http.StatusServiceUnavailable, "disk_full", 5},
-	{syscall.EMFILE, http.StatusServiceUnavailable, "not_ready", 5},
-	{syscall.ENFILE, http.StatusServiceUnavailable, "not_ready", 5},
-}
-
-// failure returns the answer for an error. An error that is in no table is a bug or a broken node: 500,
-// with the details only in the log.
-func (c *call) failure(err error) *failure {
-	if f := typedFailure(err); f != nil {
-		return f
-	}
-	for _, s := range sentinels {
-		if errors.Is(err, s.is) {
-			return &failure{status: s.status, code: s.code, text: ioerr.Explain(err).Error(), retryAfter: s.retryAfter}
+// Statuses has the status of each code of docs/http-api.md. It must not be changed.
+var Statuses = func() map[string]int {
+	byCode := map[string]int{}
+	for status, codes := range map[int]string{
+		http.StatusBadRequest:   "bad_request not_a_backup backup_too_new backup_too_old backup_key backup_corrupt backup_chain",
+		http.StatusUnauthorized: "unauthenticated",
+		http.StatusForbidden:    "forbidden host_not_allowed",
+		http.StatusNotFound: "not_found key_not_found service_not_found session_not_found check_not_found " +
+			"member_not_found token_not_found policy_not_found",
+		http.StatusMethodNotAllowed: "method_not_allowed",
+		http.StatusConflict: "cas_conflict exists limit_reached registry_full lock_held lock_delay not_holder policy_in_use acl_bootstrapped " +
+			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter address_in_use member_exists",
+		http.StatusGone:                  "compacted reset service_expired",
+		http.StatusRequestEntityTooLarge: "too_large",
+		http.StatusUnsupportedMediaType:  "unsupported_media_type",
+		http.StatusTooManyRequests:       "overloaded",
+		statusClientGone:                 "client_gone",
+		http.StatusInternalServerError:   "internal permission file_error",
+		http.StatusServiceUnavailable:    "no_leader not_ready not_formed shutting_down disk_full audit_failed transfer_failed",
+		http.StatusGatewayTimeout:        "outcome_unknown",
+	} {
+		for code := range strings.FieldsSeq(codes) {
+			byCode[code] = status
 		}
 	}
-	switch {
-	case c.r.Context().Err() != nil:
-		return &failure{status: statusClientGone, code: "client_gone", text: "the client went away"}
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		// Only of reads: outcome in write.go handles that of writes.
-		return &failure{status: http.StatusServiceUnavailable, code: "not_ready", text: "not done in time", retryAfter: retrySoon}
-	}
-	return &failure{status: http.StatusInternalServerError, code: "internal", text: "internal error; see the node's log"}
-}
+	return byCode
+}()
 
-// typedFailure maps errors that have fields.
-func typedFailure(err error) *failure {
-	var (
-		own       *failure
-		limit     *command.LimitError
-		invalid   *command.InvalidError
-		member    *cluster.InvalidError
-		compacted *mvcc.CompactedError
-		future    *mvcc.FutureIndexError
-		syntax    *jsonwire.SyntaxError
-	)
-	switch {
-	case errors.As(err, &own):
-		return own
-	case errors.As(err, &syntax):
-		return badRequest("malformed JSON: %s", syntax)
-	case errors.As(err, &limit):
-		f := tooLarge(limit.What, limit.Limit)
-		f.text = limit.Error()
-		return f
-	case errors.As(err, &invalid):
-		return badRequest("%s", invalid)
-	case errors.As(err, &member):
-		f := badRequest("%s", err)
-		f.field = member.Field
-		return f
-	case errors.As(err, &compacted):
-		return &failure{
-			status: http.StatusGone, code: "compacted", text: err.Error(),
-			numbers: []number{{"oldest_index", compacted.Oldest}},
-		}
-	case errors.As(err, &future):
-		f := badRequest("%s", err)
-		f.numbers = []number{{"newest_index", future.Newest}}
-		return f
-	}
-	return nil
+var (
+	errNoRoute = service.Errorf("not_found", "no such endpoint: keys are at /kv/KEY, services at "+
+		"/services/NAME; see GET / for more")
+	errCrossOrigin        = service.Errorf("forbidden", "writes from a web page of another origin are refused")
+	errTooManyConnections = service.Overloaded("too many connections at the same time")
+	errNoMemory           = service.Overloaded("too many large requests and responses at the same time")
+	errSlowBody           = service.Overloaded("the request's body arrived too slowly while others needed the memory")
+)
+
+// WrongMethod returns the error for a method that the path does not have, and sets the header
+// Allow.
+func (r *Request) WrongMethod(allowed ...string) error {
+	list := strings.Join(allowed, ", ")
+	r.Header().Set("Allow", list)
+	return service.Errorf("method_not_allowed", "this endpoint allows only these methods: %s", list)
 }

@@ -13,16 +13,17 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// TestErrorTable checks the table of docs/http-api.md: for each error of the node the answer that a
-// client gets, for writes and reads.
+// TestErrorTable checks the table of docs/http-api.md: for each error of the node the response that
+// a client gets, for writes and reads.
 func TestErrorTable(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	for _, c := range []struct {
 		err    error
 		status int
@@ -52,10 +53,10 @@ func TestErrorTable(t *testing.T) {
 	} {
 		wrapped := fmt.Errorf("doing it: %w", c.err)
 		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { return nil, wrapped }
-		node.ViewFunc = func(context.Context, raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+		node.ViewFunc = func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 			return nil, raftstore.ReadInfo{}, wrapped
 		}
-		for _, a := range []*apitest.Answer{
+		for _, a := range []*apitest.Response{
 			s.Put("/kv/a", "x"), s.Delete("/kv/a"), s.Get("/kv/a"), s.Get("/kv"), s.Delete("/kv?all=true"),
 			s.Post("/batch/set", `{"items":{"a":"x"}}`), s.Post("/batch/get", `{"keys":["a"]}`), s.Post("/txn", `{"then":[{"op":"get","key":"a"}]}`),
 		} {
@@ -70,25 +71,26 @@ func TestErrorTable(t *testing.T) {
 	}
 }
 
-// TestWriteTimeout: the outcome of a write that may have been proposed is unknown, whatever ended it.
+// TestWriteTimeout: the outcome of a write that may have been proposed is unknown, whatever ended
+// it.
 func TestWriteTimeout(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, api.Config{WriteTimeout: 1, ReadTimeout: 1}, node, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{WriteTimeout: 1, ReadTimeout: 1}}, node, nil)
 	node.ApplyFunc = func(ctx context.Context, _ proto.Message, _ string) (*command.Result, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
 	s.Put("/kv/a", "x").Want(504, "outcome_unknown")
-	node.ViewFunc = func(ctx context.Context, _ raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+	node.ViewFunc = func(ctx context.Context, _ raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 		<-ctx.Done()
 		return nil, raftstore.ReadInfo{}, ctx.Err()
 	}
 	s.Get("/kv/a").Want(503, "not_ready")
 }
 
-func TestPanicsAreAnswered(t *testing.T) {
+func TestPanicsGetAResponse(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { panic("a bug") }
 	s.Put("/kv/a", "x").Want(500, "internal")
 	if m := string(s.Get("/metrics").Want(200).Body); !strings.Contains(m, `konsul_http_request_duration_seconds_count{method="PUT",route="/kv/{key}",status="500"} 1`) {
@@ -151,7 +153,7 @@ func TestContentTypes(t *testing.T) {
 	}
 }
 
-func TestParametersNobodyKnows(t *testing.T) {
+func TestUnknownParameters(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	for _, target := range []string{"/kv/a?tll=10s", "/kv/a?tag=a&tag=b", "/kv/a?csa=0", "/kv/a?cas=0&cas=0", "/kv/a?cas=", "/kv/a?flags=x", "/kv/a?%zz=1"} {
 		s.Put(target, "x").Want(400, "bad_request")
@@ -161,13 +163,14 @@ func TestParametersNobodyKnows(t *testing.T) {
 	s.Get("/kv/a").Want(404)
 }
 
-// TestAFullShareOfAnswersIsOverload: a client whose keys cannot be remembered is refused.
-func TestAFullShareOfAnswersIsOverload(t *testing.T) {
+// TestAFullShareOfIdempotencyResultsIsOverload: a client whose keys cannot be remembered is
+// refused.
+func TestAFullShareOfIdempotencyResultsIsOverload(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
-		return &command.Result{Code: command.Result_ANSWERS_FULL, Index: 7}, nil
+		return &command.Result{Code: command.Result_IDEMPOTENCY_FULL, Index: 7}, nil
 	}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	if a := s.Put("/kv/a", "x", "Idempotency-Key", "k").Want(429, "overloaded"); a.Header.Get("Retry-After") == "" {
 		t.Fatal("no Retry-After")
 	}
@@ -176,14 +179,14 @@ func TestAFullShareOfAnswersIsOverload(t *testing.T) {
 // TestTooManyRequests: requests over the limit are refused at once, and health checks still work.
 func TestTooManyRequests(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, api.Config{MaxInFlight: 1}, node, nil)
+	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxInFlight: 1}}, node, nil)
 	entered, leave := make(chan struct{}), make(chan struct{})
 	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
 		close(entered)
 		<-leave
 		return nil, raftstore.ErrNoLeader
 	}
-	done := make(chan *apitest.Answer)
+	done := make(chan *apitest.Response)
 	go func() { done <- s.Put("/kv/a", "x") }()
 	<-entered
 	if a := s.Get("/kv/a").Want(429, "overloaded"); a.Header.Get("Retry-After") == "" {
@@ -204,7 +207,7 @@ func TestBodiesCutShort(t *testing.T) {
 	req.ContentLength = 100
 	if resp, err := s.HTTP.Client().Do(req); err == nil {
 		resp.Body.Close()
-		t.Fatalf("answered %d", resp.StatusCode)
+		t.Fatalf("got status %d", resp.StatusCode)
 	}
 	s.Get("/kv/a").Want(404)
 	if l.DB.Published() != before {
@@ -216,23 +219,23 @@ func TestBodiesCutShort(t *testing.T) {
 func TestBadServicesNameTheField(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	for field, says := range map[string]string{
-		`"ttl":30`:                               `ttl must be a duration such as "30s", and not negative`,
-		`"ttl":"-1s"`:                            `ttl must be a duration such as "30s", and not negative`,
-		`"port":"80"`:                            "port must be a whole number from 0 to 65535",
+		`"ttl":30`:                               `malformed JSON: "ttl": must be a duration such as "30s", and not negative`,
+		`"ttl":"-1s"`:                            `malformed JSON: "ttl": must be a duration such as "30s", and not negative`,
+		`"port":"80"`:                            `malformed JSON: "port" has the wrong type: it must be a whole number`,
 		`"port":-1`:                              "port must be a whole number from 0 to 65535",
 		`"port":65536`:                           "port must be a whole number from 0 to 65535",
-		`"id":5`:                                 "malformed JSON: id: a string was expected (at byte 20)",
-		`"tags":"a"`:                             `malformed JSON: tags: found '"' where '[' was expected at the start of an array (at byte 22)`,
-		`"tags":["a",1]`:                         "malformed JSON: tags[1]: a string was expected (at byte 27)",
+		`"id":5`:                                 `malformed JSON: "id" has the wrong type: it must be a string`,
+		`"tags":"a"`:                             `malformed JSON: "tags" has the wrong type: it must be an array`,
+		`"tags":["a",1]`:                         `malformed JSON: "tags.1" has the wrong type: it must be a string`,
 		`"tags":["a",""]`:                        "tags[1] is empty",
-		`"meta":{"a":{}}`:                        "malformed JSON: meta.a: a string was expected (at byte 27)",
-		`"prot":80`:                              "malformed JSON: prot: unknown field (at byte 22)",
-		`"checks":[{"x":1}]`:                     "malformed JSON: checks[0].x: unknown field (at byte 30)",
-		`"checks":[{"http":5}]`:                  "malformed JSON: checks[0].http: a string was expected (at byte 33)",
+		`"meta":{"a":{}}`:                        `malformed JSON: "meta.a" has the wrong type: it must be a string`,
+		`"prot":80`:                              `malformed JSON: unknown field "prot"`,
+		`"checks":[{"x":1}]`:                     `malformed JSON: unknown field "checks.0.x"`,
+		`"checks":[{"http":5}]`:                  `malformed JSON: "checks.0.http" has the wrong type: it must be a string`,
 		`"checks":[{"http":"h"}]`:                "checks[0].http must be a URL that begins with http:// or https:// and has a host",
 		`"checks":[{"tcp":"h"}]`:                 "checks[0].tcp must be host:port, the port from 1 to 65535",
-		`"checks":[{"tcp":""}]`:                  "checks[0].tcp is empty",
-		`"checks":[{"tcp":"h:1","interval":10}]`: `checks[0].interval must be a duration such as "30s", and not negative`,
+		`"checks":[{"tcp":""}]`:                  `checks[0].ttl, http, tcp, grpc or passive: a check has exactly one of them, and it is not empty`,
+		`"checks":[{"tcp":"h:1","interval":10}]`: `malformed JSON: "checks.0.interval": must be a duration such as "30s", and not negative`,
 	} {
 		body := `{"address":"h",` + field + `,"port":1}`
 		if strings.HasPrefix(field, `"port"`) {

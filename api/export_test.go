@@ -15,8 +15,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/enginetest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -150,14 +150,14 @@ func TestExportOfThePast(t *testing.T) {
 
 // scanned is a view that counts its scans and reports each visited key.
 type scanned struct {
-	api.View
+	service.StateView
 	scans int
 	visit func(scan int)
 }
 
 func (v *scanned) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
 	v.scans++
-	return v.View.Scan(prefix, start, func(key, value []byte) error {
+	return v.StateView.Scan(prefix, start, func(key, value []byte) error {
 		v.visit(v.scans)
 		return fn(key, value)
 	})
@@ -167,36 +167,36 @@ func (v *scanned) Scan(prefix, start []byte, fn func(key, value []byte) error) e
 func TestExportEndsWithItsClientWhenItFindsNothing(t *testing.T) {
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	s.Put("/kv/%FF", "not text").Want(200)
 	s.Post("/import", document(1000)).Want(200)
 	ctx, cancel := context.WithCancel(t.Context())
 	visited := 0
-	node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+	node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 		v, info, err := local.View(ctx, o)
-		return &scanned{View: v, visit: func(scan int) {
+		return &scanned{StateView: v, visit: func(scan int) {
 			if scan == 2 {
 				cancel()
 				visited++
 			}
 		}}, info, err
 	}
-	answer := httptest.NewRecorder()
-	s.ServeHTTP(answer, httptest.NewRequestWithContext(ctx, http.MethodGet, "/export", nil))
-	if visited == 0 || visited > 500 || answer.Code == 200 {
-		t.Errorf("status %d, %d keys were read after the client had gone", answer.Code, visited)
+	response := httptest.NewRecorder()
+	s.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/export", nil))
+	if visited == 0 || visited > 500 || response.Code == 200 {
+		t.Errorf("status %d, %d keys were read after the client had gone", response.Code, visited)
 	}
 }
 
 // damaged is a view whose scans end at data that the engine cannot read.
 type damaged struct {
-	api.View
+	service.StateView
 	asked []byte
 }
 
 func (v *damaged) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
 	n := 0
-	return v.View.Scan(prefix, start, func(key, value []byte) error {
+	return v.StateView.Scan(prefix, start, func(key, value []byte) error {
 		if n++; n > 5 {
 			return mvcc.ErrStop
 		}
@@ -212,12 +212,12 @@ func (v *damaged) VerifyTables(_ context.Context, prefix []byte) error {
 func TestExportOfDamagedDataIsNone(t *testing.T) {
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	s.Post("/import", document(10)).Want(200)
 	var v *damaged
-	node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+	node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 		inner, info, err := local.View(ctx, o)
-		v = &damaged{View: inner, asked: []byte("nobody has asked")}
+		v = &damaged{StateView: inner, asked: []byte("nobody has asked")}
 		return v, info, err
 	}
 	for query, asked := range map[string]string{"": "", "?prefix=k": "kv:k"} {
@@ -266,7 +266,7 @@ func TestImportPolicies(t *testing.T) {
 func TestImportSkipsWhatAppears(t *testing.T) {
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	once := true
 	node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
 		if once {
@@ -371,7 +371,7 @@ func TestImportPassesOutcomesOn(t *testing.T) {
 	} {
 		local := apitest.NewLocal(t)
 		node := &apitest.Node{Node: local}
-		s := apitest.Start(t, api.Config{}, node, nil)
+		s := apitest.Start(t, apitest.Config{}, node, nil)
 		calls := 0
 		node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
 			if calls++; calls == 3 {
@@ -391,7 +391,7 @@ func TestImportWaitsForALeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		local := apitest.NewLocal(t)
 		node := &apitest.Node{Node: local}
-		s := apitest.Start(t, api.Config{}, node, nil)
+		s := apitest.Start(t, apitest.Config{}, node, nil)
 		calls := 0
 		node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
 			if calls++; calls < 4 {
@@ -408,7 +408,7 @@ func TestImportWaitsForALeader(t *testing.T) {
 func TestImportEndsWhenTheNodeStops(t *testing.T) {
 	local := apitest.NewLocal(t)
 	node := &apitest.Node{Node: local}
-	s := apitest.Start(t, api.Config{}, node, nil)
+	s := apitest.Start(t, apitest.Config{}, node, nil)
 	node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
 		s.Drain()
 		return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
@@ -420,7 +420,8 @@ func TestImportEndsWhenTheNodeStops(t *testing.T) {
 
 func TestImportsAreBounded(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
-	// This client sends a body only when the server reads it. So an import has its place when the first write returns.
+	// This client sends a body only when the server reads it. So an import has its slot when the
+	// first write returns.
 	client := &http.Client{Transport: &http.Transport{ExpectContinueTimeout: time.Minute}}
 	defer client.CloseIdleConnections()
 	var bodies []*io.PipeWriter

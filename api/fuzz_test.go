@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 )
 
-// The fuzz targets send their input through the complete handler to a real engine. No answer may be a
-// 5xx, as for a panic, and every error must be JSON.
+// The fuzz targets send their input through the complete handler to a real engine. No response may
+// be a 5xx, as for a panic, and every error must be JSON.
 
 // outside is for a node that is made outside of the fuzz target, where testing.F's Helper panics.
 type outside struct{ testing.TB }
@@ -63,7 +63,7 @@ func FuzzBodies(f *testing.F) {
 			f.Add(uint8(i), []byte(b))
 		}
 	}
-	s := api.NewServer(api.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
+	s := apitest.New(apitest.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
 	f.Fuzz(func(t *testing.T, target uint8, body []byte) {
 		method, path, found := strings.Cut(fuzzTargets[int(target)%len(fuzzTargets)], " ")
 		if !found {
@@ -84,7 +84,7 @@ func FuzzQueries(f *testing.F) {
 		f.Add(uint8(0), q)
 		f.Add(uint8(1), q)
 	}
-	s := api.NewServer(api.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
+	s := apitest.New(apitest.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
 	f.Fuzz(func(t *testing.T, which uint8, query string) {
 		if strings.Contains(query, "wait") || strings.Contains(query, "index") {
 			query = "index=0&wait=0s"
@@ -105,7 +105,7 @@ func FuzzKeyPaths(f *testing.F) {
 	for _, k := range oddKeys {
 		f.Add(k)
 	}
-	s := api.NewServer(api.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
+	s := apitest.New(apitest.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
 	f.Fuzz(func(t *testing.T, key string) {
 		if u, err := url.ParseRequestURI("/" + strings.ReplaceAll(key, " ", "%20")); err == nil { // the key as a raw path
 			r := httptest.NewRequest(http.MethodGet, "/health/live", nil)

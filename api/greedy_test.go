@@ -13,17 +13,19 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Clients that send nothing, send slowly or do not read must not block others. The server detects a client
-// that does not read by its socket, so those tests cannot run in a synctest bubble.
+// Clients that send nothing, send slowly or do not read must not block others. The server detects a
+// client that does not read by its socket, so those tests cannot run in a synctest bubble.
 
 // greedy starts a server with small limits.
-func greedy(t *testing.T, cfg api.Config) *apitest.Server {
+func greedy(t *testing.T, cfg apitest.Config) *apitest.Server {
 	t.Helper()
 	return apitest.Start(t, cfg, apitest.NewLocal(t), nil)
 }
@@ -52,7 +54,7 @@ func rawTo(t *testing.T, addr, text string) net.Conn {
 	return conn
 }
 
-// status returns the answer's status; 0 if the connection ends without an answer.
+// status returns the response's status; 0 if the connection ends without a response.
 func status(conn net.Conn) int {
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
@@ -61,7 +63,7 @@ func status(conn net.Conn) int {
 	return resp.StatusCode
 }
 
-// wantProbes checks that health checks are answered in time. Call it in a bubble.
+// wantProbes checks that health checks are served in time. Call it in a bubble.
 func wantProbes(t *testing.T, s *apitest.Server) {
 	t.Helper()
 	for _, path := range []string{"/health/live", "/health/ready", "/health"} {
@@ -70,7 +72,7 @@ func wantProbes(t *testing.T, s *apitest.Server) {
 			t.Errorf("%s: status %d", path, got)
 		}
 		if took := time.Since(begin); took > 5*time.Second { // far more than it needs, far less than any timeout of the server
-			t.Errorf("%s: answered after %s", path, took)
+			t.Errorf("%s: served after %s", path, took)
 		}
 	}
 }
@@ -81,7 +83,7 @@ func put(path string, length int, body string) string {
 
 func TestSilentConnectionsGiveWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, api.Config{MaxConnections: 20})
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		var silent []net.Conn
 		for range 100 {
 			silent = append(silent, raw(t, s, ""))
@@ -97,9 +99,9 @@ func TestSilentConnectionsGiveWay(t *testing.T) {
 	})
 }
 
-func TestWatchesLeaveRoomForOthers(t *testing.T) {
+func TestWatchesLeaveConnectionsForOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, api.Config{MaxConnections: 20})
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		counts := map[int]int{}
 		for i := range 40 {
 			target := []string{"/watch?prefix=a", "/kv/b?index=1000000"}[i%2]
@@ -123,11 +125,11 @@ func TestProbesGetThroughBusyConnections(t *testing.T) {
 		local := apitest.NewLocal(t)
 		hang, release := context.WithCancel(context.Background())
 		defer release()
-		node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+		node := &apitest.Node{Node: local, ViewFunc: func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 			<-hang.Done()
 			return local.View(ctx, o)
 		}}
-		s := apitest.Start(t, api.Config{MaxConnections: 8}, node, nil)
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxConnections: 8}}, node, nil)
 		var busy []net.Conn
 		for range 8 {
 			busy = append(busy, raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n"))
@@ -149,9 +151,9 @@ func TestProbesGetThroughBusyConnections(t *testing.T) {
 }
 
 // A request counts for the limit only when its body has arrived.
-func TestSlowBodiesTakeNoPlace(t *testing.T) {
+func TestSlowBodiesTakeNoSlot(t *testing.T) {
 	t.Parallel()
-	s := greedy(t, api.Config{MaxInFlight: 2})
+	s := greedy(t, apitest.Config{HTTP: api.Config{MaxInFlight: 2}})
 	var slow []net.Conn
 	for range 50 {
 		slow = append(slow, raw(t, s, put("/kv/slow", 2, "a")))
@@ -170,7 +172,7 @@ func TestSlowBodiesTakeNoPlace(t *testing.T) {
 func TestUnfinishedBodiesShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
-		s := greedy(t, api.Config{MaxMemory: budget})
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
 		large := strings.Repeat("v", 400<<10)
 		var unfinished []net.Conn
 		for range 30 {
@@ -193,7 +195,7 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 
 func TestSlowReadersShareABudget(t *testing.T) {
 	t.Parallel()
-	s := greedy(t, api.Config{MaxMemory: 2 << 20})
+	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}})
 	large := strings.Repeat("v", 512<<10)
 	s.Put("/kv/large", large).Want(200)
 	for i := range 30 {
@@ -205,11 +207,11 @@ func TestSlowReadersShareABudget(t *testing.T) {
 	s.Put("/kv/other", large).Want(200)
 }
 
-// One change answers all blocking reads of a key, even if their clients do not read.
+// One change wakes all blocking reads of a key, even if their clients do not read.
 func TestBlockingReadsShareABudget(t *testing.T) {
 	t.Parallel()
 	const budget, reads = 2 << 20, 100
-	s := greedy(t, api.Config{MaxMemory: budget})
+	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
 	large := strings.Repeat("v", 300<<10)
 	index := s.Put("/kv/large", large).Want(200).Index()
 	var waiting []net.Conn
@@ -219,7 +221,7 @@ func TestBlockingReadsShareABudget(t *testing.T) {
 	testkit.Until(t, "all reads to block", func() bool { return metric(t, s, "konsul_http_waiting") == reads })
 	s.Put("/kv/large", large).Want(200)
 	for i, conn := range waiting {
-		if used := metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // an answer of a few KiB is not refused
+		if used := metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // a response of a few KiB is not refused
 			t.Fatalf("%v bytes are in use", used)
 		}
 		if i%2 == 0 {
@@ -234,7 +236,7 @@ func TestBlockingReadsShareABudget(t *testing.T) {
 
 func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, api.Config{MaxMemory: 256 << 10})
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
 		for range 30 {
 			raw(t, s, "GET / HTTP/1.1\r\nHost: localhost\r\nX-Long: "+strings.Repeat("x", 60<<10))
 		}
@@ -246,11 +248,11 @@ func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
 	})
 }
 
-// A client that sends everything before it reads gets the answer to a refused request, and so does one
-// that stops sending.
-func TestRefusedRequestsGetTheirAnswer(t *testing.T) {
+// A client that sends everything before it reads gets the response to a refused request, and so
+// does one that stops sending.
+func TestRefusedRequestsGetTheirResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, api.Config{})
+		s := greedy(t, apitest.Config{})
 		conn := raw(t, s, put("/kv/large", 4<<20, strings.Repeat("v", 4<<20)))
 		if got := status(conn); got != 413 {
 			t.Errorf("a body too large: status %d", got)
@@ -262,7 +264,7 @@ func TestRefusedRequestsGetTheirAnswer(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took > 10*time.Millisecond {
-			t.Errorf("the answers waited for the bodies: %s", took)
+			t.Errorf("the responses waited for the bodies: %s", took)
 		}
 		// After a complete refused request, the next one is served on the same connection.
 		conn = raw(t, s, put("/kv/a?cas=x", 4, "body")+put("/kv/a", 1, "x"))
@@ -290,7 +292,7 @@ func metric(t *testing.T, s *apitest.Server, name string) (value float64) {
 // Watches whose clients do not read end when they hold too much memory, and can be resumed.
 func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 	t.Parallel()
-	s := greedy(t, api.Config{MaxMemory: 2 << 20, SendTimeout: time.Hour})
+	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20, SendTimeout: time.Hour}})
 	large := strings.Repeat("v", 512<<10)
 	write := func() uint64 { return s.Put("/kv/large", large).Want(200).Index() }
 	live := s.Watch("/watch?prefix=")
@@ -314,7 +316,7 @@ func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 	t.Parallel()
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{MaxMemory: 1 << 20, SendTimeout: time.Hour, Keepalive: 50 * time.Millisecond}, l, nil)
+	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 1 << 20, SendTimeout: time.Hour}, Native: native.Config{Keepalive: 50 * time.Millisecond}}, l, nil)
 	from := s.Put("/kv/first", "").Want(200).Index()
 	txn := new(command.Txn)
 	for i := range 200 {
@@ -336,7 +338,7 @@ func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 // An import or restore whose client is silent is replaced by the next one.
 func TestStalledTransfersGiveWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := greedy(t, api.Config{SendTimeout: 4 * time.Second})
+		s := greedy(t, apitest.Config{HTTP: api.Config{SendTimeout: 4 * time.Second}})
 		var stalled []net.Conn
 		for range 4 {
 			conn := raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{")
@@ -347,11 +349,11 @@ func TestStalledTransfersGiveWay(t *testing.T) {
 		}
 		testkit.Until(t, "a slot for an import", func() bool { return s.Post("/import", `{"kv":{"a":"b"}}`).Status == 200 })
 		s.Get("/export").Want(200)
-		answers := make(chan int, len(stalled))
+		responses := make(chan int, len(stalled))
 		for _, conn := range stalled {
-			go func() { answers <- status(conn) }()
+			go func() { responses <- status(conn) }()
 		}
-		if got := <-answers; got != 429 {
+		if got := <-responses; got != 429 {
 			t.Errorf("the import that gave way got status %d, want 429", got)
 		}
 	})

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
 )
 
@@ -18,7 +18,7 @@ func TestHistoryOfAKey(t *testing.T) {
 	c, err := client.New(client.Config{Addresses: []string{s.URL}})
 	require.NoError(t, err)
 	var want []string
-	did := func(a *apitest.Answer, what string) {
+	did := func(a *apitest.Response, what string) {
 		want = append([]string{fmt.Sprint(a.Want(200).Index(), " ", what)}, want...)
 		s.Put("/kv/a/k2", "another key").Want(200)
 	}
@@ -67,7 +67,7 @@ func TestHistoryOfLargeValuesComesInPages(t *testing.T) {
 
 func TestHistoryNeedsRead(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"":"list","k":"write"}}`, 0)
 	s.Put("/kv/k", "v", "X-Konsul-Token", secret).Want(200)
 	s.Delete("/kv/k", "X-Konsul-Token", secret).Want(200)

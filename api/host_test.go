@@ -15,7 +15,7 @@ import (
 // A web page whose name resolves to 127.0.0.1 gets no data.
 func TestOnlyKnownHostsOnALoopbackAddress(t *testing.T) {
 	t.Parallel()
-	s := apitest.Start(t, api.Config{AllowedHosts: []string{"Node1.example", "konsul"}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{HTTP: api.Config{AllowedHosts: []string{"Node1.example", "konsul"}}}, apitest.NewLocal(t), nil)
 	for host, want := range map[string]int{
 		"localhost": 200, "localhost:8500": 200, "LOCALHOST.": 200, "app.localhost:80": 200,
 		"127.0.0.1": 200, "127.0.0.1:1": 200, "10.0.0.7": 200, "::1": 200, "[::1]:8500": 200, "[fe80::1%25eth0]:8500": 200,

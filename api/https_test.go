@@ -13,7 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/internal/certs/certstest"
+	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -29,7 +29,7 @@ type secureServer struct {
 	http, http2 *http.Client
 }
 
-func secure(t *testing.T, cfg api.Config) *secureServer {
+func secure(t *testing.T, cfg apitest.Config) *secureServer {
 	t.Helper()
 	ca := certstest.New(t)
 	node := ca.Node("node")
@@ -37,7 +37,7 @@ func secure(t *testing.T, cfg api.Config) *secureServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := api.NewServer(cfg, apitest.NewLocal(t), &apitest.Cluster{})
+	s := apitest.New(cfg, apitest.NewLocal(t), &apitest.Cluster{})
 	server := s.HTTPServer()
 	server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
 	l := bubble.Listen(t)
@@ -59,7 +59,7 @@ func secure(t *testing.T, cfg api.Config) *secureServer {
 	return &secureServer{t, l.Addr().String(), ca, client(false), client(true)}
 }
 
-// do returns the status and the body; 0 and the error if there is no answer.
+// do returns the status and the body; 0 and the error if there is no response.
 func (s *secureServer) do(c *http.Client, method, target string, body io.Reader) (int, string) {
 	s.t.Helper()
 	req, err := http.NewRequest(method, "https://"+s.addr+target, body)
@@ -99,7 +99,7 @@ func (s *secureServer) metric(name string) (value float64) {
 
 func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 	t.Parallel()
-	s := secure(t, api.Config{})
+	s := secure(t, apitest.Config{})
 	large := strings.Repeat("v", 400<<10)
 	for version, c := range map[int]*http.Client{1: s.http, 2: s.http2} {
 		s.want(c, http.MethodPut, "/kv/a//../b", large)
@@ -132,7 +132,7 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 
 func TestUnfinishedHandshakesGiveWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := secure(t, api.Config{MaxConnections: 20})
+		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		for i := range 100 {
 			rawTo(t, s.addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
 		}
@@ -163,13 +163,13 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
-		s := secure(t, api.Config{MaxMemory: budget})
+		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
 		large := strings.Repeat("v", 400<<10)
-		answers := make(chan int, 30)
-		for range cap(answers) {
+		responses := make(chan int, 30)
+		for range cap(responses) {
 			go func() {
 				status, _ := s.do(s.http2, http.MethodPut, "/kv/large", slowBody(t, large))
-				answers <- status
+				responses <- status
 			}()
 			bubble.Tick() // their ages decide which one gives way
 		}
@@ -181,17 +181,17 @@ func TestStreamsWithUnfinishedBodiesShareABudget(t *testing.T) {
 			}
 		}
 		s.want(s.http2, http.MethodPut, "/kv/other", large)
-		if got := <-answers; got != 429 {
+		if got := <-responses; got != 429 {
 			t.Errorf("the slowest request got status %d, want 429", got)
 		}
 	})
 }
 
-// A client that does not read some of its answers loses these, and not the others.
+// A client that does not read some of its responses loses these, and not the others.
 func TestStreamsThatAreNotReadShareABudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
-		s := secure(t, api.Config{MaxMemory: budget})
+		s := secure(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
 		large := strings.Repeat("v", 500<<10)
 		s.want(s.http2, http.MethodPut, "/kv/large", large)
 		// Its window of 4 MiB for each stream takes 8 of these values.
@@ -216,7 +216,7 @@ func TestStreamsThatAreNotReadShareABudget(t *testing.T) {
 // Connections on which the node only waits for bodies give way like silent ones.
 func TestConnectionsOfUnfinishedStreamsGiveWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := secure(t, api.Config{MaxConnections: 10})
+		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 10}})
 		for range 10 {
 			tr := &http.Transport{DialContext: bubble.Network{}.DialContext, TLSClientConfig: s.ca.Trust(), ForceAttemptHTTP2: true}
 			t.Cleanup(tr.CloseIdleConnections)

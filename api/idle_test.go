@@ -12,7 +12,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// memory returns the memory of the process after a garbage collection, in bytes, and its goroutines.
+// memory returns the memory of the process after a garbage collection, in bytes, and its
+// goroutines.
 func memory() (used uint64, goroutines int) {
 	runtime.GC()
 	runtime.GC()

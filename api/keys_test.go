@@ -8,6 +8,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/api/apitest"
 )
 
@@ -130,6 +132,7 @@ func TestPutJSON(t *testing.T) {
 		"trailing data": `{"value":"a"}{}`, "twice": `{"value":"a","value":"b"}`, "bad base64": `{"value":"?","encoding":"base64"}`,
 		"bad encoding": `{"value":"a","encoding":"hex"}`, "negative cas": `{"value":"a","cas":-1}`, "text cas": `{"value":"a","cas":"1"}`,
 		"ttl": `{"value":"a","ttl":"10"}`, "number": `{"value":1}`, "invalid UTF-8": "{\"value\":\"\xff\"}", "empty": ``, "array": `[]`,
+		"null ttl": `{"value":"a","ttl":null}`, "lone surrogate": `{"value":"\ud800"}`, "unfinished": `{"value":"a"`, "comma": `{"value":"a",}`,
 	} {
 		if a := s.PutJSON("/kv/b", body); a.Status != 400 || a.String("code") != "bad_request" {
 			t.Errorf("%s: %d %s", name, a.Status, a.Body)
@@ -220,4 +223,41 @@ func TestLimits(t *testing.T) {
 		t.Fatal("something was applied")
 	}
 	s.Post("/txn", `{"then":[`+strings.Join(ops[:1024], ",")+`]}`).Want(200)
+}
+
+// curl -d sends the content type of a form, whatever the body is.
+func TestPutWithoutAJSONContentType(t *testing.T) {
+	const form, refused = "application/x-www-form-urlencoded", "(refused)"
+	s, _ := apitest.StartLocal(t)
+	for i, c := range []struct{ method, contentType, body, want string }{
+		{"POST", form, `{"value":"val1"}`, "val1"},
+		{"POST", "", ` {"value":"val1","cas":0}`, "val1"},
+		{"POST", form, `{"value":"val1","cass":0}`, refused},
+		{"POST", form, `{"value":"val1","cas":null}`, refused},
+		{"POST", form, `{"value":"a","value":"b"}`, refused},
+		{"POST", form, `hello`, `hello`},
+		{"POST", form, `{"port":80}`, `{"port":80}`},
+		{"POST", "application/octet-stream", `{"value":"val1"}`, `{"value":"val1"}`},
+		{"PUT", form, `{"value":"bob","cas":0}`, refused},
+		{"PUT", form, `{"value":"bob"}`, refused},
+		{"PUT", form, `hello`, `hello`},
+		{"PUT", form, `{"value":`, `{"value":`},
+		{"PUT", form, `{"value":42,"unit":"ms"}`, `{"value":42,"unit":"ms"}`},
+		{"PUT", "", `{"value":"bob"}`, `{"value":"bob"}`},
+		{"PUT", "application/octet-stream", `{"value":"bob","cas":0}`, `{"value":"bob","cas":0}`},
+		{"PUT", "application/json", `{"value":"not null"}`, "not null"},
+		{"PUT", "application/json", `{"value":"bob","cas":null}`, refused},
+	} {
+		target := fmt.Sprint("/kv/", i)
+		res := s.Do(c.method, target, c.body, "Content-Type", c.contentType)
+		if c.want == refused {
+			require.Contains(t, res.Want(400, "bad_request").String("error"), "application/octet-stream", c)
+			s.Get(target).Want(404)
+			continue
+		}
+		res.Want(200)
+		require.Equal(t, c.want, string(s.Get(target+"?raw").Want(200).Body), c)
+	}
+	s.Do(http.MethodPost, "/kv/0", `{"value":"x","cas":0}`).Want(409, "exists")
+	s.Do(http.MethodPost, "/kv/0?cas=0", `{"value":"x"}`).Want(400, "bad_request")
 }

@@ -16,7 +16,7 @@ func session(t *testing.T, s *apitest.Server, body string) string {
 	return s.Post("/sessions", body).Want(201).String("id")
 }
 
-func TestSessionAnswers(t *testing.T) {
+func TestSessionResponses(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	a := s.Post("/sessions", `{"ttl":"30s","behavior":"delete","lock_delay":"1s","name":"job"}`).Want(201)
 	id, index := a.String("id"), a.Index()
@@ -39,7 +39,7 @@ func TestSessionAnswers(t *testing.T) {
 	if want := fmt.Sprintf(`{"message":"session destroyed","id":%q,"modify_index":%d}`+"\n", id, del.Index()); string(del.Body) != want {
 		t.Fatalf("%s", del.Body)
 	}
-	for _, a := range []*apitest.Answer{s.Get("/sessions/" + id), s.Delete("/sessions/" + id), s.Do("PUT", "/sessions/"+id+"/renew", ""), s.Put("/kv/a?acquire="+id, "")} {
+	for _, a := range []*apitest.Response{s.Get("/sessions/" + id), s.Delete("/sessions/" + id), s.Do("PUT", "/sessions/"+id+"/renew", ""), s.Put("/kv/a?acquire="+id, "")} {
 		if a.Want(404, "session_not_found").String("error") != "session not found" {
 			t.Fatalf("%s", a.Body)
 		}
@@ -57,7 +57,7 @@ func TestSessionAnswers(t *testing.T) {
 	}
 }
 
-func TestLockAnswers(t *testing.T) {
+func TestLockResponses(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	one, two := session(t, s, `{"ttl":"30s"}`), session(t, s, `{"ttl":"1h","lock_delay":"0s"}`)
 	created := s.Put("/kv/job", "free").Want(200).Index()
@@ -222,9 +222,9 @@ func TestKeysWithTTL(t *testing.T) {
 		if a := s.Get("/kv/c").Want(200); a.Object()["expires_in"] != nil {
 			t.Fatalf("%s", a.Body)
 		}
-		answer := blocked(t, s, fmt.Sprintf("/kv/a?wait=1m&index=%d", s.Get("/kv/a").Index()))
+		response := blocked(t, s, fmt.Sprintf("/kv/a?wait=1m&index=%d", s.Get("/kv/a").Index()))
 		l.Advance(8500 * time.Millisecond)
-		if a := (<-answer).Want(404, "key_not_found"); a.Index() != l.DB.Published() {
+		if a := (<-response).Want(404, "key_not_found"); a.Index() != l.DB.Published() {
 			t.Fatalf("index %d, want %d", a.Index(), l.DB.Published())
 		}
 		if f := w.Next(); f.Event != "delete" || f.ID != fmt.Sprint(l.DB.Published()) || !strings.Contains(f.Data, `"prev":{"key":"a","value":"x"`) {
@@ -302,7 +302,7 @@ func TestManyLocksOfOneSession(t *testing.T) {
 	s.Put("/kv/k0000?acquire="+session(t, s, ""), "").Want(409, "lock_delay")
 }
 
-// The same Idempotency-Key again: the first answer, on any node, and nothing is applied.
+// The same Idempotency-Key again: the first response, on any node, and nothing is applied.
 func TestIdempotencyOfTheRegistry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, servers := startCluster(t, 3)
@@ -314,6 +314,7 @@ func TestIdempotencyOfTheRegistry(t *testing.T) {
 		node := first.Get("/cluster/status").Want(200).String("node_id")
 		first.PutJSON("/checks/old", `{"ttl":"1h"}`).Want(200)
 		for i, c := range []struct{ method, target, body string }{
+			{"PUT", "/services/near", `{"address":"h","port":1,"checks":[{"tcp":"localhost:1"}]}`},
 			{"PUT", "/services/web", webBody}, {"PUT", "/services/beating/heartbeat", ""}, {"DELETE", "/services/leaving", ""},
 			{"PUT", "/services/beating/checks/ttl", `{"status":"passing"}`}, {"DELETE", "/checks/old?node=" + node, ""},
 			{"POST", "/sessions", `{"ttl":"1h"}`}, {"PUT", "/sessions/" + holder + "/renew", ""}, {"DELETE", "/sessions/" + leaving, ""},
@@ -329,12 +330,9 @@ func TestIdempotencyOfTheRegistry(t *testing.T) {
 				}
 			}
 			if bodies[0] != bodies[1] || bodies[1] != bodies[2] {
-				t.Errorf("%s %s: answers differ: %q", c.method, c.target, bodies)
+				t.Errorf("%s %s: responses differ: %q", c.method, c.target, bodies)
 			}
 			servers[0].Do("PUT", "/kv/other", "x", "Idempotency-Key", fmt.Sprintf("key-%d", i)).Want(400, "bad_request")
-		}
-		if a := servers[1].Get("/services/web").Want(200); a.String("node") != node {
-			t.Fatalf("%s", a.Body)
 		}
 		if n := len(servers[2].Get("/sessions").Want(200).Object()["sessions"].([]any)); n != 2 {
 			t.Fatalf("%d sessions, want 2", n)

@@ -1,23 +1,16 @@
 package api
 
 import (
-	"net/http"
-	"runtime"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 // metrics are the metrics of this package. Those of the engine are in internal/persistence.
 type metrics struct {
 	seconds *prometheus.HistogramVec
-	expose  http.Handler
 	traffic traffic
 }
 
@@ -28,36 +21,16 @@ func newMetrics(cfg Config, s *Server) *metrics {
 	m := &metrics{
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "konsul_http_request_duration_seconds",
-			Help:    "Time to answer a request, without the time that blocking reads and watches wait.",
+			Help:    "Time to serve a request, without the time that blocking reads and watches wait.",
 			Buckets: prometheus.ExponentialBuckets(50e-6, 2.5, 14), // 50 us to 7.5 s
 		}, []string{"method", "route", "status"}),
-		expose: promhttp.HandlerFor(cfg.Gatherer, promhttp.HandlerOpts{
-			ErrorLog:            cfg.Logger.StandardLogger(nil),
-			ErrorHandling:       promhttp.ContinueOnError,
-			MaxRequestsInFlight: 4,
-		}),
 	}
-	build := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "konsul_build_info", Help: "Always 1; the labels have the version.",
-		ConstLabels: prometheus.Labels{"version": cfg.Version, "goversion": runtime.Version()},
-	})
-	build.Set(1)
-	cfg.Registerer.MustRegister(m.seconds, build,
-		gauge("konsul_http_requests_in_flight", "Requests in progress.", func() float64 { return float64(s.limits.inFlight.Load()) }),
+	cfg.Registerer.MustRegister(m.seconds,
+		gauge("konsul_http_requests_in_flight", "Requests in progress.", func() float64 { return float64(s.limits.InFlight()) }),
 		gauge("konsul_http_connections", "Open connections of clients.", func() float64 { return float64(s.listener.Open()) }),
-		gauge("konsul_http_memory_bytes", "Memory that large requests and answers use.", func() float64 { return float64(s.memory.Used()) }),
-		gauge("konsul_http_waiting", "Watches and blocking reads that wait.", func() float64 { return float64(s.limits.waiting.Load()) }),
-		gauge("konsul_watchers", "Open watches.", func() float64 { return float64(s.watches.open.Load()) }),
+		gauge("konsul_http_memory_bytes", "Memory that large requests and responses use.", func() float64 { return float64(s.memory.Used()) }),
+		gauge("konsul_http_waiting", "Watches and blocking reads that wait.", func() float64 { return float64(s.limits.Waiting()) }),
 	)
-	for kind, dir := range map[string]string{"raft": cfg.RaftDir, "snapshots": cfg.SnapshotDir, "backups": cfg.BackupDir} {
-		if dir == "" {
-			continue
-		}
-		cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "konsul_persistence_database_size_bytes", Help: mvcc.DatabaseSizeHelp,
-			ConstLabels: prometheus.Labels{"type": kind},
-		}, func() float64 { return float64(filesys.Usage(dir)) }))
-	}
 	return m
 }
 
@@ -91,11 +64,4 @@ func (r *routeMetrics) add(status int) prometheus.Observer {
 	o := r.seconds.WithLabelValues(strconv.Itoa(status))
 	r.byStatus[status] = o
 	return o
-}
-
-// prometheus handles GET /metrics.
-func (c *call) prometheus() error {
-	c.status = http.StatusOK
-	c.s.metrics.expose.ServeHTTP(c.w, c.r)
-	return nil
 }

@@ -7,8 +7,8 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 )
 
 // Connections of nodes are handed over only if something authenticates them.
@@ -26,11 +26,11 @@ func TestConnectionsOfNodes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			node := apitest.NewLocal(t)
 			handed := make(chan net.Conn, 1)
-			cfg := api.Config{ACL: true}
+			cfg := apitest.Config{Service: service.Config{ACL: true}}
 			if !c.plain {
-				cfg.Nodes = func(conn net.Conn) { handed <- conn }
+				cfg.HTTP.Nodes = func(conn net.Conn) { handed <- conn }
 			}
-			server := httptest.NewServer(api.NewServer(cfg, node, &apitest.Cluster{}).Handler())
+			server := httptest.NewServer(apitest.New(cfg, node, &apitest.Cluster{}))
 			defer server.Close()
 			req, err := http.NewRequest(http.MethodGet, server.URL+"/cluster/status", nil)
 			if err != nil {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -89,8 +89,8 @@ func TestLargeValuesComeWhole(t *testing.T) {
 	}
 }
 
-// largest records the size of the largest write, which is the memory that a client takes when it does
-// not read.
+// largest records the size of the largest write, which is the memory that a client takes when it
+// does not read.
 type largest struct {
 	http.ResponseWriter
 	size int
@@ -108,7 +108,7 @@ func TestLargeValuesAreHeldInPieces(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const most = 6*24<<10 + 32<<10 + 4096
 		l := apitest.NewLocal(t)
-		s := api.NewServer(api.Config{Keepalive: time.Hour}, l, nil)
+		s := apitest.New(apitest.Config{Native: native.Config{Keepalive: time.Hour}}, l, nil)
 		do := func(method, target, body string) int {
 			w := &largest{ResponseWriter: httptest.NewRecorder()}
 			s.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))

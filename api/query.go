@@ -5,14 +5,16 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/neogan74/konsul/api/service"
 )
 
 // maxParams bounds the parameters of a request: no endpoint has so many.
 const maxParams = 16
 
-// query holds the parameters of a request. The handler must read every parameter: unknown ones are
+// Query holds the parameters of a request. The handler must read every parameter: unknown ones are
 // refused, because a misspelt cas would turn a conditional write into an unconditional one.
-type query struct {
+type Query struct {
 	params [maxParams]param
 	n      int
 }
@@ -22,7 +24,7 @@ type param struct {
 	taken       bool
 }
 
-func (q *query) parse(raw string) error {
+func (q *Query) parse(raw string) error {
 	for raw != "" {
 		var pair string
 		pair, raw, _ = strings.Cut(raw, "&")
@@ -32,16 +34,16 @@ func (q *query) parse(raw string) error {
 		name, value, _ := strings.Cut(pair, "=")
 		name, err := url.QueryUnescape(name)
 		if err != nil {
-			return badRequest("malformed query: %v", err)
+			return service.BadRequest("malformed query: %v", err)
 		}
 		if value, err = url.QueryUnescape(value); err != nil {
-			return badRequest("malformed query: %v", err)
+			return service.BadRequest("malformed query: %v", err)
 		}
 		if q.n == maxParams {
-			return badRequest("more than %d parameters", maxParams)
+			return service.BadRequest("more than %d parameters", maxParams)
 		}
 		if _, dup := q.find(name); dup && !repeatable(name) {
-			return badRequest("parameter %q is given twice", name)
+			return service.BadRequest("parameter %q is given twice", name)
 		}
 		q.params[q.n] = param{name: name, value: value}
 		q.n++
@@ -52,7 +54,7 @@ func (q *query) parse(raw string) error {
 // repeatable reports whether a parameter may be given more than once.
 func repeatable(name string) bool { return name == "tag" || name == "meta" }
 
-func (q *query) find(name string) (*param, bool) {
+func (q *Query) find(name string) (*param, bool) {
 	for i := range q.params[:q.n] {
 		if q.params[i].name == name {
 			return &q.params[i], true
@@ -61,8 +63,11 @@ func (q *query) find(name string) (*param, bool) {
 	return nil, false
 }
 
-// text returns a parameter and marks it as read.
-func (q *query) text(name string) (string, bool) {
+// Empty reports whether the request has no parameters.
+func (q *Query) Empty() bool { return q.n == 0 }
+
+// Text returns a parameter and marks it as read.
+func (q *Query) Text(name string) (string, bool) {
 	p, ok := q.find(name)
 	if !ok {
 		return "", false
@@ -71,8 +76,16 @@ func (q *query) text(name string) (string, bool) {
 	return p.value, true
 }
 
-// texts returns all values of a repeatable parameter.
-func (q *query) texts(name string) (values []string) {
+// Peek returns a parameter without marking it as read; "" if there is none.
+func (q *Query) Peek(name string) string {
+	if p, ok := q.find(name); ok {
+		return p.value
+	}
+	return ""
+}
+
+// Texts returns all values of a repeatable parameter.
+func (q *Query) Texts(name string) (values []string) {
 	for i := range q.params[:q.n] {
 		if p := &q.params[i]; p.name == name {
 			p.taken = true
@@ -82,61 +95,67 @@ func (q *query) texts(name string) (values []string) {
 	return values
 }
 
-// flag returns a boolean parameter; "?raw" is the same as "?raw=true".
-func (q *query) flag(name string) (bool, error) {
-	v, ok := q.text(name)
+// Flag returns a boolean parameter; "?raw" is the same as "?raw=true".
+func (q *Query) Flag(name string) (bool, error) {
+	v, ok := q.Text(name)
 	switch {
 	case !ok || v == "false" || v == "0":
 		return false, nil
 	case v == "" || v == "true" || v == "1":
 		return true, nil
 	}
-	return false, badRequest("parameter %s must be true or false", name)
+	return false, service.BadRequest("parameter %s must be true or false", name)
 }
 
-// number returns a parameter that is a whole number from 0 on.
-func (q *query) number(name string) (n uint64, given bool, err error) {
-	v, ok := q.text(name)
+// Number returns a parameter that is a non-negative integer.
+func (q *Query) Number(name string) (n uint64, given bool, err error) {
+	v, ok := q.Text(name)
 	if !ok {
 		return 0, false, nil
 	}
 	n, err = strconv.ParseUint(v, 10, 64)
 	if err != nil {
-		return 0, false, badRequest("parameter %s must be a whole number from 0 to 18446744073709551615", name)
+		return 0, false, service.BadRequest("parameter %s must be a whole number from 0 to 18446744073709551615", name)
 	}
 	return n, true, nil
 }
 
-// duration returns a parameter that is a Go duration ("30s") and not negative.
-func (q *query) duration(name string) (d time.Duration, given bool, err error) {
-	v, ok := q.text(name)
+// Duration returns a parameter that is a Go duration ("30s") and not negative.
+func (q *Query) Duration(name string) (d time.Duration, given bool, err error) {
+	v, ok := q.Text(name)
 	if !ok {
 		return 0, false, nil
 	}
 	d, err = time.ParseDuration(v)
 	if err != nil || d < 0 {
-		return 0, false, badDuration("parameter "+name, "30s")
+		return 0, false, BadDuration("parameter "+name, "30s")
 	}
 	return d, true, nil
 }
 
-// done returns an error if the handler has not read a parameter.
-func (q *query) done() error {
+// Done returns an error if the handler has not read a parameter.
+func (q *Query) Done() error {
 	for _, p := range q.params[:q.n] {
 		if !p.taken {
-			return badRequest("unknown parameter %q%s", p.name, paramHabits[p.name])
+			return service.BadRequest("unknown parameter %q%s", p.name, paramHints[p.name])
 		}
 	}
 	return nil
 }
 
-// paramHabits maps parameters of other stores to hints for Konsul's.
-var paramHabits = map[string]string{
+// paramHints has hints for parameters of other stores and of other requests.
+var paramHints = map[string]string{
 	"recurse":    inList,
 	"keys":       inList,
 	"stale":      "; a stale read has consistency=stale",
 	"consistent": "; reads are linearizable unless they have consistency=stale",
 	"passing":    "; healthy services have healthy=true",
+	"wait":       "; only a blocking read (index=N) and an acquisition (acquire=SESSION) wait",
 }
 
 const inList = "; keys that start with P are listed by GET /kv?prefix=P"
+
+// BadDuration returns the error for a parameter or a field that is not a duration.
+func BadDuration(name, example string) error {
+	return service.BadRequest("%s must be a duration such as %s, and not negative", name, example)
+}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -19,10 +19,10 @@ import (
 // startCluster serves the API of every node of a real cluster.
 func startCluster(t *testing.T, n int) (*clustertest.Cluster, []*apitest.Server) {
 	t.Helper()
-	return startClusterWith(t, n, api.Config{})
+	return startClusterWith(t, n, apitest.Config{})
 }
 
-func startClusterWith(t *testing.T, n int, cfg api.Config) (*clustertest.Cluster, []*apitest.Server) {
+func startClusterWith(t *testing.T, n int, cfg apitest.Config) (*clustertest.Cluster, []*apitest.Server) {
 	t.Helper()
 	var registries []*prometheus.Registry
 	c := clustertest.Started(t, clustertest.Options{Nodes: n, Store: func(c *raftstore.Config) {
@@ -33,8 +33,8 @@ func startClusterWith(t *testing.T, n int, cfg api.Config) (*clustertest.Cluster
 	var servers []*apitest.Server
 	for i, node := range c.Nodes {
 		cfg := cfg
-		cfg.Version, cfg.RaftDir, cfg.Registerer, cfg.Gatherer = "test", filepath.Join(node.Dir, "raft"), registries[i], registries[i]
-		servers = append(servers, apitest.Serve(t, api.New(cfg, node.Store, node.Manager)))
+		cfg.Service.Version, cfg.Service.RaftDir, cfg.Native.Registerer, cfg.Native.Gatherer = "test", filepath.Join(node.Dir, "raft"), registries[i], registries[i]
+		servers = append(servers, apitest.Serve(t, apitest.New(cfg, service.NodeOf(node.Store), node.Manager)))
 	}
 	return c, servers
 }
@@ -130,7 +130,7 @@ func TestRealClusterWrites(t *testing.T) {
 	})
 }
 
-// TestRealClusterWithoutQuorum: the answers of the last running node.
+// TestRealClusterWithoutQuorum: the responses of the last running node.
 func TestRealClusterWithoutQuorum(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, servers := startCluster(t, 3)
@@ -159,9 +159,9 @@ func TestRealClusterWithoutQuorum(t *testing.T) {
 	})
 }
 
-// TestAnswersCountForTheClient: a stored answer counts for the client's share also if a follower
-// forwards the request.
-func TestAnswersCountForTheClient(t *testing.T) {
+// TestIdempotencyResultsCountForTheClient: an idempotency result counts for the client's share also
+// if a follower forwards the request.
+func TestIdempotencyResultsCountForTheClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, servers := startCluster(t, 2)
 		for i, s := range servers {

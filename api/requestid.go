@@ -11,8 +11,8 @@ import (
 // maxRequestID is the length of the longest id that a client can give its request.
 const maxRequestID = 128
 
-// requestIDs makes ids for requests that come without one: a random number of this process, which no other
-// node has, and a counter.
+// requestIDs makes ids for requests that come without one: a random number of this process, which
+// no other node has, and a counter.
 type requestIDs struct {
 	process string
 	last    atomic.Uint64
@@ -24,10 +24,19 @@ func newRequestIDs() *requestIDs {
 	return &requestIDs{process: hex.EncodeToString(b[:]) + "-"}
 }
 
-// of returns the value of the header X-Request-Id for the answer: the request's, if it is valid, else a
-// new one.
+const requestIDHeader = "X-Request-Id"
+
+// assign is middleware that puts the request's id into the header of the response.
+func (ids *requestIDs) assign(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header()[requestIDHeader] = ids.of(r.Header)
+		next.ServeHTTP(w, r)
+	})
+}
+
+// of returns the id that a request has, if it is valid, and otherwise a new one.
 func (ids *requestIDs) of(h http.Header) []string {
-	if given := h["X-Request-Id"]; len(given) == 1 && validRequestID(given[0]) {
+	if given := h[requestIDHeader]; len(given) == 1 && validRequestID(given[0]) {
 		return given
 	}
 	b := append(make([]byte, 0, 32), ids.process...)

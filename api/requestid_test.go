@@ -6,23 +6,22 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// Each answer has the request's id if it is valid, else a new one.
+// Each response has the request's id if it is valid, else a new one.
 func TestRequestIDs(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	made := map[string]bool{}
 	for _, given := range []string{"", strings.Repeat("x", 129), "two words", `"`, `back\slash`, "größe"} {
 		id := s.Get("/kv/a", "X-Request-Id", given).Want(404).Header.Get("X-Request-Id")
 		if id == "" || id == given || made[id] {
-			t.Errorf("%.20q: the id of the answer is %q", given, id)
+			t.Errorf("%.20q: the id of the response is %q", given, id)
 		}
 		made[id] = true
 	}
@@ -37,10 +36,10 @@ func TestRequestIDs(t *testing.T) {
 func TestRequestIDsOfErrors(t *testing.T) {
 	var log strings.Builder
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, api.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}, node, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}, node, nil)
 	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) { return nil, errors.New("a bug") }
 	a := s.Put("/kv/a", "x", "X-Request-Id", "order-4711").Want(500, "internal")
 	if a.String("request_id") != "order-4711" || !strings.Contains(log.String(), "request_id=order-4711") {
-		t.Errorf("the answer is %s, and the log:\n%s", a.Body, log.String())
+		t.Errorf("the response is %s, and the log:\n%s", a.Body, log.String())
 	}
 }

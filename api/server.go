@@ -5,15 +5,14 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/api/internal/conns"
-	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/internal/mono"
-	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/api/internal/limit"
+	"github.com/neogan74/konsul/api/service"
 )
 
 // Limits of the listener.
@@ -21,90 +20,85 @@ const (
 	readHeaderTimeout = 10 * time.Second
 	// readTimeout is for a whole request, body included: 8 MiB from a slow client.
 	readTimeout = 60 * time.Second
-	// writeTimeout is for a whole answer; streams and waiting reads set their own.
+	// writeTimeout is for a whole response; streams and waiting reads set their own.
 	writeTimeout = 60 * time.Second
 	idleTimeout  = 3 * time.Minute
 	// settleTime is how long a node that stops waits for clients to close their connections.
 	settleTime = 500 * time.Millisecond
 	// maxHeaderBytes must let a key of 4,096 bytes pass, which is 12 KiB percent-encoded.
 	maxHeaderBytes = 64 << 10
-	// maxStreams is how many requests an HTTP/2 connection may have at a time. streamWindow is how many bytes
-	// of their bodies it may send before a handler reads them: the minimum of HTTP/2.
+	// maxStreams is how many requests an HTTP/2 connection may have at a time. streamWindow is how
+	// many bytes of their bodies it may send before a handler reads them: the minimum of HTTP/2.
 	maxStreams   = 100
 	streamWindow = 64 << 10
 )
 
-// Server is the API of one node. Its methods may be used from any goroutine.
+// maxWoken is how many woken blocking reads may read at the same time.
+const maxWoken = 16
+
+// Server serves the surfaces of one node. It is safe for concurrent use.
 type Server struct {
 	cfg     Config
+	service *service.Service
 	log     hclog.Logger
-	node    Node
-	cluster Cluster
 	metrics *metrics
 
-	router router
-	calls  sync.Pool // *call
-	ids    *requestIDs
-	// headers has those that name this node and the leader.
-	headers nodeHeaders
+	mux      *chi.Mux
+	surfaces []*mounted
+	// beforeParams has the paths that precede a parameter with slashes, see escapeRest.
+	beforeParams []string
 
-	memory   *conns.Memory   // the budget for requests and answers
+	requests sync.Pool // *Request
+	ids      *requestIDs
+	headers  positionHeaders
+	machine  machine
+
+	memory   *conns.Memory   // the budget for requests and responses
 	listener *conns.Listener // nil until Limit
-	limits   limits
-
-	// confirmed is when this node certainly had the cluster's tokens and policies.
-	confirmed mono.Instant
-	long      longRequests
-
-	watches watches
-	data    data
-	// moving: /admin/config has allowed /admin/sync on this node in memory.
-	moving atomic.Bool
-
-	// stopping ends when Drain is called, and with it waiting reads and watches.
-	stopping context.Context
-	drain    context.CancelFunc
+	limits   *limit.Limits
+	events   *limit.HeldEvents // a second budget of the same size, for watches
+	slots    map[service.Job]*limit.Slots
+	woken    chan struct{} // has an element for each woken blocking read that is reading
 }
 
 var closeConnection = []string{"close"}
 
-// New returns the API of a node. It registers metrics and starts no goroutine.
-func New(cfg Config, store *raftstore.Store, cl *cluster.Manager) *Server {
-	return NewServer(cfg, storeNode{store}, cl)
-}
-
-// NewServer is New for any Node, such as test doubles.
-func NewServer(cfg Config, node Node, cl Cluster) *Server {
+// New returns a server for the surfaces of a service. It registers metrics and starts no goroutine.
+func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 	cfg = cfg.withDefaults()
+	stallTimeout := cfg.SendTimeout / 4
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, node: node, cluster: cl,
+		cfg: cfg, service: svc, log: svc.Config().Logger, mux: chi.NewRouter(),
 		ids:     newRequestIDs(),
-		headers: nodeHeaders{node: []string{node.NodeID()}},
+		headers: positionHeaders{node: []string{svc.NodeID()}},
 		memory:  conns.NewMemory(cfg.MaxMemory),
-		limits:  newLimits(cfg),
-		watches: watches{held: newHeldEvents(cfg.MaxMemory), pieces: newSharedPieces()},
-		data:    newData(cfg),
+		events:  limit.NewHeldEvents(cfg.MaxMemory, SmallSize),
+		limits:  limit.New(limit.Config{MaxInFlight: cfg.MaxInFlight, MaxWaiting: cfg.MaxWaiting, ClientShare: cfg.ClientShare, ClientRate: cfg.ClientRate}),
+		// Each backup and each transfer pins the history, and takes some megabytes.
+		slots: map[service.Job]*limit.Slots{
+			service.BackupJob:   limit.NewSlots(4, stallTimeout, "too many backups at the same time on this node"),
+			service.RestoreJob:  limit.NewSlots(1, stallTimeout, "another restore is in progress on this node"),
+			service.TransferJob: limit.NewSlots(4, stallTimeout, "too many exports, imports and rollbacks at the same time"),
+		},
+		woken: make(chan struct{}, maxWoken),
 	}
-	s.long.s, s.long.open = s, make(map[*longRequest]struct{})
-	s.calls.New = func() any { return &call{claim: new(conns.Claim)} }
-	s.stopping, s.drain = context.WithCancel(context.Background())
+	s.requests.New = func() any { return &Request{claim: new(conns.Claim)} }
 	s.metrics = newMetrics(cfg, s)
-	s.routes()
+	s.mux.MethodNotAllowed(s.unknownMethod)
+	for _, sf := range surfaces {
+		s.mount(sf)
+	}
 	return s
 }
 
-// Handler returns the API as a handler for any http.Server.
-func (s *Server) Handler() http.Handler { return s }
-
-// Limit makes l accept at most Config.MaxConnections at a time. Beyond that, the connection of the
-// client that has been silent for longest is closed. Call it once, and serve on the listener that it
-// returns.
+// Limit makes l accept at most Config.MaxConnections at a time. Beyond that, the connection that
+// has been silent the longest is closed. Call it once, and serve on the listener that it returns.
 func (s *Server) Limit(l net.Listener) net.Listener {
 	s.listener = conns.Limit(l, s.cfg.MaxConnections, s.memory)
 	return s.listener
 }
 
-// HTTPServer returns an http.Server with the timeouts that Handler needs. Serve with it on the listener
+// HTTPServer returns an http.Server with the timeouts that s needs. Serve with it on the listener
 // that Limit returns, and call Drain before its Shutdown.
 func (s *Server) HTTPServer() *http.Server {
 	return &http.Server{
@@ -114,7 +108,7 @@ func (s *Server) HTTPServer() *http.Server {
 		WriteTimeout:      writeTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
-		// What HTTP/2 keeps of bodies that no handler has read yet is bounded by the window.
+		// The window bounds the body bytes that HTTP/2 buffers before a handler reads them.
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: streamWindow, MaxReceiveBufferPerStream: streamWindow,
 			WriteByteTimeout: s.cfg.SendTimeout,
@@ -126,13 +120,13 @@ func (s *Server) HTTPServer() *http.Server {
 	}
 }
 
-// Drain ends watches and waiting reads, and makes the node not ready. Other requests continue, and each
-// answer closes its connection. It returns at once; Settle waits.
-func (s *Server) Drain() { s.drain() }
+// Drain ends watches and waiting reads, and makes the node not ready. Other requests continue, and
+// each response closes its connection. It returns at once; Settle waits.
+func (s *Server) Drain() { s.service.Drain() }
 
 // Settle waits, after Drain, until clients have closed their connections, for at most settleTime.
-// http.Server.Shutdown closes idle connections, and a write that arrives on one at that moment has an
-// unknown outcome. After Settle the remaining connections have had no request for that time.
+// http.Server.Shutdown closes idle connections, and a write that arrives on one at that moment has
+// an unknown outcome. After Settle the remaining connections have had no request for that time.
 func (s *Server) Settle(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
@@ -145,39 +139,4 @@ func (s *Server) Settle(ctx context.Context) {
 			return
 		}
 	}
-}
-
-func (s *Server) draining() bool { return s.stopping.Err() != nil }
-
-// ServeHTTP finds the route and serves the request. Keys do not go through the router, which would clean
-// their paths and allocate.
-func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if s.draining() {
-		w.Header()["Connection"] = closeConnection
-	}
-	if of, key := s.router.forKey(r.URL); of != nil {
-		s.serveKey(of, key, w, r)
-		return
-	}
-	s.router.mux.ServeHTTP(w, s.router.escapeRest(r))
-}
-
-// nodeHeaders has the headers that name this node and the leader, so that an answer does not allocate them.
-type nodeHeaders struct {
-	node   []string
-	leader atomic.Pointer[[]string]
-}
-
-// set sets the headers of an answer; the leader is "" if there is none.
-func (n *nodeHeaders) set(h http.Header, leader string) {
-	h["X-Konsul-Node"] = n.node
-	if leader == "" {
-		return
-	}
-	value := n.leader.Load()
-	if value == nil || (*value)[0] != leader {
-		value = &[]string{leader}
-		n.leader.Store(value)
-	}
-	h["X-Konsul-Leader"] = *value
 }

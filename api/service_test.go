@@ -9,14 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 const webBody = `{"address":"10.0.0.1","port":8080,"tags":["prod","v2"],"meta":{"zone":"a","arch":"arm"},"ttl":"30s"}`
 
-func TestServiceAnswers(t *testing.T) {
+func TestServiceResponses(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	i := s.PutJSON("/services/web", webBody).Want(200)
 	index := i.Index()
@@ -25,7 +24,7 @@ func TestServiceAnswers(t *testing.T) {
 	}
 	l.Sleep(10 * time.Second)
 	fields := fmt.Sprintf(`"id":"web","address":"10.0.0.1","port":8080,"tags":["prod","v2"],"meta":{"arch":"arm","zone":"a"},"ttl":"30s","expires_in":"20s",`+
-		`"create_index":%d,"modify_index":%d,"node":"local","healthy":true`, index, index)
+		`"create_index":%d,"modify_index":%d,"node":"konsul-cluster","healthy":true`, index, index)
 	want := `{"name":"web",` + fields + `,"instances":[{` + fields + `,"checks":[]}]}` + "\n"
 	get := s.Get("/services/web").Want(200)
 	if string(get.Body) != want || get.Header.Get("X-Konsul-Node") != "local" || get.Header.Get("X-Konsul-Leader") != "local" {
@@ -48,6 +47,15 @@ func TestServiceAnswers(t *testing.T) {
 	}
 	if a := s.Do("PUT", "/services/web/heartbeat", "{}").Want(200); strings.Contains(string(a.Body), "expires_in") {
 		t.Fatalf("a heartbeat without a TTL: %s", a.Body)
+	}
+	// The default id is the name as the request spells it.
+	for request, body := range map[string]string{
+		"PUT /services/Web/heartbeat": "", "DELETE /services/Web?id=Web": "", "PUT /services/Web/checks/ttl": `{"status":"passing"}`,
+	} {
+		method, path, _ := strings.Cut(request, " ")
+		if e := s.Do(method, path, body).Want(404, "service_not_found"); e.String("error") != `service not found: "Web" has no instance "Web"` {
+			t.Fatalf("%s: %s", request, e.Body)
+		}
 	}
 	del := s.Delete("/services/web").Want(200)
 	if want := fmt.Sprintf(`{"message":"service deregistered","name":"web","deleted":1,"modify_index":%d}`+"\n", del.Index()); string(del.Body) != want {
@@ -84,7 +92,7 @@ func TestSeveralInstances(t *testing.T) {
 	s.Get("/services/web.x").Want(200)
 }
 
-func instances(t *testing.T, a *apitest.Answer) (ids []string) {
+func instances(t *testing.T, a *apitest.Response) (ids []string) {
 	t.Helper()
 	for _, in := range a.Object()["instances"].([]any) {
 		ids = append(ids, in.(map[string]any)["id"].(string))
@@ -92,7 +100,7 @@ func instances(t *testing.T, a *apitest.Answer) (ids []string) {
 	return ids
 }
 
-func services(a *apitest.Answer) (names []string) {
+func services(a *apitest.Response) (names []string) {
 	for _, name := range a.Object()["services"].([]any) {
 		names = append(names, name.(string))
 	}
@@ -185,10 +193,11 @@ func TestServicesOfThePast(t *testing.T) {
 	s.Get("/services?at=1000000").Want(400, "bad_request")
 }
 
-// blocked sends a blocking read and returns when the node counts it as waiting. Call it in a bubble.
-func blocked(t *testing.T, s *apitest.Server, target string) <-chan *apitest.Answer {
+// blocked sends a blocking read and returns when the node counts it as waiting. Call it in a
+// bubble.
+func blocked(t *testing.T, s *apitest.Server, target string) <-chan *apitest.Response {
 	t.Helper()
-	done := make(chan *apitest.Answer, 1)
+	done := make(chan *apitest.Response, 1)
 	go func() { done <- s.Get(target) }()
 	synctest.Wait()
 	if len(done) > 0 || metric(t, s, "konsul_http_waiting") == 0 {
@@ -216,7 +225,7 @@ func TestBlockingReadsOfServices(t *testing.T) {
 				return s.PutJSON("/services/web", strings.Replace(webBody, `"ttl"`, `"checks":[{"ttl":"10s"}],"ttl"`, 1)).Want(200).Index()
 			}, 200},
 			{"/services/web", func() uint64 { return s.PutJSON("/services/web/checks/ttl", `{"status":"passing"}`).Want(200).Index() }, 200},
-			{"/services/web?healthy", func() uint64 { return s.PutJSON("/checks/disk", `{"ttl":"10m"}`).Want(200).Index() }, 200},
+			{"/checks", func() uint64 { return s.PutJSON("/checks/disk", `{"ttl":"10m"}`).Want(200).Index() }, 200},
 			{"/checks", func() uint64 { return s.PutJSON("/checks/disk/status", `{"status":"passing"}`).Want(200).Index() }, 200},
 			{"/services/web", func() uint64 { l.Advance(30 * time.Second); return l.DB.Published() }, 410},
 			{"/services/web", func() uint64 { return s.PutJSON("/services/web", webBody).Want(200).Index() }, 200},
@@ -230,18 +239,18 @@ func TestBlockingReadsOfServices(t *testing.T) {
 			if c.status == 200 && c.target == "/services/web" {
 				s.Get(c.target + sep + fmt.Sprintf("wait=1ms&index=%d", index))
 			}
-			answer := blocked(t, s, c.target+sep+fmt.Sprintf("wait=1m&index=%d", index))
+			response := blocked(t, s, c.target+sep+fmt.Sprintf("wait=1m&index=%d", index))
 			if s.Get("/services/web").Status == 200 {
 				heartbeat()
 			}
-			if synctest.Wait(); len(answer) > 0 {
+			if synctest.Wait(); len(response) > 0 {
 				t.Fatalf("%s: a heartbeat ended the wait", c.target)
 			}
 			index = c.change()
-			if synctest.Wait(); len(answer) == 0 {
+			if synctest.Wait(); len(response) == 0 {
 				t.Errorf("%s: the change at index %d did not end the wait", c.target, index)
 			}
-			if a := <-answer; a.Status != c.status || a.Index() < index {
+			if a := <-response; a.Status != c.status || a.Index() < index {
 				t.Fatalf("%s: %d at %d, want %d at %d: %s", c.target, a.Status, a.Index(), c.status, index, a.Body)
 			}
 		}
@@ -260,7 +269,7 @@ func TestWatchServices(t *testing.T) {
 	gone := l.DB.Published()
 	shown := func(name string, index uint64) string {
 		return fmt.Sprintf(`{"name":%q,"id":%q,"address":"10.0.0.1","port":8080,"tags":["prod","v2"],"meta":{"arch":"arm","zone":"a"},"ttl":"30s",`+
-			`"create_index":%d,"modify_index":%d,"node":"local","healthy":true,"checks":[]}`, name, name, index, index)
+			`"create_index":%d,"modify_index":%d,"node":"konsul-cluster","healthy":true,"checks":[]}`, name, name, index, index)
 	}
 	deleted := func(name, prev string) string {
 		return fmt.Sprintf(`{"name":%q,"id":%q,"index":%d,"modify_index":%d%s}`, name, name, gone, gone, prev)
@@ -322,29 +331,28 @@ func TestEveryExpiryIsSeen(t *testing.T) {
 	}
 }
 
-// TestRegistryOnRealCluster: an instance that is registered through one node is visible on every node,
-// belongs to that node, and expires.
+// TestRegistryOnRealCluster: an instance that is registered through one node is visible on every
+// node, belongs to the shared node, and expires.
 func TestRegistryOnRealCluster(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, servers := startCluster(t, 3)
 		watch := servers[2].Watch("/watch?services=true")
 		for i, s := range servers {
 			index := s.PutJSON("/services/web", fmt.Sprintf(`{"id":"w%d","address":"h","port":1}`, i)).Want(200).Index()
-			node := s.Get("/cluster/status").Want(200).String("node_id")
 			for _, other := range servers {
 				a := other.Get("/services/web").Want(200)
 				found := false
 				for _, in := range a.Object()["instances"].([]any) {
 					in := in.(map[string]any)
-					found = found || in["id"] == fmt.Sprintf("w%d", i) && in["node"] == node
+					found = found || in["id"] == fmt.Sprintf("w%d", i) && in["node"] == "konsul-cluster"
 				}
 				if !found || a.Index() < index {
-					t.Fatalf("w%d of %s: %s", i, node, a.Body)
+					t.Fatalf("w%d: %s", i, a.Body)
 				}
 			}
 		}
 		for i := range servers {
-			s := servers[(i+1)%len(servers)] // registered anew elsewhere, it belongs there
+			s := servers[(i+1)%len(servers)]
 			s.PutJSON("/services/web", fmt.Sprintf(`{"id":"w%d","address":"h","port":1,"ttl":"300ms"}`, i)).Want(200)
 		}
 		for deleted := 0; deleted < len(servers); {
@@ -378,7 +386,7 @@ func TestHealthCountsServices(t *testing.T) {
 // Invalid registrations are refused and change nothing.
 func TestBadServices(t *testing.T) {
 	s, l := apitest.StartLocal(t)
-	long := strings.Repeat("n", 129)
+	long, longID := strings.Repeat("n", 129), strings.Repeat("i", 513)
 	const ok = `{"address":"h","port":1}`
 	before := l.DB.Published()
 	for _, name := range []string{long, "a%2Fb", "a%00", "a%0A", "a%FF"} {
@@ -388,7 +396,7 @@ func TestBadServices(t *testing.T) {
 		s.Do("PUT", "/services/"+name+"/heartbeat", "").Want(400, "bad_request")
 		s.Get("/watch?service="+name).Want(400, "bad_request")
 	}
-	for _, id := range []string{long, "a%00", "a%0A", "a.%FF"} {
+	for _, id := range []string{longID, "a%00", "a%0A", "a.%FF"} {
 		s.Do("PUT", "/services/web/heartbeat?id="+id, "").Want(400, "bad_request")
 		s.Delete("/services/web?id="+id).Want(400, "bad_request")
 	}
@@ -396,7 +404,7 @@ func TestBadServices(t *testing.T) {
 		``, `null`, `[]`, `{}`, `{"address":"h"}`, `{"port":1}`, `{"address":"","port":1}`, `{"address":1,"port":1}`, `{"address":"h","port":"1"}`,
 		`{"address":"h","port":-1}`, `{"address":"h","port":65536}`, `{"address":"h","port":99999999999}`, `{"address":"h","port":1.5}`,
 		`{"address":"h","port":1,"prot":2}`, `{"address":"h","address":"h","port":1}`, `{"address":"h","port":1}x`, `{"name":"web","address":"h","port":1}`,
-		`{"address":"h","port":1,"id":""}`, `{"address":"h","port":1,"id":"a\nb"}`, `{"address":"h","port":1,"id":"` + long + `"}`,
+		`{"address":"h","port":1,"id":""}`, `{"address":"h","port":1,"id":"a\nb"}`, `{"address":"h","port":1,"id":"` + longID + `"}`,
 		`{"address":"h","port":1,"ttl":30}`, `{"address":"h","port":1,"ttl":"30"}`, `{"address":"h","port":1,"ttl":"-1s"}`, `{"address":"h","port":1,"ttl":"99ms"}`,
 		`{"address":"h","port":1,"ttl":"99999999h"}`, `{"address":"h","port":1,"ttl":"876000h"}`, `{"address":"h","port":1,"ttl":""}`,
 		`{"address":"h","port":1,"tags":"a"}`, `{"address":"h","port":1,"tags":[1]}`, `{"address":"h","port":1,"tags":[""]}`, `{"address":"h","port":1,"tags":null}`,
@@ -407,17 +415,24 @@ func TestBadServices(t *testing.T) {
 		s.PutJSON("/services/web", body).Want(400, "bad_request")
 	}
 	many := func(n int, item string) string { return strings.TrimSuffix(strings.Repeat(item+",", n), ",") }
-	pairs := make([]string, 65)
+	pairs := make([]string, 1100)
 	for i := range pairs {
 		pairs[i] = fmt.Sprintf(`"k%d":""`, i)
 	}
 	for _, body := range []string{
-		`{"address":"` + strings.Repeat("h", 256) + `","port":1}`, `{"address":"h","port":1,"tags":[` + many(65, `"t"`) + `]}`,
-		`{"address":"h","port":1,"tags":["` + strings.Repeat("t", 2049) + `"]}`, `{"address":"h","port":1,"meta":{` + strings.Join(pairs, ",") + `}}`,
+		`{"address":"` + strings.Repeat("h", 256) + `","port":1}`, `{"address":"h","port":1,"tags":[` + many(1025, `"t"`) + `]}`,
+		`{"address":"h","port":1,"tags":["` + strings.Repeat("t", 2049) + `"]}`, `{"address":"h","port":1,"meta":{` + strings.Join(pairs[:65], ",") + `}}`,
 		`{"address":"h","port":1,"meta":{"a":"` + strings.Repeat("v", 1025) + `"}}`, `{"address":"h","port":1,"checks":[` + many(17, `{"ttl":"1s"}`) + `]}`,
 		`{"address":"h","port":1` + strings.Repeat(" ", 500_000) + `}`,
 	} {
 		s.PutJSON("/services/web", body).Want(413, "too_large").Uint("limit")
+	}
+	for list, want := range map[string]uint64{
+		`"tags":[` + many(1100, `"t"`) + `]`: 1024, `"meta":{` + strings.Join(pairs, ",") + `}`: 64, `"checks":[` + many(1100, `{}`) + `]`: 16,
+	} {
+		if got := s.PutJSON("/services/web", `{"address":"h","port":1,`+list+`}`).Want(413, "too_large").Uint("limit"); got != want {
+			t.Errorf("%.10s: the limit is %d, want %d", list, got, want)
+		}
 	}
 	for _, target := range []string{
 		"/services?tags=a", "/services?meta=a", "/services?healthy=maybe", "/services?detail=2", "/services?limit=3", "/services/web?detail", "/services/web?at=0",
@@ -466,7 +481,7 @@ func TestManyServices(t *testing.T) {
 	if n := len(s.Get("/services?detail=true").Want(200).Object()["services"].([]any)); n != 300 {
 		t.Fatalf("%d services", n)
 	}
-	small := apitest.Start(t, api.Config{}, apitest.NewLocal(t), nil)
+	small := apitest.Start(t, apitest.Config{}, apitest.NewLocal(t), nil)
 	for _, target := range []string{"/services", "/services?detail", "/checks", "/sessions"} {
 		if a := small.Get(target).Want(200); !strings.HasSuffix(string(a.Body), "[]}\n") {
 			t.Errorf("%s: %s", target, a.Body)

@@ -8,22 +8,23 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// echo is a surface that answers with what it gets.
-func echo() api.Surface {
+// echo is a surface that responds with what it gets.
+func echo(svc *service.Service) api.Surface {
 	get := func(r *api.Request) error {
-		if string(r.Key()) == "teapot" {
+		if string(r.Key) == "teapot" {
 			return api.Fail(http.StatusTeapot, "teapot", "short and stout")
 		}
-		other, _, err := r.Read(api.ReadRequest{}) // each view is closed by itself
+		other, _, err := svc.Read(r.Context(), r.Caller(), service.ReadOptions{}) // each view is closed by itself
 		if err != nil {
 			return err
 		}
 		defer other.Close()
-		v, changed, err := r.Read(api.ReadRequest{Wait: 10 * time.Millisecond, After: 1 << 20}, fsm.Filter{Key: r.Key()})
+		v, changed, err := svc.Read(r.Context(), r.Caller(), service.ReadOptions{Wait: 10 * time.Millisecond, After: 1 << 20}, fsm.Filter{Key: r.Key})
 		if err != nil {
 			return err
 		}
@@ -35,33 +36,36 @@ func echo() api.Surface {
 		if changed {
 			return api.Fail(http.StatusInternalServerError, "internal", "nothing has changed")
 		}
-		return r.Send(http.StatusOK, "text/plain", kv.Value)
+		return r.Send(http.StatusOK, api.Text, kv.Value)
 	}
 	return api.Surface{
 		Prefix: "/echo",
-		Endpoints: []api.Endpoint{
-			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Needs: api.OnEach(acl.Read, acl.Keys)},
-			{Method: http.MethodPut, Pattern: "/say/{name}", Needs: api.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
+		Routes: []api.Route{
+			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Permission: service.OnEach(acl.Read, acl.Keys)},
+			{Method: http.MethodPut, Pattern: "/say/{name}", Permission: service.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
 				name, err := r.Param("name")
 				if err != nil {
 					return err
 				}
-				body, err := r.Body("body", 10)
-				if err != nil {
+				if err := r.ReadBody("body", 10); err != nil {
 					return err
 				}
-				return r.End(append(append(r.Buffer(), name...), body...))
+				r.Out = append(append(r.Out, name...), r.Body...)
+				return r.End()
 			}},
 		},
-		Fail:   func(f api.Failure) (int, string) { return f.Status, "sorry: " + f.Text },
+		Error: func(r *api.Request, f api.Failure) (int, api.ContentType) {
+			r.Out = append(r.Out, "sorry: "+f.Text...)
+			return f.Status, api.Text
+		},
 		Secret: func(r *http.Request) string { return r.URL.Query().Get("secret") },
-		Stale:  func(*http.Request) bool { return false },
+		Stale:  func(*api.Request) bool { return false },
 	}
 }
 
 func TestASurfaceHasItsOwnForm(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{ACL: true, Surfaces: []api.Surface{echo()}}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: []apitest.Surface{echo}}, l, nil)
 	secret, _ := l.Token(t, `{"keys":{"a/":"write"},"sessions":"write"}`, 0)
 	s.Put("/kv/a/b%2Fc", "v", "X-Konsul-Token", secret).Want(200)
 	for _, c := range []struct {
@@ -73,7 +77,7 @@ func TestASurfaceHasItsOwnForm(t *testing.T) {
 		{"GET", "/echo/kv/a/b%2Fc", "", 401, "sorry: keys: read is needed"},
 		{"GET", "/echo/kv/other?secret=" + secret, "", 404, "sorry: key"},
 		{"GET", "/echo/kv/teapot?secret=" + secret, "", 418, "sorry: short and stout"},
-		{"PUT", "/echo/kv/a?secret=" + secret, "", 405, "sorry: this endpoint has other methods: GET, HEAD"},
+		{"PUT", "/echo/kv/a?secret=" + secret, "", 405, "sorry: this endpoint allows only these methods: GET, HEAD"},
 		{"PUT", "/echo/say/x%20/y?secret=" + secret, "z", 200, "x /yz\n"},
 		{"PUT", "/echo/say/x?secret=" + secret, "longer than ten", 413, "sorry: body too large"},
 		{"PUT", "/echo/say/x", "", 401, "sorry: sessions: write"},

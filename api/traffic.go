@@ -4,10 +4,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// Traffic counts the requests for keys, services, checks and sessions that a node has answered.
+// Traffic counts the requests for keys, services, checks and sessions that a node has served.
 type Traffic struct {
 	Reads, Writes int64
 	// Took is the sum of their durations, without the time that they waited for changes.
@@ -22,11 +23,11 @@ func (s *Server) Traffic() Traffic {
 	return Traffic{t.reads.Load(), t.writes.Load(), time.Duration(t.took.Load())}
 }
 
-func (t *traffic) observe(rt *route, took time.Duration) {
-	switch of := rt.needs.of; {
-	case len(of) == 0 || of[0] == acl.Cluster || of[0] == acl.Data || of[0] == acl.ACL:
+func (t *traffic) observe(a *service.Action, took time.Duration) {
+	switch p := &a.Permission; {
+	case !p.About(acl.Keys) && !p.About(acl.Services) && !p.About(acl.Checks) && !p.About(acl.Sessions):
 		return
-	case rt.writes:
+	case a.Writes:
 		t.writes.Add(1)
 	default:
 		t.reads.Add(1)

@@ -58,7 +58,7 @@ func TestTxnElseAndConflict(t *testing.T) {
 	}
 }
 
-func TestTxnAnswerTooLarge(t *testing.T) {
+func TestTxnResponseTooLarge(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	s.Put("/kv/a", strings.Repeat("x", 500<<10)).Want(200)
 	a := s.Post("/txn", `{"then":[{"op":"get","key":"a"},{"op":"get","key":"a"},{"op":"get","key":"a"}]}`).Want(413, "too_large")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -77,7 +78,7 @@ func TestWatchKeyIsExact(t *testing.T) {
 func TestWatchSaysItIsAlive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
-		s := apitest.Start(t, api.Config{}, l, nil)
+		s := apitest.Start(t, apitest.Config{}, l, nil)
 		w := s.Watch("/watch?key=a")
 		if f, ok := w.Frame(); !ok || f.Comment == "" {
 			t.Fatalf("no comment first: %+v", f)
@@ -113,12 +114,12 @@ func TestWatchRefuses(t *testing.T) {
 
 // scripted is a subscription that returns the events of a list.
 type scripted struct {
-	answers []func(context.Context) ([]fsm.Event, uint64, error)
+	responses []func(context.Context) ([]fsm.Event, uint64, error)
 }
 
 func (s *scripted) Next(ctx context.Context) ([]fsm.Event, uint64, error) {
-	next := s.answers[0]
-	s.answers = s.answers[1:]
+	next := s.responses[0]
+	s.responses = s.responses[1:]
 	return next(ctx)
 }
 func (s *scripted) Progress() uint64 { return 0 }
@@ -130,8 +131,8 @@ func ends(err error) func(context.Context) ([]fsm.Event, uint64, error) {
 
 func TestWatchCompacted(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, api.Config{}, node, nil)
-	node.SubscribeFunc = func(fsm.Filter, uint64) (api.Subscription, error) {
+	s := apitest.Start(t, apitest.Config{}, node, nil)
+	node.SubscribeFunc = func(fsm.Filter, uint64) (service.Subscription, error) {
 		return nil, &mvcc.CompactedError{Oldest: 42}
 	}
 	if a := s.Get("/watch?key=a&from=1").Want(410, "compacted"); a.Uint("oldest_index") != 42 {
@@ -142,7 +143,7 @@ func TestWatchCompacted(t *testing.T) {
 		`"code":"reset"}`:                       fsm.ErrReset,
 		`"code":"internal"}`:                    fmt.Errorf("a bug"),
 	} {
-		node.SubscribeFunc = func(fsm.Filter, uint64) (api.Subscription, error) {
+		node.SubscribeFunc = func(fsm.Filter, uint64) (service.Subscription, error) {
 			return &scripted{[]func(context.Context) ([]fsm.Event, uint64, error){ends(err)}}, nil
 		}
 		w := s.Watch("/watch?key=a&from=1")
@@ -157,7 +158,7 @@ func TestWatchCompacted(t *testing.T) {
 
 func TestWatchersAreLimited(t *testing.T) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, api.Config{MaxWaiting: 1}, l, nil)
+	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxWaiting: 1}}, l, nil)
 	w := s.Watch("/watch?key=a")
 	if a := s.Get("/watch?key=b").Want(429, "overloaded"); a.Header.Get("Retry-After") == "" {
 		t.Fatal("no Retry-After")
@@ -174,7 +175,7 @@ func TestWatchersAreLimited(t *testing.T) {
 func TestWatchCutsOffWhoDoesNotRead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := apitest.NewLocal(t)
-		s := apitest.Start(t, api.Config{SendTimeout: 50 * time.Millisecond}, l, nil)
+		s := apitest.Start(t, apitest.Config{HTTP: api.Config{SendTimeout: 50 * time.Millisecond}}, l, nil)
 		raw(t, s, "GET /watch?prefix= HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		watchers := func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_watchers 1") }
 		testkit.Until(t, "the watch", watchers)
@@ -193,7 +194,7 @@ func TestWatchCutsOffWhoDoesNotRead(t *testing.T) {
 func TestDrain(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	w := s.Watch("/watch?key=a")
-	blocked := make(chan *apitest.Answer, 1)
+	blocked := make(chan *apitest.Response, 1)
 	go func() { blocked <- s.Get("/kv/a?index=100&wait=1m") }()
 	testkit.Until(t, "both to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
 	s.Drain()
@@ -203,8 +204,8 @@ func TestDrain(t *testing.T) {
 	(<-blocked).Want(503, "shutting_down")
 	s.Get("/watch?key=a").Want(503, "shutting_down")
 	s.Get("/health/ready").Want(503, "shutting_down")
-	// A late request is served, and its answer closes the connection.
-	for _, a := range []*apitest.Answer{s.Put("/kv/a", "x"), s.Get("/kv/a"), s.Get("/services")} {
+	// A late request is served, and its response closes the connection.
+	for _, a := range []*apitest.Response{s.Put("/kv/a", "x"), s.Get("/kv/a"), s.Get("/services")} {
 		if a.Want(200); !a.Close {
 			t.Errorf("%s: the connection stays open", a.Body)
 		}
@@ -215,29 +216,29 @@ func TestBlockingReads(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, _ := apitest.StartLocal(t)
 		now := s.Get("/kv/a").Want(404, "key_not_found").Index()
-		answers := make(chan *apitest.Answer, 2)
-		go func() { answers <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", now)) }()
-		go func() { answers <- s.Get(fmt.Sprintf("/kv?prefix=a&index=%d&wait=10s", now)) }()
+		responses := make(chan *apitest.Response, 2)
+		go func() { responses <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", now)) }()
+		go func() { responses <- s.Get(fmt.Sprintf("/kv?prefix=a&index=%d&wait=10s", now)) }()
 		testkit.Until(t, "both to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 2") })
 		s.Put("/kv/b", "unrelated").Want(200)
 		select {
-		case a := <-answers:
+		case a := <-responses:
 			t.Fatalf("woken by an unrelated change: %s", a.Body)
 		case <-time.After(30 * time.Millisecond):
 		}
 		put := s.Put("/kv/a", "x").Want(200).Uint("modify_index")
 		for range 2 {
-			if a := (<-answers).Want(200); a.Index() < put {
+			if a := (<-responses).Want(200); a.Index() < put {
 				t.Fatalf("index %d, want at least %d", a.Index(), put)
 			}
 		}
 		if a := s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put-1)).Want(200); a.Uint("modify_index") != put {
 			t.Fatalf("%s", a.Body)
 		}
-		go func() { answers <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put)) }()
+		go func() { responses <- s.Get(fmt.Sprintf("/kv/a?index=%d&wait=10s", put)) }()
 		testkit.Until(t, "the read to block", func() bool { return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_waiting 1") })
 		s.Delete("/kv/a").Want(200)
-		(<-answers).Want(404, "key_not_found")
+		(<-responses).Want(404, "key_not_found")
 	})
 }
 

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
 )
 
 func TestTheRootSaysWhereToGo(t *testing.T) {
-	s := apitest.Start(t, api.Config{Version: "v1"}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Version: "v1"}}, apitest.NewLocal(t), nil)
 	if a := s.Get("/").Want(200); !strings.Contains(a.String("message"), "/cluster/status") {
 		t.Errorf("a program gets %s", a.Body)
 	}
@@ -18,7 +18,7 @@ func TestTheRootSaysWhereToGo(t *testing.T) {
 	if h := page.Header.Get("Content-Type"); !strings.HasPrefix(h, "text/html") {
 		t.Errorf("a browser gets %s", h)
 	}
-	for _, path := range []string{"/kv", "/services?detail=true", "/health", "/cluster/status", "/metrics"} {
+	for _, path := range []string{"/kv", "/services?detail=true", "/health", "/cluster/status", "/metrics", "/openapi.json"} {
 		if !strings.Contains(string(page.Body), `href="`+path+`"`) {
 			t.Errorf("the page has no link to %s", path)
 		}

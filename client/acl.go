@@ -5,10 +5,23 @@ import (
 	"encoding/json"
 	"net/http"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
-// Level is how much a rule allows. Each level includes those before it.
-type Level string
+// The types of policies and of access checks.
+type (
+	// Level is how much a rule allows. Each level includes those before it.
+	Level = wire.Level
+	// Rules say what a policy allows.
+	Rules = wire.Rules
+	// Policy is a named set of rules.
+	Policy = wire.Policy
+	// AccessCheck describes a token and a permission for CheckAccess.
+	AccessCheck = wire.AccessCheck
+	// AccessDecision is the result of CheckAccess.
+	AccessDecision = wire.AccessDecision
+)
 
 // The levels.
 const (
@@ -18,32 +31,11 @@ const (
 	LevelWrite Level = "write" // changes
 )
 
-// Rules say what a policy allows. What no rule names is denied. A name that ends in "/", or is empty, is a
-// prefix; any other name is exact, and so is one after "key:". The most specific rule decides.
-type Rules struct {
-	Keys     map[string]Level `json:"keys,omitempty"`
-	Services map[string]Level `json:"services,omitempty"`
-	Sessions Level            `json:"sessions,omitempty"`
-	Checks   Level            `json:"checks,omitempty"`  // HTTP and TCP checks
-	Cluster  Level            `json:"cluster,omitempty"` // members and maintenance
-	Data     Level            `json:"data,omitempty"`    // backup, restore, snapshot, import
-	ACL      Level            `json:"acl,omitempty"`     // tokens and policies
-}
-
-// Policy is a named set of rules.
-type Policy struct {
-	Name        string `json:"name"`
-	Description string `json:"description,omitempty"`
-	Rules       Rules  `json:"rules"`
-	// BuiltIn: it always exists and cannot be changed.
-	BuiltIn     bool   `json:"built_in,omitempty"`
-	ModifyIndex uint64 `json:"modify_index"`
-}
-
-// Token says what the requests with a secret may do.
+// Token grants permissions to the requests that carry its secret.
 type Token struct {
 	ID, Description string
-	// Secret goes into Config.Token. Only the answers that make one have it: the cluster does not store it.
+	// Secret goes into Config.Token. Only CreateToken, RotateToken and BootstrapACL set it: the
+	// cluster does not store it.
 	Secret   string
 	Policies []string
 	// ExpiresIn is how long it is valid; 0 = until it is deleted.
@@ -51,30 +43,29 @@ type Token struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-// tokenJSON is a token as the HTTP API writes it.
-type tokenJSON struct {
-	ID          string   `json:"id"`
-	Secret      string   `json:"secret,omitempty"`
-	Description string   `json:"description,omitempty"`
-	Policies    []string `json:"policies"`
-	ExpiresIn   duration `json:"expires_in,omitempty"`
-	CreateIndex uint64   `json:"create_index,omitempty"`
-	ModifyIndex uint64   `json:"modify_index,omitempty"`
-}
-
 // MarshalJSON writes the token as the HTTP API does.
 func (t Token) MarshalJSON() ([]byte, error) {
-	return marshalPlain(tokenJSON{t.ID, t.Secret, t.Description, t.Policies, duration(t.ExpiresIn), t.CreateIndex, t.ModifyIndex})
+	w := wire.Token{ID: t.ID, Secret: t.Secret, Description: t.Description, Policies: t.Policies, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
+	if t.ExpiresIn != 0 {
+		w.ExpiresIn = (*wire.Duration)(&t.ExpiresIn)
+	}
+	return marshalPlain(w)
 }
 
 // UnmarshalJSON reads what MarshalJSON writes.
 func (t *Token) UnmarshalJSON(b []byte) error {
-	var j tokenJSON
-	if err := json.Unmarshal(b, &j); err != nil {
-		return err
+	var w wire.Token
+	err := json.Unmarshal(b, &w)
+	*t = tokenOf(w)
+	return err
+}
+
+func tokenOf(w wire.Token) Token {
+	t := Token{ID: w.ID, Secret: w.Secret, Description: w.Description, Policies: w.Policies, CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex}
+	if w.ExpiresIn != nil {
+		t.ExpiresIn = time.Duration(*w.ExpiresIn)
 	}
-	*t = Token{j.ID, j.Description, j.Secret, j.Policies, time.Duration(j.ExpiresIn), j.CreateIndex, j.ModifyIndex}
-	return nil
+	return t
 }
 
 // TokenSpec is a token to create.
@@ -86,91 +77,55 @@ type TokenSpec struct {
 	ExpiresIn time.Duration
 }
 
-// Permissions are what a client's own token may do.
+// Permissions describes the client's own token and its rules.
 type Permissions struct {
 	Token Token
 	// Rules are those of the token's policies, by the name of the policy.
 	Rules map[string]Rules
 }
 
-// AccessCheck is the question whether a token may do something.
-type AccessCheck struct {
-	// Token is the id of a token; "" = the client's own.
-	Token string `json:"token,omitempty"`
-	// Resource is keys, services, sessions, checks, cluster, data or acl. Name is for the first two.
-	Resource string `json:"resource"`
-	Name     string `json:"name,omitempty"`
-	Level    Level  `json:"level"`
-}
-
-// AccessDecision is the answer to an AccessCheck.
-type AccessDecision struct {
-	Allowed bool   `json:"allowed"`
-	Because string `json:"because"`
-}
-
-// BootstrapACL creates the first management token of a cluster. It works once, and only for a client on
-// a node's own machine.
+// BootstrapACL creates the first management token of a cluster. It works once, and only for a
+// client on a node's own machine.
 func (c *Client) BootstrapACL(ctx context.Context) (Token, error) {
-	var token Token
-	err := c.call(ctx, &request{method: http.MethodPost, path: "/acl/bootstrap"}, &token)
-	return token, err
+	return fetch[Token](ctx, c, &request{method: http.MethodPost, path: "/acl/bootstrap"})
 }
 
-// Self returns what the client's own token may do.
+// Self returns the permissions of the client's own token.
 func (c *Client) Self(ctx context.Context) (Permissions, error) {
-	var p Permissions
-	err := c.get(ctx, "/acl/self", &p)
-	return p, err
+	return fetch[Permissions](ctx, c, getRequest("/acl/self"))
 }
 
 // UnmarshalJSON reads the fields of the token, and its rules beside them.
 func (p *Permissions) UnmarshalJSON(b []byte) error {
-	var own struct {
-		Rules map[string]Rules `json:"rules"`
-	}
-	if err := json.Unmarshal(b, &own); err != nil {
-		return err
-	}
-	p.Rules = own.Rules
-	return json.Unmarshal(b, &p.Token)
+	var self wire.Self
+	err := json.Unmarshal(b, &self)
+	*p = Permissions{Token: tokenOf(self.Token), Rules: self.Rules}
+	return err
 }
 
 // CheckAccess reports whether a token may do something, and which rule decides.
 func (c *Client) CheckAccess(ctx context.Context, check AccessCheck) (AccessDecision, error) {
-	var decision AccessDecision
-	req, err := postJSON("/acl/check", check)
-	if err != nil {
-		return decision, err
-	}
-	req.read = true
-	err = c.call(ctx, req, &decision)
-	return decision, err
+	req := &request{method: http.MethodPost, path: "/acl/check", document: check, read: true}
+	return fetch[AccessDecision](ctx, c, req)
 }
 
 // CreateToken creates a token. The result has the secret, which cannot be read again.
 func (c *Client) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
-	req, err := postJSON("/acl/tokens", struct {
-		ID          string   `json:"id,omitempty"`
-		Description string   `json:"description,omitempty"`
-		Policies    []string `json:"policies"`
-		ExpiresIn   duration `json:"expires_in,omitempty"`
-	}{s.ID, s.Description, s.Policies, duration(s.ExpiresIn)})
-	if err != nil {
-		return Token{}, err
+	body := wire.TokenRequest{ID: s.ID, Description: s.Description, Policies: s.Policies}
+	if s.ExpiresIn != 0 {
+		body.ExpiresIn = s.ExpiresIn.String()
 	}
-	var token Token
-	err = c.call(ctx, req, &token)
-	return token, err
+	req := &request{method: http.MethodPost, path: "/acl/tokens", document: body}
+	return fetch[Token](ctx, c, req)
 }
 
 // Tokens lists the tokens.
 func (c *Client) Tokens(ctx context.Context) ([]Token, error) {
-	var answer struct {
+	var result struct {
 		Tokens []Token `json:"tokens"`
 	}
-	err := c.get(ctx, "/acl/tokens", &answer)
-	return answer.Tokens, err
+	err := c.call(ctx, getRequest("/acl/tokens"), &result)
+	return result.Tokens, err
 }
 
 // Token reads a token by its id; ErrNotFound.
@@ -179,20 +134,17 @@ func (c *Client) Token(ctx context.Context, id string) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
-	var token Token
-	err = c.get(ctx, path, &token)
-	return token, err
+	return fetch[Token](ctx, c, getRequest(path))
 }
 
-// RotateToken gives a token a new secret, which the result has. The old one is invalid from then on.
+// RotateToken gives a token a new secret, which the result has. The old one is invalid from then
+// on.
 func (c *Client) RotateToken(ctx context.Context, id string) (Token, error) {
 	path, err := aclPath("/acl/tokens/", id)
 	if err != nil {
 		return Token{}, err
 	}
-	var token Token
-	err = c.call(ctx, &request{method: http.MethodPost, path: path + "/rotate"}, &token)
-	return token, err
+	return fetch[Token](ctx, c, &request{method: http.MethodPost, path: path + "/rotate"})
 }
 
 // DeleteToken deletes a token. Its watches and waiting reads end.
@@ -210,26 +162,14 @@ func (c *Client) SetPolicy(ctx context.Context, name, description string, rules 
 	if err != nil {
 		return Policy{}, err
 	}
-	req, err := putJSON(path, struct {
-		Description string `json:"description,omitempty"`
-		Rules       Rules  `json:"rules"`
-	}{description, rules})
-	if err != nil {
-		return Policy{}, err
-	}
-	req.harmless = true
-	var policy Policy
-	err = c.call(ctx, req, &policy)
-	return policy, err
+	req := &request{method: http.MethodPut, path: path, document: wire.PolicyRequest{Description: description, Rules: &rules}, harmless: true}
+	return fetch[Policy](ctx, c, req)
 }
 
 // Policies lists the policies.
 func (c *Client) Policies(ctx context.Context) ([]Policy, error) {
-	var answer struct {
-		Policies []Policy `json:"policies"`
-	}
-	err := c.get(ctx, "/acl/policies", &answer)
-	return answer.Policies, err
+	list, err := fetch[wire.PolicyList](ctx, c, getRequest("/acl/policies"))
+	return list.Policies, err
 }
 
 // Policy reads a policy; ErrNotFound.
@@ -238,9 +178,7 @@ func (c *Client) Policy(ctx context.Context, name string) (Policy, error) {
 	if err != nil {
 		return Policy{}, err
 	}
-	var policy Policy
-	err = c.get(ctx, path, &policy)
-	return policy, err
+	return fetch[Policy](ctx, c, getRequest(path))
 }
 
 // DeletePolicy deletes a policy that no token has.
@@ -254,7 +192,7 @@ func (c *Client) DeletePolicy(ctx context.Context, name string) error {
 
 func aclPath(below, name string) (string, error) {
 	if name == "" {
-		return "", badRequest("a token has an id, and a policy a name")
+		return "", badRequest("the token id or policy name is empty")
 	}
 	return below + escape(name, false), nil
 }

@@ -4,97 +4,72 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
-// BackupInfo is the header of a backup.
-type BackupInfo struct {
-	// Index is the index of the state in the backup. Since, if not 0, is the index that an increment
-	// starts from.
-	Index     uint64    `json:"index"`
-	Since     uint64    `json:"since,omitempty"`
-	ClusterID string    `json:"cluster_id"`
-	CreatedAt time.Time `json:"created_at"`
-	Keys      uint64    `json:"keys"`
-	Services  uint64    `json:"services"`
-}
-
-// Backup is a backup in a node's backup directory.
-type Backup struct {
-	Path      string `json:"path"`
-	SizeBytes int64  `json:"size_bytes"`
-	BackupInfo
-}
-
-// BackupResult is the result of SaveBackup.
-type BackupResult struct {
-	Backup
-	DurationMS int64  `json:"duration_ms"`
-	SHA256     string `json:"sha256"`
-}
-
-// RestoreResult is the result of a restore.
-type RestoreResult struct {
-	// Index is the index of the restored state.
-	Index      uint64     `json:"index"`
-	DurationMS int64      `json:"duration_ms"`
-	Backup     BackupInfo `json:"backup"`
-}
+// The results of backups and restores.
+type (
+	// BackupInfo is the header of a backup.
+	BackupInfo = wire.BackupInfo
+	// Backup is a backup in a node's backup directory.
+	Backup = wire.Backup
+	// BackupList is the result of Backups.
+	BackupList = wire.BackupList
+	// UnreadableBackup is a file whose header the node cannot read.
+	UnreadableBackup = wire.UnreadableBackup
+	// BackupDestination is the directory or bucket of the scheduled backups.
+	BackupDestination = wire.BackupDestination
+	// BackupRange is a full backup and the increments after it.
+	BackupRange = wire.BackupRange
+	// BackupResult is the result of SaveBackup.
+	BackupResult = wire.BackupResult
+	// RestoreResult is the result of a restore.
+	RestoreResult = wire.RestoreResult
+	// RestoredACL describes the tokens and policies of a restored backup.
+	RestoredACL = wire.RestoredACL
+)
 
 // BackupOptions configure a backup.
 type BackupOptions struct {
-	// Since, if not 0, asks for an increment: what changed after that index.
+	// Since, if not 0, asks for an increment: the changes after that index.
 	Since uint64
 	// Stale backs up the node's own state, which also works without a leader.
 	Stale bool
-	// Overwrite, for SaveBackup, replaces a file that has the path; without it that is an error with the
-	// code "exists".
+	// Overwrite, for SaveBackup, replaces a file that has the path; without it that is an error
+	// with the code "exists".
 	Overwrite bool
+	// Meta, if not nil, receives the metadata of the response of ReadBackup.
+	Meta *Meta
 }
 
 // RestoreOptions configure a restore.
 type RestoreOptions struct {
-	// WithACL replaces the cluster's tokens and policies by those of the backup. Without it they stay.
+	// WithACL replaces the cluster's tokens and policies by those of the backup. Without it they
+	// stay.
 	WithACL bool
 }
 
-// SaveBackup makes a node save a backup in its backup directory, as path or with a default name. Only
-// the context bounds its time.
+// SaveBackup makes a node save a backup in its backup directory, as path or with a default name.
+// Only the context bounds its time.
 func (c *Client) SaveBackup(ctx context.Context, path string, o BackupOptions) (BackupResult, error) {
-	body := map[string]any{}
-	if path != "" {
-		body["path"] = path
-	}
-	if o.Since > 0 {
-		body["since"] = o.Since
-	}
-	if o.Stale {
-		body["stale"] = true
-	}
-	if o.Overwrite {
-		body["overwrite"] = true
-	}
+	body := wire.BackupRequest{Path: path, Since: o.Since, Stale: o.Stale, Overwrite: o.Overwrite}
 	var result BackupResult
 	err := c.postLong(ctx, "/backup", body, &result)
 	return result, err
 }
 
-// Backups lists the backups in a node's backup directory, the oldest first.
-func (c *Client) Backups(ctx context.Context) ([]Backup, error) {
-	var result struct {
-		Backups []Backup `json:"backups"`
-	}
-	err := c.get(ctx, "/backups", &result)
-	return result.Backups, err
+// Backups lists a node's backup directory and the destination of its schedule. It needs the
+// permission data: read.
+func (c *Client) Backups(ctx context.Context) (BackupList, error) {
+	// The node waits for its destination longer than the default timeout.
+	return fetch[BackupList](ctx, c, &request{method: http.MethodGet, path: "/backups", read: true, extra: adminWait})
 }
 
-// RestoreBackups replaces the cluster's data by a backup in a node's backup directory, or by a full one
-// and its increments, in order. Only the context bounds its time.
+// RestoreBackups replaces the cluster's data by a backup in a node's backup directory, or by a full
+// one and its increments, in order. Only the context bounds its time.
 func (c *Client) RestoreBackups(ctx context.Context, paths []string, o RestoreOptions) (RestoreResult, error) {
-	body := map[string]any{"path": paths}
-	if o.WithACL {
-		body["with_acl"] = true
-	}
+	body := wire.RestoreRequest{Path: paths, WithACL: o.WithACL}
 	var result RestoreResult
 	err := c.postLong(ctx, "/restore", body, &result)
 	return result, err
@@ -102,19 +77,16 @@ func (c *Client) RestoreBackups(ctx context.Context, paths []string, o RestoreOp
 
 // postLong sends a request whose time depends on the size of the data.
 func (c *Client) postLong(ctx context.Context, path string, body, out any) error {
-	req, err := postJSON(path, body)
-	if err != nil {
-		return err
-	}
-	patient := *c
-	patient.timeout = 0
-	return patient.call(ctx, req, out)
+	req := &request{method: http.MethodPost, path: path, document: body}
+	untimed := *c
+	untimed.timeout = 0
+	return untimed.call(ctx, req, out)
 }
 
 // ReadBackup streams a backup from a node to w. After an error w may have a part of a backup, which
 // cannot be restored. The client's Timeout bounds each wait for the next bytes.
 func (c *Client) ReadBackup(ctx context.Context, w io.Writer, o BackupOptions) error {
-	req := &request{method: http.MethodGet, path: "/snapshot", read: true}
+	req := &request{method: http.MethodGet, path: "/snapshot", read: true, meta: o.Meta}
 	if o.Since > 0 {
 		req.setUint("since", o.Since)
 	}
@@ -125,13 +97,13 @@ func (c *Client) ReadBackup(ctx context.Context, w io.Writer, o BackupOptions) e
 	return err
 }
 
-// WriteBackup replaces the cluster's data by the complete backup in r. It tries another address only as
-// long as nothing of r was read. The error is ErrOutcomeUnknown if the restore may have taken effect.
-// The client's Timeout bounds each wait while data is sent; only the context bounds the restore that
-// follows.
+// WriteBackup replaces the cluster's data by the complete backup in r. It tries another address
+// only as long as nothing of r was read. The error is ErrOutcomeUnknown if the restore may have
+// taken effect. The client's Timeout bounds each wait while data is sent; only the context bounds
+// the restore that follows.
 func (c *Client) WriteBackup(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
 	var result RestoreResult
-	req := &request{method: http.MethodPut, path: "/snapshot", contentType: "application/octet-stream", patient: true}
+	req := &request{method: http.MethodPut, path: "/snapshot", contentType: "application/octet-stream", noResponseTimeout: true}
 	if o.WithACL {
 		req.set("with_acl", "true")
 	}

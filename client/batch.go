@@ -3,37 +3,29 @@ package client
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"unicode/utf8"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
-// BatchSet writes all items atomically and returns the index of the write. At most 1,024 items and 1
-// MiB.
+// BatchSet writes all items atomically and returns the index of the write. At most 1,024 items and
+// 1 MiB.
 func (c *Client) BatchSet(ctx context.Context, items map[string][]byte, options ...WriteOption) (uint64, error) {
 	keys := slices.Collect(maps.Keys(items))
 	names, encoding, err := jsonKeys(keys)
 	if err != nil {
 		return 0, err
 	}
-	doc := struct {
-		Items        map[string]textValue `json:"items"`
-		KeysEncoding string               `json:"keys_encoding,omitempty"`
-	}{make(map[string]textValue, len(items)), encoding}
+	doc := wire.BatchItems[textValue]{Items: make(map[string]textValue, len(items)), KeysEncoding: encoding}
 	for i, key := range keys {
 		doc.Items[names[i]] = items[key]
 	}
-	req, err := postJSON("/batch/set", doc)
-	if err != nil {
-		return 0, err
-	}
-	var result struct {
-		ModifyIndex uint64 `json:"modify_index"`
-	}
-	err = c.call(ctx, req.applyWrite(options), &result)
+	req := &request{method: http.MethodPost, path: "/batch/set", document: doc}
+	result, err := fetch[wire.BatchSet](ctx, c, req.applyWrite(options))
 	return result.ModifyIndex, err
 }
 
@@ -43,10 +35,7 @@ func (c *Client) BatchDelete(ctx context.Context, keys []string, options ...Writ
 	if err != nil {
 		return 0, err
 	}
-	var result struct {
-		Deleted int `json:"deleted"`
-	}
-	err = c.call(ctx, req.applyWrite(options), &result)
+	result, err := fetch[wire.BatchDeleted](ctx, c, req.applyWrite(options))
 	return result.Deleted, err
 }
 
@@ -66,7 +55,7 @@ func (c *Client) BatchGet(ctx context.Context, keys []string, options ...ReadOpt
 	}
 	found = make(map[string][]byte, len(result.Found))
 	for name, value := range result.Found {
-		key, err := decodeText(name, result.KeysEncoding)
+		key, err := wire.Text(name).Decode(result.KeysEncoding)
 		if err != nil {
 			return nil, nil, fmt.Errorf("decoding the keys found: %w", err)
 		}
@@ -83,14 +72,11 @@ func keysRequest(path string, keys []string) (*request, error) {
 	if err != nil {
 		return nil, err
 	}
-	return postJSON(path, struct {
-		Keys         []string `json:"keys"`
-		KeysEncoding string   `json:"keys_encoding,omitempty"`
-	}{names, encoding})
+	return &request{method: http.MethodPost, path: path, document: wire.BatchKeys{Keys: names, KeysEncoding: encoding}}, nil
 }
 
-// jsonKeys returns the keys as text, or all of them in base64 if one is not UTF-8, because names in JSON
-// are text.
+// jsonKeys returns the keys as text, or all of them in base64 if one is not UTF-8, because names in
+// JSON are text.
 func jsonKeys(keys []string) ([]string, string, error) {
 	encoding := ""
 	for _, key := range keys {
@@ -98,7 +84,7 @@ func jsonKeys(keys []string) ([]string, string, error) {
 			return nil, "", err
 		}
 		if !utf8.ValidString(key) {
-			encoding = "base64"
+			encoding = wire.Base64
 		}
 	}
 	if encoding == "" {
@@ -117,19 +103,11 @@ func decodeKeys(names []string, encoding string) error {
 		return nil
 	}
 	for i, name := range names {
-		key, err := decodeText(name, encoding)
+		key, err := wire.Text(name).Decode(encoding)
 		if err != nil {
 			return fmt.Errorf("decoding a key: %w", err)
 		}
 		names[i] = string(key)
 	}
 	return nil
-}
-
-func postJSON(path string, body any) (*request, error) {
-	encoded, err := json.Marshal(body)
-	if err != nil {
-		return nil, badRequest("encoding the request: %v", err)
-	}
-	return &request{method: http.MethodPost, path: path, body: encoded, contentType: "application/json"}, nil
 }

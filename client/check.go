@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // CheckStatus is passing, warning or critical.
@@ -17,58 +19,56 @@ const (
 	Critical CheckStatus = "critical"
 )
 
-// CheckSpec is the definition of a check. Set exactly one of TTL, HTTP, TCP and Passive.
+// CheckSpec is the definition of a check. Set exactly one of TTL, HTTP, TCP, GRPC and Passive.
 type CheckSpec struct {
-	// ID is unique within the instance or the node; "" = "ttl", "http", "tcp" or "passive".
+	// ID is unique within the instance or the node; "" = the kind, such as "ttl".
 	ID   string
 	Name string
-	// TTL: critical unless UpdateCheck comes at least this often.
+	// TTL makes the check critical unless UpdateCheck is called at least this often.
 	TTL time.Duration
 	// HTTP is a URL to GET: 2xx passes, 429 is a warning, all else is critical.
 	HTTP string
 	// TCP is host:port to connect to.
 	TCP string
-	// Interval and Timeout of an HTTP or TCP check; 0 = the server's defaults, 10 s and 5 s.
+	// GRPC is host:port, or host:port/service, of a gRPC health service: only SERVING passes.
+	GRPC string
+	// TLS makes a TCP or gRPC check use TLS.
+	TLS bool
+	// TLSServerName is the name that the certificate must have; "" = the target's host.
+	TLSServerName string
+	// TLSSkipVerify accepts any certificate.
+	TLSSkipVerify bool
+	// Interval and Timeout of a check that a node runs; 0 = the server's defaults, 10 s and 5 s.
 	Interval, Timeout time.Duration
-	// PassingAfter and CriticalAfter are how many equal results in a row change the status; 0 means 1.
+	// PassingAfter and CriticalAfter are how many equal results in a row change the status;
+	// 0 means 1.
 	PassingAfter, CriticalAfter int
 	// Status is the initial status; "" = critical.
 	Status CheckStatus
-	// Passive: the check keeps the status that UpdateCheck sets, however old it is.
+	// Passive makes the check keep the status that UpdateCheck sets, however old it is.
 	Passive bool
 }
 
-// specJSON is a definition of a check in the HTTP API.
-type specJSON struct {
-	ID            string      `json:"id,omitempty"`
-	Name          string      `json:"name,omitempty"`
-	TTL           duration    `json:"ttl,omitempty"`
-	HTTP          string      `json:"http,omitempty"`
-	TCP           string      `json:"tcp,omitempty"`
-	Interval      duration    `json:"interval,omitempty"`
-	Timeout       duration    `json:"timeout,omitempty"`
-	PassingAfter  int         `json:"passing_after,omitempty"`
-	CriticalAfter int         `json:"critical_after,omitempty"`
-	Status        CheckStatus `json:"status,omitempty"`
-	Passive       bool        `json:"passive,omitempty"`
-}
-
-func (s CheckSpec) json() specJSON {
-	return specJSON{s.ID, s.Name, duration(s.TTL), s.HTTP, s.TCP, duration(s.Interval), duration(s.Timeout),
-		s.PassingAfter, s.CriticalAfter, s.Status, s.Passive}
+func (s CheckSpec) wire() wire.CheckSpec {
+	return wire.CheckSpec{ID: optional(s.ID), Name: s.Name, Status: optional(string(s.Status)), CheckFields: wire.CheckFields{
+		TTL: wire.Duration(s.TTL), Passive: optional(s.Passive), HTTP: s.HTTP, TCP: s.TCP, GRPC: s.GRPC,
+		TLS: s.TLS, TLSServerName: s.TLSServerName, TLSSkipVerify: s.TLSSkipVerify,
+		Interval: optional(wire.Duration(s.Interval)), Timeout: optional(wire.Duration(s.Timeout)),
+		PassingAfter: uint64(s.PassingAfter), CriticalAfter: uint64(s.CriticalAfter),
+	}}
 }
 
 // MarshalJSON encodes the definition as in the HTTP API.
-func (s CheckSpec) MarshalJSON() ([]byte, error) { return marshalPlain(s.json()) }
+func (s CheckSpec) MarshalJSON() ([]byte, error) { return marshalPlain(s.wire()) }
 
 // Check is a registered check with its last result.
 type Check struct {
-	// Node, or Service and Instance, say what the check belongs to. They are empty inside of an
+	// Node, or Service and Instance, name the owner of the check. They are empty inside of an
 	// Instance.
 	Node, Service, Instance string
 	// CheckSpec is the definition, except that Status is the current status.
 	CheckSpec
-	// Kind is ttl, http, tcp or passive.
+	// Kind is ttl, http, tcp, grpc or passive.
 	Kind string
 	// Output is the output of the last result.
 	Output string
@@ -76,49 +76,48 @@ type Check struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-// checkJSON is a check in the HTTP API.
-type checkJSON struct {
-	Node     string `json:"node,omitempty"`
-	Service  string `json:"service,omitempty"`
-	Instance string `json:"instance,omitempty"`
-	specJSON
-	Kind        string `json:"kind"`
-	Output      string `json:"output"`
-	CreateIndex uint64 `json:"create_index,omitempty"`
-	ModifyIndex uint64 `json:"modify_index"`
+func (c Check) wire() wire.Check {
+	return wire.Check{
+		Service: c.Service, Instance: c.Instance, Node: c.Node, ID: c.ID, Name: c.Name, Kind: c.Kind, Status: string(c.Status),
+		Output: c.Output, CreateIndex: c.CreateIndex, ModifyIndex: c.ModifyIndex, CheckFields: c.CheckSpec.wire().CheckFields,
+	}
 }
 
-// MarshalJSON writes the check as the HTTP API does.
-func (c Check) MarshalJSON() ([]byte, error) {
-	return marshalPlain(checkJSON{c.Node, c.Service, c.Instance, c.json(), c.Kind, c.Output, c.CreateIndex, c.ModifyIndex})
-}
+// MarshalJSON encodes the check as the HTTP API does.
+func (c Check) MarshalJSON() ([]byte, error) { return marshalPlain(c.wire()) }
 
-// UnmarshalJSON reads what MarshalJSON writes.
+// UnmarshalJSON decodes a check of the HTTP API.
 func (c *Check) UnmarshalJSON(b []byte) error {
-	var j checkJSON
-	if err := json.Unmarshal(b, &j); err != nil {
+	var w wire.Check
+	if err := json.Unmarshal(b, &w); err != nil {
 		return err
 	}
-	*c = Check{j.Node, j.Service, j.Instance, CheckSpec{j.ID, j.Name, time.Duration(j.TTL), j.HTTP, j.TCP,
-		time.Duration(j.Interval), time.Duration(j.Timeout), j.PassingAfter, j.CriticalAfter, j.Status, j.Passive},
-		j.Kind, j.Output, j.CreateIndex, j.ModifyIndex}
+	*c = Check{
+		Node: w.Node, Service: w.Service, Instance: w.Instance, Kind: w.Kind, Output: w.Output,
+		CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex,
+		CheckSpec: CheckSpec{
+			ID: w.ID, Name: w.Name, Status: CheckStatus(w.Status), TTL: time.Duration(w.TTL), Passive: valueOf(w.Passive),
+			HTTP: w.HTTP, TCP: w.TCP, GRPC: w.GRPC, TLS: w.TLS, TLSServerName: w.TLSServerName, TLSSkipVerify: w.TLSSkipVerify,
+			Interval: time.Duration(valueOf(w.Interval)), Timeout: time.Duration(valueOf(w.Timeout)),
+			PassingAfter: int(w.PassingAfter), CriticalAfter: int(w.CriticalAfter),
+		},
+	}
 	return nil
 }
 
-// UpdateCheck reports the result of a TTL or passive check of an instance (id "" = the service's name): it sets the
-// status and renews the TTL. Errors: ErrCheckNotFound, ErrServiceNotFound, ErrServiceExpired.
+// UpdateCheck reports the result of a TTL or passive check of an instance (id "" = the service's
+// name): it sets the status and renews the TTL. Errors: ErrCheckNotFound, ErrServiceNotFound,
+// ErrServiceExpired.
 func (c *Client) UpdateCheck(ctx context.Context, service, id, check string, status CheckStatus, output string) error {
 	path, err := servicePath(service)
 	if err != nil {
 		return err
 	}
 	if check == "" {
-		return badRequest("a check has an id")
+		return badRequest("the check id is empty")
 	}
-	req, err := putJSON(path+"/checks/"+escape(check, false), checkResult{status, output})
-	if err != nil {
-		return err
-	}
+	result := wire.CheckResult{Status: string(status), Output: output}
+	req := &request{method: http.MethodPut, path: path + "/checks/" + escape(check, false), document: result}
 	req.setID(id)
 	return c.call(ctx, req, nil)
 }
@@ -129,34 +128,29 @@ func (c *Client) ServiceChecks(ctx context.Context, service string, options ...R
 	if err != nil {
 		return nil, err
 	}
-	return c.checks(ctx, (&request{method: http.MethodGet, path: path + "/checks"}).applyRead(options))
+	return c.checks(ctx, getRequest(path+"/checks").applyRead(options))
 }
 
-// RegisterNodeCheck registers or replaces a check of a node. While it is critical, no instance
-// registered on that node is healthy. Use Client.Node to choose the node.
+// RegisterNodeCheck registers or replaces a check of a node. For a client on the machine of the
+// member that it asks (see Client.Node) that is the member, and the check counts for the health of
+// its instances of /v1. For other clients it is the shared node "konsul-cluster".
 func (c *Client) RegisterNodeCheck(ctx context.Context, id string, spec CheckSpec, options ...WriteOption) error {
 	path, err := checkPath(id)
 	if err != nil {
 		return err
 	}
 	spec.ID = "" // it is in the path
-	req, err := putJSON(path, spec)
-	if err != nil {
-		return err
-	}
+	req := &request{method: http.MethodPut, path: path, document: spec}
 	return c.call(ctx, req.applyWrite(options), nil)
 }
 
-// UpdateNodeCheck reports the result of a TTL check of a node. Use Client.Node to choose the node.
+// UpdateNodeCheck reports the result of a TTL check of the node that RegisterNodeCheck uses.
 func (c *Client) UpdateNodeCheck(ctx context.Context, id string, status CheckStatus, output string) error {
 	path, err := checkPath(id)
 	if err != nil {
 		return err
 	}
-	req, err := putJSON(path+"/status", checkResult{status, output})
-	if err != nil {
-		return err
-	}
+	req := &request{method: http.MethodPut, path: path + "/status", document: wire.CheckResult{Status: string(status), Output: output}}
 	return c.call(ctx, req, nil)
 }
 
@@ -183,30 +177,16 @@ func (c *Client) DeregisterNodeCheck(ctx context.Context, node, id string, optio
 }
 
 func (c *Client) checks(ctx context.Context, req *request) ([]Check, error) {
-	var answer struct {
+	var response struct {
 		Checks []Check `json:"checks"`
 	}
-	err := c.call(ctx, req, &answer)
-	return answer.Checks, err
-}
-
-type checkResult struct {
-	Status CheckStatus `json:"status"`
-	Output string      `json:"output,omitempty"`
+	err := c.call(ctx, req, &response)
+	return response.Checks, err
 }
 
 func checkPath(id string) (string, error) {
 	if id == "" {
-		return "", badRequest("a check has an id")
+		return "", badRequest("the check id is empty")
 	}
 	return "/checks/" + escape(id, false), nil
-}
-
-// putJSON sends a PUT with a JSON document.
-func putJSON(path string, body any) (*request, error) {
-	encoded, err := json.Marshal(body)
-	if err != nil {
-		return nil, badRequest("encoding the request: %v", err)
-	}
-	return &request{method: http.MethodPut, path: path, body: encoded, contentType: "application/json"}, nil
 }

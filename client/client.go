@@ -29,28 +29,29 @@ type Config struct {
 	// A host alone means port 8500; with a scheme, the scheme's port. Default: DefaultAddress,
 	// with TLS the same over https.
 	Addresses []string
-	// Token is the secret of a token, for a cluster that needs one. It is sent with every request, so use
-	// https outside of a machine.
+	// Token is the secret of a token, for a cluster that needs one. It is sent with every request,
+	// so use https outside of a machine.
 	Token string
-	// TLS has the settings for https: the certificate authorities to trust, a client certificate, the
-	// expected name in the server's certificate. If it is not nil, an address without a scheme means
-	// https. Default: the system's authorities.
+	// TLS has the settings for https: the certificate authorities to trust, a client certificate,
+	// the expected name in the server's certificate. If it is not nil, an address without a scheme
+	// means https. Default: the system's authorities.
 	TLS *tls.Config
-	// HTTPClient sends the requests; it excludes TLS. Redirects are never followed. Default: a new one
-	// with keep-alive connections.
+	// HTTPClient sends the requests; it excludes TLS. Redirects are never followed. Default: a new
+	// one with keep-alive connections.
 	HTTPClient *http.Client
 	// Timeout bounds one attempt of a request; a blocking read gets its wait on top.
 	// Default: DefaultTimeout; negative = only the context bounds it.
 	Timeout time.Duration
-	// RetryTimeout bounds the retries of a call after its first failure. Default: DefaultRetryTimeout;
-	// negative = no retries.
+	// RetryTimeout bounds the retries of a call after its first failure. Default:
+	// DefaultRetryTimeout; negative = no retries.
 	RetryTimeout time.Duration
-	// FailFast: return an error as soon as no address accepts a connection.
+	// FailFast makes a call return an error as soon as no address accepts a connection.
 	FailFast bool
-	// AutoIdempotency gives every write that has no idempotency key a random one, so that a write with
-	// an unknown outcome can be repeated. The cluster has to store the answer to each.
+	// AutoIdempotency gives every write that has no idempotency key a random one, so that a write
+	// with an unknown outcome can be repeated. The cluster has to store the result of each.
 	AutoIdempotency bool
-	// OnRetry, if not nil, is called with the error of a failed attempt before the wait for the next.
+	// OnRetry, if not nil, is called with the error of a failed attempt before the wait for the
+	// next.
 	OnRetry func(err error)
 }
 
@@ -77,7 +78,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.Addresses = []string{defaultHost}
 	}
 	if cfg.TLS != nil && cfg.HTTPClient != nil {
-		return nil, errors.New("Config.TLS has no effect beside Config.HTTPClient: give its transport the TLS settings")
+		return nil, errors.New("Config.TLS has no effect together with Config.HTTPClient: set the TLS settings in its transport")
 	}
 	c := &Client{
 		current:         new(atomic.Uint32),
@@ -164,9 +165,10 @@ func parseAddress(text, scheme string) (*url.URL, error) {
 	return &url.URL{Scheme: u.Scheme, Host: u.Host}, nil
 }
 
-// newTransport returns http.DefaultTransport with a shorter dial timeout (fail-over waits for it), more
-// idle connections to one node, and no compression, which costs more than it saves inside a data centre.
-// It also uses HTTP/1.1 over TLS, so that requests have separate connections and do not delay each other.
+// newTransport returns http.DefaultTransport with a shorter dial timeout (fail-over waits for it),
+// more idle connections to one node, and no compression, which costs more than it saves inside a
+// data centre. It also uses HTTP/1.1 over TLS, so that requests have separate connections and do
+// not delay each other.
 func newTransport(secure *tls.Config) *http.Transport {
 	return &http.Transport{
 		TLSClientConfig:     secure,
@@ -180,7 +182,7 @@ func newTransport(secure *tls.Config) *http.Transport {
 	}
 }
 
-// orDefault: 0 = the default, negative = off (0).
+// orDefault returns the default for 0, and 0 (off) for a negative value.
 func orDefault(d, def time.Duration) time.Duration {
 	switch {
 	case d == 0:

@@ -7,27 +7,28 @@
 //
 // # Addresses
 //
-// A client knows one or more API addresses of the same cluster. Any node answers any request, so the
-// client uses one address until it fails, and then the next. [Client.Node] returns a client of one node
-// only, for requests about a node (its digest, its health).
+// A client knows one or more API addresses of the same cluster. Any node serves any request, so the
+// client uses one address until it fails, and then the next. [Client.Node] returns a client of one
+// node only, for requests about a node (its digest, its health).
 //
-// Config.TLS has the certificate authorities to trust and a client certificate. A cluster can change
-// from http to https without downtime if its clients have both addresses of each node.
+// Config.TLS has the certificate authorities to trust and a client certificate. A cluster can
+// change from http to https without downtime if its clients have both addresses of each node.
 //
 // # Tokens
 //
-// Config.Token is the secret of a token. The answer to a request without a valid one is
-// [ErrUnauthenticated], and [ErrForbidden] if the token does not allow the request. Lists and watches leave
-// out what the token may not read. [Client.CreateToken] and [Client.SetPolicy] manage tokens and policies.
+// Config.Token is the secret of a token. A request without a valid one fails with
+// [ErrUnauthenticated], and [ErrForbidden] if the token does not allow the request. Lists and
+// watches omit entries that the token may not read. [Client.CreateToken] and [Client.SetPolicy]
+// manage tokens and policies.
 //
 // # Retries
 //
-// A write ends in one of three ways: done, certainly not applied, unknown. The client only repeats a
-// write that was certainly not applied: after the answers overloaded, no_leader, not_ready,
-// shutting_down and disk_full, and if there was no connection. A write whose answer was lost returns
-// [ErrOutcomeUnknown], and the caller has to decide. With an idempotency key ([IdempotencyKey], or
-// Config.AutoIdempotency) the server stores the first answer, so the client repeats such a write, too.
-// Reads, heartbeats and renewals of sessions are always repeated.
+// A write ends in one of three ways: done, certainly not applied, unknown. The client only repeats
+// a write that was certainly not applied: after the errors overloaded, no_leader, not_ready,
+// shutting_down and disk_full, and if there was no connection. A write whose response was lost
+// returns [ErrOutcomeUnknown], and the caller has to decide. With an idempotency key
+// ([IdempotencyKey], or Config.AutoIdempotency) the server stores the first result, so the client
+// repeats such a write, too. Reads, heartbeats and renewals of sessions are always repeated.
 //
 // Retries end with the context, after Config.RetryTimeout or, with Config.FailFast, as soon as no
 // address accepts a connection. The client respects the server's Retry-After.
@@ -38,27 +39,27 @@
 // into the request's path with every byte percent-encoded that is neither unreserved
 // (RFC 3986, section 2.3) nor '/', so "a//b", "../x" and "%2F" arrive as they are.
 //
-// [Client.WatchKey] yields the value of one key, now and after each change. [Client.Watch] yields every
-// change of many keys.
+// [Client.WatchKey] yields the value of one key, now and after each change. [Client.Watch] yields
+// every change of many keys.
 //
 // # Services
 //
-// [Client.KeepAlive] registers an instance of a service and keeps it registered; [Client.Service] reads
-// the instances, [Client.WatchService] yields them after each change. Register, Heartbeat and Deregister
-// are the single steps. An instance never expires before its TTL has passed.
+// [Client.KeepAlive] registers an instance of a service and keeps it registered; [Client.Service]
+// reads the instances, [Client.WatchService] yields them after each change. Register, Heartbeat and
+// Deregister are the single steps. An instance never expires before its TTL has passed.
 //
 // # Sessions, locks and leaders
 //
 // [Client.Lock] waits for a key, holds it, and reports when it is lost. For a leader election every
-// candidate locks the same key, and the holder leads until the lock is lost (see the example of Lock).
-// The key's value can name the leader for others, which use [Client.WatchKey]. From a shell:
+// candidate locks the same key, and the holder leads until the lock is lost (see the example of
+// Lock). The key's value can name the leader for others, which use [Client.WatchKey]. From a shell:
 //
 //	konsul lock leader/api --ttl 10s -- ./serve --as-leader
 //
 // A lock cannot stop a process that was paused for longer than its TTL and continues. So send the
-// fencing token, Lock.Index, with every change under the lock, and let the receiver refuse tokens that
-// are smaller than the largest it has seen. For changes of Konsul's own keys, use a transaction that
-// compares the create or modify index of the lock's key.
+// fencing token, Lock.Index, with every change under the lock, and let the receiver refuse tokens
+// that are smaller than the largest it has seen. For changes of Konsul's own keys, use a
+// transaction that compares the create or modify index of the lock's key.
 //
 // # Errors
 //

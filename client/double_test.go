@@ -20,7 +20,7 @@ type seen struct {
 	Header            http.Header
 }
 
-// double is a node that returns the answers of the test and records its requests.
+// double is a node that returns the responses of the test and records its requests.
 type double struct {
 	*httptest.Server
 	mu      sync.Mutex
@@ -28,10 +28,10 @@ type double struct {
 	arrived chan struct{} // one per request, unless it is full
 }
 
-// answerFunc answers the n-th request, from 0.
-type answerFunc func(w http.ResponseWriter, r *http.Request, n int)
+// respondFunc responds to the n-th request, from 0.
+type respondFunc func(w http.ResponseWriter, r *http.Request, n int)
 
-func newDouble(t *testing.T, answer answerFunc) *double {
+func newDouble(t *testing.T, respond respondFunc) *double {
 	t.Helper()
 	d := &double{arrived: make(chan struct{}, 1000)}
 	d.Server = bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -44,7 +44,7 @@ func newDouble(t *testing.T, answer answerFunc) *double {
 		case d.arrived <- struct{}{}:
 		default:
 		}
-		answer(w, r, n)
+		respond(w, r, n)
 	}))
 	return d
 }
@@ -55,15 +55,15 @@ func (d *double) requests() []seen {
 	return append([]seen(nil), d.seen...)
 }
 
-// says answers every request with a status and a JSON document.
-func says(status int, body string) answerFunc {
+// says responds to every request with a status and a JSON document.
+func says(status int, body string) respondFunc {
 	return func(w http.ResponseWriter, _ *http.Request, _ int) { reply(w, status, body) }
 }
 
-// script answers the first requests with one function each, and all others with the last.
-func script(answers ...answerFunc) answerFunc {
+// script responds to the first requests with one function each, and all others with the last.
+func script(responses ...respondFunc) respondFunc {
 	return func(w http.ResponseWriter, r *http.Request, n int) {
-		answers[min(n, len(answers)-1)](w, r, n)
+		responses[min(n, len(responses)-1)](w, r, n)
 	}
 }
 
@@ -73,12 +73,12 @@ func reply(w http.ResponseWriter, status int, body string) {
 	io.WriteString(w, body)
 }
 
-// failure is an error answer of the HTTP API.
-func failure(status int, code string) answerFunc {
+// failure is an error response of the HTTP API.
+func failure(status int, code string) respondFunc {
 	return says(status, fmt.Sprintf(`{"error":"it is %s","code":%q}`, code, code))
 }
 
-// hangUp closes the connection after the request was read, without an answer.
+// hangUp closes the connection after the request was read, without a response.
 func hangUp(w http.ResponseWriter, _ *http.Request, _ int) {
 	conn, _, err := w.(http.Hijacker).Hijack()
 	if err == nil {

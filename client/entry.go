@@ -2,11 +2,11 @@ package client
 
 import (
 	"bytes"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"time"
-	"unicode/utf8"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // MaxKeyLen is the length of the longest key, in bytes.
@@ -21,8 +21,8 @@ type Entry struct {
 	CreateIndex, ModifyIndex uint64
 	// Flags is a number for the client's own use.
 	Flags uint64
-	// LockIndex is the Raft index at which a session last acquired the key: a fencing token. Session is
-	// the session that holds the key; "" = none.
+	// LockIndex is the Raft index at which a session last acquired the key: a fencing token.
+	// Session is the session that holds the key; "" = none.
 	LockIndex uint64
 	Session   string
 	// ExpiresIn is the rest of the key's TTL; 0 = it has none.
@@ -31,25 +31,23 @@ type Entry struct {
 
 // entryJSON is an entry in the HTTP API.
 type entryJSON struct {
-	Key         string   `json:"key"`
-	KeyEncoding string   `json:"key_encoding,omitempty"`
-	Value       string   `json:"value"`
-	Encoding    string   `json:"encoding,omitempty"`
-	CreateIndex uint64   `json:"create_index"`
-	ModifyIndex uint64   `json:"modify_index"`
-	Flags       uint64   `json:"flags"`
-	LockIndex   uint64   `json:"lock_index,omitempty"`
-	Session     string   `json:"session,omitempty"`
-	ExpiresIn   duration `json:"expires_in,omitempty"`
+	wire.EncodedKey
+	Value       wire.Text     `json:"value"`
+	Encoding    string        `json:"encoding,omitempty"`
+	CreateIndex uint64        `json:"create_index"`
+	ModifyIndex uint64        `json:"modify_index"`
+	Flags       uint64        `json:"flags"`
+	LockIndex   uint64        `json:"lock_index,omitempty"`
+	Session     string        `json:"session,omitempty"`
+	ExpiresIn   wire.Duration `json:"expires_in,omitempty"`
 }
 
 // MarshalJSON encodes the entry as the HTTP API does: a value that is not UTF-8 is in base64, and
 // "encoding" says so.
 func (e Entry) MarshalJSON() ([]byte, error) {
-	value, encoding := encodeText(e.Value)
-	key, keyEncoding := encodeText([]byte(e.Key))
-	return marshalPlain(entryJSON{key, keyEncoding, value, encoding,
-		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, duration(e.ExpiresIn)})
+	value, encoding := wire.Encode(e.Value)
+	return marshalPlain(entryJSON{wire.KeyOf([]byte(e.Key)), value, encoding,
+		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, wire.Duration(e.ExpiresIn)})
 }
 
 // marshalPlain does not escape <, > and &. The encoder that calls MarshalJSON does, if configured.
@@ -63,15 +61,15 @@ func marshalPlain(v any) ([]byte, error) {
 
 // UnmarshalJSON reads what MarshalJSON writes.
 func (e *Entry) UnmarshalJSON(b []byte) error {
-	var j entryJSON
+	j := entryJSON{Value: wire.Text{}}
 	if err := json.Unmarshal(b, &j); err != nil {
 		return err
 	}
-	key, err := decodeText(j.Key, j.KeyEncoding)
+	key, err := j.DecodeKey()
 	if err != nil {
 		return fmt.Errorf("decoding the key: %w", err)
 	}
-	value, err := decodeText(j.Value, j.Encoding)
+	value, err := j.Value.Decode(j.Encoding)
 	if err != nil {
 		return fmt.Errorf("decoding the value of %q: %w", key, err)
 	}
@@ -79,55 +77,33 @@ func (e *Entry) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// encodeText encodes bytes for JSON: unchanged if they are UTF-8, else in base64.
-func encodeText(b []byte) (s, encoding string) {
-	if utf8.Valid(b) {
-		return string(b), ""
-	}
-	return base64.StdEncoding.EncodeToString(b), "base64"
-}
-
-func decodeText(s, encoding string) ([]byte, error) {
-	switch encoding {
-	case "":
-		return []byte(s), nil
-	case "base64":
-		return base64.StdEncoding.DecodeString(s)
-	}
-	return nil, fmt.Errorf("unknown encoding %q", encoding)
-}
-
 // textValue is a value inside a map: a string, or {"encoding":"base64","value":...}.
 type textValue []byte
 
 func (v textValue) MarshalJSON() ([]byte, error) {
-	s, encoding := encodeText(v)
-	if encoding == "" {
-		return json.Marshal(s)
+	encoded := wire.ValueOf(v)
+	if encoded.Encoding == "" {
+		return json.Marshal(encoded.Value)
 	}
-	return json.Marshal(map[string]string{"value": s, "encoding": encoding})
+	return json.Marshal(encoded)
 }
 
-func (v *textValue) UnmarshalJSON(b []byte) error {
-	var s string
-	if json.Unmarshal(b, &s) == nil {
-		*v = textValue(s)
-		return nil
+func (v *textValue) UnmarshalJSON(b []byte) (err error) {
+	var encoded wire.EncodedValue
+	if json.Unmarshal(b, &encoded.Value) != nil {
+		if err := json.Unmarshal(b, &encoded); err != nil {
+			return err
+		}
 	}
-	var o struct{ Value, Encoding string }
-	if err := json.Unmarshal(b, &o); err != nil {
-		return err
-	}
-	value, err := decodeText(o.Value, o.Encoding)
-	*v = value
+	*v, err = encoded.DecodeValue()
 	return err
 }
 
-// checkKey returns an error for an invalid key, because the request could have another meaning: an empty
-// key would be the complete collection.
+// checkKey returns an error for an invalid key, because the request could have another meaning: an
+// empty key would be the complete collection.
 func checkKey(key string) error {
 	if key == "" {
-		return badRequest("a key has at least one byte")
+		return badRequest("the key is empty")
 	}
 	if len(key) > MaxKeyLen {
 		return badRequest("the key has %d bytes, at most %d are allowed", len(key), MaxKeyLen)
@@ -135,7 +111,8 @@ func checkKey(key string) error {
 	return nil
 }
 
-// keyPath returns the path of a key, with every byte percent-encoded that is neither unreserved nor '/'.
+// keyPath returns the path of a key, with every byte percent-encoded that is neither unreserved nor
+// '/'.
 func keyPath(key string) string {
 	return "/kv/" + escape(key, true)
 }

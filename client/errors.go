@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // The kinds of failure, for errors.Is. One *Error may be several of them.
@@ -19,27 +21,33 @@ var (
 	ErrNotFound = errors.New("not found")
 	// ErrServiceNotFound: no such service, or no such instance of it. It is ErrNotFound, too.
 	ErrServiceNotFound = errors.New("service not found")
-	// ErrServiceExpired: it was registered, and its TTL has passed: register again. It is ErrNotFound, too.
+	// ErrServiceExpired: it was registered, and its TTL has passed: register again. It is
+	// ErrNotFound, too.
 	ErrServiceExpired = errors.New("service expired")
-	// ErrSessionNotFound: no such session, because it was destroyed or its TTL has passed. It is ErrNotFound, too.
+	// ErrSessionNotFound: no such session, because it was destroyed or its TTL has passed. It is
+	// ErrNotFound, too.
 	ErrSessionNotFound = errors.New("session not found")
 	// ErrCheckNotFound: no such check. It is ErrNotFound, too.
 	ErrCheckNotFound = errors.New("check not found")
 	// ErrLockHeld: another session holds the key; Error.Session is that session.
 	ErrLockHeld = errors.New("lock held")
-	// ErrLockDelay: the session that held the key has ended, and the key cannot be acquired yet; Error.Wait is
-	// the rest of the lock delay.
+	// ErrLockDelay: the session that held the key has ended, and the key cannot be acquired yet;
+	// Error.Wait is the rest of the lock delay.
 	ErrLockDelay = errors.New("lock delay")
 	// ErrNotHolder: the session does not hold the key; Error.Session is the one that does, if any.
 	ErrNotHolder = errors.New("not the holder")
 	// ErrLimitReached: the session holds as many keys as it may: Error.Limit.
 	ErrLimitReached = errors.New("limit reached")
-	// ErrCASConflict: a condition on a modify index did not hold; Error.ModifyIndex is the current one.
+	// ErrRegistryFull: the registration would take the registry beyond its quota, Error.Limit.
+	ErrRegistryFull = errors.New("registry full")
+	// ErrCASConflict: a condition on a modify index did not hold; Error.ModifyIndex is the current
+	// one.
 	ErrCASConflict = errors.New("cas conflict")
-	// ErrCompacted: the index is older than the history; Error.OldestIndex is the oldest one that can be
-	// read.
+	// ErrCompacted: the index is older than the history; Error.OldestIndex is the oldest one that
+	// can be read.
 	ErrCompacted = errors.New("index compacted")
-	// ErrReset: the data was replaced under a watch (a restore). Read everything again, then watch from that index.
+	// ErrReset: the data was replaced under a watch (a restore). Read everything again, then watch
+	// from that index.
 	ErrReset = errors.New("data was replaced")
 	// ErrOutcomeUnknown: a write may or may not have been applied.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
@@ -61,16 +69,16 @@ var (
 	ErrTooLarge = errors.New("too large")
 	// ErrBadRequest: the request is invalid. This package or the server has refused it.
 	ErrBadRequest = errors.New("bad request")
-	// ErrUnauthenticated: the token is missing, unknown or expired.
-	// ErrForbidden: the token does not allow this; the message says what is needed. A key that
-	// exists and one that does not have the same error.
+	// ErrUnauthenticated: the token is missing, unknown or expired. ErrForbidden: the token does
+	// not allow this; the message names the missing permission. A key that exists and one that does
+	// not have the same error.
 	ErrUnauthenticated = errors.New("unauthenticated")
 	ErrForbidden       = errors.New("forbidden")
 	// ErrBootstrapped: the cluster has had its first management token already.
 	ErrBootstrapped = errors.New("bootstrapped already")
-	// ErrNotKonsul: the answer is not one of Konsul's API. After a write without an
+	// ErrNotKonsul: the response is not from Konsul's API. After a write without an
 	// error status it is ErrOutcomeUnknown, too.
-	ErrNotKonsul = errors.New("not Konsul's answer")
+	ErrNotKonsul = errors.New("not a Konsul response")
 )
 
 // Codes made by this package; all others are the server's.
@@ -81,8 +89,8 @@ const (
 	codeOutcomeUnknown = "outcome_unknown"
 )
 
-// codes maps the API's codes to sentinels, and says whether nothing was applied and the same request may
-// succeed later (docs/http-api.md: 429 and 503).
+// codes maps the API's codes to sentinels, and says whether nothing was applied and the same
+// request may succeed later (docs/http-api.md: 429 and 503).
 var codes = map[string]struct {
 	sentinels  []error
 	notApplied bool
@@ -102,6 +110,7 @@ var codes = map[string]struct {
 	"lock_delay":        {is(ErrLockDelay), false},
 	"not_holder":        {is(ErrNotHolder), false},
 	"limit_reached":     {is(ErrLimitReached), false},
+	"registry_full":     {is(ErrRegistryFull), false},
 	"compacted":         {is(ErrCompacted), false},
 	"reset":             {is(ErrReset), false},
 	"too_large":         {is(ErrTooLarge), false},
@@ -122,18 +131,20 @@ var codes = map[string]struct {
 
 func is(sentinels ...error) []error { return sentinels }
 
-// Error is the error of a request: an error answer of the server, or the reason why there is no answer.
+// Error is the error of a request: an error response of the server, or the reason why there is no
+// response.
 type Error struct {
-	// Status is the HTTP status; 0 = no answer, or one from inside a watch.
+	// Status is the HTTP status; 0 = no response, or one from inside a watch.
 	Status int
 	// Code is the machine-readable reason, as in the HTTP API, or "unreachable"
-	// (nothing was sent) or "connection_lost" (a read without an answer).
+	// (nothing was sent) or "connection_lost" (a read without a response).
 	Code string
 	// Message is the text of the error.
 	Message string
-	// ModifyIndex is the key's current one, for cas_conflict and errors of locks; 0 = the key does not exist.
+	// ModifyIndex is the key's current one, for cas_conflict and errors of locks; 0 = the key does
+	// not exist.
 	ModifyIndex uint64
-	// Limit is the limit that was exceeded, for too_large and limit_reached.
+	// Limit is the limit that was exceeded, for too_large, limit_reached and registry_full.
 	Limit int64
 	// OldestIndex is the oldest index that can be read, for compacted.
 	OldestIndex uint64
@@ -143,19 +154,19 @@ type Error struct {
 	Wait time.Duration
 	// Op is the number of the failed operation of a transaction; -1 = none.
 	Op int
-	// Address is the node that answered, or did not.
+	// Address is the node that responded, or failed to.
 	Address string
-	// Proxy is the proxy between the client and the node, if the failure may be its own: no connection, no
-	// answer, or one that is not Konsul's.
+	// Proxy is the proxy between the client and the node, if the failure may be its own: no
+	// connection, no response, or one that is not Konsul's.
 	Proxy string
 	// RetryAfter is the server's Retry-After; 0 = none.
 	RetryAfter time.Duration
 
-	cause   error
-	write   bool
-	foreign bool // ErrNotKonsul
-	partly  bool // a part of the request was applied, whatever the code says
-	told    bool // Message includes the text of cause
+	cause         error
+	write         bool
+	foreign       bool // ErrNotKonsul
+	partly        bool // a part of the request was applied, whatever the code says
+	includesCause bool // Message includes the text of cause
 }
 
 // Error returns the message, without the request, which callers know.
@@ -167,7 +178,7 @@ func (e *Error) Error() string {
 	if e.Status != 0 {
 		text += fmt.Sprintf(" (%s, HTTP %d)", e.Code, e.Status)
 	}
-	if e.cause != nil && !e.told {
+	if e.cause != nil && !e.includesCause {
 		text += ": " + e.cause.Error()
 	}
 	return text
@@ -185,14 +196,17 @@ func (e *Error) Is(target error) bool {
 	case ErrNotApplied:
 		return kind.notApplied && !e.partly
 	case ErrOutcomeUnknown:
-		return e.Code == codeOutcomeUnknown || e.write && e.Status >= 500 && !kind.notApplied
+		return e.Code == codeOutcomeUnknown || e.write && e.Status >= 500 && !kind.notApplied && !e.ofFile()
 	default:
 		return slices.Contains(kind.sentinels, target)
 	}
 }
 
-// removed: the node was removed from its cluster, so retries are useless. The API has no separate code
-// for it.
+// ofFile reports whether the node could not read or write a file. The cluster's data is unchanged.
+func (e *Error) ofFile() bool { return e.Code == "permission" || e.Code == "file_error" }
+
+// removed reports whether the node was removed from its cluster, so retries are useless. The API
+// has no separate code for it.
 func (e *Error) removed() bool {
 	return errors.Is(e, ErrNotReady) && strings.Contains(e.Message, "removed from the cluster")
 }
@@ -226,43 +240,34 @@ func badRequest(format string, args ...any) *Error {
 	return &Error{Code: codeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
 }
 
-// errorBody is the JSON of an error answer.
-type errorBody struct {
-	Error       string `json:"error"`
-	Code        string `json:"code"`
-	ModifyIndex uint64 `json:"modify_index"`
-	Limit       int64  `json:"limit"`
-	OldestIndex uint64 `json:"oldest_index"`
-	Op          *int   `json:"op"`
-	Session     string `json:"session"`
-	// Wait is decoded leniently: an error answer must not fail for its details.
-	Wait json.RawMessage `json:"wait"`
-}
-
-// decodeError returns the *Error for an error answer. If the body is not the server's JSON
+// decodeError returns the *Error for an error response. If the body is not the server's JSON
 // (such as a proxy's page), the message is the text of the status.
 func decodeError(status int, header http.Header, body []byte) *Error {
-	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own answer
+	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own response
 		return &Error{Code: codeUnreachable, Message: "nothing was sent: it speaks https, and not http", Op: -1}
 	}
-	var b errorBody
+	var b wire.Error
+	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code
 	e := &Error{Status: status, Op: -1, RetryAfter: retryAfter(header)}
-	if json.Unmarshal(body, &b) != nil || b.Code == "" {
+	if b.Code == "" {
 		e.Code, e.foreign = fmt.Sprintf("http_%d", status), true
 		e.Message = http.StatusText(status)
 		return e
 	}
-	e.Code, e.Message = b.Code, b.Error
-	e.ModifyIndex, e.Limit, e.OldestIndex = b.ModifyIndex, b.Limit, b.OldestIndex
-	e.Session = b.Session
-	var wait duration
-	if json.Unmarshal(b.Wait, &wait) == nil {
-		e.Wait = time.Duration(wait)
-	}
+	e.Code, e.Message, e.Session = b.Code, b.Text, b.Session
+	e.ModifyIndex, e.Limit, e.OldestIndex = orZero(b.ModifyIndex), int64(orZero(b.Limit)), orZero(b.OldestIndex)
+	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
 	if b.Op != nil {
-		e.Op = *b.Op
+		e.Op = int(*b.Op)
 	}
 	return e
+}
+
+func orZero(n *uint64) uint64 {
+	if n == nil {
+		return 0
+	}
+	return *n
 }
 
 // retryAfter reads the header's seconds; the date form is not used by Konsul.

@@ -33,7 +33,7 @@ func exampleNode() *httptest.Server {
 		case "PUT /kv/leader/api":
 			io.WriteString(w, `{"modify_index":21,"create_index":5,"lock_index":21,"session":"a1b2"}`)
 		case "GET /kv/leader/api":
-			<-r.Context().Done() // a real node answers when the lock has another holder
+			<-r.Context().Done() // a real node responds when the lock has another holder
 		case "PUT /sessions/a1b2/renew", "DELETE /sessions/a1b2", "PUT /services/web/heartbeat", "DELETE /services/web":
 			io.WriteString(w, `{"message":"done"}`)
 		case "PUT /services/web":
@@ -79,7 +79,7 @@ func ExampleCAS() {
 	}
 	_, err = c.Put(ctx, "app/config", append(entry.Value, '!'), client.CAS(entry.ModifyIndex))
 	if client.IsCASConflict(err) {
-		fmt.Println("somebody was faster: read again")
+		fmt.Println("another client was faster: read again")
 	}
 	fmt.Println(err)
 	// Output: <nil>
@@ -135,9 +135,9 @@ func ExampleClient_Watch() {
 	// Output: 12 put app/config = on
 }
 
-// Leader election: every machine runs this, and one at a time leads. The work ends when the lock is lost.
-// Its writes to other systems include the fencing token, so that they can refuse those of a leader that was
-// paused and has been replaced.
+// Leader election: every machine runs this, and one at a time leads. The work ends when the lock is
+// lost. Its writes to other systems include the fencing token, so that they can refuse those of a
+// leader that was paused and has been replaced.
 func ExampleClient_Lock() {
 	node := exampleNode()
 	defer node.Close()
@@ -150,12 +150,12 @@ func ExampleClient_Lock() {
 	for range 1 { // a real program continues until ctx ends
 		lock, err := c.Lock(ctx, "leader/api", client.LockOptions{Value: []byte("host-7"), TTL: 10 * time.Second})
 		if err != nil {
-			fmt.Println(err) // ctx has ended, or the cluster does not answer: wait, and try again
+			fmt.Println(err) // ctx has ended, or the cluster does not respond: wait, and try again
 			continue
 		}
 		lead(lock.Context(ctx), lock.Index)
 		if err := lock.Unlock(context.WithoutCancel(ctx)); errors.Is(err, client.ErrLockLost) {
-			fmt.Println("somebody else may have been leading at the end")
+			fmt.Println("another process may have been leading at the end")
 		}
 	}
 	// Output: leading with token 21 - <nil>

@@ -14,8 +14,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// fakeLock is a node with one key and sessions. Nothing expires by itself, because the tests check what the
-// client does by its own clock.
+// fakeLock is a node with one key and sessions. Nothing expires by itself, because the tests check
+// what the client does by its own clock.
 type fakeLock struct {
 	*httptest.Server
 	mu       sync.Mutex
@@ -28,23 +28,23 @@ type fakeLock struct {
 	lock     int
 	modified int
 	delay    time.Time // until then the key cannot be acquired
-	silent   bool      // requests are read and never answered
-	// before returns what to do with a call: "" = answer, "drop" = apply it and close the connection,
-	// "503" = refuse.
+	silent   bool      // requests are read and never served
+	// before returns what to do with a call: "" = respond, "drop" = apply it and close the
+	// connection, "503" = refuse.
 	before func(call string) string
 	calls  []string
-	// answers has the answer for each idempotency key.
-	answers map[string]fakeAnswer
+	// responses has the response for each idempotency key.
+	responses map[string]fakeResponse
 }
 
-type fakeAnswer struct {
+type fakeResponse struct {
 	status int
 	body   string
 }
 
 func newFakeLock(t *testing.T) *fakeLock {
 	t.Helper()
-	f := &fakeLock{index: 10, sessions: map[string]bool{}, answers: map[string]fakeAnswer{}, before: func(string) string { return "" }}
+	f := &fakeLock{index: 10, sessions: map[string]bool{}, responses: map[string]fakeResponse{}, before: func(string) string { return "" }}
 	f.changed = sync.NewCond(&f.mu)
 	f.Server = bubble.NewServer(t, f)
 	return f
@@ -96,11 +96,11 @@ func (f *fakeLock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	key := r.Header.Get("Idempotency-Key")
-	first, repeated := f.answers[key]
+	first, repeated := f.responses[key]
 	if !repeated {
 		first.status, first.body = f.do(call, r)
 		if key != "" {
-			f.answers[key] = first
+			f.responses[key] = first
 		}
 	}
 	status, body := first.status, first.body
@@ -125,8 +125,6 @@ func (f *fakeLock) name(r *http.Request) string {
 		return "acquire"
 	case q.Has("release"):
 		return "release"
-	case !q.Has("index"):
-		return "look"
 	}
 	return "read"
 }
@@ -138,7 +136,7 @@ func (f *fakeLock) do(call string, r *http.Request) (int, string) {
 	if call == "acquire" || call == "release" {
 		id = q.Get(call)
 	}
-	if call != "create" && call != "read" && call != "look" && !f.sessions[id] {
+	if call != "create" && call != "read" && !f.sessions[id] {
 		return 404, noSession
 	}
 	f.changed.Broadcast()
@@ -154,7 +152,7 @@ func (f *fakeLock) do(call string, r *http.Request) (int, string) {
 		f.end(id)
 		return 200, `{}`
 	case "acquire":
-		return f.acquire(id)
+		return f.acquire(r, id)
 	case "release":
 		if f.holder != id {
 			return 409, fmt.Sprintf(`{"error":"not the holder","code":"not_holder","session":%q}`, f.holder)
@@ -165,7 +163,14 @@ func (f *fakeLock) do(call string, r *http.Request) (int, string) {
 	return f.read(r)
 }
 
-func (f *fakeLock) acquire(id string) (int, string) {
+func (f *fakeLock) acquire(r *http.Request, id string) (int, string) {
+	defer context.AfterFunc(r.Context(), func() { f.change(func() {}) })()
+	defer time.AfterFunc(time.Until(f.delay), func() { f.change(func() {}) }).Stop()
+	for r.URL.Query().Get("wait") != "0s" && (f.holder != "" && f.holder != id || time.Now().Before(f.delay)) {
+		if f.changed.Wait(); r.Context().Err() != nil {
+			return 503, ""
+		}
+	}
 	if f.holder != "" && f.holder != id {
 		return 409, fmt.Sprintf(`{"error":"the key is held by session %s","code":"lock_held","session":%q,"modify_index":%d}`, f.holder, f.holder, f.modified)
 	}
@@ -198,7 +203,7 @@ func (f *fakeLock) read(r *http.Request) (int, string) {
 	var after int
 	fmt.Sscan(r.URL.Query().Get("index"), &after)
 	defer context.AfterFunc(r.Context(), func() { f.change(func() {}) })()
-	for r.URL.Query().Has("index") && f.modified <= after && r.Context().Err() == nil {
+	for f.modified <= after && r.Context().Err() == nil {
 		f.changed.Wait()
 	}
 	if !f.exists {

@@ -2,47 +2,35 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
-// Health is the health of a node.
-type Health struct {
-	// Status is healthy, degraded or unhealthy.
-	Status      string            `json:"status"`
-	Persistence PersistenceHealth `json:"persistence"`
-	// Raft is the node's report about Raft.
-	Raft json.RawMessage `json:"raft,omitempty"`
-}
-
-// PersistenceHealth is the health of a node's engine.
-type PersistenceHealth struct {
-	Enabled        bool   `json:"enabled"`
-	Type           string `json:"type"`
-	Healthy        bool   `json:"healthy"`
-	DiskUsageBytes int64  `json:"disk_usage_bytes"`
-	NumKeys        uint64 `json:"num_keys"`
-	NumServices    uint64 `json:"num_services"`
-}
+// The types of the health report.
+type (
+	// Health is the health of a node.
+	Health = wire.Health
+	// PersistenceHealth is the health of a node's engine.
+	PersistenceHealth = wire.PersistenceHealth
+)
 
 // Health returns the health of a node. An unhealthy node is not an error.
 func (c *Client) Health(ctx context.Context) (Health, error) {
 	req := &request{method: http.MethodGet, path: "/health", read: true,
 		accept: func(status int) bool { return status == http.StatusServiceUnavailable }}
-	var health Health
-	err := c.call(ctx, req, &health)
-	return health, err
+	return fetch[Health](ctx, c, req)
 }
 
-// Live reports whether a node's process answers.
+// Live reports whether a node's process responds.
 func (c *Client) Live(ctx context.Context) error {
-	return c.get(ctx, "/health/live", nil)
+	return c.call(ctx, getRequest("/health/live"), nil)
 }
 
-// Ready returns nil if a node knows a leader and is caught up, else ErrNotReady or ErrNoLeader. It does
-// not wait.
+// Ready returns nil if a node knows a leader, is caught up and does not wait for its vote, else
+// ErrNotReady or ErrNoLeader. It does not wait.
 func (c *Client) Ready(ctx context.Context) error {
 	once := *c
 	once.retryTimeout = 0
-	return once.get(ctx, "/health/ready", nil)
+	return once.call(ctx, getRequest("/health/ready"), nil)
 }

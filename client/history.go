@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"net/http"
 	"strconv"
 	"time"
 )
@@ -10,10 +9,10 @@ import (
 // Version is one change of a key.
 type Version struct {
 	Index uint64 `json:"index"`
-	// Time is about when the node that answers applied the change; zero if it does not know.
+	// Time is about when the responding node applied the change; zero if it does not know.
 	Time    time.Time `json:"time,omitzero"`
 	Deleted bool      `json:"deleted,omitempty"`
-	// Entry is what was written, without ExpiresIn; zero for a deletion.
+	// Entry is the written entry, without ExpiresIn; zero for a deletion.
 	Entry Entry `json:"entry,omitzero"`
 }
 
@@ -26,18 +25,16 @@ type History struct {
 	Next uint64 `json:"next,omitempty"`
 }
 
-// History reads at most limit versions of a key; 0 = the server's default (20), at most 1,000. A key without
-// versions is no error.
+// History reads at most limit versions of a key; 0 = the server's default (20), at most 1,000. A
+// key without versions is not an error.
 func (c *Client) History(ctx context.Context, key string, limit int, options ...ReadOption) (History, error) {
 	if err := checkKey(key); err != nil {
 		return History{}, err
 	}
-	req := (&request{method: http.MethodGet, path: keyPath(key)}).applyRead(options)
+	req := getRequest(keyPath(key)).applyRead(options)
 	req.set("history", "true")
 	if limit != 0 {
 		req.set("limit", strconv.Itoa(limit))
 	}
-	var h History
-	err := c.call(ctx, req, &h)
-	return h, err
+	return fetch[History](ctx, c, req)
 }

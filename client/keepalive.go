@@ -13,8 +13,8 @@ const DefaultServiceTTL = 30 * time.Second
 
 // KeepAliveOptions are optional.
 type KeepAliveOptions struct {
-	// OnTrouble is called with the error of a failed heartbeat, which is tried again. May be nil; it is
-	// called from another goroutine.
+	// OnTrouble is called with the error of a failed heartbeat, which is tried again. May be nil;
+	// it is called from another goroutine.
 	OnTrouble func(error)
 	// OnRegister is called after each registration after the first: the instance had expired or was
 	// deregistered. May be nil; it is called from another goroutine.
@@ -26,7 +26,7 @@ type Registration struct {
 	RegisterResult // the first
 
 	client  *Client
-	service atomic.Pointer[Service] // what to register when the instance is lost
+	service atomic.Pointer[Service] // the registration to repeat when the instance is lost
 	options KeepAliveOptions
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -34,13 +34,13 @@ type Registration struct {
 	closing sync.Mutex // held by Close
 }
 
-// KeepAlive registers an instance, sends its heartbeats, and registers it again if it is lost, until
-// Close. When ctx ends, it calls Close with a timeout of five seconds. After an error the instance is
-// not registered, unless it is ErrOutcomeUnknown. The caller has to update TTL checks.
+// KeepAlive registers an instance, sends its heartbeats, and registers it again if it is lost,
+// until Close. When ctx ends, it calls Close with a timeout of five seconds. After an error the
+// instance is not registered, unless it is ErrOutcomeUnknown. The caller has to update TTL checks.
 //
-// An instance has one Registration in a client: another KeepAlive with the same name and id replaces it,
-// and Close of the former then does nothing. Register of this client also changes what is registered
-// again, and Deregister ends the Registration.
+// An instance has one Registration in a client: another KeepAlive with the same name and id
+// replaces it, and Close of the former then does nothing. Register of this client also replaces the
+// registration that is repeated, and Deregister ends the Registration.
 func (c *Client) KeepAlive(ctx context.Context, s Service, o KeepAliveOptions) (*Registration, error) {
 	if s.TTL == 0 {
 		s.TTL = DefaultServiceTTL
@@ -74,9 +74,9 @@ func (c *Client) KeepAlive(ctx context.Context, s Service, o KeepAliveOptions) (
 	return r, nil
 }
 
-// Close ends the heartbeats and deregisters the instance. It is no error if the instance does not exist
-// any more. After an error another Close tries again; without it the instance expires after its TTL.
-// After a success further calls do nothing.
+// Close ends the heartbeats and deregisters the instance. It is not an error if the instance does
+// not exist any more. After an error another Close tries again; without it the instance expires
+// after its TTL. After a success further calls do nothing.
 func (r *Registration) Close(ctx context.Context) error {
 	r.closing.Lock()
 	defer r.closing.Unlock()
@@ -84,7 +84,7 @@ func (r *Registration) Close(ctx context.Context) error {
 	if r.client.kept.get(r.key()) != r {
 		return nil // closed, deregistered or replaced
 	}
-	err := insist(ctx, func() error { return r.client.deregister(ctx, r.Name, r.ID) })
+	err := retryUnknown(ctx, func() error { return r.client.deregister(ctx, r.Name, r.ID) })
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return err
 	}
@@ -130,8 +130,8 @@ func (r *Registration) run(sent time.Time) {
 	}
 }
 
-// beat sends one heartbeat, or registers the instance again if it is lost. Its timeout leaves time for
-// another node if one hangs.
+// beat sends one heartbeat, or registers the instance again if it is lost. Its timeout leaves time
+// for another node if one hangs.
 func (r *Registration) beat(within time.Duration) (again *RegisterResult, err error) {
 	r.beating.Lock()
 	defer r.beating.Unlock()
@@ -147,7 +147,7 @@ func (r *Registration) beat(within time.Duration) (again *RegisterResult, err er
 		if err != nil {
 			return nil, err
 		}
-		if r.service.Load() == now { // else it may have replaced what Register has registered meanwhile
+		if r.service.Load() == now { // otherwise it may have replaced a newer registration from Register
 			return &result, nil
 		}
 	}

@@ -27,8 +27,8 @@ func (d *double) lines() (lines []string) {
 
 const registered = `{"message":"service registered","name":"web","id":"web-1","modify_index":9}`
 
-// TestKeepAlive checks the heartbeats, the registration after the instance was lost, and the deregistration
-// at the end.
+// TestKeepAlive checks the heartbeats, the registration after the instance was lost, and the
+// deregistration at the end.
 func TestKeepAlive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var beats atomic.Int32
@@ -271,11 +271,11 @@ func TestKeepAliveFailsAtFirst(t *testing.T) {
 	})
 }
 
-// TestWatchService checks that only changes are yielded, including an empty list, and that the watch
-// survives a lost connection.
+// TestWatchService checks that only changes are yielded, including an empty list, and that the
+// watch survives a lost connection.
 func TestWatchService(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		at := func(index, body string, status int) answerFunc {
+		at := func(index, body string, status int) respondFunc {
 			return func(w http.ResponseWriter, _ *http.Request, _ int) {
 				w.Header().Set("X-Konsul-Index", index)
 				reply(w, status, body)

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// keeper renews a session and knows until when it is certainly valid: for its TTL from when the last
-// successful renewal was sent, on this process's monotonic clock. The cluster counts from when it
-// received the renewal, so its deadline is never earlier. The keeper ends at that time even if no
-// request has failed.
+// keeper renews a session and knows until when it is certainly valid: for its TTL from when the
+// last successful renewal was sent, on this process's monotonic clock. The cluster counts from when
+// it received the renewal, so its deadline is never earlier. The keeper ends at that time even if
+// no request has failed.
 type keeper struct {
 	client  *Client
 	id      string
@@ -24,7 +24,7 @@ type keeper struct {
 
 	mu    sync.Mutex
 	until time.Time
-	timer *time.Timer // at until
+	timer *time.Timer // fires at until
 }
 
 // newKeeper creates a session and starts to renew it. ctx is only for the creation.
@@ -91,19 +91,20 @@ func (k *keeper) alive() bool {
 	return k.ctx.Err() == nil && time.Now().Before(k.until)
 }
 
-// destroy stops the renewals and ends the session. If that fails, the session expires after its TTL.
+// destroy stops the renewals and ends the session. If that fails, the session expires after its
+// TTL.
 func (k *keeper) destroy(ctx context.Context) error {
 	k.lose(context.Canceled)
 	<-k.done
-	err := insist(ctx, func() error { return k.client.DestroySession(ctx, k.id) })
+	err := retryUnknown(ctx, func() error { return k.client.DestroySession(ctx, k.id) })
 	if errors.Is(err, ErrSessionNotFound) {
 		return nil
 	}
 	return err
 }
 
-// insist repeats an idempotent operation while its outcome is unknown.
-func insist(ctx context.Context, do func() error) error {
+// retryUnknown repeats an idempotent operation while its outcome is unknown.
+func retryUnknown(ctx context.Context, do func() error) error {
 	for failures := 0; ; failures++ {
 		err := do()
 		if !errors.Is(err, ErrOutcomeUnknown) || !sleep(ctx, backoff(failures)) {

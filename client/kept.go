@@ -1,6 +1,9 @@
 package client
 
-import "sync"
+import (
+	"strings"
+	"sync"
+)
 
 // keptInstances are the instances that this client keeps alive, each by one Registration.
 type keptInstances struct {
@@ -10,12 +13,13 @@ type keptInstances struct {
 
 type instanceKey struct{ name, id string }
 
-// keyOf returns the key of an instance. Without an id, that is the service's name, as on the server.
+// keyOf returns the key of an instance. Without an id, that is the service's name, as on the
+// server.
 func keyOf(name, id string) instanceKey {
 	if id == "" {
 		id = name
 	}
-	return instanceKey{name, id}
+	return instanceKey{strings.ToLower(name), id}
 }
 
 func (k *keptInstances) get(key instanceKey) *Registration {
@@ -48,7 +52,7 @@ func (k *keptInstances) take(name, id string) (taken []*Registration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for key, r := range k.each {
-		if key.name == name && (id == "" || key.id == id) {
+		if key.name == strings.ToLower(name) && (id == "" || key.id == id) {
 			taken = append(taken, r)
 			delete(k.each, key)
 		}

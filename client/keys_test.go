@@ -13,7 +13,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// TestKeysArriveAsTheyAre reads the request line from a socket, because an HTTP server could normalize it.
+// TestKeysArriveAsTheyAre reads the request line from a socket, because an HTTP server could
+// normalize it.
 func TestKeysArriveAsTheyAre(t *testing.T) {
 	for key, path := range map[string]string{
 		"plain":                "/kv/plain",
@@ -54,7 +55,7 @@ func TestKeysArriveAsTheyAre(t *testing.T) {
 	}
 }
 
-// rawNode accepts connections, reports request lines and answers every request.
+// rawNode accepts connections, reports request lines and responds to every request.
 func rawNode(t *testing.T) (address string, lines <-chan string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"net/http"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // PutResult is the result of a put.
@@ -20,7 +22,7 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (En
 	if err := checkKey(key); err != nil {
 		return Entry{}, err
 	}
-	req := (&request{method: http.MethodGet, path: keyPath(key)}).applyRead(options)
+	req := getRequest(keyPath(key)).applyRead(options)
 	var entry Entry
 	if err := c.call(ctx, req, &entry); err != nil {
 		return Entry{}, err
@@ -38,12 +40,12 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, options ...W
 }
 
 // Acquire writes a key and makes the session its holder. Errors: ErrLockHeld, ErrLockDelay and
-// ErrSessionNotFound. If the session holds the key already, it is a put, and LockIndex does not change.
-// The lock is advisory: others can still write and delete the key. Options as for Put. Lock also waits
-// for the key and renews the session.
+// ErrSessionNotFound. If the session holds the key already, it is a put, and LockIndex does not
+// change. The lock is advisory: others can still write and delete the key. Options as for Put. Lock
+// also waits for the key and renews the session.
 func (c *Client) Acquire(ctx context.Context, key string, value []byte, session string, options ...WriteOption) (PutResult, error) {
 	if session == "" {
-		return PutResult{}, badRequest("which session is to hold the key?")
+		return PutResult{}, badRequest("acquiring a key requires a session id")
 	}
 	hold := writeOption(func(r *request) { r.set("acquire", session) })
 	return c.Put(ctx, key, value, append(options[:len(options):len(options)], hold)...)
@@ -60,14 +62,14 @@ func (c *Client) Release(ctx context.Context, key, session string, options ...Wr
 // release that keeps the value.
 func (c *Client) PutAndRelease(ctx context.Context, key string, value []byte, session string, options ...WriteOption) (PutResult, error) {
 	if len(value) == 0 {
-		return PutResult{}, badRequest("a release with a value needs one that is not empty")
+		return PutResult{}, badRequest("the value is empty: use Release to keep the current value")
 	}
 	return c.releaseWith(ctx, key, value, session, options)
 }
 
 func (c *Client) releaseWith(ctx context.Context, key string, value []byte, session string, options []WriteOption) (PutResult, error) {
 	if session == "" {
-		return PutResult{}, badRequest("which session is to release the key?")
+		return PutResult{}, badRequest("releasing a key requires a session id")
 	}
 	release := writeOption(func(r *request) { r.set("release", session) })
 	return c.put(ctx, key, value, append(options[:len(options):len(options)], release))
@@ -81,9 +83,7 @@ func (c *Client) put(ctx context.Context, key string, value []byte, options []Wr
 	req := (&request{
 		method: http.MethodPut, path: keyPath(key), body: value, contentType: "application/octet-stream",
 	}).applyWrite(options)
-	var result PutResult
-	err := c.call(ctx, req, &result)
-	return result, err
+	return fetch[PutResult](ctx, c, req)
 }
 
 // Delete removes a key and reports whether it existed. Options: CAS, IdempotencyKey, WithMeta.
@@ -99,11 +99,11 @@ func (c *Client) Delete(ctx context.Context, key string, options ...WriteOption)
 	return result.Deleted, err
 }
 
-// DeletePrefix removes all keys with a prefix atomically and returns their number. An empty prefix is
-// refused: see DeleteAll.
+// DeletePrefix removes all keys with a prefix atomically and returns their number. An empty prefix
+// is refused: see DeleteAll.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string, options ...WriteOption) (int, error) {
 	if prefix == "" {
-		return 0, badRequest("an empty prefix is every key: use DeleteAll")
+		return 0, badRequest("an empty prefix matches every key: use DeleteAll")
 	}
 	req := &request{method: http.MethodDelete, path: "/kv"}
 	req.set("prefix", prefix)
@@ -118,9 +118,6 @@ func (c *Client) DeleteAll(ctx context.Context, options ...WriteOption) (int, er
 }
 
 func (c *Client) deleteMany(ctx context.Context, req *request) (int, error) {
-	var result struct {
-		Deleted int `json:"deleted"`
-	}
-	err := c.call(ctx, req, &result)
-	return result.Deleted, err
+	result, err := fetch[wire.PrefixDeleted](ctx, c, req)
+	return int(result.Deleted), err
 }

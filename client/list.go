@@ -11,15 +11,16 @@ import (
 type ListOptions struct {
 	// Prefix of the keys; empty = all keys.
 	Prefix string
-	// After: only keys greater than this one, in byte order; or the Next of a page.
+	// After selects only keys greater than this one, in byte order; or the Next of a page.
 	After string
 	// Separator folds keys that share a prefix up to it, as directories do: "a/b" and
 	// "a/c" become "a/". Keys only.
 	Separator string
-	// PageSize is how many keys one request returns; 0 = the server's default (1,000), at most 10,000.
+	// PageSize is how many keys one request returns; 0 = the server's default (1,000), at most
+	// 10,000.
 	PageSize int
-	// OneVersion reads every page at the index of the first, so that a long list is consistent. It fails
-	// with ErrCompacted if the list takes longer than the history reaches back.
+	// OneVersion reads every page at the index of the first, so that a long list is consistent. It
+	// fails with ErrCompacted if the list takes longer than the history reaches back.
 	OneVersion bool
 }
 
@@ -29,8 +30,8 @@ type Page struct {
 	Keys []string
 	// Entries, in byte order of their keys; only of ListEntries.
 	Entries []Entry
-	// Next is the After of the next page: the last key if it is UTF-8, else an encoded form. More says
-	// whether there is a next page.
+	// Next is the After of the next page: the last key if it is UTF-8, else an encoded form. More
+	// says whether there is a next page.
 	Next string
 	More bool
 	// Meta has the index of the version.
@@ -117,20 +118,20 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 	req.applyRead(options)
 	asked := req.meta
 	req.meta = &page.Meta
-	var answer struct {
+	var resp struct {
 		Keys         []string `json:"keys"`
 		KeysEncoding string   `json:"keys_encoding"`
 		Entries      []Entry  `json:"entries"`
 		Next         string   `json:"next"`
 	}
-	if err := c.call(ctx, req, &answer); err != nil {
+	if err := c.call(ctx, req, &resp); err != nil {
 		return Page{}, err
 	}
-	if err := decodeKeys(answer.Keys, answer.KeysEncoding); err != nil {
+	if err := decodeKeys(resp.Keys, resp.KeysEncoding); err != nil {
 		return Page{}, err
 	}
-	page.Keys, page.Entries = answer.Keys, answer.Entries
-	page.Next, page.More = answer.Next, answer.Next != ""
+	page.Keys, page.Entries = resp.Keys, resp.Entries
+	page.Next, page.More = resp.Next, resp.Next != ""
 	if asked != nil {
 		*asked = page.Meta
 	}

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// DefaultLockTTL is the TTL of a lock's session if LockOptions says none.
+// DefaultLockTTL is the TTL of a lock's session if LockOptions has none.
 const DefaultLockTTL = 15 * time.Second
 
-// monitorWait is how long one blocking read of a waiting or holding lock may take.
+// monitorWait is how long one request of a waiting or holding lock may take.
 const monitorWait = time.Minute
 
 // ErrLockLost means that the lock is lost, or that it cannot be known whether it is still held.
@@ -20,34 +20,36 @@ var ErrLockLost = errors.New("lock lost")
 
 // LockOptions configure a lock. The zero value has useful defaults.
 type LockOptions struct {
-	// Value is written to the key with the acquisition. nil: the key keeps its value, flags and TTL; a
-	// missing key is created with an empty value.
+	// Value is written to the key with the acquisition; at most 4 KiB. nil: the key keeps its
+	// value, flags and TTL; a missing key is created with an empty value.
 	Value []byte
-	// TTL is how long the lock is kept after its holder has failed. A holder that cannot renew it loses
-	// it after the same time. 0 = DefaultLockTTL.
+	// TTL is how long the lock is kept after its holder has failed. A holder that cannot renew it
+	// loses it after the same time. 0 = DefaultLockTTL.
 	TTL time.Duration
-	// LockDelay is the time after the loss of the holder in which the lock cannot be acquired, so that
-	// operations of the holder can finish. As in SessionSpec; there is none after Unlock.
+	// LockDelay is the time after the loss of the holder in which the lock cannot be acquired, so
+	// that operations of the holder can finish. As in SessionSpec; there is none after Unlock.
 	LockDelay time.Duration
 	// Behavior: DeleteKeys removes the key when the holder is lost.
 	Behavior Behavior
 	// Name of the session, for display.
 	Name string
-	// NoWait: fail with ErrLockHeld or ErrLockDelay instead of waiting.
+	// NoWait makes Lock fail with ErrLockHeld or ErrLockDelay instead of waiting.
 	NoWait bool
 	// OnWait is called once if the lock is not free, with ErrLockHeld or ErrLockDelay. May be nil.
 	OnWait func(error)
-	// OnTrouble is called with errors after which the lock tries again. May be nil; it may be called
-	// from another goroutine.
+	// OnTrouble is called with errors after which the lock tries again. May be nil; it may be
+	// called from another goroutine.
 	OnTrouble func(error)
 }
 
-// Lock is a key held by its own session, which is renewed until Unlock. The lock is lost before that if
-// the session was destroyed or has expired, if the key was deleted or acquired by another session, or if
-// the TTL has passed since the last successful renewal was sent, measured on this machine.
+// Lock is a key held by its own session, which is renewed until Unlock. The lock is lost before
+// that if the session was destroyed or has expired, if the key was deleted or acquired by another
+// session, or if the TTL has passed since the last successful renewal was sent, measured on this
+// machine.
 //
-// A lock cannot stop a process that was paused and continues after the loss. So send Index with changes
-// of other systems, and let them refuse an Index that is smaller than the largest they have seen.
+// A lock cannot stop a process that was paused and continues after the loss. So send Index with
+// changes of other systems, and let them refuse an Index that is smaller than the largest they have
+// seen.
 type Lock struct {
 	// Key is the locked key, Session the session that holds it.
 	Key, Session string
@@ -66,9 +68,9 @@ type Lock struct {
 	lost     error      // why the lock had ended before Unlock
 }
 
-// Lock acquires the key, and waits for it until ctx ends. ctx only bounds the wait; the lock lasts until
-// Unlock. If ctx ends first, the error wraps that of ctx and, if the lock was not free, ErrLockHeld or
-// ErrLockDelay.
+// Lock acquires the key, and waits for it until ctx ends. Callers get the lock in the order of
+// their calls. ctx only bounds the wait; the lock lasts until Unlock. If ctx ends first, the error
+// wraps that of ctx and, if the lock was not free, ErrLockHeld or ErrLockDelay.
 //
 //	lock, err := c.Lock(ctx, "jobs/cleanup", client.LockOptions{})
 //	if err != nil {
@@ -106,8 +108,8 @@ func (l *Lock) Lost() <-chan struct{} { return l.keeper.ctx.Done() }
 // Held reports whether the lock is held now. It may be lost at any time after that.
 func (l *Lock) Held() bool { return l.keeper.alive() }
 
-// Err returns why the lock has ended: ErrLockLost with the reason, or context.Canceled after Unlock; nil
-// while it is held.
+// Err returns why the lock has ended: ErrLockLost with the reason, or context.Canceled after
+// Unlock; nil while it is held.
 func (l *Lock) Err() error {
 	if l.Held() {
 		return nil
@@ -131,11 +133,11 @@ func (l *Lock) Context(parent context.Context) context.Context {
 	return ctx
 }
 
-// Unlock releases the key, without a lock delay, and destroys the session. The error is ErrLockLost if
-// the lock was lost before, so that it did not protect all of the work. After any other error the lock
-// may only be free when its TTL and lock delay have passed, or after another Unlock, which tries again.
-// The lock is not renewed after the first call, even if that fails. After a success further calls do
-// nothing.
+// Unlock releases the key, without a lock delay, and destroys the session. The error is ErrLockLost
+// if the lock was lost before, so that it did not protect all of the work. After any other error
+// the lock may only be free when its TTL and lock delay have passed, or after another Unlock, which
+// tries again. The lock is not renewed after the first call, even if that fails. After a success
+// further calls do nothing.
 func (l *Lock) Unlock(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,7 +164,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 // release releases the key before the session ends, which would start the lock delay.
 func (l *Lock) release(ctx context.Context) error {
 	once := IdempotencyKey(randomKey()) // so that it can be repeated if a node hangs
-	err := insist(ctx, func() error {
+	err := retryUnknown(ctx, func() error {
 		err := l.client.Release(ctx, l.Key, l.Session, once)
 		l.tried = l.tried || errors.Is(err, ErrOutcomeUnknown)
 		return err
@@ -178,8 +180,8 @@ func (l *Lock) release(ctx context.Context) error {
 	return err
 }
 
-// monitor reads the key to detect what the renewals of the session do not show: that the key was deleted
-// or acquired by another session. It also detects a destroyed session sooner.
+// monitor reads the key to detect that it was deleted or acquired by another session, which the
+// renewals of the session do not show. It also detects a destroyed session sooner.
 func (l *Lock) monitor(index uint64) {
 	defer close(l.watched)
 	ctx := l.keeper.ctx

@@ -57,7 +57,7 @@ func TestLock(t *testing.T) {
 	})
 }
 
-// A failed Unlock can be repeated, and a lost answer does not count as a lost lock.
+// A failed Unlock can be repeated, and a lost response does not count as a lost lock.
 func TestUnlockIsRepeated(t *testing.T) {
 	for _, fault := range []string{"503", "drop"} {
 		bubble.Run(t, fault, func(t *testing.T) {
@@ -163,8 +163,8 @@ func TestLockDelay(t *testing.T) {
 	})
 }
 
-// Lost answers leave neither a second session nor a held lock.
-func TestLockWithLostAnswers(t *testing.T) {
+// Lost responses leave neither a second session nor a held lock.
+func TestLockWithLostResponses(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeLock(t)
 		dropped := map[string]bool{}
@@ -230,8 +230,8 @@ func TestRenewalFindsTheSessionGone(t *testing.T) {
 	})
 }
 
-// Without answers the lock ends when its TTL has passed since the last successful renewal was sent, and not
-// at the timeout of a request.
+// Without responses the lock ends when its TTL has passed since the last successful renewal was
+// sent, and not at the timeout of a request.
 func TestLockEndsByItsOwnClock(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const ttl = 600 * time.Millisecond

@@ -17,90 +17,90 @@ const entryJSON = `{"key":"k","value":"v","create_index":3,"modify_index":9,"fla
 
 var entryK = client.Entry{Key: "k", Value: []byte("v"), CreateIndex: 3, ModifyIndex: 9, Flags: 4, LockIndex: 2, Session: "s"}
 
-// TestRequestsAndAnswers checks the request of each method, and its result.
-func TestRequestsAndAnswers(t *testing.T) {
+// TestRequestsAndResponses checks the request of each method, and its result.
+func TestRequestsAndResponses(t *testing.T) {
 	for name, tc := range map[string]struct {
-		call   func(ctx context.Context, c *client.Client) (any, error)
-		sent   string // method and URI
-		body   string // JSON, unless it starts with "="
-		answer string
-		want   any
+		call    func(ctx context.Context, c *client.Client) (any, error)
+		sent    string // method and URI
+		body    string // JSON, unless it starts with "="
+		respond string
+		want    any
 	}{
 		"get": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k") },
-			sent: "GET /kv/k", answer: entryJSON, want: entryK,
+			sent: "GET /kv/k", respond: entryJSON, want: entryK,
 		},
 		"get a value that is not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k") },
-			sent: "GET /kv/k", answer: `{"key":"k","value":"/wA=","encoding":"base64","modify_index":1}`,
+			sent: "GET /kv/k", respond: `{"key":"k","value":"/wA=","encoding":"base64","modify_index":1}`,
 			want: client.Entry{Key: "k", Value: []byte{0xff, 0}, ModifyIndex: 1},
 		},
 		"get stale": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k", client.Stale()) },
-			sent: "GET /kv/k?consistency=stale", answer: entryJSON, want: entryK,
+			sent: "GET /kv/k?consistency=stale", respond: entryJSON, want: entryK,
 		},
 		"get not too stale": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Get(ctx, "k", client.MaxStale(5*time.Second))
 			},
-			sent: "GET /kv/k?consistency=stale&max_stale=5s", answer: entryJSON, want: entryK,
+			sent: "GET /kv/k?consistency=stale&max_stale=5s", respond: entryJSON, want: entryK,
 		},
 		"get the past": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k", client.At(7)) },
-			sent: "GET /kv/k?at=7", answer: entryJSON, want: entryK,
+			sent: "GET /kv/k?at=7", respond: entryJSON, want: entryK,
 		},
 		"get and wait": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Get(ctx, "k", client.Wait(9, 30*time.Second))
 			},
-			sent: "GET /kv/k?index=9&wait=30s", answer: entryJSON, want: entryK,
+			sent: "GET /kv/k?index=9&wait=30s", respond: entryJSON, want: entryK,
 		},
 		"put": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Put(ctx, "k", []byte("v\x00\xff"), client.CAS(0), client.Flags(7))
 			},
 			sent: "PUT /kv/k?cas=0&flags=7", body: "=v\x00\xff",
-			answer: `{"message":"key set","key":"k","modify_index":9,"create_index":3}`,
-			want:   client.PutResult{ModifyIndex: 9, CreateIndex: 3},
+			respond: `{"message":"key set","key":"k","modify_index":9,"create_index":3}`,
+			want:    client.PutResult{ModifyIndex: 9, CreateIndex: 3},
 		},
 		"put nothing": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Put(ctx, "k", nil) },
-			sent: "PUT /kv/k", body: "=", answer: `{"modify_index":9,"create_index":9}`,
+			sent: "PUT /kv/k", body: "=", respond: `{"modify_index":9,"create_index":9}`,
 			want: client.PutResult{ModifyIndex: 9, CreateIndex: 9},
 		},
 		"delete": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Delete(ctx, "k", client.CAS(9))
 			},
-			sent: "DELETE /kv/k?cas=9", answer: `{"message":"key deleted","key":"k","deleted":true}`, want: true,
+			sent: "DELETE /kv/k?cas=9", respond: `{"message":"key deleted","key":"k","deleted":true}`, want: true,
 		},
 		"delete a prefix": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.DeletePrefix(ctx, "a/&") },
-			sent: "DELETE /kv?prefix=a%2F%26", answer: `{"deleted":12}`, want: 12,
+			sent: "DELETE /kv?prefix=a%2F%26", respond: `{"deleted":12}`, want: 12,
 		},
 		"delete everything": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.DeleteAll(ctx) },
-			sent: "DELETE /kv?all=true", answer: `{"deleted":12}`, want: 12,
+			sent: "DELETE /kv?all=true", respond: `{"deleted":12}`, want: 12,
 		},
 		"batch set": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.BatchSet(ctx, map[string][]byte{"a<b": []byte("1"), "c": {0xff}})
 			},
 			sent: "POST /batch/set", body: `{"items":{"a<b":"1","c":{"encoding":"base64","value":"/w=="}}}`,
-			answer: `{"message":"keys set","count":2,"modify_index":11}`, want: uint64(11),
+			respond: `{"message":"keys set","count":2,"modify_index":11}`, want: uint64(11),
 		},
 		"batch set of a key that is not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.BatchSet(ctx, map[string][]byte{"\xff": []byte("1")})
 			},
 			sent: "POST /batch/set", body: `{"items":{"/w==":"1"},"keys_encoding":"base64"}`,
-			answer: `{"modify_index":11}`, want: uint64(11),
+			respond: `{"modify_index":11}`, want: uint64(11),
 		},
 		"batch delete": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.BatchDelete(ctx, []string{"a", "b"})
 			},
-			sent: "POST /batch/delete", body: `{"keys":["a","b"]}`, answer: `{"count":2,"deleted":1}`, want: 1,
+			sent: "POST /batch/delete", body: `{"keys":["a","b"]}`, respond: `{"count":2,"deleted":1}`, want: 1,
 		},
 		"batch get": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
@@ -108,8 +108,8 @@ func TestRequestsAndAnswers(t *testing.T) {
 				return []any{found, missing}, err
 			},
 			sent: "POST /batch/get?consistency=stale", body: `{"keys":["a","b","c"]}`,
-			answer: `{"found":{"a":"1","b":{"encoding":"base64","value":"/w=="}},"not_found":["c"],"index":4}`,
-			want:   []any{map[string][]byte{"a": []byte("1"), "b": {0xff}}, []string{"c"}},
+			respond: `{"found":{"a":"1","b":{"encoding":"base64","value":"/w=="}},"not_found":["c"],"index":4}`,
+			want:    []any{map[string][]byte{"a": []byte("1"), "b": {0xff}}, []string{"c"}},
 		},
 		"batch get of keys that are not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
@@ -117,8 +117,8 @@ func TestRequestsAndAnswers(t *testing.T) {
 				return []any{found, missing}, err
 			},
 			sent: "POST /batch/get", body: `{"keys":["/w==","Yg=="],"keys_encoding":"base64"}`,
-			answer: `{"found":{"/w==":"1"},"not_found":["Yg=="],"keys_encoding":"base64"}`,
-			want:   []any{map[string][]byte{"\xff": []byte("1")}, []string{"b"}},
+			respond: `{"found":{"/w==":"1"},"not_found":["Yg=="],"keys_encoding":"base64"}`,
+			want:    []any{map[string][]byte{"\xff": []byte("1")}, []string{"b"}},
 		},
 		"transaction": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
@@ -137,7 +137,7 @@ func TestRequestsAndAnswers(t *testing.T) {
 				"then":[{"op":"set","key":"k","value":"/w==","encoding":"base64","cas":9,"flags":2},{"op":"get","key":"k"},
 				{"op":"set","key":"e","value":""}],
 				"else":[{"op":"delete","key":"k"},{"op":"delete_prefix","key":"p/"}]}`,
-			answer: `{"succeeded":true,"index":12,"results":[{"op":"set","key":"k","modify_index":12,"create_index":3},
+			respond: `{"succeeded":true,"index":12,"results":[{"op":"set","key":"k","modify_index":12,"create_index":3},
 				{"op":"get","key":"k","found":true,"value":"v","create_index":3,"modify_index":9,"flags":4,"lock_index":2,"session":"s"},
 				{"op":"delete","key":"k","deleted":true},{"op":"delete_prefix","key":"p/","deleted":5}]}`,
 			want: []any{true, uint64(12), true, entryK, 1, 5},
@@ -146,50 +146,50 @@ func TestRequestsAndAnswers(t *testing.T) {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListKeys(ctx, client.ListOptions{Prefix: "a/", After: "a/b", Separator: "/", PageSize: 2})
 			},
-			sent: "GET /kv?after=a%2Fb&limit=2&prefix=a%2F&separator=%2F", answer: `{"keys":["a/c","a/d/"],"next":"a/d/"}`,
+			sent: "GET /kv?after=a%2Fb&limit=2&prefix=a%2F&separator=%2F", respond: `{"keys":["a/c","a/d/"],"next":"a/d/"}`,
 			want: client.Page{Keys: []string{"a/c", "a/d/"}, Next: "a/d/", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
 		},
 		"list keys that are not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListKeys(ctx, client.ListOptions{})
 			},
-			sent: "GET /kv", answer: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w"}`,
+			sent: "GET /kv", respond: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w"}`,
 			want: client.Page{Keys: []string{"\xff"}, Next: "base64:_w", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
 		},
 		"list after a key that is not text": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListKeys(ctx, client.ListOptions{After: "base64:_w"})
 			},
-			sent: "GET /kv?after=base64%3A_w", answer: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w8"}`,
+			sent: "GET /kv?after=base64%3A_w", respond: `{"keys":["/w=="],"keys_encoding":"base64","next":"base64:_w8"}`,
 			want: client.Page{Keys: []string{"\xff"}, Next: "base64:_w8", More: true, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
 		},
 		"list entries": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.ListEntries(ctx, client.ListOptions{})
 			},
-			sent: "GET /kv?values=true", answer: `{"entries":[` + entryJSON + `],"next":null}`,
+			sent: "GET /kv?values=true", respond: `{"entries":[` + entryJSON + `],"next":null}`,
 			want: client.Page{Entries: []client.Entry{entryK}, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
 		},
 		"status": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Status(ctx) },
 			sent: "GET /cluster/status",
-			answer: `{"cluster_id":"c","node_id":"n1","state":"leader","leader_id":"n1","leader_addr":"h:7000","term":3,"commit_index":8,
+			respond: `{"cluster_id":"c","node_id":"n1","state":"leader","leader_id":"n1","leader_addr":"h:7000","term":3,"commit_index":8,
 				"applied_index":7,"peers":[{"id":"n1","address":"h:7000","api_address":"h:8500","voter":true,"leader":true,"last_contact_ms":0,"applied_index":7,"healthy":true}]}`,
 			want: client.Status{ClusterID: "c", NodeID: "n1", State: "leader", LeaderID: "n1", LeaderAddr: "h:7000", Term: 3, CommitIndex: 8,
 				AppliedIndex: 7, Peers: []client.Peer{{ID: "n1", Address: "h:7000", APIAddress: "h:8500", Voter: true, Leader: true, AppliedIndex: 7, Healthy: true}}},
 		},
 		"peers": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Peers(ctx) },
-			sent: "GET /cluster/peers", answer: `{"peers":[{"id":"n1"}]}`, want: []client.Peer{{ID: "n1"}},
+			sent: "GET /cluster/peers", respond: `{"peers":[{"id":"n1"}]}`, want: []client.Peer{{ID: "n1"}},
 		},
 		"leader": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Leader(ctx) },
-			sent: "GET /cluster/leader", answer: `{"leader_id":"n1","leader_addr":"a","api_address":"b"}`,
+			sent: "GET /cluster/leader", respond: `{"leader_id":"n1","leader_addr":"a","api_address":"b"}`,
 			want: client.Leader{ID: "n1", Address: "a", APIAddress: "b"},
 		},
 		"digest": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Digest(ctx, 5) },
-			sent: "GET /cluster/digest?at=5", answer: `{"index":5,"digest":"ab","records":2}`,
+			sent: "GET /cluster/digest?at=5", respond: `{"index":5,"digest":"ab","records":2}`,
 			want: client.Digest{Index: 5, Digest: "ab", Records: 2},
 		},
 		"join": {
@@ -197,32 +197,32 @@ func TestRequestsAndAnswers(t *testing.T) {
 				return c.Join(ctx, client.JoinRequest{NodeID: "n4", Address: "a", APIAddress: "b"})
 			},
 			sent: "POST /cluster/join", body: `{"node_id":"n4","address":"a","api_address":"b"}`,
-			answer: `{"cluster_id":"c","node_id":"n4","leader_id":"n1","voter":false}`,
-			want:   client.JoinResult{ClusterID: "c", NodeID: "n4", LeaderID: "n1"},
+			respond: `{"cluster_id":"c","node_id":"n4","leader_id":"n1","voter":false}`,
+			want:    client.JoinResult{ClusterID: "c", NodeID: "n4", LeaderID: "n1"},
 		},
 		"join another": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.JoinTo(ctx, "h:8500") },
-			sent: "POST /cluster/join", body: `{"join":["h:8500"]}`, answer: `{"node_id":"n4"}`,
+			sent: "POST /cluster/join", body: `{"join":["h:8500"]}`, respond: `{"node_id":"n4"}`,
 			want: client.JoinResult{NodeID: "n4"},
 		},
 		"leave": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Leave(ctx, "n/4") },
-			sent: "DELETE /cluster/leave/n%2F4", answer: `{}`,
+			sent: "DELETE /cluster/leave/n%2F4", respond: `{}`,
 		},
 		"transfer": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Transfer(ctx, "n2") },
-			sent: "POST /cluster/transfer", body: `{"to":"n2"}`, answer: `{"leader_id":"n2"}`, want: "n2",
+			sent: "POST /cluster/transfer", body: `{"to":"n2"}`, respond: `{"leader_id":"n2"}`, want: "n2",
 		},
 		"snapshot": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Snapshot(ctx) },
-			sent: "POST /cluster/snapshot", body: `{}`, answer: `{"index":44}`, want: uint64(44),
+			sent: "POST /cluster/snapshot", body: `{}`, respond: `{"index":44}`, want: uint64(44),
 		},
 		"health": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				h, err := c.Health(ctx)
 				return []any{h.Status, h.Persistence.NumKeys}, err
 			},
-			sent: "GET /health", answer: `{"status":"degraded","persistence":{"num_keys":3},"raft":{}}`, want: []any{"degraded", uint64(3)},
+			sent: "GET /health", respond: `{"status":"degraded","persistence":{"num_keys":3},"raft":{}}`, want: []any{"degraded", uint64(3)},
 		},
 		"live":  {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Live(ctx) }, sent: "GET /health/live"},
 		"ready": {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Ready(ctx) }, sent: "GET /health/ready"},
@@ -233,7 +233,7 @@ func TestRequestsAndAnswers(t *testing.T) {
 				h.Set("X-Konsul-Index", "77")
 				h.Set("X-Konsul-Node", "n1")
 				h.Set("X-Konsul-Leader", "n2")
-				reply(w, 200, tc.answer)
+				reply(w, 200, tc.respond)
 			})
 			got, err := tc.call(testkit.Context(t), to(t, d))
 			if err != nil {
@@ -342,7 +342,7 @@ func TestListEndsWithAnErrorOrABreak(t *testing.T) {
 	}
 }
 
-func TestUnhealthyIsAnAnswer(t *testing.T) {
+func TestUnhealthyIsNotAnError(t *testing.T) {
 	d := newDouble(t, says(503, `{"status":"unhealthy","persistence":{}}`))
 	health, err := to(t, d).Health(testkit.Context(t))
 	if err != nil || health.Status != "unhealthy" {

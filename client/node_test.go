@@ -239,8 +239,8 @@ func clusterCalls(ctx context.Context, t *testing.T, c *client.Client, cluster *
 	}
 }
 
-// killedLeader kills the leader during writes. With idempotency keys every write succeeds, and a watch
-// yields each exactly once, in order.
+// killedLeader kills the leader during writes. With idempotency keys every write succeeds, and a
+// watch yields each exactly once, in order.
 func killedLeader(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
 	t.Helper()
 	const writes = 150

@@ -9,7 +9,7 @@ import (
 // OpResult is the result of one operation of a transaction. Which fields are set depends on the
 // operation.
 type OpResult struct {
-	// Found: a get has found the key, and Entry has it.
+	// Found means that a get has found the key, and Entry has it.
 	Found bool
 	Entry Entry
 	// Deleted is how many keys a delete or delete_prefix removed.
@@ -50,7 +50,7 @@ func (r *OpResult) UnmarshalJSON(b []byte) error {
 		r.Deleted = 1
 	default:
 		if err := json.Unmarshal(j.Deleted, &r.Deleted); err != nil {
-			return fmt.Errorf("decoding deleted: %w", err)
+			return fmt.Errorf("decoding the field deleted: %w", err)
 		}
 	}
 	return nil

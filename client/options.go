@@ -8,14 +8,17 @@ import (
 	"time"
 )
 
-// Meta has the information in the headers of an answer.
+// Meta has the information in the headers of a response.
 type Meta struct {
-	// Index is the index up to which the answer is complete; for a write, the index of the write.
+	// Index is the index up to which the response is complete; for a write, the index of the write.
 	Index uint64
-	// Node is the id of the node that answered, Leader the id of the leader it knows.
+	// Node is the id of the node that responded, Leader the id of the leader it knows.
 	Node, Leader string
-	// Staleness is how old a stale answer may be.
+	// Staleness is how old a stale response may be.
 	Staleness time.Duration
+	// EncryptedAtRest reports, for ReadBackup, whether the node encrypts its files. The backup in
+	// the response is never encrypted.
+	EncryptedAtRest bool
 }
 
 func metaOf(h http.Header) Meta {
@@ -28,7 +31,8 @@ func metaOf(h http.Header) Meta {
 		Node:   h.Get("X-Konsul-Node"),
 		Leader: h.Get("X-Konsul-Leader"),
 		// A node without any contact with a leader returns the largest number.
-		Staleness: time.Duration(min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)) * time.Millisecond,
+		Staleness:       time.Duration(min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)) * time.Millisecond,
+		EncryptedAtRest: h.Get("X-Konsul-Encrypted-At-Rest") == "true",
 	}
 }
 
@@ -58,7 +62,7 @@ type option func(*request)
 func (o option) read(r *request)  { o(r) }
 func (o option) write(r *request) { o(r) }
 
-// WithMeta stores the information of the answer's headers in m, on success and for ErrNotFound.
+// WithMeta stores the information of the response's headers in m, on success and for ErrNotFound.
 func WithMeta(m *Meta) Option { return option(func(r *request) { r.meta = m }) }
 
 // Stale reads the node's own state, without a request to the leader.
@@ -79,9 +83,9 @@ func At(index uint64) ReadOption {
 	return readOption(func(r *request) { r.setUint("at", index) })
 }
 
-// Wait makes the read block until something that it reads has changed after index, or until wait has
-// passed (0 = the server's default, 5 minutes; at most 10). Index is an entry's ModifyIndex or an
-// earlier answer's Meta.Index.
+// Wait makes the read block until something that it reads has changed after index, or until wait
+// has passed (0 = the server's default, 5 minutes; at most 10). Index is an entry's ModifyIndex or
+// an earlier response's Meta.Index.
 func Wait(index uint64, wait time.Duration) ReadOption {
 	return readOption(func(r *request) {
 		r.setUint("index", index)
@@ -105,14 +109,14 @@ func Flags(flags uint64) WriteOption {
 	return writeOption(func(r *request) { r.setUint("flags", flags) })
 }
 
-// TTL is how long the key exists; without it, until it is deleted. Each put sets or removes it. For Put
-// and Acquire.
+// TTL is how long the key exists; without it, until it is deleted. Each put sets or removes it. For
+// Put and Acquire.
 func TTL(d time.Duration) WriteOption {
 	return writeOption(func(r *request) { r.set("ttl", d.String()) })
 }
 
-// IdempotencyKey identifies the write: another write with the same key within 10 minutes has no effect
-// and returns the first answer. Use a new key for each write.
+// IdempotencyKey identifies the write: another write with the same key within 10 minutes has no
+// effect and returns the first result. Use a new key for each write.
 func IdempotencyKey(key string) WriteOption {
 	return writeOption(func(r *request) { r.idempotencyKey = key })
 }

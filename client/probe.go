@@ -13,18 +13,19 @@ import (
 	"time"
 )
 
-// While a request has no answer, its node is probed every probeEvery. A node that does not answer a
-// probe within probeTime hangs. So a request moves to another node within 5 s.
+// While a request has no response, its node is probed every probeEvery. A node that does not
+// respond to a probe within probeTime counts as hanging. So a request moves to another node within
+// 5 s.
 const (
 	probeEvery = 1500 * time.Millisecond
 	probeTime  = 2 * time.Second
 )
 
-// errSilent is the cause of a request that a probe has ended.
-var errSilent = errors.New("the node hangs: it does not answer GET /health/live either")
+// errNodeHangs is the cause of a request that a probe has ended.
+var errNodeHangs = errors.New("the node hangs: it does not respond to GET /health/live either")
 
-// probes has the nodes with waiting requests. All requests of a client that wait for one node share its
-// probes.
+// probes has the nodes with waiting requests. All requests of a client that wait for one node share
+// its probes.
 type probes struct {
 	mu    sync.Mutex
 	nodes map[string]*probed // by scheme and host
@@ -36,15 +37,15 @@ type probed struct {
 	stop    context.CancelFunc
 }
 
-// waiting is a request that has no answer yet.
+// waiting is a request that has no response yet.
 type waiting struct {
 	cancel context.CancelCauseFunc
 	over   bool // guarded by probes.mu
 }
 
-// attend calls cancel with errSilent if the node at address hangs before the returned function is
-// called. Only for requests that may be sent again.
-func (c *Client) attend(address *url.URL, cancel context.CancelCauseFunc) (done func()) {
+// probeWhileWaiting calls cancel with errNodeHangs if the node at address hangs before the returned
+// function is called. Only for requests that may be sent again.
+func (c *Client) probeWhileWaiting(address *url.URL, cancel context.CancelCauseFunc) (done func()) {
 	w := &waiting{cancel: cancel}
 	timer := time.AfterFunc(probeEvery, func() { c.probes.join(c, address, w) })
 	return func() {
@@ -104,13 +105,14 @@ func (p *probes) run(ctx context.Context, c *Client, address *url.URL) {
 	delete(p.nodes, address.String())
 	node.stop()
 	for w := range node.waiting {
-		w.cancel(errSilent)
+		w.cancel(errNodeHangs)
 	}
 }
 
-// hangs sends one probe and reports whether it timed out or the host is unreachable. Any answer means that the
-// node works. Other errors, such as a refused connection or no free file descriptor, do not count: the
-// waiting requests have their own connections, which break if the process has ended.
+// hangs sends one probe and reports whether it timed out or the host is unreachable. Any response
+// means that the node works. Other errors, such as a refused connection or no free file descriptor,
+// do not count: the waiting requests have their own connections, which break if the process has
+// ended.
 func (c *Client) hangs(ctx context.Context, address *url.URL) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()

@@ -18,10 +18,10 @@ import (
 // machine. Without probes and comments it would be at least 45 s.
 const leaveWithin = 12 * time.Second
 
-// hangs reads a request, a probe included, and never answers it.
+// hangs reads a request, a probe included, and never responds to it.
 func hangs(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done() }
 
-func withIndex(index, body string) answerFunc {
+func withIndex(index, body string) respondFunc {
 	return func(w http.ResponseWriter, _ *http.Request, _ int) {
 		w.Header().Set("X-Konsul-Index", index)
 		reply(w, http.StatusOK, body)
@@ -29,7 +29,7 @@ func withIndex(index, body string) answerFunc {
 }
 
 // openStream sends frames and then keeps the stream open without sending anything.
-func openStream(frames string) answerFunc {
+func openStream(frames string) respondFunc {
 	return func(w http.ResponseWriter, r *http.Request, _ int) {
 		w.Header().Set("X-Konsul-Index", "4")
 		w.Write([]byte(": hello\n\n" + frames))
@@ -41,7 +41,7 @@ func openStream(frames string) answerFunc {
 func TestWaitingLeavesANodeThatHangs(t *testing.T) {
 	entry := withIndex("9", `{"key":"k","value":"new","modify_index":9}`)
 	for name, tc := range map[string]struct {
-		hanging, well answerFunc
+		hanging, well respondFunc
 		wait          func(context.Context, *client.Client) error
 	}{
 		"a blocking read": {hangs, entry, func(ctx context.Context, c *client.Client) error {
@@ -70,7 +70,8 @@ func TestWaitingLeavesANodeThatHangs(t *testing.T) {
 	}
 }
 
-// TestWaitingStaysAtALivingNode checks that long reads stay at a node that answers probes, and share them.
+// TestWaitingStaysAtALivingNode checks that long reads stay at a node that responds to probes, and
+// share them.
 func TestWaitingStaysAtALivingNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const reads = 20
@@ -119,7 +120,8 @@ func TestAHangingNodeIsNamed(t *testing.T) {
 	})
 }
 
-// hangingNode pauses a follower with waiting requests, which must get the changes from the other nodes.
+// hangingNode pauses a follower with waiting requests, which must get the changes from the other
+// nodes.
 func hangingNode(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
 	t.Helper()
 	leader := cluster.Leader()
@@ -190,7 +192,8 @@ func hangingNode(ctx context.Context, t *testing.T, c *client.Client, cluster *h
 	testkit.AtMost(t, "time to leave the node", time.Since(begin), leaveWithin)
 }
 
-// plannedRestarts restarts each node during writes without idempotency keys, which must all succeed.
+// plannedRestarts restarts each node during writes without idempotency keys, which must all
+// succeed.
 func plannedRestarts(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
 	t.Helper()
 	writing, stop := context.WithCancel(ctx)

@@ -6,8 +6,8 @@ import (
 	"net/url"
 )
 
-// nameProxy adds to e the proxy between the client and the node at address, if there is one and it may
-// be the cause: there was no connection, no answer, or one that is not from Konsul.
+// nameProxy adds to e the proxy between the client and the node at address, if there is one and it
+// may be the cause: there was no connection, no response, or one that is not from Konsul.
 func (c *Client) nameProxy(e *Error, address *url.URL) {
 	if !e.foreign && e.Status != 0 {
 		return
@@ -25,7 +25,7 @@ func (c *Client) nameProxy(e *Error, address *url.URL) {
 	}
 	e.Proxy = proxy.Host
 	if errors.Is(e, ErrNotKonsul) {
-		e.Message = "the proxy " + e.Proxy + " answered in place of " + address.Host + ": " + e.Message
+		e.Message = "the proxy " + e.Proxy + " responded instead of " + address.Host + ": " + e.Message
 	} else {
 		e.Message += " through the proxy " + e.Proxy
 	}

@@ -14,12 +14,12 @@ import (
 // TestAProxyIsNamed checks that errors between the client and the node name the proxy.
 func TestAProxyIsNamed(t *testing.T) {
 	for name, tc := range map[string]struct {
-		proxy answerFunc // nil = there is no listener
-		says  string     // P stands for the proxy
+		proxy respondFunc // nil = there is no listener
+		says  string      // P stands for the proxy
 	}{
-		"an error page":       {says(502, "<html>"), "the proxy P answered in place of node.example:8500: Bad Gateway"},
-		"a page":              {says(200, "<html>"), "the proxy P answered in place of node.example:8500"},
-		"no answer":           {hangUp, "no answer from node.example:8500 through the proxy P"},
+		"an error page":       {says(502, "<html>"), "the proxy P responded instead of node.example:8500: Bad Gateway"},
+		"a page":              {says(200, "<html>"), "the proxy P responded instead of node.example:8500"},
+		"no response":         {hangUp, "no response from node.example:8500 through the proxy P"},
 		"a proxy that is off": {nil, "cannot connect to node.example:8500 through the proxy P"},
 		"Konsul's own error":  {failure(403, "forbidden"), "it is forbidden (forbidden, HTTP 403)"},
 	} {

@@ -22,23 +22,23 @@ var instance1 = client.Instance{Name: "web", ID: "web-1", Node: "n1", Address: "
 	Checks: []client.Check{{CheckSpec: client.CheckSpec{ID: "http", HTTP: "http://10.0.0.7/", Interval: 10 * time.Second, Timeout: 5 * time.Second,
 		PassingAfter: 2, Status: client.Warning}, Kind: "http", Output: "429", CreateIndex: 3, ModifyIndex: 8}}}
 
-// TestRegistryRequests checks the requests of the methods for services, checks and sessions, and their
-// results.
+// TestRegistryRequests checks the requests of the methods for services, checks and sessions, and
+// their results.
 func TestRegistryRequests(t *testing.T) {
 	type call = func(ctx context.Context, c *client.Client) (any, error)
 	only := func(do func(ctx context.Context, c *client.Client) error) call {
 		return func(ctx context.Context, c *client.Client) (any, error) { return nil, do(ctx, c) }
 	}
-	const checkAnswer = `{"checks":[{"node":"n1","id":"disk","name":"Disk","kind":"ttl","status":"passing","output":"ok","create_index":1,"modify_index":4,"ttl":"30s"}]}`
-	const sessionAnswer = `{"id":"s-1","name":"job","node":"n1","ttl":"15s","expires_in":"9s","behavior":"delete","lock_delay":"5s","held":2,"create_index":3,"modify_index":4}`
+	const checkResponse = `{"checks":[{"node":"n1","id":"disk","name":"Disk","kind":"ttl","status":"passing","output":"ok","create_index":1,"modify_index":4,"ttl":"30s"}]}`
+	const sessionResponse = `{"id":"s-1","name":"job","node":"n1","ttl":"15s","expires_in":"9s","behavior":"delete","lock_delay":"5s","held":2,"create_index":3,"modify_index":4}`
 	checks := []client.Check{{Node: "n1", CheckSpec: client.CheckSpec{ID: "disk", Name: "Disk", TTL: 30 * time.Second, Status: client.Passing},
 		Kind: "ttl", Output: "ok", CreateIndex: 1, ModifyIndex: 4}}
 	session := client.Session{ID: "s-1", Name: "job", Node: "n1", TTL: 15 * time.Second, ExpiresIn: 9 * time.Second, Behavior: client.DeleteKeys,
 		LockDelay: 5 * time.Second, Held: 2, CreateIndex: 3, ModifyIndex: 4}
 	for name, tc := range map[string]struct {
-		call                 call
-		sent, body, answered string
-		want                 any
+		call                  call
+		sent, body, responded string
+		want                  any
 	}{
 		"register": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
@@ -50,8 +50,8 @@ func TestRegistryRequests(t *testing.T) {
 			sent: "PUT /services/web", body: `{"id":"web-1","address":"a<b","port":80,"tags":["a"],"meta":{"z":"b"},"ttl":"30s","checks":[
 				{"http":"http://h/","interval":"5s","timeout":"1s","passing_after":2,"critical_after":3},
 				{"id":"t","name":"T","ttl":"1m0s","status":"passing"},{"tcp":"h:1"}]}`,
-			answered: `{"message":"service registered","name":"web","id":"web-1","modify_index":9}`,
-			want:     client.RegisterResult{Name: "web", ID: "web-1", ModifyIndex: 9},
+			responded: `{"message":"service registered","name":"web","id":"web-1","modify_index":9}`,
+			want:      client.RegisterResult{Name: "web", ID: "web-1", ModifyIndex: 9},
 		},
 		"heartbeat": {
 			call: only(func(ctx context.Context, c *client.Client) error { return c.Heartbeat(ctx, "we/b", "web-1") }),
@@ -65,18 +65,18 @@ func TestRegistryRequests(t *testing.T) {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Service(ctx, "web", client.Healthy(), client.Wait(9, time.Minute))
 			},
-			sent: "GET /services/web?healthy=true&index=9&wait=1m0s", answered: `{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}`,
+			sent: "GET /services/web?healthy=true&index=9&wait=1m0s", responded: `{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}`,
 			want: []client.Instance{instance1},
 		},
 		"services": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Services(ctx, client.Tag("a"), client.Tag("b"), client.ServiceMeta("z", "b:c"))
 			},
-			sent: "GET /services?meta=z%3Ab%3Ac&tag=a&tag=b", answered: `{"services":["api","web"]}`, want: []string{"api", "web"},
+			sent: "GET /services?meta=z%3Ab%3Ac&tag=a&tag=b", responded: `{"services":["api","web"]}`, want: []string{"api", "web"},
 		},
 		"instances": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Instances(ctx, client.Stale()) },
-			sent: "GET /services?consistency=stale&detail=true", answered: `{"services":[{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}]}`,
+			sent: "GET /services?consistency=stale&detail=true", responded: `{"services":[{"name":"web","id":"web-1","instances":[` + instanceJSON + `]}]}`,
 			want: []client.Instance{instance1},
 		},
 		"update a check": {
@@ -87,7 +87,7 @@ func TestRegistryRequests(t *testing.T) {
 		},
 		"checks of a service": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.ServiceChecks(ctx, "web") },
-			sent: "GET /services/web/checks", answered: checkAnswer, want: checks,
+			sent: "GET /services/web/checks", responded: checkResponse, want: checks,
 		},
 		"register a check of a node": {
 			call: only(func(ctx context.Context, c *client.Client) error {
@@ -103,7 +103,7 @@ func TestRegistryRequests(t *testing.T) {
 		},
 		"checks of a node": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.NodeChecks(ctx, "n1") },
-			sent: "GET /checks?node=n1", answered: checkAnswer, want: checks,
+			sent: "GET /checks?node=n1", responded: checkResponse, want: checks,
 		},
 		"remove a check of a node": {
 			call: only(func(ctx context.Context, c *client.Client) error { return c.DeregisterNodeCheck(ctx, "n1", "disk") }),
@@ -114,13 +114,13 @@ func TestRegistryRequests(t *testing.T) {
 				return c.CreateSession(ctx, client.SessionSpec{Name: "job", TTL: 15 * time.Second, Behavior: client.DeleteKeys, LockDelay: -1})
 			},
 			sent: "POST /sessions", body: `{"ttl":"15s","behavior":"delete","lock_delay":"0s","name":"job"}`,
-			answered: `{"id":"s-1","ttl":"15s","modify_index":4}`, want: client.Session{ID: "s-1", TTL: 15 * time.Second, ModifyIndex: 4},
+			responded: `{"id":"s-1","ttl":"15s","modify_index":4}`, want: client.Session{ID: "s-1", TTL: 15 * time.Second, ModifyIndex: 4},
 		},
 		"create a plain session": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.CreateSession(ctx, client.SessionSpec{})
 			},
-			sent: "POST /sessions", body: `{}`, answered: `{"id":"s-1","ttl":"0s","modify_index":4}`, want: client.Session{ID: "s-1", ModifyIndex: 4},
+			sent: "POST /sessions", body: `{}`, responded: `{"id":"s-1","ttl":"0s","modify_index":4}`, want: client.Session{ID: "s-1", ModifyIndex: 4},
 		},
 		"renew a session": {
 			call: only(func(ctx context.Context, c *client.Client) error { return c.RenewSession(ctx, "s-1") }),
@@ -132,23 +132,23 @@ func TestRegistryRequests(t *testing.T) {
 		},
 		"session": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Session(ctx, "s-1") },
-			sent: "GET /sessions/s-1", answered: sessionAnswer, want: session,
+			sent: "GET /sessions/s-1", responded: sessionResponse, want: session,
 		},
 		"sessions": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Sessions(ctx) },
-			sent: "GET /sessions", answered: `{"sessions":[` + sessionAnswer + `]}`, want: []client.Session{session},
+			sent: "GET /sessions", responded: `{"sessions":[` + sessionResponse + `]}`, want: []client.Session{session},
 		},
 		"put with a TTL": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Put(ctx, "k", []byte("v"), client.TTL(90*time.Second))
 			},
-			sent: "PUT /kv/k?ttl=1m30s", body: "=v", answered: `{"modify_index":9,"create_index":9}`, want: client.PutResult{ModifyIndex: 9, CreateIndex: 9},
+			sent: "PUT /kv/k?ttl=1m30s", body: "=v", responded: `{"modify_index":9,"create_index":9}`, want: client.PutResult{ModifyIndex: 9, CreateIndex: 9},
 		},
 		"acquire": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Acquire(ctx, "k", nil, "s-1", client.Flags(3))
 			},
-			sent: "PUT /kv/k?acquire=s-1&flags=3", body: "=", answered: `{"modify_index":9,"create_index":3,"lock_index":9,"session":"s-1"}`,
+			sent: "PUT /kv/k?acquire=s-1&flags=3", body: "=", responded: `{"modify_index":9,"create_index":3,"lock_index":9,"session":"s-1"}`,
 			want: client.PutResult{ModifyIndex: 9, CreateIndex: 3, LockIndex: 9},
 		},
 		"release": {
@@ -159,13 +159,13 @@ func TestRegistryRequests(t *testing.T) {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
 				return c.PutAndRelease(ctx, "k", []byte("v"), "s-1")
 			},
-			sent: "PUT /kv/k?release=s-1", body: "=v", answered: `{"modify_index":9,"create_index":3,"lock_index":4}`,
+			sent: "PUT /kv/k?release=s-1", body: "=v", responded: `{"modify_index":9,"create_index":3,"lock_index":4}`,
 			want: client.PutResult{ModifyIndex: 9, CreateIndex: 3, LockIndex: 4},
 		},
 		"an entry that expires": {
-			call:     func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k") },
-			sent:     "GET /kv/k",
-			answered: `{"key":"k","value":"v","create_index":3,"modify_index":9,"flags":0,"lock_index":5,"session":"s-1","expires_in":"1m2.5s"}`,
+			call:      func(ctx context.Context, c *client.Client) (any, error) { return c.Get(ctx, "k") },
+			sent:      "GET /kv/k",
+			responded: `{"key":"k","value":"v","create_index":3,"modify_index":9,"flags":0,"lock_index":5,"session":"s-1","expires_in":"1m2.5s"}`,
 			want: client.Entry{Key: "k", Value: []byte("v"), CreateIndex: 3, ModifyIndex: 9, LockIndex: 5, Session: "s-1",
 				ExpiresIn: 62500 * time.Millisecond},
 		},
@@ -180,14 +180,14 @@ func TestRegistryRequests(t *testing.T) {
 		},
 		"status": {
 			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Status(ctx) },
-			sent: "GET /cluster/status", answered: `{"node_id":"n1","incarnation":"i-1"}`, want: client.Status{NodeID: "n1", Incarnation: "i-1"},
+			sent: "GET /cluster/status", responded: `{"node_id":"n1","incarnation":"i-1"}`, want: client.Status{NodeID: "n1", Incarnation: "i-1"},
 		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			if tc.answered == "" {
-				tc.answered = `{"message":"done"}`
+			if tc.responded == "" {
+				tc.responded = `{"message":"done"}`
 			}
-			d := newDouble(t, says(200, tc.answered))
+			d := newDouble(t, says(200, tc.responded))
 			got, err := tc.call(testkit.Context(t), to(t, d))
 			if err != nil {
 				t.Fatal(err)
@@ -247,6 +247,7 @@ func TestRegistryErrors(t *testing.T) {
 			"lock_delay":        {409, client.ErrLockDelay, false},
 			"not_holder":        {409, client.ErrNotHolder, false},
 			"limit_reached":     {409, client.ErrLimitReached, false},
+			"registry_full":     {409, client.ErrRegistryFull, false},
 		} {
 			d := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 				w.Header().Set("X-Konsul-Index", "5")

@@ -138,8 +138,8 @@ func nodeChecks(ctx context.Context, t *testing.T, c *client.Client) {
 	if err := one.RegisterNodeCheck(ctx, "disk", client.CheckSpec{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	if all, err := c.Instances(ctx, client.Healthy()); err != nil || len(all) != 0 {
-		t.Errorf("while the node's check is critical: %+v, %v", all, err)
+	if all, err := c.Instances(ctx, client.Healthy()); err != nil || len(all) != 1 {
+		t.Errorf("a native instance while the node's check is critical: %+v, %v", all, err)
 	}
 	if err := one.UpdateNodeCheck(ctx, "disk", client.Passing, "ok"); err != nil {
 		t.Error(err)
@@ -234,7 +234,8 @@ func sessionsAndLocks(ctx context.Context, t *testing.T, c *client.Client) {
 	}
 }
 
-// lockKeepsTheRest checks that Lock without a value only changes the holder, also during other writes.
+// lockKeepsTheRest checks that Lock without a value only changes the holder, also during other
+// writes.
 func lockKeepsTheRest(ctx context.Context, t *testing.T, c *client.Client) {
 	t.Helper()
 	if _, err := c.Put(ctx, "used", []byte{0, 255}, client.Flags(7), client.TTL(time.Hour)); err != nil {

@@ -23,28 +23,30 @@ type request struct {
 	header      http.Header
 	contentType string
 	body        []byte
-	// read: it changes nothing, so it may always be repeated.
+	// document, if not nil, is sent as JSON instead of body. Only Client.call encodes it.
+	document any
+	// read marks a request that changes nothing, so it may always be repeated.
 	read bool
-	// idempotencyKey makes a write safe to repeat; keyable says that the server accepts a key for this
-	// kind of write.
+	// idempotencyKey makes a write safe to repeat; keyable says that the server accepts a key for
+	// this kind of write.
 	idempotencyKey string
 	keyable        bool
-	// harmless: a write that may be applied twice, such as a heartbeat.
+	// harmless marks a write that may be applied twice, such as a heartbeat.
 	harmless bool
-	// patient: there is no timeout for the answer after an upload.
-	patient bool
+	// noResponseTimeout disables the timeout for the response after an upload.
+	noResponseTimeout bool
 	// extra is added to the timeout of an attempt: the wait of a blocking read.
 	extra time.Duration
-	// accept: statuses that are answers although they are not 2xx.
+	// accept lists statuses that count as success although they are not 2xx.
 	accept func(status int) bool
-	// meta receives the answer's headers, if not nil.
+	// meta receives the response's headers, if not nil.
 	meta *Meta
 }
 
 // repeatable reports whether it may be repeated although it may have been applied.
 func (r *request) repeatable() bool { return r.read || r.harmless || r.idempotencyKey != "" }
 
-// response is a complete answer.
+// response is a complete response.
 type response struct {
 	status  int
 	body    []byte
@@ -52,8 +54,8 @@ type response struct {
 	from    *url.URL
 }
 
-// decode reads the JSON of the answer. After a write with invalid JSON in its answer the outcome counts
-// as unknown.
+// decode reads the JSON of the response. After a write with invalid JSON in its response the
+// outcome counts as unknown.
 func (r *response) decode(req *request, into any) error {
 	err := json.Unmarshal(r.body, into)
 	if err == nil {
@@ -63,12 +65,18 @@ func (r *response) decode(req *request, into any) error {
 	if !req.read {
 		code = codeOutcomeUnknown
 	}
-	return &Error{Status: r.status, Code: code, Message: "the answer is not the JSON it should be",
+	return &Error{Status: r.status, Code: code, Message: "the response is not the expected JSON",
 		Op: -1, Address: r.address, cause: err, write: !req.read, foreign: true}
 }
 
-// call sends a request, with retries where that is safe, and decodes the answer into out.
-func (c *Client) call(ctx context.Context, req *request, out any) error {
+// call sends a request, with retries where that is safe, and decodes the response into out.
+func (c *Client) call(ctx context.Context, req *request, out any) (err error) {
+	if req.document != nil {
+		req.contentType = "application/json"
+		if req.body, err = json.Marshal(req.document); err != nil {
+			return badRequest("encoding the request: %v", err)
+		}
+	}
 	resp, err := c.do(ctx, req)
 	if err != nil {
 		return err
@@ -84,15 +92,26 @@ func (c *Client) call(ctx context.Context, req *request, out any) error {
 	return err
 }
 
-// do sends a request, with retries where that is safe, and reads the complete answer.
+// fetch is Client.call for a response of type T.
+func fetch[T any](ctx context.Context, c *Client, req *request) (result T, err error) {
+	err = c.call(ctx, req, &result)
+	return result, err
+}
+
+// getRequest returns a read without options.
+func getRequest(path string) *request {
+	return &request{method: http.MethodGet, path: path, read: true}
+}
+
+// do sends a request, with retries where that is safe, and reads the complete response.
 func (c *Client) do(ctx context.Context, req *request) (*response, error) {
 	var resp *response
 	err := c.retry(ctx, req, func(address *url.URL) *Error {
 		attempt, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		answered := func() {}
+		stopProbing := func() {}
 		if req.repeatable() {
-			answered = c.attend(address, cancel)
+			stopProbing = c.probeWhileWaiting(address, cancel)
 		}
 		if c.timeout > 0 {
 			var stop context.CancelFunc
@@ -101,16 +120,16 @@ func (c *Client) do(ctx context.Context, req *request) (*response, error) {
 		}
 		begin := time.Now()
 		httpResp, failed := c.send(attempt, address, req)
-		answered()
+		stopProbing()
 		if httpResp != nil && httpResp.Close {
-			c.leave(address) // a stopping node closes the connection with its last answer
+			c.leave(address) // a stopping node closes the connection with its last response
 		}
 		if failed != nil {
 			return failed
 		}
 		defer httpResp.Body.Close()
-		if resp, failed = readAnswer(httpResp, address, req); failed != nil {
-			failed.tellTimeout(time.Since(begin))
+		if resp, failed = readResponse(httpResp, address, req); failed != nil {
+			failed.describeTimeout(time.Since(begin))
 		}
 		return failed
 	})
@@ -133,11 +152,11 @@ func (c *Client) send(ctx context.Context, address *url.URL, req *request) (*htt
 	if err == nil {
 		return resp, nil
 	}
-	if errors.Is(context.Cause(ctx), errSilent) {
-		err = errSilent
+	if errors.Is(context.Cause(ctx), errNodeHangs) {
+		err = errNodeHangs
 	}
 	failed := transportError(address, req, watch.maybeSent(), err)
-	failed.tellTimeout(time.Since(begin))
+	failed.describeTimeout(time.Since(begin))
 	return nil, failed
 }
 
@@ -174,12 +193,12 @@ func (c *Client) build(ctx context.Context, address *url.URL, req *request) (*ht
 	return httpReq, nil
 }
 
-// readAnswer reads the body. An incomplete body counts as no answer.
-func readAnswer(resp *http.Response, address *url.URL, req *request) (*response, *Error) {
+// readResponse reads the body. An incomplete body counts as no response.
+func readResponse(resp *http.Response, address *url.URL, req *request) (*response, *Error) {
 	body, err := io.ReadAll(resp.Body)
 	ok := resp.StatusCode >= 200 && resp.StatusCode < 300 || req.accept != nil && req.accept(resp.StatusCode)
 	if ok && err != nil {
-		return nil, transportError(address, req, true, fmt.Errorf("reading the answer: %w", err))
+		return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
 	}
 	var failed *Error
 	if !ok {
@@ -205,37 +224,37 @@ func transportError(address *url.URL, req *request, maybeSent bool, err error) *
 	e := &Error{Address: address.Host, Op: -1, cause: err, write: !req.read}
 	switch problem := tlsProblem(err); {
 	case problem != "":
-		e.Code, e.Message = codeUnreachable, "cannot speak with "+address.Host+": "+problem
-		e.told = problem == speaksHTTP
+		e.Code, e.Message = codeUnreachable, "cannot communicate with "+address.Host+": "+problem
+		e.includesCause = problem == speaksHTTP
 		if inner := (*net.OpError)(nil); errors.As(err, &inner) {
 			e.cause = inner // without the prefix of net/http
 		}
 	case !maybeSent:
 		e.Code, e.Message = codeUnreachable, "cannot connect to "+address.Host
 	case req.read:
-		e.Code, e.Message = codeConnectionLost, "no answer from "+address.Host
+		e.Code, e.Message = codeConnectionLost, "no response from "+address.Host
 	default:
-		e.Code, e.Message = codeOutcomeUnknown, "no answer from "+address.Host
+		e.Code, e.Message = codeOutcomeUnknown, "no response from "+address.Host
 	}
 	return e
 }
 
-// tellTimeout replaces "deadline exceeded" by the timeout of the attempt.
-func (e *Error) tellTimeout(took time.Duration) {
+// describeTimeout replaces "deadline exceeded" by the timeout of the attempt.
+func (e *Error) describeTimeout(took time.Duration) {
 	if errors.Is(e.cause, context.DeadlineExceeded) {
 		step := 100 * time.Millisecond
 		if took < time.Second {
 			step = 10 * time.Millisecond
 		}
 		e.Message += " within " + took.Round(step).String()
-		e.told = true
+		e.includesCause = true
 	}
 }
 
-// sentWatch records whether one http.Client.Do may have sent anything. The transport may use several
-// connections for one call. Without an idempotency key it only moves a write to another connection if
-// nothing was written to the first, so only the last connection counts. With a key it also repeats what
-// was written, so every connection counts.
+// sentWatch records whether one http.Client.Do may have sent anything. The transport may use
+// several connections for one call. Without an idempotency key it only moves a write to another
+// connection if nothing was written to the first, so only the last connection counts. With a key it
+// also repeats what was written, so every connection counts.
 type sentWatch struct {
 	mu    sync.Mutex
 	keyed bool

@@ -14,8 +14,8 @@ const (
 	backoffMax = time.Second
 )
 
-// retry calls try with one address after the other until it succeeds, fails with a permanent error, or
-// the context or RetryTimeout ends.
+// retry calls try with one address after the other until it succeeds, fails with a permanent error,
+// or the context or RetryTimeout ends.
 func (c *Client) retry(ctx context.Context, req *request, try func(*url.URL) *Error) error {
 	if req.keyable && req.idempotencyKey == "" && c.autoIdempotency {
 		req.idempotencyKey = cryptorand.Text()
@@ -88,8 +88,8 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 	return wait, a.withinBudget(ctx, wait)
 }
 
-// mayRepeat reports whether a failed request may be repeated: it was certainly not applied, or repeating
-// it is harmless.
+// mayRepeat reports whether a failed request may be repeated: it was certainly not applied, or
+// repeating it is harmless.
 func (a *attempts) mayRepeat(failed *Error) bool {
 	if errors.Is(failed, ErrNotApplied) {
 		return true
@@ -100,8 +100,9 @@ func (a *attempts) mayRepeat(failed *Error) bool {
 	return a.req.repeatable() && errors.Is(failed, ErrOutcomeUnknown)
 }
 
-// aboutNode reports whether another node may succeed. A full queue is that of the leader, so another
-// node would only add to it; and the end of the caller's context says nothing about the node.
+// aboutNode reports whether another node may succeed. A full queue is that of the leader, so
+// another node would only add to it; and the end of the caller's context says nothing about the
+// node.
 func (a *attempts) aboutNode(ctx context.Context, failed *Error) bool {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled), errors.Is(failed, ErrOverloaded):
@@ -134,18 +135,18 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 	return at.Sub(a.failing) <= a.client.retryTimeout
 }
 
-// result returns the error for the caller. If an earlier attempt may have been applied, the outcome is
-// unknown, whatever the last attempt returned.
+// result returns the error for the caller. If an earlier attempt may have been applied, the outcome
+// is unknown, whatever the last attempt returned.
 func (a *attempts) result(failed *Error) error {
 	if a.unknown && errors.Is(failed, ErrNotApplied) {
-		return &Error{Code: codeOutcomeUnknown, Message: "an earlier attempt had no answer",
+		return &Error{Code: codeOutcomeUnknown, Message: "an earlier attempt had no response",
 			Op: -1, Address: failed.Address, cause: failed.withoutKind(), write: true}
 	}
 	return failed
 }
 
-// withoutKind returns an error with the text and the cause of e that matches no sentinel: an unknown outcome
-// must not match "not applied" as well.
+// withoutKind returns an error with the text and the cause of e that matches no sentinel: an
+// unknown outcome must not match "not applied" as well.
 func (e *Error) withoutKind() error { return &lastAttempt{e} }
 
 type lastAttempt struct{ last *Error }

@@ -17,8 +17,8 @@ import (
 
 const putOK = `{"modify_index":9,"create_index":9}`
 
-// TestWhatIsSentAgain checks how often a request is sent if the first answer is a failure and the second a
-// success.
+// TestWhatIsSentAgain checks how often a request is sent if the first response is a failure and the
+// second a success.
 func TestWhatIsSentAgain(t *testing.T) {
 	put := func(ctx context.Context, c *client.Client) error { _, err := c.Put(ctx, "k", []byte("v")); return err }
 	keyed := func(ctx context.Context, c *client.Client) error {
@@ -34,45 +34,45 @@ func TestWhatIsSentAgain(t *testing.T) {
 	transfer := func(ctx context.Context, c *client.Client) error { _, err := c.Transfer(ctx, ""); return err }
 	for name, tc := range map[string]struct {
 		call  func(context.Context, *client.Client) error
-		first answerFunc
+		first respondFunc
 		times int
 		is    error // of the result, nil = success
 	}{
-		"put, overloaded":           {put, failure(429, "overloaded"), 2, nil},
-		"put, no leader":            {put, failure(503, "no_leader"), 2, nil},
-		"put, not ready":            {put, failure(503, "not_ready"), 2, nil},
-		"put, shutting down":        {put, failure(503, "shutting_down"), 2, nil},
-		"put, disk full":            {put, failure(503, "disk_full"), 2, nil},
-		"put, outcome unknown":      {put, failure(504, "outcome_unknown"), 1, client.ErrOutcomeUnknown},
-		"put, connection lost":      {put, hangUp, 1, client.ErrOutcomeUnknown},
-		"put, internal error":       {put, failure(500, "internal"), 1, client.ErrOutcomeUnknown},
-		"put, a proxy's 503":        {put, says(503, "<html>"), 1, client.ErrOutcomeUnknown},
-		"put, a proxy's 502":        {put, says(502, "<html>"), 1, client.ErrOutcomeUnknown},
-		"put, half an answer":       {put, half, 1, client.ErrOutcomeUnknown},
-		"put, an answer of garbage": {put, says(200, "<html>"), 1, client.ErrOutcomeUnknown},
-		"put, conflict":             {put, failure(409, "cas_conflict"), 1, client.ErrCASConflict},
-		"put, exists":               {put, failure(409, "exists"), 1, client.ErrCASConflict},
-		"put, too large":            {put, failure(413, "too_large"), 1, client.ErrTooLarge},
-		"put, redirected":           {put, redirect, 1, errAny},
-		"keyed put, unknown":        {keyed, failure(504, "outcome_unknown"), 2, nil},
-		"keyed put, lost":           {keyed, hangUp, 2, nil},
-		"keyed put, internal error": {keyed, failure(500, "internal"), 2, nil},
-		"keyed put, conflict":       {keyed, failure(409, "cas_conflict"), 1, client.ErrCASConflict},
-		"get, connection lost":      {get, hangUp, 2, nil},
-		"get, half an answer":       {get, half, 2, nil},
-		"get, no leader":            {get, failure(503, "no_leader"), 2, nil},
-		"get, internal error":       {get, failure(500, "internal"), 2, nil},
-		"get, not found":            {get, failure(404, "key_not_found"), 1, client.ErrNotFound},
-		"get, compacted":            {get, failure(410, "compacted"), 1, client.ErrCompacted},
-		"get, forbidden":            {get, failure(403, "forbidden"), 1, client.ErrForbidden},
-		"renewal, lost":             {renewal, hangUp, 2, nil},
-		"renewal, outcome unknown":  {renewal, failure(504, "outcome_unknown"), 2, nil},
-		"renewal, expired":          {renewal, failure(404, "session_not_found"), 1, client.ErrSessionNotFound},
-		"heartbeat, lost":           {heartbeat, hangUp, 2, nil},
-		"heartbeat, a proxy's 502":  {heartbeat, says(502, "<html>"), 2, nil},
-		"update of a check, lost":   {update, hangUp, 1, client.ErrOutcomeUnknown},
-		"transfer, lost":            {transfer, hangUp, 1, client.ErrOutcomeUnknown},
-		"transfer, not formed":      {transfer, failure(503, "not_formed"), 2, nil},
+		"put, overloaded":            {put, failure(429, "overloaded"), 2, nil},
+		"put, no leader":             {put, failure(503, "no_leader"), 2, nil},
+		"put, not ready":             {put, failure(503, "not_ready"), 2, nil},
+		"put, shutting down":         {put, failure(503, "shutting_down"), 2, nil},
+		"put, disk full":             {put, failure(503, "disk_full"), 2, nil},
+		"put, outcome unknown":       {put, failure(504, "outcome_unknown"), 1, client.ErrOutcomeUnknown},
+		"put, connection lost":       {put, hangUp, 1, client.ErrOutcomeUnknown},
+		"put, internal error":        {put, failure(500, "internal"), 1, client.ErrOutcomeUnknown},
+		"put, a proxy's 503":         {put, says(503, "<html>"), 1, client.ErrOutcomeUnknown},
+		"put, a proxy's 502":         {put, says(502, "<html>"), 1, client.ErrOutcomeUnknown},
+		"put, half a response":       {put, half, 1, client.ErrOutcomeUnknown},
+		"put, a response of garbage": {put, says(200, "<html>"), 1, client.ErrOutcomeUnknown},
+		"put, conflict":              {put, failure(409, "cas_conflict"), 1, client.ErrCASConflict},
+		"put, exists":                {put, failure(409, "exists"), 1, client.ErrCASConflict},
+		"put, too large":             {put, failure(413, "too_large"), 1, client.ErrTooLarge},
+		"put, redirected":            {put, redirect, 1, errAny},
+		"keyed put, unknown":         {keyed, failure(504, "outcome_unknown"), 2, nil},
+		"keyed put, lost":            {keyed, hangUp, 2, nil},
+		"keyed put, internal error":  {keyed, failure(500, "internal"), 2, nil},
+		"keyed put, conflict":        {keyed, failure(409, "cas_conflict"), 1, client.ErrCASConflict},
+		"get, connection lost":       {get, hangUp, 2, nil},
+		"get, half a response":       {get, half, 2, nil},
+		"get, no leader":             {get, failure(503, "no_leader"), 2, nil},
+		"get, internal error":        {get, failure(500, "internal"), 2, nil},
+		"get, not found":             {get, failure(404, "key_not_found"), 1, client.ErrNotFound},
+		"get, compacted":             {get, failure(410, "compacted"), 1, client.ErrCompacted},
+		"get, forbidden":             {get, failure(403, "forbidden"), 1, client.ErrForbidden},
+		"renewal, lost":              {renewal, hangUp, 2, nil},
+		"renewal, outcome unknown":   {renewal, failure(504, "outcome_unknown"), 2, nil},
+		"renewal, expired":           {renewal, failure(404, "session_not_found"), 1, client.ErrSessionNotFound},
+		"heartbeat, lost":            {heartbeat, hangUp, 2, nil},
+		"heartbeat, a proxy's 502":   {heartbeat, says(502, "<html>"), 2, nil},
+		"update of a check, lost":    {update, hangUp, 1, client.ErrOutcomeUnknown},
+		"transfer, lost":             {transfer, hangUp, 1, client.ErrOutcomeUnknown},
+		"transfer, not formed":       {transfer, failure(503, "not_formed"), 2, nil},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, script(tc.first, says(200, putOK)))
@@ -103,8 +103,8 @@ func redirect(w http.ResponseWriter, r *http.Request, _ int) {
 	http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
 }
 
-// TestAutomaticKeys checks that all attempts of a write have the same key, that the next write has another
-// one, and that requests for which the server accepts no key have none.
+// TestAutomaticKeys checks that all attempts of a write have the same key, that the next write has
+// another one, and that requests for which the server accepts no key have none.
 func TestAutomaticKeys(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
@@ -172,9 +172,9 @@ func TestFailOverSticksToAWorkingAddress(t *testing.T) {
 	}
 }
 
-// TestFailOverLeavesANodeThatLostAnAnswer checks that a write without an answer is not repeated, and that
-// the next one goes to another node.
-func TestFailOverLeavesANodeThatLostAnAnswer(t *testing.T) {
+// TestFailOverLeavesANodeThatLostAResponse checks that a write without a response is not repeated,
+// and that the next one goes to another node.
+func TestFailOverLeavesANodeThatLostAResponse(t *testing.T) {
 	bad, good := newDouble(t, hangUp), newDouble(t, says(200, putOK))
 	c := to(t, bad, good)
 	if _, err := c.Put(testkit.Context(t), "k", nil); !client.IsUnknownOutcome(err) {
@@ -200,7 +200,7 @@ func TestFailOverDoesNotSpreadOverload(t *testing.T) {
 
 func TestRetryAfterIsWaitedForWithinTheBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		later := func(seconds string) answerFunc {
+		later := func(seconds string) respondFunc {
 			return func(w http.ResponseWriter, _ *http.Request, _ int) {
 				w.Header().Set("Retry-After", seconds)
 				reply(w, 429, `{"error":"busy","code":"overloaded"}`)
@@ -295,9 +295,9 @@ func TestFailFast(t *testing.T) {
 	}
 }
 
-// TestAStaleConnectionIsNoLostAnswer checks that nothing counts as sent if the server has closed the idle
-// connection and there is no new one.
-func TestAStaleConnectionIsNoLostAnswer(t *testing.T) {
+// TestAStaleConnectionIsNotALostResponse checks that nothing counts as sent if the server has
+// closed the idle connection and there is no new one.
+func TestAStaleConnectionIsNotALostResponse(t *testing.T) {
 	l, err := net.Listen("tcp", testkit.Addr(t))
 	if err != nil {
 		t.Fatal(err)
@@ -370,26 +370,27 @@ func TestConfigurationIsChecked(t *testing.T) {
 	}
 }
 
-// With FailFast there are no retries at a node that was removed from its cluster, only at other addresses.
+// With FailFast there are no retries at a node that was removed from its cluster, only at other
+// addresses.
 func TestARemovedNodeIsNotWaitedFor(t *testing.T) {
 	gone := newDouble(t, says(503, `{"error":"node was removed from the cluster","code":"not_ready"}`))
-	told := 0
-	cfg := client.Config{Addresses: []string{gone.URL}, FailFast: true, OnRetry: func(error) { told++ }}
+	reported := 0
+	cfg := client.Config{Addresses: []string{gone.URL}, FailFast: true, OnRetry: func(error) { reported++ }}
 	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); !errors.Is(err, client.ErrNotReady) || len(gone.requests()) != 1 {
 		t.Errorf("%v after %d requests", err, len(gone.requests()))
 	}
 	cfg.Addresses = append(cfg.Addresses, newDouble(t, says(200, putOK)).URL)
-	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); err != nil || told != 0 {
-		t.Errorf("%v, told %d times", err, told)
+	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); err != nil || reported != 0 {
+		t.Errorf("%v, told %d times", err, reported)
 	}
 }
 
-func TestWaitingIsTold(t *testing.T) {
+func TestWaitingIsReported(t *testing.T) {
 	d := newDouble(t, script(failure(503, "no_leader"), says(200, putOK)))
-	var told []error
-	cfg := client.Config{Addresses: []string{d.URL}, OnRetry: func(err error) { told = append(told, err) }}
-	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); err != nil || len(told) != 1 || !errors.Is(told[0], client.ErrNoLeader) {
-		t.Errorf("%v, told %v", err, told)
+	var reported []error
+	cfg := client.Config{Addresses: []string{d.URL}, OnRetry: func(err error) { reported = append(reported, err) }}
+	if _, err := newClient(t, cfg).Put(testkit.Context(t), "k", nil); err != nil || len(reported) != 1 || !errors.Is(reported[0], client.ErrNoLeader) {
+		t.Errorf("%v, told %v", err, reported)
 	}
 }
 
@@ -399,7 +400,7 @@ func TestATimeoutSaysHowLong(t *testing.T) {
 		d := newDouble(t, func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done() })
 		cfg := client.Config{Addresses: []string{d.URL}, Timeout: 100 * time.Millisecond, RetryTimeout: -1}
 		_, err := newClient(t, cfg).Get(testkit.Context(t), "k")
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.HasPrefix(err.Error(), "no answer from "+strings.TrimPrefix(d.URL, "http://")+" within 100ms") {
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.HasPrefix(err.Error(), "no response from "+strings.TrimPrefix(d.URL, "http://")+" within 100ms") {
 			t.Errorf("%v", err)
 		}
 	})
@@ -417,8 +418,8 @@ func TestAnotherServerIsNotKonsul(t *testing.T) {
 	}
 }
 
-// TestLeavesANodeThatStops checks that the client leaves a node whose answers close their connections,
-// because a stopping node is about to close its listener.
+// TestLeavesANodeThatStops checks that the client leaves a node whose responses close their
+// connections, because a stopping node is about to close its listener.
 func TestLeavesANodeThatStops(t *testing.T) {
 	stopping := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 		w.Header().Set("Connection", "close")

@@ -4,8 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // Service is the registration of an instance of a service.
@@ -20,14 +23,27 @@ type Service struct {
 	Meta    map[string]string
 	// TTL is how long it exists without a Heartbeat; 0 = until it is deregistered.
 	TTL time.Duration
-	// Checks decide whether it is healthy. The node that got the registration runs them.
+	// Checks decide whether it is healthy. The members of the cluster run them.
 	Checks []CheckSpec
+}
+
+func (s Service) wire() wire.Registration {
+	reg := wire.Registration{ID: optional(s.ID), InstanceFields: wire.InstanceFields{
+		Address: s.Address, Port: &s.Port, Tags: append([]string(nil), s.Tags...), TTL: wire.Duration(s.TTL),
+	}}
+	if len(s.Meta) > 0 { // an empty map would be sent
+		reg.Meta = s.Meta
+	}
+	for _, check := range s.Checks {
+		reg.Checks = append(reg.Checks, check.wire())
+	}
+	return reg
 }
 
 // Instance is a live instance of a service.
 type Instance struct {
 	Name, ID string
-	// Node is the node it was registered on, which runs its checks.
+	// Node is "konsul-cluster", unless the instance was registered on another node through /v1.
 	Node    string
 	Address string
 	Port    int
@@ -36,11 +52,12 @@ type Instance struct {
 	TTL     time.Duration
 	// ExpiresIn is the rest of its TTL; 0 = it has none.
 	ExpiresIn time.Duration
-	// Healthy: no check of the instance, and none of its node, is critical.
+	// Healthy is set if no check of the instance is critical. For an instance that was registered
+	// through /v1, the checks of its node also count.
 	Healthy bool
 	Checks  []Check
-	// CreateIndex and ModifyIndex are the indexes of its first registration and of its last change. A
-	// heartbeat is not a change.
+	// CreateIndex and ModifyIndex are the indexes of its first registration and of its last change.
+	// A heartbeat is not a change.
 	CreateIndex, ModifyIndex uint64
 	// Data is the value of a service that was stored with the engine's SetService.
 	Data []byte
@@ -53,8 +70,8 @@ type RegisterResult struct {
 	ModifyIndex uint64 `json:"modify_index"`
 }
 
-// Register registers or replaces an instance. If this client keeps the instance with KeepAlive, that
-// continues with the new registration. Options: IdempotencyKey, WithMeta.
+// Register registers or replaces an instance. If this client keeps the instance with KeepAlive,
+// that continues with the new registration. Options: IdempotencyKey, WithMeta.
 func (c *Client) Register(ctx context.Context, s Service, options ...WriteOption) (RegisterResult, error) {
 	kept := c.kept.get(keyOf(s.Name, s.ID))
 	if kept == nil {
@@ -73,13 +90,8 @@ func (c *Client) register(ctx context.Context, s Service, options ...WriteOption
 	if err != nil {
 		return RegisterResult{}, err
 	}
-	req, err := putJSON(path, serviceJSON{s.ID, s.Address, s.Port, s.Tags, s.Meta, duration(s.TTL), s.Checks})
-	if err != nil {
-		return RegisterResult{}, err
-	}
-	var result RegisterResult
-	err = c.call(ctx, req.applyWrite(options), &result)
-	return result, err
+	req := &request{method: http.MethodPut, path: path, document: s.wire()}
+	return fetch[RegisterResult](ctx, c, req.applyWrite(options))
 }
 
 // Heartbeat renews the TTL of an instance; id "" = the name. ErrServiceExpired: the TTL has passed,
@@ -95,8 +107,8 @@ func (c *Client) Heartbeat(ctx context.Context, name, id string) error {
 	return c.call(ctx, req, nil)
 }
 
-// Deregister removes an instance; id "" = all of the service. ErrServiceNotFound if there is none. It
-// also ends KeepAlive of this client for the instance, even if it returns an error. Options:
+// Deregister removes an instance; id "" = all of the service. ErrServiceNotFound if there is none.
+// It also ends KeepAlive of this client for the instance, even if it returns an error. Options:
 // IdempotencyKey, WithMeta.
 func (c *Client) Deregister(ctx context.Context, name, id string, options ...WriteOption) error {
 	for _, kept := range c.kept.take(name, id) {
@@ -123,46 +135,46 @@ func (c *Client) Service(ctx context.Context, name string, options ...ReadOption
 	if err != nil {
 		return nil, err
 	}
-	req := (&request{method: http.MethodGet, path: path}).applyRead(options)
-	var answer struct {
+	req := getRequest(path).applyRead(options)
+	var response struct {
 		Instances []Instance `json:"instances"`
 	}
-	if err := c.call(ctx, req, &answer); err != nil {
+	if err := c.call(ctx, req, &response); err != nil {
 		return nil, err
 	}
-	for i := range answer.Instances {
-		answer.Instances[i].Name = name
+	for i := range response.Instances {
+		response.Instances[i].Name = name
 	}
-	return answer.Instances, nil
+	return response.Instances, nil
 }
 
 // Services lists the names of the services with a live instance, sorted. Options as for
 // Get, and Tag, ServiceMeta, Healthy.
 func (c *Client) Services(ctx context.Context, options ...ReadOption) ([]string, error) {
-	req := (&request{method: http.MethodGet, path: "/services"}).applyRead(options)
-	var answer struct {
+	req := getRequest("/services").applyRead(options)
+	var response struct {
 		Services []string `json:"services"`
 	}
-	err := c.call(ctx, req, &answer)
-	return answer.Services, err
+	err := c.call(ctx, req, &response)
+	return response.Services, err
 }
 
 // Instances lists the live instances of all services, in the order of their names and
 // ids. Options as for Services.
 func (c *Client) Instances(ctx context.Context, options ...ReadOption) ([]Instance, error) {
-	req := (&request{method: http.MethodGet, path: "/services"}).applyRead(options)
+	req := getRequest("/services").applyRead(options)
 	req.set("detail", "true")
-	var answer struct {
+	var response struct {
 		Services []struct {
 			Name      string     `json:"name"`
 			Instances []Instance `json:"instances"`
 		} `json:"services"`
 	}
-	if err := c.call(ctx, req, &answer); err != nil {
+	if err := c.call(ctx, req, &response); err != nil {
 		return nil, err
 	}
 	var all []Instance
-	for _, s := range answer.Services {
+	for _, s := range response.Services {
 		for i := range s.Instances {
 			s.Instances[i].Name = s.Name
 		}
@@ -171,92 +183,66 @@ func (c *Client) Instances(ctx context.Context, options ...ReadOption) ([]Instan
 	return all, nil
 }
 
-// Healthy selects instances of which no check, and none of their node, is critical. For
-// Service, Instances and Services.
+// Healthy selects the instances whose field Healthy is set. For Service,
+// Instances and Services.
 func Healthy() ReadOption {
 	return readOption(func(r *request) { r.set("healthy", "true") })
 }
 
-// Tag selects instances with this tag; several must all be there. For Service, Instances
+// Tag selects instances with this tag; an instance must have all given tags. For Service, Instances
 // and Services.
 func Tag(tag string) ReadOption {
 	return readOption(func(r *request) { r.add("tag", tag) })
 }
 
-// ServiceMeta selects instances whose Meta has this value; several must all hold. For
-// Service, Instances and Services.
+// ServiceMeta selects instances whose Meta has this value; an instance must match all given values.
+// For Service, Instances and Services.
 func ServiceMeta(key, value string) ReadOption {
 	return readOption(func(r *request) { r.add("meta", key+":"+value) })
 }
 
-// serviceJSON is a registration in the HTTP API.
-type serviceJSON struct {
-	ID      string            `json:"id,omitempty"`
-	Address string            `json:"address"`
-	Port    int               `json:"port"`
-	Tags    []string          `json:"tags,omitempty"`
-	Meta    map[string]string `json:"meta,omitempty"`
-	TTL     duration          `json:"ttl,omitempty"`
-	Checks  []CheckSpec       `json:"checks,omitempty"`
-}
-
-// instanceJSON is an instance as the HTTP API writes it.
-type instanceJSON struct {
-	Name         string            `json:"name,omitempty"`
-	ID           string            `json:"id"`
-	Node         string            `json:"node,omitempty"`
-	Address      string            `json:"address"`
-	Port         int               `json:"port"`
-	Tags         []string          `json:"tags"`
-	Meta         map[string]string `json:"meta"`
-	TTL          duration          `json:"ttl,omitempty"`
-	ExpiresIn    duration          `json:"expires_in,omitempty"`
-	Healthy      bool              `json:"healthy"`
-	Checks       []Check           `json:"checks"`
-	CreateIndex  uint64            `json:"create_index"`
-	ModifyIndex  uint64            `json:"modify_index"`
-	Data         string            `json:"data,omitempty"`
-	DataEncoding string            `json:"data_encoding,omitempty"`
-}
-
 // MarshalJSON encodes the instance as the HTTP API does.
 func (i Instance) MarshalJSON() ([]byte, error) {
-	data, encoding := encodeText(i.Data)
-	j := instanceJSON{i.Name, i.ID, i.Node, i.Address, i.Port, i.Tags, i.Meta,
-		duration(i.TTL), duration(i.ExpiresIn), i.Healthy, i.Checks, i.CreateIndex, i.ModifyIndex, data, encoding}
-	if j.Tags == nil {
-		j.Tags = []string{}
+	w := wire.Instance{
+		Name: i.Name, ID: i.ID, Node: i.Node, ExpiresIn: optional(wire.Duration(i.ExpiresIn)), Healthy: i.Healthy,
+		CreateIndex: i.CreateIndex, ModifyIndex: i.ModifyIndex, Checks: []wire.Check{},
+		InstanceFields: wire.InstanceFields{
+			Address: i.Address, Port: &i.Port, Tags: append([]string{}, i.Tags...), Meta: map[string]string{}, TTL: wire.Duration(i.TTL),
+		},
 	}
-	if j.Meta == nil {
-		j.Meta = map[string]string{}
+	maps.Copy(w.Meta, i.Meta)
+	w.Data, w.DataEncoding = wire.Encode(i.Data)
+	for _, check := range i.Checks {
+		w.Checks = append(w.Checks, check.wire())
 	}
-	if j.Checks == nil {
-		j.Checks = []Check{}
-	}
-	return marshalPlain(j)
+	return marshalPlain(w)
 }
 
-// UnmarshalJSON reads what MarshalJSON writes.
-func (i *Instance) UnmarshalJSON(b []byte) error {
-	var j instanceJSON
-	if err := json.Unmarshal(b, &j); err != nil {
+// UnmarshalJSON decodes an instance of the HTTP API.
+func (i *Instance) UnmarshalJSON(b []byte) (err error) {
+	var w struct {
+		wire.Instance
+		Checks []Check `json:"checks"`
+	}
+	if err := json.Unmarshal(b, &w); err != nil {
 		return err
 	}
-	var data []byte
-	var err error
-	if j.Data != "" {
-		data, err = decodeText(j.Data, j.DataEncoding)
+	*i = Instance{
+		Name: w.Name, ID: w.ID, Node: w.Node, Address: w.Address, Port: valueOf(w.Port), Tags: w.Tags, Meta: w.Meta,
+		TTL: time.Duration(w.TTL), ExpiresIn: time.Duration(valueOf(w.ExpiresIn)), Healthy: w.Healthy, Checks: w.Checks,
+		CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex,
 	}
-	*i = Instance{j.Name, j.ID, j.Node, j.Address, j.Port, j.Tags, j.Meta,
-		time.Duration(j.TTL), time.Duration(j.ExpiresIn), j.Healthy, j.Checks, j.CreateIndex, j.ModifyIndex, data}
+	if len(w.Data) > 0 {
+		i.Data, err = w.Data.Decode(w.DataEncoding)
+	}
 	return err
 }
 
-// servicePath returns an error for an empty name, which would be the complete collection. The server
-// checks the rest.
+// servicePath returns an error for an empty name, which would be the complete collection. The
+// server checks the rest.
 func servicePath(name string) (string, error) {
 	if name == "" {
-		return "", badRequest("a service has a name")
+		return "", badRequest("the service name is empty")
 	}
 	return "/services/" + escape(name, false), nil
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // Behavior says what happens to the keys of a session that ends.
@@ -12,8 +14,8 @@ type Behavior string
 
 // The behaviors; the default is to release the keys.
 const (
-	ReleaseKeys Behavior = "release"
-	DeleteKeys  Behavior = "delete"
+	ReleaseKeys Behavior = wire.ReleaseKeys
+	DeleteKeys  Behavior = wire.DeleteKeys
 )
 
 // SessionSpec is a session to create.
@@ -24,8 +26,8 @@ type SessionSpec struct {
 	TTL time.Duration
 	// Behavior: "" = ReleaseKeys.
 	Behavior Behavior
-	// LockDelay is the time after the end of the session in which its keys cannot be acquired, so that
-	// the former holder can notice. 0 = the server's default, 15 s; negative = none.
+	// LockDelay is the time after the end of the session in which its keys cannot be acquired, so
+	// that the former holder can notice. 0 = the server's default, 15 s; negative = none.
 	LockDelay time.Duration
 }
 
@@ -43,29 +45,16 @@ type Session struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-// CreateSession creates a session. Only ID, TTL and ModifyIndex of the result are always set. If the
-// outcome is unknown, an unused session may exist until its TTL has passed; an IdempotencyKey prevents
-// that.
+// CreateSession creates a session. Only ID, TTL and ModifyIndex of the result are always set. If
+// the outcome is unknown, an unused session may exist until its TTL has passed; an IdempotencyKey
+// prevents that.
 func (c *Client) CreateSession(ctx context.Context, s SessionSpec, options ...WriteOption) (Session, error) {
-	doc := struct {
-		TTL       *duration `json:"ttl,omitempty"`
-		Behavior  Behavior  `json:"behavior,omitempty"`
-		LockDelay *duration `json:"lock_delay,omitempty"`
-		Name      string    `json:"name,omitempty"`
-	}{Behavior: s.Behavior, Name: s.Name}
-	if s.TTL != 0 {
-		doc.TTL = (*duration)(&s.TTL)
-	}
+	doc := wire.SessionSpec{TTL: wire.Duration(s.TTL), Behavior: optional(string(s.Behavior)), Name: s.Name}
 	if s.LockDelay != 0 {
-		doc.LockDelay = new(duration(max(s.LockDelay, 0)))
+		doc.LockDelay = new(wire.Duration(max(s.LockDelay, 0)))
 	}
-	req, err := postJSON("/sessions", doc)
-	if err != nil {
-		return Session{}, err
-	}
-	var session Session
-	err = c.call(ctx, req.applyWrite(options), &session)
-	return session, err
+	req := &request{method: http.MethodPost, path: "/sessions", document: doc}
+	return fetch[Session](ctx, c, req.applyWrite(options))
 }
 
 // RenewSession renews the TTL of a session; ErrSessionNotFound if it has ended.
@@ -93,54 +82,44 @@ func (c *Client) Session(ctx context.Context, id string, options ...ReadOption) 
 	if err != nil {
 		return Session{}, err
 	}
-	var session Session
-	err = c.call(ctx, (&request{method: http.MethodGet, path: path}).applyRead(options), &session)
-	return session, err
+	return fetch[Session](ctx, c, getRequest(path).applyRead(options))
 }
 
 // Sessions lists the sessions.
 func (c *Client) Sessions(ctx context.Context, options ...ReadOption) ([]Session, error) {
-	var answer struct {
+	var response struct {
 		Sessions []Session `json:"sessions"`
 	}
-	err := c.call(ctx, (&request{method: http.MethodGet, path: "/sessions"}).applyRead(options), &answer)
-	return answer.Sessions, err
+	err := c.call(ctx, getRequest("/sessions").applyRead(options), &response)
+	return response.Sessions, err
 }
 
-// sessionJSON is a session as the HTTP API writes it.
-type sessionJSON struct {
-	ID          string   `json:"id"`
-	Name        string   `json:"name,omitempty"`
-	Node        string   `json:"node,omitempty"`
-	TTL         duration `json:"ttl,omitempty"`
-	ExpiresIn   duration `json:"expires_in,omitempty"`
-	Behavior    Behavior `json:"behavior,omitempty"`
-	LockDelay   duration `json:"lock_delay,omitempty"`
-	Held        uint64   `json:"held"`
-	CreateIndex uint64   `json:"create_index,omitempty"`
-	ModifyIndex uint64   `json:"modify_index"`
-}
-
-// MarshalJSON writes the session as the HTTP API does.
+// MarshalJSON encodes the session as the HTTP API does.
 func (s Session) MarshalJSON() ([]byte, error) {
-	return marshalPlain(sessionJSON{s.ID, s.Name, s.Node, duration(s.TTL), duration(s.ExpiresIn),
-		s.Behavior, duration(s.LockDelay), s.Held, s.CreateIndex, s.ModifyIndex})
+	return marshalPlain(wire.Session{
+		ID: s.ID, Name: s.Name, Node: s.Node, TTL: wire.Duration(s.TTL), ExpiresIn: optional(wire.Duration(s.ExpiresIn)),
+		Behavior: string(s.Behavior), LockDelay: wire.Duration(s.LockDelay), Held: s.Held,
+		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
+	})
 }
 
-// UnmarshalJSON reads what MarshalJSON writes.
+// UnmarshalJSON decodes a session of the HTTP API.
 func (s *Session) UnmarshalJSON(b []byte) error {
-	var j sessionJSON
-	if err := json.Unmarshal(b, &j); err != nil {
+	var w wire.Session
+	if err := json.Unmarshal(b, &w); err != nil {
 		return err
 	}
-	*s = Session{j.ID, j.Name, j.Node, time.Duration(j.TTL), time.Duration(j.ExpiresIn),
-		j.Behavior, time.Duration(j.LockDelay), j.Held, j.CreateIndex, j.ModifyIndex}
+	*s = Session{
+		ID: w.ID, Name: w.Name, Node: w.Node, TTL: time.Duration(w.TTL), ExpiresIn: time.Duration(valueOf(w.ExpiresIn)),
+		Behavior: Behavior(w.Behavior), LockDelay: time.Duration(w.LockDelay), Held: w.Held,
+		CreateIndex: w.CreateIndex, ModifyIndex: w.ModifyIndex,
+	}
 	return nil
 }
 
 func sessionPath(id string) (string, error) {
 	if id == "" {
-		return "", badRequest("a session has an id")
+		return "", badRequest("the session id is empty")
 	}
 	return "/sessions/" + escape(id, false), nil
 }

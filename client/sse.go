@@ -8,18 +8,18 @@ import (
 	"io"
 )
 
-// maxLine bounds one line of an event stream, and one event. The largest event has two values of 512 KiB
-// (with the previous value), with every byte escaped.
+// maxLine bounds one line of an event stream, and one event. The largest event has two values of
+// 512 KiB (with the previous value), with every byte escaped.
 const maxLine = 16 << 20
 
-// frame is one event of a text/event-stream (WHATWG HTML, section 9.2.6). A frame without data only has
-// an id to resume from, or shows that the connection works.
+// frame is one event of a text/event-stream (WHATWG HTML, section 9.2.6). A frame without data only
+// has an id to resume from, or shows that the connection works.
 type frame struct {
 	id    string
 	hasID bool
 	event string
 	data  []byte
-	// hasData: there was a data line, even an empty one.
+	// hasData means that there was a data line, even an empty one.
 	hasData bool
 }
 
@@ -29,7 +29,8 @@ type frameReader struct {
 	line []byte
 }
 
-// aliveReader calls alive after every read, because on a slow connection one line can take many seconds.
+// aliveReader calls alive after every read, because on a slow connection one line can take many
+// seconds.
 type aliveReader struct {
 	r     io.Reader
 	alive func()

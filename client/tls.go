@@ -8,8 +8,8 @@ import (
 
 const speaksHTTP = "it speaks http, and not https"
 
-// tlsProblem describes an error of a TLS handshake: one side does not use TLS, or does not trust the
-// other. The node has then not processed the request. It returns "" for any other error.
+// tlsProblem describes an error of a TLS handshake: one side does not use TLS, or does not trust
+// the other. The node has then not processed the request. It returns "" for any other error.
 func tlsProblem(err error) string {
 	var network *net.OpError
 	switch text := err.Error(); {

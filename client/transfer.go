@@ -10,16 +10,18 @@ import (
 	"net/url"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
-// Conflict is what an import does with a key or a service that exists.
-type Conflict string
+// Conflict selects how an import treats a key, a service or a node that exists.
+type Conflict = wire.Conflict
 
 // The values of Conflict.
 const (
-	Overwrite      Conflict = "overwrite" // it is replaced
-	Skip           Conflict = "skip"      // it stays as it is
-	FailOnConflict Conflict = "fail"      // the import ends with ErrCASConflict
+	Overwrite      = wire.Overwrite      // it is replaced
+	Skip           = wire.Skip           // it stays as it is
+	FailOnConflict = wire.FailOnConflict // the import ends with ErrCASConflict
 )
 
 // ExportOptions select the keys of an export.
@@ -30,7 +32,8 @@ type ExportOptions struct {
 
 // ImportOptions configure an import.
 type ImportOptions struct {
-	// Prefix: only keys that begin with it are imported, and no services. Empty = everything.
+	// Prefix limits the import to keys that begin with it, and excludes services. Empty =
+	// everything.
 	Prefix string
 	// OnConflict; empty = Overwrite.
 	OnConflict Conflict
@@ -38,17 +41,12 @@ type ImportOptions struct {
 	DryRun bool
 }
 
-// ImportResult is the result of an import, or for a dry run what it would be.
-type ImportResult struct {
-	Keys     uint64 `json:"kv"`
-	Services uint64 `json:"services"`
-	// Skipped are the keys and services that existed, with Skip.
-	Skipped uint64 `json:"skipped"`
-}
+// ImportResult is the result of an import, or the expected result of a dry run.
+type ImportResult = wire.ImportResult
 
 // Export writes all data, or the keys with a prefix, to w as one JSON document at one version, and
-// returns the number of bytes. It only retries before the first byte; after a later error the document
-// in w is incomplete.
+// returns the number of bytes. It only retries before the first byte; after a later error the
+// document in w is incomplete. Options: At, Stale, WithMeta.
 //
 // The client's Timeout bounds each wait for the next bytes.
 func (c *Client) Export(ctx context.Context, w io.Writer, o ExportOptions, options ...ReadOption) (int64, error) {
@@ -60,11 +58,11 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o ExportOptions, optio
 	return c.download(ctx, req, w)
 }
 
-// Import imports a document of Export, of any length, from r. It is not atomic: the result says how much
-// was imported, also if there is an error. It only retries as long as nothing of r was read; with
-// Overwrite the caller may repeat it.
+// Import imports a document of Export, of any length, from r. It is not atomic: the result says how
+// much was imported, even if there is an error. It only retries as long as nothing of r was read;
+// with Overwrite the caller may repeat it.
 //
-// The client's Timeout bounds each wait while data is sent, and the wait for the answer.
+// The client's Timeout bounds each wait while data is sent, and the wait for the response.
 func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {
 	var result ImportResult
 	req := &request{method: http.MethodPost, path: "/import", contentType: "application/json"}
@@ -84,12 +82,13 @@ func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 	// Errors also have the counts, if something was imported.
 	var failed *Error
 	if resp != nil && json.Unmarshal(resp.body, &result) == nil && errors.As(err, &failed) {
-		failed.partly = result.Keys+result.Services > 0
+		failed.partly = result.Keys+result.Services+result.Nodes > 0
 	}
 	return result, err
 }
 
-// download copies an answer of any length to w. An incomplete answer is an error of the connection.
+// download copies a response of any length to w. An incomplete response is an error of the
+// connection.
 func (c *Client) download(ctx context.Context, req *request, w io.Writer) (n int64, err error) {
 	err = c.retry(ctx, req, func(address *url.URL) *Error {
 		if n > 0 {
@@ -103,7 +102,7 @@ func (c *Client) download(ctx context.Context, req *request, w io.Writer) (n int
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			_, failed := readAnswer(resp, address, req)
+			_, failed := readResponse(resp, address, req)
 			if failed == nil {
 				failed = &Error{Status: resp.StatusCode, Code: fmt.Sprintf("http_%d", resp.StatusCode), Op: -1, Address: address.Host, foreign: true}
 			}
@@ -118,9 +117,9 @@ func (c *Client) download(ctx context.Context, req *request, w io.Writer) (n int
 			return nil
 		}
 		// A separate code, so that it is not retried.
-		failed = &Error{Code: "broken_off", Message: fmt.Sprintf("the answer of %s broke off after %d bytes", address.Host, n), Op: -1, Address: address.Host, cause: err}
+		failed = &Error{Code: "broken_off", Message: fmt.Sprintf("the response from %s was cut off after %d bytes", address.Host, n), Op: -1, Address: address.Host, cause: err}
 		if out.err != nil {
-			failed.Code, failed.Message, failed.told = "cannot_write", "writing what came: "+out.err.Error(), true
+			failed.Code, failed.Message, failed.includesCause = "cannot_write", "writing the received data: "+out.err.Error(), true
 		}
 		return idle.explain(failed)
 	})
@@ -139,8 +138,8 @@ func (s *sink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// upload sends a body of any length and reads the answer. It tries another address only as long as
-// nothing of the body was read.
+// upload sends a body of any length and reads the response. It tries another address only as long
+// as nothing of the body was read.
 func (c *Client) upload(ctx context.Context, req *request, body io.Reader) (*response, error) {
 	source := &source{r: body}
 	at := c.current.Load()
@@ -165,12 +164,12 @@ func (c *Client) uploadOnce(ctx context.Context, address *url.URL, req *request,
 		return nil, badRequest("building the request: %v", err)
 	}
 	httpReq.Header.Set("Content-Type", req.contentType)
-	httpReq.Body = io.NopCloser(&movingReader{w: idle, r: body, last: req.patient})
+	httpReq.Body = io.NopCloser(&movingReader{w: idle, r: body, last: req.noResponseTimeout})
 	httpReq.ContentLength = -1
 	httpResp, err := c.http.Do(httpReq)
 	if err != nil {
 		if failure := body.failure(); failure != nil {
-			return nil, &Error{Code: "cannot_read", Message: "reading what to send: " + failure.Error(), Op: -1, Address: address.Host, cause: failure, told: true, write: !req.read}
+			return nil, &Error{Code: "cannot_read", Message: "reading the data to send: " + failure.Error(), Op: -1, Address: address.Host, cause: failure, includesCause: true, write: !req.read}
 		}
 		return nil, idle.explain(transportError(address, req, body.touched(), err))
 	}
@@ -179,7 +178,7 @@ func (c *Client) uploadOnce(ctx context.Context, address *url.URL, req *request,
 	resp := &response{status: httpResp.StatusCode, body: text, address: address.Host}
 	if httpResp.StatusCode == http.StatusOK {
 		if err != nil {
-			return nil, transportError(address, req, true, fmt.Errorf("reading the answer: %w", err))
+			return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
 		}
 		return resp, nil
 	}
@@ -268,8 +267,8 @@ func (w *idleWatch) explain(e *Error) *Error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.expired {
-		e.Message += fmt.Sprintf(": nothing moved for %v", w.timeout)
-		e.told = true
+		e.Message += fmt.Sprintf(": no data was sent or received for %v", w.timeout)
+		e.includesCause = true
 	}
 	return e
 }

@@ -27,6 +27,21 @@ func transferClient(t *testing.T, timeout time.Duration, addresses ...string) *c
 	return newClient(t, client.Config{Addresses: addresses, Timeout: timeout, RetryTimeout: time.Second})
 }
 
+// A node reports a destination that hangs after 20 s.
+func TestBackupsWaitsForTheDestination(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		url := streams(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/backups" {
+				time.Sleep(20 * time.Second)
+			}
+			io.WriteString(w, `{"destination":{"error":"it hangs"}}`)
+		})
+		if list, err := transferClient(t, client.DefaultTimeout, url).Backups(t.Context()); err != nil || list.Destination == nil {
+			t.Errorf("%+v, %v", list, err)
+		}
+	})
+}
+
 func TestExportIsWhole(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		doc := `{"kv":{"a":"` + strings.Repeat("x", 1<<20) + `"}}`
@@ -63,7 +78,7 @@ func TestExportThatBreaksOff(t *testing.T) {
 		})
 		var out bytes.Buffer
 		n, err := transferClient(t, 5*time.Second, url).Export(context.Background(), &out, client.ExportOptions{})
-		if err == nil || tries != 1 || n != int64(out.Len()) || !strings.Contains(err.Error(), "broke off") {
+		if err == nil || tries != 1 || n != int64(out.Len()) || !strings.Contains(err.Error(), "was cut off") {
 			t.Errorf("%d bytes, %v, %d tries", n, err, tries)
 		}
 		_, err = transferClient(t, 5*time.Second, streams(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })).
@@ -93,14 +108,14 @@ func TestTransfersThatStandStillEnd(t *testing.T) {
 		})
 		defer close(hang)
 		c := transferClient(t, 100*time.Millisecond, url)
-		if _, err := c.Export(context.Background(), io.Discard, client.ExportOptions{}); err == nil || !strings.Contains(err.Error(), "nothing moved for 100ms") {
+		if _, err := c.Export(context.Background(), io.Discard, client.ExportOptions{}); err == nil || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
 			t.Errorf("export: %v", err)
 		}
-		if err := c.ReadBackup(context.Background(), io.Discard, client.BackupOptions{}); err == nil || !strings.Contains(err.Error(), "nothing moved for 100ms") {
+		if err := c.ReadBackup(context.Background(), io.Discard, client.BackupOptions{}); err == nil || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
 			t.Errorf("backup: %v", err)
 		}
 		_, err := c.Import(context.Background(), endless{}, client.ImportOptions{})
-		if !client.IsUnknownOutcome(err) || !strings.Contains(err.Error(), "nothing moved for 100ms") {
+		if !client.IsUnknownOutcome(err) || !strings.Contains(err.Error(), "no data was sent or received for 100ms") {
 			t.Errorf("import: %v", err)
 		}
 	})
@@ -113,7 +128,7 @@ func (endless) Read(p []byte) (int, error) { return len(p), nil }
 func TestImportSendsOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var asked []string
-		answer := func(status int, body string) string {
+		respond := func(status int, body string) string {
 			return streams(t, func(w http.ResponseWriter, r *http.Request) {
 				text, _ := io.ReadAll(r.Body)
 				asked = append(asked, r.Method+" "+r.RequestURI+" "+string(text))
@@ -122,7 +137,7 @@ func TestImportSendsOnce(t *testing.T) {
 			})
 		}
 		down := bubble.Addr(t)
-		ok := answer(200, `{"message":"m","kv":3,"services":2,"skipped":1}`)
+		ok := respond(200, `{"message":"m","kv":3,"services":2,"skipped":1}`)
 		result, err := transferClient(t, 5*time.Second, down, ok).Import(context.Background(), strings.NewReader(`{"kv":{}}`),
 			client.ImportOptions{DryRun: true, OnConflict: client.Skip, Prefix: "a b"})
 		if err != nil || result != (client.ImportResult{Keys: 3, Services: 2, Skipped: 1}) {
@@ -134,12 +149,12 @@ func TestImportSendsOnce(t *testing.T) {
 
 		// A part was imported, although the code alone means "not applied".
 		asked = nil
-		part := answer(503, `{"error":"no leader","code":"no_leader","kv":2048,"services":0,"skipped":0}`)
+		part := respond(503, `{"error":"no leader","code":"no_leader","kv":2048,"services":0,"skipped":0}`)
 		result, err = transferClient(t, 5*time.Second, part, ok).Import(context.Background(), strings.NewReader("{}"), client.ImportOptions{})
 		if result.Keys != 2048 || !errors.Is(err, client.ErrNoLeader) || client.IsNotApplied(err) || len(asked) != 1 {
 			t.Errorf("%+v, %v, %v", result, err, asked)
 		}
-		bad := answer(400, `{"error":"line 3","code":"bad_request","kv":7}`)
+		bad := respond(400, `{"error":"line 3","code":"bad_request","kv":7}`)
 		result, err = transferClient(t, 5*time.Second, bad).Import(context.Background(), strings.NewReader("{}"), client.ImportOptions{})
 		if result.Keys != 7 || !errors.Is(err, client.ErrBadRequest) {
 			t.Errorf("%+v, %v", result, err)
@@ -152,8 +167,8 @@ func TestImportSendsOnce(t *testing.T) {
 	})
 }
 
-// A restore is sent once, to the first reachable node, and has no timeout for the answer. If the upload is
-// incomplete, nothing was restored.
+// A restore is sent once, to the first reachable node, and has no timeout for the response. If the
+// upload is incomplete, nothing was restored.
 func TestWriteBackupSendsOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		down := bubble.Addr(t)
@@ -188,7 +203,7 @@ func TestWriteBackupSendsOnce(t *testing.T) {
 		stands := streams(t, func(http.ResponseWriter, *http.Request) { <-hang })
 		defer close(hang)
 		_, err = transferClient(t, timeout, stands).WriteBackup(t.Context(), endless{}, client.RestoreOptions{})
-		if err == nil || !strings.Contains(err.Error(), "nothing moved for 500ms") {
+		if err == nil || !strings.Contains(err.Error(), "no data was sent or received for 500ms") {
 			t.Errorf("a node that takes nothing: %v", err)
 		}
 		lost := streams(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -197,13 +212,13 @@ func TestWriteBackupSendsOnce(t *testing.T) {
 		})
 		_, err = transferClient(t, timeout, lost, works).WriteBackup(t.Context(), strings.NewReader("all of it"), client.RestoreOptions{})
 		if !client.IsUnknownOutcome(err) || len(bodies) != 1 {
-			t.Errorf("no answer: %v, sent %d times", err, len(bodies))
+			t.Errorf("no response: %v, sent %d times", err, len(bodies))
 		}
 	})
 }
 
-// An answer during the upload is returned.
-func TestImportHearsAnEarlyAnswer(t *testing.T) {
+// A response during the upload is returned.
+func TestImportReadsAnEarlyResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		url := streams(t, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.CopyN(io.Discard, r.Body, 1000)

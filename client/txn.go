@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
-// Txn builds a transaction: one log entry, all or nothing. If every Compare holds, the operations of
-// Then run, else those of Else; without Compare, Then. Operations see the earlier ones. If the CAS of an
-// operation does not hold, the transaction fails with ErrCASConflict, and Error.Op is the number of the
-// operation.
+// Txn builds a transaction: one log entry, all or nothing. If every Compare holds, the operations
+// of Then run, else those of Else; without Compare, Then. Operations see the earlier ones. If the
+// CAS of an operation does not hold, the transaction fails with ErrCASConflict, and Error.Op is the
+// number of the operation.
 //
 //	result, err := c.Txn().
 //		If(client.CompareModifyIndex("lock", "=", 0)).
@@ -55,7 +57,7 @@ type Compare struct {
 // CompareValue compares the key's value; op is =, !=, < or > in byte order. An absent
 // key has no value: only != holds.
 func CompareValue(key, op string, value []byte) Compare {
-	text, encoding := encodeText(value)
+	text, encoding := wire.Encode(value)
 	return Compare{key: key, target: "value", op: op, value: text, encoding: encoding}
 }
 
@@ -133,7 +135,7 @@ func (o Op) WithTTL(d time.Duration) Op {
 
 // TxnResult is the result of a transaction.
 type TxnResult struct {
-	// Succeeded: the conditions held, so Then ran; false: Else ran.
+	// Succeeded is true if the conditions held and Then ran, and false if Else ran.
 	Succeeded bool `json:"succeeded"`
 	// Index is the index of the transaction.
 	Index uint64 `json:"index"`
@@ -153,44 +155,22 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 // CommitJSON runs a transaction given as a JSON document of the HTTP API.
 func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOption) (TxnResult, error) {
 	req := &request{method: "POST", path: "/txn", body: doc, contentType: "application/json"}
-	var result TxnResult
-	err := c.call(ctx, req.applyWrite(options), &result)
-	return result, err
-}
-
-type compareJSON struct {
-	Key         string `json:"key"`
-	KeyEncoding string `json:"key_encoding,omitempty"`
-	Target      string `json:"target"`
-	Op          string `json:"op"`
-	Value       any    `json:"value"`
-	Encoding    string `json:"encoding,omitempty"`
-}
-
-type opJSON struct {
-	Op          string   `json:"op"`
-	Key         string   `json:"key"`
-	KeyEncoding string   `json:"key_encoding,omitempty"`
-	Value       *string  `json:"value,omitempty"`
-	Encoding    string   `json:"encoding,omitempty"`
-	CAS         *uint64  `json:"cas,omitempty"`
-	Flags       uint64   `json:"flags,omitempty"`
-	TTL         duration `json:"ttl,omitempty"`
-	Session     string   `json:"session,omitempty"`
+	return fetch[TxnResult](ctx, c, req.applyWrite(options))
 }
 
 func (t *Txn) document() ([]byte, error) {
-	doc := struct {
-		Compare []compareJSON `json:"compare,omitempty"`
-		Then    []opJSON      `json:"then,omitempty"`
-		Else    []opJSON      `json:"else,omitempty"`
-	}{}
+	var doc wire.Txn
 	for _, cmp := range t.compare {
 		if err := checkKey(cmp.key); err != nil {
 			return nil, err
 		}
-		key, keyEncoding := encodeText([]byte(cmp.key))
-		doc.Compare = append(doc.Compare, compareJSON{key, keyEncoding, cmp.target, cmp.op, cmp.value, cmp.encoding})
+		value, err := json.Marshal(cmp.value)
+		if err != nil {
+			return nil, err
+		}
+		doc.Compare = append(doc.Compare, wire.Compare{
+			EncodedKey: wire.KeyOf([]byte(cmp.key)), Target: cmp.target, Op: cmp.op, Value: value, Encoding: cmp.encoding,
+		})
 	}
 	var err error
 	if doc.Then, err = opsJSON(t.then); err != nil {
@@ -202,19 +182,16 @@ func (t *Txn) document() ([]byte, error) {
 	return json.Marshal(doc)
 }
 
-func opsJSON(ops []Op) ([]opJSON, error) {
-	var out []opJSON
+func opsJSON(ops []Op) ([]wire.Op, error) {
+	var out []wire.Op
 	for _, op := range ops {
 		if err := checkKey(op.key); err != nil {
 			return nil, err
 		}
-		j := opJSON{Op: op.kind, CAS: op.cas, Flags: op.flags, TTL: duration(op.ttl), Session: op.session}
-		j.Key, j.KeyEncoding = encodeText([]byte(op.key))
-		if op.value != nil {
-			text, encoding := encodeText(op.value)
-			j.Value, j.Encoding = &text, encoding
-		}
-		out = append(out, j)
+		out = append(out, wire.Op{
+			Op: op.kind, EncodedKey: wire.KeyOf([]byte(op.key)), EncodedValue: wire.ValueOf(op.value),
+			CAS: op.cas, Flags: op.flags, TTL: wire.Duration(op.ttl), Session: op.session,
+		})
 	}
 	return out, nil
 }

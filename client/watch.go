@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// silence is how long a stream may have no data. The server sends a comment every 2 s.
-const silence = 4500 * time.Millisecond
+// streamIdleTimeout is how long a stream may have no data. The server sends a comment every 2 s.
+const streamIdleTimeout = 4500 * time.Millisecond
 
 // WatchOptions select what to watch.
 type WatchOptions struct {
@@ -23,12 +23,12 @@ type WatchOptions struct {
 	Key, Prefix string
 	Service     string
 	Services    bool
-	// From: changes with an index greater than this; 0 = from now on.
+	// From selects changes with an index greater than this; 0 = from now on.
 	From uint64
 	// Previous asks for the value before a delete.
 	Previous bool
-	// OnDisconnect is called with the error when a stream has ended or cannot be resumed yet. May be
-	// nil.
+	// OnDisconnect is called with the error when a stream has ended or cannot be resumed yet. May
+	// be nil.
 	OnDisconnect func(error)
 }
 
@@ -48,7 +48,8 @@ type Event struct {
 	// Key is the key; of a service the name and id, as in "web/web-1".
 	Key string
 	// Instance is the new instance of a put; of a delete only Name and ID are set. nil in
-	// a watch of keys.
+	// a watch of keys. Its field Healthy ignores the instance's node, whose changes cause no
+	// events; WatchService includes the node.
 	Instance *Instance
 	// Entry is the new entry of a put; of a delete only its Key is set.
 	Entry Entry
@@ -56,11 +57,12 @@ type Event struct {
 	Previous []byte
 }
 
-// Watch yields changes in the order of their indexes, and of the keys within one index, each exactly
-// once, until the context ends or the loop breaks. After the loss of a connection it resumes without a
-// gap, if necessary at the next address, and tries to until the context ends. These errors end it:
-// ErrCompacted if the history no longer reaches back (also for a consumer that is too slow), ErrReset if
-// the data was replaced, an error of the first connection, and that of the context.
+// Watch yields changes in the order of their indexes, and of the keys within one index, each
+// exactly once, until the context ends or the loop breaks. After the loss of a connection it
+// resumes without a gap, if necessary at the next address, and tries to until the context ends.
+// These errors end it: ErrCompacted if the history no longer reaches back (also for a consumer that
+// is too slow), ErrReset if the data was replaced, an error of the first connection, and that of
+// the context.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := &watcher{client: c, options: o, complete: o.From, known: o.From > 0, yield: yield}
@@ -70,9 +72,9 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, err
 	}
 }
 
-// watcher is one Watch. Its position is exact in the middle of an index too:
-// everything up to complete was yielded, and of the index current everything up to
-// the key last. A resumed stream starts after complete and skips what was yielded.
+// watcher is one Watch. Its position is exact in the middle of an index too: everything up to
+// complete was yielded, and of the index current everything up to the key last. A resumed stream
+// starts after complete and skips the events that were already yielded.
 type watcher struct {
 	client   *Client
 	options  WatchOptions
@@ -112,16 +114,16 @@ func (w *watcher) run(ctx context.Context) error {
 	}
 }
 
-// resumable reports whether to try again after an error. Only an error that the same request would get
-// again ends the watch.
+// resumable reports whether to try again after an error. Only an error that the same request would
+// get again ends the watch.
 func resumable(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && (e.Status == 0 && e.Code == codeUnreachable || e.Code == codeConnectionLost ||
 		e.Status >= 500 || errors.Is(e, ErrNotApplied))
 }
 
-// errQuiet: the stream had no data for too long.
-var errQuiet = errors.New("no sign of life from the node")
+// errQuiet means that the stream had no data for too long.
+var errQuiet = errors.New("the node sent no data in time")
 
 // streamLost is the end of a stream that can be resumed.
 type streamLost struct{ cause error }
@@ -159,9 +161,9 @@ func (w *watcher) open(ctx context.Context, address *url.URL, resumed bool) (*ht
 	if w.client.timeout > 0 {
 		timer = time.AfterFunc(w.client.timeout, func() { cancel(context.DeadlineExceeded) })
 	}
-	answered := w.client.attend(address, cancel)
+	stopProbing := w.client.probeWhileWaiting(address, cancel)
 	resp, failed := w.client.send(open, address, req)
-	answered()
+	stopProbing()
 	if timer != nil && !timer.Stop() && failed == nil {
 		resp.Body.Close()
 		failed = transportError(address, req, true, context.DeadlineExceeded)
@@ -173,9 +175,9 @@ func (w *watcher) open(ctx context.Context, address *url.URL, resumed bool) (*ht
 	if resp.StatusCode != http.StatusOK {
 		defer cancel(nil)
 		defer resp.Body.Close()
-		_, failed = readAnswer(resp, address, req)
+		_, failed = readResponse(resp, address, req)
 		if failed == nil {
-			failed = &Error{Status: resp.StatusCode, Code: "http_" + strconv.Itoa(resp.StatusCode), Op: -1, Message: "the answer is not an event stream"}
+			failed = &Error{Status: resp.StatusCode, Code: "http_" + strconv.Itoa(resp.StatusCode), Op: -1, Message: "the response is not an event stream"}
 		}
 		return nil, failed
 	}
@@ -213,9 +215,9 @@ func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, r
 	if start := metaOf(resp.Header).Index; !w.known && start > 0 {
 		w.complete, w.known = start, true
 	}
-	quiet := time.AfterFunc(silence, func() { cancel(errQuiet) })
+	quiet := time.AfterFunc(streamIdleTimeout, func() { cancel(errQuiet) })
 	defer quiet.Stop()
-	frames := &frameReader{r: bufio.NewReader(&aliveReader{resp.Body, func() { quiet.Reset(silence) }})}
+	frames := &frameReader{r: bufio.NewReader(&aliveReader{resp.Body, func() { quiet.Reset(streamIdleTimeout) }})}
 	var fr frame
 	for {
 		if err := frames.next(&fr); err != nil {
@@ -230,7 +232,7 @@ func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, r
 		if err := w.frame(&fr); err != nil || w.stopped {
 			return err
 		}
-		quiet.Reset(silence)
+		quiet.Reset(streamIdleTimeout)
 	}
 }
 
@@ -287,7 +289,7 @@ func (w *watcher) deliver(event Event) {
 func (w *watcher) errorFrame(fr *frame) error {
 	e := decodeError(0, nil, fr.data)
 	if e.Code == "http_0" {
-		return &streamLost{errors.New("the server ended it: " + string(fr.data))}
+		return &streamLost{errors.New("the server ended the watch: " + string(fr.data))}
 	}
 	if resumable(e) {
 		return &streamLost{e}

@@ -15,8 +15,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// stream answers with an event stream and ends it like a broken connection.
-func stream(index string, frames ...string) answerFunc {
+// stream responds with an event stream and ends it like a broken connection.
+func stream(index string, frames ...string) respondFunc {
 	return func(w http.ResponseWriter, r *http.Request, n int) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		if index != "" {
@@ -93,43 +93,43 @@ func TestWatchAsksForOneKeyFromAnIndex(t *testing.T) {
 	}
 }
 
-// TestWatchResumes breaks the connection at different positions. Every event must be yielded exactly once,
-// and the next stream must start at the last complete index.
+// TestWatchResumes breaks the connection at different positions. Every event must be yielded
+// exactly once, and the next stream must start at the last complete index.
 func TestWatchResumes(t *testing.T) {
 	for name, tc := range map[string]struct {
 		options client.WatchOptions
-		streams []answerFunc
+		streams []respondFunc
 		resumed string // Last-Event-ID of the second stream
 		want    []string
 	}{
 		"before any event, from now on": {
-			streams: []answerFunc{stream("4"), stream("4", put(5, "a", "1"))}, resumed: "4", want: []string{"5 put a=1"},
+			streams: []respondFunc{stream("4"), stream("4", put(5, "a", "1"))}, resumed: "4", want: []string{"5 put a=1"},
 		},
 		"before any event, from an index": {
 			options: client.WatchOptions{From: 3},
-			streams: []answerFunc{stream("9"), stream("9", put(5, "a", "1"))}, resumed: "3", want: []string{"5 put a=1"},
+			streams: []respondFunc{stream("9"), stream("9", put(5, "a", "1"))}, resumed: "3", want: []string{"5 put a=1"},
 		},
 		"after an event, its index perhaps not complete": {
-			streams: []answerFunc{stream("4", put(5, "a", "1"), put(6, "a", "2")),
+			streams: []respondFunc{stream("4", put(5, "a", "1"), put(6, "a", "2")),
 				stream("9", put(6, "a", "2"), put(6, "b", "2"), put(7, "a", "3"))},
 			resumed: "5", want: []string{"5 put a=1", "6 put a=2", "6 put b=2", "7 put a=3"},
 		},
 		"in the middle of an event": {
-			streams: []answerFunc{stream("4", put(5, "a", "1"), "id: 6\nevent: put\ndata: {\"key\":\"a\",\"val"),
+			streams: []respondFunc{stream("4", put(5, "a", "1"), "id: 6\nevent: put\ndata: {\"key\":\"a\",\"val"),
 				stream("9", put(5, "a", "1"), put(6, "a", "2"))},
 			resumed: "4", want: []string{"5 put a=1", "6 put a=2"},
 		},
 		"in the middle of an event, at the end of a line": {
-			streams: []answerFunc{stream("4", put(5, "a", "1"), strings.TrimSuffix(put(6, "a", "2"), "\n")),
+			streams: []respondFunc{stream("4", put(5, "a", "1"), strings.TrimSuffix(put(6, "a", "2"), "\n")),
 				stream("9", put(5, "a", "1"), put(6, "a", "2"))},
 			resumed: "4", want: []string{"5 put a=1", "6 put a=2"},
 		},
 		"after a progress mark": {
-			streams: []answerFunc{stream("4", put(5, "a", "1"), "id: 8\n\n"), stream("9", put(9, "a", "2"))},
+			streams: []respondFunc{stream("4", put(5, "a", "1"), "id: 8\n\n"), stream("9", put(9, "a", "2"))},
 			resumed: "8", want: []string{"5 put a=1", "9 put a=2"},
 		},
 		"by a node that stops": {
-			streams: []answerFunc{stream("4", put(5, "a", "1"), errorEvent("shutting_down")),
+			streams: []respondFunc{stream("4", put(5, "a", "1"), errorEvent("shutting_down")),
 				stream("9", put(5, "a", "1"), put(6, "a", "2"))},
 			resumed: "4", want: []string{"5 put a=1", "6 put a=2"},
 		},
@@ -168,19 +168,19 @@ func TestWatchMovesToAnotherNodeAndWaitsForTheCluster(t *testing.T) {
 
 func TestWatchEndsWithAnError(t *testing.T) {
 	for name, tc := range map[string]struct {
-		streams []answerFunc
+		streams []respondFunc
 		is      error
 	}{
-		"compacted at once":          {[]answerFunc{failure(410, "compacted")}, client.ErrCompacted},
-		"compacted in the stream":    {[]answerFunc{stream("4", put(5, "a", "1"), errorEvent("compacted"))}, client.ErrCompacted},
-		"compacted when resumed":     {[]answerFunc{stream("4", put(5, "a", "1")), failure(410, "compacted")}, client.ErrCompacted},
-		"data replaced":              {[]answerFunc{stream("4", put(5, "a", "1"), errorEvent("reset"))}, client.ErrReset},
-		"forbidden":                  {[]answerFunc{failure(403, "forbidden")}, client.ErrForbidden},
-		"bad request":                {[]answerFunc{failure(400, "bad_request")}, client.ErrBadRequest},
-		"an event without an index":  {[]answerFunc{stream("4", "event: put\ndata: {}\n\n")}, errAny},
-		"an event that is not JSON":  {[]answerFunc{stream("4", "id: 5\nevent: put\ndata: <\n\n")}, errAny},
-		"an event of another kind":   {[]answerFunc{stream("4", "id: 5\nevent: moved\ndata: {}\n\n")}, errAny},
-		"a status that is no stream": {[]answerFunc{says(204, "")}, errAny},
+		"compacted at once":          {[]respondFunc{failure(410, "compacted")}, client.ErrCompacted},
+		"compacted in the stream":    {[]respondFunc{stream("4", put(5, "a", "1"), errorEvent("compacted"))}, client.ErrCompacted},
+		"compacted when resumed":     {[]respondFunc{stream("4", put(5, "a", "1")), failure(410, "compacted")}, client.ErrCompacted},
+		"data replaced":              {[]respondFunc{stream("4", put(5, "a", "1"), errorEvent("reset"))}, client.ErrReset},
+		"forbidden":                  {[]respondFunc{failure(403, "forbidden")}, client.ErrForbidden},
+		"bad request":                {[]respondFunc{failure(400, "bad_request")}, client.ErrBadRequest},
+		"an event without an index":  {[]respondFunc{stream("4", "event: put\ndata: {}\n\n")}, errAny},
+		"an event that is not JSON":  {[]respondFunc{stream("4", "id: 5\nevent: put\ndata: <\n\n")}, errAny},
+		"an event of another kind":   {[]respondFunc{stream("4", "id: 5\nevent: moved\ndata: {}\n\n")}, errAny},
+		"a status that is no stream": {[]respondFunc{says(204, "")}, errAny},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			_, err := collect(testkit.Context(t), to(t, newDouble(t, script(tc.streams...))), client.WatchOptions{}, 100)

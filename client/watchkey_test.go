@@ -12,7 +12,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// TestWatchKey checks the current value, a missing key, and each change once, also after a lost connection.
+// TestWatchKey checks the current value, a missing key, and each change once, also after a lost
+// connection.
 func TestWatchKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		entry := func(index int, value string) string {

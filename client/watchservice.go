@@ -9,10 +9,10 @@ import (
 )
 
 // WatchService yields the live instances of a service, first the current ones and then the new ones
-// after every change; an empty list if there are none. Unlike Watch it may skip intermediate states, so
-// it cannot fail because it is slow. It ends with the context, the loop, or an error that the same
-// request would get again. After the first successful read it retries lost connections. Options as for
-// Service; not Wait, At or WithMeta.
+// after every change; an empty list if there are none. Unlike Watch it may skip intermediate
+// states, so it cannot fail because it is slow. It ends with the context, the loop, or an error
+// that the same request would get again. After the first successful read it retries lost
+// connections. Options as for Service; not Wait, At or WithMeta.
 //
 //	for instances, err := range c.WatchService(ctx, "web", client.Healthy()) {
 func (c *Client) WatchService(ctx context.Context, name string, options ...ReadOption) iter.Seq2[[]Instance, error] {
@@ -26,8 +26,9 @@ func (c *Client) WatchService(ctx context.Context, name string, options ...ReadO
 	return follow(ctx, options, read, lasting)
 }
 
-// follow yields the results of read: the first at once, and further ones when a blocking read returns a
-// change. lasting returns a copy without the fields that change all the time, such as ExpiresIn.
+// follow yields the results of read: the first at once, and further ones when a blocking read
+// returns a change. lasting returns a copy without the fields that change all the time, such as
+// ExpiresIn.
 func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOption) (T, error), lasting func(T) T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none, last T
@@ -51,10 +52,10 @@ func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOp
 				yield(none, err)
 				return
 			case meta.Index == 0:
-				yield(none, errors.New("watching: the answer has no X-Konsul-Index"))
+				yield(none, errors.New("watching: the response has no X-Konsul-Index"))
 				return
 			}
-			// Without a change the wait has only timed out.
+			// If nothing has changed, the blocking read has timed out.
 			if now := lasting(found); index == 0 || !reflect.DeepEqual(now, last) {
 				last = now
 				if !yield(found, nil) {

@@ -6,16 +6,16 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
-// Bootstrap answers POST /cluster/bootstrap, with which nodes without TLS form a cluster.
+// Bootstrap handles POST /cluster/bootstrap, with which nodes without TLS form a cluster.
 func (m *Manager) Bootstrap(ctx context.Context, req BootstrapRequest) (BootstrapResponse, error) {
 	if m.cfg.TLS && !m.cfg.Permissive {
-		return BootstrapResponse{}, &InvalidError{Field: "from", Why: "must be proved: nodes with TLS form a cluster over their Raft port, see docs/security.md"}
+		return BootstrapResponse{}, &InvalidError{Field: "from", Why: "is not authenticated: nodes with TLS form a cluster over their Raft port, see docs/security.md"}
 	}
 	return m.agree(ctx, req)
 }
 
-// agree answers another node that asks for this node's vote for a new cluster, or sends the decided
-// one. A refusal is an answer, not an error.
+// agree handles another node's request for this node's vote on a new cluster, or for storing the
+// decided cluster. A refusal is a response, not an error.
 func (m *Manager) agree(_ context.Context, req BootstrapRequest) (BootstrapResponse, error) {
 	if err := checkBootstrap(req); err != nil {
 		return BootstrapResponse{}, err
@@ -31,14 +31,14 @@ func (m *Manager) vote(req BootstrapRequest) (BootstrapResponse, error) {
 		return BootstrapResponse{Reason: "this node was removed from its cluster"}, nil
 	case m.store.HasState():
 		same := req.Value != nil && req.Value.ClusterID == m.store.ClusterID()
-		return BootstrapResponse{OK: req.Phase == PhaseDecide && same, Reason: "this node has state"}, nil
+		return BootstrapResponse{OK: req.Phase == PhaseDecide && same, Reason: "this node already has Raft state"}, nil
 	case req.Phase == PhaseDecide:
 		if err := m.form(req.Value); err != nil {
 			return BootstrapResponse{Reason: err.Error()}, err
 		}
 		return BootstrapResponse{OK: true}, nil
 	case m.cfg.BootstrapExpect == 0 || req.Expect != m.cfg.BootstrapExpect:
-		return BootstrapResponse{Reason: "this node expects another number of nodes"}, nil
+		return BootstrapResponse{Reason: "this node has a different bootstrap_expect"}, nil
 	case m.store.ClusterID() != "" && m.votes.decided() == nil:
 		return BootstrapResponse{Reason: "this node is joining cluster " + m.store.ClusterID()}, nil
 	case req.Phase == PhasePrepare:
@@ -69,7 +69,7 @@ func checkBootstrap(req BootstrapRequest) error {
 
 func checkBallot(b Ballot) error {
 	if b.Round == 0 || b.Node == "" {
-		return &InvalidError{Field: "ballot", Why: "needs a round and a node"}
+		return &InvalidError{Field: "ballot", Why: "needs a round and a node id"}
 	}
 	return nil
 }

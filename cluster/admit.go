@@ -10,13 +10,14 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Join adds a node to the cluster, or updates its addresses. Any node forwards it to the leader. A new
-// node starts without a vote and gets it when it has caught up, unless voter is false. Repeating it
-// changes nothing.
+// Join adds a node to the cluster, or updates its addresses. Any node forwards it to the leader. A
+// new node starts without a vote and gets one when it has caught up, unless voter is false.
+// Repeating the call changes nothing.
 //
 // Errors: raftstore.ErrWrongCluster; ErrNotFormed; ErrMemberExists; ErrAddressInUse; ErrLastVoter
 // (voter false for the only voter); *InvalidError; and those of raftstore.Store.Apply.
@@ -37,7 +38,7 @@ func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, erro
 }
 
 func wrongCluster(its, own string) error {
-	return fmt.Errorf("the node belongs to cluster %s, this is %s: %w", its, own, raftstore.ErrWrongCluster)
+	return fmt.Errorf("the node belongs to cluster %s, but this is cluster %s: %w", its, own, raftstore.ErrWrongCluster)
 }
 
 // checkJoin refuses addresses that no node could dial.
@@ -88,6 +89,11 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("reading configuration: %w", err)
 	}
+	for _, s := range servers {
+		if s.ID != req.NodeID && keys.SameName(s.ID, req.NodeID) { // they would share one node of the catalog
+			return JoinResponse{}, &InvalidError{Field: "node_id", Why: "differs only in case from that of member " + s.ID + ": choose another one"}
+		}
+	}
 	self, other := find(servers, req.NodeID, req.Address)
 	records, err := m.members()
 	if err != nil {
@@ -95,7 +101,7 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 	}
 	refused := m.checkDirectory(req, self, records[req.NodeID])
 	switch {
-	case req.Rejoin && (self == nil || refused != nil): // it was removed, or replaced by another directory
+	case req.Rejoin && (self == nil || refused != nil): // the node was removed, or replaced by one with another data directory
 		return m.confirmRemoved(ctx, req.NodeID)
 	case refused != nil:
 		return JoinResponse{}, refused
@@ -115,17 +121,20 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: req.NodeID, LeaderID: m.cfg.NodeID, Voter: voter, Skipped: m.store.Skipped()}, nil
 }
 
-// confirmRemoved answers that a node was removed, but only after confirming that this node still leads:
-// a former leader may have missed that the node was added.
+// confirmRemoved responds that a node was removed, but only after confirming that this node still
+// leads: a former leader may have missed that the node was added.
 func (m *Manager) confirmRemoved(ctx context.Context, id string) (JoinResponse, error) {
 	if _, err := m.store.ReadIndex(ctx); err != nil {
 		return JoinResponse{}, fmt.Errorf("confirming leadership: %w", err)
 	}
+	if !m.store.IsLeader() { // the index is the next leader's
+		return JoinResponse{}, raftstore.ErrNotLeader
+	}
 	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: id, LeaderID: m.cfg.NodeID, Removed: true}, nil
 }
 
-// admit updates the member record and the configuration as req asks. The record comes first, because
-// only it says whether the node is to get a vote.
+// admit updates the member record and the configuration as req asks. The record comes first,
+// because only the record says whether the node should get a vote.
 func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member) error {
 	want := wantVoter(req, have)
 	demote := self != nil && self.Voter && !want
@@ -154,7 +163,8 @@ func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Se
 	return nil
 }
 
-// wantVoter reports whether a node is to be a voter: as requested, else as before, else yes.
+// wantVoter reports whether a node should be a voter. The request decides, then the member record;
+// the default is true.
 func wantVoter(req JoinRequest, have *record.Member) bool {
 	switch {
 	case req.Voter != nil:

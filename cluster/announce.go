@@ -11,15 +11,15 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// announceLoop keeps this node's member record up to date, and finds the cluster again after addresses
-// have changed, until ctx ends. A removed node only logs that it was removed.
+// announceLoop keeps this node's member record up to date, and finds the cluster again after
+// addresses have changed, until ctx ends. A removed node only logs that it was removed.
 func (m *Manager) announceLoop(ctx context.Context) {
-	heard, led := time.Now(), false
+	lastContact, led := time.Now(), false
 	for {
 		elected := m.store.LeaderChanges()
 		wait, wasLed := m.time.announce, led
 		if _, _, led = m.store.Leader(); led || wasLed {
-			heard = time.Now()
+			lastContact = time.Now()
 		}
 		switch {
 		case m.store.Removed():
@@ -31,9 +31,9 @@ func (m *Manager) announceLoop(ctx context.Context) {
 			}
 		default:
 			if v := m.votes.decided(); v.has(m.cfg.NodeID, m.store.Incarnation()) && v.ClusterID == m.store.ClusterID() {
-				m.tellMembers(ctx, v) // some may not have received it; repeating it is harmless
+				m.notifyMembers(ctx, v) // some members may not have received the value; sending it again is harmless
 			}
-			if time.Since(heard) > m.time.lost {
+			if time.Since(lastContact) > m.time.lost && !m.onlyVoter() {
 				m.announceOverHTTP(ctx)
 			}
 		}
@@ -41,6 +41,15 @@ func (m *Manager) announceLoop(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// onlyVoter reports whether this node elects itself. Such a node must not announce itself: after a
+// recovery the former members would report its removal. The directory id excludes an old
+// configuration whose only voter is an earlier node with this id.
+func (m *Manager) onlyVoter() bool {
+	servers, records, err := m.configuration()
+	self, _ := find(servers, m.cfg.NodeID, "")
+	return err == nil && self != nil && self.Voter && voters(servers) == 1 && records[self.ID].GetIncarnation() == m.store.Incarnation()
 }
 
 // announce sends this node's addresses to the leader if its record differs. It reports whether the
@@ -51,7 +60,7 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 		m.notices.log(hclog.Warn, "announce", "cannot read own member record", "error", err)
 		return false
 	}
-	if len(records) > 0 { // none: nothing has been applied yet since the start
+	if len(records) > 0 { // no record: nothing has been applied since the start
 		m.remember(records)
 	}
 	rec := records[m.cfg.NodeID]
@@ -62,13 +71,13 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 	if err == nil && !resp.Removed {
 		m.log.Info("announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
 	}
-	m.handleAnswer(ctx, resp, err)
+	m.handleResponse(ctx, resp, err)
 	return false
 }
 
-// announceOverHTTP sends the announcement to the HTTP API of other nodes while no leader reaches this
-// one: the leader cannot find a node whose Raft address has changed, and does not contact a removed one.
-// A node that knows the leader forwards it.
+// announceOverHTTP sends the announcement to the HTTP API of other nodes while no leader reaches
+// this one: the leader cannot find a node whose Raft address has changed, and does not contact a
+// removed one. A node that knows the leader forwards it.
 func (m *Manager) announceOverHTTP(ctx context.Context) {
 	for _, s := range m.discoverQuietly(ctx, m.knownAPIs()).nodes {
 		if !s.status.HasState || s.status.LeaderID == "" {
@@ -82,15 +91,15 @@ func (m *Manager) announceOverHTTP(ctx context.Context) {
 		var resp JoinResponse
 		err := m.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true), &resp)
 		cancel()
-		m.handleAnswer(ctx, resp, err)
+		m.handleResponse(ctx, resp, err)
 		if err == nil || m.store.Removed() {
 			return
 		}
 	}
 }
 
-// knownAPIs returns the API addresses at which other members may be: the join addresses, those of the
-// last known members, and those of the initial members.
+// knownAPIs returns the API addresses at which other members may be: the join addresses, those of
+// the last known members, and those of the initial members.
 func (m *Manager) knownAPIs() []string {
 	kept := m.votes.current()
 	more := slices.Clone(kept.Others)
@@ -108,7 +117,8 @@ func (m *Manager) knownAPIs() []string {
 	return out
 }
 
-// remember stores the others' API addresses, for a start after this node's address has changed.
+// remember stores the API addresses of the other members, for a start after this node's address has
+// changed.
 func (m *Manager) remember(records map[string]*record.Member) {
 	var others []string
 	for id, r := range records {
@@ -122,9 +132,9 @@ func (m *Manager) remember(records map[string]*record.Member) {
 	}
 }
 
-// handleAnswer handles the answer to an announcement.
-func (m *Manager) handleAnswer(ctx context.Context, resp JoinResponse, err error) {
-	m.store.SetDisplaced(errors.Is(err, ErrMemberExists))
+// handleResponse handles the response to an announcement.
+func (m *Manager) handleResponse(ctx context.Context, resp JoinResponse, err error) {
+	m.store.SetDuplicateID(errors.Is(err, ErrMemberExists))
 	if err == nil && resp.Removed {
 		err = m.markRemoved()
 	}

@@ -9,19 +9,20 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 )
 
-// maxBootstrapMembers bounds what a bootstrap request may name.
+// maxBootstrapMembers bounds the number of members in a bootstrap request.
 const maxBootstrapMembers = 101
 
 // electorate is the set of nodes that could form a cluster.
 type electorate struct {
-	candidates []foundNode // nodes without state that expect the same number, sorted by id, without this one
-	majority   int         // of all nodes that may have a vote
+	candidates []foundNode // the other nodes that have no state and the same bootstrap_expect, sorted by id
+	majority   int         // counts all nodes that may have a vote
 }
 
-// candidates returns the nodes that could form a cluster. An address that does not answer counts,
+// candidates returns the nodes that could form a cluster. An address that does not respond counts,
 // because the node there may have voted; nodes that only join do not count.
 func (m *Manager) candidates(v discovery) electorate {
 	universe := 1 + len(v.silent)
@@ -43,14 +44,14 @@ func (m *Manager) candidates(v discovery) electorate {
 	return f
 }
 
-// proposeInTurn proposes a cluster when there are enough nodes: the node with the smallest id at once,
-// each next one after a further delay, in case those before it fail. Several proposers at once are safe
-// (see votes), only slower.
+// proposeInTurn proposes a cluster when there are enough nodes: the node with the smallest id
+// proposes at once, and each further node after a longer delay, in case the earlier ones fail.
+// Several proposers at once are safe (see votes), only slower.
 func (m *Manager) proposeInTurn(ctx context.Context, v discovery) error {
 	f := m.candidates(v)
 	have := 1 + len(f.candidates)
 	enough := have >= m.cfg.BootstrapExpect
-	// An earlier vote may have decided already. To find out, a majority is enough.
+	// An earlier vote may have decided already. A majority is enough to find that out.
 	again := m.votes.current().Value != nil
 	if have < f.majority || !enough && !again {
 		m.loseTurn()
@@ -73,7 +74,7 @@ func (m *Manager) proposeInTurn(ctx context.Context, v discovery) error {
 	return m.propose(ctx, f)
 }
 
-// loseTurn makes this node wait for its turn again before it proposes a cluster.
+// loseTurn restarts the delay before this node proposes a cluster.
 func (m *Manager) loseTurn() { m.turnSince = time.Time{} }
 
 func (m *Manager) logWaiting(f electorate) {
@@ -85,8 +86,8 @@ func (m *Manager) logWaiting(f electorate) {
 	m.notices.log(hclog.Info, "bootstrap", fmt.Sprintf("waiting for %d more node(s): seen %s", missing, strings.Join(names, ", ")))
 }
 
-// propose runs one round of the agreement. It also returns nil if there was no agreement; the caller
-// tries again.
+// propose runs one round of the agreement. It also returns nil if there was no agreement; the
+// caller tries again.
 func (m *Manager) propose(ctx context.Context, f electorate) error {
 	kept := m.votes.current()
 	ballot := Ballot{Round: max(kept.Promised.Round, m.highest) + 1, Node: m.cfg.NodeID}
@@ -108,30 +109,30 @@ func (m *Manager) propose(ctx context.Context, f electorate) error {
 	return m.finish(ctx, value)
 }
 
-// newValue returns a new cluster of those nodes with the smallest ids that have promised.
+// newValue returns a new cluster of the nodes that have promised, preferring the smallest ids.
 func (m *Manager) newValue(promised []BootstrapMember) *BootstrapValue {
 	slices.SortFunc(promised, func(a, b BootstrapMember) int { return cmp.Compare(a.ID, b.ID) })
-	return &BootstrapValue{ClusterID: newClusterID(), Members: slices.Clone(promised[:m.cfg.BootstrapExpect])}
+	return &BootstrapValue{ClusterID: uuid.NewString(), Members: slices.Clone(promised[:m.cfg.BootstrapExpect])}
 }
 
-// runPhase sends one phase to all candidates and this node itself. It returns the nodes that agreed, and
-// the value with the highest ballot among those that they had accepted before. It returns no nodes if
-// one of them has state (this node then joins it) or knows the decided value (this node takes it over at
-// once).
+// runPhase sends one phase to all candidates and this node itself. It returns the nodes that
+// agreed, and the value with the highest ballot that any of them had accepted before. It returns no
+// nodes if one of them has state (this node then joins it) or knows the decided value (this node
+// adopts it at once).
 func (m *Manager) runPhase(ctx context.Context, f electorate, req BootstrapRequest) ([]BootstrapMember, *BootstrapValue, error) {
 	req.From, req.Expect, req.Format = m.cfg.NodeID, m.cfg.BootstrapExpect, m.cfg.NewestFormat
 	own, err := m.agree(ctx, req)
 	if err != nil {
 		return nil, nil, err
 	}
-	members, answers := []BootstrapMember{m.self()}, []*BootstrapResponse{&own}
+	members, responses := []BootstrapMember{m.self()}, []*BootstrapResponse{&own}
 	for _, c := range f.candidates {
 		members = append(members, BootstrapMember{ID: c.status.NodeID, Address: c.status.Address, APIAddress: c.status.APIAddress})
 	}
-	answers = append(answers, m.askAll(ctx, f, req)...)
+	responses = append(responses, m.askAll(ctx, f, req)...)
 	var yes []BootstrapMember
 	var best *BootstrapResponse
-	for i, a := range answers {
+	for i, a := range responses {
 		switch {
 		case a == nil:
 			continue
@@ -139,11 +140,11 @@ func (m *Manager) runPhase(ctx context.Context, f electorate, req BootstrapReque
 			return nil, nil, nil
 		case a.Decided && a.Value != nil:
 			return nil, nil, m.finish(ctx, a.Value)
-		case a.NodeID != members[i].ID: // another node answers at its address
+		case a.NodeID != members[i].ID: // a different node responds at its address
 			continue
 		case !a.OK:
 			m.highest = max(m.highest, a.Promised.Round)
-			m.notices.log(hclog.Info, "refusal "+members[i].ID, "node does not agree yet", "node", members[i].ID, "reason", a.Reason)
+			m.notices.log(hclog.Info, "refusal "+members[i].ID, "node has not agreed to form the cluster yet", "node", members[i].ID, "reason", a.Reason)
 			continue
 		}
 		members[i].Incarnation = a.Incarnation
@@ -158,7 +159,8 @@ func (m *Manager) runPhase(ctx context.Context, f electorate, req BootstrapReque
 	return yes, best.Value, nil
 }
 
-// askAll sends req to all candidates in parallel; nil where there is no answer.
+// askAll sends req to all candidates in parallel. The result has nil for each node that does not
+// respond.
 func (m *Manager) askAll(ctx context.Context, f electorate, req BootstrapRequest) []*BootstrapResponse {
 	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
@@ -168,7 +170,7 @@ func (m *Manager) askAll(ctx context.Context, f electorate, req BootstrapRequest
 		wg.Go(func() {
 			var r BootstrapResponse
 			if err := m.askOutside(ctx, c, "/cluster/bootstrap", methodVote, req, &r); err != nil {
-				m.notices.log(hclog.Debug, "bootstrap "+c.base, "node does not answer", "address", c.base, "error", err)
+				m.notices.log(hclog.Debug, "bootstrap "+c.base, "node does not respond", "address", c.base, "error", err)
 				return
 			}
 			out[i] = &r

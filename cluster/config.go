@@ -13,26 +13,26 @@ import (
 // Config describes this node and how it finds its cluster.
 type Config struct {
 	NodeID string
-	// RaftAddr and APIAddr are what other nodes dial (advertised), host:port, and
+	// RaftAddr and APIAddr are the advertised addresses that other nodes dial: host:port, and
 	// https://host:port for an API with TLS; host names are kept as they are.
 	RaftAddr string
 	APIAddr  string
-	// DataDir has cluster-state.json, with the votes of the bootstrap. Empty = nothing is stored; only
-	// for a single node in memory.
+	// DataDir has cluster-state.json, with the votes of the bootstrap. Empty = nothing is stored;
+	// only for a single node in memory.
 	DataDir string
 	// BootstrapExpect is how many nodes form a new cluster; 0 = only join.
 	BootstrapExpect int
 	// Join has API addresses of nodes. This node's own address may be among them.
 	Join []string
-	// Secure: https:// is meant where Join, or an operator, gives an address without
-	// a scheme; else http://.
+	// Secure makes https:// the default scheme of the addresses in Join and from operators.
+	// Otherwise it is http://.
 	Secure  bool
 	Version string
 	// NewestFormat is the newest format of the log that this node announces; 0 = logformat.Newest.
 	// Tests of mixed versions set it.
 	NewestFormat uint32
-	// TLS says whether nodes prove to each other who they are. Then what they agree on goes over the port
-	// between nodes. Permissive: and over the API with nodes that do not.
+	// TLS says whether nodes authenticate each other. If so, they form a cluster over the Raft
+	// port. With Permissive, they also use the API for nodes without TLS.
 	TLS, Permissive bool
 	// HTTP carries discovery and joins; nil = a transport that trusts the system's authorities.
 	HTTP   http.RoundTripper
@@ -88,7 +88,7 @@ type timing struct {
 	forward        time.Duration // how long a forwarded operation waits for a leader
 	repeat         time.Duration // minimum interval between equal log lines
 	alarm          time.Duration // the same for problems that need an operator
-	silent         time.Duration // the same for an address that does not answer; the first line comes after a fifth of it
+	silent         time.Duration // the same for an address that does not respond; the first line comes after a fifth of this interval
 	joinCheck      time.Duration // interval between checks whether the join addresses lead to this node's cluster
 	unhealthyAfter time.Duration // a node is unhealthy if its last contact with the leader is older
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// A node id identifies a member; a directory id ("incarnation" in records and messages) identifies its
-// data directory. The acknowledged writes and votes of a member are only in its own directory: with the
-// same id in another one, it could vote again, or help a node without these writes to a majority. So a
-// node with a new directory has to become a new member, after the old one has left.
+// A node id identifies a member; a directory id ("incarnation" in records and messages) identifies
+// its data directory. The acknowledged writes and votes of a member are only in its own directory:
+// with the same id in another one, it could vote again, or help to elect a node that lacks these
+// writes. So a node with a new directory has to become a new member, after the old one has left.
 
-// checkDirectory refuses a join with the id of a member that has another data directory. self and have
-// are the server and the record with that id, if there are any.
+// checkDirectory refuses a join with the id of a member that has another data directory. self and
+// have are the server and the record with that id, if there are any.
 //
-// If the member's directory id is not known, a node with the state of the cluster is accepted as that
-// member. A node without state is accepted only if the member has no vote.
+// If the member's directory id is not known, a node with the state of the cluster is accepted as
+// that member. A node without state is accepted only if the member has no vote.
 func (m *Manager) checkDirectory(req JoinRequest, self *raftstore.Server, have *record.Member) error {
 	if self == nil || req.Incarnation == "" {
 		return nil
@@ -31,16 +31,16 @@ func (m *Manager) checkDirectory(req JoinRequest, self *raftstore.Server, have *
 	return newDirectory(req.NodeID, m.store.ClusterID())
 }
 
-// checkCopy refuses new addresses of a member while another process answers as that member at
-// the old one: one of the two uses a copy of the other's data directory.
+// checkCopy refuses new addresses of a member while another process responds as that member at the
+// old address: one of the two uses a copy of the other's data directory.
 func (m *Manager) checkCopy(ctx context.Context, req JoinRequest, self *raftstore.Server) error {
 	if self == nil || self.Address == req.Address || req.Incarnation == "" {
 		return nil
 	}
 	lives := m.cfg.RaftAddr
 	if req.NodeID != m.cfg.NodeID {
-		info, err := m.ask(ctx, self.Address)
-		if err != nil || info.ID != req.NodeID {
+		info, err := m.ask(ctx, *self)
+		if err != nil {
 			return nil //nolint:nilerr // the member is not there any more
 		}
 		lives = info.Address
@@ -65,8 +65,9 @@ func (m *Manager) directoryOf(id string, have *record.Member) string {
 	return ""
 }
 
-// explainNoLeader returns, for a join that found no leader, the refusal that a leader would return by
-// what this node knows, so that the operator sees the cause although there is no leader.
+// explainNoLeader returns the error for a join that found no leader. If this node's state shows
+// that a leader would refuse the join, it returns that refusal, so that the operator sees the
+// cause.
 func (m *Manager) explainNoLeader(req JoinRequest, err error) error {
 	servers, serr := m.store.Servers()
 	records, rerr := m.members()
@@ -82,5 +83,5 @@ func (m *Manager) explainNoLeader(req JoinRequest, err error) error {
 
 func newDirectory(id, clusterID string) error {
 	return fmt.Errorf("%w: %s is a member of cluster %s, but this data directory is new: run `konsul cluster leave %s` "+
-		"on a running member, then start this node again with --join", ErrMemberExists, id, clusterID, id)
+		"on a running member; this node then joins through raft.join", ErrMemberExists, id, clusterID, id)
 }

@@ -7,11 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/offline"
 )
 
 // named gives each node a configured id, which stays the same when its directory is cleared.
@@ -31,15 +34,15 @@ func staysOut(t *testing.T, n *clustertest.Node) {
 		if n.Store.HasState() || n.Store.ClusterID() != "" {
 			t.Fatalf("%s took part: cluster id %q", n.ID(), n.Store.ClusterID())
 		}
-		if err := n.Manager.Trouble(); !errors.Is(err, cluster.ErrMemberExists) {
+		if err := n.Manager.Fault(); !errors.Is(err, cluster.ErrMemberExists) {
 			return fmt.Errorf("trouble %w", err)
 		}
 		return nil
 	})
 }
 
-// Writes that n2 and n3 acknowledged while n1 was down must not be lost because n2 comes back with an
-// empty directory and votes for n1.
+// Writes that n2 and n3 acknowledged while n1 was down must not be lost because n2 comes back with
+// an empty directory and votes for n1.
 func TestAWipedVoterIsNotCountedAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{Store: named(nil)})
@@ -73,7 +76,7 @@ func TestAWipedVoterIsNotCountedAgain(t *testing.T) {
 		}
 		c.WaitVoters(3, c.Nodes...)
 		wantAll(t, n2, keys)
-		if err := n2.Manager.Trouble(); err != nil {
+		if err := n2.Manager.Fault(); err != nil {
 			t.Errorf("still in trouble: %v", err)
 		}
 		// The first configuration of the cluster has the id of the cleared directory.
@@ -153,7 +156,7 @@ func TestANodeWithStateAtTheAddressesOfAnotherCluster(t *testing.T) {
 		n.Join = []string{other.API}
 		n.Start()
 		testkit.Eventually(t, "the node to notice", func() error {
-			if err := n.Manager.Trouble(); !errors.Is(err, raftstore.ErrWrongCluster) {
+			if err := n.Manager.Fault(); !errors.Is(err, raftstore.ErrWrongCluster) {
 				return fmt.Errorf("trouble %w", err)
 			}
 			return nil
@@ -165,8 +168,35 @@ func TestANodeWithStateAtTheAddressesOfAnotherCluster(t *testing.T) {
 		n.Join = []string{n.API}
 		n.Start()
 		c.WaitVoters(1, n)
-		if err := n.Manager.Trouble(); err != nil {
+		if err := n.Manager.Fault(); err != nil {
 			t.Errorf("trouble %v", err)
 		}
+	})
+}
+
+// The directory of a removed node is recovered as a cluster of its own, as in the repair of a
+// diverged node. Its first election takes long enough for an announcement to the former members.
+func TestARecoveredNodeDoesNotAskItsFormerCluster(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		configs, recovered := map[string]raftstore.Config{}, false
+		c := clustertest.Started(t, clustertest.Options{Store: func(sc *raftstore.Config) {
+			if recovered {
+				sc.Heartbeat, sc.Election = 4*time.Second, 4*time.Second
+			}
+			configs[sc.DataDir] = *sc
+		}})
+		n := c.Followers()[0]
+		id := n.ID()
+		n.MustPut("k", "k")
+		wantAll(t, n, []string{"k"})
+		n.Stop()
+		require.NoError(t, c.Leader().Manager.Leave(t.Context(), id))
+		alone := []raftstore.Server{{ID: id, Address: n.Raft, Voter: true}}
+		_, err := offline.Recover(t.Context(), configs[n.Dir], alone, func(offline.Recovery) error { return nil })
+		require.NoError(t, err)
+		recovered = true
+		n.Start()
+		testkit.Until(t, "the election", func() bool { return n.Store.IsLeader() || n.Store.Removed() })
+		wantAll(t, n, []string{"k"})
 	})
 }

@@ -12,10 +12,11 @@ import (
 
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// former asks nodes that may not be in this node's cluster; *peer.Client implements it.
-type former interface {
+// formingCaller calls nodes that may not be in this node's cluster; *peer.Client implements it.
+type formingCaller interface {
 	CallForming(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error)
 	CallFormingOver(ctx context.Context, conn net.Conn, addr string, method uint16, body []byte) ([]byte, error)
 }
@@ -26,12 +27,12 @@ type foundNode struct {
 	status Status
 }
 
-// discovery is what was found at the join addresses.
+// discovery is the result of querying the join addresses.
 type discovery struct {
 	nodes []foundNode // distinct nodes, without this one
-	// silent has the addresses that did not answer.
+	// silent has the addresses that did not respond.
 	silent []string
-	self   bool // one of the addresses is this node's own
+	self   bool // set if one of the addresses is this node's own
 }
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
@@ -40,7 +41,7 @@ func (m *Manager) discover(ctx context.Context, addrs []string) discovery {
 	return m.discoverWith(ctx, addrs, m.logSilent)
 }
 
-// discoverQuietly is discover without a warning for addresses that do not answer.
+// discoverQuietly is discover without a warning for addresses that do not respond.
 func (m *Manager) discoverQuietly(ctx context.Context, addrs []string) discovery {
 	return m.discoverWith(ctx, addrs, func(string, error) {})
 }
@@ -55,22 +56,22 @@ func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(
 	}
 	wg.Wait()
 	var v discovery
-	ids := map[string]bool{m.cfg.NodeID: true}
+	ids := map[string]bool{keys.Fold(m.cfg.NodeID): true}
 	for i, s := range found {
 		switch {
 		case s == nil:
 			v.silent = append(v.silent, addrs[i])
 		case s.status.NodeID == m.cfg.NodeID:
 			v.self = true
-		case !ids[s.status.NodeID]:
-			ids[s.status.NodeID] = true
+		case !ids[keys.Fold(s.status.NodeID)]:
+			ids[keys.Fold(s.status.NodeID)] = true
 			v.nodes = append(v.nodes, *s)
 		}
 	}
 	return v
 }
 
-// probe asks one address for its status; nil if no node answers.
+// probe asks one address for its status; nil if no node responds.
 func (m *Manager) probe(ctx context.Context, addr string, silent func(addr string, err error)) *foundNode {
 	s, err := m.askStatus(ctx, addr)
 	if err != nil {
@@ -92,14 +93,14 @@ func (m *Manager) askStatus(ctx context.Context, addr string) (*foundNode, error
 	if conn != nil {
 		err = exchange(ctx, m.over(conn), base, methodStatus, none{}, &s.status)
 	}
-	if errors.Is(err, peer.ErrSameNode) { // it refuses its own calls
+	if errors.Is(err, peer.ErrSameNode) { // this node refuses calls to itself
 		s.status.NodeID, err = m.cfg.NodeID, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	if s.status.NodeID == "" {
-		return nil, fmt.Errorf("%s does not answer as a konsul node", base)
+		return nil, fmt.Errorf("%s does not respond as a konsul node", base)
 	}
 	if s.status.NodeID != m.cfg.NodeID && s.status.NewestFormat < logformat.First {
 		return nil, logformat.TooOld("the node at " + base)
@@ -107,14 +108,14 @@ func (m *Manager) askStatus(ctx context.Context, addr string) (*foundNode, error
 	return s, nil
 }
 
-// logSilent logs that no node answers at an address. It does not during the first seconds, because other
-// nodes may still be starting.
+// logSilent logs that no node responds at an address. It logs nothing during the first seconds,
+// because other nodes may still be starting.
 func (m *Manager) logSilent(addr string, err error) {
 	if time.Since(m.made) < m.time.silent/5 {
 		return
 	}
-	text := "no konsul node answers at this address"
-	if answered(err) {
+	text := "no konsul node responds at this address"
+	if nonNodeResponded(err) {
 		text = "this is not the API address of a konsul node; use the API address, not the Raft address"
 	}
 	if errors.Is(err, logformat.ErrTooOld) {
@@ -126,19 +127,19 @@ func (m *Manager) logSilent(addr string, err error) {
 	m.notices.logEvery(m.time.silent, hclog.Warn, "probe "+addr, text, "address", addr, "error", err)
 }
 
-// over returns the function for one request over a connection that an API has handed over.
+// over returns a function that sends one request over a connection that an API has upgraded.
 func (m *Manager) over(conn net.Conn) func(context.Context, string, uint16, []byte) ([]byte, error) {
 	return func(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error) {
-		return m.former.CallFormingOver(ctx, conn, addr, method, body)
+		return m.forming.CallFormingOver(ctx, conn, addr, method, body)
 	}
 }
 
-// askOutside sends a request to a node that may not be in this node's cluster. Where nodes have TLS, the
-// answer comes from one that has proved itself. Whether a node has it is taken from its status, which
-// anybody could forge, in permissive mode only. Without TLS the request goes to the node's API.
+// askOutside sends a request to a node that may not be in this node's cluster. If nodes use TLS,
+// the response comes from an authenticated node. The node's status can be forged, so it decides
+// about TLS only in permissive mode. Without TLS the request goes to the node's API.
 func (m *Manager) askOutside(ctx context.Context, s foundNode, path string, method uint16, req, resp any) error {
 	if !m.cfg.TLS || m.cfg.Permissive && !s.status.TLS {
 		return m.http.post(ctx, s.base, path, req, resp)
 	}
-	return exchange(ctx, m.former.CallForming, s.status.Address, method, req, resp)
+	return exchange(ctx, m.forming.CallForming, s.status.Address, method, req, resp)
 }

@@ -8,27 +8,27 @@ import (
 )
 
 // The errors of membership operations. Errors of raftstore (ErrNotLeader, ErrNoLeader, ErrNotReady,
-// ErrWrongCluster, ErrRemoved, ErrShuttingDown) are returned as they are. An operation that returns one
-// of these has changed nothing.
+// ErrWrongCluster, ErrRemoved, ErrShuttingDown) are returned as they are. An operation that returns
+// one of these has changed nothing.
 var (
 	// ErrUnknownMember: no node with that id belongs to the cluster.
 	ErrUnknownMember = errors.New("no such member")
-	// ErrLastVoter: the node is the only voter. To end the cluster, stop the node and clear its data
-	// directory.
+	// ErrLastVoter: the node is the only voter. To end the cluster, stop the node and clear its
+	// data directory.
 	ErrLastVoter = errors.New("the last voter cannot leave")
-	// ErrWouldLoseQuorum: too few of the remaining voters answer for a majority.
-	ErrWouldLoseQuorum = errors.New("too few of the remaining voters answer")
+	// ErrWouldLoseQuorum: too few of the remaining voters respond to form a majority.
+	ErrWouldLoseQuorum = errors.New("too few of the remaining voters respond")
 	// ErrNotVoter: leadership can only be transferred to a voter.
 	ErrNotVoter = errors.New("the node is not a voter")
 	// ErrTransferFailed: the leader could not transfer leadership and still leads.
 	ErrTransferFailed = errors.New("leadership was not transferred")
-	// ErrAddressInUse: another member answers at that Raft address, or may.
+	// ErrAddressInUse: another member runs, or may still run, at that Raft address.
 	ErrAddressInUse = errors.New("address is used by another member")
 	// ErrMemberExists: a member has that id, and its data is in another directory.
 	ErrMemberExists = errors.New("a member with this id exists, and this is not its data directory")
-	// ErrUnreachable: no node answers at the address this node was told to join.
-	ErrUnreachable = errors.New("no konsul node answers at this address")
-	// ErrNotFormed: the node asked is not part of a cluster yet.
+	// ErrUnreachable: no node responds at the address that this node should join.
+	ErrUnreachable = errors.New("no konsul node responds at this address")
+	// ErrNotFormed: the node that received the request is not part of a cluster yet.
 	ErrNotFormed = errors.New("not part of a cluster yet")
 )
 
@@ -40,8 +40,8 @@ type InvalidError struct {
 
 func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %s", e.Field, e.Why) }
 
-// codes maps errors to their names in answers to other nodes, over internal/peer and HTTP. The first
-// match wins.
+// codes maps errors to their names in responses to other nodes, over internal/peer and HTTP. The
+// first match wins.
 var codes = []struct {
 	code string
 	err  error
@@ -65,8 +65,8 @@ var codes = []struct {
 	{"not_ready", raftstore.ErrNotReady},
 }
 
-// Code returns the stable name of an error of this package or of raftstore, as in the HTTP API; "" if it
-// has none.
+// Code returns the stable name of an error of this package or of raftstore, as in the HTTP API; ""
+// if it has none.
 func Code(err error) string {
 	var invalid *InvalidError
 	if errors.As(err, &invalid) {
@@ -80,7 +80,8 @@ func Code(err error) string {
 	return ""
 }
 
-// remoteError is an error that another node returned: its text, and the sentinel error for its code.
+// remoteError is an error that another node returned: its text, and the sentinel error for its
+// code.
 type remoteError struct {
 	text string
 	err  error
@@ -89,7 +90,7 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.err }
 
-// fromCode returns the error of another node's answer. With an unknown code it only has the text.
+// fromCode returns the error of another node's response. With an unknown code it only has the text.
 func fromCode(code, electorate, text string) error {
 	if code == "bad_request" {
 		return &remoteError{text: text, err: &InvalidError{Field: electorate, Why: text}}

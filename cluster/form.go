@@ -2,17 +2,18 @@ package cluster
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 
+	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// alone handles a node without join addresses: it forms a cluster of its own, or waits for SendJoin.
-func (m *Manager) alone() error {
+// runAlone handles a node without join addresses: it forms a cluster of its own, or waits for
+// SendJoin.
+func (m *Manager) runAlone() error {
 	switch {
 	case m.cfg.BootstrapExpect > 1:
 		m.notices.log(hclog.Warn, "bootstrap", "bootstrap_expect is more than 1, but there are no join addresses to find the others",
@@ -22,25 +23,25 @@ func (m *Manager) alone() error {
 		m.notices.log(hclog.Info, "bootstrap", "no join addresses: waiting for `konsul cluster join`")
 		return nil
 	}
-	return m.form(&BootstrapValue{ClusterID: newClusterID(), Members: []BootstrapMember{m.self()}})
+	return m.form(&BootstrapValue{ClusterID: uuid.NewString(), Members: []BootstrapMember{m.self()}})
 }
 
-// finish stores the decided value, forms the cluster here if this node is a member, and sends the value
-// to the other members.
+// finish stores the decided value, forms the cluster here if this node is a member, and sends the
+// value to the other members.
 func (m *Manager) finish(ctx context.Context, value *BootstrapValue) error {
 	err := m.form(value)
 	if err != nil && !errors.Is(err, ErrMemberExists) {
 		return err
 	}
-	m.tellMembers(ctx, value)
+	m.notifyMembers(ctx, value)
 	return err
 }
 
 // form makes this node one of the value's first members. Every member writes the same first
-// configuration, so it may happen in any order and more than once.
+// configuration, so members may do this in any order and more than once.
 //
-// It returns ErrMemberExists if the member with this node's id has another data directory: that member
-// may have votes and acknowledged writes that this directory does not have.
+// It returns ErrMemberExists if the member with this node's id has another data directory: that
+// member may have votes and acknowledged writes that this directory does not have.
 func (m *Manager) form(value *BootstrapValue) error {
 	m.formMu.Lock()
 	defer m.formMu.Unlock()
@@ -65,8 +66,8 @@ func (m *Manager) form(value *BootstrapValue) error {
 	return nil
 }
 
-// adopt stores the id of the cluster that has accepted this node's join. From then on this node accepts
-// connections of the leader.
+// adopt stores the id of the cluster that has accepted this node's join. From then on this node
+// accepts connections of the leader.
 func (m *Manager) adopt(resp JoinResponse) error {
 	m.formMu.Lock()
 	defer m.formMu.Unlock()
@@ -86,10 +87,10 @@ func (m *Manager) adopt(resp JoinResponse) error {
 	return nil
 }
 
-// tellMembers sends the decided value to the other members that have not formed the cluster yet, unless
-// they have another data directory than the one that voted. announceLoop repeats it while there is no
-// leader.
-func (m *Manager) tellMembers(ctx context.Context, value *BootstrapValue) {
+// notifyMembers sends the decided value to the other members that have not formed the cluster yet,
+// unless they have another data directory than the one that voted. announceLoop repeats it while
+// there is no leader.
+func (m *Manager) notifyMembers(ctx context.Context, value *BootstrapValue) {
 	var addrs []string
 	for _, v := range value.Members {
 		if _, err := baseURL(v.APIAddress); err == nil && v.ID != m.cfg.NodeID {
@@ -108,12 +109,4 @@ func (m *Manager) tellMembers(ctx context.Context, value *BootstrapValue) {
 // self returns this node as a member of a new cluster.
 func (m *Manager) self() BootstrapMember {
 	return BootstrapMember{ID: m.cfg.NodeID, Address: m.cfg.RaftAddr, APIAddress: m.cfg.APIAddr, Incarnation: m.store.Incarnation()}
-}
-
-// newClusterID returns a random UUID (version 4).
-func newClusterID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails (crypto/rand)
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }

@@ -19,7 +19,7 @@ func TestOneNodeIsAClusterAtOnce(t *testing.T) {
 		c.WaitVoters(1, c.Nodes...)
 		c.Nodes[0].MustPut("a", "1")
 		info, err := c.Nodes[0].Manager.LeaderInfo()
-		if err != nil || info.LeaderID != c.Nodes[0].ID() || info.APIAddress != c.Nodes[0].API {
+		if err != nil || info.ID != c.Nodes[0].ID() || info.APIAddress != c.Nodes[0].API {
 			t.Fatalf("leader %+v, %v", info, err)
 		}
 		testkit.Eventually(t, "the cluster id in the state", func() error {

@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// knownFormats has the newest format of the log that each member reads, by node id, from its last answer
-// since this node leads. A member without an entry keeps the format from rising.
+// knownFormats has the newest format of the log that each member reads, by node id, from its last
+// response during this node's leadership. A member without an entry keeps the format from rising.
 type knownFormats map[string]uint32
 
 func (k knownFormats) of(id string) uint32 { return max(k[id], logformat.First) }
@@ -29,8 +29,8 @@ func (k knownFormats) lowest(servers []raftstore.Server) (format uint32, who str
 	return format, who
 }
 
-// checkFormat refuses a node that cannot read the log's format. A request of an operator has no format
-// and is not checked.
+// checkFormat refuses a node that cannot read the log's format. A request of an operator has no
+// format and is not checked.
 func (m *Manager) checkFormat(req JoinRequest) error {
 	reads, format := req.Format, m.store.Format()
 	if req.Incarnation == "" || reads >= format {
@@ -69,6 +69,6 @@ func (m *Manager) raiseFormat(ctx context.Context, known knownFormats) error {
 	if err != nil || !res.Succeeded { // entries have no effect while a restore is in progress
 		return errors.Join(fmt.Errorf("the format of the log was not raised to %d: %v", format, res.GetCode()), err)
 	}
-	m.log.Info("raised the format of the log: nodes of earlier versions cannot join any more", "format", format)
+	m.log.Info("raised the format of the log: nodes of earlier versions can no longer join", "format", format)
 	return nil
 }

@@ -37,7 +37,7 @@ func TestANodeOfAnOldFormatCannotEnter(t *testing.T) {
 		require.NoError(t, err)
 		response, err := io.ReadAll(conn)
 		require.NoError(t, err)
-		require.Equal(t, "KNSL\x02\x03", string(response), "a refusal with this node's version")
+		require.Equal(t, "KNSL\x03\x03", string(response), "a refusal with this node's version")
 	})
 }
 

@@ -22,8 +22,8 @@ func leading[Req, Resp any](m *Manager, fn func(context.Context, Req) (Resp, err
 	}
 }
 
-// onLeader runs an operation on the leader: here, or over internal/peer. It waits for a leader for at
-// most timing.forward.
+// onLeader runs an operation on the leader: here, or over internal/peer. It waits for a leader for
+// at most timing.forward.
 //
 // again says that the operation may be repeated even if an earlier attempt may have taken effect.
 func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req, again bool,
@@ -32,15 +32,18 @@ func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req
 	if m.store.Removed() {
 		return nothing, m.removedError()
 	}
-	patience := time.Now().Add(m.time.forward)
-	b := backoff{min: 20 * time.Millisecond, max: 250 * time.Millisecond}
+	if !m.store.HasState() { // do not wait for a leader, so that the client can try another node at once
+		return nothing, fmt.Errorf("%w: this node is not in a cluster", raftstore.ErrNoLeader)
+	}
+	giveUpAt := time.Now().Add(m.time.forward)
+	b := newBackoff(20*time.Millisecond, 250*time.Millisecond)
 	for {
 		changed := m.store.LeaderChanges()
 		resp, err := tryLeader(ctx, m, method, req, here)
 		if err == nil || !repeatable(err, again) {
 			return resp, err
 		}
-		if time.Now().After(patience) || b.waitOr(ctx, changed) != nil {
+		if time.Now().After(giveUpAt) || pauseOr(ctx, b.NextBackOff(), changed, nil) != nil {
 			return nothing, err
 		}
 	}
@@ -57,12 +60,12 @@ func tryLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, re
 	if !ok || id == m.cfg.NodeID { // elected, but not ready to lead yet
 		return nothing, raftstore.ErrNoLeader
 	}
-	resp, err := call[Resp](ctx, m, addr, method, req)
+	resp, err := call[Resp](ctx, m, id, addr, method, req)
 	return resp, outcome(err)
 }
 
-// outcome turns an error without an answer into one that says whether the operation may have taken
-// effect.
+// outcome converts an error without a response to one that says whether the operation may have
+// taken effect.
 func outcome(err error) error {
 	switch {
 	case errors.Is(err, peer.ErrInterrupted):

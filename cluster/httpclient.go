@@ -13,22 +13,24 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
-// maxBody bounds every answer read from another node over HTTP.
+// maxBody bounds every response read from another node over HTTP.
 const maxBody = 1 << 20
 
-// httpClient calls the HTTP API of other nodes. It is used before this node shares a cluster id with
-// them, which internal/peer requires.
+// httpClient calls the HTTP API of other nodes. It is used before this node shares a cluster id
+// with them, which internal/peer requires.
 type httpClient struct {
 	c *http.Client
 }
 
-// newHTTPClient returns a client on rt; nil = one that trusts the system's authorities. Requests are rare, so
-// connections are not kept.
+// newHTTPClient returns a client on rt; nil = one that trusts the system's authorities. Requests
+// are rare, so connections are not kept.
 func newHTTPClient(rt http.RoundTripper) *httpClient {
 	if rt == nil {
-		// HTTP/2 has no connections to hand over; see status.
+		// HTTP/2 cannot upgrade a connection; see status.
 		protocols := new(http.Protocols)
 		protocols.SetHTTP1(true)
 		rt = &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute, Protocols: protocols}
@@ -56,12 +58,12 @@ func baseURL(addr string) (string, error) {
 	return u.Scheme + "://" + u.Host + strings.TrimRight(u.Path, "/"), nil
 }
 
-// NodeProtocol is what a node asks an API to upgrade to. An API that needs tokens then hands the
-// connection over to the port for nodes, where the node proves itself.
+// NodeProtocol is the protocol that a node asks an API to upgrade to. An API that needs tokens then
+// hands the connection over to the port for nodes, where the node authenticates itself.
 const NodeProtocol = "konsul-node"
 
-// status asks the API at base for the node's status. If conn is not nil, there is no answer yet: the API
-// has handed the connection over.
+// status asks the API at base for the node's status. If conn is not nil, there is no response yet:
+// the API has handed the connection over.
 func (h *httpClient) status(ctx context.Context, base string, out *Status) (conn net.Conn, err error) {
 	var raw net.Conn
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { raw = got.Conn }}
@@ -78,10 +80,11 @@ func (h *httpClient) status(ctx context.Context, base string, out *Status) (conn
 	if stream, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
 		return &handedOver{Conn: raw, stream: stream}, nil
 	}
-	return nil, readAnswer(req.URL.String(), resp, out)
+	return nil, readResponse(req.URL.String(), resp, out)
 }
 
-// handedOver is a connection that began with an HTTP request. stream also has what was read ahead.
+// handedOver is a connection that began with an HTTP request. stream also has the bytes that were
+// read ahead.
 type handedOver struct {
 	net.Conn
 	stream io.ReadWriteCloser
@@ -105,35 +108,36 @@ func (h *httpClient) post(ctx context.Context, base, path string, in, out any) e
 	if err != nil {
 		return err // includes method and URL
 	}
-	return readAnswer(req.URL.String(), resp, out)
+	return readResponse(req.URL.String(), resp, out)
 }
 
-// readAnswer reads at most maxBody. An answer other than 2xx is returned as the error in its body.
-func readAnswer(url string, resp *http.Response, out any) error {
+// readResponse reads at most maxBody. A response other than 2xx is returned as the error in its
+// body.
+func readResponse(url string, resp *http.Response, out any) error {
 	defer resp.Body.Close()
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	if err != nil {
-		return fmt.Errorf("reading answer of %s: %w", url, err)
+		return fmt.Errorf("reading response of %s: %w", url, err)
 	}
 	if resp.StatusCode/100 != 2 {
 		return httpError(url, resp.StatusCode, b)
 	}
 	if err := json.Unmarshal(b, out); err != nil {
-		return fmt.Errorf("reading answer of %s: %w", url, err)
+		return fmt.Errorf("reading response of %s: %w", url, err)
 	}
 	return nil
 }
 
 var errSpeaksHTTPS = errors.New("the request was sent as HTTP to a port for HTTPS")
 
-// httpError returns the error in an answer of a node's API.
+// httpError returns the error in a response of a node's API.
 func httpError(url string, status int, body []byte) error {
-	if bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own answer
+	if bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own response
 		return errSpeaksHTTPS
 	}
-	var e struct{ Error, Code, Field string }
-	if json.Unmarshal(body, &e) != nil || e.Error == "" {
-		return fmt.Errorf("%s answered %d", url, status)
+	var e wire.Error
+	if json.Unmarshal(body, &e) != nil || e.Text == "" {
+		return fmt.Errorf("%s responded with status %d", url, status)
 	}
-	return fromCode(e.Code, e.Field, e.Error)
+	return fromCode(e.Code, e.Field, e.Text)
 }

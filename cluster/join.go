@@ -7,14 +7,15 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// enter brings a node without state into a cluster, a new or an existing one. It returns when the node
-// has state, or with an error that further attempts would repeat.
+// enter brings a node without state into a cluster, a new or an existing one. It returns when the
+// node has state, or with an error that further attempts would repeat.
 func (m *Manager) enter(ctx context.Context) error {
-	b := backoff{min: m.time.retryMin, max: m.time.retryMax}
+	b := newBackoff(m.time.retryMin, m.time.retryMax)
 	for !m.store.HasState() && !m.store.Removed() {
 		if err := m.attempt(ctx); err != nil {
 			return err
@@ -22,7 +23,7 @@ func (m *Manager) enter(ctx context.Context) error {
 		if m.store.HasState() {
 			break
 		}
-		if err := b.wait(ctx); err != nil {
+		if err := sleep.For(ctx, b.NextBackOff()); err != nil {
 			return err
 		}
 	}
@@ -35,7 +36,7 @@ func (m *Manager) attempt(ctx context.Context) error {
 		return m.finish(ctx, v) // crashed between the agreement and the bootstrap
 	}
 	if len(m.cfg.Join) == 0 {
-		return m.alone()
+		return m.runAlone()
 	}
 	v := m.discover(ctx, m.cfg.Join)
 	var err error
@@ -66,8 +67,8 @@ func formed(v discovery) []foundNode {
 	return out
 }
 
-// joinAny sends a join to one node after the other until one succeeds. Nodes of different clusters are
-// an error of the configuration, because this node could join the wrong one.
+// joinAny sends a join to one node after the other until one succeeds. Nodes of different clusters
+// are an error of the configuration, because this node could join the wrong one.
 func (m *Manager) joinAny(ctx context.Context, nodes []foundNode) error {
 	for _, s := range nodes[1:] {
 		if s.status.ClusterID != nodes[0].status.ClusterID && s.status.ClusterID != "" && nodes[0].status.ClusterID != "" {
@@ -98,16 +99,16 @@ func (m *Manager) joinThrough(ctx context.Context, s foundNode) (JoinResponse, e
 		return resp, err
 	}
 	if resp.ClusterID == "" {
-		return resp, errors.New("the answer has no cluster id")
+		return resp, errors.New("the response has no cluster id")
 	}
 	return resp, m.adopt(resp)
 }
 
 // SendJoin makes this node join the cluster of the node whose API is at addr, and returns when the
 // leader has reached it. It may be repeated. Errors: ErrWrongCluster if this node has the state of
-// another cluster; ErrNotFormed if the node at addr has no cluster; ErrUnreachable if there is no node;
-// raftstore.ErrRemoved if this node was removed; ErrMemberExists if the member with this node's id has
-// another data directory.
+// another cluster; ErrNotFormed if the node at addr has no cluster; ErrUnreachable if there is no
+// node; raftstore.ErrRemoved if this node was removed; ErrMemberExists if the member with this
+// node's id has another data directory.
 func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	var resp JoinResponse
 	if m.store.Removed() {
@@ -120,7 +121,7 @@ func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, erro
 	if err := m.checkTarget(s); err != nil {
 		return resp, err
 	}
-	b := backoff{min: m.time.retryMin, max: m.time.retryMax}
+	b := newBackoff(m.time.retryMin, m.time.retryMax)
 	for {
 		resp, err = m.joinThrough(ctx, *s)
 		if err == nil && m.store.HasState() {
@@ -129,14 +130,14 @@ func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, erro
 		if err != nil && !temporary(err) {
 			return resp, fmt.Errorf("joining through %s: %w", s.base, err)
 		}
-		if werr := b.wait(ctx); werr != nil {
+		if werr := sleep.For(ctx, b.NextBackOff()); werr != nil {
 			return resp, fmt.Errorf("joining through %s: %w", s.base, errors.Join(err, werr))
 		}
 	}
 }
 
 // reach returns the node at an address from an operator. The error is ErrUnreachable, unless a node
-// answered with an error of its own.
+// responded with an error of its own.
 func (m *Manager) reach(ctx context.Context, addr string) (*foundNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
@@ -149,7 +150,7 @@ func (m *Manager) reach(ctx context.Context, addr string) (*foundNode, error) {
 	}
 	// The cause is not wrapped: a deadline in it would make the outcome of the join look unknown.
 	hint := "check that a node runs there and that no firewall is in between"
-	if answered(err) {
+	if nonNodeResponded(err) {
 		hint = "it must be a node's API address, not its Raft address"
 	}
 	if otherwise := explainTLS(err); otherwise != "" {

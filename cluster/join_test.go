@@ -131,7 +131,7 @@ func TestBadJoins(t *testing.T) {
 		for _, r := range []cluster.JoinRequest{
 			{Address: "127.0.0.1:1"}, {NodeID: "x"}, {NodeID: "x", Address: "127.0.0.1"}, {NodeID: "x", Address: ":7000"},
 			{NodeID: "x", Address: "0.0.0.0:7000"}, {NodeID: "x", Address: "[::]:7000"}, {NodeID: "x", Address: "h:0"},
-			{NodeID: "x", Address: "h:1", APIAddress: "h"},
+			{NodeID: "x", Address: "h:1", APIAddress: "h"}, {NodeID: strings.ToUpper(c.Nodes[0].ID()), Address: "h:1"},
 		} {
 			if _, err := c.Nodes[0].Manager.Join(testkit.Context(t), r); cluster.Code(err) != "bad_request" {
 				t.Errorf("%+v: %v", r, err)
@@ -162,7 +162,8 @@ func TestAnAddressOfALiveMemberIsRefused(t *testing.T) {
 	})
 }
 
-// A node whose data was lost comes back at the same addresses as a new node, which replaces the old one.
+// A node whose data was lost comes back at the same addresses as a new node, which replaces the old
+// one.
 func TestAWipedNodeRejoinsUnderANewID(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/neogan74/konsul/raftstore"
 )
 
 // Leave removes a member. Any node forwards it to the leader. A leader that is to leave transfers
-// leadership first. The removed node is notified and stops serving; it cannot join again until its data
-// directory is cleared.
+// leadership first. The removed node is notified and stops serving; it cannot join again until its
+// data directory is cleared.
 //
 // Errors: ErrUnknownMember; ErrLastVoter; ErrWouldLoseQuorum; ErrTransferFailed;
 // and those of raftstore.Store.Apply.
@@ -18,7 +19,8 @@ func (m *Manager) Leave(ctx context.Context, id string) error {
 	if id == "" {
 		return &InvalidError{Field: "id", Why: "is empty"}
 	}
-	// An attempt with an unknown outcome may have succeeded; then the next one does not find the member.
+	// An attempt with an unknown outcome may have succeeded; then the next one does not find the
+	// member.
 	_, err := onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
 	for tries := 0; tries < 3 && errors.Is(err, raftstore.ErrOutcomeUnknown); tries++ {
 		_, err = onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
@@ -29,8 +31,8 @@ func (m *Manager) Leave(ctx context.Context, id string) error {
 	return err
 }
 
-// LeaveSelf removes this node before its process ends for good. It returns ErrLastVoter for a single
-// node, which keeps its data.
+// LeaveSelf removes this node before its process ends permanently. It returns ErrLastVoter for a
+// single node, which keeps its data.
 func (m *Manager) LeaveSelf(ctx context.Context) error {
 	if m.store.Removed() || !m.store.HasState() {
 		return nil
@@ -68,12 +70,12 @@ func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
 		return none{}, err
 	}
 	m.log.Info("node removed", "node", server.ID, "address", server.Address)
-	m.tellRemoved(ctx, *server)
+	m.notifyRemoved(ctx, *server)
 	return none{}, nil
 }
 
-// remove removes a member from the configuration, and its record. If the latter fails, reconcileLoop
-// removes the record.
+// remove removes a member from the configuration, and its record. If the latter fails,
+// reconcileLoop removes the record.
 func (m *Manager) remove(ctx context.Context, s raftstore.Server) error {
 	if err := m.store.RemoveServer(ctx, s.ID); err != nil {
 		return fmt.Errorf("removing node %s: %w", s.ID, err)
@@ -81,18 +83,18 @@ func (m *Manager) remove(ctx context.Context, s raftstore.Server) error {
 	return m.dropMember(ctx, s.ID)
 }
 
-// tellRemoved notifies a removed node. If that fails, the answer to the node's next announcement says
-// it.
-func (m *Manager) tellRemoved(ctx context.Context, s raftstore.Server) {
+// notifyRemoved notifies a removed node. If that fails, the response to the node's next
+// announcement reports the removal.
+func (m *Manager) notifyRemoved(ctx context.Context, s raftstore.Server) {
 	ctx, cancel := context.WithTimeout(ctx, m.time.ask)
 	defer cancel()
-	if _, err := call[none](ctx, m, s.Address, methodRemoved, idRequest{ID: s.ID}); err != nil {
-		m.log.Debug("removed node does not answer", "node", s.ID, "error", err)
+	if _, err := call[none](ctx, m, s.ID, s.Address, methodRemoved, none{}); err != nil {
+		m.log.Debug("removed node does not respond", "node", s.ID, "error", err)
 	}
 }
 
-// checkQuorum returns an error if the cluster would have no majority without a member: no voter would
-// remain, or too few of them answer.
+// checkQuorum returns an error if the cluster would have no majority without a member: no voter
+// would remain, or too few of them respond.
 func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
 	var rest []raftstore.Server
 	for _, s := range servers {
@@ -106,14 +108,14 @@ func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, ser
 	if len(rest) == 0 {
 		return ErrLastVoter
 	}
-	alive := 0
+	var unavailable []string
 	for i, info := range m.askServers(ctx, rest) {
-		if rest[i].ID == m.cfg.NodeID || info != nil && info.ID == rest[i].ID && !info.Removed {
-			alive++
+		if rest[i].ID != m.cfg.NodeID && (info == nil || info.Removed || info.Diverged) {
+			unavailable = append(unavailable, rest[i].ID)
 		}
 	}
-	if alive < len(rest)/2+1 {
-		return fmt.Errorf("without node %s, only %d of the other %d voters answer: %w", leaving.ID, alive, len(rest), ErrWouldLoseQuorum)
+	if len(rest)-len(unavailable) <= len(rest)/2 {
+		return fmt.Errorf("removing node %s: %w: first start or remove %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(unavailable, ", "))
 	}
 	return nil
 }

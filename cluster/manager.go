@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -23,14 +23,14 @@ type Manager struct {
 	time    timing
 	store   Store
 	peers   caller
-	former  former // set by New
+	forming formingCaller // set by New
 	http    *httpClient
 	votes   *votes
 	notices *notices
 	// members reads the member records, by id.
 	members func() (map[string]*record.Member, error)
 
-	// made is when New was called.
+	// made is the time at which New was called.
 	made time.Time
 	// broken is the error that New found and Run returns.
 	broken error
@@ -43,31 +43,31 @@ type Manager struct {
 	// formMu serializes setting the cluster id.
 	formMu sync.Mutex
 
-	// Only enter uses these: since when this node could propose a cluster, and the highest round of
-	// another proposer.
+	// Only enter uses these: the time since which this node could propose a cluster, and the
+	// highest round of another proposer.
 	turnSince time.Time
 	highest   uint64
 
-	troubleMu sync.Mutex // guards lost and elsewhere
-	// lost: another data directory belongs to the member with this node's id.
+	faultMu sync.Mutex // guards lost and elsewhere
+	// lost is set if the member with this node's id has another data directory.
 	lost error
-	// elsewhere: the join addresses lead to another cluster than this node's own.
+	// elsewhere is set if the join addresses lead to another cluster than this node's own.
 	elsewhere error
 }
 
-// chanMutex is a lock whose holder may wait for timers. A wait for a sync.Mutex would stop the clock
-// of a synctest bubble.
+// chanMutex is a lock whose holder may wait for timers. A wait for a sync.Mutex would stop the
+// clock of a synctest bubble.
 type chanMutex chan struct{}
 
 func (m chanMutex) Lock()   { m <- struct{}{} }
 func (m chanMutex) Unlock() { <-m }
 
-// New returns a node's manager and registers its methods with the store's peer server. Run returns
-// errors in cfg or cluster-state.json.
+// New returns a node's manager and registers its methods with the store's peer server. If cfg or
+// cluster-state.json is invalid, Run returns the error.
 func New(cfg Config, store *raftstore.Store) *Manager {
 	m := newManager(cfg, store, store.PeerClient())
 	m.register(store.PeerServer())
-	m.former = store.PeerClient()
+	m.forming = store.PeerClient()
 	m.registerForming(store.PeerServer())
 	return m
 }
@@ -90,7 +90,7 @@ func (m *Manager) open() error {
 	m.votes, err = openVotes(m.cfg.DataDir)
 	if errors.Is(err, statefile.ErrDamaged) && m.store.HasState() {
 		// The votes in it do not matter any more once the node is in a cluster.
-		m.log.Warn("replacing a damaged file: it only matters before a node is in its cluster", "error", err)
+		m.log.Warn("replacing a damaged file: it is only needed before the node is in a cluster", "error", err)
 		err = nil
 	}
 	if err != nil {
@@ -104,9 +104,9 @@ func (m *Manager) open() error {
 	return nil
 }
 
-// Run brings the node into a cluster and does the background work until ctx ends; then it returns nil.
-// It returns an error only if the node can never work with its configuration and data. A removed node
-// keeps running, so that it can report its state; see Removed.
+// Run brings the node into a cluster and does the background work until ctx ends; then it returns
+// nil. It returns an error only if the node can never work with its configuration and data. A
+// removed node keeps running, so that it can report its state; see Removed.
 func (m *Manager) Run(ctx context.Context) error {
 	if m.broken != nil {
 		return m.broken

@@ -15,11 +15,11 @@ import (
 
 // caller sends requests to other nodes; *peer.Client implements it.
 type caller interface {
-	Call(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error)
+	Call(ctx context.Context, id, addr string, method uint16, body []byte) ([]byte, error)
 }
 
-// Joined reports whether this node is in its cluster's configuration, as far as it knows, and was not
-// removed.
+// Joined reports whether this node is in its cluster's configuration according to its local state,
+// and was not removed.
 func (m *Manager) Joined() bool {
 	if m.store.Removed() || !m.store.HasState() {
 		return false
@@ -64,8 +64,8 @@ func (m *Manager) announcement(rejoin bool) JoinRequest {
 	}
 }
 
-// initialMember returns one of the initial members of the cluster, or nil. A member record, if there is
-// one, is more recent.
+// initialMember returns one of the initial members of the cluster, or nil. A member record, if
+// there is one, is more recent.
 func (m *Manager) initialMember(id string) *BootstrapMember {
 	v := m.votes.decided()
 	if v == nil || v.ClusterID != m.store.ClusterID() {
@@ -104,13 +104,17 @@ func (m *Manager) dropMember(ctx context.Context, id string) error {
 	return nil
 }
 
-// info returns this node's answer to the others.
+// info returns this node's description of itself for other nodes.
 func (m *Manager) info() nodeInfo {
 	i := nodeInfo{
 		ID: m.cfg.NodeID, Address: m.cfg.RaftAddr, APIAddress: m.cfg.APIAddr,
 		Applied: m.store.AppliedIndex(), Leader: m.store.IsLeader(), Removed: m.store.Removed(), LastContactMS: -1,
 		Incarnation: m.store.Incarnation(), Version: m.cfg.Version, Format: m.cfg.NewestFormat,
-		DiskFull: m.store.Room() != nil, Clock: m.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
+		Diverged: m.store.Diverged() != nil,
+		DiskFull: m.store.CheckFreeSpace() != nil, Clock: m.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
+	}
+	if !i.Removed && !i.Diverged { // a recovery must not choose such a node
+		i.LastLogTerm, i.LastLogIndex = m.store.LastLog()
 	}
 	if i.Leader {
 		i.LastContactMS = 0
@@ -122,21 +126,21 @@ func (m *Manager) info() nodeInfo {
 	return i
 }
 
-// ask asks one node for its info, for at most timing.ask.
-func (m *Manager) ask(ctx context.Context, addr string) (nodeInfo, error) {
+// ask requests one node's info, for at most timing.ask.
+func (m *Manager) ask(ctx context.Context, s raftstore.Server) (nodeInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.time.ask)
 	defer cancel()
 	begin := time.Now()
-	info, err := call[nodeInfo](ctx, m, addr, methodInfo, none{})
+	info, err := call[nodeInfo](ctx, m, s.ID, s.Address, methodInfo, none{})
 	if err != nil {
-		return nodeInfo{}, fmt.Errorf("asking node at %s: %w", addr, err)
+		return nodeInfo{}, fmt.Errorf("asking node %s: %w", s.ID, err)
 	}
 	info.offset = time.UnixMilli(info.Clock).Sub(m.cfg.Clock().Add(-time.Since(begin) / 2))
 	return info, nil
 }
 
-// askServers asks all servers in parallel; nil where there is no answer. For this node it makes no
-// request.
+// askServers asks all servers in parallel. The result has nil for each server that does not
+// respond. For this node it makes no request.
 func (m *Manager) askServers(ctx context.Context, servers []raftstore.Server) []*nodeInfo {
 	out := make([]*nodeInfo, len(servers))
 	var wg sync.WaitGroup
@@ -147,7 +151,7 @@ func (m *Manager) askServers(ctx context.Context, servers []raftstore.Server) []
 			continue
 		}
 		wg.Go(func() {
-			if info, err := m.ask(ctx, s.Address); err == nil {
+			if info, err := m.ask(ctx, s); err == nil {
 				out[i] = &info
 			}
 		})
@@ -165,8 +169,8 @@ func (m *Manager) askSome(ctx context.Context, servers []raftstore.Server, pick 
 		}
 	}
 	out := map[string]nodeInfo{}
-	for i, info := range m.askServers(ctx, picked) {
-		if info != nil && info.ID == picked[i].ID {
+	for _, info := range m.askServers(ctx, picked) {
+		if info != nil {
 			out[info.ID] = *info
 		}
 	}

@@ -3,12 +3,16 @@ package cluster_test
 import (
 	"encoding/json"
 	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 type outsider struct{ cluster string }
@@ -25,7 +29,7 @@ func TestARemovedNodeChangesNothing(t *testing.T) {
 		defer client.Close()
 		ask := func(n *clustertest.Node, method uint16, request string) string {
 			t.Helper()
-			b, err := client.Call(testkit.Context(t), n.Store.Addr(), method, []byte(request))
+			b, err := client.Call(testkit.Context(t), n.Store.NodeID(), n.Store.Addr(), method, []byte(request))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -65,5 +69,16 @@ func TestARemovedNodeChangesNothing(t *testing.T) {
 			t.Error("a member believes that it was removed")
 		}
 		c.WaitVoters(3, c.Nodes...)
+	})
+}
+
+// A client that has the addresses of all nodes must not wait at an empty one.
+func TestANodeOutsideAClusterWaitsForNoLeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := clustertest.New(t, clustertest.Options{}).Nodes[0]
+		n.Start()
+		begin := time.Now()
+		require.ErrorIs(t, n.Manager.Leave(t.Context(), "n2"), raftstore.ErrNoLeader)
+		require.Zero(t, time.Since(begin))
 	})
 }

@@ -7,13 +7,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// reconcileLoop runs on every node and works while the node leads. It keeps the cluster's id in the replicated
-// state, raises the format of the log, keeps exactly one member record for each server of the Raft
-// configuration, and gives votes to nodes that have caught up.
+// reconcileLoop runs on every node and works while the node leads. It keeps the cluster's id in the
+// replicated state, raises the format of the log, keeps exactly one member record for each server
+// of the Raft configuration, and gives votes to nodes that have caught up.
 func (m *Manager) reconcileLoop(ctx context.Context) {
 	p, known := promoter{}, knownFormats{}
 	for {
@@ -22,14 +23,14 @@ func (m *Manager) reconcileLoop(ctx context.Context) {
 		if m.store.IsLeader() && !m.store.Removed() {
 			var err error
 			if busy, err = m.reconcile(ctx, &p, known); err != nil && ctx.Err() == nil {
-				m.notices.log(hclog.Warn, "duties", "cannot update the member records or votes; trying again", "error", err)
+				m.notices.log(hclog.Warn, "reconcile", "cannot update the member records or votes; trying again", "error", err)
 			}
 		} else {
 			clear(known) // a member may be started with an earlier version before this node leads again
 		}
 		var err error
 		if busy {
-			err = pause(ctx, m.time.reconcile)
+			err = sleep.For(ctx, m.time.reconcile)
 		} else { // until something changes; the interval is for missed notifications
 			p = promoter{}
 			err = pauseOr(ctx, m.time.idle, elected, m.changed)
@@ -60,8 +61,8 @@ func (m *Manager) reconcile(ctx context.Context, p *promoter, known knownFormats
 	return true, m.reconcileMembers(ctx, p, servers, records)
 }
 
-// reconciled reports whether every server has a correct record and the vote that it is to have, and
-// there are no other records.
+// reconciled reports whether every server has a correct record and the vote that it should have,
+// and there are no other records.
 func reconciled(servers []raftstore.Server, records map[string]*record.Member) bool {
 	for _, s := range servers {
 		rec := records[s.ID]
@@ -91,8 +92,8 @@ func (m *Manager) reconcileMembers(ctx context.Context, p *promoter, servers []r
 	return m.promote(ctx, p, servers, records, infos)
 }
 
-// fixRecords updates the member records from the Raft configuration, which decides who is a member and
-// at which Raft address.
+// fixRecords updates the member records from the Raft configuration, which decides who is a member
+// and at which Raft address.
 func (m *Manager) fixRecords(ctx context.Context, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
 	in := map[string]bool{}
 	for _, s := range servers {
@@ -105,7 +106,7 @@ func (m *Manager) fixRecords(ctx context.Context, servers []raftstore.Server, re
 		} else if info, ok := infos[s.ID]; ok && s.Voter {
 			want.ApiAddress, want.WantVoter, want.Incarnation = info.APIAddress, true, info.Incarnation
 		} else {
-			continue // the node will announce itself
+			continue // the node announces its addresses later
 		}
 		if err := m.setMember(ctx, records[s.ID], want); err != nil {
 			return err
@@ -132,13 +133,13 @@ const (
 
 // promoter tracks how the joining nodes catch up while this node leads.
 type promoter struct {
-	target uint64         // what this node had applied one round ago
+	target uint64         // this node's applied index one round ago
 	steady map[string]int // rounds in a row that a joiner kept up
 }
 
-// promote gives a vote to joining nodes that have caught up: in one round the node has everything that
-// this node had applied a round before, and in the next ones it lags by at most nearby entries. There is
-// no time limit, because a node may be installing a snapshot.
+// promote gives a vote to joining nodes that have caught up: in one round the node has all entries
+// that this node had applied a round before, and in the next ones it lags by at most nearby
+// entries. There is no time limit, because a node may be installing a snapshot.
 func (m *Manager) promote(ctx context.Context, p *promoter, servers []raftstore.Server, records map[string]*record.Member, infos map[string]nodeInfo) error {
 	target, steady := p.target, map[string]int{}
 	p.target = m.store.AppliedIndex()
@@ -147,8 +148,8 @@ func (m *Manager) promote(ctx context.Context, p *promoter, servers []raftstore.
 		return nil
 	}
 	for _, s := range servers {
-		info, answered := infos[s.ID]
-		if s.Voter || !answered || info.Removed || !records[s.ID].GetWantVoter() {
+		info, responded := infos[s.ID]
+		if s.Voter || !responded || info.Removed || info.Diverged || !records[s.ID].GetWantVoter() {
 			continue
 		}
 		slack := uint64(0)
@@ -166,7 +167,7 @@ func (m *Manager) promote(ctx context.Context, p *promoter, servers []raftstore.
 		if err := m.store.Promote(ctx, s.ID); err != nil {
 			return fmt.Errorf("giving node %s a vote: %w", s.ID, err)
 		}
-		m.log.Info("node has caught up and votes now", "node", s.ID, "applied", info.Applied)
+		m.log.Info("node has caught up and is now a voter", "node", s.ID, "applied", info.Applied)
 	}
 	return nil
 }

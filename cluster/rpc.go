@@ -11,18 +11,18 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// The methods of this package on internal/peer. Bodies are JSON: requests as
-// in types.go, answers in an envelope.
+// The methods of this package on internal/peer. Bodies are JSON: requests as in types.go, responses
+// in an envelope.
 const (
 	methodInfo     uint16 = 100 // none -> nodeInfo; any node
 	methodJoin     uint16 = 101 // JoinRequest -> JoinResponse; leader
 	methodLeave    uint16 = 102 // idRequest -> none; leader
 	methodTransfer uint16 = 103 // idRequest -> idRequest (who leads now); leader
 	methodSnapshot uint16 = 104 // none -> indexResponse; leader
-	methodRemoved  uint16 = 105 // idRequest -> none; the leader tells a node that it was removed
-	methodVote     uint16 = 106 // BootstrapRequest -> BootstrapResponse; any node, also of no cluster
-	methodEnter    uint16 = 107 // JoinRequest -> JoinResponse; any member, for nodes that are none
-	methodStatus   uint16 = 108 // none -> Status without peers; any node, also of no cluster
+	methodRemoved  uint16 = 105 // none -> none; the leader notifies a node that it was removed
+	methodVote     uint16 = 106 // BootstrapRequest -> BootstrapResponse; any node, even without a cluster
+	methodEnter    uint16 = 107 // JoinRequest -> JoinResponse; any member, for nodes that are not members
+	methodStatus   uint16 = 108 // none -> Status without peers; any node, even without a cluster
 )
 
 type idRequest struct {
@@ -35,7 +35,7 @@ type indexResponse struct {
 
 type none struct{}
 
-// envelope carries an answer or an error with its code.
+// envelope carries a response or an error with its code.
 type envelope struct {
 	Result json.RawMessage `json:"result,omitempty"`
 	Error  *wireError      `json:"error,omitempty"`
@@ -47,7 +47,7 @@ type wireError struct {
 	Text  string `json:"text"`
 }
 
-// longestCall bounds what another node may wait for: a snapshot takes the longest.
+// longestCall bounds the duration of a call from another node; a snapshot takes the longest.
 const longestCall = 10 * time.Minute
 
 // register registers this package's methods for calls of other nodes.
@@ -61,8 +61,8 @@ func (m *Manager) register(s *peer.Server) {
 	s.Handle(methodRemoved, peer.Small(longestCall), m.ofMembers(handler(m.removedHere), m.refuse))
 }
 
-// ofMembers serves requests of members with one handler, and those of other nodes with another one: a removed
-// node still has its certificate.
+// ofMembers serves requests of members with one handler, and requests of other nodes with another
+// handler: a removed node still has its certificate.
 func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 	return func(ctx context.Context, from string, body []byte) ([]byte, error) {
 		servers, err := m.store.Servers()
@@ -76,8 +76,9 @@ func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 	}
 }
 
-// refuse answers a request of a node that is not a member. A node that does not lead may not know all members,
-// so it only says that it does not lead, and the caller looks for the leader again.
+// refuse responds to a request of a node that is not a member. A node that does not lead may not
+// know all members, so it only says that it does not lead, and the caller looks for the leader
+// again.
 func (m *Manager) refuse(_ context.Context, from string, _ []byte) ([]byte, error) {
 	err := fmt.Errorf("%s: %w", from, ErrUnknownMember)
 	if !m.store.IsLeader() {
@@ -86,7 +87,8 @@ func (m *Manager) refuse(_ context.Context, from string, _ []byte) ([]byte, erro
 	return json.Marshal(envelope{Error: toWire(err)})
 }
 
-// registerForming offers what nodes ask each other before they share a cluster. A node asks for itself only.
+// registerForming registers the methods that nodes call before they share a cluster. A node may
+// only send requests in its own name.
 func (m *Manager) registerForming(s *peer.Server) {
 	s.HandleForming(methodVote, peer.Small(longestCall), forItself(m.agree, func(r BootstrapRequest) string { return r.From }))
 	s.HandleForming(methodStatus, peer.Small(longestCall), handler(func(context.Context, none) (Status, error) { return m.ownStatus(), nil }))
@@ -106,12 +108,8 @@ func forItself[Req, Resp any](fn func(context.Context, Req) (Resp, error), who f
 	}
 }
 
-// removedHere handles the notification that this node was removed. It may be meant for a node that had
-// this address before.
-func (m *Manager) removedHere(_ context.Context, req idRequest) (none, error) {
-	if req.ID != m.cfg.NodeID {
-		return none{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
-	}
+// removedHere handles the notification that this node was removed.
+func (m *Manager) removedHere(context.Context, none) (none, error) {
 	return none{}, m.markRemoved()
 }
 
@@ -128,7 +126,7 @@ func handler[Req, Resp any](fn func(context.Context, Req) (Resp, error)) peer.Ha
 		}
 		b, err := json.Marshal(resp)
 		if err != nil {
-			return nil, fmt.Errorf("encoding answer: %w", err)
+			return nil, fmt.Errorf("encoding response: %w", err)
 		}
 		return json.Marshal(envelope{Result: b})
 	}
@@ -142,11 +140,14 @@ func toWire(err error) *wireError {
 	return &wireError{Code: Code(err), Text: err.Error()}
 }
 
-// call sends a request to the node at a Raft address. An error of internal/peer means that there was no
-// answer; any other comes from the node.
-func call[Resp any](ctx context.Context, m *Manager, addr string, method uint16, req any) (Resp, error) {
+// call sends a request to node id at a Raft address. An error of internal/peer means that there was
+// no response; any other comes from the node.
+func call[Resp any](ctx context.Context, m *Manager, id, addr string, method uint16, req any) (Resp, error) {
 	var resp Resp
-	err := exchange(ctx, m.peers.Call, addr, method, req, &resp)
+	send := func(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error) {
+		return m.peers.Call(ctx, id, addr, method, body)
+	}
+	err := exchange(ctx, send, addr, method, req, &resp)
 	return resp, err
 }
 
@@ -161,13 +162,13 @@ func exchange(ctx context.Context, send func(context.Context, string, uint16, []
 	}
 	var e envelope
 	if err := json.Unmarshal(b, &e); err != nil {
-		return fmt.Errorf("decoding answer of %s: %w", addr, err)
+		return fmt.Errorf("decoding response of %s: %w", addr, err)
 	}
 	if e.Error != nil {
 		return fromCode(e.Error.Code, e.Error.Field, e.Error.Text)
 	}
 	if err := json.Unmarshal(e.Result, resp); err != nil {
-		return fmt.Errorf("decoding answer of %s: %w", addr, err)
+		return fmt.Errorf("decoding response of %s: %w", addr, err)
 	}
 	return nil
 }

@@ -14,6 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -35,6 +38,7 @@ type simStore struct {
 }
 
 func (s *simStore) NodeID() string                       { return s.id }
+func (s *simStore) LastLog() (term, index uint64)        { return 0, 0 }
 func (s *simStore) Leader() (string, string, bool)       { return "", "", false }
 func (s *simStore) IsLeader() bool                       { return false }
 func (s *simStore) LeaderChanges() <-chan struct{}       { return nil }
@@ -46,6 +50,7 @@ func (s *simStore) Format() uint32                       { return logformat.Firs
 func (s *simStore) Servers() ([]raftstore.Server, error) { return nil, errors.New("not here") }
 
 func (s *simStore) ClusterID() string { s.mu.Lock(); defer s.mu.Unlock(); return s.clusterID }
+func (s *simStore) Diverged() error   { return nil }
 func (s *simStore) Removed() bool     { return false }
 func (s *simStore) HasState() bool    { s.mu.Lock(); defer s.mu.Unlock(); return s.state }
 
@@ -108,7 +113,7 @@ func (w simWire) RoundTrip(r *http.Request) (*http.Response, error) {
 	if node == nil || cut || w.net.lost() {
 		return nil, errLost
 	}
-	if err := pause(r.Context(), rand.N(50*time.Millisecond)); err != nil {
+	if err := sleep.For(r.Context(), rand.N(50*time.Millisecond)); err != nil {
 		return nil, err
 	}
 	node.mu.Lock()
@@ -131,8 +136,8 @@ func (net *simNet) lost() bool {
 	return rand.Float64() < net.loss
 }
 
-// leads reports whether the cluster of this node can have a leader: only if a majority of its initial
-// members, with the directories that voted, have formed it.
+// leads reports whether the cluster of this node can have a leader: only if a majority of its
+// initial members, with the directories that voted, have formed it.
 func (net *simNet) leads(m *Manager) bool {
 	value := m.votes.decided()
 	if value == nil {
@@ -216,7 +221,7 @@ func (n *simNode) wipe(t *testing.T) {
 	n.wiped, n.config.DataDir = true, t.TempDir()
 	n.store.mu.Lock()
 	defer n.store.mu.Unlock()
-	n.store.incarnation, n.store.clusterID, n.store.state, n.store.first = newClusterID(), "", false, nil
+	n.store.incarnation, n.store.clusterID, n.store.state, n.store.first = uuid.NewString(), "", false, nil
 }
 
 func newSim(t *testing.T, nodes, expect int, loss float64) *simNet {
@@ -227,7 +232,7 @@ func newSim(t *testing.T, nodes, expect int, loss float64) *simNet {
 		join = append(join, fmt.Sprintf("n%d", i))
 	}
 	for _, id := range join {
-		net.nodes[id] = &simNode{store: &simStore{id: id, incarnation: newClusterID()}, config: Config{
+		net.nodes[id] = &simNode{store: &simStore{id: id, incarnation: uuid.NewString()}, config: Config{
 			NodeID: id, RaftAddr: id + ":7000", APIAddr: id, DataDir: t.TempDir(),
 			BootstrapExpect: expect, Join: join, HTTP: simWire{net, id},
 		}}
@@ -269,7 +274,7 @@ func (net *simNet) settled() bool {
 		n.mu.Lock()
 		m := n.m
 		n.mu.Unlock()
-		outside := n.wiped && errors.Is(m.Trouble(), ErrMemberExists)
+		outside := n.wiped && errors.Is(m.Fault(), ErrMemberExists)
 		if n.store.ClusterID() == "" && !outside {
 			return false
 		}
@@ -309,8 +314,8 @@ func TestOneClusterThoughADirectoryIsCleared(t *testing.T) {
 	}
 }
 
-// storm starts the nodes at random times on a lossy network, with crashes and partitions, then ends the
-// faults. There must be one cluster with all nodes.
+// storm starts the nodes at random times on a lossy network, with crashes and partitions, then ends
+// the faults. There must be one cluster with all nodes.
 //
 // wipes is how many directories are cleared, always less than a majority.
 func storm(t *testing.T, nodes, expect, wipes int) {
@@ -332,7 +337,7 @@ func storm(t *testing.T, nodes, expect, wipes int) {
 			n.start(t)
 			wipes--
 		}
-		_ = pause(t.Context(), rand.N(time.Second)) // the bubble's clock
+		_ = sleep.For(t.Context(), rand.N(time.Second)) // the bubble's clock
 		switch n := all[rand.N(len(all))]; rand.N(3) {
 		case 0:
 			n.kill()
@@ -356,7 +361,7 @@ func storm(t *testing.T, nodes, expect, wipes int) {
 		if net.settled() {
 			break
 		}
-		_ = pause(t.Context(), time.Second)
+		_ = sleep.For(t.Context(), time.Second)
 	}
 	ids := map[string]bool{}
 	for _, n := range all {

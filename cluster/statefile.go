@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/neogan74/konsul/internal/ioerr"
-	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 )
 
 const (
@@ -14,17 +14,17 @@ const (
 	stateFileFormat = 1
 )
 
-// stateFile is cluster-state.json in the data directory: this node's votes while a cluster was being
-// formed, which must survive a restart, and where to find the other members.
+// stateFile is cluster-state.json in the data directory: this node's votes while a cluster was
+// being formed, which must survive a restart, and where to find the other members.
 type stateFile struct {
 	// Promised, Accepted, Value, Decided: see votes.
 	Promised Ballot          `json:"promised"`
 	Accepted Ballot          `json:"accepted"`
 	Value    *BootstrapValue `json:"value,omitempty"`
 	Decided  bool            `json:"decided"`
-	// Others has the last known API addresses of the other members. They are used if no leader reaches
-	// this node because its own address has changed. The member records cannot be used then, because
-	// they may not be applied before there is a leader.
+	// Others has the last known API addresses of the other members. They are used if no leader
+	// reaches this node because its own address has changed. The member records cannot be used
+	// then, because they may not be applied before there is a leader.
 	Others []string `json:"others,omitempty"`
 }
 
@@ -39,7 +39,7 @@ func loadState(dir string) (stateFile, error) {
 		return stateFile{}, fmt.Errorf("reading cluster state: %w", ioerr.Explain(err))
 	}
 	if err != nil {
-		// It may have a vote.
+		// The damaged file may have held a vote.
 		return stateFile{}, fmt.Errorf("reading cluster state: %w: this node is not in a cluster yet: clear its data directory", err)
 	}
 	return s, nil

@@ -2,15 +2,19 @@ package cluster
 
 import (
 	"context"
+	"slices"
+
+	"github.com/neogan74/konsul/client/wire"
 
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Status returns what this node knows about itself and its cluster, also before it belongs to one. It
+// Status returns this node's view of itself and its cluster, even before it belongs to one. It
 // takes at most about a second.
 func (m *Manager) Status(ctx context.Context) Status {
 	s := m.ownStatus()
 	s.Peers = m.Peers(ctx)
+	s.FailureTolerance = FailureTolerance(s.Peers)
 	return s
 }
 
@@ -23,6 +27,7 @@ func (m *Manager) ownStatus() Status {
 		BootstrapExpect: m.cfg.BootstrapExpect, TLS: m.cfg.TLS, Version: m.cfg.Version,
 		Format: m.store.Format(), NewestFormat: m.cfg.NewestFormat,
 	}
+	s.LastLogTerm, s.LastLogIndex = m.store.LastLog()
 	s.LeaderID, s.LeaderAddr, _ = m.store.Leader()
 	return s
 }
@@ -31,32 +36,49 @@ func (m *Manager) state() string {
 	if m.store.Removed() {
 		return "removed"
 	}
+	if m.store.Diverged() != nil {
+		return "diverged"
+	}
 	return m.store.State()
 }
 
 // LeaderInfo returns the leader and its API address, or raftstore.ErrNoLeader if this node knows no
 // leader.
-func (m *Manager) LeaderInfo() (LeaderInfo, error) {
+func (m *Manager) LeaderInfo() (wire.Leader, error) {
 	id, addr, ok := m.store.Leader()
 	if !ok || m.store.Removed() {
-		return LeaderInfo{}, raftstore.ErrNoLeader
+		return wire.Leader{}, raftstore.ErrNoLeader
 	}
-	info := LeaderInfo{LeaderID: id, LeaderAddr: addr}
+	info := wire.Leader{ID: id, Address: addr}
 	if id == m.cfg.NodeID {
 		info.APIAddress = m.cfg.APIAddr
 		return info, nil
 	}
 	records, err := m.members()
 	if err != nil {
-		return LeaderInfo{}, err
+		return wire.Leader{}, err
 	}
 	info.APIAddress = records[id].GetApiAddress()
 	return info, nil
 }
 
-// Peers returns the members, sorted by id, this node included. It asks them in parallel; a member that
-// does not answer within a second is not healthy. The result is empty if this node belongs to no
-// cluster.
+// Addresses returns the sorted Raft addresses of the members. It asks no other node. The result is
+// empty if this node belongs to no cluster.
+func (m *Manager) Addresses() (all []string) {
+	servers, err := m.store.Servers()
+	if err != nil || !m.store.HasState() {
+		return nil
+	}
+	for _, s := range servers {
+		all = append(all, s.Address)
+	}
+	slices.Sort(all)
+	return all
+}
+
+// Peers returns the members, sorted by id, this node included. It asks them in parallel; a member
+// that does not respond within a second is not healthy. The result is empty if this node belongs to
+// no cluster.
 func (m *Manager) Peers(ctx context.Context) []Peer {
 	servers, err := m.store.Servers()
 	if err != nil || !m.store.HasState() {
@@ -72,14 +94,16 @@ func (m *Manager) Peers(ctx context.Context) []Peer {
 	for i, s := range servers {
 		peers[i] = Peer{
 			ID: s.ID, Address: s.Address, APIAddress: records[s.ID].GetApiAddress(), Voter: s.Voter,
-			Leader: s.ID == leader, LastContactMS: -1,
+			Leader: s.ID == leader, LastContactMS: -1, Unreachable: infos[i] == nil,
 		}
-		if info := infos[i]; info != nil && info.ID == s.ID {
+		if info := infos[i]; info != nil {
 			peers[i].Version, peers[i].Format = info.Version, info.Format
 			peers[i].DiskFull, peers[i].ClockOffsetMS = info.DiskFull, info.offset.Milliseconds()
 			peers[i].LastContactMS, peers[i].AppliedIndex = info.LastContactMS, info.Applied
+			peers[i].LastLogTerm, peers[i].LastLogIndex = info.LastLogTerm, info.LastLogIndex
 			inTouch := info.LastContactMS >= 0 && info.LastContactMS < m.time.unhealthyAfter.Milliseconds()
-			peers[i].Healthy = !info.Removed && (info.Leader || inTouch)
+			peers[i].Diverged = info.Diverged
+			peers[i].Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
 		}
 	}
 	return peers

@@ -58,7 +58,7 @@ func TestARemovedNodeSaysSo(t *testing.T) {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, "the node to say that it was removed", func() error {
-			if err := n.Manager.Trouble(); !errors.Is(err, raftstore.ErrRemoved) {
+			if err := n.Manager.Fault(); !errors.Is(err, raftstore.ErrRemoved) {
 				return fmt.Errorf("trouble: %w", err)
 			}
 			return nil

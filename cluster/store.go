@@ -26,14 +26,16 @@ type (
 		Skipped() string
 		SetSkipped(list string) error
 		Bootstrap(clusterID string, servers []raftstore.Server) error
-		// Removed is durable. The store also changes it when it finds this node's removal, or a new
-		// membership, in the log.
+		// Removed is durable. The store also changes it when a member refuses this node, and when
+		// the node is added again.
 		Removed() bool
-		// Room returns an error if this node's disk is too full for new data.
-		Room() error
+		// Diverged returns an error if this node's data differs from the majority's.
+		Diverged() error
+		// CheckFreeSpace returns an error if this node's disk is too full for new data.
+		CheckFreeSpace() error
 		MarkRemoved() error
 	}
-	// raftView is what this node knows about the cluster.
+	// raftView is this node's view of the cluster.
 	raftView interface {
 		Leader() (id, raftAddr string, ok bool)
 		IsLeader() bool
@@ -41,6 +43,8 @@ type (
 		Term() uint64
 		CommitIndex() uint64
 		AppliedIndex() uint64
+		// LastLog identifies the last entry in this node's log, committed or not.
+		LastLog() (term, index uint64)
 		Format() uint32
 		LeaderChanges() <-chan struct{}
 		LastContact() time.Duration
@@ -61,9 +65,9 @@ type (
 		FSM() *fsm.FSM
 		DB() *mvcc.DB
 		TakeSnapshot(ctx context.Context) error
-		SetDisplaced(displaced bool)
+		SetDuplicateID(duplicate bool)
 	}
-	// Store is all of it; *raftstore.Store.
+	// Store combines these parts; *raftstore.Store implements it.
 	Store interface {
 		identity
 		raftView

@@ -7,11 +7,12 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Transfer transfers leadership to node to or, if to is empty, to the first voter to store a new entry. Any
-// node forwards it to the leader. It returns the id of the new leader. It succeeds if to leads already.
+// Transfer transfers leadership to node to or, if to is empty, to the first voter to store a new
+// entry. Any node forwards it to the leader. It returns the id of the new leader. It succeeds if to
+// leads already.
 //
-// Errors: ErrUnknownMember; ErrNotVoter; ErrLastVoter (there is no other voter); ErrTransferFailed (this
-// leader still leads); and those of raftstore.Store.Apply.
+// Errors: ErrUnknownMember; ErrNotVoter; ErrLastVoter (there is no other voter); ErrTransferFailed
+// (this leader still leads); and those of raftstore.Store.Apply.
 func (m *Manager) Transfer(ctx context.Context, to string) (string, error) {
 	resp, err := onLeader(ctx, m, methodTransfer, idRequest{ID: to}, false, m.transferHere)
 	return resp.ID, err
@@ -43,8 +44,8 @@ func (m *Manager) transferHere(ctx context.Context, req idRequest) (idRequest, e
 	return idRequest{ID: id}, err
 }
 
-// handOver transfers leadership to a voter, or to any if to is "", and waits until this node knows the
-// new leader.
+// handOver transfers leadership to a voter, or to any if to is "", and waits until this node knows
+// the new leader.
 func (m *Manager) handOver(ctx context.Context, to string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.time.forward)
 	defer cancel()
@@ -65,8 +66,8 @@ func (m *Manager) handOver(ctx context.Context, to string) (string, error) {
 	}
 }
 
-// TakeSnapshot makes the leader take a Raft snapshot now. Any node forwards it. It returns an index that
-// the snapshot includes. Errors: raftstore.ErrDiskFull.
+// TakeSnapshot makes the leader take a Raft snapshot now. Any node forwards it. It returns an index
+// that the snapshot includes. Errors: raftstore.ErrDiskFull.
 func (m *Manager) TakeSnapshot(ctx context.Context) (uint64, error) {
 	resp, err := onLeader(ctx, m, methodSnapshot, none{}, true, m.snapshotHere)
 	return resp.Index, err

@@ -25,7 +25,7 @@ func (b Ballot) less(o Ballot) bool {
 	return b.Round < o.Round || b.Round == o.Round && b.Node < o.Node
 }
 
-// member is the one with that id, or nil.
+// member returns the member with that id, or nil.
 func (v *BootstrapValue) member(id string) *BootstrapMember {
 	if v == nil {
 		return nil
@@ -44,30 +44,31 @@ func (v *BootstrapValue) has(id, incarnation string) bool {
 	return member != nil && member.Incarnation == incarnation
 }
 
-// answer returns an answer with the acceptor's state.
-func (v *votes) answer(ok bool, reason string) BootstrapResponse {
+// response returns a response with the acceptor's state.
+func (v *votes) response(ok bool, reason string) BootstrapResponse {
 	return BootstrapResponse{
 		OK: ok, Reason: reason, Promised: v.state.Promised, Accepted: v.state.Accepted,
 		Value: v.state.Value, Decided: v.state.Decided,
 	}
 }
 
-// prepare promises to accept nothing below the ballot and returns the value that was accepted before.
+// prepare promises to accept nothing below the ballot and returns the value that was accepted
+// before.
 func (v *votes) prepare(b Ballot) (BootstrapResponse, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.state.Decided {
-		return v.answer(false, "already decided"), nil
+		return v.response(false, "already decided"), nil
 	}
 	if !v.state.Promised.less(b) && v.state.Promised != b {
-		return v.answer(false, "promised to "+v.state.Promised.Node), nil
+		return v.response(false, "promised to "+v.state.Promised.Node), nil
 	}
 	next := v.state
 	next.Promised = b
 	if err := v.commit(next); err != nil {
 		return BootstrapResponse{}, err
 	}
-	return v.answer(true, ""), nil
+	return v.response(true, ""), nil
 }
 
 // accept votes for the value, unless a later ballot was promised.
@@ -75,17 +76,17 @@ func (v *votes) accept(b Ballot, value *BootstrapValue) (BootstrapResponse, erro
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.state.Decided {
-		return v.answer(false, "already decided"), nil
+		return v.response(false, "already decided"), nil
 	}
 	if b.less(v.state.Promised) {
-		return v.answer(false, "promised to "+v.state.Promised.Node), nil
+		return v.response(false, "promised to "+v.state.Promised.Node), nil
 	}
 	next := v.state
 	next.Promised, next.Accepted, next.Value = b, b, value
 	if err := v.commit(next); err != nil {
 		return BootstrapResponse{}, err
 	}
-	return v.answer(true, ""), nil
+	return v.response(true, ""), nil
 }
 
 // decide stores the value that a majority has accepted.

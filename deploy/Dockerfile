@@ -2,32 +2,38 @@
 # no shell, no libc, nothing to patch.
 FROM golang:1.26 AS build
 WORKDIR /src
-ENV CGO_ENABLED=0
 # Modules first: a change of code does not fetch them again.
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=docker
-RUN go build -trimpath -tags hashicorpmetrics -ldflags "-s -w -X main.version=${VERSION}" -o /rootfs/usr/local/bin/konsul ./cmd/konsul
+RUN CGO_ENABLED=0 go build -trimpath -tags hashicorpmetrics -ldflags "-s -w -X main.version=${VERSION}" -o /rootfs/usr/local/bin/konsul ./cmd/konsul
+
 # Empty directories that the final image gives to its user; a new named volume takes over their owner.
+FROM scratch AS directories
 WORKDIR /empty/data
 WORKDIR /empty/backups
 WORKDIR /empty/secret
 
 FROM scratch
 COPY --from=build /rootfs/ /
-# For checks of services over https. They are those of the build image, so its digest fixes them;
-# mount a file over this one for authorities of your own.
+# For S3 and for checks of services over https. They are those of the build image, so its digest
+# fixes them; mount a file over this one for authorities of your own.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build --chown=65532:65532 /empty/ /
+COPY --from=directories --chown=65532:65532 /empty/ /
 USER 65532:65532
 # Inside a container the API must listen on more than the loopback address to be reachable at all;
-# who reaches it is decided by the ports that are published.
+# the published ports determine who reaches it.
 ENV KONSUL_HOST=0.0.0.0 \
     KONSUL_DATA_DIR=/data \
     KONSUL_BACKUP_DIR=/backups
+# The root file system may be read-only and has no /tmp. Commands keep files with relative names,
+# and temporary files, which can be as large as a backup, on the volume for backups.
+WORKDIR /backups
+ENV TMPDIR=/backups
 VOLUME ["/data", "/backups"]
 EXPOSE 8500 7000
-# Alive, not ready: an orchestrator restarts what is unhealthy, and a restart does not bring back a leader.
+# Check liveness, not readiness: an orchestrator restarts unhealthy containers, and a restart does not bring back a
+# leader.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=3 CMD ["konsul", "health", "--live"]
 ENTRYPOINT ["konsul"]

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Makes an image named golang:1.26 out of this machine's Go toolchain and the modules of go.mod, for
 # machines that cannot pull from a registry (CI). deploy/Dockerfile then builds on it unchanged and
-# without a network: the module cache is already full. One made here earlier from another go.sum is
+# without a network: the module cache is already full. An image that this script made from another go.sum is
 # replaced; one that came from a registry never is.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -20,12 +20,24 @@ mkdir -p "$root"/{bin,etc/ssl/certs,tmp,usr/local,go/pkg/mod,root}
 chmod 1777 "$root/tmp"
 cp -a "$(go env GOROOT)" "$root/usr/local/go"
 rm -rf "$root"/usr/local/go/{test,api,doc}
-# RUN needs a shell; this one, with the libraries it is linked to.
+# RUN needs a shell: copy this one, with the libraries that it links to.
 cp -L --parents /bin/sh $(ldd /bin/sh | grep -o '/[^ ]*') "$root"
 cp -L /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
 # Only the modules this go.mod names, taken from the local cache where it has them.
 GOMODCACHE="$root/go/pkg/mod" GOFLAGS= \
   GOPROXY="file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)" go mod download
+# The compiled packages of this machine, so that the Dockerfile's build takes seconds instead of
+# minutes. With -trimpath they do not depend on their directory. Files that end in -a are the index.
+cache=$(go env GOCACHE)
+mkdir -p "$root/root/.cache/go-build"
+{
+  CGO_ENABLED=0 go list -trimpath -tags hashicorpmetrics -deps -export -f '{{.Export}}' ./cmd/konsul
+  find "$cache" -name '*-a'
+} | sed "/^$/d; s|^$cache/||" | tar -C "$cache" -cT - | tar -C "$root/root/.cache/go-build" -x
+# Without overlay file systems, Docker copies the complete image for each step of a build.
+chmod -R u+w "$root/go"
+rm -rf "$root/usr/local/go/src/cmd"
+find "$root/go" "$root/usr/local/go" \( -name testdata -o -name '*_test.go' \) -prune -exec rm -rf {} +
 
 tar -C "$root" --owner=0 --group=0 -c . | docker import \
   --change 'ENV PATH=/usr/local/go/bin:/bin GOPATH=/go GOTOOLCHAIN=local GOPROXY=off HOME=/root' \

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Three nodes on this machine: APIs on 127.0.0.1:8501-8503, DNS on 8601-8603, Raft on 7001-7003, data in .cluster/.
-# Ctrl-C stops all; again, at once. Kill one with -9 from another terminal to watch the rest go on,
+# Ctrl-C stops all; a second Ctrl-C ends them at once. Kill one with -9 from another terminal to watch the others
+# continue,
 # and start it again there with the command that is printed for it.
 set -euo pipefail
 set -m # every node gets a process group of its own: Ctrl-C reaches this script, which stops them in order
@@ -31,7 +32,7 @@ trap 'asked=yes; echo; kill -TERM "${pids[@]}" 2>/dev/null || true' INT TERM
 echo "three nodes are starting; try: bin/konsul cluster status --http-addr 127.0.0.1:8501"
 status=0
 for n in 1 2 3; do
-  # wait is interrupted by the trap, and then has to be asked again.
+  # wait is interrupted by the trap, and then has to be called again.
   while kill -0 "${pids[n - 1]}" 2>/dev/null; do wait "${pids[n - 1]}" || status=$?; done
   echo "n$n has stopped"
 done

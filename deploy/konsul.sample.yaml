@@ -1,6 +1,6 @@
 # Every option of a Konsul node with its default. Nothing here has to be set: delete what you do not
 # change. The same option can be given by an environment variable (named in brackets) or a flag (the key
-# with dashes: http.port is --http-port); flag beats environment beats this file.
+# with dashes: http.port is --http-port); a flag overrides the environment, which overrides this file.
 # `konsul agent --config FILE --print-config` shows the result and where each value came from.
 
 http:
@@ -9,39 +9,42 @@ http:
   port: 8500
   # host:port under which others reach this API; empty = host and port. [KONSUL_HTTP_ADVERTISE_ADDR]
   advertise_addr: ""
-  # More names, besides localhost and those above, by which requests may call the node on a loopback
+  # Host names, besides localhost and the names above, that requests may use on a loopback
   # address: for a proxy on the same machine.                           [KONSUL_HTTP_ALLOWED_HOSTS]
   allowed_hosts: []
-  # What one client address, and one token, may use of the node: percent of the requests in progress and of
+  # A proxy on this machine forwards requests: treat all callers as remote, so that their
+  # registrations and sessions belong to the cluster, not to this node. [KONSUL_HTTP_LOCAL_PROXY]
+  local_proxy: false
+  # The limits for one client address, and for one token: percent of the requests in progress and of
   # the watches, and requests a second (0: no limit).
   client_share: 75                   # [KONSUL_HTTP_CLIENT_SHARE]
   client_rate: 0                     # [KONSUL_HTTP_CLIENT_RATE]
 
 persistence:
-  # false or type memory: everything is gone when the node stops, and it can only be a cluster of one.
+  # false or type memory: all data is lost when the node stops, and it can only be a cluster of one.
   enabled: true                      # [KONSUL_PERSISTENCE_ENABLED]
   type: badger                       # [KONSUL_PERSISTENCE_TYPE] badger or memory
-  # Engine, Raft log, snapshots and node id. Made with mode 0700.      [KONSUL_DATA_DIR]
+  # Engine, Raft log, snapshots and node id. Its mode is 0700.        [KONSUL_DATA_DIR]
   data_dir: ./data
   # Backups are written to and read from here, and nowhere else; not
   # data_dir, nor above it.                                            [KONSUL_BACKUP_DIR]
   backup_dir: ./backups
-  # Every acknowledged write is on the disks of a majority. With false a power cut may take the last of
-  # them, on this node; the disk's cache is trusted instead.            [KONSUL_SYNC_WRITES]
+  # Every acknowledged write is on the disks of a majority. With false the node does not wait for the
+  # disk, and a power cut may lose its newest writes.                   [KONSUL_SYNC_WRITES]
   sync_writes: true
   # The Raft log is the write-ahead log; it cannot be turned off.       [KONSUL_WAL_ENABLED]
   wal_enabled: true
-  # How often garbage is collected and, when it is worth it and the node is quiet, the engine
-  # compacted. 0: only on request.                                      [KONSUL_MAINTENANCE_INTERVAL]
+  # How often to collect garbage, and to compact a quiet node if that frees enough space.
+  # 0: only on request.                                                 [KONSUL_MAINTENANCE_INTERVAL]
   maintenance_interval: 5m
-  # With less free disk than this the node takes no writes and hands leadership over; it goes on by
-  # itself when there is space again. 0 turns the watch off.            [KONSUL_MIN_FREE_SPACE]
+  # With less free disk than this the node refuses new data and transfers leadership. It resumes
+  # when there is free space again. 0 turns the check off.              [KONSUL_MIN_FREE_SPACE]
   min_free_space: 256MB
   # Percent of the disk that may be history: the last 10 minutes, for watches and reads of the past, and
   # what changed since the newest backups, for increments. Less, if it would leave less than three times
   # as much free; at least 32 MB and a fifth of the data.               [KONSUL_HISTORY_SHARE]
   history_share: 5
-  # The storage engine. At most about 200 MB of memory with these, while it works hard.
+  # The storage engine. At most about 200 MB of memory with these, under heavy load.
   badger:
     memtable_size: 8MB               # [BADGER_MEMTABLE_SIZE] at least 8MB
     num_memtables: 4                 # [BADGER_NUM_MEMTABLES]
@@ -51,13 +54,14 @@ persistence:
     prefetch_size: 0                 # [BADGER_PREFETCH_SIZE] values a scan reads ahead
   encryption:
     # A file with a key (konsul keygen FILE) encrypts everything in data_dir and
-    # backup_dir; from the node's first start on, or never.
+    # backup_dir; from the node's first start on, or never. Set both options or neither.
+    enabled: false                     # [KONSUL_ENCRYPTION_ENABLED]
     key_file: ""                       # [KONSUL_ENCRYPTION_KEY_FILE]
 
 raft:
   # Empty = random, kept in the data directory.                         [KONSUL_RAFT_NODE_ID]
   node_id: ""
-  # Where nodes talk to each other, and how others reach that. Host names are kept as names, so a node
+  # The address for traffic between nodes, and the advertised one. Host names are kept as names, so a node
   # may change its IP address. Empty = bind_addr.   [KONSUL_RAFT_BIND_ADDR, KONSUL_RAFT_ADVERTISE_ADDR]
   bind_addr: 127.0.0.1:7000
   advertise_addr: ""
@@ -67,10 +71,10 @@ raft:
   # API addresses of the cluster's nodes, e.g. [ "a:8500", "b:8500", "c:8500" ]; this node's own may be
   # among them, so that all nodes can have the same list. Tried until joined; harmless later.
   join: []                           # [KONSUL_JOIN] comma separated
-  # A snapshot is made when so many entries came since the last (from 256 MiB of data on, when a quarter of
-  # that was written); so many stay in the log behind it for followers that were away for a moment.
+  # A snapshot is due after snapshot_threshold entries; with 256 MiB of data or more, when a quarter of the
+  # data's size has been written. trailing_logs entries stay in the log for followers that lag.
   snapshot_threshold: 8192           # [KONSUL_RAFT_SNAPSHOT_THRESHOLD]
-  snapshot_interval: 30s             # [KONSUL_RAFT_SNAPSHOT_INTERVAL] how often that is looked at
+  snapshot_interval: 30s             # [KONSUL_RAFT_SNAPSHOT_INTERVAL] how often to check
   trailing_logs: 10240               # [KONSUL_RAFT_TRAILING_LOGS]
   snapshot_retention: 2              # [KONSUL_RAFT_SNAPSHOT_RETENTION]
   # A leader that is silent for one to two heartbeat timeouts is replaced. Raise all three together on
@@ -82,18 +86,18 @@ raft:
   max_append_entries: 512            # [KONSUL_RAFT_MAX_APPEND_ENTRIES] at most 1024
 
 tls:
-  # HTTPS on the API. The files are read again when they change, and on SIGHUP. `konsul tls` makes them.
+  # HTTPS on the API. The files are reloaded when they change, and on SIGHUP. `konsul tls` creates them.
   cert_file: ""                      # [KONSUL_TLS_CERT_FILE] names and addresses of this node
   key_file: ""                       # [KONSUL_TLS_KEY_FILE]
   # Authorities of client certificates; empty: clients need none.       [KONSUL_TLS_CLIENT_CA_FILE]
   client_ca_file: ""
   client_auth: require               # [KONSUL_TLS_CLIENT_AUTH] require or optional
 
-  # What nodes say to each other. Without a secret or certificates, raft.bind_addr must be a loopback address.
-  # The cluster's secret, the same file on every node: konsul keygen --cluster FILE. Read again on
+  # Traffic between nodes. Without a secret or certificates, raft.bind_addr must be a loopback address.
+  # The cluster's secret, the same file on every node: konsul keygen --cluster FILE. Reloaded on
   # SIGHUP.                                                             [KONSUL_TLS_CLUSTER_KEY_FILE]
   cluster_key_file: ""
-  # true: plain text between nodes on any address. Whoever reaches bind_addr can change everything.
+  # true: plain text between nodes on any address. Anyone who reaches bind_addr can change everything.
   insecure: false                    # [KONSUL_TLS_INSECURE]
   # Instead of the secret, certificates of an authority of your own, with the name node.konsul and the
   # node id as common name.                                             [KONSUL_TLS_PEER_...]
@@ -103,7 +107,7 @@ tls:
     ca_file: ""
     mode: strict                     # permissive: plain text as well, while a cluster changes to TLS
 
-# Tokens. Whoever connects as a node gets all data without one, so they need the secret above.
+# Tokens. Anyone who connects as a node gets all data without one, so tokens require the secret above.
 acl:
   enabled: false                     # [KONSUL_ACL_ENABLED] true: every request needs a token that allows it
   # Becomes the first management token; empty: konsul acl bootstrap makes it. [KONSUL_ACL_BOOTSTRAP_TOKEN_FILE]
@@ -116,19 +120,22 @@ metrics:
 # all nodes with it would leave no cluster behind.                      [KONSUL_LEAVE_ON_TERMINATE]
 leave_on_terminate: false
 
-# Full backups into persistence.backup_dir, without anybody asking for them.
+# Scheduled backups. If you set a destination, remove schedule and increment_interval: they are then
+# 24h and 10s. For S3 set AWS_ENDPOINT_URL, AWS_REGION and credentials in the environment.
 backup:
-  schedule: 0s                       # [KONSUL_BACKUP_SCHEDULE] how often; 0s is never
-  keep: 7                            # [KONSUL_BACKUP_KEEP] scheduled backups kept; 0 keeps all
-  node: leader                       # [KONSUL_BACKUP_NODE] a node's id, or whichever leads
+  destination: ""                    # [KONSUL_BACKUP_DESTINATION] a directory or s3://bucket/prefix; "" is backup_dir
+  schedule: 0s                       # [KONSUL_BACKUP_SCHEDULE] how often a full backup; 0s is never
+  increment_interval: 0s             # [KONSUL_BACKUP_INCREMENT_INTERVAL] how often the changes; 0s is never
+  keep: 7                            # [KONSUL_BACKUP_KEEP] full backups kept, with their increments; 0 keeps all
+  node: leader                       # [KONSUL_BACKUP_NODE] a node's id, or leader for the current leader
 
 # A JSON line for every write and every refused request: who, from where, what, and the result. No values.
 audit:
   file: ""                           # [KONSUL_AUDIT_FILE] - is standard output; empty: none
-  required: false                    # [KONSUL_AUDIT_REQUIRED] true: refuse writes while the file takes no lines
+  required: false                    # [KONSUL_AUDIT_REQUIRED] true: refuse writes while the file cannot be written
 
 log:
-  level: info                        # [KONSUL_LOG_LEVEL] trace, debug, info, warn, error; read again on SIGHUP
+  level: info                        # [KONSUL_LOG_LEVEL] trace, debug, info, warn, error; reloaded on SIGHUP
   format: text                       # [KONSUL_LOG_FORMAT] text or json
 
 # How programs written for Consul see this node, see docs/consul.md.
@@ -136,11 +143,14 @@ datacenter: dc1                      # [KONSUL_DATACENTER] the same on all nodes
 node:
   name: ""                           # [KONSUL_NODE_NAME] empty: the host's name
   meta: []                           # [KONSUL_NODE_META] such as [rack=r1, zone=a]
-session_ttl_min: 10s                 # [KONSUL_SESSION_TTL_MIN] least TTL of sessions made through /v1
+session_ttl_min: 10s                 # [KONSUL_SESSION_TTL_MIN] minimum TTL of sessions created through /v1
+registry_quota: 224MB                # [KONSUL_REGISTRY_QUOTA] bounds the memory of instances, checks and nodes
 dns:
   # host:port for DNS queries for services and nodes; empty: none.      [KONSUL_DNS_ADDR]
   addr: 127.0.0.1:8600
-  domain: consul                     # [KONSUL_DNS_DOMAIN] end of all names
+  domain: consul                     # [KONSUL_DNS_DOMAIN] suffix of all names
   recursors: []                      # [KONSUL_DNS_RECURSORS] servers for all other names, such as [192.0.2.1]
-  ttl: 0s                            # [KONSUL_DNS_TTL] how long clients may keep an answer
-  only_passing: true                 # [KONSUL_DNS_ONLY_PASSING] false: instances with a warning are answers, too
+  ttl: 0s                            # [KONSUL_DNS_TTL] how long clients may cache an answer
+  only_passing: false                # [KONSUL_DNS_ONLY_PASSING] true: answers omit instances with a warning
+  max_udp_size: 8192                 # [KONSUL_DNS_MAX_UDP_SIZE] largest answer over UDP, in bytes
+  max_public_udp_size: 1232          # [KONSUL_DNS_MAX_PUBLIC_UDP_SIZE] the same for a client with a public IP address

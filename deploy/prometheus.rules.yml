@@ -16,15 +16,38 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: Only {{ $value }} nodes of the Konsul cluster answer, which is no majority.
+          summary: Only {{ $value }} nodes of the Konsul cluster respond, which is not a majority.
           action: Start the other nodes. If their disks are lost, see "Lost majority" in docs/operations.md.
+
+      - alert: KonsulNodeDiverged
+        expr: konsul_raft_diverged == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The data of {{ $labels.instance }} differs from the majority's; the node serves no requests."
+          action: Stop the node and run `konsul cluster reset`. See "Diverged node" in docs/operations.md.
+
+      - alert: KonsulDataMismatch
+        expr: konsul_raft_data_mismatch == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data of {{ $labels.instance }} differs from another member's, and no majority agrees."
+          action: Start all members. See "Diverged node" in docs/operations.md.
+
+      - alert: KonsulComparisonOverdue
+        expr: time() - konsul_raft_comparison_last_success_timestamp_seconds > 6 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The state of {{ $labels.instance }} has not been compared with the majority's for hours."
+          action: Read the log of the node, and check the free space of all members.
 
       - alert: KonsulNotWatched
         expr: absent(up{job="konsul"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus has no Konsul node to ask; none of these alerts can fire.
+          summary: Prometheus has no Konsul node to scrape; none of these alerts can fire.
           action: See scrape_configs in prometheus.yml; the job is named konsul.
 
       - alert: KonsulNodeDown
@@ -32,15 +55,36 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer; the cluster bears fewer further failures."
+          summary: "{{ $labels.instance }} does not respond; the cluster tolerates fewer further failures."
+
+      - alert: KonsulFailureToleranceReduced
+        # One alert for each voter, so that the restarts of several nodes do not add up. Its value is
+        # the tolerance. Without a leader no voter is available, and KonsulNoLeader fires instead.
+        expr: >-
+          max by (job) (konsul_cluster_failure_tolerance)
+          + on (job) group_right () (max by (job, voter) (konsul_cluster_voter_available) == 0)
+          and on (job) konsul_cluster_voter_available == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Voter {{ $labels.voter }} is unavailable; {{ $value }} more voters may fail."
+          action: "Start or repair it, or remove it with `konsul cluster leave {{ $labels.voter }}`."
 
       - alert: KonsulDiskAlmostFull
-        # Twice the default of min_free_space; at half of this the node takes no writes.
+        # Twice the default of min_free_space; at half of this the node refuses new data.
         expr: konsul_raft_disk_free_bytes < 512 * 1024 * 1024
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left."
+
+      - alert: KonsulRegistryAlmostFull
+        expr: max by (job) (konsul_registry_bytes / konsul_registry_quota_bytes) > 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The registry takes {{ $value | humanizePercentage }} of its quota; at 100% registrations are refused."
+          action: Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.
 
       - alert: KonsulNodeBehind
         expr: max by (job) (konsul_raft_commit_index) - on (job) group_right konsul_raft_applied_index > 10000
@@ -68,25 +112,38 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $value }} requests a second with 5xx."
+          summary: "{{ $labels.instance }} responds to {{ $value }} requests a second with 5xx."
 
       - alert: KonsulOverloaded
         expr: sum by (instance) (rate(konsul_http_request_duration_seconds_count{status="429"}[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} turns requests away because its queue is full."
+          summary: "{{ $labels.instance }} refuses requests because its queue is full."
 
       - alert: KonsulBackupOverdue
-        # Only the node that saves the backups has a time. 0, of a cluster that has none yet, counts as overdue.
+        # Only the node that saves the backups reports a time. 0 means that there is no backup yet, and counts as
+        # overdue.
         expr: >-
           time() - max by (job) (konsul_backup_last_success_timestamp_seconds)
           > 1.25 * max by (job) (konsul_backup_interval_seconds)
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The newest scheduled backup of the Konsul cluster is older than it may be, or there is none.
+          summary: The newest scheduled backup of the Konsul cluster is overdue, or there is none.
           action: "`GET /health` and the log of the node that saves them (the leader, or backup.node) say why."
+
+      - alert: KonsulBackupFailing
+        # The second condition also holds if no node saves the backups.
+        expr: >-
+          max by (job) (konsul_backup_failing) == 1
+          or time() - max by (job) (konsul_backup_recovery_point_timestamp_seconds)
+          > 60 + 3 * max by (job) (konsul_backup_increment_interval_seconds > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup destination of the Konsul cluster does not receive new writes.
+          action: "`GET /health` and the log of the node that saves the backups (the leader, or backup.node) say why."
 
       - alert: KonsulCertificateExpires
         expr: konsul_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400

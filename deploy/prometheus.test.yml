@@ -33,10 +33,10 @@ tests:
       - eval_time: 3m
         alertname: KonsulMajorityDown
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
-          summary: 'Only 0 nodes of the Konsul cluster answer, which is no majority.',
+          summary: 'Only 0 nodes of the Konsul cluster respond, which is not a majority.',
           action: 'Start the other nodes. If their disks are lost, see "Lost majority" in docs/operations.md.'}}]
 
-  - name: the nodes answer, but none leads
+  - name: the nodes respond, but none leads
     interval: 10s
     input_series:
       - {series: 'up{job="konsul", instance="n1"}', values: '1x120'}
@@ -45,6 +45,25 @@ tests:
       - eval_time: 3m
         alertname: KonsulNoLeader
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: *noLeader}]
+
+  - name: a rolling restart, after which one voter stays down; a single node; no leader
+    interval: 1m
+    input_series:
+      - {series: 'konsul_cluster_failure_tolerance{job="konsul", instance="n1"}', values: '1x20'}
+      - {series: 'konsul_cluster_voter_available{job="konsul", instance="n1", voter="n1"}', values: '1x20'}
+      - {series: 'konsul_cluster_voter_available{job="konsul", instance="n1", voter="n4"}', values: '0x3 1x16'}
+      - {series: 'konsul_cluster_voter_available{job="konsul", instance="n1", voter="n5"}', values: '1x3 0x16'}
+      - {series: 'konsul_cluster_failure_tolerance{job="single", instance="n1"}', values: '0x20'}
+      - {series: 'konsul_cluster_voter_available{job="single", instance="n1", voter="n1"}', values: '1x20'}
+      - {series: 'konsul_cluster_failure_tolerance{job="leaderless", instance="n1"}', values: '0x20'}
+      - {series: 'konsul_cluster_voter_available{job="leaderless", instance="n1", voter="n1"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 7m, alertname: KonsulFailureToleranceReduced}
+      - eval_time: 10m
+        alertname: KonsulFailureToleranceReduced
+        exp_alerts: [{exp_labels: {severity: warning, job: konsul, voter: n5}, exp_annotations: {
+          summary: Voter n5 is unavailable; 1 more voters may fail.,
+          action: 'Start or repair it, or remove it with `konsul cluster leave n5`.'}}]
 
   - name: one node is down
     interval: 10s
@@ -57,7 +76,33 @@ tests:
       - eval_time: 3m
         alertname: KonsulNodeDown
         exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n3}, exp_annotations: {
-          summary: n3 does not answer; the cluster bears fewer further failures.}}]
+          summary: n3 does not respond; the cluster tolerates fewer further failures.}}]
+
+  - name: the data of a node differs
+    interval: 1m
+    input_series:
+      - {series: 'konsul_raft_diverged{job="konsul", instance="n1"}', values: '0x60 1x420'}
+      - {series: 'konsul_raft_data_mismatch{job="konsul", instance="n1"}', values: '0x60 1x420'}
+      - {series: 'konsul_raft_comparison_last_success_timestamp_seconds{job="konsul", instance="n1"}', values: '60x480'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: KonsulNodeDiverged}
+      - eval_time: 450m
+        alertname: KonsulNodeDiverged
+        exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
+          summary: "The data of n1 differs from the majority's; the node serves no requests.",
+          action: 'Stop the node and run `konsul cluster reset`. See "Diverged node" in docs/operations.md.'}}]
+      - {eval_time: 30m, alertname: KonsulDataMismatch}
+      - eval_time: 450m
+        alertname: KonsulDataMismatch
+        exp_alerts: [{exp_labels: {severity: critical, job: konsul, instance: n1}, exp_annotations: {
+          summary: "The data of n1 differs from another member's, and no majority agrees.",
+          action: 'Start all members. See "Diverged node" in docs/operations.md.'}}]
+      - {eval_time: 30m, alertname: KonsulComparisonOverdue}
+      - eval_time: 450m
+        alertname: KonsulComparisonOverdue
+        exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
+          summary: "The state of n1 has not been compared with the majority's for hours.",
+          action: 'Read the log of the node, and check the free space of all members.'}}]
 
   - name: Prometheus knows no node
     interval: 10s
@@ -66,7 +111,7 @@ tests:
       - eval_time: 10m
         alertname: KonsulNotWatched
         exp_alerts: [{exp_labels: {severity: critical, job: konsul}, exp_annotations: {
-          summary: Prometheus has no Konsul node to ask; none of these alerts can fire.,
+          summary: Prometheus has no Konsul node to scrape; none of these alerts can fire.,
           action: See scrape_configs in prometheus.yml; the job is named konsul.}}]
 
   - name: scheduled backups succeed, on a leader that changes
@@ -79,6 +124,26 @@ tests:
     alert_rule_test:
       - {eval_time: 190m, alertname: KonsulBackupOverdue}
 
+  - name: increments stop, or backups fail
+    interval: 1m
+    input_series:
+      - {series: 'konsul_backup_increment_interval_seconds{job="stops", instance="n1"}', values: '10x30'}
+      - {series: 'konsul_backup_recovery_point_timestamp_seconds{job="stops", instance="n1"}', values: '0+60x10 600x19'}
+      - {series: 'konsul_backup_increment_interval_seconds{job="fails", instance="n1"}', values: '0x30'}
+      - {series: 'konsul_backup_recovery_point_timestamp_seconds{job="fails", instance="n1"}', values: '0x30'}
+      - {series: 'konsul_backup_failing{job="fails", instance="n1"}', values: '0x10 1x19'}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: KonsulBackupFailing}
+      - eval_time: 20m
+        alertname: KonsulBackupFailing
+        exp_alerts:
+          - {exp_labels: {severity: warning, job: stops}, exp_annotations: {
+            summary: The backup destination of the Konsul cluster does not receive new writes.,
+            action: '`GET /health` and the log of the node that saves the backups (the leader, or backup.node) say why.'}}
+          - {exp_labels: {severity: warning, job: fails}, exp_annotations: {
+            summary: The backup destination of the Konsul cluster does not receive new writes.,
+            action: '`GET /health` and the log of the node that saves the backups (the leader, or backup.node) say why.'}}
+
   - name: scheduled backups fail after the first
     interval: 1m
     input_series:
@@ -89,5 +154,18 @@ tests:
       - eval_time: 100m
         alertname: KonsulBackupOverdue
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
-          summary: 'The newest scheduled backup of the Konsul cluster is older than it may be, or there is none.',
+          summary: 'The newest scheduled backup of the Konsul cluster is overdue, or there is none.',
           action: '`GET /health` and the log of the node that saves them (the leader, or backup.node) say why.'}}]
+
+  - name: the registry fills up
+    interval: 1m
+    input_series:
+      - {series: 'konsul_registry_bytes{job="konsul", instance="n1"}', values: '800x10 900x10'}
+      - {series: 'konsul_registry_quota_bytes{job="konsul", instance="n1"}', values: '1000x21'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: KonsulRegistryAlmostFull}
+      - eval_time: 20m
+        alertname: KonsulRegistryAlmostFull
+        exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
+          summary: 'The registry takes 90% of its quota; at 100% registrations are refused.',
+          action: 'Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.'}}]

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Tests docker-compose.yml exactly as users get it: build, three healthy nodes, a write seen by all,
-# a node killed and back. Exit status 77 means that there is no Docker engine to test with.
+# a node killed and back. Then it runs the recovery drill with the image that it has built.
+# Exit status 77 means that there is no Docker engine to test with.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 say() { echo "compose: $*"; }
 fail() { say "FAILED: $*"; compose ps; compose logs --tail=30; exit 1; }
-# A project of its own, so that a cluster somebody has here keeps its volumes.
+# A separate project, so that an existing cluster on this machine keeps its volumes.
 compose() { deploy/compose.sh -p konsul-test "$@"; }
 cleanup() { compose down -v --remove-orphans >/dev/null 2>&1 || true; }
 
@@ -15,7 +16,7 @@ if ! docker info >/dev/null 2>&1; then
   exit 77
 fi
 
-# until_true SECONDS WHAT COMMAND...: asks twice a second until the command succeeds.
+# until_true SECONDS WHAT COMMAND...: polls twice a second until the command succeeds.
 until_true() {
   local deadline=$((SECONDS + $1)) what=$2
   shift 2
@@ -69,4 +70,7 @@ compose restart >/dev/null 2>&1
 for n in 1 2 3; do until_true 90 "konsul$n did not come back after a restart of all" ready "$n"; done
 for n in 1 2 3; do value_is "$n" compose/a first || fail "node $n lost data in a restart of all"; done
 say "all three restarted: the data is there"
+
+cleanup
+go test -tags drill -count=1 -vet=off -v ./test/drill
 say "PASSED"

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Policies and tokens are records of the cluster. A token names policies that exist: a policy that
@@ -43,9 +43,9 @@ func applyACL(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	}
 }
 
-// refuseACL answers that a policy or token does not allow the change.
+// refuseACL returns the result of a change that a policy or token does not allow.
 func refuseACL(tx *entryTx, code command.Result_Code, name string) (*command.Result, error) {
-	res := answer(tx, code)
+	res := resultOf(tx, code)
 	res.Name = name
 	return res, nil
 }
@@ -67,13 +67,13 @@ func setPolicy(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, e
 		}
 	}
 	p.Description, p.Rules, p.ModifyIndex = m.Description, m.Rules, tx.Index()
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = p.CreateIndex
 	return res, setRecord(tx, stored, p)
 }
 
 func limited(tx *entryTx, limit uint64) *command.Result {
-	res := answer(tx, command.Result_LIMIT)
+	res := resultOf(tx, command.Result_LIMIT)
 	res.Limit = limit
 	return res
 }
@@ -94,11 +94,11 @@ func deletePolicy(tx *entryTx, all *record.Acl, name string) (*command.Result, e
 	}
 	tx.Delete(stored)
 	all.Policies--
-	return answer(tx, command.Result_OK), setRecord(tx, keys.ACLKey(), all)
+	return resultOf(tx, command.Result_OK), setRecord(tx, keys.ACLKey(), all)
 }
 
-// findToken returns the id of the first token for which is returns true; "" if there is none. Only
-// records with the bytes of part in them are decoded.
+// findToken returns the id of the first token for which the function is returns true; "" if there
+// is none. It decodes only records that contain the bytes of part.
 func findToken(tx *entryTx, part []byte, is func(*record.AclToken) bool) (id string, err error) {
 	prefix := keys.ACLTokenKey("")
 	err = tx.Scan(prefix, func(key, value []byte) error {
@@ -149,8 +149,8 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 	return addToken(tx, all, m.Id, t)
 }
 
-// takenToken returns the answer to a command that creates a token, if there is one with its id: OK for the
-// same command again, because the proposer repeats it if the outcome is unknown.
+// takenToken returns the result of a command that creates a token, if there is one with its id: OK
+// for the same command again, because the proposer repeats it if the outcome is unknown.
 func takenToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	t := new(record.AclToken)
 	found, err := tx.read(keys.ACLTokenKey(m.Id), t)
@@ -160,7 +160,7 @@ func takenToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	case !bytes.Equal(t.Sha256, m.Sha256):
 		return refuseACL(tx, command.Result_ACL_EXISTS, m.Id)
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
 	return res, nil
 }
@@ -171,7 +171,7 @@ func addToken(tx *entryTx, all *record.Acl, id string, t *record.AclToken) (*com
 	if err := setRecord(tx, keys.ACLKey(), all); err != nil {
 		return nil, err
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
 	return res, setRecord(tx, keys.ACLTokenKey(id), t)
 }
@@ -186,7 +186,7 @@ func rotateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
 		return refuseACL(tx, command.Result_ACL_NOT_FOUND, m.Id)
 	}
 	t.Sha256, t.ModifyIndex = m.Sha256, tx.Index()
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
 	return res, setRecord(tx, stored, t)
 }
@@ -199,7 +199,7 @@ func deleteToken(tx *entryTx, all *record.Acl, id string) (*command.Result, erro
 	if !found {
 		return refuseACL(tx, command.Result_ACL_NOT_FOUND, id)
 	}
-	return answer(tx, command.Result_OK), nil
+	return resultOf(tx, command.Result_OK), nil
 }
 
 // removeToken removes a token with its entry in the index of deadlines; false if there is none.
@@ -235,15 +235,15 @@ func endDueToken(tx *entryTx, due mvcc.Due, id string) (cost int, ended bool, er
 	return 1, true, err
 }
 
-// bootstrapACL creates the first management token. The limit of tokens does not apply: the token may be
-// the only way to delete others. It replaces a token with the same secret, which is usual if the
-// secret is from a file and the cluster was reset.
+// bootstrapACL creates the first management token. The limit of tokens does not apply: the token
+// may be the only way to delete others. It replaces a token with the same secret, which is usual if
+// the secret is from a file and the cluster was reset.
 func bootstrapACL(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, error) {
 	if res, err := takenToken(tx, m); res != nil || err != nil {
 		return res, err
 	}
 	if all.Bootstrapped {
-		return answer(tx, command.Result_ACL_BOOTSTRAPPED), nil
+		return resultOf(tx, command.Result_ACL_BOOTSTRAPPED), nil
 	}
 	same, err := findToken(tx, m.Sha256, func(t *record.AclToken) bool { return bytes.Equal(t.Sha256, m.Sha256) })
 	if err != nil {
@@ -260,7 +260,7 @@ func bootstrapACL(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result
 
 // resetACL allows one more bootstrap. The id makes a repeated reset harmless.
 func resetACL(tx *entryTx, all *record.Acl, id string) (*command.Result, error) {
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	if all.LastReset == id {
 		return res, nil
 	}

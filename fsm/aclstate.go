@@ -8,30 +8,30 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/neogan74/konsul/internal/acl"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// aclState has the policies and tokens of the engine's published state, decoded. It is read from the
-// engine and never from the entries themselves: a replay after a start applies old
-// entries again, and their tokens may have been deleted since.
+// aclState has the policies and tokens of the engine's published state, decoded. It is read from
+// the engine and never from the entries themselves: a replay after a start applies old entries
+// again, and their tokens may have been deleted since.
 type aclState struct {
 	db      *mvcc.DB
 	mu      sync.RWMutex
 	state   *acl.State
 	changed chan struct{}
 	// behind is the index of a change that state does not have yet; 0 = none. The engine publishes
-	// the change a moment before it is read into state. settled is for those that wait for that.
+	// the change shortly before it is read into state. Readers wait for that on settled.
 	behind  uint64
 	settled *sync.Cond
 }
 
 func (a *aclState) init(db *mvcc.DB) { a.db, a.settled = db, sync.NewCond(a.mu.RLocker()) }
 
-// ACL returns all policies and tokens as of the newest published index, and a channel that is closed when
-// they change. It is cheap.
+// ACL returns all policies and tokens as of the newest published index, and a channel that is
+// closed when they change. It is cheap.
 func (f *FSM) ACL() (*acl.State, <-chan struct{}) {
 	a := &f.acl
 	a.mu.RLock()
@@ -42,8 +42,8 @@ func (f *FSM) ACL() (*acl.State, <-chan struct{}) {
 	return a.state, a.changed
 }
 
-// expect says that the engine is about to publish a change at an index; 0 = there is none. set or keep must
-// follow.
+// expect records that the engine is about to publish a change at an index; 0 = there is none. set
+// or keep must follow.
 func (a *aclState) expect(index uint64) {
 	if index == 0 {
 		return
@@ -63,7 +63,7 @@ func (a *aclState) set(s *acl.State) {
 	a.settled.Broadcast()
 }
 
-// keep is set without a change.
+// keep ends an expect without changing the state.
 func (a *aclState) keep() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -71,7 +71,8 @@ func (a *aclState) keep() {
 	a.settled.Broadcast()
 }
 
-// load reads all policies and tokens from the engine, at the start and after the state was replaced.
+// load reads all policies and tokens from the engine, at the start and after the state was
+// replaced.
 func (a *aclState) load() error {
 	view, err := a.db.View()
 	if err != nil {
@@ -86,7 +87,8 @@ func (a *aclState) load() error {
 	return nil
 }
 
-// update reads the policies and tokens that a batch has changed. Only the applying goroutine calls it.
+// update reads the policies and tokens that a batch has changed. Only the applying goroutine calls
+// it.
 func (a *aclState) update(changes []mvcc.Change) error {
 	if a.behind == 0 {
 		return nil
@@ -121,7 +123,8 @@ func (a *aclState) update(changes []mvcc.Change) error {
 
 func isACLChange(c mvcc.Change) bool { return bytes.HasPrefix(c.Key, keys.ACLKey()) }
 
-// aclRecords are the parts of the next acl.State. Policies and tokens are never changed, so states share them.
+// aclRecords are the parts of the next acl.State. Policies and tokens are never changed, so states
+// share them.
 type aclRecords struct {
 	bootstrapped bool
 	policies     map[string]*acl.Policy

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,11 +14,10 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Backup streams the state as of the last applied index to w: all of it or, if
-// since is not 0, what changed after that index, deletions included. Writes go on.
-// Errors: mvcc.CompactedError and FutureIndexError for since, before
-// anything is written. begin, if not nil, is called with the header before the
-// first write. Nothing is durable on return.
+// Backup streams the state as of the last applied index to w: all of it or, if since is not 0, the
+// changes after that index, deletions included. Writes continue. Errors: mvcc.CompactedError and
+// FutureIndexError for since, before anything is written. begin, if not nil, is called with the
+// header before the first write. Nothing is durable on return.
 func (f *FSM) Backup(ctx context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) (snapshot.Header, snapshot.Footer, error) {
 	s, err := f.Snapshot()
 	if err != nil {
@@ -46,6 +47,25 @@ func (f *FSM) Backup(ctx context.Context, w io.Writer, since uint64, begin func(
 	return h, footer, nil
 }
 
+// LastChange returns an index after which only ticks and marks of backups have changed the state:
+// an increment since that index, or since a later one, has no data.
+func (f *FSM) LastChange() uint64 {
+	f.mu.Lock() // an index is published before noteChanges runs
+	defer f.mu.Unlock()
+	return max(f.changed, f.db.Floor()) // a replaced state has no history
+}
+
+// noteChanges advances LastChange if changes has more than the cluster time and marks of backups.
+// f.mu is held.
+func (f *FSM) noteChanges(changes []mvcc.Change) {
+	for _, c := range changes {
+		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) {
+			f.changed = max(f.changed, f.applied)
+			return
+		}
+	}
+}
+
 // checkSince returns an error if the history does not reach back to since. The
 // stream checks it too, but then the HTTP status has been sent.
 func (f *FSM) checkSince(since, index uint64) error {
@@ -61,8 +81,9 @@ func (f *FSM) checkSince(since, index uint64) error {
 
 // applyBackupMark records the index that the next increments start from: that of the
 // newest full backup, or of the newest increment after it. A late mark never lowers it.
+// Continuous backups have their own indexes, so they and other backups do not affect each other.
 func applyBackupMark(tx *entryTx, m *command.BackupMark) (*command.Result, error) {
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	if m.Index >= tx.Index() {
 		return res, nil // a backup of another cluster or of a state before a restore
 	}
@@ -71,6 +92,8 @@ func applyBackupMark(tx *entryTx, m *command.BackupMark) (*command.Result, error
 		return nil, err
 	}
 	switch {
+	case m.Continuous:
+		rec.ChainBase, rec.ChainTip = cmp.Or(m.Since, rec.ChainBase), m.Index
 	case !m.Done:
 		rec.Begun = max(rec.Begun, m.Index)
 	case m.Since == 0 && m.Index > rec.Full:

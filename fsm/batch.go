@@ -8,10 +8,13 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// applyBatch applies the commands of a batch in order. If an expectation does not hold or a command is refused,
-// the entry has no effect.
+// applyBatch applies the commands of a batch in order. If an expectation does not hold or a command
+// is refused, the entry has no effect.
 func applyBatch(tx *entryTx, m *command.Batch) (*command.Result, error) {
 	res := &command.Result{Index: tx.Index()}
+	if m.UseReserve {
+		tx.reserve = tx.quota / 16
+	}
 	for i, e := range m.Expect {
 		at, err := modifyIndex(tx, e)
 		if err != nil {
@@ -65,7 +68,7 @@ func applyPart(tx *entryTx, p *command.Part) (*command.Result, error) {
 	return nil, fmt.Errorf("%w: a part without a command", command.ErrUndecodable)
 }
 
-// modifyIndex returns when the record that an expectation names was modified; 0 if there is none.
+// modifyIndex returns the modify index of the record that an expectation names; 0 if there is none.
 func modifyIndex(tx *entryTx, e *command.Expect) (uint64, error) {
 	switch {
 	case e.Service != "":

@@ -8,49 +8,42 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
-	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 func batch(m *Machine, b *command.Batch) *command.Result {
 	return m.At(time.Second, command.Type_TYPE_BATCH, b)
 }
 
-func viewOf(t *testing.T, m *Machine) registry.View {
-	t.Helper()
-	v, err := m.DB.View()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(v.Close)
-	return registry.Of(v)
-}
-
 func TestABatchIsOneEntry(t *testing.T) {
 	m := New(t)
-	web := &command.ServiceSet{Name: "web", Id: "a:1", Node: "db 1", Checks: []*command.Check{{Id: "service:a:1", Kind: command.Check_PASSIVE}}}
+	web := &record.Service{Name: "web", Id: "a:1", Node: "db 1", Checks: []*record.Check{{Id: "service:a:1", Kind: record.Check_PASSIVE}}}
 	res := batch(m, &command.Batch{Parts: []*command.Part{
-		{NodeSet: &command.NodeSet{Id: "db 1", Name: "db 1", Address: "10.0.0.1"}},
+		{NodeSet: &record.Node{Id: "db 1", Name: "db 1", Address: "10.0.0.1"}},
 		{ServiceSet: web},
-		{CheckUpdate: &command.CheckUpdate{Service: "web", Instance: "a:1", Id: "service:a:1", Status: command.Check_PASSING, Output: "up"}},
+		{CheckUpdate: &command.CheckUpdate{Service: "web", Instance: "a:1", Id: "service:a:1", Status: record.Status_PASSING, Output: "up"}},
 		{Txn: &command.Txn{Then: []*command.Op{Set("k", "v")}}},
 	}})
 	if res.Code != command.Result_OK || !res.Succeeded || len(res.Parts) != 4 || res.Parts[3].Results[0].ModifyIndex != res.Index {
 		t.Fatalf("answered %v", res)
 	}
-	all, err := viewOf(t, m).Instances("web")
-	if err != nil || len(all) != 1 || !all[0].Healthy || all[0].Checks[0].Output != "up" || all[0].ModifyIndex != res.Index {
-		t.Fatalf("%v, %v", all, err)
+	all := instances(t, m, "web")
+	if len(all) != 1 || !all[0].Healthy() || all[0].Checks[0].Output != "up" || all[0].ModifyIndex != res.Index {
+		t.Fatal(all)
 	}
 }
 
 func TestARefusedBatchChangesNothing(t *testing.T) {
 	m := New(t)
-	created := m.At(1, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "a"}).Index
+	created := m.At(1, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "a"}).Index
 	before, digest := m.DB.Published(), m.MustDigest(m.DB.Published())
-	set := &command.Part{ServiceSet: &command.ServiceSet{Name: "web", Id: "b"}}
+	set := &command.Part{ServiceSet: &record.Service{Name: "web", Id: "b"}}
 	for name, c := range map[string]struct {
 		b    *command.Batch
 		want *command.Result
@@ -84,7 +77,10 @@ func TestTheNewestUserEventsAreKept(t *testing.T) {
 	for i := range command.MaxUserEvents + more {
 		m.At(1, command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: fmt.Sprint(i), Name: "deploy"})
 	}
-	all, err := viewOf(t, m).UserEvents()
+	v, err := m.Registry().Open()
+	require.NoError(t, err)
+	defer v.Close()
+	all, err := v.UserEvents()
 	if err != nil || len(all) != command.MaxUserEvents || all[0].Id != fmt.Sprint(more) || all[len(all)-1].Id != fmt.Sprint(command.MaxUserEvents+more-1) {
 		t.Fatalf("%d events, %v", len(all), err)
 	}
@@ -121,7 +117,7 @@ func TestTheSameValueIsNoChange(t *testing.T) {
 func TestNodesAndSessionsWakeReaders(t *testing.T) {
 	m := New(t)
 	at := m.DB.Published()
-	m.At(1, command.Type_TYPE_NODE_SET, &command.NodeSet{Id: "n", Name: "n"})
+	m.At(1, command.Type_TYPE_NODE_SET, &record.Node{Id: "n", Name: "n"})
 	session(m, 1, &command.SessionCreate{Id: "s"})
 	m.At(1, command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e", Name: "e"})
 	for _, f := range []fsm.Filter{{Nodes: true}, {Sessions: true}, {UserEvents: true}} {
@@ -129,8 +125,7 @@ func TestNodesAndSessionsWakeReaders(t *testing.T) {
 			t.Errorf("%+v: %v", f, err)
 		}
 	}
-	nodes, err := viewOf(t, m).Nodes()
-	if err != nil || !slices.Equal([]string{"n"}, []string{nodes[0].Id}) {
-		t.Errorf("%v, %v", nodes, err)
+	if nodes := slices.Collect(stateOf(t, m).Nodes()); len(nodes) != 1 || nodes[0].Id != "n" {
+		t.Error(nodes)
 	}
 }

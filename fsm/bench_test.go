@@ -10,6 +10,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
@@ -118,7 +120,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 	}
 	for i := range beats {
 		id := fmt.Sprintf("web-%05d", i)
-		m.Apply(entry(MustEncode(b, Command{Type: command.Type_TYPE_SERVICE_SET, Message: &command.ServiceSet{
+		m.Apply(entry(MustEncode(b, Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{
 			Name: "web", Id: id, Node: "n1", Address: "10.0.0.1", Port: 80, Tags: []string{"a"}, Ttl: int64(10 * time.Second)}})))
 		beats[i] = MustEncode(b, Command{Type: command.Type_TYPE_HEARTBEAT, Message: &command.Heartbeat{Name: "web", Id: id}})
 		now += int64(3*time.Second) / services
@@ -164,7 +166,7 @@ func BenchmarkExpiry(b *testing.B) {
 	for n := 0; n < b.N; n += services {
 		b.StopTimer()
 		for i := range services {
-			apply(Command{Type: command.Type_TYPE_SERVICE_SET, Message: &command.ServiceSet{Name: "web", Id: fmt.Sprint(i), Ttl: int64(10 * time.Second)}})
+			apply(Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{Name: "web", Id: fmt.Sprint(i), Ttl: int64(10 * time.Second)}})
 		}
 		now += int64(time.Minute)
 		b.StartTimer()

@@ -12,16 +12,18 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // largestService returns an instance with as many checks and bytes as one may have.
-func largestService(id string) *command.ServiceSet {
-	m := &command.ServiceSet{Name: "web", Id: id, Ttl: int64(time.Minute)}
+func largestService(id string) *record.Service {
+	m := &record.Service{Name: "web", Id: id, Ttl: int64(time.Minute)}
 	for i := range command.MaxChecks {
-		m.Checks = append(m.Checks, &command.Check{Id: fmt.Sprint(i), Kind: command.Check_TTL, Ttl: int64(time.Minute), Status: command.Check_PASSING})
+		m.Checks = append(m.Checks, &record.Check{Id: fmt.Sprint(i), Kind: record.Check_TTL, Ttl: int64(time.Minute), Status: record.Status_PASSING})
 	}
 	m.Data = make([]byte, command.MaxServiceBytes-2048)
 	return m
@@ -83,12 +85,12 @@ var heavy = map[command.Type][]struct {
 	}, &command.SessionDestroy{Id: "s"}}},
 	command.Type_TYPE_SERVICE_SET: {{func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) }, largestService("a")}},
 	command.Type_TYPE_CHECK_UPDATE: {{func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) },
-		&command.CheckUpdate{Service: "web", Instance: "a", Id: "1", Status: command.Check_WARNING, Output: strings.Repeat("o", command.MaxCheckOutput)}}},
+		&command.CheckUpdate{Service: "web", Instance: "a", Id: "1", Status: record.Status_WARNING, Output: strings.Repeat("o", command.MaxCheckOutput)}}},
 	command.Type_TYPE_HEARTBEAT: {{func(m *Machine) { m.At(1, command.Type_TYPE_SERVICE_SET, largestService("a")) }, &command.Heartbeat{Name: "web", Id: "a"}}},
-	command.Type_TYPE_CHECK_SET: {{m: &command.CheckSet{Node: "n", Check: &command.Check{Id: "c", Kind: command.Check_HTTP, Interval: int64(time.Second), Timeout: int64(time.Second),
+	command.Type_TYPE_CHECK_SET: {{m: &command.CheckSet{Node: "n", Check: &record.Check{Id: "c", Kind: record.Check_HTTP, Interval: int64(time.Second), Timeout: int64(time.Second),
 		Target: "http://h/" + strings.Repeat("p", command.MaxTargetLen-9)}}}},
 	command.Type_TYPE_CHECK_DELETE: {{func(m *Machine) {
-		m.At(1, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: &command.Check{Id: "c", Kind: command.Check_TTL, Ttl: int64(time.Second), Status: command.Check_PASSING}})
+		m.At(1, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: &record.Check{Id: "c", Kind: record.Check_TTL, Ttl: int64(time.Second), Status: record.Status_PASSING}})
 	}, &command.CheckDelete{Node: "n", Id: "c"}}},
 	command.Type_TYPE_SESSION_CREATE: {{m: &command.SessionCreate{Id: strings.Repeat("s", command.MaxNameLen), Ttl: int64(time.Second)}}},
 	command.Type_TYPE_SESSION_RENEW: {{func(m *Machine) {
@@ -128,13 +130,13 @@ var heavy = map[command.Type][]struct {
 			return parts
 		}()}},
 	},
-	command.Type_TYPE_NODE_SET: {{m: &command.NodeSet{Id: "n", Name: "n", Meta: func() (meta []*command.Pair) {
+	command.Type_TYPE_NODE_SET: {{m: &record.Node{Id: "n", Name: "n", Meta: func() (meta []*record.Pair) {
 		for i := range command.MaxMeta {
-			meta = append(meta, &command.Pair{Key: fmt.Sprintf("%0*d", command.MaxMetaKeyLen, i), Value: strings.Repeat("v", command.MaxMetaValueLen)})
+			meta = append(meta, &record.Pair{Key: fmt.Sprintf("%0*d", command.MaxMetaKeyLen, i), Value: strings.Repeat("v", command.MaxMetaValueLen)})
 		}
 		return meta
 	}()}}},
-	command.Type_TYPE_NODE_DELETE: {{func(m *Machine) { m.At(1, command.Type_TYPE_NODE_SET, &command.NodeSet{Id: "n", Name: "n"}) }, &command.NodeDelete{Id: "n"}}},
+	command.Type_TYPE_NODE_DELETE: {{func(m *Machine) { m.At(1, command.Type_TYPE_NODE_SET, &record.Node{Id: "n", Name: "n"}) }, &command.NodeDelete{Id: "n"}}},
 	command.Type_TYPE_USER_EVENT:  {{m: &command.UserEvent{Id: "e", Name: "e", Payload: make([]byte, command.MaxEventPayload)}}},
 	command.Type_TYPE_RESTORE: {{func(m *Machine) {
 		m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: &command.Restore{Step: command.Restore_BEGIN, Id: "r", Node: "n"}})
@@ -163,13 +165,13 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 				if err != nil || res.Code != command.Result_OK || len(changes) == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE {
 					t.Fatalf("%v, %d changes, %v", res.Code, len(changes), err)
 				}
-				took := fsm.Bounds{Records: len(changes), Memory: int(after.TotalAlloc - before.TotalAlloc), Answer: proto.Size(res)}
+				took := fsm.Bounds{Records: len(changes), Memory: int(after.TotalAlloc - before.TotalAlloc), Result: proto.Size(res)}
 				for _, c := range changes {
 					took.Writes += len(c.Key) + len(c.Value)
 				}
 				t.Logf("%+v of %+v", took, bound)
 				testkit.AtMost(t, "allocated bytes", took.Memory, bound.Memory)
-				if took.Records > bound.Records || took.Writes > bound.Writes || took.Answer > bound.Answer {
+				if took.Records > bound.Records || took.Writes > bound.Writes || took.Result > bound.Result {
 					t.Errorf("takes %+v, and its bounds are %+v", took, bound)
 				}
 			})

@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"bytes"
+	"cmp"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,37 +17,12 @@ import (
 // ttlOutput is the output of a check that was not updated in time.
 const ttlOutput = "TTL expired"
 
-const critical = uint32(command.Check_CRITICAL)
-
-func newCheck(tx *entryTx, m *command.Check) *record.Check {
-	c := &record.Check{
-		Id:            m.Id,
-		Name:          m.Name,
-		Kind:          uint32(m.Kind),
-		Target:        m.Target,
-		Interval:      m.Interval,
-		Timeout:       m.Timeout,
-		Ttl:           m.Ttl,
-		PassingAfter:  m.PassingAfter,
-		CriticalAfter: m.CriticalAfter,
-		Status:        uint32(m.Status),
-		CreateIndex:   tx.Index(),
-		ModifyIndex:   tx.Index(),
-
-		Extra:           m.Extra,
-		DeregisterAfter: m.DeregisterAfter,
-	}
-	if m.Status == command.Check_STATUS_UNSPECIFIED {
-		c.Status = critical
-	}
+// newCheck returns the record of a check that this entry registers.
+func newCheck(tx *entryTx, m *record.Check) *record.Check {
+	c := m.Definition()
+	c.Status = cmp.Or(c.Status, record.Status_CRITICAL)
+	c.CreateIndex, c.ModifyIndex = tx.Index(), tx.Index()
 	return c
-}
-
-// sameCheck reports whether two checks have the same definition.
-func sameCheck(a, b *record.Check) bool {
-	return a.Name == b.Name && a.Kind == b.Kind && a.Target == b.Target && a.Interval == b.Interval && a.Timeout == b.Timeout &&
-		a.Ttl == b.Ttl && a.PassingAfter == b.PassingAfter && a.CriticalAfter == b.CriticalAfter &&
-		bytes.Equal(a.Extra, b.Extra) && a.DeregisterAfter == b.DeregisterAfter
 }
 
 // previous returns the check that c replaces and whose state c keeps: one with the same kind and
@@ -96,7 +71,7 @@ func startCheck(tx *entryTx, subject []byte, c *record.Check) error {
 	if err := tx.DropLease(subject); err != nil {
 		return err
 	}
-	if c.Ttl == 0 || c.Status == critical {
+	if c.Ttl == 0 || c.Status == record.Status_CRITICAL {
 		return nil
 	}
 	return tx.lease(subject, c.Ttl)
@@ -106,7 +81,9 @@ func dropCheckLease(tx *entryTx, name, id string, c *record.Check) error {
 	if c.Ttl == 0 {
 		return nil
 	}
-	return tx.DropLease(keys.InstanceCheckSubject(name, id, c.Id))
+	subject := keys.InstanceCheckSubject(name, id, c.Id)
+	tx.work.add(0, len(subject)) // it repeats the id, which the record has only once
+	return tx.DropLease(subject)
 }
 
 // applyCheckSet registers or replaces a check of a node. The same definition changes
@@ -118,9 +95,12 @@ func applyCheckSet(tx *entryTx, m *command.CheckSet) (*command.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := ensureSharedNode(tx, m.Node); err != nil {
+		return nil, err
+	}
 	c := newCheck(tx, m.Check)
-	res := answer(tx, command.Result_OK)
-	if found && sameCheck(have, c) {
+	res := resultOf(tx, command.Result_OK)
+	if found && have.SameDefinition(c) {
 		res.CreateIndex = have.CreateIndex
 		return res, nil
 	}
@@ -144,15 +124,19 @@ func applyCheckDelete(tx *entryTx, m *command.CheckDelete) (*command.Result, err
 		return nil, err
 	}
 	if !found {
-		return answer(tx, command.Result_CHECK_NOT_FOUND), nil
+		return resultOf(tx, command.Result_CHECK_NOT_FOUND), nil
 	}
 	tx.Delete(key)
-	return answer(tx, command.Result_OK), tx.DropLease(key)
+	return resultOf(tx, command.Result_OK), tx.DropLease(key)
 }
 
 // applyCheckUpdate stores the result of a check. If the result is the same as
 // before, it only renews the TTL.
 func applyCheckUpdate(tx *entryTx, m *command.CheckUpdate) (*command.Result, error) {
+	var err error
+	if m.Output, err = fitOutput(tx, m.Output); err != nil {
+		return nil, err
+	}
 	if m.Node != "" {
 		return updateNodeCheck(tx, m)
 	}
@@ -165,7 +149,7 @@ func applyCheckUpdate(tx *entryTx, m *command.CheckUpdate) (*command.Result, err
 	}
 	c, found := findCheck(s.Checks, m.Id)
 	if !found {
-		return answer(tx, command.Result_CHECK_NOT_FOUND), nil
+		return resultOf(tx, command.Result_CHECK_NOT_FOUND), nil
 	}
 	res, changed, err := updateCheck(tx, keys.InstanceCheckSubject(m.Service, m.Instance, m.Id), c, m)
 	if err != nil || !changed {
@@ -181,7 +165,7 @@ func updateNodeCheck(tx *entryTx, m *command.CheckUpdate) (*command.Result, erro
 		return nil, err
 	}
 	if !found {
-		return answer(tx, command.Result_CHECK_NOT_FOUND), nil
+		return resultOf(tx, command.Result_CHECK_NOT_FOUND), nil
 	}
 	res, changed, err := updateCheck(tx, key, c, m)
 	if err != nil || !changed {
@@ -195,23 +179,23 @@ func updateNodeCheck(tx *entryTx, m *command.CheckUpdate) (*command.Result, erro
 // the output goes there, which wakes no watcher.
 func updateCheck(tx *entryTx, subject []byte, c *record.Check, m *command.CheckUpdate) (*command.Result, bool, error) {
 	if m.CreateIndex != 0 && m.CreateIndex != c.CreateIndex {
-		return answer(tx, command.Result_CHECK_NOT_FOUND), false, nil
+		return resultOf(tx, command.Result_CHECK_NOT_FOUND), false, nil
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = c.CreateIndex
 	if c.Ttl == 0 {
-		return res, setStatus(tx, c, uint32(m.Status), m.Output), nil
+		return res, setStatus(tx, c, m.Status, m.Output), nil
 	}
 	if err := tx.lease(subject, c.Ttl); err != nil {
 		return nil, false, err
 	}
-	if c.Status == uint32(m.Status) && c.Output != m.Output {
+	if c.Status == m.Status && c.Output != m.Output {
 		return res, false, tx.SetOutput(subject, &m.Output)
 	}
-	return res, setStatus(tx, c, uint32(m.Status), m.Output), tx.SetOutput(subject, nil)
+	return res, setStatus(tx, c, m.Status, m.Output), tx.SetOutput(subject, nil)
 }
 
-func setStatus(tx *entryTx, c *record.Check, status uint32, output string) (changed bool) {
+func setStatus(tx *entryTx, c *record.Check, status record.Status, output string) (changed bool) {
 	if c.Status == status && c.Output == output {
 		return false
 	}
@@ -231,7 +215,7 @@ func expireCheck(tx *entryTx, subject []byte, of keys.Subject) error {
 	if of.Node != "" {
 		c := new(record.Check)
 		found, err := tx.read(subject, c)
-		if err != nil || !found || !setStatus(tx, c, critical, ttlOutput) {
+		if err != nil || !found || !setStatus(tx, c, record.Status_CRITICAL, ttlOutput) {
 			return err
 		}
 		return setRecord(tx, subject, c)
@@ -242,7 +226,7 @@ func expireCheck(tx *entryTx, subject []byte, of keys.Subject) error {
 	}
 	tx.work.add(0, proto.Size(s))
 	c, found := findCheck(s.Checks, of.Check)
-	if !found || !setStatus(tx, c, critical, ttlOutput) {
+	if !found || !setStatus(tx, c, record.Status_CRITICAL, ttlOutput) {
 		return nil
 	}
 	return writeService(tx, s)

@@ -11,54 +11,53 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // A check with the same kind and target keeps its state, whatever else changes.
 func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 	sec := int64(time.Second)
-	http := &command.Check{Id: "http", Kind: command.Check_HTTP, Target: "http://h/", Interval: 5 * sec, Timeout: sec}
-	ttl := &command.Check{Id: "ttl", Kind: command.Check_TTL, Ttl: 10 * sec}
+	http := &record.Check{Id: "http", Kind: record.Check_HTTP, Target: "http://h/", Interval: 5 * sec, Timeout: sec}
+	ttl := &record.Check{Id: "ttl", Kind: record.Check_TTL, Ttl: 10 * sec}
 	for _, c := range []struct {
 		name  string
-		was   *command.Check
-		edit  func(*command.Check)
+		was   *record.Check
+		edit  func(*record.Check)
 		anew  bool
 		lives time.Duration // of a TTL, from the second registration on
 	}{
-		{name: "another interval", was: http, edit: func(c *command.Check) { c.Interval++ }},
-		{name: "another timeout", was: http, edit: func(c *command.Check) { c.Timeout++ }},
-		{name: "a name", was: http, edit: func(c *command.Check) { c.Name = "front door" }},
-		{name: "more results in a row", was: http, edit: func(c *command.Check) { c.PassingAfter, c.CriticalAfter = 3, 3 }},
-		{name: "another id", was: http, edit: func(c *command.Check) { c.Id = "front" }},
-		{name: "another target", was: http, edit: func(c *command.Check) { c.Target += "x" }, anew: true},
-		{name: "another kind", was: http, edit: func(c *command.Check) { c.Kind, c.Target = command.Check_TCP, "h:1" }, anew: true},
-		{name: "a name for a TTL check", was: ttl, edit: func(c *command.Check) { c.Name = "job" }, lives: 9 * time.Second},
-		{name: "a longer TTL", was: ttl, edit: func(c *command.Check) { c.Ttl = 30 * sec }, lives: 30 * time.Second},
-		{name: "a shorter TTL", was: ttl, edit: func(c *command.Check) { c.Ttl = 2 * sec }, lives: 2 * time.Second},
-		{name: "another TTL check", was: ttl, edit: func(c *command.Check) { c.Id = "other" }, anew: true},
+		{name: "another interval", was: http, edit: func(c *record.Check) { c.Interval++ }},
+		{name: "another timeout", was: http, edit: func(c *record.Check) { c.Timeout++ }},
+		{name: "a name", was: http, edit: func(c *record.Check) { c.Name = "front door" }},
+		{name: "more results in a row", was: http, edit: func(c *record.Check) { c.PassingAfter, c.CriticalAfter = 3, 3 }},
+		{name: "another id", was: http, edit: func(c *record.Check) { c.Id = "front" }},
+		{name: "another target", was: http, edit: func(c *record.Check) { c.Target += "x" }, anew: true},
+		{name: "another kind", was: http, edit: func(c *record.Check) { c.Kind, c.Target = record.Check_TCP, "h:1" }, anew: true},
+		{name: "a name for a TTL check", was: ttl, edit: func(c *record.Check) { c.Name = "job" }, lives: 9 * time.Second},
+		{name: "a longer TTL", was: ttl, edit: func(c *record.Check) { c.Ttl = 30 * sec }, lives: 30 * time.Second},
+		{name: "a shorter TTL", was: ttl, edit: func(c *record.Check) { c.Ttl = 2 * sec }, lives: 2 * time.Second},
+		{name: "another TTL check", was: ttl, edit: func(c *record.Check) { c.Id = "other" }, anew: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := New(t)
-			web := &command.ServiceSet{Name: "web", Id: "a", Checks: []*command.Check{c.was}}
+			web := &record.Service{Name: "web", Id: "a", Checks: []*record.Check{c.was}}
 			created := setService(m, 0, web).Index
-			m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "a", Id: c.was.Id, Status: command.Check_PASSING, Output: "fine"})
+			m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "a", Id: c.was.Id, Status: record.Status_PASSING, Output: "fine"})
 			again := proto.CloneOf(web)
 			c.edit(again.Checks[0])
 			setService(m, time.Second, again)
 			in := instances(t, m, "web")[0]
 			got := in.Checks[0]
-			if in.Healthy == c.anew || (got.CreateIndex == created) == c.anew || (got.Output == "fine") == c.anew {
+			if in.Healthy() == c.anew || (got.CreateIndex == created) == c.anew || (got.Output == "fine") == c.anew {
 				t.Fatalf("%v", got)
 			}
 			if got.Id != again.Checks[0].Id || got.Name != again.Checks[0].Name || got.Interval != again.Checks[0].Interval || got.Ttl != again.Checks[0].Ttl {
 				t.Fatalf("the new definition is not there: %v", got)
 			}
 			if c.lives > 0 {
-				if m.Tick(time.Second + c.lives - 1); !instances(t, m, "web")[0].Healthy {
+				if m.Tick(time.Second + c.lives - 1); !instances(t, m, "web")[0].Healthy() {
 					t.Fatal("it expired early")
 				}
-				if m.Tick(time.Second + c.lives); instances(t, m, "web")[0].Healthy {
+				if m.Tick(time.Second + c.lives); instances(t, m, "web")[0].Healthy() {
 					t.Fatal("it did not expire")
 				}
 			}
@@ -74,8 +73,8 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 // Registrations and results that change nothing wake no watcher; the newest output can be read.
 func TestWhatChangesNoStatusWakesNoWatcher(t *testing.T) {
 	m := New(t)
-	check := &command.Check{Id: "ttl", Kind: command.Check_TTL, Ttl: int64(10 * time.Second), Status: command.Check_PASSING}
-	web := &command.ServiceSet{Name: "web", Id: "a", Ttl: int64(time.Minute), Checks: []*command.Check{check}}
+	check := &record.Check{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(10 * time.Second), Status: record.Status_PASSING}
+	web := &record.Service{Name: "web", Id: "a", Ttl: int64(time.Minute), Checks: []*record.Check{check}}
 	setService(m, 0, web)
 	m.At(0, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: check})
 	var subs []*fsm.Subscription
@@ -87,7 +86,7 @@ func TestWhatChangesNoStatusWakesNoWatcher(t *testing.T) {
 		defer sub.Close()
 		subs = append(subs, sub)
 	}
-	update := func(status command.Check_Status, output string) {
+	update := func(status record.Status, output string) {
 		m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "a", Id: "ttl", Status: status, Output: output})
 		m.At(0, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n", Id: "ttl", Status: status, Output: output})
 	}
@@ -95,25 +94,20 @@ func TestWhatChangesNoStatusWakesNoWatcher(t *testing.T) {
 		for _, c := range instances(t, m, "web")[0].Checks {
 			all = append(all, c.Output)
 		}
-		v, err := m.DB.View()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer v.Close()
-		if err := registry.Of(v).NodeChecks("n", func(_ string, c *record.Check) error { all = append(all, c.Output); return nil }); err != nil {
-			t.Fatal(err)
+		for _, c := range stateOf(t, m).NodeChecks("n") {
+			all = append(all, c.Output)
 		}
 		return all
 	}
 	for _, text := range []string{"load 0.1", "load 0.2", "", "load 0.3"} {
-		update(command.Check_PASSING, text)
+		update(record.Status_PASSING, text)
 		setService(m, 0, web) // as clients do that register again and again
 		if got := outputs(); !slices.Equal(got, []string{text, text}) {
 			t.Fatalf("outputs are %q, not %q", got, text)
 		}
 	}
 	quiet := uint64(len(m.Log))
-	update(command.Check_WARNING, "load 9")
+	update(record.Status_WARNING, "load 9")
 	if got := outputs(); !slices.Equal(got, []string{"load 9", "load 9"}) {
 		t.Fatalf("outputs are %q", got)
 	}

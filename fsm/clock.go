@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// clock is this node's view of cluster time. Applying an entry never reads it:
-// only the entry's stamp and the time in the state count there.
+// clock is this node's view of cluster time. Applying an entry never reads it: only the entry's
+// stamp and the time in the state matter.
 type clock struct {
 	mu    sync.Mutex
 	stamp int64     // the newest stamp of the applied entries and the state
@@ -35,9 +35,8 @@ func (f *FSM) Clock() (stamp int64, seen time.Time) {
 	return f.clock.stamp, f.clock.seen
 }
 
-// ClusterTime estimates the cluster time of now with this node's monotonic clock.
-// Use it to show how long something has to live, never to decide that it has
-// expired.
+// ClusterTime estimates the current cluster time with this node's monotonic clock. Use it to show
+// the remaining lifetime of a record, never to decide that a record has expired.
 func (f *FSM) ClusterTime() int64 {
 	stamp, seen := f.Clock()
 	return stamp + int64(max(time.Since(seen), 0))
@@ -71,19 +70,17 @@ const (
 	deadlineEvery = 20 * time.Millisecond
 )
 
-// deadlines keeps the earliest deadline up to date from the changes that are
-// applied. Only when the earliest deadline is removed does NextDeadline have to
-// search for the next one; until then next is a lower bound.
+// deadlines keeps the earliest deadline up to date from the changes that are applied. NextDeadline
+// has to search only after the earliest deadline was removed; until then next is a lower bound.
 type deadlines struct {
 	mu sync.Mutex
-	// next: no deadline of the state is before it.
+	// next is a lower bound of all deadlines in the state.
 	next  int64
-	known bool // there is one at next
-	none  bool // there is none at all
-	// from is where the search continues if neither known nor none: a stored key at
-	// next.
+	known bool // there is a deadline at next
+	none  bool // there is no deadline
+	// from is the stored key at next where the search continues, if neither known nor none is set.
 	from []byte
-	// searched is when the last search was.
+	// searched is the time of the last search.
 	searched time.Time
 }
 
@@ -110,7 +107,7 @@ func (d *deadlines) note(changes []mvcc.Change) {
 			locked = true
 		}
 		switch {
-		case c.Prefix: // it may have removed deadlines that are not listed
+		case c.Prefix: // the change may have removed deadlines that are not listed
 			d.known = false
 		case c.Deleted:
 			d.known = d.known && at != d.next
@@ -137,11 +134,11 @@ func (f *FSM) NextDeadline() (int64, bool) {
 	d.searched = time.Now()
 	view, err := f.db.View()
 	if err != nil {
-		return d.next, true // closing
+		return d.next, true // the engine is closing
 	}
 	defer view.Close()
 	swept, err := view.Swept()
-	if err == nil && swept >= d.next { // nothing is left there
+	if err == nil && swept >= d.next { // no deadline is left
 		d.next, d.from = swept+1, nil
 	}
 	if d.from == nil {
@@ -153,7 +150,7 @@ func (f *FSM) NextDeadline() (int64, bool) {
 	}
 	switch {
 	case err != nil:
-		f.log.Warn("looking for the next deadline", "error", err)
+		f.log.Warn("cannot find the next deadline", "error", err)
 		d.from = nil
 	case found != nil:
 		d.next, _, d.known = keys.DueAt(found)

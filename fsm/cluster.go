@@ -9,11 +9,10 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// applyClusterInit sets the cluster's id, once. The same id again succeeds,
-// because a proposer whose first answer was lost tries again; another id is
-// refused.
+// applyClusterInit sets the cluster's id, once. The same id again succeeds, because a proposer
+// whose first response was lost tries again; another id is refused.
 func applyClusterInit(tx *entryTx, m *command.ClusterInit) (*command.Result, error) {
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	var have record.Cluster
 	found, err := tx.read(keys.ClusterKey(), &have)
 	if err != nil {
@@ -38,7 +37,7 @@ func (f *FSM) ClusterID() string {
 	defer view.Close()
 	id, err := clusterID(view)
 	if err != nil {
-		f.log.Error("reading cluster id", "error", err)
+		f.log.Error("cannot read the cluster id", "error", err)
 	}
 	return id
 }
@@ -62,7 +61,7 @@ func applyMemberSet(tx *entryTx, m *command.MemberSet) (*command.Result, error) 
 	if err != nil {
 		return nil, err
 	}
-	return answer(tx, command.Result_OK), nil
+	return resultOf(tx, command.Result_OK), nil
 }
 
 // applyMemberRemove removes the record of a node. Succeeded says whether there

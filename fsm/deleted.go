@@ -41,7 +41,7 @@ func (f *FSM) CountDeleted(ctx context.Context, txn *command.Txn, res *command.R
 	return d.countBefore(ctx, view)
 }
 
-// deletions finds out which operation of a transaction has deleted which keys.
+// deletions determines which operation of a transaction has deleted which keys.
 type deletions struct {
 	results []*command.OpResult
 	// named says which operation was the first to name a key.

@@ -21,16 +21,22 @@ import (
 type entryTx struct {
 	*mvcc.Tx
 	stamp  int64
-	time   *record.Time // as this entry sees it; nil = not read yet
+	time   *record.Time // the time as this entry sees it; nil = not read yet
 	work   work
-	access bool   // it may have changed policies or tokens
-	raised uint32 // the format to which it has raised the log; 0 = none
+	access bool   // the entry may have changed policies or tokens
+	raised uint32 // the format to which the entry has raised the log; 0 = none
+	// deleted are the keys and prefixes that the entry has deleted so far.
+	deleted []keys.Deletion
+
+	// quota is that of the entry's header, and the entry may exceed it by reserve. outputs is the
+	// size of the long outputs of checks in the entry so far.
+	quota, reserve, outputs uint64
 }
 
-// work is what an entry does that its own size does not bound.
+// work is the cost of an entry that its own size does not bound.
 type work struct {
-	records int // ended by this entry
-	bytes   int // of stored records that were read for their value or rewritten
+	records int // records that this entry has ended
+	bytes   int // bytes of stored records that were read for their value or rewritten
 	// unfinished: the entry has reached its bound, and later entries must
 	// continue.
 	unfinished bool
@@ -54,10 +60,18 @@ func (tx *entryTx) begin(t *mvcc.Tx, stamp int64) {
 	*tx = entryTx{Tx: t, stamp: stamp}
 }
 
-// Rollback undoes what the entry wrote.
+// Rollback undoes the entry's writes.
 func (tx *entryTx) Rollback() {
 	tx.Tx.Rollback()
-	tx.time = nil
+	tx.time, tx.deleted = nil, nil
+}
+
+// end stores the entry's deletions, all in one write.
+func (tx *entryTx) end() error {
+	if len(tx.deleted) == 0 {
+		return nil
+	}
+	return keys.AddDeletions(tx, tx.Set, tx.deleted)
 }
 
 // timeRecord reads the time record, once.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -65,11 +67,11 @@ func TestKeyTTL(t *testing.T) {
 	wantNothingLeft(t, m)
 }
 
-// A heartbeat does not change the index of deadlines: the next tick that finds the entry moves it. A
-// shorter TTL moves it at once.
+// A heartbeat does not change the index of deadlines: the next tick that finds the entry moves it.
+// A shorter TTL moves it at once.
 func TestOneEntryForEachDeadline(t *testing.T) {
 	m := New(t)
-	web := &command.ServiceSet{Name: "web", Id: "web", Ttl: int64(10 * time.Second)}
+	web := &record.Service{Name: "web", Id: "web", Ttl: int64(10 * time.Second)}
 	wantDue := func(at time.Duration) {
 		t.Helper()
 		var due []string
@@ -119,7 +121,7 @@ func TestTicksAreBounded(t *testing.T) {
 	n := testkit.Size(2*command.MaxExpiriesPerTick+100, 10_000)
 	m := New(t)
 	for i := range n {
-		setService(m, 1, &command.ServiceSet{Name: fmt.Sprint("s", i%7), Id: fmt.Sprint(i), Ttl: int64(time.Second)})
+		setService(m, 1, &record.Service{Name: fmt.Sprint("s", i%7), Id: fmt.Sprint(i), Ttl: int64(time.Second)})
 	}
 	for left := uint64(n); left > 0; {
 		res := m.At(time.Minute, command.Type_TYPE_TICK, &command.Tick{})
@@ -238,7 +240,7 @@ func (h history) checkNeverEarly(t *testing.T, m *Machine) {
 		}
 		switch entry.Type {
 		case command.Type_TYPE_SERVICE_SET:
-			var s command.ServiceSet
+			var s record.Service
 			if err := command.Unmarshal(entry.Payload, &s); err != nil {
 				t.Fatal(err)
 			}
@@ -348,8 +350,8 @@ func earliest(t *testing.T, m *Machine) (at int64, found bool) {
 	return at, found
 }
 
-// An older backup replaces a state whose time is later: what has become due since ends once, and time
-// does not go back.
+// An older backup replaces a state whose time is later: what has become due since ends once, and
+// time does not go back.
 func TestRestoreOfAnOlderBackup(t *testing.T) {
 	m := New(t)
 	txnAt(m, time.Second, setTTL("short", "1", 10*time.Second), setTTL("long", "1", time.Hour))

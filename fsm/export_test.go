@@ -3,29 +3,13 @@ package fsm
 import "github.com/neogan74/konsul/fsm/command"
 
 // SetRing makes the ring small, so that watchers have to read the history.
-func (f *FSM) SetRing(events, bytes int) {
-	f.hub.mu.Lock()
-	defer f.hub.mu.Unlock()
-	f.hub.ring.maxEvents, f.hub.ring.maxBytes = events, bytes
-}
+func (f *FSM) SetRing(events, bytes int) { f.hub.LimitRing(events, bytes) }
 
 // RingBase is the index above which the ring holds everything.
-func (f *FSM) RingBase() uint64 {
-	f.hub.mu.RLock()
-	defer f.hub.mu.RUnlock()
-	return f.hub.ring.base
-}
+func (f *FSM) RingBase() uint64 { return f.hub.RingBase() }
 
-// Watchers is how many are registered.
-func (f *FSM) Watchers() int { return f.hub.watchers() }
-
-// Registered counts the targets in the registry.
-func (f *FSM) Registered() (exact, prefixes, lengths int) {
-	f.hub.mu.RLock()
-	defer f.hub.mu.RUnlock()
-	r := &f.hub.reg
-	return len(r.exact), len(r.prefixes), len(r.lengths)
-}
+// Watchers returns the number of registered watchers.
+func (f *FSM) Watchers() int { return f.hub.Watchers() }
 
 // DeadlineFound reports whether the search for the next deadline is done.
 func (f *FSM) DeadlineFound() bool {
@@ -35,13 +19,13 @@ func (f *FSM) DeadlineFound() bool {
 }
 
 // Bounds are those of one kind of entry.
-type Bounds struct{ Records, Writes, Memory, Answer int }
+type Bounds struct{ Records, Writes, Memory, Result int }
 
 // AllBounds returns the bounds of each kind of entry.
 func AllBounds() map[command.Type]Bounds {
 	all := make(map[command.Type]Bounds)
 	for ct, op := range newTable() {
-		all[ct] = Bounds{op.records, op.writes, op.memory, op.answer}
+		all[ct] = Bounds{op.records, op.writes, op.memory, op.result}
 	}
 	return all
 }

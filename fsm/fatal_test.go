@@ -10,6 +10,8 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/logformat"
 )
@@ -56,9 +58,9 @@ func TestAnEntryThatCannotBeAppliedEndsTheProcess(t *testing.T) {
 			{Key: []byte("k"), Target: command.Compare_VALUE, Operator: 9}}}),
 		"operator of exists": raw(command.Type_TYPE_TXN, &command.Txn{Compare: []*command.Compare{
 			{Key: []byte("k"), Target: command.Compare_EXISTS, Operator: command.Compare_LESS}}}),
-		"kind of check":  raw(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: &command.Check{Id: "c", Kind: 9}}),
+		"kind of check":  raw(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: &record.Check{Id: "c", Kind: 9}}),
 		"status":         raw(command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n", Id: "c", Status: 9}),
-		"a check's kind": raw(command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "n", Id: "n", Checks: []*command.Check{{Id: "c", Kind: 9}}}),
+		"a check's kind": raw(command.Type_TYPE_SERVICE_SET, &record.Service{Name: "n", Id: "n", Checks: []*record.Check{{Id: "c", Kind: 9}}}),
 		"behavior":       raw(command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s", Behavior: 9}),
 		"not a tick's":   append(raw(command.Type_TYPE_TICK, &command.Tick{}), protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1)...),
 	} {

@@ -22,7 +22,7 @@ func applyFormatRaise(tx *entryTx, m *command.FormatRaise) (*command.Result, err
 	if m.Format > logformat.Newest {
 		return nil, fmt.Errorf("%w: the log continues in format %d, this version reads up to %d", command.ErrUndecodable, m.Format, logformat.Newest)
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	if have, err := readFormat(tx); err != nil || m.Format <= have {
 		return res, err
 	}

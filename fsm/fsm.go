@@ -15,7 +15,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/fsm/watch"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // FSM applies the log to one engine. It implements raft.BatchingFSM and
@@ -27,7 +29,7 @@ type FSM struct {
 	log     hclog.Logger
 	fatal   func(error)
 	table   table
-	hub     *hub
+	hub     *watch.Hub
 	metrics *metrics
 
 	// mu serializes writes to the engine and the ring. Raft calls from one
@@ -38,6 +40,9 @@ type FSM struct {
 	applied uint64
 	tx      entryTx // of the entry being applied
 
+	// changed is an index after which no data has changed; see LastChange.
+	changed uint64
+
 	// restoreIndex is the index of the state that the last restore installed. Entries
 	// up to it have no effect; skipped is the newest of these that was seen.
 	restoreIndex, skipped atomic.Uint64
@@ -46,6 +51,7 @@ type FSM struct {
 	clock     clock
 	deadlines deadlines
 	acl       aclState
+	registry  *registry.Follower
 
 	// snapshotIndex is the newest snapshot known to be durable.
 	snapshotIndex atomic.Uint64
@@ -61,7 +67,7 @@ var (
 	_ raft.ConfigurationStore = (*FSM)(nil)
 )
 
-// Option changes how an FSM is made.
+// Option configures an FSM.
 type Option func(*FSM)
 
 // WithFatal sets the function that is called when this replica cannot continue:
@@ -79,20 +85,21 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 		db:    db,
 		log:   log.Named("fsm"),
 		table: newTable(),
-		hub:   newHub(db, db.Published()),
 		fatal: func(error) {},
 	}
+	f.changed = db.Published()
 	f.acl.init(db)
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	for _, opt := range opts {
 		opt(f)
 	}
+	if err := f.loadRestoreIndex(); err != nil {
+		return nil, err
+	}
+	f.hub = watch.NewHub(db, f.restoreIndex.Load())
 	var err error
 	if f.metrics, err = newMetrics(reg, f); err != nil {
 		return nil, fmt.Errorf("registering metrics: %w", err)
-	}
-	if err := f.loadRestoreIndex(); err != nil {
-		return nil, err
 	}
 	if err := f.loadFormat(); err != nil {
 		return nil, err
@@ -100,7 +107,9 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	if err := f.acl.load(); err != nil {
 		return nil, err
 	}
-	f.hub.oldest = f.restoreIndex.Load() // older indexes belong to the state before the restore
+	if f.registry, err = registry.Follow(db); err != nil {
+		return nil, err
+	}
 	if err := f.startClock(); err != nil {
 		return nil, err
 	}
@@ -112,6 +121,9 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	return f, nil
 }
 
+// Registry returns the services, checks and nodes in memory.
+func (f *FSM) Registry() *registry.Follower { return f.registry }
+
 // StopSnapshots cancels snapshots and backups that are being written, and later ones fail.
 // Call it before stopping Raft, which waits for them.
 func (f *FSM) StopSnapshots() { f.cancel() }
@@ -121,7 +133,7 @@ func (f *FSM) StopSnapshots() { f.cancel() }
 // after it has stopped.
 func (f *FSM) Close() error {
 	f.cancel()
-	f.hub.close()
+	f.hub.Close(ErrClosed)
 	return nil
 }
 
@@ -130,59 +142,60 @@ func (f *FSM) Apply(l *raft.Log) any {
 	return f.ApplyBatch([]*raft.Log{l})[0]
 }
 
-// ApplyBatch applies entries in order: all of them in one write to the engine,
-// each at its own version. When it returns, readers see them. The answers are
-// *command.Result for commands and nil for configurations.
+// ApplyBatch applies entries in order: all of them in one write to the engine, each at its own
+// version. When it returns, readers see them. The results are *command.Result for commands and nil
+// for configurations.
 //
-// Entries may have been applied before, even to an engine that has much later
-// ones: this changes nothing, and watchers that have seen them are not notified
-// again.
+// Entries may have been applied before, even to an engine that has much later ones: this changes
+// nothing, and watchers that have seen them are not notified again.
 func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
-	answers := make([]any, len(logs))
+	results := make([]any, len(logs))
 	if len(logs) == 0 {
-		return answers
+		return results
 	}
 	start := time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.split(logs, answers, func(logs []*raft.Log, answers []any) { f.applyPart(logs, answers, start) })
-	return answers
+	f.split(logs, results, func(logs []*raft.Log, results []any) { f.applyPart(logs, results, start) })
+	return results
 }
 
 // applyPart applies a run of entries that has no COMMIT of a restore in it, in as many
 // writes as their size needs.
-func (f *FSM) applyPart(logs []*raft.Log, answers []any, start time.Time) {
+func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 	if first := logs[0].Index; first <= f.applied {
 		f.recount(first - 1)
 	}
 	for len(logs) > 0 {
-		r, err := f.applySome(logs, answers)
+		r, err := f.applySome(logs, results)
 		if err != nil {
 			f.die(fmt.Errorf("applying entries %d to %d: %w", logs[0].Index, logs[len(logs)-1].Index, err))
 		}
 		f.applied = logs[r.entries-1].Index
 		f.clock.advance(r.newest, start)
 		f.deadlines.note(r.changes)
+		f.noteChanges(r.changes)
 		if err := f.acl.update(r.changes); err != nil {
 			f.die(err)
 		}
-		events := f.hub.emit(withoutPieces(r.changes), f.applied)
+		f.registry.Notify()
+		events := f.hub.Publish(withoutPieces(r.changes), f.applied)
 		f.metrics.applied(r.commands, events, time.Since(start))
-		logs, answers, start = logs[r.entries:], answers[r.entries:], time.Now()
+		logs, results, start = logs[r.entries:], results[r.entries:], time.Now()
 	}
 }
 
 // run is the result of applySome.
 type run struct {
-	entries  int   // that were applied
-	commands int   // among them
+	entries  int   // entries that were applied
+	commands int   // commands among these entries
 	newest   int64 // stamp
 	changes  []mvcc.Change
 }
 
-// applySome applies entries and commits them: all, or as many as fit into one commit. It
-// fills in their answers.
-func (f *FSM) applySome(logs []*raft.Log, answers []any) (r run, err error) {
+// applySome applies entries and commits them: all, or as many as fit into one commit. It fills in
+// their results.
+func (f *FSM) applySome(logs []*raft.Log, results []any) (r run, err error) {
 	var update *mvcc.Update
 	var access uint64 // the first entry that may have changed policies or tokens
 	tx := &f.tx
@@ -204,10 +217,13 @@ func (f *FSM) applySome(logs []*raft.Log, answers []any) (r run, err error) {
 		r.newest = max(r.newest, stamp)
 		tx.begin(update.At(l.Index), stamp)
 		res, err := f.table.applyEntry(tx, l.Data)
+		if err == nil {
+			err = tx.end()
+		}
 		if err != nil {
 			return r, abort(update, l.Index, err)
 		}
-		answers[i] = res
+		results[i] = res
 		r.commands++
 		if tx.raised > f.Format() {
 			f.format.Store(tx.raised)
@@ -222,7 +238,7 @@ func (f *FSM) applySome(logs []*raft.Log, answers []any) (r run, err error) {
 		return r, nil
 	}
 	f.acl.expect(access)
-	r.changes, err = update.Commit(last)
+	r.changes, err = update.CommitWith(last, f.registry.Apply)
 	return r, err
 }
 
@@ -245,10 +261,10 @@ func (f *FSM) Advance(index uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.db.Publish(index)
-	f.hub.emit(nil, index)
+	f.hub.Publish(nil, index)
 }
 
-// die ends this replica: its state would differ from the others' from here on.
+// die stops this replica, because its state would differ from that of the others from now on.
 func (f *FSM) die(err error) {
 	f.fatal(err)
 	panic(err)

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -32,10 +34,10 @@ func FuzzApply(f *testing.F) {
 		stamp &= 1<<60 - 1
 		commands := []Command{
 			txnCommand(Set("a/0", "1"), Set("c3", "2"), setTTL("a/5", "3", 5*time.Second)),
-			{Type: command.Type_TYPE_SERVICE_SET, Stamp: second, Message: &command.ServiceSet{Name: "web", Id: "a", Node: "n1", Ttl: 5 * second, Checks: []*command.Check{
-				{Id: "c0", Kind: command.Check_TTL, Ttl: 4 * second, Status: command.Check_PASSING}}}},
-			{Type: command.Type_TYPE_CHECK_SET, Stamp: second, Message: &command.CheckSet{Node: "n1", Check: &command.Check{
-				Id: "c0", Kind: command.Check_TTL, Ttl: 4 * second, Status: command.Check_PASSING}}},
+			{Type: command.Type_TYPE_SERVICE_SET, Stamp: second, Message: &record.Service{Name: "web", Id: "a", Node: "n1", Ttl: 5 * second, Checks: []*record.Check{
+				{Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}}}},
+			{Type: command.Type_TYPE_CHECK_SET, Stamp: second, Message: &command.CheckSet{Node: "n1", Check: &record.Check{
+				Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}}},
 			{Type: command.Type_TYPE_SESSION_CREATE, Stamp: 2 * second, Message: &command.SessionCreate{Id: "s0", Ttl: 5 * second, LockDelay: 2 * second}},
 			{Type: command.Type_TYPE_SESSION_CREATE, Message: &command.SessionCreate{Id: "s1", Behavior: command.SessionCreate_DELETE}},
 			txnCommand(acquire("a/0", "s0"), acquire("lock", "s1")),
@@ -53,8 +55,8 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// FuzzApplyChecked: every entry that a leader accepts from another node can be applied to a state with a
-// record of each kind.
+// FuzzApplyChecked: every entry that a leader accepts from another node can be applied to a state
+// with a record of each kind.
 func FuzzApplyChecked(f *testing.F) {
 	g, model := NewGenerator(2, 6), NewModel()
 	for range testkit.Size(60, 200) {
@@ -69,8 +71,8 @@ func FuzzApplyChecked(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, then []byte) {
 		m := New(t)
 		m.At(0, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s0", Ttl: 5 * second, LockDelay: second})
-		m.At(0, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "a", Ttl: 5 * second, Checks: []*command.Check{
-			{Id: "c0", Kind: command.Check_TTL, Ttl: 4 * second, Status: command.Check_PASSING}}})
+		m.At(0, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "a", Ttl: 5 * second, Checks: []*record.Check{
+			{Id: "c0", Kind: record.Check_TTL, Ttl: 4 * second, Status: record.Status_PASSING}}})
 		m.Txn(acquire("a/0", "s0"), Set("c3", "2"), setTTL("a/5", "3", 5*time.Second))
 		m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: &command.Restore{Step: command.Restore_BEGIN, Id: "r", Node: "n"}})
 		for _, b := range [][]byte{first, then} {

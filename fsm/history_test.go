@@ -117,8 +117,8 @@ func TestWaitingBelowTheFloor(t *testing.T) {
 	}
 }
 
-// After a restart the log is replayed from an index before the clients'. They resume without a gap or a
-// repeated event.
+// After a restart the log is replayed from an index before the clients'. They resume without a gap
+// or a repeated event.
 func TestWatchingAcrossARestart(t *testing.T) {
 	const n, stopped, durable = 900, 700, 300
 	h := newHistory(t, 31, n)

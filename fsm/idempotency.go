@@ -5,7 +5,6 @@ import (
 	"crypto/subtle"
 	"fmt"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -13,19 +12,18 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Answers given under an idempotency key are part of the replicated state, so
-// that a client may retry after a leader change, a restart or a restore:
+// Idempotency results, the results of commands with an idempotency key, are part of the replicated
+// state, so that a client may retry after a leader change, a restart or a restore:
 //
 //	sys:idem:<key>        request hash, encoded Result, index
 //	sys:idem-queue:<seq>  key, size, deadline; seq is dense, oldest first
 //	sys:idem-window       count, bytes, first seq
 //
-// Which answers are stored and removed depends on the log alone. answers.go has the rule.
+// Which results are stored and removed depends on the log alone. idempotencyqueue.go has the rule.
 
-// applyWithKey applies an entry that has an idempotency key, or returns the answer
-// of the first entry with that key. Refusals (CAS_CONFLICT) are stored as well:
-// a retry must not succeed if the first try failed, because the client may have
-// acted on the failure.
+// applyWithKey applies an entry that has an idempotency key, or returns the result of the first
+// entry with that key. Refusals (CAS_CONFLICT) are stored as well: a retry must not succeed if the
+// first try failed, because the client may have acted on the failure.
 func applyWithKey(tx *entryTx, key string, e command.Entry, h handler) (*command.Result, error) {
 	hash := requestHash(e)
 	b, found, err := tx.Get(keys.IdempotencyKey(key))
@@ -38,39 +36,16 @@ func applyWithKey(tx *entryTx, key string, e command.Entry, h handler) (*command
 	return applyWithinShare(tx, e, hash[:], h)
 }
 
-// requestHash identifies a request by its type and payload, without the node that a
-// service or session is registered on: a client that got no answer may try again on
-// another node.
+// requestHash identifies a request by the hash in its header, or else by its type and payload.
 func requestHash(e command.Entry) (sum [sha256.Size]byte) {
+	if copy(sum[:], e.Header.GetRequest()) > 0 {
+		return sum
+	}
 	h := sha256.New()
 	h.Write([]byte{byte(e.Type)})
-	payload := e.Payload
-	switch e.Type {
-	case command.Type_TYPE_SERVICE_SET, command.Type_TYPE_SESSION_CREATE:
-		payload = without(payload, fieldNode)
-	}
-	h.Write(payload)
+	h.Write(e.Payload)
 	h.Sum(sum[:0])
 	return sum
-}
-
-// fieldNode is the number of node in ServiceSet and in SessionCreate.
-const fieldNode = 3
-
-// without removes a field from an encoded message.
-func without(message []byte, field protowire.Number) []byte {
-	kept := make([]byte, 0, len(message))
-	for len(message) > 0 {
-		number, _, n := protowire.ConsumeField(message)
-		if n < 0 {
-			return append(kept, message...) // malformed: the handler returns the error
-		}
-		if number != field {
-			kept = append(kept, message[:n]...)
-		}
-		message = message[n:]
-	}
-	return kept
 }
 
 func rememberedResult(tx *entryTx, stored, hash []byte) (*command.Result, error) {
@@ -83,21 +58,21 @@ func rememberedResult(tx *entryTx, stored, hash []byte) (*command.Result, error)
 	}
 	res := new(command.Result)
 	if err := proto.Unmarshal(rec.Result, res); err != nil {
-		return nil, fmt.Errorf("decoding remembered result: %w", err)
+		return nil, fmt.Errorf("decoding idempotency result: %w", err)
 	}
 	return res, nil
 }
 
-// enqueueAnswer stores an answer and its entry in the queue. The caller stores the window.
-func enqueueAnswer(tx *entryTx, window *record.IdempotencyWindow, answer *record.Idempotency, place *record.IdempotencyQueue) error {
-	if err := setRecord(tx, keys.IdempotencyKey(place.Key), answer); err != nil {
+// enqueueResult stores a result and its entry in the queue. The caller stores the window.
+func enqueueResult(tx *entryTx, window *record.IdempotencyWindow, result *record.Idempotency, queued *record.IdempotencyQueue) error {
+	if err := setRecord(tx, keys.IdempotencyKey(queued.Key), result); err != nil {
 		return err
 	}
-	if err := setRecord(tx, keys.IdempotencyQueueKey(window.First+window.Count), place); err != nil {
+	if err := setRecord(tx, keys.IdempotencyQueueKey(window.First+window.Count), queued); err != nil {
 		return err
 	}
 	window.Count++
-	window.Bytes += place.Bytes
+	window.Bytes += queued.Bytes
 	return nil
 }
 

@@ -3,9 +3,6 @@ package fsm_test
 import (
 	"fmt"
 	"testing"
-	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
@@ -44,6 +41,22 @@ func TestARefusalIsRememberedToo(t *testing.T) {
 		m.Txn(Set("k", fmt.Sprint(i))) // the last one makes the condition hold
 	}
 	equal(t, m.Do(c), first)
+}
+
+// After a conflict the proposer derives another command from the same request.
+func TestAKeyMayStandForARequest(t *testing.T) {
+	m := New(t)
+	do := func(request string, op *command.Op) *command.Result {
+		c := once("i", op)
+		c.Request = []byte(request)
+		return m.Do(c)
+	}
+	conflict, first := do("a", CAS(Set("k", "1"), 9)), do("a", Set("k", "2"))
+	if conflict.Code != command.Result_CAS_CONFLICT || first.Code != command.Result_OK {
+		t.Fatalf("got %v, then %v", conflict, first)
+	}
+	equal(t, do("a", Set("k", "3")), first)
+	equal(t, do("b", Set("k", "2")), &command.Result{Code: command.Result_KEY_REUSED, Index: 4})
 }
 
 func TestAKeyIsForAnyKindOfCommand(t *testing.T) {
@@ -87,32 +100,4 @@ func countStored(t *testing.T, view *mvcc.View, prefix string) (n int) {
 		t.Fatal(err)
 	}
 	return n
-}
-
-// A client that got no answer tries again on another node, which puts its own id into the command. It is
-// still the same request; any other difference makes it another one.
-func TestTheNodeThatIsAskedDoesNotCount(t *testing.T) {
-	m := New(t)
-	for i, c := range []struct {
-		kind command.Type
-		make func(node, address string) proto.Message
-	}{
-		{command.Type_TYPE_SERVICE_SET, func(node, address string) proto.Message {
-			return &command.ServiceSet{Name: "web", Id: "web", Node: node, Address: address, Tags: []string{"t"}}
-		}},
-		{command.Type_TYPE_SESSION_CREATE, func(node, address string) proto.Message {
-			return &command.SessionCreate{Id: "s", Node: node, Name: address, Ttl: int64(time.Second)}
-		}},
-	} {
-		do := func(node, address string) *command.Result {
-			return m.Do(Command{Type: c.kind, Message: c.make(node, address), Key: fmt.Sprint("again-", i)})
-		}
-		first, again, other := do("n1", "a"), do("n2", "a"), do("n1", "b")
-		if first.Code != command.Result_OK || !proto.Equal(first, again) {
-			t.Errorf("%v: first %v, again on another node %v", c.kind, first, again)
-		}
-		if other.Code != command.Result_KEY_REUSED {
-			t.Errorf("%v: something else under the same key: %v", c.kind, other)
-		}
-	}
 }

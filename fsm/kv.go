@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// The operations on keys. Each is a step of applyTxn: it reads what earlier
-// steps of the same entry wrote.
+// The operations on keys. Each is a step of applyTxn: it reads the writes of earlier steps of the
+// same entry.
 
 // readHead returns the record under a stored key without its value, and the length of the
 // value; nil if there is none. Most operations do not need the value, which may be large.
@@ -32,15 +32,15 @@ func readKV(tx *entryTx, stored []byte) (*record.KV, error) {
 	return kv, nil
 }
 
-// casHolds reports whether a condition on the modify index holds. No condition
-// always holds; 0 means that the key does not exist, because GetModifyIndex of
-// a nil record is 0 and that of a stored one never is.
+// casHolds reports whether a condition on the modify index holds. A missing condition always holds;
+// 0 means that the key does not exist, because GetModifyIndex of a nil record is 0 and that of a
+// stored one never is.
 func casHolds(cas *uint64, kv *record.KV) bool {
 	return cas == nil || *cas == kv.GetModifyIndex()
 }
 
-// kvSet writes a key. An existing record keeps its create index, lock index and
-// holder, but not its deadline: each put sets the TTL anew.
+// kvSet writes a key. An existing record keeps its create index, lock index and holder, but not its
+// deadline: each put sets the TTL again.
 func kvSet(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Result, error) {
 	stored := keys.KVKey(op.Key)
 	kv, length, err := readHead(tx, stored)
@@ -60,8 +60,8 @@ func kvSet(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Result,
 	return nil, kvPut(tx, stored, kv, op, out)
 }
 
-// kvSame reports whether an operation may leave the key as it is, because it would write what is there. length is that
-// of the stored value.
+// kvSame reports whether an operation may leave the key as it is, because it would write the same
+// content. length is that of the stored value.
 func kvSame(tx *entryTx, stored []byte, kv *record.KV, length int, op *command.Op) (bool, error) {
 	if !op.UnlessSame || kv == nil || kv.Flags != op.Flags || kv.Deadline != 0 || op.Ttl != 0 || length != len(op.Value) {
 		return false, nil
@@ -141,9 +141,10 @@ func kvDelete(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Resu
 	return nil, kvRemove(tx, stored, kv)
 }
 
-// kvRemove removes a record and everything that goes with it.
+// kvRemove removes a record and its dependent records.
 func kvRemove(tx *entryTx, stored []byte, kv *record.KV) error {
 	tx.Delete(stored)
+	tx.deleted = append(tx.deleted, keys.NewDeletion(stored, false, tx.Index()))
 	return kvForget(tx, stored, kv.Deadline, kv.Session)
 }
 
@@ -166,6 +167,7 @@ func kvDeletePrefix(tx *entryTx, op *command.Op, out *command.OpResult) error {
 	if err := tx.DeleteRange(op.Key); err != nil {
 		return fmt.Errorf("deleting %q: %w", op.Key, err)
 	}
+	tx.deleted = append(tx.deleted, keys.NewDeletion(keys.KVKey(op.Key), true, tx.Index()))
 	out.Uncounted = true
 	return nil
 }

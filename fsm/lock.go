@@ -13,7 +13,8 @@ import (
 
 // kvAcquire is a put that also makes a session the holder. The lock index is the
 // index of that entry, so it only grows, even if the key was deleted in between. If
-// the holder acquires again, the value is written and the lock index stays.
+// the holder acquires again, the value is written and the lock index stays, unless the lock is
+// from before a restore or a recovery: the lost writes may include a later holder.
 func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Result, error) {
 	ses, found, err := readSession(tx, op.Session)
 	if err != nil {
@@ -30,7 +31,16 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 	if !casHolds(op.Cas, kv) {
 		return refused(command.Result_CAS_CONFLICT)
 	}
-	if kv.GetSession() == op.Session {
+	var reset record.Reset
+	if _, err := tx.read(keys.ResetKey(), &reset); err != nil {
+		return nil, err
+	}
+	if kv.GetSession() == op.Session && kv.LockIndex <= reset.Index {
+		if refusal, err := checkDelay(tx, op.Key, &reset); refusal != nil || err != nil {
+			return refusal, err
+		}
+		kv.LockIndex = tx.Index()
+	} else if kv.GetSession() == op.Session {
 		if same, err := kvSame(tx, stored, kv, length, op); same || err != nil {
 			report(kv, out)
 			return nil, err
@@ -40,7 +50,7 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 		kv = &record.KV{CreateIndex: tx.Index()}
 	}
 	if kv.Session != op.Session {
-		if refusal, err := checkAcquire(tx, op.Key, kv, ses); refusal != nil || err != nil {
+		if refusal, err := checkAcquire(tx, op.Key, kv, ses, &reset); refusal != nil || err != nil {
 			return refusal, err
 		}
 		if err := hold(tx, ses, op.Key); err != nil {
@@ -54,22 +64,12 @@ func kvAcquire(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 
 // checkAcquire returns a refusal if a session cannot become the holder of a
 // key.
-func checkAcquire(tx *entryTx, key []byte, kv *record.KV, ses *record.Session) (*command.Result, error) {
+func checkAcquire(tx *entryTx, key []byte, kv *record.KV, ses *record.Session, reset *record.Reset) (*command.Result, error) {
 	if kv.Session != "" {
 		return &command.Result{Code: command.Result_LOCK_HELD, Session: kv.Session}, nil
 	}
-	delay, found, err := tx.Lease(keys.DelayKey(key))
-	if err != nil {
-		return nil, fmt.Errorf("reading lock delay: %w", err)
-	}
-	if found {
-		now, err := tx.now()
-		if err != nil {
-			return nil, err
-		}
-		if delay.Deadline > now {
-			return &command.Result{Code: command.Result_LOCK_DELAY, Wait: delay.Deadline - now}, nil
-		}
+	if refusal, err := checkDelay(tx, key, reset); refusal != nil || err != nil {
+		return refusal, err
 	}
 	if ses.Held >= command.MaxSessionKeys {
 		if err := recountHeld(tx, ses); err != nil {
@@ -80,6 +80,38 @@ func checkAcquire(tx *entryTx, key []byte, kv *record.KV, ses *record.Session) (
 		return &command.Result{Code: command.Result_LIMIT, Limit: command.MaxSessionKeys}, nil
 	}
 	return nil, nil
+}
+
+// checkDelay returns a refusal while a key is under a lock delay.
+func checkDelay(tx *entryTx, key []byte, reset *record.Reset) (*command.Result, error) {
+	delay, _, err := tx.Lease(keys.DelayKey(key))
+	if err != nil {
+		return nil, fmt.Errorf("reading lock delay: %w", err)
+	}
+	until := max(delay.Deadline, reset.LocksDelayedUntil)
+	if until == 0 {
+		return nil, nil
+	}
+	now, err := tx.now()
+	if err != nil || until <= now {
+		return nil, err
+	}
+	return &command.Result{Code: command.Result_LOCK_DELAY, Wait: until - now}, nil
+}
+
+// startDelay starts a lock delay of d nanoseconds. It keeps a longer one, which a restore has set
+// for another holder.
+func startDelay(tx *entryTx, key []byte, d int64) error {
+	marker := keys.DelayKey(key)
+	running, _, err := tx.Lease(marker)
+	if err != nil {
+		return fmt.Errorf("reading lock delay: %w", err)
+	}
+	deadline, err := tx.deadline(d)
+	if err != nil {
+		return err
+	}
+	return tx.SetLease(marker, max(deadline, running.Deadline))
 }
 
 // kvRelease removes the holder of a key; with a value it is also a put.

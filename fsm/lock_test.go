@@ -163,8 +163,8 @@ func TestNoLockDelay(t *testing.T) {
 	wantNothingLeft(t, m)
 }
 
-// The number of keys that a session holds is bounded. They end with it in one entry, and released keys
-// do not count.
+// The number of keys that a session holds is bounded. They end with it in one entry, and released
+// keys do not count.
 func TestSessionKeys(t *testing.T) {
 	m := New(t)
 	session(m, 1, &command.SessionCreate{Id: "a", Ttl: int64(time.Second)})

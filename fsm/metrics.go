@@ -28,7 +28,7 @@ func newMetrics(reg prometheus.Registerer, f *FSM) (*metrics, error) {
 			Name: "konsul_fsm_apply_duration_seconds", Help: "Time to apply one batch of log entries.",
 			Buckets: prometheus.ExponentialBuckets(10e-6, 2.5, 14)}),
 		events: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "konsul_fsm_events_total", Help: "Changes made known to watchers."}),
+			Name: "konsul_fsm_events_total", Help: "Changes published to watchers."}),
 		snapshotDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "konsul_fsm_snapshot_duration_seconds", Help: "Time to write a snapshot and make it durable.",
 			Buckets: prometheus.ExponentialBuckets(0.005, 2.5, 12)}),
@@ -42,7 +42,7 @@ func newMetrics(reg prometheus.Registerer, f *FSM) (*metrics, error) {
 		m.applies, m.batchSize, m.applyDuration, m.events, m.snapshotDuration, m.snapshotSize, m.restoreDuration,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "konsul_fsm_watchers", Help: "Subscriptions and blocking reads that are open."},
-			func() float64 { return float64(f.hub.watchers()) }),
+			func() float64 { return float64(f.hub.Watchers()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "konsul_fsm_published_index", Help: "Newest index that readers of this node see."},
 			func() float64 { return float64(f.db.Published()) }),

@@ -178,7 +178,7 @@ func TestModel(t *testing.T) {
 	// The histories must cover every kind of answer.
 	for code, name := range command.Result_Code_name {
 		switch command.Result_Code(code) {
-		case command.Result_RESULT_TOO_LARGE, command.Result_LIMIT, command.Result_ANSWERS_FULL,
+		case command.Result_RESULT_TOO_LARGE, command.Result_LIMIT, command.Result_IDEMPOTENCY_FULL, command.Result_REGISTRY_FULL,
 			command.Result_RESTORING, command.Result_RESTORE_LOST, command.Result_RESTORE_REFUSED: // tests of their own
 		default:
 			if met[command.Result_Code(code)] < 10 {

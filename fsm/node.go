@@ -15,19 +15,17 @@ func readNode(tx *entryTx, id string) (*record.Node, bool, error) {
 }
 
 // applyNodeSet registers a node or replaces its record. The same record again changes nothing.
-func applyNodeSet(tx *entryTx, m *command.NodeSet) (*command.Result, error) {
+func applyNodeSet(tx *entryTx, m *record.Node) (*command.Result, error) {
 	old, found, err := readNode(tx, m.Id)
 	if err != nil {
 		return nil, err
 	}
-	n := &record.Node{
-		Id: m.Id, Name: m.Name, Address: m.Address, Uuid: m.Uuid, Addresses: storedPairs(m.Addresses), Meta: storedPairs(m.Meta),
-		Member: m.Member, Lost: m.Lost, CreateIndex: tx.Index(), ModifyIndex: tx.Index(),
-	}
+	n := proto.CloneOf(m)
+	n.CreateIndex = tx.Index()
 	if found {
 		n.CreateIndex = old.CreateIndex
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = n.CreateIndex
 	if n.ModifyIndex = old.ModifyIndex; found && proto.Equal(n, old) {
 		return res, nil
@@ -36,21 +34,24 @@ func applyNodeSet(tx *entryTx, m *command.NodeSet) (*command.Result, error) {
 	return res, setRecord(tx, keys.NodeKey(m.Id), n)
 }
 
+// ensureSharedNode creates the record of the shared node when the first instance, check or session
+// belongs to it. Until then the catalog has only the nodes that Consul would have.
+func ensureSharedNode(tx *entryTx, id string) error {
+	if id != record.SharedNode {
+		return nil
+	}
+	_, err := applyNodeSet(tx, record.Shared())
+	return err
+}
+
 func applyNodeDelete(tx *entryTx, m *command.NodeDelete) (*command.Result, error) {
 	_, found, err := readNode(tx, m.Id)
 	if err != nil {
 		return nil, err
 	}
 	if !found {
-		return answer(tx, command.Result_NODE_NOT_FOUND), nil
+		return resultOf(tx, command.Result_NODE_NOT_FOUND), nil
 	}
 	tx.Delete(keys.NodeKey(m.Id))
-	return answer(tx, command.Result_OK), nil
-}
-
-func storedPairs(pairs []*command.Pair) (stored []*record.Pair) {
-	for _, p := range pairs {
-		stored = append(stored, &record.Pair{Key: p.Key, Value: p.Value})
-	}
-	return stored
+	return resultOf(tx, command.Result_OK), nil
 }

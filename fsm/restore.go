@@ -50,11 +50,15 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 		f.SetSnapshotIndex(max(index, header.Index), time.Unix(0, header.CreatedAt))
 		return header, nil
 	}
-	f.hub.suspend()
+	f.hub.Suspend()
 	if header, err := snapshot.PeekHeader(in); err == nil { // Replace returns the error
 		f.acl.expect(header.Index)
 	}
-	header, err := f.db.Replace(f.ctx, in)
+	var header snapshot.Header
+	err := f.registry.Replace(func() (err error) {
+		header, err = f.db.Replace(f.ctx, in)
+		return err
+	})
 	if err != nil {
 		return header, err
 	}
@@ -68,8 +72,8 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.acl.load(), f.startClock()); err != nil {
 		return header, err
 	}
-	f.hub.resume(at)
-	f.SetSnapshotIndex(at, time.Unix(0, header.CreatedAt)) // Raft made it durable before
+	f.hub.Resume(at)
+	f.SetSnapshotIndex(at, time.Unix(0, header.CreatedAt)) // Raft has made the snapshot durable already
 	return header, nil
 }
 

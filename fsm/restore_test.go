@@ -100,7 +100,8 @@ func TestABlockingReadAfterARestoreAndARestart(t *testing.T) {
 	}
 }
 
-// A node that stops while it installs a snapshot ends in order. Its next start restores the snapshot.
+// A node that stops while it installs a snapshot ends in order. Its next start restores the
+// snapshot.
 func TestARestoreEndsWithTheNode(t *testing.T) {
 	from, to := New(t), New(t)
 	for i := range 40 { // it is stopped between pieces of some MB

@@ -21,12 +21,11 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// restoreGap is how far above the backup's index the restored state is put if the
-// backup's index is above the log's, as with a backup of an older cluster. raftstore
-// then fast-forwards the log to that index. Entries before it have no effect, so it
-// does not matter which of them a replica has applied, and replicas agree even if a
-// crash undid the fast-forward on some. The gap is larger than the number of entries
-// that can be appended before the fast-forward is done. It is a constant of the format.
+// restoreGap is the minimum distance from a COMMIT to a restored state that is ahead of the log.
+// raftstore then fast-forwards the log to the state's index. Entries before it have no effect, so
+// it does not matter which of them a replica has applied, and replicas agree even if a crash undid
+// the fast-forward on some. The gap is larger than the number of entries that can be appended
+// before the fast-forward is done. It is a constant of the format.
 const restoreGap = 1 << 16
 
 // isRestoreCommit reports whether an entry is a COMMIT. It does not decode
@@ -53,7 +52,7 @@ func commitOf(l *raft.Log) (*command.Restore, bool) {
 
 // split calls apply for each run of ordinary entries in a batch, and handles the
 // entries between them itself: COMMITs, and entries that have no effect.
-func (f *FSM) split(logs []*raft.Log, answers []any, apply func([]*raft.Log, []any)) {
+func (f *FSM) split(logs []*raft.Log, results []any, apply func([]*raft.Log, []any)) {
 	for len(logs) > 0 {
 		n := 0
 		switch {
@@ -61,26 +60,26 @@ func (f *FSM) split(logs []*raft.Log, answers []any, apply func([]*raft.Log, []a
 			for n < len(logs) && logs[n].Index <= f.restoreIndex.Load() {
 				n++
 			}
-			f.skip(logs[:n], answers[:n])
+			f.skip(logs[:n], results[:n])
 		case isRestoreCommit(logs[0]):
 			n = 1
-			answers[0] = f.commitRestore(logs[0])
+			results[0] = f.commitRestore(logs[0])
 		default:
 			for n < len(logs) && !isRestoreCommit(logs[n]) {
 				n++
 			}
-			apply(logs[:n], answers[:n])
+			apply(logs[:n], results[:n])
 		}
-		logs, answers = logs[n:], answers[n:]
+		logs, results = logs[n:], results[n:]
 	}
 }
 
-// skip answers entries that have no effect because a restore has replaced the
-// state after them.
-func (f *FSM) skip(logs []*raft.Log, answers []any) {
+// skip sets the results of entries that have no effect because a restore has replaced the state
+// after them.
+func (f *FSM) skip(logs []*raft.Log, results []any) {
 	for i, l := range logs {
 		if l.Type == raft.LogCommand {
-			answers[i] = &command.Result{Code: command.Result_RESTORING, Index: l.Index}
+			results[i] = &command.Result{Code: command.Result_RESTORING, Index: l.Index}
 		}
 	}
 	f.skipped.Store(logs[len(logs)-1].Index)
@@ -118,7 +117,7 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	commit := &restoreCommit{Restore: m, index: l.Index, stamp: stamp, format: format, view: view}
+	commit := &restoreCommit{Restore: m, entry: l.Index, stamp: stamp, format: format, view: view}
 	res, header, err := commit.check()
 	if err != nil {
 		return nil, err
@@ -126,7 +125,7 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 	if res.Code != command.Result_OK || header == nil {
 		f.db.Publish(l.Index)
 		f.applied = max(f.applied, l.Index)
-		f.hub.emit(nil, l.Index)
+		f.hub.Publish(nil, l.Index)
 		return res, nil
 	}
 	failpoint.Hit("restore.before-replace")
@@ -144,7 +143,7 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 		if !mvcc.IsNoSpace(err) || f.ctx.Err() != nil {
 			return nil, err
 		}
-		f.log.Error("the disk is full: a restore waits until there is space", "entry", l.Index, "error", err)
+		f.log.Error("the disk is full: the restore waits for free space", "entry", l.Index, "error", err)
 		time.Sleep(noSpacePause)
 	}
 }
@@ -152,22 +151,22 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 // restoreCommit is a COMMIT with everything that its result depends on.
 type restoreCommit struct {
 	*command.Restore
-	index  uint64 // of the entry
+	entry  uint64 // the index of the entry
 	stamp  int64
-	format uint32     // of the log at the entry
+	format uint32     // the format of the log at the entry
 	view   *mvcc.View // the state before the entry
 }
 
 // check verifies all pieces of the restore. It returns the backup's header, or
 // nil if the COMMIT is refused or was applied before.
 func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
-	res := &command.Result{Index: c.index, Succeeded: true}
+	res := &command.Result{Index: c.entry, Succeeded: true}
 	last, err := c.view.LastReset()
 	if err != nil {
 		return nil, nil, err
 	}
 	if last.Restore == c.Id && c.Id != "" {
-		res.Index = last.Index // again
+		res.Index = last.Index // the COMMIT was applied before
 		return res, nil, nil
 	}
 	current, err := c.view.Restoring()
@@ -228,8 +227,8 @@ func (p *pieces) Read(b []byte) (int, error) {
 }
 
 // newState returns the state after a COMMIT: the backup's data with this cluster's
-// own records (id, format, members, and normally policies and tokens), and a cluster time
-// that is not before that of either.
+// own records (id, format, members, and normally policies and tokens), its lock delays, and a
+// cluster time that is not before that of either.
 func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	r, err := snapshot.NewReader(&pieces{view: c.view, n: c.Chunks})
 	if err != nil {
@@ -239,12 +238,25 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := c.index
-	if h.Index >= c.index {
-		at = h.Index + restoreGap
+	at := c.entry
+	if max(c.Index, h.Index) >= c.entry {
+		at = max(c.Index, max(c.entry, h.Index)+restoreGap)
+	}
+	now, err := c.view.Time() // no entry may get an earlier time
+	if err != nil {
+		return nil, err
+	}
+	delays, err := readLockDelays(c.view, max(now, c.stamp), &pieces{view: c.view, n: c.Chunks})
+	if err != nil {
+		return nil, fmt.Errorf("reading lock delays: %w", err)
+	}
+	markers, err := delays.records(at)
+	if err != nil {
+		return nil, err
 	}
 	reset, err := keys.EncodeRecord(&record.Reset{
-		Index: at, Entry: c.index, Restore: c.Id, BackupCluster: h.ClusterID, BackupIndex: h.Index,
+		Index: at, Entry: c.entry, Restore: c.Id, BackupCluster: h.ClusterID, BackupIndex: h.Index,
+		LocksDelayedUntil: delays.allUntil(),
 	})
 	if err != nil {
 		return nil, err
@@ -254,18 +266,14 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := c.view.Time() // no entry may get an earlier time
-	if err != nil {
-		return nil, err
-	}
 	return mvcc.NewRestored(r, snapshot.Header{
 		ClusterID: id, Index: at, CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services, Format: c.format,
-	}, own, !c.WithAcl, max(now, c.stamp)), nil
+	}, append(own, markers...), !c.WithAcl, delays.now), nil
 }
 
-// ownRecords returns what belongs to the cluster, not to its data: its id, the format of its
-// log and its members; with acl also its policies and tokens, and the tokens' entries in the index
-// of deadlines.
+// ownRecords returns the records that belong to the cluster, not to its data: its id, the format of
+// its log and its members; with acl also its policies and tokens, and the tokens' entries in the
+// index of deadlines.
 func ownRecords(view *mvcc.View, withACL bool) ([]snapshot.Record, error) {
 	var own []snapshot.Record
 	keep := func(key, value []byte) error {
@@ -293,16 +301,16 @@ func ownRecords(view *mvcc.View, withACL bool) ([]snapshot.Record, error) {
 	return own, nil
 }
 
-// noSpacePause is between two tries while the disk is full.
+// noSpacePause is the time between two attempts while the disk is full.
 const noSpacePause = 5 * time.Second
 
 // replaceBy replaces the state by src, at the index in its header. A shutdown
 // waits for it.
 func (f *FSM) replaceBy(src snapshot.Source, entry uint64) error {
 	at := src.Header().Index
-	f.hub.suspend()
+	f.hub.Suspend()
 	f.acl.expect(at)
-	if err := f.db.ReplaceFrom(context.Background(), src); err != nil {
+	if err := f.registry.Replace(func() error { return f.db.ReplaceFrom(context.Background(), src) }); err != nil {
 		return err
 	}
 	f.applied = at
@@ -311,7 +319,7 @@ func (f *FSM) replaceBy(src snapshot.Source, entry uint64) error {
 	if err := errors.Join(f.acl.load(), f.startClock()); err != nil {
 		return err
 	}
-	f.hub.resume(at)
+	f.hub.Resume(at)
 	failpoint.Hit("restore.after-replace")
 	return nil
 }
@@ -337,8 +345,8 @@ func (f *FSM) loadRestoreIndex() error {
 // there was none. Entries up to it have no effect.
 func (f *FSM) RestoreIndex() uint64 { return f.restoreIndex.Load() }
 
-// LogApplied returns the newest index of the log that was applied, as far as known. It
-// is the published index, except while the log is still below RestoreIndex.
+// LogApplied returns the newest index of the log that was applied, or a lower bound of it. It is
+// the published index, except while the log is still below RestoreIndex.
 func (f *FSM) LogApplied() uint64 {
 	if published := f.db.Published(); published != f.restoreIndex.Load() {
 		return published

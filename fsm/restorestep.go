@@ -16,7 +16,7 @@ import (
 
 // applyRestore applies every step except the COMMIT, which FSM.split handles.
 func applyRestore(tx *entryTx, m *command.Restore) (*command.Result, error) {
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	current := new(record.Restore)
 	if _, err := tx.read(keys.RestoreKey(), current); err != nil {
 		return nil, err
@@ -24,7 +24,7 @@ func applyRestore(tx *entryTx, m *command.Restore) (*command.Result, error) {
 	switch m.Step {
 	case command.Restore_BEGIN:
 		if current.Id == m.Id {
-			return res, nil // applied before
+			return res, nil // the step was applied before
 		}
 		if err := forgetPieces(tx); err != nil {
 			return nil, err
@@ -35,7 +35,7 @@ func applyRestore(tx *entryTx, m *command.Restore) (*command.Result, error) {
 		case current.Id != m.Id || m.Seq > current.Chunks:
 			return lost(res), nil
 		case m.Seq < current.Chunks:
-			return res, nil // applied before
+			return res, nil // the step was applied before
 		}
 		tx.Set(keys.RestoreChunkKey(m.Seq), m.Data)
 		current.Chunks++

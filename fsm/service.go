@@ -25,12 +25,15 @@ func writeService(tx *entryTx, s *record.Service) error {
 
 // applyServiceSet registers or replaces an instance of a service. An existing
 // instance keeps its create index, and its checks keep their state (see previous).
-func applyServiceSet(tx *entryTx, m *command.ServiceSet) (*command.Result, error) {
+func applyServiceSet(tx *entryTx, m *record.Service) (*command.Result, error) {
 	old, found, err := readService(tx, m.Name, m.Id)
 	if err != nil {
 		return nil, err
 	}
-	s := newService(m)
+	if err := ensureSharedNode(tx, m.Node); err != nil {
+		return nil, err
+	}
+	s := m.Definition()
 	s.CreateIndex = tx.Index()
 	if found {
 		s.CreateIndex = old.CreateIndex
@@ -50,7 +53,7 @@ func applyServiceSet(tx *entryTx, m *command.ServiceSet) (*command.Result, error
 	if err != nil {
 		return nil, err
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = s.CreateIndex
 	if s.ModifyIndex = old.ModifyIndex; found && proto.Equal(s, old) {
 		return res, nil // wake no watcher
@@ -58,25 +61,9 @@ func applyServiceSet(tx *entryTx, m *command.ServiceSet) (*command.Result, error
 	return res, writeService(tx, s)
 }
 
-// newService returns the record of a registration, without its checks.
-func newService(m *command.ServiceSet) *record.Service {
-	return &record.Service{
-		Data:    m.Data,
-		Name:    m.Name,
-		Id:      m.Id,
-		Node:    m.Node,
-		Address: m.Address,
-		Port:    m.Port,
-		Tags:    m.Tags,
-		Ttl:     m.Ttl,
-		Extra:   m.Extra,
-		Meta:    storedPairs(m.Meta),
-	}
-}
-
 // replaceChecks returns the checks of a registration, with the state that they had before,
 // and updates their leases.
-func replaceChecks(tx *entryTx, m *command.ServiceSet, old []*record.Check) ([]*record.Check, error) {
+func replaceChecks(tx *entryTx, m *record.Service, old []*record.Check) ([]*record.Check, error) {
 	var checks []*record.Check
 	for _, def := range m.Checks {
 		check, subject := newCheck(tx, def), keys.InstanceCheckSubject(m.Name, m.Id, def.Id)
@@ -103,7 +90,7 @@ func replaceChecks(tx *entryTx, m *command.ServiceSet, old []*record.Check) ([]*
 }
 
 // applyServiceDelete deregisters one instance of a service or all, and removes the markers of
-// expired ones. It stops at the bound of one entry, and answers whether there are more.
+// expired ones. It stops at the bound of one entry, and reports whether there are more.
 func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result, error) {
 	live, gone := [][]byte{keys.ServiceKey(m.Name, m.Id)}, [][]byte{keys.GoneKey(m.Name, m.Id)}
 	if m.Id == "" {
@@ -127,10 +114,10 @@ func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result,
 			return nil, err
 		}
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.Count, res.More = count, tx.work.unfinished || forgotten < len(gone)
 	if count == 0 && (forgotten == 0 || !res.More) {
-		return answer(tx, command.Result_SERVICE_NOT_FOUND), nil
+		return resultOf(tx, command.Result_SERVICE_NOT_FOUND), nil
 	}
 	return res, nil
 }
@@ -187,7 +174,7 @@ func keysUnder(tx *entryTx, prefix []byte, limit uint64) (keys [][]byte, err err
 	return keys, nil
 }
 
-// removeService removes an instance and everything that goes with it.
+// removeService removes an instance and its dependent records.
 func removeService(tx *entryTx, s *record.Service) error {
 	for _, c := range s.Checks {
 		if err := dropCheckLease(tx, s.Name, s.Id, c); err != nil {
@@ -212,7 +199,7 @@ func applyHeartbeat(tx *entryTx, m *command.Heartbeat) (*command.Result, error) 
 	if !found {
 		return noService(tx, m.Name, m.Id)
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex, res.Ttl = s.CreateIndex, s.Ttl
 	if s.Ttl == 0 {
 		return res, nil
@@ -220,16 +207,16 @@ func applyHeartbeat(tx *entryTx, m *command.Heartbeat) (*command.Result, error) 
 	return res, tx.lease(keys.ServiceKey(m.Name, m.Id), s.Ttl)
 }
 
-// noService answers that an instance has expired or does not exist.
+// noService returns the result for an instance that has expired or does not exist.
 func noService(tx *entryTx, name, id string) (*command.Result, error) {
 	_, gone, err := tx.Lease(keys.GoneKey(name, id))
 	if err != nil {
 		return nil, fmt.Errorf("reading expired service: %w", err)
 	}
 	if gone {
-		return answer(tx, command.Result_SERVICE_EXPIRED), nil
+		return resultOf(tx, command.Result_SERVICE_EXPIRED), nil
 	}
-	return answer(tx, command.Result_SERVICE_NOT_FOUND), nil
+	return resultOf(tx, command.Result_SERVICE_NOT_FOUND), nil
 }
 
 // expireService removes an instance whose TTL has passed, and leaves a marker that

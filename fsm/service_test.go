@@ -8,26 +8,31 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
+func stateOf(t *testing.T, m *Machine) *registry.State {
+	t.Helper()
+	view, err := m.Registry().Open()
+	require.NoError(t, err)
+	defer view.Close()
+	state, err := view.State(t.Context(), "")
+	require.NoError(t, err)
+	return state
+}
+
 func instances(t *testing.T, m *Machine, name string) []registry.Instance {
 	t.Helper()
-	view, err := m.DB.View()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer view.Close()
-	all, err := registry.Of(view).Instances(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return all
+	return slices.Collect(stateOf(t, m).Instances(name))
 }
 
 func wantCode(t *testing.T, res *command.Result, code command.Result_Code) *command.Result {
@@ -38,7 +43,7 @@ func wantCode(t *testing.T, res *command.Result, code command.Result_Code) *comm
 	return res
 }
 
-func setService(m *Machine, at time.Duration, s *command.ServiceSet) *command.Result {
+func setService(m *Machine, at time.Duration, s *record.Service) *command.Result {
 	return m.At(at, command.Type_TYPE_SERVICE_SET, s)
 }
 
@@ -49,11 +54,11 @@ func heartbeat(m *Machine, at time.Duration, name, id string) *command.Result {
 // A service lives as long as it is renewed, then is expired for an hour, then unknown.
 func TestServiceLife(t *testing.T) {
 	m := New(t)
-	web := &command.ServiceSet{Name: "web", Id: "web-1", Address: "10.0.0.1", Port: 80, Ttl: int64(10 * time.Second)}
+	web := &record.Service{Name: "web", Id: "web-1", Address: "10.0.0.1", Port: 80, Ttl: int64(10 * time.Second)}
 	wantCode(t, heartbeat(m, time.Second, "web", "web-1"), command.Result_SERVICE_NOT_FOUND)
 	res := wantCode(t, setService(m, time.Second, web), command.Result_OK)
 	all := instances(t, m, "web")
-	if len(all) != 1 || all[0].Deadline != int64(11*time.Second) || all[0].CreateIndex != res.Index || !all[0].Healthy || all[0].Address != web.Address {
+	if len(all) != 1 || all[0].Deadline != int64(11*time.Second) || all[0].CreateIndex != res.Index || !all[0].Healthy() || all[0].Address != web.Address {
 		t.Fatalf("registered %v", all)
 	}
 	sub, err := m.Subscribe(fsm.Filter{Service: "web"}, res.Index)
@@ -96,12 +101,12 @@ func TestServiceLife(t *testing.T) {
 // Registering again removes the marker of an expired instance, and keeps what must stay.
 func TestServiceAgain(t *testing.T) {
 	m := New(t)
-	web := &command.ServiceSet{Name: "web", Id: "web", Ttl: int64(time.Second), Checks: []*command.Check{
-		{Id: "a", Kind: command.Check_TTL, Ttl: int64(time.Minute), Status: command.Check_PASSING},
-		{Id: "b", Kind: command.Check_TCP, Target: "h:1", Interval: int64(time.Second), Timeout: int64(time.Second)},
+	web := &record.Service{Name: "web", Id: "web", Ttl: int64(time.Second), Checks: []*record.Check{
+		{Id: "a", Kind: record.Check_TTL, Ttl: int64(time.Minute), Status: record.Status_PASSING},
+		{Id: "b", Kind: record.Check_TCP, Target: "h:1", Interval: int64(time.Second), Timeout: int64(time.Second)},
 	}}
 	first := wantCode(t, setService(m, 1, web), command.Result_OK)
-	m.At(1, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web", Id: "b", Status: command.Check_WARNING, Output: "slow"})
+	m.At(1, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web", Id: "b", Status: record.Status_WARNING, Output: "slow"})
 	again := proto.CloneOf(web)
 	again.Checks[0].Id = "a2"
 	again.Ttl = 0
@@ -112,10 +117,10 @@ func TestServiceAgain(t *testing.T) {
 	if in.Deadline != 0 || in.CreateIndex != first.Index || in.ModifyIndex != 3 {
 		t.Fatalf("%v", in)
 	}
-	if a := in.Checks[0]; a.CreateIndex != 3 || a.Status != uint32(command.Check_PASSING) {
+	if a := in.Checks[0]; a.CreateIndex != 3 || a.Status != record.Status_PASSING {
 		t.Fatalf("a check that is another now: %v", a)
 	}
-	if b := in.Checks[1]; b.CreateIndex != 1 || b.ModifyIndex != 2 || b.Output != "slow" || b.Status != uint32(command.Check_WARNING) {
+	if b := in.Checks[1]; b.CreateIndex != 1 || b.ModifyIndex != 2 || b.Output != "slow" || b.Status != record.Status_WARNING {
 		t.Fatalf("a check that is the same: %v", b)
 	}
 	setService(m, 3, web)

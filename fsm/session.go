@@ -20,14 +20,17 @@ func applySessionCreate(tx *entryTx, m *command.SessionCreate) (*command.Result,
 		return nil, err
 	}
 	if found {
-		return answer(tx, command.Result_EXISTS), nil
+		return resultOf(tx, command.Result_EXISTS), nil
+	}
+	if err := ensureSharedNode(tx, m.Node); err != nil {
+		return nil, err
 	}
 	if m.Ttl > 0 {
 		if err := tx.lease(keys.SessionKey(m.Id), m.Ttl); err != nil {
 			return nil, err
 		}
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = tx.Index()
 	return res, setRecord(tx, keys.SessionKey(m.Id), &record.Session{
 		Id:            m.Id,
@@ -40,6 +43,7 @@ func applySessionCreate(tx *entryTx, m *command.SessionCreate) (*command.Result,
 		ModifyIndex:   tx.Index(),
 		NodeChecks:    m.NodeChecks,
 		ServiceChecks: m.ServiceChecks,
+		Grace:         m.Grace,
 	})
 }
 
@@ -50,9 +54,9 @@ func applySessionRenew(tx *entryTx, m *command.SessionRenew) (*command.Result, e
 		return nil, err
 	}
 	if !found || ses.Ending {
-		return answer(tx, command.Result_SESSION_NOT_FOUND), nil
+		return resultOf(tx, command.Result_SESSION_NOT_FOUND), nil
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex, res.Ttl = ses.CreateIndex, ses.Ttl
 	if ses.Ttl == 0 {
 		return res, nil
@@ -68,10 +72,10 @@ func applySessionDestroy(tx *entryTx, m *command.SessionDestroy) (*command.Resul
 		return nil, err
 	}
 	if !found {
-		return answer(tx, command.Result_SESSION_NOT_FOUND), nil
+		return resultOf(tx, command.Result_SESSION_NOT_FOUND), nil
 	}
 	err = endSession(tx, ses)
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	res.More = tx.work.unfinished
 	return res, err
 }
@@ -154,10 +158,10 @@ func endHold(tx *entryTx, ses *record.Session, key []byte) error {
 	if err != nil || ses.LockDelay == 0 {
 		return err
 	}
-	return tx.lease(keys.DelayKey(key), ses.LockDelay)
+	return startDelay(tx, key, ses.LockDelay)
 }
 
-// answer makes a Result without details.
-func answer(tx *entryTx, code command.Result_Code) *command.Result {
+// resultOf returns a Result without details.
+func resultOf(tx *entryTx, code command.Result_Code) *command.Result {
 	return &command.Result{Code: code, Index: tx.Index(), Succeeded: code == command.Result_OK}
 }

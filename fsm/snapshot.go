@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,10 +14,10 @@ import (
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Snapshot pins the state as of the last applied index and returns at once.
-// Writes go on while the snapshot is streamed.
+// Snapshot pins the state as of the last applied index and returns at once. Writes continue while
+// the snapshot is streamed.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
-	f.mu.Lock() // the counts are of this index
+	f.mu.Lock() // the counts belong to this index
 	defer f.mu.Unlock()
 	index := f.db.Published()
 	id, err := f.clusterIDAt(index)
@@ -31,7 +32,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	return &pinned{fsm: f, view: view, header: snapshot.Header{
 		ClusterID: id,
 		Index:     index,
-		CreatedAt: time.Now().UnixNano(), //nolint:forbidigo // a date, decides nothing
+		CreatedAt: time.Now().UnixNano(), //nolint:forbidigo // a date
 		Keys:      counts.Keys,
 		Services:  counts.Services,
 		Format:    f.Format(),
@@ -94,19 +95,23 @@ func (p *pinned) write(sink io.Writer) (size int64, err error) {
 	return w.n, nil
 }
 
-// WriteAs writes a snapshot of the state to w and gives it the index index, which must be
-// later than any entry. It does not make the engine durable, so the next start restores the
-// snapshot. No entry may be applied meanwhile.
+// WriteAs writes a snapshot of the state to w that continues at index, which must be later than
+// any entry (mvcc.WriteContinued). It does not make the engine durable, so the next start restores
+// the snapshot.
 func (f *FSM) WriteAs(ctx context.Context, w io.Writer, index uint64) error {
-	f.Advance(index)
-	s, err := f.Snapshot()
+	var backup sync.WaitGroup
+	defer backup.Wait()
+	in, out := io.Pipe()
+	defer in.Close() // ends the backup after an error
+	backup.Go(func() {
+		_, _, err := f.Backup(ctx, out, 0, nil)
+		out.CloseWithError(err)
+	})
+	state, err := snapshot.NewReader(in)
 	if err != nil {
 		return err
 	}
-	defer s.Release()
-	p := s.(*pinned)
-	_, err = p.view.WriteTo(ctx, w, p.header)
-	return err
+	return mvcc.WriteContinued(w, state, index)
 }
 
 // Release unpins the version. Raft calls it in any case.

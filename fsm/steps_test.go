@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -27,7 +29,8 @@ func holders(t *testing.T, m *Machine, session string, keys int) (held int) {
 }
 
 // A session that holds many bytes ends in several entries, each of which writes a bounded number of
-// bytes. Until the last one its remaining keys are locked, and it can neither be renewed nor acquire.
+// bytes. Until the last one its remaining keys are locked, and it can neither be renewed nor
+// acquire.
 func TestSessionEndsInSteps(t *testing.T) {
 	const keys = 40
 	m := New(t)
@@ -85,8 +88,8 @@ func TestSessionOfManyKeysExpiresInSteps(t *testing.T) {
 	}
 }
 
-// A transaction compares and rewrites a bounded number of stored bytes. Operations that need no value do
-// not count.
+// A transaction compares and rewrites a bounded number of stored bytes. Operations that need no
+// value do not count.
 func TestTransactionOverManyLargeValues(t *testing.T) {
 	const keys = command.MaxStoredBytes/command.MaxValueLen + 1
 	m := New(t)
@@ -130,7 +133,7 @@ func TestServiceOfManyInstancesGoesInSteps(t *testing.T) {
 	const instances = command.MaxExpiriesPerTick + 100
 	m := New(t)
 	register := func(id string) {
-		m.Do(Command{Type: command.Type_TYPE_SERVICE_SET, Message: &command.ServiceSet{Name: "web", Id: id}})
+		m.Do(Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{Name: "web", Id: id}})
 	}
 	for i := range instances {
 		register(fmt.Sprintf("i%04d", i))

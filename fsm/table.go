@@ -8,11 +8,10 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// handler applies one kind of entry. It sees the state before the entry through
-// tx and writes through tx only. Its answer must follow from the two arguments
-// alone: no clock, no randomness, no map order, no option of this node. An
-// error means that the entry cannot be applied at all and ends the process; a
-// condition that does not hold is an ordinary Result.
+// handler applies one kind of entry. It sees the state before the entry through tx and writes
+// through tx only. Its result must depend on the two arguments only: no clock, no randomness, no
+// map order, no option of this node. An error means that the entry cannot be applied at all and
+// ends the process; a condition that does not hold is an ordinary Result.
 type handler func(tx *entryTx, payload []byte) (*command.Result, error)
 
 // decoded makes a handler of a function that takes the decoded payload.
@@ -39,44 +38,44 @@ type bounds struct {
 	// writes is the size of these records, and so of the events for watchers, in
 	// bytes.
 	writes int
-	// memory is what is allocated, garbage included, in bytes.
+	// memory is the number of allocated bytes, garbage included.
 	memory int
-	// answer is the size of the Result, in bytes.
-	answer int
+	// result is the size of the Result, in bytes.
+	result int
 	// except describes the exceptions from these bounds, if there are any.
 	except string
 }
 
 var (
 	// ofOne is for entries that change a few small records.
-	ofOne = bounds{records: 8, writes: 16 << 10, memory: 4 << 20, answer: 256}
+	ofOne = bounds{records: 8, writes: 16 << 10, memory: 4 << 20, result: 256}
 	// ofService is for entries that change an instance, its checks and their
 	// leases.
-	ofService = bounds{records: 1 + 4*(command.MaxChecks+1), writes: 4 * command.MaxServiceBytes, memory: 8 << 20, answer: 256}
-	// ofMany is for entries that end many records: MaxExpiriesPerTick of them, each with its leases,
-	// or as many as exceed MaxStoredBytes.
+	ofService = bounds{records: 2 + 4*(command.MaxChecks+1), writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
+	// ofMany is for entries that end many records: MaxExpiriesPerTick of them, each with its
+	// leases, or as many as exceed MaxStoredBytes.
 	ofMany = bounds{
 		records: command.MaxExpiriesPerTick * (4 + 2*(command.MaxChecks+1)),
-		writes:  4 * command.MaxStoredBytes, memory: 256 << 20, answer: 256,
+		writes:  4 * command.MaxStoredBytes, memory: 256 << 20, result: 256,
 	}
 	// ofTxn is for transactions: the size of the entry, and MaxStoredBytes.
 	ofTxn = bounds{
 		records: 8 * command.MaxOps, writes: 8*command.MaxEntryBytes + command.MaxStoredBytes,
-		memory: 128 << 20, answer: command.MaxResultBytes + 256*command.MaxOps,
+		memory: 128 << 20, result: command.MaxResultBytes + 256*command.MaxOps,
 		except: "for the head of a large record the engine may have to read all of it",
 	}
 	// ofNode is for the record of a node, with its addresses and meta.
-	ofNode = bounds{records: 1, writes: 4 * command.MaxServiceBytes, memory: 8 << 20, answer: 256}
+	ofNode = bounds{records: 2, writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
 	// ofBatch is for one transaction and instances of services, in one entry.
 	ofBatch = bounds{
 		records: ofTxn.records + command.MaxParts*ofService.records, writes: ofTxn.writes + command.MaxParts*ofService.writes,
-		memory: 2 * ofTxn.memory, answer: ofTxn.answer + 256*command.MaxParts,
+		memory: 2 * ofTxn.memory, result: ofTxn.result + 256*command.MaxParts,
 	}
 	// ofACL is for changes of policies and tokens. They may read all tokens.
-	ofACL = bounds{records: 8, writes: 2 * command.MaxRulesBytes, memory: 256 << 20, answer: 512}
+	ofACL = bounds{records: 8, writes: 2 * command.MaxRulesBytes, memory: 256 << 20, result: 512}
 
 	ofRestore = bounds{
-		records: 2, writes: command.MaxEntryBytes, memory: 8 << 20, answer: 256,
+		records: 2, writes: command.MaxEntryBytes, memory: 8 << 20, result: 256,
 		except: "COMMIT writes an engine of the backup's size, a block at a time; BEGIN and ABORT delete a record for each 512 KiB of the last one",
 	}
 )
@@ -124,10 +123,10 @@ func (t table) register(ct command.Type, h handler, b bounds) {
 	if _, taken := t[ct]; taken {
 		panic(fmt.Sprintf("fsm: %v registered twice", ct))
 	}
-	if b.records <= 0 || b.writes <= 0 || b.memory <= 0 || b.answer <= 0 {
+	if b.records <= 0 || b.writes <= 0 || b.memory <= 0 || b.result <= 0 {
 		panic(fmt.Sprintf("fsm: %v registered without a bound", ct))
 	}
-	t[ct] = operation{h, b}
+	t[ct] = operation{withinQuota(h), b}
 }
 
 // applyEntry decodes one entry and hands it to its handler.
@@ -140,6 +139,7 @@ func (t table) applyEntry(tx *entryTx, data []byte) (*command.Result, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: no handler for %v", command.ErrUndecodable, entry.Type)
 	}
+	tx.quota = entry.Header.GetRegistryQuota()
 	if key := entry.Header.GetIdempotencyKey(); key != "" {
 		return applyWithKey(tx, key, entry, op.apply)
 	}

@@ -8,13 +8,13 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// applyTick advances the state's time to the entry's stamp, if that is later, and
-// ends what is due by then, the earliest first, at most command.MaxExpiriesPerTick
-// records. Its effects are ordinary changes at its index.
+// applyTick advances the state's time to the entry's stamp, if that is later, and ends the records
+// that are due by then, the earliest first, at most command.MaxExpiriesPerTick records. Its effects
+// are ordinary changes at its index.
 //
-// The time record says up to which time the index of deadlines is empty (swept). New
-// deadlines are after the state's time, which is never before swept. So the index
-// stays empty up to there, and the search starts after it.
+// The time record says up to which time the index of deadlines is empty (swept). New deadlines are
+// after the state's time, which is never before swept. So the index stays empty up to there, and
+// the search starts after it.
 func applyTick(tx *entryTx, _ *command.Tick) (*command.Result, error) {
 	t, err := tx.timeRecord()
 	if err != nil {
@@ -24,9 +24,9 @@ func applyTick(tx *entryTx, _ *command.Tick) (*command.Result, error) {
 	t.Now = max(t.Now, tx.stamp)
 	due, err := tx.Due(t.Swept+1, t.Now, command.MaxExpiriesPerTick+1)
 	if err != nil {
-		return nil, fmt.Errorf("reading what is due: %w", err)
+		return nil, fmt.Errorf("reading due deadlines: %w", err)
 	}
-	res := answer(tx, command.Result_OK)
+	res := resultOf(tx, command.Result_OK)
 	t.Swept = t.Now
 	for i, work := 0, 0; i < len(due); i++ {
 		if work >= command.MaxExpiriesPerTick || tx.spent() {
@@ -62,8 +62,8 @@ func endDue(tx *entryTx, due mvcc.Due, now int64) (cost int, ended bool, err err
 	if of.Key != nil {
 		return endDueKey(tx, due)
 	}
-	if of.Answers {
-		cost, err := expireAnswers(tx, due, now)
+	if of.IdempotencyQueue {
+		cost, err := expireResults(tx, due, now)
 		return cost, false, err
 	}
 	if of.Token != "" {

@@ -13,7 +13,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// Blocking reads in a loop see every matching change, and hardly any other, while entries are applied.
+// Blocking reads in a loop see every matching change, and hardly any other, while entries are
+// applied.
 func TestWaitersMissNothing(t *testing.T) {
 	const n = 1200
 	for _, ring := range []int{3, 100_000} {
@@ -40,8 +41,8 @@ func TestWaitersMissNothing(t *testing.T) {
 	}
 }
 
-// waitForAll does what a client of blocking reads does: wait for a change above
-// the index it has, read, take the read's index.
+// waitForAll acts like a client of blocking reads: it waits for a change above its index, reads,
+// and continues with the index of the read.
 func (h history) waitForAll(ctx context.Context, m *fsmtest.Machine, f fsm.Filter, index uint64) error {
 	for {
 		want := h.wanted(f, index)
@@ -59,8 +60,8 @@ func (h history) waitForAll(ctx context.Context, m *fsmtest.Machine, f fsm.Filte
 	}
 }
 
-// deletedPrefix reports whether an entry between two indexes deleted a prefix. That also wakes blocking
-// reads of keys that did not exist.
+// deletedPrefix reports whether an entry between two indexes deleted a prefix. That also wakes
+// blocking reads of keys that did not exist.
 func (h history) deletedPrefix(after, upTo uint64) bool {
 	for i := after + 1; i <= upTo; i++ {
 		if len(h.model.Deleted[i]) > 0 {

@@ -50,7 +50,7 @@ func (s *Store) proposeACL(m *command.Acl) bool {
 		res, err := s.Apply(context.Background(), command.Type_TYPE_ACL, m, "")
 		switch {
 		case err != nil:
-			s.log.Debug("proposing the first token or its reset", "step", m.Step, "error", err)
+			s.log.Debug("proposing the first token or its reset failed", "step", m.Step, "error", err)
 		case res.Code == command.Result_OK, res.Code == command.Result_ACL_BOOTSTRAPPED:
 			return true
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -99,8 +99,8 @@ func TestTheFirstTokenOfTheConfiguration(t *testing.T) {
 	})
 }
 
-// The first start from a backup has its tokens; a restore into a running cluster keeps the cluster's,
-// unless the backup's are asked for.
+// The first start from a backup has its tokens; a restore into a running cluster keeps the
+// cluster's, unless the backup's are asked for.
 func TestRestoresAndTokens(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := raftstoretest.New(t, 1)

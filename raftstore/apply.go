@@ -11,21 +11,21 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/peer"
-	"github.com/neogan74/konsul/internal/sleep"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 	"github.com/neogan74/konsul/raftstore/restore"
 )
 
-// Apply proposes a command and returns its result when the leader has applied it. Any node may
-// be asked: a follower forwards to the leader. It waits at most Config.ElectionWait for a
-// leader. A failed condition is a result, not an error. A command that exceeds the work limit
-// of one entry takes several; the result is their sum.
+// Apply proposes a command and returns its result when the leader has applied it. It works on any
+// node: a follower forwards to the leader. It waits at most Config.ElectionWait for a leader. A
+// failed condition is a result, not an error. A command that exceeds the work limit of one entry
+// takes several; the result is their sum.
 //
-// Errors: *command.LimitError and *command.InvalidError before anything is done; those for
-// which NotApplied holds; ErrOutcomeUnknown, after which the command may have been applied or
-// may still be; mvcc.CompactedError if the idempotency key was used before and the
-// values of the first answer are no longer in the history.
+// Errors: *command.LimitError and *command.InvalidError before anything is done; those for which
+// NotApplied holds; ErrOutcomeUnknown, after which the command may have been applied or may still
+// be; mvcc.CompactedError if the idempotency key was used before and the values of the first result
+// are no longer in the history.
 func (s *Store) Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error) {
 	if err := command.Validate(t, m); err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (s *Store) Apply(ctx context.Context, t command.Type, m proto.Message, idem
 	if err := command.CheckFormat(t, m, s.Format()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	data, err := command.Encode(commandHeader(ctx, idempotencyKey), t, m)
+	data, err := command.Encode(commandHeader(ctx, idempotencyKey, command.QuotaFor(t, s.cfg.RegistryQuota)), t, m)
 	if err != nil {
 		return nil, err
 	}
@@ -57,16 +57,24 @@ func (s *Store) Apply(ctx context.Context, t command.Type, m proto.Message, idem
 	return res, err
 }
 
+// RegistryUsage returns the cost of the registry at the published index, or 0 if the engine cannot
+// be read, and Config.RegistryQuota.
+func (s *Store) RegistryUsage() (used, quota uint64) {
+	bytes, _ := s.db.RegistryBytes()
+	return uint64(bytes), s.cfg.RegistryQuota
+}
+
 // maxPause bounds the pause between the entries of one command.
 const maxPause = 100 * time.Millisecond
 
 // applyRest repeats a command that has reached the limit of one entry until nothing is left, and
-// returns the sum of the results. It pauses as long as an entry takes, so that others' entries
-// are applied in between. If it fails a part is done, and repeating the command does the rest;
-// the end of a session continues by itself.
+// returns the sum of the results. It pauses as long as an entry takes, so that other entries are
+// applied in between. If it fails a part is done, and repeating the command does the rest; the end
+// of a session continues by itself.
 func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, first *command.Result) (*command.Result, error) {
 	if all, ok := m.(*command.ServiceDelete); ok {
-		// A retry under the same idempotency key must not remove what was registered later.
+		// A retry under the same idempotency key must not remove instances that were registered
+		// later.
 		m = &command.ServiceDelete{Name: all.Name, Id: all.Id, UpTo: first.Index}
 	}
 	data, err := command.Encode(nil, t, m)
@@ -76,7 +84,7 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 	total := proto.CloneOf(first)
 	for pause := time.Duration(0); total.More; {
 		if err := sleep.For(ctx, pause); err != nil {
-			return nil, fmt.Errorf("%w: a part is done: %w", ErrOutcomeUnknown, err)
+			return nil, fmt.Errorf("%w: the command was applied in part: %w", ErrOutcomeUnknown, err)
 		}
 		begin := time.Now()
 		res, err := s.applyAnywhere(ctx, data)
@@ -86,9 +94,9 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 			pause = maxPause
 			continue
 		case err != nil:
-			return nil, fmt.Errorf("%w: a part is done: %v", ErrOutcomeUnknown, err) //nolint:errorlint // the part that failed was not applied, the command was
+			return nil, fmt.Errorf("%w: the command was applied in part: %v", ErrOutcomeUnknown, err) //nolint:errorlint // the part that failed was not applied, the command was
 		case res.Code != command.Result_OK && total.Count == 0 && t == command.Type_TYPE_SERVICE_DELETE:
-			return res, nil // there were only instances that had expired
+			return res, nil // all instances had expired
 		}
 		total.Index, total.Count, total.More = max(total.Index, res.Index), total.Count+res.Count, res.More
 	}
@@ -132,22 +140,22 @@ func (s *Store) tryApply(ctx context.Context, data []byte) (*command.Result, err
 	if !ok || id == s.id.NodeID() {
 		return nil, ErrNoLeader
 	}
-	return s.forward(ctx, addr, data)
+	return s.forward(ctx, id, addr, data)
 }
 
 // forward has the leader propose a command.
-func (s *Store) forward(ctx context.Context, addr string, data []byte) (*command.Result, error) {
+func (s *Store) forward(ctx context.Context, id, addr string, data []byte) (*command.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := s.leadership.afterChange(addr, cancel)
 	defer stop()
-	b, err := s.client.Call(ctx, addr, methodApply, data)
+	b, err := s.client.Call(ctx, id, addr, methodApply, data)
 	if err != nil {
 		return nil, s.remoteApply(addr, err)
 	}
 	res := new(command.Result)
 	if err := proto.Unmarshal(b, res); err != nil {
-		return nil, fmt.Errorf("%w: decoding the leader's answer: %w", ErrOutcomeUnknown, err)
+		return nil, fmt.Errorf("%w: decoding the leader's response: %w", ErrOutcomeUnknown, err)
 	}
 	return res, nil
 }
@@ -191,7 +199,7 @@ func (s *Store) newProposal(data []byte) (*proposal, error) {
 		return nil, fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
 	size := int64(len(data))
-	if !s.queue.reservePlace(size) {
+	if !s.queue.reserveSlot(size) {
 		return nil, ErrOverloaded
 	}
 	// Checked after admission: Shutdown first refuses new work and then waits for admitted

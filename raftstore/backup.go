@@ -6,23 +6,27 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/sleep"
+	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// BackupOptions say what a backup holds.
+// BackupOptions select the content of a backup.
 type BackupOptions struct {
-	// Since, if not 0, makes an increment: what changed after that index.
+	// Since, if not 0, makes an increment: the changes after that index.
 	Since uint64
-	// Stale takes this node's state, without asking a leader: for when there is none.
+	// Stale takes this node's state, without asking a leader. Use it when there is no leader.
 	Stale bool
+	// Continuous marks a backup of a chain in which each increment starts from the last one saved.
+	// Members keep the history since the end of that chain, and not since its full backup.
+	Continuous bool
 	// Begin, if not nil, is called with the header before anything is written.
 	Begin func(snapshot.Header)
 }
 
 // Backup streams this node's state to w, in the format of package snapshot. It holds exactly
 // the entries up to the index in its header, among them every write that was acknowledged
-// before the call (unless o.Stale). Writes continue, and the stream is throttled in their
+// before the call (unless o.Stale). Writes continue, and a full backup is throttled in their
 // favor. Errors: those of View; mvcc.CompactedError if the history does not reach back
 // to Since. These are returned before anything is written to w.
 func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snapshot.Header, snapshot.Footer, error) {
@@ -30,26 +34,45 @@ func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snaps
 		return snapshot.Header{}, snapshot.Footer{}, err
 	}
 	if !o.Stale {
-		wait, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
-		index, err := s.ReadIndex(wait)
-		if err == nil {
-			err = s.waitApplied(wait, index)
-		}
-		cancel()
-		if err != nil {
+		if _, err := s.BackupPosition(ctx); err != nil {
 			return snapshot.Header{}, snapshot.Footer{}, err
 		}
 	}
-	h, footer, err := s.fsm.Backup(ctx, &pacer{ctx: ctx, w: w, applied: s.db.Published}, o.Since, func(h snapshot.Header) {
-		s.markBackup(ctx, h, false)
+	if err := s.Readable(); err != nil {
+		return snapshot.Header{}, snapshot.Footer{}, err
+	}
+	if o.Since == 0 { // an increment is short, and each pause adds to the writes that can be lost
+		w = &pacer{ctx: ctx, w: w, applied: s.db.Published}
+	}
+	h, footer, err := s.fsm.Backup(ctx, w, o.Since, func(h snapshot.Header) {
+		s.markBackup(ctx, &command.BackupMark{Index: h.Index, Since: h.Since, Continuous: o.Continuous})
 		if o.Begin != nil {
 			o.Begin(h)
 		}
 	})
-	if err == nil {
-		s.markBackup(ctx, h, true)
+	if err == nil && !o.Continuous {
+		s.markBackup(ctx, &command.BackupMark{Index: h.Index, Since: h.Since, Done: true})
 	}
 	return h, footer, err
+}
+
+// BackupPosition waits until this node has every write that was acknowledged before the call, and
+// returns the indexes that decide whether an increment is needed and possible. Errors: those of
+// View.
+func (s *Store) BackupPosition(ctx context.Context) (backup.Position, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	if err := s.catchUp(ctx); err != nil {
+		return backup.Position{}, err
+	}
+	marks, err := s.db.Backups()
+	if err != nil {
+		return backup.Position{}, err
+	}
+	return backup.Position{
+		Changed: s.fsm.LastChange(), Oldest: s.db.Floor(), Index: s.db.Published(),
+		Marked: []uint64{marks.ChainBase, marks.ChainTip, marks.Full},
+	}, nil
 }
 
 // markTime bounds the wait for a leader that accepts the mark.
@@ -57,15 +80,14 @@ const markTime = 2 * time.Second
 
 // markBackup makes every member keep the history since a backup. If it fails the backup is
 // still good, but the next increment may have to be a full one.
-func (s *Store) markBackup(ctx context.Context, h snapshot.Header, done bool) {
+func (s *Store) markBackup(ctx context.Context, m *command.BackupMark) {
 	if _, _, known := s.Leader(); !known {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTime)
 	defer cancel()
-	m := &command.BackupMark{Index: h.Index, Since: h.Since, Done: done}
 	if _, err := s.Apply(ctx, command.Type_TYPE_BACKUP_MARK, m, ""); err != nil {
-		s.log.Warn("the history may not be kept for increments since this backup", "index", h.Index, "error", err)
+		s.log.Warn("the history may not be kept for increments since this backup", "index", m.Index, "error", err)
 	}
 }
 
@@ -83,7 +105,7 @@ type pacer struct {
 	w       io.Writer
 	applied func() uint64
 	seen    uint64
-	since   time.Time // when the work on the piece at hand began
+	since   time.Time // when the work on the current piece began
 }
 
 func (p *pacer) Write(b []byte) (int, error) {

@@ -4,11 +4,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
 
-// A node whose disk is in trouble leaves campaigning to others, but not for ever: all nodes may have
-// the same trouble.
+// A node whose disk is in trouble leaves campaigning to others, but not for ever: all nodes may
+// have the same trouble.
 func TestWhoMayCampaign(t *testing.T) {
 	for name, c := range map[string]struct {
 		trouble           func(*leadership)
@@ -18,13 +19,14 @@ func TestWhoMayCampaign(t *testing.T) {
 		"a failed append":              {func(l *leadership) { l.logs.FailedAt.Set(time.Now()) }, false, false, true},
 		"no space for new data":        {func(l *leadership) { l.disk.low.Store(true) }, false, true, true},
 		"no space for any command":     {func(l *leadership) { l.disk.out.Store(true) }, false, false, false},
-		"another process as this node": {func(l *leadership) { l.SetDisplaced(true) }, false, false, false},
+		"another process as this node": {func(l *leadership) { l.SetDuplicateID(true) }, false, false, false},
+		"removed":                      {func(l *leadership) { _ = l.MarkRemoved() }, false, false, false},
 		"not open yet":                 {func(l *leadership) { l.up = make(chan struct{}) }, false, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			up := make(chan struct{})
 			close(up)
-			l := &leadership{node: &node{disk: &diskWatch{}, logs: &raftlog.Log{}, up: up}}
+			l := &leadership{node: &node{id: new(datadir.Identity), disk: &diskWatch{}, logs: &raftlog.Log{}, up: up}}
 			l.cfg.StallTimeout = time.Hour
 			c.trouble(l)
 			now, asked := l.mayCampaign(false), l.mayCampaign(true)

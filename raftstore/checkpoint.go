@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// checkpointEntries and checkpointBytes bound what a start has to apply again, but for up
-	// to a second's writes. Right after a start an entry costs 100 to 200 us, because the data
-	// that it reads is not in memory.
+	// checkpointEntries and checkpointBytes bound the entries that a start has to apply again, plus
+	// up to one second of writes. Right after a start an entry costs 100 to 200 us, because the
+	// data that it reads is not in memory.
 	checkpointEntries = 8_192
 	checkpointBytes   = 32 << 20
-	// checkpointAge is the age at which a checkpoint is due after any write.
-	checkpointAge = time.Minute
+	// checkpointAge is the age at which a checkpoint is due after any write. It bounds the writes
+	// that stale reads miss after a crash, until there is a leader.
+	checkpointAge = 10 * time.Second
 	// checkpointPoll is how often to check whether one is due.
 	checkpointPoll = time.Second
 	// checkpointTimeout bounds taking one.
@@ -29,7 +30,7 @@ const (
 // checkpoints takes checkpoints.
 type checkpoints struct {
 	*node
-	// mu keeps conf consistent with what is applied.
+	// mu keeps conf consistent with the applied entries.
 	mu        sync.Mutex
 	conf      raft.Configuration
 	confIndex uint64
@@ -105,7 +106,9 @@ func (c *checkpoints) due() bool {
 // take makes everything applied durable in the engine and records it.
 func (c *checkpoints) take() error {
 	c.mu.Lock()
-	if c.engineIndex > 0 { // conf does not match the engine's index yet
+	// conf or the counts do not match the engine's index yet. A start would keep wrong counts, and
+	// a restore refuses a backup that has them.
+	if c.engineIndex > 0 || c.db.CountsPending() {
 		c.mu.Unlock()
 		return nil
 	}

@@ -1,13 +1,18 @@
 package raftstore_test
 
 import (
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -59,6 +64,36 @@ func TestACheckpointHasTheConfigurationOfItsIndex(t *testing.T) {
 		if n.Store.IsLeader() {
 			index, err := n.Put("c", "by a minority")
 			t.Errorf("one of two nodes leads alone, and acknowledges entry %d (%v)", index, err)
+		}
+	})
+}
+
+// The engine subtracts the keys of a deleted prefix from its count in the background.
+func TestACheckpointHasTheCountsOfItsIndex(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 1)
+		n := c.Leader()
+		apply := func(ops ...*command.Op) {
+			if _, err := n.Store.Apply(t.Context(), command.Type_TYPE_TXN, &command.Txn{Then: ops}, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range 20 {
+			var ops []*command.Op
+			for j := range 1000 {
+				ops = append(ops, fsmtest.Set(fmt.Sprintf("old/%d/%d", i, j), "v"))
+			}
+			apply(ops...)
+		}
+		apply(fsmtest.DeletePrefix("old/"))
+		if err := n.Store.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		n.Stop()
+		n.Start()
+		c.Leader().MustPut("new", "v")
+		if h, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{}); err != nil || h.Keys != 1 {
+			t.Errorf("the header of a backup has %d keys, want 1: %v", h.Keys, err)
 		}
 	})
 }

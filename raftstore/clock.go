@@ -11,16 +11,16 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// clusterClock measures cluster time while this node leads: the newest stamp in its log when
-// its term began, plus the time on its monotonic clock since then. Wall clocks are not used.
+// clusterClock measures cluster time while this node leads: the newest stamp in its log when its
+// term began, plus the time on its monotonic clock since then. Wall clocks are not used.
 //
-// A clock is valid for one term only. A node that leads again must not continue its earlier
-// clock: that has counted the time without a leader, in which cluster time stood still, so
-// deadlines set since then would expire early.
+// A clock is valid for one term only. A node that leads again must not continue its earlier clock:
+// that has counted the time without a leader, in which cluster time stood still, so deadlines set
+// since then would expire early.
 //
-// Of the time between two readings, at most maxGap counts. While anything has a deadline the
-// ticker reads the clock every second. A longer gap means that this process was paused, and
-// clients could not renew what they have.
+// Of the time between two readings, at most maxGap counts. While anything has a deadline the ticker
+// reads the clock every second. A longer gap means that this process was paused, and clients could
+// not renew their leases.
 type clusterClock struct {
 	*node
 	termClock atomic.Pointer[termClock]
@@ -61,16 +61,15 @@ func (c *clusterClock) at(term uint64) (int64, bool) {
 	}
 }
 
-// stamp sets the cluster time of the commands among entries, which raft on this leader is
-// about to append.
+// stamp sets the cluster time of the commands among entries, which raft on this leader is about to
+// append.
 //
-// Only here do all of these hold: the entries' term is known, and so whether the clock is
-// valid for them (raft may carry a proposal from one term into the next); the entries are in
-// order, so stamps grow along the log; and nothing later can delay an entry before it is in
-// the log.
+// All of the following hold only here: the entries' term is known, and so whether the clock is
+// valid for them (raft may carry a proposal from one term into the next); the entries are in order,
+// so stamps grow along the log; and nothing later can delay an entry before it is in the log.
 func (c *clusterClock) stamp(entries []*raft.Log) error {
 	if c.raft.State() != raft.Leader {
-		return nil // stamped by the leader that sent them
+		return nil // the leader that sent the entries has stamped them
 	}
 	now, err := c.termStart(entries[0])
 	if err != nil {
@@ -99,7 +98,7 @@ func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 	}
 	base, err := c.newestStamp(first.Index - 1)
 	if err != nil {
-		return 0, fmt.Errorf("finding out what cluster time is: %w", err)
+		return 0, fmt.Errorf("determining the cluster time: %w", err)
 	}
 	c.begin(first.Term, base)
 	return base, nil
@@ -108,12 +107,12 @@ func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 // newestStamp is the newest cluster time in the log up to last.
 func (c *clusterClock) newestStamp(last uint64) (int64, error) {
 	published := c.db.Published()
-	newest, _ := c.fsm.Clock() // at least the time of what is applied
+	newest, _ := c.fsm.Clock() // at least the time of the applied entries
 	for i := last; i > published; i-- {
 		var l raft.Log
 		err := c.logs.GetLog(i, &l)
 		if errors.Is(err, raft.ErrLogNotFound) {
-			return newest, nil // in a snapshot, so it was applied
+			return newest, nil // the entry is in a snapshot, so it was applied
 		}
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", i, err)
@@ -125,15 +124,15 @@ func (c *clusterClock) newestStamp(last uint64) (int64, error) {
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", i, err)
 		}
-		return max(newest, stamp), nil // those before are not newer
+		return max(newest, stamp), nil // earlier entries are not newer
 	}
 	return newest, nil
 }
 
-// ClusterTime is about the current cluster time, in nanoseconds since the cluster began. It is
-// exact on the leader and an estimate elsewhere, which grows even without a leader, while
-// cluster time stands still. Use it to show remaining lifetimes, never to decide that
-// something has expired: only the log decides that.
+// ClusterTime is approximately the current cluster time, in nanoseconds since the cluster began. It
+// is exact on the leader and an estimate elsewhere, which grows even without a leader, while
+// cluster time stands still. Use it to show remaining lifetimes, never to decide that something has
+// expired: only the log decides that.
 func (c *clusterClock) ClusterTime() int64 {
 	if now, ok := c.at(c.raft.CurrentTerm()); ok && c.raft.State() == raft.Leader {
 		applied, _ := c.fsm.Clock()

@@ -2,14 +2,13 @@ package raftstore
 
 import "time"
 
-// coalescer decides whether the proposal queue delays its next batch for the clients that were just
-// answered. Clients that write again after each answer would otherwise split into two halves
-// that alternate, each paying the costs of a whole batch.
+// coalescer decides whether the proposal queue delays its next batch for the clients that just got
+// their responses. Clients that write again after each response would otherwise split into two
+// halves that alternate, each paying the costs of a whole batch.
 //
-// The wait ends when the queue has three quarters of the previous number of proposals
-// (answered or queued). It lasts at most as long as the answered batch took, and never longer
-// than longestWait. If the clients do not come back in time, the next 1, 2, 4 ... batches do
-// not wait.
+// The wait ends when the queue has three quarters of the previous number of proposals (completed or
+// queued). It lasts at most as long as the completed batch took, and never longer than longestWait.
+// If the clients do not come back in time, the next 1, 2, 4 ... batches do not wait.
 type coalescer struct {
 	// target is the queue length that ends the wait; 0 = no wait.
 	target int
@@ -28,9 +27,9 @@ const (
 	maxMissed = 6
 )
 
-// answered is called when a batch of size proposals was answered, took after it was sent, with
-// waiting proposals queued. It returns how long to wait for more; 0 = not at all.
-func (c *coalescer) answered(size, waiting int, took time.Duration) time.Duration {
+// completed is called when a batch of size proposals has completed. took is its duration, and
+// waiting the number of queued proposals. It returns how long to wait for more; 0 = not at all.
+func (c *coalescer) completed(size, waiting int, took time.Duration) time.Duration {
 	c.target = 0
 	target := min((3*(size+waiting)+3)/4, largeBatch)
 	if target <= 1 || waiting >= target {

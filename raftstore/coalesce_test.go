@@ -24,7 +24,7 @@ func TestCoalescer(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var g coalescer
-			if wait := g.answered(tt.size, tt.waiting, tt.took); wait != tt.wait || g.target != tt.target {
+			if wait := g.completed(tt.size, tt.waiting, tt.took); wait != tt.wait || g.target != tt.target {
 				t.Errorf("wait %v for %d, want %v for %d", wait, g.target, tt.wait, tt.target)
 			}
 			if tt.target > 0 && (g.enough(tt.target-1) || !g.enough(tt.target)) {
@@ -42,7 +42,7 @@ func TestWaitsThatAreInVainStop(t *testing.T) {
 	var g coalescer
 	waits := func(batches int) (n int) {
 		for range batches {
-			if g.answered(10, 5, time.Millisecond) > 0 {
+			if g.completed(10, 5, time.Millisecond) > 0 {
 				n++
 				g.sent(false)
 			} else {
@@ -54,7 +54,7 @@ func TestWaitsThatAreInVainStop(t *testing.T) {
 	if n := waits(1000); n > 25 {
 		t.Errorf("waited in vain %d times in 1,000 batches", n)
 	}
-	for g.answered(10, 5, time.Millisecond) == 0 {
+	for g.completed(10, 5, time.Millisecond) == 0 {
 		g.sent(true)
 	}
 	g.sent(true) // in time

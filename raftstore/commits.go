@@ -8,52 +8,51 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// indexAnswer is the leader's answer to a follower that asks for a read index.
+// indexResponse is the leader's response to a follower that asks for a read index.
 //
 //	+------------+-----------------+------------------+
 //	| index (8)  | entry's term (8)| leader's term (8)|   big endian
 //	+------------+-----------------+------------------+
 //
-// The entry at index is committed. Its term is 0 if the leader's log does not
-// have it any more.
-type indexAnswer struct {
+// The entry at index is committed. Its term is 0 if the leader's log does not have it any more.
+type indexResponse struct {
 	index, entryTerm, term uint64
 }
 
-const indexAnswerLen = 24
+const indexResponseLen = 24
 
-func (a indexAnswer) encode() []byte {
-	b := make([]byte, 0, indexAnswerLen)
+func (a indexResponse) encode() []byte {
+	b := make([]byte, 0, indexResponseLen)
 	b = binary.BigEndian.AppendUint64(b, a.index)
 	b = binary.BigEndian.AppendUint64(b, a.entryTerm)
 	return binary.BigEndian.AppendUint64(b, a.term)
 }
 
-func decodeIndexAnswer(b []byte) (indexAnswer, error) {
-	if len(b) != indexAnswerLen {
-		return indexAnswer{}, fmt.Errorf("a read index of %d bytes, not %d", len(b), indexAnswerLen)
+func decodeIndexResponse(b []byte) (indexResponse, error) {
+	if len(b) != indexResponseLen {
+		return indexResponse{}, fmt.Errorf("a read index of %d bytes, not %d", len(b), indexResponseLen)
 	}
-	return indexAnswer{
+	return indexResponse{
 		index:     binary.BigEndian.Uint64(b),
 		entryTerm: binary.BigEndian.Uint64(b[8:]),
 		term:      binary.BigEndian.Uint64(b[16:]),
 	}, nil
 }
 
-// answerFor describes a read index of this leader.
-func (s *Store) answerFor(index uint64) indexAnswer {
-	a := indexAnswer{index: index, term: s.leadership.ready()}
-	// If this node no longer led when the index was fetched, the index is another leader's, and this
-	// node's own entry there may never have been committed.
+// indexResponseFor describes a read index of this leader.
+func (s *Store) indexResponseFor(index uint64) indexResponse {
+	a := indexResponse{index: index, term: s.leadership.ready()}
+	// If this node no longer led when the index was fetched, the index is another leader's, and
+	// this node's own entry there may never have been committed.
 	if term := s.logs.TermOf(index); s.leads(a.term) {
 		a.entryTerm = term
 	}
 	return a
 }
 
-// committed is a leader's answer to a follower's read index request.
+// committed is a leader's response to a follower's read index request.
 type committed struct {
-	indexAnswer
+	indexResponse
 	leader, addr string
 }
 
@@ -67,13 +66,13 @@ type committed struct {
 // that differs is never committed.
 type commitNotifier struct {
 	*node
-	news chan committed // the newest only
+	news chan committed // holds only the newest value
 }
 
 const (
 	// announceAgain is the pause between attempts while a committed entry is not here yet.
 	announceAgain = time.Millisecond
-	// announceFor bounds the attempts: after that raft's own messages must do.
+	// announceFor bounds the attempts: after that raft's own messages deliver the index.
 	announceFor = 200 * time.Millisecond
 )
 
@@ -81,7 +80,7 @@ func newCommitNotifier(n *node) *commitNotifier {
 	return &commitNotifier{node: n, news: make(chan committed, 1)}
 }
 
-// notify queues news. It does not block.
+// notify queues a commit index. It does not block.
 func (t *commitNotifier) notify(c committed) {
 	if c.entryTerm == 0 || t.trans == nil || t.db.Published() >= c.index {
 		return
@@ -93,7 +92,7 @@ func (t *commitNotifier) notify(c committed) {
 		default:
 		}
 		select {
-		case <-t.news: // older: one request follows the other
+		case <-t.news: // drop the older value: requests run one after another
 		default:
 		}
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/internal/encryption"
-	"github.com/neogan74/konsul/internal/nodetls"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
 
@@ -79,15 +79,17 @@ type Config struct {
 	// MinFreeSpace is the minimum free space, in bytes, of the data directory's disk: below it
 	// this node refuses writes that add data. 0 = none.
 	MinFreeSpace int64
+	// RegistryQuota bounds the cost of the registry (keys.Cost) for the commands that this node
+	// receives, in bytes. 0 = no bound.
+	RegistryQuota uint64
 
 	Logger hclog.Logger
 	// Registerer gets this node's metrics; nil for none. Two nodes must not share one.
 	Registerer prometheus.Registerer
-	// Fatal is called when this replica cannot go on; it must end the process.
-	// Nil: panic.
+	// Fatal is called when this replica cannot continue; it must end the process. Nil: panic.
 	Fatal func(error)
-	// BootstrapToken is the SHA-256 of a random secret. It becomes the first token if the cluster has had
-	// none. Zero: a client creates the first token.
+	// BootstrapToken is the SHA-256 of a random secret. It becomes the first token if the cluster
+	// has had none. Zero: a client creates the first token.
 	BootstrapToken [sha256.Size]byte
 	// TLS secures connections between nodes; nil for plain text.
 	TLS *nodetls.Credentials
@@ -101,8 +103,8 @@ type Config struct {
 	// trustVerifyLeader makes reads rely on raft.VerifyLeader alone. A test shows that
 	// this fails.
 	trustVerifyLeader bool
-	// largeEngine is the size of the tables from which only bytes decide about snapshots; 0 = the
-	// default of snapstore.
+	// largeEngine is the size of the tables from which only bytes, not entries, trigger snapshots;
+	// 0 = the default of snapstore.
 	largeEngine int64
 	// now is the clock from which the leader counts cluster time, usually time.Now.
 	now func() time.Time
@@ -147,7 +149,7 @@ func or[T comparable](field *T, def T) {
 	}
 }
 
-// Files returns what concerns the node's files, for package offline.
+// Files returns the options of the node's files, for package offline.
 func (c Config) Files() startup.Options {
 	c = c.withDefaults()
 	return startup.Options{

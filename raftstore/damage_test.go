@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -122,11 +122,7 @@ func TestRemovedFiles(t *testing.T) {
 	for _, pattern := range []string{"engine/*/MANIFEST", "engine/*/*.mem", "engine/*/state.json"} {
 		bubble.Run(t, filepath.Base(pattern), func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
-			bubble.Tick() // no file changes during the copy
-			killed := filepath.Join(t.TempDir(), "killed")
-			if err := os.CopyFS(killed, os.DirFS(n.Config.DataDir)); err != nil {
-				t.Fatal(err)
-			}
+			killed := volumeSnapshot(t, n)
 			err := restart(t, n, func(dir string) {
 				remove(t, dir)
 				if err := os.CopyFS(dir, os.DirFS(killed)); err != nil {

@@ -8,21 +8,21 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 const diskInterval = 200 * time.Millisecond
 
-// minFiles is how many more files a data directory's disk must have room for: the log's next
+// minFiles is how many more files a data directory's disk must be able to hold: the log's next
 // segments, and the tables of a compaction.
 const minFiles = 256
 
-// diskWatch measures the free space of the data directory's disk. There are two limits. Below
-// the minimum free space the node refuses what may add data, so that space remains for deletions, for the
-// snapshots and compactions that follow them, and for the leader's entries. Below the reserve
-// it takes no command at all. Both have a hysteresis of a quarter, so that nodes near a
-// limit do not pass leadership back and forth.
+// diskWatch measures the free space of the data directory's disk. There are two limits. Below the
+// minimum free space the node refuses commands that may add data, so that space remains for
+// deletions, for the snapshots and compactions that follow them, and for the leader's entries.
+// Below the reserve it accepts no command at all. Both have a hysteresis of a quarter, so that
+// nodes near a limit do not pass leadership back and forth.
 type diskWatch struct {
 	dir              string
 	minFree, reserve int64
@@ -34,7 +34,7 @@ type diskWatch struct {
 	low  atomic.Bool
 	out  atomic.Bool
 	free atomic.Int64
-	// fault is why the disk takes no writes, if not for lack of space.
+	// fault is why the disk accepts no writes, if not for lack of space.
 	fault atomic.Pointer[error]
 }
 
@@ -45,11 +45,11 @@ func newDiskWatch(dir string, minFree, reserve int64, log hclog.Logger) *diskWat
 // backupStep is more than a backup writes between two checks of the free space.
 const backupStep = 32 << 20
 
-// BackupRoom checks the space for a backup.Dir (KeepRoom), of a node with its data in dataDir
-// ("" = none) and Config.MinFreeSpace. A backup on the data's file system must neither bring
-// the node below the minimum nor keep it there: it leaves a quarter more, with which the node
-// takes writes again. Errors: ErrDiskFull.
-func BackupRoom(dataDir string, minFree int64) func(dir string) error {
+// BackupSpaceCheck returns the check of the free space for backup.Dir.SetSpaceCheck. dataDir is the
+// node's data directory ("" = none), and minFree its Config.MinFreeSpace. A backup on the same file
+// system must leave 1.25 times minFree, because a node that is below the minimum accepts writes
+// again only at that level. Errors: ErrDiskFull.
+func BackupSpaceCheck(dataDir string, minFree int64) func(dir string) error {
 	return func(dir string) error {
 		if minFree == 0 || dataDir == "" || !sameDevice(dir, dataDir) {
 			return nil
@@ -72,13 +72,13 @@ func sameDevice(a, b string) bool {
 	return unix.Stat(a, &sa) == nil && unix.Stat(b, &sb) == nil && sa.Dev == sb.Dev
 }
 
-// belowMinimum reports whether this node must not take more data.
+// belowMinimum reports whether this node must not accept more data.
 func (d *diskWatch) belowMinimum() bool { return d.low.Load() }
 
-// belowReserve reports whether this node must not take any command.
+// belowReserve reports whether this node must not accept any command.
 func (d *diskWatch) belowReserve() bool { return d.out.Load() }
 
-// refusal returns why this node must not take any command, or nil.
+// refusal returns why this node must not accept any command, or nil.
 func (d *diskWatch) refusal() error {
 	if d.belowReserve() {
 		return d.err()
@@ -86,8 +86,8 @@ func (d *diskWatch) refusal() error {
 	return nil
 }
 
-// err is ErrDiskFull with the free space and what to do, or ErrNotReady with another fault of
-// the disk.
+// err is ErrDiskFull with the free space and the remedy, or ErrNotReady with another fault of the
+// disk.
 func (d *diskWatch) err() error {
 	if fault := d.fault.Load(); fault != nil {
 		return fmt.Errorf("%w: it cannot write to its data directory: %w", ErrNotReady, *fault)
@@ -105,7 +105,7 @@ func (d *diskWatch) check() {
 	}
 	_, free, files, err := filesys.Space(d.dir)
 	if err != nil {
-		d.log.Warn("free space is unknown", "error", err)
+		d.log.Warn("cannot measure the free space", "error", err)
 		return
 	}
 	d.free.Store(free)
@@ -123,16 +123,16 @@ func (d *diskWatch) check() {
 	if out := d.out.Load(); crossed(out, free, d.reserve, unusable) {
 		d.out.Store(!out)
 		if !out {
-			d.log.Error("this node takes no commands, not even deletions: "+d.cause(), facts...)
+			d.log.Error("this node accepts no commands, not even deletions: "+d.cause(), facts...)
 		}
 	}
 	if low := d.low.Load(); crossed(low, free, d.minFree, unusable) {
 		d.low.Store(!low)
 		if low {
-			d.log.Info("disk has space again: this node takes writes", facts...)
+			d.log.Info("disk has space again: this node accepts writes", facts...)
 			return
 		}
-		d.log.Error("this node takes no new data: "+d.cause(), facts...)
+		d.log.Error("this node accepts no new data: "+d.cause(), facts...)
 	}
 }
 

@@ -1,8 +1,12 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,25 +14,36 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
 const (
-	// roomEvery is how often a leader asks the voters whether their disks have room.
-	roomEvery = time.Second
-	// handOverEvery is how often a leader whose disk is full offers its leadership.
+	// askEvery is how often a leader asks the voters about their disks.
+	askEvery = time.Second
+	// handOverEvery is how often a leader whose disk is full or slow offers its leadership.
 	handOverEvery = 10 * time.Second
+	// muchFaster is the factor by which other disks must be faster than a slow leader's.
+	muchFaster = 5
+	// resignFor is how long a node that resigned because of a slow disk is not chosen as a
+	// successor. It bounds the transfers if the leader's own load makes each disk slow.
+	resignFor = 10 * time.Minute
 )
 
-// diskGuard keeps the disks of this node and of a majority from filling up.
+// diskGuard keeps the disks of this node and of a majority from filling up, and moves leadership
+// away from a full or slow disk.
 type diskGuard struct {
 	*node
 	leader *leadership
-	// majorityFull: this node leads, and fewer than a majority have room on their disks.
+	// majorityFull is set if this node leads, and fewer than a majority have free space on their
+	// disks.
 	majorityFull atomic.Bool
+	// resigned is when this node last transferred its leadership because of a slow disk.
+	resigned mono.Instant
 }
 
-// admit returns an error if this node may not take a command, as the leader or to forward it.
-// While its own disk or a majority's is full, it takes only what does not grow the state.
+// admit returns an error if this node may not accept a command, as the leader or to forward it.
+// While its own disk or a majority's is full, it accepts only commands that do not grow the state.
 // Errors: ErrDiskFull.
 func (g *diskGuard) admit(data []byte) error {
 	low := g.disk.belowMinimum()
@@ -41,99 +56,168 @@ func (g *diskGuard) admit(data []byte) error {
 	return fmt.Errorf("%w on too many members: delete keys, or free disk space on them", ErrDiskFull)
 }
 
-// room is what a member's disk has space for. The numbers are part of the protocol.
-type room byte
+// spaceLevel says which commands a member's disk has space for. The numbers are part of the
+// protocol.
+type spaceLevel byte
 
 const (
-	roomForAll room = iota
-	roomForDeletions
-	noRoom
-	roomUnknown // it does not answer
+	spaceForAll spaceLevel = iota
+	spaceForDeletions
+	noSpace
+	spaceUnknown // it does not respond
 )
 
 // String implements fmt.Stringer, for the log.
-func (r room) String() string {
+func (r spaceLevel) String() string {
 	return [...]string{"for all", "for deletions", "none", "unknown"}[r]
 }
 
-func (d *diskWatch) room() room {
+func (d *diskWatch) spaceLevel() spaceLevel {
 	switch {
 	case d.belowReserve():
-		return noRoom
+		return noSpace
 	case d.belowMinimum():
-		return roomForDeletions
+		return spaceForDeletions
 	}
-	return roomForAll
+	return spaceForAll
 }
 
-func (g *diskGuard) handleRoom(context.Context, string, []byte) ([]byte, error) {
-	return []byte{byte(g.disk.room())}, nil
+// diskReport is a voter's response about its disk. The fields are sent in order, big endian.
+type diskReport struct {
+	Space spaceLevel
+	// Latency is the longest of the newest appends, and LastIndex the last entry that they stored.
+	Latency   time.Duration
+	LastIndex uint64
+	// Resigned is set for resignFor after the voter gave up its leadership because of a slow disk.
+	Resigned bool
 }
 
-// watch keeps a majority of voters from filling their disks, while this node leads. A
-// follower cannot refuse an entry by its kind, because all later entries would wait. So it
-// takes all entries down to its reserve, and the leader refuses what grows the state while
-// fewer than a majority have room for it. One full disk among three does not stop writes. A
-// leader with less room than another voter transfers leadership to it.
+// diskReports has the report of each voter.
+type diskReports map[raft.ServerID]diskReport
+
+func (g *diskGuard) report() diskReport {
+	since, resigned := g.resigned.Since()
+	return diskReport{Space: g.disk.spaceLevel(), LastIndex: g.raft.LastIndex(), Latency: g.latency.longest(), Resigned: resigned && since < resignFor}
+}
+
+func (g *diskGuard) handleDisk(context.Context, string, []byte) ([]byte, error) {
+	select {
+	case <-g.up:
+	default: // the port is open before raft runs
+		return nil, status.Encode(ErrNotReady)
+	}
+	if err := g.usable(); err != nil {
+		return nil, status.Encode(err)
+	}
+	return binary.Append(nil, binary.BigEndian, g.report())
+}
+
+// watch keeps a majority of voters from filling their disks, while this node leads. A follower
+// cannot refuse an entry by its kind, because all later entries would wait. So it accepts all
+// entries down to its reserve, and the leader refuses commands that grow the state while fewer than
+// a majority have space for them. One full disk among three does not stop writes.
 func (g *diskGuard) watch() {
 	var offered time.Time
-	g.every(roomEvery, func() {
+	g.every(askEvery, func() {
 		if g.raft.State() != raft.Leader {
 			g.majorityFull.Store(false)
 			return
 		}
+		commit := g.raft.CommitIndex()
 		voters := g.askVoters(g.stopping)
 		if full := majorityFull(voters); full != g.majorityFull.Swap(full) {
-			g.log.Warn("the disks of too many members are full", "writes_refused", full, "room", voters)
+			g.log.Warn("the disks of too many members are full", "writes_refused", full, "disks", fmt.Sprintf("%+v", voters))
 		}
-		best := mostRoom(voters, raft.ServerID(g.id.NodeID()))
-		if string(best) != g.id.NodeID() && time.Since(offered) > handOverEvery {
+		if time.Since(offered) > handOverEvery && g.offerLeadership(voters, commit) {
 			offered = time.Now()
-			if err := g.leader.Transfer(g.stopping, string(best)); err != nil {
-				g.log.Warn("this node's disk is full, and handing over leadership failed", "to", best, "error", err)
-			}
 		}
 	})
 }
 
-// majorityFull reports whether fewer than a majority of voters have room for new data, and not only
-// because they do not answer.
-func majorityFull(voters map[raft.ServerID]room) bool {
-	count := map[room]int{}
-	for _, have := range voters {
-		count[have]++
+// offerLeadership transfers leadership to a voter with more free space or, if there is none and
+// this node's disk is slow, to a much faster one. It reports whether it tried.
+func (g *diskGuard) offerLeadership(voters diskReports, commit uint64) bool {
+	self := raft.ServerID(g.id.NodeID())
+	to, cause := mostSpace(voters, self), "full"
+	took, slow := g.latency.slow()
+	if to == self && slow {
+		to, cause = fasterVoter(voters, self, took, commit), "slow"
 	}
-	return count[roomForDeletions]+count[noRoom] > 0 && count[roomForAll] <= len(voters)/2
+	if to == self {
+		return false
+	}
+	g.log.Warn("this node's disk is "+cause+": transferring leadership", "to", to, "disks", fmt.Sprintf("%+v", voters))
+	if err := g.leader.Transfer(g.stopping, string(to)); err != nil {
+		g.log.Warn("handing over leadership failed", "to", to, "error", err)
+	} else if slow {
+		g.resigned.Set(time.Now())
+	}
+	return true
 }
 
-// mostRoom returns the voter with the most room: self, unless another one has more.
-func mostRoom(voters map[raft.ServerID]room, self raft.ServerID) raft.ServerID {
+// majorityFull reports whether fewer than a majority of voters have space for new data, and not
+// only because they do not respond.
+func majorityFull(voters diskReports) bool {
+	count := map[spaceLevel]int{}
+	for _, have := range voters {
+		count[have.Space]++
+	}
+	return count[spaceForDeletions]+count[noSpace] > 0 && count[spaceForAll] <= len(voters)/2
+}
+
+// fastestFirst returns the voters in the order of their latency.
+func (r diskReports) fastestFirst() []raft.ServerID {
+	return slices.SortedFunc(maps.Keys(r), func(a, b raft.ServerID) int { return cmp.Compare(r[a].Latency, r[b].Latency) })
+}
+
+// mostSpace returns the fastest voter with the most free space: self, unless another one has more.
+func mostSpace(voters diskReports, self raft.ServerID) raft.ServerID {
 	best := self
-	for id, have := range voters {
-		if have < voters[best] {
+	for _, id := range voters.fastestFirst() {
+		if voters[id].Space < voters[best].Space {
 			best = id
 		}
 	}
 	return best
 }
 
-// askVoters returns the room of each voter.
-func (g *diskGuard) askVoters(ctx context.Context) map[raft.ServerID]room {
-	ctx, cancel := context.WithTimeout(ctx, roomEvery)
+// fasterVoter returns the voter that replaces self, a leader whose appends have the latency took;
+// self if there is none. The fast voters must be a majority: otherwise the election and every write
+// still wait for a slow disk. A voter without the entry at commit has an outdated latency and does
+// not count. A voter with less free space would transfer the leadership back.
+func fasterVoter(voters diskReports, self raft.ServerID, took time.Duration, commit uint64) raft.ServerID {
+	fast := slices.DeleteFunc(voters.fastestFirst(), func(id raft.ServerID) bool {
+		v := voters[id]
+		return id == self || v.Space >= noSpace || v.LastIndex < commit || v.Latency >= min(took/muchFaster, slowAppend)
+	})
+	if len(fast) <= len(voters)/2 {
+		return self
+	}
+	for _, id := range fast {
+		if v := voters[id]; !v.Resigned && v.Space <= voters[self].Space {
+			return id
+		}
+	}
+	return self
+}
+
+// askVoters returns the report of each voter.
+func (g *diskGuard) askVoters(ctx context.Context) diskReports {
+	ctx, cancel := context.WithTimeout(ctx, askEvery)
 	defer cancel()
 	var (
 		mu     sync.Mutex
 		wg     sync.WaitGroup
-		voters = map[raft.ServerID]room{}
+		voters = diskReports{}
 	)
 	for _, srv := range g.servers() {
 		if srv.Suffrage != raft.Voter {
 			continue
 		}
 		wg.Go(func() {
-			have := g.disk.room()
+			have := g.report()
 			if string(srv.ID) != g.id.NodeID() {
-				have = g.roomOf(ctx, string(srv.Address))
+				have = g.reportOf(ctx, srv)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -144,10 +228,15 @@ func (g *diskGuard) askVoters(ctx context.Context) map[raft.ServerID]room {
 	return voters
 }
 
-func (g *diskGuard) roomOf(ctx context.Context, addr string) room {
-	b, err := g.client.Call(ctx, addr, methodRoom, nil)
-	if err != nil || len(b) != 1 {
-		return roomUnknown
+func (g *diskGuard) reportOf(ctx context.Context, srv raft.Server) diskReport {
+	var r diskReport
+	b, err := g.client.Call(ctx, string(srv.ID), string(srv.Address), methodDisk, nil)
+	if err == nil {
+		_, err = binary.Decode(b, binary.BigEndian, &r)
 	}
-	return min(room(b[0]), noRoom)
+	if err != nil {
+		return diskReport{Space: spaceUnknown}
+	}
+	r.Space = min(r.Space, noSpace)
+	return r
 }

@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -38,6 +39,7 @@ func masterKeys(t *testing.T, lines ...string) *encryption.Keys {
 // and one without: log, engine and snapshots of the encrypted ones hold nothing in
 // the clear, snapshots pass between all of them, and a key can be replaced.
 func TestEncryptedNodes(t *testing.T) {
+	testkit.Costly(t)
 	bubble.Test(t, func(t *testing.T) {
 		lines := []string{encryption.NewKeyLine(), encryption.NewKeyLine()}
 		c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
@@ -114,7 +116,8 @@ func TestEncryptedNodes(t *testing.T) {
 	})
 }
 
-// TestLostDataKey: without encryption.json nothing can be read any more, and nothing is overwritten.
+// TestLostDataKey: without encryption.json nothing can be read any more, and nothing is
+// overwritten.
 func TestLostDataKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.Encryption = masterKeys(t, encryption.NewKeyLine()) })

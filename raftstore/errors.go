@@ -1,6 +1,8 @@
 package raftstore
 
 import (
+	"fmt"
+
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
@@ -8,9 +10,9 @@ import (
 // The errors of a replicated node. A request that was "not applied" may be repeated. After
 // ErrOutcomeUnknown it may be repeated only if that does no harm (an idempotency key).
 var (
-	// ErrNoLeader: no leader is known, and none came in the time allowed. Not applied.
+	// ErrNoLeader: no leader is known, and none was elected before the timeout. Not applied.
 	ErrNoLeader = status.ErrNoLeader
-	// ErrNotLeader: only the leader can do this, and this node is not it (any more). Not applied.
+	// ErrNotLeader: only the leader can do this, and this node does not lead. Not applied.
 	ErrNotLeader = status.ErrNotLeader
 	// ErrNotReady: this node has not caught up with its log or its new leadership yet. Not
 	// applied.
@@ -28,9 +30,11 @@ var (
 	ErrWrongCluster = datadir.ErrWrongCluster
 	// ErrRemoved: this node was removed from the cluster. Not applied.
 	ErrRemoved = status.ErrRemoved
+	// ErrDiverged: this node's data differs from the majority's. It wraps ErrNotReady. Not applied.
+	ErrDiverged = fmt.Errorf("%w: its data has diverged from the majority's", ErrNotReady)
 	// ErrNotMember: the node is not (yet) a member of the cluster. Not applied.
 	ErrNotMember = status.ErrNotMember
-	// ErrDamaged: what is on disk cannot be used; the text says what, and the recovery steps.
+	// ErrDamaged: the data on disk cannot be used. The text has the cause and the recovery steps.
 	ErrDamaged = datadir.ErrDamaged
 	// ErrLocked: another process uses the data directory.
 	ErrLocked = datadir.ErrLocked

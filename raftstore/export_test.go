@@ -23,11 +23,11 @@ func (c *Config) BeforeApply(fn func()) { c.beforeApply = fn }
 // answer; nil undoes it.
 func (s *Store) HoldHeartbeats(fn func(peer string)) {
 	if fn == nil {
-		s.trans.Answered.Store(nil)
+		s.trans.OnHeartbeatResponse.Store(nil)
 		return
 	}
 	hold := func(id raft.ServerID) { fn(string(id)) }
-	s.trans.Answered.Store(&hold)
+	s.trans.OnHeartbeatResponse.Store(&hold)
 }
 
 // BeginSnapshot is a snapshot of raft's that is in progress until it is released.
@@ -62,7 +62,7 @@ func (s *Store) Heard(commit uint64) { s.leaderReported(commit, time.Now()) }
 // Staleness is what a stale read would return.
 func (s *Store) Staleness() time.Duration { return s.staleness() }
 
-// GateSync calls fn before each sync that this leader leaves to the background.
+// GateSync calls fn before each sync of this node's log.
 func (s *Store) GateSync(fn func()) { s.logs.Flush.Gate.Store(&fn) }
 
 // HangAppends makes each append to this node's log wait until resume is called, as a disk
@@ -101,6 +101,9 @@ func (s *Store) StartedFrom() uint64 { return s.machine.checkpoints.from }
 
 // ForgetLogCache makes the next reads of the log come from the disk.
 func (s *Store) ForgetLogCache() { s.logs.Cache.Truncate(0, ^uint64(0)) }
+
+// Checkpoint takes a checkpoint, if that is possible now.
+func (s *Store) Checkpoint() error { return s.machine.checkpoints.take() }
 
 // AgeCheckpoint makes the last checkpoint an hour old.
 func (s *Store) AgeCheckpoint() {
@@ -144,3 +147,9 @@ func (s *Store) InsertSnapshot(b []byte) error {
 	}
 	return sink.Close()
 }
+
+// AskOthers asks the other members whether this node is a member, as a start does.
+func (s *Store) AskOthers() { s.removal.askOthers(time.Second) }
+
+// Votes reports whether this node has the committed vote that Ready requires.
+func (s *Store) Votes() bool { return s.removal.votes.Load() }

@@ -1,11 +1,16 @@
 package raftstore_test
 
 import (
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -63,3 +68,50 @@ func (discardSink) Write(b []byte) (int, error) { return len(b), nil }
 func (discardSink) Close() error                { return nil }
 func (discardSink) ID() string                  { return "discarded" }
 func (discardSink) Cancel() error               { return nil }
+
+// The leader is cut off when only it has fast-forwarded. It returns before the next leader has,
+// whose newest snapshot is from before the restore.
+func TestAnOlderSnapshotDoesNotUndoTheJump(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		var old atomic.Pointer[raftstoretest.Node]
+		var jumped atomic.Bool
+		resume := make(chan struct{})
+		release := sync.OnceFunc(func() { close(resume) })
+		defer release()
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
+			cfg.Logger = afterRestore(func() {
+				if !jumped.Swap(true) {
+					old.Load().Isolate()
+				}
+			})
+			cfg.BeforeApply(func() {
+				if jumped.Load() {
+					<-resume // the next leader is not ready, so it does not fast-forward
+				}
+			})
+		})
+		leader := c.Leader()
+		old.Store(leader)
+		leader.MustPut("k", "restored")
+		saved := raftstoretest.Save(t, leader, 0)
+		leader.MustPut("k", "replaced")
+		for _, n := range c.Nodes {
+			_, err := n.Store.DropHistory(t.Context())
+			require.NoError(t, err)
+		}
+		_, err := leader.Store.Restore(within(t, 3*time.Second), raftstoretest.Source(t, saved), raftstore.RestoreOptions{})
+		require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
+
+		leader.Rejoin()
+		time.Sleep(2 * time.Second)
+		wantStale(t, leader, "restored", nil)
+		release()
+		testkit.Eventually(t, "a write", func() error {
+			_, err := leader.Put("later", "v")
+			return err
+		})
+		require.Equal(t, "restored", leader.MustGet("k"))
+		c.CheckEqual()
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
@@ -14,6 +15,7 @@ import (
 // A command that exceeds the work limit of one entry is complete when it is answered, also
 // under an idempotency key.
 func TestLargeCommandsAreCompleteWhenAnswered(t *testing.T) {
+	testkit.Costly(t)
 	bubble.Test(t, func(t *testing.T) {
 		const keys = 2*command.MaxStoredBytes/command.MaxValueLen + 2
 		n := raftstoretest.New(t, 1).Nodes[0]

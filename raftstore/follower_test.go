@@ -42,7 +42,8 @@ func (s streams) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 	return conn, err
 }
 
-// sender sends a node messages of another member, as a leader does: the entries up to last, of term.
+// sender sends a node messages of another member, as a leader does: the entries up to last, of
+// term.
 type sender func(m *raft.AppendEntriesRequest, last, term uint64)
 
 // openNode opens a node that does not campaign by itself.

@@ -48,7 +48,7 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 		for name, body := range refused {
 			before := leader.Store.CommitIndex()
 			id := strings.ReplaceAll(name, " ", "-")
-			_, err := follower.Store.PeerClient().Call(raftstore.WithRequestID(t.Context(), id), leader.Store.Addr(), apply, body)
+			_, err := follower.Store.PeerClient().Call(raftstore.WithRequestID(t.Context(), id), leader.Store.NodeID(), leader.Store.Addr(), apply, body)
 			var remote *peer.Error
 			if !errors.As(err, &remote) || !errors.Is(status.Decode(remote), raftstore.ErrNotReady) {
 				t.Errorf("%s: %v", name, err)
@@ -60,7 +60,7 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 				t.Errorf("%s: the leader's log has no line with the id of the request", name)
 			}
 		}
-		if _, err := follower.Store.PeerClient().Call(t.Context(), leader.Store.Addr(), apply, put); err != nil {
+		if _, err := follower.Store.PeerClient().Call(t.Context(), leader.Store.NodeID(), leader.Store.Addr(), apply, put); err != nil {
 			t.Errorf("a put: %v", err)
 		}
 		c.CheckEqual()

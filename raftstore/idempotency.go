@@ -13,36 +13,45 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-type clientKey struct{}
+type (
+	clientKey  struct{}
+	requestKey struct{}
+)
 
 // ForClient names the client whose commands are applied with the context, at most
-// command.MaxClientLen bytes. The results stored under its idempotency keys count for its
+// command.MaxClientLen bytes. The results stored under its idempotency keys count towards its
 // share. All callers without a name have one share together.
 func ForClient(ctx context.Context, client string) context.Context {
 	return context.WithValue(ctx, clientKey{}, client)
 }
 
-// WithRequestID gives the commands that are applied with the context the id of a client's request. The
-// leader has it in its log lines about them.
+// ForRequest sets command.Header.Request for the commands that are applied with the context.
+func ForRequest(ctx context.Context, hash []byte) context.Context {
+	return context.WithValue(ctx, requestKey{}, hash)
+}
+
+// WithRequestID gives the commands that are applied with the context the id of a client's request.
+// The leader has it in its log lines about them.
 func WithRequestID(ctx context.Context, id string) context.Context {
 	return peer.WithRequestID(ctx, id)
 }
 
-// commandHeader returns the header of a command; nil without an idempotency key.
-func commandHeader(ctx context.Context, idempotencyKey string) *command.Header {
-	if idempotencyKey == "" {
+// commandHeader returns the header of a command; nil if it needs none.
+func commandHeader(ctx context.Context, idempotencyKey string, registryQuota uint64) *command.Header {
+	if idempotencyKey == "" && registryQuota == 0 {
 		return nil
 	}
 	client, _ := ctx.Value(clientKey{}).(string)
-	return &command.Header{IdempotencyKey: idempotencyKey, Client: client}
+	request, _ := ctx.Value(requestKey{}).([]byte)
+	return &command.Header{IdempotencyKey: idempotencyKey, Client: client, Request: request, RegistryQuota: registryQuota}
 }
 
-// readAgain completes the answer to a repeated idempotency key with the values that the
-// first answer had. They are not stored with it, but they are in the history.
+// readAgain completes the result for a repeated idempotency key with the values that the first
+// result had. They are not stored with it, but they are in the history.
 func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Result) error {
 	txn, ok := m.(*command.Txn)
 	if !ok {
-		return fmt.Errorf("%w: the answer to %T lacks values", ErrOutcomeUnknown, m)
+		return fmt.Errorf("%w: the result of %T lacks values", ErrOutcomeUnknown, m)
 	}
 	ops := txn.Then
 	if !res.Succeeded {
@@ -63,8 +72,8 @@ func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Res
 	return fmt.Errorf("%w: the command was applied at index %d, but the values that it returned cannot be read now: %w", ErrOutcomeUnknown, res.Index, err)
 }
 
-// readValues reads what the GETs of an applied transaction returned: what an earlier
-// operation of it wrote, or else what was there before it.
+// readValues reads the values that the GETs of an applied transaction returned. Each comes from an
+// earlier operation of the transaction, or else from the state before it.
 func (s *Store) readValues(ops []*command.Op, res *command.Result) error {
 	view, err := s.db.ViewAt(res.Index - 1)
 	if err != nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/mono"
+	"github.com/neogan74/konsul/internal/clock/mono"
 )
 
-// leadership follows who leads, makes this node ready when it is elected, and transfers its
+// leadership tracks the leader, makes this node ready when it is elected, and transfers its
 // leadership to others (transfer.go).
 type leadership struct {
 	*node
@@ -24,10 +24,10 @@ type leadership struct {
 	readyTerm atomic.Uint64
 	// transferring has a token during a transfer: one at a time.
 	transferring chan struct{}
-	// displaced: see SetDisplaced.
-	displaced atomic.Bool
-	stalled   bool // an append to the log hangs; only checkStall uses it
-	// abstains is since when this node leaves campaigning to others; see mayCampaign.
+	// duplicateID is set by SetDuplicateID.
+	duplicateID atomic.Bool
+	stalled     bool // an append to the log hangs; only checkStall uses it
+	// abstains is the time since which this node does not campaign; see mayCampaign.
 	abstains mono.Instant
 
 	mu      sync.Mutex
@@ -163,8 +163,9 @@ func (l *leadership) firstEntry() error {
 	return l.raft.Apply(command.Empty(), l.cfg.Election).Error()
 }
 
-// afterChange calls then when another address than addr has been the leader's for an election
-// timeout: no answer from addr is expected after that. The returned function cancels it.
+// afterChange calls the function then when the leader's address has differed from addr for an
+// election timeout: no response from addr is expected after that. The returned function cancels the
+// wait.
 func (l *leadership) afterChange(addr string, then func()) (stop func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -177,7 +178,7 @@ func (l *leadership) afterChange(addr string, then func()) (stop func()) {
 	}
 }
 
-// leaderWait is a call that waits for an answer of the leader at addr.
+// leaderWait is a call that waits for a response of the leader at addr.
 type leaderWait struct {
 	addr  string
 	since time.Time // when the leader was first seen elsewhere

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// loop is a goroutine that begins with a Store. Shutdown waits for its end.
+// loop is a goroutine that starts with a Store. Shutdown waits for its end.
 type loop struct {
 	name string
 	run  func()
@@ -24,14 +24,17 @@ func (s *Store) loops(ticks *ticker) []loop {
 		{"removal", s.removal.watch},
 		{"proposal queue", s.queue.run},
 		{"commit index", s.commits.run},
+		{"first catch-up", s.becomeReadable},
 		{"ticker", ticks.run},
 		{"checkpoints", func() { s.every(checkpointPoll, s.machine.checkpoints.check) }},
 		{"snapshots", func() { s.schedule.Run(s.stopping, s.raft) }},
 		{"repair", s.repair.run},
+		{"log conflicts", func() { s.every(leadershipPoll, func() { s.logMatch.resolve(s.IsLeader()) }) }},
+		{"comparison", func() { s.every(comparePoll, s.comparison.step) }},
 		{"restores", func() { s.restorer.Run(s.stopping) }},
 		{"free space", func() { s.every(diskInterval, s.disk.check) }},
-		{"free space of the voters", s.guard.watch},
-		{"compaction on a full disk", s.makeRoom},
+		{"disks of the voters", s.guard.watch},
+		{"compaction on a full disk", s.reclaimSpace},
 		{"first token", s.prepareACL},
 		{"stalled appends", func() { s.every(diskInterval, s.checkStall) }},
 	}
@@ -59,7 +62,8 @@ func (r *running) start(loops []loop) {
 	}
 }
 
-// wait returns when all loops have ended, or an error with those that have not after limit.
+// wait returns when all loops have ended, or an error that names the loops that still run after
+// limit.
 func (r *running) wait(limit time.Duration) error {
 	done := make(chan struct{})
 	go func() {
@@ -73,18 +77,18 @@ func (r *running) wait(limit time.Duration) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return fmt.Errorf("stopping the node: not ended after %s: %s", limit, strings.Join(slices.Sorted(maps.Keys(r.names)), ", "))
+	return fmt.Errorf("stopping the node: still running after %s: %s", limit, strings.Join(slices.Sorted(maps.Keys(r.names)), ", "))
 }
 
 // raftStopTimeout bounds the wait for raft's goroutines: one that hangs on a broken disk must
 // not keep the process running.
 const raftStopTimeout = 10 * time.Second
 
-// Shutdown stops the node: it refuses new work, transfers leadership, and closes the
-// transport, raft, the state machine and the files, in that order. It returns when all has
-// stopped, or says what did not. The data directory is then free, and marked as cleanly shut
-// down if nothing failed. Later calls wait for the first and return its result. ctx bounds
-// only the graceful part.
+// Shutdown stops the node: it refuses new work, transfers leadership, and closes the transport,
+// raft, the state machine and the files, in that order. It returns when everything has stopped, or
+// with an error that names the parts that did not. The data directory is then free, and marked as
+// cleanly shut down if nothing failed. Later calls wait for the first and return its result. ctx
+// bounds only the graceful part.
 func (s *Store) Shutdown(ctx context.Context) error {
 	s.closeOnce.Do(func() { s.shutErr = s.shutdown(ctx) })
 	return s.shutErr
@@ -98,11 +102,11 @@ func (s *Store) Close() error {
 }
 
 func (s *Store) shutdown(ctx context.Context) error {
-	s.startClosing() // 1. new requests are refused; those in progress go on
+	s.startClosing() // 1. new requests are refused; requests in progress continue
 	s.handOver(ctx)  // 2. so that the others need not wait for an election
 	s.drain(ctx)     // 3. raft drops queued futures when it stops
 	errs := []error{s.syncAtStop()}
-	s.fsm.StopSnapshots() // 4. raft would wait for one to be written
+	s.fsm.StopSnapshots() // 4. raft would wait for a snapshot that is being written
 	errs = append(errs, s.disconnect(), s.stopRaft())
 	s.startStopping()
 	errs = append(errs, s.running.wait(raftStopTimeout))
@@ -117,8 +121,8 @@ func (s *Store) shutdown(ctx context.Context) error {
 	return errors.Join(err, s.files.Close(err == nil))
 }
 
-// drain waits for proposals and read rounds in progress. They end when they are applied, or
-// when leadership is lost because no majority answers.
+// drain waits for proposals and read rounds in progress. They end when they are applied, or when
+// leadership is lost because no majority responds.
 func (s *Store) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 4*(s.cfg.LeaderLease+s.cfg.Heartbeat))
 	defer cancel()
@@ -148,6 +152,6 @@ func (s *Store) stopRaft() error {
 	case err := <-done:
 		return err
 	case <-time.After(raftStopTimeout):
-		return fmt.Errorf("stopping raft: not done after %s", raftStopTimeout)
+		return fmt.Errorf("stopping raft: timed out after %s", raftStopTimeout)
 	}
 }

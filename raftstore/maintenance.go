@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,14 +14,15 @@ import (
 )
 
 // TakeSnapshot takes a snapshot now. It returns nil if nothing is new since the last one.
-// Errors: ErrDiskFull if the disk is below its minimum free space, ErrNotReady if the attempt failed.
+// Errors: ErrDiskFull if the disk is below its minimum free space, ErrNotReady if the attempt
+// failed.
 func (s *Store) TakeSnapshot(ctx context.Context) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
 	ctx, cancel := s.withDeadline(ctx)
 	defer cancel()
-	if err := s.Room(); err != nil {
+	if err := s.CheckFreeSpace(); err != nil {
 		return fmt.Errorf("taking snapshot: %w", err)
 	}
 	return s.snapshot(ctx)
@@ -42,32 +44,32 @@ func (s *Store) snapshot(ctx context.Context) error {
 		}
 		// Raft keeps only the text of an error. Besides a stop and a full disk, a snapshot from the
 		// leader or a change of members can end the attempt.
-		return fmt.Errorf("taking snapshot: %w: %w", cmp.Or(s.usable(), s.Room(), ErrNotReady), err)
+		return fmt.Errorf("taking snapshot: %w: %w", cmp.Or(s.usable(), s.CheckFreeSpace(), ErrNotReady), err)
 	case <-ctx.Done():
 		return fmt.Errorf("taking snapshot: %w", ctx.Err())
 	}
 }
 
 const (
-	// makeRoomEvery is how often to check whether the disk is full.
-	makeRoomEvery = time.Second
-	// makeRoomPause is the pause between a deletion and the attempt to make room, at least
-	// makeRoomShare times the duration of the last attempt. An operator who deletes keys may
-	// ask for a compaction, too: that one comes first.
-	makeRoomPause = 5 * time.Second
-	makeRoomShare = 3
+	// reclaimEvery is how often to check whether the disk is full.
+	reclaimEvery = time.Second
+	// reclaimPause is the pause between a deletion and the attempt to reclaim space, at least
+	// reclaimShare times the duration of the last attempt. An operator who deletes keys may ask for
+	// a compaction, too: that one comes first.
+	reclaimPause = 5 * time.Second
+	reclaimShare = 3
 )
 
-// makeRoom frees the space of deleted data while the disk is full: a new snapshot replaces the
+// reclaimSpace frees the space of deleted data while the disk is full: a new snapshot replaces the
 // log and older snapshots, the history is dropped, and a compaction removes the rest from the
 // tables.
-func (s *Store) makeRoom() {
+func (s *Store) reclaimSpace() {
 	var (
-		compacted mvcc.Counts // at the last successful attempt; deletions and writes change them, renewals do not
+		compacted mvcc.Counts // the counts at the last successful attempt; deletions and writes change them, renewals do not
 		due       time.Time   // of the next attempt; zero = there is nothing to gain
 	)
-	pause := makeRoomPause
-	s.every(makeRoomEvery, func() {
+	pause := reclaimPause
+	s.every(reclaimEvery, func() {
 		full := s.disk.belowMinimum()
 		s.db.SetLowSpace(full)
 		switch now := s.db.Counts(); {
@@ -81,17 +83,17 @@ func (s *Store) makeRoom() {
 			case err == nil:
 				compacted = now
 			case !errors.Is(err, mvcc.ErrMaintaining) && s.stopping.Err() == nil:
-				s.log.Warn("making room on a full disk", "error", err)
+				s.log.Warn("reclaiming space on a full disk failed", "error", err)
 			}
-			due, pause = time.Time{}, max(makeRoomPause, makeRoomShare*time.Since(begin))
+			due, pause = time.Time{}, max(reclaimPause, reclaimShare*time.Since(begin))
 		}
 	})
 }
 
 // Compact frees the space of deleted data: it takes a snapshot, because the engine keeps all
-// versions since the last one, and compacts the engine. It needs less free disk than writes do. If ctx ends,
-// the compaction goes on; ErrNotReady means that ctx ended before it began. Other errors:
-// ErrDiskFull and those of mvcc.DB.Compact.
+// versions since the last one, and compacts the engine. It needs less free disk than writes do. If
+// ctx ends, the compaction continues; ErrNotReady means that ctx ended before it began. Other
+// errors: ErrDiskFull and those of mvcc.DB.Compact.
 func (s *Store) Compact(ctx context.Context) (mvcc.Maintained, error) {
 	if err := s.usable(); err != nil {
 		return mvcc.Maintained{}, err
@@ -106,6 +108,39 @@ func (s *Store) Compact(ctx context.Context) (mvcc.Maintained, error) {
 	return s.db.Compact(ctx)
 }
 
+// DropHistory is like Compact, but leaves only the current state: it also removes the history that
+// no open view needs, the log before the new snapshot, and older snapshots.
+func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
+	// A follower may not have applied the deletion yet. Without a leader it drops its own history.
+	_ = s.catchUp(ctx)
+	// The deletion of a prefix pins the history until it is swept.
+	if err := s.db.WaitSwept(ctx); err != nil {
+		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)
+	}
+	s.db.DropHistory()
+	m, err := s.Compact(ctx)
+	if err != nil && ctx.Err() == nil {
+		return m, err
+	}
+	// The log is last, so followers have had time to fetch its entries.
+	return m, cmp.Or(err, s.dropLog())
+}
+
+// dropLog removes the entries and snapshots before the newest snapshot.
+func (s *Store) dropLog() error {
+	first, err := s.logs.FirstIndex()
+	if err != nil {
+		return err
+	}
+	if newest := s.fsm.SnapshotIndex(); first > 0 && first < newest {
+		if err := s.logs.DeleteRange(first, newest-1); err != nil {
+			return err
+		}
+	}
+	s.snaps.RemoveUnusable(math.MaxUint64)
+	return nil
+}
+
 // snapshotFits checks whether a snapshot would leave the reserve free. Its size is known only
 // when it is made, so it is made and discarded. Errors: ErrDiskFull.
 func (s *Store) snapshotFits(ctx context.Context) error {
@@ -116,7 +151,7 @@ func (s *Store) snapshotFits(ctx context.Context) error {
 	return nil
 }
 
-// allowance accepts so many bytes, and discards them.
+// allowance is a writer that accepts a limited number of bytes and discards them.
 type allowance struct{ left int64 }
 
 func (a *allowance) Write(b []byte) (int, error) {

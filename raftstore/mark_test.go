@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -45,5 +46,51 @@ func TestABackupIsHeldOnEveryNode(t *testing.T) {
 				t.Errorf("an increment since the first entry, from %s: %v", n.Store.NodeID(), err)
 			}
 		}
+	})
+}
+
+// All nodes keep the history since the last continuous backup that is known to be saved, and no
+// more.
+func TestAChainIsHeldFromItsEnd(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
+			cfg.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
+		})
+		save := func(n *raftstoretest.Node, since uint64, continuous bool) uint64 {
+			t.Helper()
+			h, _, err := n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: since, Continuous: continuous})
+			if err != nil {
+				t.Fatalf("a backup since %d: %v", since, err)
+			}
+			return h.Index
+		}
+		wantFloor := func(when string, want uint64) {
+			t.Helper()
+			c.Leader().MustPut("a", when)
+			for _, n := range c.Nodes {
+				n.MustGet("a")
+				if err := n.Store.Raft().Snapshot().Error(); err != nil || n.Store.DB().Floor() != want {
+					t.Fatalf("%s: the floor of %s is %d, want %d: %v", when, n.Store.NodeID(), n.Store.DB().Floor(), want, err)
+				}
+			}
+		}
+		c.Leader().MustPut("a", "1")
+		tip := save(c.Leader(), 0, true)
+		wantFloor("after the full backup", tip)
+		tip = save(c.Nodes[1], tip, true)
+		lost := save(c.Nodes[2], tip, true) // its upload fails
+		wantFloor("after a lost increment", tip)
+		if at, err := c.Followers()[0].Store.BackupPosition(t.Context()); !slices.Contains(at.Marked, tip) || !slices.Contains(at.Marked, lost) {
+			t.Fatalf("the marked backups are %v, want %d and %d: %v", at.Marked, tip, lost, err)
+		}
+
+		manual := save(c.Leader(), 0, false)
+		save(c.Leader(), 0, true)
+		restarted := c.Followers()[0]
+		restarted.Stop()
+		restarted.Start()
+		wantFloor("after other full backups and a restart", tip)
+		save(restarted, save(restarted, tip, true), true)
+		wantFloor("after the chain has passed a manual backup", manual)
 	})
 }

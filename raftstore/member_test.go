@@ -55,7 +55,7 @@ func TestJoinPromoteRemove(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantRemoved(t, n)
-		if got, err := n.Get("b", raftstore.ReadOptions{Consistency: raftstore.Stale}); err != nil || got != "2" {
+		if got, err := n.Get("b", raftstore.ReadOptions{Consistency: raftstore.Stale}); !errors.Is(err, raftstore.ErrRemoved) {
 			t.Errorf("a stale read of a removed node: %q, %v", got, err)
 		}
 		n.Stop()
@@ -240,6 +240,7 @@ func TestABoundedReadProvesItsBound(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		c.Leader().MustPut("a", "1")
+		c.CheckEqual()
 		n := c.Followers()[0]
 		bounded := raftstore.ReadOptions{Consistency: raftstore.Stale, MaxStale: time.Hour}
 		testkit.Eventually(t, "a bounded read", func() error { // the round confirms the bound for the reads that follow

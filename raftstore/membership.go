@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Server is a member by raft's configuration.
+// Server is a member in raft's configuration.
 type Server struct {
 	ID, Address string
 	Voter       bool
@@ -21,7 +21,7 @@ func (s *Store) Bootstrap(clusterID string, servers []Server) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	if err := s.SetClusterID(clusterID); err != nil {
+	if err := s.id.SetClusterID(clusterID); err != nil {
 		return err
 	}
 	if err := s.raft.BootstrapCluster(Configuration(servers)).Error(); err != nil {

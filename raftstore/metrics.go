@@ -48,20 +48,24 @@ func newMetrics(s *Store) (*metrics, error) {
 		return h
 	}
 	m.proposals = vec("proposals_total", "Valid writes that this node received, by outcome.", "outcome")
-	m.rounds = vec("read_rounds_total", "Rounds that proved or asked for a read index.", "outcome")
+	m.rounds = vec("read_rounds_total", "Rounds that confirmed or requested a read index.", "outcome")
 	m.readers = counter("read_round_readers_total", "Readers served by read rounds.")
 	m.roundTime = histogram("read_round_seconds", "How long a read round took.")
 	m.appendTime = histogram("log_append_seconds", "How long an append to the log took, fsync included.")
 	m.appendEntries = counter("log_appended_entries_total", "Entries appended to the log.")
 	m.appendBytes = counter("log_appended_bytes_total", "Bytes of commands appended to the log.")
-	m.leaderChanges = counter("leader_changes_total", "How often this node saw another leader than before.")
-	m.refused = vec("refused_messages_total", "Messages of other nodes that this node refused, by what was wrong: the sender, or the term.", "reason")
+	m.leaderChanges = counter("leader_changes_total", "Leader changes that this node saw.")
+	m.refused = vec("refused_messages_total", "Messages of other nodes that this node refused, by reason: the sender or the term.", "reason")
 	for _, reason := range transport.Reasons {
-		m.refused.WithLabelValues(reason) // shown from the start
+		m.refused.WithLabelValues(reason) // export the metric from the start
 	}
-	m.ticks = vec("ticks_total", "Ticks this leader proposed to expire what is due, by what became of them.", "outcome")
+	m.ticks = vec("ticks_total", "Ticks that this leader proposed to expire records, by outcome.", "outcome")
 	m.expiryDelay = histogram("expiry_delay_seconds", "On the leader: how long after the earliest deadline its tick was applied.")
-	m.all = append(m.all, &stateCollector{s: s})
+	m.all = append(m.all, &stateCollector{s: s},
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_bytes", Help: "Estimated memory of all instances, checks and nodes."},
+			func() float64 { used, _ := s.RegistryUsage(); return float64(used) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_quota_bytes", Help: "Size of the registry above which registrations are refused."},
+			func() float64 { return float64(s.cfg.RegistryQuota) }))
 	if m.reg == nil {
 		return m, nil
 	}
@@ -130,19 +134,24 @@ func (m *metrics) leaderSeen(before, now leaderView) {
 	}
 }
 
-// stateCollector reads what raft knows when it is asked.
+// stateCollector reads raft's state at each scrape.
 type stateCollector struct{ s *Store }
 
 var stateDescs = struct {
 	state, term, commit, applied, first, last, contact, peer, queue, free, snapshot, clock *prometheus.Desc
+
+	diverged, mismatch, compared *prometheus.Desc
 }{
+	diverged: desc("diverged", "1 if this node's data differs from the majority's and it serves no requests."),
+	mismatch: desc("data_mismatch", "1 if this node's data differs from another member's and no majority agrees."),
+	compared: desc("comparison_last_success_timestamp_seconds", "When a majority last had this node's state; 0 = not since the start."),
 	state:    desc("state", "1 for the state this node is in.", "state"),
 	term:     desc("term", "The current term."),
 	commit:   desc("commit_index", "The newest index known to be committed."),
 	applied:  desc("applied_index", "The newest index visible to readers of this node."),
 	first:    desc("log_first_index", "The first index in the log."),
 	last:     desc("log_last_index", "The last index in the log."),
-	contact:  desc("last_contact_seconds", "How long ago this node heard from a leader; 0 on the leader, no sample before the first contact."),
+	contact:  desc("last_contact_seconds", "Time since this node's last contact with a leader; 0 on the leader, no sample before the first contact."),
 	peer:     desc("peer_contact_seconds", "On the leader: age of the newest message a peer acknowledged.", "peer"),
 	queue:    desc("proposals_in_flight", "Proposals on their way through raft."),
 	free:     desc("disk_free_bytes", "Free space on the data directory's disk, as last measured."),
@@ -155,10 +164,17 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("konsul_raft_"+name, help, labels, nil)
 }
 
+func oneIfError(err error) float64 {
+	if err != nil {
+		return 1
+	}
+	return 0
+}
+
 // Describe implements prometheus.Collector.
 func (c *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 	d := &stateDescs
-	for _, x := range []*prometheus.Desc{d.state, d.term, d.commit, d.applied, d.first, d.last, d.contact, d.peer, d.queue, d.free, d.snapshot, d.clock} {
+	for _, x := range []*prometheus.Desc{d.diverged, d.mismatch, d.compared, d.state, d.term, d.commit, d.applied, d.first, d.last, d.contact, d.peer, d.queue, d.free, d.snapshot, d.clock} {
 		ch <- x
 	}
 }
@@ -182,6 +198,9 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		gauge(d.state, v, name)
 	}
+	gauge(d.diverged, oneIfError(s.Diverged()))
+	gauge(d.mismatch, oneIfError(s.mismatch()))
+	gauge(d.compared, float64(s.comparison.succeeded.Load()))
 	gauge(d.term, float64(s.Term()))
 	gauge(d.commit, float64(s.CommitIndex()))
 	gauge(d.applied, float64(s.AppliedIndex()))

@@ -17,9 +17,9 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/transport"
 )
 
-// node is what the parts of a Store are built on: Raft, its log and snapshots, the engine and the
-// state machine. A part has the node and the parts below it, never the Store, so calls go down
-// only. Open sets the fields before any part uses them.
+// node is the base of the parts of a Store: Raft, its log and snapshots, the engine and the state
+// machine. A part has the node and the parts below it, never the Store, so calls go down only. Open
+// sets the fields before any part uses them.
 type node struct {
 	cfg Config
 	log hclog.Logger
@@ -27,6 +27,7 @@ type node struct {
 
 	metrics *metrics
 	disk    *diskWatch
+	latency diskLatency
 	logs    *raftlog.Log
 	snaps   *snapstore.Store
 	db      *mvcc.DB
@@ -61,15 +62,15 @@ func (n *node) Incarnation() string { return n.id.Incarnation() }
 // ClusterID is the cluster this node belongs to, "" before it joined one.
 func (n *node) ClusterID() string { return n.id.ClusterID() }
 
-// SetClusterID assigns this node to a cluster: from now on it talks only to nodes of that
+// SetClusterID assigns this node to an existing cluster: from now on it talks only to nodes of that
 // cluster. Durable on return. ErrWrongCluster if it belongs to another.
-func (n *node) SetClusterID(id string) error { return n.id.SetClusterID(id) }
+func (n *node) SetClusterID(id string) error { return n.id.Join(id) }
 
-// Removed reports whether this node has found that it was removed from the cluster.
+// Removed reports whether this node has detected its removal from the cluster.
 func (n *node) Removed() bool { return n.id.Removed() }
 
 // MarkRemoved records that this node was removed from the cluster. From now on it serves no
-// linearizable reads and no writes.
+// reads and no writes.
 func (n *node) MarkRemoved() error { return n.id.SetRemoved(true) }
 
 // Skipped returns the entries that this node skips, as all members must; "" = none.
@@ -87,7 +88,7 @@ func (n *node) FSM() *fsm.FSM { return n.fsm }
 // DB is the engine, for reads of local versions.
 func (n *node) DB() *mvcc.DB { return n.db }
 
-// PeerClient calls methods of other nodes by their Raft address.
+// PeerClient calls methods of other nodes by their id and Raft address.
 func (n *node) PeerClient() *peer.Client { return n.client }
 
 // Leader is the leader's id and Raft address, as Raft on this node has them.
@@ -118,8 +119,18 @@ func (n *node) CommitIndex() uint64 { return n.raft.CommitIndex() }
 // AppliedIndex is the newest index that readers on this node can see.
 func (n *node) AppliedIndex() uint64 { return n.db.Published() }
 
-// Format is the log format as of the newest entry that this node has applied. It decides what
-// may be proposed and what applying it does. See package logformat.
+// LastLog is the term and the index of the last entry in this node's log or snapshot, committed or
+// not. Unlike AppliedIndex it does not go back after a crash.
+func (n *node) LastLog() (term, index uint64) {
+	index = n.raft.LastIndex()
+	if term = n.logs.TermOf(index); term == 0 {
+		term = n.snaps.TermAt(index)
+	}
+	return term, index
+}
+
+// Format is the log format as of the newest entry that this node has applied. It decides which
+// commands may be proposed and their effect. See package logformat.
 func (n *node) Format() uint32 { return n.fsm.Format() }
 
 // LastContact is how long ago this node received a message of a leader; 0 on the leader itself, -1
@@ -151,8 +162,8 @@ func (n *node) HasState() bool {
 	return n.raft.LastIndex() > 0 || n.raft.CurrentTerm() > 0
 }
 
-// Room returns ErrDiskFull if the data directory's disk is below its minimum free space.
-func (n *node) Room() error {
+// CheckFreeSpace returns ErrDiskFull if the data directory's disk is below its minimum free space.
+func (n *node) CheckFreeSpace() error {
 	if n.disk.belowMinimum() {
 		return n.disk.err()
 	}
@@ -167,7 +178,7 @@ func (n *node) usable() error {
 	if n.id.Removed() {
 		return ErrRemoved
 	}
-	return nil
+	return n.Diverged()
 }
 
 // withDeadline gives a context without a deadline the default one.

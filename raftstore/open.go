@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/internal/ioerr"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
@@ -30,7 +30,7 @@ func Open(cfg Config) (*Store, error) {
 	s := newStore(cfg)
 	if err := s.open(); err != nil {
 		s.abandon()
-		if !errors.Is(err, fs.ErrPermission) { // cmd adds the user
+		if !errors.Is(err, fs.ErrPermission) { // package cmd adds the user name
 			err = ioerr.Explain(err)
 		}
 		return nil, fmt.Errorf("opening node: %w", err)
@@ -54,6 +54,8 @@ func newStore(cfg Config) *Store {
 	s.commits = newCommitNotifier(n)
 	s.reported, s.confirmed = &stalenessTracker{node: n}, &stalenessTracker{node: n}
 	s.repair = &repair{node: n}
+	s.logMatch = &logMatch{node: n}
+	s.comparison = &comparison{node: n, leader: s.leadership}
 	s.machine = &stateMachine{node: n, clock: s.clusterClock, removal: s.removal}
 	return s
 }
@@ -75,9 +77,14 @@ func (s *Store) open() (err error) {
 	if s.fsm, err = fsm.New(s.db, s.log, s.cfg.Registerer, fsm.WithFatal(s.cannotApply)); err != nil {
 		return err
 	}
+	s.logMatch.begin()
 	s.logs.Hooks = raftlog.Hooks{
-		Covered: s.fsm.SnapshotIndex, Damaged: s.logDamaged, SnapshotTerm: s.snaps.TermAt,
-		DiskFull: s.disk.belowReserve, Applied: s.fsm.LogApplied, Observe: s.metrics.appended,
+		Covered: s.fsm.SnapshotIndex, Damaged: s.repair.logDamaged, SnapshotTerm: s.snaps.TermAt,
+		DiskFull: s.disk.belowReserve, Applied: s.logMatch.applied,
+		Observe: func(entries, bytes int, took time.Duration) {
+			s.metrics.appended(entries, bytes, took)
+			s.latency.observe(bytes, took)
+		},
 	}
 	s.continueFrom(from)
 	trans, err := s.connect()
@@ -87,10 +94,14 @@ func (s *Store) open() (err error) {
 	if s.raft, err = raft.NewRaft(s.raftConfig(!from.Restore), s.machine, s.logs.ForRaft(), files.Stable, s.snaps, trans); err != nil {
 		return fmt.Errorf("starting raft: %w", err)
 	}
+	s.logs.SetStamp(s.beforeAppend) // refuseCopy may take longer than the election of a single voter
+	s.snaps.StartFrom(nil)
 	if s.trans != nil {
+		s.logMatch.lastAtStart = s.raft.LastIndex()
+		s.stopIfDiverged()
 		s.trans.Start(s.raft, s.leaderReported)
 	}
-	s.snaps.StartFrom(nil)
+	s.caughtUp.Store(s.keptState(from.Checkpoint))
 	if err := s.refuseCopy(); err != nil {
 		return err
 	}
@@ -113,9 +124,7 @@ func (s *Store) continueFrom(from startup.Origin) {
 		s.repair.newest = from.Newest
 		s.snaps.StartFrom(from.Base)
 	}
-	if from.Base != nil {
-		s.removal.begin(from.Base.Configuration)
-	}
+	s.machine.noteRole()
 }
 
 // tableBytes is the size of the engine's tables on disk; 0 if unknown. It looks at every table
@@ -148,14 +157,14 @@ func (s *Store) connect() (raft.Transport, error) {
 	s.addr = ln.Addr().String()
 	s.trans = transport.New(transport.Options{
 		Listener: ln, Dialer: dialer, StallTimeout: s.cfg.StallTimeout, Log: s.logs, Acks: s.acks,
-		MayCampaign: s.mayCampaign, CheckSnapshot: s.checkReceived, Logger: s.log,
+		MayCampaign: s.mayCampaign, Joining: s.id.Joining, Admit: s.logMatch.admit, CheckSnapshot: s.checkReceived, Logger: s.log,
 		Refused: func(reason string) { s.metrics.refused.WithLabelValues(reason).Inc() },
 	})
 	return s.trans, nil
 }
 
-// peerIdentity is this node's identity in handshakes. The list of skipped entries is appended to the cluster id, so
-// that nodes which skip different entries refuse each other.
+// peerIdentity is this node's identity in handshakes. The list of skipped entries is appended to
+// the cluster id, so that nodes which skip different entries refuse each other.
 type peerIdentity struct{ *datadir.Identity }
 
 func (p peerIdentity) ClusterID() string {
@@ -176,7 +185,7 @@ func (s *Store) raftConfig(keepEngine bool) *raft.Config {
 	c.MaxAppendEntries = s.cfg.MaxAppendEntries
 	c.BatchApplyCh = true
 	s.schedule.Configure(c)
-	c.ShutdownOnRemove = false // a removed node keeps serving stale reads, and reports that it was removed
+	c.ShutdownOnRemove = false // a removed node keeps running, and reports that it was removed
 	c.NoSnapshotRestoreOnStart = keepEngine
 	c.NoLegacyTelemetry = true
 	c.Logger = transport.NewLogger(s.log.Named("raft"))
@@ -184,9 +193,9 @@ func (s *Store) raftConfig(keepEngine bool) *raft.Config {
 }
 
 // refuseCopy fails the start of a node whose data directory is a copy of one in use: another
-// process answers as this member at the address that the cluster has for it. Both would vote and
-// acknowledge entries as one member. A directory that was moved may start: nothing answers at
-// its old address. Until this is checked the node asks for no votes. Errors: ErrLocked.
+// process responds as this member at the address that the cluster has for it. Both would vote and
+// acknowledge entries as one member. A directory that was moved may start: nothing responds at its
+// old address. Until this is checked the node asks for no votes. Errors: ErrLocked.
 func (s *Store) refuseCopy() error {
 	if s.trans == nil {
 		return nil
@@ -203,9 +212,9 @@ func (s *Store) refuseCopy() error {
 // begin connects the parts with raft, and starts the loops. None is needed for raft to run.
 func (s *Store) begin() {
 	s.logs.SetAsyncSync(s.maySyncAsync)
-	s.logs.SetStamp(s.stamp)
 	s.disk.engineWaits = s.db.Waits
 	s.restorer = s.newRestorer()
+	s.locks = fsm.NewLockQueue(s.fsm, s.ClusterTime)
 	ticks := newTicker(s.node, s.clusterClock, s.leadership, s.queue)
 	s.machine.ticker.Store(ticks)
 	s.running.start(s.loops(ticks))

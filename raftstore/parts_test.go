@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -109,7 +109,7 @@ func TestBackupRoom(t *testing.T) {
 		"nobody knows":                  {2 * free, dir + "/none", nil},
 		"another file system":           {2 * free, "/proc", nil},
 	} {
-		if err := BackupRoom(dir, c.minFree)(c.dir); !errors.Is(err, c.want) {
+		if err := BackupSpaceCheck(dir, c.minFree)(c.dir); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -32,7 +33,7 @@ func TestAPauseExpiresNothingThatIsRenewed(t *testing.T) {
 			return res.Code
 		}
 		const ttl = 10 * time.Second
-		apply(command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Ttl: int64(ttl)})
+		apply(command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "web", Ttl: int64(ttl)})
 		paused.Add(int64(time.Hour))
 		// Two ticks: the first may have been on its way.
 		before := n.Store.AppliedIndex()

@@ -98,7 +98,8 @@ func TestOnlyMembersDisturbAFollower(t *testing.T) {
 		if _, leader, _ := s.Leader(); s.Term() != 10 || leader != "n2:1" || s.State() != "follower" {
 			t.Fatalf("a %s of %s in term %d", s.State(), leader, s.Term())
 		}
-		// Without a leader n3 may be the next one, added by an entry that this node does not have yet.
+		// Without a leader n3 may be the next one, added by an entry that this node does not have
+		// yet.
 		if granted, err := requests(s, trans, headOf("n2"), 11, 10)["a vote"](); !granted || err != nil {
 			t.Fatal(granted, err)
 		}

@@ -28,7 +28,7 @@ type proposal struct {
 	// abandons it and it never reaches raft.
 	step   atomic.Int32
 	future raft.ApplyFuture
-	// Either done is closed when err and result are set, or remote is answered.
+	// Either done is closed when err and result are set, or remote gets a response.
 	done   chan struct{}
 	err    error
 	result *command.Result
@@ -41,13 +41,12 @@ const (
 	proposalAbandoned
 )
 
-// proposalQueue passes proposals to raft in batches, in order of arrival. While a batch is in flight,
-// new proposals queue. They go as the next batch when it is answered, or shortly after that if
-// more are expected (coalescer). So many proposals share the costs of a batch: the sync of each
+// proposalQueue passes proposals to raft in batches, in order of arrival. While a batch is in
+// flight, new proposals queue. They go as the next batch when it completes, or shortly after that
+// if more are expected (coalescer). So many proposals share the costs of a batch: the sync of each
 // log, the messages, the wake-ups, the engine's commit. A single client never waits.
 //
-// One goroutine waits for raft's futures, which cannot be selected on, and sends the next
-// batch.
+// One goroutine waits for raft's futures, which cannot be selected on, and sends the next batch.
 type proposalQueue struct {
 	*node
 	limit int // of a batch: it fits into raft's channel together with ownEntries
@@ -60,9 +59,10 @@ type proposalQueue struct {
 	inFlight  bool // a batch is in flight
 	paused    bool // nothing goes to raft, see pause
 	began     time.Time
+	lastIndex uint64      // the batch in flight ends at this index, or after it if ownEntries come between
 	late      *time.Timer // ends the wait for more proposals
 
-	sent chan []*proposal // has room for the batch in flight
+	sent chan []*proposal // has capacity for the batch in flight
 }
 
 // ownEntries is how many entries the store itself may have in flight beside a batch: ticks and
@@ -76,8 +76,8 @@ func newProposalQueue(n *node) *proposalQueue {
 	return q
 }
 
-// reservePlace reserves a place in the queue; false = full.
-func (q *proposalQueue) reservePlace(size int64) bool {
+// reserveSlot reserves a slot in the queue; false = full.
+func (q *proposalQueue) reserveSlot(size int64) bool {
 	if q.count.Add(1) > int64(q.cfg.QueueDepth) {
 		q.count.Add(-1)
 		return false
@@ -129,7 +129,7 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 	for len(q.waiting) > 0 {
 		n := min(len(q.waiting), q.limit)
 		batch := make([]*proposal, 0, n)
-		now := time.Now()
+		now, last := time.Now(), q.raft.LastIndex()
 		for _, p := range q.waiting[:n] {
 			if q.submit(p, now) {
 				batch = append(batch, p)
@@ -139,7 +139,7 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 		clear(q.waiting[rest:])
 		q.waiting = q.waiting[:rest]
 		if len(batch) > 0 {
-			q.inFlight, q.began = true, now
+			q.inFlight, q.began, q.lastIndex = true, now, last+uint64(len(batch))
 			q.sent <- batch
 			return
 		}
@@ -147,7 +147,7 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 }
 
 // pause keeps proposals from raft until resume; they queue in order. A batch in flight
-// continues; see idle.
+// continues; see appended.
 func (q *proposalQueue) pause() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -164,11 +164,11 @@ func (q *proposalQueue) resume() {
 	}
 }
 
-// idle reports whether no batch is in flight.
-func (q *proposalQueue) idle() bool {
+// appended reports whether the batch in flight, if any, is in the log.
+func (q *proposalQueue) appended() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !q.inFlight
+	return !q.inFlight || q.raft.LastIndex() >= q.lastIndex
 }
 
 // isPaused reports whether proposals are kept from raft.
@@ -184,7 +184,10 @@ func (q *proposalQueue) submit(p *proposal, now time.Time) bool {
 		q.release(int64(len(p.data)))
 		return false
 	}
-	p.future = q.raft.ApplyLog(raft.Log{Data: p.data}, 0)
+	p.future = notLeader{}
+	if q.raft.State() == raft.Leader {
+		p.future = q.raft.ApplyLog(raft.Log{Data: p.data}, 0)
+	}
 	if refused(p.future) {
 		q.end(p)
 		q.flush([]*proposal{p})
@@ -193,8 +196,16 @@ func (q *proposalQueue) submit(p *proposal, now time.Time) bool {
 	return true
 }
 
-// late reports whether the deadline of the forwarding node has passed. It gets no answer: it
-// has given up already.
+// notLeader is the future of a proposal on a deposed leader. Raft would refuse the proposal only
+// after it has stored the new term and its vote, which takes four fsyncs.
+type notLeader struct{}
+
+func (notLeader) Error() error  { return raft.ErrNotLeader }
+func (notLeader) Index() uint64 { return 0 }
+func (notLeader) Response() any { return nil }
+
+// late reports whether the deadline of the forwarding node has passed. That node gets no response:
+// it has given up already.
 func (p *proposal) late(now time.Time) bool {
 	return p.remote != nil && !p.remote.Deadline.IsZero() && !now.Before(p.remote.Deadline)
 }
@@ -203,7 +214,7 @@ func (p *proposal) late(now time.Time) bool {
 // error, not a pointer.
 func refused(f raft.ApplyFuture) bool { return reflect.TypeOf(f).Kind() == reflect.Struct }
 
-// end waits for raft's answer to a proposal and passes it on.
+// end waits for raft's result of a proposal and passes it on.
 func (q *proposalQueue) end(p *proposal) {
 	p.result, p.err = resultOf(p.future)
 	if p.remote == nil {
@@ -212,10 +223,10 @@ func (q *proposalQueue) end(p *proposal) {
 		return
 	}
 	if p.err != nil {
-		q.answerFailed(p.remote, p.err)
+		q.respondFailed(p.remote, p.err)
 		return
 	}
-	p.remote.Answer(proto.Marshal(p.result))
+	p.remote.Respond(proto.Marshal(p.result))
 }
 
 func (q *proposalQueue) run() {
@@ -235,8 +246,8 @@ func (q *proposalQueue) run() {
 	}
 }
 
-// flush sends the answers to other nodes, one write per node. Only then do these proposals
-// count as ended, for Shutdown.
+// flush sends the responses to other nodes, one write per node. Only then do these proposals count
+// as ended, for Shutdown.
 func (q *proposalQueue) flush(batch []*proposal) {
 	var callers []*peer.Request
 	for _, p := range batch {
@@ -251,12 +262,12 @@ func (q *proposalQueue) flush(batch []*proposal) {
 	}
 }
 
-// next is called when a batch of size proposals is answered.
+// next is called when a batch of size proposals has completed.
 func (q *proposalQueue) next(size int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.inFlight = false
-	if wait := q.coalescer.answered(size, len(q.waiting), time.Since(q.began)); wait > 0 {
+	if wait := q.coalescer.completed(size, len(q.waiting), time.Since(q.began)); wait > 0 {
 		q.late.Reset(wait)
 		return
 	}
@@ -276,7 +287,7 @@ func (q *proposalQueue) timedOut() {
 func resultOf(f raft.ApplyFuture) (*command.Result, error) {
 	err := f.Error()
 	if errors.Is(err, raft.ErrRaftShutdown) && f.Index() == 0 {
-		return nil, ErrShuttingDown // never got an index
+		return nil, ErrShuttingDown // the proposal never got an index
 	}
 	if err != nil {
 		return nil, outcome(err)
@@ -286,7 +297,7 @@ func resultOf(f raft.ApplyFuture) (*command.Result, error) {
 		return nil, fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
 	if !ok {
-		return nil, fmt.Errorf("%w: the state machine answered %T", ErrOutcomeUnknown, f.Response())
+		return nil, fmt.Errorf("%w: the state machine returned %T", ErrOutcomeUnknown, f.Response())
 	}
 	return res, nil
 }

@@ -86,8 +86,8 @@ func TestProposalsGather(t *testing.T) {
 	})
 }
 
-// A proposal whose time ends in the proposal queue is never applied; the outcome of one that raft has is
-// unknown.
+// A proposal whose time ends in the proposal queue is never applied; the outcome of one that raft
+// has is unknown.
 func TestTimeEndsInTheGate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)

@@ -66,13 +66,13 @@ func TestTheLogNamesAMemberThatIsDown(t *testing.T) {
 		}
 		down := c.Followers()[0]
 		down.Stop()
-		shows(down.ID + " does not answer")
+		shows(down.ID + " does not respond")
 		time.Sleep(2 * time.Second) // raft has six more lines in that time
 		if found := bad(); len(found) != 1 {
 			t.Errorf("a member is down: %q", found)
 		}
 		down.Start()
-		shows(down.ID + " answers again")
+		shows(down.ID + " responds again")
 		for _, n := range c.Nodes {
 			n.Stop()
 		}

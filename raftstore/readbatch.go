@@ -7,8 +7,8 @@ import (
 )
 
 // indexBatcher batches requests for a read index. Those that arrive while one is fetched share the
-// next one. So one at a time serves any number of readers, each with an index that was fetched after
-// its call.
+// next one. So one at a time serves any number of readers, each with an index that was fetched
+// after its call.
 type indexBatcher struct {
 	// fetch returns a read index.
 	fetch func(ctx context.Context) (uint64, error)

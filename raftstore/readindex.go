@@ -8,7 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
@@ -40,9 +42,9 @@ func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
 
 // Ready is nil if a leader is known and this node has everything that was
 // committed when it was asked. That includes the first token of the configuration.
-// It waits as long as ctx allows.
+// It waits for that as long as ctx allows. A node that joined as a voter also needs its vote.
 func (s *Store) Ready(ctx context.Context) error {
-	if err := s.Room(); err != nil {
+	if err := s.CheckFreeSpace(); err != nil {
 		return err
 	}
 	select {
@@ -50,12 +52,28 @@ func (s *Store) Ready(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%w: waiting for the first token: %w", ErrNotReady, ctx.Err())
 	}
-	index, err := s.ReadIndex(ctx)
+	view, _, err := s.View(ctx, ReadOptions{})
 	if err != nil {
 		return err
 	}
-	if err := s.waitApplied(ctx, index); err != nil {
-		return fmt.Errorf("%w: %w", ErrNotReady, err)
+	defer view.Close()
+	return s.checkVote(view)
+}
+
+// checkVote returns ErrNotReady if this node joined as a voter and has no committed vote. An
+// operator who stopped the next node in that state would leave the cluster without a majority.
+func (s *Store) checkVote(view *mvcc.View) error {
+	if s.removal.votes.Load() {
+		return nil
+	}
+	members, err := fsm.Members(view)
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		if m.Id == s.NodeID() && m.WantVoter {
+			return fmt.Errorf("%w: it has joined the cluster and waits for its vote", ErrNotReady)
+		}
 	}
 	return nil
 }
@@ -76,17 +94,20 @@ func (s *Store) fetchIndex(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.Heartbeat)
 	defer cancel()
 	begun := time.Now()
-	b, err := s.client.Call(ctx, addr, methodReadIndex, nil)
+	b, err := s.client.Call(ctx, id, addr, methodReadIndex, nil)
 	if err != nil {
 		return 0, s.remoteRead(addr, err)
 	}
-	answer, err := decodeIndexAnswer(b)
+	resp, err := decodeIndexResponse(b)
 	if err != nil {
 		return 0, fmt.Errorf("%w: asking %s: %w", ErrNotReady, addr, err)
 	}
-	s.confirmed.note(answer.index, begun)
-	s.commits.notify(committed{indexAnswer: answer, leader: id, addr: addr})
-	return answer.index, nil
+	if err := s.logMatch.mayRead(resp.index); err != nil {
+		return 0, err
+	}
+	s.confirmed.note(resp.index, begun)
+	s.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
+	return resp.index, nil
 }
 
 // remoteRead converts an error from the leader. A read may always be repeated.

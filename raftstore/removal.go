@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,48 +14,36 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
-// removal detects that this node was removed from the cluster. The node learns it from the log, if
-// the entry reached it, or else from the leader, which refuses nodes that are not members.
+// removal detects that this node was removed from the cluster. The only evidence is the response of
+// a member that has the current configuration. A configuration without this node in its own log or
+// snapshot proves nothing: a later one, which has not arrived yet, may add the node.
 type removal struct {
 	*node
 
-	mu     sync.Mutex
-	member bool // by the last configuration that was applied
+	// votes is set if this node is a voter in the configuration of its published state.
+	votes atomic.Bool
 }
 
-// begin sets whether this node is a member by the configuration that it starts from.
-func (r *removal) begin(conf raft.Configuration) { r.member = r.listed(conf) }
-
-func (r *removal) listed(conf raft.Configuration) bool {
-	return slices.ContainsFunc(conf.Servers, func(srv raft.Server) bool { return string(srv.ID) == r.id.NodeID() })
+// setRole records this node's role in a committed configuration.
+func (r *removal) setRole(conf raft.Configuration) {
+	r.votes.Store(slices.ContainsFunc(conf.Servers, func(srv raft.Server) bool {
+		return string(srv.ID) == r.id.NodeID() && srv.Suffrage == raft.Voter
+	}))
 }
 
-// applied is called with each configuration that is applied. A node that has just joined sees old
-// ones without itself: only leaving one is a removal.
-func (r *removal) applied(conf raft.Configuration) {
-	r.mu.Lock()
-	was := r.member
-	r.member = r.listed(conf)
-	now := r.member
-	r.mu.Unlock()
-	switch {
-	case now:
+// received ends a removal if a committed configuration from a leader has this node: an operator has
+// added it again.
+func (r *removal) received(conf raft.Configuration) {
+	if slices.ContainsFunc(conf.Servers, func(srv raft.Server) bool { return string(srv.ID) == r.id.NodeID() }) {
 		r.mark(false)
-	case was:
-		r.mark(true)
 	}
 }
 
-// refused is called when the leader says that this node is not a member. That is a removal if
-// it was one by what it has applied. It may have applied nothing since its start, so being a voter
-// in its latest configuration counts, too.
+// refused is called when a member says that this node is not a member. A node has the id of its
+// cluster only after it has become a member, so that is a removal.
 func (r *removal) refused() {
-	r.mu.Lock()
-	was := r.member
-	r.mu.Unlock()
-	if was || slices.Contains(r.voters(), raft.ServerID(r.id.NodeID())) {
-		r.mark(true)
-	}
+	r.mark(true)
+	r.trans.Mute() // a leader steps down, and its followers then ask, too
 }
 
 func (r *removal) mark(removed bool) {
@@ -62,37 +51,43 @@ func (r *removal) mark(removed bool) {
 		return
 	}
 	if err := r.id.SetRemoved(removed); err != nil {
-		r.log.Error("recording whether this node is a member", "error", err)
+		r.log.Error("cannot record whether this node is a member", "error", err)
 		return
 	}
 	if removed {
-		r.log.Warn("this node was removed from the cluster: it serves stale reads only")
+		r.log.Warn("this node was removed from the cluster: it serves no reads and no writes")
 	} else {
 		r.log.Info("this node is a member of the cluster again")
+		if r.trans != nil && r.Diverged() == nil {
+			r.trans.Unmute()
+		}
 	}
 }
 
 // watch asks the other members when there was no leader for long: they send nothing
-// to a node they have removed.
+// to a node they have removed. Nodes that a recovery has left out may be enough to elect a leader
+// of their own, so a node also asks at its start, and a leader asks the members that refuse it.
 func (r *removal) watch() {
 	interval := 4 * max(r.cfg.Election, r.cfg.Heartbeat)
-	r.every(interval, func() {
-		if _, _, ok := r.Leader(); !ok && !r.id.Removed() {
+	check := func() {
+		if leader, _, ok := r.Leader(); (!ok || leader == r.NodeID()) && !r.id.Removed() {
 			r.askOthers(interval)
 		}
-	})
+	}
+	check()
+	r.every(interval, check)
 }
 
 func (r *removal) askOthers(timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(r.closing, timeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, srv := range r.servers() {
-		if string(srv.ID) == r.id.NodeID() {
+		if age, ok := r.PeerContact(string(srv.ID)); ok && age < r.cfg.Heartbeat || string(srv.ID) == r.id.NodeID() {
 			continue
 		}
 		wg.Go(func() {
-			_, err := r.client.Call(ctx, string(srv.Address), methodMember, nil)
+			_, err := r.client.Call(ctx, string(srv.ID), string(srv.Address), methodMember, nil)
 			var remote *peer.Error
 			if errors.As(err, &remote) && errors.Is(status.Decode(remote), ErrNotMember) {
 				r.refused()

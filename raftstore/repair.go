@@ -26,7 +26,8 @@ const (
 // follower. So a new one is taken at once, and the damaged one is quarantined when that is on disk.
 type repair struct {
 	*node
-	// newest is the snapshot to verify, nil for none; corrupt lists those that are known to be damaged.
+	// newest is the snapshot to verify, nil for none; corrupt lists those that are known to be
+	// damaged.
 	newest  *raft.SnapshotMeta
 	corrupt []string
 	why     atomic.Pointer[error]
@@ -34,7 +35,7 @@ type repair struct {
 	replacingEntry atomic.Bool
 }
 
-// Degraded returns what is wrong with this node's files while it repairs them, or nil.
+// Degraded returns the damage in this node's files while it repairs them, or nil.
 func (c *repair) Degraded() error {
 	if err := c.why.Load(); err != nil {
 		return *err
@@ -101,12 +102,12 @@ func (c *repair) replace() {
 		if err == nil {
 			break
 		}
-		c.log.Warn("no snapshot to replace a damaged one yet", "newest", before, "error", err)
+		c.log.Warn("cannot take a snapshot to replace the damaged one yet", "newest", before, "error", err)
 		t.Reset(snapRetry)
 	}
 	for _, id := range c.corrupt {
 		if err := c.snaps.Quarantine(id); err != nil {
-			c.log.Warn("a damaged snapshot stays where it is", "id", id, "error", err)
+			c.log.Warn("cannot quarantine a damaged snapshot", "id", id, "error", err)
 		}
 	}
 	c.why.Store(nil)
@@ -114,7 +115,7 @@ func (c *repair) replace() {
 }
 
 // take returns when there is a new snapshot. Right after a start raft cannot take one until a
-// leader has reported what is committed.
+// leader has reported the commit index.
 func (c *repair) take() error {
 	return await(c.stopping, c.raft.Snapshot())
 }
@@ -130,11 +131,11 @@ func (c *repair) logDamaged(index uint64, err error) {
 	if c.replacingEntry.Swap(true) {
 		return
 	}
-	c.log.Error("a log entry is damaged; a snapshot takes its place", "index", index, "error", err)
+	c.log.Error("a log entry is damaged; a snapshot replaces it", "index", index, "error", err)
 	go func() {
 		defer c.replacingEntry.Store(false)
 		if err := c.raft.Snapshot().Error(); err != nil { // ends with raft
-			c.log.Warn("taking a snapshot in place of a damaged log entry", "error", err)
+			c.log.Warn("cannot take a snapshot to replace a damaged log entry", "error", err)
 		}
 	}()
 }

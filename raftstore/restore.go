@@ -22,7 +22,7 @@ func (s *Store) newRestorer() *restore.Restorer {
 		Apply: func(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
 			return s.Apply(ctx, t, m, "")
 		},
-		FirstEntry: s.firstEntry, IsLeader: s.IsLeader, Usable: s.usable, Room: s.Room,
+		FirstEntry: s.firstEntry, IsLeader: s.IsLeader, Usable: s.usable, CheckFreeSpace: s.CheckFreeSpace,
 		RequestTimeout: s.cfg.RequestTimeout, Logger: s.log,
 	})
 }
@@ -30,17 +30,16 @@ func (s *Store) newRestorer() *restore.Restorer {
 // RestoreOptions are options of a restore.
 type RestoreOptions = restore.Choices
 
-// Restore replaces the state of the whole cluster by that of src, a complete backup, which may
-// be another cluster's. The members and the cluster id stay, and without o.WithACL the policies and
-// tokens. It returns the index from which
-// on the state is the backup's; it is above every earlier index. When it returns, writes are
-// accepted again and every reachable member has the new state. Any node may be asked. Watches
-// end with fsm.ErrReset.
+// Restore replaces the state of the whole cluster by that of src, a complete backup, which may be
+// another cluster's. The members and the cluster id stay, and without o.WithACL the policies and
+// tokens. It returns the index from which on the state is the backup's; it is above every earlier
+// index, also of the backup's cluster (snapshot.NextIndex). Keys that lose their holder get its
+// lock delay. When it returns, writes are accepted again and every reachable member has the new
+// state. It works on any node. Watches end with fsm.ErrReset.
 //
 // Nothing changes before all of src was read and its records checked without an error
-// (snapshot.ErrCorrupt), and every member that answers has room for it (ErrDiskFull). After
-// ErrOutcomeUnknown the restore may have happened; after any other error it has not and will
-// not.
+// (snapshot.ErrCorrupt), and every member that responds has space for it (ErrDiskFull). After
+// ErrOutcomeUnknown the restore may have happened; after any other error it has not and will not.
 func (s *Store) Restore(ctx context.Context, src snapshot.Source, o RestoreOptions) (uint64, error) {
 	if err := s.usable(); err != nil {
 		return 0, err
@@ -48,14 +47,19 @@ func (s *Store) Restore(ctx context.Context, src snapshot.Source, o RestoreOptio
 	return s.restorer.Restore(ctx, src, o)
 }
 
-// RoomFor returns ErrDiskFull if this node has no room for a second state with so many bytes
-// of keys and values.
-func (s *Store) RoomFor(bytes uint64) error { return s.restorer.Disk.Fits(0, bytes) }
+// CheckFreeSpaceFor returns ErrDiskFull if this node has too little free space for a second state
+// with this many bytes of keys and values.
+func (s *Store) CheckFreeSpaceFor(bytes uint64) error { return s.restorer.Disk.Fits(0, bytes) }
 
 // checkReceived checks a snapshot that a leader sends, while it arrives.
 func (s *Store) checkReceived(req *raft.InstallSnapshotRequest, r io.Reader) error {
+	// Raft would take the state back before the restore, and keep the log that continues after it.
+	if reset := s.fsm.RestoreIndex(); req.LastLogIndex < reset && reset <= s.fsm.SnapshotIndex() {
+		return fmt.Errorf("refusing the leader's snapshot at index %d: this node continues from a restore at index %d, "+
+			"and waits for a snapshot from there on", req.LastLogIndex, reset)
+	}
 	footer, err := snapstore.CheckReceived(r, req.LastLogIndex, s.ClusterID(), func(err error) {
-		s.log.Warn("the leader's snapshot is used nevertheless, since every member has these records", "index", req.LastLogIndex, "error", err)
+		s.log.Warn("accepting the leader's snapshot with inconsistent records, because every member has them", "index", req.LastLogIndex, "error", err)
 	})
 	if err == nil {
 		err = restore.Disk{Dir: s.cfg.dir()}.Fits(footer.Records, footer.Bytes)

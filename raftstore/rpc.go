@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -16,10 +17,14 @@ import (
 // The methods of this package on internal/peer. Package restore has 5 and 9, other packages' ids
 // start at 100.
 const (
-	methodApply     uint16 = 1 // an encoded command -> command.Result; leader
-	methodReadIndex uint16 = 2 // nothing -> indexAnswer; leader
-	methodMember    uint16 = 3 // nothing -> nothing, or ErrNotMember; leader
-	methodRoom      uint16 = 6 // nothing -> one byte: how much room the disk has; any node
+	methodApply     uint16 = 1  // an encoded command -> command.Result; leader
+	methodReadIndex uint16 = 2  // nothing -> indexResponse; leader
+	methodMember    uint16 = 3  // nothing -> nothing, or ErrNotMember; leader
+	methodDisk      uint16 = 6  // nothing -> diskReport; any node
+	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
+
+	// A version that changes the digest of a state must use another id.
+	methodCompare uint16 = 12 // digestReport -> digestRound, in JSON; leader
 )
 
 // longestCall bounds the work for another node that would wait forever.
@@ -27,17 +32,19 @@ const longestCall = time.Minute
 
 // manyCallers is for requests that each read on a follower may send: tiny ones, thousands at a
 // time.
-var manyCallers = peer.Bounds{Request: 256, Answer: 256, InFlight: 64 << 20, Time: longestCall}
+var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, Time: longestCall}
 
 func (s *Store) registerMethods() {
-	// The proposal queue bounds what is in progress (maxInflightBytes), except on a leader
+	// The proposal queue bounds the requests in progress (maxInflightBytes), except on a leader
 	// that has to confirm its term first.
 	s.server.HandleBatch(methodApply, peer.Bounds{
-		Request: command.MaxEntryBytes, Answer: peer.MaxBody, InFlight: maxInflightBytes, Time: longestCall,
+		Request: command.MaxEntryBytes, Response: peer.MaxBody, InFlight: maxInflightBytes, Time: longestCall,
 	}, s.handleApplies)
 	s.server.Handle(methodReadIndex, manyCallers, s.handleReadIndex)
+	s.server.Handle(methodAwaitLock, lockWaiters, s.handleAwaitLock)
+	s.server.Handle(methodCompare, peer.Small(longestCall), s.handleCompare)
 	s.server.Handle(methodMember, peer.Small(longestCall), s.handleMember)
-	s.server.Handle(methodRoom, peer.Small(longestCall), s.guard.handleRoom)
+	s.server.Handle(methodDisk, peer.Small(longestCall), s.guard.handleDisk)
 }
 
 // handleApplies proposes commands that another node sent together. It never forwards: the
@@ -53,7 +60,7 @@ func (s *Store) handleApplies(requests []*peer.Request) {
 	for _, r := range requests {
 		p, err := s.newRemoteProposal(r)
 		if err != nil {
-			s.answerFailed(r, err)
+			s.respondFailed(r, err)
 			continue
 		}
 		batch = append(batch, p)
@@ -64,11 +71,11 @@ func (s *Store) handleApplies(requests []*peer.Request) {
 	s.queue.put(batch...)
 }
 
-// answerFailed answers a forwarded command that failed. The other node logs what its client gets; here the
-// log says why, with the same request id.
-func (n *node) answerFailed(r *peer.Request, err error) {
+// respondFailed responds to a forwarded command that failed. The other node logs the error that its
+// client gets; this node logs the cause, with the same request id.
+func (n *node) respondFailed(r *peer.Request, err error) {
 	n.logForwarded(r.RequestID(), r.From(), err)
-	r.Answer(nil, status.Encode(err))
+	r.Respond(nil, status.Encode(err))
 }
 
 func (n *node) logForwarded(requestID, from string, err error) {
@@ -88,8 +95,8 @@ func (s *Store) newRemoteProposal(r *peer.Request) (*proposal, error) {
 	return p, err
 }
 
-// checkForwarded validates all of a command that another node made: one that cannot be applied
-// would stop every replica. The node may be of a later version, or have a fault. Only the
+// checkForwarded fully validates a command from another node, because a command that cannot be
+// applied would stop every replica. The node may run a later version, or have a bug. Only the
 // leader itself raises the format: it has asked the members.
 func (s *Store) checkForwarded(body []byte) error {
 	if err := command.CheckEntry(body, s.Format()); err != nil {
@@ -129,11 +136,24 @@ func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]b
 	if err != nil {
 		return nil, status.Encode(err)
 	}
-	return s.answerFor(index).encode(), nil
+	return s.indexResponseFor(index).encode(), nil
 }
 
+// handleMember returns ErrNotMember to a node that is not a member. A follower responds, too: the
+// caller may not have the address of the leader.
 func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte, error) {
-	return nil, status.Encode(s.serves(ctx, from))
+	err := s.serves(ctx, from)
+	if errors.Is(err, ErrNotLeader) && !s.isMember(from) && s.hasCurrentMembers(ctx) && !s.isMember(from) {
+		err = fmt.Errorf("%w: %s", ErrNotMember, from)
+	}
+	return nil, status.Encode(err)
+}
+
+// hasCurrentMembers reports whether Raft's configuration has every change that was committed before
+// the call. Raft adopts the configuration of a snapshot only after the state is published, and
+// raises its commit index after that.
+func (s *Store) hasCurrentMembers(ctx context.Context) bool {
+	return s.catchUp(ctx) == nil && s.db.Published() <= s.raft.CommitIndex()
 }
 
 // serves returns nil if this node serves another one as its leader. It returns ErrNotMember

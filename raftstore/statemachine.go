@@ -18,7 +18,7 @@ import (
 )
 
 // stateMachine is the state machine that raft calls. It passes entries and snapshots to the fsm,
-// and informs the parts that depend on what is applied.
+// and informs the parts that depend on the applied entries.
 type stateMachine struct {
 	*fsm.FSM
 	node        *node
@@ -37,16 +37,16 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 	if hook := m.node.cfg.beforeApply; hook != nil {
 		hook()
 	}
-	answers := make([]any, 0, len(logs))
+	results := make([]any, 0, len(logs))
 	for run, err := range m.node.logs.Loaded(logs, raftlog.ApplyBytes) {
-		if err != nil { // as raft does itself when it cannot read what is committed
+		if err != nil { // as raft does itself when it cannot read a committed entry
 			err = fmt.Errorf("applying the log: %w", err)
 			m.node.cannotApply(err)
 			panic(err)
 		}
-		answers = append(answers, m.apply(run)...)
+		results = append(results, m.apply(run)...)
 	}
-	return answers
+	return results
 }
 
 // apply applies complete entries. A restore that they commit takes effect at once; the log is
@@ -54,10 +54,11 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 func (m *stateMachine) apply(logs []*raft.Log) []any {
 	logs = startup.WithoutSkipped(m.node.id, logs)
 	m.checkpoints.mu.Lock()
+	m.checkpoints.applied(logs)
+	m.noteRole()
 	before := m.RestoreIndex()
 	out := m.FSM.ApplyBatch(logs)
 	m.noteFormat() // before a checkpoint or a snapshot covers the entry that raised it
-	m.checkpoints.applied(logs)
 	m.checkpoints.mu.Unlock()
 	m.schedule.Applied(logs)
 	if t := m.ticker.Load(); t != nil {
@@ -67,11 +68,24 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 		t.applied()
 	}
 	for _, l := range logs {
-		if l.Type == raft.LogConfiguration {
-			m.removal.applied(raft.DecodeConfiguration(l.Data))
+		// The log may have the removal after this entry.
+		if l.Type == raft.LogConfiguration && m.node.Removed() && m.node.isMember(m.node.NodeID()) {
+			m.removal.received(raft.DecodeConfiguration(l.Data))
 		}
 	}
 	return out
+}
+
+// noteRole records this node's role. It is called before entries are published: Ready must not see
+// a new state together with the vote of an earlier member with this id. While Raft applies entries
+// that the engine has already, the role is unknown. checkpoints.mu is held once Raft runs.
+func (m *stateMachine) noteRole() {
+	switch c := m.checkpoints; {
+	case c.engineIndex > 0:
+		m.removal.votes.Store(false)
+	case c.confIndex > 0:
+		m.removal.setRole(c.conf)
+	}
 }
 
 // noteFormat records the log's format, so that versions that do not read it refuse the data
@@ -99,12 +113,16 @@ func (n *node) cannotApply(err error) {
 func (m *stateMachine) Restore(r io.ReadCloser) error {
 	m.node.snaps.Replacing()
 	m.checkpoints.mu.Lock()
+	if list, err := m.node.snaps.List(); err == nil && len(list) > 0 { // Raft has stored it; see noteRole
+		m.removal.setRole(list[0].Configuration)
+	}
 	err := m.FSM.Restore(r)
 	if err == nil {
 		m.noteFormat()
 	}
 	m.checkpoints.restored()
-	conf, confIndex := m.checkpoints.conf, m.checkpoints.confIndex
+	m.noteRole()
+	conf := m.checkpoints.conf
 	m.checkpoints.mu.Unlock()
 	if err != nil {
 		return err
@@ -113,9 +131,7 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 		m.node.logs.SnapshotInstalled()
 		m.clock.restored()
 		t.applied()
-		if confIndex > 0 { // sent by a leader; the configuration that a start restores may be old
-			m.removal.applied(conf)
-		}
+		m.removal.received(conf) // sent by a leader; the configuration that a start restores may be old
 	}
 	return nil
 }
@@ -126,10 +142,10 @@ func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	ahead := m.checkpoints.engineIndex
 	m.checkpoints.mu.Unlock()
 	if ahead > 0 {
-		return nil, fmt.Errorf("entries up to %d are still being applied again", ahead)
+		return nil, fmt.Errorf("entries up to %d are still being replayed", ahead)
 	}
 	if m.ticker.Load() != nil && restore.Pending(m.FSM, m.node.raft) {
-		return nil, fmt.Errorf("the log has yet to reach index %d of a restore", m.RestoreIndex())
+		return nil, fmt.Errorf("the log has not reached index %d of a restore yet", m.RestoreIndex())
 	}
 	snap, err := m.FSM.Snapshot()
 	if err != nil {

@@ -6,7 +6,9 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -19,10 +21,9 @@ import (
 // Its parts own state, and newStore connects them. A part with exported methods is embedded, so
 // they are methods of the Store.
 type Store struct {
-	*node         // node.go: Raft and what it is built on; the node's identity and state
+	*node         // node.go: Raft and its stores; the node's identity and state
 	*leadership   // leader.go, transfer.go, campaign.go: IsLeader, Transfer
 	*clusterClock // clock.go: ClusterTime
-	*repair       // repair.go: Degraded
 
 	queue    *proposalQueue
 	guard    *diskGuard
@@ -30,17 +31,24 @@ type Store struct {
 	machine  *stateMachine
 	schedule *snapstore.Schedule
 	restorer *restore.Restorer
+	locks    *fsm.LockQueue
+
+	repair     *repair
+	logMatch   *logMatch
+	comparison *comparison
 
 	indexes   *indexBatcher
 	commits   *commitNotifier
 	reported  *stalenessTracker // from the leader's messages
 	confirmed *stalenessTracker // from this node's read-index requests
+	caughtUp  atomic.Bool       // see Readable
 
 	aclPrepared chan struct{} // closed when prepareACL has returned
 
-	syncMu   sync.Mutex // one Sync at a time; guards syncDir and syncLock
-	syncDir  string     // the directory that Sync has written; "" before the first
-	syncLock *os.File
+	syncMu    sync.Mutex // one Sync at a time; guards syncDir, syncLock and syncIndex
+	syncDir   string     // the directory that Sync has written; "" before the first
+	syncLock  *os.File
+	syncIndex uint64 // where syncDir continues
 
 	files     *startup.Files
 	server    *peer.Server

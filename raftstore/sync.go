@@ -8,16 +8,18 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/backup"
-	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
 
-// Synced says what a Sync has written.
+// Synced is the result of a Sync.
 type Synced struct {
 	Dir string
-	// Index is the newest index in the directory.
+	// Index is that of the newest entry in the directory. A start continues far above it.
 	Index          uint64
 	Keys, Services uint64
 	Took           time.Duration
@@ -44,7 +46,7 @@ func (s *Store) Sync(ctx context.Context, dir string) (out Synced, err error) {
 		return out, fmt.Errorf("%w: it is synced to %s already", ErrBadConfig, s.syncDir)
 	}
 	if s.syncDir == "" {
-		if s.syncLock, err = datadir.Begin(dir); err != nil {
+		if s.syncLock, err = datadir.Syncing.Begin(dir); err != nil {
 			return out, fmt.Errorf("syncing to %s: %w", dir, err)
 		}
 		failpoint.Hit("sync.after-marker")
@@ -100,12 +102,22 @@ func (s *Store) writeCopy(ctx context.Context, dir string) (out Synced, err erro
 	if err != nil {
 		return out, err
 	}
-	room := func() error { return BackupRoom(dir, s.cfg.MinFreeSpace)(dir) }
+	checkSpace := func() error { return BackupSpaceCheck(dir, s.cfg.MinFreeSpace)(dir) }
 	files := s.cfg.Files()
 	files.DataDir = dir
-	err = startup.Create(files, keys, meta, func(w io.Writer) error {
-		_, err := io.Copy(startup.UntilDone(ctx, backup.WhileRoom(w, room)), state)
-		return err
+	// A crash loses the writes after this sync, so the directory continues above their indexes.
+	continued := *meta
+	continued.Index, err = snapshot.NextIndex(snapshot.Header{Index: max(meta.Index, s.syncIndex)}, time.Now(), s.log.Warn)
+	if err != nil {
+		return out, err
+	}
+	s.syncIndex = continued.Index
+	err = startup.Create(files, keys, &continued, func(w io.Writer) error {
+		records, err := snapshot.NewReader(state)
+		if err != nil {
+			return err
+		}
+		return mvcc.WriteContinued(startup.UntilDone(ctx, backup.WithSpaceCheck(w, checkSpace)), records, continued.Index)
 	})
 	if err != nil {
 		return out, err
@@ -115,7 +127,7 @@ func (s *Store) writeCopy(ctx context.Context, dir string) (out Synced, err erro
 		return out, err
 	}
 	failpoint.Hit("sync.after-identity")
-	if err := datadir.Finish(dir); err != nil {
+	if err := datadir.Syncing.Finish(dir); err != nil {
 		return out, err
 	}
 	failpoint.Hit("sync.after-done")

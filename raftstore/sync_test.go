@@ -6,7 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -71,7 +73,10 @@ func TestSync(t *testing.T) {
 		if _, err := n.Store.Sync(t.Context(), crashed); !errors.Is(err, raftstore.ErrBadConfig) {
 			t.Errorf("synced to a second directory: %v", err)
 		}
-		after := n.MustPut("after", "v")
+		var lost uint64
+		for range 10 {
+			lost = n.MustPut("after", "v")
+		}
 		if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
 			t.Fatal(err)
 		}
@@ -87,8 +92,11 @@ func TestSync(t *testing.T) {
 				t.Errorf("%s: after = %q, not %q", c.dir, got, c.after)
 			}
 			next := n.MustPut("next", "v")
-			if c.after != "" && next <= after {
-				t.Errorf("index %d after %d", next, after)
+			if next <= lost {
+				t.Errorf("index %d after %d", next, lost)
+			}
+			if _, err := n.Store.FSM().Subscribe(fsm.Filter{}, lost); !errors.Is(err, mvcc.ErrCompacted) {
+				t.Errorf("%s: a watch from index %d: %v", c.dir, lost, err)
 			}
 			n.Stop()
 		}

@@ -24,16 +24,15 @@ const (
 	tickRetryMax = time.Second
 )
 
-// tickEntry expires what is due at the time it is stamped with.
+// tickEntry expires the records that are due at the time it is stamped with.
 var tickEntry = command.MustEncode(command.Type_TYPE_TICK, &command.Tick{})
 
 // noDeadline is later than every deadline.
 const noDeadline = math.MaxInt64
 
-// ticker makes the state machine expire what is due, while this node leads. Without deadlines
-// it sleeps until the first one is set. One tick is in flight at a time: if it leaves
-// something due, the next follows only when it is applied, so that clients' writes fit in
-// between.
+// ticker makes the state machine expire the records that are due, while this node leads. Without
+// deadlines it sleeps until the first one is set. One tick is in flight at a time: if it leaves
+// something due, the next follows only when it is applied, so that clients' writes fit in between.
 type ticker struct {
 	*node
 	clock  *clusterClock
@@ -134,7 +133,7 @@ func (t *ticker) wait(term uint64, since time.Duration) (time.Duration, int64) {
 	}
 	now, ok := t.clock.at(term)
 	if !ok {
-		return 0, next // no longer the leader: the caller notices
+		return 0, next // no longer the leader: the caller detects it
 	}
 	wait := min(max(time.Duration(next-now), tickGap-since), tickEvery-since)
 	if wait <= 0 {
@@ -164,8 +163,8 @@ func retryPause(failures int) time.Duration {
 	return min(tickRetry<<min(failures-1, 8), tickRetryMax)
 }
 
-// tick proposes one tick and waits until it is applied. It bypasses the proposal queue: it is at most
-// one entry, and a burst of writes must not delay expiry.
+// tick proposes one tick and waits until it is applied. It bypasses the proposal queue: it is at
+// most one entry, and a burst of writes must not delay expiry.
 func (t *ticker) tick(term uint64, due int64) (more bool, err error) {
 	defer func() { t.metrics.ticked(err) }()
 	if t.disk.belowReserve() {
@@ -189,7 +188,7 @@ func (t *ticker) tick(term uint64, due int64) (more bool, err error) {
 	}
 	res, ok := f.Response().(*command.Result)
 	if !ok || res.Code != command.Result_OK {
-		return false, fmt.Errorf("a tick was answered with %v", f.Response())
+		return false, fmt.Errorf("a tick had the result %v", f.Response())
 	}
 	if now, ok := t.clock.at(term); ok && due <= now && res.Count > 0 {
 		t.metrics.late(time.Duration(now - due))

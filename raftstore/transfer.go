@@ -12,15 +12,15 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// transferPoll is how often a transfer looks at what it waits for.
+// transferPoll is the interval at which a transfer checks its conditions.
 const transferPoll = 2 * time.Millisecond
 
 // Transfer hands leadership to a voter, or, if id is "", to the voter that is the first to
 // store a new entry. Leader only. It returns nil when this node no longer leads. After an
 // error this node stays leader, unless ctx ended while the other one campaigned.
 //
-// Writes wait for at most three election timeouts, and only once the voter has stored a new
-// entry on its disk. Other transfers wait for the end of this one.
+// Once the voter has stored a new entry, writes wait for the commit of those in progress and at
+// most three election timeouts. Other transfers wait for the end of this one.
 func (l *leadership) Transfer(ctx context.Context, id string) error {
 	if err := l.usable(); err != nil {
 		return err
@@ -67,11 +67,8 @@ func (l *leadership) transfer(ctx context.Context, targets []raft.Server) error 
 	if l.trans == nil || !l.leads(term) {
 		return raft.ErrNotLeader
 	}
-	// A node whose disk hangs still answers heartbeats and empty messages.
-	fresh, err := l.commitProbe(ctx)
-	if err != nil {
-		return fmt.Errorf("storing a new entry: %w", err)
-	}
+	fresh := l.freshEntry()
+	var err error
 	for len(targets) > 0 {
 		i := l.awaitStored(ctx, term, targets, fresh)
 		if !l.leads(term) {
@@ -89,30 +86,28 @@ func (l *leadership) transfer(ctx context.Context, targets []raft.Server) error 
 	return err
 }
 
-// commitProbe commits an entry that changes nothing and returns its index.
-func (l *leadership) commitProbe(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*l.cfg.Election)
-	defer cancel()
-	next := l.raft.LastIndex() + 1
-	f := l.raft.Apply(command.Empty(), l.cfg.Election)
-	err := await(ctx, f)
-	if errors.Is(err, context.DeadlineExceeded) && l.raft.CommitIndex() >= next {
-		return next, nil // raft answers after the apply, which waits while this node's disk is full
+// freshEntry returns the index of an entry that is not committed yet. If there is none, it proposes
+// one that changes nothing. Heartbeats cannot test a voter: a node whose disk hangs still responds
+// to them.
+func (l *leadership) freshEntry() uint64 {
+	last := l.raft.LastIndex()
+	if last > l.raft.CommitIndex() {
+		return last
 	}
-	if err != nil {
-		return 0, err
-	}
-	return f.Index(), nil
+	l.raft.Apply(command.Empty(), l.cfg.Election) // after a failure no voter stores the entry
+	return last + 1
 }
 
 // awaitStored returns which of targets is the first to have the entry at index on its disk; -1
-// if none has it within an election timeout.
+// if none has it an election timeout after its commit.
 func (l *leadership) awaitStored(ctx context.Context, term uint64, targets []raft.Server, index uint64) int {
 	found := -1
-	poll(ctx, l.cfg.Election, func() bool {
+	ended := func() bool {
 		found = slices.IndexFunc(targets, func(srv raft.Server) bool { return l.acks.Stored(srv.ID, term) >= index })
 		return found >= 0 || !l.leads(term)
-	})
+	}
+	poll(ctx, l.cfg.RequestTimeout, func() bool { return ended() || l.raft.CommitIndex() >= index })
+	poll(ctx, l.cfg.Election, ended)
 	return found
 }
 
@@ -121,11 +116,17 @@ func (l *leadership) awaitStored(ctx context.Context, term uint64, targets []raf
 func (l *leadership) transferTo(ctx context.Context, term uint64, to raft.Server) error {
 	l.queue.pause()
 	defer l.queue.resume()
-	stored := func() bool { return l.acks.Stored(to.ID, term) >= l.raft.LastIndex() }
-	level := func() bool { return !l.leads(term) || l.queue.idle() && stored() }
-	// A batch stays in flight while this node cannot apply it. The voter only needs its entries.
-	if !poll(ctx, l.cfg.Election, level) && (ctx.Err() != nil || !stored()) {
-		return fmt.Errorf("%s does not have the newest entries in time", to.ID)
+	// A committed write gets its result also after the transfer. The apply may wait for disk space.
+	committed := func() bool { return !l.leads(term) || l.queue.appended() && l.raft.CommitIndex() >= l.raft.LastIndex() }
+	if !poll(ctx, l.cfg.RequestTimeout, committed) {
+		return errors.New("the writes in progress were not committed in time")
+	}
+	stored := func() bool { return !l.leads(term) || l.acks.Stored(to.ID, term) >= l.raft.LastIndex() }
+	if !poll(ctx, l.cfg.Election, stored) {
+		return fmt.Errorf("%s did not receive the newest entries in time", to.ID)
+	}
+	if !l.leads(term) {
+		return nil // a further election would depose the next leader
 	}
 	asked := make(chan error, 1)
 	go func() { // ends after the time limit of a message at the latest
@@ -144,9 +145,9 @@ func (l *leadership) transferTo(ctx context.Context, term uint64, to raft.Server
 	case !l.leads(term):
 		return nil
 	case ended:
-		return fmt.Errorf("%s refuses: %w", to.ID, refused)
+		return fmt.Errorf("%s refused: %w", to.ID, refused)
 	}
-	return fmt.Errorf("%s has not asked for votes in time", to.ID)
+	return fmt.Errorf("%s did not start an election in time", to.ID)
 }
 
 // poll returns true when done does, false when the time is up before.
@@ -174,7 +175,7 @@ func (l *leadership) handOver(ctx context.Context) {
 	if len(targets) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 4*l.cfg.Election)
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.StallTimeout+4*l.cfg.Election)
 	defer cancel()
 	if err := l.transfer(ctx, targets); err != nil {
 		l.log.Warn("handing over leadership failed", "error", err)

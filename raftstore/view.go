@@ -13,17 +13,17 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// Consistency is what a read promises.
+// Consistency is the guarantee of a read.
 type Consistency int
 
 const (
 	// Linearizable reads see every write acknowledged before they began.
 	Linearizable Consistency = iota
-	// Stale reads see what this node has, at once.
+	// Stale reads see this node's local state, at once.
 	Stale
 )
 
-// ReadOptions say what a read needs.
+// ReadOptions are the requirements of a read.
 type ReadOptions struct {
 	Consistency Consistency
 	// MaxStale bounds the staleness of a Stale read. If the bound is not confirmed, the read
@@ -48,7 +48,7 @@ type ReadInfo struct {
 }
 
 // View opens a version of the data for reading; close it soon.
-// Errors: those of ReadIndex; ErrDiskFull if this node cannot catch up because
+// Errors: those of ReadIndex and Readable; ErrDiskFull if this node cannot catch up because
 // its disk is full; mvcc.CompactedError and FutureIndexError for At.
 func (s *Store) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, error) {
 	var info ReadInfo
@@ -59,15 +59,15 @@ func (s *Store) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, 
 			o.Consistency, info.Staleness = Linearizable, 0
 		}
 	}
-	need := o.MinIndex
 	if o.Consistency == Linearizable {
-		index, err := s.ReadIndex(ctx)
-		if err != nil {
+		if err := s.catchUp(ctx); err != nil {
 			return nil, info, err
 		}
-		need = max(need, index)
 	}
-	if err := s.waitApplied(ctx, need); err != nil {
+	if err := s.Readable(); err != nil {
+		return nil, info, err
+	}
+	if err := s.waitApplied(ctx, o.MinIndex); err != nil {
 		return nil, info, err
 	}
 	view, err := s.viewAt(o.At)
@@ -135,8 +135,8 @@ func (s *Store) waitVisible(ctx context.Context, index uint64) error {
 	}
 }
 
-// stalenessTracker records when the leader reported which commit index, so that a follower can report
-// since when its version may be stale.
+// stalenessTracker records when the leader reported which commit index, so that a follower can
+// report since when its version may be stale.
 type stalenessTracker struct {
 	*node
 	mu       sync.Mutex

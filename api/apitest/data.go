@@ -15,15 +15,15 @@ func (l *Local) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptio
 	return l.FSM.Backup(ctx, w, o.Since, o.Begin)
 }
 
-// Restore implements api.Backuper. It does not fast-forward the log for a backup with a later index.
+// Restore implements api.Backuper.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
 	return restore.Propose(ctx, src, o, LocalID, func(_ context.Context, m *command.Restore) (*command.Result, error) {
 		return l.Apply0(m, command.Type_TYPE_RESTORE), nil
 	})
 }
 
-// Room implements api.Backuper.
-func (l *Local) Room() error { return nil }
+// CheckFreeSpace implements api.Backuper.
+func (l *Local) CheckFreeSpace() error { return nil }
 
-// RoomFor implements api.Backuper.
-func (l *Local) RoomFor(uint64) error { return nil }
+// CheckFreeSpaceFor implements api.Backuper.
+func (l *Local) CheckFreeSpaceFor(uint64) error { return nil }

@@ -3,9 +3,11 @@ package apitest
 import (
 	"context"
 
+	"github.com/neogan74/konsul/client/wire"
+
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
@@ -13,20 +15,21 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Node is an api.Node whose methods tests can replace; for a nil field the embedded node is called.
+// Node is a service.Node whose methods tests can replace; for a nil field the embedded node is
+// called.
 type Node struct {
-	api.Node
+	service.Node
 	ApplyFunc     func(ctx context.Context, m proto.Message, key string) (*command.Result, error)
-	ViewFunc      func(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error)
+	ViewFunc      func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error)
 	ReadIndexFunc func(ctx context.Context) (uint64, error)
-	SubscribeFunc func(f fsm.Filter, from uint64) (api.Subscription, error)
+	SubscribeFunc func(f fsm.Filter, from uint64) (service.Subscription, error)
 	DigestFunc    func(ctx context.Context, index uint64) ([32]byte, uint64, error)
 	UsageFunc     func() (mvcc.Usage, error)
 	StateFunc     func() string
 	ReadyFunc     func(ctx context.Context) error
 }
 
-// Apply implements api.Writer.
+// Apply implements service.Writer.
 func (n *Node) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
 	if n.ApplyFunc != nil {
 		return n.ApplyFunc(ctx, m, key)
@@ -34,15 +37,15 @@ func (n *Node) Apply(ctx context.Context, t command.Type, m proto.Message, key s
 	return n.Node.Apply(ctx, t, m, key)
 }
 
-// View implements api.Reader.
-func (n *Node) View(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
+// View implements service.Reader.
+func (n *Node) View(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 	if n.ViewFunc != nil {
 		return n.ViewFunc(ctx, o)
 	}
 	return n.Node.View(ctx, o)
 }
 
-// ReadIndex implements api.Reader.
+// ReadIndex implements service.Reader.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	if n.ReadIndexFunc != nil {
 		return n.ReadIndexFunc(ctx)
@@ -50,15 +53,15 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	return n.Node.ReadIndex(ctx)
 }
 
-// Subscribe implements api.Reader.
-func (n *Node) Subscribe(f fsm.Filter, from uint64) (api.Subscription, error) {
+// Subscribe implements service.Reader.
+func (n *Node) Subscribe(f fsm.Filter, from uint64) (service.Subscription, error) {
 	if n.SubscribeFunc != nil {
 		return n.SubscribeFunc(f, from)
 	}
 	return n.Node.Subscribe(f, from)
 }
 
-// Digest implements api.Engine.
+// Digest implements service.Engine.
 func (n *Node) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
 	if n.DigestFunc != nil {
 		return n.DigestFunc(ctx, index)
@@ -66,7 +69,7 @@ func (n *Node) Digest(ctx context.Context, index uint64) ([32]byte, uint64, erro
 	return n.Node.Digest(ctx, index)
 }
 
-// Usage implements api.Engine.
+// Usage implements service.Engine.
 func (n *Node) Usage() (mvcc.Usage, error) {
 	if n.UsageFunc != nil {
 		return n.UsageFunc()
@@ -74,7 +77,7 @@ func (n *Node) Usage() (mvcc.Usage, error) {
 	return n.Node.Usage()
 }
 
-// State implements api.Raft.
+// State implements service.Raft.
 func (n *Node) State() string {
 	if n.StateFunc != nil {
 		return n.StateFunc()
@@ -82,7 +85,7 @@ func (n *Node) State() string {
 	return n.Node.State()
 }
 
-// Ready implements api.Raft.
+// Ready implements service.Raft.
 func (n *Node) Ready(ctx context.Context) error {
 	if n.ReadyFunc != nil {
 		return n.ReadyFunc(ctx)
@@ -90,29 +93,29 @@ func (n *Node) Ready(ctx context.Context) error {
 	return n.Node.Ready(ctx)
 }
 
-// Cluster is an api.Cluster with function fields; for a nil field the result is zero.
+// Cluster is a service.Cluster with function fields; for a nil field the result is zero.
 type Cluster struct {
 	StatusFunc    func() cluster.Status
 	PeersFunc     func() []cluster.Peer
-	LeaderFunc    func() (cluster.LeaderInfo, error)
+	LeaderFunc    func() (wire.Leader, error)
 	JoinFunc      func(cluster.JoinRequest) (cluster.JoinResponse, error)
 	SendJoinFunc  func(addr string) (cluster.JoinResponse, error)
 	BootstrapFunc func(cluster.BootstrapRequest) (cluster.BootstrapResponse, error)
 	LeaveFunc     func(id string) error
 	TransferFunc  func(to string) (string, error)
 	SnapshotFunc  func() (uint64, error)
-	TroubleFunc   func() error
+	FaultFunc     func() error
 }
 
-// Trouble implements api.Cluster.
-func (c *Cluster) Trouble() error {
-	if c.TroubleFunc != nil {
-		return c.TroubleFunc()
+// Fault implements service.Cluster.
+func (c *Cluster) Fault() error {
+	if c.FaultFunc != nil {
+		return c.FaultFunc()
 	}
 	return nil
 }
 
-// Status implements api.Cluster.
+// Status implements service.Cluster.
 func (c *Cluster) Status(context.Context) (s cluster.Status) {
 	if c.StatusFunc != nil {
 		s = c.StatusFunc()
@@ -120,7 +123,7 @@ func (c *Cluster) Status(context.Context) (s cluster.Status) {
 	return s
 }
 
-// Peers implements api.Cluster.
+// Peers implements service.Cluster.
 func (c *Cluster) Peers(context.Context) (p []cluster.Peer) {
 	if c.PeersFunc != nil {
 		p = c.PeersFunc()
@@ -128,15 +131,23 @@ func (c *Cluster) Peers(context.Context) (p []cluster.Peer) {
 	return p
 }
 
-// LeaderInfo implements api.Cluster.
-func (c *Cluster) LeaderInfo() (i cluster.LeaderInfo, err error) {
+// Addresses implements service.Cluster.
+func (c *Cluster) Addresses() (all []string) {
+	for _, p := range c.Peers(context.Background()) {
+		all = append(all, p.Address)
+	}
+	return all
+}
+
+// LeaderInfo implements service.Cluster.
+func (c *Cluster) LeaderInfo() (i wire.Leader, err error) {
 	if c.LeaderFunc != nil {
 		i, err = c.LeaderFunc()
 	}
 	return i, err
 }
 
-// Join implements api.Cluster.
+// Join implements service.Cluster.
 func (c *Cluster) Join(_ context.Context, r cluster.JoinRequest) (res cluster.JoinResponse, err error) {
 	if c.JoinFunc != nil {
 		res, err = c.JoinFunc(r)
@@ -144,7 +155,7 @@ func (c *Cluster) Join(_ context.Context, r cluster.JoinRequest) (res cluster.Jo
 	return res, err
 }
 
-// SendJoin implements api.Cluster.
+// SendJoin implements service.Cluster.
 func (c *Cluster) SendJoin(_ context.Context, addr string) (res cluster.JoinResponse, err error) {
 	if c.SendJoinFunc != nil {
 		res, err = c.SendJoinFunc(addr)
@@ -152,7 +163,7 @@ func (c *Cluster) SendJoin(_ context.Context, addr string) (res cluster.JoinResp
 	return res, err
 }
 
-// Bootstrap implements api.Cluster.
+// Bootstrap implements service.Cluster.
 func (c *Cluster) Bootstrap(_ context.Context, r cluster.BootstrapRequest) (res cluster.BootstrapResponse, err error) {
 	if c.BootstrapFunc != nil {
 		res, err = c.BootstrapFunc(r)
@@ -160,7 +171,7 @@ func (c *Cluster) Bootstrap(_ context.Context, r cluster.BootstrapRequest) (res 
 	return res, err
 }
 
-// Leave implements api.Cluster.
+// Leave implements service.Cluster.
 func (c *Cluster) Leave(_ context.Context, id string) (err error) {
 	if c.LeaveFunc != nil {
 		err = c.LeaveFunc(id)
@@ -168,7 +179,7 @@ func (c *Cluster) Leave(_ context.Context, id string) (err error) {
 	return err
 }
 
-// Transfer implements api.Cluster.
+// Transfer implements service.Cluster.
 func (c *Cluster) Transfer(_ context.Context, to string) (leader string, err error) {
 	if c.TransferFunc != nil {
 		leader, err = c.TransferFunc(to)
@@ -176,7 +187,7 @@ func (c *Cluster) Transfer(_ context.Context, to string) (leader string, err err
 	return leader, err
 }
 
-// TakeSnapshot implements api.Cluster.
+// TakeSnapshot implements service.Cluster.
 func (c *Cluster) TakeSnapshot(context.Context) (index uint64, err error) {
 	if c.SnapshotFunc != nil {
 		index, err = c.SnapshotFunc()

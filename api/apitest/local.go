@@ -1,5 +1,5 @@
-// Package apitest is the test kit of the API: a node without a log, test doubles with function fields,
-// and a client that returns answers unchanged.
+// Package apitest is the test kit of the API: a node without a log, test doubles with function
+// fields, and a client that returns responses unchanged.
 package apitest
 
 import (
@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
@@ -23,18 +23,27 @@ import (
 // LocalID is the node id of a Local.
 const LocalID = "local"
 
-// Local is an api.Node with a real state machine and engine in memory, and a counter instead of the Raft
-// log. It leads a cluster of one node. Cluster time changes only with Advance and Sleep.
+// Local is a service.Node with a real state machine and engine in memory, and a counter instead of
+// the Raft log. It leads a cluster of one node. Cluster time changes only with Advance and Sleep.
 type Local struct {
 	*fsmtest.Machine
+	// Queue has the sessions that wait for locks.
+	Queue *fsm.LockQueue
+
 	mu  sync.Mutex
 	now atomic.Int64
+
+	// Quota is that of the registry; 0 = none.
+	Quota atomic.Uint64
+
+	unreadable atomic.Value // error
 }
 
 // NewLocal makes a Local, closed at the end of the test.
 func NewLocal(t testing.TB) *Local {
 	t.Helper()
 	l := &Local{Machine: fsmtest.New(t)}
+	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)
 	l.now.Store(int64(time.Minute)) // the cluster is not new
 	l.Apply0(&command.ClusterInit{ClusterId: "test"}, command.Type_TYPE_CLUSTER_INIT)
 	return l
@@ -64,41 +73,75 @@ func (l *Local) Advance(d time.Duration) {
 // Sleep advances cluster time without a log entry.
 func (l *Local) Sleep(d time.Duration) { l.now.Add(int64(d)) }
 
-// ClusterTime implements api.Engine.
+// ClusterTime implements service.Engine.
 func (l *Local) ClusterTime() int64 { return l.now.Load() }
 
-// Apply implements api.Writer: it validates as raftstore does.
+// Apply implements service.Writer: it validates as raftstore does.
 func (l *Local) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
 	if err := command.Validate(t, m); err != nil {
 		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	res := l.do(fsmtest.Command{Type: t, Message: m, Key: key})
+	res := l.do(fsmtest.Command{Type: t, Message: m, Key: key, Quota: l.Quota.Load()})
 	if txn, ok := m.(*command.Txn); ok {
 		return res, l.CountDeleted(ctx, txn, res)
 	}
 	return res, nil
 }
 
-// View implements api.Reader.
-func (l *Local) View(_ context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error) {
-	open := l.DB.View
-	if o.At != 0 {
-		open = func() (*mvcc.View, error) { return l.DB.ViewAt(o.At) }
-	}
-	v, err := open()
+// Readable implements service.Reader.
+func (l *Local) Readable() error {
+	err, _ := l.unreadable.Load().(error)
+	return err
+}
+
+// SetUnreadable makes Readable return err from now on.
+func (l *Local) SetUnreadable(err error) { l.unreadable.Store(err) }
+
+// View implements service.Reader.
+func (l *Local) View(_ context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+	v, err := l.open(o.At)
 	if err != nil {
 		return nil, raftstore.ReadInfo{}, err
 	}
-	return registry.Of(v), raftstore.ReadInfo{Index: v.Index(), Leader: LocalID}, nil
+	return v, raftstore.ReadInfo{Index: v.Index(), Leader: LocalID}, nil
 }
 
-// ReadIndex implements api.Reader.
+// ReadLock implements service.Locks.
+func (l *Local) ReadLock(_ context.Context, _ raftstore.Consistency, key []byte, session string) (fsm.LockState, error) {
+	v, err := l.DB.View()
+	if err != nil {
+		return fsm.LockState{}, err
+	}
+	defer v.Close()
+	return fsm.ReadLock(v, key, session, l.ClusterTime())
+}
+
+// AwaitLock implements service.Locks.
+func (l *Local) AwaitLock(ctx context.Context, key []byte, session string) (bool, error) {
+	return l.Queue.Await(ctx, key, session) == nil, nil
+}
+
+func (l *Local) open(at uint64) (*registry.StateView, error) {
+	if at == 0 {
+		return l.FSM.Registry().Open()
+	}
+	v, err := l.DB.ViewAt(at)
+	if err != nil {
+		return nil, err
+	}
+	return l.FSM.Registry().At(v), nil
+}
+
+// Newest implements service.Reader.
+func (l *Local) Newest() (service.StateView, error) { return l.open(0) }
+
+// ReadIndex implements service.Reader.
 func (l *Local) ReadIndex(context.Context) (uint64, error) { return l.DB.Published(), nil }
 
-// ViewAt implements api.Reader.
-func (l *Local) ViewAt(index uint64) (api.View, error) {
+// ViewAt implements service.Reader.
+func (l *Local) ViewAt(index uint64) (service.View, error) {
 	v, err := l.DB.ViewAt(index)
 	if err != nil {
 		return nil, err
@@ -106,8 +149,8 @@ func (l *Local) ViewAt(index uint64) (api.View, error) {
 	return registry.Of(v), nil
 }
 
-// Subscribe implements api.Reader.
-func (l *Local) Subscribe(f fsm.Filter, from uint64) (api.Subscription, error) {
+// Subscribe implements service.Reader.
+func (l *Local) Subscribe(f fsm.Filter, from uint64) (service.Subscription, error) {
 	s, err := l.FSM.Subscribe(f, from)
 	if err != nil {
 		return nil, err
@@ -115,67 +158,82 @@ func (l *Local) Subscribe(f fsm.Filter, from uint64) (api.Subscription, error) {
 	return s, nil
 }
 
-// Published implements api.Engine.
+// Published implements service.Engine.
 func (l *Local) Published() uint64 { return l.DB.Published() }
 
-// WaitPublished implements api.Engine.
+// WaitPublished implements service.Engine.
 func (l *Local) WaitPublished(ctx context.Context, index uint64) error {
 	return l.DB.WaitPublished(ctx, index)
 }
 
-// Digest implements api.Engine.
+// Digest implements service.Engine.
 func (l *Local) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
 	return l.DB.Digest(ctx, index)
 }
 
-// Usage implements api.Engine.
+// Usage implements service.Engine.
 func (l *Local) Usage() (mvcc.Usage, error) { return l.DB.Usage() }
 
-// History implements api.Engine.
+// History implements service.Engine.
 func (l *Local) History() (mvcc.HistoryReport, error) { return l.DB.History() }
 
-// CollectGarbage implements api.Engine.
+// HistoryBytes implements service.Engine.
+func (l *Local) HistoryBytes(ctx context.Context) (int64, error) { return l.DB.HistoryBytes(ctx) }
+
+// CollectGarbage implements service.Engine.
 func (l *Local) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 	return l.DB.CollectGarbage(ctx)
 }
 
-// Compact implements api.Engine.
-func (l *Local) Compact(ctx context.Context) (mvcc.Maintained, error) {
+// Compact implements service.Engine.
+func (l *Local) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error) {
+	if dropHistory {
+		l.DB.DropHistory()
+	}
 	return l.DB.Compact(ctx)
 }
 
-// Sync implements api.Engine; it writes nothing.
+// KeepHistory implements service.Engine.
+func (l *Local) KeepHistory(index uint64, d time.Duration) { l.DB.KeepHistory(index, d) }
+
+// Sync implements service.Engine; it writes nothing.
 func (l *Local) Sync(_ context.Context, dir string) (raftstore.Synced, error) {
 	counts := l.DB.Counts()
 	return raftstore.Synced{Dir: dir, Index: l.DB.Published(), Keys: counts.Keys, Services: counts.Services}, nil
 }
 
-// Counts implements api.Engine.
+// Counts implements service.Engine.
 func (l *Local) Counts() mvcc.Counts { return l.DB.Counts() }
 
-// NodeID and the methods below implement api.Raft with the answers of a healthy leader.
+// RegistryUsage implements service.Engine.
+func (l *Local) RegistryUsage() (used, quota uint64) {
+	bytes, _ := l.DB.RegistryBytes()
+	return uint64(bytes), l.Quota.Load()
+}
+
+// NodeID and the methods below implement service.Raft with the results of a healthy leader.
 func (l *Local) NodeID() string { return LocalID }
 
-// Leader implements api.Raft.
+// Leader implements service.Raft.
 func (l *Local) Leader() (id, addr string, ok bool) { return LocalID, "127.0.0.1:7000", true }
 
-// State implements api.Raft.
+// State implements service.Raft.
 func (l *Local) State() string { return "leader" }
 
-// Term implements api.Raft.
+// Term implements service.Raft.
 func (l *Local) Term() uint64 { return 1 }
 
-// CommitIndex implements api.Raft.
+// CommitIndex implements service.Raft.
 func (l *Local) CommitIndex() uint64 { return l.DB.Published() }
 
-// AppliedIndex implements api.Raft.
+// AppliedIndex implements service.Raft.
 func (l *Local) AppliedIndex() uint64 { return l.DB.Published() }
 
-// LastContact implements api.Raft.
+// LastContact implements service.Raft.
 func (l *Local) LastContact() time.Duration { return 0 }
 
-// Ready implements api.Raft.
+// Ready implements service.Raft.
 func (l *Local) Ready(context.Context) error { return nil }
 
-// Degraded implements api.Raft.
+// Degraded implements service.Raft.
 func (l *Local) Degraded() error { return nil }

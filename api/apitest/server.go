@@ -11,7 +11,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -23,14 +27,41 @@ type Server struct {
 	t    testing.TB
 }
 
-// Start serves the API of a node on a free port until the test ends. It also works inside a synctest
-// bubble.
-func Start(t testing.TB, cfg api.Config, node api.Node, cl api.Cluster) *Server {
-	t.Helper()
+// Config configures the parts of a node's API.
+type Config struct {
+	Service service.Config
+	HTTP    api.Config
+	Native  native.Config
+	// Surfaces are served beside the native one.
+	Surfaces []Surface
+}
+
+// Surface makes a surface for a service.
+type Surface func(*service.Service) api.Surface
+
+// New returns the API of a node with the native surface. cl may be nil.
+func New(cfg Config, node service.Node, cl service.Cluster) *api.Server {
 	if cl == nil {
 		cl = &Cluster{}
 	}
-	return Serve(t, api.NewServer(cfg, node, cl))
+	if cfg.Native.Registerer == nil {
+		metrics := prometheus.NewRegistry()
+		cfg.Native.Registerer, cfg.Native.Gatherer = metrics, metrics
+	}
+	cfg.HTTP.Registerer = cfg.Native.Registerer
+	svc := service.New(cfg.Service, node, cl)
+	surfaces := []api.Surface{native.Surface(svc, cfg.Native)}
+	for _, surface := range cfg.Surfaces {
+		surfaces = append(surfaces, surface(svc))
+	}
+	return api.New(cfg.HTTP, svc, surfaces...)
+}
+
+// Start serves the API of a node on a free port until the test ends. It also works inside a
+// synctest bubble.
+func Start(t testing.TB, cfg Config, node service.Node, cl service.Cluster) *Server {
+	t.Helper()
+	return Serve(t, New(cfg, node, cl))
 }
 
 // Serve is Start for an existing server.
@@ -48,11 +79,11 @@ func Serve(t testing.TB, s *api.Server) *Server {
 func StartLocal(t testing.TB) (*Server, *Local) {
 	t.Helper()
 	l := NewLocal(t)
-	return Start(t, api.Config{Version: "test"}, l, nil), l
+	return Start(t, Config{Service: service.Config{Version: "test"}}, l, nil), l
 }
 
-// Answer is a complete answer.
-type Answer struct {
+// Response is a complete HTTP response.
+type Response struct {
 	Status int
 	Header http.Header
 	Body   []byte
@@ -84,8 +115,8 @@ func (s *Server) Request(method, target string, body io.Reader, header ...string
 	return req
 }
 
-// Do sends a request and reads the answer; the headers are names and values in turn.
-func (s *Server) Do(method, target, body string, header ...string) *Answer {
+// Do sends a request and reads the response; the headers are names and values in turn.
+func (s *Server) Do(method, target, body string, header ...string) *Response {
 	s.t.Helper()
 	var r io.Reader
 	if body != "" {
@@ -98,43 +129,43 @@ func (s *Server) Do(method, target, body string, header ...string) *Answer {
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	if err != nil {
-		s.t.Fatalf("%s %s: reading the answer: %v", method, target, err)
+		s.t.Fatalf("%s %s: reading the response: %v", method, target, err)
 	}
-	return &Answer{resp.StatusCode, resp.Header, b, resp.Close, s.t, method + " " + target}
+	return &Response{resp.StatusCode, resp.Header, b, resp.Close, s.t, method + " " + target}
 }
 
 // Get is Do without a body.
-func (s *Server) Get(target string, header ...string) *Answer {
+func (s *Server) Get(target string, header ...string) *Response {
 	s.t.Helper()
 	return s.Do(http.MethodGet, target, "", header...)
 }
 
 // Put sends the value as raw bytes.
-func (s *Server) Put(target, value string, header ...string) *Answer {
+func (s *Server) Put(target, value string, header ...string) *Response {
 	s.t.Helper()
 	return s.Do(http.MethodPut, target, value, append([]string{"Content-Type", "application/octet-stream"}, header...)...)
 }
 
 // PutJSON sends a body that is JSON.
-func (s *Server) PutJSON(target, body string, header ...string) *Answer {
+func (s *Server) PutJSON(target, body string, header ...string) *Response {
 	s.t.Helper()
 	return s.Do(http.MethodPut, target, body, append([]string{"Content-Type", "application/json"}, header...)...)
 }
 
 // Post sends a body that is JSON.
-func (s *Server) Post(target, body string, header ...string) *Answer {
+func (s *Server) Post(target, body string, header ...string) *Response {
 	s.t.Helper()
 	return s.Do(http.MethodPost, target, body, append([]string{"Content-Type", "application/json"}, header...)...)
 }
 
 // Delete is Do without a body.
-func (s *Server) Delete(target string, header ...string) *Answer {
+func (s *Server) Delete(target string, header ...string) *Response {
 	s.t.Helper()
 	return s.Do(http.MethodDelete, target, "", header...)
 }
 
 // Want checks the status, and that an error is JSON with the given code.
-func (a *Answer) Want(status int, code ...string) *Answer {
+func (a *Response) Want(status int, code ...string) *Response {
 	a.t.Helper()
 	if a.Status != status {
 		a.t.Fatalf("%s: status %d, want %d: %.300s", a.what, a.Status, status, a.Body)
@@ -151,8 +182,8 @@ func (a *Answer) Want(status int, code ...string) *Answer {
 	return a
 }
 
-// Object decodes the answer as an object; numbers are json.Number.
-func (a *Answer) Object() map[string]any {
+// Object decodes the response as an object; numbers are json.Number.
+func (a *Response) Object() map[string]any {
 	a.t.Helper()
 	if ct := a.Header.Get("Content-Type"); ct != "application/json" {
 		a.t.Fatalf("%s: content type %q: %.300s", a.what, ct, a.Body)
@@ -166,15 +197,15 @@ func (a *Answer) Object() map[string]any {
 	return o
 }
 
-// String is a field of the answer; "" if it is not there.
-func (a *Answer) String(field string) string {
+// String is a field of the response; "" if it is missing.
+func (a *Response) String(field string) string {
 	a.t.Helper()
 	s, _ := a.Object()[field].(string)
 	return s
 }
 
-// Uint is a number of the answer.
-func (a *Answer) Uint(field string) uint64 {
+// Uint is a number of the response.
+func (a *Response) Uint(field string) uint64 {
 	a.t.Helper()
 	n, ok := a.Object()[field].(json.Number)
 	v, err := strconv.ParseUint(n.String(), 10, 64)
@@ -185,7 +216,7 @@ func (a *Answer) Uint(field string) uint64 {
 }
 
 // Index is the header X-Konsul-Index.
-func (a *Answer) Index() uint64 {
+func (a *Response) Index() uint64 {
 	a.t.Helper()
 	v, err := strconv.ParseUint(a.Header.Get("X-Konsul-Index"), 10, 64)
 	if err != nil {

@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// ACL implements api.Node.
+// ACL implements service.Node.
 func (l *Local) ACL() (*acl.State, <-chan struct{}) { return l.FSM.ACL() }
 
-// Token makes a token with these rules, in JSON, which lives for ttl (0 = without end). It returns its secret
-// and its id, which is also the name of its policy.
+// Token makes a token with these rules, in JSON, which lives for ttl (0 = no expiry). It returns
+// its secret and its id, which is also the name of its policy.
 func (l *Local) Token(t testing.TB, rules string, ttl time.Duration) (secret, id string) {
 	t.Helper()
 	secret, hash := acl.NewSecret()

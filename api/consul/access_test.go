@@ -6,21 +6,24 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/internal/audit"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// documentedNeeds returns what docs/consul.md says that the token of a request to each endpoint must allow.
+// documentedNeeds returns what docs/consul.md says that the token of a request to each endpoint
+// must allow.
 func documentedNeeds(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/consul.md")
@@ -57,13 +60,14 @@ var lower = map[string]string{"list": "deny", "read": "list", "write": "read"}
 // queries are for endpoints that need more without them.
 var queries = map[string]string{"GET /v1/kv/{key}": "?keys"}
 
-// TestEveryEndpointNeedsItsToken calls all endpoints without a token, and with unknown, too weak and sufficient ones.
+// TestEveryEndpointNeedsItsToken calls all endpoints without a token, and with unknown, too weak
+// and sufficient ones.
 func TestEveryEndpointNeedsItsToken(t *testing.T) {
 	l := apitest.NewLocal(t)
-	surface := consul.Surface(consul.Config{})
-	s := apitest.Start(t, api.Config{ACL: true, Surfaces: []api.Surface{surface}}, l, nil)
+	surface := consul.Surface(nil, consul.Config{})
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil)
 	needs := documentedNeeds(t)
-	for _, e := range surface.Endpoints {
+	for _, e := range surface.Routes {
 		endpoint := e.Method + " " + surface.Prefix + e.Pattern
 		need, ok := needs[endpoint]
 		if !ok {
@@ -76,7 +80,8 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 			t.Helper()
 			before := l.Published()
 			a := s.Do(e.Method, target, "", "X-Consul-Token", secret)
-			if (a.Status == 403) != want {
+			_, filtered := a.Header["X-Consul-Results-Filtered-By-Acls"]
+			if filtered && !slices.Contains([]string{"[]", "{}", "null", "", `{"Node":null,"Services":[]}`}, string(a.Body)) || filtered && who == "an unknown token" || (a.Status == 403 || filtered) != want {
 				t.Errorf("%s with %s: %d %s", endpoint, who, a.Status, a.Body)
 			}
 			if want && l.Published() != before {
@@ -105,7 +110,7 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 func startWithTokens(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, api.Config{ACL: true, Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil), l
+	return apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil), l
 }
 
 // A change that the token does not allow is refused before the answer says what exists.
@@ -121,6 +126,72 @@ func TestTransactionsRevealNothing(t *testing.T) {
 			t.Errorf("%s: %d %s", op, a.Status, a.Body)
 		}
 	}
+}
+
+// A caller without the permission gets an empty list, whose blocking query shows no change.
+func TestListsAreEmptyInsteadOfRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l := startWithTokens(t)
+		join(t, l, false)
+		owner, _ := l.Token(t, `{"services":{"web":"write"},"keys":{"":"write"}}`, 0)
+		other, _ := l.Token(t, `{"services":{"db":"write"}}`, 0)
+		s.Put("/v1/agent/service/register", `{"Name":"web"}`, "X-Consul-Token", owner).Want(200)
+		s.Put("/v1/kv/a/b", "1", "X-Consul-Token", owner).Want(200)
+		for target, want := range map[string]string{
+			"catalog/services": "{}", "catalog/nodes": "[]", "catalog/node/one": "null", "health/service/web": "[]", "health/state/any": "[]",
+			"agent/members": "[]", "agent/services": "{}", "session/list": "[]", "event/list": "[]", "kv/?keys": "[]",
+		} {
+			require.EqualValues(t, 1, index(t, ask(t, s, "GET", "/v1/"+target, "", 200, want)), target)
+		}
+		s.Get("/v1/kv/a/?recurse").Want(404)
+		s.Get("/v1/kv/a/b").Want(403)
+		s.Get("/v1/agent/service/web").Want(403)
+		for query, want := range map[string]time.Duration{"index=1": 10 * time.Second, "index=1&wait=3s": 3 * time.Second, "index=5": 0} {
+			begin := time.Now()
+			require.Equal(t, "[]", string(s.Get("/v1/health/service/web?"+query, "X-Consul-Token", other).Want(200).Body))
+			require.Equal(t, want, time.Since(begin).Truncate(time.Second), query)
+		}
+		require.Contains(t, string(s.Get("/v1/health/service/web?index=1", "X-Consul-Token", owner).Body), `"Service":"web"`)
+	})
+}
+
+// A token without checks: write registers checks of its instance's address, and they are confined.
+func TestChecksOfAServiceToken(t *testing.T) {
+	s, l := startWithTokens(t)
+	join(t, l, false)
+	app, _ := l.Token(t, `{"services":{"web":"write"}}`, 0)
+	admin, _ := l.Token(t, `{"services":{"web":"write"},"checks":"write"}`, 0)
+	remote := []string{"X-Consul-Token", app, "Via", "1.1 proxy"}
+	confined := func() int {
+		_, instances, _ := strings.Cut(string(s.Get("/export", "X-Konsul-Token", admin).Want(200).Body), `"instances":`)
+		return strings.Count(instances, `"confined":true`)
+	}
+	register := func(address, check string, header ...string) *apitest.Response {
+		return s.Put("/v1/agent/service/register", `{"Name":"web","Address":"`+address+`","Check":{"Interval":"1s",`+check+`}}`, header...)
+	}
+	for _, c := range [][2]string{
+		{"10.0.0.1", `"HTTP":"http://10.0.0.2/"`}, {"10.0.0.1", `"HTTP":"http://10.0.0.1@10.0.0.2/"`}, {"10.0.0.1", `"GRPC":"h:1/10.0.0.1:1"`},
+		{"h", `"HTTP":"http://h/","Method":"POST"`}, {"h", `"HTTP":"http://h/","Body":"b"`}, {"h", `"HTTP":"http://h/","Header":{"A":["b"]}`},
+		{"127.0.0.1", `"TCP":"127.0.0.1:22"`}, {"localhost", `"TCP":"localhost:22"`}, {"0.0.0.0", `"TCP":"0.0.0.0:22"`},
+		{"169.254.169.254", `"HTTP":"http://169.254.169.254/"`}, {"::ffff:169.254.169.254", `"TCP":"[::ffff:169.254.169.254]:80"`},
+	} {
+		require.Contains(t, string(register(c[0], c[1], remote...).Want(403).Body), "checks: write", c)
+	}
+	register("10.0.0.1", `"HTTP":"http://localhost:80/"`, "X-Consul-Token", app).Want(200) // from the node's machine
+	register("Web.example", `"HTTP":"http://web.example:9000/health"`, remote...).Want(200)
+	before := l.Published()
+	register("Web.example", `"HTTP":"http://web.example:9000/health"`, remote...).Want(200)
+	require.Equal(t, before, l.Published(), "the same registration is no entry")
+	s.Put("/v1/agent/check/register", `{"ID":"a","ServiceID":"web","GRPC":"web.example:1","Interval":"1s"}`, remote...).Want(200)
+	s.Put("/v1/agent/check/register", `{"ID":"b","ServiceID":"web","GRPC":"db.example:1","Interval":"1s"}`, remote...).Want(403)
+	s.Put("/v1/agent/check/register", `{"ID":"b","GRPC":"web.example:1","Interval":"1s"}`, remote...).Want(403) // of the node
+	s.PutJSON("/services/web", `{"id":"n","address":"h","port":1,"checks":[{"tcp":"h:1"}]}`, "X-Konsul-Token", app).Want(200)
+	require.Equal(t, 4, confined())
+
+	// The check of a stronger token stays as it is, and does not lock the service's token out.
+	s.Put("/v1/agent/check/register", `{"ID":"b","ServiceID":"web","TCP":"db.example:1","Interval":"1s"}`, "X-Consul-Token", admin, "Via", "1.1 proxy").Want(200)
+	s.Put("/v1/agent/service/maintenance/web?enable=true", "", remote...).Want(200)
+	require.Equal(t, 4, confined())
 }
 
 // A token that may only read sessions knows them by other ids, which work for it.
@@ -146,7 +217,7 @@ func TestTheAuditLogNamesWhatIsChanged(t *testing.T) {
 		log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
 		_, l := start(t)
 		join(t, l, false)
-		s := apitest.Start(t, api.Config{Audit: log, Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log}, Surfaces: v1}, l, nil)
 		requests := []struct{ target, body, what string }{
 			{"/v1/event/fire/deploy", "", "deploy"},
 			{"/v1/agent/maintenance?enable=true", "", "_node_maintenance"},

@@ -4,8 +4,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
+
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/internal/acl"
 )
 
 // token is a token as Consul writes it. A policy's name is also its id.
@@ -19,22 +20,21 @@ type token struct {
 
 type policyLink struct{ ID, Name string }
 
-// requireACL returns the error by which clients recognise that tokens are off.
+// requireACL returns the error by which clients recognize that tokens are off.
 func (c *call) requireACL() error {
-	if c.ACL() {
+	if c.surface.svc.Config().ACL {
 		return nil
 	}
 	return api.Fail(http.StatusUnauthorized, "bad_request", "ACL support disabled")
 }
 
-func (c *call) sendToken(t *acl.Token, secret string) error {
-	out := token{AccessorID: t.ID, SecretID: secret, Description: t.Description, Policies: []policyLink{}, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
+func (c *call) sendToken(t wire.Token) error {
+	out := token{AccessorID: t.ID, SecretID: t.Secret, Description: t.Description, Policies: []policyLink{}, CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
 	for _, name := range t.Policies {
 		out.Policies = append(out.Policies, policyLink{name, name})
 	}
-	if t.Expires != 0 {
-		end := time.Now().Add(time.Duration(t.Expires - c.Node().ClusterTime())).UTC()
-		out.ExpirationTime = &end
+	if t.ExpiresIn != nil {
+		out.ExpirationTime = new(time.Now().Add(time.Duration(*t.ExpiresIn)).UTC())
 	}
 	c.Header().Set("Cache-Control", "no-store")
 	return c.reply(out)
@@ -45,12 +45,13 @@ func (c *call) aclSelf() error {
 	if err := c.requireACL(); err != nil {
 		return err
 	}
-	t, err := c.Self()
+	self, err := c.surface.svc.Tokens.Self(c.Context(), c.Caller())
 	if err != nil {
 		return err
 	}
-	c.describe(c.Node().Published())
-	return c.sendToken(t, secretOf(c.HTTP()))
+	c.describe(c.surface.svc.Published())
+	self.Secret = secretOf(c.HTTP())
+	return c.sendToken(self.Token)
 }
 
 // maxTokenBody bounds the body of a request about tokens, in bytes.
@@ -68,9 +69,9 @@ func (c *call) aclBootstrap() error {
 	if in.BootstrapSecret != "" {
 		return refuse("BootstrapSecret is not supported: secrets are random; acl.bootstrap_token_file sets that of the first token")
 	}
-	t, secret, err := c.Bootstrap()
+	t, err := c.surface.svc.Tokens.Bootstrap(c.Context(), c.Caller())
 	if err != nil {
 		return err
 	}
-	return c.sendToken(t, secret)
+	return c.sendToken(t)
 }

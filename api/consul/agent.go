@@ -1,9 +1,13 @@
 package consul
 
 import (
+	"encoding/json"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // member is a member of the cluster as Consul's gossip would know it.
@@ -25,9 +29,9 @@ const (
 
 func (f *surface) member(n *record.Node) member {
 	m := member{
-		Name: n.Name, Addr: n.Address, Port: memberPort, Status: memberAlive,
+		Name: n.Name, Addr: n.Address, Port: registry.MemberPort, Status: memberAlive,
 		ProtocolMin: 1, ProtocolMax: 5, ProtocolCur: 2, DelegateMin: 2, DelegateMax: 5, DelegateCur: 4,
-		Tags: map[string]string{"role": "consul", "dc": f.cfg.Datacenter, "id": n.Uuid, "port": strconv.Itoa(memberPort), "build": APIVersion, "vsn": "2"},
+		Tags: map[string]string{"role": "consul", "dc": f.cfg.Datacenter, "id": n.Uuid, "port": strconv.Itoa(registry.MemberPort), "build": apiVersion, "vsn": "2"},
 	}
 	if n.Lost {
 		m.Status = memberFailed
@@ -37,18 +41,18 @@ func (f *surface) member(n *record.Node) member {
 
 // agentMembers is GET /v1/agent/members.
 func (c *call) agentMembers() error {
-	v, err := c.catalog()
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	members := []member{}
-	for _, n := range v.nodes.byName() {
-		if n.Member {
-			members = append(members, c.surface.member(n))
+	return c.respondList(registry.Scope{Nodes: true}, func(v *catalog, l *list) error {
+		for _, n := range slices.SortedFunc(v.Members(), byName) {
+			if !n.Member {
+				continue
+			}
+			element, _ := json.Marshal(c.surface.member(n)) // it has only strings and numbers
+			if err := l.add(element); err != nil {
+				return err
+			}
 		}
-	}
-	return c.reply(members)
+		return nil
+	})
 }
 
 // agentSelf is GET /v1/agent/self. It works without a leader.
@@ -59,26 +63,33 @@ func (c *call) agentSelf() error {
 		return err
 	}
 	defer v.Close()
-	self, node := v.nodes.byID(c.Node().NodeID()), c.Node()
-	_, leader, _ := node.Leader()
-	type object = map[string]any
-	meta := map[string]string{}
-	for _, p := range self.Meta {
-		meta[p.Key] = p.Value
+	raft, err := c.surface.svc.Admin.Raft(c.Caller())
+	if err != nil {
+		return err
 	}
+	self, leader := v.node(raft.NodeID), c.surface.svc.Leader()
+	agent := v.node(c.Caller().Agent())
+	member := c.surface.member(self)
+	member.Name, member.Tags["id"] = agent.Name, agent.Uuid // clients look their node up by either name
+	type object = map[string]any
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
 	return c.reply(object{
 		"Config": object{
-			"Datacenter": c.surface.cfg.Datacenter, "PrimaryDatacenter": c.surface.cfg.Datacenter, "NodeName": self.Name, "NodeID": self.Uuid,
-			"Server": true, "Version": APIVersion, "KonsulVersion": c.surface.cfg.Version,
+			"Datacenter": c.surface.cfg.Datacenter, "PrimaryDatacenter": c.surface.cfg.Datacenter, "NodeName": agent.Name, "NodeID": agent.Uuid,
+			"Server": true, "Version": apiVersion, "KonsulVersion": c.surface.cfg.Version, "Revision": c.surface.cfg.Revision,
 		},
-		"Member": c.surface.member(self),
-		"Meta":   meta,
+		"DebugConfig": object{
+			"Datacenter": c.surface.cfg.Datacenter, "NodeName": self.Name, "NodeID": self.Uuid, "ServerMode": true,
+			"ACLsEnabled": c.surface.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(c.surface.cfg.DNSDomain, ".") + ".",
+			"ConnectEnabled": false, "GRPCPort": -1, "GRPCTLSPort": -1, // schedulers ask whether there is a service mesh
+		},
+		"Member": member,
+		"Meta":   record.MapOf(self.Meta),
 		"Stats": object{
-			"consul": object{"server": "true", "leader": strconv.FormatBool(node.State() == "leader"), "leader_addr": leader},
+			"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
 			"raft": object{
-				"state": node.State(), "term": number(node.Term()), "commit_index": number(node.CommitIndex()),
-				"applied_index": number(node.AppliedIndex()), "last_contact": node.LastContact().String(),
+				"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),
+				"applied_index": number(raft.AppliedIndex), "last_contact": leader.LastContact.String(),
 			},
 		},
 	})

@@ -2,15 +2,22 @@ package consul_test
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -53,7 +60,8 @@ func TestRegistrationsThatAreRefused(t *testing.T) {
 	for body, want := range map[string]string{
 		`{}`: "Missing service name", `{`: "Request decode failed", `{"Name":"a","Check":{"TTL":"15s","Status":"fluffy"}}`: "Invalid check status", `{"Name":"a","Check":{"TTL":"nope"}}`: "invalid duration",
 		`{"Name":"a","Check":{"ScriptArgs":["sh"],"Interval":"10s"}}`: "Scripts are disabled", `{"Name":"a","Check":{"DockerContainerID":"x","Interval":"10s"}}`: "Scripts are disabled",
-		`{"Name":"a","Check":{"GRPC":"x:1","Interval":"10s"}}`: "Konsul has no checks", `{"Name":"a","Check":{"TCP":"x:1"}}`: "Interval", `{"Name":"a","Check":{"Name":"c"}}`: "must have",
+		`{"Name":"a","Check":{"GRPC":"x/y:1","Interval":"10s"}}`: "grpc must be host:port",
+		`{"Name":"a","Check":{"UDP":"x:1","Interval":"10s"}}`:    "Konsul has no checks", `{"Name":"a","Check":{"TCP":"x:1"}}`: "Interval", `{"Name":"a","Check":{"Name":"c"}}`: "must have",
 	} {
 		if a := s.Do("PUT", "/v1/agent/service/register", body); a.Status != 400 || !strings.Contains(string(a.Body), want) {
 			t.Errorf("%s: %d %s, want %s", body, a.Status, a.Body, want)
@@ -61,15 +69,65 @@ func TestRegistrationsThatAreRefused(t *testing.T) {
 	}
 }
 
+// A check keeps only the fields for TLS that apply to its kind. Clients also send the others.
+func TestChecksWithTLS(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	const names = `"TLSServerName":"web.example","TLSSkipVerify":true,"Interval":"1s"`
+	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Checks":[{"GRPC":"h:1/a.B","grpc_use_tls":true,`+names+`},
+		{"TCP":"h:2","TCPUseTLS":true,`+names+`},{"HTTP":"https://h/","GRPCUseTLS":true,`+names+`},{"TCP":"h:3","GRPCUseTLS":true,`+names+`}]}`, 200, "")
+	const stored = `"tls_server_name":"web.example","tls_skip_verify":true,`
+	body := string(s.Get("/services/web/checks").Want(200).Body)
+	for _, want := range []string{`"grpc":"h:1/a.B","tls":true,` + stored, `"tcp":"h:2","tls":true,` + stored, `"http":"https://h/",` + stored, `"tcp":"h:3","interval"`} {
+		if !strings.Contains(body, want) {
+			t.Errorf("no %s in %s", want, body)
+		}
+	}
+}
+
+func TestBooleanParameters(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Check":{"TTL":"1m"}}`, 200, "")
+	ask(t, s, "PUT", "/v1/agent/service/register?replace-existing-checks=false", `{"Name":"web"}`, 200, "")
+	for value, want := range map[string]int{"": 0, "=1": 0, "=True": 0, "=0": 1, "=False": 1, "=false": 1} {
+		if got := decode[[]object](t, s, "/v1/health/service/web?passing"+value); len(got) != want {
+			t.Errorf("passing%s: %d instances, want %d", value, len(got), want)
+		}
+	}
+	ask(t, s, "GET", "/v1/health/service/web?passing=maybe", "", 400, `Invalid value for passing: "maybe"`)
+	ask(t, s, "PUT", "/v1/agent/service/maintenance/web?enable=True", "", 200, "")
+}
+
+func TestAgentInfo(t *testing.T) {
+	metrics, l := prometheus.NewRegistry(), apitest.NewLocal(t)
+	promauto.With(metrics).NewCounterVec(prometheus.CounterOpts{Name: "runs"}, []string{"of"}).WithLabelValues("a").Add(2)
+	promauto.With(metrics).NewHistogram(prometheus.HistogramOpts{Name: "took"}).Observe(3)
+	promauto.With(metrics).NewGauge(prometheus.GaugeOpts{Name: "unknown"}).Set(math.NaN())
+	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{func(s *service.Service) api.Surface {
+		return consul.Surface(s, consul.Config{Revision: "abc", DNSDomain: "consul", Gatherer: metrics})
+	}}}, l, nil)
+	join(t, l, false)
+	for _, want := range [][2]string{
+		{"metrics", `"Gauges":[{"Name":"runs","Value":2,"Labels":{"of":"a"}},{"Name":"took_count","Value":1,"Labels":{}},{"Name":"took_sum","Value":3,"Labels":{}}]`},
+		{"metrics", ` +0000 UTC"`}, {"metrics?format=prometheus", `runs{of="a"} 2`}, {"self", `"Revision":"abc"`}, {"self", `"DNSDomain":"consul."`},
+	} {
+		if body := string(s.Get("/v1/agent/" + want[0]).Want(200).Body); !strings.Contains(body, want[1]) {
+			t.Errorf("no %s in %s", want[1], body)
+		}
+	}
+}
+
 func TestChecksOfTheAgent(t *testing.T) {
 	s, l := start(t)
 	join(t, l, false)
-	s.PutJSON("/services/web", `{"address":"10.0.0.1","port":80,"id":"w","checks":[{"ttl":"1m"}]}`).Want(200)
+	l.Apply0(&record.Service{Name: "web", Id: "w", Node: apitest.LocalID,
+		Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute)}}}, command.Type_TYPE_SERVICE_SET)
 	ask(t, s, "PUT", "/v1/agent/check/register", `{"Name":"load","TTL":"15s","Status":"passing"}`, 200, "")
 	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"w","TCP":"127.0.0.1:1","Interval":"10s","DeregisterCriticalServiceAfter":"90m"}`, 200, "")
 	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"none","TTL":"15s"}`, 500, `ServiceID "none" does not exist`)
 	ask(t, s, "PUT", "/v1/agent/check/warn/load", "", 200, "")
-	ask(t, s, "PUT", "/v1/agent/check/update/service:w:ttl", `{"Status":"passing","Output":"ok"}`, 200, "") // a check of the native API
+	ask(t, s, "PUT", "/v1/agent/check/update/service:w:ttl", `{"Status":"passing","Output":"ok"}`, 200, "") // a check without a node-local id
 	ask(t, s, "PUT", "/v1/agent/check/pass/up", "", 500, `CheckID "up" does not have associated TTL`)
 	ask(t, s, "PUT", "/v1/agent/check/pass/none", "", 404, `Unknown check ID "none". Ensure that the check ID is passed, not the check name.`)
 	checks := decode[map[string]object](t, s, "/v1/agent/checks?filter=Status!=passing")
@@ -131,13 +189,13 @@ func TestHashOfAService(t *testing.T) {
 		if again := s.Get("/v1/agent/service/web?wait=20ms&hash=" + hash); again.Header.Get("X-Consul-ContentHash") != hash {
 			t.Errorf("%v", again.Header)
 		}
-		answer := make(chan *apitest.Answer)
-		go func() { answer <- s.Get("/v1/agent/service/web?wait=10s&hash=" + hash) }()
+		response := make(chan *apitest.Response)
+		go func() { response <- s.Get("/v1/agent/service/web?wait=10s&hash=" + hash) }()
 		synctest.Wait()
 		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"other","Port":80}`, 200, "")
 		ask(t, s, "PUT", "/v1/agent/service/register", `{"Name":"web","Port":81}`, 200, "")
 		changed := time.Now()
-		if a := <-answer; time.Since(changed) > 0 || a.Header.Get("X-Consul-ContentHash") == hash || !strings.Contains(string(a.Body), `"Port":81`) {
+		if a := <-response; time.Since(changed) > 0 || a.Header.Get("X-Consul-ContentHash") == hash || !strings.Contains(string(a.Body), `"Port":81`) {
 			t.Errorf("%v %s", a.Header, a.Body)
 		}
 	})
@@ -172,7 +230,7 @@ func TestRegistrationWithTheCatalog(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 	for i := range 150 { // more than fit in one entry
-		l.Apply0(&command.ServiceSet{Name: "many", Id: fmt.Sprint(i), Node: "foo"}, command.Type_TYPE_SERVICE_SET)
+		l.Apply0(&record.Service{Name: "many", Id: fmt.Sprint(i), Node: "foo"}, command.Type_TYPE_SERVICE_SET)
 	}
 	ask(t, s, "PUT", "/v1/catalog/deregister", `{"Node":"foo"}`, 200, "true")
 	ask(t, s, "GET", "/v1/catalog/node/foo", "", 200, "null")
@@ -184,7 +242,8 @@ func TestRegistrationWithTheCatalog(t *testing.T) {
 	}
 }
 
-// Patroni, for example, registers its instances as CLUSTER/MEMBER, and does not encode the slash in paths.
+// Patroni, for example, registers its instances as CLUSTER/MEMBER, and does not encode the slash in
+// paths.
 func TestIDsWithSlashes(t *testing.T) {
 	s, l := start(t)
 	join(t, l, false)
@@ -239,4 +298,20 @@ func TestChecksKeepConsulsRules(t *testing.T) {
 
 	other, _ := start(t)
 	other.Post("/import", string(s.Get("/export").Want(200).Body)).Want(200)
+}
+
+// The native API allows several instances and checks with one node-local id.
+func TestTheAgentListsAnIDOnce(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	for _, name := range []string{"web", "api"} {
+		l.Apply0(&record.Service{Name: name, Id: "w", Node: apitest.LocalID,
+			Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute)}}}, command.Type_TYPE_SERVICE_SET)
+	}
+	if body := string(s.Get("/v1/agent/checks").Body); strings.Count(body, `"CheckID"`) != 1 {
+		t.Errorf("checks: %s", body)
+	}
+	if body := string(s.Get("/v1/agent/services").Body); strings.Count(body, `"Service":"web"`) != 1 || strings.Contains(body, `"api"`) {
+		t.Errorf("the list must have the oldest instance, like /v1/agent/service/w: %s", body)
+	}
 }

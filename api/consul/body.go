@@ -7,14 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// maxRegistration is the largest body of a registration: JSON can be six times as large as its contents.
-const maxRegistration = 6*command.MaxServiceBytes + 4096
-
-// fieldNames has Consul's spelling of field names by their lower-case form without underscores. Clients write them in
-// any case, and also as tagged_addresses.
+// fieldNames has Consul's spelling of field names by their lower-case form without underscores.
+// Clients write them in any case, and also as tagged_addresses.
 var fieldNames = func() map[string]string {
 	known := map[string]string{}
 	for _, name := range strings.Fields(`
@@ -60,8 +57,8 @@ func canonical(v any, keepNames bool) any {
 	return v
 }
 
-// maxDepth bounds the nesting of a body. Unknown fields are given back, and with pretty their size grows with the square
-// of the depth.
+// maxDepth bounds the nesting of a body. Unknown fields are given back, and with pretty their size
+// grows with the square of the depth.
 const maxDepth = 16
 
 // depth returns how deep the objects and arrays of decoded JSON are nested.
@@ -80,8 +77,8 @@ func depth(v any) (d int) {
 }
 
 // decode reads the body of the request into v.
-func (c *call) decode(what string, limit int, v any) error {
-	body, err := c.Body(what, limit)
+func (c *call) decode(subject string, limit int, v any) error {
+	body, err := c.body(subject, limit)
 	if err != nil {
 		return err
 	}
@@ -112,7 +109,7 @@ func decodeNamed(body []byte, v any) error {
 	return nil
 }
 
-// duration is a string like "10s" or a number of nanoseconds in bodies, and a string in answers.
+// duration is a string like "10s" or a number of nanoseconds in bodies, and a string in responses.
 type duration time.Duration
 
 // MarshalText implements encoding.TextMarshaler.
@@ -139,11 +136,9 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 }
 
 // statusOf returns the status that a client names; 0 for "".
-func statusOf(name string) (command.Check_Status, error) {
-	for status, known := range statusNames {
-		if known == name {
-			return command.Check_Status(status), nil
-		}
+func statusOf(name string) (record.Status, error) {
+	if status, ok := record.ParseStatus(name); ok || name == "" {
+		return status, nil
 	}
 	return 0, refuse("Invalid check status %q: must be passing, warning or critical", name)
 }

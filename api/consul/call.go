@@ -2,7 +2,6 @@ package consul
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"math/rand/v2"
 	"net/http"
@@ -11,14 +10,16 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm"
 )
 
 const (
 	defaultWait = 5 * time.Minute
 	maxWait     = 10 * time.Minute
-	// maxIdle is how many entries may have passed for an answer after a wait without a change to have the client's index.
-	// With a much older one, the next wait would search the history.
+	// maxIdle is how many entries may have passed for a response after a wait without a change to
+	// have the client's index. With a much older one, the next wait would search the history.
 	maxIdle = 1 << 14
 )
 
@@ -27,8 +28,8 @@ type call struct {
 	*api.Request
 	surface *surface
 	query   url.Values
-	read    api.ReadRequest // the consistency; Wait and After are set for a blocking query
-	wait    time.Duration   // how long a blocking query may take
+	read    service.ReadOptions // the consistency; Wait and After are set for a blocking query
+	wait    time.Duration       // how long a blocking query may take
 }
 
 // with makes a handler that has read the parameters that all requests share.
@@ -38,12 +39,26 @@ func (f *surface) with(serve func(*call) error) func(*api.Request) error {
 		if err := c.parse(); err != nil {
 			return err
 		}
-		return serve(c)
+		return withStatus(serve(c))
 	}
 }
 
 // has reports whether a parameter is there: several are sent without a value.
 func (c *call) has(name string) bool { return c.query.Has(name) }
+
+// flag returns a boolean parameter. It is true without a value. Consul tests only the presence of
+// most parameters, see has.
+func (c *call) flag(name string) (bool, error) {
+	v := c.query.Get(name)
+	if v == "" {
+		return c.has(name), nil
+	}
+	set, err := strconv.ParseBool(v)
+	if err != nil {
+		return false, refuse("Invalid value for %s: %q", name, v)
+	}
+	return set, nil
+}
 
 func (c *call) parse() error {
 	if raw := c.HTTP().URL.RawQuery; raw != "" {
@@ -93,55 +108,51 @@ func (c *call) parseWait() (err error) {
 	return nil
 }
 
-// open opens the version to answer a list from, and sets the headers. A blocking query first waits for a change that
-// one of the filters matches. The caller closes the view.
-func (c *call) open(filters ...fsm.Filter) (api.View, error) {
+// open opens the version to read a list from, and sets the headers. A blocking query first waits
+// for a change that one of the filters matches. The caller closes the view.
+func (c *call) open(filters ...fsm.Filter) (service.View, error) {
 	if err := c.checkIndex(); err != nil {
 		return nil, err
 	}
-	v, changed, err := c.Read(c.read, filters...)
+	v, changed, err := c.surface.svc.Read(c.Context(), c.Caller(), c.read, filters...)
 	if err != nil {
 		return nil, err
 	}
 	if changed || v.Index()-min(c.read.After, v.Index()) > maxIdle {
 		c.describe(v.Index())
 	} else {
-		c.describe(c.read.After)
+		c.describe(min(c.read.After, v.Index())) // a stale view may lag behind the client
 	}
 	return v, nil
 }
 
-// checkIndex clears Wait if the request's index is higher than every index of the cluster, for example because the
-// cluster was set up anew.
+// checkIndex clears Wait if the request's index is higher than every index of the cluster, for
+// example because the cluster was set up anew.
 func (c *call) checkIndex() error {
-	if c.read.Wait == 0 || c.read.After <= c.Node().Published() {
+	if c.read.Wait == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.HTTP().Context(), time.Second)
-	defer cancel()
-	newest, err := c.Node().ReadIndex(ctx)
-	if err == nil && newest >= c.read.After {
-		return nil // this node lags
+	reached, err := c.surface.svc.Reached(c.Context(), c.read.After)
+	if err != nil && !c.read.Stale {
+		return err
 	}
-	if err == nil || c.read.Stale {
+	if !reached {
 		c.read.Wait = 0
-		return nil
 	}
-	return err
+	return nil
 }
 
-// describe sets the headers of every answer to a read. Some clients fail without the index, or if it is 0.
+// describe sets the headers of every response to a read. Some clients fail without the index, or if
+// it is 0.
 func (c *call) describe(index uint64) {
 	h := c.Header()
 	h["X-Consul-Index"] = []string{strconv.FormatUint(max(index, 1), 10)}
-	_, _, known := c.Node().Leader()
-	h["X-Consul-Knownleader"] = []string{strconv.FormatBool(known)}
-	h["X-Consul-Lastcontact"] = []string{strconv.FormatInt(max(c.Node().LastContact(), 0).Milliseconds(), 10)}
+	leader := c.surface.svc.Leader()
+	h["X-Consul-Knownleader"] = []string{strconv.FormatBool(leader.Known)}
+	h["X-Consul-Lastcontact"] = []string{strconv.FormatInt(max(leader.LastContact, 0).Milliseconds(), 10)}
 }
 
-const mediaJSON = "application/json"
-
-// reply sends a small answer as JSON.
+// reply sends a small response as JSON.
 func (c *call) reply(v any) error { return c.replyWith(http.StatusOK, v) }
 
 func (c *call) replyWith(status int, v any) error {
@@ -149,7 +160,7 @@ func (c *call) replyWith(status int, v any) error {
 	if err != nil {
 		return err
 	}
-	return c.Send(status, mediaJSON, c.indented(b))
+	return c.Send(status, api.JSON, c.indented(b))
 }
 
 const indent = "    "
@@ -166,43 +177,64 @@ func (c *call) indented(b []byte) []byte {
 	return append(out.Bytes(), '\n')
 }
 
-// list is a JSON array that is sent while it is written.
+// list is a JSON array or object that is sent while it is written.
 type list struct {
 	c      *call
-	out    []byte
+	closer byte
 	n      int
 	filter *filter // nil = all elements
+	// element is a buffer for the next element.
+	element []byte
 }
 
-func (c *call) list() *list { return &list{c: c, out: append(c.Buffer(), '[')} }
+func (c *call) list() *list {
+	c.Out = append(c.Out[:0], '[')
+	return &list{c: c, closer: ']'}
+}
+
+// asObject turns an empty list into an object, whose members addNamed appends.
+func (l *list) asObject() { l.c.Out[len(l.c.Out)-1], l.closer = '{', '}' }
 
 // add appends an element, unless the filter leaves it out.
-func (l *list) add(element []byte) (err error) {
-	if l.filter != nil {
-		if takes, err := l.filter.takes(element); !takes || err != nil {
-			return err
-		}
+func (l *list) add(element []byte) error { return l.addNamed("", element) }
+
+// addNamed is add for a member of an object.
+func (l *list) addNamed(name string, element []byte) error {
+	if takes, err := l.filter.takes(element); !takes || err != nil {
+		return err
 	}
-	if l.n > 0 {
-		l.out = append(l.out, ',')
-	}
+	l.c.Out = append(l.c.Out, jsonwire.Comma(l.n)...)
 	l.n++
-	if !l.c.has("pretty") {
-		l.out = append(l.out, element...)
-	} else {
+	colon := ":"
+	if l.c.has("pretty") {
 		var pretty bytes.Buffer
 		if err := json.Indent(&pretty, element, indent, indent); err != nil {
 			return err
 		}
-		l.out = append(append(l.out, "\n"+indent...), pretty.Bytes()...)
+		l.c.Out, element, colon = append(l.c.Out, "\n"+indent...), pretty.Bytes(), ": "
 	}
-	l.out, err = l.c.Push(l.out)
-	return err
+	if l.closer == '}' {
+		l.c.Out = append(jsonwire.AppendStringField(l.c.Out, "", name), colon...)
+	}
+	l.c.Out = append(l.c.Out, element...)
+	return l.c.Push()
 }
 
-func (l *list) end() error {
+func (l *list) close() {
 	if l.n > 0 && l.c.has("pretty") {
-		l.out = append(l.out, '\n')
+		l.c.Out = append(l.c.Out, '\n')
 	}
-	return l.c.End(append(l.out, ']'))
+	l.c.Out = append(l.c.Out, l.closer)
+}
+
+// end closes the list and sends the rest of the response.
+func (l *list) end() error {
+	l.close()
+	return l.c.End()
+}
+
+// body reads a body of at most limit bytes.
+func (c *call) body(subject string, limit int) ([]byte, error) {
+	err := c.ReadBody(subject, limit)
+	return c.Body, err
 }

@@ -1,26 +1,28 @@
 package consul
 
 import (
-	"encoding/json"
+	"iter"
 	"maps"
-
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/api/internal/seq"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // selection has the parameters node-meta, near and tag.
 type selection struct {
-	meta []string // each "key:value"
-	tags []string
-	near string
+	meta      []string // each "key:value"
+	instances service.Selection
+	near      string
 }
 
 func (c *call) selection() selection {
-	return selection{meta: c.query["node-meta"], tags: c.query["tag"], near: c.query.Get("near")}
+	tags := slices.DeleteFunc(c.query["tag"], func(tag string) bool { return tag == "" })
+	return selection{meta: c.query["node-meta"], instances: service.Selection{Tags: tags, FoldTags: true}, near: c.query.Get("near")}
 }
 
 // takesNode reports whether a node has all metadata that the request asks for.
@@ -36,37 +38,28 @@ func (s *selection) takesNode(n *record.Node) bool {
 
 // takes reports whether an instance has all tags and its node all metadata.
 func (s *selection) takes(in registry.Instance, n *record.Node) bool {
-	for _, want := range s.tags {
-		if want != "" && !slices.ContainsFunc(in.Tags, func(tag string) bool { return strings.EqualFold(tag, want) }) {
-			return false
-		}
-	}
-	return s.takesNode(n)
+	return s.instances.Matches(in) && s.takesNode(n)
 }
 
-// nearest puts what is on the node of the parameter near first. Konsul does not measure distances between nodes.
-func nearest[T any](v *catalog, s *selection, all []T, nodeOf func(T) string) []T {
-	if s.near == "" {
+// nearest moves the elements on the node of the parameter near to the front. Konsul does not
+// measure distances between nodes.
+func nearest[T any](v *catalog, s *selection, all iter.Seq[T], nodeOf func(T) string) iter.Seq[T] {
+	near := v.c.Caller().Agent()
+	if s.near != "_agent" {
+		near = v.NodeNamed(s.near).GetId()
+	}
+	if near == "" {
 		return all
 	}
-	near := v.c.Node().NodeID()
-	if s.near != "_agent" {
-		n := v.nodes.named(s.near)
-		if n == nil {
-			return all
+	return func(yield func(T) bool) {
+		for _, front := range [...]bool{true, false} {
+			for element := range all {
+				if keys.SameName(nodeOf(element), near) == front && !yield(element) {
+					return
+				}
+			}
 		}
-		near = n.Id
 	}
-	slices.SortStableFunc(all, func(a, b T) int {
-		switch isNear := nodeOf(a) == near; {
-		case isNear == (nodeOf(b) == near):
-			return 0
-		case isNear:
-			return -1
-		}
-		return 1
-	})
-	return all
 }
 
 func idOfNode(n *record.Node) string             { return n.Id }
@@ -77,180 +70,176 @@ func (c *call) catalogDatacenters() error { return c.reply([]string{c.surface.cf
 
 // catalogNodes is GET /v1/catalog/nodes.
 func (c *call) catalogNodes() error {
-	l, err := c.filtered()
-	if err != nil {
-		return err
-	}
-	v, err := c.catalog()
-	if err != nil {
-		return err
-	}
-	defer v.Close()
 	wanted := c.selection()
-	for _, n := range nearest(v, &wanted, v.nodes.byName(), idOfNode) {
-		if !wanted.takesNode(n) {
-			continue
+	return c.respondList(registry.Scope{Nodes: true}, func(v *catalog, l *list) error {
+		for n := range nearest(v, &wanted, v.Nodes(), idOfNode) {
+			if n = complete(n); !wanted.takesNode(n) {
+				continue
+			}
+			l.element = c.surface.appendNode(l.element[:0], n)
+			if err := l.add(l.element); err != nil {
+				return err
+			}
 		}
-		if err := l.add(c.surface.appendNode(nil, n)); err != nil {
-			return err
-		}
-	}
-	return l.end()
+		return nil
+	})
 }
 
 // catalogServices is GET /v1/catalog/services: the tags of each service.
 func (c *call) catalogServices() error {
-	filter, err := c.filter()
-	if err != nil {
-		return err
-	}
-	v, err := c.catalog(fsm.Filter{Services: true})
-	if err != nil {
-		return err
-	}
-	defer v.Close()
 	wanted := c.selection()
-	services := map[string]map[string]bool{}
-	err = v.eachInstance(func(in registry.Instance) error {
-		n := v.nodes.byID(in.Node)
-		if !wanted.takes(in, n) {
-			return nil
-		}
-		if filter != nil {
-			if takes, err := filter.takes(c.surface.appendCatalogService(nil, n, in.Service)); !takes || err != nil {
+	selects := len(wanted.meta)+len(wanted.instances.Tags) > 0 || c.query.Get("filter") != ""
+	return c.respondList(registry.Scope{Names: !selects}, func(v *catalog, l *list) error {
+		filter := l.filter // it selects instances
+		l.filter = nil
+		l.asObject()
+		for name := range v.serviceNames() {
+			tags, listed, err := v.Tags(name), true, error(nil)
+			if selects {
+				tags, listed, err = v.selectedTags(name, &wanted, filter)
+			}
+			if listed && err == nil {
+				l.element = appendStrings(l.element[:0], "", tags)
+				err = l.addNamed(name, l.element)
+			}
+			if err != nil {
 				return err
 			}
 		}
-		if services[in.Name] == nil {
-			services[in.Name] = map[string]bool{}
+		return nil
+	})
+}
+
+// serviceNames returns the names of all services, that of the members included.
+func (v *catalog) serviceNames() iter.Seq[string] {
+	var members []string
+	if len(v.MemberInstances()) > 0 && v.Service(registry.MemberService).Instances == 0 {
+		members = []string{registry.MemberService}
+	}
+	return seq.Concat(slices.Values(members), func(yield func(string) bool) {
+		for s := range v.Services() {
+			if !yield(s.Name) {
+				return
+			}
 		}
+	})
+}
+
+// selectedTags returns the tags of the selected instances of a service, and whether there is one.
+func (v *catalog) selectedTags(name string, wanted *selection, f *filter) (tags []string, found bool, err error) {
+	all := map[string]bool{}
+	isNew := func(tag string) bool { return !all[tag] }
+	for in := range v.instancesOf(name) {
+		if found && !slices.ContainsFunc(in.Tags, isNew) {
+			continue // it cannot change the result
+		}
+		n := v.node(in.Node)
+		takes := wanted.takes(in, n)
+		if takes && f != nil {
+			if takes, err = f.takes(v.c.surface.appendCatalogService(nil, n, in.Service)); err != nil {
+				return nil, false, err
+			}
+		}
+		if !takes {
+			continue
+		}
+		found = true
 		for _, tag := range in.Tags {
-			services[in.Name][tag] = true
+			all[tag] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(all)), found, nil
+}
+
+// respondInstances responds with a list for the service in the path. It calls add for each instance
+// that the request selects.
+func (c *call) respondInstances(add func(*catalog, *list, *record.Node, registry.Instance) error) error {
+	name, err := c.Param("name")
+	if err != nil {
+		return refuse("Malformed service name: %v", err)
+	}
+	wanted := c.selection()
+	return c.respondList(registry.Scope{Service: name}, func(v *catalog, l *list) error {
+		for in := range nearest(v, &wanted, v.instancesOf(name), nodeOfInstance) {
+			if n := v.node(in.Node); wanted.takes(in, n) {
+				if err := add(v, l, n, in); err != nil {
+					return err
+				}
+			}
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	out := make(map[string][]string, len(services))
-	for name, tags := range services {
-		out[name] = append([]string{}, slices.Sorted(maps.Keys(tags))...)
-	}
-	return c.reply(out)
-}
-
-// nameParam returns the service that the path names.
-func (c *call) nameParam() (string, error) {
-	name, err := c.Param("name")
-	if err != nil {
-		return "", refuse("Malformed service name: %v", err)
-	}
-	return name, nil
-}
-
-// instances opens the catalog and returns the instances of the service in the path that the request selects.
-func (c *call) instances() (*catalog, []registry.Instance, error) {
-	name, err := c.nameParam()
-	if err != nil {
-		return nil, nil, err
-	}
-	v, err := c.catalog(fsm.Filter{Service: name})
-	if err != nil {
-		return nil, nil, err
-	}
-	all, err := v.instancesOf(name)
-	if err != nil {
-		v.Close()
-		return nil, nil, err
-	}
-	wanted := c.selection()
-	all = slices.DeleteFunc(all, func(in registry.Instance) bool { return !wanted.takes(in, v.nodes.byID(in.Node)) })
-	return v, nearest(v, &wanted, all, nodeOfInstance), nil
 }
 
 // catalogService is GET /v1/catalog/service/{name}: the instances of a service.
 func (c *call) catalogService() error {
-	l, err := c.filtered()
+	return c.respondInstances(func(_ *catalog, l *list, n *record.Node, in registry.Instance) error {
+		l.element = c.surface.appendCatalogService(l.element[:0], n, in.Service)
+		return l.add(l.element)
+	})
+}
+
+// nodeParam returns the name of the node in the path.
+func (c *call) nodeParam() (string, error) {
+	name, err := c.Param("node")
+	if err != nil {
+		return "", refuse("Malformed node name: %v", err)
+	}
+	return name, nil
+}
+
+// catalogNode is GET /v1/catalog/node/{node}: the services are an object.
+func (c *call) catalogNode() error { return c.servicesOfNode("null", true) }
+
+// catalogNodeServices is GET /v1/catalog/node-services/{node}: the services are an array.
+func (c *call) catalogNodeServices() error {
+	return c.servicesOfNode(`{"Node":null,"Services":[]}`, false)
+}
+
+// servicesOfNode responds with the node in the path and its services, or with missing if there is
+// no such node.
+func (c *call) servicesOfNode(missing string, byID bool) error {
+	name, err := c.nodeParam()
 	if err != nil {
 		return err
 	}
-	v, all, err := c.instances()
+	filter, err := c.filter()
 	if err != nil {
 		return err
 	}
-	defer v.Close()
-	for _, in := range all {
-		if err := l.add(c.surface.appendCatalogService(nil, v.nodes.byID(in.Node), in.Service)); err != nil {
+	return c.respond(registry.Scope{Node: name}, func(v *catalog) error {
+		n := v.NodeNamed(name)
+		if n == nil {
+			c.Out = append(c.Out, missing...)
+			return nil
+		}
+		c.Out = append(c.surface.appendNode(append(c.Out, `{"Node":`...), complete(n)), `,"Services":[`...)
+		l := &list{c: c, closer: ']', filter: filter}
+		if byID {
+			l.asObject()
+		}
+		err := l.addInstances(v.on(n), func(dst []byte, s *record.Service) []byte {
+			return c.surface.appendService(dst, s, catalogDefaults)
+		})
+		l.close()
+		c.Out = append(c.Out, '}')
+		return err
+	})
+}
+
+// addInstances adds instances of one node that are ordered by node-local id. The native API allows
+// several with one id, and an object gets only the first of them.
+func (l *list) addInstances(all iter.Seq[registry.Instance], appendInstance func([]byte, *record.Service) []byte) error {
+	last := ""
+	for in := range all {
+		id := registry.ServiceID(in.Service)
+		if l.closer == '}' && id == last {
+			continue
+		}
+		last, l.element = id, appendInstance(l.element[:0], in.Service)
+		if err := l.addNamed(id, l.element); err != nil {
 			return err
 		}
 	}
-	return l.end()
-}
-
-// nodeParam returns the node that the path names; nil if there is none.
-func (c *call) nodeParam(v *catalog) (*record.Node, error) {
-	name, err := c.Param("node")
-	if err != nil {
-		return nil, refuse("Malformed node name: %v", err)
-	}
-	return v.nodes.named(name), nil
-}
-
-// servicesOfNode returns a node and its services as JSON. It is for the answers of /v1/catalog/node.
-func (c *call) servicesOfNode(add func(id string, service json.RawMessage)) (node json.RawMessage, err error) {
-	filter, err := c.filter()
-	if err != nil {
-		return nil, err
-	}
-	v, err := c.catalog(fsm.Filter{Services: true})
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	n, err := c.nodeParam(v)
-	if n == nil || err != nil {
-		return nil, err
-	}
-	all, err := v.on(n)
-	if err != nil {
-		return nil, err
-	}
-	for _, in := range all {
-		service := c.surface.appendService(nil, in.Service, catalogDefaults)
-		if takes, err := filter.takes(service); err != nil {
-			return nil, err
-		} else if takes {
-			add(serviceID(in.Service), service)
-		}
-	}
-	return c.surface.appendNode(nil, n), nil
-}
-
-// catalogNode is GET /v1/catalog/node/{node}; null if there is no such node.
-func (c *call) catalogNode() error {
-	services := map[string]json.RawMessage{}
-	node, err := c.servicesOfNode(func(id string, service json.RawMessage) { services[id] = service })
-	switch {
-	case err != nil:
-		return err
-	case node == nil:
-		return c.reply(nil)
-	}
-	return c.reply(struct {
-		Node     json.RawMessage
-		Services map[string]json.RawMessage
-	}{node, services})
-}
-
-// catalogNodeServices is GET /v1/catalog/node-services/{node}.
-func (c *call) catalogNodeServices() error {
-	services := []json.RawMessage{}
-	node, err := c.servicesOfNode(func(_ string, service json.RawMessage) { services = append(services, service) })
-	if err != nil {
-		return err
-	}
-	return c.reply(struct {
-		Node     json.RawMessage
-		Services []json.RawMessage
-	}{node, services})
+	return nil
 }

@@ -10,14 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// decode reads the answer to a GET as JSON.
+// decode reads the response to a GET as JSON.
 func decode[T any](t *testing.T, s *apitest.Server, target string) (v T) {
 	t.Helper()
 	a := s.Get(target)
@@ -35,9 +34,9 @@ type object = map[string]any
 // join makes the node a member with a name, as the leader does.
 func join(t *testing.T, l *apitest.Local, lost bool) {
 	t.Helper()
-	l.Apply0(&command.NodeSet{
+	l.Apply0(&record.Node{
 		Id: apitest.LocalID, Name: "one", Address: "127.0.0.1", Uuid: "6e6f6465-0000-4000-8000-000000000001", Member: true, Lost: lost,
-		Meta: []*command.Pair{{Key: "rack", Value: "r1"}},
+		Meta: []*record.Pair{{Key: "rack", Value: "r1"}},
 	}, command.Type_TYPE_NODE_SET)
 }
 
@@ -67,16 +66,17 @@ func TestMembersAreNodes(t *testing.T) {
 	ask(t, s, "GET", "/v1/health/node/none", "", 200, "[]")
 }
 
-// populate registers instances through the native API: web on this node with two instances, one of which warns, and db
-// on a node that no member is.
+// populate registers instances through the native API: web on the shared node with two instances,
+// one of which warns, and db on a node that no member is.
 func populate(t *testing.T, s *apitest.Server, l *apitest.Local) {
 	t.Helper()
 	join(t, l, false)
 	s.PutJSON("/services/web", `{"id":"w1","address":"10.0.0.1","port":80,"tags":["v1","blue"],"meta":{"zone":"a"},"checks":[{"ttl":"1m","status":"passing"}]}`).Want(200)
 	s.PutJSON("/services/web", `{"id":"w2","address":"10.0.0.2","port":81,"tags":["v2"],"checks":[{"id":"load","ttl":"1m","status":"warning"}]}`).Want(200)
-	l.Apply0(&command.NodeSet{Id: "far", Name: "far", Address: "10.9.9.9"}, command.Type_TYPE_NODE_SET)
-	l.Apply0(&command.ServiceSet{Name: "db", Id: "d1@far", Node: "far", Address: "10.9.9.9", Port: 5432, Extra: []byte(`{"Address":"","Proxy":{"Mode":"direct"},"Weights":{"Passing":3,"Warning":1}}`),
-		Checks: []*command.Check{{Id: "alive", Kind: command.Check_PASSIVE, Status: command.Check_PASSING, Extra: []byte(`{"Notes":"by hand","Type":"tcp","Definition":{"TCP":"db:5432","Interval":"10s"}}`)}}}, command.Type_TYPE_SERVICE_SET)
+	l.Apply0(&record.Node{Id: "far", Name: "far", Address: "10.9.9.9"}, command.Type_TYPE_NODE_SET)
+	l.Apply0(&record.Service{Name: "db", Id: "d1@far", Node: "far", Address: "10.9.9.9", Port: 5432, LocalId: "d1", DependsOnNode: true, InheritsAddress: true,
+		Weights: &record.Weights{Passing: 3, Warning: 1}, Extra: []byte(`{"Proxy":{"Mode":"direct"}}`),
+		Checks: []*record.Check{{Id: "alive", Kind: record.Check_PASSIVE, Status: record.Status_PASSING, NodeScoped: true, Notes: "by hand", Extra: []byte(`{"Type":"tcp","Definition":{"TCP":"db:5432","Interval":"10s"}}`)}}}, command.Type_TYPE_SERVICE_SET)
 }
 
 func ids(all []object, path ...string) string {
@@ -120,8 +120,8 @@ func TestServices(t *testing.T) {
 	node := decode[struct {
 		Node     object
 		Services map[string]object
-	}](t, s, "/v1/catalog/node/one?filter=Port!=80")
-	if node.Node["Node"] != "one" || len(node.Services) != 2 || node.Services["w2"]["Port"] != 81.0 {
+	}](t, s, "/v1/catalog/node/konsul-cluster?filter=Port!=80")
+	if node.Node["Node"] != "konsul-cluster" || len(node.Services) != 1 || node.Services["w2"]["Port"] != 81.0 {
 		t.Errorf("%v", node)
 	}
 	if a := s.Get("/v1/catalog/service/web?filter=Port==="); a.Status != 400 || !strings.Contains(string(a.Body), "boolean expression") {
@@ -142,7 +142,7 @@ func TestHealth(t *testing.T) {
 	s, l := start(t)
 	populate(t, s, l)
 	web := decode[[]entry](t, s, "/v1/health/service/web")
-	if len(web) != 2 || web[1].Service["ID"] != "w2" || web[1].Node["Node"] != "one" || ids(web[1].Checks, "CheckID") != "serfHealth service:w2:load" {
+	if len(web) != 2 || web[1].Service["ID"] != "w2" || web[1].Node["Node"] != "konsul-cluster" || ids(web[1].Checks, "CheckID") != "service:w2:load" {
 		t.Errorf("%v", web)
 	}
 	if web = decode[[]entry](t, s, "/v1/health/service/web?passing"); len(web) != 1 || web[0].Service["ID"] != "w1" {
@@ -152,15 +152,15 @@ func TestHealth(t *testing.T) {
 		t.Errorf("filter: %v", web)
 	}
 	for target, want := range map[string]string{
-		"/v1/health/checks/web":                            "service:w1:ttl service:w2:load",
-		"/v1/health/checks/web?filter=Status==warning":     "service:w2:load",
-		"/v1/health/node/far":                              "alive",
-		"/v1/health/node/one":                              "serfHealth service:w1:ttl service:w2:load",
-		"/v1/health/state/any":                             "serfHealth alive service:w1:ttl service:w2:load",
-		"/v1/health/state/warning":                         "service:w2:load",
-		"/v1/health/state/critical":                        "",
-		"/v1/health/state/passing?node-meta=rack:r1":       "serfHealth service:w1:ttl",
-		"/v1/health/node/one?filter=ServiceName+==+%60%60": "serfHealth",
+		"/v1/health/checks/web":                                       "service:w1:ttl service:w2:load",
+		"/v1/health/checks/web?filter=Status==warning":                "service:w2:load",
+		"/v1/health/node/far":                                         "alive",
+		"/v1/health/node/konsul-cluster":                              "serfHealth service:w1:ttl service:w2:load",
+		"/v1/health/state/any":                                        "serfHealth serfHealth alive service:w1:ttl service:w2:load",
+		"/v1/health/state/warning":                                    "service:w2:load",
+		"/v1/health/state/critical":                                   "",
+		"/v1/health/state/passing?node-meta=rack:r1":                  "serfHealth",
+		"/v1/health/node/konsul-cluster?filter=ServiceName+==+%60%60": "serfHealth",
 	} {
 		if got := ids(decode[[]object](t, s, target), "CheckID"); got != want {
 			t.Errorf("%s: %q, want %q", target, got, want)
@@ -171,8 +171,8 @@ func TestHealth(t *testing.T) {
 		t.Errorf("%v", alive)
 	}
 	join(t, l, true)
-	if web = decode[[]entry](t, s, "/v1/health/service/web?passing"); len(web) != 0 {
-		t.Errorf("passing instances on a lost member: %v", web)
+	if web = decode[[]entry](t, s, "/v1/health/service/web?passing"); len(web) != 1 {
+		t.Errorf("passing native instances on a lost member: %v", web)
 	}
 	ask(t, s, "GET", "/v1/health/state/well", "", 400, `Invalid state "well": must be any, passing, warning or critical`)
 }
@@ -182,6 +182,7 @@ func TestBlockingOnServices(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, l := start(t)
 		populate(t, s, l)
+		s.Put("/v1/agent/service/register", `{"Name":"web","ID":"on the member"}`).Want(200)
 		for _, c := range []struct {
 			name, target string
 			change       func()
@@ -194,16 +195,16 @@ func TestBlockingOnServices(t *testing.T) {
 		} {
 			t.Log(c.name)
 			at := index(t, s.Get(c.target))
-			answer := make(chan *apitest.Answer)
+			response := make(chan *apitest.Response)
 			separator := "?"
 			if strings.Contains(c.target, "?") {
 				separator = "&"
 			}
-			go func() { answer <- s.Get(fmt.Sprintf("%s%sindex=%d&wait=10s", c.target, separator, at)) }()
+			go func() { response <- s.Get(fmt.Sprintf("%s%sindex=%d&wait=10s", c.target, separator, at)) }()
 			synctest.Wait()
 			c.change()
 			changed := time.Now()
-			if got := index(t, <-answer); time.Since(changed) > 0 || got <= at {
+			if got := index(t, <-response); time.Since(changed) > 0 || got <= at {
 				t.Errorf("index %d after %d", got, at)
 			}
 		}
@@ -212,14 +213,14 @@ func TestBlockingOnServices(t *testing.T) {
 
 func BenchmarkHealthService(b *testing.B) {
 	l := apitest.NewLocal(b)
-	h := api.NewServer(api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, &apitest.Cluster{}).HTTPServer().Handler
+	h := apitest.New(apitest.Config{Surfaces: v1}, l, &apitest.Cluster{}).HTTPServer().Handler
 	for i := range 3 {
 		id := fmt.Sprint("node", i)
-		l.Apply0(&command.NodeSet{Id: id, Name: id, Address: "10.0.0.1", Member: true}, command.Type_TYPE_NODE_SET)
+		l.Apply0(&record.Node{Id: id, Name: id, Address: "10.0.0.1", Member: true}, command.Type_TYPE_NODE_SET)
 	}
 	for i := range 10 {
-		l.Apply0(&command.ServiceSet{Name: "web", Id: fmt.Sprint("web", i), Node: fmt.Sprint("node", i%3), Address: "10.0.0.1", Port: 80, Tags: []string{"v1"},
-			Checks: []*command.Check{{Id: "ttl", Kind: command.Check_TTL, Ttl: int64(time.Minute), Status: command.Check_PASSING}}}, command.Type_TYPE_SERVICE_SET)
+		l.Apply0(&record.Service{Name: "web", Id: fmt.Sprint("web", i), Node: fmt.Sprint("node", i%3), Address: "10.0.0.1", Port: 80, Tags: []string{"v1"},
+			Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute), Status: record.Status_PASSING}}}, command.Type_TYPE_SERVICE_SET)
 	}
 	r := httptest.NewRequest(http.MethodGet, "/v1/health/service/web?passing", nil)
 	b.ReportAllocs()

@@ -1,32 +1,21 @@
 package consul
 
 import (
+	"cmp"
 	"encoding/json"
 	"reflect"
 	"time"
 
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
-	"github.com/neogan74/konsul/internal/catalog/checkstatus"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
-var statusNames = [...]string{command.Check_PASSING: "passing", command.Check_WARNING: "warning", command.Check_CRITICAL: "critical"}
-
-var checkTypes = [...]string{command.Check_TTL: "ttl", command.Check_HTTP: "http", command.Check_TCP: "tcp", command.Check_PASSIVE: ""}
-
-// checkExtra is what Check.extra has: the parts of a definition for which the state has no field. Package checks reads
-// Method, Header, Body and TLSSkipVerify.
+// checkExtra is the JSON in Check.extra. It describes a check that a client runs.
 type checkExtra struct {
-	Notes string `json:",omitempty"`
-	Type  string `json:",omitempty"` // of a check that a client runs
-	// Definition is that of a check in catalog/register. Only clients interpret it.
-	Definition    *definition         `json:",omitempty"`
-	Method        string              `json:",omitempty"`
-	Header        map[string][]string `json:",omitempty"`
-	Body          string              `json:",omitempty"`
-	TLSSkipVerify bool                `json:",omitempty"`
+	Type       string      `json:",omitempty"`
+	Definition *definition `json:",omitempty"`
 }
 
 // definition says how a client runs a check.
@@ -63,63 +52,51 @@ func (d *definition) kind() string {
 }
 
 func extraOf(check *record.Check) (e checkExtra) {
-	if len(check.Extra) > len("{}") {
+	if len(check.Extra) > 0 {
 		_ = json.Unmarshal(check.Extra, &e) // the state has only valid JSON
 	}
 	return e
 }
 
-// checkID returns the id by which Consul's clients know a check. of is nil for a check of a node.
-func checkID(of *record.Service, check *record.Check) string {
-	if of == nil {
-		return check.Id
-	}
-	return checkstatus.CheckID(of, check)
-}
-
 // appendCheck appends a check of a node, or of an instance if of is not nil.
 func (c *call) appendCheck(dst []byte, n *record.Node, of *record.Service, check *record.Check) []byte {
 	extra := extraOf(check)
-	owner := c.owns(of)
-	dst = appendStr(dst, `{"Node":`, n.Name)
-	dst = appendStr(dst, `,"CheckID":`, checkID(of, check))
-	dst = appendStr(dst, `,"Name":`, check.Name)
-	dst = appendStr(dst, `,"Status":`, statusNames[check.Status])
-	dst = appendStr(dst, `,"Notes":`, extra.Notes)
-	output, kind := check.Output, command.Check_Kind(check.Kind)
-	active := kind == command.Check_HTTP || kind == command.Check_TCP
-	if active && !owner { // it may come from where only the node gets to
-		output = ""
-	}
-	dst = appendStr(dst, `,"Output":`, output)
+	owner := c.Caller().OwnsChecks(of.GetName())
+	dst = jsonwire.AppendStringField(dst, `{"Node":`, n.Name)
+	dst = jsonwire.AppendStringField(dst, `,"CheckID":`, registry.CheckID(of, check))
+	dst = jsonwire.AppendStringField(dst, `,"Name":`, check.Name)
+	dst = jsonwire.AppendStringField(dst, `,"Status":`, check.Status.Name())
+	dst = jsonwire.AppendStringField(dst, `,"Notes":`, check.Notes)
+	dst = jsonwire.AppendStringField(dst, `,"Output":`, c.Caller().CheckOutput(of.GetName(), check))
 	if of != nil {
-		dst = appendStr(dst, `,"ServiceID":`, serviceID(of))
-		dst = appendStr(dst, `,"ServiceName":`, of.Name)
+		dst = jsonwire.AppendStringField(dst, `,"ServiceID":`, registry.ServiceID(of))
+		dst = jsonwire.AppendStringField(dst, `,"ServiceName":`, of.Name)
 		dst = appendStrings(dst, `,"ServiceTags":`, of.Tags)
 	} else {
 		dst = append(dst, `,"ServiceID":"","ServiceName":"","ServiceTags":[]`...)
 	}
-	if extra.Type == "" {
-		extra.Type = checkTypes[kind]
-	}
-	dst = appendStr(dst, `,"Type":`, extra.Type)
-	if active {
-		dst = appendStr(dst, `,"Interval":`, time.Duration(check.Interval).String())
-		dst = appendStr(dst, `,"Timeout":`, time.Duration(check.Timeout).String())
+	dst = jsonwire.AppendStringField(dst, `,"Type":`, cmp.Or(extra.Type, typeOf(check)))
+	if check.Active() {
+		dst = jsonwire.AppendStringField(dst, `,"Interval":`, time.Duration(check.Interval).String())
+		dst = jsonwire.AppendStringField(dst, `,"Timeout":`, time.Duration(check.Timeout).String())
 	}
 	dst = appendDefinition(append(dst, `,"ExposedPort":0,"Definition":`...), extra.Definition, owner)
 	return appendIndexes(dst, check.CreateIndex, check.ModifyIndex)
 }
 
-// owns reports whether the token may write the checks of an instance, or those of nodes for nil.
-func (c *call) owns(of *record.Service) bool {
-	if of == nil {
-		return c.Allows(api.On(acl.Checks, acl.Write))
+// typeOf returns Consul's name for the kind of a check.
+func typeOf(check *record.Check) string {
+	switch {
+	case check.Kind != record.Check_PASSIVE:
+		return check.Kind.Name()
+	case registry.IsMaintenance(check):
+		return "maintenance"
 	}
-	return c.Allows(api.OnNamed(acl.Services, acl.Write, of.Name))
+	return ""
 }
 
-// appendDefinition appends how a client runs a check. What may be secret is only for the owner.
+// appendDefinition appends how a client runs a check. Only the owner gets the fields that may have
+// secrets.
 func appendDefinition(dst []byte, d *definition, owner bool) []byte {
 	if d == nil {
 		return append(dst, "{}"...)
@@ -127,7 +104,7 @@ func appendDefinition(dst []byte, d *definition, owner bool) []byte {
 	shown := *d
 	if !owner {
 		shown.Header, shown.Body = nil, ""
-		shown.HTTP = command.ShownTarget(shown.HTTP)
+		shown.HTTP = service.ShownTarget(shown.HTTP)
 	}
 	b, err := json.Marshal(shown)
 	if err != nil {

@@ -1,17 +1,19 @@
-// Package consul serves the HTTP API of HashiCorp Consul under /v1, so that programs written for Consul run
-// unchanged. It translates requests to the state that the native API (package api) reads and writes, and has no state
-// of its own. docs/consul.md has the contract.
+// Package consul serves the HTTP API of HashiCorp Consul under /v1, so that programs written for
+// Consul run unchanged. It translates requests to the state that the native API (package api) reads
+// and writes, and has no state of its own. docs/consul.md has the contract.
 package consul
 
 import (
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Config configures the surface.
@@ -20,84 +22,86 @@ type Config struct {
 	Datacenter string
 	// MinSessionTTL is the minimum TTL of a session that is created through /v1. Default 10 s.
 	MinSessionTTL time.Duration
-	// Version is the program's.
-	Version string
-	// RegistrationWait is how long catalog requests wait for this node's record after the start: clients expect a
-	// node that answers to be in the catalog. 0 = they do not wait.
-	RegistrationWait time.Duration
+	// Version and Revision are the program's version and its commit.
+	Version, Revision string
+	// DNSDomain is the domain of the node's DNS names.
+	DNSDomain string
+	// Gatherer has the node's metrics; nil = none.
+	Gatherer prometheus.Gatherer
 }
 
 // surface is the surface of one node.
 type surface struct {
-	cfg    Config
-	places places
-	start  time.Time
-	// settled: this node is in the catalog, or RegistrationWait is over.
-	settled atomic.Bool
+	svc *service.Service
+	cfg Config
 }
 
-// Surface returns the API for api.Config.Surfaces.
-func Surface(cfg Config) api.Surface {
+// Surface returns the API for api.New.
+func Surface(svc *service.Service, cfg Config) api.Surface {
 	if cfg.Datacenter == "" {
 		cfg.Datacenter = "dc1"
 	}
 	if cfg.MinSessionTTL == 0 {
 		cfg.MinSessionTTL = 10 * time.Second
 	}
-	f := &surface{cfg: cfg, start: time.Now()}
-	return api.Surface{Prefix: "/v1", Endpoints: f.endpoints(), Fail: fail, Secret: secretOf, Stale: wantsStale}
+	if cfg.Gatherer == nil {
+		cfg.Gatherer = prometheus.Gatherers{}
+	}
+	f := &surface{svc: svc, cfg: cfg}
+	return api.Surface{Prefix: "/v1", Routes: f.endpoints(), Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
 }
 
-func (f *surface) endpoints() []api.Endpoint {
-	var all []api.Endpoint
-	add := func(method, pattern string, needs api.Need, serve func(*call) error) {
-		all = append(all, api.Endpoint{Method: method, Pattern: pattern, Needs: needs, Serve: f.with(serve)})
+func (f *surface) endpoints() []api.Route {
+	var all []api.Route
+	add := func(method, pattern string, p service.Permission, serve func(*call) error) {
+		all = append(all, api.Route{Method: method, Pattern: pattern, Permission: p, Serve: f.with(serve), Denied: f.denied(method, pattern)})
 	}
-	add(http.MethodGet, "/kv/{key}", api.OnEach(acl.List, acl.Keys), (*call).kvGet)
-	add(http.MethodPut, "/kv/{key}", api.OnEach(acl.Write, acl.Keys), (*call).kvPut)
-	add(http.MethodDelete, "/kv/{key}", api.OnEach(acl.Write, acl.Keys), (*call).kvDelete)
-	add(http.MethodPut, "/txn", api.OnEach(acl.Read, acl.Keys), (*call).txn)
-	add(http.MethodGet, "/status/leader", api.On(acl.Cluster, acl.Read), (*call).statusLeader)
-	add(http.MethodGet, "/status/peers", api.On(acl.Cluster, acl.Read), (*call).statusPeers)
-	add(http.MethodGet, "/operator/raft/configuration", api.On(acl.Cluster, acl.Read), (*call).raftConfiguration)
-	add(http.MethodDelete, "/operator/raft/peer", api.On(acl.Cluster, acl.Write), (*call).raftRemove)
-	add(http.MethodPost, "/operator/raft/transfer-leader", api.On(acl.Cluster, acl.Write), (*call).raftTransfer)
-	add(http.MethodGet, "/operator/autopilot/health", api.On(acl.Cluster, acl.Read), (*call).autopilotHealth)
-	add(http.MethodGet, "/snapshot", api.On(acl.Data, acl.Read), (*call).snapshotGet)
-	add(http.MethodPut, "/snapshot", api.On(acl.Data, acl.Write), (*call).snapshotPut)
-	add(http.MethodGet, "/acl/token/self", api.Open, (*call).aclSelf)
-	add(http.MethodPut, "/acl/bootstrap", api.Open, (*call).aclBootstrap)
+	add(http.MethodGet, "/kv/{key}", service.OnEach(acl.List, acl.Keys), withKey((*call).kvGet))
+	add(http.MethodPut, "/kv/{key}", service.OnEach(acl.Write, acl.Keys), withKey((*call).kvPut))
+	add(http.MethodDelete, "/kv/{key}", service.OnEach(acl.Write, acl.Keys), withKey((*call).kvDelete))
+	add(http.MethodPut, "/txn", service.OnEach(acl.Read, acl.Keys), (*call).txn)
+	add(http.MethodGet, "/status/leader", service.Open, (*call).statusLeader)
+	add(http.MethodGet, "/status/peers", service.Open, (*call).statusPeers)
+	add(http.MethodGet, "/operator/raft/configuration", service.On(acl.Cluster, acl.Read), (*call).raftConfiguration)
+	add(http.MethodDelete, "/operator/raft/peer", service.On(acl.Cluster, acl.Write), (*call).raftRemove)
+	add(http.MethodPost, "/operator/raft/transfer-leader", service.On(acl.Cluster, acl.Write), (*call).raftTransfer)
+	add(http.MethodGet, "/operator/autopilot/health", service.On(acl.Cluster, acl.Read), (*call).autopilotHealth)
+	add(http.MethodGet, "/snapshot", service.On(acl.Data, acl.Read), (*call).snapshotGet)
+	add(http.MethodPut, "/snapshot", service.On(acl.Data, acl.Write), (*call).snapshotPut)
+	add(http.MethodGet, "/acl/token/self", service.Open, (*call).aclSelf)
+	add(http.MethodPut, "/acl/bootstrap", service.Open, (*call).aclBootstrap)
 	f.addCatalog(add)
 	f.addSessions(add)
 	return all
 }
 
 // addCatalog adds the endpoints for nodes, services and checks.
-func (f *surface) addCatalog(add func(method, pattern string, needs api.Need, serve func(*call) error)) {
-	cluster, nodes := api.On(acl.Cluster, acl.Read), api.On(acl.Checks, acl.Read)
-	services, service := api.OnEach(acl.Read, acl.Services), api.OnNamed(acl.Services, acl.Read, "")
+func (f *surface) addCatalog(add func(method, pattern string, p service.Permission, serve func(*call) error)) {
+	cluster, nodes := service.On(acl.Cluster, acl.Read), service.On(acl.Checks, acl.Read)
+	services, named := service.OnEach(acl.Read, acl.Services), service.OnNamed(acl.Services, acl.Read)
 	add(http.MethodGet, "/agent/self", cluster, (*call).agentSelf)
+	add(http.MethodGet, "/agent/metrics", cluster, (*call).agentMetrics)
 	add(http.MethodGet, "/agent/members", cluster, (*call).agentMembers)
 	f.addAgent(add)
-	add(http.MethodGet, "/catalog/datacenters", api.Open, (*call).catalogDatacenters)
+	add(http.MethodGet, "/catalog/datacenters", service.Open, (*call).catalogDatacenters)
 	add(http.MethodGet, "/catalog/nodes", nodes, (*call).catalogNodes)
 	add(http.MethodGet, "/catalog/node/{node}", nodes, (*call).catalogNode)
 	add(http.MethodGet, "/catalog/node-services/{node}", nodes, (*call).catalogNodeServices)
 	add(http.MethodGet, "/catalog/services", services, (*call).catalogServices)
-	add(http.MethodGet, "/catalog/service/{name}", service, (*call).catalogService)
+	add(http.MethodGet, "/catalog/service/{name}", named, (*call).catalogService)
 	add(http.MethodGet, "/health/node/{node}", nodes, (*call).healthNode)
 	add(http.MethodGet, "/health/state/{state}", nodes, (*call).healthState)
-	add(http.MethodGet, "/health/checks/{name}", service, (*call).healthChecks)
-	add(http.MethodGet, "/health/service/{name}", service, (*call).healthService)
-	add(http.MethodPut, "/catalog/register", api.OnEach(acl.Write, acl.Services), (*call).catalogRegister)
-	add(http.MethodPut, "/catalog/deregister", api.OnEach(acl.Write, acl.Services), (*call).catalogDeregister)
+	add(http.MethodGet, "/health/checks/{name}", named, (*call).healthChecks)
+	add(http.MethodGet, "/health/service/{name}", named, (*call).healthService)
+	add(http.MethodPut, "/catalog/register", service.OnEach(acl.Write, acl.Services), (*call).catalogRegister)
+	add(http.MethodPut, "/catalog/deregister", service.OnEach(acl.Write, acl.Services), (*call).catalogDeregister)
 }
 
-// addAgent adds the endpoints for the services and checks of this node. Their names are in bodies and in the state, so
-// the handlers and Request.Apply decide what a token may do.
-func (f *surface) addAgent(add func(method, pattern string, needs api.Need, serve func(*call) error)) {
-	write, checks := api.OnEach(acl.Write, acl.Services), api.On(acl.Checks, acl.Write)
-	read := api.OnEach(acl.Read, acl.Services)
+// addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
+// and in the state, so the operations check the permissions for them.
+func (f *surface) addAgent(add func(method, pattern string, p service.Permission, serve func(*call) error)) {
+	write, checks := service.OnEach(acl.Write, acl.Services), service.On(acl.Checks, acl.Write)
+	read := service.OnEach(acl.Read, acl.Services)
 	add(http.MethodGet, "/agent/services", read, (*call).agentServices)
 	add(http.MethodGet, "/agent/service/{service}", read, (*call).agentService)
 	add(http.MethodGet, "/agent/checks", read, (*call).agentChecks)
@@ -109,23 +113,23 @@ func (f *surface) addAgent(add func(method, pattern string, needs api.Need, serv
 	add(http.MethodPut, "/agent/maintenance", checks, (*call).nodeMaintenance)
 	add(http.MethodPut, "/agent/check/register", write, (*call).checkRegister)
 	add(http.MethodPut, "/agent/check/deregister/{check}", write, (*call).checkDeregister)
-	add(http.MethodPut, "/agent/check/pass/{check}", write, checkStatus(command.Check_PASSING))
-	add(http.MethodPut, "/agent/check/warn/{check}", write, checkStatus(command.Check_WARNING))
-	add(http.MethodPut, "/agent/check/fail/{check}", write, checkStatus(command.Check_CRITICAL))
+	add(http.MethodPut, "/agent/check/pass/{check}", write, checkStatus(record.Status_PASSING))
+	add(http.MethodPut, "/agent/check/warn/{check}", write, checkStatus(record.Status_WARNING))
+	add(http.MethodPut, "/agent/check/fail/{check}", write, checkStatus(record.Status_CRITICAL))
 	add(http.MethodPut, "/agent/check/update/{check}", write, (*call).checkUpdate)
 }
 
 // addSessions adds the endpoints for sessions and user events.
-func (f *surface) addSessions(add func(method, pattern string, needs api.Need, serve func(*call) error)) {
-	read, write := api.On(acl.Sessions, acl.Read), api.On(acl.Sessions, acl.Write)
+func (f *surface) addSessions(add func(method, pattern string, p service.Permission, serve func(*call) error)) {
+	read, write := service.On(acl.Sessions, acl.Read), service.On(acl.Sessions, acl.Write)
 	add(http.MethodPut, "/session/create", write, (*call).sessionCreate)
 	add(http.MethodPut, "/session/destroy/{session}", write, (*call).sessionDestroy)
 	add(http.MethodPut, "/session/renew/{session}", write, (*call).sessionRenew)
 	add(http.MethodGet, "/session/info/{session}", read, (*call).sessionInfo)
 	add(http.MethodGet, "/session/node/{node}", read, (*call).sessionList)
 	add(http.MethodGet, "/session/list", read, (*call).sessionList)
-	add(http.MethodPut, "/event/fire/{event}", api.OnEach(acl.Write, acl.Services), (*call).eventFire)
-	add(http.MethodGet, "/event/list", api.OnEach(acl.Read, acl.Services), (*call).eventList)
+	add(http.MethodPut, "/event/fire/{event}", service.OnEach(acl.Write, acl.Services), (*call).eventFire)
+	add(http.MethodGet, "/event/list", service.OnEach(acl.Read, acl.Services), (*call).eventList)
 }
 
 // secretOf returns the secret of a request, which may have it in any of Consul's ways.
@@ -133,8 +137,8 @@ func secretOf(r *http.Request) string {
 	if v := r.Header.Get("X-Consul-Token"); v != "" {
 		return v
 	}
-	if scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-		return strings.TrimSpace(secret)
+	if secret := api.BearerToken(r.Header); secret != "" {
+		return secret
 	}
 	if strings.Contains(r.URL.RawQuery, "token=") {
 		return r.URL.Query().Get("token")
@@ -142,6 +146,7 @@ func secretOf(r *http.Request) string {
 	return ""
 }
 
-func wantsStale(r *http.Request) bool {
-	return strings.Contains(r.URL.RawQuery, "stale") && r.URL.Query().Has("stale")
+func wantsStale(r *api.Request) bool {
+	u := r.HTTP().URL
+	return strings.Contains(u.RawQuery, "stale") && u.Query().Has("stale")
 }

@@ -1,12 +1,14 @@
 package consul
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Errors are plain text without a prefix, because clients compare the beginning of some of them.
@@ -15,7 +17,7 @@ func refuse(format string, args ...any) error {
 	return api.Fail(http.StatusBadRequest, "bad_request", fmt.Sprintf(format, args...))
 }
 
-// refuse500 returns an error for an invalid request that Consul answers with 500.
+// refuse500 returns an error for an invalid request to which Consul responds with 500.
 func refuse500(format string, args ...any) error {
 	return api.Fail(http.StatusInternalServerError, "bad_request", fmt.Sprintf(format, args...))
 }
@@ -24,7 +26,22 @@ func notFound(format string, args ...any) error {
 	return api.Fail(http.StatusNotFound, "not_found", fmt.Sprintf(format, args...))
 }
 
-// fail maps the errors of the native API to those that clients of Consul expect.
+// withStatus gives status 500 to the errors of package service for which Consul has it.
+func withStatus(err error) error {
+	if errors.Is(err, service.ErrContended) {
+		return refuse500("%v", err)
+	}
+	return err
+}
+
+// sendError implements api.Surface.Error.
+func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
+	status, text := fail(f)
+	r.Out = append(r.Out, text...)
+	return status, api.Text
+}
+
+// fail maps the errors of package service to those that clients of Consul expect.
 func fail(f api.Failure) (status int, text string) {
 	switch f.Code {
 	case "no_leader":

@@ -12,11 +12,12 @@ import (
 const (
 	// maxFilterSteps bounds the time that the parser takes.
 	maxFilterSteps = 1 << 18
-	// maxFilterCost bounds the work for one element of an answer; see cost.
+	// maxFilterCost bounds the work for one element of a response; see cost.
 	maxFilterCost = 8 << 10
 )
 
-// filter is the parameter filter: a condition on the elements of an answer, with the names that their JSON has.
+// filter is the parameter filter: a condition on the elements of a response, with the names that
+// their JSON has.
 type filter struct {
 	ctx        context.Context // of the request
 	expression *bexpr.Evaluator
@@ -39,7 +40,8 @@ func (c *call) filter() (*filter, error) {
 	return &filter{c.HTTP().Context(), expression}, nil
 }
 
-// cost returns the size of the regular expressions in a syntax tree. A loop in a loop costs the maximum.
+// cost returns the size of the regular expressions in a syntax tree. A loop in a loop costs the
+// maximum.
 func cost(tree any, inLoop bool) int {
 	switch e := tree.(type) {
 	case *grammar.UnaryExpression:
@@ -97,15 +99,4 @@ func (f *filter) takes(element []byte) (bool, error) {
 		return false, refuse("Invalid filter: %v", err)
 	}
 	return takes, nil
-}
-
-// filtered is a list without the elements that the request's filter leaves out.
-func (c *call) filtered() (*list, error) {
-	f, err := c.filter()
-	if err != nil {
-		return nil, err
-	}
-	l := c.list()
-	l.filter = f
-	return l, nil
 }

@@ -10,21 +10,20 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/fsm/command"
 )
 
 // contains checks that the body of an answer has a text.
-func contains(t *testing.T, a *apitest.Answer, want string) {
+func contains(t *testing.T, a *apitest.Response, want string) {
 	t.Helper()
 	if !strings.Contains(string(a.Body), want) {
 		t.Errorf("%d %.500s\nwant it to contain %s", a.Status, a.Body, want)
 	}
 }
 
-// racing returns a server on which another client's requests come right before and after the first transaction.
+// racing returns a server on which another client's requests come right before and after the first
+// transaction.
 func racing(t *testing.T, l *apitest.Local, before, after func()) *apitest.Server {
 	t.Helper()
 	before, after = sync.OnceFunc(before), sync.OnceFunc(after)
@@ -33,7 +32,7 @@ func racing(t *testing.T, l *apitest.Local, before, after func()) *apitest.Serve
 		defer after()
 		return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
 	}}
-	return apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, node, nil)
+	return apitest.Start(t, apitest.Config{Surfaces: v1}, node, nil)
 }
 
 func TestConditionsHoldWhenATransactionIsApplied(t *testing.T) {
@@ -89,9 +88,9 @@ func TestOperationsOnTheCatalogSeeEarlierOnes(t *testing.T) {
 func TestATokenDoesNotReachAnotherService(t *testing.T) {
 	s, l := startWithTokens(t)
 	join(t, l, false)
-	as := func(rules string) func(target, body string) *apitest.Answer {
+	as := func(rules string) func(target, body string) *apitest.Response {
 		secret, _ := l.Token(t, rules, 0)
-		return func(target, body string) *apitest.Answer {
+		return func(target, body string) *apitest.Response {
 			return s.Put(target, body, "Authorization", "Bearer "+secret, "Content-Type", "application/json")
 		}
 	}

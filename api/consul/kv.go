@@ -1,17 +1,16 @@
 package consul
 
 import (
-	"encoding/base64"
+	"bytes"
 	"errors"
 	"net/http"
 	"strconv"
+	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -22,20 +21,20 @@ func (c *call) kvGet() error {
 		return c.kvKeys()
 	case c.has("recurse"):
 		return c.kvRecurse()
-	case len(c.Key()) == 0:
+	case len(c.Key) == 0:
 		return refuse("Missing key name")
 	}
-	if err := c.Require(api.OnNamed(acl.Keys, acl.Read, string(c.Key()))); err != nil {
+	if err := c.checkIndex(); err != nil {
 		return err
 	}
-	v, err := c.openKey()
+	v, err := c.surface.svc.KV.Open(c.Context(), c.Caller(), c.read, c.Key)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	kv, err := c.Value(v)
-	if errors.Is(err, mvcc.ErrKeyNotFound) {
-		return c.Send(http.StatusNotFound, "text/plain", nil)
+	if errors.Is(err, service.ErrKeyNotFound) {
+		return c.kvMissing(v)
 	}
 	if err != nil {
 		return err
@@ -44,55 +43,48 @@ func (c *call) kvGet() error {
 	if c.has("raw") {
 		c.Header().Set("X-Content-Type-Options", "nosniff")
 		c.Header().Set("Content-Security-Policy", "sandbox")
-		return c.Send(http.StatusOK, "text/plain", kv.Value)
+		return c.Send(http.StatusOK, api.ContentType{"text/plain"}, kv.Value)
 	}
 	l := c.list()
-	if err := l.add(c.appendEntry(nil, c.Key(), kv, kv.Value)); err != nil {
+	if err := l.add(c.appendEntry(nil, c.Key, kv, kv.Value)); err != nil {
 		return err
 	}
 	return l.end()
 }
 
-// openKey is open for one key. The index of a key is that of its last change, which can be older than the history. So
-// openKey reads the key first. If it is unchanged, openKey waits for changes after the current index.
-func (c *call) openKey() (api.View, error) {
-	if err := c.checkIndex(); err != nil || c.read.Wait == 0 {
-		return c.openNow(err)
+// kvMissing responds to the read of a key that does not exist.
+func (c *call) kvMissing(v service.View) error {
+	index, err := service.KeyIndex(v, c.Key)
+	if err != nil {
+		return err
 	}
-	now := c.read
-	now.Wait = 0
-	v, _, err := c.Read(now)
+	c.describe(index)
+	return c.Send(http.StatusNotFound, api.ContentType{"text/plain"}, nil)
+}
+
+// openPrefix opens the version to read a list of keys from, and sets the headers. The caller closes
+// the view.
+func (c *call) openPrefix(o service.ListOptions) (service.View, error) {
+	if err := c.checkIndex(); err != nil {
+		return nil, err
+	}
+	v, err := c.surface.svc.KV.OpenPrefix(c.Context(), c.Caller(), c.read, o)
 	if err != nil {
 		return nil, err
 	}
-	kv, err := v.KV(c.Key())
-	switch {
-	case err == nil && kv.ModifyIndex > c.read.After:
-		return v, nil
-	case err == nil && kv.ModifyIndex == c.read.After: // a lower one may come from a restore, which the wait detects
-		c.read.After = v.Index()
-	case err != nil && !errors.Is(err, mvcc.ErrKeyNotFound):
+	index, err := service.PrefixIndex(v, o.Prefix, o.Separator)
+	if err != nil {
 		v.Close()
 		return nil, err
 	}
-	v.Close()
-	return c.open(fsm.Filter{Key: c.Key()})
+	c.describe(index)
+	return v, nil
 }
 
-func (c *call) openNow(err error) (api.View, error) {
-	if err != nil {
-		return nil, err
-	}
-	return c.open()
-}
-
-// kvRecurse answers with all entries under a prefix.
+// kvRecurse responds with all entries under a prefix.
 func (c *call) kvRecurse() error {
-	prefix := c.Key()
-	if err := c.Require(api.OnEach(acl.Read, acl.Keys)); err != nil {
-		return err
-	}
-	v, err := c.open(fsm.Filter{Prefix: prefix})
+	prefix := c.Key
+	v, err := c.openPrefix(service.ListOptions{Prefix: prefix, Values: true})
 	if err != nil {
 		return err
 	}
@@ -106,21 +98,29 @@ func (c *call) kvRecurse() error {
 		return err
 	}
 	if l.n == 0 {
-		return c.Send(http.StatusNotFound, "text/plain", nil)
+		return c.Send(http.StatusNotFound, api.ContentType{"text/plain"}, nil)
 	}
 	return l.end()
 }
 
-// kvKeys answers with the keys under a prefix, each cut after the first separator behind the prefix.
+// eachEntry calls fn for the keys under a prefix, in order. The key is valid during the call.
+func eachEntry(v service.View, prefix []byte, fn service.ListFunc) error {
+	_, err := service.Walk(v, service.ListOptions{Prefix: prefix, Values: true}, fn)
+	return err
+}
+
+// kvKeys responds with the keys under a prefix, each cut after the first separator behind the
+// prefix.
 func (c *call) kvKeys() error {
-	prefix := c.Key()
-	v, err := c.open(fsm.Filter{Prefix: prefix})
+	prefix := c.Key
+	o := service.ListOptions{Prefix: prefix, Separator: []byte(c.query.Get("separator"))}
+	v, err := c.openPrefix(o)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	l, element := c.list(), []byte(nil)
-	err = eachName(v, prefix, []byte(c.query.Get("separator")), func(name []byte) error {
+	_, err = service.Walk(v, o, func(name []byte, _ *record.KV) error {
 		element = appendText(element[:0], name)
 		return l.add(element)
 	})
@@ -128,7 +128,7 @@ func (c *call) kvKeys() error {
 		return err
 	}
 	if l.n == 0 && len(prefix) > 0 {
-		return c.Send(http.StatusNotFound, "text/plain", nil)
+		return c.Send(http.StatusNotFound, api.ContentType{"text/plain"}, nil)
 	}
 	return l.end()
 }
@@ -144,35 +144,32 @@ type keyed interface {
 
 // appendEntry appends an entry as Consul writes it.
 func (c *call) appendEntry(dst, key []byte, kv keyed, value []byte) []byte {
-	dst = strconv.AppendUint(append(dst, `{"LockIndex":`...), kv.GetLockCount(), 10)
+	dst = jsonwire.AppendUintField(dst, `{"LockIndex":`, kv.GetLockCount())
 	dst = appendText(append(dst, `,"Key":`...), key)
-	dst = strconv.AppendUint(append(dst, `,"Flags":`...), kv.GetFlags(), 10)
+	dst = jsonwire.AppendUintField(dst, `,"Flags":`, kv.GetFlags())
 	dst = append(dst, `,"Value":`...)
 	if len(value) == 0 {
 		dst = append(dst, "null"...)
 	} else {
-		dst = append(base64.StdEncoding.AppendEncode(append(dst, '"'), value), '"')
+		dst = jsonwire.AppendBase64(dst, value)
 	}
 	if s := kv.GetSession(); s != "" {
-		dst = appendText(append(dst, `,"Session":`...), []byte(c.shownSession(s)))
+		dst = appendText(append(dst, `,"Session":`...), []byte(c.Caller().SessionAlias(s)))
 	}
-	dst = strconv.AppendUint(append(dst, `,"CreateIndex":`...), kv.GetCreateIndex(), 10)
-	dst = strconv.AppendUint(append(dst, `,"ModifyIndex":`...), kv.GetModifyIndex(), 10)
-	return append(dst, '}')
+	return appendIndexes(dst, kv.GetCreateIndex(), kv.GetModifyIndex())
 }
 
 // appendText appends a string. Consul's JSON has no way to write a key that is not UTF-8.
-func appendText(dst, text []byte) []byte { return jsonwire.AppendString(dst, validUTF8(text)) }
-
-// write is a put, an acquisition or a release.
-type write struct {
-	op  command.Op
-	cas uint64
+func appendText(dst, text []byte) []byte {
+	if !utf8.Valid(text) {
+		text = bytes.ToValidUTF8(text, []byte("\uFFFD"))
+	}
+	return jsonwire.AppendString(dst, text)
 }
 
-// readWrite reads the parameters of PUT /v1/kv/{key}.
-func (c *call) readWrite() (*write, error) {
-	w := &write{op: command.Op{Kind: command.Op_SET, Key: c.Key(), UnlessSame: true}}
+// readPut reads the parameters of PUT /v1/kv/{key}.
+func (c *call) readPut() (p service.Put, err error) {
+	p = service.Put{Kind: service.OpSet, Key: c.Key, UnlessSame: true}
 	given := 0
 	for _, name := range [...]string{"cas", "acquire", "release"} {
 		if c.has(name) {
@@ -180,86 +177,101 @@ func (c *call) readWrite() (*write, error) {
 		}
 	}
 	if given > 1 {
-		return nil, refuse("Conflicting flags: only one of cas, acquire and release is allowed")
+		return p, refuse("Conflicting flags: only one of cas, acquire and release is allowed")
 	}
-	var err error
 	if v := c.query.Get("flags"); v != "" {
-		if w.op.Flags, err = strconv.ParseUint(v, 10, 64); err != nil {
-			return nil, refuse("Invalid flags value %q", v)
+		if p.Flags, err = strconv.ParseUint(v, 10, 64); err != nil {
+			return p, refuse("Invalid flags value %q", v)
 		}
 	}
 	switch {
-	case c.has("cas"):
-		w.op.Cas = &w.cas
-		if w.cas, err = strconv.ParseUint(c.query.Get("cas"), 10, 64); err != nil {
-			return nil, refuse("Invalid cas value %q", c.query.Get("cas"))
-		}
 	case c.has("acquire"):
-		w.op.Kind, w.op.Session = command.Op_ACQUIRE, c.query.Get("acquire")
+		p.Kind, p.Session = service.OpAcquire, c.query.Get("acquire")
 	case c.has("release"):
-		w.op.Kind, w.op.Session, w.op.HasValue, w.op.UnlessSame = command.Op_RELEASE, c.query.Get("release"), true, false
+		p.Kind, p.Session = service.OpRelease, c.query.Get("release")
 	}
-	if w.op.Kind != command.Op_SET && w.op.Session == "" {
-		return nil, refuse("Missing session")
+	if p.Kind != service.OpSet && p.Session == "" {
+		return p, refuse("Missing session")
 	}
-	return w, nil
+	p.CAS, err = c.readCAS()
+	return p, err
 }
 
-// kvPut is PUT /v1/kv/{key}.
+func (c *call) readCAS() (service.CAS, error) {
+	if !c.has("cas") {
+		return service.CAS{}, nil
+	}
+	index, err := strconv.ParseUint(c.query.Get("cas"), 10, 64)
+	if err != nil {
+		return service.CAS{}, refuse("Invalid cas value %q", c.query.Get("cas"))
+	}
+	return service.CAS{Index: index, Given: true}, nil
+}
+
+// kvPut is PUT /v1/kv/{key}. It responds with false if the condition does not hold.
 func (c *call) kvPut() error {
-	if len(c.Key()) == 0 {
+	if len(c.Key) == 0 {
 		return refuse("Missing key name")
 	}
-	w, err := c.readWrite()
+	p, err := c.readPut()
 	if err != nil {
 		return err
 	}
-	if w.op.Value, err = c.Body("Value", command.MaxValueLen); err != nil {
+	if p.Value, err = c.body("Value", keys.MaxValueLen); err != nil {
 		return err
 	}
-	return c.applyOne(&w.op)
+	_, err = c.surface.svc.KV.Put(c.Context(), c.Caller(), p)
+	switch c.codeOf(err) {
+	case "cas_conflict", "exists", "lock_held", "lock_delay", "not_holder":
+		return c.sendBool(false)
+	case "session_not_found":
+		return refuse500("invalid session %q", p.Session)
+	case "":
+		return c.sendBool(true)
+	}
+	return err
 }
 
-// kvDelete is DELETE /v1/kv/{key}.
+// kvDelete is DELETE /v1/kv/{key}. It responds with false if the key has another index than cas.
 func (c *call) kvDelete() error {
-	op := &command.Op{Kind: command.Op_DELETE, Key: c.Key()}
 	switch {
 	case c.has("recurse"):
-		if c.has("cas") {
-			return refuse("Conflicting flags: only one of cas and recurse is allowed")
-		}
-		op.Kind = command.Op_DELETE_PREFIX
-	case len(op.Key) == 0:
+		return c.kvDeleteTree()
+	case len(c.Key) == 0:
 		return refuse("Missing key name")
-	case c.has("cas"):
-		cas, err := strconv.ParseUint(c.query.Get("cas"), 10, 64)
-		if err != nil {
-			return refuse("Invalid cas value %q", c.query.Get("cas"))
-		}
-		op.Cas = &cas
 	}
-	return c.applyOne(op)
-}
-
-// applyOne applies a single operation and answers true, or false if its condition does not hold.
-func (c *call) applyOne(op *command.Op) error {
-	res, err := c.Apply(command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{op}})
-	switch res.GetCode() {
-	case command.Result_CAS_CONFLICT:
-		done := op.Kind == command.Op_DELETE && !res.Exists
-		return c.answer(done)
-	case command.Result_LOCK_HELD, command.Result_LOCK_DELAY, command.Result_NOT_HOLDER:
-		return c.answer(false)
-	case command.Result_SESSION_NOT_FOUND:
-		return refuse500("invalid session %q", op.Session)
-	}
+	cas, err := c.readCAS()
 	if err != nil {
 		return err
 	}
-	return c.answer(true)
+	existed, err := c.surface.svc.KV.Delete(c.Context(), c.Caller(), c.Key, cas)
+	switch c.codeOf(err) {
+	case "cas_conflict", "exists":
+		return c.sendBool(!existed)
+	case "":
+		return c.sendBool(true)
+	}
+	return err
 }
 
-// answer sends true or false.
-func (c *call) answer(done bool) error {
-	return c.Send(http.StatusOK, mediaJSON, strconv.AppendBool(c.Buffer(), done))
+func (c *call) kvDeleteTree() error {
+	if c.has("cas") {
+		return refuse("Conflicting flags: only one of cas and recurse is allowed")
+	}
+	if _, _, err := c.surface.svc.KV.DeletePrefix(c.Context(), c.Caller(), c.Key); err != nil {
+		return err
+	}
+	return c.sendBool(true)
+}
+
+// codeOf returns the code of an error; "" for nil.
+func (c *call) codeOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return service.ErrorOf(c.Context(), err).Code
+}
+
+func (c *call) sendBool(done bool) error {
+	return c.Send(http.StatusOK, api.JSON, strconv.AppendBool(c.Out[:0], done))
 }

@@ -11,20 +11,24 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
+
+// v1 adds Consul's API to a test server.
+var v1 = []apitest.Surface{func(s *service.Service) api.Surface { return consul.Surface(s, consul.Config{}) }}
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
 func start(t *testing.T) (*apitest.Server, *apitest.Local) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, nil), l
+	return apitest.Start(t, apitest.Config{Surfaces: v1}, l, nil), l
 }
 
 // ask sends a request and checks the status and the complete body.
-func ask(t *testing.T, s *apitest.Server, method, target, body string, status int, want string) *apitest.Answer {
+func ask(t *testing.T, s *apitest.Server, method, target, body string, status int, want string) *apitest.Response {
 	t.Helper()
 	a := s.Do(method, target, body)
 	if a.Status != status || strings.TrimSpace(string(a.Body)) != want {
@@ -33,7 +37,7 @@ func ask(t *testing.T, s *apitest.Server, method, target, body string, status in
 	return a
 }
 
-func index(t *testing.T, a *apitest.Answer) uint64 {
+func index(t *testing.T, a *apitest.Response) uint64 {
 	t.Helper()
 	var n uint64
 	if _, err := fmt.Sscan(a.Header.Get("X-Consul-Index"), &n); err != nil || n == 0 || a.Header.Get("X-Consul-KnownLeader") != "true" || a.Header.Get("X-Consul-LastContact") == "" {
@@ -118,7 +122,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		{"PUT", "/v1/kv/a?cas=1&acquire=s", 400, "Conflicting flags: "},
 		{"PUT", "/v1/kv/a?acquire=nobody", 500, `invalid session "nobody"`},
 		{"PUT", "/v1/kv/a?flags=-1", 400, "Invalid flags value"},
-		{"POST", "/v1/kv/a", 405, "this endpoint has other methods: GET, HEAD, PUT, DELETE"},
+		{"POST", "/v1/kv/a", 405, "this endpoint allows only these methods: GET, HEAD, PUT, DELETE"},
 		{"GET", "/v1/none", 404, "no such endpoint"},
 	} {
 		if a := s.Do(c.method, c.target, ""); a.Status != c.status || !strings.HasPrefix(string(a.Body), c.want) || !strings.HasPrefix(a.Header.Get("Content-Type"), "text/plain") {
@@ -134,7 +138,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 	}
 }
 
-// A client that loops with the last index misses nothing and is not answered without end.
+// A client that loops with the last index misses nothing and does not get responses without end.
 func TestBlockingQueries(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, l := start(t)
@@ -157,12 +161,12 @@ func TestBlockingQueries(t *testing.T) {
 			if got := index(t, idle); got != at || string(idle.Body) != string(first.Body) {
 				t.Fatalf("after the wait: index %d, want %d: %s", got, at, idle.Body)
 			}
-			answer := make(chan *apitest.Answer)
-			go func() { answer <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
+			response := make(chan *apitest.Response)
+			go func() { response <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
 			synctest.Wait()
 			c.change()
 			changed := time.Now()
-			if a := <-answer; time.Since(changed) > 0 || index(t, a) <= at || string(a.Body) == string(first.Body) {
+			if a := <-response; time.Since(changed) > 0 || index(t, a) <= at || string(a.Body) == string(first.Body) {
 				t.Errorf("index %d after %d: %s", index(t, a), at, a.Body)
 			}
 		}
@@ -227,4 +231,32 @@ func TestTransactions(t *testing.T) {
 			t.Errorf("%.40s: %d %s", body, a.Status, a.Body)
 		}
 	}
+}
+
+func TestDoubledSlashes(t *testing.T) {
+	s, _ := start(t)
+	ask(t, s, "PUT", "/v1/kv/app//port", "80", 200, "true")
+	s.Get("/kv/app/port").Want(200)
+	for _, target := range []string{"/v1/kv/app/port", "/v1/kv//app/port", "/v1/kv/app///port", "//v1/kv/app/port", "/v1//kv/app//port"} {
+		ask(t, s, "GET", target+"?raw", "", 200, "80")
+	}
+	for _, target := range []string{"/v1/kv", "/v1/kv//", "/v1/kv//app//"} {
+		ask(t, s, "GET", target+"?keys", "", 200, `["app/port"]`)
+	}
+	ask(t, s, "GET", "//v1/catalog//datacenters", "", 200, `["dc1"]`)
+	s.Get("/kv/app//port").Want(404) // the native API is exact
+
+	// Only an encoded slash names the exact key. Which keys exist does not matter.
+	ask(t, s, "PUT", "/v1/kv/app/%2Fport", "exact", 200, "true")
+	ask(t, s, "PUT", "/v1/kv/app//port", "81", 200, "true")
+	ask(t, s, "GET", "/v1/kv/app//port?raw", "", 200, "81")
+	for _, target := range []string{"app//port", "app//port", "app//p?recurse"} {
+		ask(t, s, "DELETE", "/v1/kv/"+target, "", 200, "true")
+		ask(t, s, "GET", "/v1/kv?keys", "", 200, `["app//port"]`)
+	}
+	s.Delete("/v1/kv//?recurse").Want(400)
+	s.Delete("/v1/kv/app/..?recurse").Want(400)
+	s.Put("/v1/kv/app/./port", "").Want(400)
+	ask(t, s, "PUT", "/v1/kv/.a/%2E/b..", "", 200, "true")
+	ask(t, s, "GET", "/v1/kv/app/%2Fport?raw", "", 200, "exact")
 }

@@ -15,23 +15,23 @@ type server struct {
 	node *record.Node
 }
 
-// id returns what Consul's clients know a server by: the UUID of its node.
+// id returns the id by which Consul's clients know a server: the UUID of its node.
 func (s *server) id() string { return cmp.Or(s.node.Uuid, s.ID) }
 
 // servers returns the members and the index of the state with their names.
 func (c *call) servers() ([]server, uint64, error) {
-	v, err := c.open()
+	v, err := c.catalog()
 	if err != nil {
 		return nil, 0, err
 	}
 	defer v.Close()
-	known, err := readNodes(v)
+	peers, err := c.surface.svc.Admin.Peers(c.Context(), c.Caller())
 	if err != nil {
 		return nil, 0, err
 	}
 	var all []server
-	for _, p := range c.Cluster().Peers(c.HTTP().Context()) {
-		all = append(all, server{p, known.byID(p.ID)})
+	for _, p := range peers {
+		all = append(all, server{p, v.node(p.ID)})
 	}
 	return all, v.Index(), nil
 }
@@ -83,10 +83,7 @@ func (c *call) raftRemove() error {
 	if err != nil {
 		return err
 	}
-	if err := c.Leave(id); err != nil {
-		return err
-	}
-	return c.Send(http.StatusOK, mediaJSON, nil)
+	return c.done(c.surface.svc.Admin.Leave(c.Context(), c.Caller(), id))
 }
 
 // raftTransfer is POST /v1/operator/raft/transfer-leader.
@@ -97,13 +94,13 @@ func (c *call) raftTransfer() (err error) {
 			return err
 		}
 	}
-	if _, err := c.Transfer(to); err != nil {
+	if _, err := c.surface.svc.Admin.Transfer(c.Context(), c.Caller(), to); err != nil {
 		return err
 	}
 	return c.reply(struct{ Success bool }{true})
 }
 
-// serverHealth is a server in the answer of autopilotHealth.
+// serverHealth is a server in the response of autopilotHealth.
 type serverHealth struct {
 	ID, Name, Address, SerfStatus, Version string
 	Leader                                 bool
@@ -124,18 +121,13 @@ func (c *call) autopilotHealth() error {
 		FailureTolerance int
 		Servers          []serverHealth
 	}{true, 0, []serverHealth{}}
-	voters, healthy := 0, 0
+	peers := make([]cluster.Peer, 0, len(members))
 	for _, m := range members {
 		report.Servers = append(report.Servers, c.healthOf(m))
 		report.Healthy = report.Healthy && m.Healthy
-		if m.Voter {
-			voters++
-			if m.Healthy {
-				healthy++
-			}
-		}
+		peers = append(peers, m.Peer)
 	}
-	report.FailureTolerance = max(healthy-(voters/2+1), 0)
+	report.FailureTolerance = cluster.FailureTolerance(peers)
 	status := http.StatusOK
 	if !report.Healthy {
 		status = http.StatusTooManyRequests
@@ -146,7 +138,7 @@ func (c *call) autopilotHealth() error {
 func (c *call) healthOf(m server) serverHealth {
 	h := serverHealth{
 		ID: m.id(), Name: m.node.Name, Address: m.Address, SerfStatus: "alive", Version: m.Version, Leader: m.Leader,
-		LastContact: (time.Duration(max(m.LastContactMS, 0)) * time.Millisecond).String(), LastTerm: c.Node().Term(), LastIndex: m.AppliedIndex,
+		LastContact: (time.Duration(max(m.LastContactMS, 0)) * time.Millisecond).String(), LastTerm: c.surface.svc.Leader().Term, LastIndex: m.AppliedIndex,
 		Healthy: m.Healthy, Voter: m.Voter,
 	}
 	if !m.Healthy {

@@ -7,9 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
 )
 
@@ -37,10 +36,10 @@ func threeNodes() (cl *apitest.Cluster, calls *[]string) {
 	}, calls
 }
 
-func startCluster(t *testing.T, cl api.Cluster) *apitest.Server {
+func startCluster(t *testing.T, cl service.Cluster) *apitest.Server {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	return apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, l, cl)
+	return apitest.Start(t, apitest.Config{Surfaces: v1}, l, cl)
 }
 
 func TestStatus(t *testing.T) {
@@ -51,11 +50,11 @@ func TestStatus(t *testing.T) {
 	ask(t, s, "GET", "/v1/status/leader?dc=moon", "", 500, "No path to datacenter")
 	alone, l := start(t)
 	ask(t, alone, "GET", "/v1/status/peers", "", 200, `[]`)
-	cut := apitest.Start(t, api.Config{Surfaces: []api.Surface{consul.Surface(consul.Config{})}}, leaderless{l}, nil)
+	cut := apitest.Start(t, apitest.Config{Surfaces: v1}, leaderless{l}, nil)
 	ask(t, cut, "GET", "/v1/status/leader", "", 200, `""`)
 }
 
-type leaderless struct{ api.Node }
+type leaderless struct{ service.Node }
 
 func (leaderless) Leader() (id, addr string, ok bool) { return "", "", false }
 
@@ -142,8 +141,7 @@ func TestSnapshots(t *testing.T) {
 
 func TestTokensOfConsulsClients(t *testing.T) {
 	l := apitest.NewLocal(t)
-	surfaces := []api.Surface{consul.Surface(consul.Config{})}
-	s := apitest.Start(t, api.Config{ACL: true, Surfaces: surfaces}, l, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Surfaces: v1}, l, nil)
 	if a := s.Put("/v1/acl/bootstrap", `{"BootstrapSecret":"mine"}`); a.Status != 400 {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
@@ -171,7 +169,7 @@ func TestTokensOfConsulsClients(t *testing.T) {
 			t.Errorf("%s: %d %s", target, a.Status, a.Body)
 		}
 	}
-	off := apitest.Start(t, api.Config{Surfaces: surfaces}, l, nil)
+	off := apitest.Start(t, apitest.Config{Surfaces: v1}, l, nil)
 	ask(t, off, "GET", "/v1/acl/token/self", "", 401, "ACL support disabled")
 	ask(t, off, "PUT", "/v1/acl/bootstrap", "", 401, "ACL support disabled")
 }

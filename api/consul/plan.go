@@ -7,26 +7,22 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// plan turns the operations of a /v1 transaction into a native one. It tracks what earlier operations do to a key, so
-// that later ones see it.
+// plan turns the operations of a /v1 transaction into a native one. It tracks what earlier
+// operations do to a key, so that later ones see it.
 type plan struct {
-	view     api.View
+	view     service.View
 	keys     map[string]*keyState
 	cleared  []string // the prefixes that were deleted
-	txn      command.Txn
+	txn      service.Txn
 	opOf     []int // which operation of the request a native one belongs to
 	results  []result
 	failures []failedOp
 	writes   bool
-	edit     *edit // nil if the transaction has only operations on keys
+	edit     *service.RegistryTxn // nil if the transaction has only operations on keys
 }
 
 // keyState is a key as the next operation sees it.
@@ -40,17 +36,17 @@ type keyState struct {
 	compared bool
 }
 
-// result is one element of the answer.
+// result is one element of the response.
 type result struct {
 	key   []byte
 	op    int  // of the native transaction; for a tree, the one after it
-	value bool // the answer has the value
+	value bool // the response has the value
 	tree  bool // all entries under key
 	// shown, if not nil, is a node, a service or a check, and the other fields are not set.
-	shown *shown
+	shown *service.RegistryResult
 }
 
-func newPlan(v api.View) *plan { return &plan{view: v, keys: map[string]*keyState{}} }
+func newPlan(v service.View) *plan { return &plan{view: v, keys: map[string]*keyState{}} }
 
 // stateOf returns the key as the operations so far leave it.
 func (p *plan) stateOf(key string) (*keyState, error) {
@@ -64,14 +60,15 @@ func (p *plan) stateOf(key string) (*keyState, error) {
 		s.changed = true
 	case err == nil:
 		*s = keyState{exists: true, modify: kv.ModifyIndex, session: kv.Session}
-	case !errors.Is(err, mvcc.ErrKeyNotFound):
+	case !errors.Is(err, service.ErrKeyNotFound):
 		return nil, err
 	}
 	p.keys[key] = s
 	return s, nil
 }
 
-// requireUnchanged adds a comparison of the key's modify index: the transaction runs only if the key is as in the view.
+// requireUnchanged adds a comparison of the key's modify index: the transaction runs only if the
+// key is as in the view.
 func (p *plan) requireUnchanged(key string, s *keyState) {
 	if !s.changed && !s.compared {
 		p.compare(key, s)
@@ -80,8 +77,8 @@ func (p *plan) requireUnchanged(key string, s *keyState) {
 
 func (p *plan) compare(key string, s *keyState) {
 	s.compared = true
-	p.txn.Compare = append(p.txn.Compare, &command.Compare{
-		Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_EQUAL, Number: s.modify,
+	p.txn.Compare = append(p.txn.Compare, &service.Compare{
+		Key: []byte(key), Target: service.CompareModifyIndex, Operator: service.Equal, Number: s.modify,
 	})
 }
 
@@ -90,13 +87,13 @@ func (p *plan) fail(i int, format string, args ...any) error {
 	return nil
 }
 
-// run adds a native operation. answer says whether the request gets a result for it.
-func (p *plan) run(i int, op *command.Op, answer, value bool) error {
-	if answer {
+// run adds a native operation. returned says whether the request gets a result for it.
+func (p *plan) run(i int, op *service.Op, returned, value bool) error {
+	if returned {
 		p.results = append(p.results, result{key: op.Key, op: len(p.txn.Then), value: value})
 	}
 	p.txn.Then, p.opOf = append(p.txn.Then, op), append(p.opOf, i)
-	p.writes = p.writes || op.Kind != command.Op_GET
+	p.writes = p.writes || op.Kind != service.OpGet
 	return nil
 }
 
@@ -113,7 +110,7 @@ func (p *plan) add(i int, op *kvOp) error {
 	case "delete-tree":
 		return p.deleteTree(i, key)
 	case "get-or-empty":
-		return p.run(i, &command.Op{Kind: command.Op_GET, Key: key}, true, true)
+		return p.run(i, &service.Op{Kind: service.OpGet, Key: key}, true, true)
 	}
 	s, err := p.stateOf(op.Key)
 	if err != nil {
@@ -149,19 +146,19 @@ func (p *plan) check(i int, op *kvOp, s *keyState) error {
 		p.compare(op.Key, s)
 	}
 	p.requireUnchanged(op.Key, s)
-	return p.run(i, &command.Op{Kind: command.Op_GET, Key: []byte(op.Key)}, true, op.Verb == "get")
+	return p.run(i, &service.Op{Kind: service.OpGet, Key: []byte(op.Key)}, true, op.Verb == "get")
 }
 
 // remove adds the deletion of a key.
 func (p *plan) remove(i int, op *kvOp, s *keyState) error {
-	native := &command.Op{Kind: command.Op_DELETE, Key: []byte(op.Key)}
+	native := &service.Op{Kind: service.OpDelete, Key: []byte(op.Key)}
 	if op.Verb == "delete-cas" && !s.exists {
 		p.requireUnchanged(op.Key, s)
 	} else if op.Verb == "delete-cas" {
 		if s.changed || s.modify != op.Index {
 			return p.fail(i, "failed to delete key %q, index is stale", op.Key)
 		}
-		native.Cas = proto.Uint64(op.Index)
+		native.Cas = new(op.Index)
 	}
 	*s = keyState{changed: true}
 	return p.run(i, native, false, false)
@@ -174,19 +171,19 @@ func (p *plan) deleteTree(i int, prefix []byte) error {
 		}
 	}
 	p.cleared = append(p.cleared, string(prefix))
-	return p.run(i, &command.Op{Kind: command.Op_DELETE_PREFIX, Key: prefix}, false, false)
+	return p.run(i, &service.Op{Kind: service.OpDeletePrefix, Key: prefix}, false, false)
 }
 
 // write adds an operation that writes a value.
 func (p *plan) write(i int, op *kvOp, s *keyState) error {
-	native := &command.Op{Kind: command.Op_SET, Key: []byte(op.Key), Value: op.Value, Flags: op.Flags, UnlessSame: true}
+	native := &service.Op{Kind: service.OpSet, Key: []byte(op.Key), Value: op.Value, Flags: op.Flags, UnlessSame: true}
 	holder := s.session
 	switch op.Verb {
 	case "cas":
 		if s.exists && s.changed || s.modify != op.Index {
 			return p.fail(i, "failed to set key %q, index is stale", op.Key)
 		}
-		native.Cas = proto.Uint64(op.Index)
+		native.Cas = new(op.Index)
 	case "lock":
 		if op.Session == "" {
 			return p.fail(i, "failed to lock key %q: missing session", op.Key)
@@ -194,7 +191,7 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 		if holder != "" && holder != op.Session {
 			return p.fail(i, "failed to lock key %q, lock is already held", op.Key)
 		}
-		native.Kind, native.Session, holder = command.Op_ACQUIRE, op.Session, op.Session
+		native.Kind, native.Session, holder = service.OpAcquire, op.Session, op.Session
 	case "unlock":
 		if op.Session == "" {
 			return p.fail(i, "failed to unlock key %q: missing session", op.Key)
@@ -202,21 +199,21 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 		if holder != op.Session {
 			return p.fail(i, "failed to unlock key %q, lock isn't held by this session", op.Key)
 		}
-		native.Kind, native.Session, native.HasValue, native.UnlessSame, holder = command.Op_RELEASE, op.Session, true, false, ""
+		native.Kind, native.Session, native.HasValue, native.UnlessSame, holder = service.OpRelease, op.Session, true, false, ""
 	}
 	*s = keyState{exists: true, changed: true, session: holder, modify: s.modify}
 	return p.run(i, native, true, false)
 }
 
 // changesTree reports whether one of the operations may change a key under a prefix.
-func changesTree(ops []*command.Op, prefix []byte) bool {
-	return slices.ContainsFunc(ops, func(op *command.Op) bool {
-		return op.Kind != command.Op_GET && bytes.HasPrefix(op.Key, prefix) || op.Kind == command.Op_DELETE_PREFIX && bytes.HasPrefix(prefix, op.Key)
+func changesTree(ops []*service.Op, prefix []byte) bool {
+	return slices.ContainsFunc(ops, func(op *service.Op) bool {
+		return op.Kind != service.OpGet && bytes.HasPrefix(op.Key, prefix) || op.Kind == service.OpDeletePrefix && bytes.HasPrefix(prefix, op.Key)
 	})
 }
 
-// readsBefore reports whether a result is a tree that later operations change. A tree can have any size, so it is not
-// read by the log entry, but from the version before or after that.
+// readsBefore reports whether a result is a tree that later operations change. A tree can have any
+// size, so it is not read by the log entry, but from the version before or after that.
 func (p *plan) readsBefore(r result) bool { return r.tree && changesTree(p.txn.Then[r.op:], r.key) }
 
 // checkTrees refuses a tree that neither of these versions has.
@@ -229,18 +226,19 @@ func (p *plan) checkTrees() error {
 	return nil
 }
 
-// read passes the entry of a result to add: from the native transaction, or from the view if that was not needed.
-func (r *result) read(v api.View, p *plan, res *command.Result, add func(key []byte, kv keyed, value []byte) error) error {
+// read passes the entry of a result to add: from the native transaction, or from the view if that
+// was not needed.
+func (r *result) read(v service.View, p *plan, res *service.TxnResult, add func(key []byte, kv keyed, value []byte) error) error {
 	var entry interface {
 		keyed
 		GetValue() []byte
 	}
 	if op := p.txn.Then[r.op]; res != nil {
-		if op.Kind != command.Op_GET {
+		if op.Kind != service.OpGet {
 			res.Results[r.op].Flags = op.Flags
 		}
 		entry = res.Results[r.op]
-	} else if kv, err := v.KV(op.Key); errors.Is(err, mvcc.ErrKeyNotFound) { // get-or-empty
+	} else if kv, err := v.KV(op.Key); errors.Is(err, service.ErrKeyNotFound) { // get-or-empty
 		entry = new(record.KV)
 	} else if entry = kv; err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -19,6 +19,7 @@ type registration struct {
 	Tags                       []string
 	Meta                       map[string]string
 	Port                       uint32
+	Weights                    weights
 	ModifyIndex                uint64
 	Check                      *checkBody
 	Checks                     []*checkBody // after decoding, Check is the first of them
@@ -38,13 +39,14 @@ func (r *registration) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &r.parts)
 }
 
-// native has the fields that are no part of serviceExtra: those that the state has, and those that only answers have.
-var native = []string{
-	"ID", "Name", "Service", "Address", "Tags", "Meta", "Port", "Check", "Checks", "Namespace", "Partition", "Token", "CreateIndex", "ModifyIndex", "ContentHash", "Datacenter", "PeerName",
+// typedFields has the fields that are no part of serviceExtra: the typed fields of the state, and
+// the fields that only responses have.
+var typedFields = []string{
+	"ID", "Name", "Service", "Address", "Tags", "Meta", "Port", "Weights", "Check", "Checks", "Namespace", "Partition", "Token", "CreateIndex", "ModifyIndex", "ContentHash", "Datacenter", "PeerName",
 }
 
 // empty are values that mean the same as none.
-var empty = []string{`null`, `""`, `{}`, `[]`, `false`, `0`, `{"Passing":0,"Warning":0}`}
+var empty = []string{`null`, `""`, `{}`, `[]`, `false`, `0`}
 
 // serviceName returns the name of the service: in Name for an agent, in Service for the catalog.
 func (r *registration) serviceName() string { return cmp.Or(r.Name, r.Service) }
@@ -53,32 +55,29 @@ func (r *registration) serviceName() string { return cmp.Or(r.Name, r.Service) }
 func (r *registration) serviceID() string { return cmp.Or(r.ID, r.serviceName()) }
 
 // record returns the instance without its checks. Its id is the one that clients know.
-func (r *registration) record(n *record.Node) (*record.Service, error) {
-	s := &record.Service{Name: r.serviceName(), Node: n.Id, Address: r.Address, Port: r.Port, Tags: r.Tags, Meta: sortedPairs(r.Meta)}
+func (r *registration) record() (*record.Service, error) {
+	s := &record.Service{
+		Name: r.serviceName(), Id: r.serviceID(), DependsOnNode: true,
+		Address: r.Address, Port: r.Port, Tags: r.Tags, Meta: record.PairsOf(r.Meta),
+	}
 	if s.Name == "" {
 		return nil, refuse("Missing service name")
 	}
-	s.Id = r.serviceID()
+	if r.Weights != (weights{}) {
+		s.Weights = &record.Weights{Passing: r.Weights.Passing, Warning: r.Weights.Warning}
+	}
 	extra := serviceExtra{}
 	for name, value := range r.parts {
-		if !slices.Contains(native, name) && !slices.Contains(empty, string(value)) {
+		if !slices.Contains(typedFields, name) && !slices.Contains(empty, string(value)) {
 			extra[name] = value
 		}
 	}
-	if s.Address == "" { // clients of the native API need an address
-		s.Address, extra["Address"] = n.Address, json.RawMessage(`""`)
+	if len(extra) == 0 {
+		return s, nil
 	}
 	var err error
 	s.Extra, err = json.Marshal(extra)
 	return s, err
-}
-
-func sortedPairs(m map[string]string) (all []*record.Pair) {
-	for key, value := range m {
-		all = append(all, &record.Pair{Key: key, Value: value})
-	}
-	slices.SortFunc(all, func(a, b *record.Pair) int { return cmp.Compare(a.Key, b.Key) })
-	return all
 }
 
 // checkBody is a check in the body of a registration with the agent.
@@ -87,26 +86,26 @@ type checkBody struct {
 
 	TTL, Interval, Timeout, DeregisterCriticalServiceAfter duration
 
-	HTTP, TCP, Method, Body string
-	Header                  map[string][]string
-	TLSSkipVerify           bool
+	HTTP, TCP, GRPC, Method, Body, TLSServerName string
+	Header                                       map[string][]string
+	TCPUseTLS, GRPCUseTLS, TLSSkipVerify         bool
 
 	SuccessBeforePassing, FailuresBeforeCritical uint32
 
-	// What Konsul does not offer. The first two would make a node run programs for its clients.
-	Script, DockerContainerID                                            string
-	Args, ScriptArgs                                                     []string
-	UDP, GRPC, H2PING, AliasNode, AliasService, OSService, TLSServerName string
-	TCPUseTLS                                                            bool
+	// Konsul does not offer these checks. The first two would make a node run programs for its
+	// clients.
+	Script, DockerContainerID                       string
+	Args, ScriptArgs                                []string
+	UDP, H2PING, AliasNode, AliasService, OSService string
 }
 
 // unsupported returns an error for a check that Konsul does not run.
 func (b *checkBody) unsupported() error {
 	switch {
 	case b.Script != "", b.DockerContainerID != "", len(b.Args) > 0, len(b.ScriptArgs) > 0:
-		return refuse("Scripts are disabled on this agent: Konsul runs no programs for its clients; use a check with TTL, HTTP or TCP")
-	case b.UDP != "", b.GRPC != "", b.H2PING != "", b.AliasNode != "", b.AliasService != "", b.OSService != "", b.TLSServerName != "", b.TCPUseTLS:
-		return refuse("Konsul has no checks with UDP, GRPC, H2PING, AliasNode, AliasService, OSService, TLSServerName or TCPUseTLS; use a check with TTL, HTTP or TCP")
+		return refuse("Scripts are disabled on this agent: Konsul runs no programs for its clients; use a check with TTL, HTTP, TCP or GRPC")
+	case b.UDP != "", b.H2PING != "", b.AliasNode != "", b.AliasService != "", b.OSService != "":
+		return refuse("Konsul has no checks with UDP, H2PING, AliasNode, AliasService or OSService; use a check with TTL, HTTP, TCP or GRPC")
 	}
 	return nil
 }
@@ -120,44 +119,51 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 	if err != nil {
 		return nil, err
 	}
-	check := &record.Check{Id: id, Name: b.Name, Status: uint32(cmp.Or(status, command.Check_CRITICAL)), DeregisterAfter: int64(b.DeregisterCriticalServiceAfter)}
+	check := &record.Check{
+		Id: id, NodeScoped: true, Name: b.Name, Notes: b.Notes, Status: cmp.Or(status, record.Status_CRITICAL),
+		DeregisterAfter: int64(b.DeregisterCriticalServiceAfter),
+	}
 	if check.DeregisterAfter > 0 {
 		check.DeregisterAfter = max(check.DeregisterAfter, int64(minDeregisterAfter))
 	}
-	extra := checkExtra{Notes: b.Notes}
 	switch {
 	case b.TTL != 0:
-		check.Kind, check.Ttl = uint32(command.Check_TTL), int64(b.TTL)
+		check.Kind, check.Ttl = record.Check_TTL, int64(b.TTL)
 	case b.HTTP != "":
-		check.Kind, check.Target = uint32(command.Check_HTTP), bracketedIPv4.ReplaceAllString(b.HTTP, "$1$2")
-		extra.Method, extra.Header, extra.Body, extra.TLSSkipVerify = b.Method, b.Header, b.Body, b.TLSSkipVerify
+		check.Kind, check.Target = record.Check_HTTP, bracketedIPv4.ReplaceAllString(b.HTTP, "$1$2")
+		check.Method, check.Headers, check.Body = b.Method, record.HeadersOf(b.Header), b.Body
 	case b.TCP != "":
-		check.Kind, check.Target = uint32(command.Check_TCP), b.TCP
+		check.Kind, check.Target, check.Tls = record.Check_TCP, b.TCP, b.TCPUseTLS
+	case b.GRPC != "":
+		check.Kind, check.Target, check.Tls = record.Check_GRPC, b.GRPC, b.GRPCUseTLS
 	default:
-		return nil, refuse("Invalid check %q: it must have TTL, HTTP or TCP", id)
+		return nil, refuse("Invalid check %q: it must have TTL, HTTP, TCP or GRPC", id)
+	}
+	if check.Tls || check.Kind == record.Check_HTTP { // clients also send these fields without TLS
+		check.TlsServerName, check.TlsSkipVerify = b.TLSServerName, b.TLSSkipVerify
 	}
 	if check.Target != "" {
 		if b.Interval <= 0 {
-			return nil, refuse("Invalid check %q: Interval must be > 0 for a check with HTTP or TCP", id)
+			return nil, refuse("Invalid check %q: Interval must be > 0 for a check with HTTP, TCP or GRPC", id)
 		}
-		interval := max(time.Duration(b.Interval), command.MinCheckInterval)
-		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), command.MaxCheckTimeout)
-		check.Interval, check.Timeout = int64(interval), int64(max(timeout, command.MinCheckTimeout))
+		interval := max(time.Duration(b.Interval), service.MinCheckInterval)
+		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), service.MaxCheckTimeout)
+		check.Interval, check.Timeout = int64(interval), int64(max(timeout, service.MinCheckTimeout))
 		check.PassingAfter, check.CriticalAfter = b.SuccessBeforePassing, b.FailuresBeforeCritical
 	}
-	check.Extra, err = json.Marshal(extra)
-	return check, err
+	return check, nil
 }
 
 const (
 	// defaultTimeout is that of a check that does not have one.
 	defaultTimeout = 10 * time.Second
-	// minDeregisterAfter is Consul's documented minimum. A new check is critical, so a shorter time would deregister
-	// a program that is still starting.
+	// minDeregisterAfter is Consul's documented minimum. A new check is critical, so a shorter time
+	// would deregister a program that is still starting.
 	minDeregisterAfter = time.Minute
 )
 
-// bracketedIPv4 matches the start of a URL such as http://[10.0.0.1]:80, which Fabio sends and net/url refuses.
+// bracketedIPv4 matches the start of a URL such as http://[10.0.0.1]:80, which Fabio sends and
+// net/url refuses.
 var bracketedIPv4 = regexp.MustCompile(`^(https?://)\[([0-9.]+)\]`)
 
 // checks returns the checks of a registration with their ids.

@@ -1,166 +1,128 @@
 package consul
 
 import (
-	"context"
+	"iter"
 	"slices"
-	"time"
+	"strings"
 
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/api/internal/seq"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
-// APIVersion is the version of Consul whose API this is. Clients see it as the version of every node.
-const APIVersion = "1.21.0"
+// apiVersion is the version of Consul whose API this is. Clients see it as the version of every
+// node.
+const apiVersion = "1.21.0"
 
-// The check and the service that every member of a cluster has in Consul. They are derived from the record of the node.
-const (
-	serfHealth    = "serfHealth"
-	memberService = "consul"
-	memberPort    = 8300
-)
-
-// catalog has the nodes, services and checks of one view.
+// catalog is a view of the registry in Consul's terms.
 type catalog struct {
-	api.View
-	c     *call
-	nodes nodes
-	// checks has those of the nodes that were asked for, by the id of the node.
-	checks map[string][]*record.Check
+	*service.Catalog
+	c *call
+	// members caches the results of complete, by id.
+	members map[string]*record.Node
 }
 
-// nodeFilters match changes of nodes and of their checks.
-var nodeFilters = []fsm.Filter{{Nodes: true}, {NodeChecks: true}}
+func (c *call) registry() *service.Registry { return c.surface.svc.Registry }
 
-// catalog is open for answers from the catalog.
-func (c *call) catalog(filters ...fsm.Filter) (*catalog, error) {
-	c.settle()
-	v, err := c.open(append(filters, nodeFilters...)...)
+func (c *call) catalogOf(v *service.Catalog) *catalog {
+	return &catalog{Catalog: v, c: c, members: map[string]*record.Node{}}
+}
+
+// catalog opens the registry for a request that does not block, and sets the headers. The caller
+// closes it.
+func (c *call) catalog() (*catalog, error) {
+	c.registry().AwaitOwnNode(c.Context())
+	v, err := c.registry().Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.read.Stale, MaxStale: c.read.MaxStale})
 	if err != nil {
 		return nil, err
 	}
-	all, err := readNodes(v)
-	if err != nil {
-		v.Close()
-		return nil, err
-	}
-	return &catalog{View: v, c: c, nodes: all, checks: map[string][]*record.Check{}}, nil
+	c.describe(v.Index())
+	return c.catalogOf(v), nil
 }
 
-// settle waits for the record of this node after its start.
-func (c *call) settle() {
-	f := c.surface
-	if f.settled.Load() {
-		return
+// respond responds to a read of a scope, which may be a blocking query; see api.Request.Respond.
+func (c *call) respond(scope registry.Scope, encode func(*catalog) error) error {
+	c.registry().AwaitOwnNode(c.Context())
+	if err := c.checkIndex(); err != nil {
+		return err
 	}
-	ctx, cancel := context.WithDeadline(c.HTTP().Context(), f.start.Add(f.cfg.RegistrationWait))
-	defer cancel()
-	for ctx.Err() == nil && !c.registered() {
-		select {
-		case <-time.After(settleEvery):
-		case <-ctx.Done():
+	q := service.Query{ReadOptions: c.read, Scope: scope, Key: c.Caller().Agent()} // near=_agent depends on the agent
+	return c.Respond(q, c.describe, func(v *service.Catalog) error { return encode(c.catalogOf(v)) })
+}
+
+// respondList is respond for a list without the elements that the request's filter leaves out.
+func (c *call) respondList(scope registry.Scope, fill func(*catalog, *list) error) error {
+	filter, err := c.filter()
+	if err != nil {
+		return err
+	}
+	return c.respond(scope, func(v *catalog) error {
+		l := c.list()
+		l.filter = filter
+		defer l.close()
+		return fill(v, l)
+	})
+}
+
+// node returns the node with an id as responses have it.
+func (v *catalog) node(id string) *record.Node {
+	n := v.members[id]
+	if n == nil {
+		if n = complete(v.Node(id)); n.Member {
+			v.members[id] = n
 		}
 	}
-	if c.HTTP().Context().Err() == nil {
-		f.settled.Store(true)
-	}
+	return n
 }
 
-const settleEvery = 20 * time.Millisecond
+func byName(a, b *record.Node) int { return strings.Compare(keys.Fold(a.Name), keys.Fold(b.Name)) }
 
-// registered reports whether this node has a record in the state.
-func (c *call) registered() bool {
-	v, err := c.Node().ViewAt(c.Node().Published())
-	if err != nil {
-		return false
+// checksOf returns the checks of a node, without those of its services. It may omit those that do
+// not have a status, unless that is 0.
+func (v *catalog) checksOf(n *record.Node, status record.Status) (all []*record.Check) {
+	if n.IsAgent() {
+		all = append(all, registry.MemberCheck(n))
 	}
-	defer v.Close()
-	all, err := readStoredNodes(v)
-	return err == nil && all.byID(c.Node().NodeID()).CreateIndex != 0
-}
-
-// checksOf returns the checks of a node, without those of its services.
-func (v *catalog) checksOf(n *record.Node) ([]*record.Check, error) {
-	all, known := v.checks[n.Id]
-	if known || n.Id == "" {
-		return all, nil
+	if status > record.Status_PASSING {
+		return slices.AppendSeq(all, v.FailingNodeChecks(n.Id))
 	}
-	if n.Member {
-		all = append(all, memberCheck(n))
-	}
-	err := v.NodeChecks(n.Id, func(_ string, check *record.Check) error {
+	for _, check := range v.NodeChecks(n.Id) {
 		all = append(all, check)
-		return nil
-	})
-	v.checks[n.Id] = all
-	return all, err
-}
-
-func memberCheck(n *record.Node) *record.Check {
-	check := &record.Check{
-		Id: serfHealth, Name: "Serf Health Status", Kind: uint32(command.Check_PASSIVE),
-		Status: uint32(command.Check_PASSING), Output: "Agent alive and reachable", CreateIndex: n.CreateIndex, ModifyIndex: n.ModifyIndex,
-	}
-	if n.Lost {
-		check.Status, check.Output = uint32(command.Check_CRITICAL), "Agent not live or unreachable"
-	}
-	return check
-}
-
-// memberServiceOf returns the service "consul" of a member, which the token may not be allowed to see.
-func (v *catalog) memberServiceOf(n *record.Node) (all []registry.Instance) {
-	if !n.Member || !v.c.Allows(api.OnNamed(acl.Services, acl.Read, memberService)) {
-		return nil
-	}
-	return []registry.Instance{{Healthy: !n.Lost, Service: &record.Service{
-		Name: memberService, Id: memberService, Node: n.Id, Port: memberPort, CreateIndex: n.CreateIndex, ModifyIndex: n.CreateIndex,
-	}}}
-}
-
-// memberServices returns the service "consul" of all members.
-func (v *catalog) memberServices() (all []registry.Instance) {
-	for _, n := range v.nodes.all {
-		all = append(all, v.memberServiceOf(n)...)
 	}
 	return all
 }
 
-// instancesOf returns the instances of a service.
-func (v *catalog) instancesOf(name string) ([]registry.Instance, error) {
-	all, err := v.Instances(name)
-	if name == memberService {
-		all = append(v.memberServices(), all...)
-	}
-	return all, err
-}
-
-// eachInstance calls fn for all instances of all services.
-func (v *catalog) eachInstance(fn func(registry.Instance) error) error {
-	for _, in := range v.memberServices() {
-		if err := fn(in); err != nil {
-			return err
-		}
-	}
-	return v.Services(fn)
-}
-
-// registeredOn returns the instances that were registered on a node, ordered by id.
-func (v *catalog) registeredOn(n *record.Node) (all []registry.Instance, err error) {
-	err = v.Services(func(in registry.Instance) error {
-		if in.Node == n.Id {
-			all = append(all, in)
-		}
+// inheritedChecks returns the checks of its node n that count for the status of an instance. Many
+// clients derive the status from the list of checks, so a placeholder stands for a failing check
+// that the token may not read.
+func (v *catalog) inheritedChecks(n *record.Node, in registry.Instance) []*record.Check {
+	if !in.DependsOnNode || in.Node == "" {
 		return nil
-	})
-	slices.SortStableFunc(all, byServiceID)
-	return all, err
+	}
+	checks := v.InheritedChecks(n.Id)
+	if n.IsAgent() {
+		checks = slices.Insert(checks, 0, registry.MemberCheck(n))
+	}
+	if registry.Worst(checks) < in.NodeStatus {
+		checks = append(checks, &record.Check{
+			Id: "konsul:node-check", Name: "A check of the node", Kind: record.Check_PASSIVE, Status: in.NodeStatus,
+		})
+	}
+	return checks
+}
+
+// instancesOf returns the instances of a service.
+func (v *catalog) instancesOf(name string) iter.Seq[registry.Instance] {
+	if keys.SameName(name, registry.MemberService) {
+		return seq.Concat(slices.Values(v.MemberInstances()), v.Instances(name))
+	}
+	return v.Instances(name)
 }
 
 // on returns all instances on a node.
-func (v *catalog) on(n *record.Node) ([]registry.Instance, error) {
-	all, err := v.registeredOn(n)
-	return append(v.memberServiceOf(n), all...), err
+func (v *catalog) on(n *record.Node) iter.Seq[registry.Instance] {
+	members := slices.DeleteFunc(v.MemberInstances(), func(in registry.Instance) bool { return in.Node != n.Id })
+	return seq.Concat(slices.Values(members), v.LocalInstances(n.Id))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -77,12 +78,12 @@ func TestSessionsThatAreRefused(t *testing.T) {
 func TestSessionsWithChecks(t *testing.T) {
 	s, l := start(t)
 	join(t, l, false)
-	l.Apply0(&command.NodeSet{Id: "foo", Name: "foo"}, command.Type_TYPE_NODE_SET)
-	passing := func(id string, extra string) *command.Check {
-		return &command.Check{Id: id, Kind: command.Check_PASSIVE, Status: command.Check_PASSING, Extra: []byte(extra)}
+	l.Apply0(&record.Node{Id: "foo", Name: "foo"}, command.Type_TYPE_NODE_SET)
+	passing := func(id string, nodeScoped bool) *record.Check {
+		return &record.Check{Id: id, Kind: record.Check_PASSIVE, Status: record.Status_PASSING, NodeScoped: nodeScoped}
 	}
-	l.Apply0(&command.CheckSet{Node: "foo", Check: passing("alive", "{}")}, command.Type_TYPE_CHECK_SET)
-	l.Apply0(&command.ServiceSet{Name: "web", Id: "w1", Node: "foo", Checks: []*command.Check{passing("web:up", "{}"), passing("native", "")}}, command.Type_TYPE_SERVICE_SET)
+	l.Apply0(&command.CheckSet{Node: "foo", Check: passing("alive", true)}, command.Type_TYPE_CHECK_SET)
+	l.Apply0(&record.Service{Name: "web", Id: "w1", Node: "foo", Checks: []*record.Check{passing("web:up", true), passing("native", false)}}, command.Type_TYPE_SERVICE_SET)
 	id := session(t, s, `{"Node":"foo","NodeChecks":["alive"],"ServiceChecks":[{"ID":"web:up"},{"ID":"service:w1:native","Namespace":""}]}`)
 	want := `"Node":"foo","LockDelay":15000000000,"Behavior":"release","TTL":"","NodeChecks":["alive"],"ServiceChecks":[{"ID":"web:up"},{"ID":"service:w1:native"}]`
 	if a := s.Get("/v1/session/info/" + id); !strings.Contains(string(a.Body), want) {
@@ -151,12 +152,12 @@ func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
 			if got := index(t, s.Get(fmt.Sprintf("%sindex=%d&wait=20ms", c.target, at))); got != at {
 				t.Fatalf("after the wait: index %d, want %d", got, at)
 			}
-			answer := make(chan *apitest.Answer)
-			go func() { answer <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
+			response := make(chan *apitest.Response)
+			go func() { response <- s.Get(fmt.Sprintf("%sindex=%d&wait=10s", c.target, at)) }()
 			synctest.Wait()
 			c.change()
 			begin := time.Now()
-			if a := <-answer; index(t, a) == at || time.Since(begin) > 0 {
+			if a := <-response; index(t, a) == at || time.Since(begin) > 0 {
 				t.Errorf("index %d after %d: %s", index(t, a), at, a.Body)
 			}
 		}

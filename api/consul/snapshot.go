@@ -1,14 +1,31 @@
 package consul
 
-import "net/http"
+import (
+	"net/http"
 
-// snapshotGet is GET /v1/snapshot: a backup of the native API, which Consul's clients pass on without reading it.
-func (c *call) snapshotGet() error { return c.SendBackup(c.read.Stale, c.describe) }
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// snapshotGet is GET /v1/snapshot: a backup of the native API, which Consul's clients pass on
+// without reading it.
+func (c *call) snapshotGet() error {
+	if c.HTTP().Method == http.MethodHead {
+		return c.WrongMethod(http.MethodGet, http.MethodPut)
+	}
+	begin := func(info wire.BackupInfo, _ string) {
+		c.describe(info.Index)
+		c.Begin(http.StatusOK, api.Bytes)
+	}
+	return c.surface.svc.Admin.StreamBackup(c.Context(), c.Caller(), c.Request, service.BackupStream{Stale: c.read.Stale, Begin: begin})
+}
 
 // snapshotPut is PUT /v1/snapshot.
 func (c *call) snapshotPut() error {
-	if err := c.RestoreBody(); err != nil {
+	if err := c.CheckEncoding(); err != nil {
 		return err
 	}
-	return c.Send(http.StatusOK, mediaJSON, nil)
+	_, err := c.surface.svc.Admin.RestoreUpload(c.Context(), c.Caller(), c.LongBody, false)
+	return c.done(err)
 }

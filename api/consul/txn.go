@@ -8,16 +8,18 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 const (
 	maxTxnOps = 128
-	// maxTxnBody leaves room for the largest log entry in base64.
-	maxTxnBody = command.MaxEntryBytes/3*4 + 128<<10
-	// txnTries is how often a transaction is tried while others change the keys that its conditions are about.
+	// maxTxnBody is enough for the largest log entry in base64.
+	maxTxnBody = keys.MaxEntryBytes/3*4 + 128<<10
+	// txnTries is how often a transaction is tried while others change the keys that its conditions
+	// are about.
 	txnTries = 16
 )
 
@@ -35,11 +37,12 @@ type kvOp struct {
 
 // txn is PUT /v1/txn.
 //
-// Consul names every operation that fails, and its operations have conditions that a native transaction does not have.
-// So each operation is first checked against the current state (plan). If all of them may run, the native transaction
-// compares the keys that this depended on; if one has changed meanwhile, everything is done again.
+// Consul names every operation that fails, and its operations have conditions that a native
+// transaction does not have. So each operation is first checked against the current state (plan).
+// If all of them may run, the native transaction compares the keys that this depended on; if one
+// has changed meanwhile, everything is done again.
 func (c *call) txn() error {
-	body, err := c.Body("Transaction", maxTxnBody)
+	body, err := c.body("Transaction", maxTxnBody)
 	if err != nil {
 		return err
 	}
@@ -50,13 +53,6 @@ func (c *call) txn() error {
 	if len(ops) > maxTxnOps {
 		return api.Fail(http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
 	}
-	for _, op := range ops { // to the plan, a key that the token may not read looks like a missing one
-		if kv := op.KV; kv != nil && kv.Key != "" && !strings.HasSuffix(kv.Verb, "-tree") {
-			if err := c.Require(api.OnNamed(acl.Keys, acl.Read, kv.Key)); err != nil {
-				return err
-			}
-		}
-	}
 	for range txnTries {
 		done, err := c.tryTxn(ops)
 		if done || err != nil {
@@ -66,18 +62,28 @@ func (c *call) txn() error {
 	return refuse500("conflict: the data changed during all %d attempts; nothing was written: send the request again", txnTries)
 }
 
+// keysOf returns the single keys of a transaction. The caller must be allowed to read them, because
+// a hidden key would look like a missing one to the plan.
+func keysOf(ops []txnOp) (all [][]byte) {
+	for _, op := range ops {
+		if kv := op.KV; kv != nil && kv.Key != "" && !strings.HasSuffix(kv.Verb, "-tree") {
+			all = append(all, []byte(kv.Key))
+		}
+	}
+	return all
+}
+
 func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
-	v, _, err := c.Read(api.ReadRequest{})
+	v, err := c.surface.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{}, keysOf(ops)...)
 	if err != nil {
 		return false, err
 	}
 	defer v.Close()
 	p := newPlan(v)
 	if slices.ContainsFunc(ops, func(op txnOp) bool { return op.KV == nil }) {
-		if p.edit, err = c.newEdit(); err != nil {
+		if p.edit, err = c.registry().Begin(c.Context(), c.Caller()); err != nil {
 			return false, err
 		}
-		defer p.edit.view.Close()
 	}
 	for i, op := range ops {
 		if op.KV != nil {
@@ -96,25 +102,34 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 	if len(p.failures) > 0 {
 		return true, c.txnFailed(p.failures)
 	}
-	if !p.writes && (p.edit == nil || len(p.edit.batch().Parts) == 0) { // the view has all of it at one index
+	var res *service.TxnResult
+	switch {
+	case p.edit != nil && p.edit.Writes():
+		res, err = p.edit.Commit(c.Context(), &p.txn)
+	case p.writes:
+		res, err = c.surface.svc.KV.Txn(c.Context(), c.Caller(), &p.txn)
+	default: // the view has all results at one index
 		return true, c.txnResults(v, v, p, nil)
 	}
-	res, failed, again, err := c.applyPlan(p)
-	if failed != nil {
-		return true, c.txnFailed([]failedOp{*failed})
+	if reason := p.refusal(res, c.codeOf(err)); reason != "" {
+		return true, c.txnFailed([]failedOp{{p.opOf[res.FailedOp], reason}})
 	}
-	if again || err != nil {
+	if c.codeOf(err) == "registry_full" { // clients decode a response with status 409 as JSON
+		first := slices.IndexFunc(ops, func(op txnOp) bool { return op.KV == nil })
+		return true, c.txnFailed([]failedOp{{first, err.Error()}})
+	}
+	if err != nil || !res.Succeeded {
 		return false, err
 	}
 	return true, c.txnApplied(p, res)
 }
 
-// txnApplied answers a transaction that was applied.
-func (c *call) txnApplied(p *plan, res *command.Result) (err error) {
-	var views [2]api.View // before and after the entry
+// txnApplied responds to a transaction that was applied.
+func (c *call) txnApplied(p *plan, res *service.TxnResult) (err error) {
+	var views [2]service.View // before and after the entry
 	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.shown != nil }) {
 		for i, at := range [...]uint64{res.Index - 1, res.Index} {
-			if views[i], _, err = c.Read(api.ReadRequest{At: at}); err != nil {
+			if views[i], _, err = c.surface.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: at}); err != nil {
 				return refuse500("the transaction was applied at index %d, but reading its results failed: %v", res.Index, err)
 			}
 			defer views[i].Close()
@@ -138,48 +153,49 @@ func (c *call) txnFailed(failures []failedOp) error {
 }
 
 // refusal returns why an operation was refused when the transaction was applied; "" = it was not.
-func refusal(p *plan, res *command.Result) string {
+// code is that of the error.
+func (p *plan) refusal(res *service.TxnResult, code string) string {
 	if res == nil || int(res.FailedOp) >= len(p.txn.Then) {
 		return ""
 	}
 	op := p.txn.Then[res.FailedOp]
-	switch res.Code {
-	case command.Result_CAS_CONFLICT:
+	switch code {
+	case "cas_conflict", "exists":
 		return fmt.Sprintf("failed to %s key %q, index is stale", verbOf(op), op.Key)
-	case command.Result_LOCK_HELD, command.Result_LOCK_DELAY:
+	case "lock_held", "lock_delay":
 		return fmt.Sprintf("failed to lock key %q, lock is already held or has a delay", op.Key)
-	case command.Result_NOT_HOLDER:
+	case "not_holder":
 		return fmt.Sprintf("failed to unlock key %q, lock isn't held by this session", op.Key)
-	case command.Result_SESSION_NOT_FOUND:
+	case "session_not_found":
 		return fmt.Sprintf("failed to lock key %q: invalid session %q", op.Key, op.Session)
 	}
 	return ""
 }
 
-func verbOf(op *command.Op) string {
-	if op.Kind == command.Op_DELETE {
+func verbOf(op *service.Op) string {
+	if op.Kind == service.OpDelete {
 		return "delete"
 	}
 	return "set"
 }
 
-// txnResults answers with the results. res is nil if the transaction only reads.
-func (c *call) txnResults(before, after api.View, p *plan, res *command.Result) (err error) {
-	out := append(c.Buffer(), `{"Results":[`...)
+// txnResults responds with the results. res is nil if the transaction only reads.
+func (c *call) txnResults(before, after service.View, p *plan, res *service.TxnResult) (err error) {
+	c.Out = append(c.Out[:0], `{"Results":[`...)
 	n := 0
 	next := func() []byte {
 		n++
-		return append(out, comma(n-1)...)
+		return append(c.Out, jsonwire.Comma(n-1)...)
 	}
-	add := func(key []byte, kv keyed, value []byte) (err error) {
-		out, err = c.Push(append(c.appendEntry(append(next(), `{"KV":`...), key, kv, value), '}'))
-		return err
+	add := func(key []byte, kv keyed, value []byte) error {
+		c.Out = append(c.appendEntry(append(next(), `{"KV":`...), key, kv, value), '}')
+		return c.Push()
 	}
 	addStored := func(key []byte, kv *record.KV) error { return add(key, kv, kv.Value) }
 	for _, r := range p.results {
 		switch {
 		case r.shown != nil:
-			out, err = c.appendShown(next(), after, r.shown)
+			c.Out, err = c.appendRegistryResult(next(), after, r.shown)
 		case p.readsBefore(r):
 			err = eachEntry(before, r.key, addStored)
 		case r.tree:
@@ -191,5 +207,6 @@ func (c *call) txnResults(before, after api.View, p *plan, res *command.Result) 
 			return err
 		}
 	}
-	return c.End(c.indented(append(out, `],"Errors":null}`...)))
+	c.Out = c.indented(append(c.Out, `],"Errors":null}`...))
+	return c.End()
 }

@@ -6,10 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	wire "github.com/miekg/dns"
 
 	"github.com/neogan74/konsul/api/dns"
-	"github.com/neogan74/konsul/fsm/command"
 )
 
 // BenchmarkBesideChanges asks while one of 10,000 instances changes every millisecond.
@@ -17,7 +18,7 @@ func BenchmarkBesideChanges(b *testing.B) {
 	r := start(b, dns.Config{})
 	r.catalog()
 	change := func(i int) {
-		r.addService(&command.ServiceSet{Name: fmt.Sprint("s", i%1000), Id: fmt.Sprint(i % 10000), Node: "1", Port: uint32(i % 65536)})
+		r.addService(&record.Service{Name: fmt.Sprint("s", i%1000), Id: fmt.Sprint(i % 10000), Node: "1", Port: uint32(i % 65536)})
 	}
 	for i := range 10000 {
 		change(i)

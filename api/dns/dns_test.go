@@ -1,6 +1,7 @@
 package dns_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +12,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
+
 	wire "github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -18,6 +23,7 @@ import (
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -32,10 +38,16 @@ type resolver struct {
 
 func start(t testing.TB, cfg dns.Config) *resolver {
 	t.Helper()
+	return startWith(t, cfg, service.Config{})
+}
+
+func startWith(t testing.TB, cfg dns.Config, svc service.Config) *resolver {
+	t.Helper()
 	l := apitest.NewLocal(t)
 	reg := prometheus.NewRegistry()
+	cfg.MaxUDPSize = cmp.Or(cfg.MaxUDPSize, 1232)
 	cfg.Addr, cfg.Domain, cfg.Datacenter, cfg.Logger, cfg.Registerer = "127.0.0.1:0", "consul", "dc1", hclog.NewNullLogger(), reg
-	s, err := dns.Start(cfg, l)
+	s, err := dns.Start(cfg, service.New(svc, l, &apitest.Cluster{}).Discovery())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,22 +59,22 @@ func start(t testing.TB, cfg dns.Config) *resolver {
 	return &resolver{t: t, addr: s.Addr(), node: l, reg: reg}
 }
 
-func (r *resolver) addNode(n *command.NodeSet) {
+func (r *resolver) addNode(n *record.Node) {
 	r.t.Helper()
 	if res := r.node.Apply0(n, command.Type_TYPE_NODE_SET); res.Code != command.Result_OK {
 		r.t.Fatal(res)
 	}
 }
 
-func (r *resolver) addService(s *command.ServiceSet) {
+func (r *resolver) addService(s *record.Service) {
 	r.t.Helper()
 	if res := r.node.Apply0(s, command.Type_TYPE_SERVICE_SET); res.Code != command.Result_OK {
 		r.t.Fatal(res)
 	}
 }
 
-func checks(status command.Check_Status) []*command.Check {
-	return []*command.Check{{Id: "c", Name: "c", Kind: command.Check_PASSIVE, Status: status}}
+func checks(status record.Status) []*record.Check {
+	return []*record.Check{{Id: "c", Name: "c", Kind: record.Check_PASSIVE, Status: status}}
 }
 
 // send asks over a protocol; size is that of EDNS0, 0 = without.
@@ -91,8 +103,9 @@ func texts(all []wire.RR) []string {
 	return shown
 }
 
-// want waits until the answer to a question has this result and these records: "RCODE", then those of the answer, and
-// those of the additional section after "+". A change reaches the answers a moment after it is applied.
+// want waits until the answer to a question has this result and these records: "RCODE", then those
+// of the answer, and those of the additional section after "+". A change reaches the answers a
+// moment after it is applied.
 func (r *resolver) want(question, rcode string, records ...string) {
 	r.t.Helper()
 	name, qtype, _ := strings.Cut(question, " ")
@@ -116,20 +129,20 @@ func (r *resolver) want(question, rcode string, records ...string) {
 
 // catalog has two nodes and instances of several kinds.
 func (r *resolver) catalog() {
-	r.addNode(&command.NodeSet{Id: "1", Name: "Alpha", Address: "10.0.0.1", Member: true, Meta: []*command.Pair{{Key: "rack", Value: `a\b "c"`}, {Key: "rfc1035-x", Value: "plain"}}})
-	r.addNode(&command.NodeSet{Id: "2", Name: "beta.example.org", Address: "fd00::2"})
-	r.addNode(&command.NodeSet{Id: "3", Name: "odd name", Address: "10.0.0.3"})
-	r.addNode(&command.NodeSet{Id: "4", Name: "lost", Address: "10.0.0.4", Member: true, Lost: true})
-	r.addService(&command.ServiceSet{Name: "Web", Id: "1", Node: "1", Port: 80, Tags: []string{"Blue", "v1.2"}})
-	r.addService(&command.ServiceSet{Name: "Web", Id: "2", Node: "2", Port: 81, Tags: []string{"green"}, Extra: []byte(`{"Weights":{"Passing":7,"Warning":2}}`)})
-	r.addService(&command.ServiceSet{Name: "Web", Id: "3", Node: "2", Port: 82, Address: "10.0.0.9", Tags: []string{"green"}, Checks: checks(command.Check_WARNING), Extra: []byte(`{"Weights":{"Passing":7,"Warning":2}}`)})
-	r.addService(&command.ServiceSet{Name: "Web", Id: "4", Node: "1", Port: 83, Address: "10.0.0.8", Checks: checks(command.Check_CRITICAL)})
-	r.addService(&command.ServiceSet{Name: "Web", Id: "5", Node: "4", Port: 84})
-	r.addService(&command.ServiceSet{Name: "down", Id: "1", Node: "4", Port: 1})
-	r.addService(&command.ServiceSet{Name: "odd", Id: "1", Node: "3", Port: 5})
-	r.addService(&command.ServiceSet{Name: "db", Id: "1", Node: "1", Address: "db.example.com", Port: 5432})
-	r.addService(&command.ServiceSet{Name: "alias", Id: "1", Node: "1", Address: "blue.web.service.consul", Port: 1})
-	r.addService(&command.ServiceSet{Name: "loop", Id: "1", Node: "1", Address: "loop.service.consul", Port: 1})
+	r.addNode(&record.Node{Id: "1", Name: "Alpha", Address: "10.0.0.1", Member: true, Meta: []*record.Pair{{Key: "rack", Value: `a\b "c"`}, {Key: "rfc1035-x", Value: "plain"}}})
+	r.addNode(&record.Node{Id: "2", Name: "beta.example.org", Address: "fd00::2"})
+	r.addNode(&record.Node{Id: "3", Name: "odd name", Address: "10.0.0.3"})
+	r.addNode(&record.Node{Id: "4", Name: "lost", Address: "10.0.0.4", Member: true, Lost: true})
+	r.addService(&record.Service{Name: "Web", Id: "1", Node: "1", DependsOnNode: true, Port: 80, Tags: []string{"Blue", "v1.2"}})
+	r.addService(&record.Service{Name: "Web", Id: "2", Node: "2", Port: 81, Tags: []string{"green"}, Weights: &record.Weights{Passing: 7, Warning: 2}})
+	r.addService(&record.Service{Name: "Web", Id: "3", Node: "2", Port: 82, Address: "10.0.0.9", Tags: []string{"green"}, Checks: checks(record.Status_WARNING), Weights: &record.Weights{Passing: 7, Warning: 2}})
+	r.addService(&record.Service{Name: "Web", Id: "4", Node: "1", Port: 83, Address: "10.0.0.8", Checks: checks(record.Status_CRITICAL)})
+	r.addService(&record.Service{Name: "Web", Id: "5", Node: "4", DependsOnNode: true, Port: 84})
+	r.addService(&record.Service{Name: "down", Id: "1", Node: "4", DependsOnNode: true, Port: 1})
+	r.addService(&record.Service{Name: "odd", Id: "1", Node: "3", Port: 5})
+	r.addService(&record.Service{Name: "db", Id: "1", Node: "1", DependsOnNode: true, Address: "db.example.com", Port: 5432})
+	r.addService(&record.Service{Name: "alias", Id: "1", Node: "1", Address: "blue.web.service.consul", Port: 1})
+	r.addService(&record.Service{Name: "loop", Id: "1", Node: "1", Address: "loop.service.consul", Port: 1})
 }
 
 func TestNames(t *testing.T) {
@@ -145,6 +158,10 @@ func TestNames(t *testing.T) {
 	r.want("web.service.dc1.consul. AAAA", "NOERROR", "web.service.dc1.consul. 5 IN AAAA fd00::2")
 	r.want("web.service.dc1.dc.consul. AAAA", "NOERROR", "web.service.dc1.dc.consul. 5 IN AAAA fd00::2")
 	r.want("web.service.dc2.consul. A", "NXDOMAIN")
+	r.want("_web._tcp.consul. AAAA", "NOERROR", "_web._tcp.consul. 5 IN AAAA fd00::2")
+	r.want("_web._green.dc1.consul. AAAA", "NOERROR", "_web._green.dc1.consul. 5 IN AAAA fd00::2")
+	r.want("_web._tcp.dc2.consul. AAAA", "NXDOMAIN")
+	r.want("_tcp.consul. A", "NOERROR")
 	r.want("green.web.service.consul. ANY", "NOERROR", a("green.web.service.consul.", "10.0.0.9"), "green.web.service.consul. 5 IN AAAA fd00::2")
 	r.want("v1.2.web.service.consul. A", "NOERROR", a("v1.2.web.service.consul.", "10.0.0.1"))
 	r.want("2.web.service.consul. A", "NOERROR")
@@ -186,7 +203,8 @@ func TestNames(t *testing.T) {
 	r.want("beta.example.org.node.consul. AAAA", "NOERROR", "beta.example.org.node.consul. 5 IN AAAA fd00::2")
 	r.want("none.node.consul. A", "NXDOMAIN")
 
-	// The domain, and names above others: a resolver that gets NXDOMAIN for one does not ask for those below it.
+	// The domain, and names above others: a resolver that gets NXDOMAIN for one does not ask for
+	// those below it.
 	for _, name := range []string{"service", "node", "addr", "dc1", "dc", "dc1.dc", "service.dc1", "node.dc1.dc", "example.org.node", "org.node", "_tcp.service"} {
 		r.want(name+".consul. A", "NOERROR")
 	}
@@ -205,29 +223,29 @@ func TestChangesAreInTheAnswers(t *testing.T) {
 	r.want("web.service.consul. A", "NXDOMAIN")
 	r.catalog()
 	r.want("web.service.consul. A", "NOERROR", "web.service.consul. 0 IN A 10.0.0.1")
-	r.node.Apply0(&command.CheckSet{Node: "1", Check: checks(command.Check_WARNING)[0]}, command.Type_TYPE_CHECK_SET)
+	r.node.Apply0(&command.CheckSet{Node: "1", Check: checks(record.Status_WARNING)[0]}, command.Type_TYPE_CHECK_SET)
 	r.want("web.service.consul. A", "NOERROR")
 	r.node.Apply0(&command.CheckDelete{Node: "1", Id: "c"}, command.Type_TYPE_CHECK_DELETE)
 	r.want("web.service.consul. A", "NOERROR", "web.service.consul. 0 IN A 10.0.0.1")
-	r.addNode(&command.NodeSet{Id: "1", Name: "alpha", Address: "10.0.0.7"})
+	r.addNode(&record.Node{Id: "1", Name: "alpha", Address: "10.0.0.7"})
 	r.want("web.service.consul. A", "NOERROR", "web.service.consul. 0 IN A 10.0.0.7")
 	r.node.Apply0(&command.ServiceDelete{Name: "Web"}, command.Type_TYPE_SERVICE_DELETE)
 	r.want("web.service.consul. A", "NXDOMAIN")
 
 	// The record of an instance without an address of its own has the one that its node had then.
-	r.addService(&command.ServiceSet{Name: "db", Id: "db", Node: "1", Address: "10.0.0.1", Extra: []byte(`{"Address":""}`)})
+	r.addService(&record.Service{Name: "db", Id: "db", Node: "1", Address: "10.0.0.1", InheritsAddress: true, DependsOnNode: true})
 	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN A 10.0.0.7")
 	// Services of a former member go on without it.
-	r.addNode(&command.NodeSet{Id: "1", Name: "alpha", Address: "10.0.0.7", Lost: true})
+	r.addNode(&record.Node{Id: "1", Name: "alpha", Address: "10.0.0.7", Lost: true})
 	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN A 10.0.0.7")
-	r.addNode(&command.NodeSet{Id: "1", Name: "alpha", Address: "10.0.0.7", Lost: true, Member: true})
+	r.addNode(&record.Node{Id: "1", Name: "alpha", Address: "10.0.0.7", Lost: true, Member: true})
 	r.want("db.service.consul. A", "NXDOMAIN")
 }
 
 func TestANodeWhoseNameIsTooLongForALabel(t *testing.T) {
 	r := start(t, dns.Config{})
-	r.addNode(&command.NodeSet{Id: "1", Name: strings.Repeat("x", 64), Address: "10.0.0.7"})
-	r.addService(&command.ServiceSet{Name: "db", Id: "db", Node: "1", Port: 80})
+	r.addNode(&record.Node{Id: "1", Name: strings.Repeat("x", 64), Address: "10.0.0.7"})
+	r.addService(&record.Service{Name: "db", Id: "db", Node: "1", Port: 80})
 	if got := r.send("udp", "db.service.consul.", "SRV", 0); len(got.Answer) != 1 {
 		t.Error(got)
 	}
@@ -235,16 +253,16 @@ func TestANodeWhoseNameIsTooLongForALabel(t *testing.T) {
 
 // A large answer over UDP has what fits, in random order, and says that there is more. TCP has all.
 func TestLargeAnswers(t *testing.T) {
-	r := start(t, dns.Config{})
+	r := start(t, dns.Config{MaxUDPSize: 2000})
 	const n = 200
 	for i := range n {
-		r.addService(&command.ServiceSet{Name: "many", Id: fmt.Sprint(i), Node: "1", Port: 1, Address: fmt.Sprintf("10.0.1.%d", i)})
+		r.addService(&record.Service{Name: "many", Id: fmt.Sprint(i), Node: "1", Port: 1, Address: fmt.Sprintf("10.0.1.%d", i)})
 	}
-	r.addService(&command.ServiceSet{Name: "many", Id: "again", Node: "1", Port: 2, Address: "10.0.1.1"})
+	r.addService(&record.Service{Name: "many", Id: "again", Node: "1", Port: 2, Address: "10.0.1.1"})
 	if all := r.send("tcp", "many.service.consul.", "A", 0); len(all.Answer) != n || all.Truncated {
 		t.Errorf("%d addresses over TCP, truncated %v", len(all.Answer), all.Truncated)
 	}
-	for size, atMost := range map[uint16]int{0: 512, 100: 512, 900: 900, 1232: 1232, 65535: 1232} {
+	for size, atMost := range map[uint16]int{0: 512, 100: 512, 900: 900, 1232: 1232, 65535: 2000} {
 		seen := map[string]bool{}
 		for range 3 {
 			for _, qtype := range []string{"A", "SRV"} {
@@ -264,9 +282,53 @@ func TestLargeAnswers(t *testing.T) {
 	}
 }
 
-// With tokens on, answers have what the policy anonymous allows.
+// sentFrom records the response to a query over UDP from an address.
+type sentFrom struct {
+	wire.ResponseWriter
+	ip   string
+	resp *wire.Msg
+}
+
+func (w *sentFrom) RemoteAddr() net.Addr { return &net.UDPAddr{IP: net.ParseIP(w.ip)} }
+
+func (w *sentFrom) WriteMsg(m *wire.Msg) error {
+	w.resp = m
+	return nil
+}
+
+// HAProxy announces 8192 bytes. A public address, which may be that of a victim, gets less.
+func TestTheSizeDependsOnTheAddressOfTheClient(t *testing.T) {
+	r := &resolver{t: t, node: apitest.NewLocal(t)}
+	for i := range 100 {
+		r.addService(&record.Service{Name: "web", Id: fmt.Sprint(i), Node: "1", Port: 1, Address: fmt.Sprintf("10.0.1.%d", i)})
+	}
+	h := dns.NewHandler(t.Context(), dns.Config{
+		Domain: "consul", Datacenter: "dc1", MaxUDPSize: 8192, MaxPublicUDPSize: 1232, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry(),
+	}, service.New(service.Config{}, r.node, &apitest.Cluster{}).Discovery())
+	for ip, all := range map[string]bool{"127.0.0.1": true, "10.1.1.1": true, "100.64.0.1": true, "fd00::1": true, "192.0.2.1": false, "2001:db8::1": false} {
+		w := &sentFrom{ip: ip}
+		h.ServeDNS(w, new(wire.Msg).SetQuestion("_web._tcp.service.consul.", wire.TypeSRV).SetEdns0(8192, false))
+		got := w.resp
+		if got.Truncated == all || all && len(got.Answer)+len(got.Extra) != 201 || !all && got.Len() > 1232 {
+			t.Errorf("%s: %d bytes with %d records, truncated %v", ip, got.Len(), len(got.Answer), got.Truncated)
+		}
+	}
+}
+
+// The policy dns replaces the policy anonymous.
+func TestThePolicyOfDNS(t *testing.T) {
+	r := startWith(t, dns.Config{}, service.Config{ACL: true})
+	r.catalog()
+	for id, rules := range map[string]string{"anonymous": `{"checks":"read"}`, "dns": `{"services":{"web":"read"}}`} {
+		r.node.Apply0(&command.Acl{Step: command.Acl_SET_POLICY, Id: id, Rules: rules}, command.Type_TYPE_ACL)
+	}
+	r.want("blue.web.service.consul. A", "NOERROR", "blue.web.service.consul. 0 IN A 10.0.0.1")
+	r.want("alpha.node.consul. A", "NXDOMAIN")
+}
+
+// Without the policy dns, answers have what the policy anonymous allows.
 func TestTokens(t *testing.T) {
-	r := start(t, dns.Config{ACL: true})
+	r := startWith(t, dns.Config{}, service.Config{ACL: true})
 	r.catalog()
 	r.want("web.service.consul. A", "NXDOMAIN")
 	r.want("alpha.node.consul. A", "NXDOMAIN")
@@ -283,6 +345,11 @@ func TestTokens(t *testing.T) {
 	allow(`{"services":{"Web":"read"},"checks":"read"}`)
 	r.want("blue.web.service.consul. SRV", "NOERROR", "blue.web.service.consul. 0 IN SRV 1 1 80 Alpha.node.dc1.consul.", "+ Alpha.node.dc1.consul. 0 IN A 10.0.0.1")
 	r.want("alpha.node.consul. A", "NOERROR", "alpha.node.consul. 0 IN A 10.0.0.1")
+
+	allow(`{}`)
+	if got := r.send("udp", "web.service.consul.", "A", 0); got.Rcode != wire.RcodeNameError {
+		t.Errorf("the first response after the permission was removed: %v", got)
+	}
 }
 
 // recursor is a server that knows one name.
@@ -384,4 +451,14 @@ func TestMetrics(t *testing.T) {
 		}
 		return err
 	})
+}
+
+func TestAnUnreadableNodeDoesNotUseItsCachedCatalog(t *testing.T) {
+	r := start(t, dns.Config{})
+	for _, want := range []int{wire.RcodeNameError, wire.RcodeServerFailure} {
+		if got := r.send("udp", "web.service.consul.", "A", 0); got.Rcode != want {
+			t.Errorf("want %s, got %v", wire.RcodeToString[want], got)
+		}
+		r.node.SetUnreadable(raftstore.ErrRemoved)
+	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// FuzzPackets sends broken packets. They change nothing: the state stays, and the next question gets its answer. No
-// answer is larger than its question allows.
+// FuzzPackets sends broken packets. They change nothing: the state stays, and the next question
+// gets its answer. No answer is larger than its question allows.
 func FuzzPackets(f *testing.F) {
 	r := start(f, dns.Config{})
 	r.catalog()

@@ -3,31 +3,40 @@ package dns
 import (
 	"context"
 	"net"
+	"net/netip"
 	"time"
 
-	wire "github.com/miekg/dns"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
 
-	"github.com/neogan74/konsul/internal/acl"
+	wire "github.com/miekg/dns"
 )
 
-// maxPacket is the largest packet over UDP, in bytes. It fits every usual network without fragments.
+// maxPacket is the largest packet that the server receives over UDP, in bytes. It fits every usual
+// network without fragments.
 const maxPacket = 1232
 
 // handler answers the queries of both protocols.
 type handler struct {
 	cfg       Config
-	zone      string // the domain, as in messages
-	node      Node
-	catalogs  *catalogs
+	zone      string          // the domain, as in messages
+	ctx       context.Context // of the server
+	discovery service.Discovery
+	worst     record.Status // of an instance in a response
 	recursors *recursors
 	metrics   *metrics
 	slots     chan struct{} // one for each query over UDP
 }
 
-func newHandler(ctx context.Context, cfg Config, node Node) *handler {
+// NewHandler returns the handler that Start serves. Its background work ends with ctx.
+func NewHandler(ctx context.Context, cfg Config, discovery service.Discovery) wire.Handler {
+	worst := record.Status_WARNING
+	if cfg.OnlyPassing {
+		worst = record.Status_PASSING
+	}
 	return &handler{
-		cfg: cfg, zone: wire.CanonicalName(cfg.Domain), node: node,
-		catalogs:  &catalogs{ctx: ctx, node: node, onlyPassing: cfg.OnlyPassing},
+		cfg: cfg, zone: wire.CanonicalName(cfg.Domain),
+		ctx: ctx, discovery: discovery, worst: worst,
 		recursors: newRecursors(ctx, cfg.Recursors),
 		metrics:   newMetrics(cfg.Registerer),
 		slots:     make(chan struct{}, maxQueries),
@@ -37,8 +46,10 @@ func newHandler(ctx context.Context, cfg Config, node Node) *handler {
 // ServeDNS implements wire.Handler.
 func (h *handler) ServeDNS(w wire.ResponseWriter, req *wire.Msg) {
 	begin := time.Now()
-	_, udp := w.RemoteAddr().(*net.UDPAddr)
+	from, udp := w.RemoteAddr().(*net.UDPAddr)
+	size := wire.MaxMsgSize
 	if udp {
+		size = h.packetSize(req.IsEdns0(), from.AddrPort().Addr())
 		select {
 		case h.slots <- struct{}{}:
 			defer func() { <-h.slots }()
@@ -47,22 +58,19 @@ func (h *handler) ServeDNS(w wire.ResponseWriter, req *wire.Msg) {
 			return
 		}
 	}
-	resp := h.answer(req, udp)
-	_ = w.WriteMsg(resp) // an answer that does not arrive is asked for again
+	resp := h.respond(req, udp, size)
+	_ = w.WriteMsg(resp) // a response that does not arrive is asked for again
 	h.metrics.observe(resp, time.Since(begin))
 }
 
-// answer returns the answer to a query, small enough for the client.
-func (h *handler) answer(req *wire.Msg, udp bool) *wire.Msg {
+// respond returns the response to a query, of at most size bytes.
+func (h *handler) respond(req *wire.Msg, udp bool, size int) *wire.Msg {
 	if len(req.Question) != 1 {
 		return new(wire.Msg).SetRcodeFormatError(req)
 	}
 	resp := new(wire.Msg).SetReply(req)
 	resp.RecursionAvailable = len(h.recursors.addrs) > 0
-	q, opt, room := resp.Question[0], req.IsEdns0(), wire.MaxMsgSize
-	if udp {
-		room = packetSize(opt)
-	}
+	q, opt := resp.Question[0], req.IsEdns0()
 	switch {
 	case req.Opcode != wire.OpcodeQuery:
 		resp.Rcode = wire.RcodeNotImplemented
@@ -73,49 +81,46 @@ func (h *handler) answer(req *wire.Msg, udp bool) *wire.Msg {
 	case q.Qclass != wire.ClassINET && q.Qclass != wire.ClassANY:
 		resp.Rcode = wire.RcodeRefused
 	default:
-		h.look(resp, udp, room)
+		h.look(resp, udp, size)
 	}
 	if opt != nil {
 		resp.SetEdns0(maxPacket, opt.Do())
 	}
-	resp.Truncate(room)
+	resp.Truncate(size)
 	return resp
 }
 
-// packetSize returns how large a packet the client takes.
-func packetSize(opt *wire.OPT) int {
+// sharedAddresses (RFC 6598) are not routed on the internet. Overlay networks use them.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// packetSize returns the size that the client announces, up to the maximum for its address. The
+// address may be forged: a large response to a public one would amplify an attack on any host.
+func (h *handler) packetSize(opt *wire.OPT, client netip.Addr) int {
 	if opt == nil {
 		return wire.MinMsgSize
 	}
-	return min(max(int(opt.UDPSize()), wire.MinMsgSize), maxPacket)
+	limit := h.cfg.MaxUDPSize
+	if ip := client.Unmap(); ip.IsGlobalUnicast() && !ip.IsPrivate() && !sharedAddresses.Contains(ip) {
+		limit = min(limit, h.cfg.MaxPublicUDPSize)
+	}
+	return max(min(int(opt.UDPSize()), limit), wire.MinMsgSize)
 }
 
 // look answers a query for a name in the domain.
-func (h *handler) look(resp *wire.Msg, udp bool, room int) {
-	all, err := h.catalogs.newest()
+func (h *handler) look(resp *wire.Msg, udp bool, size int) {
+	all, err := h.discovery.Open(h.ctx)
 	if err != nil {
 		h.cfg.Logger.Debug("reading the catalog", "error", err)
 		resp.Rcode = wire.RcodeServerFailure
 		return
 	}
-	a := &answer{Msg: resp, h: h, q: resp.Question[0], catalog: all, udp: udp, maxRecords: room / minRecord}
-	if h.cfg.ACL {
-		tokens, _ := h.node.ACL()
-		a.who, _ = tokens.Authenticate("", 0) // no error without a secret
+	defer all.Close()
+	r := &response{Msg: resp, h: h, q: resp.Question[0], catalog: all, udp: udp, maxRecords: size / minRecord}
+	r.Authoritative = true
+	if !r.find() {
+		r.Rcode = wire.RcodeNameError
 	}
-	a.Authoritative = true
-	if !a.find() {
-		a.Rcode = wire.RcodeNameError
-	}
-	if len(a.Answer) == 0 {
-		a.Ns = []wire.RR{a.soa()}
+	if len(r.Answer) == 0 {
+		r.Ns = []wire.RR{r.soa()}
 	}
 }
-
-// mayRead reports whether answers may have a service.
-func (a *answer) mayRead(service string) bool {
-	return a.who == nil || a.who.AllowsName(acl.Services, []byte(service), acl.Read)
-}
-
-// mayReadNodes reports whether answers may have nodes by name: they need what /v1/catalog/nodes needs.
-func (a *answer) mayReadNodes() bool { return a.who == nil || a.who.Allows(acl.Checks, acl.Read) }

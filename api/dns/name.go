@@ -7,7 +7,7 @@ import (
 	wire "github.com/miekg/dns"
 )
 
-// kind says what a name in the domain is about.
+// kind is the type of a query target.
 type kind int
 
 const (
@@ -15,66 +15,80 @@ const (
 	apex         // the domain
 	server       // ns.DOMAIN, the name server in the records of the domain
 	parent       // a name that only has others below it
-	service
+	serviceKind
 	node
 	address
 )
 
-// place is what a name in the domain stands for.
-type place struct {
+// queryTarget is the subject of a name in the domain.
+type queryTarget struct {
 	kind kind
-	// name is that of the service or node, or the address in hexadecimal; tag is for services. In lower case.
+	// name is that of the service or node, or the address in hexadecimal; tag is for services. In
+	// lower case.
 	name, tag string
 }
 
-var kinds = map[string]kind{"service": service, "node": node, "addr": address}
+var kinds = map[string]kind{"service": serviceKind, "node": node, "addr": address}
 
 // parse reads the labels before the domain:
 //
-//	[TAG.]NAME.service[.DC[.dc]]   _NAME._TAG.service[.DC[.dc]]   NODE.node[.DC[.dc]]   HEX.addr[.DC[.dc]]
+//	[TAG.]NAME.service[.DC[.dc]]   _NAME._TAG[.service][.DC[.dc]]   NODE.node[.DC[.dc]]   HEX.addr[.DC[.dc]]
 //
 // Parents of these names exist, too. Some resolvers ask for them first and stop at NXDOMAIN.
-func parse(labels []string, datacenter string) place {
+func parse(labels []string, datacenter string) queryTarget {
+	labels = withKind(labels)
 	n := len(labels)
 	switch {
 	case n == 0:
-		return place{kind: apex}
+		return queryTarget{kind: apex}
 	case n == 1 && labels[0] == "ns":
-		return place{kind: server}
+		return queryTarget{kind: server}
 	case kinds[labels[n-1]] != unknown:
 		return inKind(kinds[labels[n-1]], labels[:n-1])
 	case labels[n-1] == "dc":
 		labels = labels[:n-1]
 	}
 	if n = len(labels); n == 0 {
-		return place{kind: parent}
+		return queryTarget{kind: parent}
 	}
 	switch {
 	case labels[n-1] != datacenter:
-		return place{}
+		return queryTarget{}
 	case n == 1:
-		return place{kind: parent}
+		return queryTarget{kind: parent}
 	}
 	return inKind(kinds[labels[n-2]], labels[:n-2])
 }
 
-func inKind(k kind, labels []string) place {
+// withKind adds the label "service" to a name of RFC 2782 that has no label for a kind.
+func withKind(labels []string) []string {
+	n := 0
+	for n < min(len(labels), 2) && strings.HasPrefix(labels[n], "_") {
+		n++
+	}
+	if n == 0 || slices.ContainsFunc(labels, func(label string) bool { return kinds[label] != unknown }) {
+		return labels
+	}
+	return slices.Insert(labels, n, "service")
+}
+
+func inKind(k kind, labels []string) queryTarget {
 	n := len(labels)
 	switch {
 	case k == unknown:
-		return place{}
+		return queryTarget{}
 	case n == 0:
-		return place{kind: parent}
-	case k != service: // the name of a node may have dots
-		return place{kind: k, name: strings.Join(labels, ".")}
+		return queryTarget{kind: parent}
+	case k != serviceKind: // the name of a node may have dots
+		return queryTarget{kind: k, name: strings.Join(labels, ".")}
 	case n == 2 && strings.HasPrefix(labels[0], "_") && strings.HasPrefix(labels[1], "_"):
 		tag := labels[1][1:]
 		if tag == "tcp" {
 			tag = "" // as RFC 2782 wants it: the protocol
 		}
-		return place{kind: k, name: labels[0][1:], tag: tag}
+		return queryTarget{kind: k, name: labels[0][1:], tag: tag}
 	}
-	return place{kind: k, name: labels[n-1], tag: strings.Join(labels[:n-1], ".")}
+	return queryTarget{kind: k, name: labels[n-1], tag: strings.Join(labels[:n-1], ".")}
 }
 
 // labelsOf returns the labels of a name before the zone, as bytes in lower case.

@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// maxForwarded bounds the queries at recursors, and so the file descriptors for them. It is less than maxQueries, so
-	// that a recursor that does not answer does not stop the answers for the domain.
+	// maxForwarded bounds the queries at recursors, and so the file descriptors for them. It is
+	// less than maxQueries, so that a recursor that does not answer does not stop the responses for
+	// the domain.
 	maxForwarded = 128
 	// recursorTimeout bounds one question to one recursor.
 	recursorTimeout = 2 * time.Second
@@ -30,7 +31,7 @@ func newRecursors(ctx context.Context, addrs []string) *recursors {
 	return &recursors{ctx: ctx, addrs: addrs, slots: make(chan struct{}, maxForwarded)}
 }
 
-// resolve completes the answer to a query of a client.
+// resolve completes the response to a query of a client.
 func (r *recursors) resolve(req, resp *wire.Msg, udp bool) {
 	switch q := req.Question[0]; {
 	case len(r.addrs) == 0 || !req.RecursionDesired:
@@ -62,7 +63,7 @@ func (r *recursors) records(name string, qtype uint16) []wire.RR {
 	return got.Answer
 }
 
-// ask asks one recursor after the other until one has an answer.
+// ask asks one recursor after the other until one has a response.
 func (r *recursors) ask(q wire.Question, unchecked, do, udp bool) (*wire.Msg, error) {
 	select {
 	case r.slots <- struct{}{}:
@@ -83,7 +84,7 @@ func (r *recursors) ask(q wire.Question, unchecked, do, udp bool) (*wire.Msg, er
 		case err != nil:
 			errs = append(errs, err)
 		case len(got.Question) != 1 || !strings.EqualFold(got.Question[0].Name, q.Name):
-			errs = append(errs, errors.New("an answer to another question"))
+			errs = append(errs, errors.New("a response to another question"))
 		case got.Rcode == wire.RcodeServerFailure || got.Rcode == wire.RcodeRefused:
 			errs = append(errs, errors.New(wire.RcodeToString[got.Rcode]))
 		default:

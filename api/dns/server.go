@@ -1,5 +1,6 @@
-// Package dns answers DNS queries for services and nodes below one domain, with the names that HashiCorp Consul gives
-// them. It reads the state of this node, so it also answers while there is no leader. docs/consul.md has the contract.
+// Package dns answers DNS queries for services and nodes below one domain, with the names that
+// HashiCorp Consul gives them. It reads the state of this node, so it also answers while there is
+// no leader. docs/consul.md has the contract.
 package dns
 
 import (
@@ -10,22 +11,22 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/api/service"
+
 	wire "github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/net/netutil"
-
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/internal/acl"
-	"github.com/neogan74/konsul/raftstore"
 )
 
 const (
-	// maxQueries bounds the queries over UDP in progress. Others are dropped, and the client asks again.
+	// maxQueries bounds the queries over UDP in progress. Others are dropped, and the client asks
+	// again.
 	maxQueries = 1024
 	// maxConnections bounds the TCP connections. Each has one query in progress.
 	maxConnections = 128
-	// ioTimeout bounds reading one query from a TCP connection and writing one answer; idleTimeout the time between.
+	// ioTimeout bounds reading one query from a TCP connection and writing one response;
+	// idleTimeout the time between.
 	ioTimeout, idleTimeout = 2 * time.Second, 8 * time.Second
 )
 
@@ -33,27 +34,23 @@ const (
 type Config struct {
 	// Addr is host:port for UDP and TCP.
 	Addr string
-	// Domain is the suffix of all names that the server answers, such as consul. Datacenter is the label that may
-	// precede it.
+	// Domain is the suffix of all names that the server answers, such as consul. Datacenter is the
+	// label that may precede it.
 	Domain, Datacenter string
-	// Recursors are the servers, as ip:port, that are asked for all other names; none: such queries are refused.
+	// Recursors are the servers, as ip:port, that are asked for all other names; none: such queries
+	// are refused.
 	Recursors []string
-	// TTL is how long clients may keep an answer.
+	// TTL is how long clients may keep a response.
 	TTL time.Duration
-	// OnlyPassing leaves out instances that have a check with a warning, not only those with a critical one.
+	// OnlyPassing leaves out instances that have a check with a warning, not only those with a
+	// critical one.
 	OnlyPassing bool
-	// ACL: answers have what the policy anonymous allows.
-	ACL bool
+	// MaxUDPSize bounds a response over UDP, in bytes. MaxPublicUDPSize also bounds that to a
+	// client with a public address. Every client gets 512 bytes.
+	MaxUDPSize, MaxPublicUDPSize int
 
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
-}
-
-// Node is the node that answers come from. api.NodeOf returns one.
-type Node interface {
-	View(ctx context.Context, o raftstore.ReadOptions) (api.View, raftstore.ReadInfo, error)
-	WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error
-	ACL() (*acl.State, <-chan struct{})
 }
 
 // Server answers queries until Close.
@@ -64,14 +61,14 @@ type Server struct {
 }
 
 // Start listens on the address for UDP and TCP. The error is that of the listener.
-func Start(cfg Config, node Node) (*Server, error) {
+func Start(cfg Config, discovery service.Discovery) (*Server, error) {
 	packets, listener, err := listen(cfg.Addr)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{addr: packets.LocalAddr(), stop: cancel}
-	h := newHandler(ctx, cfg, node)
+	h := NewHandler(ctx, cfg, discovery)
 	s.parts = []*wire.Server{
 		{PacketConn: packets, UDPSize: maxPacket, Handler: h},
 		{

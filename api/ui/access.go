@@ -1,84 +1,97 @@
 package ui
 
 import (
-	"encoding/json"
 	"net/http"
-	"net/url"
 	"reflect"
 	"strconv"
 	"strings"
+	"time"
 
-	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 func accessPage(c *call) error {
-	var self struct{ Rules map[string]client.Rules }
-	if err := c.ask(http.MethodGet, "/acl/self", nil, &self); err != nil {
+	tokens := c.ui.svc.Tokens
+	self, err := tokens.Self(c.Context(), c.Caller())
+	if err != nil {
 		return err
 	}
-	var all struct {
-		Tokens   []client.Token
-		Policies []client.Policy
+	d := data{"Rules": self.Rules}
+	if c.Caller().Allows(service.On(acl.ACL, acl.Read)) {
+		all, err := tokens.List(c.Context(), c.Caller())
+		if err != nil {
+			return err
+		}
+		d["Tokens"] = paginateSlice(c, all, d)
+		if d["Policies"], err = tokens.Policies(c.Context(), c.Caller()); err != nil {
+			return err
+		}
 	}
-	err := c.ask(http.MethodGet, "/acl/tokens", nil, &all)
-	if err == nil {
-		err = c.ask(http.MethodGet, "/acl/policies", nil, &all)
-	}
-	if err != nil && !hasStatus(err, http.StatusForbidden) {
-		return err
-	}
-	d := data{"Rules": self.Rules, "Policies": all.Policies}
-	d["Tokens"] = paginate(c, all.Tokens, d)
 	return c.page("access", "Access", d)
 }
 
+// expiry describes the remaining lifetime of a token.
+func expiry(left *wire.Duration) string {
+	switch {
+	case left == nil:
+		return "never"
+	case *left == 0:
+		return "expired"
+	}
+	return "in " + round(time.Duration(*left))
+}
+
 func checkAccess(c *call) error {
-	var decision client.AccessDecision
-	check := data{"token": c.get("token"), "resource": c.get("resource"), "name": c.get("name"), "level": c.get("level")}
-	if err := c.askJSON(http.MethodPost, "/acl/check", check, &decision); err != nil {
+	check := wire.AccessCheck{Token: c.get("token"), Resource: c.get("resource"), Name: c.get("name"), Level: wire.Level(c.get("level"))}
+	decision, err := c.ui.svc.Tokens.Check(c.Context(), c.Caller(), check)
+	if err != nil {
 		return err
 	}
 	return c.render(http.StatusOK, "decision", data{"Decision": decision})
 }
 
 func setPolicy(c *call) error {
-	rules, err := decode(c.get("rules"), "json")
+	text, err := decode(c.get("rules"), "json")
 	if err != nil {
 		return err
 	}
-	target := "/acl/policies/" + url.PathEscape(c.get("name"))
-	if replacesUnseen(c, target, rules) {
-		return refuse("policy %q exists in a version that this form does not show: copy your input and reload the page", c.get("name"))
+	name, policy := c.get("name"), wire.PolicyRequest{Description: c.get("description"), Rules: new(wire.Rules)}
+	if err := jsonbody.Unmarshal(text, maxForm, policy.Rules); err != nil {
+		return err
 	}
-	policy := data{"description": c.get("description"), "rules": json.RawMessage(rules)}
-	return c.done(c.askJSON(http.MethodPut, target, policy, nil), "/ui/access", "The policy is saved.")
+	if replacesUnseen(c, name, policy) {
+		return service.BadRequest("policy %q exists in a version that this form does not show: copy your input and reload the page", name)
+	}
+	_, err = c.ui.svc.Tokens.SetPolicy(c.Context(), c.Caller(), name, policy)
+	return c.done(err, "/ui/access", "The policy is saved.")
 }
 
-// replacesUnseen reports whether the form would replace a version of a policy that the user has not seen. If that is
-// equal to the form, the form may have been sent again.
-func replacesUnseen(c *call, target string, rules []byte) bool {
-	var have, want client.Policy
-	if c.ask(http.MethodGet, target, nil, &have) != nil || strconv.FormatUint(have.ModifyIndex, 10) == cas(c) {
+// replacesUnseen reports whether the form would replace a version of a policy that the user has not
+// seen. If that is equal to the form, the form may have been sent again.
+func replacesUnseen(c *call, name string, want wire.PolicyRequest) bool {
+	have, err := c.ui.svc.Tokens.Policy(c.Context(), c.Caller(), name)
+	if err != nil || strconv.FormatUint(have.ModifyIndex, 10) == c.get("cas") {
 		return false
 	}
-	return json.Unmarshal(rules, &want.Rules) != nil || !reflect.DeepEqual(have.Rules, want.Rules) || have.Description != c.get("description")
+	return !reflect.DeepEqual(have.Rules, *want.Rules) || have.Description != want.Description
 }
 
 func createToken(c *call) error {
-	spec := data{"description": c.get("description"), "policies": strings.Fields(c.get("policies"))}
-	if ttl := c.get("ttl"); ttl != "" {
-		spec["expires_in"] = ttl
-	}
-	var token client.Token
-	if err := c.askJSON(http.MethodPost, "/acl/tokens", spec, &token); err != nil {
+	in := wire.TokenRequest{Description: c.get("description"), Policies: strings.Fields(c.get("policies")), ExpiresIn: c.get("ttl")}
+	token, err := c.ui.svc.Tokens.Create(c.Context(), c.Caller(), in)
+	if err != nil {
 		return err
 	}
 	return c.render(http.StatusOK, "secret", data{"Token": token})
 }
 
-func deleteACL(collection, what string) func(*call) error {
-	return func(c *call) error {
-		err := c.ask(http.MethodDelete, "/acl/"+collection+"/"+url.PathEscape(c.get("id")), nil, nil)
-		return c.done(err, "/ui/access", "The "+what+" is deleted.")
-	}
+func deletePolicy(c *call) error {
+	return c.done(c.ui.svc.Tokens.DeletePolicy(c.Context(), c.Caller(), c.get("id")), "/ui/access", "The policy is deleted.")
+}
+
+func deleteToken(c *call) error {
+	return c.done(c.ui.svc.Tokens.Delete(c.Context(), c.Caller(), c.get("id")), "/ui/access", "The token is deleted.")
 }

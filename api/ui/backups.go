@@ -2,64 +2,100 @@ package ui
 
 import (
 	"fmt"
+	"mime"
 	"net/http"
+	"path"
 	"slices"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/client/wire"
+
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// confirmation returns what a user types to restore a backup.
-func confirmation(c *call) string {
-	return fmt.Sprintf("%.8s", c.Cluster().Status(c.HTTP().Context()).ClusterID)
+// confirmation returns the text that a user types to restore a backup.
+func confirmation(c *call) (string, error) {
+	id, err := c.ui.svc.Admin.ClusterID(c.Context(), c.Caller())
+	return fmt.Sprintf("%.8s", id), err
 }
 
 func backupsPage(c *call) error {
-	var list struct{ Backups []client.Backup }
-	if err := c.ask(http.MethodGet, "/backups", nil, &list); err != nil {
+	list, err := c.ui.svc.Admin.Backups(c.Context(), c.Caller())
+	if err != nil {
 		return err
 	}
 	slices.Reverse(list.Backups)
-	d := data{}
-	if c.Allows(api.On(acl.Data, acl.Write)) {
-		d["Confirm"] = confirmation(c)
+	if list.Destination != nil {
+		slices.Reverse(list.Destination.Ranges)
 	}
-	d["Backups"] = paginate(c, list.Backups, d)
+	d := data{"Destination": list.Destination, "Unreadable": list.Unreadable}
+	if c.Caller().Allows(service.On(acl.Data, acl.Write)) {
+		if d["Confirm"], err = confirmation(c); err != nil {
+			return err
+		}
+	}
+	d["Backups"] = paginateSlice(c, list.Backups, d)
 	return c.page("backups", "Backups", d)
 }
 
 func takeBackup(c *call) error {
-	return c.done(c.ask(http.MethodPost, "/backup", nil, nil), "/ui/backups", "The backup is saved.")
+	note, stale := "The backup is saved.", !c.ui.svc.Leader().Known
+	if stale {
+		note += " There is no leader, so it may lack the newest writes."
+	}
+	_, err := c.ui.svc.Admin.SaveBackup(c.Context(), c.Caller(), wire.BackupRequest{Stale: stale})
+	return c.done(err, "/ui/backups", note)
 }
 
 func download(c *call) error {
-	if c.stale {
-		return c.relay("/snapshot?consistency=stale")
-	}
-	return c.relay("/snapshot")
+	ctx, cancel := c.untilSignOut()
+	defer cancel()
+	begin := func(_ wire.BackupInfo, name string) { c.beginFile(name) }
+	return c.ui.svc.Admin.StreamBackup(ctx, c.Caller(), c.Request, service.BackupStream{Stale: c.stale, Begin: begin})
 }
 
-func downloadFile(c *call) error { return api.SendBackupFile(c.Request, c.get("path")) }
+func downloadFile(c *call) error {
+	ctx, cancel := c.untilSignOut()
+	defer cancel()
+	file := c.get("path")
+	return c.ui.svc.Admin.CopyBackup(ctx, c.Caller(), file, c.Request, func() { c.beginFile(path.Base(file)) })
+}
+
+// beginFile sends the header of a download.
+func (c *call) beginFile(name string) {
+	c.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
+	c.Begin(http.StatusOK, api.Bytes)
+}
 
 func restore(c *call) error {
-	var list struct{ Backups []client.Backup }
-	if err := c.ask(http.MethodGet, "/backups", nil, &list); err != nil {
+	want, err := confirmation(c)
+	if err != nil {
 		return err
 	}
-	if c.get("confirm") != confirmation(c) {
-		return refuse("to restore, type the first eight characters of the cluster's id")
+	if c.get("confirm") != want {
+		return service.BadRequest("to restore, type the first eight characters of the cluster's id")
 	}
-	return c.done(c.askJSON(http.MethodPost, "/restore", data{"path": chain(list.Backups, c.get("path"))}, nil), "/ui/backups", "The backup is restored.")
+	list, err := c.ui.svc.Admin.LocalBackups(c.Context(), c.Caller())
+	if err != nil {
+		return err
+	}
+	result, err := c.ui.svc.Admin.Restore(c.Context(), c.Caller(), wire.RestoreRequest{Path: chain(list.Backups, c.get("path"))})
+	note := "The backup is restored."
+	if result.ACL.Tokens+result.ACL.Policies > 0 {
+		note += " Its tokens and policies are not: konsul backup restore --with-acl restores them."
+	}
+	return c.done(err, "/ui/backups", note)
 }
 
-// chain returns the files that a backup builds on, and the backup itself. The API reports a missing one.
-func chain(all []client.Backup, path string) []string {
+// chain returns the files that a backup builds on, and the backup itself. The restore reports a
+// missing one.
+func chain(all []wire.Backup, path string) []string {
 	paths := []string{path}
-	i := slices.IndexFunc(all, func(b client.Backup) bool { return b.Path == path })
+	i := slices.IndexFunc(all, func(b wire.Backup) bool { return b.Path == path })
 	for i >= 0 && all[i].Since != 0 {
 		next := all[i]
-		i = slices.IndexFunc(all, func(b client.Backup) bool {
+		i = slices.IndexFunc(all, func(b wire.Backup) bool {
 			return b.ClusterID == next.ClusterID && b.Index == next.Since && b.Since < next.Since
 		})
 		if i >= 0 {

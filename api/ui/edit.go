@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
+	"time"
 
-	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 func saveKey(c *call) error {
@@ -19,37 +23,75 @@ func saveKey(c *call) error {
 
 // revertKey writes the value that a key had at an index.
 func revertKey(c *call) error {
-	var old client.Entry
-	if err := c.read(&old, keyPath(c.get("key"))); err != nil {
+	key := c.get("key")
+	old, err := readEntry(c, key, c.at)
+	switch {
+	case err != nil:
 		return err
+	case old.KV.ModifyIndex == 0:
+		return service.ErrKeyNotFound
 	}
-	return put(c, old.Key, old.Value, fmt.Sprintf("The value of index %d is back.", old.ModifyIndex))
+	return put(c, key, old.KV.Value, fmt.Sprintf("The value of index %d is back.", old.KV.ModifyIndex))
 }
 
-// cas returns the version that the user has seen. No write of a key is without one.
-func cas(c *call) string { return cmp.Or(c.get("replace"), c.get("cas"), "0") }
+// number returns a parameter that is a whole number; 0 if it is empty.
+func (c *call) number(name string) (uint64, error) {
+	n, err := strconv.ParseUint(cmp.Or(c.get(name), "0"), 10, 64)
+	if err != nil {
+		return 0, service.BadRequest("%s must be a whole number", name)
+	}
+	return n, nil
+}
 
-func put(c *call, key string, value []byte, message string) error {
-	err := c.write(http.MethodPut, link(keyPath(key), "cas", cas(c), "flags", c.get("flags"), "ttl", c.get("ttl")), value)
-	if hasStatus(err, http.StatusConflict) {
+// readCAS returns the version that the user has seen. Every write of a key has this condition.
+func readCAS(c *call) (service.CAS, error) {
+	name := "cas"
+	if c.get("replace") != "" {
+		name = "replace"
+	}
+	index, err := c.number(name)
+	return service.CAS{Index: index, Given: true}, err
+}
+
+func put(c *call, key string, value []byte, message string) (err error) {
+	p := service.Put{Kind: service.OpSet, Key: []byte(key), Value: value}
+	if p.CAS, err = readCAS(c); err != nil {
+		return err
+	}
+	if p.Flags, err = c.number("flags"); err != nil {
+		return err
+	}
+	if p.TTL, err = time.ParseDuration(cmp.Or(c.get("ttl"), "0")); err != nil {
+		return api.BadDuration("the TTL", "10m")
+	}
+	_, err = c.ui.svc.KV.Put(c.Context(), c.writer(), p)
+	if isConflict(c, err) {
 		return conflict(c, key, value)
 	}
 	return c.done(err, link("/ui/keys/key", "key", key), message)
 }
 
+func isConflict(c *call, err error) bool {
+	return err != nil && c.FailureOf(err).Status == http.StatusConflict
+}
+
 // conflict shows the version that a write would replace.
 func conflict(c *call, key string, value []byte) error {
-	var now client.Entry
-	if err := c.ask(http.MethodGet, keyPath(key), nil, &now); err != nil && !hasStatus(err, http.StatusNotFound) {
+	now, err := readEntry(c, key, 0)
+	if err != nil {
 		return err
 	}
-	return c.render(http.StatusConflict, "conflict", data{"Now": now, "Diff": diff(now.Value, value)})
+	return c.render(http.StatusConflict, "conflict", data{"Now": now, "Diff": diff(now.KV.Value, value)})
 }
 
 func deleteKey(c *call) error {
 	key := c.get("key")
-	err := c.write(http.MethodDelete, link(keyPath(key), "cas", cas(c)), nil)
-	if hasStatus(err, http.StatusConflict) {
+	cas, err := readCAS(c)
+	if err != nil {
+		return err
+	}
+	_, err = c.ui.svc.KV.Delete(c.Context(), c.writer(), []byte(key), cas)
+	if isConflict(c, err) {
 		return conflict(c, key, nil)
 	}
 	return c.done(err, link("/ui/keys/history", "key", key), "The key is deleted.")
@@ -58,8 +100,15 @@ func deleteKey(c *call) error {
 func deleteFolder(c *call) error {
 	prefix := c.get("prefix")
 	if !strings.HasSuffix(prefix, "/") || unquote(c.get("confirm")) != prefix {
-		return refuse("to delete the folder, type its name: %s", quote(prefix))
+		return service.BadRequest("to delete the folder, type its name: %s", quote(prefix))
 	}
-	err := c.write(http.MethodDelete, link("/kv", "prefix", prefix), nil)
-	return c.done(err, folderLink(prefix[:len(prefix)-1]), "The folder is deleted.")
+	_, index, err := c.ui.svc.KV.DeletePrefix(c.Context(), c.writer(), []byte(prefix))
+	if err != nil {
+		return err
+	}
+	how := wire.UndoCommand(prefix, index-1)
+	if strings.Contains(prefix, "\x00") { // a shell would cut the prefix there
+		how = "POST " + link("/rollback", "prefix", prefix, "to", index-1)
+	}
+	return c.done(nil, folderLink(prefix[:len(prefix)-1]), "The folder is deleted. To undo this:\n"+how)
 }

@@ -1,21 +1,15 @@
 package ui
 
 import (
-	"encoding/base64"
 	"errors"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/acl"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
-
-func keyPath(key string) string { return "/kv/" + url.PathEscape(key) }
 
 func folderLink(key string) string { return link("/ui/keys", "prefix", quote(folderOf(key))) }
 
@@ -38,24 +32,18 @@ func crumbs(key string) (all []crumb) {
 
 func keysPage(c *call) error {
 	prefix := unquote(c.get("prefix"))
-	var list struct {
-		Keys     []string
-		Encoding string `json:"keys_encoding"`
-		Next     string
-	}
-	if err := c.read(&list, "/kv", "prefix", prefix, "separator", "/", "limit", pageSize, "after", c.get("after")); err != nil {
+	var names []string
+	o := service.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Separator: []byte("/"), Limit: pageSize}
+	next, err := c.ui.svc.KV.List(c.Context(), c.Caller(), c.readOptions(), o, func(name []byte, _ *record.KV) error {
+		names = append(names, string(name))
+		return nil
+	})
+	if err != nil {
 		return err
 	}
-	for i := 0; list.Encoding != "" && i < len(list.Keys); i++ {
-		key, err := base64.StdEncoding.DecodeString(list.Keys[i])
-		if err != nil {
-			return err
-		}
-		list.Keys[i] = string(key)
-	}
-	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": list.Keys}
-	if list.Next != "" {
-		d["Next"] = link("/ui/keys", "prefix", quote(prefix), "after", list.Next, "at", c.at)
+	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": names}
+	if next != nil {
+		d["Next"] = link("/ui/keys", "prefix", quote(prefix), "after", string(next), "at", c.at)
 	}
 	return c.page("keys", "Keys", d)
 }
@@ -63,20 +51,17 @@ func keysPage(c *call) error {
 // entry is a key as the editor shows it; KV.ModifyIndex is 0 if it does not exist.
 type entry struct {
 	KV  *record.KV
-	TTL string // what is left of it
+	TTL string // the remaining time
 }
 
 func readEntry(c *call, key string, at uint64) (entry, error) {
-	if err := c.Require(api.OnNamed(acl.Keys, acl.Read, key)); err != nil {
-		return entry{}, err
-	}
-	v, _, err := c.Read(api.ReadRequest{Stale: c.stale, At: at})
+	v, err := c.ui.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: at}, []byte(key))
 	if err != nil {
 		return entry{}, err
 	}
 	defer v.Close()
 	kv, err := v.KV([]byte(key))
-	if errors.Is(err, mvcc.ErrKeyNotFound) {
+	if errors.Is(err, service.ErrKeyNotFound) {
 		return entry{KV: new(record.KV)}, nil
 	}
 	return entry{kv, c.left(kv.GetDeadline())}, err
@@ -87,7 +72,11 @@ func (c *call) left(deadline int64) string {
 	if deadline == 0 {
 		return ""
 	}
-	return round(time.Duration(deadline - c.Node().ClusterTime()))
+	return round(time.Duration(deadline - c.Caller().Now()))
+}
+
+func mayWrite(c *call, key string) bool {
+	return c.Caller().Allows(service.OnNamed(acl.Keys, acl.Write).For([]byte(key)))
 }
 
 func newKeyPage(c *call) error {
@@ -96,7 +85,7 @@ func newKeyPage(c *call) error {
 
 func keyPage(c *call) error {
 	key := c.get("key")
-	if err := api.Reserve(c.Request, maxForm); err != nil { // the page has the form with the value
+	if err := c.Reserve(maxForm); err != nil { // the page has the form with the value
 		return err
 	}
 	e, err := readEntry(c, key, c.at)
@@ -109,44 +98,36 @@ func keyPage(c *call) error {
 	}
 	return c.page("key", quote(key), data{
 		"Key": key, "KV": e.KV, "TTL": e.TTL, "Format": format, "Text": encode(e.KV.Value, format), "Size": int64(len(e.KV.Value)),
-		"Writes": c.at == 0 && c.Allows(api.OnNamed(acl.Keys, acl.Write, key)), "SeesSessions": c.Allows(api.On(acl.Sessions, acl.Write)),
+		"Writes": c.at == 0 && mayWrite(c, key), "SeesSessions": c.Caller().SeesSessions(),
 	})
 }
 
 // version is a version of a key, and its difference from the one before.
 type version struct {
-	client.Version
+	service.Version
 	Diff []line
 	At   uint64 // an index in the history at which the key has this version
 }
 
 func historyPage(c *call) error {
 	key := c.get("key")
-	var h client.History
-	if err := c.read(&h, keyPath(key), "history", true, "limit", 11); err != nil {
+	h, err := c.ui.svc.KV.History(c.Context(), c.Caller(), c.readOptions(), []byte(key), 11)
+	if err != nil {
 		return err
 	}
 	now, err := readEntry(c, key, 0)
 	if err != nil {
 		return err
 	}
-	d := data{"Key": key, "Now": now, "Writes": c.Allows(api.OnNamed(acl.Keys, acl.Write, key))}
+	d := data{"Key": key, "Now": now, "Writes": mayWrite(c, key)}
 	all := make([]version, len(h.Versions))
 	var before []byte
 	for i, v := range slices.Backward(h.Versions) {
-		all[i], before = version{v, diff(before, v.Entry.Value), max(v.Index, h.OldestIndex)}, v.Entry.Value
+		all[i], before = version{v, diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}, v.KV.GetValue()
 	}
 	if last := len(all) - 1; h.Next != 0 { // the last one was only read for the diff
 		d["Next"], all = link("/ui/keys/history", "key", key, "at", all[last].At), all[:last]
 	}
 	d["Versions"] = all
 	return c.page("history", quote(key), d)
-}
-
-func activityPage(c *call) error {
-	return c.page("activity", "Activity", data{"Prefix": url.QueryEscape(unquote(c.get("prefix")))})
-}
-
-func events(c *call) error {
-	return c.relay("/watch?" + url.Values{"prefix": {c.get("prefix")}, "from": {c.get("from")}}.Encode())
 }

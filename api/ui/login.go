@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/api/service"
 )
 
 const (
@@ -88,6 +91,13 @@ func (l *logins) remove(r *http.Request) {
 
 func (u *Console) secret(r *http.Request) string { return u.logins.of(r).secret }
 
+// untilSignOut returns the context for a stream. It also ends with the request's login.
+func (c *call) untilSignOut() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(c.Context())
+	stop := context.AfterFunc(cmp.Or(c.ui.logins.of(c.HTTP()).active, ctx), cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
 // replaceLogin ends the login of the request and sets the cookie.
 func (c *call) replaceLogin(value string, maxAge int) {
 	r := c.HTTP()
@@ -104,16 +114,13 @@ func signInPage(c *call) error { return c.render(http.StatusOK, "sign-in", data{
 func signIn(c *call) error {
 	secret := strings.TrimSpace(c.get("secret"))
 	if secret == "" {
-		return refuse("enter the secret of a token")
+		return service.BadRequest("enter the secret of a token")
 	}
-	var self struct{ ID string }
-	tokens, _ := c.Node().ACL()
-	if who, err := tokens.Authenticate(secret, c.Node().ClusterTime()); err == nil {
-		self.ID = who.Token.ID
-	} else if err := c.ask(http.MethodGet, "/acl/self", nil, &self, "X-Konsul-Token", secret); err != nil {
+	id, err := c.ui.svc.Tokens.Authenticate(c.Context(), c.Caller(), secret)
+	if err != nil {
 		return err
 	}
-	c.replaceLogin(c.ui.logins.add(self.ID, secret), 0)
+	c.replaceLogin(c.ui.logins.add(id, secret), 0)
 	return c.done(nil, "/ui/", "You are signed in.")
 }
 

@@ -1,35 +1,33 @@
 package ui
 
 import (
-	"cmp"
-	"net/http"
 	"strings"
 
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/client/wire"
+
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/cluster"
 )
 
-type health struct {
-	Reason      string
-	Warnings    []string
-	Persistence client.PersistenceHealth
-}
-
 type member struct {
-	client.Peer
-	Lag    uint64
-	URL    string
-	Silent bool
+	wire.Peer
+	Lag uint64
+	URL string
 }
 
 // problem is something that is wrong, and a command that helps.
 type problem struct{ Text, Command string }
 
 func overviewPage(c *call) error {
-	var s client.Status
-	var h health
-	if err := cmp.Or(c.ask(http.MethodGet, "/cluster/status", nil, &s), c.ask(http.MethodGet, "/health", nil, &h)); err != nil {
+	if err := c.ui.svc.Readable(); err != nil {
+		return err
+	}
+	s, err := c.ui.svc.Admin.Status(c.Context(), c.Caller())
+	if err != nil {
+		return err
+	}
+	h, err := c.ui.svc.Admin.Health(c.Context(), c.Caller())
+	if err != nil {
 		return err
 	}
 	members := make([]member, len(s.Peers))
@@ -38,55 +36,49 @@ func overviewPage(c *call) error {
 		newest = max(newest, p.AppliedIndex)
 	}
 	for i, p := range s.Peers {
-		members[i] = member{p, newest - p.AppliedIndex, urlOf(p), silent(p)}
+		members[i] = member{p, newest - p.AppliedIndex, urlOf(p)}
 	}
 	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Problems": problems(s, h), "Charts": c.ui.samples.charts()}
-	if n, err := unhealthyInstances(c); err == nil { // the page must also work on a node that cannot read its data
-		d["Unhealthy"] = n
+	if t, err := failingInstances(c); err == nil { // the page must also work on a node that cannot read its data
+		d["Failing"] = t
 	}
 	return c.page("overview", "Overview", d)
 }
 
-// unhealthyInstances counts those that the token may read. It does not wait for the leader.
-func unhealthyInstances(c *call) (n int, err error) {
-	v, _, err := c.Read(api.ReadRequest{Stale: true})
+// failingInstances counts the instances that do not pass and that the token may read. It does not
+// wait for the leader.
+func failingInstances(c *call) (tally, error) {
+	v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true})
 	if err != nil {
-		return 0, err
+		return tally{}, err
 	}
 	defer v.Close()
-	err = v.Services(func(in registry.Instance) error {
-		if !in.Healthy {
-			n++
-		}
-		return nil
-	})
-	return n, err
+	return countFailing(v.NotPassing("")), nil
 }
 
-// silent reports whether a node did not answer. One that answers has no last contact either while there is no leader.
-func silent(p client.Peer) bool { return p.LastContactMS < 0 && p.Version == "" }
-
-func urlOf(p client.Peer) string {
+func urlOf(p wire.Peer) string {
 	if strings.HasPrefix(p.APIAddress, "https://") {
 		return p.APIAddress
 	}
 	return "http://" + p.APIAddress
 }
 
-func problems(s client.Status, h health) (all []problem) {
+func problems(s wire.Status, h wire.Health) (all []problem) {
 	if s.LeaderID == "" {
 		all = append(all, problem{"There is no leader, so writes fail. Start a majority of the nodes. Only if they are lost for good, see:", "konsul cluster recover --help"})
-	} else if h.Reason != "" {
+	} else if h.Reason != "" && !strings.HasPrefix(h.Reason, cluster.ErrVotersUnavailable.Error()) { // the loop names each voter
 		all = append(all, problem{Text: "This node is not healthy: " + h.Reason})
 	}
 	for _, p := range s.Peers {
 		switch {
-		case silent(p) && s.LeaderID == "": // it cannot be removed now
-			all = append(all, problem{Text: "Node " + p.ID + " does not answer. Start it, or check its network."})
-		case silent(p):
-			all = append(all, problem{"Node " + p.ID + " does not answer. Writes go on while a majority runs. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
+		case p.Unreachable && s.LeaderID == "": // it cannot be removed now
+			all = append(all, problem{Text: "Node " + p.ID + " is unreachable. Start it, or check its network."})
+		case p.Unreachable:
+			all = append(all, problem{"Node " + p.ID + " is unreachable. Writes go on while a majority runs. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
+		case p.Diverged:
+			all = append(all, problem{"The data of node " + p.ID + " differs from the majority's. Stop the node and reset it:", "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES"})
 		case p.DiskFull:
-			all = append(all, problem{"The disk of node " + p.ID + " is full. Add space, or delete keys and compact:", "curl -X POST " + urlOf(p) + "/admin/compact"})
+			all = append(all, problem{"The disk of node " + p.ID + " is full. Add space, or delete keys and compact:", "konsul cluster compact " + p.ID})
 		case !p.Healthy && s.LeaderID != "":
 			all = append(all, problem{"Node " + p.ID + " has no contact with a leader. Check its network, and what it sees:", "konsul cluster status --http-addr " + p.APIAddress})
 		}

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"html/template"
+	"iter"
 	"net/http"
 	"net/url"
 	"path"
@@ -13,18 +14,20 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
 )
 
 //go:embed pages assets
 var files embed.FS
 
-// data is the input of a template, or a JSON object.
+// data is the input of a template.
 type data = map[string]any
 
 func parsePages() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented, "lower": strings.ToLower,
 		"fields": strings.Fields, "hasSuffix": strings.HasSuffix, "trimPrefix": strings.TrimPrefix, "crumbs": crumbs, "base": path.Base,
+		"expiry": expiry, "excerpt": excerpt,
 	}).ParseFS(files, "pages/*.html"))
 }
 
@@ -35,11 +38,11 @@ func protect(h http.Header) {
 	h.Set("Cache-Control", "no-store")
 }
 
-// page answers with a page about the cluster.
+// page responds with a page about the cluster.
 func (c *call) page(name, title string, d data) error {
-	d["Title"], d["Node"], d["At"], d["Stale"], d["Params"] = title, c.Node().NodeID(), c.at, c.stale, c.params
-	if past, err := c.Node().History(); err == nil {
-		d["Oldest"], d["Newest"] = max(past.Oldest, 1), c.Node().Published()
+	d["Title"], d["Node"], d["At"], d["Stale"], d["Params"] = title, c.ui.svc.NodeID(), c.at, c.stale, c.params
+	if oldest, err := c.ui.svc.OldestIndex(); err == nil {
+		d["Oldest"], d["Newest"] = max(oldest, 1), c.ui.svc.Published()
 	}
 	return c.render(http.StatusOK, name, d)
 }
@@ -49,15 +52,15 @@ func (c *call) render(status int, name string, d data) error {
 	if err != nil {
 		return err
 	}
-	if err := api.Reserve(c.Request, len(b)); err != nil {
+	if err := c.ReserveMore(len(b)); err != nil {
 		return err
 	}
-	return c.Send(status, "text/html; charset=utf-8", b)
+	return c.Send(status, api.HTML, b)
 }
 
 func (u *Console) execute(req *api.Request, name string, d data) ([]byte, error) {
 	r := req.HTTP()
-	d["ACL"] = req.ACL()
+	d["ACL"] = u.svc.Config().ACL
 	d["Section"], _, _ = strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
 	d["Who"], d["Path"] = u.logins.of(r).tokenID, r.URL.Path
 	var b bytes.Buffer
@@ -65,13 +68,23 @@ func (u *Console) execute(req *api.Request, name string, d data) ([]byte, error)
 	return b.Bytes(), err
 }
 
-// done answers a form: the browser goes to next and shows the message there.
+// done responds to a form: the browser goes to next and shows the message there.
 func (c *call) done(err error, next, message string) error {
 	if err != nil {
 		return err
 	}
 	c.Header().Set("X-Konsul-Next", next)
-	return c.Send(http.StatusOK, "text/plain; charset=utf-8", []byte(message))
+	return c.Send(http.StatusOK, api.Text, []byte(message))
+}
+
+func (u *Console) sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
+	if r.HTTP().URL.Path == "/ui"+eventsPattern {
+		protect(r.Header())
+		r.Out = jsonbody.AppendError(r.Out, f.Error, "")
+		return f.Status, api.JSON
+	}
+	r.Out = append(r.Out, u.failPage(r, f)...)
+	return f.Status, api.HTML
 }
 
 func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
@@ -92,7 +105,7 @@ func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
 
 func redirect(c *call) error {
 	c.Header().Set("Location", "/ui/")
-	return c.Send(http.StatusFound, "text/plain", nil)
+	return c.Send(http.StatusFound, api.ContentType{"text/plain"}, nil)
 }
 
 var assetTypes = map[string]string{".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
@@ -103,10 +116,11 @@ func asset(c *call) error {
 	if err != nil {
 		return api.Fail(http.StatusNotFound, "not_found", "the console has no such file")
 	}
-	return c.Send(http.StatusOK, assetTypes[path.Ext(name)], b)
+	return c.Send(http.StatusOK, api.ContentType{assetTypes[path.Ext(name)]}, b)
 }
 
-// link returns a URL with parameters, given as names and values in turn. It leaves out "" and index 0.
+// link returns a URL with parameters, given as names and values in turn. It leaves out
+// "" and index 0.
 func link(to string, params ...any) string {
 	q := url.Values{}
 	for p := range slices.Chunk(params, 2) {
@@ -117,20 +131,41 @@ func link(to string, params ...any) string {
 	return strings.TrimSuffix(to+"?"+q.Encode(), "?")
 }
 
-// paginate returns the part of a list that the parameter skip selects, and adds the links to other parts to d.
-func paginate[T any](c *call, all []T, d data) []T {
-	from, _ := strconv.Atoi(c.get("skip"))
-	from = min(max(from, 0), len(all))
-	to := min(from+pageSize, len(all))
+// part is one page of a list, with the links to its neighbors.
+type part[T any] struct {
+	Rows           []T
+	Previous, Next string
+}
+
+// paginate returns a page of a list. The parameter param has the number of items to skip. It reads
+// the list only to the end of the page, and calls row only for the items on it.
+func paginate[T, R any](c *call, param string, all iter.Seq[T], row func(T) R) (p part[R]) {
+	from, _ := strconv.Atoi(c.get(param))
+	from = max(from, 0)
 	at := func(skip int) string {
-		return link("", "name", c.get("name"), "q", c.get("q"), "at", c.at, "skip", skip)
+		return link("", "name", c.get("name"), "id", c.get("id"), "q", c.get("q"), "at", c.at, param, skip)
 	}
 	if from > 0 {
-		d["Previous"] = at(max(from-pageSize, 0))
+		p.Previous = at(max(from-pageSize, 0))
 	}
-	if to < len(all) {
-		d["Next"] = at(to)
+	skipped := 0
+	for item := range all {
+		switch {
+		case skipped < from:
+			skipped++
+		case len(p.Rows) < pageSize:
+			p.Rows = append(p.Rows, row(item))
+		default:
+			p.Next = at(from + pageSize)
+			return p
+		}
 	}
-	d["Total"] = len(all)
-	return all[from:to]
+	return p
+}
+
+// paginateSlice is paginate for the only list of a page. It adds the links to d.
+func paginateSlice[T any](c *call, all []T, d data) []T {
+	p := paginate(c, "skip", slices.Values(all), func(item T) T { return item })
+	d["Previous"], d["Next"] = p.Previous, p.Next
+	return p.Rows
 }

@@ -34,8 +34,8 @@ func (u *Console) Start(traffic func() api.Traffic) {
 	u.stop = sync.OnceFunc(func() { close(quit); running.Wait() })
 	running.Go(func() {
 		for term := uint64(0); ; {
-			if _, _, known := u.node.Leader(); known {
-				term = u.node.Term()
+			if leader := u.svc.Leader(); leader.Known {
+				term = leader.Term
 			}
 			u.samples.add(sample{traffic(), time.Now(), term})
 			select {

@@ -2,93 +2,124 @@ package ui
 
 import (
 	"cmp"
+	"fmt"
+	"iter"
 	"maps"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/api/internal/seq"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-type service struct {
-	Name               string
-	Instances, Healthy int
-	matches            bool
+type serviceRow struct {
+	Name string
+	tally
 }
 
 func servicesPage(c *call) error {
-	v, err := c.view()
+	v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), c.readOptions())
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	byName, q := map[string]service{}, strings.ToLower(c.get("q"))
-	err = v.Services(func(in registry.Instance) error {
-		s := byName[in.Name]
-		s.Name, s.Instances, s.matches = in.Name, s.Instances+1, s.matches || q == "" || matches(in, q)
-		if in.Healthy {
-			s.Healthy++
-		}
-		byName[in.Name] = s
-		return nil
+	failing := map[string]tally{}
+	for in := range v.NotPassing("") {
+		name := keys.Fold(in.Name)
+		failing[name] = failing[name].with(in.Status())
+	}
+	names := slices.SortedFunc(maps.Keys(failing), func(a, b string) int {
+		x, y := failing[a], failing[b]
+		return cmp.Or(y.Critical-x.Critical, y.Warning-x.Warning, strings.Compare(a, b))
 	})
-	if err != nil {
-		return err
+	passing := func(yield func(string) bool) {
+		for s := range v.Services() {
+			if name := keys.Fold(s.Name); failing[name] == (tally{}) && !yield(name) {
+				return
+			}
+		}
 	}
-	maps.DeleteFunc(byName, func(_ string, s service) bool { return !s.matches })
-	d := data{}
-	d["Services"] = paginate(c, slices.SortedFunc(maps.Values(byName), unhealthyFirst), d)
-	return c.page("services", "Services", d)
+	p := newCatalogPage(c, v)
+	found := seq.Where(seq.Concat(slices.Values(names), passing), p.matchesService)
+	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, func(name string) serviceRow {
+		s, t := v.Service(name), failing[name]
+		t.Total = s.Instances
+		return serviceRow{s.Name, t}
+	})})
 }
 
-func unhealthyFirst(a, b service) int {
-	return cmp.Or(cmp.Compare(b.Instances-b.Healthy, a.Instances-a.Healthy), cmp.Compare(a.Name, b.Name))
+func (p *catalogPage) matchesService(name string) bool {
+	for in := range p.v.Instances(name) {
+		if p.matchesInstance(in) {
+			return true
+		}
+	}
+	return false
 }
 
-func matches(in registry.Instance, q string) bool {
-	words := append([]string{in.Name, in.Id, in.Address}, in.Tags...)
-	for _, p := range in.Meta {
-		words = append(words, p.Key+"="+p.Value)
-	}
-	return strings.Contains(strings.ToLower(strings.Join(words, "\n")), q)
+func (p *catalogPage) matchesInstance(in registry.Instance) bool {
+	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.nodeName(in.Node)) || p.matches(in.Tags...) || p.matchesPairs(in.Meta)
 }
 
 func servicePage(c *call) error {
 	name := c.get("name")
-	var s struct{ Instances []client.Instance }
-	if err := c.read(&s, "/services/"+url.PathEscape(name)); err != nil {
-		return err
-	}
-	v, err := c.view()
+	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), service.InstancesQuery(name, c.readOptions()))
 	if err != nil {
 		return err
 	}
-	v.Close() // AppliedAt reads no data
-	d := data{"Name": name, "Time": v.AppliedAt, "Out": outOfRotation, "Writes": c.at == 0 && c.Allows(api.OnNamed(acl.Services, acl.Write, name))}
-	d["Instances"] = paginate(c, s.Instances, d)
+	defer res.Close()
+	v := res.Catalog
+	if err := v.Exists(name); err != nil {
+		return err
+	}
+	d := newCatalogPage(c, v).instances(v.NotPassing(name), v.Instances(name), v.Service(name).Instances)
 	return c.page("service", quote(name), d)
 }
 
-func outOfRotation(in client.Instance) bool {
-	return slices.ContainsFunc(in.Checks, func(c client.Check) bool { return strings.HasPrefix(c.ID, "_service_maintenance:") })
+// instances returns the data of the template "instances". all has total instances, and notPassing
+// has those of them that do not pass.
+func (p *catalogPage) instances(notPassing, all iter.Seq[registry.Instance], total int) data {
+	t := countFailing(notPassing)
+	t.Total = total
+	found := seq.Where(failingFirst(notPassing, all, t, registry.Instance.Status), p.matchesInstance)
+	return data{"Tally": t, "Instances": paginate(p.c, "skip", found, p.instance)}
+}
+
+func instancePage(c *call) error {
+	name, id := c.get("name"), c.get("id")
+	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), service.InstancesQuery(name, c.readOptions()))
+	if err != nil {
+		return err
+	}
+	defer res.Close()
+	in := res.Catalog.Instance(name, id)
+	if in.Service == nil {
+		return fmt.Errorf("%w: %q has no instance %q", registry.ErrServiceNotFound, name, id)
+	}
+	p := newCatalogPage(c, res.Catalog)
+	return c.page("instance", quote(id), data{
+		"Instance": p.instance(in), "Left": c.left(in.Deadline), "Checks": p.checks(name, slices.Values(in.Checks)),
+		"Writes": c.at == 0 && c.Caller().Allows(service.OnNamed(acl.Services, acl.Write).For([]byte(name))),
+	})
 }
 
 func rotation(c *call) error {
+	m := service.Maintenance{Enable: c.get("enable") == "true", Reason: c.get("reason")}
 	message := "The instance is back in rotation."
-	if c.get("enable") == "true" {
+	if m.Enable {
 		message = "The instance is out of rotation."
 	}
-	return c.done(c.ui.maintain(c.Request, c.get("name"), c.get("id")), link("/ui/services/service", "name", c.get("name")), message)
+	err := c.ui.svc.Registry.Maintain(c.Context(), c.Caller(), c.get("name"), c.get("id"), m)
+	return c.done(err, link("/ui/services/instance", "name", c.get("name"), "id", c.get("id")), message)
 }
 
 func deregister(c *call) error {
-	if c.get("id") == "" { // the API would deregister all instances
-		return refuse("the form names no instance: reload the page")
+	if c.get("id") == "" { // the operation would deregister all instances
+		return service.BadRequest("the form names no instance: reload the page")
 	}
-	err := c.write(http.MethodDelete, link("/services/"+url.PathEscape(c.get("name")), "id", c.get("id")), nil)
+	_, _, err := c.ui.svc.Registry.Deregister(c.Context(), c.writer(), c.get("name"), c.get("id"))
 	return c.done(err, "/ui/services", "The instance is deregistered.")
 }

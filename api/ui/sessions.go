@@ -2,15 +2,11 @@ package ui
 
 import (
 	"cmp"
-	"net/http"
-	"net/url"
 	"time"
 
-	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // maxLocks bounds the locks that the page shows for one session.
@@ -24,7 +20,7 @@ type session struct {
 }
 
 // Deletes reports whether the end of the session deletes its keys.
-func (s *session) Deletes() bool { return s.Behavior == uint32(command.SessionCreate_DELETE) }
+func (s *session) Deletes() bool { return service.DeletesKeys(s.Session) }
 
 type lock struct {
 	Key   string
@@ -33,7 +29,7 @@ type lock struct {
 }
 
 func sessionsPage(c *call) error {
-	d := data{"Writes": c.Allows(api.On(acl.Sessions, acl.Write))}
+	d := data{"Writes": c.Caller().Allows(service.On(acl.Sessions, acl.Write))}
 	if err := readSessions(c, d); err != nil {
 		return err
 	}
@@ -51,7 +47,7 @@ func readSessions(c *call, d data) error {
 		all = append(all, &session{Session: s, Left: c.left(deadline)})
 		return nil
 	})
-	all = paginate(c, all, d)
+	all = paginateSlice(c, all, d)
 	for _, s := range all {
 		err = cmp.Or(err, s.readLocks(v))
 	}
@@ -59,10 +55,10 @@ func readSessions(c *call, d data) error {
 	return err
 }
 
-func (s *session) readLocks(v api.View) error {
+func (s *session) readLocks(v service.View) error {
 	return v.Held(s.Id, func(key []byte) error {
 		if s.More = len(s.Locks) == maxLocks; s.More {
-			return mvcc.ErrStop
+			return service.ErrStop
 		}
 		kv, err := v.KV(key)
 		if err == nil {
@@ -73,5 +69,6 @@ func (s *session) readLocks(v api.View) error {
 }
 
 func endSession(c *call) error {
-	return c.done(c.write(http.MethodDelete, "/sessions/"+url.PathEscape(c.get("id")), nil), "/ui/sessions", "The session has ended.")
+	_, err := c.ui.svc.Sessions.Destroy(c.Context(), c.writer(), c.get("id"))
+	return c.done(err, "/ui/sessions", "The session has ended.")
 }

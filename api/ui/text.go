@@ -11,6 +11,10 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/neogan74/konsul/api/service"
 )
 
 func invisible(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
@@ -27,6 +31,17 @@ func quote(s string) string {
 func unquote(s string) string {
 	if plain, err := strconv.Unquote(s); err == nil && s[0] == '"' {
 		return plain
+	}
+	return s
+}
+
+// maxExcerpt is the number of characters of a check's output in a list.
+const maxExcerpt = 200
+
+// excerpt returns the beginning of a text.
+func excerpt(s string) string {
+	if start := fmt.Sprintf("%.*s", maxExcerpt, s); len(start) < len(s) {
+		return start + "…"
 	}
 	return s
 }
@@ -65,30 +80,20 @@ func decode(text, format string) ([]byte, error) {
 	case "hex":
 		b, err := hex.DecodeString(strings.NewReplacer(" ", "", "\n", "", "\t", "").Replace(text))
 		if err != nil {
-			return nil, refuse("the value is not hex: write each byte as two digits, such as 0a ff")
+			return nil, service.BadRequest("the value is not hex: write each byte as two digits, such as 0a ff")
 		}
 		return b, nil
 	case "crlf":
 		text = strings.ReplaceAll(text, "\n", "\r\n")
 	case "json":
 		if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(text), new(json.RawMessage))); ok {
-			return nil, refuse("the text is not JSON: line %d: %v", 1+strings.Count(text[:bad.Offset], "\n"), bad)
+			return nil, service.BadRequest("the text is not JSON: line %d: %v", 1+strings.Count(text[:bad.Offset], "\n"), bad)
 		}
 	}
 	return []byte(text), nil
 }
 
-func size(n int64) string {
-	switch {
-	case n >= 1<<30:
-		return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
-	case n >= 1<<20:
-		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
-	case n >= 1<<10:
-		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
-	}
-	return fmt.Sprintf("%d B", n)
-}
+func size(n int64) string { return humanize.IBytes(uint64(n)) }
 
 // round rounds up to seconds, and to at least one.
 func round(d time.Duration) string {

@@ -6,78 +6,85 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/api/internal/sse"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Console is the console of one node.
 type Console struct {
-	node     api.Node
-	maintain func(r *api.Request, service, id string) error
-	pages    *template.Template
-	logins   logins
-	samples  samples
-	stop     func()
+	svc     *service.Service
+	pages   *template.Template
+	logins  logins
+	samples samples
+	events  sse.Sender
+	stop    func()
 }
 
-// New returns the console of a node. maintain takes an instance out of rotation or back, by the parameter enable.
-func New(node api.Node, maintain func(r *api.Request, service, id string) error) *Console {
-	return &Console{node: node, maintain: maintain, pages: parsePages()}
+// New returns the console of a node.
+func New(svc *service.Service) *Console {
+	return &Console{svc: svc, pages: parsePages()}
 }
 
-// Surface returns the console for api.Config.Surfaces.
+// Surface returns the console for api.New.
 func (u *Console) Surface() api.Surface {
-	return api.Surface{Prefix: "/ui", Endpoints: u.endpoints(), FailPage: u.failPage, Secret: u.secret, Stale: u.stale}
+	return api.Surface{Prefix: "/ui", Routes: u.endpoints(), Error: u.sendError, Secret: u.secret, Stale: func(r *api.Request) bool { return u.stale(r.HTTP()) }}
 }
 
-// endpoints returns the routes. One that is api.Open checks no rights itself: it sends requests to the API, which decides
-// about them and audits them.
-func (u *Console) endpoints() (all []api.Endpoint) {
-	get := func(pattern string, needs api.Need, serve func(*call) error) {
-		all = append(all, api.Endpoint{Method: http.MethodGet, Pattern: pattern, Needs: needs, Serve: u.with(serve)})
+// endpoints returns the routes. The operations that they call check their own permissions too.
+func (u *Console) endpoints() []api.Route {
+	var (
+		readKeys, writeKeys         = service.OnEach(acl.Read, acl.Keys), service.OnEach(acl.Write, acl.Keys)
+		readServices, writeServices = service.OnEach(acl.Read, acl.Services), service.OnEach(acl.Write, acl.Services)
+		readData, writeData         = service.On(acl.Data, acl.Read), service.On(acl.Data, acl.Write)
+		writeACL                    = service.On(acl.ACL, acl.Write)
+	)
+	const get, post = http.MethodGet, http.MethodPost
+	return []api.Route{
+		{Method: get, Pattern: "", Serve: u.with(redirect), Permission: service.Open},
+		{Method: get, Pattern: "/assets/{file}", Serve: u.with(asset), Permission: service.Open},
+		{Method: get, Pattern: "/sign-in", Serve: u.with(signInPage), Permission: service.Open},
+		{Method: post, Pattern: "/sign-in", Serve: u.with(signIn), Permission: service.Open, ReadOnly: true},
+		{Method: post, Pattern: "/sign-out", Serve: u.with(signOut), Permission: service.Open, ReadOnly: true},
+		{Method: get, Pattern: "/", Serve: u.with(overviewPage), Permission: service.On(acl.Cluster, acl.Read)},
+
+		{Method: get, Pattern: "/keys", Serve: u.with(keysPage), Permission: service.OnEach(acl.List, acl.Keys)},
+		{Method: get, Pattern: "/keys/new", Serve: u.with(newKeyPage), Permission: writeKeys},
+		{Method: get, Pattern: "/keys/key", Serve: u.with(keyPage), Permission: readKeys},
+		{Method: get, Pattern: "/keys/history", Serve: u.with(historyPage), Permission: readKeys},
+		{Method: post, Pattern: "/keys/save", Serve: u.with(saveKey), Permission: writeKeys},
+		{Method: post, Pattern: "/keys/revert", Serve: u.with(revertKey), Permission: writeKeys},
+		{Method: post, Pattern: "/keys/delete", Serve: u.with(deleteKey), Permission: writeKeys},
+		{Method: post, Pattern: "/keys/delete-folder", Serve: u.with(deleteFolder), Permission: writeKeys},
+		{Method: get, Pattern: "/activity", Serve: u.with(activityPage), Permission: readKeys},
+		{Method: get, Pattern: eventsPattern, Serve: u.with(events), Permission: readKeys, NoHead: true},
+
+		{Method: get, Pattern: "/services", Serve: u.with(servicesPage), Permission: readServices},
+		{Method: get, Pattern: "/services/service", Serve: u.with(servicePage), Permission: readServices},
+		{Method: get, Pattern: "/services/instance", Serve: u.with(instancePage), Permission: readServices},
+		{Method: post, Pattern: "/services/deregister", Serve: u.with(deregister), Permission: writeServices},
+		{Method: post, Pattern: "/services/rotation", Serve: u.with(rotation), Permission: writeServices},
+		{Method: get, Pattern: "/nodes", Serve: u.with(nodesPage), Permission: service.On(acl.Checks, acl.Read)},
+		{Method: get, Pattern: "/nodes/node", Serve: u.with(nodePage), Permission: service.On(acl.Checks, acl.Read)},
+		{Method: get, Pattern: "/sessions", Serve: u.with(sessionsPage), Permission: service.On(acl.Sessions, acl.Read)},
+		{Method: post, Pattern: "/sessions/end", Serve: u.with(endSession), Permission: service.On(acl.Sessions, acl.Write)},
+
+		{Method: get, Pattern: "/backups", Serve: u.with(backupsPage), Permission: readData},
+		{Method: get, Pattern: "/backups/download", Serve: u.with(download), Permission: readData, NoHead: true},
+		{Method: get, Pattern: "/backups/file", Serve: u.with(downloadFile), Permission: readData},
+		{Method: post, Pattern: "/backups/take", Serve: u.with(takeBackup), Permission: writeData, Local: true},
+		{Method: post, Pattern: "/backups/restore", Serve: u.with(restore), Permission: writeData},
+
+		{Method: get, Pattern: "/access", Serve: u.with(accessPage), Permission: service.AnyToken},
+		{Method: post, Pattern: "/access/check", Serve: u.with(checkAccess), Permission: service.AnyToken, ReadOnly: true},
+		{Method: post, Pattern: "/access/policy", Serve: u.with(setPolicy), Permission: writeACL},
+		{Method: post, Pattern: "/access/token", Serve: u.with(createToken), Permission: writeACL},
+		{Method: post, Pattern: "/access/delete-policy", Serve: u.with(deletePolicy), Permission: writeACL},
+		{Method: post, Pattern: "/access/delete-token", Serve: u.with(deleteToken), Permission: writeACL},
 	}
-	post := func(pattern string, serve func(*call) error) {
-		all = append(all, api.Endpoint{Method: http.MethodPost, Pattern: pattern, Needs: api.Open, Reads: true, Serve: u.with(serve)})
-	}
-	keys, services := api.OnEach(acl.Read, acl.Keys), api.OnEach(acl.Read, acl.Services)
-	get("", api.Open, redirect)
-	get("/assets/{file}", api.Open, asset)
-	get("/sign-in", api.Open, signInPage)
-	get("/", api.On(acl.Cluster, acl.Read), overviewPage)
-	get("/keys", api.OnEach(acl.List, acl.Keys), keysPage)
-	get("/keys/new", api.OnEach(acl.Write, acl.Keys), newKeyPage)
-	get("/keys/key", keys, keyPage)
-	get("/keys/history", keys, historyPage)
-	get("/services", services, servicesPage)
-	get("/services/service", services, servicePage)
-	get("/sessions", api.On(acl.Sessions, acl.Read), sessionsPage)
-	get("/activity", keys, activityPage)
-	get("/activity/events", api.Open, events)
-	get("/backups", api.On(acl.Data, acl.Read), backupsPage)
-	get("/backups/download", api.Open, download)
-	get("/backups/file", api.On(acl.Data, acl.Read), downloadFile)
-	get("/access", api.Open, accessPage)
-	post("/sign-in", signIn)
-	post("/sign-out", signOut)
-	post("/keys/save", saveKey)
-	post("/keys/revert", revertKey)
-	post("/keys/delete", deleteKey)
-	post("/keys/delete-folder", deleteFolder)
-	post("/services/deregister", deregister)
-	post("/sessions/end", endSession)
-	post("/backups/take", takeBackup)
-	post("/backups/restore", restore)
-	post("/access/check", checkAccess)
-	post("/access/policy", setPolicy)
-	post("/access/token", createToken)
-	post("/access/delete-policy", deleteACL("policies", "policy"))
-	post("/access/delete-token", deleteACL("tokens", "token"))
-	return append(all, api.Endpoint{
-		Method: http.MethodPost, Pattern: "/services/rotation", Needs: api.OnEach(acl.Write, acl.Services), Serve: u.with(rotation),
-	})
 }
 
 // stale reports whether a page shows this node's own state, because there is no leader.
 func (u *Console) stale(r *http.Request) bool {
-	_, _, known := u.node.Leader()
-	return !known && r.Method != http.MethodPost
+	return !u.svc.Leader().Known && r.Method != http.MethodPost
 }

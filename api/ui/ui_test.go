@@ -20,23 +20,29 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/audit"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/audit"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-func serve(t *testing.T, cfg api.Config) (*apitest.Server, *apitest.Local, *Console) {
+func serve(t *testing.T, cfg apitest.Config) (*apitest.Server, *apitest.Local, *Console) {
 	t.Helper()
 	l := apitest.NewLocal(t)
-	u := New(l, nil)
-	cfg.Surfaces = []api.Surface{u.Surface()}
-	return apitest.Start(t, cfg, l, nil), l, u
+	var u *Console
+	cfg.Surfaces = []apitest.Surface{func(s *service.Service) api.Surface {
+		u = New(s)
+		return u.Surface()
+	}}
+	s := apitest.Start(t, cfg, l, nil)
+	return s, l, u
 }
 
-func post(s *apitest.Server, target, form string, header ...string) *apitest.Answer {
+func post(s *apitest.Server, target, form string, header ...string) *apitest.Response {
 	return s.Do(http.MethodPost, "/ui"+target, form, append([]string{formHeader, "page"}, header...)...)
 }
 
@@ -50,7 +56,7 @@ func cookieFor(t *testing.T, s *apitest.Server, secret string) string {
 }
 
 func TestEveryRouteNeedsATokenThatAllowsIt(t *testing.T) {
-	s, l, u := serve(t, api.Config{ACL: true})
+	s, l, u := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	secret, _ := l.Token(t, `{}`, 0)
 	cookie := cookieFor(t, s, secret)
 	for _, e := range u.endpoints() {
@@ -68,7 +74,7 @@ func TestEveryRouteNeedsATokenThatAllowsIt(t *testing.T) {
 }
 
 func TestTheCookieIsOnlyForTheConsolesOwnPages(t *testing.T) {
-	s, l, _ := serve(t, api.Config{ACL: true})
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
 	cookie := cookieFor(t, s, secret)
 	s.Get("/kv", "Cookie", cookie).Want(401)
@@ -84,19 +90,19 @@ func TestAFormIsAuditedOnceWithItsToken(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "audit")
 		log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
-		s, l, _ := serve(t, api.Config{ACL: true, Audit: log})
+		s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true, Audit: log}})
 		secret, id := l.Token(t, `{"keys":{"":"write"}}`, 0)
 		post(s, "/keys/save", "key=k", "Cookie", cookieFor(t, s, secret)).Want(200)
 		s.HTTP.Close()
 		log.Close()
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
-		require.Regexp(t, `^.*"token":"`+id+`","client":"127.0.0.1","method":"PUT".*"what":\["k"\].*\n$`, string(b))
+		require.Regexp(t, `^.*"token":"`+id+`","client":"127.0.0.1","method":"POST","route":"/ui/keys/save","what":\["k"\].*\n$`, string(b))
 	})
 }
 
 func TestAFormThatIsSentAgainIsAppliedOnce(t *testing.T) {
-	s, _, _ := serve(t, api.Config{})
+	s, _, _ := serve(t, apitest.Config{})
 	post(s, "/keys/save", "key=k&value=1").Want(200)
 	post(s, "/keys/save", "key=k&value=1").Want(200)
 	require.Equal(t, 409, post(s, "/keys/save", "key=k&value=2").Status)
@@ -104,7 +110,7 @@ func TestAFormThatIsSentAgainIsAppliedOnce(t *testing.T) {
 }
 
 func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
-	s, l, _ := serve(t, api.Config{ACL: true})
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	owner, _ := l.Token(t, `{"keys":{"":"write"},"sessions":"write"}`, 0)
 	id := s.Post("/sessions", "{}", "X-Konsul-Token", owner).Want(201).String("id")
 	for _, key := range []string{"public", "private"} {
@@ -120,10 +126,10 @@ func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
 }
 
 func TestTheOverviewCountsUnhealthyInstancesThatTheTokenMaySee(t *testing.T) {
-	s, l, _ := serve(t, api.Config{ACL: true})
-	for name, status := range map[string]command.Check_Status{"web": command.Check_CRITICAL, "db": command.Check_CRITICAL, "dns": command.Check_PASSING} {
-		check := &command.Check{Id: "c", Kind: command.Check_TTL, Ttl: int64(time.Hour), Status: status}
-		l.Apply0(&command.ServiceSet{Name: name, Id: "a", Node: "n", Address: "a", Port: 1, Checks: []*command.Check{check}}, command.Type_TYPE_SERVICE_SET)
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	for name, status := range map[string]record.Status{"web": record.Status_CRITICAL, "db": record.Status_CRITICAL, "dns": record.Status_PASSING, "mail": record.Status_WARNING} {
+		check := &record.Check{Id: "c", Kind: record.Check_TTL, Ttl: int64(time.Hour), Status: status}
+		l.Apply0(&record.Service{Name: name, Id: "a", Node: "n", Address: "a", Port: 1, Checks: []*record.Check{check}}, command.Type_TYPE_SERVICE_SET)
 	}
 	overview := func(service string) string {
 		secret, _ := l.Token(t, fmt.Sprintf(`{"cluster":"read","services":{%q:"read"}}`, service), 0)
@@ -131,13 +137,15 @@ func TestTheOverviewCountsUnhealthyInstancesThatTheTokenMaySee(t *testing.T) {
 	}
 	require.Contains(t, overview(""), "2 service instances are unhealthy")
 	require.Contains(t, overview("web"), "One service instance is unhealthy")
-	require.NotContains(t, overview("dns"), "unhealthy")
+	require.Contains(t, overview("mail"), "One service instance has a warning")
+	require.NotContains(t, overview("mail"), "unhealthy")
+	require.NotContains(t, overview("dns"), "Show the services")
 }
 
 func TestTenThousandServices(t *testing.T) {
-	s, l, _ := serve(t, api.Config{})
+	s, l, _ := serve(t, apitest.Config{})
 	for i := range 10_000 {
-		l.Apply0(&command.ServiceSet{Name: fmt.Sprintf("s%04d", i), Id: "a", Node: "n", Address: "a", Port: 1}, command.Type_TYPE_SERVICE_SET)
+		l.Apply0(&record.Service{Name: fmt.Sprintf("s%04d", i), Id: "a", Node: "n", Address: "a", Port: 1}, command.Type_TYPE_SERVICE_SET)
 	}
 	begin := time.Now()
 	page := string(s.Get("/ui/services?skip=9800").Want(200).Body)
@@ -151,7 +159,7 @@ func TestTenThousandServices(t *testing.T) {
 }
 
 func TestPagesOfKeysAndVersionsLeaveNothingOut(t *testing.T) {
-	s, _, _ := serve(t, api.Config{})
+	s, _, _ := serve(t, apitest.Config{})
 	for i := range pageSize + 1 {
 		s.Put(fmt.Sprintf("/kv/%%ff%d/k", i), "v").Want(200)
 		s.Put("/kv/k", fmt.Sprint(i)).Want(200)
@@ -167,7 +175,7 @@ func TestPagesOfKeysAndVersionsLeaveNothingOut(t *testing.T) {
 }
 
 func TestChangesOfPoliciesAndTokens(t *testing.T) {
-	s, l, _ := serve(t, api.Config{ACL: true})
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	admin, _ := l.Token(t, `{"acl":"write"}`, 0)
 	secret, id := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	cookie, user := cookieFor(t, s, admin), cookieFor(t, s, secret)
@@ -185,13 +193,13 @@ func TestChangesOfPoliciesAndTokens(t *testing.T) {
 }
 
 func TestAPageDoesNotWaitForMemoryThatItHolds(t *testing.T) {
-	s, _, _ := serve(t, api.Config{MaxMemory: maxForm})
+	s, _, _ := serve(t, apitest.Config{HTTP: api.Config{MaxMemory: maxForm}})
 	s.Put("/kv/k", "v").Want(200)
 	s.Get("/ui/keys/key?key=k").Want(200)
 }
 
 func TestSigningOutEndsStreams(t *testing.T) {
-	s, l, _ := serve(t, api.Config{ACL: true})
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
 	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
 	cookie := cookieFor(t, s, secret)
 	stream, err := s.HTTP.Client().Do(s.Request(http.MethodGet, fmt.Sprint("/ui/activity/events?from=", l.Published()), nil, "Cookie", cookie).WithContext(testkit.Context(t)))
@@ -201,4 +209,56 @@ func TestSigningOutEndsStreams(t *testing.T) {
 	post(s, "/sign-out", "", "Cookie", cookie).Want(200)
 	_, err = io.Copy(io.Discard, stream.Body)
 	require.NoError(t, err)
+}
+
+func TestDeletingAFolderShowsTheUndoCommand(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	before := s.Put("/kv/a%20b/k", "v").Want(200).Index()
+	text := string(post(s, "/keys/delete-folder", "prefix=a+b/&confirm=a+b/").Want(200).Body)
+	require.Contains(t, text, fmt.Sprint("konsul kv rollback --prefix 'a b/' --to ", before))
+}
+
+func TestAnOldValueIsBroughtBack(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	old := s.Put("/kv/k", "old").Want(200).Index()
+	s.Delete("/kv/k").Want(200)
+	now := s.Put("/kv/k?ttl=1h&flags=3", "new").Want(200).Index()
+	require.Contains(t, string(s.Get("/ui/keys/history?key=k").Want(200).Body), ">deleted<")
+	conflict := post(s, fmt.Sprint("/keys/revert?key=k&at=", old), "")
+	require.Equal(t, 409, conflict.Status)
+	require.Contains(t, string(conflict.Body), fmt.Sprintf("at index %d, with flags 3 and a TTL of ", now))
+	post(s, fmt.Sprint("/keys/revert?key=k&at=", old), fmt.Sprint("replace=", now)).Want(200)
+	require.Equal(t, "old", s.Get("/kv/k").String("value"))
+}
+
+// activity.js decides by the code whether it connects again.
+func TestErrorsOfTheEventStreamAreJSON(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	s.Get("/ui/activity/events?from=1").Want(401, "unauthenticated")
+}
+
+func TestTheAuditLogHasTheNamesOfDeregistrationsAndRefusals(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "audit")
+		log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+		s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true, Audit: log}})
+		l.Apply0(&record.Service{Name: "web", Id: "one", Address: "h"}, command.Type_TYPE_SERVICE_SET)
+		secret, _ := l.Token(t, `{"keys":{"app/":"write"},"services":{"web":"write"}}`, 0)
+		cookie := cookieFor(t, s, secret)
+		post(s, "/services/deregister", "name=web&id=one", "Cookie", cookie).Want(200)
+		post(s, "/services/deregister", "name=db&id=one", "Cookie", cookie)
+		s.Get("/ui/keys/key?key=secret", "Cookie", cookie)
+		s.HTTP.Close()
+		log.Close()
+		b, err := os.ReadFile(file)
+		require.NoError(t, err)
+		for _, want := range []string{`["web"],"status":200`, `["db"],"status":403`, `["secret"],"status":403`} {
+			require.Contains(t, string(b), want)
+		}
+	})
+}
+
+func TestAWrongMethodOnThePrefixNamesTheRightOnes(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	require.Equal(t, "GET, HEAD", post(s, "", "").Header.Get("Allow"))
 }

@@ -1,234 +1,125 @@
-package etcdload
+package main
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
-	"golang.org/x/net/http2/hpack"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.uber.org/zap"
 
-	"github.com/neogan74/konsul/internal/loadgen"
+	"github.com/neogan74/konsul/bench/compare"
+	"github.com/neogan74/konsul/bench/loadgen"
 )
 
-// Target is an etcd cluster. Workers are spread over the addresses in turn.
-type Target struct {
-	Addresses []string // host:port
-	Prefix    string   // precedes the ten digits of every key
-	Stale     bool     // serializable reads, which the addressed member answers itself
-	// Connections is the number of connections that the workers share; 0 = one for each worker.
-	Connections int
-	// TLS is nil for plain text.
-	TLS *tls.Config
-	// Login returns the token that every request carries; nil = none. It is called once.
-	Login func(context.Context) (string, error)
+// requestTimeout limits one request. Without it, the client waits for a stopped member forever.
+const requestTimeout = 30 * time.Second
 
-	mu     sync.Mutex
-	token  string
-	shared []*shared
+var errMissing = errors.New("the key does not exist")
+
+// target is an etcd cluster under load.
+type target struct {
+	compare.EtcdOptions
+
+	mu sync.Mutex
+	// token is shared by all connections, because a login costs the server a bcrypt comparison.
+	token string
+	conns map[int]*conn
 }
 
-// shared is a connection of several workers, with its reader.
-type shared struct {
-	*conn
-	users int
+// conn is a connection to one member. The target's lock guards workers.
+type conn struct {
+	*clientv3.Client
+	number, workers int
 }
 
-// NewWorker returns the client with this number.
-func (t *Target) NewWorker(ctx context.Context, id int) (loadgen.Worker, error) {
-	if err := t.login(ctx); err != nil {
-		return nil, fmt.Errorf("authenticating: %w", err)
-	}
-	w := &worker{target: t, call: call{done: make(chan error, 1)}}
-	var err error
-	if t.Connections == 0 {
-		w.conn, err = t.connect(ctx, id)
-		return w, err
-	}
-	w.shared, err = t.share(ctx, id%t.Connections)
-	if err == nil {
-		w.conn = w.shared.conn
-	}
-	return w, err
+func newTarget(o compare.EtcdOptions) loadgen.Target {
+	return &target{EtcdOptions: o, conns: make(map[int]*conn)}
 }
 
-func (t *Target) login(ctx context.Context) (err error) {
+// NewWorker implements loadgen.Target.
+func (t *target) NewWorker(ctx context.Context, id int) (loadgen.Worker, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	number := id
+	if t.Connections > 0 {
+		number %= t.Connections
+	}
+	c := t.conns[number]
+	if c == nil {
+		address := t.Addresses[number%len(t.Addresses)]
+		client, err := t.connect(ctx, address)
+		if err != nil {
+			return nil, fmt.Errorf("connecting to %s: %w", address, err)
+		}
+		c = &conn{Client: client, number: number}
+		t.conns[number] = c
+	}
+	c.workers++
+	return &worker{target: t, conn: c}, nil
+}
+
+// connect returns a client whose connection is established. t.mu is held.
+func (t *target) connect(ctx context.Context, address string) (client *clientv3.Client, err error) {
 	if t.Login != nil && t.token == "" {
-		t.token, err = t.Login(ctx)
+		if t.token, err = t.Login(ctx); err != nil {
+			return nil, fmt.Errorf("authenticating: %w", err)
+		}
 	}
-	return err
-}
-
-func (t *Target) connect(ctx context.Context, i int) (*conn, error) {
-	address := t.Addresses[i%len(t.Addresses)]
-	c, err := dial(ctx, address, t.TLS)
+	client, err = clientv3.New(clientv3.Config{Endpoints: []string{address}, TLS: t.TLS, Token: t.token, Logger: zap.NewNop()})
 	if err != nil {
-		return nil, fmt.Errorf("connecting to %s: %w", address, err)
+		return nil, err
 	}
-	// The first two requests of a connection differ from the later ones, because they fill the
-	// server's header table. warm sends them.
-	return c, t.warm(c, address)
+	// The client connects at its first request, which must not be a measured one.
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if _, err := client.Get(ctx, t.Prefix, clientv3.WithSerializable()); err != nil {
+		return nil, errors.Join(err, client.Close())
+	}
+	return client, nil
 }
 
-// warm makes one call of each kind with the headers spelled out.
-func (t *Target) warm(c *conn, authority string) error {
-	var buf bytes.Buffer
-	enc := hpack.NewEncoder(&buf)
-	for _, path := range []string{pathRange, pathPut} {
-		first := t.headerBlock(path, authority, enc, &buf)
-		op := loadgen.Op{Kind: loadgen.Get}
-		if path == pathPut {
-			op = loadgen.Op{Kind: loadgen.Put, Value: []byte("warm")}
-		}
-		cl := &call{status: -1}
-		if err := c.direct(func(*conn) []byte { return first }, appendMessage(nil, t.Prefix+"warm-", &op, false), cl); err != nil {
-			return err
-		}
-	}
-	c.get = t.headerBlock(pathRange, authority, enc, &buf)
-	c.put = t.headerBlock(pathPut, authority, enc, &buf)
-	return nil
+// worker is one client of the load.
+type worker struct {
+	target  *target
+	conn    *conn
+	session *concurrency.Session // of WithLock
 }
 
-// share returns connection i and creates it for its first user.
-func (t *Target) share(ctx context.Context, i int) (*shared, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for len(t.shared) <= i {
-		t.shared = append(t.shared, nil)
-	}
-	if t.shared[i] == nil {
-		c, err := t.connect(ctx, i)
-		if err != nil {
-			return nil, err
-		}
-		t.shared[i] = &shared{conn: c}
-		go c.read()
-	}
-	t.shared[i].users++
-	return t.shared[i], nil
-}
-
-func (t *Target) release(s *shared) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if s.users--; s.users == 0 {
-		s.close()
-		for i := range t.shared {
-			if t.shared[i] == s {
-				t.shared[i] = nil
-			}
-		}
-	}
-}
-
-// read passes the answers of a shared connection to the waiting workers.
-func (c *conn) read() {
-	for {
-		cl, err := c.receive()
-		if err != nil {
-			c.fail(err)
-			return
-		}
-		if cl != nil {
-			cl.done <- nil
-		}
-	}
-}
-
-// fail ends every call in flight and all later ones.
-func (c *conn) fail(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.err = err
-	for _, cl := range c.pending {
-		cl.done <- err
-	}
-	c.pending = map[uint32]*call{}
-	c.cond.Broadcast()
-}
-
-// direct makes a call on a connection with a single user.
-func (c *conn) direct(block func(*conn) []byte, message []byte, cl *call) error {
-	pump := func() error { _, err := c.receive(); return err }
-	if err := c.send(block, message, cl, pump); err != nil {
+// Do runs a put, a get or a list. A get of a missing key fails, as it does for Konsul.
+func (w *worker) Do(ctx context.Context, op *loadgen.Op) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	key := fmt.Sprintf("%s%010d", w.target.Prefix, op.Key)
+	if op.Kind == loadgen.Put {
+		_, err := w.conn.Put(ctx, key, string(op.Value))
 		return err
 	}
-	for {
-		done, err := c.receive()
-		if err != nil {
-			return err
-		}
-		if done == cl {
-			return cl.result()
-		}
+	var opts []clientv3.OpOption
+	if w.target.Stale {
+		opts = append(opts, clientv3.WithSerializable())
 	}
-}
-
-func (cl *call) result() error {
-	switch {
-	case cl.status < 0:
-		return errNoStatus
-	case cl.status > 0:
-		return &statusError{cl.status, cl.message}
+	if op.Kind == loadgen.List {
+		key, opts = loadgen.ListPrefix(key), append(opts, clientv3.WithPrefix())
 	}
-	return nil
-}
-
-// worker is one client.
-type worker struct {
-	target  *Target
-	conn    *conn
-	shared  *shared // nil if the connection is its own
-	call    call
-	message []byte
-}
-
-func putBlock(c *conn) []byte { return c.put }
-func getBlock(c *conn) []byte { return c.get }
-
-// Do runs one operation. A broken connection is not replaced: a comparison in which a server
-// fails is void.
-func (w *worker) Do(_ context.Context, op *loadgen.Op) error {
-	w.message = appendMessage(w.message[:0], w.target.Prefix, op, w.target.Stale)
-	w.call.body, w.call.status, w.call.message = w.call.body[:0], -1, ""
-	block := getBlock
-	if op.Kind == loadgen.Put {
-		block = putBlock
-	}
-	err := w.run(block)
-	if err == nil && op.Kind == loadgen.Get && (len(w.call.body) < 5 || !found(w.call.body[5:])) {
-		err = errMissing
+	resp, err := w.conn.Get(ctx, key, opts...)
+	if err == nil && len(resp.Kvs) == 0 {
+		return errMissing
 	}
 	return err
 }
 
-func (w *worker) run(block func(*conn) []byte) error {
-	if w.shared == nil {
-		return w.conn.direct(block, w.message, &w.call)
-	}
-	if err := w.conn.send(block, w.message, &w.call, nil); err != nil {
-		return err
-	}
-	if err := <-w.call.done; err != nil {
-		return err
-	}
-	return w.call.result()
-}
-
-// Close releases the connection.
+// Close closes the connection if no other worker uses it.
 func (w *worker) Close() error {
-	switch {
-	case w.shared != nil:
-		w.target.release(w.shared)
-	case w.conn != nil:
-		w.conn.close()
-	default:
-		return errors.New("never connected")
+	_ = w.endSession() // otherwise it expires
+	w.target.mu.Lock()
+	defer w.target.mu.Unlock()
+	if w.conn.workers--; w.conn.workers > 0 {
+		return nil
 	}
-	return nil
+	delete(w.target.conns, w.conn.number)
+	return w.conn.Close()
 }

@@ -27,7 +27,7 @@ type Options struct {
 	// Store and Cluster change a node's configuration before each start.
 	Store   func(*raftstore.Config)
 	Cluster func(*cluster.Config)
-	// Log is the level from which on the nodes' logs are shown (off).
+	// Log is the lowest level at which the nodes log (off).
 	Log hclog.Level
 }
 
@@ -107,7 +107,7 @@ func (c *Cluster) WaitVoters(voters int, nodes ...*Node) {
 			case have != voters || len(s.Peers) != voters:
 				return fmt.Errorf("%s sees %+v", s.NodeID, s.Peers)
 			case s.LeaderID == "" || s.LeaderID != first.LeaderID:
-				return fmt.Errorf("%s takes %q for the leader, %s takes %q", s.NodeID, s.LeaderID, first.NodeID, first.LeaderID)
+				return fmt.Errorf("%s sees the leader %q, %s sees %q", s.NodeID, s.LeaderID, first.NodeID, first.LeaderID)
 			case s.ClusterID == "" || s.ClusterID != first.ClusterID:
 				return fmt.Errorf("%s is in %q, %s in %q", s.NodeID, s.ClusterID, first.NodeID, first.ClusterID)
 			}
@@ -125,7 +125,7 @@ func (c *Cluster) WaitLeader(nodes ...*Node) {
 		for _, n := range nodes {
 			id, _, ok := n.Store.Leader()
 			if !ok || id != first {
-				return fmt.Errorf("%s takes %q for the leader", n.ID(), id)
+				return fmt.Errorf("%s sees the leader %q", n.ID(), id)
 			}
 			lead = lead || n.Store.IsLeader()
 		}

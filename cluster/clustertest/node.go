@@ -37,7 +37,7 @@ type Node struct {
 	done chan error
 }
 
-// Start starts the node and returns when its API answers.
+// Start starts the node and returns when its API responds.
 func (n *Node) Start() {
 	n.t.Helper()
 	log := hclog.New(&hclog.LoggerOptions{Name: n.API, Level: n.opts.Log})
@@ -95,7 +95,7 @@ func (n *Node) Stop() {
 		n.t.Errorf("closing node %s: %v", n.API, err)
 	}
 	n.Store, n.Manager = nil, nil
-	bubble.Tick() // the others notice
+	bubble.Tick() // let the other nodes detect the stop
 }
 
 // Wipe clears the data directory of a stopped node.
@@ -151,19 +151,19 @@ func (n *Node) Value(key string) (string, error) {
 // Mux serves the part of the HTTP API that nodes use.
 func Mux(m *cluster.Manager) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /cluster/status", func(w http.ResponseWriter, r *http.Request) { answer(w, m.Status(r.Context()), nil) })
+	mux.HandleFunc("GET /cluster/status", func(w http.ResponseWriter, r *http.Request) { respond(w, m.Status(r.Context()), nil) })
 	mux.HandleFunc("POST /cluster/join", func(w http.ResponseWriter, r *http.Request) {
 		var req cluster.JoinRequest
 		if decode(w, r, &req) {
 			resp, err := m.Join(r.Context(), req)
-			answer(w, resp, err)
+			respond(w, resp, err)
 		}
 	})
 	mux.HandleFunc("POST /cluster/bootstrap", func(w http.ResponseWriter, r *http.Request) {
 		var req cluster.BootstrapRequest
 		if decode(w, r, &req) {
 			resp, err := m.Bootstrap(r.Context(), req)
-			answer(w, resp, err)
+			respond(w, resp, err)
 		}
 	})
 	return mux
@@ -173,14 +173,14 @@ func decode(w http.ResponseWriter, r *http.Request, v any) bool {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
-		answer(w, nil, &cluster.InvalidError{Field: "body", Why: err.Error()})
+		respond(w, nil, &cluster.InvalidError{Field: "body", Why: err.Error()})
 		return false
 	}
 	return true
 }
 
-// answer writes v or an error like package api, except for the exact status.
-func answer(w http.ResponseWriter, v any, err error) {
+// respond writes v or an error like package api, except for the exact status.
+func respond(w http.ResponseWriter, v any, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		w.WriteHeader(http.StatusConflict)

@@ -13,20 +13,20 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/config"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 )
 
 const (
-	// politeTime bounds the first part of a stop: open requests, the transfer of leadership and leaving
-	// the cluster.
-	politeTime = 15 * time.Second
-	// handOverTime bounds the transfer of leadership, which takes milliseconds if it works.
-	handOverTime = 2 * time.Second
-	// stopTime is when the process exits although the stop hangs, for example because of a dead disk.
-	// The systemd unit and docker-compose.yml kill it after 30 s.
-	stopTime = 25 * time.Second
-	// sameSignal: a second signal within this time is ignored. timeout(1) and shells send a signal to
-	// the process and again to its group.
+	// gracefulTimeout bounds the first part of a stop: open requests, the transfer of leadership
+	// and leaving the cluster.
+	gracefulTimeout = 15 * time.Second
+	// transferTimeout bounds the transfer of leadership, which takes milliseconds if it works.
+	transferTimeout = 2 * time.Second
+	// stopTimeout is the time after which the process exits even if the stop hangs, for example
+	// because of a dead disk. The systemd unit and docker-compose.yml kill it after 30 s.
+	stopTimeout = 25 * time.Second
+	// sameSignal: a second signal within this time is ignored. timeout(1) and shells send a signal
+	// to the process and again to its group.
 	sameSignal = time.Second
 )
 
@@ -37,9 +37,10 @@ type agent struct {
 	p      program
 	log    hclog.Logger
 	creds  credentials
-	// fatal gets the error that stops the replica. It has room for one: only the first counts.
+	// fatal gets the error that stops the replica. Its buffer holds one error; later ones are
+	// dropped.
 	fatal chan error
-	// sameSignal is the constant, except in tests.
+	// sameSignal has the value of the constant; tests override it.
 	sameSignal time.Duration
 }
 
@@ -48,15 +49,15 @@ func newAgent(cfg *config.Result, reload func() (*config.Result, error), p progr
 		sameSignal: sameSignal}
 }
 
-// run returns when the node has stopped. The node starts and stops on its own goroutine, so that run can
-// handle a second signal or a fatal error meanwhile. The end of ctx stops the node.
+// run returns when the node has stopped. The node starts and stops on its own goroutine, so that
+// run can handle a second signal or a fatal error meanwhile. Cancelling ctx stops the node.
 func (a *agent) run(ctx context.Context) error {
 	var err error
 	if a.creds, err = openCredentials(a.cfg, a.log); err != nil {
 		return err
 	}
-	// asked is closed to stop the node. It is not a context that ends with this function, because after
-	// a fatal error the node must not close its parts.
+	// asked is closed to stop the node. It is not a context that ends with this function, because
+	// after a fatal error the node must not close its parts.
 	asked := make(chan struct{})
 	ended := make(chan error, 1)
 	go func() { ended <- a.serve(asked) }()
@@ -66,7 +67,7 @@ func (a *agent) run(ctx context.Context) error {
 	var overdue <-chan time.Time
 	stop := func() {
 		if !askedToStop {
-			askedToStop, overdue = true, time.After(stopTime)
+			askedToStop, overdue = true, time.After(stopTimeout)
 			close(asked)
 		}
 	}
@@ -76,9 +77,9 @@ func (a *agent) run(ctx context.Context) error {
 		case err := <-ended:
 			return err
 		case err := <-a.fatal:
-			return fmt.Errorf("fatal: this node cannot go on: %w", err)
+			return fmt.Errorf("fatal: this node cannot continue: %w", err)
 		case <-overdue:
-			return fmt.Errorf("the node did not stop within %v and was ended", stopTime)
+			return fmt.Errorf("the node did not stop within %v; exiting anyway", stopTimeout)
 		case <-done:
 			done = nil
 			stop()
@@ -88,7 +89,7 @@ func (a *agent) run(ctx context.Context) error {
 				a.reconfigure()
 			case askedToStop && time.Since(firstSignal) < a.sameSignal:
 			case askedToStop:
-				return fmt.Errorf("%v again: ended at once", sig)
+				return fmt.Errorf("received a second signal (%v); exiting immediately", sig)
 			default:
 				firstSignal = time.Now()
 				a.log.Info("stopping", "signal", sig.String())
@@ -107,17 +108,17 @@ func (a *agent) serve(asked <-chan struct{}) error {
 		}
 		err = n.wait(asked)
 	}
-	polite, cancel := context.WithTimeout(context.Background(), politeTime)
+	graceful, cancel := context.WithTimeout(context.Background(), gracefulTimeout)
 	defer cancel()
-	err = errors.Join(err, n.stop(polite))
+	err = errors.Join(err, n.stop(graceful))
 	if err == nil {
 		a.log.Info("stopped")
 	}
 	return err
 }
 
-// die ends the process because the replica cannot continue. It does not return, because its caller is
-// applying an entry and must not continue.
+// die ends the process because the replica cannot continue. It does not return, because its caller
+// is applying an entry and must not continue.
 func (a *agent) die(err error) {
 	select {
 	case a.fatal <- err:
@@ -126,20 +127,20 @@ func (a *agent) die(err error) {
 	select {}
 }
 
-// reconfigure reads the configuration again. It applies the options that can change while the node runs,
-// and logs the others.
+// reconfigure reads the configuration again. It applies the options that can change while the node
+// runs, and logs the others.
 func (a *agent) reconfigure() {
 	a.creds.reload(a.log)
 	next, err := a.reload()
 	if err != nil {
-		a.log.Error("configuration was not read again, the old one stays", "error", err)
+		a.log.Error("reloading the configuration failed; keeping the old one", "error", err)
 		return
 	}
 	a.log.SetLevel(hclog.LevelFromString(next.Log.Level))
-	a.log.Info("configuration read again", "log_level", next.Log.Level)
+	a.log.Info("configuration reloaded", "log_level", next.Log.Level)
 	for _, o := range config.Options() {
 		if o.Key != "log.level" && !reflect.DeepEqual(o.Get(&a.cfg.Config), o.Get(&next.Config)) {
-			a.log.Warn("a changed option takes effect at the next start only", "option", o.Key, "source", next.Source(o.Key))
+			a.log.Warn("a changed option needs a restart to take effect", "option", o.Key, "source", next.Source(o.Key))
 		}
 	}
 }

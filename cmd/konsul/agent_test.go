@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/config"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -79,7 +79,7 @@ func TestMemoryModeWritesNothing(t *testing.T) {
 	n.put("a", "b")
 	require.Equal(t, "b", n.get("a"))
 	n.stop()
-	require.Contains(t, n.stderr.String(), "everything is in memory")
+	require.Contains(t, n.stderr.String(), "all data is in memory")
 	entries, err := os.ReadDir(".")
 	require.NoError(t, err)
 	require.Empty(t, entries)
@@ -95,7 +95,7 @@ func TestDataDirectoryOpenToOthersIsTightened(t *testing.T) {
 	info, err := os.Stat(dir)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o700), info.Mode().Perm())
-	require.Contains(t, n.stderr.String(), "others could read the data directory")
+	require.Contains(t, n.stderr.String(), "other users could read the data directory")
 }
 
 func TestDirectoryOfOthersIsLeftAlone(t *testing.T) {
@@ -112,8 +112,8 @@ func TestDirectoryOfOthersIsLeftAlone(t *testing.T) {
 	require.Equal(t, os.FileMode(0o755), info.Mode().Perm())
 }
 
-// After `konsul cluster reset` the directory only has the old data, and possibly its old mode. The next start
-// must accept it.
+// After `konsul cluster reset` the directory only has the old data, and possibly its old mode. The
+// next start must accept it.
 func TestDirectoryOpenToOthersAfterAReset(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -138,8 +138,8 @@ func TestOneNodePerDataDirectory(t *testing.T) {
 	first.stop()
 }
 
-// Connections can use half of the file descriptors, because the engine needs the others. Beyond that the
-// longest idle ones are closed, and health checks and other clients are still served.
+// Connections can use half of the file descriptors, because the engine needs the others. Beyond
+// that the longest idle ones are closed, and health checks and other clients are still served.
 func TestConnectionsAreBounded(t *testing.T) {
 	var was syscall.Rlimit
 	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was))
@@ -188,12 +188,12 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 
 	require.NoError(t, os.WriteFile(file, []byte("log: {level: debug}\nhttp: {host: 127.0.0.2}"), 0o600))
 	n.signals <- syscall.SIGHUP
-	n.logs("configuration read again: log_level=debug")
-	n.logs("a changed option takes effect at the next start only: option=http.host")
+	n.logs("configuration reloaded: log_level=debug")
+	n.logs("a changed option needs a restart to take effect: option=http.host")
 
 	require.NoError(t, os.WriteFile(file, []byte("log: {levl: debug}"), 0o600))
 	n.signals <- syscall.SIGHUP
-	n.logs("configuration was not read again, the old one stays")
+	n.logs("reloading the configuration failed; keeping the old one")
 	n.put("still", "here")
 	n.stop()
 	require.Contains(t, n.stderr.String(), "[DEBUG]")
@@ -243,7 +243,7 @@ func TestFatalErrorOfTheStateMachineEndsTheProgram(t *testing.T) {
 	go func() { ended <- a.run(t.Context()) }()
 	<-started
 	go a.die(errors.New("entry 7 cannot be applied"))
-	require.ErrorContains(t, <-ended, "fatal: this node cannot go on: entry 7 cannot be applied")
+	require.ErrorContains(t, <-ended, "fatal: this node cannot continue: entry 7 cannot be applied")
 }
 
 func TestSecondSignalEndsAtOnce(t *testing.T) {
@@ -255,7 +255,7 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 		<-t.Context().Done() // a node that does not stop during the test
 	})
 	a.p.signals, a.sameSignal = signals, 0
-	require.ErrorContains(t, a.run(context.Background()), "terminated again: ended at once")
+	require.ErrorContains(t, a.run(context.Background()), "received a second signal (terminated); exiting immediately")
 }
 
 // timeout(1) signals its child and then the complete group.
@@ -289,8 +289,8 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 	}
 }
 
-// `kill PID; konsul` works as a restart, although the first node is still stopping when the second starts.
-// The test is not parallel, because the stop must end within predecessorTime.
+// `kill PID; konsul` works as a restart, although the first node is still stopping when the second
+// starts. The test is not parallel, because the stop must end within predecessorTimeout.
 func TestARestartWaitsForTheStop(t *testing.T) {
 	dir := t.TempDir()
 	first := start(t, nil, "--data-dir="+dir)
@@ -307,9 +307,9 @@ func lastLine(text string) string {
 	return lines[len(lines)-1]
 }
 
-// A node with data whose join addresses belong to another cluster reports that and accepts no writes,
-// because they would be lost when it joins that cluster.
-func TestANodeThatIsToldToJoinAnotherClusterTakesNoWrites(t *testing.T) {
+// A node with data whose join addresses belong to another cluster reports that and accepts no
+// writes, because they would be lost when it joins that cluster.
+func TestANodeConfiguredToJoinAnotherClusterTakesNoWrites(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	there := start(t, nil, "--data-dir="+dir+"/there", "--persistence-backup-dir="+dir+"/b1")

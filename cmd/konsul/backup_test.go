@@ -16,8 +16,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// The backup commands neither replace nor write to anything but regular files, and do not wait for a pipe. The
-// node checks names in its own backup directory.
+// The backup commands neither replace nor write to anything but regular files, and do not wait for
+// a pipe. The node checks names in its own backup directory.
 func TestBackupCommandsTakeFilesOnly(t *testing.T) {
 	t.Chdir(t.TempDir())
 	n := start(t, quickElection, "--data-dir=data", "--persistence-backup-dir=backups")
@@ -87,8 +87,8 @@ func TestBackupCommandsTakeFilesOnly(t *testing.T) {
 	require.Contains(t, value, "saved")
 }
 
-// Incomplete backups of a crashed process may be what fills the disk, so they are removed even if the node
-// cannot start.
+// Incomplete backups of a crashed process may be what fills the disk, so they are removed even if
+// the node cannot start.
 func TestAStartThatFailsRemovesUnfinishedBackups(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -103,14 +103,14 @@ func TestAStartThatFailsRemovesUnfinishedBackups(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// A new cluster that uses the backup directory of a lost one saves its own backups and keeps the existing
-// ones.
+// A new cluster that uses the backup directory of a lost one saves its own backups and keeps the
+// existing ones.
 func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.MkdirAll(dir+"/backups/scheduled", 0o700))
 	now := time.Now()
-	old := dir + "/backups/scheduled/konsul-" + now.UTC().Format("20060102T150405Z") + "-104211.snap"
+	old := dir + "/backups/scheduled/konsul-lost-" + now.UTC().Format("20060102T150405.000Z") + "-104211-full.snap"
 	f, err := os.Create(old)
 	require.NoError(t, err)
 	w, err := snapshot.NewWriter(f, snapshot.Header{ClusterID: "lost", Index: 104211, CreatedAt: now.UnixNano()})
@@ -120,7 +120,7 @@ func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
 	require.NoError(t, f.Close())
 	n := start(t, []string{"KONSUL_BACKUP_SCHEDULE=1m", "KONSUL_BACKUP_KEEP=1"}, "--data-dir="+dir+"/data", "--persistence-backup-dir="+dir+"/backups")
 	defer n.stop()
-	testkit.Until(t, "a scheduled backup", func() bool { // the schedule looks every 6 s
+	testkit.Until(t, "a scheduled backup", func() bool {
 		left, err := filepath.Glob(dir + "/backups/scheduled/*.snap")
 		return err == nil && len(left) == 2 && strings.Contains(n.stderr.String(), "scheduled backup saved")
 	})
@@ -131,7 +131,8 @@ func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
 func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	require.NoError(t, os.WriteFile(dir+"/backups", []byte("a file in the way"), 0o600))
+	require.NoError(t, os.Mkdir(dir+"/backups", 0o700))
+	require.NoError(t, os.WriteFile(dir+"/backups/scheduled", []byte("a file in the way"), 0o600))
 	started := make(chan string, 1)
 	a := newTestAgent(t, func(addr string) { started <- addr })
 	a.cfg.Persistence.Enabled, a.cfg.Persistence.DataDir, a.cfg.Persistence.BackupDir = true, dir+"/data", dir+"/backups"
@@ -149,10 +150,13 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 		})
 	}
 	shows("/health", `"status":"degraded"`, "scheduled backup")
-	shows("/metrics", "konsul_backup_interval_seconds 10", "konsul_backup_last_success_timestamp_seconds 0\n")
-	require.NoError(t, os.Remove(dir+"/backups"))
+	shows("/metrics", "konsul_backup_interval_seconds 10", "konsul_backup_last_success_timestamp_seconds 0\n", "konsul_backup_failing 1")
+	shows("/ui/backups", "Scheduled backups in", "scheduled backups fail")
+	require.NoError(t, os.Remove(dir+"/backups/scheduled"))
 	shows("/health", `"status":"healthy"`)
-	shows("/metrics", "konsul_backup_last_success_timestamp_seconds 1.")
+	shows("/metrics", "konsul_backup_last_success_timestamp_seconds 1.", "konsul_backup_recovery_point_timestamp_seconds 1.", "konsul_backup_failing 0")
+	require.NoError(t, os.WriteFile(dir+"/backups/torn.snap", nil, 0o600))
+	shows("/ui/backups", "<td>complete", "Cannot read", "torn.snap")
 }
 
 // found returns all files except the node's data.

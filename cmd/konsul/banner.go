@@ -13,7 +13,7 @@ import (
 func (n *node) announceStart() {
 	n.log.Info("konsul is starting", "version", programVersion(), "go", runtime.Version(), "pid", os.Getpid())
 	if n.cfg.InMemory() {
-		n.log.Warn("everything is in memory and gone when this node stops (persistence.enabled, persistence.type)")
+		n.log.Warn("all data is in memory and is lost when this node stops (persistence.enabled, persistence.type)")
 	} else if !n.cfg.Persistence.SyncWrites {
 		n.log.Warn("sync_writes is off: a power cut can lose acknowledged writes (persistence.sync_writes)")
 	}
@@ -21,11 +21,13 @@ func (n *node) announceStart() {
 		n.log.Warn(warning)
 	}
 	if n.cfg.BackupsWithData() {
-		n.log.Warn("backups are kept in the data directory: what happens to that happens to them, and `konsul cluster reset` moves them aside (persistence.backup_dir)")
+		n.log.Warn("backups are kept in the data directory: they are lost with it, and `konsul cluster reset` moves them " +
+			"to damaged-TIME (persistence.backup_dir)")
 	}
-	if free, need := n.cfg.Persistence.MinFreeSpace, n.cfg.Headroom(); !n.cfg.InMemory() && free > 0 && free < need {
-		n.log.Warn("min_free_space is less than the engine needs with this tuning: on a full disk writes may be taken that then wait (persistence.min_free_space)",
-			"min_free_space", free.String(), "needed", need.String())
+	if free, required := n.cfg.Persistence.MinFreeSpace, n.cfg.Headroom(); !n.cfg.InMemory() && free > 0 && free < required {
+		n.log.Warn("min_free_space is less than the engine needs with this tuning: on a full disk, accepted writes may "+
+			"stall (persistence.min_free_space)",
+			"min_free_space", free.String(), "needed", required.String())
 	}
 }
 

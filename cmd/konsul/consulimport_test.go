@@ -85,7 +85,8 @@ func TestMovingOver(t *testing.T) {
 	require.Contains(t, copying(2), "CONSUL_HTTP_TOKEN_FILE: open")
 }
 
-// TestMovingServices copies services between the catalogs of real nodes. Both members have the name of this machine.
+// TestMovingServices copies services between the catalogs of real nodes. Both members have the name
+// of this machine.
 func TestMovingServices(t *testing.T) {
 	t.Parallel()
 	from, to := start(t, nil, "--data-dir="+t.TempDir()), start(t, nil, "--data-dir="+t.TempDir())
@@ -120,7 +121,8 @@ func TestMovingServices(t *testing.T) {
 	copying("registered 1 instances of services, 0 are unchanged, 1 are no longer in Consul\n")
 	require.NotContains(t, same("health/service/db"), `"up"`)
 
-	// Both nodes have the name of this machine. web-1 has moved from one to the other, and db-1 is gone.
+	// Both nodes have the name of this machine. web-1 has moved from one to the other, and db-1 is
+	// gone.
 	to.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80}`)
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","ServiceID":"db-1"}`)
 	copying("registered 0 instances of services, 0 are unchanged, deregistered 1, 1 are no longer in Consul\n", "--delete")

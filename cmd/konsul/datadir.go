@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/config"
-	"github.com/neogan74/konsul/internal/ioerr"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -29,39 +29,40 @@ func prepareDataDir(cfg *config.Result, log hclog.Logger) error {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return wrap("making the data directory (persistence.data_dir)", explainPermission(cfg, err))
+		return wrap("creating the data directory (persistence.data_dir)", explainPermission(cfg, err))
 	}
 	info, err := os.Stat(dir)
 	if err != nil {
-		return fmt.Errorf("looking at the data directory (persistence.data_dir): %w", err)
+		return fmt.Errorf("checking the data directory (persistence.data_dir): %w", err)
 	}
 	if info.Mode().Perm()&0o077 == 0 {
 		return nil
 	}
 	// It may be a home directory or /tmp by mistake, and other users would lose access to it.
 	if other := foreignFile(dir); other != "" {
-		return fmt.Errorf("%w: persistence.data_dir (%s): %s is open to others and has %s in it, which is not Konsul's; give the node a directory of its own",
+		return fmt.Errorf("%w: persistence.data_dir (%s): %s is accessible to other users and contains %s, which does "+
+			"not belong to Konsul; give the node a directory of its own",
 			config.ErrInvalid, cfg.Source("persistence.data_dir"), dir, other)
 	}
 	err = os.Chmod(dir, 0o700)
 	if errors.Is(err, os.ErrPermission) {
 		// The directory belongs to another user, who decides about its mode.
-		log.Warn("others may read the data directory, and this user may not change that", "dir", dir, "mode", info.Mode().Perm().String())
+		log.Warn("other users can read the data directory, and this user cannot change its mode", "dir", dir, "mode", info.Mode().Perm().String())
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("closing the data directory to others (persistence.data_dir): %w", err)
+		return fmt.Errorf("restricting access to the data directory (persistence.data_dir): %w", err)
 	}
-	log.Warn("others could read the data directory; its mode is 0700 now", "dir", dir, "was", info.Mode().Perm().String())
+	log.Warn("other users could read the data directory; changed its mode to 0700", "dir", dir, "was", info.Mode().Perm().String())
 	return nil
 }
 
-// predecessorTime bounds the wait for another node on the data directory that is still stopping. If that
-// node does not stop, the error comes this much later.
-const predecessorTime = 5 * time.Second
+// predecessorTimeout bounds the wait for another node on the data directory that is still stopping.
+// If that node does not stop, the error comes this much later.
+const predecessorTimeout = 5 * time.Second
 
-// awaitPredecessor waits for the previous node on the data directory to stop, so that `kill PID; konsul`
-// works as a restart. It ignores errors, which come again when the directory is opened.
+// awaitPredecessor waits for the previous node on the data directory to stop, so that `kill PID;
+// konsul` works as a restart. It ignores errors, which occur again when the directory is opened.
 func awaitPredecessor(cfg *config.Result, log hclog.Logger) {
 	if cfg.InMemory() {
 		return
@@ -71,18 +72,17 @@ func awaitPredecessor(cfg *config.Result, log hclog.Logger) {
 		if err == nil {
 			_ = lock.Close()
 		}
-		if !errors.Is(err, datadir.ErrLocked) || time.Since(begin) > predecessorTime {
+		if !errors.Is(err, datadir.ErrLocked) || time.Since(begin) > predecessorTimeout {
 			return
 		}
 		if !said {
-			log.Info("waiting for the node that is running on the data directory to stop", "dir", cfg.Persistence.DataDir, "at_most", predecessorTime)
+			log.Info("waiting for the node that is running on the data directory to stop", "dir", cfg.Persistence.DataDir, "at_most", predecessorTimeout)
 			said = true
 		}
 	}
 }
 
-// explainPermission adds to an error of the file system what to do: for a permission, which user needs
-// it and on which directory.
+// explainPermission adds a hint to a permission error: which user needs access to which directory.
 func explainPermission(cfg *config.Result, err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return ioerr.Explain(err)
@@ -95,10 +95,11 @@ func explainPermission(cfg *config.Result, err error) error {
 		err, who, cfg.Persistence.DataDir)
 }
 
-// foreignFile returns the name of a file in dir that is not from a node; "" if there is none or dir is a
-// data directory. The lost+found of an empty file system does not count.
+// foreignFile returns the name of a file in dir that is not from a node; "" if there is none or dir
+// is a data directory, also an unfinished one. The lost+found of an empty file system does not
+// count.
 func foreignFile(dir string) string {
-	if _, err := os.Stat(filepath.Join(dir, "node-id")); err == nil {
+	if _, err := os.Stat(filepath.Join(dir, "node-id")); err == nil || datadir.Complete(dir) != nil {
 		return ""
 	}
 	entries, err := os.ReadDir(dir)

@@ -54,8 +54,8 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 	}
 }
 
-// The unit does not restart after the exit status for a wrong configuration. A panic must have another status
-// in the unit's environment, and must not write the data to a core dump.
+// The unit does not restart after the exit status for a wrong configuration. A panic must have
+// another status in the unit's environment, and must not write the data to a core dump.
 func TestTheUnitRestartsWhatPanics(t *testing.T) {
 	if os.Getenv(inChild) != "" {
 		go func() { panic("a bug") }() // in a new goroutine, where the test does not recover it

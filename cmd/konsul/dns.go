@@ -7,21 +7,22 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/dns"
+	"github.com/neogan74/konsul/api/service"
 )
 
-// startDNS starts the answers to DNS queries. Several nodes on one machine have the same default address, so the node
-// also starts if that is in use. An address that was configured must be free.
-func (n *node) startDNS(metrics prometheus.Registerer) (err error) {
+// startDNS starts the DNS server. Several nodes on one machine have the same default address, so
+// the node also starts if that is in use. An address that was configured must be free.
+func (n *node) startDNS(svc *service.Service, metrics prometheus.Registerer) (err error) {
 	cfg, log := n.cfg.DNS, n.log.Named("dns")
 	if cfg.Addr == "" {
 		return nil
 	}
 	n.dns, err = dns.Start(dns.Config{
 		Addr: cfg.Addr, Domain: cfg.Domain, Datacenter: n.cfg.Datacenter, Recursors: cfg.Servers(),
-		TTL: cfg.TTL, OnlyPassing: cfg.OnlyPassing, ACL: n.cfg.ACL.Enabled, Logger: log, Registerer: metrics,
-	}, api.NodeOf(n.store))
+		TTL: cfg.TTL, OnlyPassing: cfg.OnlyPassing, MaxUDPSize: cfg.MaxUDPSize, MaxPublicUDPSize: cfg.MaxPublicUDPSize,
+		Logger: log, Registerer: metrics,
+	}, svc.Discovery())
 	switch {
 	case err == nil:
 		log.Info("serving", "addr", n.dns.Addr(), "domain", cfg.Domain)

@@ -34,7 +34,8 @@ func TestDNS(t *testing.T) {
 	}
 }
 
-// Several nodes on one machine start with the defaults. An address that was configured must be free.
+// Several nodes on one machine start with the defaults. An address that was configured must be
+// free.
 func TestDNSAddressInUse(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())

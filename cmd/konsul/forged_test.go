@@ -11,10 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-// A backup with valid checksums and invalid records is refused by every API and command, with the reason, and
-// the node keeps its data.
+// A backup with valid checksums and invalid records is refused by every API and command, with the
+// reason, and the node keeps its data.
 func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -49,7 +50,9 @@ func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
 			code, out, errs := command(t, nil, append([]string{"backup"}, args...)...)
 			require.Equal(t, 1, code, "%s, %s: %s", args[0], forgery.Name, out)
 			require.Contains(t, errs, "snapshot is corrupt", "%s, %s", args[0], forgery.Name)
-			require.NoDirExists(t, dir+"/new")
+			if _, err := os.Stat(dir + "/new"); err == nil { // the forgery was found while writing
+				require.ErrorIs(t, datadir.Complete(dir+"/new"), datadir.ErrDamaged, "no node may start on it")
+			}
 		}
 		require.Equal(t, "kept", n.get("mine"), forgery.Name)
 	}

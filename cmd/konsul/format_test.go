@@ -13,10 +13,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 

@@ -15,15 +15,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/cli"
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 )
 
-// addressFile, in the data directory, has the address on which the node's API listens, and with HTTPS the
-// paths of its certificate and key, one per line.
+// addressFile, in the data directory, has the address on which the node's API listens, and with
+// HTTPS the paths of its certificate and key, one per line.
 const addressFile = "api-address"
 
-// healthCommand asks a node whether it is ready, or alive, and returns the answer as its exit status. It
-// is for the health check of containers without curl.
+// healthCommand asks a node whether it is ready, or alive, and returns the result as its exit
+// status. It is for the health check of containers without curl.
 func healthCommand() *cobra.Command {
 	var addr string
 	var timeout time.Duration
@@ -32,18 +32,18 @@ func healthCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Exit with 0 if the node is ready, 1 if not",
-		Long: "Ask one node whether it is ready: whether it knows a leader and is caught up. With --live ask\n" +
-			"only whether its process answers: a restart cannot bring back a leader, so that is what an\n" +
-			"orchestrator should decide restarts by. Exit with 0 if it is so, with 1 if not.\n\n" +
+		Long: "Ask one node whether it is ready: whether it knows a leader and is caught up. With --live, check only\n" +
+			"that its process responds. Orchestrators should use --live to decide on restarts, because a restart\n" +
+			"cannot bring back a leader. Exit with 0 if the check passes, and with 1 if not.\n\n" +
 			"Without --http-addr and KONSUL_HTTP_ADDR it asks the node whose data directory KONSUL_DATA_DIR\n" +
-			"names, as in a container, or the one that KONSUL_HOST and KONSUL_PORT name. Of that node, which is on\n" +
-			"the same machine, it takes any certificate, and shows it the node's own.",
+			"names, as in a container, or the one that KONSUL_HOST and KONSUL_PORT name. That node is on the same\n" +
+			"machine, so the command does not verify its certificate, and uses it as the client certificate.",
 		Example: "  konsul health\n  konsul health --live\n  konsul health --http-addr 10.0.0.2:8500 --timeout 1s",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, own := healthAddr(addr)
 			if strings.Contains(list, ",") {
-				return &cli.ExitError{Code: exitUsage, Err: fmt.Errorf("health is about one node, and %s are several: name it with --http-addr ONE", list)}
+				return &cli.ExitError{Code: exitUsage, Err: fmt.Errorf("health checks one node, but %s are several: choose one with --http-addr", list)}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
@@ -71,12 +71,13 @@ func healthCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&addr, "http-addr", "", "API address [KONSUL_HTTP_ADDR]")
 	secure.Register(cmd.Flags())
-	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Second, "how long to wait for the answer")
-	cmd.Flags().BoolVar(&live, "live", false, "ask whether the process answers, not whether the node is ready")
+	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Second, "how long to wait for the response")
+	cmd.Flags().BoolVar(&live, "live", false, "ask whether the process responds, not whether the node is ready")
 	return cmd
 }
 
-// healthAddr returns the address to ask, and the TLS settings if it is an HTTPS node on this machine.
+// healthAddr returns the address to ask, and the TLS settings if it is an HTTPS node on this
+// machine.
 func healthAddr(flag string) (addr string, own *tls.Config) {
 	if addr = cmp.Or(flag, os.Getenv("KONSUL_HTTP_ADDR")); addr != "" {
 		return addr, nil
@@ -99,9 +100,9 @@ func healthAddr(flag string) (addr string, own *tls.Config) {
 	return "http://" + addr, nil
 }
 
-// ownTLS returns the TLS settings for the node on this machine. They do not verify the node's certificate,
-// which may not have the local address, because no secret is sent. If the node requires a client
-// certificate, it gets its own.
+// ownTLS returns the TLS settings for the node on this machine. They do not verify the node's
+// certificate, which may not have the local address, because no secret is sent. If the node
+// requires a client certificate, it gets its own.
 func ownTLS(certFile, keyFile string) *tls.Config {
 	if certFile == "" {
 		return nil
@@ -115,8 +116,8 @@ func ownTLS(certFile, keyFile string) *tls.Config {
 	}
 }
 
-// reachable returns an address at which a listener can be reached: the loopback address if it listens on
-// all.
+// reachable returns an address at which a listener can be reached: the loopback address if it
+// listens on all.
 func reachable(host, port string) string {
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"

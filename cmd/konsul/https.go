@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/internal/certs"
-	"github.com/neogan74/konsul/internal/config"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/internal/security/certs"
 )
 
 // secure is the prefix of the address of an API with HTTPS.
@@ -33,13 +33,13 @@ func apiCertificates(cfg *config.Result, log hclog.Logger) (*certs.Files, error)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the API's certificate (tls.cert_file, tls.key_file, tls.client_ca_file): %w", config.ErrInvalid, err)
 	}
-	if err := files.Trouble(); err != nil {
+	if err := files.Problem(); err != nil {
 		log.Error("clients will refuse this node", "error", err)
 	}
 	return files, nil
 }
 
-// registerExpiry registers the metric of when the API's certificate expires, if it has one.
+// registerExpiry registers the metric for the expiry of the API's certificate, if it has one.
 func (n *node) registerExpiry(reg prometheus.Registerer) {
 	if n.certs == nil {
 		return
@@ -83,12 +83,12 @@ func (n *node) nodeTransport() http.RoundTripper {
 // trouble returns a problem that does not keep the node from serving.
 func (n *node) trouble() error {
 	if n.certs != nil {
-		if err := n.certs.Trouble(); err != nil {
+		if err := n.certs.Problem(); err != nil {
 			return err
 		}
 	}
 	if err := n.audit.Trouble(); err != nil {
 		return err
 	}
-	return n.schedule.Trouble()
+	return n.schedule.Status().Err
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/certs/certstest"
+	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -130,8 +130,8 @@ func TestReloadOfCertificates(t *testing.T) {
 	require.Contains(t, lines.Text(), `"last"`, "the watch that was open from the beginning")
 }
 
-// Three nodes that require client certificates form a cluster over HTTPS with their own certificates, a fourth
-// joins, and the commands work with the environment variables.
+// Three nodes that require client certificates form a cluster over HTTPS with their own
+// certificates, a fourth joins, and the commands work with the environment variables.
 func TestAClusterOverHTTPS(t *testing.T) {
 	ca := certstest.New(t)
 	user := ca.User("user", time.Hour)
@@ -194,12 +194,12 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 		args []string
 		want string
 	}{
-		"http to https":     {[]string{"--http-addr=" + addr}, "name it with https://" + addr},
-		"https to http":     {[]string{"--http-addr=" + strings.TrimPrefix(plain.url, "http://"), "--cacert=" + ca.File}, "name it with " + plain.url},
+		"http to https":     {[]string{"--http-addr=" + addr}, "use the address https://" + addr},
+		"https to http":     {[]string{"--http-addr=" + strings.TrimPrefix(plain.url, "http://"), "--cacert=" + ca.File}, "use the address " + plain.url},
 		"no authority":      {[]string{"--http-addr=" + n.url}, "--cacert or KONSUL_CACERT"},
 		"another authority": {[]string{"--http-addr=" + n.url, "--cacert=" + other.File}, "--cacert or KONSUL_CACERT"},
 		"wrong name":        {[]string{"--http-addr=" + n.url, "--cacert=" + ca.File, "--tls-server-name=node9"}, "--tls-server-name"},
-		"half a pair":       {[]string{"--http-addr=" + n.url, "--client-cert=" + ca.File}, "belong together"},
+		"half a pair":       {[]string{"--http-addr=" + n.url, "--client-cert=" + ca.File}, "must be used together"},
 		"no such file":      {[]string{"--http-addr=" + n.url, "--cacert=/nonexistent.pem"}, "--cacert: open /nonexistent.pem"},
 	} {
 		code, _, stderr := command(t, nil, append([]string{"kv", "put", "a", "x"}, c.args...)...)

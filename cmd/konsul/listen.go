@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/neogan74/konsul/internal/config"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -29,8 +29,8 @@ func listenAPI(cfg config.HTTP) (net.Listener, error) {
 	return l, nil
 }
 
-// maxConnections returns the limit for connections. It leaves half of the process's file descriptors to
-// the engine and the log, which could not work without them.
+// maxConnections returns the limit for connections. It leaves half of the process's file
+// descriptors to the engine and the log, which could not work without them.
 func maxConnections() int {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
@@ -67,8 +67,8 @@ func explainOpen(cfg *config.Result, err error) error {
 // apiAddr returns the address on which the API listens.
 func (n *node) apiAddr() string { return n.listener.Addr().String() }
 
-// advertisedAPI returns the address of this API for other nodes. If it listens on all addresses and none
-// is configured (only allowed for a single node), that is the loopback address.
+// advertisedAPI returns the address of this API for other nodes. If it listens on all addresses and
+// none is configured (only allowed for a single node), that is the loopback address.
 func (n *node) advertisedAPI() string {
 	if n.cfg.HTTP.AdvertiseAddr != "" {
 		return n.scheme() + n.cfg.HTTP.AdvertiseAddr
@@ -95,8 +95,8 @@ func absolute(path string) string {
 	return path
 }
 
-// noteAddress writes the address file for `konsul health` in a container, which does not see a port that
-// comes from a flag or the configuration file.
+// noteAddress writes the address file for `konsul health` in a container, which does not see a port
+// that comes from a flag or the configuration file.
 func (n *node) noteAddress() {
 	if n.cfg.InMemory() {
 		return

@@ -1,5 +1,5 @@
-// Konsul is a clustered key-value store. Without arguments this program is a node of it; its other
-// commands talk to one. See docs/cli.md.
+// Konsul is a clustered key-value store. Without arguments this program runs a node; its other
+// commands are clients. See docs/cli.md.
 package main
 
 import (
@@ -9,10 +9,10 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/neogan74/konsul/internal/cli"
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 )
 
-// Exit statuses of the agent; those of the client's commands are in internal/cli.
+// Exit statuses of the agent; those of the client's commands are in cmd/konsul/internal/cli.
 const (
 	exitFailed = 1
 	exitUsage  = 2
@@ -36,8 +36,8 @@ func main() {
 	}, func() { signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) }))
 }
 
-// run runs the program and returns the exit status. The agent calls notify when it is ready for signals;
-// the other commands keep the default, which ends them at once.
+// run runs the program and returns the exit status. The agent calls notify when it is ready for
+// signals; the other commands keep the default, which ends them at once.
 func run(ctx context.Context, args []string, p program, notify func()) int {
 	root := rootCommand(p, notify)
 	root.SetIn(p.stdin)

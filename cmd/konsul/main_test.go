@@ -35,7 +35,8 @@ func TestMain(m *testing.M) {
 // default one.
 var httpClient = &http.Client{Transport: &http.Transport{}}
 
-// quickElection shortens the start of a node in serial tests. It is too short for a node with peers.
+// quickElection shortens the start of a node in serial tests. It is too short for a node with
+// peers.
 var quickElection = []string{
 	"KONSUL_RAFT_HEARTBEAT_TIMEOUT=100ms", "KONSUL_RAFT_ELECTION_TIMEOUT=100ms", "KONSUL_RAFT_LEADER_LEASE_TIMEOUT=100ms",
 }
@@ -50,7 +51,8 @@ type testNode struct {
 	cancel  context.CancelFunc
 }
 
-// launch runs the program on free ports and without DNS, unless args say otherwise. It does not wait.
+// launch runs the program on free ports and without DNS, unless args say otherwise. It does not
+// wait.
 func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan string) {
 	t.Helper()
 	for option, value := range map[string]string{"--port=": "0", "--raft-bind-addr=": testkit.Addr(t), "--dns-addr=": ""} {
@@ -203,15 +205,16 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		{"flag before an unknown command", nil, []string{"members", "--json"}, `"error":"unknown command \"members\", did you mean ` + "`konsul cluster peers`?"},
 		{"unknown flag", nil, []string{"--prot=1"}, "--prot, did you mean --port?"},
 		{"underscore", nil, []string{"--data_dir=x"}, "did you mean --data-dir?"},
-		{"health of several", nil, []string{"health", "--http-addr", "a:1,b:2"}, "--http-addr ONE"},
+		{"health of several", nil, []string{"health", "--http-addr", "a:1,b:2"}, "choose one with --http-addr"},
 		{"unknown flag of the agent", nil, []string{"agent", "--prot=1"}, "--prot"},
 		{"argument for the agent", nil, []string{"agent", "now"}, "now"},
-		{"reset of nothing", nil, []string{"cluster", "reset", "--http-addr", "a:1"}, "--data-dir is needed"},
-		{"reset that asks nobody", nil, []string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", ", "}, "--http-addr is needed"},
+		{"reset of nothing", nil, []string{"cluster", "reset", "--http-addr", "a:1"}, "--data-dir is required"},
+		{"reset that asks nobody", nil, []string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", ", "}, "--http-addr is required"},
 		{"reset with a bad address", nil, []string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "ftp://a"}, "ftp://a"},
 		{"reset without time", nil, []string{"cluster", "reset", "--data-dir", "/nonexistent", "--http-addr", "a:1", "--timeout", "0"}, "--timeout"},
-		{"recover without peers", nil, []string{"cluster", "recover", "--data-dir", "/nonexistent"}, "--peers"},
-		{"recover that asks", nil, []string{"cluster", "recover", "--data-dir", "/nonexistent", "--peers", "p", "--http-addr", "a:1"}, "--http-addr is not for this command"},
+		{"recover that cannot ask", nil, []string{"cluster", "recover", "--data-dir", "/nonexistent", "--peers", "-"}, "add --yes"},
+		{"skip of no entry", nil, []string{"cluster", "recover", "--data-dir", "/nonexistent", "--skip", "0"}, "above 0"},
+		{"recover that asks", nil, []string{"cluster", "recover", "--data-dir", "/nonexistent", "--peers", "p", "--http-addr", "a:1"}, "--http-addr does not apply to this command"},
 		{"bad value", nil, []string{"--port=many"}, "http.port (flag --port)"},
 		{"bad environment", []string{"KONSUL_PROT=1"}, nil, "did you mean KONSUL_PORT?"},
 		{"missing file", nil, []string{"--config=/nonexistent.yaml"}, "/nonexistent.yaml"},

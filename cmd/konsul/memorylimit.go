@@ -12,10 +12,11 @@ import (
 
 // Above these shares of a limit Go collects garbage more often, with up to half of the CPU time.
 const (
-	// memoryShare leaves room for memory that Go does not count, and for the kernel.
+	// memoryShare reserves memory for allocations that Go does not count, and for the kernel.
 	memoryShare = 0.8
-	// dataShare is for ulimit -d, which also counts pages that Go has returned to the kernel. Badger's large buffers
-	// fragment the heap: with a share of 0.8, nodes mapped all of 1 GiB and ended.
+	// dataShare is for ulimit -d, which also counts pages that Go has returned to the kernel.
+	// Badger's large buffers fragment the heap: with a share of 0.8, nodes mapped all of 1 GiB and
+	// crashed.
 	dataShare = 0.5
 )
 
@@ -26,8 +27,8 @@ func limitHeap(log hclog.Logger) {
 	}
 }
 
-// heapLimit returns Go's memory limit in bytes: a share of the control group's limit, or else of the machine's
-// memory, and at most a share of ulimit -d.
+// heapLimit returns Go's memory limit in bytes: a share of the control group's limit, or else of
+// the machine's memory, and at most a share of ulimit -d.
 func heapLimit() (uint64, error) {
 	memory, err := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)()
 	if err != nil {

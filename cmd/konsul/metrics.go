@@ -11,14 +11,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// newMetrics returns this node's registry, with the metrics of the Go runtime, the process and the Raft
-// library.
+// newMetrics returns this node's registry, with the metrics of the Go runtime, the process and the
+// Raft library.
 func newMetrics() (*prometheus.Registry, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	// hashicorp/raft reports to a global sink of go-metrics (the build tag hashicorpmetrics makes it
-	// this module's). Expiration 0 keeps idle series, which would otherwise disappear after a minute.
-	// The names begin with hashicorp_raft_, so they differ from ours.
+	// hashicorp/raft reports to a global sink of go-metrics (the build tag hashicorpmetrics makes
+	// it this module's). Expiration 0 keeps idle series, which would otherwise disappear after a
+	// minute. The names begin with hashicorp_raft_, so they differ from ours.
 	sink, err := gometricsprom.NewPrometheusSinkFrom(gometricsprom.PrometheusOpts{Registerer: reg, Name: "hashicorp_raft"})
 	if err != nil {
 		return nil, fmt.Errorf("registering Raft's metrics: %w", err)

@@ -16,19 +16,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/dns"
+	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
-	"github.com/neogan74/konsul/internal/audit"
+	"github.com/neogan74/konsul/cluster/catalog"
+	"github.com/neogan74/konsul/cluster/checks"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/backup"
-	"github.com/neogan74/konsul/internal/catalog"
-	"github.com/neogan74/konsul/internal/certs"
-	"github.com/neogan74/konsul/internal/checks"
-	"github.com/neogan74/konsul/internal/config"
-	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/certs"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -52,6 +54,7 @@ type node struct {
 	catalog *catalog.Catalog
 
 	backups   *backup.Dir
+	backupTo  backup.Store
 	schedule  *backup.Schedule
 	scheduled chan struct{} // closed when the schedule of backups has ended
 
@@ -60,8 +63,8 @@ type node struct {
 	broken       chan error         // the error of a failed part
 }
 
-// startNode starts the parts; each needs the ones before. The caller must stop the returned node, also
-// after an error.
+// startNode starts the parts; each needs the ones before. The caller must stop the returned node,
+// also after an error.
 func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal func(error)) (*node, error) {
 	n := &node{cfg: cfg, creds: creds, certs: creds.api, log: log, broken: make(chan error, 2)}
 	n.announceStart()
@@ -71,9 +74,9 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 		return n, err
 	}
 	awaitPredecessor(cfg, log)
-	// 2. Listen on the API's port, so that a port in use is found before a large log is replayed, and
-	// because the node has to announce its address. Clients that connect before step 7 wait in the
-	// listener's queue.
+	// 2. Listen on the API's port, so that a port in use is found before a large log is replayed,
+	// and because the node has to announce its address. Clients that connect before step 7 wait in
+	// the listener's queue.
 	var err error
 	if n.listener, err = listenAPI(cfg.HTTP); err != nil {
 		return n, err
@@ -98,7 +101,8 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	if err := n.openBackups(keys); err != nil {
 		return n, err
 	}
-	// 5. Start engine, log and Raft: this locks the data directory and replays the log. Membership needs its state.
+	// 5. Start engine, log and Raft: this locks the data directory and replays the log. Membership
+	// needs its state.
 	if n.store, err = raftstore.Open(n.storeConfig(keys, metrics, fatal)); err != nil {
 		return n, explainOpen(cfg, err)
 	}
@@ -107,12 +111,14 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	n.planBackups(metrics)
 	// 6. Register the methods of the membership. Its background work starts in step 8.
 	n.cluster = cluster.New(n.clusterConfig(), n.store)
-	if err := n.startDNS(metrics); err != nil {
+	metrics.MustRegister(n.cluster)
+	svc := service.New(n.serviceConfig(), service.NodeOf(n.store), n.cluster)
+	if err := n.startDNS(svc, metrics); err != nil {
 		return n, err
 	}
-	// 7. Serve the API before forming or joining a cluster, because nodes find each other through it.
-	n.console = ui.New(api.NodeOf(n.store), consul.Maintain)
-	n.api = api.New(n.apiConfig(metrics), n.store, n.cluster)
+	// 7. Serve the API before forming or joining a cluster, because nodes find each other through
+	// it.
+	n.api = n.newAPI(svc, metrics)
 	n.console.Start(n.api.Traffic)
 	n.http = n.api.HTTPServer()
 	limited := n.api.Limit(n.listener)
@@ -133,18 +139,19 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	if n.certs != nil {
 		go n.certs.Watch(ctx)
 	}
-	go n.warnOfIgnoredTokens(ctx)
+	go n.logTokenWarnings(ctx)
 	// 9. Start the schedule of backups, which waits until the node is in a cluster.
 	n.scheduled = make(chan struct{})
 	go func() {
 		defer close(n.scheduled)
 		n.schedule.Run(ctx)
 	}()
-	// 10. Start the checks of the services on this node. They wait until the node is ready.
+	// 10. Start this node's share of the checks. They wait until the node is ready.
 	if n.checks, err = checks.Start(n.store, log, maxConnections()/16, metrics); err != nil {
 		return n, err
 	}
-	// 11. Register this node for programs written for Consul, and do what follows from the health of nodes.
+	// 11. Register this node for programs written for Consul, and start reconciling the catalog
+	// with the health of nodes.
 	n.catalog = catalog.Start(n.store, catalog.Config{Name: n.name(), Meta: cfg.Node.MetaPairs()}, log)
 	log.Info("serving", "api", n.scheme()+n.apiAddr())
 	n.noteAddress()
@@ -165,8 +172,8 @@ func (n *node) wait(asked <-chan struct{}) error {
 // transfer of leadership and leaving. Acknowledged writes are on disk already.
 func (n *node) stop(ctx context.Context) error {
 	var errs []error
-	// 1. Become not ready, end watches, and close each connection with its next answer, so that clients
-	// connect to other nodes.
+	// 1. Become not ready, end watches, and close each connection with its next response, so that
+	// clients connect to other nodes.
 	if n.api != nil {
 		n.api.Drain()
 		n.api.Settle(ctx)
@@ -177,15 +184,16 @@ func (n *node) stop(ctx context.Context) error {
 			n.log.Warn("some DNS queries were cut off", "error", err)
 		}
 	}
-	// 2. Accept no more connections. Open requests continue: while leadership moves in step 3, this node
-	// forwards them to the next leader.
+	// 2. Accept no more connections. Open requests continue: while leadership moves in step 3, this
+	// node forwards them to the next leader.
 	served := make(chan error, 1)
 	if n.http != nil {
 		go func() { served <- n.http.Shutdown(ctx) }()
 	} else {
 		served <- n.closeListener()
 	}
-	// 3. Transfer leadership, or leave the cluster, so that the others need not wait for an election timeout.
+	// 3. Transfer leadership, or leave the cluster, so that the others need not wait for an
+	// election timeout.
 	if n.cluster != nil {
 		n.handOver(ctx)
 	}
@@ -206,7 +214,10 @@ func (n *node) stop(ctx context.Context) error {
 		n.leaveCluster()
 		<-n.managed
 		if n.scheduled != nil {
-			<-n.scheduled
+			select {
+			case <-n.scheduled:
+			case <-ctx.Done(): // a write to a network file system cannot be cancelled
+			}
 		}
 	}
 	// 6. Stop Raft, the engine and the log, and then unlock the data directory.
@@ -216,8 +227,8 @@ func (n *node) stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// handOver leaves the cluster if that is configured, or else transfers leadership if this node leads. If
-// it fails, the others elect a leader after their timeout.
+// handOver leaves the cluster if that is configured, or else transfers leadership if this node
+// leads. If it fails, the others elect a leader after their timeout.
 func (n *node) handOver(ctx context.Context) {
 	if n.cfg.LeaveOnTerminate {
 		err := n.cluster.LeaveSelf(ctx)
@@ -225,9 +236,9 @@ func (n *node) handOver(ctx context.Context) {
 		case err == nil:
 			n.log.Info("left the cluster")
 		case errors.Is(err, cluster.ErrLastVoter):
-			n.log.Info("not left, because this node is the only member")
+			n.log.Info("not leaving the cluster, because this node is the only member")
 		default:
-			n.log.Warn("leaving the cluster failed, stopping nevertheless", "error", err)
+			n.log.Warn("leaving the cluster failed; stopping anyway", "error", err)
 		}
 		return
 	}
@@ -235,14 +246,14 @@ func (n *node) handOver(ctx context.Context) {
 	if err != nil || len(servers) < 2 || !n.store.IsLeader() {
 		return
 	}
-	// Short, because no node answers if the complete cluster is stopped at once.
-	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+	// Short, because no node responds if the complete cluster is stopped at once.
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := n.store.Transfer(ctx, ""); err != nil {
-		n.log.Warn("handing leadership over failed, stopping nevertheless", "error", err)
+		n.log.Warn("transferring leadership failed; stopping anyway", "error", err)
 		return
 	}
-	n.log.Info("leadership handed over")
+	n.log.Info("leadership transferred")
 }
 
 func (n *node) closeListener() error {
@@ -272,7 +283,7 @@ func (n *node) storeConfig(keys *encryption.Keys, metrics *prometheus.Registry, 
 		TrailingLogs: raft.TrailingLogs, SnapshotRetention: raft.SnapshotRetention,
 		Heartbeat: raft.HeartbeatTimeout, Election: raft.ElectionTimeout,
 		LeaderLease: raft.LeaderLeaseTimeout, CommitTimeout: raft.CommitTimeout,
-		MaxAppendEntries: raft.MaxAppendEntries, MinFreeSpace: int64(data.MinFreeSpace),
+		MaxAppendEntries: raft.MaxAppendEntries, MinFreeSpace: int64(data.MinFreeSpace), RegistryQuota: uint64(n.cfg.RegistryQuota),
 		Logger: n.log, Registerer: metrics, Fatal: fatal,
 	}
 }
@@ -306,25 +317,35 @@ func (n *node) clusterConfig() cluster.Config {
 	}
 }
 
-func (n *node) apiConfig(metrics *prometheus.Registry) api.Config {
+// newAPI returns the HTTP server with the native API, the console and Consul's API.
+func (n *node) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.Server {
 	cfg := api.Config{
-		ACL: n.cfg.ACL.Enabled, MetricsPublic: n.cfg.Metrics.Public,
-		Version: programVersion(), PersistenceType: config.TypeMemory,
-		Data: n.dataConfig(), MaxConnections: maxConnections(), AllowedHosts: n.allowedHosts(),
-		Surfaces: []api.Surface{n.console.Surface(), consul.Surface(consul.Config{
-			Datacenter: n.cfg.Datacenter, MinSessionTTL: n.cfg.SessionTTLMin, Version: programVersion(), RegistrationWait: 10 * time.Second,
-		})},
-		Warnings: n.warnings, Trouble: n.trouble, Audit: n.audit,
-		ClientShare: n.cfg.HTTP.ClientShare, ClientRate: n.cfg.HTTP.ClientRate,
-		Logger: n.log, Registerer: metrics, Gatherer: metrics,
+		MaxConnections: maxConnections(), AllowedHosts: n.allowedHosts(), LocalProxy: n.cfg.HTTP.LocalProxy,
+		ClientShare: n.cfg.HTTP.ClientShare, ClientRate: n.cfg.HTTP.ClientRate, Registerer: metrics,
+	}
+	if n.cfg.ACL.Enabled && n.creds.peers != nil {
+		cfg.Nodes = n.store.TakePeer
+	}
+	n.console = ui.New(svc)
+	return api.New(cfg, svc,
+		native.Surface(svc, native.Config{Registerer: metrics, Gatherer: metrics}),
+		n.console.Surface(),
+		consul.Surface(svc, consul.Config{
+			Datacenter: n.cfg.Datacenter, MinSessionTTL: n.cfg.SessionTTLMin, Version: programVersion(),
+			Revision: revision(), DNSDomain: n.cfg.DNS.Domain, Gatherer: metrics,
+		}))
+}
+
+func (n *node) serviceConfig() service.Config {
+	cfg := service.Config{
+		ACL: n.cfg.ACL.Enabled, MetricsPublic: n.cfg.Metrics.Public, Audit: n.audit, Version: programVersion(), PersistenceType: config.TypeMemory,
+		Data: n.dataConfig(), Warnings: n.warnings, Trouble: n.trouble, Logger: n.log,
+		RegistrationWait: 10 * time.Second,
 	}
 	if !n.cfg.InMemory() {
 		dir := n.cfg.Persistence.DataDir
 		cfg.PersistenceType = config.TypeBadger
 		cfg.RaftDir, cfg.SnapshotDir = datadir.LogDir(dir), datadir.SnapshotDir(dir)
-	}
-	if n.cfg.ACL.Enabled && n.creds.peers != nil {
-		cfg.Nodes = n.store.TakePeer
 	}
 	cfg.BackupDir = n.cfg.Persistence.BackupDir
 	if n.cfg.InMemory() {
@@ -333,7 +354,7 @@ func (n *node) apiConfig(metrics *prometheus.Registry) api.Config {
 	return cfg
 }
 
-// wrap adds what to err; nil if err is nil.
+// wrap prefixes err with the failed step. It returns nil if err is nil.
 func wrap(what string, err error) error {
 	if err == nil {
 		return nil

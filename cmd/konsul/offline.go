@@ -16,35 +16,36 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/internal/cli"
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/offline"
 )
 
-// The commands that work on the data directory of a stopped node. They are not in internal/cli, which
-// only uses the HTTP API.
+// The commands that work on the data directory of a stopped node. They are not in
+// cmd/konsul/internal/cli, which only uses the HTTP API.
 
 // offlineCommands adds them to `konsul cluster`.
-func offlineCommands(root *cobra.Command) {
+func offlineCommands(root *cobra.Command, node localNode) {
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "cluster" {
-			cmd.AddCommand(recoverCommand(), resetCommand())
+			cmd.AddCommand(recoverCommand(node), resetCommand())
 		}
 	}
 }
 
 // offlineFlags are the flags that these commands share.
 type offlineFlags struct {
-	dataDir, keyFile string
-	yes              bool
+	dataDir, keyFile, configFile string
+	yes, dryRun                  bool
+	node                         localNode
 }
 
 func (o *offlineFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data directory (needed)")
-	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
+	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data directory (required)")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	cmd.SilenceUsage = true
 }
 
@@ -54,24 +55,24 @@ func wantsJSON(cmd *cobra.Command) bool {
 	return err == nil && asked
 }
 
-// people returns the writer for messages that are not the result. With --json, standard output only
-// has the result, and standard error only errors and questions.
-func (o *offlineFlags) people(cmd *cobra.Command) io.Writer {
+// messages returns the writer for messages that are not the result. With --json, standard output
+// only has the result, and standard error only errors and questions.
+func (o *offlineFlags) messages(cmd *cobra.Command) io.Writer {
 	switch {
 	case !wantsJSON(cmd):
 		return cmd.OutOrStdout()
-	case o.yes:
+	case o.yes, o.dryRun:
 		return io.Discard
 	}
 	return cmd.ErrOrStderr()
 }
 
-// agreed asks on the terminal whether to continue.
-func (o *offlineFlags) agreed(cmd *cobra.Command) error {
+// confirm asks on the terminal whether to continue.
+func (o *offlineFlags) confirm(cmd *cobra.Command) error {
 	if o.yes {
 		return nil
 	}
-	return cli.Confirm(cmd, o.people(cmd))
+	return cli.Confirm(cmd, o.messages(cmd))
 }
 
 // peerEntry is one line of a peers file.
@@ -83,8 +84,18 @@ type peerEntry struct {
 	NonVoter   bool   `json:"non_voter"`
 }
 
-func readPeers(path string) ([]raftstore.Server, error) {
-	b, err := os.ReadFile(path)
+// readPeers reads the file of --peers: "-" is standard input, and "" has no peers.
+func readPeers(path string, stdin io.Reader) (_ []raftstore.Server, err error) {
+	var b []byte
+	switch path {
+	case "":
+		return nil, nil
+	case "-":
+		path = "standard input"
+		b, err = io.ReadAll(stdin)
+	default:
+		b, err = os.ReadFile(path)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the peers file: %w", err)
 	}
@@ -108,44 +119,51 @@ func readPeers(path string) ([]raftstore.Server, error) {
 	return servers, nil
 }
 
-func recoverCommand() *cobra.Command {
-	o := &offlineFlags{}
+func recoverCommand(node localNode) *cobra.Command {
+	o := &offlineFlags{node: node}
 	var peers string
 	var skip uint64
 	cmd := &cobra.Command{
-		Use:   "recover --data-dir DIR --peers FILE",
+		Use:   "recover --data-dir DIR [--peers FILE]",
 		Short: "Give a node new peers after a majority was lost for good",
 		Long: "Give a node that is not running new peers, after the majority of its cluster was lost for good.\n\n" +
-			"All that this node has counts from then on; writes that only the lost nodes had are lost. Choose the node\n" +
-			"with the highest applied index. The peers file is JSON, with this node in it:\n\n" +
+			"All entries in this node's log become committed; writes that only the lost nodes had are lost. Choose the node\n" +
+			"with the newest log: `konsul cluster status` names it, and --dry-run shows the last entry of a stopped node.\n" +
+			"The node becomes the only member, unless --peers names a JSON file with this node in it:\n\n" +
 			"  [{\"id\":\"n1\",\"address\":\"10.0.0.1:7000\"}]\n\n" +
-			"address is the Raft address. Start the node then, and let the others join it with empty data directories.\n" +
-			"That is the way for other survivors as well. (Those that are in the file, too, must be recovered with the same\n" +
-			"file before any of them is started, and be started together.)\n" +
-			"What the command changes is kept in DIR/before-recovery-TIME.\n\n" +
-			"With --skip INDEX an entry of the log that no version can apply, which ends every node at its start, has no effect\n" +
-			"any more. Stop all nodes and run it on each; nodes that do not skip the same entries refuse each other.",
-		Example: "  konsul cluster recover --data-dir /var/lib/konsul --peers peers.json\n  konsul cluster recover --data-dir /var/lib/konsul --skip 104211",
+			"address is the Raft address. Then start the node, and let the others, including other survivors, join it with\n" +
+			"empty data directories. (If the file lists other survivors, recover each of them with the same file before you\n" +
+			"start any, and start them together.) The command keeps a copy of the changed files in DIR/before-recovery-TIME.\n\n" +
+			"--skip INDEX disables a log entry that no version can apply, and that makes every node exit at startup. Stop\n" +
+			"all nodes and run it on each; nodes that do not skip the same entries refuse each other.",
+		Example: "  konsul cluster recover --data-dir /var/lib/konsul --dry-run\n  konsul cluster recover --data-dir /var/lib/konsul\n  konsul cluster recover --data-dir /var/lib/konsul --skip 104211",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.dataDir == "" || (peers == "") == (skip == 0) {
-				return cli.Usage(cmd, "--data-dir and one of --peers and --skip are needed")
+			switch skips := cmd.Flags().Changed("skip"); {
+			case o.dataDir == "":
+				return cli.Usage(cmd, "--data-dir is required")
+			case skips && (skip == 0 || peers != "" || o.dryRun):
+				return cli.Usage(cmd, "--skip needs an index above 0, and excludes --peers and --dry-run")
+			case peers == "-" && !o.yes && !o.dryRun:
+				return cli.Usage(cmd, "--peers - reads standard input, so the command cannot ask for confirmation: add --yes")
 			}
 			for _, name := range []string{"http-addr", "token-file", "timeout", "cacert", "client-cert", "client-key", "tls-server-name"} {
 				if cmd.Flags().Changed(name) {
-					return cli.Usage(cmd, "--%s is not for this command, which asks no node", name)
+					return cli.Usage(cmd, "--%s does not apply to this command, which contacts no node", name)
 				}
 			}
 			if skip > 0 {
-				return failed(wrap("cluster recover", runSkip(cmd, o, skip)))
+				return failed(wrap("cluster recover", cli.NeedsKey(runSkip(cmd, o, skip))))
 			}
-			return failed(wrap("cluster recover", runRecover(cmd, o, peers)))
+			return failed(wrap("cluster recover", cli.NeedsKey(runRecover(cmd, o, peers))))
 		},
 	}
 	o.register(cmd)
-	cmd.Flags().StringVar(&peers, "peers", "", "file with the new peers")
+	cmd.Flags().StringVar(&peers, "peers", "", "file with the new peers, - for standard input (default: this node alone)")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the last log entry and the plan, and change nothing")
 	cmd.Flags().Uint64Var(&skip, "skip", 0, "index of a log entry that cannot be applied")
-	cmd.Flags().StringVar(&o.keyFile, "key-file", os.Getenv("KONSUL_ENCRYPTION_KEY_FILE"), "key file of an encrypted node [KONSUL_ENCRYPTION_KEY_FILE]")
+	cmd.Flags().StringVar(&o.keyFile, "key-file", "", "key file of an encrypted node [KONSUL_ENCRYPTION_KEY_FILE]")
+	cmd.Flags().StringVar(&o.configFile, "config", "", "configuration file of the node, for its key [KONSUL_CONFIG]")
 	return cmd
 }
 
@@ -154,6 +172,9 @@ func (o *offlineFlags) config(cmd *cobra.Command) (cfg raftstore.Config, err err
 	cfg = raftstore.Config{DataDir: o.dataDir, SyncWrites: true, Logger: hclog.New(&hclog.LoggerOptions{
 		Name: "konsul", Level: hclog.Warn, Output: cmd.ErrOrStderr(),
 	})}
+	if o.keyFile == "" {
+		o.keyFile, err = o.node.KeyFile(o.configFile)
+	}
 	if o.keyFile != "" {
 		cfg.Encryption, err = encryption.ReadKeyFile(o.keyFile)
 	}
@@ -161,9 +182,9 @@ func (o *offlineFlags) config(cmd *cobra.Command) (cfg raftstore.Config, err err
 }
 
 func runSkip(cmd *cobra.Command, o *offlineFlags, index uint64) error {
-	out := o.people(cmd)
-	fmt.Fprintf(out, "What entry %d of the log was to change is lost. Every node of the cluster has to skip it.\n", index)
-	if err := o.agreed(cmd); err != nil {
+	out := o.messages(cmd)
+	fmt.Fprintf(out, "The changes of log entry %d will be lost. Every node of the cluster must skip it.\n", index)
+	if err := o.confirm(cmd); err != nil {
 		return err
 	}
 	cfg, err := o.config(cmd)
@@ -180,8 +201,11 @@ func runSkip(cmd *cobra.Command, o *offlineFlags, index uint64) error {
 	return nil
 }
 
+// errDryRun ends a recovery after its plan.
+var errDryRun = errors.New("dry run")
+
 func runRecover(cmd *cobra.Command, o *offlineFlags, peers string) error {
-	servers, err := readPeers(peers)
+	servers, err := readPeers(peers, cmd.InOrStdin())
 	if err != nil {
 		return err
 	}
@@ -189,21 +213,30 @@ func runRecover(cmd *cobra.Command, o *offlineFlags, peers string) error {
 	if err != nil {
 		return err
 	}
-	out := o.people(cmd)
+	out := o.messages(cmd)
 	r, err := offline.Recover(cmd.Context(), cfg, servers, func(r offline.Recovery) error {
-		fmt.Fprintf(out, "Node %s of cluster %s has entries up to %d.\n", r.NodeID, r.ClusterID, r.Index)
+		fmt.Fprintf(out, "The log of node %s of cluster %s ends at term %d, index %d.\n", r.NodeID, r.ClusterID, r.Term, r.Index)
 		fmt.Fprintf(out, "Its peers are  %s\nthey become    %s\n", names(r.Before), names(r.After))
-		fmt.Fprintln(out, "Whatever only the others had is lost. The nodes that are left out must never be started again with their data.\n"+
-			"Indexes go on far above those that were given out; the next backup must be a full one.")
-		return o.agreed(cmd)
+		fmt.Fprintln(out, "Writes that only the other nodes had are lost. The nodes that are left out must never be started\n"+
+			"again with their data.\n"+
+			"New indexes start far above all earlier ones; the next backup must be a full one.")
+		if o.dryRun {
+			return errDryRun
+		}
+		return o.confirm(cmd)
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, errDryRun) {
 		return err
 	}
 	if wantsJSON(cmd) {
-		return cli.PrintJSON(cmd, map[string]any{"node_id": r.NodeID, "cluster_id": r.ClusterID, "index": r.Index, "kept_in": r.Backup})
+		return cli.PrintJSON(cmd, map[string]any{"node_id": r.NodeID, "cluster_id": r.ClusterID, "term": r.Term, "index": r.Index, "kept_in": r.Backup})
 	}
-	fmt.Fprintf(out, "Done. What was changed is kept in %s. Start the node; let the others join it with empty data directories.\n", r.Backup)
+	if o.dryRun {
+		fmt.Fprintln(out, "Dry run: nothing was changed. Recover the node with the highest term, and among those the highest index.")
+		return nil
+	}
+	fmt.Fprintf(out, "Done. A copy of the changed files is in %s. Start the node; let the others join it with empty data "+
+		"directories.\n", r.Backup)
 	return nil
 }
 
@@ -219,20 +252,24 @@ func names(servers []raftstore.Server) string {
 	return strings.Join(all, ", ")
 }
 
+const keepOldData = "The old data of a diverged node may be the only copy of acknowledged writes.\n" +
+	`Read it before you remove it; see "Diverged node" in docs/operations.md.`
+
 func resetCommand() *cobra.Command {
 	o := &offlineFlags{}
 	cmd := &cobra.Command{
 		Use:   "reset --data-dir DIR --http-addr OTHER-NODES",
-		Short: "Make a node with a damaged data directory a new one",
-		Long: "Make a node that does not start, because its data is damaged, a new one that gets everything from the others.\n\n" +
-			"The cluster at --http-addr, which must be the node's own and have a leader, is told that the node has left; then all\n" +
-			"that is in the data directory is moved to DIR/damaged-TIME. Start the node with raft.join set: it joins and catches up. Remove\n" +
-			"damaged-TIME when it has. If the command is interrupted, repeat it; the node does not start before.",
+		Short: "Reset a node whose data directory is damaged",
+		Long: "Reset a stopped node whose data is damaged or has diverged, so that it gets all data from the others.\n\n" +
+			"The cluster at --http-addr, which must be the node's own and have a leader, removes the node. The command then\n" +
+			"moves the contents of the data directory to DIR/damaged-TIME. Start the node with raft.join set: it joins and\n" +
+			"catches up.\n" +
+			"If the command is interrupted, repeat it; the node does not start until it has finished.\n\n" + keepOldData,
 		Example: "  konsul cluster reset --data-dir /var/lib/konsul --http-addr node2:8500,node3:8500",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.dataDir == "" {
-				return cli.Usage(cmd, "--data-dir is needed")
+				return cli.Usage(cmd, "--data-dir is required")
 			}
 			c, timeout, err := cli.Connect(cmd)
 			if err != nil {
@@ -251,7 +288,7 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 		return err
 	}
 	defer lock.Close()
-	out := o.people(cmd)
+	out := o.messages(cmd)
 	if to, moved := datadir.Quarantined(o.dataDir); moved {
 		fmt.Fprintf(out, "Nothing to do: the old data is in %s already.\n", to)
 		return movedTo(cmd, "", to)
@@ -269,11 +306,11 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 	if err := mayRemove(status, id, datadir.ClusterIDOf(o.dataDir)); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "Node %s leaves cluster %s, and all data in %s is moved aside.\n", id, status.ClusterID, o.dataDir)
-	if err := o.agreed(cmd); err != nil {
+	fmt.Fprintf(out, "Node %s leaves cluster %s, and all data in %s is moved to a subdirectory.\n", id, status.ClusterID, o.dataDir)
+	if err := o.confirm(cmd); err != nil {
 		return err
 	}
-	// A new timeout, because the answer to the question may have taken long.
+	// A new timeout, because the prompt may have taken a long time.
 	ctx, cancel = context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
 	// This needs a leader. The list of members above may be old.
@@ -285,7 +322,7 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "Done. The old data is in %s. Start the node with raft.join set to the others; remove the old data when it has caught up.\n", to)
+	fmt.Fprintf(out, "Done. The old data is in %s. Start the node with raft.join set to the others.\n%s\n", to, keepOldData)
 	return movedTo(cmd, id, to)
 }
 
@@ -300,14 +337,15 @@ func movedTo(cmd *cobra.Command, id, to string) error {
 	}{id, to})
 }
 
-// mayRemove returns an error if the node at --http-addr is not another member of the cluster of node id.
-// clusterID is that in the node's data directory, "" if it cannot be read.
+// mayRemove returns an error if the node at --http-addr is not another member of the cluster of
+// node id. clusterID is that in the node's data directory, "" if it cannot be read.
 func mayRemove(asked client.Status, id, clusterID string) error {
 	switch {
 	case !asked.HasState || asked.State == "removed":
 		return fmt.Errorf("node %s at --http-addr is in no cluster: name other nodes of the cluster that node %s is in", asked.NodeID, id)
 	case clusterID != "" && asked.ClusterID != clusterID:
-		return fmt.Errorf("--http-addr leads to cluster %s, but the data directory is of cluster %s: name other nodes of that one", asked.ClusterID, clusterID)
+		return fmt.Errorf("--http-addr leads to cluster %s, but the data directory is of cluster %s: name other nodes of "+
+			"that cluster", asked.ClusterID, clusterID)
 	case asked.NodeID == id:
 		return fmt.Errorf("--http-addr leads to node %s itself: name other nodes of its cluster", id)
 	}
@@ -316,6 +354,6 @@ func mayRemove(asked client.Status, id, clusterID string) error {
 
 // notAMember reports whether the node has left already, as after an interrupted reset.
 func notAMember(err error) bool {
-	var answer *client.Error
-	return errors.As(err, &answer) && answer.Code == "member_not_found"
+	var apiErr *client.Error
+	return errors.As(err, &apiErr) && apiErr.Code == "member_not_found"
 }

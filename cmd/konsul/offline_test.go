@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,8 +33,8 @@ func (n *testNode) members() (ids []string) {
 	return ids
 }
 
-// A reset only moves the data after the node has left its own cluster, which needs a leader. Otherwise the
-// cluster would keep a member that never votes again.
+// A reset only moves the data after the node has left its own cluster, which needs a leader.
+// Otherwise the cluster would keep a member that never votes again.
 func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	t.Parallel()
 	dirs := t.TempDir()
@@ -64,9 +65,9 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 		for _, want := range says {
 			require.Contains(t, text, want)
 		}
-		aside, err := filepath.Glob(filepath.Join(dir(name), "damaged-*"))
+		moved, err := filepath.Glob(filepath.Join(dir(name), "damaged-*"))
 		require.NoError(t, err)
-		for _, path := range aside {
+		for _, path := range moved {
 			require.Equal(t, ".moving", filepath.Ext(path))
 		}
 	}
@@ -114,11 +115,14 @@ func TestRecoverSaysWhatItDidInJSON(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, nil, "--node-id=n1", "--data-dir="+dir)
-	cluster := n.status().ClusterID
+	status := n.status()
 	n.stop()
-	peers := filepath.Join(t.TempDir(), "peers.json")
-	require.NoError(t, os.WriteFile(peers, []byte(`[{"id":"n1","address":"127.0.0.1:7000"}]`), 0o600))
-	code, stdout, stderr := command(t, nil, "cluster", "recover", "--yes", "--json", "--data-dir="+dir, "--peers="+peers)
+	var plan strings.Builder
+	peers := strings.NewReader(`[{"id":"n1","address":"moved:7000"}]`)
+	dryRun := []string{"cluster", "recover", "--dry-run", "--data-dir=" + dir, "--peers=-"}
+	require.Zero(t, run(t.Context(), dryRun, program{stdin: peers, stdout: &plan, stderr: &plan}, func() {}), plan.String())
+	require.Contains(t, plan.String(), "n1 (moved:7000)")
+	code, stdout, stderr := command(t, nil, "cluster", "recover", "--yes", "--json", "--data-dir="+dir)
 	require.Zero(t, code, stderr)
 	var said struct {
 		NodeID    string `json:"node_id"`
@@ -128,7 +132,10 @@ func TestRecoverSaysWhatItDidInJSON(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal([]byte(stdout), &said), stdout)
 	require.Equal(t, "n1", said.NodeID)
-	require.Equal(t, cluster, said.ClusterID)
+	require.Equal(t, status.ClusterID, said.ClusterID)
 	require.NotZero(t, said.Index)
+	require.Contains(t, plan.String(), fmt.Sprintf("term %d, index %d.", status.Term, said.Index))
+	require.Equal(t, status.Term, status.LastLogTerm)
+	require.Equal(t, status.Term, status.Peers[0].LastLogTerm)
 	require.DirExists(t, said.KeptIn)
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/fsm/statecheck"
-	"github.com/neogan74/konsul/internal/cli"
-	"github.com/neogan74/konsul/internal/config"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/offline"
 )
@@ -22,7 +22,7 @@ func rootCommand(p program, notify func()) *cobra.Command {
 	root.Short = "A replicated key-value store"
 	root.Long = "Konsul is a replicated key-value store.\n\n" +
 		"Without a command it runs a node, as `konsul agent` does: a durable single-node cluster in ./data\n" +
-		"on 127.0.0.1:8500 if nothing else is said. `konsul agent --help` lists all options."
+		"on 127.0.0.1:8500 by default. `konsul agent --help` lists all options."
 	root.Example = "  konsul                                # a node on 127.0.0.1:8500, data in ./data\n" +
 		"  konsul --port 8510 --data-dir /var/lib/konsul\n" +
 		"  konsul kv put color blue && konsul kv get color\n" +
@@ -47,9 +47,9 @@ func rootCommand(p program, notify func()) *cobra.Command {
 		"  KONSUL_LOG_FORMAT=json konsul agent"
 	root.AddCommand(agent, healthCommand())
 	root.AddCommand(cli.Commands(version)...)
-	offlineCommands(root)
+	offlineCommands(root, localNode{p.env})
 	root.AddCommand(cli.ACLCommand(func(dataDir string) error { return offline.ResetACL(raftstore.Config{DataDir: dataDir}) }))
-	root.AddCommand(cli.BackupCommand(restoreOffline, statecheck.Backup))
+	root.AddCommand(cli.BackupCommand(localNode{p.env}, statecheck.Backup))
 	return root
 }
 
@@ -80,8 +80,8 @@ func agentCommand(p program, notify func(), use string) *cobra.Command {
 	return cmd
 }
 
-// failed gives an error the exit status of a failure, or of wrong usage if a part of the node found an
-// error in the configuration.
+// failed gives an error the exit status of a failure, or of wrong usage if a part of the node found
+// an error in the configuration.
 func failed(err error) error {
 	var exit *cli.ExitError
 	switch {

@@ -3,12 +3,12 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/neogan74/konsul/internal/cli"
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// rootCommand returns `konsul` without the commands that run a node or work on its files, which need
-// Unix.
+// rootCommand returns `konsul` without the commands that run a node or work on its files, which
+// need Unix.
 func rootCommand(program, func()) *cobra.Command {
 	version := programVersion()
 	root := &cobra.Command{

@@ -11,15 +11,16 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/internal/certs"
-	"github.com/neogan74/konsul/internal/config"
-	"github.com/neogan74/konsul/internal/nodetls"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/internal/security/certs"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
-// openWarning is for the log and GET /health of a node whose Raft port accepts plain text from other machines.
+// openWarning is for the log and GET /health of a node whose Raft port accepts plain text from
+// other machines.
 const openWarning = "other machines can act as nodes of this cluster: traffic between nodes may be plain text (tls.insecure, tls.peer.mode); docs/security.md has the steps to TLS"
 
-// credentials are what the node proves itself with, and the first token.
+// credentials has the node's certificates and secrets, and the first token.
 type credentials struct {
 	peers      *nodetls.Credentials // to other nodes; nil for plain text
 	api        *certs.Files         // to clients; nil without HTTPS
@@ -36,7 +37,8 @@ func openCredentials(cfg *config.Result, log hclog.Logger) (c credentials, err e
 	return c, err
 }
 
-// The length of a secret that an operator may choose. It is stored as a plain SHA-256, so it must be random.
+// The length of a secret that an operator may choose. It is stored as a plain SHA-256, so it must
+// be random.
 const shortestSecret, longestSecret = 32, 256
 
 // readFirstToken returns the hash of the secret in a file. Errors do not quote it.
@@ -72,7 +74,7 @@ func (c credentials) reload(log hclog.Logger) {
 	changed, err := c.peers.Reload()
 	switch {
 	case err != nil:
-		log.Error("the credentials for other nodes were not read again, the old ones stay", "error", err)
+		log.Error("reloading the credentials for other nodes failed; keeping the old ones", "error", err)
 	case changed:
 		log.Info("the credentials for other nodes have changed")
 	}
@@ -93,7 +95,7 @@ func peerCredentials(cfg *config.Result) (*nodetls.Credentials, error) {
 	return creds, nil
 }
 
-// warnings returns those that depend on the configuration only.
+// warnings returns the warnings that depend on the configuration only.
 func warnings(cfg *config.Result) []string {
 	if cfg.PeerOpen() {
 		return []string{openWarning}

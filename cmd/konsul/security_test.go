@@ -13,10 +13,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
 )
 
-// The cluster's secret is in its file, and nowhere else: not in what a node prints, answers, or stores.
+// The cluster's secret is in its file, and nowhere else: not in what a node prints, sends, or
+// stores.
 func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 	t.Parallel()
 	line := encryption.NewKeyLine()
@@ -34,13 +35,13 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 
 	n := start(t, nil, "--tls-cluster-key-file="+file, "--data-dir="+data, "--log-level=trace")
 	n.put("a", "1")
-	answers := n.body("/metrics") + n.body("/health") + n.body("/cluster/status") + n.body("/export")
+	responses := n.body("/metrics") + n.body("/health") + n.body("/cluster/status") + n.body("/export")
 	require.NoError(t, os.WriteFile(file, []byte(text+"x\n"), 0o600)) // an error must not quote it
 	n.signals <- syscall.SIGHUP
-	n.logs("the credentials for other nodes were not read again")
+	n.logs("reloading the credentials for other nodes failed")
 	n.stop()
 
-	for what, out := range map[string]string{"--print-config": printed.String(), "an answer": answers, "the log": n.stderr.String()} {
+	for what, out := range map[string]string{"--print-config": printed.String(), "a response": responses, "the log": n.stderr.String()} {
 		require.NotContains(t, out, text, what)
 	}
 	require.NoError(t, filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {

@@ -56,7 +56,7 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 	out, ended := &syncBuffer{}, make(chan int, 1)
 	args := []string{"cluster", "reset", "--data-dir=" + dir, "--http-addr=" + others.URL, "--timeout=" + timeout.String()}
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
-	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Go on?") })
+	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Continue?") })
 	time.Sleep(timeout + timeout/5) // longer than the timeout
 	require.Empty(t, left, "it did not wait for the answer")
 	fmt.Fprintln(keyboard, "yes")
@@ -67,19 +67,19 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 		t.Fatal("it does not end")
 	}
 	require.Len(t, left, 1)
-	aside, err := filepath.Glob(filepath.Join(dir, "damaged-*", "node-id"))
+	moved, err := filepath.Glob(filepath.Join(dir, "damaged-*", "node-id"))
 	require.NoError(t, err)
-	require.Len(t, aside, 1)
+	require.Len(t, moved, 1)
 }
 
-// answering runs a command on a terminal and answers its question.
-func answering(t *testing.T, answer string, args ...string) (code int, output string) {
+// responding runs a command on a terminal and answers its question.
+func responding(t *testing.T, response string, args ...string) (code int, output string) {
 	t.Helper()
 	keyboard, tty := terminal(t)
 	out, ended := &syncBuffer{}, make(chan int, 1)
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
-	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Go on?") })
-	fmt.Fprintln(keyboard, answer)
+	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Continue?") })
+	fmt.Fprintln(keyboard, response)
 	select {
 	case code = <-ended:
 	case <-time.After(testkit.Timeout):
@@ -99,11 +99,11 @@ func TestARestoreAsksOnATerminal(t *testing.T) {
 	require.Zero(t, code, out+errs)
 	n.put("a", "newer")
 	for _, c := range []struct {
-		answer string
-		code   int
-		value  string
+		response string
+		code     int
+		value    string
 	}{{"no", 1, "newer"}, {"yes", 0, "saved"}} {
-		code, out := answering(t, c.answer, "backup", "restore", dir+"/a.snap", "--http-addr", n.url)
+		code, out := responding(t, c.response, "backup", "restore", dir+"/a.snap", "--http-addr", n.url)
 		require.Equal(t, c.code, code, out)
 		require.Contains(t, out, "replaces all data of cluster "+n.status().ClusterID+" (nodes: 1, keys: 1,")
 		_, value, _ := command(t, nil, "kv", "get", "a", "--http-addr", n.url)
@@ -128,13 +128,62 @@ func TestDeletingTheLastManagementTokenAsks(t *testing.T) {
 	code, _, errs = command(t, nil, tokens("delete", "second")...)
 	require.Zero(t, code, errs)
 	for _, c := range []struct {
-		answer string
-		code   int
+		response string
+		code     int
 	}{{"no", 1}, {"yes", 0}} {
-		code, out := answering(t, c.answer, tokens("delete", first)...)
+		code, out := responding(t, c.response, tokens("delete", first)...)
 		require.Equal(t, c.code, code, out)
 		require.Contains(t, out, "konsul acl bootstrap --reset")
 	}
 	code, _, errs = command(t, nil, tokens("list")...)
 	require.Equal(t, 1, code, errs)
+}
+
+func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
+	t.Parallel()
+	audit := filepath.Join(t.TempDir(), "audit")
+	n := start(t, nil, "--data-dir="+t.TempDir(), "--audit-file="+audit, "--persistence-badger-l0-tables=1")
+	defer n.stop()
+	words := func(line string) []string { return append(strings.Fields(line), "--http-addr", n.url) }
+	script := func(want int, line string) string {
+		code, out, errs := command(t, nil, words(line)...)
+		require.Equal(t, want, code, out+errs)
+		return out + errs
+	}
+	n.put("a/1", "one")
+	n.put("a/2", "two")
+	_, out := responding(t, "no", words("kv delete a/ --prefix")...)
+	require.Contains(t, out, "This deletes 2 keys")
+	_, out = responding(t, "yes", words("kv delete a/ --prefix")...)
+	_, undo, found := strings.Cut(out, "2 keys are deleted\nundo: konsul ")
+	require.True(t, found, out)
+	require.Contains(t, undo, "--http-addr "+n.url)
+	index := strings.Fields(undo)[5]
+	require.Equal(t, "a/1\na/2\n", script(0, "kv list --at "+index))
+	require.Contains(t, script(0, "export --at "+index), `"a/2":"two"`)
+	_, out = responding(t, "no", strings.Fields(undo)...)
+	require.Contains(t, out, "would restore 2 keys")
+	require.Empty(t, script(0, "kv list"))
+
+	// A write during the question is kept.
+	keyboard, tty := terminal(t)
+	screen, ended := &syncBuffer{}, make(chan int, 1)
+	go func() {
+		ended <- run(t.Context(), strings.Fields(undo), program{stdin: tty, stdout: screen, stderr: screen}, func() {})
+	}()
+	testkit.Until(t, "the prompt", func() bool { return strings.Contains(screen.String(), "Continue?") })
+	n.put("a/2", "new")
+	fmt.Fprintln(keyboard, "yes")
+	require.Equal(t, 1, <-ended)
+	require.Contains(t, screen.String(), "changed them meanwhile: a/2;")
+	require.Equal(t, "a/1  one\na/2  new\n", script(0, "kv list --values"))
+	require.Contains(t, script(0, undo), "0 keys restored, 1 reverted, 0 deleted, 1 unchanged\nundo: ")
+
+	require.Contains(t, script(2, "cluster compact --drop-history"), "--yes")
+	require.Contains(t, script(0, "cluster compact --drop-history --yes"), " after")
+	require.Regexp(t, `begins at index \d+.*backup restore SOURCE --until`, script(1, undo))
+	testkit.Until(t, "the line in the audit log", func() bool {
+		lines, _ := os.ReadFile(audit)
+		return strings.Contains(string(lines), `"what":["drop_history"]`)
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // messages has the payload message of each type of entry.
@@ -13,7 +15,7 @@ var messages = map[Type]proto.Message{
 	Type_TYPE_MEMBER_SET:      (*MemberSet)(nil),
 	Type_TYPE_MEMBER_REMOVE:   (*MemberRemove)(nil),
 	Type_TYPE_TICK:            (*Tick)(nil),
-	Type_TYPE_SERVICE_SET:     (*ServiceSet)(nil),
+	Type_TYPE_SERVICE_SET:     (*record.Service)(nil),
 	Type_TYPE_SERVICE_DELETE:  (*ServiceDelete)(nil),
 	Type_TYPE_HEARTBEAT:       (*Heartbeat)(nil),
 	Type_TYPE_CHECK_SET:       (*CheckSet)(nil),
@@ -27,7 +29,7 @@ var messages = map[Type]proto.Message{
 	Type_TYPE_ACL:             (*Acl)(nil),
 	Type_TYPE_RESTORE:         (*Restore)(nil),
 	Type_TYPE_BATCH:           (*Batch)(nil),
-	Type_TYPE_NODE_SET:        (*NodeSet)(nil),
+	Type_TYPE_NODE_SET:        (*record.Node)(nil),
 	Type_TYPE_NODE_DELETE:     (*NodeDelete)(nil),
 	Type_TYPE_USER_EVENT:      (*UserEvent)(nil),
 }

@@ -1,11 +1,12 @@
-// Package command defines the entries of the Raft log: their encoding, which of
-// them may be proposed, and their results.
+// Package command defines the entries of the Raft log: their encoding, the rules for proposing
+// them, and their results.
 //
-// Package fsm applies them. A proposer calls Validate and Encode, the state
-// machine calls Decode and Unmarshal.
+// Package fsm applies them. A proposer calls Validate and Encode, the state machine calls Decode
+// and Unmarshal.
 package command
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -57,7 +58,7 @@ var Empty = sync.OnceValue(func() []byte { return MustEncode(Type_TYPE_TXN, &Txn
 // *InvalidError.
 func Encode(h *Header, t Type, m proto.Message) ([]byte, error) {
 	var header []byte
-	if h.GetIdempotencyKey() != "" {
+	if h.GetIdempotencyKey() != "" || h.GetRegistryQuota() != 0 {
 		if err := checkHeader(h); err != nil {
 			return nil, err
 		}
@@ -112,9 +113,9 @@ func Decode(b []byte) (Entry, error) {
 	return e, nil
 }
 
-// Unmarshal decodes a payload. Unknown fields and enumeration values are errors:
-// they may change what the entry means, and a replica that ignored them could end up
-// with other data than the others.
+// Unmarshal decodes a payload. Unknown fields and enumeration values are errors: they may change
+// the meaning of the entry, and a replica that ignored them could end up with other data than the
+// others.
 func Unmarshal(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil {
 		return fmt.Errorf("%w: %w", ErrUndecodable, err)
@@ -184,6 +185,9 @@ func unknownIn(m protoreflect.Message) bool {
 }
 
 func checkHeader(h *Header) error {
+	if n := len(h.Request); n > sha256.Size {
+		return &LimitError{What: "request", Limit: sha256.Size, Got: n}
+	}
 	if n := len(h.Client); n > MaxClientLen {
 		return &LimitError{What: "client", Limit: MaxClientLen, Got: n}
 	}

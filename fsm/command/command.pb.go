@@ -12,12 +12,13 @@
 //   | format (1) =1  | type (1)     | header len (uv)  | Header | payload |
 //   +----------------+--------------+------------------+--------+---------+
 //
-// type is a Type below; payload is the message named after it. Fields and types
+// type is a Type below; payload is the message named beside it. Fields and types
 // are only ever added; a node that meets an unknown type or format stops.
 
 package command
 
 import (
+	record "github.com/neogan74/konsul/internal/persistence/record"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -41,7 +42,7 @@ const (
 	Type_TYPE_MEMBER_SET      Type = 3  // MemberSet
 	Type_TYPE_MEMBER_REMOVE   Type = 4  // MemberRemove
 	Type_TYPE_TICK            Type = 5  // Tick
-	Type_TYPE_SERVICE_SET     Type = 6  // ServiceSet
+	Type_TYPE_SERVICE_SET     Type = 6  // record.v1.Service: registers or replaces an instance
 	Type_TYPE_SERVICE_DELETE  Type = 7  // ServiceDelete
 	Type_TYPE_HEARTBEAT       Type = 8  // Heartbeat
 	Type_TYPE_CHECK_SET       Type = 9  // CheckSet
@@ -54,7 +55,7 @@ const (
 	Type_TYPE_BACKUP_MARK     Type = 16 // BackupMark
 	Type_TYPE_ACL             Type = 17 // Acl
 	Type_TYPE_BATCH           Type = 18 // Batch
-	Type_TYPE_NODE_SET        Type = 19 // NodeSet
+	Type_TYPE_NODE_SET        Type = 19 // record.v1.Node: registers or replaces a node
 	Type_TYPE_RESTORE         Type = 20 // Restore
 	Type_TYPE_NODE_DELETE     Type = 21 // NodeDelete
 	Type_TYPE_USER_EVENT      Type = 22 // UserEvent
@@ -314,114 +315,6 @@ func (Compare_Operator) EnumDescriptor() ([]byte, []int) {
 	return file_fsm_command_command_proto_rawDescGZIP(), []int{2, 1}
 }
 
-type Check_Kind int32
-
-const (
-	Check_KIND_UNSPECIFIED Check_Kind = 0
-	Check_TTL              Check_Kind = 1 // critical unless updated within ttl
-	Check_HTTP             Check_Kind = 2 // GET target; 2xx passes, 429 warns, all else is critical
-	Check_TCP              Check_Kind = 3 // connect to target
-	// PASSIVE is critical, warning or passing as it was updated last; it has no ttl.
-	Check_PASSIVE Check_Kind = 4
-)
-
-// Enum value maps for Check_Kind.
-var (
-	Check_Kind_name = map[int32]string{
-		0: "KIND_UNSPECIFIED",
-		1: "TTL",
-		2: "HTTP",
-		3: "TCP",
-		4: "PASSIVE",
-	}
-	Check_Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED": 0,
-		"TTL":              1,
-		"HTTP":             2,
-		"TCP":              3,
-		"PASSIVE":          4,
-	}
-)
-
-func (x Check_Kind) Enum() *Check_Kind {
-	p := new(Check_Kind)
-	*p = x
-	return p
-}
-
-func (x Check_Kind) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (Check_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_fsm_command_command_proto_enumTypes[4].Descriptor()
-}
-
-func (Check_Kind) Type() protoreflect.EnumType {
-	return &file_fsm_command_command_proto_enumTypes[4]
-}
-
-func (x Check_Kind) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use Check_Kind.Descriptor instead.
-func (Check_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{8, 0}
-}
-
-type Check_Status int32
-
-const (
-	Check_STATUS_UNSPECIFIED Check_Status = 0
-	Check_PASSING            Check_Status = 1
-	Check_WARNING            Check_Status = 2
-	Check_CRITICAL           Check_Status = 3
-)
-
-// Enum value maps for Check_Status.
-var (
-	Check_Status_name = map[int32]string{
-		0: "STATUS_UNSPECIFIED",
-		1: "PASSING",
-		2: "WARNING",
-		3: "CRITICAL",
-	}
-	Check_Status_value = map[string]int32{
-		"STATUS_UNSPECIFIED": 0,
-		"PASSING":            1,
-		"WARNING":            2,
-		"CRITICAL":           3,
-	}
-)
-
-func (x Check_Status) Enum() *Check_Status {
-	p := new(Check_Status)
-	*p = x
-	return p
-}
-
-func (x Check_Status) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (Check_Status) Descriptor() protoreflect.EnumDescriptor {
-	return file_fsm_command_command_proto_enumTypes[5].Descriptor()
-}
-
-func (Check_Status) Type() protoreflect.EnumType {
-	return &file_fsm_command_command_proto_enumTypes[5]
-}
-
-func (x Check_Status) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use Check_Status.Descriptor instead.
-func (Check_Status) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{8, 1}
-}
-
 type SessionCreate_Behavior int32
 
 const (
@@ -452,11 +345,11 @@ func (x SessionCreate_Behavior) String() string {
 }
 
 func (SessionCreate_Behavior) Descriptor() protoreflect.EnumDescriptor {
-	return file_fsm_command_command_proto_enumTypes[6].Descriptor()
+	return file_fsm_command_command_proto_enumTypes[4].Descriptor()
 }
 
 func (SessionCreate_Behavior) Type() protoreflect.EnumType {
-	return &file_fsm_command_command_proto_enumTypes[6]
+	return &file_fsm_command_command_proto_enumTypes[4]
 }
 
 func (x SessionCreate_Behavior) Number() protoreflect.EnumNumber {
@@ -465,7 +358,7 @@ func (x SessionCreate_Behavior) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SessionCreate_Behavior.Descriptor instead.
 func (SessionCreate_Behavior) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{16, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{13, 0}
 }
 
 type Acl_Step int32
@@ -524,11 +417,11 @@ func (x Acl_Step) String() string {
 }
 
 func (Acl_Step) Descriptor() protoreflect.EnumDescriptor {
-	return file_fsm_command_command_proto_enumTypes[7].Descriptor()
+	return file_fsm_command_command_proto_enumTypes[5].Descriptor()
 }
 
 func (Acl_Step) Type() protoreflect.EnumType {
-	return &file_fsm_command_command_proto_enumTypes[7]
+	return &file_fsm_command_command_proto_enumTypes[5]
 }
 
 func (x Acl_Step) Number() protoreflect.EnumNumber {
@@ -537,7 +430,7 @@ func (x Acl_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Acl_Step.Descriptor instead.
 func (Acl_Step) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{26, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{22, 0}
 }
 
 type Restore_Step int32
@@ -583,11 +476,11 @@ func (x Restore_Step) String() string {
 }
 
 func (Restore_Step) Descriptor() protoreflect.EnumDescriptor {
-	return file_fsm_command_command_proto_enumTypes[8].Descriptor()
+	return file_fsm_command_command_proto_enumTypes[6].Descriptor()
 }
 
 func (Restore_Step) Type() protoreflect.EnumType {
-	return &file_fsm_command_command_proto_enumTypes[8]
+	return &file_fsm_command_command_proto_enumTypes[6]
 }
 
 func (x Restore_Step) Number() protoreflect.EnumNumber {
@@ -596,7 +489,7 @@ func (x Restore_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Restore_Step.Descriptor instead.
 func (Restore_Step) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{28, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{24, 0}
 }
 
 type Result_Code int32
@@ -628,10 +521,10 @@ const (
 	Result_EXISTS Result_Code = 12
 	// LIMIT: the session holds as many keys as it may: Result.limit.
 	Result_LIMIT Result_Code = 13
-	// ANSWERS_FULL: the client's share of the stored answers is full; nothing was changed or
+	// IDEMPOTENCY_FULL: the client's share of the idempotency results is full; nothing was changed or
 	// stored.
-	Result_ANSWERS_FULL Result_Code = 14
-	// Answers to Acl; Result.name is the policy or token that is meant.
+	Result_IDEMPOTENCY_FULL Result_Code = 14
+	// Results of Acl; Result.name is the policy or token that is meant.
 	Result_ACL_EXISTS       Result_Code = 15
 	Result_ACL_NOT_FOUND    Result_Code = 16
 	Result_ACL_IN_USE       Result_Code = 17
@@ -645,6 +538,8 @@ const (
 	Result_RESTORE_LOST Result_Code = 21
 	// RESTORE_REFUSED: the pieces are not a complete backup.
 	Result_RESTORE_REFUSED Result_Code = 22
+	// REGISTRY_FULL: the registry would grow beyond its quota, Result.limit; nothing was changed.
+	Result_REGISTRY_FULL Result_Code = 23
 )
 
 // Enum value maps for Result_Code.
@@ -664,7 +559,7 @@ var (
 		11: "CHECK_NOT_FOUND",
 		12: "EXISTS",
 		13: "LIMIT",
-		14: "ANSWERS_FULL",
+		14: "IDEMPOTENCY_FULL",
 		15: "ACL_EXISTS",
 		16: "ACL_NOT_FOUND",
 		17: "ACL_IN_USE",
@@ -673,6 +568,7 @@ var (
 		20: "RESTORING",
 		21: "RESTORE_LOST",
 		22: "RESTORE_REFUSED",
+		23: "REGISTRY_FULL",
 	}
 	Result_Code_value = map[string]int32{
 		"OK":                0,
@@ -689,7 +585,7 @@ var (
 		"CHECK_NOT_FOUND":   11,
 		"EXISTS":            12,
 		"LIMIT":             13,
-		"ANSWERS_FULL":      14,
+		"IDEMPOTENCY_FULL":  14,
 		"ACL_EXISTS":        15,
 		"ACL_NOT_FOUND":     16,
 		"ACL_IN_USE":        17,
@@ -698,6 +594,7 @@ var (
 		"RESTORING":         20,
 		"RESTORE_LOST":      21,
 		"RESTORE_REFUSED":   22,
+		"REGISTRY_FULL":     23,
 	}
 )
 
@@ -712,11 +609,11 @@ func (x Result_Code) String() string {
 }
 
 func (Result_Code) Descriptor() protoreflect.EnumDescriptor {
-	return file_fsm_command_command_proto_enumTypes[9].Descriptor()
+	return file_fsm_command_command_proto_enumTypes[7].Descriptor()
 }
 
 func (Result_Code) Type() protoreflect.EnumType {
-	return &file_fsm_command_command_proto_enumTypes[9]
+	return &file_fsm_command_command_proto_enumTypes[7]
 }
 
 func (x Result_Code) Number() protoreflect.EnumNumber {
@@ -725,16 +622,23 @@ func (x Result_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Result_Code.Descriptor instead.
 func (Result_Code) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{29, 0}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{25, 0}
 }
 
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// idempotency_key, if not empty, makes a repeated command return the first result.
 	IdempotencyKey string `protobuf:"bytes,1,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	// client identifies the sender of a command with an idempotency key. The answer
-	// counts for this client's share of the stored answers.
-	Client        string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	// client identifies the sender of a command with an idempotency key. The result
+	// counts for this client's share of the idempotency results.
+	Client string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	// request is the SHA-256 of the client's request, for a command that depends on the proposing
+	// node or on its state. It identifies the command in place of type and payload. A CAS_CONFLICT is
+	// then not remembered, because the proposer derives the command again.
+	Request []byte `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`
+	// registry_quota bounds the cost of the registry after this entry, if the entry increases it;
+	// 0 = no bound. It is an option of the proposing node.
+	RegistryQuota uint64 `protobuf:"varint,4,opt,name=registry_quota,json=registryQuota,proto3" json:"registry_quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -781,6 +685,20 @@ func (x *Header) GetClient() string {
 		return x.Client
 	}
 	return ""
+}
+
+func (x *Header) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *Header) GetRegistryQuota() uint64 {
+	if x != nil {
+		return x.RegistryQuota
+	}
+	return 0
 }
 
 // Op is one operation on a key.
@@ -1250,332 +1168,6 @@ func (*Tick) Descriptor() ([]byte, []int) {
 	return file_fsm_command_command_proto_rawDescGZIP(), []int{7}
 }
 
-// Check is the definition of a check.
-type Check struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// id is unique within the service instance or node.
-	Id   string     `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name string     `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Kind Check_Kind `protobuf:"varint,3,opt,name=kind,proto3,enum=konsul.command.v1.Check_Kind" json:"kind,omitempty"`
-	// target is a URL for HTTP and host:port for TCP.
-	Target string `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
-	// interval, timeout and ttl are in nanoseconds.
-	Interval int64 `protobuf:"varint,5,opt,name=interval,proto3" json:"interval,omitempty"`
-	Timeout  int64 `protobuf:"varint,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	Ttl      int64 `protobuf:"varint,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// How many equal results in a row make the check passing, or critical; 0
-	// means 1.
-	PassingAfter  uint32 `protobuf:"varint,8,opt,name=passing_after,json=passingAfter,proto3" json:"passing_after,omitempty"`
-	CriticalAfter uint32 `protobuf:"varint,9,opt,name=critical_after,json=criticalAfter,proto3" json:"critical_after,omitempty"`
-	// status is the initial status; unspecified means CRITICAL.
-	Status Check_Status `protobuf:"varint,10,opt,name=status,proto3,enum=konsul.command.v1.Check_Status" json:"status,omitempty"`
-	// extra has the parts of the definition that have no field here, as JSON (package api/consul).
-	Extra []byte `protobuf:"bytes,11,opt,name=extra,proto3" json:"extra,omitempty"`
-	// deregister_after is how long the check may be critical before its instance is
-	// deregistered, in nanoseconds; 0 = for ever.
-	DeregisterAfter int64 `protobuf:"varint,12,opt,name=deregister_after,json=deregisterAfter,proto3" json:"deregister_after,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
-}
-
-func (x *Check) Reset() {
-	*x = Check{}
-	mi := &file_fsm_command_command_proto_msgTypes[8]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Check) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Check) ProtoMessage() {}
-
-func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[8]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Check.ProtoReflect.Descriptor instead.
-func (*Check) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{8}
-}
-
-func (x *Check) GetId() string {
-	if x != nil {
-		return x.Id
-	}
-	return ""
-}
-
-func (x *Check) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *Check) GetKind() Check_Kind {
-	if x != nil {
-		return x.Kind
-	}
-	return Check_KIND_UNSPECIFIED
-}
-
-func (x *Check) GetTarget() string {
-	if x != nil {
-		return x.Target
-	}
-	return ""
-}
-
-func (x *Check) GetInterval() int64 {
-	if x != nil {
-		return x.Interval
-	}
-	return 0
-}
-
-func (x *Check) GetTimeout() int64 {
-	if x != nil {
-		return x.Timeout
-	}
-	return 0
-}
-
-func (x *Check) GetTtl() int64 {
-	if x != nil {
-		return x.Ttl
-	}
-	return 0
-}
-
-func (x *Check) GetPassingAfter() uint32 {
-	if x != nil {
-		return x.PassingAfter
-	}
-	return 0
-}
-
-func (x *Check) GetCriticalAfter() uint32 {
-	if x != nil {
-		return x.CriticalAfter
-	}
-	return 0
-}
-
-func (x *Check) GetStatus() Check_Status {
-	if x != nil {
-		return x.Status
-	}
-	return Check_STATUS_UNSPECIFIED
-}
-
-func (x *Check) GetExtra() []byte {
-	if x != nil {
-		return x.Extra
-	}
-	return nil
-}
-
-func (x *Check) GetDeregisterAfter() int64 {
-	if x != nil {
-		return x.DeregisterAfter
-	}
-	return 0
-}
-
-// Pair is an entry of a map, which protobuf would encode in no fixed order.
-type Pair struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Pair) Reset() {
-	*x = Pair{}
-	mi := &file_fsm_command_command_proto_msgTypes[9]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Pair) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Pair) ProtoMessage() {}
-
-func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[9]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Pair.ProtoReflect.Descriptor instead.
-func (*Pair) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{9}
-}
-
-func (x *Pair) GetKey() string {
-	if x != nil {
-		return x.Key
-	}
-	return ""
-}
-
-func (x *Pair) GetValue() string {
-	if x != nil {
-		return x.Value
-	}
-	return ""
-}
-
-// ServiceSet registers an instance of a service, or replaces it.
-type ServiceSet struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// id is unique among the instances of the service.
-	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// node is the member that it was registered on and that runs its checks.
-	Node    string   `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	Address string   `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
-	Port    uint32   `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
-	Tags    []string `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty"`
-	// meta is sorted by key, each once.
-	Meta []*Pair `protobuf:"bytes,7,rep,name=meta,proto3" json:"meta,omitempty"`
-	// ttl in nanoseconds of cluster time; 0 = until it is deregistered.
-	Ttl    int64    `protobuf:"varint,8,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	Checks []*Check `protobuf:"bytes,9,rep,name=checks,proto3" json:"checks,omitempty"`
-	// data is what the engine's SetService was given; not interpreted.
-	Data []byte `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`
-	// extra has the parts of the registration that have no field here, as JSON (package api/consul).
-	Extra         []byte `protobuf:"bytes,11,opt,name=extra,proto3" json:"extra,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ServiceSet) Reset() {
-	*x = ServiceSet{}
-	mi := &file_fsm_command_command_proto_msgTypes[10]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ServiceSet) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ServiceSet) ProtoMessage() {}
-
-func (x *ServiceSet) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[10]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ServiceSet.ProtoReflect.Descriptor instead.
-func (*ServiceSet) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{10}
-}
-
-func (x *ServiceSet) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *ServiceSet) GetId() string {
-	if x != nil {
-		return x.Id
-	}
-	return ""
-}
-
-func (x *ServiceSet) GetNode() string {
-	if x != nil {
-		return x.Node
-	}
-	return ""
-}
-
-func (x *ServiceSet) GetAddress() string {
-	if x != nil {
-		return x.Address
-	}
-	return ""
-}
-
-func (x *ServiceSet) GetPort() uint32 {
-	if x != nil {
-		return x.Port
-	}
-	return 0
-}
-
-func (x *ServiceSet) GetTags() []string {
-	if x != nil {
-		return x.Tags
-	}
-	return nil
-}
-
-func (x *ServiceSet) GetMeta() []*Pair {
-	if x != nil {
-		return x.Meta
-	}
-	return nil
-}
-
-func (x *ServiceSet) GetTtl() int64 {
-	if x != nil {
-		return x.Ttl
-	}
-	return 0
-}
-
-func (x *ServiceSet) GetChecks() []*Check {
-	if x != nil {
-		return x.Checks
-	}
-	return nil
-}
-
-func (x *ServiceSet) GetData() []byte {
-	if x != nil {
-		return x.Data
-	}
-	return nil
-}
-
-func (x *ServiceSet) GetExtra() []byte {
-	if x != nil {
-		return x.Extra
-	}
-	return nil
-}
-
 type ServiceDelete struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1590,7 +1182,7 @@ type ServiceDelete struct {
 
 func (x *ServiceDelete) Reset() {
 	*x = ServiceDelete{}
-	mi := &file_fsm_command_command_proto_msgTypes[11]
+	mi := &file_fsm_command_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1194,7 @@ func (x *ServiceDelete) String() string {
 func (*ServiceDelete) ProtoMessage() {}
 
 func (x *ServiceDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[11]
+	mi := &file_fsm_command_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1207,7 @@ func (x *ServiceDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceDelete.ProtoReflect.Descriptor instead.
 func (*ServiceDelete) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{11}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ServiceDelete) GetName() string {
@@ -1650,7 +1242,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_fsm_command_command_proto_msgTypes[12]
+	mi := &file_fsm_command_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1254,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[12]
+	mi := &file_fsm_command_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1267,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{12}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Heartbeat) GetName() string {
@@ -1696,14 +1288,14 @@ func (x *Heartbeat) GetId() string {
 type CheckSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Check         *Check                 `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
+	Check         *record.Check          `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckSet) Reset() {
 	*x = CheckSet{}
-	mi := &file_fsm_command_command_proto_msgTypes[13]
+	mi := &file_fsm_command_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1307,7 @@ func (x *CheckSet) String() string {
 func (*CheckSet) ProtoMessage() {}
 
 func (x *CheckSet) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[13]
+	mi := &file_fsm_command_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1320,7 @@ func (x *CheckSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckSet.ProtoReflect.Descriptor instead.
 func (*CheckSet) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{13}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CheckSet) GetNode() string {
@@ -1738,7 +1330,7 @@ func (x *CheckSet) GetNode() string {
 	return ""
 }
 
-func (x *CheckSet) GetCheck() *Check {
+func (x *CheckSet) GetCheck() *record.Check {
 	if x != nil {
 		return x.Check
 	}
@@ -1755,7 +1347,7 @@ type CheckDelete struct {
 
 func (x *CheckDelete) Reset() {
 	*x = CheckDelete{}
-	mi := &file_fsm_command_command_proto_msgTypes[14]
+	mi := &file_fsm_command_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1359,7 @@ func (x *CheckDelete) String() string {
 func (*CheckDelete) ProtoMessage() {}
 
 func (x *CheckDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[14]
+	mi := &file_fsm_command_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1372,7 @@ func (x *CheckDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckDelete.ProtoReflect.Descriptor instead.
 func (*CheckDelete) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{14}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CheckDelete) GetNode() string {
@@ -1801,12 +1393,12 @@ func (x *CheckDelete) GetId() string {
 type CheckUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The check belongs to an instance of a service, or else to a node.
-	Service  string       `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
-	Instance string       `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
-	Node     string       `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	Id       string       `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
-	Status   Check_Status `protobuf:"varint,5,opt,name=status,proto3,enum=konsul.command.v1.Check_Status" json:"status,omitempty"`
-	Output   string       `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
+	Service  string        `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Instance string        `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
+	Node     string        `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	Id       string        `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	Status   record.Status `protobuf:"varint,5,opt,name=status,proto3,enum=konsul.record.v1.Status" json:"status,omitempty"`
+	Output   string        `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
 	// create_index, if not 0, is that of the check that ran. If another check has
 	// its id now, the result is ignored.
 	CreateIndex   uint64 `protobuf:"varint,7,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
@@ -1816,7 +1408,7 @@ type CheckUpdate struct {
 
 func (x *CheckUpdate) Reset() {
 	*x = CheckUpdate{}
-	mi := &file_fsm_command_command_proto_msgTypes[15]
+	mi := &file_fsm_command_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1420,7 @@ func (x *CheckUpdate) String() string {
 func (*CheckUpdate) ProtoMessage() {}
 
 func (x *CheckUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[15]
+	mi := &file_fsm_command_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1433,7 @@ func (x *CheckUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckUpdate.ProtoReflect.Descriptor instead.
 func (*CheckUpdate) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{15}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CheckUpdate) GetService() string {
@@ -1872,11 +1464,11 @@ func (x *CheckUpdate) GetId() string {
 	return ""
 }
 
-func (x *CheckUpdate) GetStatus() Check_Status {
+func (x *CheckUpdate) GetStatus() record.Status {
 	if x != nil {
 		return x.Status
 	}
-	return Check_STATUS_UNSPECIFIED
+	return record.Status(0)
 }
 
 func (x *CheckUpdate) GetOutput() string {
@@ -1907,13 +1499,15 @@ type SessionCreate struct {
 	// checks of the session's node, service_checks those of instances on it.
 	NodeChecks    []string `protobuf:"bytes,7,rep,name=node_checks,json=nodeChecks,proto3" json:"node_checks,omitempty"`
 	ServiceChecks []string `protobuf:"bytes,8,rep,name=service_checks,json=serviceChecks,proto3" json:"service_checks,omitempty"`
+	// grace is the part of ttl that exceeds the TTL which the client requested.
+	Grace         int64 `protobuf:"varint,9,opt,name=grace,proto3" json:"grace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionCreate) Reset() {
 	*x = SessionCreate{}
-	mi := &file_fsm_command_command_proto_msgTypes[16]
+	mi := &file_fsm_command_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +1519,7 @@ func (x *SessionCreate) String() string {
 func (*SessionCreate) ProtoMessage() {}
 
 func (x *SessionCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[16]
+	mi := &file_fsm_command_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +1532,7 @@ func (x *SessionCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionCreate.ProtoReflect.Descriptor instead.
 func (*SessionCreate) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{16}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SessionCreate) GetId() string {
@@ -1997,6 +1591,13 @@ func (x *SessionCreate) GetServiceChecks() []string {
 	return nil
 }
 
+func (x *SessionCreate) GetGrace() int64 {
+	if x != nil {
+		return x.Grace
+	}
+	return 0
+}
+
 type SessionRenew struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2006,7 +1607,7 @@ type SessionRenew struct {
 
 func (x *SessionRenew) Reset() {
 	*x = SessionRenew{}
-	mi := &file_fsm_command_command_proto_msgTypes[17]
+	mi := &file_fsm_command_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +1619,7 @@ func (x *SessionRenew) String() string {
 func (*SessionRenew) ProtoMessage() {}
 
 func (x *SessionRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[17]
+	mi := &file_fsm_command_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +1632,7 @@ func (x *SessionRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRenew.ProtoReflect.Descriptor instead.
 func (*SessionRenew) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{17}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SessionRenew) GetId() string {
@@ -2050,7 +1651,7 @@ type SessionDestroy struct {
 
 func (x *SessionDestroy) Reset() {
 	*x = SessionDestroy{}
-	mi := &file_fsm_command_command_proto_msgTypes[18]
+	mi := &file_fsm_command_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +1663,7 @@ func (x *SessionDestroy) String() string {
 func (*SessionDestroy) ProtoMessage() {}
 
 func (x *SessionDestroy) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[18]
+	mi := &file_fsm_command_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +1676,7 @@ func (x *SessionDestroy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionDestroy.ProtoReflect.Descriptor instead.
 func (*SessionDestroy) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{18}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SessionDestroy) GetId() string {
@@ -2088,16 +1689,19 @@ func (x *SessionDestroy) GetId() string {
 // Batch applies several commands as one entry: all of them, or none if an expectation or a comparison of its
 // transaction does not hold (CAS_CONFLICT), or a command is refused.
 type Batch struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Expect        []*Expect              `protobuf:"bytes,1,rep,name=expect,proto3" json:"expect,omitempty"`
-	Parts         []*Part                `protobuf:"bytes,2,rep,name=parts,proto3" json:"parts,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Expect []*Expect              `protobuf:"bytes,1,rep,name=expect,proto3" json:"expect,omitempty"`
+	Parts  []*Part                `protobuf:"bytes,2,rep,name=parts,proto3" json:"parts,omitempty"`
+	// use_reserve lets the registry exceed its quota by a sixteenth. It is for maintenance, which adds
+	// a check and must also work in a full registry.
+	UseReserve    bool `protobuf:"varint,3,opt,name=use_reserve,json=useReserve,proto3" json:"use_reserve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_fsm_command_command_proto_msgTypes[19]
+	mi := &file_fsm_command_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +1713,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[19]
+	mi := &file_fsm_command_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +1726,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{19}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Batch) GetExpect() []*Expect {
@@ -2137,6 +1741,13 @@ func (x *Batch) GetParts() []*Part {
 		return x.Parts
 	}
 	return nil
+}
+
+func (x *Batch) GetUseReserve() bool {
+	if x != nil {
+		return x.UseReserve
+	}
+	return false
 }
 
 // Expect is a condition on the state before the entry: the record was modified at an index, or does not
@@ -2156,7 +1767,7 @@ type Expect struct {
 
 func (x *Expect) Reset() {
 	*x = Expect{}
-	mi := &file_fsm_command_command_proto_msgTypes[20]
+	mi := &file_fsm_command_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +1779,7 @@ func (x *Expect) String() string {
 func (*Expect) ProtoMessage() {}
 
 func (x *Expect) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[20]
+	mi := &file_fsm_command_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +1792,7 @@ func (x *Expect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expect.ProtoReflect.Descriptor instead.
 func (*Expect) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{20}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Expect) GetService() string {
@@ -2223,12 +1834,12 @@ func (x *Expect) GetModifyIndex() uint64 {
 type Part struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Txn           *Txn                   `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
-	ServiceSet    *ServiceSet            `protobuf:"bytes,2,opt,name=service_set,json=serviceSet,proto3" json:"service_set,omitempty"`
+	ServiceSet    *record.Service        `protobuf:"bytes,2,opt,name=service_set,json=serviceSet,proto3" json:"service_set,omitempty"`
 	ServiceDelete *ServiceDelete         `protobuf:"bytes,3,opt,name=service_delete,json=serviceDelete,proto3" json:"service_delete,omitempty"`
 	CheckSet      *CheckSet              `protobuf:"bytes,4,opt,name=check_set,json=checkSet,proto3" json:"check_set,omitempty"`
 	CheckDelete   *CheckDelete           `protobuf:"bytes,5,opt,name=check_delete,json=checkDelete,proto3" json:"check_delete,omitempty"`
 	CheckUpdate   *CheckUpdate           `protobuf:"bytes,6,opt,name=check_update,json=checkUpdate,proto3" json:"check_update,omitempty"`
-	NodeSet       *NodeSet               `protobuf:"bytes,7,opt,name=node_set,json=nodeSet,proto3" json:"node_set,omitempty"`
+	NodeSet       *record.Node           `protobuf:"bytes,7,opt,name=node_set,json=nodeSet,proto3" json:"node_set,omitempty"`
 	NodeDelete    *NodeDelete            `protobuf:"bytes,8,opt,name=node_delete,json=nodeDelete,proto3" json:"node_delete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2236,7 +1847,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_fsm_command_command_proto_msgTypes[21]
+	mi := &file_fsm_command_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +1859,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[21]
+	mi := &file_fsm_command_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +1872,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{21}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Part) GetTxn() *Txn {
@@ -2271,7 +1882,7 @@ func (x *Part) GetTxn() *Txn {
 	return nil
 }
 
-func (x *Part) GetServiceSet() *ServiceSet {
+func (x *Part) GetServiceSet() *record.Service {
 	if x != nil {
 		return x.ServiceSet
 	}
@@ -2306,7 +1917,7 @@ func (x *Part) GetCheckUpdate() *CheckUpdate {
 	return nil
 }
 
-func (x *Part) GetNodeSet() *NodeSet {
+func (x *Part) GetNodeSet() *record.Node {
 	if x != nil {
 		return x.NodeSet
 	}
@@ -2320,114 +1931,6 @@ func (x *Part) GetNodeDelete() *NodeDelete {
 	return nil
 }
 
-// NodeSet registers a node that services and checks belong to, or replaces its record. The members of the
-// cluster are such nodes, and there may be others, whose checks nobody runs.
-type NodeSet struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// id is that of the member, or the name of another node.
-	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// name is unique among the nodes.
-	Name    string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// uuid identifies the node for clients that need one; it may be empty.
-	Uuid string `protobuf:"bytes,4,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	// addresses and meta are sorted by key, each once.
-	Addresses []*Pair `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	Meta      []*Pair `protobuf:"bytes,6,rep,name=meta,proto3" json:"meta,omitempty"`
-	// member: the node is a member of the cluster.
-	Member bool `protobuf:"varint,7,opt,name=member,proto3" json:"member,omitempty"`
-	// lost: it is a member that the leader does not reach.
-	Lost          bool `protobuf:"varint,8,opt,name=lost,proto3" json:"lost,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *NodeSet) Reset() {
-	*x = NodeSet{}
-	mi := &file_fsm_command_command_proto_msgTypes[22]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *NodeSet) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*NodeSet) ProtoMessage() {}
-
-func (x *NodeSet) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[22]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use NodeSet.ProtoReflect.Descriptor instead.
-func (*NodeSet) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{22}
-}
-
-func (x *NodeSet) GetId() string {
-	if x != nil {
-		return x.Id
-	}
-	return ""
-}
-
-func (x *NodeSet) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *NodeSet) GetAddress() string {
-	if x != nil {
-		return x.Address
-	}
-	return ""
-}
-
-func (x *NodeSet) GetUuid() string {
-	if x != nil {
-		return x.Uuid
-	}
-	return ""
-}
-
-func (x *NodeSet) GetAddresses() []*Pair {
-	if x != nil {
-		return x.Addresses
-	}
-	return nil
-}
-
-func (x *NodeSet) GetMeta() []*Pair {
-	if x != nil {
-		return x.Meta
-	}
-	return nil
-}
-
-func (x *NodeSet) GetMember() bool {
-	if x != nil {
-		return x.Member
-	}
-	return false
-}
-
-func (x *NodeSet) GetLost() bool {
-	if x != nil {
-		return x.Lost
-	}
-	return false
-}
-
 // NodeDelete removes the record of a node. Its services and checks remain.
 type NodeDelete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2438,7 +1941,7 @@ type NodeDelete struct {
 
 func (x *NodeDelete) Reset() {
 	*x = NodeDelete{}
-	mi := &file_fsm_command_command_proto_msgTypes[23]
+	mi := &file_fsm_command_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +1953,7 @@ func (x *NodeDelete) String() string {
 func (*NodeDelete) ProtoMessage() {}
 
 func (x *NodeDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[23]
+	mi := &file_fsm_command_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +1966,7 @@ func (x *NodeDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDelete.ProtoReflect.Descriptor instead.
 func (*NodeDelete) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{23}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeDelete) GetId() string {
@@ -2490,7 +1993,7 @@ type UserEvent struct {
 
 func (x *UserEvent) Reset() {
 	*x = UserEvent{}
-	mi := &file_fsm_command_command_proto_msgTypes[24]
+	mi := &file_fsm_command_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2005,7 @@ func (x *UserEvent) String() string {
 func (*UserEvent) ProtoMessage() {}
 
 func (x *UserEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[24]
+	mi := &file_fsm_command_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2018,7 @@ func (x *UserEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserEvent.ProtoReflect.Descriptor instead.
 func (*UserEvent) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{24}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UserEvent) GetId() string {
@@ -2566,16 +2069,18 @@ type BackupMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// index is the backup's index; since is the index that an increment starts from, 0 = a
 	// full backup.
-	Index         uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Since         uint64 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
-	Done          bool   `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Since uint64 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
+	Done  bool   `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
+	// continuous: the next increment starts from index or, if this backup is lost, from since.
+	Continuous    bool `protobuf:"varint,4,opt,name=continuous,proto3" json:"continuous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupMark) Reset() {
 	*x = BackupMark{}
-	mi := &file_fsm_command_command_proto_msgTypes[25]
+	mi := &file_fsm_command_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2092,7 @@ func (x *BackupMark) String() string {
 func (*BackupMark) ProtoMessage() {}
 
 func (x *BackupMark) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[25]
+	mi := &file_fsm_command_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2105,7 @@ func (x *BackupMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupMark.ProtoReflect.Descriptor instead.
 func (*BackupMark) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{25}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BackupMark) GetIndex() uint64 {
@@ -2624,6 +2129,13 @@ func (x *BackupMark) GetDone() bool {
 	return false
 }
 
+func (x *BackupMark) GetContinuous() bool {
+	if x != nil {
+		return x.Continuous
+	}
+	return false
+}
+
 // Acl changes the policies and tokens that say who may do what.
 type Acl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2631,7 +2143,7 @@ type Acl struct {
 	// id is the name of a policy, or the id of a token or RESET; the proposer chooses a random id.
 	Id          string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// rules are those of the policy, in JSON (internal/acl).
+	// rules are those of the policy, in JSON (internal/security/acl).
 	Rules string `protobuf:"bytes,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	// sha256 is of the token's secret, which is random.
 	Sha256   []byte   `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
@@ -2644,7 +2156,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2168,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[26]
+	mi := &file_fsm_command_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2181,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Acl) GetStep() Acl_Step {
@@ -2732,7 +2244,7 @@ type FormatRaise struct {
 
 func (x *FormatRaise) Reset() {
 	*x = FormatRaise{}
-	mi := &file_fsm_command_command_proto_msgTypes[27]
+	mi := &file_fsm_command_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2256,7 @@ func (x *FormatRaise) String() string {
 func (*FormatRaise) ProtoMessage() {}
 
 func (x *FormatRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[27]
+	mi := &file_fsm_command_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2269,7 @@ func (x *FormatRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatRaise.ProtoReflect.Descriptor instead.
 func (*FormatRaise) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{27}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FormatRaise) GetFormat() uint32 {
@@ -2785,14 +2297,16 @@ type Restore struct {
 	Sha256 []byte `protobuf:"bytes,7,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	// with_acl, for COMMIT: the policies and tokens are those of the backup, not those of the
 	// cluster.
-	WithAcl       bool `protobuf:"varint,8,opt,name=with_acl,json=withAcl,proto3" json:"with_acl,omitempty"`
+	WithAcl bool `protobuf:"varint,8,opt,name=with_acl,json=withAcl,proto3" json:"with_acl,omitempty"`
+	// index, for COMMIT, is the least index of the new state (snapshot.NextIndex).
+	Index         uint64 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_fsm_command_command_proto_msgTypes[28]
+	mi := &file_fsm_command_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2804,7 +2318,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[28]
+	mi := &file_fsm_command_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +2331,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{28}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Restore) GetStep() Restore_Step {
@@ -2876,7 +2390,14 @@ func (x *Restore) GetWithAcl() bool {
 	return false
 }
 
-// Result is the answer of applying a command; the same on every node.
+func (x *Restore) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// Result is the result of applying a command; the same on every node.
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Code  Result_Code            `protobuf:"varint,1,opt,name=code,proto3,enum=konsul.command.v1.Result_Code" json:"code,omitempty"`
@@ -2905,12 +2426,12 @@ type Result struct {
 	// ttl is the TTL that Heartbeat or SessionRenew has renewed, in nanoseconds; 0 = it has
 	// none.
 	Ttl int64 `protobuf:"varint,14,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// without_values: the answer to a repeated idempotency key lacks the values that the GETs
+	// without_values: the result for a repeated idempotency key lacks the values that the GETs
 	// returned. The proposer reads them as they were at index.
 	WithoutValues bool `protobuf:"varint,15,opt,name=without_values,json=withoutValues,proto3" json:"without_values,omitempty"`
 	// name is of a policy or token, for the codes of Acl.
 	Name string `protobuf:"bytes,16,opt,name=name,proto3" json:"name,omitempty"`
-	// parts are the answers of a Batch, or up to the part that was refused: the last one. If an expectation did
+	// parts are the results of a Batch, or up to the part that was refused: the last one. If an expectation did
 	// not hold, there is none, and failed_op is its number.
 	Parts         []*Result `protobuf:"bytes,17,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2919,7 +2440,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_fsm_command_command_proto_msgTypes[29]
+	mi := &file_fsm_command_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +2452,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[29]
+	mi := &file_fsm_command_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +2465,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{29}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Result) GetCode() Result_Code {
@@ -3089,7 +2610,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_fsm_command_command_proto_msgTypes[30]
+	mi := &file_fsm_command_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +2622,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_command_command_proto_msgTypes[30]
+	mi := &file_fsm_command_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +2635,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_fsm_command_command_proto_rawDescGZIP(), []int{30}
+	return file_fsm_command_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OpResult) GetFound() bool {
@@ -3191,10 +2712,12 @@ var File_fsm_command_command_proto protoreflect.FileDescriptor
 
 const file_fsm_command_command_proto_rawDesc = "" +
 	"\n" +
-	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\"I\n" +
+	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\x1a(internal/persistence/record/record.proto\"\x8a\x01\n" +
 	"\x06Header\x12'\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tR\x0eidempotencyKey\x12\x16\n" +
-	"\x06client\x18\x02 \x01(\tR\x06client\"\xe4\x02\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
+	"\arequest\x18\x03 \x01(\fR\arequest\x12%\n" +
+	"\x0eregistry_quota\x18\x04 \x01(\x04R\rregistryQuota\"\xe4\x02\n" +
 	"\x02Op\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.konsul.command.v1.Op.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -3253,70 +2776,28 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\vincarnation\x18\x05 \x01(\tR\vincarnation\"\x1e\n" +
 	"\fMemberRemove\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x06\n" +
-	"\x04Tick\"\x95\x04\n" +
-	"\x05Check\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
-	"\x04kind\x18\x03 \x01(\x0e2\x1d.konsul.command.v1.Check.KindR\x04kind\x12\x16\n" +
-	"\x06target\x18\x04 \x01(\tR\x06target\x12\x1a\n" +
-	"\binterval\x18\x05 \x01(\x03R\binterval\x12\x18\n" +
-	"\atimeout\x18\x06 \x01(\x03R\atimeout\x12\x10\n" +
-	"\x03ttl\x18\a \x01(\x03R\x03ttl\x12#\n" +
-	"\rpassing_after\x18\b \x01(\rR\fpassingAfter\x12%\n" +
-	"\x0ecritical_after\x18\t \x01(\rR\rcriticalAfter\x127\n" +
-	"\x06status\x18\n" +
-	" \x01(\x0e2\x1f.konsul.command.v1.Check.StatusR\x06status\x12\x14\n" +
-	"\x05extra\x18\v \x01(\fR\x05extra\x12)\n" +
-	"\x10deregister_after\x18\f \x01(\x03R\x0fderegisterAfter\"E\n" +
-	"\x04Kind\x12\x14\n" +
-	"\x10KIND_UNSPECIFIED\x10\x00\x12\a\n" +
-	"\x03TTL\x10\x01\x12\b\n" +
-	"\x04HTTP\x10\x02\x12\a\n" +
-	"\x03TCP\x10\x03\x12\v\n" +
-	"\aPASSIVE\x10\x04\"H\n" +
-	"\x06Status\x12\x16\n" +
-	"\x12STATUS_UNSPECIFIED\x10\x00\x12\v\n" +
-	"\aPASSING\x10\x01\x12\v\n" +
-	"\aWARNING\x10\x02\x12\f\n" +
-	"\bCRITICAL\x10\x03\".\n" +
-	"\x04Pair\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xa1\x02\n" +
-	"\n" +
-	"ServiceSet\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
-	"\x04node\x18\x03 \x01(\tR\x04node\x12\x18\n" +
-	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
-	"\x04port\x18\x05 \x01(\rR\x04port\x12\x12\n" +
-	"\x04tags\x18\x06 \x03(\tR\x04tags\x12+\n" +
-	"\x04meta\x18\a \x03(\v2\x17.konsul.command.v1.PairR\x04meta\x12\x10\n" +
-	"\x03ttl\x18\b \x01(\x03R\x03ttl\x120\n" +
-	"\x06checks\x18\t \x03(\v2\x18.konsul.command.v1.CheckR\x06checks\x12\x12\n" +
-	"\x04data\x18\n" +
-	" \x01(\fR\x04data\x12\x14\n" +
-	"\x05extra\x18\v \x01(\fR\x05extra\"H\n" +
+	"\x04Tick\"H\n" +
 	"\rServiceDelete\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x13\n" +
 	"\x05up_to\x18\x03 \x01(\x04R\x04upTo\"/\n" +
 	"\tHeartbeat\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"N\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"M\n" +
 	"\bCheckSet\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\x12.\n" +
-	"\x05check\x18\x02 \x01(\v2\x18.konsul.command.v1.CheckR\x05check\"1\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12-\n" +
+	"\x05check\x18\x02 \x01(\v2\x17.konsul.record.v1.CheckR\x05check\"1\n" +
 	"\vCheckDelete\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xdb\x01\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xd4\x01\n" +
 	"\vCheckUpdate\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x0e\n" +
-	"\x02id\x18\x04 \x01(\tR\x02id\x127\n" +
-	"\x06status\x18\x05 \x01(\x0e2\x1f.konsul.command.v1.Check.StatusR\x06status\x12\x16\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\x120\n" +
+	"\x06status\x18\x05 \x01(\x0e2\x18.konsul.record.v1.StatusR\x06status\x12\x16\n" +
 	"\x06output\x18\x06 \x01(\tR\x06output\x12!\n" +
-	"\fcreate_index\x18\a \x01(\x04R\vcreateIndex\"\xac\x02\n" +
+	"\fcreate_index\x18\a \x01(\x04R\vcreateIndex\"\xc2\x02\n" +
 	"\rSessionCreate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3327,7 +2808,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"lock_delay\x18\x06 \x01(\x03R\tlockDelay\x12\x1f\n" +
 	"\vnode_checks\x18\a \x03(\tR\n" +
 	"nodeChecks\x12%\n" +
-	"\x0eservice_checks\x18\b \x03(\tR\rserviceChecks\"#\n" +
+	"\x0eservice_checks\x18\b \x03(\tR\rserviceChecks\x12\x14\n" +
+	"\x05grace\x18\t \x01(\x03R\x05grace\"#\n" +
 	"\bBehavior\x12\v\n" +
 	"\aRELEASE\x10\x00\x12\n" +
 	"\n" +
@@ -3335,36 +2817,29 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fSessionRenew\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\" \n" +
 	"\x0eSessionDestroy\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"i\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\x8a\x01\n" +
 	"\x05Batch\x121\n" +
 	"\x06expect\x18\x01 \x03(\v2\x19.konsul.command.v1.ExpectR\x06expect\x12-\n" +
-	"\x05parts\x18\x02 \x03(\v2\x17.konsul.command.v1.PartR\x05parts\"\x8b\x01\n" +
+	"\x05parts\x18\x02 \x03(\v2\x17.konsul.command.v1.PartR\x05parts\x12\x1f\n" +
+	"\vuse_reserve\x18\x03 \x01(\bR\n" +
+	"useReserve\"\x8b\x01\n" +
 	"\x06Expect\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x14\n" +
 	"\x05check\x18\x04 \x01(\tR\x05check\x12!\n" +
-	"\fmodify_index\x18\x05 \x01(\x04R\vmodifyIndex\"\xf0\x03\n" +
+	"\fmodify_index\x18\x05 \x01(\x04R\vmodifyIndex\"\xe8\x03\n" +
 	"\x04Part\x12(\n" +
-	"\x03txn\x18\x01 \x01(\v2\x16.konsul.command.v1.TxnR\x03txn\x12>\n" +
-	"\vservice_set\x18\x02 \x01(\v2\x1d.konsul.command.v1.ServiceSetR\n" +
+	"\x03txn\x18\x01 \x01(\v2\x16.konsul.command.v1.TxnR\x03txn\x12:\n" +
+	"\vservice_set\x18\x02 \x01(\v2\x19.konsul.record.v1.ServiceR\n" +
 	"serviceSet\x12G\n" +
 	"\x0eservice_delete\x18\x03 \x01(\v2 .konsul.command.v1.ServiceDeleteR\rserviceDelete\x128\n" +
 	"\tcheck_set\x18\x04 \x01(\v2\x1b.konsul.command.v1.CheckSetR\bcheckSet\x12A\n" +
 	"\fcheck_delete\x18\x05 \x01(\v2\x1e.konsul.command.v1.CheckDeleteR\vcheckDelete\x12A\n" +
-	"\fcheck_update\x18\x06 \x01(\v2\x1e.konsul.command.v1.CheckUpdateR\vcheckUpdate\x125\n" +
-	"\bnode_set\x18\a \x01(\v2\x1a.konsul.command.v1.NodeSetR\anodeSet\x12>\n" +
+	"\fcheck_update\x18\x06 \x01(\v2\x1e.konsul.command.v1.CheckUpdateR\vcheckUpdate\x121\n" +
+	"\bnode_set\x18\a \x01(\v2\x16.konsul.record.v1.NodeR\anodeSet\x12>\n" +
 	"\vnode_delete\x18\b \x01(\v2\x1d.konsul.command.v1.NodeDeleteR\n" +
-	"nodeDelete\"\xeb\x01\n" +
-	"\aNodeSet\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x12\n" +
-	"\x04uuid\x18\x04 \x01(\tR\x04uuid\x125\n" +
-	"\taddresses\x18\x05 \x03(\v2\x17.konsul.command.v1.PairR\taddresses\x12+\n" +
-	"\x04meta\x18\x06 \x03(\v2\x17.konsul.command.v1.PairR\x04meta\x12\x16\n" +
-	"\x06member\x18\a \x01(\bR\x06member\x12\x12\n" +
-	"\x04lost\x18\b \x01(\bR\x04lost\"\x1c\n" +
+	"nodeDelete\"\x1c\n" +
 	"\n" +
 	"NodeDelete\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\xb0\x01\n" +
@@ -3376,12 +2851,15 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"nodeFilter\x12%\n" +
 	"\x0eservice_filter\x18\x05 \x01(\tR\rserviceFilter\x12\x1d\n" +
 	"\n" +
-	"tag_filter\x18\x06 \x01(\tR\ttagFilter\"L\n" +
+	"tag_filter\x18\x06 \x01(\tR\ttagFilter\"l\n" +
 	"\n" +
 	"BackupMark\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x12\n" +
-	"\x04done\x18\x03 \x01(\bR\x04done\"\xd6\x02\n" +
+	"\x04done\x18\x03 \x01(\bR\x04done\x12\x1e\n" +
+	"\n" +
+	"continuous\x18\x04 \x01(\bR\n" +
+	"continuous\"\xd6\x02\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -3401,7 +2879,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\tBOOTSTRAP\x10\x06\x12\t\n" +
 	"\x05RESET\x10\a\"%\n" +
 	"\vFormatRaise\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\rR\x06format\"\x9e\x02\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\"\xb4\x02\n" +
 	"\aRestore\x123\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1f.konsul.command.v1.Restore.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -3410,14 +2888,15 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x04data\x18\x05 \x01(\fR\x04data\x12\x16\n" +
 	"\x06chunks\x18\x06 \x01(\x04R\x06chunks\x12\x16\n" +
 	"\x06sha256\x18\a \x01(\fR\x06sha256\x12\x19\n" +
-	"\bwith_acl\x18\b \x01(\bR\awithAcl\"I\n" +
+	"\bwith_acl\x18\b \x01(\bR\awithAcl\x12\x14\n" +
+	"\x05index\x18\t \x01(\x04R\x05index\"I\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05BEGIN\x10\x01\x12\t\n" +
 	"\x05CHUNK\x10\x02\x12\n" +
 	"\n" +
 	"\x06COMMIT\x10\x03\x12\t\n" +
-	"\x05ABORT\x10\x04\"\xad\a\n" +
+	"\x05ABORT\x10\x04\"\xc4\a\n" +
 	"\x06Result\x122\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1e.konsul.command.v1.Result.CodeR\x04code\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
@@ -3436,7 +2915,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x03ttl\x18\x0e \x01(\x03R\x03ttl\x12%\n" +
 	"\x0ewithout_values\x18\x0f \x01(\bR\rwithoutValues\x12\x12\n" +
 	"\x04name\x18\x10 \x01(\tR\x04name\x12/\n" +
-	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\"\x9c\x03\n" +
+	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\"\xb3\x03\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x10\n" +
 	"\fCAS_CONFLICT\x10\x01\x12\x0e\n" +
@@ -3456,8 +2935,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x0fCHECK_NOT_FOUND\x10\v\x12\n" +
 	"\n" +
 	"\x06EXISTS\x10\f\x12\t\n" +
-	"\x05LIMIT\x10\r\x12\x10\n" +
-	"\fANSWERS_FULL\x10\x0e\x12\x0e\n" +
+	"\x05LIMIT\x10\r\x12\x14\n" +
+	"\x10IDEMPOTENCY_FULL\x10\x0e\x12\x0e\n" +
 	"\n" +
 	"ACL_EXISTS\x10\x0f\x12\x11\n" +
 	"\rACL_NOT_FOUND\x10\x10\x12\x0e\n" +
@@ -3467,7 +2946,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x0eNODE_NOT_FOUND\x10\x13\x12\r\n" +
 	"\tRESTORING\x10\x14\x12\x10\n" +
 	"\fRESTORE_LOST\x10\x15\x12\x13\n" +
-	"\x0fRESTORE_REFUSED\x10\x16\"\xa2\x02\n" +
+	"\x0fRESTORE_REFUSED\x10\x16\x12\x11\n" +
+	"\rREGISTRY_FULL\x10\x17\"\xa2\x02\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -3521,87 +3001,79 @@ func file_fsm_command_command_proto_rawDescGZIP() []byte {
 	return file_fsm_command_command_proto_rawDescData
 }
 
-var file_fsm_command_command_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_fsm_command_command_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_fsm_command_command_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_fsm_command_command_proto_goTypes = []any{
 	(Type)(0),                   // 0: konsul.command.v1.Type
 	(Op_Kind)(0),                // 1: konsul.command.v1.Op.Kind
 	(Compare_Target)(0),         // 2: konsul.command.v1.Compare.Target
 	(Compare_Operator)(0),       // 3: konsul.command.v1.Compare.Operator
-	(Check_Kind)(0),             // 4: konsul.command.v1.Check.Kind
-	(Check_Status)(0),           // 5: konsul.command.v1.Check.Status
-	(SessionCreate_Behavior)(0), // 6: konsul.command.v1.SessionCreate.Behavior
-	(Acl_Step)(0),               // 7: konsul.command.v1.Acl.Step
-	(Restore_Step)(0),           // 8: konsul.command.v1.Restore.Step
-	(Result_Code)(0),            // 9: konsul.command.v1.Result.Code
-	(*Header)(nil),              // 10: konsul.command.v1.Header
-	(*Op)(nil),                  // 11: konsul.command.v1.Op
-	(*Compare)(nil),             // 12: konsul.command.v1.Compare
-	(*Txn)(nil),                 // 13: konsul.command.v1.Txn
-	(*ClusterInit)(nil),         // 14: konsul.command.v1.ClusterInit
-	(*MemberSet)(nil),           // 15: konsul.command.v1.MemberSet
-	(*MemberRemove)(nil),        // 16: konsul.command.v1.MemberRemove
-	(*Tick)(nil),                // 17: konsul.command.v1.Tick
-	(*Check)(nil),               // 18: konsul.command.v1.Check
-	(*Pair)(nil),                // 19: konsul.command.v1.Pair
-	(*ServiceSet)(nil),          // 20: konsul.command.v1.ServiceSet
-	(*ServiceDelete)(nil),       // 21: konsul.command.v1.ServiceDelete
-	(*Heartbeat)(nil),           // 22: konsul.command.v1.Heartbeat
-	(*CheckSet)(nil),            // 23: konsul.command.v1.CheckSet
-	(*CheckDelete)(nil),         // 24: konsul.command.v1.CheckDelete
-	(*CheckUpdate)(nil),         // 25: konsul.command.v1.CheckUpdate
-	(*SessionCreate)(nil),       // 26: konsul.command.v1.SessionCreate
-	(*SessionRenew)(nil),        // 27: konsul.command.v1.SessionRenew
-	(*SessionDestroy)(nil),      // 28: konsul.command.v1.SessionDestroy
-	(*Batch)(nil),               // 29: konsul.command.v1.Batch
-	(*Expect)(nil),              // 30: konsul.command.v1.Expect
-	(*Part)(nil),                // 31: konsul.command.v1.Part
-	(*NodeSet)(nil),             // 32: konsul.command.v1.NodeSet
-	(*NodeDelete)(nil),          // 33: konsul.command.v1.NodeDelete
-	(*UserEvent)(nil),           // 34: konsul.command.v1.UserEvent
-	(*BackupMark)(nil),          // 35: konsul.command.v1.BackupMark
-	(*Acl)(nil),                 // 36: konsul.command.v1.Acl
-	(*FormatRaise)(nil),         // 37: konsul.command.v1.FormatRaise
-	(*Restore)(nil),             // 38: konsul.command.v1.Restore
-	(*Result)(nil),              // 39: konsul.command.v1.Result
-	(*OpResult)(nil),            // 40: konsul.command.v1.OpResult
+	(SessionCreate_Behavior)(0), // 4: konsul.command.v1.SessionCreate.Behavior
+	(Acl_Step)(0),               // 5: konsul.command.v1.Acl.Step
+	(Restore_Step)(0),           // 6: konsul.command.v1.Restore.Step
+	(Result_Code)(0),            // 7: konsul.command.v1.Result.Code
+	(*Header)(nil),              // 8: konsul.command.v1.Header
+	(*Op)(nil),                  // 9: konsul.command.v1.Op
+	(*Compare)(nil),             // 10: konsul.command.v1.Compare
+	(*Txn)(nil),                 // 11: konsul.command.v1.Txn
+	(*ClusterInit)(nil),         // 12: konsul.command.v1.ClusterInit
+	(*MemberSet)(nil),           // 13: konsul.command.v1.MemberSet
+	(*MemberRemove)(nil),        // 14: konsul.command.v1.MemberRemove
+	(*Tick)(nil),                // 15: konsul.command.v1.Tick
+	(*ServiceDelete)(nil),       // 16: konsul.command.v1.ServiceDelete
+	(*Heartbeat)(nil),           // 17: konsul.command.v1.Heartbeat
+	(*CheckSet)(nil),            // 18: konsul.command.v1.CheckSet
+	(*CheckDelete)(nil),         // 19: konsul.command.v1.CheckDelete
+	(*CheckUpdate)(nil),         // 20: konsul.command.v1.CheckUpdate
+	(*SessionCreate)(nil),       // 21: konsul.command.v1.SessionCreate
+	(*SessionRenew)(nil),        // 22: konsul.command.v1.SessionRenew
+	(*SessionDestroy)(nil),      // 23: konsul.command.v1.SessionDestroy
+	(*Batch)(nil),               // 24: konsul.command.v1.Batch
+	(*Expect)(nil),              // 25: konsul.command.v1.Expect
+	(*Part)(nil),                // 26: konsul.command.v1.Part
+	(*NodeDelete)(nil),          // 27: konsul.command.v1.NodeDelete
+	(*UserEvent)(nil),           // 28: konsul.command.v1.UserEvent
+	(*BackupMark)(nil),          // 29: konsul.command.v1.BackupMark
+	(*Acl)(nil),                 // 30: konsul.command.v1.Acl
+	(*FormatRaise)(nil),         // 31: konsul.command.v1.FormatRaise
+	(*Restore)(nil),             // 32: konsul.command.v1.Restore
+	(*Result)(nil),              // 33: konsul.command.v1.Result
+	(*OpResult)(nil),            // 34: konsul.command.v1.OpResult
+	(*record.Check)(nil),        // 35: konsul.record.v1.Check
+	(record.Status)(0),          // 36: konsul.record.v1.Status
+	(*record.Service)(nil),      // 37: konsul.record.v1.Service
+	(*record.Node)(nil),         // 38: konsul.record.v1.Node
 }
 var file_fsm_command_command_proto_depIdxs = []int32{
 	1,  // 0: konsul.command.v1.Op.kind:type_name -> konsul.command.v1.Op.Kind
 	2,  // 1: konsul.command.v1.Compare.target:type_name -> konsul.command.v1.Compare.Target
 	3,  // 2: konsul.command.v1.Compare.operator:type_name -> konsul.command.v1.Compare.Operator
-	12, // 3: konsul.command.v1.Txn.compare:type_name -> konsul.command.v1.Compare
-	11, // 4: konsul.command.v1.Txn.then:type_name -> konsul.command.v1.Op
-	11, // 5: konsul.command.v1.Txn.else:type_name -> konsul.command.v1.Op
-	4,  // 6: konsul.command.v1.Check.kind:type_name -> konsul.command.v1.Check.Kind
-	5,  // 7: konsul.command.v1.Check.status:type_name -> konsul.command.v1.Check.Status
-	19, // 8: konsul.command.v1.ServiceSet.meta:type_name -> konsul.command.v1.Pair
-	18, // 9: konsul.command.v1.ServiceSet.checks:type_name -> konsul.command.v1.Check
-	18, // 10: konsul.command.v1.CheckSet.check:type_name -> konsul.command.v1.Check
-	5,  // 11: konsul.command.v1.CheckUpdate.status:type_name -> konsul.command.v1.Check.Status
-	6,  // 12: konsul.command.v1.SessionCreate.behavior:type_name -> konsul.command.v1.SessionCreate.Behavior
-	30, // 13: konsul.command.v1.Batch.expect:type_name -> konsul.command.v1.Expect
-	31, // 14: konsul.command.v1.Batch.parts:type_name -> konsul.command.v1.Part
-	13, // 15: konsul.command.v1.Part.txn:type_name -> konsul.command.v1.Txn
-	20, // 16: konsul.command.v1.Part.service_set:type_name -> konsul.command.v1.ServiceSet
-	21, // 17: konsul.command.v1.Part.service_delete:type_name -> konsul.command.v1.ServiceDelete
-	23, // 18: konsul.command.v1.Part.check_set:type_name -> konsul.command.v1.CheckSet
-	24, // 19: konsul.command.v1.Part.check_delete:type_name -> konsul.command.v1.CheckDelete
-	25, // 20: konsul.command.v1.Part.check_update:type_name -> konsul.command.v1.CheckUpdate
-	32, // 21: konsul.command.v1.Part.node_set:type_name -> konsul.command.v1.NodeSet
-	33, // 22: konsul.command.v1.Part.node_delete:type_name -> konsul.command.v1.NodeDelete
-	19, // 23: konsul.command.v1.NodeSet.addresses:type_name -> konsul.command.v1.Pair
-	19, // 24: konsul.command.v1.NodeSet.meta:type_name -> konsul.command.v1.Pair
-	7,  // 25: konsul.command.v1.Acl.step:type_name -> konsul.command.v1.Acl.Step
-	8,  // 26: konsul.command.v1.Restore.step:type_name -> konsul.command.v1.Restore.Step
-	9,  // 27: konsul.command.v1.Result.code:type_name -> konsul.command.v1.Result.Code
-	40, // 28: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
-	39, // 29: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	10, // 3: konsul.command.v1.Txn.compare:type_name -> konsul.command.v1.Compare
+	9,  // 4: konsul.command.v1.Txn.then:type_name -> konsul.command.v1.Op
+	9,  // 5: konsul.command.v1.Txn.else:type_name -> konsul.command.v1.Op
+	35, // 6: konsul.command.v1.CheckSet.check:type_name -> konsul.record.v1.Check
+	36, // 7: konsul.command.v1.CheckUpdate.status:type_name -> konsul.record.v1.Status
+	4,  // 8: konsul.command.v1.SessionCreate.behavior:type_name -> konsul.command.v1.SessionCreate.Behavior
+	25, // 9: konsul.command.v1.Batch.expect:type_name -> konsul.command.v1.Expect
+	26, // 10: konsul.command.v1.Batch.parts:type_name -> konsul.command.v1.Part
+	11, // 11: konsul.command.v1.Part.txn:type_name -> konsul.command.v1.Txn
+	37, // 12: konsul.command.v1.Part.service_set:type_name -> konsul.record.v1.Service
+	16, // 13: konsul.command.v1.Part.service_delete:type_name -> konsul.command.v1.ServiceDelete
+	18, // 14: konsul.command.v1.Part.check_set:type_name -> konsul.command.v1.CheckSet
+	19, // 15: konsul.command.v1.Part.check_delete:type_name -> konsul.command.v1.CheckDelete
+	20, // 16: konsul.command.v1.Part.check_update:type_name -> konsul.command.v1.CheckUpdate
+	38, // 17: konsul.command.v1.Part.node_set:type_name -> konsul.record.v1.Node
+	27, // 18: konsul.command.v1.Part.node_delete:type_name -> konsul.command.v1.NodeDelete
+	5,  // 19: konsul.command.v1.Acl.step:type_name -> konsul.command.v1.Acl.Step
+	6,  // 20: konsul.command.v1.Restore.step:type_name -> konsul.command.v1.Restore.Step
+	7,  // 21: konsul.command.v1.Result.code:type_name -> konsul.command.v1.Result.Code
+	34, // 22: konsul.command.v1.Result.results:type_name -> konsul.command.v1.OpResult
+	33, // 23: konsul.command.v1.Result.parts:type_name -> konsul.command.v1.Result
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_fsm_command_command_proto_init() }
@@ -3615,8 +3087,8 @@ func file_fsm_command_command_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_command_command_proto_rawDesc), len(file_fsm_command_command_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   31,
+			NumEnums:      8,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

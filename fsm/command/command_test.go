@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 var update = flag.Bool("update", false, "write golden entries that are missing, and testdata/schema.txt")
@@ -57,21 +58,21 @@ var golden = map[string]struct {
 		{Kind: command.Op_RELEASE, Key: []byte("m"), Value: []byte("v"), Flags: 2, Session: "s-1", HasValue: true},
 	}}},
 	"tick": {nil, command.Type_TYPE_TICK, &command.Tick{}},
-	"service-set": {&command.Header{IdempotencyKey: "k-2"}, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{
+	"service-set": {&command.Header{IdempotencyKey: "k-2"}, command.Type_TYPE_SERVICE_SET, &record.Service{
 		Name: "web", Id: "web-1", Node: "n1", Address: "10.0.0.1", Port: 8080, Tags: []string{"a", "b"},
-		Meta: []*command.Pair{{Key: "k", Value: "v"}, {Key: "zone", Value: "ü"}}, Ttl: 30e9,
-		Checks: []*command.Check{
-			{Id: "ttl", Kind: command.Check_TTL, Ttl: 10e9, Status: command.Check_PASSING},
-			{Id: "http", Name: "front", Kind: command.Check_HTTP, Target: "http://10.0.0.1:8080/health", Interval: 10e9, Timeout: 5e9, PassingAfter: 2, CriticalAfter: 3},
-			{Id: "tcp", Kind: command.Check_TCP, Target: "10.0.0.1:8080", Interval: 1e9, Timeout: 1e8, Status: command.Check_WARNING},
+		Meta: []*record.Pair{{Key: "k", Value: "v"}, {Key: "zone", Value: "ü"}}, Ttl: 30e9,
+		Checks: []*record.Check{
+			{Id: "ttl", Kind: record.Check_TTL, Ttl: 10e9, Status: record.Status_PASSING},
+			{Id: "http", Name: "front", Kind: record.Check_HTTP, Target: "http://10.0.0.1:8080/health", Interval: 10e9, Timeout: 5e9, PassingAfter: 2, CriticalAfter: 3},
+			{Id: "tcp", Kind: record.Check_TCP, Target: "10.0.0.1:8080", Interval: 1e9, Timeout: 1e8, Status: record.Status_WARNING},
 		}}},
-	"service-data":   {nil, command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: "web", Id: "web", Data: []byte("{}")}},
+	"service-data":   {nil, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "web", Data: []byte("{}")}},
 	"service-delete": {nil, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: "web", Id: "web-1"}},
 	"heartbeat":      {nil, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: "web", Id: "web-1"}},
-	"check-set":      {nil, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n1", Check: &command.Check{Id: "disk", Kind: command.Check_TTL, Ttl: 60e9}}},
+	"check-set":      {nil, command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n1", Check: &record.Check{Id: "disk", Kind: record.Check_TTL, Ttl: 60e9}}},
 	"check-delete":   {nil, command.Type_TYPE_CHECK_DELETE, &command.CheckDelete{Node: "n1", Id: "disk"}},
-	"check-update":   {nil, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web-1", Id: "ttl", Status: command.Check_WARNING, Output: "slow", CreateIndex: 9}},
-	"check-node":     {nil, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n1", Id: "disk", Status: command.Check_CRITICAL}},
+	"check-update":   {nil, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Service: "web", Instance: "web-1", Id: "ttl", Status: record.Status_WARNING, Output: "slow", CreateIndex: 9}},
+	"check-node":     {nil, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{Node: "n1", Id: "disk", Status: record.Status_CRITICAL}},
 	"session-create": {nil, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s-1", Name: "worker", Node: "n1", Ttl: 15e9, Behavior: command.SessionCreate_DELETE, LockDelay: 15e9}},
 	"session-renew":  {nil, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: "s-1"}},
 	"acl-policy":     {nil, command.Type_TYPE_ACL, &command.Acl{Step: command.Acl_SET_POLICY, Id: "app", Description: "of the app", Rules: `{"keys":{"app/":"write"}}`}},
@@ -184,12 +185,12 @@ func TestUnmarshalRefusesNewerFields(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	check, pair := &command.Check{Id: "c"}, &command.Pair{Key: "k"}
+	check, pair := &record.Check{Id: "c"}, &record.Pair{Key: "k"}
 	check.ProtoReflect().SetUnknown(newer)
 	pair.ProtoReflect().SetUnknown(newer)
 	for name, m := range map[string]proto.Message{
-		"a check of a service": &command.ServiceSet{Checks: []*command.Check{{Id: "a"}, check}},
-		"a pair":               &command.ServiceSet{Meta: []*command.Pair{{Key: "a"}, pair}},
+		"a check of a service": &record.Service{Checks: []*record.Check{{Id: "a"}, check}},
+		"a pair":               &record.Service{Meta: []*record.Pair{{Key: "a"}, pair}},
 		"a check of a node":    &command.CheckSet{Node: "n", Check: check},
 	} {
 		b, err := proto.Marshal(m)

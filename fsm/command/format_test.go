@@ -15,8 +15,8 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
-// definitions returns the full name of every part of command.proto, with what must not
-// change.
+// definitions returns the full name of every part of command.proto and of the records that commands
+// contain, with its number and type.
 func definitions() map[string]string {
 	out := map[string]string{}
 	enum := func(e protoreflect.EnumDescriptor) {
@@ -31,6 +31,12 @@ func definitions() map[string]string {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
 			out[string(f.FullName())] = fmt.Sprintf("%d %s %s", f.Number(), f.Cardinality(), f.Kind())
+			if f.Enum() != nil {
+				enum(f.Enum())
+			}
+			if part := f.Message(); part != nil && out[string(part.FullName())] == "" {
+				message(part)
+			}
 		}
 		for i := range m.Enums().Len() {
 			enum(m.Enums().Get(i))

@@ -3,9 +3,9 @@ package command
 import "slices"
 
 // Grows reports whether applying an entry may add data to the state. A leader with little disk
-// space refuses such entries. It still accepts deletions, ticks, renewals and new secrets, and members'
-// addresses, which a member needs after a move and a node with more space needs to join. Grows
-// is true for an entry that cannot be decoded.
+// space refuses such entries. It still accepts deletions, ticks, renewals and new secrets, and
+// changes of members' addresses, so that a member can move and a node with more space can join.
+// Grows is true for an entry that cannot be decoded.
 func Grows(entry []byte) bool {
 	e, err := Decode(entry)
 	if err != nil {
@@ -35,7 +35,8 @@ func Grows(entry []byte) bool {
 	return true
 }
 
-// growPart is Grows for a part. The records of members are few, and the sessions of a lost one must end.
+// growPart is Grows for a part. The records of members are few, and the sessions of a lost member
+// must be able to end.
 func growPart(p *Part) bool {
 	return p.ServiceSet != nil || p.CheckSet != nil || p.NodeSet != nil && !p.NodeSet.Member || grow(p.GetTxn().GetThen()) || grow(p.GetTxn().GetElse())
 }

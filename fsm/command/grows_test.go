@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 func TestGrows(t *testing.T) {
@@ -27,7 +29,7 @@ func TestGrows(t *testing.T) {
 		{"session ends", Type_TYPE_SESSION_DESTROY, &SessionDestroy{Id: "s"}, false},
 		{"session is renewed", Type_TYPE_SESSION_RENEW, &SessionRenew{Id: "s"}, false},
 		{"session", Type_TYPE_SESSION_CREATE, &SessionCreate{Id: "s"}, true},
-		{"service", Type_TYPE_SERVICE_SET, &ServiceSet{Name: "s"}, true},
+		{"service", Type_TYPE_SERVICE_SET, &record.Service{Name: "s"}, true},
 		{"restore", Type_TYPE_RESTORE, &Restore{Step: Restore_CHUNK}, true},
 		{"token", Type_TYPE_ACL, &Acl{Step: Acl_CREATE_TOKEN}, true},
 		{"token's end", Type_TYPE_ACL, &Acl{Step: Acl_DELETE_TOKEN}, false},

@@ -7,11 +7,10 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// Limits of an entry. They are checked before the proposal and never when
-// applying, because replicas would differ if one accepted an entry that another
-// refuses. They are constants of the format, the same in every version. Those
-// of stored records are defined in package keys and repeated here
-// for callers that know only entries.
+// Limits of an entry. They are checked before the proposal and never when applying, because
+// replicas would differ if one accepted an entry that another refuses. They are constants of the
+// format, the same in every version. The limits of stored records are defined in package keys and
+// repeated here for callers that know only entries.
 const (
 	MaxKeyLen     = keys.MaxKeyLen     // bytes of a key or prefix
 	MaxValueLen   = keys.MaxValueLen   // bytes of a value
@@ -26,24 +25,24 @@ const (
 	MaxNodeIDLen  = 128
 	MaxAddressLen = 512
 
-	// MaxResultBytes bounds the values that the GETs of one transaction return, in
-	// bytes. 1,024 GETs of large values could otherwise make an answer of half a
-	// gigabyte. The complete Result stays below keys.MaxRecordLen, so that
-	// every answer can be stored. The bound depends on the state, so it is checked
-	// when applying: RESULT_TOO_LARGE.
+	// MaxResultBytes bounds the values that the GETs of one transaction return, in bytes. 1,024
+	// GETs of large values could otherwise make a result of half a gigabyte. The complete Result
+	// stays below keys.MaxRecordLen, so that every result can be stored. The bound depends on the
+	// state, so it is checked when applying: RESULT_TOO_LARGE.
 	MaxResultBytes = 768 << 10
 )
 
-// Limits of the registry. Names and ids are 1 to MaxNameLen bytes of printable text. Only the ids of instances and
-// checks may have a slash.
+// Limits of the registry. Names and ids are 1 to MaxNameLen bytes of printable text. The ids of
+// instances and checks have up to MaxIDLen bytes, and only they may have a slash.
 const (
 	MaxNameLen      = keys.MaxNameLen
-	MaxServiceBytes = keys.MaxServiceBytes // bytes of a ServiceSet
+	MaxIDLen        = keys.MaxIDLen
+	MaxServiceBytes = keys.MaxServiceBytes // bytes of the definition of an instance
 	MinTTL          = keys.MinTTL
 	MaxTTL          = keys.MaxTTL
 
 	MaxServiceAddressLen = 255
-	MaxTags              = 64
+	MaxTags              = 1024 // proxies read a tag for each routing option
 	MaxTagLen            = 2048
 	MaxMeta              = 64
 	MaxMetaKeyLen        = 128
@@ -66,19 +65,22 @@ const (
 	// takes long to apply. A session counts as one record plus one for each key
 	// that it holds. The last session may exceed the bound.
 	MaxExpiriesPerTick = 1024
-	// MaxStoredBytes bounds the stored values that one entry compares or rewrites, in bytes.
-	// The values in the entry itself do not count. The bound depends on the
-	// state, so it is checked when applying: a transaction beyond it is refused with
-	// RESULT_TOO_LARGE; an entry that ends records stops after the one that exceeds it, and
-	// answers `more`.
+	// MaxStoredBytes bounds the stored values that one entry compares or rewrites, in bytes. The
+	// values in the entry itself do not count. The bound depends on the state, so it is checked
+	// when applying: a transaction beyond it is refused with RESULT_TOO_LARGE; an entry that ends
+	// records stops after the one that exceeds it, and sets `more` in its result.
 	MaxStoredBytes = 8 << 20
-	// MaxExtraBytes bounds the extra parts of a registration or a check.
+	// MaxExtraBytes bounds the extra of an instance. It also bounds the notes, the request and the
+	// extra of a check together.
 	MaxExtraBytes = 16 << 10
 	// MaxSessionChecks bounds the checks of a session, of nodes and of services each.
-	MaxSessionChecks = 64
+	// MaxSessionCheckBytes bounds their ids together, because each lock rewrites the session.
+	MaxSessionChecks     = 64
+	MaxSessionCheckBytes = 8 << 10
 	// MaxParts bounds the parts and the expectations of a Batch.
 	MaxParts = 128
-	// MaxUserEvents is how many events the state has, and MaxEventPayload the largest payload, in bytes.
+	// MaxUserEvents is how many events the state keeps, and MaxEventPayload the largest payload, in
+	// bytes.
 	MaxUserEvents   = 256
 	MaxEventPayload = 8 << 10
 	// MaxSessionKeys is how many keys a session may hold. It depends on the state, so
@@ -96,18 +98,18 @@ const (
 	MaxDescriptionLen = 1024
 )
 
-// Bounds of the stored answers to idempotency keys. Constants of the format.
+// Bounds of the idempotency results, which are the stored results of commands with an idempotency
+// key. They are constants of the format.
 const (
-	// AnswerTime is the minimum time for which an answer is kept, in cluster
-	// time.
-	AnswerTime = 10 * time.Minute
-	// AnswersMaxBytes bounds all answers together. The answers of one client may take
-	// as much as is still free, so at most half.
-	AnswersMaxBytes = 256 << 20
-	// AnswerOverhead is added to the size of each answer, which is that of its key
-	// (twice), its client and its encoded Result without values. It bounds the number of
-	// answers.
-	AnswerOverhead = 128
+	// IdempotencyTTL is the minimum time for which an idempotency result is kept, in cluster time.
+	IdempotencyTTL = 10 * time.Minute
+	// MaxIdempotencyBytes bounds the total size of the idempotency results. The results of one
+	// client may take as many bytes as are still free, so at most half.
+	MaxIdempotencyBytes = 256 << 20
+	// IdempotencyOverhead is added to the size of each idempotency result, which is the size of its
+	// key (twice), its client and its encoded Result without values. It bounds the number of
+	// results.
+	IdempotencyOverhead = 128
 )
 
 // LimitError is returned for a part of a command that is larger than the format

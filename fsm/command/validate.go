@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // Validate checks a message and the limits of the format. Call it before
@@ -25,8 +27,8 @@ func Validate(t Type, m proto.Message) error {
 		err = expect(t, Type_TYPE_MEMBER_REMOVE, m.validate)
 	case *Tick:
 		err = expect(t, Type_TYPE_TICK, func() error { return nil })
-	case *ServiceSet:
-		err = expect(t, Type_TYPE_SERVICE_SET, m.validate)
+	case *record.Service:
+		err = expect(t, Type_TYPE_SERVICE_SET, func() error { return validateService(m) })
 	case *ServiceDelete:
 		err = expect(t, Type_TYPE_SERVICE_DELETE, m.validate)
 	case *Heartbeat:
@@ -53,14 +55,14 @@ func Validate(t Type, m proto.Message) error {
 		err = expect(t, Type_TYPE_RESTORE, m.validate)
 	case *Batch:
 		err = expect(t, Type_TYPE_BATCH, m.validate)
-	case *NodeSet:
-		err = expect(t, Type_TYPE_NODE_SET, m.validate)
+	case *record.Node:
+		err = expect(t, Type_TYPE_NODE_SET, func() error { return validateNode(m) })
 	case *NodeDelete:
 		err = expect(t, Type_TYPE_NODE_DELETE, m.validate)
 	case *UserEvent:
 		err = expect(t, Type_TYPE_USER_EVENT, m.validate)
 	default:
-		err = &InvalidError{Field: "command", Problem: fmt.Sprintf("%T is not one", m)}
+		err = &InvalidError{Field: "command", Problem: fmt.Sprintf("%T is not a command", m)}
 	}
 	if err != nil {
 		return err
@@ -189,7 +191,7 @@ func (o *Op) validateRelease() error {
 	case len(o.Value) > MaxValueLen:
 		return &LimitError{What: "value", Limit: MaxValueLen, Got: len(o.Value)}
 	case !o.HasValue && (len(o.Value) > 0 || o.Flags != 0):
-		return &InvalidError{Field: "value or flags", Problem: "are given to release, but has_value is not"}
+		return &InvalidError{Field: "value or flags", Problem: "require has_value in a release"}
 	}
 	return checkKey(o.Key)
 }

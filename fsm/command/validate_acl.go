@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 
-	"github.com/neogan74/konsul/internal/acl"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 func (m *Acl) validate() error {
@@ -68,7 +68,7 @@ func (m *Acl) validateToken() error {
 
 func (m *Acl) checkSecret() error {
 	if len(m.Sha256) != sha256.Size {
-		return &InvalidError{Field: "sha256", Problem: "is not one"}
+		return &InvalidError{Field: "sha256", Problem: "is not a SHA-256 hash"}
 	}
 	return nil
 }

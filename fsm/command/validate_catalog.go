@@ -3,10 +3,16 @@ package command
 import (
 	"cmp"
 	"fmt"
+	"slices"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-func (m *NodeSet) validate() error {
+func validateNode(m *record.Node) error {
 	if err := cmp.Or(checkSegment("id", m.Id), checkSegment("name", m.Name)); err != nil {
+		return err
+	}
+	if err := notShared(m.Id, m.Name, m.Uuid); err != nil {
 		return err
 	}
 	if err := checkText("address", m.Address, MaxServiceAddressLen); err != nil {
@@ -21,7 +27,15 @@ func (m *NodeSet) validate() error {
 	return checkPairs("meta", m.Meta)
 }
 
-func (m *NodeDelete) validate() error { return checkSegment("id", m.Id) }
+func (m *NodeDelete) validate() error { return cmp.Or(checkSegment("id", m.Id), notShared(m.Id)) }
+
+// notShared refuses the names of the shared node, whose record only apply writes.
+func notShared(names ...string) error {
+	if slices.ContainsFunc(names, record.NamesShared) {
+		return &InvalidError{Field: "node", Problem: "has the name or the id of the shared node " + record.SharedNode + ": choose another one"}
+	}
+	return nil
+}
 
 func (m *UserEvent) validate() error {
 	if err := cmp.Or(checkSegment("id", m.Id), checkSegment("name", m.Name)); err != nil {
@@ -73,7 +87,7 @@ func (m *Batch) validate() error {
 			}
 		}
 	}
-	if transactions > 1 { // the bounds of an answer are those of one transaction
+	if transactions > 1 { // the limits on the result are those of one transaction
 		return &LimitError{What: "transactions", Limit: 1, Got: transactions}
 	}
 	return nil

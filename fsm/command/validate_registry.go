@@ -14,13 +14,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-func (m *ServiceSet) validate() error {
+func validateService(m *record.Service) error {
 	if err := cmp.Or(checkSegment("name", m.Name), checkID("id", m.Id)); err != nil {
 		return err
 	}
-	if err := optional(checkSegment, "node", m.Node); err != nil {
+	if err := cmp.Or(optional(checkSegment, "node", m.Node), optional(checkID, "local_id", m.LocalId)); err != nil {
 		return err
 	}
 	if err := checkText("address", m.Address, MaxServiceAddressLen); err != nil {
@@ -35,7 +36,7 @@ func (m *ServiceSet) validate() error {
 	if err := checkExtra(m.Extra); err != nil {
 		return err
 	}
-	if err := m.validateLists(); err != nil {
+	if err := validateLists(m); err != nil {
 		return err
 	}
 	if size := proto.Size(m); size > MaxServiceBytes {
@@ -45,7 +46,7 @@ func (m *ServiceSet) validate() error {
 }
 
 // validateLists checks tags, meta and checks.
-func (m *ServiceSet) validateLists() error {
+func validateLists(m *record.Service) error {
 	switch {
 	case len(m.Tags) > MaxTags:
 		return &LimitError{What: "tags", Limit: MaxTags, Got: len(m.Tags)}
@@ -62,8 +63,11 @@ func (m *ServiceSet) validateLists() error {
 	}
 	ids := make(map[string]bool, len(m.Checks))
 	for i, c := range m.Checks {
-		if err := c.validate(); err != nil {
+		if err := validateCheck(c); err != nil {
 			return inList(err, "checks", i)
+		}
+		if c.NodeScoped && (c.Id == record.SerfHealth || c.Id == record.NodeMaintenance) {
+			return &InvalidError{Field: "checks", Problem: fmt.Sprintf("have the id %q, which only a node may have: choose another id", c.Id)}
 		}
 		if ids[c.Id] {
 			return &InvalidError{Field: "checks", Problem: fmt.Sprintf("have the id %q twice", c.Id)}
@@ -74,12 +78,12 @@ func (m *ServiceSet) validateLists() error {
 }
 
 // checkPairs checks a sorted map.
-func checkPairs(field string, pairs []*Pair) error {
+func checkPairs(field string, pairs []*record.Pair) error {
 	if len(pairs) > MaxMeta {
 		return &LimitError{What: field, Limit: MaxMeta, Got: len(pairs)}
 	}
 	for i, p := range pairs {
-		if err := p.validate(); err != nil {
+		if err := validatePair(p); err != nil {
 			return inList(err, field, i)
 		}
 		if i > 0 && pairs[i-1].Key >= p.Key {
@@ -99,7 +103,7 @@ func checkExtra(extra []byte) error {
 	return nil
 }
 
-func (p *Pair) validate() error {
+func validatePair(p *record.Pair) error {
 	if p == nil {
 		return &InvalidError{Field: "pair", Problem: "is missing"}
 	}
@@ -109,17 +113,17 @@ func (p *Pair) validate() error {
 	return checkText("value", p.Value, MaxMetaValueLen)
 }
 
-func (c *Check) validate() error {
+func validateCheck(c *record.Check) error {
 	if c == nil {
 		return &InvalidError{Field: "check", Problem: "is missing"}
 	}
 	if err := checkID("id", c.Id); err != nil {
 		return err
 	}
-	if err := checkText("name", c.Name, MaxNameLen); err != nil {
+	if err := checkText("name", c.Name, MaxIDLen); err != nil {
 		return err
 	}
-	if c.Status < Check_STATUS_UNSPECIFIED || c.Status > Check_CRITICAL {
+	if c.Status < record.Status_STATUS_UNSPECIFIED || c.Status > record.Status_CRITICAL {
 		return &InvalidError{Field: "status", Problem: "is unknown"}
 	}
 	if n := max(c.PassingAfter, c.CriticalAfter); n > MaxCheckThreshold {
@@ -128,22 +132,39 @@ func (c *Check) validate() error {
 	if c.DeregisterAfter < 0 {
 		return &InvalidError{Field: "deregister_after", Problem: "is negative"}
 	}
-	if err := checkExtra(c.Extra); err != nil {
+	if err := cmp.Or(checkExtra(c.Extra), validateDetails(c), optional(checkSegment, "member", c.Member)); err != nil {
 		return err
 	}
 	switch c.Kind {
-	case Check_PASSIVE:
-		return c.validatePassive()
-	case Check_TTL:
-		return c.validateTTL()
-	case Check_HTTP, Check_TCP:
-		return c.validateActive()
+	case record.Check_PASSIVE:
+		return validatePassive(c)
+	case record.Check_TTL:
+		return validateTTL(c)
+	case record.Check_HTTP, record.Check_TCP, record.Check_GRPC:
+		return validateActive(c)
 	default:
 		return &InvalidError{Field: "kind", Problem: "is missing or unknown"}
 	}
 }
 
-func (c *Check) validateTTL() error {
+// validateDetails checks the notes of a check, the request of an HTTP check and the fields for TLS.
+func validateDetails(c *record.Check) error {
+	details := &record.Check{Notes: c.Notes, Method: c.Method, Headers: c.Headers, Body: c.Body}
+	if size := proto.Size(details) + len(c.Extra); size > MaxExtraBytes {
+		return &LimitError{What: "notes, headers, body and extra", Limit: MaxExtraBytes, Got: size}
+	}
+	switch isHTTP := c.Kind == record.Check_HTTP; {
+	case !isHTTP && (c.Method != "" || len(c.Headers) > 0 || c.Body != ""):
+		return &InvalidError{Field: "method, headers and body", Problem: "are only for an HTTP check"}
+	case c.Tls && (isHTTP || !c.Active()):
+		return &InvalidError{Field: "tls", Problem: "is only for a TCP or gRPC check"}
+	case !isHTTP && !c.Tls && (c.TlsSkipVerify || c.TlsServerName != ""):
+		return &InvalidError{Field: "tls_server_name and tls_skip_verify", Problem: "are only for an HTTP check and a check with tls"}
+	}
+	return checkText("tls_server_name", c.TlsServerName, maxHostLen)
+}
+
+func validateTTL(c *record.Check) error {
 	switch {
 	case c.Ttl == 0:
 		return &InvalidError{Field: "ttl", Problem: "is missing"}
@@ -155,7 +176,7 @@ func (c *Check) validateTTL() error {
 	return checkTTL("ttl", c.Ttl)
 }
 
-func (c *Check) validatePassive() error {
+func validatePassive(c *record.Check) error {
 	if c.Target != "" || c.Interval != 0 || c.Timeout != 0 || c.Ttl != 0 || c.PassingAfter != 0 || c.CriticalAfter != 0 {
 		return &InvalidError{Field: "target, interval, timeout, ttl, passing_after and critical_after", Problem: "are not for a passive check"}
 	}
@@ -163,30 +184,23 @@ func (c *Check) validatePassive() error {
 }
 
 // validateActive checks a check that a node runs.
-func (c *Check) validateActive() error {
+func validateActive(c *record.Check) error {
 	interval, timeout := time.Duration(c.Interval), time.Duration(c.Timeout)
-	longest := min(interval, MaxCheckTimeout)
-	if len(c.Extra) > 0 { // registered through /v1: in Consul the timeout does not depend on the interval
-		longest = MaxCheckTimeout
-	}
 	switch {
 	case c.Ttl != 0:
-		return &InvalidError{Field: "ttl", Problem: "is only for a check of that kind"}
+		return &InvalidError{Field: "ttl", Problem: "is only for a TTL check"}
 	case interval < MinCheckInterval || interval > MaxCheckInterval:
 		return &InvalidError{Field: "interval", Problem: fmt.Sprintf("is %v, must be %v to %v", interval, MinCheckInterval, MaxCheckInterval)}
-	case timeout < MinCheckTimeout || timeout > longest:
+	case timeout < MinCheckTimeout || timeout > MaxCheckTimeout:
 		return &InvalidError{Field: "timeout",
-			Problem: fmt.Sprintf("is %v, must be %v to %v", timeout, MinCheckTimeout, longest)}
+			Problem: fmt.Sprintf("is %v, must be %v to %v", timeout, MinCheckTimeout, MaxCheckTimeout)}
 	}
 	// In a request, the target's field is named after the check's kind.
-	if c.Kind == Check_TCP {
-		if err := checkName("tcp", c.Target, MaxTargetLen); err != nil {
-			return err
-		}
-		return checkHostPort(c.Target)
-	}
-	if err := checkName("http", c.Target, MaxTargetLen); err != nil {
+	if err := checkName(c.Kind.Name(), c.Target, MaxTargetLen); err != nil {
 		return err
+	}
+	if c.Kind != record.Check_HTTP {
+		return checkHostPort(c)
 	}
 	u, err := url.Parse(c.Target)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
@@ -195,10 +209,11 @@ func (c *Check) validateActive() error {
 	return nil
 }
 
-func checkHostPort(target string) error {
-	host, port, err := net.SplitHostPort(target)
+func checkHostPort(c *record.Check) error {
+	addr, _ := c.SplitTarget()
+	host, port, err := net.SplitHostPort(addr)
 	if n, perr := strconv.ParseUint(port, 10, 16); err != nil || host == "" || perr != nil || n == 0 {
-		return &InvalidError{Field: "tcp", Problem: "must be host:port, the port from 1 to 65535"}
+		return &InvalidError{Field: c.Kind.Name(), Problem: "must be host:port, the port from 1 to 65535"}
 	}
 	return nil
 }
@@ -215,10 +230,13 @@ func (m *Heartbeat) validate() error {
 }
 
 func (m *CheckSet) validate() error {
+	if id := m.Check.GetId(); m.Node == record.SharedNode && (id == record.SerfHealth || id == record.NodeExists) {
+		return &InvalidError{Field: "check", Problem: "has the id " + id + ", which always passes on the shared node: choose another id"}
+	}
 	if err := checkSegment("node", m.Node); err != nil {
 		return err
 	}
-	return m.Check.validate()
+	return validateCheck(m.Check)
 }
 
 func (m *CheckDelete) validate() error {
@@ -239,7 +257,7 @@ func (m *CheckUpdate) validate() error {
 	if err := checkID("id", m.Id); err != nil {
 		return err
 	}
-	if m.Status < Check_PASSING || m.Status > Check_CRITICAL {
+	if m.Status < record.Status_PASSING || m.Status > record.Status_CRITICAL {
 		return &InvalidError{Field: "status", Problem: "is missing or unknown"}
 	}
 	return checkText("output", m.Output, MaxCheckOutput)
@@ -264,6 +282,9 @@ func (m *SessionCreate) validate() error {
 	if err := checkTTL("ttl", m.Ttl); err != nil {
 		return err
 	}
+	if m.Grace < 0 || m.Grace > m.Ttl {
+		return &InvalidError{Field: "grace", Problem: "is negative or longer than the ttl"}
+	}
 	if m.Behavior != SessionCreate_RELEASE && m.Behavior != SessionCreate_DELETE {
 		return &InvalidError{Field: "behavior", Problem: "is unknown"}
 	}
@@ -278,10 +299,15 @@ func checkAll(field string, ids []string) error {
 	if len(ids) > MaxSessionChecks {
 		return &LimitError{What: field, Limit: MaxSessionChecks, Got: len(ids)}
 	}
+	size := 0
 	for i, id := range ids {
 		if err := checkID("", id); err != nil {
 			return inList(err, field, i)
 		}
+		size += len(id)
+	}
+	if size > MaxSessionCheckBytes {
+		return &LimitError{What: field + " bytes", Limit: MaxSessionCheckBytes, Got: size}
 	}
 	return nil
 }
@@ -293,15 +319,18 @@ func (m *SessionDestroy) validate() error { return checkSegment("id", m.Id) }
 // CutOutput makes a check's output valid for CheckUpdate: valid UTF-8 of at most
 // MaxCheckOutput bytes.
 func CutOutput(output string) string {
-	output = strings.ToValidUTF8(output, "\uFFFD")
-	if len(output) <= MaxCheckOutput {
-		return output
+	return CutText(strings.ToValidUTF8(output, "\uFFFD"), MaxCheckOutput)
+}
+
+// CutText cuts valid UTF-8 to at most limit bytes, between two characters.
+func CutText(text string, limit int) string {
+	if len(text) <= limit {
+		return text
 	}
-	end := MaxCheckOutput
-	for !utf8.RuneStart(output[end]) {
-		end--
+	for !utf8.RuneStart(text[limit]) {
+		limit--
 	}
-	return output[:end]
+	return text[:limit]
 }
 
 // checkTTL checks a TTL in nanoseconds; 0 means none.
@@ -317,18 +346,22 @@ func checkID(field, s string) error {
 	switch {
 	case s == "":
 		return &InvalidError{Field: field, Problem: "is empty"}
-	case len(s) > MaxNameLen:
-		return &LimitError{What: field, Limit: MaxNameLen, Got: len(s)}
+	case len(s) > MaxIDLen:
+		return &LimitError{What: field, Limit: MaxIDLen, Got: len(s)}
 	case keys.CheckID(s) != nil:
 		return &InvalidError{Field: field, Problem: "may only contain printable characters"}
 	}
 	return nil
 }
 
-// checkSegment checks the other names and ids of the registry. Each is one segment of a path, so it has no slash.
+// checkSegment checks the other names and ids of the registry. Each is one segment of a path, so it
+// has no slash.
 func checkSegment(field, s string) error {
-	if strings.Contains(s, "/") {
+	switch {
+	case strings.Contains(s, "/"):
 		return &InvalidError{Field: field, Problem: "may not contain a slash"}
+	case len(s) > MaxNameLen:
+		return &LimitError{What: field, Limit: MaxNameLen, Got: len(s)}
 	}
 	return checkID(field, s)
 }

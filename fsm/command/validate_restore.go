@@ -1,6 +1,10 @@
 package command
 
-import "crypto/sha256"
+import (
+	"crypto/sha256"
+
+	"github.com/neogan74/konsul/internal/snapshot"
+)
 
 // MaxRestoreChunk is how many bytes of a backup's file one entry carries.
 const MaxRestoreChunk = 512 << 10
@@ -19,7 +23,10 @@ func (m *Restore) validate() error {
 		return nil
 	case Restore_COMMIT:
 		if len(m.Sha256) != sha256.Size {
-			return &InvalidError{Field: "sha256", Problem: "is not one"}
+			return &InvalidError{Field: "sha256", Problem: "is not a SHA-256 hash"}
+		}
+		if m.Index > snapshot.MaxNextIndex {
+			return &InvalidError{Field: "index", Problem: "is too close to 2^53"}
 		}
 		return nil
 	case Restore_ABORT:

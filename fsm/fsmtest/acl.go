@@ -7,14 +7,14 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/acl"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // ACL is the newest state of policies and tokens in the model.
 type ACL struct {
-	// Used: there is a record of what policies and tokens have in common.
+	// Used is set if the state has the common record of policies and tokens.
 	Used, Bootstrapped bool
 	Reset              string // the last one
 	Policies           map[string]*record.AclPolicy
@@ -25,8 +25,8 @@ func newACL() ACL {
 	return ACL{Policies: map[string]*record.AclPolicy{}, Tokens: map[string]*record.AclToken{}}
 }
 
-// access returns the result of a change of policies and tokens. It refuses what the state machine refuses, in the
-// same order.
+// access returns the result of a change of policies and tokens. It refuses the same changes as the
+// state machine, in the same order.
 func (m *Model) access(c *command.Acl) *command.Result {
 	res := &command.Result{Index: m.Index}
 	policy, token := m.ACL.Policies[c.Id], m.ACL.Tokens[c.Id]

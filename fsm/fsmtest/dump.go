@@ -14,8 +14,9 @@ import (
 )
 
 // Dump lists the registry as it is stored at an index, without the time, one line for each record,
-// sorted: services, checks, sessions, policies, tokens, and the internal records of deadlines, locks and the
-// clients' shares of stored answers.
+// sorted: services, checks, sessions, policies, tokens, and the internal records of deadlines,
+// locks and the clients' shares of idempotency results. It also checks the stored cost of the
+// registry.
 func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	t.Helper()
 	view, err := db.ViewAt(index)
@@ -24,9 +25,15 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	}
 	defer view.Close()
 	var lines []string
+	var cost int64
 	for _, prefix := range []string{keys.ServicePrefix, keys.CheckPrefix, keys.SessionPrefix, keys.NodePrefix,
 		"sys:lease:", "sys:due:", "sys:gone:", "sys:delay:", "sys:held:", "sys:idem-share:", "sys:backups", "sys:acl"} {
 		err := view.Scan([]byte(prefix), nil, func(key, value []byte) error {
+			more, err := keys.Cost(key, value)
+			if err != nil {
+				return err
+			}
+			cost += more
 			line, err := dumpRecord(prefix, key, value)
 			lines = append(lines, line)
 			return err
@@ -34,6 +41,9 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 		if err != nil {
 			t.Fatalf("reading %q at %d: %v", prefix, index, err)
 		}
+	}
+	if stored, err := mvcc.RegistryBytes(view); err != nil || stored != cost {
+		t.Fatalf("the records at %d cost %d, and the stored sum is %d (%v)", index, cost, stored, err)
 	}
 	slices.Sort(lines)
 	return lines

@@ -23,7 +23,7 @@ type File struct {
 	Records []snapshot.Record
 }
 
-// ReadFile takes a backup apart.
+// ReadFile decodes a backup.
 func ReadFile(t testing.TB, b []byte) *File {
 	t.Helper()
 	r, err := snapshot.NewReader(bytes.NewReader(b))
@@ -114,7 +114,7 @@ func (f *File) put(key, value []byte) {
 	f.Records = append(f.Records, snapshot.Record{Key: key, Value: value, Version: f.Header.Index})
 }
 
-// Forgery makes a backup with correct checksums and records that no state has.
+// Forgery changes a backup so that it has correct checksums but invalid records.
 type Forgery struct {
 	Name string
 	Do   func(t testing.TB, f *File)
@@ -131,17 +131,18 @@ func Fixture() []Command {
 		{Type: command.Type_TYPE_SESSION_CREATE, Message: &command.SessionCreate{Id: "holder", Ttl: ttl}, Stamp: 1},
 		{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{Set("a", "1"), acquire, expiring}}, Stamp: 2, Key: "once"},
 		{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{Set("b", "2")}}, Stamp: 3, Key: "twice"},
-		{Type: command.Type_TYPE_SERVICE_SET, Message: &command.ServiceSet{Name: "web", Id: "web-1", Ttl: ttl, Checks: []*command.Check{
-			{Id: "up", Kind: command.Check_HTTP, Target: "http://127.0.0.1:1/", Interval: 10e9, Timeout: 1e9},
+		{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{Name: "web", Id: "web-1", Ttl: ttl, Checks: []*record.Check{
+			{Id: "up", Kind: record.Check_HTTP, Target: "http://127.0.0.1:1/", Interval: 10e9, Timeout: 1e9},
 		}}, Stamp: 4},
-		{Type: command.Type_TYPE_NODE_SET, Message: &command.NodeSet{Id: "n", Name: "node"}, Stamp: 5},
+		{Type: command.Type_TYPE_NODE_SET, Message: &record.Node{Id: "n", Name: "node"}, Stamp: 5},
 		{Type: command.Type_TYPE_USER_EVENT, Message: &command.UserEvent{Id: "e", Name: "deploy"}, Stamp: 5},
 		{Type: command.Type_TYPE_ACL, Message: &command.Acl{Step: command.Acl_SET_POLICY, Id: "app", Rules: `{"keys":{"app/":"write"}}`}, Stamp: 5},
 		{Type: command.Type_TYPE_ACL, Message: &command.Acl{Step: command.Acl_CREATE_TOKEN, Id: "t", Sha256: make([]byte, 32), Policies: []string{"app"}, Ttl: ttl}, Stamp: 6},
 	}
 }
 
-// Forgeries returns the forgeries that must be refused. They change a backup of the state after Fixture.
+// Forgeries returns the forgeries that must be refused. They change a backup of the state after
+// Fixture.
 func Forgeries() []Forgery {
 	edit := func(name string, kind keys.Kind, change func(proto.Message)) Forgery {
 		return Forgery{name, func(t testing.TB, f *File) { t.Helper(); f.Edit(t, kind, change) }}
@@ -163,29 +164,29 @@ func Forgeries() []Forgery {
 		{"an index that no cluster reaches", func(_ testing.TB, f *File) { f.Header.Index = 1 << 62 }},
 		{"more keys in the header", func(_ testing.TB, f *File) { f.Header.Keys += 1 << 60 }},
 		{"fewer services in the header", func(_ testing.TB, f *File) { f.Header.Services = 0 }},
-		edit("a time near the end of all", keys.KindTime, func(m proto.Message) { m.(*record.Time).Now = 1<<63 - 10 }),
-		edit("a time that ended what is alive", keys.KindTime, func(m proto.Message) {
+		edit("a time near the maximum", keys.KindTime, func(m proto.Message) { m.(*record.Time).Now = 1<<63 - 10 }),
+		edit("a time after the deadlines of live records", keys.KindTime, func(m proto.Message) {
 			m.(*record.Time).Now, m.(*record.Time).Swept = 120e9, 120e9
 		}),
 		edit("a session of 2^50 keys", keys.KindSession, func(m proto.Message) { m.(*record.Session).Held = 1 << 50 }),
 		edit("a session of one key too few", keys.KindSession, func(m proto.Message) { m.(*record.Session).Held-- }),
-		edit("a queue of 2^40 answers", keys.KindIdempotencyWindow, func(m proto.Message) { m.(*record.IdempotencyWindow).Count = 1 << 40 }),
+		edit("a queue of 2^40 results", keys.KindIdempotencyWindow, func(m proto.Message) { m.(*record.IdempotencyWindow).Count = 1 << 40 }),
 		edit("a queue of fewer bytes", keys.KindIdempotencyWindow, func(m proto.Message) { m.(*record.IdempotencyWindow).Bytes-- }),
 		edit("a queue that begins elsewhere", keys.KindIdempotencyWindow, func(m proto.Message) { m.(*record.IdempotencyWindow).First++ }),
-		edit("an answer that is none", keys.KindIdempotency, func(m proto.Message) { m.(*record.Idempotency).Result = []byte{0xff} }),
+		edit("a result that cannot be decoded", keys.KindIdempotency, func(m proto.Message) { m.(*record.Idempotency).Result = []byte{0xff} }),
 		edit("a check without an interval", keys.KindService, func(m proto.Message) { m.(*record.Service).Checks[0].Interval = 0 }),
 		edit("a service of another name", keys.KindService, func(m proto.Message) { m.(*record.Service).Name = "other" }),
 		edit("a service with a lease and no TTL", keys.KindService, func(m proto.Message) { m.(*record.Service).Ttl = 0 }),
-		edit("a key of the future", keys.KindKV, func(m proto.Message) { m.(*record.KV).ModifyIndex = 1 << 62 }),
+		edit("a key with a future index", keys.KindKV, func(m proto.Message) { m.(*record.KV).ModifyIndex = 1 << 62 }),
 		edit("a key that was never created", keys.KindKV, func(m proto.Message) { m.(*record.KV).CreateIndex = 0 }),
-		edit("a key locked by nobody's session", keys.KindKV, func(m proto.Message) { m.(*record.KV).Session = "nobody" }),
+		edit("a key locked by a missing session", keys.KindKV, func(m proto.Message) { m.(*record.KV).Session = "nobody" }),
 		edit("a key with a deadline that is in no index", keys.KindKV, func(m proto.Message) { m.(*record.KV).Deadline = 90e9 }),
 		edit("a value too large", keys.KindKV, func(m proto.Message) { m.(*record.KV).Value = make([]byte, keys.MaxValueLen+1) }),
 		edit("a node of another id", keys.KindNode, func(m proto.Message) { m.(*record.Node).Id = "other" }),
-		put("an event in another place", keys.UserEventKey(9), &record.UserEvent{Id: "e", Name: "e", Seq: 1, Index: 1}),
+		put("an event in another slot", keys.UserEventKey(9), &record.UserEvent{Id: "e", Name: "e", Seq: 1, Index: 1}),
 		drop("no queue", keys.KindIdempotencyWindow),
-		drop("a place missing in the queue", keys.KindIdempotencyQueue),
-		drop("an answer missing", keys.KindIdempotency),
+		drop("a queue entry missing", keys.KindIdempotencyQueue),
+		drop("a result missing", keys.KindIdempotency),
 		drop("a deadline missing", keys.KindDue),
 		drop("a lease missing", keys.KindLease),
 		drop("a held key missing", keys.KindHeld),
@@ -194,18 +195,18 @@ func Forgeries() []Forgery {
 		edit("a policy that cannot be read", keys.KindACLPolicy, func(m proto.Message) { m.(*record.AclPolicy).Rules = `{"keys":{"":"all"}}` }),
 		edit("a token without a secret", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Sha256 = nil }),
 		edit("a token that never expires and has a deadline", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).Deadline = 0 }),
-		edit("a token of the future", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).ModifyIndex = 1 << 62 }),
-		drop("tokens that nobody counted", keys.KindACL),
+		edit("a token with a future index", keys.KindACLToken, func(m proto.Message) { m.(*record.AclToken).ModifyIndex = 1 << 62 }),
+		drop("tokens without a count", keys.KindACL),
 		drop("a policy missing", keys.KindACLPolicy),
 		put("a built-in policy", keys.ACLPolicyKey("management"), &record.AclPolicy{Rules: "{}", CreateIndex: 1, ModifyIndex: 1}),
 		put("one more token", keys.ACLTokenKey("u"), &record.AclToken{Sha256: make([]byte, 32), Policies: []string{"management"}, CreateIndex: 1, ModifyIndex: 1}),
-		put("a deadline of nothing", keys.DueKey(90e9, []byte("ses:gone")), nil),
+		put("a deadline without a subject", keys.DueKey(90e9, []byte("ses:gone")), nil),
 		put("a deadline that cannot be read", keys.DueKey(90e9, []byte("x")), nil),
 		put("a deadline in a thousand years", keys.GoneKey("a", "b"), &record.Lease{Deadline: 1 << 62, Indexed: 1 << 62}),
 		edit("an output too long", keys.KindLease, func(m proto.Message) {
 			m.(*record.Lease).Output = proto.String(strings.Repeat("x", command.MaxCheckOutput+1))
 		}),
-		put("a key of no kind", []byte("sys:unknown"), nil),
+		put("a key of unknown kind", []byte("sys:unknown"), nil),
 		put("an empty key", keys.KVKey(nil), &record.KV{CreateIndex: 1, ModifyIndex: 1}),
 		{"a key with its value behind other fields", func(t testing.TB, f *File) {
 			t.Helper()

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // Generator makes random commands for few keys, so that they interact.
@@ -15,7 +16,7 @@ type Generator struct {
 	Rand *rand.Rand
 	// Keys is how many keys there are.
 	Keys int
-	sent []Command // those with an idempotency key
+	sent []Command // the commands with an idempotency key
 	// now is cluster time; a new leader may start a little before it.
 	now int64
 }
@@ -25,8 +26,8 @@ func NewGenerator(seed uint64, keys int) *Generator {
 	return &Generator{Rand: rand.New(rand.NewPCG(seed, 1)), Keys: keys}
 }
 
-// Next makes a command. It reads the model, so that many conditions hold. Nearly all commands have a
-// stamp.
+// Next makes a command. It reads the model, so that many conditions hold. Nearly all commands have
+// a stamp.
 func (g *Generator) Next(model *Model) Command {
 	c := g.next(model)
 	g.now += g.Rand.Int64N(int64(500 * time.Millisecond))
@@ -50,6 +51,7 @@ func (g *Generator) next(model *Model) Command {
 	if model.Index > 0 && r.IntN(50) == 0 {
 		mark := &command.BackupMark{Index: 1 + r.Uint64N(model.Index+1), Done: r.IntN(2) == 0}
 		mark.Since = r.Uint64N(mark.Index) * r.Uint64N(2)
+		mark.Continuous = !mark.Done && mark.Index%2 == 0
 		return Command{Type: command.Type_TYPE_BACKUP_MARK, Message: mark}
 	}
 	if r.IntN(6) == 0 {
@@ -59,7 +61,7 @@ func (g *Generator) next(model *Model) Command {
 		if r.IntN(3) == 0 {
 			return Command{Type: command.Type_TYPE_NODE_DELETE, Message: &command.NodeDelete{Id: g.node()}}
 		}
-		return Command{Type: command.Type_TYPE_NODE_SET, Message: &command.NodeSet{Id: g.node(), Name: "node", Lost: r.IntN(2) == 0}}
+		return Command{Type: command.Type_TYPE_NODE_SET, Message: &record.Node{Id: g.node(), Name: "node", Lost: r.IntN(2) == 0}}
 	}
 	switch p := r.IntN(100); {
 	case p < 1:
@@ -161,7 +163,7 @@ func (g *Generator) op(model *Model) *command.Op {
 	}
 }
 
-// again makes some operations write what is there, unless that is the same.
+// again makes some operations write the key's current value, with UnlessSame set.
 func (g *Generator) again(model *Model, op *command.Op) *command.Op {
 	have, exists := model.Keys()[string(op.Key)]
 	if !exists || g.Rand.IntN(3) > 0 {

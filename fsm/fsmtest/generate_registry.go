@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // registry makes a command of the registry, a tick included.
@@ -82,11 +83,11 @@ func (g *Generator) ttl(often int) int64 {
 	return int64(100*time.Millisecond) + g.Rand.Int64N(int64(20*time.Second))
 }
 
-func (g *Generator) service() *command.ServiceSet {
+func (g *Generator) service() *record.Service {
 	r := g.Rand
-	m := &command.ServiceSet{Name: g.name(), Id: g.instance(), Node: g.node(), Address: "10.0.0.1", Port: uint32(r.IntN(3)), Ttl: g.ttl(4)}
+	m := &record.Service{Name: g.name(), Id: g.instance(), Node: g.node(), Address: "10.0.0.1", Port: uint32(r.IntN(3)), Ttl: g.ttl(4)}
 	if r.IntN(3) == 0 {
-		m.Tags, m.Meta = []string{"t"}, []*command.Pair{{Key: "k", Value: fmt.Sprint(r.IntN(3))}}
+		m.Tags, m.Meta = []string{"t"}, []*record.Pair{{Key: "k", Value: fmt.Sprint(r.IntN(3))}}
 	}
 	for i := range r.IntN(3) {
 		m.Checks = append(m.Checks, g.check(fmt.Sprint("c", i)))
@@ -95,17 +96,17 @@ func (g *Generator) service() *command.ServiceSet {
 }
 
 // check returns one of few definitions, so that many are registered again.
-func (g *Generator) check(id string) *command.Check {
-	c := &command.Check{Id: id, Kind: command.Check_TTL, Ttl: int64(2+g.Rand.IntN(2)) * int64(time.Second), Status: command.Check_Status(g.Rand.IntN(4))}
+func (g *Generator) check(id string) *record.Check {
+	c := &record.Check{Id: id, Kind: record.Check_TTL, Ttl: int64(2+g.Rand.IntN(2)) * int64(time.Second), Status: record.Status(g.Rand.IntN(4))}
 	if g.Rand.IntN(3) == 0 {
-		c.Kind, c.Ttl, c.Target, c.Interval, c.Timeout = command.Check_TCP, 0, fmt.Sprint("h:", 1+g.Rand.IntN(2)), int64(1+g.Rand.IntN(2))*int64(time.Second), int64(time.Second)
+		c.Kind, c.Ttl, c.Target, c.Interval, c.Timeout = record.Check_TCP, 0, fmt.Sprint("h:", 1+g.Rand.IntN(2)), int64(1+g.Rand.IntN(2))*int64(time.Second), int64(time.Second)
 	}
 	return c
 }
 
 func (g *Generator) update(model *Model) *command.CheckUpdate {
 	r := g.Rand
-	m := &command.CheckUpdate{Id: fmt.Sprint("c", r.IntN(2)), Status: command.Check_Status(1 + r.IntN(3))}
+	m := &command.CheckUpdate{Id: fmt.Sprint("c", r.IntN(2)), Status: record.Status(1 + r.IntN(3))}
 	if r.IntN(3) == 0 {
 		m.Output = "output"
 	}

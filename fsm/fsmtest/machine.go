@@ -1,5 +1,5 @@
-// Package fsmtest is the test kit of the state machine: a machine on a real
-// engine, a generator of commands, and a model that says what they must do.
+// Package fsmtest is the test kit of the state machine: a machine on a real engine, a generator of
+// commands, and a model of their expected effects.
 package fsmtest
 
 import (
@@ -64,24 +64,34 @@ func (m *Machine) Stop() {
 	m.DB = nil
 }
 
+// nextIndex returns the index of the next entry. As in a cluster, the log continues after the index
+// of a restore.
+func (m *Machine) nextIndex() uint64 {
+	n := len(m.Log)
+	if restored := m.RestoreIndex(); restored > 0 && n > 0 {
+		return max(restored, m.Log[n-1].Index) + 1
+	}
+	return uint64(n + 1)
+}
+
 // Entry validates and encodes a command and gives it the next index.
 func (m *Machine) Entry(c Command) *raft.Log {
 	m.t.Helper()
-	l := &raft.Log{Index: uint64(len(m.Log) + 1), Term: 1, Type: raft.LogCommand, Data: MustEncode(m.t, c), Extensions: c.Extensions()}
+	l := &raft.Log{Index: m.nextIndex(), Term: 1, Type: raft.LogCommand, Data: MustEncode(m.t, c), Extensions: c.Extensions()}
 	m.Log = append(m.Log, l)
 	return l
 }
 
 // Raw returns a log entry with the next index and a stamp.
 func (m *Machine) Raw(b []byte, stamp int64) *raft.Log {
-	l := &raft.Log{Index: uint64(len(m.Log) + 1), Term: 1, Type: raft.LogCommand, Data: b, Extensions: command.EncodeStamp(stamp)}
+	l := &raft.Log{Index: m.nextIndex(), Term: 1, Type: raft.LogCommand, Data: b, Extensions: command.EncodeStamp(stamp)}
 	m.Log = append(m.Log, l)
 	return l
 }
 
 // Skip returns a configuration entry with the next index.
 func (m *Machine) Skip() *raft.Log {
-	l := &raft.Log{Index: uint64(len(m.Log) + 1), Term: 1, Type: raft.LogConfiguration}
+	l := &raft.Log{Index: m.nextIndex(), Term: 1, Type: raft.LogConfiguration}
 	m.Log = append(m.Log, l)
 	return l
 }
@@ -136,14 +146,18 @@ func (m *Machine) MustDigest(index uint64) [32]byte {
 	return sum
 }
 
-// Command is what is proposed.
+// Command is a proposal.
 type Command struct {
 	Type    command.Type
 	Message proto.Message
 	// Key is the idempotency key, if not empty.
 	Key string
-	// Client is the sender, whose share of the stored answers counts the answer.
+	// Client is the sender. The command's idempotency result counts towards its share.
 	Client string
+	// Quota is that of the registry; 0 = none.
+	Quota uint64
+	// Request is command.Header.Request.
+	Request []byte
 	// Stamp is the entry's cluster time; 0 = it has none.
 	Stamp int64
 }
@@ -162,25 +176,25 @@ func MustEncode(t testing.TB, c Command) []byte {
 	if err := command.Validate(c.Type, c.Message); err != nil {
 		t.Fatalf("validating %v: %v", c.Message, err)
 	}
-	b, err := command.Encode(&command.Header{IdempotencyKey: c.Key, Client: c.Client}, c.Type, c.Message)
+	b, err := command.Encode(&command.Header{IdempotencyKey: c.Key, Client: c.Client, Request: c.Request, RegistryQuota: command.QuotaFor(c.Type, c.Quota)}, c.Type, c.Message)
 	if err != nil {
 		t.Fatalf("encoding %v: %v", c.Message, err)
 	}
 	return b
 }
 
-// ApplyIn applies logs in batches of the sizes that next returns, and returns the answers.
+// ApplyIn applies logs in batches of the sizes that next returns, and returns the results.
 func (m *Machine) ApplyIn(logs []*raft.Log, next func() int) []*command.Result {
-	var answers []*command.Result
+	var results []*command.Result
 	for len(logs) > 0 {
 		n := min(max(next(), 1), len(logs))
 		for _, a := range m.ApplyBatch(logs[:n]) {
 			res, _ := a.(*command.Result)
-			answers = append(answers, res)
+			results = append(results, res)
 		}
 		logs = logs[n:]
 	}
-	return answers
+	return results
 }
 
 // Set makes a write of one key.

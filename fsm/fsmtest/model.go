@@ -33,27 +33,28 @@ type Change struct {
 	Service string
 }
 
-// Model implements the state machine as simply as possible, with a map that is copied for every version.
-// Tests compare the real one with it.
+// Model implements the state machine as simply as possible, with a map that is copied for every
+// version. Tests compare the real one with it.
 type Model struct {
-	Index    uint64
-	States   []map[string]KV // States[i] is the state after entry i
-	Changes  []Change        // in (index, key) order
-	Cluster  string
-	Members  map[string]*command.MemberSet
-	answered map[string]answer
-	answers  answers
-	backups  record.Backups
-	Registry Registry
-	ACL      ACL
+	Index       uint64
+	States      []map[string]KV // States[i] is the state after entry i
+	Changes     []Change        // in (index, key) order
+	Cluster     string
+	Members     map[string]*command.MemberSet
+	results     map[string]storedResult
+	resultQueue resultQueue
+	backups     record.Backups
+	Registry    Registry
+	ACL         ACL
 	// Times[i] is the state's time after entry i.
 	Times []int64
 	// Dumps are those after entries whose index is a multiple of DumpEvery.
 	Dumps map[uint64][]string
 	stamp int64 // of the entry being applied
-	// Deleted has the counts of deleted keys that the proposer has to find out, by index.
+	// Deleted has the counts of deleted keys that the proposer has to compute, by index.
 	Deleted map[uint64][]uint64
-	// unheld is how many keys of a session were deleted by prefix and are still counted in its record.
+	// unheld is how many keys of a session were deleted by prefix and are still counted in its
+	// record.
 	unheld map[string]uint64
 }
 
@@ -65,7 +66,7 @@ func NewModel() *Model {
 	return &Model{
 		States:   []map[string]KV{{}},
 		Members:  map[string]*command.MemberSet{},
-		answered: map[string]answer{},
+		results:  map[string]storedResult{},
 		Registry: newRegistry(),
 		ACL:      newACL(),
 		Times:    []int64{0},
@@ -96,14 +97,14 @@ func (m *Model) end() {
 	}
 }
 
-// Apply is an entry; it returns what the machine must answer.
+// Apply applies an entry to the model and returns the result that the machine must return.
 func (m *Model) Apply(c Command) *command.Result {
 	m.begin()
 	defer m.end()
 	m.stamp = c.Stamp
 	request, _ := proto.MarshalOptions{Deterministic: true}.Marshal(c.Message)
 	request = append(request, byte(c.Type))
-	if first, ok := m.answered[c.Key]; c.Key != "" && ok {
+	if first, ok := m.results[c.Key]; c.Key != "" && ok {
 		if !bytes.Equal(first.request, request) {
 			return &command.Result{Code: command.Result_KEY_REUSED, Index: m.Index}
 		}

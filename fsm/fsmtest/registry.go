@@ -10,8 +10,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// Lease is the model of a lease: its deadline, that of its entry in the index, and the output of a check
-// if it is not in the check's record.
+// Lease is the model of a lease: its deadline, that of its entry in the index, and the output of a
+// check if it is not in the check's record.
 type Lease struct {
 	Deadline, Indexed int64
 	Output            *string
@@ -25,7 +25,7 @@ type Registry struct {
 	Checks   map[string]*record.Check   // of nodes, by node/id
 	Sessions map[string]*record.Session // Held is not kept
 	Nodes    map[string]*record.Node
-	// Leases are by subject. Markers have nothing else.
+	// Leases are indexed by subject. A marker has only a lease and no other record.
 	Leases map[string]Lease
 }
 
@@ -59,7 +59,7 @@ func (m *Model) leaseUntil(subject string, deadline int64) {
 func (m *Model) registry(c Command) *command.Result {
 	code, res := command.Result_OK, &command.Result{Index: m.Index}
 	switch msg := c.Message.(type) {
-	case *command.ServiceSet:
+	case *record.Service:
 		m.serviceSet(msg, res)
 	case *command.ServiceDelete:
 		code = m.serviceDelete(msg, res)
@@ -84,7 +84,7 @@ func (m *Model) registry(c Command) *command.Result {
 		delete(m.Registry.Leases, "chk:"+name)
 	case *command.CheckUpdate:
 		code = m.checkUpdate(msg, res)
-	case *command.NodeSet:
+	case *record.Node:
 		n := &record.Node{Id: msg.Id, Name: msg.Name, Lost: msg.Lost, CreateIndex: m.Index, ModifyIndex: m.Index}
 		if old := m.Registry.Nodes[msg.Id]; old != nil {
 			n.CreateIndex = old.CreateIndex
@@ -143,7 +143,7 @@ func (m *Model) change(fn func(state map[string]KV)) {
 	m.note(before, state)
 }
 
-func (m *Model) serviceSet(msg *command.ServiceSet, res *command.Result) {
+func (m *Model) serviceSet(msg *record.Service, res *command.Result) {
 	name := msg.Name + "/" + msg.Id
 	old := m.Registry.Services[name]
 	s := &record.Service{Data: msg.Data, CreateIndex: m.Index, ModifyIndex: m.Index, Name: msg.Name, Id: msg.Id, Node: msg.Node,
@@ -193,7 +193,7 @@ func (m *Model) serviceSet(msg *command.ServiceSet, res *command.Result) {
 func (m *Model) previous(old []*record.Check, c *record.Check) *record.Check {
 	same := func(h *record.Check) bool { return h.Kind == c.Kind && h.Target == c.Target }
 	at := slices.IndexFunc(old, func(h *record.Check) bool { return same(h) && h.Id == c.Id })
-	if at < 0 && c.Kind != uint32(command.Check_TTL) {
+	if at < 0 && c.Kind != record.Check_TTL {
 		at = slices.IndexFunc(old, same)
 	}
 	if at < 0 {
@@ -214,18 +214,18 @@ func (m *Model) continueCheck(subject string, have, c *record.Check) {
 	}
 }
 
-func (m *Model) newCheck(def *command.Check) *record.Check {
-	c := &record.Check{Id: def.Id, Name: def.Name, Kind: uint32(def.Kind), Target: def.Target, Interval: def.Interval, Timeout: def.Timeout,
-		Ttl: def.Ttl, PassingAfter: def.PassingAfter, CriticalAfter: def.CriticalAfter, Status: uint32(def.Status), CreateIndex: m.Index, ModifyIndex: m.Index}
-	if def.Status == command.Check_STATUS_UNSPECIFIED {
-		c.Status = uint32(command.Check_CRITICAL)
+func (m *Model) newCheck(def *record.Check) *record.Check {
+	c := &record.Check{Id: def.Id, Name: def.Name, Kind: def.Kind, Target: def.Target, Interval: def.Interval, Timeout: def.Timeout,
+		Ttl: def.Ttl, PassingAfter: def.PassingAfter, CriticalAfter: def.CriticalAfter, Status: def.Status, CreateIndex: m.Index, ModifyIndex: m.Index}
+	if def.Status == record.Status_STATUS_UNSPECIFIED {
+		c.Status = record.Status_CRITICAL
 	}
 	return c
 }
 
 func (m *Model) startCheck(subject string, c *record.Check) {
 	delete(m.Registry.Leases, subject)
-	if c.Ttl > 0 && c.Status != uint32(command.Check_CRITICAL) {
+	if c.Ttl > 0 && c.Status != record.Status_CRITICAL {
 		m.lease(subject, c.Ttl)
 	}
 }
@@ -313,7 +313,7 @@ func (m *Model) checkUpdate(msg *command.CheckUpdate, res *command.Result) comma
 		m.lease(subject, c.Ttl)
 		l := m.Registry.Leases[subject]
 		l.Output = nil
-		if c.Status == uint32(msg.Status) && c.Output != msg.Output {
+		if c.Status == msg.Status && c.Output != msg.Output {
 			l.Output = &msg.Output
 		}
 		m.Registry.Leases[subject] = l
@@ -328,10 +328,10 @@ func (m *Model) checkUpdate(msg *command.CheckUpdate, res *command.Result) comma
 	return command.Result_OK
 }
 
-func (m *Model) setStatus(c *record.Check, status command.Check_Status, output string) (changed bool) {
-	changed = c.Status != uint32(status) || c.Output != output
-	if c.Status != uint32(status) {
-		c.Status, c.ModifyIndex = uint32(status), m.Index
+func (m *Model) setStatus(c *record.Check, status record.Status, output string) (changed bool) {
+	changed = c.Status != status || c.Output != output
+	if c.Status != status {
+		c.Status, c.ModifyIndex = status, m.Index
 	}
 	c.Output = output
 	return changed
@@ -368,7 +368,7 @@ func (m *Model) tick(state map[string]KV, res *command.Result) {
 		res.Count += m.endDue(state, e.subject, now)
 	}
 	res.Count += m.endTokens(now)
-	m.forgetAnswers(now)
+	m.forgetResults(now)
 }
 
 func (m *Model) endDue(state map[string]KV, subject string, now int64) uint64 {
@@ -395,12 +395,12 @@ func (m *Model) endDue(state map[string]KV, subject string, now int64) uint64 {
 	case of.Session != "":
 		m.endSession(state, of.Session)
 	case of.Check != "" && of.Node != "":
-		m.setStatus(m.Registry.Checks[of.Node+"/"+of.Check], command.Check_CRITICAL, "TTL expired")
+		m.setStatus(m.Registry.Checks[of.Node+"/"+of.Check], record.Status_CRITICAL, "TTL expired")
 	case of.Check != "":
 		name := of.Service + "/" + of.Instance
 		s := m.Registry.Services[name]
 		for _, c := range s.Checks {
-			if c.Id == of.Check && m.setStatus(c, command.Check_CRITICAL, "TTL expired") {
+			if c.Id == of.Check && m.setStatus(c, record.Status_CRITICAL, "TTL expired") {
 				s.ModifyIndex = m.Index
 				m.serviceChange(name, false)
 			}
@@ -433,9 +433,9 @@ func (m *Model) endSession(state map[string]KV, id string) {
 	delete(m.Registry.Leases, "ses:"+id)
 }
 
-// Dump returns what the function Dump must return.
+// Dump returns the expected output of the function Dump.
 func (m *Model) Dump() []string {
-	lines := append(m.dumpAnswers(), m.dumpACL()...)
+	lines := append(m.dumpResults(), m.dumpACL()...)
 	for key, kv := range m.Keys() {
 		if kv.Deadline != 0 {
 			lines = append(lines, dumpDue(kv.Deadline, "kv:"+key))

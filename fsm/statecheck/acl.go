@@ -12,8 +12,8 @@ import (
 
 // Policies and tokens.
 
-// maxTokens bounds what a state can make a node keep in memory. Each bootstrap after a reset may add a token
-// above the limit.
+// maxTokens bounds the tokens that a node has to keep in memory for a state. Each bootstrap after a
+// reset may add a token above the limit.
 const maxTokens = 2 * command.MaxTokens
 
 func checkACL(c *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
@@ -44,7 +44,7 @@ func checkACLToken(c *checker, r snapshot.Record, id []byte, m proto.Message) er
 	}
 	switch {
 	case t.Deadline < 0:
-		return fmt.Errorf("a deadline of %d", t.Deadline)
+		return fmt.Errorf("invalid deadline %d", t.Deadline)
 	case t.Deadline > 0:
 		c.take(&c.deadlines.balance, c.item(uint64(t.Deadline), r.Key))
 	}

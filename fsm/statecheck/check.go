@@ -27,8 +27,8 @@ import (
 // an increment are only checked one by one; check the merged state for the rest.
 func Backup(src snapshot.Source) snapshot.Source {
 	c := newChecker(src)
-	if index := maxIndex(time.Now()); c.header.Index > index {
-		c.err = fmt.Errorf("%w: its index is %d, and no cluster can have passed %d", snapshot.ErrCorrupt, c.header.Index, index)
+	if index := snapshot.MaxIndex(c.now); c.header.Index > index {
+		c.err = fmt.Errorf("%w: its index %d is above %d, the highest index that a cluster can have reached", snapshot.ErrCorrupt, c.header.Index, index)
 	}
 	return c
 }
@@ -43,16 +43,9 @@ func Replicated(src snapshot.Source, warn func(error)) snapshot.Source {
 	return c
 }
 
-// The bounds of the index and the time grow faster than those of any cluster. So a cluster
-// that restored a backup at the bound writes later backups below it.
-
-// maxIndex is above the index of every cluster: a million entries a second since 1970.
-func maxIndex(now time.Time) uint64 {
-	return 1<<50 + uint64(max(now.Unix(), 0))*1_000_000 //nolint:forbidigo // a date
-}
-
-// maxTime is above the cluster time of every cluster, in nanoseconds since it began. With
-// the longest TTL on top of it, it fits an int64 until the year 2150.
+// maxTime is above the cluster time of every cluster, in nanoseconds since it began. With the
+// longest TTL on top of it, it fits into an int64 until the year 2150. It grows faster than cluster
+// time, so a cluster that restored a backup at the bound writes later backups below it.
 func maxTime(now time.Time) int64 {
 	const year = 365 * 24 * int64(time.Hour)
 	since := max(now.UnixNano(), 0) //nolint:forbidigo // a date
@@ -78,7 +71,7 @@ var checks = [keys.KindEnd]check{
 	keys.KindFormat:            checkFormat,
 	keys.KindBackups:           checkBackups,
 	keys.KindMember:            checkMember,
-	keys.KindIdempotency:       checkAnswer,
+	keys.KindIdempotency:       checkIdempotencyResult,
 	keys.KindIdempotencyQueue:  checkQueue,
 	keys.KindIdempotencyShare:  checkShare,
 	keys.KindIdempotencyWindow: checkWindow,
@@ -88,9 +81,11 @@ var checks = [keys.KindEnd]check{
 	keys.KindGone:              checkGone,
 	keys.KindDelay:             checkDelay,
 	keys.KindHeld:              checkHeld,
+	keys.KindDeletions:         checkDeletions,
 	keys.KindRestore:           checkRestore,
 	keys.KindRestoreChunk:      checkRestoreChunk,
 	keys.KindReset:             checkReset,
+	keys.KindRegistry:          checkRegistry,
 }
 
 type checker struct {
@@ -105,12 +100,12 @@ type checker struct {
 
 	// The sums over the records that were read.
 	keys, services uint64
-	acl            record.Acl // how many policies and tokens its record says, minus those read so far
+	acl            record.Acl // the number of policies and tokens in their common record, minus the number read so far
 	time           record.Time
 	locks          locks
 	deadlines      deadlines
 	leases         balance // of the records with a TTL, and those stored
-	answers        answers
+	idempotency    idempotency
 	restore        pieces
 }
 
@@ -128,15 +123,15 @@ type deadlines struct {
 	latest   int64
 }
 
-// answers are those to idempotency keys.
-type answers struct {
-	balance        // stored answers, and their entries in the queue
-	shares  uint64 // size of the clients' answers in the queue minus that in their shares
+// idempotency has the sums of the idempotency results.
+type idempotency struct {
+	balance        // idempotency results, and their entries in the queue
+	shares  uint64 // size of the clients' results in the queue minus that in their shares
 	queue   record.IdempotencyWindow
 	window  bool // there was a record of the queue's bounds
 }
 
-// pieces are those of a restore in progress.
+// pieces has the sums of the pieces of a restore in progress.
 type pieces struct {
 	read uint64
 	want uint64
@@ -201,17 +196,17 @@ func (c *checker) end() error {
 		fatal bool
 		text  string
 	}{
-		{!c.answers.window && c.answers.queue.Count > 0, true, "there are answers to idempotency keys, but no record of the bounds of their queue"},
-		{c.answers.balance != balance{}, true, "the answers to idempotency keys are not those in their queue"},
-		{c.restore.read != c.restore.want, true, "a restore in progress has more or fewer pieces than its record says"},
-		{c.acl.Policies != 0 || c.acl.Tokens != 0, false, "there are more or fewer policies or tokens than their record says"},
+		{!c.idempotency.window && c.idempotency.queue.Count > 0, true, "there are idempotency results, but the record with the bounds of their queue is missing"},
+		{c.idempotency.balance != balance{}, true, "the idempotency results do not match their queue"},
+		{c.restore.read != c.restore.want, true, "the number of pieces of the restore in progress does not match its record"},
+		{c.acl.Policies != 0 || c.acl.Tokens != 0, false, "the number of policies or tokens does not match their record"},
 		{c.deadlines.latest > c.time.Now+int64(keys.MaxTTL), true, "a deadline is later than any TTL allows"},
 		{c.deadlines.earliest != 0 && c.deadlines.earliest <= c.time.Swept, false, "a deadline is before the time up to which everything has expired"},
-		{c.locks.balance != balance{}, false, "the locked keys are not those that the sessions hold"},
+		{c.locks.balance != balance{}, false, "the locked keys do not match the keys that the sessions hold"},
 		{c.locks.held > c.locks.counted, false, "the sessions hold more keys than their records count"},
 		{c.deadlines.balance != balance{}, false, "the index of deadlines does not match the records with a deadline"},
-		{c.answers.shares != 0, false, "the size of the clients' stored answers is not that in their shares"},
-		{c.leases != balance{}, false, "the services and sessions with a TTL are not those with a lease"},
+		{c.idempotency.shares != 0, false, "the size of the clients' idempotency results does not match their shares"},
+		{c.leases != balance{}, false, "the services and sessions with a TTL do not match the leases"},
 		{c.keys != c.header.Keys, false, fmt.Sprintf("the header says %d keys, there are %d", c.header.Keys, c.keys)},
 		{c.services != c.header.Services, false, fmt.Sprintf("the header says %d services, there are %d", c.header.Services, c.services)},
 	} {

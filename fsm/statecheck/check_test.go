@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -86,6 +87,15 @@ func TestEveryStateIsAccepted(t *testing.T) {
 				t.Fatalf("seed %d, the increment after %d commands: %v", seed, i+1, err)
 			}
 		}
+	}
+}
+
+// No command may have the record of the shared node, but a backup has it.
+func TestTheSharedNodeIsAccepted(t *testing.T) {
+	m := fsmtest.New(t)
+	m.Do(fsmtest.Command{Type: command.Type_TYPE_SERVICE_SET, Message: &record.Service{Name: "web", Id: "web", Node: record.SharedNode}})
+	if err := read(t, statecheck.Backup, save(t, m, 0)); err != nil {
+		t.Fatal(err)
 	}
 }
 

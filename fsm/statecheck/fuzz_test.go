@@ -174,7 +174,7 @@ func worksOn(t *testing.T, backup []byte, index uint64) {
 		do(fsmtest.Command{Type: message.t, Message: message.m})
 	}
 	accepted("after everything ended")
-	if n := m.DB.Counts().Keys; n != 0 {
+	if n := m.SweptKeys(); n != 0 {
 		t.Fatalf("%d keys are left", n)
 	}
 }

@@ -24,13 +24,13 @@ func checkKV(c *checker, r snapshot.Record, key []byte, _ proto.Message) error {
 	c.keys++
 	switch {
 	case kv.Headless:
-		return errors.New("no version encodes the fields like this")
+		return errors.New("its fields are not in the canonical encoding")
 	case kv.ValueLen > keys.MaxValueLen:
 		return fmt.Errorf("a value of %d bytes, at most %d", kv.ValueLen, keys.MaxValueLen)
 	case kv.LockIndex > r.Version:
 		return fmt.Errorf("it was locked at %d and written at %d", kv.LockIndex, r.Version)
 	case kv.Deadline < 0:
-		return fmt.Errorf("a deadline of %d", kv.Deadline)
+		return fmt.Errorf("invalid deadline %d", kv.Deadline)
 	case kv.Deadline > 0:
 		c.take(&c.deadlines.balance, c.item(uint64(kv.Deadline), r.Key))
 	}
@@ -46,12 +46,9 @@ func checkKV(c *checker, r snapshot.Record, key []byte, _ proto.Message) error {
 func checkService(c *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 	s := m.(*record.Service)
 	c.services++
-	set := &command.ServiceSet{
-		Name: s.Name, Id: s.Id, Node: s.Node, Data: s.Data, Address: s.Address, Port: s.Port, Tags: s.Tags, Ttl: s.Ttl,
-		Meta: pairs(s.Meta), Extra: s.Extra,
-	}
-	for _, check := range s.Checks {
-		set.Checks = append(set.Checks, definition(check))
+	set := s.Definition()
+	for i, check := range s.Checks {
+		set.Checks[i].Status = 0 // the command may have had none, and the size is limited
 		if err := checkState(r, check); err != nil {
 			return err
 		}
@@ -69,12 +66,12 @@ func checkService(c *checker, r snapshot.Record, _ []byte, m proto.Message) erro
 }
 
 // errOtherKey: a record does not match its key.
-var errOtherKey = errors.New("it is the record of another key")
+var errOtherKey = errors.New("the record does not match its key")
 
 func checkNodeCheck(_ *checker, r snapshot.Record, rest []byte, m proto.Message) error {
 	check := m.(*record.Check)
 	node, _, _ := bytes.Cut(rest, []byte("/"))
-	set := &command.CheckSet{Node: string(node), Check: definition(check)}
+	set := &command.CheckSet{Node: string(node), Check: check.Definition()}
 	if err := command.Validate(command.Type_TYPE_CHECK_SET, set); err != nil {
 		return err
 	}
@@ -84,18 +81,10 @@ func checkNodeCheck(_ *checker, r snapshot.Record, rest []byte, m proto.Message)
 	return checkState(r, check)
 }
 
-// definition returns the command that registers a check.
-func definition(c *record.Check) *command.Check {
-	return &command.Check{
-		Id: c.Id, Name: c.Name, Kind: command.Check_Kind(c.Kind), Target: c.Target, Interval: c.Interval, Timeout: c.Timeout,
-		Ttl: c.Ttl, PassingAfter: c.PassingAfter, CriticalAfter: c.CriticalAfter, Extra: c.Extra, DeregisterAfter: c.DeregisterAfter,
-	}
-}
-
 // checkState checks the state of a check.
 func checkState(r snapshot.Record, c *record.Check) error {
 	switch {
-	case c.Status < uint32(command.Check_PASSING) || c.Status > uint32(command.Check_CRITICAL):
+	case c.Status < record.Status_PASSING || c.Status > record.Status_CRITICAL:
 		return fmt.Errorf("the check %q has the unknown status %d", c.Id, c.Status)
 	case len(c.Output) > command.MaxCheckOutput:
 		return fmt.Errorf("the check %q has an output of %d bytes, at most %d", c.Id, len(c.Output), command.MaxCheckOutput)
@@ -107,7 +96,7 @@ func checkSession(c *checker, r snapshot.Record, id []byte, m proto.Message) err
 	s := m.(*record.Session)
 	create := &command.SessionCreate{
 		Id: s.Id, Name: s.Name, Node: s.Node, Ttl: s.Ttl, Behavior: command.SessionCreate_Behavior(s.Behavior), LockDelay: s.LockDelay,
-		NodeChecks: s.NodeChecks, ServiceChecks: s.ServiceChecks,
+		NodeChecks: s.NodeChecks, ServiceChecks: s.ServiceChecks, Grace: s.Grace,
 	}
 	if err := command.Validate(command.Type_TYPE_SESSION_CREATE, create); err != nil {
 		return err
@@ -135,11 +124,22 @@ func checkHeld(c *checker, r snapshot.Record, rest []byte, _ proto.Message) erro
 	return keys.CheckKey(key)
 }
 
+func checkDeletions(_ *checker, r snapshot.Record, _ []byte, _ proto.Message) error {
+	var newest uint64
+	if err := keys.DecodeDeletions(r.Value, func(d keys.Deletion) { newest = max(newest, d.Index) }); err != nil {
+		return err
+	}
+	if newest > r.Version || len(r.Value) > keys.MaxDeletionsLen {
+		return fmt.Errorf("it has %d bytes and a deletion at %d, and was written at %d", len(r.Value), newest, r.Version)
+	}
+	return nil
+}
+
 func checkTime(c *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
 	t := m.(*record.Time)
 	c.time.Now, c.time.Swept = t.Now, t.Swept
 	if limit := maxTime(c.now); t.Swept < 0 || t.Now < t.Swept || t.Now > limit {
-		return fmt.Errorf("the time is %v and all before %v has ended; no cluster can have passed %v",
+		return fmt.Errorf("invalid cluster time %v with deadlines expired up to %v; the limit is %v",
 			time.Duration(t.Now), time.Duration(t.Swept), time.Duration(limit))
 	}
 	return nil
@@ -147,7 +147,7 @@ func checkTime(c *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
 
 func checkLease(c *checker, _ snapshot.Record, subject []byte, m proto.Message) error {
 	of, ok := keys.ParseSubject(subject)
-	if !ok || of.Key != nil || of.Marker || of.Answers {
+	if !ok || of.Key != nil || of.Marker || of.IdempotencyQueue {
 		return errors.New("it is the lease of a record that cannot have one")
 	}
 	if of.Check == "" {
@@ -155,14 +155,14 @@ func checkLease(c *checker, _ snapshot.Record, subject []byte, m proto.Message) 
 	}
 	l := m.(*record.Lease)
 	if l.Output != nil && of.Check == "" || len(l.GetOutput()) > command.MaxCheckOutput {
-		return errors.New("it has the output of a check, but belongs to none")
+		return errors.New("it has the output of a check, but its subject is not a check")
 	}
 	return c.ends(subject, l)
 }
 
 func checkGone(c *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 	name, id, ok := keys.GoneName(r.Key)
-	if !ok {
+	if !ok || name != keys.Fold(name) {
 		return errors.New("its key names no instance")
 	}
 	if err := errors.Join(keys.CheckName(name), keys.CheckID(id)); err != nil {
@@ -197,7 +197,7 @@ func checkDue(c *checker, r snapshot.Record, _ []byte, _ proto.Message) error {
 		return errors.New("its key is not a deadline")
 	}
 	if c.deadlines.earliest == 0 {
-		c.deadlines.earliest = deadline // they are in order
+		c.deadlines.earliest = deadline // the deadlines are in order
 	}
 	c.deadlines.latest = max(c.deadlines.latest, deadline)
 	c.add(&c.deadlines.balance, c.item(uint64(deadline), subject))

@@ -20,7 +20,7 @@ import (
 func checkCluster(c *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 	rec := m.(*record.Cluster)
 	if rec.Id != c.header.ClusterID {
-		return fmt.Errorf("it is of cluster %q, and the header of %q", rec.Id, c.header.ClusterID)
+		return fmt.Errorf("it belongs to cluster %q, but the header names cluster %q", rec.Id, c.header.ClusterID)
 	}
 	return checkIndexes(r, rec.CreateIndex, rec.CreateIndex)
 }
@@ -46,68 +46,68 @@ func checkMember(_ *checker, r snapshot.Record, id []byte, m proto.Message) erro
 func checkQueue(c *checker, _ snapshot.Record, rest []byte, m proto.Message) error {
 	rec := m.(*record.IdempotencyQueue)
 	if len(rest) != 8 {
-		return errors.New("its key is not a number of the queue")
+		return errors.New("its key is not a sequence number of the queue")
 	}
 	seq := binary.BigEndian.Uint64(rest)
-	if c.answers.queue.Count == 0 {
-		c.answers.queue.First = seq
+	if c.idempotency.queue.Count == 0 {
+		c.idempotency.queue.First = seq
 	}
-	if want := c.answers.queue.First + c.answers.queue.Count; seq != want {
+	if want := c.idempotency.queue.First + c.idempotency.queue.Count; seq != want {
 		return fmt.Errorf("number %d is followed by %d", want-1, seq)
 	}
-	if rec.Bytes > command.AnswersMaxBytes || rec.Deadline <= 0 {
-		return fmt.Errorf("an answer of %d bytes until %d, at most %d together", rec.Bytes, rec.Deadline, command.AnswersMaxBytes)
+	if rec.Bytes > command.MaxIdempotencyBytes || rec.Deadline <= 0 {
+		return fmt.Errorf("invalid idempotency result of %d bytes with deadline %d; the limit is %d bytes in total", rec.Bytes, rec.Deadline, command.MaxIdempotencyBytes)
 	}
-	c.answers.queue.Count++
-	c.answers.queue.Bytes += rec.Bytes
-	size := rec.Bytes - uint64(len(rec.Key)+len(rec.Client)+command.AnswerOverhead)
+	c.idempotency.queue.Count++
+	c.idempotency.queue.Bytes += rec.Bytes
+	size := rec.Bytes - uint64(len(rec.Key)+len(rec.Client)+command.IdempotencyOverhead)
 	c.deadlines.latest = max(c.deadlines.latest, rec.Deadline)
-	c.answers.shares += rec.Bytes * maphash.String(c.seed, rec.Client)
-	c.take(&c.answers.balance, c.item(size, []byte(rec.Key)))
+	c.idempotency.shares += rec.Bytes * maphash.String(c.seed, rec.Client)
+	c.take(&c.idempotency.balance, c.item(size, []byte(rec.Key)))
 	return nil
 }
 
 func checkShare(c *checker, _ snapshot.Record, client []byte, m proto.Message) error {
-	c.answers.shares -= m.(*record.IdempotencyShare).Bytes * maphash.Bytes(c.seed, client)
+	c.idempotency.shares -= m.(*record.IdempotencyShare).Bytes * maphash.Bytes(c.seed, client)
 	return nil
 }
 
 func checkBackups(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
-	if rec := m.(*record.Backups); max(rec.Full, rec.Increment, rec.Begun) > r.Version {
-		return errors.New("it is of backups of later entries")
+	if rec := m.(*record.Backups); max(rec.Full, rec.Increment, rec.Begun, rec.ChainBase, rec.ChainTip) > r.Version {
+		return errors.New("it names a backup with a later index than its own")
 	}
 	return nil
 }
 
 func checkWindow(c *checker, r snapshot.Record, _ []byte, m proto.Message) error {
 	rec := m.(*record.IdempotencyWindow)
-	c.answers.window = true
+	c.idempotency.window = true
 	if rec.Due != 0 {
 		c.take(&c.deadlines.balance, c.item(uint64(rec.Due), r.Key))
 	}
 	if c.header.Since != 0 { // an increment has only the changed entries of the queue
 		return nil
 	}
-	first := rec.Count == 0 || rec.First == c.answers.queue.First
-	if rec.Count != c.answers.queue.Count || rec.Bytes != c.answers.queue.Bytes || !first {
-		return fmt.Errorf("it says %d answers with %d bytes from number %d on, and there are %d with %d bytes from %d on",
-			rec.Count, rec.Bytes, rec.First, c.answers.queue.Count, c.answers.queue.Bytes, c.answers.queue.First)
+	first := rec.Count == 0 || rec.First == c.idempotency.queue.First
+	if rec.Count != c.idempotency.queue.Count || rec.Bytes != c.idempotency.queue.Bytes || !first {
+		return fmt.Errorf("it counts %d results with %d bytes from number %d, but the queue has %d with %d bytes from number %d",
+			rec.Count, rec.Bytes, rec.First, c.idempotency.queue.Count, c.idempotency.queue.Bytes, c.idempotency.queue.First)
 	}
-	if rec.First > r.Version || rec.Count > command.AnswersMaxBytes/command.AnswerOverhead || rec.Bytes > command.AnswersMaxBytes+keys.MaxRecordLen {
-		return fmt.Errorf("%d answers with %d bytes from number %d on exceed the bounds", rec.Count, rec.Bytes, rec.First)
+	if rec.First > r.Version || rec.Count > command.MaxIdempotencyBytes/command.IdempotencyOverhead || rec.Bytes > command.MaxIdempotencyBytes+keys.MaxRecordLen {
+		return fmt.Errorf("%d results with %d bytes from number %d on exceed the bounds", rec.Count, rec.Bytes, rec.First)
 	}
 	return nil
 }
 
-func checkAnswer(c *checker, r snapshot.Record, key []byte, m proto.Message) error {
+func checkIdempotencyResult(c *checker, r snapshot.Record, key []byte, m proto.Message) error {
 	rec := m.(*record.Idempotency)
 	if len(key) == 0 || len(key) > command.MaxIdempotencyKeyLen || len(rec.RequestHash) != sha256.Size || rec.Index > r.Version {
-		return errors.New("it is not the answer to an idempotency key")
+		return errors.New("it is not an idempotency result")
 	}
 	if err := proto.Unmarshal(rec.Result, new(command.Result)); err != nil {
-		return fmt.Errorf("decoding the stored answer: %w", err)
+		return fmt.Errorf("decoding the idempotency result: %w", err)
 	}
-	c.add(&c.answers.balance, c.item(uint64(len(key)+len(rec.Result)), key))
+	c.add(&c.idempotency.balance, c.item(uint64(len(key)+len(rec.Result)), key))
 	return nil
 }
 

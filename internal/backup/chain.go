@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -28,19 +28,19 @@ type Chain struct {
 	names   []string
 }
 
-// NewChain reads every file from beginning to end, encrypted ones with keys. Errors name the
-// file and wrap those of package snapshot and, for encrypted files, of package encryption;
-// after an error the caller must use nothing. If room is not nil, it is called repeatedly with
-// the bytes of keys and values unpacked so far, because a small file can unpack to more than
-// the disk holds. Its error ends the reading.
-func NewChain(ctx context.Context, keys *encryption.FileKeys, files []File, names []string, room func(unpacked uint64) error) (*Chain, error) {
+// NewChain reads every file from beginning to end, encrypted ones with keys. Errors name the file
+// and wrap those of package snapshot and, for encrypted files, of package encryption; after an
+// error the caller must use nothing. If checkSpace is not nil, it is called repeatedly with the
+// bytes of keys and values unpacked so far, because a small file can unpack to more than the disk
+// holds. Its error ends the reading.
+func NewChain(ctx context.Context, keys *encryption.FileKeys, files []File, names []string, checkSpace func(unpacked uint64) error) (*Chain, error) {
 	c := &Chain{keys: keys, files: files, names: names}
 	var headers []snapshot.Header
 	for i, f := range files {
 		if _, err := f.Seek(0, io.SeekStart); err != nil {
 			return nil, fmt.Errorf("reading %s: %w", names[i], err)
 		}
-		h, footer, err := c.verify(&ctxReader{ctx, f}, room)
+		h, footer, err := c.verify(&ctxReader{ctx, f}, checkSpace)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", names[i], err)
 		}
@@ -55,26 +55,26 @@ func NewChain(ctx context.Context, keys *encryption.FileKeys, files []File, name
 	return c, nil
 }
 
-func (c *Chain) verify(r io.Reader, room func(uint64) error) (snapshot.Header, snapshot.Footer, error) {
+func (c *Chain) verify(r io.Reader, checkSpace func(uint64) error) (snapshot.Header, snapshot.Footer, error) {
 	clear, err := Unseal(r, c.keys)
 	if err != nil {
 		return snapshot.Header{}, snapshot.Footer{}, err
 	}
 	return snapshot.VerifyWith(clear, func(src snapshot.Source) snapshot.Source {
-		if room == nil {
+		if checkSpace == nil {
 			return src
 		}
-		return &measured{Source: src, room: room}
+		return &measured{Source: src, checkSpace: checkSpace}
 	})
 }
 
-// unpackStep is the number of unpacked bytes between two calls of room.
+// unpackStep is the number of unpacked bytes between two calls of checkSpace.
 const unpackStep = 64 << 20
 
 // measured counts the bytes that a file unpacks to.
 type measured struct {
 	snapshot.Source
-	room        func(uint64) error
+	checkSpace  func(uint64) error
 	bytes, next uint64
 }
 
@@ -84,7 +84,7 @@ func (m *measured) Next() (snapshot.Record, error) {
 	m.bytes += uint64(len(r.Key) + len(r.Value))
 	if err == nil && m.bytes > m.next {
 		m.next = m.bytes + unpackStep
-		err = m.room(m.bytes)
+		err = m.checkSpace(m.bytes)
 	}
 	return r, err
 }
@@ -99,11 +99,7 @@ func (c *Chain) Source(ctx context.Context, progress func(int64)) (snapshot.Sour
 		if _, err := f.Seek(0, io.SeekStart); err != nil {
 			return nil, fmt.Errorf("reading %s: %w", c.names[i], err)
 		}
-		clear, err := Unseal(&countingReader{r: &ctxReader{ctx, f}, n: read, tell: progress}, c.keys)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", c.names[i], err)
-		}
-		r, err := snapshot.NewReader(clear)
+		r, err := newReader(ctx, &countingReader{r: f, n: read, progress: progress}, c.keys)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", c.names[i], err)
 		}
@@ -144,16 +140,16 @@ func (r *ctxReader) Read(b []byte) (int, error) {
 }
 
 type countingReader struct {
-	r    io.Reader
-	n    *int64
-	tell func(int64)
+	r        io.Reader
+	n        *int64
+	progress func(int64)
 }
 
 func (r *countingReader) Read(b []byte) (int, error) {
 	n, err := r.r.Read(b)
 	*r.n += int64(n)
-	if r.tell != nil {
-		r.tell(*r.n)
+	if r.progress != nil {
+		r.progress(*r.n)
 	}
 	return n, err
 }

@@ -2,9 +2,10 @@ package backup
 
 import (
 	"bufio"
+	"errors"
 	"io"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -59,6 +60,23 @@ func (s *sealing) Close() error {
 		return err
 	}
 	return s.w.Close()
+}
+
+// ErrUnencrypted means that a file in a store is not encrypted although there is a key. Anyone who
+// can write to the store can forge such a file.
+var ErrUnencrypted = errors.New("it is not encrypted, so the key cannot authenticate it")
+
+// requireSealed returns the content of r, or ErrUnencrypted. It passes on a file that is too short
+// to be a backup; the next reader rejects it.
+func requireSealed(r io.Reader) (io.Reader, error) {
+	b := bufio.NewReader(r)
+	switch head, err := b.Peek(encryption.HeadSize); {
+	case err == nil && !encryption.Encrypted(head):
+		return nil, ErrUnencrypted
+	case err != nil && !errors.Is(err, io.EOF):
+		return nil, err
+	}
+	return b, nil
 }
 
 // Unseal returns the backup in r, decrypted if it is encrypted. Errors, here or while

@@ -7,13 +7,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -45,7 +41,7 @@ func TestEncryptedBackups(t *testing.T) {
 	if !encryption.Encrypted(file) || bytes.Contains(file, []byte("KONSNAP")) {
 		t.Fatal("it is not encrypted")
 	}
-	if list, err := d.List(); err != nil || len(list) != 2 || list[1].Header.Index != 5 {
+	if list, _, err := d.List(t.Context()); err != nil || len(list) != 2 || list[1].Header.Index != 5 {
 		t.Fatalf("%+v, %v", list, err)
 	}
 	read := func(keys *encryption.FileKeys, file []byte) error {
@@ -72,8 +68,8 @@ func TestEncryptedBackups(t *testing.T) {
 	if err := read(fileKeys(t), file); !errors.Is(err, encryption.ErrWrongKey) {
 		t.Errorf("with another key: %v", err)
 	}
-	if list, err := open(t).List(); err != nil || len(list) != 0 {
-		t.Errorf("%+v, %v", list, err)
+	if list, unreadable, err := (&Dir{abs: d.abs}).List(t.Context()); err != nil || len(list) != 1 || len(unreadable) != 1 {
+		t.Errorf("without a key: %+v, %+v, %v", list, unreadable, err)
 	}
 	rnd := rand.New(rand.NewPCG(3, 4))
 	for range 1000 {
@@ -90,35 +86,5 @@ func TestEncryptedBackups(t *testing.T) {
 	}
 	if read(keys, append(bytes.Clone(file), 0)) == nil {
 		t.Error("a byte more and nobody noticed")
-	}
-}
-
-// Scheduled backups under a missing key may belong to another cluster: they are kept, and the
-// log names them after every backup.
-func TestScheduledBackupsUnderARetiredKey(t *testing.T) {
-	d := open(t)
-	d.Encrypt(fileKeys(t))
-	for i := range 2 {
-		if _, err := d.SaveScheduled(stream(at(uint64(i+1), i), 1), 2, hclog.NewNullLogger()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	retired := names(t, d)
-	d.Encrypt(fileKeys(t))
-	var said bytes.Buffer
-	log := hclog.New(&hclog.LoggerOptions{Output: &said})
-	for i := range 4 {
-		said.Reset()
-		if _, err := d.SaveScheduled(stream(at(uint64(i+10), i+10), 1), 2, log); err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range retired {
-			if strings.Count(said.String(), filepath.Base(name)) != 1 {
-				t.Errorf("the log does not name %s: %s", name, said.String())
-			}
-		}
-	}
-	if left := names(t, d); len(left) != 4 || !slices.Equal(left[:2], retired) {
-		t.Errorf("left: %v", left)
 	}
 }

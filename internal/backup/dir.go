@@ -1,6 +1,6 @@
-// Package backup manages backup files in one directory: it writes them atomically, lists and
-// checks them, and removes old ones. Names cannot refer to files outside the directory. Package
-// snapshot implements their content. DESIGN.md has the rules.
+// Package backup manages backup files in a directory or an S3 bucket: it writes them atomically and
+// on a schedule, lists them, finds and checks their chains, and removes old ones. Package snapshot
+// implements their content. DESIGN.md has the rules.
 package backup
 
 import (
@@ -13,9 +13,8 @@ import (
 	"syscall"
 	"unicode"
 
-	"github.com/neogan74/konsul/internal/atomicfile"
-	"github.com/neogan74/konsul/internal/encryption"
-	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/disk/atomicfile"
+	"github.com/neogan74/konsul/internal/security/encryption"
 )
 
 var (
@@ -34,10 +33,10 @@ const maxName = 1024
 // Dir is a backup directory. It never reads or writes outside of it, whatever the names are. It
 // is safe for concurrent use, and several processes may share one directory.
 type Dir struct {
-	path string // as configured
-	abs  string
-	keys *encryption.FileKeys   // nil = not encrypted
-	room func(dir string) error // nil = not asked
+	path       string // as configured
+	abs        string
+	keys       *encryption.FileKeys   // nil = not encrypted
+	checkSpace func(dir string) error // nil = no check
 }
 
 // New returns a Dir for a path, which need not exist yet.
@@ -52,7 +51,7 @@ func New(path string) (*Dir, error) {
 // Path is the directory as it was configured.
 func (d *Dir) Path() string { return d.path }
 
-// Shown returns the name of a file as users see it: below the path as it was configured.
+// Shown returns the name of a file for display: below the path as it was configured.
 func (d *Dir) Shown(name string) string { return d.path + "/" + name }
 
 // Resolve converts a path given by a user to a name inside the directory. The path can be
@@ -69,11 +68,11 @@ func (d *Dir) Resolve(path string) (string, error) {
 	case len(path) > maxName:
 		return "", fmt.Errorf("%w: a name of %d bytes, at most %d", ErrBadPath, len(path), maxName)
 	case strings.ContainsFunc(path, unicode.IsControl):
-		return bad("has a control character in it")
+		return bad("contains a control character")
 	}
 	for part := range strings.SplitSeq(path, "/") {
 		if part == ".." {
-			return bad("has .. in it")
+			return bad("contains a .. element")
 		}
 	}
 	clean := filepath.Clean(path)
@@ -105,7 +104,7 @@ func (d *Dir) Resolve(path string) (string, error) {
 // root opens the directory; create makes it if necessary.
 func (d *Dir) root(create bool) (*os.Root, error) {
 	if create {
-		if err := makeDir(d.abs); err != nil {
+		if err := atomicfile.MakeDir(d.abs); err != nil {
 			return nil, fmt.Errorf("making the backup directory: %w", err)
 		}
 	}
@@ -114,27 +113,6 @@ func (d *Dir) root(create bool) (*os.Root, error) {
 		return nil, fmt.Errorf("opening the backup directory: %w", err)
 	}
 	return root, nil
-}
-
-// makeDir durably creates a directory that only its owner can access.
-func makeDir(dir string) error {
-	if info, err := os.Stat(dir); err == nil && info.IsDir() {
-		return nil
-	}
-	parent := filepath.Dir(dir)
-	if parent != dir {
-		if err := makeDir(parent); err != nil {
-			return err
-		}
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	p, err := os.Open(parent)
-	if err != nil {
-		return err
-	}
-	return errors.Join(p.Sync(), p.Close())
 }
 
 // Open opens a backup for reading, by a path for Resolve. Errors: ErrBadPath, ErrNotFound.
@@ -175,83 +153,6 @@ func (d *Dir) open(root *os.Root, name string) (*os.File, error) {
 		return nil, fmt.Errorf("%w: %s is not a file", ErrBadPath, d.Shown(name))
 	}
 	return f, nil
-}
-
-// Info describes a backup.
-type Info struct {
-	// Name is below the directory, with slashes.
-	Name   string
-	Size   int64
-	Header snapshot.Header
-}
-
-// maxListed bounds a listing.
-const maxListed = 10_000
-
-// List describes all backups in the directory, the oldest first. It reads only their headers;
-// Inspect verifies. Files that are not backups are left out.
-func (d *Dir) List() ([]Info, error) {
-	return d.list(".", maxListed, func(string, error) {})
-}
-
-// list lists at most that many backups in the directory below. leftOut receives each file that
-// was opened but not listed, with the reason.
-func (d *Dir) list(below string, most int, leftOut func(name string, err error)) ([]Info, error) {
-	root, err := d.root(false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
-	var found []Info
-	err = fs.WalkDir(root.FS(), below, func(name string, entry fs.DirEntry, err error) error {
-		switch {
-		case name == ".":
-			return err
-		case err != nil: // removed in the meantime, or not readable
-			return nil //nolint:nilerr // the others are still there
-		case !entry.Type().IsRegular() || atomicfile.Hidden(entry.Name()):
-			return nil
-		case len(found) == most:
-			return fs.SkipAll
-		}
-		info, err := d.describe(root, name)
-		switch {
-		case err == nil:
-			found = append(found, info)
-		case !errors.Is(err, ErrNotFound): // removed in the meantime
-			leftOut(name, err)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("listing backups: %w", err)
-	}
-	sortInfos(found)
-	return found, nil
-}
-
-func (d *Dir) describe(root *os.Root, name string) (Info, error) {
-	f, err := d.open(root, name)
-	if err != nil {
-		return Info{}, err
-	}
-	defer f.Close()
-	stat, err := f.Stat()
-	if err != nil {
-		return Info{}, err
-	}
-	clear, err := Unseal(f, d.keys)
-	if err != nil {
-		return Info{}, err
-	}
-	r, err := snapshot.NewReader(clear)
-	if err != nil {
-		return Info{}, err
-	}
-	return Info{Name: name, Size: stat.Size(), Header: r.Header()}, nil
 }
 
 // Remove removes a backup, by its name in the directory.

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,7 +17,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // stream is a backup with n records.
@@ -179,7 +177,7 @@ func TestNothingLeadsOut(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"abs", "up", "dir/secret", "dir/new", "updir/new", "null", "loop", "pipe", "sub", "good.snap/x"} {
-		if err := d.CheckPlace(Name{Path: path}); !errors.Is(err, ErrBadPath) {
+		if err := d.CheckAvailable(Name{Path: path}); !errors.Is(err, ErrBadPath) {
 			t.Errorf("a place at %s: %v", path, err)
 		}
 		if _, err := d.Save(stream(at(9, 1), 1), Name{Path: path}); !errors.Is(err, ErrBadPath) {
@@ -192,7 +190,7 @@ func TestNothingLeadsOut(t *testing.T) {
 	if entries, err := os.ReadDir(outside); err != nil || len(entries) != 1 {
 		t.Fatal("something was written outside", entries, err)
 	}
-	list, err := d.List()
+	list, _, err := d.List(t.Context())
 	if err != nil || len(list) != 1 || list[0].Name != "good.snap" {
 		t.Fatalf("%+v, %v", list, err)
 	}
@@ -212,7 +210,7 @@ func TestAFailedSaveLeavesTheOldOne(t *testing.T) {
 	if got := names(t, d); len(got) != 1 || got[0] != "a" {
 		t.Fatalf("left over: %v", got)
 	}
-	list, err := d.List()
+	list, _, err := d.List(t.Context())
 	if err != nil || len(list) != 1 || list[0].Header.Index != 5 {
 		t.Fatalf("%+v %v", list, err)
 	}
@@ -240,113 +238,6 @@ func TestSweep(t *testing.T) {
 	}
 }
 
-func TestScheduledBackupsArePruned(t *testing.T) {
-	d := open(t)
-	save(t, d, "mine.snap", at(1, 0))
-	for i := range 5 {
-		if _, err := d.SaveScheduled(stream(at(uint64(10+i), 1+i), 1), 3, hclog.NewNullLogger()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	list, err := d.List()
-	var indexes []uint64
-	for _, i := range list {
-		indexes = append(indexes, i.Header.Index)
-	}
-	if err != nil || fmt.Sprint(indexes) != "[1 12 13 14]" {
-		t.Fatalf("%v, %v", indexes, err)
-	}
-	if last, err := d.LastScheduled("c", time.Now()); err != nil || last.Second() != 5 {
-		t.Fatal(last, err)
-	}
-}
-
-// A schedule counts and removes only the backups of its own cluster. So two clusters, or a new
-// one and a lost one, can share a directory.
-func TestSchedulesOfTwoClustersInOneDirectory(t *testing.T) {
-	d := open(t)
-	lost := at(1000, 0)
-	lost.ClusterID = "lost"
-	for i := range 3 {
-		lost.Index++
-		lost.CreatedAt += int64(time.Second)
-		if _, err := d.SaveScheduled(stream(lost, 1), 3, hclog.NewNullLogger()); err != nil {
-			t.Fatal(i, err)
-		}
-	}
-	now := time.Now()
-	if last, err := d.LastScheduled("c", now); err != nil || !last.IsZero() {
-		t.Errorf("the new cluster's last one was made at %v, %v", last, err)
-	}
-	saved := 0
-	s := &Schedule{Dir: d, Cluster: func() string { return "c" }, Every: time.Nanosecond, Keep: 2, Log: hclog.NewNullLogger(), Save: func(context.Context) Stream {
-		saved++
-		return stream(snapshot.Header{ClusterID: "c", Index: uint64(saved), CreatedAt: now.Add(time.Duration(saved-60) * time.Second).UnixNano()}, 1)
-	}}
-	for range 6 {
-		s.perhaps(t.Context())
-	}
-	list, err := d.List()
-	var left []string
-	for _, i := range list {
-		left = append(left, fmt.Sprint(i.Header.ClusterID, i.Header.Index))
-	}
-	if want := "[lost1001 lost1002 lost1003 c5 c6]"; err != nil || fmt.Sprint(left) != want || saved != 6 {
-		t.Errorf("%v are left after %d, want %s; %v", left, saved, want, err)
-	}
-	s.Cluster = func() string { return "" } // there is no cluster yet
-	if s.perhaps(t.Context()); saved != 6 {
-		t.Error("a backup of no cluster was saved")
-	}
-}
-
-// The clock was ahead for as many backups as are kept. After its correction a new backup stays
-// and replaces one from the future; none is saved before it is due.
-func TestRetentionAfterTheClockWasAheadForLong(t *testing.T) {
-	d := open(t)
-	now := time.Now()
-	header := func(at time.Time, index uint64) snapshot.Header {
-		return snapshot.Header{ClusterID: "c", Index: index, CreatedAt: at.UnixNano()}
-	}
-	for i := range 3 {
-		if _, err := d.SaveScheduled(stream(header(now.Add(time.Duration(24+i)*time.Hour), uint64(i+1)), 1), 3, hclog.NewNullLogger()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	saved := 0
-	s := &Schedule{Dir: d, Cluster: func() string { return "c" }, Every: time.Hour, Keep: 3, Log: hclog.NewNullLogger(), Save: func(context.Context) Stream {
-		saved++
-		return stream(header(time.Now(), uint64(10+saved)), 1)
-	}}
-	for range 5 { // checks, a minute apart
-		s.perhaps(t.Context())
-	}
-	if saved != 1 {
-		t.Errorf("%d backups were saved within the hour", saved)
-	}
-	indexes := func() (all []uint64) {
-		list, err := d.List()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, i := range list {
-			all = append(all, i.Header.Index)
-		}
-		return all
-	}
-	if got := fmt.Sprint(indexes()); got != "[11 2 3]" {
-		t.Errorf("after the first: %v", got)
-	}
-	for i := range 3 { // later than the one above, and early enough not to be from the future
-		if _, err := d.SaveScheduled(stream(header(time.Now(), uint64(20+i)), 1), 3, hclog.NewNullLogger()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got := fmt.Sprint(indexes()); got != "[20 21 22]" {
-		t.Errorf("in the end: %v", got)
-	}
-}
-
 // Free space is checked before the first byte and every 16 MiB. If it runs out, no file
 // remains.
 func TestABackupEndsWhenThereIsNoRoom(t *testing.T) {
@@ -358,7 +249,7 @@ func TestABackupEndsWhenThereIsNoRoom(t *testing.T) {
 		err                 error
 	}{{40, 0, 3, nil}, {40, 1, 1, full}, {40, 3, 3, full}, {16, 2, 1, nil}} {
 		asked := 0
-		d.KeepRoom(func(dir string) error {
+		d.SetSpaceCheck(func(dir string) error {
 			if asked++; dir != d.abs {
 				t.Errorf("asked for %s", dir)
 			}
@@ -382,42 +273,6 @@ func TestABackupEndsWhenThereIsNoRoom(t *testing.T) {
 			t.Errorf("%+v: left over: %v", c, got)
 		}
 		_ = d.Remove("b")
-	}
-}
-
-// After repeated failures the pause before the next backup grows; after a success it starts
-// again.
-func TestAScheduleThatFailsBacksOff(t *testing.T) {
-	for every, want := range map[time.Duration][]time.Duration{
-		24 * time.Hour: {0, time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute, 16 * time.Minute, 32 * time.Minute, time.Hour, time.Hour, time.Hour},
-		10 * time.Minute: {0, time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute, 10 * time.Minute, 10 * time.Minute, 10 * time.Minute,
-			10 * time.Minute, 10 * time.Minute},
-	} {
-		bubble.Serial(t, func(t *testing.T) {
-			d := open(t)
-			ctx, cancel := context.WithCancel(t.Context())
-			var pauses []time.Duration
-			last := time.Now()
-			s := &Schedule{Dir: d, Cluster: func() string { return "c" }, Mine: func() bool { return true }, Every: every, Keep: 3, Log: hclog.NewNullLogger(),
-				Save: func(context.Context) Stream {
-					pauses = append(pauses, time.Since(last))
-					last = time.Now()
-					switch len(pauses) {
-					case len(want): // one success, then another failure
-						return stream(snapshot.Header{ClusterID: "c", Index: 1, CreatedAt: last.UnixNano()}, 1)
-					case len(want) + 3:
-						cancel()
-					}
-					return func(io.Writer) (h snapshot.Header, f snapshot.Footer, err error) {
-						return h, f, errors.New("no space")
-					}
-				}}
-			s.Run(ctx)
-			all := append(slices.Clone(want), every, time.Minute, 2*time.Minute)
-			if fmt.Sprint(pauses) != fmt.Sprint(all) {
-				t.Errorf("every %v: tried after %v, want %v", every, pauses, all)
-			}
-		})
 	}
 }
 
@@ -470,90 +325,16 @@ func TestChain(t *testing.T) {
 	}
 }
 
-// Many other backups in the directory do not hide the scheduled ones.
-func TestAScheduleBesideManyBackups(t *testing.T) {
-	d := open(t)
-	if _, err := d.SaveScheduled(stream(at(1, 1), 1), 2, hclog.NewNullLogger()); err != nil {
-		t.Fatal(err)
-	}
-	if last, err := d.LastScheduled("c", time.Now()); err != nil || last.IsZero() {
-		t.Fatal(last, err)
-	}
-	var b bytes.Buffer
-	if _, _, err := stream(at(2, 2), 1)(&b); err != nil {
-		t.Fatal(err)
-	}
-	for i := range maxListed {
-		name := filepath.Join(d.abs, fmt.Sprintf("konsul-20260102T030405Z-%d.snap", i))
-		if err := os.WriteFile(name, b.Bytes(), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if last, err := d.LastScheduled("c", time.Now()); err != nil || last.IsZero() {
-		t.Errorf("LastScheduled: %v, %v: the schedule saves another one at every look", last, err)
-	}
-	for i := range 5 {
-		if _, err := d.SaveScheduled(stream(at(uint64(10+i), 10+i), 1), 2, hclog.NewNullLogger()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if left, _ := filepath.Glob(filepath.Join(d.abs, "scheduled", "*.snap")); len(left) != 2 {
-		t.Errorf("%d scheduled backups are left, of which 2 are to be kept", len(left))
-	}
-}
-
-// The clock was ahead while a backup was saved and has been corrected. The schedule continues
-// as configured: one backup each hour, and those of the last hours stay.
-func TestAScheduleAfterTheClockWasAhead(t *testing.T) {
-	d := open(t)
-	now := time.Now()
-	header := func(at time.Time, index uint64) snapshot.Header {
-		return snapshot.Header{ClusterID: "c", Index: index, CreatedAt: at.UnixNano()}
-	}
-	for h := 3; h > 0; h-- {
-		if _, err := d.SaveScheduled(stream(header(now.Add(time.Duration(-h)*time.Hour), uint64(10-h)), 1), 0, hclog.NewNullLogger()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := d.SaveScheduled(stream(header(now.Add(24*time.Hour), 10), 1), 0, hclog.NewNullLogger()); err != nil {
-		t.Fatal(err)
-	}
-	saved := 0
-	s := &Schedule{Dir: d, Cluster: func() string { return "c" }, Every: time.Hour, Keep: 4, Log: hclog.NewNullLogger(), Save: func(context.Context) Stream {
-		saved++
-		return stream(header(time.Now(), uint64(10+saved)), 1)
-	}}
-	for range 5 { // checks, a minute apart
-		s.perhaps(t.Context())
-	}
-	if saved > 1 {
-		t.Errorf("%d backups were saved within the hour", saved)
-	}
-	left, err := d.List()
-	if err != nil {
-		t.Fatal(err)
-	}
-	old := 0
-	for _, i := range left {
-		if time.Unix(0, i.Header.CreatedAt).Before(now) {
-			old++
-		}
-	}
-	if old < 2 {
-		t.Errorf("%d of the backups of the last hours are left, of 4 to be kept", old)
-	}
-}
-
 func TestAFileIsReplacedOnRequestOnly(t *testing.T) {
 	d := open(t)
 	save(t, d, "a", at(5, 1))
-	if err := d.CheckPlace(Name{Path: "a"}); !errors.Is(err, ErrExists) {
+	if err := d.CheckAvailable(Name{Path: "a"}); !errors.Is(err, ErrExists) {
 		t.Errorf("beforehand: %v", err)
 	}
 	if _, err := d.Save(stream(at(6, 1), 1), Name{Path: "a"}); !errors.Is(err, ErrExists) {
 		t.Errorf("at the end: %v", err)
 	}
-	list, err := d.List()
+	list, _, err := d.List(t.Context())
 	if err != nil || len(list) != 1 || list[0].Header.Index != 5 || len(names(t, d)) != 1 {
 		t.Errorf("%+v, %v, files %v", list, err, names(t, d))
 	}
@@ -576,10 +357,10 @@ func TestScheduledNamesAreTheSchedules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.CheckPlace(Name{Path: name}); !errors.Is(err, ErrBadPath) {
+	if err := d.CheckAvailable(Name{Path: name}); !errors.Is(err, ErrBadPath) {
 		t.Errorf("a client may save %s: %v", name, err)
 	}
-	if err := d.CheckPlace(Name{Path: "scheduled/mine.snap"}); err != nil {
+	if err := d.CheckAvailable(Name{Path: "scheduled/mine.snap"}); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,24 +1,21 @@
 package backup
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"math"
 	"os"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/atomicfile"
+	"github.com/neogan74/konsul/internal/disk/atomicfile"
+	"github.com/neogan74/konsul/internal/disk/writeback"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/writeback"
 )
 
 const (
@@ -32,10 +29,8 @@ const (
 )
 
 // DefaultName returns the name of a backup for which none is given.
-func DefaultName(h snapshot.Header) string { return name(defaultPrefix, h) }
-
-func name(prefix string, h snapshot.Header) string {
-	s := fmt.Sprintf("%s%s-%d", prefix, time.Unix(0, h.CreatedAt).UTC().Format(timeLayout), h.Index)
+func DefaultName(h snapshot.Header) string {
+	s := fmt.Sprintf("%s%s-%d", defaultPrefix, time.Unix(0, h.CreatedAt).UTC().Format(timeLayout), h.Index)
 	if h.Since > 0 {
 		s += fmt.Sprintf("-since-%d", h.Since)
 	}
@@ -59,8 +54,6 @@ type Name struct {
 	Path string
 	// Replace allows replacing a file that has the name. Otherwise the error is ErrExists.
 	Replace bool
-	// prefix begins a default name; "" = defaultPrefix.
-	prefix string
 }
 
 // of returns the name of a backup. From the second try on, a default name gets a number.
@@ -68,7 +61,7 @@ func (n Name) of(h snapshot.Header, try int) string {
 	if n.Path != "" {
 		return n.Path
 	}
-	s := name(cmp.Or(n.prefix, defaultPrefix), h)
+	s := DefaultName(h)
 	if try > 1 {
 		s = fmt.Sprintf("%s-%d%s", strings.TrimSuffix(s, extension), try, extension)
 	}
@@ -89,9 +82,9 @@ func (d *Dir) Save(stream Stream, as Name) (saved Saved, err error) {
 	if err != nil {
 		return saved, fmt.Errorf("making backup: %w", err)
 	}
-	defer f.Close() // synced and placed, or discarded
+	defer f.Close() // the file is synced and committed, or discarded
 	failpoint.Hit("backup.after-create")
-	w := Seal(d.whileRoom(writeback.NewWriter(f.File)), d.keys)
+	w := Seal(d.withSpaceCheck(writeback.NewWriter(f.File)), d.keys)
 	if saved.Header, saved.Footer, err = stream(w); err != nil {
 		return saved, fmt.Errorf("writing backup: %w", err)
 	}
@@ -105,7 +98,7 @@ func (d *Dir) Save(stream Stream, as Name) (saved Saved, err error) {
 	failpoint.Hit("backup.after-sync")
 	for try := 1; ; try++ {
 		saved.Name = as.of(saved.Header, try)
-		err := d.place(root, f, saved.Name, as.Replace)
+		err := d.commit(root, f, saved.Name, as.Replace)
 		switch {
 		case err == nil:
 			return saved, nil
@@ -119,15 +112,15 @@ func (d *Dir) Save(stream Stream, as Name) (saved Saved, err error) {
 // maxSameName bounds the number of backups with the same index and second.
 const maxSameName = 1000
 
-// place durably gives the finished file its name.
-func (d *Dir) place(root *os.Root, f *atomicfile.File, name string, replace bool) error {
+// commit durably gives the finished file its name.
+func (d *Dir) commit(root *os.Root, f *atomicfile.File, name string, replace bool) error {
 	if info, err := root.Lstat(name); err == nil && !info.Mode().IsRegular() {
-		return fmt.Errorf("%w: it is there and not a file", ErrBadPath)
+		return fmt.Errorf("%w: it exists and is not a regular file", ErrBadPath)
 	}
 	if err := root.MkdirAll(path.Dir(name), 0o700); err != nil {
 		return fmt.Errorf("%w: %w", ErrBadPath, err)
 	}
-	switch err := f.Place(name, replace); {
+	switch err := f.Commit(name, replace); {
 	case errors.Is(err, fs.ErrExist):
 		return ErrExists
 	case err != nil:
@@ -137,16 +130,16 @@ func (d *Dir) place(root *os.Root, f *atomicfile.File, name string, replace bool
 	return atomicfile.SyncDirs(root, name)
 }
 
-// CheckPlace checks, before a backup is streamed, whether its name is available. Errors:
+// CheckAvailable checks, before a backup is streamed, whether its name is available. Errors:
 // ErrBadPath, ErrExists.
-func (d *Dir) CheckPlace(as Name) error {
+func (d *Dir) CheckAvailable(as Name) error {
 	name := as.Path
 	if name == "" {
 		return nil
 	}
 	// A client's backup under a scheduled name would count towards backup.keep, and the
 	// schedule would remove an older backup for it.
-	if strings.HasPrefix(name, scheduledPrefix) {
+	if strings.HasPrefix(name, scheduledPrefix) || scheduledPattern.MatchString(path.Base(name)) {
 		return fmt.Errorf("%w: %s is a name for scheduled backups, choose another", ErrBadPath, d.Shown(name))
 	}
 	root, err := d.root(true)
@@ -157,7 +150,7 @@ func (d *Dir) CheckPlace(as Name) error {
 	info, err := root.Lstat(name)
 	switch {
 	case err == nil && !info.Mode().IsRegular():
-		return fmt.Errorf("%w: %s is there and not a file", ErrBadPath, d.Shown(name))
+		return fmt.Errorf("%w: %s exists and is not a regular file", ErrBadPath, d.Shown(name))
 	case err == nil && !as.Replace:
 		return fmt.Errorf("%w: %s", ErrExists, d.Shown(name))
 	case err == nil:
@@ -175,7 +168,7 @@ func (d *Dir) CheckPlace(as Name) error {
 			return fmt.Errorf("%w: %s: %w", ErrBadPath, d.Shown(dir), err)
 		}
 		if info, err := root.Lstat(dir); err == nil && info.Mode()&fs.ModeSymlink != 0 {
-			return fmt.Errorf("%w: %s is a link to nothing inside", ErrBadPath, d.Shown(dir))
+			return fmt.Errorf("%w: %s is a symbolic link without a target in the directory", ErrBadPath, d.Shown(dir))
 		}
 	}
 	return nil
@@ -194,96 +187,6 @@ func (d *Dir) Sweep(log hclog.Logger) {
 		log.Info("removed unfinished backups", "dir", d.path, "names", removed)
 	}
 	if err != nil {
-		log.Warn("removing unfinished backups", "dir", d.path, "error", err)
+		log.Warn("cannot remove unfinished backups", "dir", d.path, "error", err)
 	}
-}
-
-// SaveScheduled saves a backup for the schedule and then removes the oldest scheduled backups
-// of the same cluster until keep are left; 0 keeps all. A failed removal does not undo the
-// backup.
-func (d *Dir) SaveScheduled(stream Stream, keep int, log hclog.Logger) (Saved, error) {
-	saved, err := d.Save(stream, Name{prefix: scheduledPrefix})
-	if err != nil {
-		return saved, err
-	}
-	if err := d.prune(saved, keep, log); err != nil {
-		log.Warn("removing old scheduled backups", "error", err)
-	}
-	return saved, nil
-}
-
-// prune removes scheduled backups of the cluster that saved belongs to, the oldest first and
-// never saved itself. A backup that is newer than saved was made while a clock was ahead; its
-// age is unknown, so it is removed first. Backups under other names or of other clusters are
-// never removed: a new cluster may use the directory of a lost one.
-//
-// Files whose header cannot be read also stay, for example because their key is no longer in
-// the key file: they may belong to another cluster. The log names them.
-func (d *Dir) prune(saved Saved, keep int, log hclog.Logger) error {
-	if keep <= 0 {
-		return nil
-	}
-	all, unread, err := d.scheduled(saved.Header.ClusterID)
-	if err != nil {
-		return err
-	}
-	if n := len(unread); n > 0 {
-		log.Warn("retention keeps scheduled backups that cannot be read: `konsul backup inspect FILE` shows the cause, such as a missing key or an old format",
-			"dir", d.Shown(scheduledDir), "count", n, "names", unread[:min(n, maxNamed)])
-	}
-	all = slices.DeleteFunc(all, func(i Info) bool { return i.Name == saved.Name })
-	future := func(i Info) bool { return i.Header.CreatedAt > saved.Header.CreatedAt }
-	slices.SortStableFunc(all, func(a, b Info) int {
-		switch fa, fb := future(a), future(b); {
-		case fa == fb:
-			return 0 // in the order of the list
-		case fa:
-			return -1
-		}
-		return 1
-	})
-	for _, old := range all[:max(len(all)-(keep-1), 0)] {
-		if err := d.Remove(old.Name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// LastScheduled returns the time of a cluster's newest scheduled backup that is not after now;
-// zero if there is none.
-func (d *Dir) LastScheduled(cluster string, now time.Time) (time.Time, error) {
-	all, _, err := d.scheduled(cluster)
-	if err != nil {
-		return time.Time{}, err
-	}
-	var last time.Time
-	for _, i := range all {
-		if at := time.Unix(0, i.Header.CreatedAt); at.After(last) && !at.After(now) {
-			last = at
-		}
-	}
-	return last, nil
-}
-
-// maxNamed bounds the number of names in one line of the log.
-const maxNamed = 20
-
-// scheduled lists the backups that a cluster's schedule has saved, however many other files
-// there are, and the files with scheduled names that cannot be read.
-func (d *Dir) scheduled(cluster string) (all []Info, unread []string, err error) {
-	all, err = d.list(scheduledDir, math.MaxInt, func(name string, _ error) {
-		if strings.HasPrefix(name, scheduledPrefix) {
-			unread = append(unread, path.Base(name))
-		}
-	})
-	return slices.DeleteFunc(all, func(i Info) bool {
-		return !strings.HasPrefix(i.Name, scheduledPrefix) || i.Header.ClusterID != cluster
-	}), unread, err
-}
-
-func sortInfos(infos []Info) {
-	slices.SortStableFunc(infos, func(a, b Info) int {
-		return cmp.Or(cmp.Compare(a.Header.CreatedAt, b.Header.CreatedAt), strings.Compare(a.Name, b.Name))
-	})
 }

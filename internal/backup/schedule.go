@@ -1,130 +1,153 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Schedule periodically saves a full backup, on the node for which Mine is true, and keeps the
-// newest ones.
+// Position describes the state of a node that has applied every acknowledged write.
+type Position struct {
+	// Index is the applied index.
+	Index uint64
+	// Changed is an index after which no data has changed.
+	Changed uint64
+	// Oldest is the lowest index that an increment can start from.
+	Oldest uint64
+	// Marked has the indexes that the state records for the last backups. A backup is marked before
+	// it is stored.
+	Marked []uint64
+}
+
+// Schedule saves full backups and increments in a store, on the node for which Mine is true, and
+// removes old ones. Its methods are safe for concurrent use.
 type Schedule struct {
-	Dir *Dir
-	// Cluster returns the id of the cluster, "" while there is none. Backups of other clusters
-	// in Dir do not count.
-	Cluster func() string
-	// Every is the interval from the newest backup in Dir to the next one, by the wall clock.
+	Store Store
+	// Keys encrypt the backups; nil for none.
+	Keys *encryption.FileKeys
+	// Every is the interval of full backups, by the wall clock. 0 turns the schedule off.
 	Every time.Duration
-	Keep  int
+	// Increment is the interval of increments; 0 for none.
+	Increment time.Duration
+	// Keep is the number of full backups that stay, with their increments; 0 for all.
+	Keep int
+	Log  hclog.Logger
+
+	// Cluster returns the id of the cluster, "" while there is none.
+	Cluster func() string
 	// Mine reports whether this node saves the backups at the moment.
 	Mine func() bool
-	// Save streams a backup of the current state.
-	Save func(context.Context) Stream
-	Log  hclog.Logger
-	// Look is the interval of the checks; default: a tenth of Every, 1 s to 1 min.
-	Look time.Duration
+	// Position and Save are linearizable reads. Save streams a backup to w, an increment if since
+	// is not 0. It calls begin before the first write.
+	Position func(context.Context) (Position, error)
+	Save     func(ctx context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) error
 
-	pause time.Duration // after the last failure; 0 = it succeeded
-	again time.Time     // time of the next try after a failure
+	listing singleflight.Group
+	extra   *rate.Limiter // limits the full backups that start a new chain
 
-	mu   sync.Mutex
-	last time.Time // see Last
-	err  error     // see Trouble
+	mu     sync.Mutex
+	status Status       // without Err
+	began  time.Time    // of the current turn; zero between turns
+	errs   [tasks]error // of the last try of each task in the current turn
 }
 
-// Last returns the time of the newest scheduled backup that this node has seen; zero if there
-// is none. Only the node that saves the backups looks for it. Any goroutine may call Last.
-func (s *Schedule) Last() time.Time {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.last
+// Status is the state of the schedule on one node. The times are zero until the node saves the
+// backups, and stay when another node takes over.
+type Status struct {
+	// LastFull is the time of the newest full backup.
+	LastFull time.Time
+	// RecoveryPoint is the time up to which the store has all writes. With increments it also
+	// advances while no data changes.
+	RecoveryPoint time.Time
+	// Err is not nil while the backups of this node fail or are late.
+	Err error
 }
 
-// Trouble returns why the last try to save a backup on this node failed; nil if it succeeded,
-// or if another node saves them now. Any goroutine may call it.
-func (s *Schedule) Trouble() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.err
-}
+// minLate is the minimum age of the recovery point that counts as late.
+const minLate = 10 * time.Second
 
-// note stores the outcome of a try. A zero last leaves Last unchanged.
-func (s *Schedule) note(last time.Time, err error) {
+// Status returns the current state. It does not wait for the store.
+func (s *Schedule) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !last.IsZero() {
-		s.last = last
+	status := s.status
+	age := min(time.Since(s.began), time.Since(status.RecoveryPoint))
+	if err := cmp.Or(s.errs[:]...); err != nil {
+		status.Err = fmt.Errorf("scheduled backups fail: %w", err)
+	} else if s.Increment > 0 && !s.began.IsZero() && age > max(3*s.Increment, minLate) {
+		status.Err = fmt.Errorf("scheduled backups are late: none has reached %s for %v", s.Store, age.Round(time.Second))
 	}
-	s.err = err
+	return status
 }
 
-// maxPause bounds the pause after a failure. The usual cause is a full disk, which each try
-// would fill again.
-const maxPause = time.Hour
+// rangesTimeout bounds the listing of Ranges.
+const rangesTimeout = 20 * time.Second
 
-// Run works until ctx ends. It repeats a failed backup at the next check, then after a pause
-// that doubles each time, up to an hour or Every.
+// Ranges lists the scheduled backups of all clusters in the store. Concurrent calls share one
+// listing, and must not change the result.
+func (s *Schedule) Ranges(ctx context.Context) ([]Range, error) {
+	listed := s.listing.DoChan("", func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rangesTimeout)
+		defer cancel()
+		all, _, err := listNames(ctx, s.Store, scheduledPrefix)
+		return newCatalog(all).Ranges(), err
+	})
+	select {
+	case r := <-listed:
+		return r.Val.([]Range), r.Err
+	case <-ctx.Done():
+		return []Range{}, ctx.Err()
+	}
+}
+
+// mineInterval is the interval of the calls of Mine.
+const mineInterval = 250 * time.Millisecond
+
+// extraBurst is how many full backups may start a new chain in quick succession. After them the
+// limit is one an hour.
+const extraBurst = 8
+
+// Run works until ctx ends. Call it once.
 func (s *Schedule) Run(ctx context.Context) {
-	if s.Every <= 0 {
-		return
-	}
-	tick := time.NewTicker(s.look())
-	defer tick.Stop()
-	for {
-		if s.Mine() {
-			s.perhaps(ctx)
-		} else {
-			s.note(time.Time{}, nil)
+	s.extra = rate.NewLimiter(rate.Every(time.Hour), extraBurst)
+	for s.Every > 0 && sleep.For(ctx, mineInterval) == nil {
+		if !s.Mine() {
+			continue
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
+		if cluster := s.Cluster(); cluster != "" {
+			s.takeTurn(ctx, cluster)
 		}
 	}
 }
 
-func (s *Schedule) look() time.Duration {
-	if s.Look > 0 {
-		return s.Look
+// takeTurn starts a turn and saves backups until Mine is false or the turn ends itself.
+func (s *Schedule) takeTurn(ctx context.Context, cluster string) {
+	ctx, end := context.WithCancel(ctx)
+	s.locked(func() { s.began = time.Now() })
+	var wg sync.WaitGroup
+	wg.Go(func() { newTurn(s, cluster, end).run(ctx) })
+	for sleep.For(ctx, mineInterval) == nil {
+		if !s.Mine() {
+			end()
+		}
 	}
-	return min(max(s.Every/10, time.Second), time.Minute)
+	wg.Wait()
+	s.locked(func() { s.began, s.errs = time.Time{}, [tasks]error{} })
 }
 
-func (s *Schedule) perhaps(ctx context.Context) {
-	cluster := s.Cluster()
-	if cluster == "" || time.Now().Before(s.again) {
-		return
-	}
-	// A backup from the future (the clock was ahead) must not stop the schedule.
-	last, err := s.Dir.LastScheduled(cluster, time.Now())
-	if err != nil {
-		s.failed(last, fmt.Errorf("looking for the last one: %w", err))
-		return
-	}
-	if !last.IsZero() && time.Since(last) < s.Every {
-		s.pause = 0
-		s.note(last, nil)
-		return
-	}
-	begin := time.Now()
-	saved, err := s.Dir.SaveScheduled(s.Save(ctx), s.Keep, s.Log)
-	switch {
-	case err == nil:
-		s.pause = 0
-		s.note(time.Unix(0, saved.Header.CreatedAt), nil)
-		s.Log.Info("scheduled backup saved", "name", saved.Name, "index", saved.Header.Index, "bytes", saved.Footer.Size, "took", time.Since(begin))
-	case ctx.Err() == nil:
-		s.failed(last, err)
-	}
-}
-
-func (s *Schedule) failed(last time.Time, err error) {
-	s.pause = min(max(2*s.pause, s.look()), s.Every, maxPause)
-	s.again = time.Now().Add(s.pause)
-	s.note(last, fmt.Errorf("the last scheduled backup failed: %w", err))
-	s.Log.Error("a scheduled backup failed; it is tried again", "in", s.pause, "error", err)
+func (s *Schedule) locked(fn func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fn()
 }

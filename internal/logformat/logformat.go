@@ -1,9 +1,9 @@
 // Package logformat numbers the formats of the Raft log. Snapshots, backups and data directories
 // have the format of the log that they come from.
 //
-// Every kind of entry, field and enumeration value belongs to a format. So does every change of
-// what an entry does. A cluster raises its format when every member reads the new one, and never
-// lowers it. fsm/DESIGN.md says how to add a format.
+// Every kind of entry, field and enumeration value belongs to a format. So does every change of an
+// entry's effect. A cluster raises its format when every member reads the new one, and never lowers
+// it. fsm/DESIGN.md says how to add a format.
 package logformat
 
 import (
@@ -13,14 +13,15 @@ import (
 
 // First is the format of a new cluster, and the oldest one that this version reads. Lower numbers
 // belong to versions that were never released.
-const First = 5
+const First = 6
 
 // Only package formattest changes these variables, before any node starts.
 var (
 	// Newest is the newest format that this version reads.
 	Newest uint32 = First
 
-	// Added has the format of each part of command.proto that First does not have, by its full name.
+	// Added has the format of each part of a command that First does not have, by its full name.
+	// Commands also contain the messages Service, Check and Node of record.proto.
 	Added = map[string]uint32{}
 )
 

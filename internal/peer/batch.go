@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// BatchHandler handles requests that arrived together, without a goroutine and a timer for
-// each. It runs on the goroutine that reads the connection, so it must not block. Each request
-// must be answered, from any goroutine, or passed to Handle.
+// BatchHandler handles requests that arrived together, without a goroutine and a timer for each. It
+// runs on the goroutine that reads the connection, so it must not block. Each request must get a
+// call of Respond, from any goroutine, or of Handle.
 type BatchHandler func(requests []*Request)
 
 // Request is one request for a BatchHandler.
@@ -22,7 +22,7 @@ type Request struct {
 
 	ss    *session
 	m     *method
-	ctx   context.Context // of the connection
+	ctx   context.Context // ends with the connection
 	frame frame
 }
 
@@ -43,9 +43,9 @@ func (r *Request) RequestID() string { return string(r.frame.requestID) }
 // Handle runs h for this request on a goroutine. Call it before the BatchHandler returns.
 func (r *Request) Handle(h Handler) { r.ss.begin(r.ctx, r.frame, r.m, h) }
 
-// Answer ends the request. It does not block, and nothing is sent before Flush.
-func (r *Request) Answer(body []byte, err error) {
-	it := r.m.answer(r.frame.id, body, err)
+// Respond ends the request. It does not block, and nothing is sent before Flush.
+func (r *Request) Respond(body []byte, err error) {
+	it := r.m.response(r.frame.id, body, err)
 	if !r.ss.w.add(it) {
 		go r.ss.w.put(it) // blocks while the caller does not read
 	}
@@ -54,10 +54,10 @@ func (r *Request) Answer(body []byte, err error) {
 // SameCaller reports whether two requests came over one connection.
 func (r *Request) SameCaller(o *Request) bool { return r.ss == o.ss }
 
-// Flush sends the answers of all requests of r's connection.
+// Flush sends the responses of all requests of r's connection.
 func (r *Request) Flush() { r.ss.w.flush() }
 
-// gathered are requests that were read together.
+// gathered has requests that were read together.
 type gathered struct {
 	ss       *session
 	method   *method

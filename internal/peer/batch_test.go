@@ -31,14 +31,14 @@ func batches(t *testing.T) (l *Listener, calls, requests *atomic.Int64) {
 		requests.Add(int64(len(rs)))
 		go func() { // answered later, in another order, from another goroutine
 			for i := len(rs) - 1; i >= 0; i-- {
-				rs[i].Answer([]byte(rs[i].From()+":"+string(rs[i].Body)), nil)
+				rs[i].Respond([]byte(rs[i].From()+":"+string(rs[i].Body)), nil)
 			}
 			rs[0].Flush()
 		}()
 	})
 	l.server.HandleBatch(refused, roomy, func(rs []*Request) {
 		for _, r := range rs {
-			r.Answer(nil, fmt.Errorf("wrapped: %w", &Error{Code: 123, Text: "no"}))
+			r.Respond(nil, fmt.Errorf("wrapped: %w", &Error{Code: 123, Text: "no"}))
 			r.Flush()
 		}
 	})
@@ -52,7 +52,7 @@ func batches(t *testing.T) (l *Listener, calls, requests *atomic.Int64) {
 	})
 	l.server.HandleBatch(big, roomy, func(rs []*Request) {
 		for _, r := range rs {
-			r.Answer(make([]byte, MaxBody+1), nil)
+			r.Respond(make([]byte, MaxBody+1), nil)
 			r.Flush()
 		}
 	})
@@ -76,7 +76,7 @@ func TestBatchesAnswerEachRequest(t *testing.T) {
 			case 2:
 				method, want = slowly, "client waited:"+body
 			}
-			got, err := c.Call(ctx, l.Addr().String(), method, []byte(body))
+			got, err := c.Call(ctx, "server", l.Addr().String(), method, []byte(body))
 			if err != nil || string(got) != want {
 				t.Errorf("call %d: %d bytes, %v", i, len(got), err)
 			}
@@ -93,11 +93,11 @@ func TestErrorsOfBatchesCrossTheWire(t *testing.T) {
 	l, _, _ := batches(t)
 	c := client(t, "c")
 	var remote *Error
-	_, err := c.Call(testkit.Context(t), l.Addr().String(), refused, nil)
+	_, err := c.Call(testkit.Context(t), "server", l.Addr().String(), refused, nil)
 	if !errors.As(err, &remote) || remote.Code != 123 {
 		t.Errorf("refused: %v", err)
 	}
-	_, err = c.Call(testkit.Context(t), l.Addr().String(), big, nil)
+	_, err = c.Call(testkit.Context(t), "server", l.Addr().String(), big, nil)
 	if !errors.As(err, &remote) || remote.Code != CodeTooLarge {
 		t.Errorf("too large an answer: %v", err)
 	}
@@ -110,14 +110,14 @@ func TestBatchesAreToldTheDeadline(t *testing.T) {
 		const left = 215
 		l.server.HandleBatch(left, roomy, func(rs []*Request) {
 			for _, r := range rs {
-				r.Answer([]byte(fmt.Sprint(r.Deadline.IsZero(), time.Until(r.Deadline) > testkit.Timeout-2*time.Second)), nil)
+				r.Respond([]byte(fmt.Sprint(r.Deadline.IsZero(), time.Until(r.Deadline) > testkit.Timeout-2*time.Second)), nil)
 				r.Flush()
 			}
 		})
-		if got, err := c.Call(testkit.Context(t), l.Addr().String(), left, nil); err != nil || string(got) != "false true" {
+		if got, err := c.Call(testkit.Context(t), "server", l.Addr().String(), left, nil); err != nil || string(got) != "false true" {
 			t.Errorf("with a deadline: %s, %v", got, err)
 		}
-		if got, err := c.Call(context.Background(), l.Addr().String(), left, nil); err != nil || string(got) != "true false" {
+		if got, err := c.Call(context.Background(), "server", l.Addr().String(), left, nil); err != nil || string(got) != "true false" {
 			t.Errorf("without one: %s, %v", got, err)
 		}
 	})
@@ -130,7 +130,7 @@ func TestRequestIDsArrive(t *testing.T) {
 	l.server.Handle(one, roomy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return []byte(RequestID(ctx)), nil })
 	l.server.HandleBatch(batch, roomy, func(rs []*Request) {
 		for _, r := range rs {
-			r.Answer([]byte(r.RequestID()), nil)
+			r.Respond([]byte(r.RequestID()), nil)
 			r.Flush()
 		}
 	})
@@ -140,7 +140,7 @@ func TestRequestIDsArrive(t *testing.T) {
 			if given != "" {
 				ctx = WithRequestID(ctx, given)
 			}
-			if got, err := c.Call(ctx, l.Addr().String(), method, nil); err != nil || string(got) != want {
+			if got, err := c.Call(ctx, "server", l.Addr().String(), method, nil); err != nil || string(got) != want {
 				t.Errorf("method %d: %.20q arrives as %.20q, %v", method, given, got, err)
 			}
 		}
@@ -156,7 +156,7 @@ func TestAnswersNeverWait(t *testing.T) {
 			defer close(done)
 			for i := range 10 {
 				r := &Request{ss: ss, m: newMethod(1, roomy), frame: frame{id: uint64(i)}}
-				r.Answer(make([]byte, MaxBody), nil)
+				r.Respond(make([]byte, MaxBody), nil)
 				r.Flush()
 			}
 		}()
@@ -166,7 +166,7 @@ func TestAnswersNeverWait(t *testing.T) {
 			t.Fatal("an answer waits for a caller that does not read")
 		}
 		ss.w.close() // ends the waiting for room
-		(&Request{ss: ss, m: newMethod(1, roomy)}).Answer(nil, nil)
+		(&Request{ss: ss, m: newMethod(1, roomy)}).Respond(nil, nil)
 	})
 }
 

@@ -11,18 +11,18 @@ import (
 // Bounds are the resources that the requests of one method may use on a node. The server
 // enforces them.
 type Bounds struct {
-	// Request and Answer are the largest bodies, in bytes; at most MaxBody.
-	Request, Answer int
+	// Request and Response are the largest bodies, in bytes; at most MaxBody.
+	Request, Response int
 	// InFlight bounds the bytes of requests, of all callers together, that handlers process at
-	// once; further requests are answered with CodeBusy. A BatchHandler must limit itself.
+	// once; further requests fail with CodeBusy. A BatchHandler must limit itself.
 	InFlight int64
 	// Time bounds a request, whatever the caller's deadline is.
 	Time time.Duration
 }
 
-// Small returns bounds for requests and answers of a few fields.
+// Small returns bounds for requests and responses of a few fields.
 func Small(t time.Duration) Bounds {
-	return Bounds{Request: 64 << 10, Answer: 1 << 20, InFlight: 8 << 20, Time: t}
+	return Bounds{Request: 64 << 10, Response: 1 << 20, InFlight: 8 << 20, Time: t}
 }
 
 // requestCost is added to the body size of each request, for its goroutine and context.
@@ -38,7 +38,7 @@ type method struct {
 }
 
 func newMethod(id uint16, b Bounds) *method {
-	if b.Request <= 0 || b.Request > MaxBody || b.Answer <= 0 || b.Answer > MaxBody || b.InFlight < int64(b.Request) || b.Time <= 0 {
+	if b.Request <= 0 || b.Request > MaxBody || b.Response <= 0 || b.Response > MaxBody || b.InFlight < int64(b.Request) || b.Time <= 0 {
 		panic(fmt.Sprintf("peer: method %d has no bounds, or they are out of range: %+v", id, b))
 	}
 	return &method{Bounds: b}
@@ -56,7 +56,7 @@ func (m *method) admit(size int) bool {
 
 func (m *method) release(size int) { m.inFlight.Add(-int64(size + requestCost)) }
 
-// time returns the time limit of a request whose caller waits leftMS (0 = for ever).
+// time returns the time limit of a request whose caller waits leftMS (0 = forever).
 func (m *method) time(leftMS uint32) time.Duration {
 	if leftMS == 0 {
 		return m.Time

@@ -10,16 +10,16 @@ import (
 )
 
 // roomy has no effective limits, for tests that are not about them.
-var roomy = Bounds{Request: MaxBody, Answer: MaxBody, InFlight: 1 << 30, Time: time.Minute}
+var roomy = Bounds{Request: MaxBody, Response: MaxBody, InFlight: 1 << 30, Time: time.Minute}
 
 func TestNoMethodWithoutBounds(t *testing.T) {
 	for name, b := range map[string]Bounds{
 		"none":             {},
-		"no request":       {Answer: 1, InFlight: 1, Time: 1},
+		"no request":       {Response: 1, InFlight: 1, Time: 1},
 		"no answer":        {Request: 1, InFlight: 1, Time: 1},
-		"no memory":        {Request: 1, Answer: 1, Time: 1},
-		"no time":          {Request: 1, Answer: 1, InFlight: 1},
-		"more than a body": {Request: MaxBody + 1, Answer: 1, InFlight: 1 << 30, Time: 1},
+		"no memory":        {Request: 1, Response: 1, Time: 1},
+		"no time":          {Request: 1, Response: 1, InFlight: 1},
+		"more than a body": {Request: MaxBody + 1, Response: 1, InFlight: 1 << 30, Time: 1},
 	} {
 		func() {
 			defer func() {
@@ -37,11 +37,11 @@ func TestMethodsKeepTheirBounds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const bounded, stuck = 50, 51
 		l, c := node(t, "c"), client(t, "c")
-		l.server.Handle(bounded, Bounds{Request: 10, Answer: 10, InFlight: 10, Time: time.Minute}, func(_ context.Context, _ string, b []byte) ([]byte, error) {
+		l.server.Handle(bounded, Bounds{Request: 10, Response: 10, InFlight: 10, Time: time.Minute}, func(_ context.Context, _ string, b []byte) ([]byte, error) {
 			return append(b, b...), nil
 		})
 		entered := make(chan struct{}, 1)
-		l.server.Handle(stuck, Bounds{Request: 10, Answer: 10, InFlight: 10, Time: 300 * time.Millisecond}, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		l.server.Handle(stuck, Bounds{Request: 10, Response: 10, InFlight: 10, Time: 300 * time.Millisecond}, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			entered <- struct{}{}
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -49,7 +49,7 @@ func TestMethodsKeepTheirBounds(t *testing.T) {
 		call := func(method uint16, size int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			_, err := c.Call(ctx, l.Addr().String(), method, make([]byte, size))
+			_, err := c.Call(ctx, "server", l.Addr().String(), method, make([]byte, size))
 			return err
 		}
 		code := func(err error) uint16 {

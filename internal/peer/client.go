@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/internal/nodetls"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
 const (
@@ -18,29 +18,33 @@ const (
 	maxBackoff = time.Second
 )
 
-// Client calls methods of other nodes. It keeps one connection for each address and sends many
+// Client calls methods of other nodes. It keeps one connection for each node and sends many
 // requests at a time over it.
 type Client struct {
 	dialer *Dialer
 
 	mu     sync.Mutex
-	links  map[string]*link
+	links  map[target]*link
 	closed bool
 }
 
+// target is a node and the address at which it is expected.
+type target struct{ id, addr string }
+
 // NewClient returns a client that connects at the first call.
 func NewClient(d *Dialer) *Client {
-	return &Client{dialer: d, links: make(map[string]*link)}
+	return &Client{dialer: d, links: make(map[target]*link)}
 }
 
-// Call runs method on the node at addr. If the other node answers with an error, it is an
-// *Error. Without an answer the error is ErrNotSent (certainly not executed) or ErrInterrupted
-// (unknown). The deadline of ctx is sent with the request.
-func (c *Client) Call(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error) {
+// Call runs method on node id at addr. If the other node responds with an error, it is an *Error.
+// Without a response the error is ErrNotSent (certainly not executed) or ErrInterrupted (unknown).
+// The deadline of ctx is sent with the request. Another node at addr never gets the request: the
+// error is ErrNotSent and ErrWrongNode.
+func (c *Client) Call(ctx context.Context, id, addr string, method uint16, body []byte) ([]byte, error) {
 	if len(body) > MaxBody {
 		return nil, fmt.Errorf("%w: %w: %d bytes", ErrNotSent, ErrTooLarge, len(body))
 	}
-	l, err := c.link(addr)
+	l, err := c.link(target{id, addr})
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +55,8 @@ func (c *Client) Call(ctx context.Context, addr string, method uint16, body []by
 	return conn.call(ctx, method, body)
 }
 
-// CallForming is Call on a separate connection, for a method of HandleForming: the other node
-// may be in no cluster or in another one. It only answers nodes that prove themselves with TLS.
+// CallForming is Call on a separate connection, for a method of HandleForming: the other node may
+// be in no cluster or in another one. It only serves nodes that authenticate themselves with TLS.
 func (c *Client) CallForming(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error) {
 	raw, _, err := c.dialer.Dial(ctx, addr, KindForming)
 	if err != nil {
@@ -84,31 +88,31 @@ func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true
 	links := c.links
-	c.links = make(map[string]*link)
+	c.links = make(map[target]*link)
 	c.mu.Unlock()
 	for _, l := range links {
 		l.close()
 	}
 }
 
-func (c *Client) link(addr string) (*link, error) {
+func (c *Client) link(to target) (*link, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, ErrClosed)
 	}
-	l := c.links[addr]
+	l := c.links[to]
 	if l == nil {
-		l = &link{addr: addr}
-		c.links[addr] = l
+		l = &link{target: to}
+		c.links[to] = l
 	}
 	return l, nil
 }
 
-// link manages the connection to one address: at most one is current, and the pause after each
+// link manages the connection to one target: at most one is current, and the pause after each
 // failure grows.
 type link struct {
-	addr string
+	target
 
 	mu      sync.Mutex
 	conn    *clientConn
@@ -163,7 +167,7 @@ func (l *link) usable() bool {
 func (l *link) dial(d *Dialer, done chan struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
-	raw, _, err := d.Dial(ctx, l.addr, KindRPC)
+	raw, err := d.DialNode(ctx, l.id, l.addr, KindRPC)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer close(done)

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/neogan74/konsul/internal/mono"
-	"github.com/neogan74/konsul/internal/nodetls"
+	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
 const (
@@ -84,7 +84,7 @@ func (c *clientConn) outdated() bool {
 	return ok && secured.Outdated()
 }
 
-// call sends one request and waits for its answer.
+// call sends one request and waits for its response.
 func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
@@ -158,7 +158,7 @@ func (c *clientConn) read() error {
 	}
 }
 
-// keepAlive closes the connection if the other end accepts data and never answers.
+// keepAlive closes the connection if the other end accepts data and never responds.
 func (c *clientConn) keepAlive() {
 	tick := time.NewTicker(pingEvery)
 	defer tick.Stop()
@@ -175,7 +175,7 @@ func (c *clientConn) keepAlive() {
 				continue
 			}
 			if c.lastRead.Longer(silence) {
-				c.close(fmt.Errorf("no answer for %s", silence))
+				c.close(fmt.Errorf("no response for %s", silence))
 				return
 			}
 			c.w.put(item{size: lenSize + frameHeader, encode: func(b []byte) []byte {

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/neogan74/konsul/internal/nodetls"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
 const (
@@ -55,6 +55,20 @@ func (d *Dialer) Dial(ctx context.Context, addr string, kind Kind) (net.Conn, st
 		return nil, "", err
 	}
 	return d.introduce(conn, addr, certified, kind)
+}
+
+// DialNode is Dial for node id. It returns ErrWrongNode if addr leads to another node, as an
+// outdated DNS record can. Use it for every connection that is kept.
+func (d *Dialer) DialNode(ctx context.Context, id, addr string, kind Kind) (net.Conn, error) {
+	conn, found, err := d.Dial(ctx, addr, kind)
+	if err != nil {
+		return nil, err
+	}
+	if found != id {
+		_ = conn.Close()
+		return nil, fmt.Errorf("%w: %s leads to node %s instead of %s: check the address and its DNS record", ErrWrongNode, addr, found, id)
+	}
+	return conn, nil
 }
 
 // formOver is Dial for KindForming over a connection to addr that is open already.

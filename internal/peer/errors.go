@@ -11,9 +11,12 @@ var (
 	ErrNotSent = errors.New("request not sent")
 	// ErrInterrupted means that the connection or the context ended after the request may have
 	// been sent: it is unknown whether it was executed.
-	ErrInterrupted = errors.New("no answer to a request that may have been sent")
+	ErrInterrupted = errors.New("no response to a request that may have been sent")
 	// ErrWrongCluster means the two nodes have different cluster ids.
 	ErrWrongCluster = errors.New("node belongs to another cluster")
+	// ErrWrongNode means that an address leads to another node of the cluster than the intended
+	// one.
+	ErrWrongNode = errors.New("wrong node")
 	// ErrNoCluster means one of the two nodes belongs to no cluster yet.
 	ErrNoCluster = errors.New("node has not joined a cluster")
 	// ErrHandshake means that the other end does not speak this protocol or refused the
@@ -23,7 +26,7 @@ var (
 	ErrSameNode = fmt.Errorf("%w: %s", ErrHandshake, sameNode)
 	// ErrFrame means that a frame violates the format or its limits.
 	ErrFrame = errors.New("malformed frame")
-	// ErrTooLarge means a request or an answer is larger than MaxBody.
+	// ErrTooLarge means a request or a response is larger than MaxBody.
 	ErrTooLarge = errors.New("message too large")
 	// ErrClosed means this end was closed.
 	ErrClosed = errors.New("peer connection closed")
@@ -35,7 +38,7 @@ const (
 	CodeInternal uint16 = 1
 	// CodeUnknownMethod: the other node has no such method (an older version).
 	CodeUnknownMethod uint16 = 2
-	// CodeTooLarge: the answer did not fit into a frame.
+	// CodeTooLarge: the response did not fit into a frame.
 	CodeTooLarge uint16 = 3
 	// CodeBusy: the other node has too many requests in progress. The request was not executed.
 	CodeBusy uint16 = 4
@@ -44,7 +47,7 @@ const (
 )
 
 // Error is an error that is sent to the caller. A handler returns one to choose the code.
-// Client.Call returns one if, and only if, the other node answered with it.
+// Client.Call returns one if, and only if, the other node responded with it.
 type Error struct {
 	Code uint16
 	Text string

@@ -18,7 +18,7 @@ import (
 //	ping, pong: nothing: the other end is alive
 //	request id: | the id of the client's request that the next frame, a request, is part of |
 //
-// length counts what follows it. id is chosen by the dialler and repeated in the answer.
+// length counts the bytes that follow it. id is chosen by the dialler and repeated in the response.
 const (
 	frameRequest   = 1
 	frameResponse  = 2
@@ -32,7 +32,7 @@ const (
 	frameHeader = 1 + 8
 	requestHead = 2 + 4
 
-	// MaxBody is the largest body of a request or an answer, in bytes.
+	// MaxBody is the largest body of a request or a response, in bytes.
 	MaxBody  = 2 << 20
 	maxFrame = frameHeader + requestHead + MaxBody
 	// maxText bounds the text and the detail of an error.
@@ -47,7 +47,7 @@ type frame struct {
 	leftMS uint32
 	body   []byte
 	err    *Error
-	// requestID is what the frame before a request says.
+	// requestID is the content of the request id frame before a request.
 	requestID []byte
 }
 

@@ -22,11 +22,11 @@ import (
 //	| "KNSL" | version (1) | status (1) | node len (1)| node id | text len (1)| text |
 //	+--------+-------------+------------+-------------+---------+-------------+------+
 //
-// A listener answers with its own version, so that a dialler of another version can report the
+// A listener responds with its own version, so that a dialler of another version can report the
 // mismatch.
 const (
 	magic   = "KNSL"
-	version = 2 // 1 belongs to the log formats before logformat.First
+	version = 3 // 1 and 2 belong to the log formats before logformat.First
 
 	// handshakeTimeout bounds the duration of a handshake.
 	handshakeTimeout = 5 * time.Second
@@ -83,7 +83,7 @@ func greet(conn net.Conn, h hello, certified string) (string, error) {
 	}
 	status, err := readPreamble(conn)
 	if err != nil && certified != "" {
-		return "", fmt.Errorf("%s may not accept this node's certificate, its log says why: %w", certified, err)
+		return "", fmt.Errorf("%s may not accept this node's certificate; see its log for the reason: %w", certified, err)
 	}
 	if err != nil {
 		return "", err
@@ -93,7 +93,7 @@ func greet(conn net.Conn, h hello, certified string) (string, error) {
 		return "", err
 	}
 	if certified != "" && nodeID != certified {
-		return "", fmt.Errorf("%w: it says that it is node %q, and its certificate is of node %q", ErrHandshake, nodeID, certified)
+		return "", fmt.Errorf("%w: it claims to be node %q, but its certificate names node %q", ErrHandshake, nodeID, certified)
 	}
 	text, err := readShort(conn)
 	if err != nil {
@@ -105,10 +105,10 @@ func greet(conn net.Conn, h hello, certified string) (string, error) {
 	return nodeID, conn.SetDeadline(time.Time{})
 }
 
-// receive reads a dialler's hello and answers it. A refused connection does not reach users of
-// this package. heard is called with the hello before the answer. The dialler's node id must
+// receive reads a dialler's hello and responds to it. A refused connection does not reach users of
+// this package. onHello is called with the hello before the response. The dialler's node id must
 // match certified if that is set. The caller has set a deadline, which receive clears.
-func receive(conn net.Conn, self Identity, certified string, allowed []Kind, heard func(hello)) (hello, error) {
+func receive(conn net.Conn, self Identity, certified string, allowed []Kind, onHello func(hello)) (hello, error) {
 	kind, err := readPreamble(conn)
 	if errors.Is(err, errVersion) {
 		_, _ = conn.Write(append([]byte(magic), version, statusRefused)) // err is the cause to report
@@ -123,16 +123,16 @@ func receive(conn net.Conn, self Identity, certified string, allowed []Kind, hea
 	if h.nodeID, err = readShort(conn); err != nil {
 		return hello{}, err
 	}
-	status, text := byte(statusRefused), fmt.Sprintf("the caller says that it is node %q, and its certificate is of node %q", h.nodeID, certified)
+	status, text := byte(statusRefused), fmt.Sprintf("the caller claims to be node %q, but its certificate names node %q", h.nodeID, certified)
 	if certified == "" || h.nodeID == certified {
-		heard(h)
-		status, text = judge(h, self, allowed)
+		onHello(h)
+		status, text = checkHello(h, self, allowed)
 	}
 	msg := append([]byte(magic), version, status)
 	msg = appendShort(msg, self.NodeID())
 	msg = appendShort(msg, text)
 	if _, err := conn.Write(msg); err != nil {
-		return hello{}, fmt.Errorf("answering handshake: %w", err)
+		return hello{}, fmt.Errorf("responding to handshake: %w", err)
 	}
 	if err := statusError(status, text); err != nil {
 		return hello{}, fmt.Errorf("refusing node %q: %w", h.nodeID, err)
@@ -140,10 +140,10 @@ func receive(conn net.Conn, self Identity, certified string, allowed []Kind, hea
 	return h, conn.SetDeadline(time.Time{})
 }
 
-// judge decides whether to accept a dialler: both nodes must belong to the same cluster and
-// have different ids. So a foreign node cannot disturb elections. Nodes that form a cluster
-// have no cluster id yet and are authenticated by their certificates.
-func judge(h hello, self Identity, allowed []Kind) (status byte, text string) {
+// checkHello decides whether to accept a dialler: both nodes must belong to the same cluster and
+// have different ids. So a foreign node cannot disturb elections. Nodes that form a cluster have no
+// cluster id yet and are authenticated by their certificates.
+func checkHello(h hello, self Identity, allowed []Kind) (status byte, text string) {
 	switch own := self.ClusterID(); {
 	case !slices.Contains(allowed, h.kind):
 		return statusRefused, fmt.Sprintf("connections of kind %d are not allowed here", h.kind)
@@ -213,7 +213,7 @@ func readPreamble(r io.Reader) (byte, error) {
 		return 0, fmt.Errorf("%w: not a Konsul node", ErrHandshake)
 	}
 	if v := b[len(magic)]; v != version {
-		return 0, fmt.Errorf("%w: the other node speaks version %d, this one %d", errVersion, v, version)
+		return 0, fmt.Errorf("%w: the other node uses protocol version %d, and this node uses %d", errVersion, v, version)
 	}
 	return b[len(magic)+1], nil
 }

@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/mono"
-	"github.com/neogan74/konsul/internal/nodetls"
-	"github.com/neogan74/konsul/internal/sleep"
+	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
 const (
@@ -24,9 +24,9 @@ const (
 	// oldest one of the host with the most is closed. Nodes complete the handshake at once, so
 	// idle connections of other hosts cannot keep them out.
 	maxHandshakes = 128
-	// complainEvery is the minimum interval between log messages about refused certificates, so
-	// that other hosts cannot flood the log.
-	complainEvery = time.Minute
+	// refusalLogInterval is the minimum interval between log messages about refused certificates,
+	// so that other hosts cannot flood the log.
+	refusalLogInterval = time.Minute
 )
 
 // WrapFunc adds a layer around a connection, below TLS. dialled is the address of an outgoing
@@ -66,9 +66,9 @@ type Listener struct {
 	mu     sync.Mutex
 	conns  map[net.Conn]struct{}
 	silent list.List // of net.Conn: handshakes in progress, the oldest first
-	// complained is when a refused certificate was last logged.
-	complained mono.Instant
-	// asked are the open questions of SameNodeAt; true = this listener received the question itself.
+	// refusalLogged is when a refused certificate was last logged.
+	refusalLogged mono.Instant
+	// asked has the pending probes of SameNodeAt; true = this listener received the probe itself.
 	asked map[string]bool
 }
 
@@ -99,7 +99,7 @@ func Listen(opts Options, server *Server) (*Listener, error) {
 	return l, nil
 }
 
-// Addr is the advertised address as configured: a host name stays one.
+// Addr is the advertised address as configured: a host name is not resolved.
 func (l *Listener) Addr() net.Addr { return addr(l.opts.AdvertiseAddr) }
 
 type addr string
@@ -113,7 +113,8 @@ type raftStream struct {
 	node string
 }
 
-// Accept returns the next Raft stream and the id of the node that opened it; net.ErrClosed after Close.
+// Accept returns the next Raft stream and the id of the node that opened it; net.ErrClosed after
+// Close.
 func (l *Listener) Accept() (conn net.Conn, node string, err error) {
 	select {
 	case s := <-l.raft:
@@ -147,7 +148,7 @@ func (l *Listener) DropConnections() {
 	conns := slices.Collect(maps.Keys(l.conns))
 	l.mu.Unlock()
 	for _, conn := range conns {
-		_ = conn.Close() // takes the lock
+		_ = conn.Close() // conn.Close takes the lock
 	}
 }
 
@@ -170,8 +171,8 @@ func (l *Listener) accept() {
 	}
 }
 
-// Take serves a connection that another port of this node has accepted. Only nodes that form or join a
-// cluster can use it.
+// Take serves a connection that another port of this node has accepted. Only nodes that form or
+// join a cluster can use it.
 func (l *Listener) Take(conn net.Conn) {
 	l.mu.Lock()
 	closed := l.ctx.Err() != nil
@@ -221,7 +222,8 @@ func (l *Listener) crowd() *list.Element {
 // hangUp ends the handshake of a connection.
 func hangUp(e *list.Element) { _ = e.Value.(net.Conn).Close() }
 
-// introduced unregisters the connection of expect; false if it was closed to make room.
+// introduced unregisters the connection of expect; false if it was closed because there were too
+// many.
 func (l *Listener) introduced(e *list.Element) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -230,8 +232,8 @@ func (l *Listener) introduced(e *list.Element) bool {
 	return l.silent.Len() < before
 }
 
-// welcome runs the handshake and then serves the connection or passes it to Accept. taken: it is from
-// another port.
+// welcome runs the handshake and then serves the connection or passes it to Accept. taken means
+// that the connection is from another port.
 func (l *Listener) welcome(raw net.Conn, e *list.Element, taken bool) {
 	defer l.wg.Done()
 	conn, h, err := l.handshake(raw, taken)
@@ -268,8 +270,8 @@ func (l *Listener) refused(from net.Addr, err error) {
 	var cert *tls.CertificateVerificationError
 	certified := errors.As(err, &cert) || errors.Is(err, nodetls.ErrUntrusted)
 	l.mu.Lock()
-	if _, before := l.complained.Since(); certified && (!before || l.complained.Longer(complainEvery)) {
-		l.complained.Set(time.Now())
+	if _, before := l.refusalLogged.Since(); certified && (!before || l.refusalLogged.Longer(refusalLogInterval)) {
+		l.refusalLogged.Set(time.Now())
 		level = hclog.Warn
 	}
 	l.mu.Unlock()
@@ -297,8 +299,8 @@ func (l *Listener) handshake(raw net.Conn, taken bool) (net.Conn, hello, error) 
 	return conn, h, err
 }
 
-// kinds returns the kinds of connection that a node may open. Nodes of other clusters have to prove that
-// they have the secret.
+// kinds returns the kinds of connection that a node may open. Nodes of other clusters have to prove
+// that they have the secret.
 func kinds(taken bool, certified string) []Kind {
 	var allowed []Kind
 	if !taken {

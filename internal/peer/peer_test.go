@@ -68,7 +68,7 @@ func TestCallsManyAtATime(t *testing.T) {
 		go func() {
 			defer wg.Done()
 			body := strings.Repeat("x", i)
-			got, err := c.Call(ctx, l.Addr().String(), echo, []byte(body))
+			got, err := c.Call(ctx, "server", l.Addr().String(), echo, []byte(body))
 			if err != nil || string(got) != "client:"+body {
 				t.Errorf("call %d: %d bytes, %v", i, len(got), err)
 			}
@@ -88,7 +88,7 @@ func TestErrorsCrossTheWire(t *testing.T) {
 		{plain, Error{Code: CodeInternal, Text: "plain"}},
 		{999, Error{Code: CodeUnknownMethod, Text: "unknown method 999"}},
 	} {
-		_, err := c.Call(ctx, l.Addr().String(), test.method, nil)
+		_, err := c.Call(ctx, "server", l.Addr().String(), test.method, nil)
 		var got *Error
 		if !errors.As(err, &got) || got.Code != test.want.Code || got.Text != test.want.Text || !bytes.Equal(got.Detail, test.want.Detail) {
 			t.Errorf("method %d: %#v", test.method, err)
@@ -100,10 +100,10 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, c := node(t, "c"), client(t, "c")
 		addr := l.Addr().String()
-		if _, err := c.Call(testkit.Context(t), "127.0.0.1:1", echo, nil); !errors.Is(err, ErrNotSent) {
+		if _, err := c.Call(testkit.Context(t), "server", "127.0.0.1:1", echo, nil); !errors.Is(err, ErrNotSent) {
 			t.Errorf("nobody listens: %v", err)
 		}
-		if _, err := c.Call(testkit.Context(t), addr, echo, make([]byte, MaxBody+1)); !errors.Is(err, ErrNotSent) {
+		if _, err := c.Call(testkit.Context(t), "server", addr, echo, make([]byte, MaxBody+1)); !errors.Is(err, ErrNotSent) {
 			t.Errorf("too large: %v", err)
 		}
 		const late = 204
@@ -114,23 +114,23 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 			time.AfterFunc(50*time.Millisecond, giveUp) // a wrong answer would arrive before
 			return nil, ctx.Err()
 		})
-		if _, err := c.Call(nearDeadline{waiting}, addr, late, nil); !errors.Is(err, ErrInterrupted) {
+		if _, err := c.Call(nearDeadline{waiting}, "server", addr, late, nil); !errors.Is(err, ErrInterrupted) {
 			t.Errorf("no answer in time: %v", err)
 		}
 		done := make(chan error, 1)
 		go func() {
-			_, err := c.Call(context.Background(), addr, hang, nil)
+			_, err := c.Call(context.Background(), "server", addr, hang, nil)
 			done <- err
 		}()
 		bubble.Tick() // the call has been sent
-		if _, err := c.Call(testkit.Context(t), addr, echo, nil); err != nil {
+		if _, err := c.Call(testkit.Context(t), "server", addr, echo, nil); err != nil {
 			t.Fatal(err)
 		}
 		_ = l.Close()
 		if err := <-done; err == nil {
 			t.Error("a call to a node that is gone was answered")
 		}
-		if _, err := c.Call(testkit.Context(t), addr, echo, nil); err == nil {
+		if _, err := c.Call(testkit.Context(t), "server", addr, echo, nil); err == nil {
 			t.Error("a closed listener answered")
 		}
 	})
@@ -142,7 +142,7 @@ func TestReconnects(t *testing.T) {
 		ctx := testkit.Context(t)
 		for range 5 {
 			testkit.Eventually(t, "a new connection", func() error {
-				_, err := c.Call(ctx, l.Addr().String(), echo, nil)
+				_, err := c.Call(ctx, "server", l.Addr().String(), echo, nil)
 				return err
 			})
 			l.DropConnections()
@@ -200,7 +200,7 @@ func TestRaftStreamsAreAccepted(t *testing.T) {
 func TestGarbageIsHungUpOn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := node(t, "c")
-		for _, garbage := range []string{"GET / HTTP/1.1\r\n\r\n", "KNSL\x03\x01", "KNSL\x02\x09\x01c\x01x", "KNSL\x02\x02\x01c\x01x\xff\xff\xff\xff"} {
+		for _, garbage := range []string{"GET / HTTP/1.1\r\n\r\n", "KNSL\x04\x01", "KNSL\x03\x09\x01c\x01x", "KNSL\x03\x02\x01c\x01x\xff\xff\xff\xff"} {
 			conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", l.Addr().String())
 			if err != nil {
 				t.Fatal(err)
@@ -252,7 +252,7 @@ func FuzzFrame(f *testing.F) {
 }
 
 func FuzzHandshake(f *testing.F) {
-	f.Add([]byte("KNSL\x02\x02\x01c\x06client"))
+	f.Add([]byte("KNSL\x03\x02\x01c\x06client"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, z := net.Pipe()
 		defer a.Close()
@@ -286,7 +286,7 @@ func BenchmarkCall(b *testing.B) {
 	b.SetParallelism(64)
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			if _, err := c.Call(ctx, l.Addr().String(), echo, body); err != nil {
+			if _, err := c.Call(ctx, "server", l.Addr().String(), echo, body); err != nil {
 				b.Error(err)
 				return
 			}
@@ -306,7 +306,7 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 			}
 			defer conn.Close()
 		}
-		got, err := client(t, "c").Call(testkit.Context(t), l.Addr().String(), echo, []byte("x"))
+		got, err := client(t, "c").Call(testkit.Context(t), "server", l.Addr().String(), echo, []byte("x"))
 		if err != nil || string(got) != "client:x" {
 			t.Fatalf("%q, %v", got, err)
 		}

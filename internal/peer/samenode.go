@@ -19,8 +19,8 @@ type questioner struct {
 
 func (q questioner) ClusterID() string { return q.question }
 
-// SameNodeAt reports whether another process with this node's id listens at addr. Then one of the two
-// uses a copy of the other's data directory. The other process logs the call as an error. A
+// SameNodeAt reports whether another process with this node's id listens at addr. Then one of the
+// two uses a copy of the other's data directory. The other process logs the call as an error. A
 // listener refuses a caller with its own id. So a refusal shows a second process, unless this
 // process called itself.
 func (l *Listener) SameNodeAt(ctx context.Context, d *Dialer, addr string) bool {
@@ -53,7 +53,7 @@ func (l *Listener) noteSameNode(h hello, from net.Addr) {
 	}
 	l.mu.Unlock()
 	if !own {
-		l.log.Error("another process was started with a copy of this node's data directory, and refused: stop it, or this node if that one takes its place",
+		l.log.Error("refused another process that runs on a copy of this node's data directory: stop that process, or stop this node if that process replaces it",
 			"node", h.nodeID, "from", from)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"sync"
 )
 
-// maxInHand bounds the requests in progress on one connection; further requests are answered
-// with CodeBusy.
-const maxInHand = 16384
+// maxInProgress bounds the requests in progress on one connection; further requests fail with
+// CodeBusy.
+const maxInProgress = 16384
 
 // Handler handles one request. from is the node id from the caller's handshake. ctx ends with
 // the caller's deadline, when the caller cancels, or when the connection breaks. body belongs
@@ -75,8 +75,8 @@ type session struct {
 	inFlight map[uint64]context.CancelFunc
 }
 
-// serve answers the requests of conn, whose handshake was h, until it breaks or ctx ends. Then
-// it waits for the handlers.
+// serve handles the requests of conn, whose handshake was h, until it breaks or ctx ends. Then it
+// waits for the handlers.
 func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 	ctx, cancel := context.WithCancel(ctx)
 	ss := &session{srv: s, kind: h.kind, from: h.nodeID, w: newWriter(conn), inFlight: make(map[uint64]context.CancelFunc)}
@@ -121,7 +121,7 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 			case m == nil:
 				ss.fail(f.id, &Error{Code: CodeUnknownMethod, Text: fmt.Sprintf("unknown method %d", f.method)})
 			case len(f.body) > m.Request:
-				ss.fail(f.id, &Error{Code: CodeTooLarge, Text: fmt.Sprintf("request of %d bytes, method %d takes %d", len(f.body), f.method, m.Request)})
+				ss.fail(f.id, &Error{Code: CodeTooLarge, Text: fmt.Sprintf("request of %d bytes, but method %d accepts at most %d", len(f.body), f.method, m.Request)})
 			case m.batch != nil:
 				together.take(ctx, f, m)
 			default:
@@ -154,7 +154,7 @@ func (ss *session) begin(ctx context.Context, f frame, m *method, h Handler) {
 	ctx, stop := context.WithTimeout(ctx, m.time(f.leftMS))
 	ss.mu.Lock()
 	_, dup := ss.inFlight[f.id]
-	full := len(ss.inFlight) >= maxInHand
+	full := len(ss.inFlight) >= maxInProgress
 	if !dup && !full {
 		ss.inFlight[f.id] = stop
 	}
@@ -178,17 +178,17 @@ func (ss *session) run(ctx context.Context, stop context.CancelFunc, m *method, 
 	delete(ss.inFlight, f.id)
 	ss.mu.Unlock()
 	if err != nil && errors.Is(err, ctx.Err()) && !m.cutShort(ctx, f.leftMS) {
-		return // the caller no longer waits for an answer
+		return // the caller no longer waits for a response
 	}
-	ss.w.put(m.answer(f.id, body, err))
+	ss.w.put(m.response(f.id, body, err))
 }
 
-// answer returns the frame that ends a request.
-func (m *method) answer(id uint64, body []byte, err error) item {
+// response returns the frame that ends a request.
+func (m *method) response(id uint64, body []byte, err error) item {
 	switch {
 	case err != nil:
 		return failure(id, asError(err))
-	case len(body) > m.Answer:
+	case len(body) > m.Response:
 		return failure(id, &Error{Code: CodeTooLarge, Text: ErrTooLarge.Error()})
 	}
 	return item{size: lenSize + frameHeader + len(body), encode: func(b []byte) []byte {

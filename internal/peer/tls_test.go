@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/encryption"
-	"github.com/neogan74/konsul/internal/nodetls"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -65,7 +65,7 @@ func ask(t *testing.T, l *Listener, id string, creds *nodetls.Credentials) error
 	t.Helper()
 	c := NewClient(&Dialer{Identity: who{id, "c"}, TLS: creds})
 	defer c.Close()
-	got, err := c.Call(testkit.Context(t), l.Addr().String(), echo, []byte("x"))
+	got, err := c.Call(testkit.Context(t), "server", l.Addr().String(), echo, []byte("x"))
 	if err == nil && string(got) != id+":x" {
 		t.Errorf("answer %q", got)
 	}
@@ -112,7 +112,7 @@ func TestANodeSpeaksForItselfOnly(t *testing.T) {
 	}
 	d = &Dialer{Identity: &as{who: who{"victim", "c"}}, TLS: credentials(t, path, false)}
 	_, _, err := d.Dial(testkit.Context(t), l.Addr().String(), KindRaft)
-	if err == nil || !strings.Contains(err.Error(), "its certificate is of node") {
+	if err == nil || !strings.Contains(err.Error(), "its certificate names node") {
 		t.Errorf("the certificate is of another node: %v", err)
 	}
 }
@@ -146,7 +146,7 @@ func answers(t *testing.T, l *Listener, b []byte) []byte {
 
 func TestStrangersGetNothing(t *testing.T) {
 	l := secured(t, credentials(t, secret(t, encryption.NewKeyLine()), false))
-	for _, b := range []string{"", "KNSL\x02\x02\x01c\x06client", "KNSL\x02\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
+	for _, b := range []string{"", "KNSL\x03\x02\x01c\x06client", "KNSL\x03\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
 		if got := answers(t, l, []byte(b)); len(got) > 7 || len(got) > 0 && got[0] != 21 {
 			t.Errorf("%q was answered %q, which is no alert", b, got)
 		}
@@ -157,7 +157,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
-	_, _ = conn.Write([]byte("KNSL\x02\x02\x01c\x06client"))
+	_, _ = conn.Write([]byte("KNSL\x03\x02\x01c\x06client"))
 	if n, err := conn.Read(make([]byte, 100)); n > 0 || err == nil {
 		t.Errorf("a client without a certificate was answered: %d bytes, %v", n, err)
 	}
@@ -191,7 +191,7 @@ func TestNodesWithoutAClusterMayFormOne(t *testing.T) {
 	if got, err := c.CallForming(ctx, addr, form, nil); err != nil || string(got) != "new" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if _, err := c.Call(ctx, addr, echo, nil); !errors.Is(err, ErrNoCluster) {
+	if _, err := c.Call(ctx, "server", addr, echo, nil); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("the methods of members are there for others: %v", err)
 	}
 	var e *Error
@@ -274,7 +274,7 @@ func TestSecretsAreReplacedWithoutAFailedCall(t *testing.T) {
 			if _, err := node.creds.Reload(); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.Call(testkit.Context(t), l.Addr().String(), echo, nil); err != nil {
+			if _, err := c.Call(testkit.Context(t), "server", l.Addr().String(), echo, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -286,7 +286,7 @@ func TestSecretsAreReplacedWithoutAFailedCall(t *testing.T) {
 	if _, err := creds.Reload(); err == nil {
 		t.Error("a damaged file was taken")
 	}
-	if _, err := c.Call(testkit.Context(t), l.Addr().String(), echo, nil); err != nil {
+	if _, err := c.Call(testkit.Context(t), "server", l.Addr().String(), echo, nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -29,7 +29,7 @@ type writer struct {
 	conn net.Conn
 
 	mu      sync.Mutex
-	room    *sync.Cond
+	notFull *sync.Cond
 	wake    *sync.Cond
 	pending []item
 	bytes   int
@@ -38,7 +38,7 @@ type writer struct {
 
 func newWriter(conn net.Conn) *writer {
 	w := &writer{conn: conn}
-	w.room = sync.NewCond(&w.mu)
+	w.notFull = sync.NewCond(&w.mu)
 	w.wake = sync.NewCond(&w.mu)
 	return w
 }
@@ -49,7 +49,7 @@ func (w *writer) put(it item) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for !w.closed && w.bytes > 0 && w.bytes+it.size > maxPending {
-		w.room.Wait()
+		w.notFull.Wait()
 	}
 	if w.closed {
 		return false
@@ -60,8 +60,8 @@ func (w *writer) put(it item) bool {
 	return true
 }
 
-// add queues a frame without blocking and without waking the writer, which flush does. It
-// returns false if there is no room.
+// add queues a frame without blocking and without waking the writer, which flush does. It returns
+// false if the queue is full.
 func (w *writer) add(it item) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -132,7 +132,7 @@ func (w *writer) take(batch []item) []item {
 	}
 	batch, w.pending = w.pending, batch
 	w.bytes = 0
-	w.room.Broadcast()
+	w.notFull.Broadcast()
 	return batch
 }
 
@@ -152,6 +152,6 @@ func (w *writer) close() {
 	w.closed = true
 	w.pending = nil
 	w.mu.Unlock()
-	w.room.Broadcast()
+	w.notFull.Broadcast()
 	w.wake.Broadcast()
 }

@@ -27,8 +27,9 @@ func (s *standalone) Backup(path string) error {
 
 func (s *standalone) stream(w io.Writer) (h snapshot.Header, f snapshot.Footer, err error) {
 	s.mu.Lock() // so that counts and index match
-	counts, index := s.db.Counts(), s.db.Published()
+	index := s.db.Published()
 	view, err := s.db.Snapshot(index)
+	counts := s.db.Counts()
 	s.mu.Unlock()
 	if err != nil {
 		return h, f, err
@@ -67,9 +68,13 @@ func (s *standalone) Restore(path string) error {
 	if s.db.Closed() {
 		return mvcc.ErrClosed
 	}
-	// Versions continue above those of the backup and of this engine.
+	// Versions continue above those of the backup's source and of this engine.
 	h := chain.Header
-	h.ClusterID, h.Index = "", max(h.Index, s.next)
+	next, err := snapshot.NextIndex(h, time.Now(), s.log.Warn)
+	if err != nil {
+		return fmt.Errorf("restoring %s: %w", path, err)
+	}
+	h.ClusterID, h.Index = "", max(next, s.next)
 	if err := s.db.ReplaceFrom(ctx, mvcc.NewRestored(readable{src}, h, nil, false, s.now())); err != nil {
 		return fmt.Errorf("restoring %s: %w", path, err)
 	}
@@ -106,7 +111,7 @@ func (s readable) Next() (snapshot.Record, error) {
 		return r, err
 	}
 	if kind == keys.KindNone {
-		return r, fmt.Errorf("%w: record %q is of no kind that this version knows", snapshot.ErrCorrupt, r.Key)
+		return r, fmt.Errorf("%w: record %q is of a kind that this version does not know", snapshot.ErrCorrupt, r.Key)
 	}
 	if m := kind.Record(); m != nil {
 		if err := keys.DecodeRecord(r.Value, m); err != nil {

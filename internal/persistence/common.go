@@ -18,8 +18,8 @@ type Common struct {
 }
 
 // NewCommon returns the common methods of an engine. view returns its newest state; apply writes a
-// checked batch together, and accepts an empty one; a service whose deadline is at or before now counts as expired.
-// view and apply return mvcc.ErrClosed after Close.
+// checked batch together, and accepts an empty one; a service whose deadline is at or before now
+// counts as expired. view and apply return mvcc.ErrClosed after Close.
 func NewCommon(view func() (*mvcc.View, error), apply func(...Op) error, now func() int64) Common {
 	return Common{view: view, apply: apply, now: now}
 }

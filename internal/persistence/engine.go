@@ -1,5 +1,6 @@
-// Package persistence has the engine API for programs that embed Konsul: Engine, Transaction and Config, and the two
-// engines that work without a cluster, in memory and in a directory. They are thin: package mvcc stores the data.
+// Package persistence has the engine API for programs that embed Konsul: Engine, Transaction and
+// Config, and the two engines that work without a cluster, in memory and in a directory. They are
+// thin: package mvcc stores the data.
 package persistence
 
 import (
@@ -42,22 +43,22 @@ type Engine interface {
 	// while reads and writes continue. The file is durable on return. path must lie in
 	// the backup directory, if the engine has one.
 	Backup(path string) error
-	// Restore replaces everything with what Backup saved, of this engine or of another.
-	// A file that is damaged or no backup changes nothing.
+	// Restore replaces everything with the content of a backup of this engine or of another. A file
+	// that is damaged or not a backup changes nothing.
 	Restore(path string) error
 
 	BeginTx() (Transaction, error)
 }
 
-// Transaction collects writes that Commit does together, in order, or not at
-// all. Nothing is read or locked before. It is for one goroutine.
+// Transaction collects writes that Commit applies together, in order, or not at all. Nothing is
+// read or locked before. It is not safe for concurrent use.
 type Transaction interface {
 	Set(key string, value []byte) error
 	Delete(key string) error
-	// Commit does the writes; after it the transaction is done.
+	// Commit applies the writes and ends the transaction.
 	Commit() error
-	// Rollback drops them. It may be called at any time, even after Commit, and
-	// more than once; it only undoes what was not committed.
+	// Rollback drops the writes. It may be called at any time, even after Commit, and more than
+	// once; it has no effect on committed writes.
 	Rollback() error
 }
 
@@ -87,7 +88,7 @@ func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
 		e.backupDir = cfg.BackupDir
 		return e, nil
 	case !cfg.WALEnabled:
-		return nil, fmt.Errorf("%w: wal_enabled=false cannot be had with type %q: Badger always writes its log; "+
+		return nil, fmt.Errorf("%w: wal_enabled=false is not supported with type %q: Badger always writes its log; "+
 			"for speed without durability use sync_writes=false", mvcc.ErrBadConfig, TypeBadger)
 	case cfg.DataDir == "":
 		return nil, fmt.Errorf("%w: type %q needs a data directory", mvcc.ErrBadConfig, TypeBadger)

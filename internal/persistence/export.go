@@ -23,9 +23,9 @@ type Exporter interface {
 	// version. A value is a string, or {"encoding": "base64", "value": ...}; keys that are not
 	// UTF-8 are in "kv_base64", in base64; a service's data is decoded if it is JSON.
 	ExportData() (map[string]any, error)
-	// ImportData writes what ExportData returned, as it is or after JSON. Everything is
-	// checked first, and then written in batches: after a write error some of them may
-	// exist. Errors: ErrBadData, those of the limits, those of BatchSet.
+	// ImportData writes the result of ExportData, directly or after a round trip through JSON.
+	// Everything is checked first, and then written in batches: after a write error some of them
+	// may exist. Errors: ErrBadData, those of the limits, those of BatchSet.
 	ImportData(data map[string]any) error
 }
 
@@ -101,7 +101,7 @@ func ImportData(data map[string]any, e Engine) error {
 	for section, content := range data {
 		members, ok := content.(map[string]any)
 		if !ok && content != nil {
-			return fmt.Errorf("%w: %s is no object", ErrBadData, section)
+			return fmt.Errorf("%w: %s is not an object", ErrBadData, section)
 		}
 		for name, value := range members {
 			if err := importOne(section, name, value, items, services); err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// services is the registry of an engine without a cluster. It has the same records
-// as the state machine's, but its own time, which continues from the stored time
-// while the process runs. So nothing expires early, whatever the wall clock does,
-// and time stands still while the engine is closed. Reads hide what has expired at
-// once; the next write to a service, or the next tidyEvery, removes it.
+// services is the registry of an engine without a cluster. It has the same records as the state
+// machine's, but its own time, which continues from the stored time while the process runs. So
+// nothing expires early, whatever the wall clock does, and time stands still while the engine is
+// closed. Reads hide expired services at once; the next write to a service, or the next tidyEvery,
+// removes them.
 type services struct {
-	base    int64 // the time at opened
+	base    int64 // the stored time at opened
 	opened  time.Time
 	elapsed func(since time.Time) time.Duration
 
@@ -31,7 +31,7 @@ type services struct {
 const (
 	// tidyEvery is how often expired services are removed, and the time is stored.
 	tidyEvery = 5 * time.Second
-	// maxTidied bounds what one write removes.
+	// maxTidied bounds the services that one write removes.
 	maxTidied = 1024
 )
 
@@ -46,7 +46,7 @@ func (s *standalone) startServices() {
 	now, err := v.Time()
 	swept, serr := v.Swept()
 	if err := errors.Join(err, serr); err != nil {
-		s.log.Error("reading the time of services", "error", err)
+		s.log.Error("cannot read the time of services", "error", err)
 		return
 	}
 	s.base = now
@@ -70,8 +70,8 @@ func (s *standalone) stopServices() {
 
 func (s *standalone) now() int64 { return s.base + int64(max(s.elapsed(s.opened), 0)) }
 
-// keepTidy starts the goroutine that removes what has expired; mu is held, or the
-// engine is not in use yet.
+// keepTidy starts the goroutine that removes expired services; mu is held, or the engine is not in
+// use yet.
 func (s *standalone) keepTidy() {
 	if s.tidying {
 		return
@@ -93,26 +93,30 @@ func (s *standalone) keepTidy() {
 	})
 }
 
-// tidy only removes what has expired; mu is held.
+// tidy only removes expired services; mu is held.
 func (s *standalone) tidy() {
 	if err := s.change(func(*mvcc.Tx, int64) error { return nil }); err != nil && !s.db.Closed() {
-		s.log.Error("removing expired services", "error", err)
+		s.log.Error("cannot remove expired services", "error", err)
 	}
 }
 
-// change writes to services: it removes what has expired, and then calls fn with
-// the current time; mu is held.
+// change writes to services: it removes expired services, and then calls fn with the current time;
+// mu is held.
 func (s *standalone) change(fn func(tx *mvcc.Tx, now int64) error) error {
 	return s.write(func(tx *mvcc.Tx) error {
 		now := s.now()
 		if err := expireServices(tx, now); err != nil {
 			return err
 		}
-		return fn(tx, now)
+		if err := fn(tx, now); err != nil {
+			return err
+		}
+		_, err := tx.ChargeRegistry() // a cluster may continue from this state
+		return err
 	})
 }
 
-// expireServices removes what is due by now and stores the time.
+// expireServices removes the services that are due by now and stores the time.
 func expireServices(tx *mvcc.Tx, now int64) error {
 	t, err := tx.Time()
 	if err != nil {

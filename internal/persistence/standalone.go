@@ -42,7 +42,7 @@ func NewMemoryEngine() *MemoryEngine {
 	return e
 }
 
-// noHistory: these engines do not read the past.
+// noHistory is the history rule of these engines, which never read past versions.
 var noHistory = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 
 type standalone struct {
@@ -87,7 +87,7 @@ func (s *standalone) apply(ops ...Op) error {
 	})
 }
 
-// write writes what fn does, at one version; mu is held.
+// write commits the changes of fn at one version; mu is held.
 func (s *standalone) write(fn func(*mvcc.Tx) error) error {
 	if s.db.Closed() {
 		return mvcc.ErrClosed

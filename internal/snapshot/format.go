@@ -49,8 +49,8 @@ var (
 	ErrCorrupt = errors.New("snapshot is corrupt")
 )
 
-// Header describes a snapshot. It is at the start of the file; Footer has what is known only at
-// the end.
+// Header describes a snapshot. It is at the start of the file; Footer has the figures that are
+// known only at the end.
 type Header struct {
 	ClusterID string
 	// Index is the version whose state the snapshot holds.

@@ -22,10 +22,10 @@ type Source interface {
 var ErrChain = errors.New("these backups do not fit together")
 
 // CheckChain checks that headers, in order, are a full state and increments that each start
-// where the previous one ends. names are for the error's text.
+// where the previous one ends, or start earlier and end later. names are for the error's text.
 func CheckChain(headers []Header, names []string) error {
 	if len(headers) == 0 {
-		return fmt.Errorf("%w: there is none", ErrChain)
+		return fmt.Errorf("%w: no backup was given", ErrChain)
 	}
 	if h := headers[0]; h.Since != 0 {
 		return fmt.Errorf("%w: %s is an increment since index %d: begin with a full backup", ErrChain, names[0], h.Since)
@@ -34,10 +34,10 @@ func CheckChain(headers []Header, names []string) error {
 		before, name := headers[i], names[i+1]
 		switch {
 		case h.ClusterID != before.ClusterID:
-			return fmt.Errorf("%w: %s is of cluster %q, %s of %q", ErrChain, name, h.ClusterID, names[i], before.ClusterID)
+			return fmt.Errorf("%w: %s belongs to cluster %q, but %s to cluster %q", ErrChain, name, h.ClusterID, names[i], before.ClusterID)
 		case h.Since == 0:
 			return fmt.Errorf("%w: %s is a full backup: only the first may be one", ErrChain, name)
-		case h.Since != before.Index:
+		case h.Since > before.Index, h.Since < before.Index && h.Index <= before.Index:
 			return fmt.Errorf("%w: %s begins after index %d, but %s ends at %d", ErrChain, name, h.Since, names[i], before.Index)
 		}
 	}
@@ -45,7 +45,8 @@ func CheckChain(headers []Header, names []string) error {
 }
 
 // Merge presents a full state and the increments on top of it as one full state. The last
-// source that has a key decides; deletions are left out.
+// source that has a key decides; deletions are left out. Increments without a full state merge
+// into one increment, which keeps the deletions.
 type Merge struct {
 	sources []Source
 	heads   []head
@@ -60,18 +61,20 @@ type head struct {
 	ended  bool
 }
 
-// NewMerge merges sources, which must pass CheckChain.
+// NewMerge merges sources, which must be a chain or a consecutive part of one.
 func NewMerge(sources []Source) *Merge {
 	m := &Merge{sources: sources, heads: make([]head, len(sources))}
 	for i := range m.heads {
 		m.heads[i].taken = true
 	}
 	m.header = sources[len(sources)-1].Header()
-	m.header.Since = 0
+	for _, s := range sources {
+		m.header.Since = min(m.header.Since, s.Header().Since)
+	}
 	return m
 }
 
-// Header implements Source: it is the last source's header, as that of a full state.
+// Header implements Source: it is the last source's header, with the lowest Since.
 func (m *Merge) Header() Header { return m.header }
 
 // Next implements Source.
@@ -82,7 +85,7 @@ func (m *Merge) Next() (Record, error) {
 		case m.err != nil:
 		case !ok:
 			m.err = io.EOF
-		case !r.Deleted:
+		case !r.Deleted || m.header.Since > 0:
 			return r, nil
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
-// Reader reads one snapshot. It is for one goroutine. Until Next returns io.EOF nothing is
-// verified: the caller must be able to discard the records.
+// Reader reads one snapshot. It is not safe for concurrent use. Until Next returns io.EOF nothing
+// is verified: the caller must be able to discard the records.
 //
 // It keeps only about one block in memory, because a chain of backups has many readers open at
 // once.

@@ -16,8 +16,8 @@ import (
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
-// Writer writes one snapshot. It is for one goroutine. While that goroutine fills a block,
-// another compresses, hashes and writes the previous one. After an error every later call
+// Writer writes one snapshot. It is not safe for concurrent use. While the caller fills a block,
+// another goroutine compresses, hashes and writes the previous one. After an error every later call
 // returns that error.
 type Writer struct {
 	out     blockWriter
@@ -157,7 +157,7 @@ func (sw *Writer) wait() error {
 // returns.
 func (sw *Writer) Abort() {
 	if err := sw.wait(); err == nil && !sw.closed {
-		sw.err = errors.New("writing snapshot: given up")
+		sw.err = errors.New("writing snapshot: aborted")
 	}
 }
 

@@ -31,8 +31,8 @@ func PerfOnly(t testing.TB) {
 	}
 }
 
-// AtMost bounds a figure that depends on the machine and its load: latency, CPU time or memory. Only
-// the performance suite checks the bound. The test must have called Perf.
+// AtMost bounds a figure that depends on the machine and its load: latency, CPU time or memory.
+// Only the performance suite checks the bound. The test must have called Perf.
 func AtMost[T cmp.Ordered](t testing.TB, figure string, got, limit T) {
 	t.Helper()
 	if checksBounds(t) && got > limit {

@@ -27,8 +27,8 @@ type permanent struct{ error }
 // Permanent wraps an error so that Poll returns it at once.
 func Permanent(err error) error { return permanent{err} }
 
-// Poll calls fn on the calling goroutine until it returns nil. After the timeout it returns the last
-// error. It also works inside a synctest bubble.
+// Poll calls fn on the calling goroutine until it returns nil. After the timeout it returns the
+// last error. It also works inside a synctest bubble.
 func Poll(timeout time.Duration, fn func() error) error {
 	deadline := time.Now().Add(timeout)
 	for interval := minInterval; ; interval = min(2*interval, maxInterval) {
@@ -47,8 +47,8 @@ func Poll(timeout time.Duration, fn func() error) error {
 	}
 }
 
-// Eventually polls until fn returns nil, and ends the test after Timeout. The message of the failure
-// is "waiting for " + event.
+// Eventually polls until fn returns nil, and ends the test after Timeout. The message of the
+// failure is "waiting for " + event.
 func Eventually(t testing.TB, event string, fn func() error) {
 	t.Helper()
 	if err := Poll(Timeout, fn); err != nil {

@@ -64,6 +64,21 @@ func Long(t testing.TB) {
 	}
 }
 
+// raceDetector is set in builds with -race.
+var raceDetector bool
+
+// Race reports whether the tests run under the race detector.
+func Race() bool { return raceDetector }
+
+// Costly leaves a test that takes about a second of CPU time out of `make test`. The gate still
+// runs it, under the race detector, and so does the long form.
+func Costly(t testing.TB) {
+	t.Helper()
+	if testing.Short() && !Race() {
+		t.Skip("costly: make test-race and the long form run it")
+	}
+}
+
 // Size returns the size or duration of a test for the form that runs: short with -short,
 // otherwise long.
 func Size[T any](short, long T) T {

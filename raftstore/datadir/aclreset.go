@@ -8,12 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 )
 
-// RequestACLReset asks the node with the data directory dir, which is not running, to propose a reset
-// of the first token at its next start. It is durable on return; a second request is the same one.
+// RequestACLReset asks the node with the data directory dir, which is not running, to propose a
+// reset of the first token at its next start. It is durable on return; a second request is the same
+// one.
 func RequestACLReset(dir string) error {
 	id, err := ACLReset(dir)
 	if err != nil || id != "" {

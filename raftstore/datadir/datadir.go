@@ -9,14 +9,17 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/disk/atomicfile"
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 )
 
 // The files of a data directory:
 //
 //	LOCK             one process at a time
 //	SYNCING          a node in memory has not finished writing the directory
+//	RESTORING        an offline restore has not finished writing the directory
+//	UNUSED           no member has run on the directory, so a restore may replace its data
 //	node-id          this node's name, and a newline
 //	incarnation      the directory id: random, made with the directory, never changed
 //	cluster.json     the cluster, and node id and directory id once more, with a checksum
@@ -28,7 +31,7 @@ import (
 //	engine/          the engine (package persistence)
 const (
 	lockFile        = "LOCK"
-	syncingFile     = "SYNCING"
+	unusedFile      = "UNUSED"
 	nodeIDFile      = "node-id"
 	directoryIDFile = "incarnation"
 	cleanFile       = "clean"
@@ -47,9 +50,9 @@ func LogDir(dir string) string { return filepath.Join(dir, LogName) }
 // SnapshotDir is the directory of the Raft snapshots in the data directory dir.
 func SnapshotDir(dir string) string { return filepath.Join(dir, SnapshotName) }
 
-// Make makes the data directory dir, for this user alone, if there is none.
+// Make durably makes the data directory dir, for this user alone, if there is none.
 func Make(dir string) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := atomicfile.MakeDir(dir); err != nil {
 		return fmt.Errorf("making data directory: %w", err)
 	}
 	return nil
@@ -71,36 +74,14 @@ func Lock(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// IsLock reports whether f is the lock of dir: a directory that was locked may have been renamed
-// meanwhile.
-func IsLock(f *os.File, dir string) bool {
-	have, err := f.Stat()
-	if err != nil {
-		return false
-	}
-	there, err := os.Stat(filepath.Join(dir, lockFile))
-	return err == nil && os.SameFile(have, there)
-}
-
-// Clear removes what is in dir, except for the lock.
-func Clear(dir string) error {
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries {
-		if e.Name() != lockFile {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
-		}
-	}
-	return err
-}
-
 // IsNode reports whether dir is, or was, the data directory of a node.
 func IsNode(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, nodeIDFile))
 	return err
 }
 
-// TakeClean reports whether the last shutdown was clean, and removes the mark of it: this run
-// has to end cleanly again.
+// TakeClean reports whether the last shutdown was clean, and removes its mark, so that a crash of
+// this run is detected.
 func TakeClean(dir string) (bool, error) {
 	err := os.Remove(filepath.Join(dir, cleanFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,8 +98,8 @@ func MarkClean(dir string) error {
 	return statefile.Replace(filepath.Join(dir, cleanFile), []byte("1\n"))
 }
 
-// RecoverySteps says what an operator can do about a node that cannot start.
+// RecoverySteps returns the operator's remedy for a node that cannot start.
 func RecoverySteps(dir string) string {
-	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` makes this node a new one, which gets "+
-		"everything from the others; with no other node left, restore a backup", dir)
+	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, which then copies "+
+		"all data from the others; with no other node left, restore a backup", dir)
 }

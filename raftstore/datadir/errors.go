@@ -2,10 +2,10 @@ package datadir
 
 import "errors"
 
-// The errors of a data directory and of what is in it. Package raftstore has them under the
-// same names.
+// The errors of a data directory and of its content. Package raftstore has them under the same
+// names.
 var (
-	// ErrDamaged: what is on disk cannot be used. The text says what, and the recovery steps.
+	// ErrDamaged: the data on disk cannot be used. The text has the cause and the recovery steps.
 	ErrDamaged = errors.New("data directory is damaged")
 	// ErrLocked: another process uses the data directory.
 	ErrLocked = errors.New("data directory is in use")

@@ -3,8 +3,8 @@ package datadir
 import (
 	"path/filepath"
 
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/logformat"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 // CheckFormat returns logformat.ErrTooOld for a data directory with a format before

@@ -1,13 +1,14 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"sync"
 
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/logformat"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 // clusterRecord is the content of cluster.json.
@@ -16,10 +17,17 @@ type clusterRecord struct {
 	// NodeID and Incarnation repeat the contents of their own files.
 	NodeID      string `json:"node_id"`
 	Incarnation string `json:"incarnation"`
-	// Removed: this node knows that it was removed from the cluster.
+	// Removed is set when this node has detected its removal from the cluster.
 	Removed bool `json:"removed,omitempty"`
+	// Joined: this node entered a cluster that existed before it.
+	Joined bool `json:"joined,omitempty"`
+	// CaughtUp is the index at which this node first had the state of its cluster; 0 = never.
+	CaughtUp uint64 `json:"caught_up,omitempty"`
+	// Diverged is the evidence that this node's data differs from the majority's; "" = none.
+	Diverged string `json:"diverged,omitempty"`
 	// Format is the newest format of the log that was applied here; 0 = logformat.First.
-	// The file has the same format, so that a version that cannot read the log refuses the directory.
+	// The file has the same format, so that a version that cannot read the log refuses the
+	// directory.
 	Format uint32 `json:"format,omitempty"`
 	// Skipped are the indexes of entries that have no effect here, in order, with commas; see Skip.
 	Skipped string `json:"skipped,omitempty"`
@@ -37,8 +45,8 @@ type Identity struct {
 // NodeID implements peer.Identity.
 func (id *Identity) NodeID() string { return id.nodeID }
 
-// Incarnation is the directory id: it tells this directory from any other with the same node
-// id. A member whose directory was lost must not be taken for itself.
+// Incarnation is the directory id: it distinguishes this directory from any other with the same
+// node id. A member whose directory was lost must not be mistaken for the original member.
 func (id *Identity) Incarnation() string { return id.directoryID }
 
 // ClusterID implements peer.Identity.
@@ -48,7 +56,7 @@ func (id *Identity) ClusterID() string {
 	return id.rec.ClusterID
 }
 
-// Removed reports whether this node knows that it was removed from the cluster.
+// Removed reports whether this node has detected its removal from the cluster.
 func (id *Identity) Removed() bool {
 	id.mu.RLock()
 	defer id.mu.RUnlock()
@@ -75,10 +83,10 @@ func Load(dir, configured string) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading cluster id: %w%s", err, newerHint(err))
 	}
-	if found { // it was in a cluster, so the names are there, and these
+	if found { // the node was in a cluster, so both files must match the record
 		for file, want := range map[string]string{nodeIDFile: id.rec.NodeID, directoryIDFile: id.rec.Incarnation} {
 			if err := holds(filepath.Join(dir, file), want); err != nil {
-				return nil, fmt.Errorf("%w: %w, by %s: put that there if you are sure, or else %s", ErrDamaged, err, path, RecoverySteps(dir))
+				return nil, fmt.Errorf("%w: %w, according to %s: write that value to the file if you are sure, or else %s", ErrDamaged, err, path, RecoverySteps(dir))
 			}
 		}
 	}
@@ -88,7 +96,7 @@ func Load(dir, configured string) (*Identity, error) {
 	return id, id.loadDirectoryID()
 }
 
-// newerHint is what to do about a data directory of a newer version.
+// newerHint is the remedy for a data directory of a newer version.
 func newerHint(err error) string {
 	if !errors.Is(err, statefile.ErrTooNew) {
 		return ""
@@ -96,7 +104,7 @@ func newerHint(err error) string {
 	return ": the log has a format that this version does not read: install the version that ran here last, or that of the other members"
 }
 
-// ConfirmClusterID compares cluster.json with the cluster that the newest snapshot is of. If
+// ConfirmClusterID compares cluster.json with the cluster id in the newest snapshot. If
 // cluster.json was lost, it is written again. Errors: ErrDamaged.
 func (id *Identity) ConfirmClusterID(clusterID string) error {
 	have := id.ClusterID()
@@ -106,13 +114,26 @@ func (id *Identity) ConfirmClusterID(clusterID string) error {
 	case have == "":
 		return id.SetClusterID(clusterID)
 	}
-	return fmt.Errorf("%w: %s says cluster %s, but the data is of cluster %s",
+	return fmt.Errorf("%w: %s names cluster %s, but the data belongs to cluster %s",
 		ErrDamaged, filepath.Join(id.dir, ClusterFile), have, clusterID)
 }
 
 // SetClusterID records that this node belongs to a cluster; it is durable on
 // return. Another cluster than the recorded one is refused.
-func (id *Identity) SetClusterID(clusterID string) error {
+func (id *Identity) SetClusterID(clusterID string) error { return id.enter(clusterID, false) }
+
+// Join is SetClusterID for a cluster that exists already. A node without a cluster is Joining
+// afterwards.
+func (id *Identity) Join(clusterID string) error { return id.enter(clusterID, true) }
+
+// Joining reports whether this node has joined a cluster and has never had its state.
+func (id *Identity) Joining() bool {
+	id.mu.RLock()
+	defer id.mu.RUnlock()
+	return id.rec.Joined && id.rec.CaughtUp == 0
+}
+
+func (id *Identity) enter(clusterID string, joins bool) error {
 	if clusterID == "" || len(clusterID) > 255 {
 		return fmt.Errorf("%w: cluster id must have 1 to 255 bytes", ErrBadConfig)
 	}
@@ -122,7 +143,9 @@ func (id *Identity) SetClusterID(clusterID string) error {
 		return fmt.Errorf("%w: this node is in %s, not in %s", ErrWrongCluster, have, clusterID)
 	}
 	rec := id.rec
-	rec.ClusterID = clusterID
+	if rec.ClusterID == "" {
+		rec.ClusterID, rec.Joined = clusterID, joins
+	}
 	return id.storeLocked(rec)
 }
 
@@ -136,6 +159,41 @@ func (id *Identity) SetRemoved(removed bool) error {
 	rec := id.rec
 	rec.Removed = removed
 	return id.storeLocked(rec)
+}
+
+// CaughtUp returns the index at which this node first had the state of its cluster; 0 = never.
+func (id *Identity) CaughtUp() uint64 {
+	id.mu.RLock()
+	defer id.mu.RUnlock()
+	return id.rec.CaughtUp
+}
+
+// SetCaughtUp records that index, unless one is recorded. Durable on return.
+func (id *Identity) SetCaughtUp(index uint64) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	rec := id.rec
+	rec.CaughtUp = cmp.Or(rec.CaughtUp, index)
+	return id.storeLocked(rec)
+}
+
+// Diverged returns the evidence that SetDiverged has recorded.
+func (id *Identity) Diverged() string {
+	id.mu.RLock()
+	defer id.mu.RUnlock()
+	return id.rec.Diverged
+}
+
+// SetDiverged records how this node's data differs from the majority's; "" removes the record.
+// After an error the change holds until the process ends.
+func (id *Identity) SetDiverged(evidence string) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	rec := id.rec
+	rec.Diverged = evidence
+	err := id.storeLocked(rec)
+	id.rec.Diverged = evidence
+	return err
 }
 
 // SetFormat records the format of the log, permanently.

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/logformat"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 // holds reports whether the file at path still has the expected name.
@@ -58,13 +58,13 @@ func nodeIDIn(dir string) (string, error) {
 // ClusterIDOf returns the cluster of the node with the data directory dir, even if Quarantine
 // was interrupted; "" if it has none, or the file with it cannot be read.
 func ClusterIDOf(dir string) string {
-	places := []string{dir}
+	dirs := []string{dir}
 	if moving, err := interrupted(dir); err == nil && moving != "" {
-		places = append(places, moving)
+		dirs = append(dirs, moving)
 	}
-	for _, place := range places {
+	for _, candidate := range dirs {
 		var rec clusterRecord
-		if found, err := statefile.Read(filepath.Join(place, ClusterFile), int(logformat.Newest), &rec); err == nil && found {
+		if found, err := statefile.Read(filepath.Join(candidate, ClusterFile), int(logformat.Newest), &rec); err == nil && found {
 			return rec.ClusterID
 		}
 	}
@@ -80,7 +80,7 @@ func (id *Identity) loadNodeID(configured string) error {
 	kept := strings.TrimSpace(string(b))
 	switch {
 	case kept != "" && !ValidNodeID(kept):
-		return fmt.Errorf("%w: %s does not hold a node id, but %q", ErrDamaged, path, kept)
+		return fmt.Errorf("%w: %s holds an invalid node id %q", ErrDamaged, path, kept)
 	case kept == "" && configured == "":
 		if err := id.mustBeNew(path); err != nil {
 			return err
@@ -136,6 +136,6 @@ func (id *Identity) loadDirectoryID() error {
 // NewID returns a random id.
 func NewID() string {
 	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
+	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	return hex.EncodeToString(b[:])
 }

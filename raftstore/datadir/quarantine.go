@@ -9,17 +9,17 @@ import (
 	"strings"
 	"time"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 // Names of earlier data in a data directory. A suffix marks it as incomplete.
 const (
 	quarantinePrefix = "damaged-"         // by `konsul cluster reset`
-	movingSuffix     = ".moving"          // has the only copy of its content
+	movingSuffix     = ".moving"          // the directory has the only copy of its content
 	backupPrefix     = "before-recovery-" // by `konsul cluster recover`
-	makingSuffix     = ".making"          // may be removed
+	makingSuffix     = ".making"          // the directory may be removed
 )
 
 // Quarantine moves everything in the data directory dir, except for the lock, into a directory
@@ -71,14 +71,14 @@ func Quarantined(dir string) (to string, moved bool) {
 	return to, to != ""
 }
 
-// Exempt reports whether Quarantine leaves the file with this name in place. The data
-// directory of a new node has nothing else.
+// Exempt reports whether Quarantine leaves the file with this name in place. The data directory of
+// a new node has no other files.
 func Exempt(name string) bool {
 	// "2" is the first digit of a year; damaged snapshots have none there.
 	return name == lockFile || name == lostAndFound || strings.HasPrefix(name, quarantinePrefix+"2")
 }
 
-// moveAll moves what Quarantine moves. Durable on return.
+// moveAll moves the files for Quarantine. Durable on return.
 func moveAll(dir, to string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -110,7 +110,7 @@ func globQuote(dir string) string {
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(dir)
 }
 
-// unusedName is prefix and the time, and more if that is taken.
+// unusedName is prefix and the time, plus a suffix if that name exists.
 func unusedName(dir, prefix string) string {
 	name := filepath.Join(dir, prefix+time.Now().UTC().Format("20060102-150405"))
 	for n, try := 2, name; ; n++ {

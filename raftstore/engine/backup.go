@@ -20,7 +20,7 @@ func (e *Engine) Backup(path string) error {
 		return err
 	}
 	dir.Encrypt(e.opts.Keys)
-	dir.KeepRoom(e.opts.Room)
+	dir.SetSpaceCheck(e.opts.CheckFreeSpace)
 	_, err = dir.Save(func(w io.Writer) (snapshot.Header, snapshot.Footer, error) {
 		return e.store.Backup(context.Background(), w, raftstore.BackupOptions{})
 	}, backup.Name{Path: name, Replace: true})
@@ -43,7 +43,7 @@ func (e *Engine) Restore(path string) error {
 	}
 	defer f.Close()
 	ctx := context.Background()
-	chain, err := backup.NewChain(ctx, dir.Keys(), []backup.File{f}, []string{path}, e.store.RoomFor)
+	chain, err := backup.NewChain(ctx, dir.Keys(), []backup.File{f}, []string{path}, e.store.CheckFreeSpaceFor)
 	if err != nil {
 		return err
 	}

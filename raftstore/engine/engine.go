@@ -13,22 +13,23 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/persistence"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Options say where an Engine keeps backups.
+// Options configure the backups of an Engine.
 type Options struct {
 	// BackupDir is the only directory in which backups are put; "" = anywhere.
 	BackupDir string
 	// Keys encrypt backups; nil for none.
 	Keys *encryption.FileKeys
-	// Room, if not nil, returns an error if a directory has no room for a backup. See
-	// raftstore.BackupRoom.
-	Room func(dir string) error
+	// CheckFreeSpace, if not nil, returns an error if a directory has too little free space for a
+	// backup. See raftstore.BackupSpaceCheck.
+	CheckFreeSpace func(dir string) error
 }
 
 // Engine is persistence.Engine on any node of a cluster. Close closes the Engine, not the node.
@@ -48,7 +49,8 @@ var (
 // New returns an Engine on a node.
 func New(store *raftstore.Store, o Options) *Engine {
 	e := &Engine{store: store, opts: o}
-	// The node's clock decides when a service expires, so no deadline that is still stored has passed.
+	// The node's clock decides when a service expires, so no deadline that is still stored has
+	// passed.
 	e.Common = persistence.NewCommon(e.view, e.apply, func() int64 { return 0 })
 	return e
 }
@@ -118,7 +120,7 @@ func (e *Engine) SetService(name string, data []byte, ttl time.Duration) error {
 	if err := keys.CheckTTL(ttl); err != nil {
 		return err
 	}
-	return e.propose(command.Type_TYPE_SERVICE_SET, &command.ServiceSet{Name: name, Id: name, Ttl: int64(ttl), Data: data})
+	return e.propose(command.Type_TYPE_SERVICE_SET, &record.Service{Name: name, Id: name, Ttl: int64(ttl), Data: data})
 }
 
 // DeleteService implements persistence.Engine.

@@ -8,9 +8,9 @@ import (
 )
 
 // ResetACL makes the cluster accept one more first token (command.Acl_BOOTSTRAP), for the case that
-// all management tokens are lost. It leaves a request in the data directory cfg.DataDir of a node that
-// is not running; the node proposes the reset after its next start. Policies and tokens
-// stay. Durable on return; repeating it changes nothing. Errors: ErrLocked, ErrBadConfig.
+// all management tokens are lost. It leaves a request in the data directory cfg.DataDir of a node
+// that is not running; the node proposes the reset after its next start. Policies and tokens stay.
+// Durable on return; repeating it changes nothing. Errors: ErrLocked, ErrBadConfig.
 func ResetACL(cfg raftstore.Config) error {
 	if err := datadir.CheckFormat(cfg.DataDir); err != nil {
 		return err

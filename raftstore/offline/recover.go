@@ -7,7 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
+	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -15,32 +18,34 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 )
 
-// Recovery is what Recover finds and does.
+// Recovery describes the plan and the result of Recover.
 type Recovery struct {
 	NodeID, ClusterID string
 	// Before are the members by the newest configuration of this node, After the new ones.
 	Before, After []raftstore.Server
-	// Index is the last entry of this node: all entries up to it are kept, also uncommitted
-	// ones.
-	Index uint64
-	// Backup is the directory with copies of what is changed, set by Recover.
+	// Term and Index identify the last entry of this node: all entries up to it are kept, also
+	// uncommitted ones.
+	Term, Index uint64
+	// Backup is the directory with copies of the changed files, set by Recover.
 	Backup string
 }
 
-// Recover gives a node whose cluster has lost its majority for good a new set of members. The
-// node must not be running, and must be one of them. From then on all entries in its log count
-// as committed: entries that no majority had may come back, entries that only the lost nodes
-// had are lost. The other members start with an empty data directory.
+// Recover gives a node whose cluster has permanently lost its majority a new set of members. The
+// node must not be running, and must be one of them. From then on all entries in its log count as
+// committed: entries that no majority had may come back, entries that only the lost nodes had are
+// lost. The other members start with an empty data directory. Without members, this node becomes
+// the only one, at the address that it had.
 //
-// confirm is called with the plan before anything changes; its error ends Recover. An
-// interrupted Recover may be repeated; until it has completed, the node does not start.
-// Indexes continue far above the newest one, and the history begins there. Errors:
-// raftstore.ErrLocked if the node is running, ErrBadConfig, ErrDamaged.
+// confirm is called with the plan before anything changes; its error ends Recover. An interrupted
+// Recover may be repeated; until it has completed, the node does not start. Indexes continue far
+// above the last entry, and the history begins there. Errors: raftstore.ErrLocked if the node is
+// running, ErrBadConfig, ErrDamaged.
 func Recover(ctx context.Context, cfg raftstore.Config, members []raftstore.Server, confirm func(Recovery) error) (plan Recovery, err error) {
 	if cfg.InMemory || cfg.DataDir == "" {
 		return plan, fmt.Errorf("%w: there is nothing to recover without a data directory", raftstore.ErrBadConfig)
@@ -48,14 +53,11 @@ func Recover(ctx context.Context, cfg raftstore.Config, members []raftstore.Serv
 	if err := datadir.IsNode(cfg.DataDir); err != nil {
 		return plan, fmt.Errorf("%w: %s is not a node's data directory: %w", raftstore.ErrBadConfig, cfg.DataDir, err)
 	}
-	if err := checkMembers(members); err != nil {
-		return plan, err
-	}
 	files, origin, err := startup.Open(cfg.Files(), true)
 	if err != nil {
 		return plan, err
 	}
-	defer files.Close(false)
+	defer func() { _ = files.Close(files.WasClean && plan.Backup == "") }() // a declined plan keeps the mark
 	r := &recovery{Files: files, dir: cfg.DataDir, origin: origin}
 	if r.fsm, err = fsm.New(files.DB, cfg.Files().Logger, prometheus.NewRegistry()); err != nil {
 		return plan, err
@@ -75,14 +77,17 @@ func Recover(ctx context.Context, cfg raftstore.Config, members []raftstore.Serv
 	if err := r.BeginRecovery(""); err != nil {
 		return plan, err
 	}
+	// This node's data is the cluster's from now on.
+	if err := errors.Join(r.ID.SetRemoved(false), r.ID.SetDiverged(""), r.ID.SetCaughtUp(plan.Index)); err != nil {
+		return plan, err
+	}
 	failpoint.Hit("recover.after-begin")
-	term, err := r.applyLog(plan.Index)
-	if err != nil {
+	if err := r.applyLog(plan.Index); err != nil {
 		return plan, err
 	}
 	failpoint.Hit("recover.after-apply")
-	if err := r.writeSnapshot(ctx, raftstore.Configuration(members), plan.Index, term); err != nil {
-		return plan, fmt.Errorf("%w: what was there before is in %s", err, plan.Backup)
+	if err := r.writeSnapshot(ctx, raftstore.Configuration(plan.After), plan.Index, plan.Term, cfg.Files().Logger); err != nil {
+		return plan, fmt.Errorf("%w: the previous data is in %s", err, plan.Backup)
 	}
 	return plan, nil
 }
@@ -100,11 +105,14 @@ func (r *recovery) plan(members []raftstore.Server) (Recovery, error) {
 	if err != nil {
 		return Recovery{}, fmt.Errorf("reading log: %w", err)
 	}
-	plan := Recovery{NodeID: r.ID.NodeID(), ClusterID: r.ID.ClusterID(), After: members, Index: last}
+	plan := Recovery{NodeID: r.ID.NodeID(), ClusterID: r.ID.ClusterID(), Term: r.Log.TermOf(last), Index: last}
 	var conf raft.Configuration
 	base := r.origin.Base
 	if base != nil {
-		conf, plan.Index = base.Configuration, max(last, base.Index)
+		conf = base.Configuration
+		if base.Index >= last {
+			plan.Term, plan.Index = base.Term, base.Index
+		}
 	}
 	for i := plan.Index; i > 0 && i <= last && (base == nil || i > base.Index); i-- {
 		var l raft.Log
@@ -120,47 +128,54 @@ func (r *recovery) plan(members []raftstore.Server) (Recovery, error) {
 	switch {
 	case plan.Index == 0 || plan.ClusterID == "":
 		return plan, fmt.Errorf("%w: %s has never been in a cluster: there is nothing to recover", raftstore.ErrBadConfig, r.dir)
-	case r.ID.Removed():
-		return plan, fmt.Errorf("%w: this node was removed from its cluster: recover one that was a member to the end", raftstore.ErrBadConfig)
+	case r.ID.Removed() && r.ID.Diverged() == "": // a diverged node may have the only copy of writes
+		return plan, fmt.Errorf("%w: this node was removed from its cluster: recover a node that was still a member", raftstore.ErrBadConfig)
 	}
-	for _, m := range members {
-		if m.ID == plan.NodeID && m.Voter {
-			return plan, nil
-		}
-	}
-	return plan, fmt.Errorf("%w: this node, %q, must be one of the members, and have a vote", raftstore.ErrBadConfig, plan.NodeID)
+	plan.After, err = newMembers(plan.NodeID, plan.Before, members)
+	return plan, err
 }
 
-// applyLog applies the entries up to last that the engine does not have yet. It returns the term of
-// the last one.
-func (r *recovery) applyLog(last uint64) (term uint64, err error) {
+// newMembers checks the requested members. Without any it returns node id alone.
+func newMembers(id string, before, members []raftstore.Server) ([]raftstore.Server, error) {
+	self := func(m raftstore.Server) bool { return m.ID == id }
+	if i := slices.IndexFunc(before, self); i >= 0 && len(members) == 0 {
+		members = []raftstore.Server{{ID: id, Address: before[i].Address, Voter: true}}
+	}
+	if i := slices.IndexFunc(members, self); i < 0 || !members[i].Voter {
+		return nil, fmt.Errorf("%w: this node, %q, must be one of the members, and have a vote: list it in --peers", raftstore.ErrBadConfig, id)
+	}
+	return members, checkMembers(members)
+}
+
+// applyLog applies the entries up to last that the engine does not have yet.
+func (r *recovery) applyLog(last uint64) error {
 	from := uint64(1)
 	if base := r.origin.Base; base != nil {
-		from, term = base.Index+1, base.Term
+		from = base.Index + 1
 	}
 	if r.origin.Restore {
 		_, rc, err := r.Snapshots.Open(r.origin.Newest.ID)
 		if err != nil {
-			return 0, fmt.Errorf("opening snapshot: %w", err)
+			return fmt.Errorf("opening snapshot: %w", err)
 		}
 		if err := r.fsm.Restore(rc); err != nil { // closes it
-			return 0, fmt.Errorf("restoring snapshot: %w", err)
+			return fmt.Errorf("restoring snapshot: %w", err)
 		}
 	}
 	for i := from; i <= last; i++ {
 		l := new(raft.Log)
 		if err := r.Log.GetLog(i, l); err != nil {
-			return 0, fmt.Errorf("reading log entry %d: %w", i, err)
+			return fmt.Errorf("reading log entry %d: %w", i, err)
 		}
-		if term = l.Term; l.Type == raft.LogCommand {
+		if l.Type == raft.LogCommand {
 			if err := r.apply(l); err != nil {
-				return 0, err
+				return err
 			}
 		} else {
 			r.fsm.Advance(i)
 		}
 	}
-	return term, nil
+	return nil
 }
 
 // apply applies one command.
@@ -184,22 +199,33 @@ func (r *recovery) apply(l *raft.Log) (err error) {
 	return nil
 }
 
-// indexGap is how far above the newest entry of this node the indexes continue. The lost
-// nodes may have assigned indexes in the gap to writes that are lost with them. Clients and
-// backups remember these, so they must not be used again. At 10,000 writes a second the gap
-// covers 79 days; JSON has room for 2^17 of them.
-const indexGap = 1 << 36
+// survivorGap is how far indexes advance if several voters are recovered: 79 days of 10,000 writes
+// a second.
+const survivorGap = 1 << 36
+
+// nextIndex returns the index at which a recovery continues after last. Several voters are
+// recovered one after another, and elect the one with the highest index. So their indexes must not
+// depend on the clock: the last one would win, whatever its log.
+func nextIndex(last uint64, conf raft.Configuration, log hclog.Logger) (uint64, error) {
+	if voters := slices.DeleteFunc(raftstore.Members(conf), func(m raftstore.Server) bool { return !m.Voter }); len(voters) > 1 {
+		return last + survivorGap, nil
+	}
+	return snapshot.NextIndex(snapshot.Header{Index: last}, time.Now(), log.Warn)
+}
 
 // writeSnapshot writes a snapshot of the state with the new members, and empties the log, which
 // may contain configurations. Once the snapshot has its name it is authoritative: a start that
 // finds its record completes the recovery and rebuilds the engine from it, with a history that
 // begins there.
-func (r *recovery) writeSnapshot(ctx context.Context, conf raft.Configuration, last, term uint64) error {
+func (r *recovery) writeSnapshot(ctx context.Context, conf raft.Configuration, last, term uint64, log hclog.Logger) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	_, trans := raft.NewInmemTransport("recover")
-	index := max(last, r.DB.Published()) + indexGap // a restore may be ahead of the log
+	index, err := nextIndex(max(last, r.DB.Published()), conf, log) // a restore may be ahead of the log
+	if err != nil {
+		return err
+	}
 	sink, err := r.Snapshots.Create(raft.SnapshotVersionMax, index, term, conf, 1, trans)
 	if err != nil {
 		return fmt.Errorf("taking a snapshot: %w", err)
@@ -225,23 +251,17 @@ func (r *recovery) writeSnapshot(ctx context.Context, conf raft.Configuration, l
 
 // checkMembers returns an error if members cannot be a cluster.
 func checkMembers(members []raftstore.Server) error {
-	seen, voters := map[string]bool{}, 0
+	seen := map[string]bool{}
 	for _, m := range members {
 		switch {
 		case !datadir.ValidNodeID(m.ID):
-			return fmt.Errorf("%w: %q is no node id", raftstore.ErrBadConfig, m.ID)
+			return fmt.Errorf("%w: %q is not a valid node id", raftstore.ErrBadConfig, m.ID)
 		case m.Address == "":
 			return fmt.Errorf("%w: node %s has no address", raftstore.ErrBadConfig, m.ID)
 		case seen[m.ID] || seen["addr "+m.Address]:
-			return fmt.Errorf("%w: node %s, or its address %s, is there twice", raftstore.ErrBadConfig, m.ID, m.Address)
+			return fmt.Errorf("%w: node %s, or its address %s, is listed twice", raftstore.ErrBadConfig, m.ID, m.Address)
 		}
 		seen[m.ID], seen["addr "+m.Address] = true, true
-		if m.Voter {
-			voters++
-		}
-	}
-	if voters == 0 {
-		return fmt.Errorf("%w: no member would have a vote", raftstore.ErrBadConfig)
 	}
 	return nil
 }

@@ -7,10 +7,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -156,4 +158,67 @@ func firstIndex(t *testing.T, cfg raftstore.Config) uint64 {
 		t.Fatal(err)
 	}
 	return first
+}
+
+// Two lost nodes of three return with their data, and elect a leader before the recovered node
+// starts.
+func TestLostNodesThatReturnStopServing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		n := c.Followers()[0]
+		n.MustPut("k", "recovered")
+		c.CheckEqual()
+		n.Stop()
+		lost := c.Up()
+		c.Leader().MustPut("k", "lost")
+		if _, err := offline.Recover(t.Context(), n.Config, nil, func(offline.Recovery) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		n.Start()
+		for _, old := range lost {
+			testkit.Eventually(t, old.ID+" to stop serving", func() error {
+				if !errors.Is(old.Store.Readable(), raftstore.ErrRemoved) {
+					return errors.New("it serves reads")
+				}
+				return nil
+			})
+		}
+		if got := n.MustGet("k"); got != "recovered" {
+			t.Errorf("the recovered node has %q", got)
+		}
+	})
+}
+
+// Both survivors stay members. The one that lacks a write is recovered later.
+func TestTheSurvivorWithTheNewestLogLeads(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		newest, behind := c.Leader(), c.Followers()[0]
+		behind.Stop()
+		newest.MustPut("k", "acknowledged")
+		for _, n := range c.Up() {
+			n.Isolate() // no transfer of leadership
+			n.Stop()
+			n.Rejoin()
+		}
+		var members []raftstore.Server
+		survivors := []*raftstoretest.Node{newest, behind}
+		for _, n := range survivors {
+			members = append(members, raftstore.Server{ID: n.ID, Address: n.Config.BindAddr, Voter: true})
+		}
+		for _, n := range survivors {
+			time.Sleep(time.Minute)
+			if _, err := offline.Recover(t.Context(), n.Config, members, func(offline.Recovery) error { return nil }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, n := range survivors {
+			n.Start()
+		}
+		for _, n := range survivors {
+			if got := n.MustGet("k"); got != "acknowledged" {
+				t.Errorf("%s has %q", n.ID, got)
+			}
+		}
+	})
 }

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/offline"
@@ -30,10 +30,6 @@ func TestRestoreOffline(t *testing.T) {
 		cfg.BindAddr = bubble.Addr(t)
 		src, err := raftstoretest.Chain(t, full, inc).Source(t.Context(), nil)
 		if err != nil {
-			t.Fatal(err)
-		}
-		// Leftovers of a crash do no harm, and are removed.
-		if err := os.MkdirAll(cfg.DataDir+".restoring/raft", 0o700); err != nil {
 			t.Fatal(err)
 		}
 		id, err := offline.Restore(t.Context(), cfg, src)
@@ -60,7 +56,7 @@ func TestRestoreOffline(t *testing.T) {
 			t.Errorf("after a restart: %q", got)
 		}
 		_, err = offline.Restore(t.Context(), cfg, src)
-		if err == nil || !strings.Contains(err.Error(), "empty directory only") {
+		if !errors.Is(err, raftstore.ErrLocked) {
 			t.Errorf("into a directory with a node in it: %v", err)
 		}
 	})
@@ -85,8 +81,8 @@ func (h *halting) Next() (snapshot.Record, error) {
 	return h.Source.Next()
 }
 
-// Of two restores into one directory one succeeds, and the other one returns an error. No
-// leftovers remain, also of one that fails.
+// Of two restores into one directory one succeeds, and the other one returns an error. No node
+// starts on the directory of one that has failed.
 func TestTwoOfflineRestoresIntoOneDirectory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := raftstoretest.New(t, 1)
@@ -103,12 +99,6 @@ func TestTwoOfflineRestoresIntoOneDirectory(t *testing.T) {
 		}
 		cfg := raftstoretest.Config(t, "new")
 		cfg.BindAddr = bubble.Addr(t)
-		beside := func(n int) {
-			t.Helper()
-			if left, err := filepath.Glob(filepath.Join(filepath.Dir(cfg.DataDir), "*")); err != nil || len(left) != n {
-				t.Fatalf("in the parent directory: %v, %v", left, err)
-			}
-		}
 		for _, broken := range []error{errors.New("broken"), nil} {
 			first := &halting{Source: source(), came: make(chan struct{}), on: make(chan struct{}), err: broken}
 			ended := make(chan error, 1)
@@ -119,7 +109,7 @@ func TestTwoOfflineRestoresIntoOneDirectory(t *testing.T) {
 				ended <- err
 			}()
 			<-first.came
-			if _, err := offline.Restore(t.Context(), cfg, source()); !errors.Is(err, raftstore.ErrLocked) || !strings.Contains(err.Error(), "another restore") {
+			if _, err := offline.Restore(t.Context(), cfg, source()); !errors.Is(err, raftstore.ErrLocked) {
 				t.Errorf("beside another one: %v", err)
 			}
 			close(first.on)
@@ -127,10 +117,10 @@ func TestTwoOfflineRestoresIntoOneDirectory(t *testing.T) {
 				t.Fatalf("the first: %v, want %v", err, broken)
 			}
 			if broken != nil {
-				beside(0)
+				_, err := raftstore.Open(cfg)
+				require.ErrorContains(t, err, "repeat `konsul backup restore SOURCE --data-dir "+cfg.DataDir)
 				continue
 			}
-			beside(1)
 			n := raftstoretest.Start(t, cfg)
 			(&raftstoretest.Cluster{T: t, Nodes: []*raftstoretest.Node{n}}).Leader()
 			if got := n.Store.ClusterID(); got != id {
@@ -141,44 +131,56 @@ func TestTwoOfflineRestoresIntoOneDirectory(t *testing.T) {
 	})
 }
 
-// Whichever of many is first, its data directory is the one that is there.
-func TestManyOfflineRestoresIntoOneDirectory(t *testing.T) {
+// A restore works in place. It replaces an earlier restore and a node that was never in a cluster,
+// and removes nothing else.
+func TestDirectoriesOfAnOfflineRestore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := raftstoretest.New(t, 1)
 		raftstoretest.Init(t, old, "old")
-		raftstoretest.Churn(t, old, 1, 50)
+		old.Nodes[0].MustPut("a", "saved")
 		full := raftstoretest.Save(t, old.Nodes[0], 0)
-		for range testkit.Size(2, 5) {
-			cfg := raftstoretest.Config(t, "new")
-			cfg.BindAddr = bubble.Addr(t)
-			var all sync.WaitGroup
-			ids := make([]string, 6)
-			for i := range ids {
-				src, err := raftstoretest.Chain(t, full).Source(t.Context(), nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				all.Go(func() {
-					id, err := offline.Restore(t.Context(), cfg, src)
-					switch {
-					case err == nil:
-						ids[i] = id
-					case !errors.Is(err, raftstore.ErrLocked) && !strings.Contains(err.Error(), "empty directory only"):
-						t.Error(err)
-					}
-				})
-			}
-			all.Wait()
-			id := strings.Join(ids, "")
-			if left, err := filepath.Glob(filepath.Join(filepath.Dir(cfg.DataDir), "*")); err != nil || len(left) != 1 {
-				t.Fatalf("in the parent directory: %v, %v", left, err)
-			}
-			n := raftstoretest.Start(t, cfg)
-			(&raftstoretest.Cluster{T: t, Nodes: []*raftstoretest.Node{n}}).Leader()
-			if got := n.Store.ClusterID(); got != id {
-				t.Errorf("cluster %q, restored %q", got, ids)
-			}
-			n.Stop()
+		old.Nodes[0].Stop()
+		restore := func(cfg raftstore.Config) error {
+			src, err := raftstoretest.Chain(t, full).Source(t.Context(), nil)
+			require.NoError(t, err)
+			_, err = offline.Restore(t.Context(), cfg, src)
+			return err
 		}
+		volume, cfg := t.TempDir(), raftstoretest.Config(t, "new")
+		cfg.BindAddr = bubble.Addr(t)
+		require.NoError(t, os.Symlink(volume, cfg.DataDir))
+		require.NoError(t, os.Mkdir(volume+"/lost+found", 0))
+		keeps := func(name string) {
+			require.NoError(t, os.WriteFile(filepath.Join(volume, name), nil, 0o600))
+			before, _ := filepath.Glob(volume + "/*")
+			require.ErrorContains(t, restore(cfg), "it has "+name)
+			after, _ := filepath.Glob(volume + "/*")
+			require.Equal(t, before, after)
+			require.NoError(t, os.Remove(filepath.Join(volume, name)))
+		}
+		keeps("snapshots")
+
+		waiting := raftstoretest.Start(t, cfg)
+		require.ErrorIs(t, restore(cfg), raftstore.ErrLocked)
+		waiting.Stop()
+		require.NoError(t, restore(cfg), "after a node that was never in a cluster")
+		keeps("notes.tmp")
+
+		cfg.NodeID = "other"
+		_, err := raftstore.Open(cfg)
+		require.ErrorIs(t, err, raftstore.ErrBadConfig)
+		require.NoError(t, restore(cfg), "after a start with another id")
+		n := raftstoretest.Start(t, cfg)
+		(&raftstoretest.Cluster{T: t, Nodes: []*raftstoretest.Node{n}}).Leader()
+		require.Equal(t, "saved", n.MustGet("a"))
+		require.DirExists(t, volume+"/lost+found")
+		n.Stop()
+		require.NoError(t, os.Remove(volume+"/checkpoint.json"))
+		require.ErrorContains(t, restore(cfg), "data of a node of cluster")
+
+		member := old.Nodes[0].Config
+		require.NoError(t, os.Remove(member.DataDir+"/cluster.json"))
+		require.NoError(t, os.Remove(member.DataDir+"/checkpoint.json"))
+		require.ErrorContains(t, restore(member), "is not empty", "a member that has only its log")
 	})
 }

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/neogan74/konsul/internal/encryption"
-	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -59,7 +59,7 @@ func maySkip(cfg raftstore.Config, index uint64) error {
 	}
 	if index > last {
 		return fmt.Errorf("%w: the log of this node ends at %d, before entry %d: start the other nodes and run `konsul cluster reset` for this one; "+
-			"it skips what they skip when it joins", raftstore.ErrBadConfig, last, index)
+			"it adopts their skipped entries when it joins", raftstore.ErrBadConfig, last, index)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func TestNodesSkipTheSameEntries(t *testing.T) {
 		}
 		c.Leader().MustPut("k", "w")
 		last.Start()
-		_, err := last.Store.PeerClient().Call(t.Context(), c.Leader().Store.Addr(), 3, nil)
+		_, err := last.Store.PeerClient().Call(t.Context(), c.Leader().Store.NodeID(), c.Leader().Store.Addr(), 3, nil)
 		if err == nil || !strings.Contains(err.Error(), "recover --skip") {
 			t.Errorf("a node that skips nothing: %v", err)
 		}

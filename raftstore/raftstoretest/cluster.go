@@ -38,6 +38,9 @@ type Node struct {
 	Config raftstore.Config
 	Store  *raftstore.Store
 	Reg    *prometheus.Registry
+	// MayDiverge allows the node to differ from the others. Without it, Stop fails the test if the
+	// node differs.
+	MayDiverge bool
 
 	t    testing.TB
 	wire *wire
@@ -80,7 +83,7 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// New starts n voters and waits for their leader. change
+// New starts n voters and waits until they have caught up with their leader. change
 // may adjust each node's configuration; i counts from 0.
 func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Cluster {
 	t.Helper()
@@ -88,7 +91,7 @@ func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Clust
 	var servers []raftstore.Server
 	for i := range n {
 		cfg := Config(t, fmt.Sprintf("n%d", i+1))
-		cfg.BindAddr = bubble.Addr(t) // the same after a restart
+		cfg.BindAddr = bubble.Addr(t) // the address stays the same after a restart
 		if n == 1 {
 			Alone(&cfg)
 		}
@@ -105,6 +108,9 @@ func New(t testing.TB, n int, change ...func(i int, c *raftstore.Config)) *Clust
 		}
 	}
 	c.Leader()
+	for _, node := range c.Nodes {
+		testkit.Eventually(t, node.ID+" to catch up", node.Store.Readable)
+	}
 	return c
 }
 
@@ -126,7 +132,7 @@ func (n *Node) Start() {
 	}
 }
 
-// TryStart opens the node's store, or says why not.
+// TryStart opens the node's store, or returns the error.
 func (n *Node) TryStart() error {
 	n.Reg = prometheus.NewRegistry()
 	cfg := n.Config
@@ -145,11 +151,14 @@ func (n *Node) Stop() {
 	if n.Store == nil {
 		return
 	}
+	if err := n.Store.Diverged(); err != nil && !n.MayDiverge {
+		n.t.Errorf("%s: %v", n.ID, err)
+	}
 	if err := n.Store.Close(); err != nil {
 		n.t.Errorf("stopping %s: %v", n.ID, err)
 	}
 	n.Store = nil
-	bubble.Tick() // the others notice
+	bubble.Tick() // let the other nodes detect the stop
 }
 
 // Isolate disconnects the node from the others; Rejoin undoes it.
@@ -291,8 +300,8 @@ func (n *Node) MustGet(key string) string {
 	return v
 }
 
-// CheckEqual waits until all running nodes have what the leader has committed,
-// and fails if their states differ.
+// CheckEqual waits until all running nodes have all entries that the leader has committed, and
+// fails if their states differ.
 func (c *Cluster) CheckEqual() {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)

@@ -20,7 +20,7 @@ type wire struct {
 
 	mu      sync.Mutex
 	cut     bool
-	swallow chan struct{} // not nil while it swallows; closed at the end
+	swallow chan struct{} // not nil while it drops traffic; closed at the end
 	conns   map[*wireConn]struct{}
 }
 
@@ -56,7 +56,7 @@ func (w *wire) setCut(cut bool) {
 	}
 }
 
-// setSwallow starts or ends swallowing; what was open breaks at the end.
+// setSwallow starts or ends swallowing; open connections break at the end.
 func (w *wire) setSwallow(on bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -82,7 +82,7 @@ type wireConn struct {
 	w *wire
 }
 
-// Read drops what comes while the network swallows.
+// Read drops incoming data while the network swallows.
 func (c *wireConn) Read(b []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(b)

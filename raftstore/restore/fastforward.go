@@ -19,7 +19,8 @@ const (
 	// fastForwardPause is the pause after a failed attempt: each attempt writes the complete state.
 	fastForwardPause = time.Second
 	// leftoversEvery is how often to look for the pieces of an abandoned restore, abandonedAfter
-	// the time without progress after which a restore counts as abandoned, by the leader's own clock.
+	// the time without progress after which a restore counts as abandoned, by the leader's own
+	// clock.
 	leftoversEvery = 2 * time.Second
 	abandonedAfter = 10 * time.Minute
 )
@@ -31,7 +32,7 @@ func Pending(f *fsm.FSM, r *raft.Raft) bool {
 	return index > 0 && index > r.LastIndex()
 }
 
-// Run fast-forwards the log if necessary, and removes what unfinished restores have left, until
+// Run fast-forwards the log if necessary, and removes the leftovers of unfinished restores, until
 // ctx ends.
 func (r *Restorer) Run(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
@@ -48,7 +49,7 @@ func (r *Restorer) Run(ctx context.Context) {
 		if Pending(r.FSM, r.Raft) && r.IsLeader() && !time.Now().Before(again) {
 			if err := r.fastForward(ctx); err != nil {
 				again = time.Now().Add(fastForwardPause)
-				r.Logger.Warn("making the log reach the index of a restore failed; trying again", "index", r.FSM.RestoreIndex(), "error", err)
+				r.Logger.Warn("fast-forwarding the log to the index of a restore failed; retrying", "index", r.FSM.RestoreIndex(), "error", err)
 			}
 		}
 		if now := time.Now(); now.Sub(looked) >= leftoversEvery {
@@ -71,8 +72,8 @@ func (r *Restorer) fastForward(ctx context.Context) error {
 		return err
 	}
 	defer f.Close()
-	// A node whose disk is full takes no writes anyway.
-	h, footer, err := r.FSM.Backup(ctx, backup.WhileRoom(f, r.Room), 0, nil)
+	// A node whose disk is full accepts no writes anyway.
+	h, footer, err := r.FSM.Backup(ctx, backup.WithSpaceCheck(f, r.CheckFreeSpace), 0, nil)
 	if err != nil {
 		return err
 	}
@@ -94,7 +95,7 @@ func (r *Restorer) fastForward(ctx context.Context) error {
 	if err := r.FirstEntry(); err != nil {
 		return err
 	}
-	r.Logger.Info("the log goes on at the index of the restore", "index", index)
+	r.Logger.Info("fast-forwarded the log to the index of the restore", "index", index)
 	return nil
 }
 
@@ -130,6 +131,6 @@ func (r *Restorer) removeLeftovers(ctx context.Context, seen *progress, now time
 	defer cancel()
 	abort := &command.Restore{Step: command.Restore_ABORT, Id: rec.Id}
 	if _, err := r.Apply(ctx, command.Type_TYPE_RESTORE, abort); err == nil {
-		r.Logger.Info("removed what an unfinished restore has left", "restore", rec.Id, "by", rec.Node)
+		r.Logger.Info("removed the leftovers of an unfinished restore", "restore", rec.Id, "by", rec.Node)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -23,7 +23,7 @@ import (
 // The methods of this package on internal/peer; raftstore/rpc.go has the others.
 const (
 	methodApplied uint16 = 5 // an index -> whether it is applied, after a wait
-	methodRoom    uint16 = 9 // a state's records and bytes -> nothing, or ErrDiskFull
+	methodSpace   uint16 = 9 // a state's records and bytes -> nothing, or ErrDiskFull
 )
 
 // callTime bounds the work for another node.
@@ -31,7 +31,7 @@ const callTime = time.Minute
 
 func (r *Restorer) register() {
 	r.Server.Handle(methodApplied, peer.Small(callTime), r.handleApplied)
-	r.Server.Handle(methodRoom, peer.Small(callTime), r.handleRoom)
+	r.Server.Handle(methodSpace, peer.Small(callTime), r.handleSpace)
 }
 
 // Disk is the disk of an engine. A new state is built there beside the present one.
@@ -40,7 +40,8 @@ type Disk struct {
 	MinFree int64  // bytes that must stay free
 }
 
-// Fits returns ErrDiskFull if there is no room for a second engine with so many records and bytes.
+// Fits returns ErrDiskFull if there is too little free space for a second engine with this many
+// records and bytes.
 func (d Disk) Fits(records, bytes uint64) error {
 	if d.Dir == "" {
 		return nil
@@ -67,10 +68,11 @@ func (r *Restorer) eachOther(do func(raft.Server)) {
 	wg.Wait()
 }
 
-// membersHaveRoom returns ErrDiskFull, with the member's id, if a member that answers has no room
-// for a state: replicas cannot refuse the entry that commits it, and one without room would block
-// on it and all later entries. Other members get the state when they are back.
-func (r *Restorer) membersHaveRoom(ctx context.Context, f snapshot.Footer) error {
+// checkMembersSpace returns ErrDiskFull, with the member's id, if a member that responds has no
+// space for a state: replicas cannot refuse the entry that commits it, and one without space would
+// block on it and all later entries. Other members get the state when they are back.
+func (r *Restorer) checkMembersSpace(ctx context.Context, f snapshot.Footer) error {
+	f.Bytes += uint64(f.Size) // the snapshot of the fast-forward
 	if err := r.Disk.Fits(f.Records, f.Bytes); err != nil {
 		return fmt.Errorf("restoring on %s: %w", r.NodeID, err)
 	}
@@ -80,7 +82,7 @@ func (r *Restorer) membersHaveRoom(ctx context.Context, f snapshot.Footer) error
 	var mu sync.Mutex
 	var full error
 	r.eachOther(func(srv raft.Server) {
-		_, err := r.Client.Call(ctx, string(srv.Address), methodRoom, body)
+		_, err := r.Client.Call(ctx, string(srv.ID), string(srv.Address), methodSpace, body)
 		var remote *peer.Error
 		if errors.As(err, &remote) && errors.Is(status.Decode(remote), datadir.ErrDiskFull) {
 			mu.Lock()
@@ -91,8 +93,8 @@ func (r *Restorer) membersHaveRoom(ctx context.Context, f snapshot.Footer) error
 	return full
 }
 
-// handleRoom answers whether this node has room for a state. It reads 16 bytes.
-func (r *Restorer) handleRoom(_ context.Context, _ string, body []byte) ([]byte, error) {
+// handleSpace responds whether this node has space for a state. It reads 16 bytes.
+func (r *Restorer) handleSpace(_ context.Context, _ string, body []byte) ([]byte, error) {
 	if len(body) != 16 {
 		return nil, &peer.Error{Code: peer.CodeUnknownMethod, Text: "malformed request"}
 	}
@@ -102,18 +104,18 @@ func (r *Restorer) handleRoom(_ context.Context, _ string, body []byte) ([]byte,
 // awaitMembers waits until every member that can be reached has applied index.
 func (r *Restorer) awaitMembers(ctx context.Context, index uint64) {
 	r.eachOther(func(srv raft.Server) {
-		if err := r.awaitMember(ctx, string(srv.Address), index); err != nil {
+		if err := r.awaitMember(ctx, srv, index); err != nil {
 			r.Logger.Warn("a member does not have the restored state yet; it will get it from the log", "node", srv.ID, "error", err)
 		}
 	})
 }
 
-// awaitMember repeats the request while the member answers: building a large state takes long.
-func (r *Restorer) awaitMember(ctx context.Context, addr string, index uint64) error {
+// awaitMember repeats the request while the member responds: building a large state takes long.
+func (r *Restorer) awaitMember(ctx context.Context, srv raft.Server, index uint64) error {
 	body := binary.BigEndian.AppendUint64(nil, index)
 	for {
 		ask, cancel := context.WithTimeout(ctx, r.RequestTimeout)
-		b, err := r.Client.Call(ask, addr, methodApplied, body)
+		b, err := r.Client.Call(ask, string(srv.ID), string(srv.Address), methodApplied, body)
 		cancel()
 		var remote *peer.Error
 		switch {
@@ -131,8 +133,8 @@ func (r *Restorer) awaitMember(ctx context.Context, addr string, index uint64) e
 	}
 }
 
-// handleApplied answers 1 when an index is applied here, or 0 when it is not in the time the
-// caller gives.
+// handleApplied responds with 1 when an index is applied here, or 0 if that does not happen before
+// the caller's deadline.
 func (r *Restorer) handleApplied(ctx context.Context, _ string, body []byte) ([]byte, error) {
 	if len(body) != 8 {
 		return nil, &peer.Error{Code: peer.CodeUnknownMethod, Text: "malformed request"}
@@ -140,7 +142,7 @@ func (r *Restorer) handleApplied(ctx context.Context, _ string, body []byte) ([]
 	if err := r.Usable(); err != nil {
 		return nil, status.Encode(err)
 	}
-	// Less than the caller's time, so that the answer arrives in it.
+	// Less than the caller's time, so that the response arrives in time.
 	wait, cancel := context.WithTimeout(ctx, r.RequestTimeout/2)
 	defer cancel()
 	if r.DB.WaitPublished(wait, binary.BigEndian.Uint64(body)) != nil {

@@ -25,15 +25,16 @@ type proposer struct {
 	choices Choices
 	seq     uint64
 	sum     hash.Hash
-	// enter is called at the begin of the commit. room is called before it: the entry cannot be
-	// refused any more.
-	enter func(state)
-	room  func(context.Context, snapshot.Footer) error
-	ctx   context.Context // of run, for Write
-	begun bool
+	// enter is called at the start of the commit. checkSpace is called before it, because replicas
+	// cannot refuse the entry.
+	enter      func(state)
+	checkSpace func(context.Context, snapshot.Footer) error
+	warn       func(msg string, args ...any)
+	ctx        context.Context // of run, for Write
+	begun      bool
 }
 
-// Choices are what a client chooses for one restore.
+// Choices are the client's options for one restore.
 type Choices struct {
 	// WithACL replaces the cluster's policies and tokens by those of the backup.
 	WithACL bool
@@ -41,8 +42,8 @@ type Choices struct {
 
 func newProposer(id, node string, c Choices, apply func(context.Context, *command.Restore) (*command.Result, error)) *proposer {
 	return &proposer{
-		apply: apply, id: id, node: node, choices: c, sum: sha256.New(),
-		enter: func(state) {}, room: func(context.Context, snapshot.Footer) error { return nil },
+		apply: apply, id: id, node: node, choices: c, sum: sha256.New(), warn: func(string, ...any) {},
+		enter: func(state) {}, checkSpace: func(context.Context, snapshot.Footer) error { return nil },
 	}
 }
 
@@ -63,12 +64,19 @@ func (p *proposer) run(ctx context.Context, src snapshot.Source) (index uint64, 
 	if err != nil {
 		return 0, err
 	}
-	if err := p.room(ctx, footer); err != nil {
+	if err := p.checkSpace(ctx, footer); err != nil {
 		return 0, err
 	}
 	failpoint.Hit("restore.after-upload")
+	// The clock is read last: the backup's cluster may have run during the upload.
+	next, err := snapshot.NextIndex(src.Header(), time.Now(), p.warn)
+	if err != nil {
+		return 0, err
+	}
 	p.enter(commit)
-	res, err := p.apply(ctx, &command.Restore{Step: command.Restore_COMMIT, Id: p.id, Chunks: p.seq, Sha256: p.sum.Sum(nil), WithAcl: p.choices.WithACL})
+	res, err := p.apply(ctx, &command.Restore{
+		Step: command.Restore_COMMIT, Id: p.id, Chunks: p.seq, Sha256: p.sum.Sum(nil), WithAcl: p.choices.WithACL, Index: next,
+	})
 	if err == nil {
 		err = stepError(res)
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/statecheck"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/sleep"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -27,13 +27,13 @@ import (
 // state is how far a restore is. Nothing changes for clients before the commit.
 //
 //	                all pieces        the COMMIT         the log reaches       every member
-//	                are in the log    entry applies      the backup's index    that answers has it
+//	                are in the log    entry applies      the restore's index   that responds has it
 //	upload ------------------> commit --------> fastForward --------> install --------> done
 //	  |                          |
 //	  +--- error: ABORT entry ---+--> done, without effect
 //
-// The node that was asked uploads, commits and waits. The leader fast-forwards the log. Every
-// member builds the new state when it applies the COMMIT entry. All of it is in the log, so
+// The node that received the request uploads, commits and waits. The leader fast-forwards the log.
+// Every member builds the new state when it applies the COMMIT entry. All of it is in the log, so
 // another leader continues where one stopped.
 type state string
 
@@ -59,10 +59,12 @@ type Options struct {
 	Apply Apply
 	// FirstEntry returns when the leader has applied an entry of its term.
 	FirstEntry func() error
-	// IsLeader reports whether this node leads and has applied what earlier leaders committed.
+	// IsLeader reports whether this node leads and has applied all entries that earlier leaders
+	// committed.
 	IsLeader func() bool
-	// Usable returns why this node accepts no requests, Room why its disk takes no new data.
-	Usable, Room func() error
+	// Usable returns why this node accepts no requests, CheckFreeSpace why its disk accepts no new
+	// data.
+	Usable, CheckFreeSpace func() error
 	// RequestTimeout bounds one step.
 	RequestTimeout time.Duration
 	Logger         hclog.Logger
@@ -99,7 +101,7 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 	}
 	defer r.enter(done)
 	p := newProposer(id, r.NodeID, c, r.applyStep)
-	p.room, p.enter = r.membersHaveRoom, r.enter
+	p.checkSpace, p.enter, p.warn = r.checkMembersSpace, r.enter, r.Logger.Warn
 	index, err := p.run(ctx, statecheck.Backup(src))
 	if err != nil {
 		return 0, err
@@ -141,9 +143,10 @@ func (r *Restorer) carriesOut(id string) bool {
 }
 
 const (
-	// patience bounds how long a restore goes on without any progress: longer than any election.
-	patience   = time.Minute
-	retryPause = 100 * time.Millisecond
+	// stallTimeout bounds how long a restore waits without any progress. It is longer than any
+	// election.
+	stallTimeout = time.Minute
+	retryPause   = 100 * time.Millisecond
 )
 
 // applyStep is Apply for a step of a restore. A step may be repeated whatever its outcome, so
@@ -152,10 +155,10 @@ func (r *Restorer) applyStep(ctx context.Context, m *command.Restore) (*command.
 	return r.retry(ctx, command.Type_TYPE_RESTORE, m, m.Step == command.Restore_COMMIT)
 }
 
-// writable returns when the cluster takes writes again: the log is fast-forwarded.
+// writable returns when the cluster accepts writes again: the log is fast-forwarded.
 func (r *Restorer) writable(ctx context.Context) error {
 	if _, err := r.retry(ctx, command.Type_TYPE_TXN, &command.Txn{}, false); err != nil {
-		return fmt.Errorf("%w: the backup is restored, but the cluster takes no writes yet: %w", status.ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: the backup is restored, but the cluster accepts no writes yet: %w", status.ErrOutcomeUnknown, err)
 	}
 	return nil
 }
@@ -163,7 +166,7 @@ func (r *Restorer) writable(ctx context.Context) error {
 // retry proposes a command that may be repeated until it is applied. long says that one attempt
 // may run until the deadline of ctx.
 func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, long bool) (*command.Result, error) {
-	end := time.Now().Add(patience)
+	end := time.Now().Add(stallTimeout)
 	unknown := false
 	for {
 		attempt, cancel := ctx, context.CancelFunc(func() {})

@@ -96,7 +96,8 @@ func (c *console) js(body string, args ...string) (result string) {
 	return result
 }
 
-// see waits for a text. It does what the page asks for after an election: reload, or send the form again.
+// see waits for a text. It does what the page asks for after an election: reload, or send the form
+// again.
 func (c *console) see(text string) {
 	c.Helper()
 	c.js(`const text = $('main').innerText;

@@ -27,6 +27,7 @@ func TestConsole(t *testing.T) {
 	c.step("editing", editing)
 	c.step("activity", activity)
 	c.step("services", services)
+	c.step("health", health)
 	c.step("sessions", sessions)
 	c.step("overview", overview)
 	c.step("killed leader", killedLeader)
@@ -60,12 +61,14 @@ func services(c *console) {
 	}))
 	testkit.Eventually(c, "a report", func() error { return c.api.UpdateCheck(c.Context(), "web", "web-1", "ttl", "passing", markup) })
 	c.node = c.cluster.Nodes[2] // the client begins with the first
-	c.open("services", "2 found")
+	c.open("services", "db")
 	c.look("services")
 	c.fill("[name=q]", "zone=a")
-	c.submit("Search", "1 found")
-	c.submit("web", markup)
-	c.look("service")
+	c.submit("Search", "web")
+	require.Equal(c, "web", c.js(`return all('td a').map(a => a.innerText)`))
+	c.submit("web", "10.0.0.1:80")
+	c.submit("web-1", markup)
+	c.look("instance")
 	healthy := func(want ...string) {
 		names, err := c.api.Services(c.Context(), client.Healthy())
 		require.NoError(c, err)
@@ -78,6 +81,43 @@ func services(c *console) {
 	c.press("Deregister")
 	c.submit("Deregister web-1", "is deregistered")
 	healthy("db")
+}
+
+// health follows a failing instance among 40 to the check of its node.
+func health(c *console) {
+	for i := range 40 {
+		instance, node := "passing", "passing"
+		switch i {
+		case 17:
+			instance = "warning"
+		case 25:
+			instance = "critical"
+		case 38:
+			node = "critical"
+		}
+		body := fmt.Sprintf(`{"Node":"host-%02d","Address":"10.0.1.%[1]d","NodeMeta":{"rack":"r1"},
+			"Service":{"ID":"shop-%02[1]d","Service":"shop","Port":8080},
+			"Checks":[{"Name":"ready","ServiceID":"shop-%02[1]d","Status":%[2]q,"Output":%[3]q},{"Name":"disk","Status":%[4]q,"Output":"97%% of /var used"}]}`,
+			i, instance, markup, node)
+		c.js(`const r = await fetch('/v1/catalog/register', {method: 'PUT', body: a}); if (!r.ok) throw await r.text()`, body)
+	}
+	first := `return all('td:first-child a').slice(0, 4).map(a => a.innerText)`
+	c.open("services", "2 critical, 1 warning, 37 passing")
+	c.look("failing-services")
+	c.submit("shop", "Node check disk is critical")
+	require.Equal(c, "shop-25,shop-38,shop-17,shop-00", c.js(first))
+	c.look("service")
+	c.js(`if (all('tr')[3].getBoundingClientRect().bottom > innerHeight) throw 'a failing instance is below the window'`)
+	c.fill("[name=q]", "host-38")
+	c.submit("Filter", "shop-38")
+	require.Equal(c, "shop-38", c.js(first))
+	c.submit("host-38", "rack=r1")
+	c.look("node")
+	c.submit("Nodes", "Failing nodes come first")
+	require.Equal(c, "host-38", c.js(`return $('td a').innerText`))
+	c.look("nodes")
+	c.submit("konsul-cluster", "is not a machine")
+	c.look("shared-node")
 }
 
 func sessions(c *console) {

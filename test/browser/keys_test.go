@@ -118,7 +118,8 @@ func activity(c *console) {
 	require.Equal(c, "1", c.js(rows))
 }
 
-// killedLeader kills the leader during an edit: first while it serves the page, then while another node does.
+// killedLeader kills the leader during an edit: first while it serves the page, then while another
+// node does.
 func killedLeader(c *console) {
 	c.put("edit", "old")
 	c.node = c.cluster.Leader()
@@ -141,7 +142,7 @@ func killedLeader(c *console) {
 	c.open("", "konsul cluster leave "+leader.Name)
 	c.cluster.Other(c.node).Kill9()
 	c.see("There is no leader")
-	require.NotContains(c, c.js(`return $('main').innerText`), c.node.Name+" does not answer")
+	require.NotContains(c, c.js(`return $('main').innerText`), c.node.Name+" is unreachable")
 	c.look("trouble")
 	c.submit("Keys", "this node's own data")
 	c.see("edit")

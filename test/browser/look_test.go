@@ -14,7 +14,8 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// look checks what every page must have, wide and narrow. With KONSUL_TEST_PICTURES it saves pictures there.
+// look checks what every page must have, wide and narrow. With KONSUL_TEST_PICTURES it saves
+// pictures there.
 func (c *console) look(name string) {
 	c.Helper()
 	for _, width := range []int64{375, 1200} {

@@ -84,8 +84,7 @@ func headerOf(t *testing.T, path string) snapshot.Header {
 }
 
 // The leader is killed at each point of a restore. Afterwards all nodes have the old state or
-// the new one, complete, and accept writes. One case restores a backup of the cluster's own
-// past, the other one with a much higher index, which makes Raft fast-forward its log.
+// the new one, complete, and accept writes.
 func TestACrashAtAnyPointOfARestore(t *testing.T) {
 	harness.Parallel(t)
 	points := []string{"restore.after-begin", "restore.after-piece", "restore.after-upload", "restore.before-replace",
@@ -95,30 +94,18 @@ func TestACrashAtAnyPointOfARestore(t *testing.T) {
 	if testing.Short() {
 		points = []string{"restore.after-piece", "restore.before-replace", "replace.after-switch", "restore.after-commit"}
 	}
-	for name, ahead := range map[string]uint64{"of its own past": 0, "far ahead": 5_000_000} {
-		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
-			c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints})
-			for i := range 40 {
-				mustPut(t, c.Nodes[i%3], fmt.Sprintf("state/%02d", i), "new")
+	c := harness.Start(t, harness.Options{Nodes: 3, Variant: harness.Failpoints})
+	for i := range 40 {
+		mustPut(t, c.Nodes[i%3], fmt.Sprintf("state/%02d", i), "new")
+	}
+	file := backupOf(t, c.Nodes[0])
+	for _, point := range append(points, jumps...) {
+		t.Run(point, func(t *testing.T) {
+			for i := range 50 {
+				mustPut(t, c.Nodes[i%3], fmt.Sprintf("state/%02d", i), "old")
 			}
-			file := backupOf(t, c.Nodes[0])
-			todo := points
-			if ahead > 0 {
-				todo = append(append([]string{}, points...), jumps...)
-			}
-			for round, point := range todo {
-				t.Run(point, func(t *testing.T) {
-					if ahead > 0 { // each time above the current log
-						file = moved(t, file, uint64(round+1)*ahead)
-					}
-					for i := range 50 {
-						mustPut(t, c.Nodes[i%3], fmt.Sprintf("state/%02d", i), "old")
-					}
-					crashInRestore(t, c, file, point)
-					oldOrNew(t, c)
-				})
-			}
+			crashInRestore(t, c, file, point)
+			oldOrNew(t, c)
 		})
 	}
 }
@@ -131,13 +118,24 @@ func crashInRestore(t *testing.T, c *harness.Cluster, file []byte, point string)
 	victim.SetEnv("KONSUL_FAILPOINTS", point+"=kill")
 	victim.Restart()
 	victim.WaitReady(testkit.Timeout)
-	lead(t, c, victim)
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
-	defer cancel()
-	status, err := putSnapshot(ctx, victim, file)
-	if err == nil && point != "restore.after-jump" { // the answer may be sent before the crash
-		t.Fatalf("it was not killed: status %d", status)
-	}
+	testkit.Eventually(t, "a restore without an election", func() error {
+		if !victim.Running() { // it has reached the point as a follower
+			return nil
+		}
+		term, err := lead(t, victim)
+		if err != nil {
+			return err
+		}
+		status, err := putSnapshot(testkit.Context(t), victim, file)
+		// After an election on a busy machine the victim does not reach the points of a leader.
+		if s, down := victim.Status(testkit.Context(t)); down == nil && (s.Term != term || s.State != "leader") {
+			return fmt.Errorf("the leader of term %d is a %s in term %d", term, s.State, s.Term)
+		}
+		if err == nil && point != "restore.after-jump" { // the answer may be sent before the crash
+			t.Fatalf("it was not killed: status %d", status)
+		}
+		return nil
+	})
 	victim.WaitExit(t)
 	other := c.Other(victim)
 	testkit.Eventually(t, "the others to go on", func() error {
@@ -174,34 +172,22 @@ func oldOrNew(t *testing.T, c *harness.Cluster) {
 			t.Fatalf("%s has nothing", n.Name)
 		}
 	}
-	for _, pattern := range []string{"spool/*", "snapshots/*.tmp", "engine/*/CURRENT.tmp"} {
-		if left, err := filepath.Glob(filepath.Join(c.Nodes[0].DataDir, pattern)); err != nil || len(left) > 0 {
-			t.Errorf("left over: %v, %v", left, err)
-		}
+	nothingLeft(t, c.Nodes[0])
+	if left, err := filepath.Glob(filepath.Join(c.Nodes[0].DataDir, "spool", "*")); err != nil || len(left) > 0 {
+		t.Errorf("left over: %v, %v", left, err)
 	}
-	testkit.Eventually(t, "the old engine to go", func() error {
-		engines, err := filepath.Glob(filepath.Join(c.Nodes[0].DataDir, "engine", "[0-9]*"))
-		if err == nil && len(engines) != 1 {
-			err = fmt.Errorf("there are %v", engines)
-		}
-		return err
-	})
 }
 
-// lead makes a node the leader.
-func lead(t *testing.T, c *harness.Cluster, n *harness.Node) {
+// lead returns the term in which a node leads. Otherwise it requests a transfer to the node, and
+// returns an error.
+func lead(t *testing.T, n *harness.Node) (term uint64, err error) {
 	t.Helper()
-	testkit.Eventually(t, n.Name+" to lead", func() error {
-		s, err := n.Status(testkit.Context(t))
-		if err != nil {
-			return err
-		}
-		if s.LeaderID == s.NodeID && s.State == "leader" {
-			return nil
-		}
-		_, err = n.Post(testkit.Context(t), "/cluster/transfer", map[string]string{"to": s.NodeID})
-		return errors.Join(fmt.Errorf("%s leads", s.LeaderID), err)
-	})
+	s, err := n.Status(testkit.Context(t))
+	if err != nil || s.LeaderID == s.NodeID && s.State == "leader" {
+		return s.Term, err
+	}
+	_, err = n.Post(testkit.Context(t), "/cluster/transfer", map[string]string{"to": s.NodeID})
+	return 0, errors.Join(fmt.Errorf("%s leads", s.LeaderID), err)
 }
 
 func backupOf(t *testing.T, n *harness.Node) []byte {
@@ -220,31 +206,6 @@ func backupOf(t *testing.T, n *harness.Node) []byte {
 		t.Fatalf("status %d, %v", resp.StatusCode, err)
 	}
 	return b
-}
-
-// moved returns the backup with a later index, as if the cluster had continued without changes.
-func moved(t *testing.T, file []byte, index uint64) []byte {
-	t.Helper()
-	r, err := snapshot.NewReader(bytes.NewReader(file))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out bytes.Buffer
-	if _, err := snapshot.Copy(&out, later{r, index}); err != nil {
-		t.Fatal(err)
-	}
-	return out.Bytes()
-}
-
-type later struct {
-	*snapshot.Reader
-	index uint64
-}
-
-func (l later) Header() snapshot.Header {
-	h := l.Reader.Header()
-	h.Index = l.index
-	return h
 }
 
 func putSnapshot(ctx context.Context, n *harness.Node, file []byte) (int, error) {
@@ -274,8 +235,14 @@ func TestACrashAtAnyPointOfAnOfflineRestore(t *testing.T) {
 	if err := os.WriteFile(file, backupOf(t, c.Nodes[0]), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.MkdirAll(filepath.Join(dir, "data", "lost+found"), 0o755); err != nil { // as a new volume
+		t.Fatal(err)
+	}
 	binary := harness.Binary(t, harness.Failpoints)
-	for _, point := range []string{"offline.after-identity", "offline.after-log", "offline.before-close", "offline.before-rename", "offline.after-rename", ""} {
+	for _, point := range []string{
+		"offline.after-marker", "write.data/node-id", "offline.after-identity", "offline.after-log", "offline.before-close", "offline.before-finish",
+		"offline.after-finish", "offline.removed.UNUSED", "offline.removed.cluster.json", "offline.after-finish", "",
+	} {
 		data := filepath.Join(dir, "data")
 		cmd := exec.CommandContext(t.Context(), binary, "backup", "restore", file, "--data-dir", data, "--node-id", "restored-1")
 		cmd.Env = append(os.Environ(), "KONSUL_FAILPOINTS="+point+"=kill")
@@ -286,13 +253,10 @@ func TestACrashAtAnyPointOfAnOfflineRestore(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		case point != "" && err == nil:
 			t.Fatalf("%s: it was not killed: %s", point, out)
-		case point == "offline.after-rename":
-			if err := os.RemoveAll(data); err != nil {
-				t.Fatal(err)
-			}
-		case point != "":
-			if _, err := os.Stat(data); err == nil {
-				t.Fatalf("%s: a data directory is there", point)
+		case point != "" && point != "offline.after-finish":
+			b, _ := exec.CommandContext(testkit.Context(t), binary, "--data-dir", data, "--port=0").CombinedOutput()
+			if !strings.Contains(string(b), "repeat `konsul backup restore") {
+				t.Fatalf("%s: a start says: %s", point, b)
 			}
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -258,7 +258,7 @@ func look(t *testing.T, n *harness.Node, keys map[string]string) expected {
 // them, with the keys written so far.
 func fillWithSome(t *testing.T, n *harness.Node, between func(keys map[string]string)) map[string]string {
 	t.Helper()
-	do := func(method, path string, body any, header ...string) *harness.Answer {
+	do := func(method, path string, body any, header ...string) *harness.Response {
 		t.Helper()
 		var raw []byte
 		switch b := body.(type) {

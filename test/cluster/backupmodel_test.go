@@ -104,7 +104,7 @@ func (m *backupModel) doubtful(key string) bool {
 
 // book records the result of a write: ops if it succeeded, or all keys that it may have changed
 // if the outcome is unknown.
-func (m *backupModel) book(a *harness.Answer, err error, ops []modelOp, touched ...modelOp) {
+func (m *backupModel) book(a *harness.Response, err error, ops []modelOp, touched ...modelOp) {
 	if err == nil && a.Status != http.StatusOK {
 		err = a.Err()
 	}

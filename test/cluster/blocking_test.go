@@ -17,8 +17,8 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// poller repeats a blocking query of /v1 with the last index. The wait is longer than the test, so a
-// missed change leaves it with an old answer.
+// poller repeats a blocking query of /v1 with the last index. The wait is longer than the test, so
+// a missed change leaves it with an old answer.
 type poller struct {
 	target  string // ends with its query
 	nodes   []*harness.Node
@@ -53,7 +53,7 @@ func (p *poller) awaitCurrent(t *testing.T, after string) {
 }
 
 // eventuallyOK repeats a request until it succeeds.
-func eventuallyOK(t *testing.T, n *harness.Node, method, target, body string) (a *harness.Answer) {
+func eventuallyOK(t *testing.T, n *harness.Node, method, target, body string) (a *harness.Response) {
 	t.Helper()
 	testkit.Eventually(t, method+" "+target, func() (err error) {
 		if a, err = n.Do(testkit.Context(t), method, target, []byte(body)); err != nil {
@@ -124,7 +124,8 @@ func TestBlockingQueriesMissNothing(t *testing.T) {
 	}
 }
 
-// 5,000 blocking queries for keys and services take little memory and CPU time while nothing changes.
+// 5,000 blocking queries for keys and services take little memory and CPU time while nothing
+// changes.
 func TestIdleBlockingQueriesCostLittle(t *testing.T) {
 	testkit.PerfOnly(t)
 	const queries, period = 5000, 5 * time.Second

@@ -16,8 +16,8 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// While 64 clients work, a node has thousands of other connections, half of them slow or silent. The 99th
-// percentile of the clients at most doubles, and the node's memory is bounded.
+// While 64 clients work, a node has thousands of other connections, half of them slow or silent.
+// The 99th percentile of the clients at most doubles, and the node's memory is bounded.
 func TestManyConnections(t *testing.T) {
 	testkit.PerfOnly(t)
 	connections, period := testkit.Size(1000, 10_000), testkit.Size(3*time.Second, 10*time.Second)
@@ -43,9 +43,10 @@ func TestManyConnections(t *testing.T) {
 
 	t.Logf("%d connections, %.0f of them open at the end: the 99th percentile of %d requests is %v, before %v, after %v; memory %d MiB, before %d MiB",
 		connections, open, among.N, among.At, alone.At, after.At, during>>20, before>>20)
-	// Below 10 ms the scheduler of a busy machine decides. With a single processor, which the node shares with
-	// this test, the ratio is only reported: the garbage collector's work for the connections delays requests.
-	// The short form runs beside other work, so it only finds connections that block the clients.
+	// Below 10 ms the scheduler of a busy machine decides. With a single processor, which the node
+	// shares with this test, the ratio is only reported: the garbage collector's work for the
+	// connections delays requests. The short form runs beside other work, so it only finds
+	// connections that block the clients.
 	if quiet := max(alone.At, after.At, testkit.Size(250*time.Millisecond, 10*time.Millisecond)); among.At > 2*quiet {
 		report := t.Errorf
 		if runtime.NumCPU() < 2 {
@@ -53,7 +54,8 @@ func TestManyConnections(t *testing.T) {
 		}
 		report("the 99th percentile is %v instead of %v; slow requests: %q", among.At, quiet, among.Slow)
 	}
-	// The budget for requests and answers, the buffers of connections, and what the work itself takes.
+	// The budget for requests and answers, the buffers of connections, and what the work itself
+	// takes.
 	if most := int64(64<<20 + connections*48<<10 + 128<<20); during-before > most {
 		t.Errorf("the memory has grown by %d MiB, want at most %d", (during-before)>>20, most>>20)
 	}
@@ -62,8 +64,8 @@ func TestManyConnections(t *testing.T) {
 	}
 }
 
-// crowd is a number of connections. Half of them are watches. The others send nothing, half a header, or a
-// body of single bytes, or do not read their answer.
+// crowd is a number of connections. Half of them are watches. The others send nothing, half a
+// header, or a body of single bytes, or do not read their answer.
 type crowd struct {
 	conns []net.Conn
 	slow  []net.Conn // get a byte now and then

@@ -169,7 +169,7 @@ func nothingLeft(t *testing.T, n *harness.Node) {
 				return nil
 			}
 			switch filepath.Ext(path) {
-			case ".tmp", ".making", ".moving", ".restoring":
+			case ".tmp", ".making", ".moving":
 				left = append(left, path)
 			}
 			return err

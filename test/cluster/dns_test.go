@@ -100,7 +100,8 @@ func dialDNS(t *testing.T, n *harness.Node) net.Conn {
 	return conn
 }
 
-// askDNS repeats a query for a period and counts the answers. Each must have the given number of records.
+// askDNS repeats a query for a period and counts the answers. Each must have the given number of
+// records.
 func askDNS(t *testing.T, conn net.Conn, query []byte, records int, period time.Duration) (answers int64) {
 	t.Helper()
 	end := time.Now().Add(period)

@@ -44,8 +44,9 @@ func TestUnfinishedBodiesDoNotFillTheMemory(t *testing.T) {
 	}
 }
 
-// Watchers that lag behind the recent changes in memory each read their own copy from the history. While
-// their clients do not read, these copies use a limited part of a node's memory, which is free again afterwards.
+// Watchers that lag behind the recent changes in memory each read their own copy from the history.
+// While their clients do not read, these copies use a limited part of a node's memory, which is
+// free again afterwards.
 func TestLaggingWatchersDoNotFillTheMemory(t *testing.T) {
 	testkit.PerfOnly(t)
 	const watchers, values = 600, 200 // 40 MB: more than the recent changes hold

@@ -24,8 +24,8 @@ type step struct{ what, do, want string }
 // after it, is "start" here: it runs in the background and returns when the node answers.
 // "gone" waits for the end of the process where a restart is more than `kill` and `./konsul` on
 // the same directory. "#" marks steps that are not in the guide: they prepare or check
-// something. Left out are systemctl, features that the guide calls future, other hosts (wget,
-// mount), and the names of the engine's files.
+// something. Left out are systemctl, other hosts (wget, mount), and the differences in
+// docs/guide-differences.md.
 var guide = []step{
 	{"persistence by environment", `
 KONSUL_PERSISTENCE_ENABLED=true \
@@ -117,6 +117,7 @@ curl -X POST http://localhost:8500/import \
   -d @data.json
 curl http://localhost:8500/export > again.json
 cmp data.json again.json && echo the same`, `...{"message":...,"kv":3,"services":1...}...the same`},
+	{"garbage collection", `curl -X POST http://localhost:8500/admin/gc`, `{"message":"garbage collected",...}`},
 	{"disk space", `du -sh ./data`, "..../data"},
 	{"metrics", `curl http://localhost:8500/metrics > metrics
 for name in \
@@ -156,9 +157,11 @@ kill $(pgrep konsul)
 gone
 KONSUL_SYNC_WRITES=false start
 curl http://localhost:8500/kv/test`, `{..."value":"persistent_data"...}`},
-	{"single writes and a batch", `
+	{"single writes", `
 curl -X POST http://localhost:8500/kv/key1 -d '{"value":"val1"}'
 curl -X POST http://localhost:8500/kv/key2 -d '{"value":"val2"}'
+curl http://localhost:8500/kv/key1`, `...{"key":"key1","value":"val1",...}`},
+	{"a batch", `
 curl -X POST http://localhost:8500/batch/set -d '{
   "items": {
     "key1": "val1",
@@ -224,6 +227,20 @@ chown $(id -un):$(id -gn) ./data
 chmod 600 ./backups/*.db
 curl -X POST http://localhost:8500/restore -d '{"path": "./backups/backup.db"}'
 curl http://localhost:8500/kv/test`, "700\n700\n600\n" + `{"message":"Restore completed successfully",...}...{..."value":"persistent_data"...}`},
+	{"encryption", `
+kill $(pgrep konsul)
+gone
+rm -r ./data
+./konsul keygen encryption.key > /dev/null 2>&1
+cat > config.yaml <<END
+persistence:
+  enabled: true
+  encryption:
+    enabled: true
+    key_file: $PWD/encryption.key
+END
+start --config config.yaml
+curl -D - -o /dev/null http://localhost:8500/snapshot | grep -i encrypted`, "X-Konsul-Encrypted-At-Rest: true..."},
 }
 
 // guideShell is the beginning of the shell script. CURL_HOME/.curlrc redirects the guide's

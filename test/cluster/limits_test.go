@@ -18,9 +18,9 @@ import (
 func queryEscape(s string) string { return url.QueryEscape(s) }
 
 // wantStatus returns a function that checks the result of a request.
-func wantStatus(t *testing.T, status int) func(*harness.Answer, error) *harness.Answer {
+func wantStatus(t *testing.T, status int) func(*harness.Response, error) *harness.Response {
 	t.Helper()
-	return func(a *harness.Answer, err error) *harness.Answer {
+	return func(a *harness.Response, err error) *harness.Response {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)

@@ -13,7 +13,8 @@ import (
 )
 
 // A lock never has two holders at once, while nodes are killed and paused, leadership is
-// transferred, and holders stop without releasing their locks. Each session is used through both APIs.
+// transferred, and holders stop without releasing their locks. Each session is used through both
+// APIs.
 func TestLocksUnderFaults(t *testing.T) {
 	testkit.Perf(t)
 	harness.Parallel(t)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -37,13 +38,7 @@ func TestJoinTransferAndLeaveUnderLoad(t *testing.T) {
 		transferTo(t, c.Nodes[2], c, fourth)
 	}
 	steady(t, load, "leave of the leader", func() {
-		a, err := c.Nodes[0].Do(testkit.Context(t), "DELETE", "/cluster/leave/"+fourth.ID(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := a.Want(200); err != nil {
-			t.Fatal(err)
-		}
+		leave(t, c.Nodes[0], fourth.ID())
 		wantPeers(t, c.Nodes[0], 3)
 	})
 	removedServesNothing(t, fourth)
@@ -81,6 +76,23 @@ func wantPeers(t *testing.T, n *harness.Node, voters int) {
 			return fmt.Errorf("peers %+v", s.Peers)
 		}
 		return nil
+	})
+}
+
+// leave asks n to remove a member. It repeats the request after the refusals that a busy machine
+// causes: a member responds too late, or there is an election.
+func leave(t *testing.T, n *harness.Node, id string) {
+	t.Helper()
+	testkit.Eventually(t, "the removal of "+id, func() error {
+		a, err := n.Do(testkit.Context(t), "DELETE", "/cluster/leave/"+id, nil)
+		if err == nil {
+			err = a.Want(200)
+		}
+		e, refused := errors.AsType[*harness.APIError](err)
+		if err == nil || refused && slices.Contains([]string{"transfer_failed", "would_lose_quorum", "no_leader"}, e.Code) {
+			return err
+		}
+		return testkit.Permanent(err)
 	})
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// A session that was made through /v1 depends on its node: when that is killed, the session ends and its lock is free.
-// Sessions on other nodes, and those of the native API, go on.
+// A session that was made through /v1 depends on its node: when that is killed, the session ends
+// and its lock is free. Sessions on other nodes, and those of the native API, go on.
 func TestSessionsEndWhenTheirNodeIsKilled(t *testing.T) {
 	harness.Parallel(t)
 	c := three(t, "KONSUL_NODE_NAME", "host") // the same for all
@@ -48,9 +48,14 @@ func TestSessionsEndWhenTheirNodeIsKilled(t *testing.T) {
 		return nil
 	})
 	for id, want := range map[string]int{lost: http.StatusNotFound, kept: http.StatusOK, native: http.StatusOK} {
-		a, err := other.Do(testkit.Context(t), http.MethodGet, "/sessions/"+id, nil)
-		if err != nil || a.Status != want {
-			t.Errorf("session %s: %d, want %d; %v", id, a.Status, want, err)
+		if _, err := harness.AcrossElections(func(ctx context.Context) (*harness.Response, error) {
+			a, err := other.Get(ctx, "/sessions/"+id)
+			if err != nil {
+				return nil, err
+			}
+			return a, a.Want(want)
+		}); err != nil {
+			t.Error(err)
 		}
 	}
 	killed.Start()

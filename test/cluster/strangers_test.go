@@ -17,10 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/internal/certs/certstest"
 	"github.com/neogan74/konsul/internal/logformat"
-	"github.com/neogan74/konsul/internal/nodetls"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/security/certs/certstest"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -29,7 +29,7 @@ import (
 // in a future term, as after a leadership transfer.
 func forgedVote(cluster, member string, term uint64) []byte {
 	short := func(s string) string { return string(rune(len(s))) + s }
-	b := []byte("KNSL\x02\x01" + short(cluster) + short(member) + "\x01")
+	b := []byte("KNSL\x03\x01" + short(cluster) + short(member) + "\x01")
 	text := func(s string) { b = append(append(b, 0xa0|byte(len(s))), s...) }
 	number := func(n uint64) { b = binary.BigEndian.AppendUint64(append(b, 0xcf), n) }
 	b = append(b, 0x88)
@@ -132,7 +132,7 @@ func (r *recorder) conversations() (all [][]byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range r.streams {
-		if bytes.HasPrefix(s.Bytes(), []byte("KNSL\x02\x01")) {
+		if bytes.HasPrefix(s.Bytes(), []byte("KNSL\x03\x01")) {
 			all = append(all, bytes.Clone(s.Bytes()))
 		}
 	}
@@ -186,8 +186,8 @@ func sayOverTLS(t *testing.T, n *harness.Node, cfg *tls.Config, b []byte) []byte
 	return answer
 }
 
-// Whoever has no certificate of a node gets a TLS alert at most. The cluster speaks plain text first: there the
-// same messages are answered, and a forged vote removes the leader.
+// Whoever has no certificate of a node gets a TLS alert at most. The cluster speaks plain text
+// first: there the same messages are answered, and a forged vote removes the leader.
 func TestStrangersGetNothing(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.New(t, harness.Options{Nodes: 3})
@@ -283,7 +283,7 @@ func randomBytes(t *testing.T, n *harness.Node, check func(what string, b, answe
 			for sent := 0; sent < 10 || ctx.Err() == nil; sent++ {
 				b := make([]byte, 300)
 				_, _ = rand.Read(b)
-				copy(b, []string{"", "KNSL\x02\x01", "\x16\x03\x01\x01\x00\x01", "\x16\x03\x03"}[b[299]%4])
+				copy(b, []string{"", "KNSL\x03\x01", "\x16\x03\x01\x01\x00\x01", "\x16\x03\x03"}[b[299]%4])
 				check("random bytes", b, say(t, n, b))
 			}
 		})

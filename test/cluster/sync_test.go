@@ -24,7 +24,7 @@ func inMemory(t *testing.T, variant harness.Variant) (*harness.Cluster, *harness
 	return c, c.Nodes[0]
 }
 
-func post(t *testing.T, n *harness.Node, target, body string) *harness.Answer {
+func post(t *testing.T, n *harness.Node, target, body string) *harness.Response {
 	t.Helper()
 	a, err := n.Do(testkit.Context(t), http.MethodPost, target, []byte(body), "Content-Type", "application/json")
 	if err != nil {
@@ -33,7 +33,7 @@ func post(t *testing.T, n *harness.Node, target, body string) *harness.Answer {
 	return a
 }
 
-func mustPost(t *testing.T, n *harness.Node, target, body string) *harness.Answer {
+func mustPost(t *testing.T, n *harness.Node, target, body string) *harness.Response {
 	t.Helper()
 	a := post(t, n, target, body)
 	if a.Status != http.StatusOK {

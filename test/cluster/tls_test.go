@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/internal/certs/certstest"
+	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -61,7 +61,7 @@ func TestSecretsAreReplacedUnderLoad(t *testing.T) {
 	for _, lines := range [][]string{{old, next}, {next, old}, {next}} {
 		for _, n := range c.Nodes {
 			n.SetSecrets(lines...)
-			harness.Hold(t.Context(), testkit.Size(200*time.Millisecond, 2*time.Second))
+			load.Run(t, testkit.Size(0, 2*time.Second))
 		}
 	}
 	harness.Hold(t.Context(), testkit.Size(0, 17*time.Second)) // connections with the old secret have ended
@@ -90,7 +90,8 @@ func TestSecretsAreReplacedUnderLoad(t *testing.T) {
 	}
 }
 
-// setCertificate gives a node a new certificate of the first authority. The node trusts all of them.
+// setCertificate gives a node a new certificate of the first authority. The node trusts all of
+// them.
 func setCertificate(t *testing.T, n *harness.Node, trusted ...*certstest.Authority) {
 	t.Helper()
 	pair, err := trusted[0].Server([]string{n.Name, "node.konsul"}, time.Hour)
@@ -114,7 +115,8 @@ func setCertificate(t *testing.T, n *harness.Node, trusted ...*certstest.Authori
 	}
 }
 
-// The authority and the certificates of three nodes are replaced under load, as docs/security.md says.
+// The authority and the certificates of three nodes are replaced under load, as docs/security.md
+// says.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	old, next := certstest.New(t), certstest.New(t)
@@ -130,7 +132,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 		for _, n := range c.Nodes {
 			setCertificate(t, n, trusted...)
 			n.Reload()
-			harness.Hold(t.Context(), testkit.Size(200*time.Millisecond, 2*time.Second))
+			load.Run(t, testkit.Size(0, 2*time.Second))
 		}
 	}
 	harness.Hold(t.Context(), testkit.Size(0, 17*time.Second)) // connections with the old certificates have ended

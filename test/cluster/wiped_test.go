@@ -68,13 +68,7 @@ func TestAVoterWithoutItsDataIsNotCountedAgain(t *testing.T) {
 	outside(t, n2, 3*time.Second, func() error { return nil })
 
 	// The procedure of docs/operations.md, "Replace a lost disk".
-	a, err := n1.Do(testkit.Context(t), "DELETE", "/cluster/leave/n2", nil)
-	if err == nil {
-		err = a.Want(200)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	leave(t, n1, "n2")
 	n2.Restart()
 	n2.WaitReady(testkit.Timeout)
 	wantPeers(t, n1, 3)

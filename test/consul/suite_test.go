@@ -58,8 +58,9 @@ var only = flag.String("only", "", "TestClient runs only the tests that have thi
 
 // TestClient runs the tests of allowed.txt.
 //
-// Tests share a process, and one process runs at a time. Each process reserves one of 15 blocks of ports
-// at random, and panics if ten tries fail (sdk/freeport). So processes side by side fail now and then.
+// Tests share a process, and one process runs at a time. Each process reserves one of 15 blocks of
+// ports at random, and panics if ten tries fail (sdk/freeport). So processes side by side fail now
+// and then.
 func TestClient(t *testing.T) {
 	if os.Getenv("KONSUL_TEST_BINARY") == "" {
 		t.Fatal("KONSUL_TEST_BINARY does not name the program to test: run make test-consul")

@@ -11,8 +11,9 @@ import (
 	"testing"
 )
 
-// limitMemory returns a command that runs the command after it in a control group with a memory limit
-// in bytes, page cache included, as a container has. Above it the kernel kills a process of the group.
+// limitMemory returns a command that runs the command after it in a control group with a memory
+// limit in bytes, page cache included, as a container has. Above it the kernel kills a process of
+// the group.
 func limitMemory(t testing.TB, name string, limit int) []string {
 	t.Helper()
 	dir, file := filepath.Join("/sys/fs/cgroup/memory", name), "memory.limit_in_bytes"

@@ -35,7 +35,7 @@ var workloads = []named[func(ctx context.Context, m *mixture, r *rand.Rand)]{
 }
 
 // ask sends a request to one of the nodes and records an error that is not allowed.
-func (m *mixture) ask(ctx context.Context, r *rand.Rand, method, target string, body []byte, header ...string) *harness.Answer {
+func (m *mixture) ask(ctx context.Context, r *rand.Rand, method, target string, body []byte, header ...string) *harness.Response {
 	n := m.Nodes[r.IntN(len(m.Nodes))]
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -48,8 +48,8 @@ func (w *network) remove() {
 	_ = sh("ip link del kbr%d", w.id)
 }
 
-// options returns the options of a cluster in the network. Unlike "ip netns exec", nsenter leaves /sys as it
-// is, where a node reads its memory limit.
+// options returns the options of a cluster in the network. Unlike "ip netns exec", nsenter leaves
+// /sys as it is, where a node reads its memory limit.
 func (w *network) options() harness.Options {
 	return harness.Options{Nodes: w.nodes, Host: w.ip, Env: map[string]string{"KONSUL_TLS_CLUSTER_KEY_FILE": harness.ClusterSecret(w.t)},
 		Prefix: func(i int) []string { return []string{"nsenter", "--net=/run/netns/" + w.name(i)} }}

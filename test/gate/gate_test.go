@@ -6,12 +6,14 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -82,26 +84,46 @@ func TestPackagesWithGoroutinesCheckForLeaks(t *testing.T) {
 	}
 }
 
-// forEachFunc visits the functions of all Go files in the repository.
-func forEachFunc(t *testing.T, visit func(file string, fn *ast.FuncDecl)) {
+// A line that has only a comment ends at column 100, where a tab has four columns. Indented text
+// and single words, such as URLs, cannot be wrapped.
+func TestCommentsWrapAt100Columns(t *testing.T) {
+	prose := regexp.MustCompile(`^\s*//( |  +- )\S+ \S`)
+	forEachFile(t, func(file string) {
+		source, err := os.ReadFile(file)
+		require.NoError(t, err)
+		for i, line := range strings.Split(string(source), "\n") {
+			if width := utf8.RuneCountInString(line) + 3*strings.Count(line, "\t"); width > 100 && prose.MatchString(line) {
+				t.Errorf("%s:%d: the comment has %d columns", file, i+1, width)
+			}
+		}
+	})
+}
+
+// forEachFile visits the Go files in the repository, except generated ones.
+func forEachFile(t *testing.T, visit func(file string)) {
 	t.Helper()
 	for _, dir := range []string{"api", "bench", "client", "cluster", "cmd", "fsm", "internal", "raftstore", "test"} {
 		require.NoError(t, filepath.WalkDir("../../"+dir, func(file string, _ fs.DirEntry, err error) error {
-			if err != nil || filepath.Ext(file) != ".go" {
-				return err
+			if err == nil && filepath.Ext(file) == ".go" && !strings.HasSuffix(file, ".pb.go") {
+				visit(file)
 			}
-			parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
-			if err != nil {
-				return err
-			}
-			for _, decl := range parsed.Decls {
-				if fn, ok := decl.(*ast.FuncDecl); ok {
-					visit(file, fn)
-				}
-			}
-			return nil
+			return err
 		}))
 	}
+}
+
+// forEachFunc visits the functions of all Go files in the repository.
+func forEachFunc(t *testing.T, visit func(file string, fn *ast.FuncDecl)) {
+	t.Helper()
+	forEachFile(t, func(file string) {
+		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
+		require.NoError(t, err)
+		for _, decl := range parsed.Decls {
+			if fn, ok := decl.(*ast.FuncDecl); ok {
+				visit(file, fn)
+			}
+		}
+	})
 }
 
 // uses reports whether fn mentions one of the qualified names.

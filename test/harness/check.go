@@ -16,7 +16,7 @@ import (
 func (c *Cluster) Verify(t testing.TB, l *Ledger) {
 	t.Helper()
 	if bad := c.Check(l); len(bad) > 0 {
-		t.Fatalf("%d contradictions to what the writers were told:\n%s", len(bad), strings.Join(bad[:min(len(bad), 10)], "\n"))
+		t.Fatalf("%d contradictions to the responses that the writers got:\n%s", len(bad), strings.Join(bad[:min(len(bad), 10)], "\n"))
 	}
 }
 
@@ -56,6 +56,14 @@ func (l *Ledger) against(n *Node, newest uint64) []string {
 	return l.compare(n.Name, entries)
 }
 
+// waitReadable waits until the node serves stale reads. A new node has to catch up first.
+func (n *Node) waitReadable(ctx context.Context) error {
+	return testkit.Poll(testkit.Timeout, func() error {
+		_, err := n.List(ctx, "no-such-prefix/", "consistency=stale")
+		return err
+	})
+}
+
 // ownState waits until the node has applied index and lists its own state.
 func (n *Node) ownState(prefix string, index uint64) (map[string]Entry, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
@@ -67,6 +75,9 @@ func (n *Node) ownState(prefix string, index uint64) (map[string]Entry, error) {
 		}
 		return err
 	})
+	if err == nil {
+		err = n.waitReadable(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +110,7 @@ func (l *Ledger) compare(node string, have map[string]Entry) (bad []string) {
 			bad = append(bad, fmt.Sprintf("%s: %s was refused as not applied, but is there at index %d", node, key, e.ModifyIndex))
 		}
 		if v, ok := l.unknown[key]; ok && v != e.Value {
-			bad = append(bad, fmt.Sprintf("%s: %s has a value nobody wrote", node, key))
+			bad = append(bad, fmt.Sprintf("%s: %s has a value that no client wrote", node, key))
 		}
 	}
 	return bad

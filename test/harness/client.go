@@ -48,8 +48,8 @@ func NewClient(addr string) *Client {
 // CloseIdle closes idle connections.
 func (c *Client) CloseIdle() { c.http.CloseIdleConnections() }
 
-// Answer is a complete response.
-type Answer struct {
+// Response is a complete response.
+type Response struct {
 	Method, Target string
 	Status         int
 	Header         http.Header
@@ -58,7 +58,7 @@ type Answer struct {
 
 // Do sends a request with exactly the given target (path and query). header holds names and
 // values alternately.
-func (c *Client) Do(ctx context.Context, method, target string, body []byte, header ...string) (*Answer, error) {
+func (c *Client) Do(ctx context.Context, method, target string, body []byte, header ...string) (*Response, error) {
 	resp, err := c.open(ctx, method, target, body, header...)
 	if err != nil {
 		return nil, err
@@ -66,9 +66,9 @@ func (c *Client) Do(ctx context.Context, method, target string, body []byte, hea
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return nil, fmt.Errorf("%s %s: reading the answer: %w", method, short(target), err)
+		return nil, fmt.Errorf("%s %s: reading the response: %w", method, short(target), err)
 	}
-	return &Answer{method, target, resp.StatusCode, resp.Header, b}, nil
+	return &Response{method, target, resp.StatusCode, resp.Header, b}, nil
 }
 
 func (c *Client) open(ctx context.Context, method, target string, body []byte, header ...string) (*http.Response, error) {
@@ -96,17 +96,17 @@ func (c *Client) open(ctx context.Context, method, target string, body []byte, h
 }
 
 // Get is Do for a read.
-func (c *Client) Get(ctx context.Context, target string) (*Answer, error) {
+func (c *Client) Get(ctx context.Context, target string) (*Response, error) {
 	return c.Do(ctx, http.MethodGet, target, nil)
 }
 
 // Post sends v as JSON.
-func (c *Client) Post(ctx context.Context, target string, v any) (*Answer, error) {
+func (c *Client) Post(ctx context.Context, target string, v any) (*Response, error) {
 	return c.SendJSON(ctx, http.MethodPost, target, v)
 }
 
 // SendJSON sends v as JSON; header as in Do.
-func (c *Client) SendJSON(ctx context.Context, method, target string, v any, header ...string) (*Answer, error) {
+func (c *Client) SendJSON(ctx context.Context, method, target string, v any, header ...string) (*Response, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return nil, err
@@ -114,30 +114,30 @@ func (c *Client) SendJSON(ctx context.Context, method, target string, v any, hea
 	return c.Do(ctx, method, target, b, append(header, "Content-Type", "application/json")...)
 }
 
-// Index returns the X-Konsul-Index of the answer, 0 if it has none.
-func (a *Answer) Index() uint64 {
+// Index returns the X-Konsul-Index of the response, 0 if it has none.
+func (a *Response) Index() uint64 {
 	n, _ := strconv.ParseUint(a.Header.Get("X-Konsul-Index"), 10, 64)
 	return n
 }
 
 // JSON decodes the body into v.
-func (a *Answer) JSON(v any) error {
+func (a *Response) JSON(v any) error {
 	if err := json.Unmarshal(a.Body, v); err != nil {
 		return fmt.Errorf("%s %s: body %.200q: %w", a.Method, short(a.Target), a.Body, err)
 	}
 	return nil
 }
 
-// Want returns nil if the answer has this status, otherwise the answer as an error.
-func (a *Answer) Want(status int) error {
+// Want returns nil if the response has this status, otherwise the response as an error.
+func (a *Response) Want(status int) error {
 	if a.Status == status {
 		return nil
 	}
 	return fmt.Errorf("wanted status %d: %w", status, a.Err())
 }
 
-// Err returns the answer as an *APIError, whatever its status.
-func (a *Answer) Err() error {
+// Err returns the response as an *APIError, whatever its status.
+func (a *Response) Err() error {
 	e := &APIError{Method: a.Method, Target: a.Target, Status: a.Status}
 	if json.Unmarshal(a.Body, e) != nil {
 		e.Text = string(a.Body)
@@ -145,7 +145,7 @@ func (a *Answer) Err() error {
 	return e
 }
 
-// APIError is an error answer as defined by the contract.
+// APIError is an error response as defined by the contract.
 type APIError struct {
 	Method, Target string `json:"-"`
 	Status         int    `json:"-"`
@@ -193,11 +193,11 @@ var codes = map[string]int{
 	"key_not_found": 404, "service_not_found": 404, "not_found": 404,
 	"method_not_allowed": 405, "unsupported_media_type": 415,
 	"cas_conflict": 409, "exists": 409, "wrong_cluster": 409,
-	"session_not_found": 404, "check_not_found": 404, "lock_held": 409, "lock_delay": 409, "not_holder": 409, "limit_reached": 409,
+	"session_not_found": 404, "check_not_found": 404, "lock_held": 409, "lock_delay": 409, "not_holder": 409, "limit_reached": 409, "registry_full": 409,
 	"service_expired": 410, "compacted": 410, "too_large": 413, "overloaded": 429,
 	"no_leader": 503, "not_ready": 503, "shutting_down": 503, "disk_full": 503,
 	"outcome_unknown": 504,
-	// Of membership requests and of a watch whose data was replaced.
+	// Errors of membership requests and of a watch whose data was replaced.
 	"member_not_found": 404, "last_voter": 409, "would_lose_quorum": 409, "not_voter": 409, "address_in_use": 409, "member_exists": 409,
 	"has_state": 409, "removed": 409, "already_running": 409, "transfer_failed": 503, "not_formed": 503, "reset": 410,
 }
@@ -219,10 +219,17 @@ func AcrossElections[T any](send func(context.Context) (T, error)) (result T, er
 	defer cancel()
 	_ = testkit.Poll(testkit.Timeout, func() error {
 		result, err = send(ctx)
-		if e, ok := errors.AsType[*APIError](err); ok && Light() && (e.Code == "no_leader" || e.Code == "outcome_unknown") {
+		if e, ok := errors.AsType[*APIError](err); ok && Light() && e.ofElection() {
 			return err
 		}
 		return nil
 	})
 	return result, err
+}
+
+// ofElection reports whether a change of leader can cause the error. The code not_ready has other
+// causes, too, which a test must not hide.
+func (e *APIError) ofElection() bool {
+	return e.Code == "no_leader" || e.Code == "outcome_unknown" ||
+		e.Code == "not_ready" && (strings.Contains(e.Text, "just been elected") || strings.Contains(e.Text, "no majority confirmed"))
 }

@@ -22,7 +22,7 @@ type Clients struct {
 	spans []request // the successful ones
 }
 
-// request is an answered request.
+// request is a completed request.
 type request struct {
 	span
 	what string
@@ -78,7 +78,7 @@ func (l *Clients) once(turn int, working bool, key, value string) {
 		l.Wrong = append(l.Wrong, fmt.Sprintf("%s: read of %s after its write was acknowledged: value %.20q, error %v", node.Name, key, e.Value, err))
 		return
 	}
-	l.book(node, err, start, end)
+	l.record(node, err, start, end)
 }
 
 // note records the duration of a request, unless its node was down on purpose in the meantime.

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// ConsulClient has the methods of Client for sessions and locks, and sends them to /v1. It translates
-// refusals to the *APIError of the native API, so that one checker serves both.
+// ConsulClient has the methods of Client for sessions and locks, and sends them to /v1. It
+// translates refusals to the *APIError of the native API, so that one checker serves both.
 type ConsulClient struct{ native *Client }
 
 // Consul returns a client of the same node for /v1.
 func (c *Client) Consul() ConsulClient { return ConsulClient{c} }
 
-// put sends a request. ifFalse is the code of the error for the answer "false".
-func (c ConsulClient) put(ctx context.Context, target string, body []byte, ifFalse string) (*Answer, error) {
+// put sends a request. ifFalse is the code of the error for the response "false".
+func (c ConsulClient) put(ctx context.Context, target string, body []byte, ifFalse string) (*Response, error) {
 	a, err := c.native.Do(ctx, http.MethodPut, "/v1"+target, body)
 	if err != nil {
 		return nil, err
@@ -55,8 +55,8 @@ func (c ConsulClient) DestroySession(ctx context.Context, id string) error {
 	return err
 }
 
-// Acquire locks a key for a session, writes value and returns the lock_index, which only the native API shows.
-// If the session has ended in between, that may be the next holder's.
+// Acquire locks a key for a session, writes value and returns the lock_index, which only the native
+// API shows. If the session has ended in between, that may be the next holder's.
 func (c ConsulClient) Acquire(ctx context.Context, key, session string, value []byte) (uint64, error) {
 	if _, err := c.put(ctx, KeyPath(key)+"?acquire="+session, value, "lock_held"); err != nil {
 		return 0, err

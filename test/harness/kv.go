@@ -54,7 +54,7 @@ func hex2(c byte) string {
 	return string([]byte{digits[c>>4], digits[c&15]})
 }
 
-// Written is the answer to a put.
+// Written is the response to a put.
 type Written struct {
 	ModifyIndex uint64 `json:"modify_index"`
 	CreateIndex uint64 `json:"create_index"`
@@ -92,7 +92,7 @@ func (c *Client) Delete(ctx context.Context, key string) (bool, error) {
 	return out.Deleted, err
 }
 
-// call sends a request and decodes a 200 answer into v. It returns any other answer as an
+// call sends a request and decodes a 200 response into v. It returns any other response as an
 // *APIError.
 func (c *Client) call(ctx context.Context, v any, method, target string, body []byte, header ...string) error {
 	a, err := c.Do(ctx, method, target, body, header...)

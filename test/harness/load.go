@@ -131,12 +131,12 @@ func (l *Load) write(node *Node, key, value string) error {
 	default:
 		l.unknown[key] = value
 	}
-	l.book(node, err, start, end)
+	l.record(node, err, start, end)
 	return err
 }
 
-// book records an error and whether it was allowed.
-func (l *Ledger) book(node *Node, err error, start, end time.Time) {
+// record records an error and whether it was allowed.
+func (l *Ledger) record(node *Node, err error, start, end time.Time) {
 	if e := (*APIError)(nil); errors.As(err, &e) {
 		text := fmt.Sprintf("%d %s", e.Status, e.Code)
 		l.Errors[text]++
@@ -151,7 +151,7 @@ func (l *Ledger) book(node *Node, err error, start, end time.Time) {
 	}
 }
 
-// Saw records an error of a client that does not write to this ledger. Every documented answer
+// Saw records an error of a client that does not write to this ledger. Every documented response
 // is allowed, and a broken connection if the node was down.
 func (l *Ledger) Saw(node *Node, err error, start time.Time) {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -163,7 +163,7 @@ func (l *Ledger) Saw(node *Node, err error, start time.Time) {
 		l.Errors[fmt.Sprintf("%d %s", e.Status, e.Code)]++
 		return
 	}
-	l.book(node, err, start, time.Now())
+	l.record(node, err, start, time.Now())
 }
 
 // Acked returns the number of acknowledged writes so far.

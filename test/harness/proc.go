@@ -14,21 +14,29 @@ import (
 	"time"
 )
 
-// Memory returns the process's anonymous resident memory in bytes. Pages of mapped files, as
-// the engine uses them, do not count, because the kernel can drop them.
+// Memory is ProcessMemory of the node's process.
 func (n *Node) Memory() int64 {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
+	size, err := ProcessMemory(n.PID())
 	if err != nil {
-		n.t.Fatalf("%s: reading memory use: %v", n.Name, err)
+		n.t.Fatalf("%s: %v", n.Name, err)
+	}
+	return size
+}
+
+// ProcessMemory returns a process's anonymous resident memory in bytes. Pages of mapped files, as
+// the engine uses them, do not count, because the kernel can drop them.
+func ProcessMemory(pid int) (int64, error) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, fmt.Errorf("reading memory use: %w", err)
 	}
 	for line := range strings.Lines(string(b)) {
 		if rest, ok := strings.CutPrefix(line, "RssAnon:"); ok {
-			kb, _ := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
-			return kb << 10
+			kb, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
+			return kb << 10, err
 		}
 	}
-	n.t.Fatalf("%s: no RssAnon", n.Name)
-	return 0
+	return 0, fmt.Errorf("/proc/%d/status has no RssAnon", pid)
 }
 
 // FDs returns the number of open file descriptors of the process.
@@ -92,7 +100,7 @@ func ProcessCPU(pid int) (time.Duration, error) {
 func BytesRead(pid int) (int64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	if err != nil {
-		return 0, fmt.Errorf("reading what was read: %w", err)
+		return 0, fmt.Errorf("reading the I/O counters: %w", err)
 	}
 	for line := range strings.Lines(string(b)) {
 		if rest, ok := strings.CutPrefix(line, "rchar:"); ok {

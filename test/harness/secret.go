@@ -3,11 +3,14 @@ package harness
 import (
 	"crypto/rand"
 	"encoding/base64"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // NewSecret returns a new line for a file of cluster secrets.
@@ -41,10 +44,14 @@ func (n *Node) SetSecrets(lines ...string) {
 	n.env["KONSUL_TLS_CLUSTER_KEY_FILE"] = path
 }
 
-// Reload sends SIGHUP, which makes the node read its secrets and certificates again.
+// Reload sends SIGHUP, which makes the node read its secrets and certificates again, and waits
+// until it has.
 func (n *Node) Reload() {
 	n.t.Helper()
+	reloads := func() int { return strings.Count(n.Log(math.MaxInt), "configuration reloaded") }
+	before := reloads()
 	if err := n.proc.signal(syscall.SIGHUP); err != nil {
 		n.t.Fatal(err)
 	}
+	testkit.Until(n.t, n.Name+" to reload its configuration", func() bool { return reloads() > before })
 }

@@ -33,10 +33,19 @@ func (c *Client) DestroySession(ctx context.Context, id string) error {
 
 // Acquire locks a key for a session, writes value and returns the lock_index.
 func (c *Client) Acquire(ctx context.Context, key, session string, value []byte) (uint64, error) {
+	return c.acquire(ctx, KeyPath(key)+"?acquire="+session, value)
+}
+
+// AcquireInTurn is Acquire that waits in the key's queue.
+func (c *Client) AcquireInTurn(ctx context.Context, key, session string, value []byte, wait time.Duration) (uint64, error) {
+	return c.acquire(ctx, KeyPath(key)+"?acquire="+session+"&wait="+wait.String(), value)
+}
+
+func (c *Client) acquire(ctx context.Context, target string, value []byte) (uint64, error) {
 	var out struct {
 		LockIndex uint64 `json:"lock_index"`
 	}
-	err := c.call(ctx, &out, http.MethodPut, KeyPath(key)+"?acquire="+session, value, "Content-Type", "application/octet-stream")
+	err := c.call(ctx, &out, http.MethodPut, target, value, "Content-Type", "application/octet-stream")
 	return out.LockIndex, err
 }
 

@@ -45,7 +45,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 func (n *Node) ID() string {
 	n.t.Helper()
 	var id string
-	testkit.Eventually(n.t, n.Name+" to say its id", func() error {
+	testkit.Eventually(n.t, n.Name+" to report its id", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		s, err := n.Status(ctx)
@@ -69,7 +69,7 @@ func (c *Cluster) Leader() *Node {
 	return leader
 }
 
-// TryLeader checks once for the leader. Paused nodes do not answer and are not counted.
+// TryLeader checks once for the leader. Paused nodes do not respond and are not counted.
 func (c *Cluster) TryLeader() (*Node, error) {
 	votes, self := map[string]int{}, map[string]*Node{}
 	for _, n := range c.Nodes {
@@ -132,6 +132,9 @@ func (c *Cluster) TrySameDigest() (Digest, error) {
 	for _, n := range c.Nodes {
 		if !n.Running() {
 			continue
+		}
+		if err := n.waitReadable(ctx); err != nil {
+			return Digest{}, fmt.Errorf("%s: %w", n.Name, err)
 		}
 		s, err := n.Status(ctx)
 		if err != nil {

@@ -26,7 +26,7 @@ type Stream struct {
 	r      *bufio.Reader
 }
 
-// Watch opens a watch; query is the whole query ("prefix=a&from=7"). An answer other than 200
+// Watch opens a watch; query is the whole query ("prefix=a&from=7"). A response other than 200
 // is an *APIError. lastID > 0 is sent as Last-Event-ID.
 func (c *Client) Watch(ctx context.Context, query string, lastID uint64) (*Stream, error) {
 	var header []string
@@ -40,7 +40,7 @@ func (c *Client) Watch(ctx context.Context, query string, lastID uint64) (*Strea
 	if resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
 		b, _ := io.ReadAll(resp.Body)
-		return nil, (&Answer{"GET", "/watch?" + query, resp.StatusCode, resp.Header, b}).Err()
+		return nil, (&Response{"GET", "/watch?" + query, resp.StatusCode, resp.Header, b}).Err()
 	}
 	if ct := resp.Header.Get("Content-Type"); !strings.HasPrefix(ct, "text/event-stream") {
 		resp.Body.Close()

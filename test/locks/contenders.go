@@ -158,8 +158,13 @@ func (k *contender) tryLock() bool {
 	return true
 }
 
+// acquire waits in the queue with half of the native requests.
 func (k *contender) acquire() (token uint64, answered time.Duration, ok bool) {
 	_, answered, err := k.ask(func(ctx context.Context, n lockAPI) (err error) {
+		if node, native := n.(*harness.Node); native && rand.IntN(2) == 0 {
+			token, err = node.AcquireInTurn(ctx, k.key, k.session, []byte(k.session), k.o.TTL/4)
+			return err
+		}
 		token, err = n.Acquire(ctx, k.key, k.session, []byte(k.session))
 		return err
 	})

@@ -1,7 +1,8 @@
 //go:build programs
 
-// Package programs runs programs that were written for Consul against three nodes: `make test-programs`.
-// It needs Debian's curl, bind9-dnsutils and python3-consul2; make builds consul-template.
+// Package programs runs programs that were written for Consul against three nodes: `make
+// test-programs`. It needs Debian's curl, bind9-dnsutils, haproxy and python3-consul2; make
+// builds consul-template.
 package programs
 
 import (
@@ -19,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// Four programs follow a service through one node. Without a restart they see its changes after the leader
-// was killed, and after their own node was killed and has come back.
+// Four programs follow a service through one node. Without a restart they see its changes after the
+// leader was killed, and after their own node was killed and has come back.
 func TestProgramsFollowThroughKills(t *testing.T) {
 	follow := filepath.Join(t.TempDir(), "follow")
 	if out, err := exec.Command("go", "build", "-C", "../consul", "-o", follow, "./follow").CombinedOutput(); err != nil {

@@ -13,19 +13,19 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/neogan74/konsul/internal/mono"
+	"github.com/neogan74/konsul/internal/clock/mono"
 )
 
 const (
-	// largeWrite is the size in bytes from which on writes are limited.
+	// largeWrite is the size in bytes above which concurrent writes are limited.
 	largeWrite = 8 << 10
 	// turnBytes is how many bytes are written before another connection may continue.
 	turnBytes = 64 << 10
-	// usualHeader is the size up to which a request's header does not count for the memory budget, in
-	// bytes.
+	// usualHeader is the size up to which a request's header does not count for the memory budget,
+	// in bytes.
 	usualHeader = 8 << 10
-	// farewell is how long a client may take to read why its TLS handshake failed.
-	farewell = 100 * time.Millisecond
+	// lingerTimeout is how long a client may take to read why its TLS handshake failed.
+	lingerTimeout = 100 * time.Millisecond
 )
 
 // Conn is a connection that tracks for how long its client has been silent.
@@ -34,8 +34,8 @@ type Conn struct {
 	raw syscall.RawConn // nil if the connection has none
 	l   *Listener
 
-	// silent is when the node began to wait for the client to send or to read; unset while it does not
-	// wait.
+	// silent is when the node began to wait for the client to send or to read; unset while it does
+	// not wait.
 	silent mono.Instant
 	served atomic.Bool // has sent a request
 	extra  atomic.Bool // accepted beyond the limit; guarded by Listener.mu
@@ -54,7 +54,8 @@ type Conn struct {
 	counted sync.Mutex // guards working
 
 	writing sync.Mutex
-	// rest and err belong to the Write in progress. send is the method value of sendSome, made once.
+	// rest and err belong to the Write in progress. send is the method value of sendSome, made
+	// once.
 	rest    []byte
 	err     error
 	blocked bool // the write had to wait for the client
@@ -93,25 +94,27 @@ func below(nc net.Conn) *Conn {
 	return c
 }
 
-// Client is who sent a request: a connection, or under HTTP/2 one of the streams of a connection.
+// Client is the sender of a request: a connection, or under HTTP/2 one of the streams of a
+// connection.
 type Client interface {
-	// Admit says whether a request that is no health check may be served.
+	// Admit says whether a request that is not a health check may be served.
 	Admit(ctx context.Context) bool
 	// Await marks that the node waits for the request's body from now on, until Work.
 	Await()
 	// Work marks that the client waits for the node.
 	Work()
-	// Silent is for how long the node has waited for the client, 0 if that is too short to end it.
+	// Silent returns how long the node has waited for the client; 0 if that is too short to
+	// disconnect it.
 	Silent() time.Duration
 	// Cut ends the wait for a client whose memory is given to others. While a body arrives only its
-	// reading ends, so that the client gets an answer.
+	// reading ends, so that the client gets a response.
 	Cut()
 	// Done ends the request.
 	Done()
 }
 
-// Of returns the client of a request, and the writer for the answer. The methods of the client do nothing
-// if no Listener accepted its connection.
+// Of returns the client of a request, and the writer for the response. The methods of the client do
+// nothing if no Listener accepted its connection.
 func Of(w http.ResponseWriter, r *http.Request) (Client, http.ResponseWriter) {
 	c, _ := r.Context().Value(contextKey{}).(*Conn)
 	if c == nil || r.ProtoMajor < 2 {
@@ -157,7 +160,7 @@ func (c *Conn) Silent() time.Duration {
 	if c == nil {
 		return 0
 	}
-	if silent, _ := c.silent.Since(); silent > quiet {
+	if silent, _ := c.silent.Since(); silent > silenceGrace {
 		return silent
 	}
 	return 0
@@ -210,7 +213,8 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// sendSome returns true when everything is written or failed, and false if the client must read first.
+// sendSome returns true when everything is written or failed, and false if the client must read
+// first.
 func (c *Conn) sendSome(fd uintptr) bool {
 	for len(c.rest) > 0 && c.err == nil {
 		var n int
@@ -235,15 +239,16 @@ func (c *Conn) sendPiece(fd int, p []byte) (int, error) {
 	if len(p) >= largeWrite {
 		c.l.sending <- struct{}{}
 		defer func() {
-			runtime.Gosched() // before the token is released, else the next writer would run before all other goroutines
+			// Yield first; otherwise the next writer would run before all other goroutines.
+			runtime.Gosched()
 			<-c.l.sending
 		}()
 	}
 	return syscall.Write(fd, p)
 }
 
-// CloseWrite closes the connection for writing. net/http uses it so that the client gets the answer to a
-// request that was refused before all of it arrived.
+// CloseWrite closes the connection for writing. net/http uses it so that the client gets the
+// response to a request that was refused before all of it arrived.
 func (c *Conn) CloseWrite() error {
 	if tcp, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return tcp.CloseWrite()
@@ -267,11 +272,11 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// linger ends a connection whose TLS handshake may have failed. With TLS 1.3 the client sends its request
-// before the node has seen its certificate, and closing with that unread would destroy the alert that
-// says what is wrong.
+// linger ends a connection whose TLS handshake may have failed. With TLS 1.3 the client sends its
+// request before the node has seen its certificate, and closing with that unread would destroy the
+// alert that says what is wrong.
 func (c *Conn) linger() {
-	_ = c.SetReadDeadline(time.Now().Add(farewell))
+	_ = c.SetReadDeadline(time.Now().Add(lingerTimeout))
 	_, _ = io.CopyN(io.Discard, c.Conn, usualHeader)
 	_ = c.Conn.Close()
 }

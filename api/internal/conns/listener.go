@@ -12,30 +12,30 @@ import (
 )
 
 const (
-	// quiet is how long a client must be silent before it can be disconnected for others. Shorter pauses
-	// are normal.
-	quiet = time.Second
-	// greeting is quiet for a client that has not sent a request yet.
-	greeting = 100 * time.Millisecond
+	// silenceGrace is how long a client must be silent before it can be disconnected for others.
+	// Shorter pauses are normal.
+	silenceGrace = time.Second
+	// firstRequestGrace replaces silenceGrace for a client that has not sent a request yet.
+	firstRequestGrace = 100 * time.Millisecond
 	// retry is the interval between searches for a silent client.
 	retry = 10 * time.Millisecond
 )
 
-// Listener limits the number of open connections. When the limit is reached, the connection that has
-// been silent for longest is closed. If none is silent, a few extra connections are accepted: health
-// checks on them are answered at once, other requests when there is room. Any goroutine may use a
-// Listener.
+// Listener limits the number of open connections. When the limit is reached, the connection that
+// has been silent for longest is closed. If none is silent, a few extra connections are accepted:
+// health checks on them are served at once, other requests when a slot is free. Any goroutine may
+// use a Listener.
 type Listener struct {
 	net.Listener
 	max, maxExtra int
 	memory        *Memory
-	sending       chan struct{} // a token for each large write in progress
+	sending       chan struct{} // a semaphore that limits concurrent large writes
 
 	mu    sync.Mutex
 	open  map[*Conn]struct{}
 	extra int // how many of open are extra
-	// silent has connections to close, the longest silent first. When it is empty, it is filled by a new
-	// search.
+	// silent has connections to close, the longest silent first. When it is empty, it is filled by
+	// a new search.
 	silent []candidate
 }
 
@@ -44,8 +44,8 @@ type candidate struct {
 	silent time.Duration
 }
 
-// Limit returns a listener on l with at most max open connections, and a few more for health checks.
-// Long headers take their memory from memory.
+// Limit returns a listener on l with at most max open connections, and a few more for health
+// checks. Long headers take their memory from memory.
 func Limit(l net.Listener, max int, memory *Memory) *Listener {
 	return &Listener{
 		Listener: l, max: max, maxExtra: max/16 + 4, memory: memory,
@@ -77,14 +77,14 @@ func (l *Listener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// add counts a connection, as an extra one if the limit is reached. It returns false if there can be no
-// more.
+// add counts a connection, as an extra one if the limit is reached. It returns false if there can
+// be no more.
 func (l *Listener) add(c *Conn) bool {
-	return l.withRoom(func(room bool) bool {
-		if !room && l.extra == l.maxExtra {
+	return l.withSlot(func(free bool) bool {
+		if !free && l.extra == l.maxExtra {
 			return false
 		}
-		if !room {
+		if !free {
 			l.extra++
 			c.extra.Store(true)
 		}
@@ -93,9 +93,9 @@ func (l *Listener) add(c *Conn) bool {
 	})
 }
 
-// withRoom calls fn with mu held and returns its result. room says whether there is room for one more
-// connection. If necessary, it first closes the connection that has been silent for longest.
-func (l *Listener) withRoom(fn func(room bool) bool) bool {
+// withSlot calls fn with mu held and returns its result. Its argument says whether a connection
+// slot is free. If necessary, it first closes the connection that has been silent for longest.
+func (l *Listener) withSlot(fn func(free bool) bool) bool {
 	var silent *Conn
 	l.mu.Lock()
 	for len(l.open)-l.extra >= l.max {
@@ -121,21 +121,21 @@ func (l *Listener) forget(c *Conn) {
 	}
 }
 
-// Admit implements Client. On an extra connection it waits for room, until silent clients can be
-// disconnected.
+// Admit implements Client. On an extra connection it waits for a free slot, until silent clients
+// can be disconnected.
 func (c *Conn) Admit(ctx context.Context) bool {
 	if c == nil || !c.extra.Load() {
 		return true
 	}
 	look := time.NewTicker(retry)
 	defer look.Stop()
-	for end := time.Now().Add(2 * quiet); ; {
-		if c.l.withRoom(func(room bool) bool {
-			if _, open := c.l.open[c]; room && open {
+	for end := time.Now().Add(2 * silenceGrace); ; {
+		if c.l.withSlot(func(free bool) bool {
+			if _, open := c.l.open[c]; free && open {
 				c.l.extra--
 				c.extra.Store(false)
 			}
-			return room
+			return free
 		}) {
 			return true
 		}
@@ -167,14 +167,14 @@ func (l *Listener) longestSilent() *Conn {
 	}
 }
 
-// search returns the connections that have been silent for longest. It finds several at a time, so that
-// many new connections do not each cost a search of all.
+// search returns the connections that have been silent for longest. It finds several at a time, so
+// that many new connections do not each cost a search of all.
 func (l *Listener) search() []candidate {
 	var found []candidate
 	for c := range l.open {
-		enough := quiet
+		enough := silenceGrace
 		if !c.served.Load() {
-			enough = greeting
+			enough = firstRequestGrace
 		}
 		if silent, _ := c.silent.Since(); silent > enough {
 			found = append(found, candidate{c, silent})

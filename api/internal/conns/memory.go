@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// ErrNoMemory means that requests and answers of other clients use the complete budget.
-var ErrNoMemory = errors.New("the memory for requests and answers is in use")
+// ErrNoMemory means that requests and responses of other clients use the complete budget.
+var ErrNoMemory = errors.New("the memory for requests and responses is in use")
 
-// Memory is the budget in bytes for requests that are not complete and answers that are not read. When
-// it is used up, the client that has been silent for longest, and for at least a second, is
+// Memory is the budget in bytes for incomplete requests and unread responses.
+// When it is used up, the client that has been silent for longest, and for at least a second, is
 // disconnected. Any goroutine may use it.
 type Memory struct {
 	size int64
@@ -24,15 +24,15 @@ type Memory struct {
 	queue  []*waiter // in the order of their arrival
 }
 
-// Claim is the part of the budget that one request uses. The zero Claim has no budget, and Take always
-// succeeds. Only one goroutine may take; any may release.
+// Claim is the part of the budget that one request uses. The zero Claim has no budget, and Take
+// always succeeds. Only one goroutine may take; any may release.
 type Claim struct {
 	memory *Memory
 	conn   Client
 	bytes  atomic.Int64 // changed under memory.mu
-	// last: it waits until all others have got their memory.
+	// last makes the claim wait until all others have their memory.
 	last bool
-	// lost: the memory was taken for other requests, and the connection is being closed.
+	// lost means that the memory was taken for other requests, and the connection is being closed.
 	lost atomic.Bool
 }
 
@@ -62,8 +62,8 @@ func (c *Claim) Reset(m *Memory, conn Client) {
 	}
 }
 
-// WaitLast makes c wait until all other requests have got their memory. It is for one of many requests
-// that need memory at the same time.
+// WaitLast makes c wait until all other requests have got their memory. It is for one of many
+// requests that need memory at the same time.
 func (c *Claim) WaitLast() { c.last = true }
 
 // Held returns the claimed bytes.
@@ -72,8 +72,8 @@ func (c *Claim) Held() int64 { return c.bytes.Load() }
 // Lost reports whether the memory was taken for other requests because the client was silent.
 func (c *Claim) Lost() bool { return c.lost.Load() }
 
-// Take claims n more bytes. It waits until others have released enough, ctx ends or c is lost, which
-// happens to the claim of the longest silent client if all wait. The error is ErrNoMemory.
+// Take claims n more bytes. It waits until others have released enough, ctx ends or c is lost,
+// which happens to the claim of the longest silent client if all wait. The error is ErrNoMemory.
 func (c *Claim) Take(ctx context.Context, n int64) error {
 	if c.TryTake(n) {
 		return nil
@@ -85,7 +85,7 @@ func (c *Claim) Take(ctx context.Context, n int64) error {
 	return c.memory.wait(ctx, w)
 }
 
-// before returns how many in the queue come before c. The caller holds mu.
+// before returns the number of queued claims ahead of c. The caller holds mu.
 func (m *Memory) before(c *Claim) int {
 	if i := slices.IndexFunc(m.queue, func(w *waiter) bool { return w.claim.last }); i >= 0 && !c.last {
 		return i
@@ -94,7 +94,7 @@ func (m *Memory) before(c *Claim) int {
 }
 
 func (m *Memory) wait(ctx context.Context, w *waiter) error {
-	again := time.NewTicker(quiet / 4) // a client may have become silent for long enough
+	again := time.NewTicker(silenceGrace / 4) // a client may have become silent for long enough
 	defer again.Stop()
 	for !w.claim.Lost() {
 		select {
@@ -146,7 +146,7 @@ func (c *Claim) Owe(n int64) {
 	}
 	m.mu.Lock()
 	m.add(c, n)
-	silent := m.makeRoom(c, 0)
+	silent := m.reclaim(c, 0)
 	m.mu.Unlock()
 	cut(silent)
 }
@@ -162,7 +162,7 @@ func (c *Claim) Release() {
 	c.memory.grant()
 }
 
-// grant gives memory to the requests in the queue, as far as there is room.
+// grant gives memory to the requests in the queue, as far as the budget allows.
 func (m *Memory) grant() {
 	var silent []Client
 	m.mu.Lock()
@@ -180,15 +180,15 @@ func (m *Memory) grant() {
 	cut(silent)
 }
 
-// The callers of take, add, drop and makeRoom hold mu. They must call cut for the returned connections
-// after unlocking.
+// The callers of take, add, drop and reclaim hold mu. They must call cut for the returned
+// connections after unlocking.
 func (m *Memory) take(c *Claim, n int64) (taken bool, silent []Client) {
 	n = min(n, m.size)
 	if c.lost.Load() {
 		return false, nil
 	}
 	if m.free < n {
-		silent = m.makeRoom(c, n)
+		silent = m.reclaim(c, n)
 	}
 	if m.free < n {
 		return false, silent
@@ -208,8 +208,8 @@ func (m *Memory) drop(c *Claim) {
 	delete(m.claims, c)
 }
 
-// makeRoom takes the memory of silent clients, the longest silent first, until n bytes are free.
-func (m *Memory) makeRoom(asking *Claim, n int64) (silent []Client) {
+// reclaim takes the memory of silent clients, the longest silent first, until n bytes are free.
+func (m *Memory) reclaim(asking *Claim, n int64) (silent []Client) {
 	for m.free < n {
 		var longest *Claim
 		var most time.Duration

@@ -37,7 +37,7 @@ func TestASilentClientLosesItsMemory(t *testing.T) {
 		stream.Await()
 		begin := time.Now()
 		require.NoError(t, waiter.Take(t.Context(), 1))
-		require.Equal(t, quiet+quiet/4, time.Since(begin))
+		require.Equal(t, silenceGrace+silenceGrace/4, time.Since(begin))
 		require.True(t, silent.Lost())
 		require.False(t, silent.TryTake(1))
 	})

@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/neogan74/konsul/internal/mono"
+	"github.com/neogan74/konsul/internal/clock/mono"
 )
 
-// Stream is one request on an HTTP/2 connection. The client may be silent about it and busy with others,
-// so each has its own silence. The connection counts as silent when the node waits for the client in all
-// of them. It is also the writer of the answer, because HTTP/2's flow control stops a write that the
-// connection itself would take.
+// Stream is one request on an HTTP/2 connection. A client may be silent on one stream and busy on
+// others, so each stream has its own timer. The connection counts as silent when the node waits for
+// the client in all of them. It is also the writer of the response, because HTTP/2's flow control
+// stops a write that the connection itself would accept.
 type Stream struct {
 	http.ResponseWriter
 	conn   *Conn
@@ -80,13 +80,14 @@ func (s *Stream) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
 // Silent implements Client.
 func (s *Stream) Silent() time.Duration {
-	if silent, _ := s.silent.Since(); silent > quiet {
+	if silent, _ := s.silent.Since(); silent > silenceGrace {
 		return silent
 	}
 	return 0
 }
 
-// Cut implements Client. The other streams of the connection go on, unless the client reads none of them.
+// Cut implements Client. The other streams of the connection continue, unless the client reads none
+// of them.
 func (s *Stream) Cut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

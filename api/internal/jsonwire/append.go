@@ -2,6 +2,7 @@ package jsonwire
 
 import (
 	"encoding/base64"
+	"strconv"
 	"unicode/utf8"
 )
 
@@ -15,7 +16,8 @@ func AppendString[T ~string | ~[]byte](dst []byte, s T) []byte {
 	for i := 0; i < len(s); {
 		c := s[i]
 		if c >= utf8.RuneSelf {
-			// Only U+2028 and U+2029 (e2 80 a8, e2 80 a9) are escaped: they end a line in JavaScript.
+			// Only U+2028 and U+2029 (e2 80 a8, e2 80 a9) are escaped: they end a line in
+			// JavaScript.
 			if c == 0xe2 && i+2 < len(s) && s[i+1] == 0x80 && s[i+2]&^1 == 0xa8 {
 				dst = append(dst, s[start:i]...)
 				dst = append(dst, `\u202`...)
@@ -72,4 +74,27 @@ func AppendText(dst, b []byte) (out []byte, isBase64 bool) {
 		return AppendString(dst, b), false
 	}
 	return AppendBase64(dst, b), true
+}
+
+// AppendStringField appends before, for example `,"name":`, and s, which must be valid UTF-8.
+func AppendStringField(dst []byte, before, s string) []byte {
+	return AppendString(append(dst, before...), s)
+}
+
+// AppendUintField appends before and a number.
+func AppendUintField(dst []byte, before string, n uint64) []byte {
+	return strconv.AppendUint(append(dst, before...), n, 10)
+}
+
+// AppendBoolField appends before and true or false.
+func AppendBoolField(dst []byte, before string, b bool) []byte {
+	return strconv.AppendBool(append(dst, before...), b)
+}
+
+// Comma returns the separator before element i of a list.
+func Comma(i int) string {
+	if i == 0 {
+		return ""
+	}
+	return ","
 }

@@ -1,5 +1,5 @@
-// Package badgerfiles reads and checks Badger's own files, and works around what Badger 4.9.6
-// does with files that are damaged, lost or half written. DESIGN.md lists each workaround with
+// Package badgerfiles reads and checks Badger's own files, and works around Badger 4.9.6's
+// handling of files that are damaged, lost or half written. DESIGN.md lists each workaround with
 // its reason, and when it can be removed.
 package badgerfiles
 

@@ -9,14 +9,15 @@ import (
 	"github.com/dgraph-io/ristretto/v2/z"
 )
 
-// spareBuilders is how many allocators TrimBuilders keeps: one for a flush and one for a part of a compaction.
+// spareBuilders is how many allocators TrimBuilders keeps: one for a flush and one for a part of a
+// compaction.
 const spareBuilders = 2
 
 // TrimBuilders releases memory that Badger keeps for building tables. Badger uses a pool of eight
-// allocators in turn, and each grows to the largest table that it had: with values of 512 KiB, which
-// take three times their size there, to 56 MiB. So the pool kept 450 MB while tables were built. Badger
-// has no option for that and no access to the pool, so it is found by its field name. bdb must stay
-// open meanwhile.
+// allocators in turn, and each grows to the largest table that it had: with values of 512 KiB,
+// which take three times their size there, to 56 MiB. So the pool kept 450 MB while tables were
+// built. Badger has no option for that and no access to the pool, so it is found by its field name.
+// bdb must stay open meanwhile.
 func TrimBuilders(bdb *badger.DB) {
 	if p := builderPool(bdb); p != nil {
 		trim(p)
@@ -32,7 +33,7 @@ func builderPool(bdb *badger.DB) *z.AllocatorPool {
 	return (*z.AllocatorPool)(f.UnsafePointer())
 }
 
-// trim keeps the smallest allocators of those that are not in use.
+// trim keeps the smallest idle allocators and releases the others.
 func trim(p *z.AllocatorPool) {
 	const fresh = 512 // bytes: the pool was empty
 	var idle []*z.Allocator

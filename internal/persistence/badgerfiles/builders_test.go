@@ -11,7 +11,7 @@ import (
 func TestSpareBuildersAreReleased(t *testing.T) {
 	p := builderPool(openWatched(t).DB)
 	if p == nil {
-		t.Fatal("Badger has no pool of table builders where it was")
+		t.Fatal("badger.DB has no field allocPool of type *z.AllocatorPool")
 	}
 	for i := range 8 {
 		p.Return(z.NewAllocator((i+1)<<20, "test"))

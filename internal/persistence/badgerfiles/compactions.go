@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/dgraph-io/badger/v4"
@@ -18,25 +17,26 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Compactions finds tables that a compaction could not create, because files, inodes or memory ran out
-// or the disk failed. Badger 4.9.6 ignores that error (levels.go, subcompact: `defer
-// inflightBuilders.Done(err)` evaluates err while it is nil), leaves the table out of the MANIFEST, and
-// removes its source tables. What is left is readable and consistent.
+// Compactions finds tables that a compaction could not create, because files, inodes or memory ran
+// out or the disk failed. Badger 4.9.6 ignores that error (levels.go, subcompact: `defer
+// inflightBuilders.Done(err)` evaluates err while it is nil), leaves the table out of the MANIFEST,
+// and removes its source tables. The remaining tables are readable and consistent.
 //
-// So Compactions compares the number of tables that each compaction has begun, which Badger logs, with
-// the number in the MANIFEST. A missing table makes the engine corrupt, and the node rebuilds it from
-// the snapshot and the log. If the process is killed between the two, the loss is not noticed.
+// So Compactions compares the number of tables that each compaction has begun, which Badger logs,
+// with the number in the MANIFEST. A missing table makes the engine corrupt, and the node rebuilds
+// it from the snapshot and the log. If the process is killed between the two, the loss is not
+// noticed.
 type Compactions struct {
 	dir     string
 	damaged func(error)
 
 	mu sync.Mutex
-	// begun counts the tables of compactions in progress, by compactor. ended has the number of tables
-	// of each compaction that has ended and was not found in the MANIFEST yet.
+	// begun counts the tables of compactions in progress, by compactor. ended has the number of
+	// tables of each compaction that has ended and was not found in the MANIFEST yet.
 	begun map[int]int
 	ended []int
-	// unseen has the compactors that were running when Badger rewrote the MANIFEST, which it does from
-	// time to time: the new MANIFEST does not show which tables they created.
+	// unseen has the compactors that were running when Badger rewrote the MANIFEST, which it does
+	// from time to time: the new MANIFEST does not show which tables they created.
 	unseen map[int]bool
 	// manifest stays open, so that it can be read when the process has no more files; read is the
 	// offset.
@@ -45,13 +45,15 @@ type Compactions struct {
 	opened   bool
 	// made has the number of tables of each compaction in the MANIFEST that has not ended yet.
 	made []int
-	// disordered has the tables of level zero whose number does not show their age: those that a start put in
-	// the wrong order, and those that were merged from them there. unsure: it is not known which these are.
+	// disordered has the tables of level zero whose number does not show their age. A start put
+	// them in the wrong order, or they were merged from such tables. unsure is true while the set
+	// is unknown.
 	disordered map[uint64]bool
 	unsure     bool
 }
 
-// NewCompactions returns the Compactions of the engine in dir. It calls damaged if a table is missing.
+// NewCompactions returns the Compactions of the engine in dir. It calls damaged if a table is
+// missing.
 func NewCompactions(dir string, damaged func(error)) *Compactions {
 	return &Compactions{dir: dir, damaged: damaged, begun: map[int]int{}, unseen: map[int]bool{}, disordered: map[uint64]bool{}}
 }
@@ -59,8 +61,8 @@ func NewCompactions(dir string, damaged func(error)) *Compactions {
 // manifestHead is the length of the header of a MANIFEST.
 const manifestHead = 8
 
-// Open goes to the end of the MANIFEST. It is called before Badger opens the engine and, because a new
-// engine has no MANIFEST before, again after that.
+// Open starts to follow the MANIFEST at its end. Call it before Badger opens the engine, and again
+// afterwards, because a new engine has no MANIFEST at first.
 func (c *Compactions) Open() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,37 +112,25 @@ func (c *Compactions) closeFile() {
 	}
 }
 
-// debug is called with the debug lines that Badger logs.
-func (c *Compactions) debug(format string, args []any) {
-	switch {
-	case strings.HasPrefix(format, lineTable) && len(args) > 1:
-		id, _ := args[0].(int)
-		if keys, _ := args[1].(uint64); keys > 0 {
-			c.mu.Lock()
-			c.begun[id]++
-			c.mu.Unlock()
-		}
-	case format == lineDone && len(args) > 0:
-		id, _ := args[0].(int)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.end(id)
-	}
+// beginTable counts a table that a compactor is about to create.
+func (c *Compactions) beginTable(id int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.begun[id]++
 }
 
-// warning is called with the warnings that Badger logs.
-func (c *Compactions) warning(format string, args []any) {
-	if strings.HasPrefix(format, lineFailed) && len(args) > 0 {
-		id, _ := args[0].(int)
-		c.mu.Lock()
-		delete(c.begun, id)
-		delete(c.unseen, id)
-		c.mu.Unlock()
-	}
+// fail discards the count of a compaction that has ended without a change.
+func (c *Compactions) fail(id int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.begun, id)
+	delete(c.unseen, id)
 }
 
 // end compares a compaction that has ended with the MANIFEST.
 func (c *Compactions) end(id int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	followed, tables := c.follow(), c.begun[id]
 	delete(c.begun, id)
 	if c.unseen[id] {
@@ -155,7 +145,7 @@ func (c *Compactions) end(id int) {
 		if i := slices.Index(c.made, tables); i >= 0 {
 			c.made = slices.Delete(c.made, i, i+1)
 		} else if tables > 0 {
-			c.damaged(fmt.Errorf("%w: %s: a compaction made fewer than its %d tables, "+
+			c.damaged(fmt.Errorf("%w: %s: a compaction created fewer than its %d tables, "+
 				"because file descriptors, inodes or memory ran out, or because the disk failed", ErrCorrupt, c.dir, tables))
 		}
 	}
@@ -165,7 +155,7 @@ func (c *Compactions) end(id int) {
 	}
 }
 
-// follow reads what was appended to the MANIFEST; false if it cannot be read now.
+// follow reads the new entries of the MANIFEST. It returns false if the file cannot be read now.
 func (c *Compactions) follow() bool {
 	path := filepath.Join(c.dir, badger.ManifestFilename)
 	now, err := os.Stat(path)
@@ -180,7 +170,7 @@ func (c *Compactions) follow() bool {
 			c.unseen[id] = true
 		}
 		c.made, c.ended = nil, nil
-		if c.suspects() {
+		if c.mayBeDisordered() {
 			c.assumeDisorder()
 		}
 		return true
@@ -226,7 +216,7 @@ func (c *Compactions) apply(set *pb.ManifestChangeSet) {
 func (c *Compactions) disorder() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.suspects() {
+	if !c.mayBeDisordered() {
 		return false
 	}
 	if !c.follow() {
@@ -235,10 +225,10 @@ func (c *Compactions) disorder() bool {
 	if c.unsure {
 		c.assumeDisorder()
 	}
-	return c.suspects()
+	return c.mayBeDisordered()
 }
 
-func (c *Compactions) suspects() bool { return c.unsure || len(c.disordered) > 0 }
+func (c *Compactions) mayBeDisordered() bool { return c.unsure || len(c.disordered) > 0 }
 
 // assumeDisorder marks all tables of level zero as disordered, because it is not known which are: a
 // rewritten MANIFEST does not show which tables were merged into which.

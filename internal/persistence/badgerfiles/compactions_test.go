@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/pb"
@@ -16,13 +15,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Compactions that run at the same time are matched with what they created, even if the
+// Compactions that run at the same time are matched with the tables that they created, even if the
 // MANIFEST was rewritten meanwhile.
 func TestCompactionsAreSeen(t *testing.T) {
 	const lost = "the last one lost a table"
 	for name, c := range map[string]struct {
 		// events: "b1" a table begun by compactor 1, "d1" its end, "f1" its failure, "m32" a
-		// compaction in the MANIFEST that made 3 tables of 2, "m10" a memtable's, "n" a new MANIFEST.
+		// compaction in the MANIFEST that made 3 tables of 2, "m10" a memtable's, "n" a new
+		// MANIFEST.
 		events string
 		want   bool
 	}{
@@ -70,12 +70,11 @@ func TestCompactionsAreSeen(t *testing.T) {
 				}
 				switch event[0] {
 				case 'b':
-					seen.debug("[%d] LOG Compact. Added %d keys. Skipped %d keys. Iteration took: %v", []any{id, uint64(7), uint64(0), time.Second})
-					seen.debug("[%d] LOG Compact. Added %d keys. Skipped %d keys. Iteration took: %v", []any{id, uint64(0), uint64(9), time.Second})
+					seen.beginTable(id)
 				case 'd':
-					seen.debug(lineDone, []any{id, 5})
+					seen.end(id)
 				case 'f':
-					seen.warning("[Compactor: %d] LOG Compact FAILED with error: %+v: %+v", []any{id, errors.ErrUnsupported, nil})
+					seen.fail(id)
 				case 'm':
 					write(path, changes(t, id, int(event[2]-'0')))
 				case 'n':
@@ -111,8 +110,8 @@ func changes(t *testing.T, created, deleted int) []byte {
 	return changeSet(t, set...)
 }
 
-// Tables in the wrong order count as disordered as long as they are on level zero, whatever they are
-// merged with.
+// Tables in the wrong order count as disordered as long as they are on level zero, whatever they
+// are merged with.
 func TestTablesInTheWrongOrderAreFollowed(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, badger.ManifestFilename)
@@ -161,7 +160,7 @@ func TestTablesInTheWrongOrderAreFollowed(t *testing.T) {
 	if err := os.Rename(again, path); err != nil {
 		t.Fatal(err)
 	}
-	expect("the MANIFEST was made anew: of what these were made is not known", true)
+	expect("the MANIFEST was rewritten, so the origin of its tables is unknown", true)
 	change(drop(15), put6(17))
 	expect("one is left", true)
 	change(drop(16), put6(18))

@@ -5,17 +5,19 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// Guard lets an engine be used before all of its tables are verified, without ever returning damaged
-// data. At the start it verifies the index and the last block of each table, which is what Badger reads
-// when it opens the table. A read first verifies the blocks that it can touch, once each (Cover). The
-// others are verified in the background, at a bounded rate (Run). So a start takes as long as reading
-// the indexes, about 2 % of the data.
+// Guard lets an engine be used before all of its tables are verified, without ever returning
+// damaged data. At the start it verifies the index and the last block of each table, which Badger
+// reads when it opens the table. A read first verifies the blocks that it can touch, once each
+// (Cover). The others are verified in the background, at a bounded rate (Run). So a start takes as
+// long as reading the indexes, about 2 % of the data.
 //
-// Badger treats a block that it cannot read as empty, in a get, in an iterator, and in a compaction,
-// which would make the loss permanent and invisible. So no compaction ends before all tables that
-// existed at the start are verified (awaitVerified).
+// Badger treats a block that it cannot read as empty, in a get, in an iterator, and in a
+// compaction, which would make the loss permanent and invisible. So no compaction ends before all
+// tables that existed at the start are verified (awaitVerified).
 type Guard struct {
 	tables []*tableReader
 	total  int64        // bytes
@@ -31,43 +33,42 @@ type Guard struct {
 }
 
 const (
-	// DefaultVerifyRate is how many bytes a second Run verifies: a GB in 10 s, for about a fifth of a
-	// processor.
+	// DefaultVerifyRate is how many bytes a second Run verifies: a GB in 10 s, for about a fifth of
+	// a processor.
 	DefaultVerifyRate = 100 << 20
 	// verifyDelay is the delay before Run begins.
 	verifyDelay = 2 * time.Second
-	// quietStart is how long after the start a compaction waits for Run before it verifies the tables
-	// itself. Writes continue meanwhile: there is room for ten more tables on level zero.
+	// quietStart is how long after the start a compaction waits for Run before it verifies the
+	// tables itself. Writes continue meanwhile: level zero can take ten more tables.
 	quietStart = 5 * time.Second
 )
 
 var errClosing = errors.New("the engine is closing")
 
-// NewGuard opens all tables of dir that the MANIFEST names; nil if there are none. It calls damaged for
-// damage that is found later. closing is closed when the engine closes.
+// NewGuard opens all tables of dir that the MANIFEST names; nil if there are none. It calls damaged
+// for damage that is found later. closing is closed when the engine closes.
 func NewGuard(dir string, key []byte, closing <-chan struct{}, damaged func(error)) (*Guard, error) {
 	files, err := manifestTables(dir)
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
-	keys, err := newTableKeys(dir, key)
+	registry, err := openKeyRegistry(dir, key)
 	if err != nil {
 		return nil, err
 	}
 	gd := &Guard{tables: make([]*tableReader, len(files)), urgent: make(chan struct{}), damaged: damaged, closing: closing, quietUntil: time.Now().Add(quietStart)}
 	errs := make([]error, len(files))
-	slots := make(chan struct{}, 2)
-	var wg sync.WaitGroup
+	var group errgroup.Group
+	group.SetLimit(parallelTables)
 	for i, t := range files {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			if gd.tables[i], errs[i] = openTable(t, keys); errs[i] != nil {
+		group.Go(func() error {
+			if gd.tables[i], errs[i] = openTable(t, registry); errs[i] != nil {
 				errs[i] = readError(t.path, errs[i])
 			}
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = group.Wait() // errs has all errors
 	if err := errors.Join(errs...); err != nil {
 		gd.Close()
 		return nil, err
@@ -94,10 +95,10 @@ func (gd *Guard) Size() int64 { return gd.total }
 // Left returns how many bytes are not verified yet.
 func (gd *Guard) Left() int64 { return gd.left.Load() }
 
-// Cover verifies the blocks that can have a version newer than since of the keys in from..to; to nil
-// means to the end. Keys below clear are covered too; nil means all. An error is ErrCorrupt, and
-// damaged was called with it.
-func (gd *Guard) Cover(from, to []byte, since uint64) (clear []byte, err error) {
+// Cover verifies the blocks that can have a version newer than since of the keys in from..to. A nil
+// to means all keys after from. These blocks also cover the keys below end; a nil end means all
+// keys. An error is ErrCorrupt, and Cover has called damaged with it.
+func (gd *Guard) Cover(from, to []byte, since uint64) (end []byte, err error) {
 	if gd.done.Load() {
 		return nil, nil
 	}
@@ -110,15 +111,15 @@ func (gd *Guard) Cover(from, to []byte, since uint64) (clear []byte, err error) 
 			gd.damaged(err)
 			return nil, err
 		}
-		if next != nil && (clear == nil || string(next) < string(clear)) {
-			clear = next
+		if next != nil && (end == nil || string(next) < string(end)) {
+			end = next
 		}
 	}
-	return clear, nil
+	return end, nil
 }
 
-// Run verifies all tables, rate bytes a second unless a compaction waits for it. An error means that
-// the engine closes, or is the damage that damaged was called with.
+// Run verifies all tables, rate bytes a second unless a compaction waits for it. It returns an
+// error if the engine closes, or after it has called damaged.
 func (gd *Guard) Run(rate int64) error {
 	select {
 	case <-gd.closing:
@@ -153,8 +154,8 @@ func (gd *Guard) verify(throttle func(int64) error) error {
 }
 
 // awaitVerified returns when all tables are verified, and helps with it. Each part of a compaction
-// calls it before its tables replace others. It also returns after damage: the engine is then marked
-// corrupt, and its files are not used any more.
+// calls it before its tables replace others. It also returns after damage: the engine is then
+// marked corrupt, and its files are not used any more.
 func (gd *Guard) awaitVerified() {
 	if gd.done.Load() {
 		return

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-// watched is a Badger whose compactions are followed, as the engine does it.
+// watched is a Badger with a Watcher, as the engine opens it.
 type watched struct {
 	*badger.DB
 	Watcher

@@ -8,15 +8,16 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// A compaction drops deletions that no reader needs if no lower level has tables in the range of its keys
-// (checkOverlap in Badger's levels.go). A compaction of some tables of level zero leaves out others, which
-// are old and large or are being compacted, and may have what was deleted: the key would exist again. So
-// deletions may be dropped only while each table of level zero overlaps with one of a lower level. Also, at
-// a start Badger orders the tables of level zero by number, which is not always the order of their age: a
-// merged table gets its number late. Badger may then compact a deletion before what it deletes.
+// A compaction drops deletions that no reader needs if no lower level has tables in the range of
+// its keys (checkOverlap in Badger's levels.go). A compaction of some tables of level zero leaves
+// out others, which are old and large or are being compacted, and may have the deleted key: the key
+// would exist again. So deletions may be dropped only while each table of level zero overlaps with
+// one of a lower level. Also, at a start Badger orders the tables of level zero by number, which is
+// not always the order of their age: a merged table gets its number late. Badger may then compact a
+// deletion before the version that it deletes.
 
 // MayDropDeletions reports whether compactions may drop deletions without making deleted keys exist
-// again. In memory c is nil: there no start puts tables in the wrong order.
+// again. c is nil for an engine in memory, which is never restarted.
 func (c *Compactions) MayDropDeletions(tables []badger.TableInfo) bool {
 	for i, t := range tables {
 		if t.Level == 0 && !slices.ContainsFunc(tables, func(low badger.TableInfo) bool { return low.Level > 0 && overlap(tables[i], low) }) {
@@ -36,8 +37,8 @@ func (c *Compactions) CheckOrder(tables []badger.TableInfo) {
 	c.assumeDisorder()
 }
 
-// disordered reports whether a table of level zero may be older than one with a lower number, or than
-// one of a lower level that was compacted before it.
+// disordered reports whether a table of level zero may be older than one with a lower number, or
+// than one of a lower level that was compacted before it.
 func disordered(tables []badger.TableInfo) bool {
 	zero := slices.DeleteFunc(slices.Clone(tables), func(t badger.TableInfo) bool { return t.Level > 0 })
 	slices.SortFunc(zero, func(a, b badger.TableInfo) int { return cmp.Compare(a.ID, b.ID) })

@@ -25,10 +25,10 @@ const (
 	maxLogRecordLen = 64 << 20
 )
 
-// errLogRecord: no record can be read here, because of damage or at the end of the log.
+// errLogRecord means that the reader has reached damage or the end of the log.
 var errLogRecord = errors.New("no record can be read")
 
-// errLogEmpty: the log has no header.
+// errLogEmpty means that the log has no header.
 var errLogEmpty = errors.New("the log is empty")
 
 // logReader reads the records of one log.

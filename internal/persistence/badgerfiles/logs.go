@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
 // LogName returns the name of the log of memtable id.
@@ -104,8 +104,8 @@ func allocateLog(path string, create bool, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// removeEmptyLogs removes logs of length 0 from dir, which Badger refuses to open: those that were
-// allocated ahead, and one that Badger had truncated but not removed when the process ended.
+// removeEmptyLogs removes logs of length 0 from dir, which Badger refuses to open. Such a log was
+// allocated ahead, or Badger had truncated but not removed it when the process ended.
 func removeEmptyLogs(dir string) error {
 	logs, err := LogFiles(dir)
 	if err != nil {

@@ -30,9 +30,9 @@ func (t tableFile) removed(dir string) bool {
 	return err == nil && !slices.Contains(tables, t)
 }
 
-// CheckManifest finds a lost MANIFEST. Without it Badger starts with an empty engine, and removes the
-// tables that exist. other is a file in dir that is only written when there is a MANIFEST, as tables
-// and logs are; "" if it does not exist.
+// CheckManifest finds a lost MANIFEST. Without it Badger starts with an empty engine, and removes
+// the tables that exist. other is a file in dir that is only written when there is a MANIFEST, as
+// tables and logs are; "" if it does not exist.
 func CheckManifest(dir, other string) error {
 	path := filepath.Join(dir, badger.ManifestFilename)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -52,14 +52,14 @@ func CheckManifest(dir, other string) error {
 }
 
 const (
-	manifestTries = 5
-	manifestPause = 20 * time.Millisecond
+	manifestAttempts = 5
+	manifestPause    = 20 * time.Millisecond
 )
 
-// manifestTables lists the tables of dir's MANIFEST; none if there is no MANIFEST yet. Badger may be
-// appending to it, so a damaged one is read again before it counts as damaged.
+// manifestTables lists the tables of dir's MANIFEST; none if there is no MANIFEST yet. Badger may
+// be appending to it, so a damaged one is read again before it counts as damaged.
 func manifestTables(dir string) (files []tableFile, err error) {
-	for range manifestTries {
+	for range manifestAttempts {
 		if files, err = readManifest(dir); !errors.Is(err, ErrCorrupt) {
 			break
 		}
@@ -87,9 +87,9 @@ func readManifest(dir string) (files []tableFile, err error) {
 		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)
 	}
 	// Badger treats a length beyond the end of the file as an entry that a crash left half written,
-	// and ignores all that follows.
+	// and ignores the rest of the file.
 	if end < info.Size() {
-		return nil, fmt.Errorf("%w: %s: what follows byte %d of %d cannot be read", ErrCorrupt, path, end, info.Size())
+		return nil, fmt.Errorf("%w: %s: the entries after byte %d of %d are unreadable", ErrCorrupt, path, end, info.Size())
 	}
 	for id, t := range m.Tables {
 		files = append(files, tableFile{id, t.Level, table.NewFilename(id, dir), t.KeyID, t.Compression})

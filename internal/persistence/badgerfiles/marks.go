@@ -9,16 +9,17 @@ import (
 	"path/filepath"
 )
 
-// Badger treats the first record that it cannot read in a memtable's log as the end of the log, ignores
-// the rest, and starts. That is right for a record that a crash left half written, but loses durable
-// records without an error if the file is damaged. So the engine records for each log up to which byte it
-// must be readable (Mark), and reads it that far before Badger opens it (Prepare).
+// Badger treats the first record that it cannot read in a memtable's log as the end of the log,
+// ignores the rest, and starts. That is right for a record that a crash left half written, but
+// loses durable records without an error if the file is damaged. So the engine records for each log
+// up to which byte it must be readable (Mark), and reads it that far before Badger opens it
+// (Prepare).
 
-// LogState is what the engine stores about its logs, outside of them.
+// LogState is the metadata of the logs. The engine stores it in a separate file.
 type LogState struct {
 	// Logs has the length of the durable part of each log, in bytes.
 	Logs map[string]int64 `json:"logs,omitempty"`
-	// Retained: each log in Logs had a second name when it was recorded; see retainLog.
+	// Retained is true if each log in Logs had a hard link when it was recorded; see retainLog.
 	Retained bool `json:"held,omitempty"`
 }
 
@@ -26,8 +27,8 @@ type LogState struct {
 // truncateFlushed.
 const flushedMark = -1
 
-// Logs are the logs of one engine directory. In memory the directory is "" and all methods do
-// nothing. Callers use one method at a time.
+// Logs are the logs of one engine directory. For an engine in memory the directory is "", and all
+// methods do nothing. The methods are not safe for concurrent use.
 type Logs struct {
 	LogState
 	dir string
@@ -43,7 +44,7 @@ func NewLogs(dir string, key []byte, st LogState) *Logs {
 	return &Logs{LogState: st, dir: dir, key: key, synced: map[string]bool{}}
 }
 
-// verify reads each log up to its mark. Errors: see readError.
+// verify reads each log up to its mark. It classifies errors with readError.
 func (l *Logs) verify() error {
 	for name, mark := range l.Logs {
 		path := filepath.Join(l.dir, filepath.Base(name))
@@ -98,16 +99,16 @@ func (l *Logs) Mark(index uint64) (next LogState, err error) {
 	return next, l.markFlushed(logs, next.Logs)
 }
 
-// KeepBoth is called when it is not known whether the new state was stored: the logs that
-// it or the state before names must stay.
+// KeepBoth merges the previous state into the current one. Call it if storing the current state
+// failed, because the disk may then have either state.
 func (l *Logs) KeepBoth(before LogState) {
 	maps.Copy(l.Logs, before.Logs)
 	l.Retained = l.Retained && before.Retained
 }
 
-// markFlushed marks the logs whose memtables were flushed: logs are numbered in order, and memtables
-// are flushed in that order, so all logs before a missing one were flushed. Logs that existed at the
-// start prove nothing: Badger first turns them into tables.
+// markFlushed marks the logs whose memtables were flushed: logs are numbered in order, and
+// memtables are flushed in that order, so all logs before a missing one were flushed. Logs that
+// existed at the start prove nothing: Badger first turns them into tables.
 func (l *Logs) markFlushed(logs map[uint64]int64, marks map[string]int64) error {
 	newest, missing := newestLog(logs), uint64(0)
 	oldest := newest

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Badger offers no way to pause a compaction but the lines that it logs.
+// The Watcher pauses a real compaction.
 func TestCompactionsPause(t *testing.T) {
 	w := openWatched(t)
 	w.compact(t)
@@ -21,7 +21,7 @@ func TestCompactionsPause(t *testing.T) {
 	w.put(t, "key", 10)
 	begin, done := time.Now(), make(chan struct{})
 	go func() {
-		p.tableMade(0, time.Microsecond)
+		p.beforeTable(0, time.Microsecond)
 		close(done)
 	}()
 	select {

@@ -9,26 +9,26 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
 // Badger removes the log of a memtable when the memtable has become a table. If something else
-// removes a log, Badger starts without what was in it. To tell the two apart each log has a second
-// name, a hard link:
+// removes a log, Badger starts without its records. To distinguish the two cases, each log has a
+// hard link:
 //
 //	00007.mem       Badger's
-//	00007.mem.held  the second name of the same file
+//	00007.mem.held  the hard link to the same file
 //
 // Badger truncates a log before it removes it (z.MmapFile.Delete), which shows under both names. So
-// a second name of length 0 means that the log was flushed, and one with content whose log is missing
+// a hard link of length 0 means that the log was flushed, and one with content whose log is missing
 // means that the log is lost. If both names are missing, a log that has a mark (LogState) is lost,
-// too: a second name is removed only when no mark names the log any more.
+// too: a hard link is removed only when no mark names the log any more.
 //
-// A file system without hard links has no second names, and lost logs are not found there.
+// A file system without hard links cannot detect lost logs.
 const retainedSuffix = ".held"
 
-// retainLog gives the log at path its second name. It is no error if the log is missing. An
-// existing second name then stays: it shows whether the log was flushed.
+// retainLog creates the hard link to the log at path. It is no error if the log is missing. An
+// existing hard link then stays: it shows whether the log was flushed.
 func retainLog(path string) error {
 	err := os.Link(path, path+retainedSuffix)
 	if errors.Is(err, fs.ErrExist) {
@@ -40,7 +40,7 @@ func retainLog(path string) error {
 	return err
 }
 
-// replaceRetained handles a second name that exists already. It belongs to the log itself, or,
+// replaceRetained handles a hard link that exists already. It belongs to the log itself, or,
 // in a copy of an engine directory, to another file.
 func replaceRetained(path string) error {
 	log, err := os.Stat(path)
@@ -57,7 +57,7 @@ func replaceRetained(path string) error {
 	return os.Link(path, path+retainedSuffix)
 }
 
-// RetainedLogs lists the logs in dir that have a second name, with the lengths of these files.
+// RetainedLogs lists the logs in dir that have a hard link, with the lengths of these files.
 func RetainedLogs(dir string) (map[string]int64, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -73,10 +73,10 @@ func RetainedLogs(dir string) (map[string]int64, error) {
 	return retained, nil
 }
 
-// Prepare checks the logs and prepares them for Badger, which must not have opened them yet. A lost or
-// damaged log is ErrCorrupt. The marks of flushed logs are removed, and the result stored with save,
-// before Badger can use their names again: otherwise the new log would be compared with the mark of
-// the old one.
+// Prepare checks the logs and prepares them for Badger, which must not have opened them yet. A lost
+// or damaged log is ErrCorrupt. The marks of flushed logs are removed, and the result stored with
+// save, before Badger can use their names again: otherwise the new log would be compared with the
+// mark of the old one.
 func (l *Logs) Prepare(save func(LogState) error) error {
 	logs, err := LogFiles(l.dir)
 	if err != nil {
@@ -114,7 +114,7 @@ func (l *Logs) Prepare(save func(LogState) error) error {
 	return l.verify()
 }
 
-// findLost compares the logs with the marks and the second names.
+// findLost compares the logs with the marks and the hard links.
 func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error {
 	for name, size := range retained {
 		if size > 0 && logs[LogID(name)] == 0 {
@@ -129,17 +129,17 @@ func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error 
 	return nil
 }
 
-// truncateFlushed truncates logs whose memtables were flushed, as Badger does: memtables are flushed
-// in order, so if a log with records was flushed, all logs before it were.
+// truncateFlushed truncates logs whose memtables were flushed, as Badger does: memtables are
+// flushed in order, so if a log with records was flushed, all logs before it were.
 //
-// While an iterator uses memtables their logs stay, and when it ends Badger removes the newest first.
-// If the process ends at that moment, an old log exists without a later one, and Badger would replay
-// it. If the later log had a deletion of a key in the old one, and a compaction has dropped both, the
-// key would exist again.
+// While an iterator uses memtables their logs stay, and when it ends Badger removes the newest
+// first. If the process ends at that moment, an old log exists without a later one, and Badger
+// would replay it. If the later log had a deletion of a key in the old one, and a compaction has
+// dropped both, the key would exist again.
 //
-// Either the mark of the missing log shows that it had records, or the log that stayed was marked as
-// flushed (markFlushed). One of the two is true whenever it matters: a start applies again what was
-// written after the marks were stored, the deletion included.
+// Either the mark of the missing log shows that it had records, or the remaining log is marked as
+// flushed (markFlushed). If neither is true, the deletion was written after the marks were stored,
+// and the start applies it again.
 func (l *Logs) truncateFlushed(logs map[uint64]int64, retained map[string]int64) error {
 	newest := uint64(0) // logs below this number were flushed
 	for name, mark := range l.Logs {
@@ -154,7 +154,7 @@ func (l *Logs) truncateFlushed(logs map[uint64]int64, retained map[string]int64)
 		if size == 0 || id >= newest {
 			continue
 		}
-		// The second name first: in a copy of a directory it may be another file.
+		// The hard link first: in a copy of a directory it may be another file.
 		path := filepath.Join(l.dir, LogName(id))
 		if err := os.Truncate(path+retainedSuffix, 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -170,7 +170,7 @@ func (l *Logs) truncateFlushed(logs map[uint64]int64, retained map[string]int64)
 	return nil
 }
 
-// RemoveRetained removes the second names of logs that were flushed and that no mark names.
+// RemoveRetained removes the hard links of logs that were flushed and that no mark names.
 func (l *Logs) RemoveRetained() error {
 	if l.dir == "" {
 		return nil

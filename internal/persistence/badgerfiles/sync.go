@@ -7,13 +7,13 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
-// Sync fsyncs all that was written to Badger before the call. Badger's own Sync covers the log of
-// the active memtable only, not those of full memtables that wait for their flush.
+// Sync fsyncs all data that was written to Badger before the call. Badger's own Sync covers the log
+// of the active memtable only, not the logs of full memtables that wait for their flush.
 //
-// What was written before the call is in a log (*.mem) in the directory, or in a table. Badger
+// That data is in a log (*.mem) in the directory, or in a table. Badger
 // removes a log only after its table was written, msynced (table.CreateTable) and entered in the
 // fsynced MANIFEST (levelsController.addLevel0Table before memTable.DecrRef, db.go flushMemtable);
 // compactions keep the same order. So a log that is missing when Sync opens it is no loss. Tables

@@ -45,9 +45,9 @@ func TestCompactionsWaitForSpace(t *testing.T) {
 	p.Opened(new(badger.DB))
 	checks := 0
 	p.DiskFull = func() bool { checks++; return checks != 3 }
-	if p.tableMade(0, 0); checks != 3 {
-		t.Errorf("the table is written after %d checks; the third finds room", checks)
+	if p.beforeTable(0, 0); checks != 3 {
+		t.Errorf("the table is written after %d checks; the third finds free space", checks)
 	}
 	close(closing)
-	p.tableMade(0, 0) // returns although the disk is full
+	p.beforeTable(0, 0) // returns although the disk is full
 }

@@ -6,11 +6,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
-// Usage is what the engine's files take on disk, in bytes: blocks, not lengths, because Badger's logs are
-// sparse.
+// Usage is the disk space of the engine's files, in bytes. It counts allocated blocks, because
+// Badger's logs are sparse.
 type Usage struct{ SST, VLog, Mem int64 }
 
 // Total returns the sum.

@@ -5,63 +5,83 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
+	"golang.org/x/sync/errgroup"
 
-	"github.com/neogan74/konsul/internal/ioerr"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// Badger must not be the first to read a damaged table. It reads tables in goroutines of its own, where
-// a flipped bit causes a nil dereference (table.VerifyChecksum uses the block that it could not read,
-// for its message), a short file a log.Fatal (readNoFail), and a bad index makes Badger ignore the
-// table with a line in its log (levels.go, "Ignoring table"). Its iterators end without an error at an
-// unreadable block. So all tables are verified here: before Badger opens an engine, or later with a
-// Guard, and after each read that must be complete.
+// Badger must not be the first to read a damaged table. It reads tables in goroutines of its own,
+// where a flipped bit causes a nil dereference (table.VerifyChecksum uses the block that it could
+// not read, for its message), a short file a log.Fatal (readNoFail), and a bad index makes Badger
+// ignore the table with a line in its log (levels.go, "Ignoring table"). Its iterators end without
+// an error at an unreadable block. So all tables are verified here: before Badger opens an engine,
+// or later with a Guard, and after each read that must be complete.
 
-// VerifyTables verifies every table in dir that the MANIFEST names, or the blocks that can have keys with
-// prefix. live means that the engine is open and may remove tables meanwhile. Errors are ErrCorrupt with
-// the path, or ctx's. key is the engine's encryption key, nil for none.
+// parallelTables is the number of tables that are read at a time.
+const parallelTables = 2
+
+// VerifyTables verifies every table in dir that the MANIFEST names, or the blocks that can have
+// keys with prefix. live means that the engine is open and may remove tables meanwhile. Errors are
+// ErrCorrupt with the path, or ctx's. key is the engine's encryption key, nil for none.
 func VerifyTables(ctx context.Context, dir string, key []byte, live bool, prefix []byte) error {
 	tables, err := manifestTables(dir)
 	if err != nil {
 		return err
 	}
-	keys, err := newTableKeys(dir, key) // after the MANIFEST: it has every key named there
+	return verifyTables(ctx, dir, tables, key, live, prefix)
+}
+
+// VerifyTablesExcept is like VerifyTables for an open engine, but it does not open or verify the
+// tables in skipped.
+func VerifyTablesExcept(ctx context.Context, dir string, key []byte, skipped []badger.TableInfo) error {
+	tables, err := manifestTables(dir)
 	if err != nil {
 		return err
 	}
-	slots := make(chan struct{}, 2) // tables at a time
-	var wg sync.WaitGroup
+	skip := make(map[uint64]bool, len(skipped))
+	for _, t := range skipped {
+		skip[t.ID] = true
+	}
+	tables = slices.DeleteFunc(tables, func(t tableFile) bool { return skip[t.id] })
+	return verifyTables(ctx, dir, tables, key, true, nil)
+}
+
+func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byte, live bool, prefix []byte) error {
+	registry, err := openKeyRegistry(dir, key) // after the MANIFEST, so that it has the keys of all tables
+	if err != nil {
+		return err
+	}
 	errs := make([]error, len(tables))
+	var group errgroup.Group
+	group.SetLimit(parallelTables)
 	for i, t := range tables {
-		slots <- struct{}{}
 		if errs[i] = ctx.Err(); errs[i] != nil {
 			break
 		}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			err := t.verify(ctx, keys, prefix)
-			if err == nil || (live && t.removed(dir)) {
-				return
+		group.Go(func() error {
+			switch err := t.verify(ctx, registry, prefix); {
+			case err == nil, live && t.removed(dir):
+			case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+				errs[i] = err // cancellation is not damage
+			default:
+				errs[i] = readError(t.path, err)
 			}
-			if ended := ctx.Err(); ended != nil && errors.Is(err, ended) {
-				errs[i] = err // cancelled, which is no damage
-				return
-			}
-			errs[i] = readError(t.path, err)
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = group.Wait() // errs has all errors
 	return errors.Join(errs...)
 }
 
 // verify verifies the checksum of every block of the table, and its number of keys; or, with
 // prefix, only the blocks that can have such keys. The file is read, not mapped: Badger truncates a
 // table before it removes it, and reading a mapped page beyond the end is a SIGBUS.
-func (t tableFile) verify(ctx context.Context, dataKeys *tableKeys, prefix []byte) error {
-	g, err := openTable(t, dataKeys)
+func (t tableFile) verify(ctx context.Context, registry *badger.KeyRegistry, prefix []byte) error {
+	g, err := openTable(t, registry)
 	if err != nil {
 		return err
 	}
@@ -75,11 +95,9 @@ func (t tableFile) verify(ctx context.Context, dataKeys *tableKeys, prefix []byt
 	return nil
 }
 
-// tableKeys has the keys of an engine's tables, which are encrypted with the engine's own key. It is
-// nil for an engine that is not encrypted.
-type tableKeys struct{ registry *badger.KeyRegistry }
-
-func newTableKeys(dir string, key []byte) (*tableKeys, error) {
+// openKeyRegistry opens the data keys of an engine, which are encrypted with the engine's own key.
+// It returns nil for an engine that is not encrypted.
+func openKeyRegistry(dir string, key []byte) (*badger.KeyRegistry, error) {
 	if key == nil {
 		return nil, nil
 	}
@@ -87,10 +105,11 @@ func newTableKeys(dir string, key []byte) (*tableKeys, error) {
 	if err != nil {
 		return nil, readError(filepath.Join(dir, badger.KeyRegistryFileName), err)
 	}
-	return &tableKeys{registry}, nil
+	return registry, nil
 }
 
-// readError returns ErrCorrupt for a file that could not be read, unless the cause is outside of the file.
+// readError returns ErrCorrupt for a file that could not be read, unless the cause is outside of
+// the file.
 func readError(path string, err error) error {
 	if ioerr.Fixable(err) {
 		return fmt.Errorf("reading %s: %w", path, err)

@@ -9,7 +9,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// A process that cannot open more files cannot read KEYREGISTRY or a log. That is no damage of the engine.
+// A process that cannot open more files cannot read KEYREGISTRY or a log. The engine is not damaged
+// then.
 func TestOutOfFilesIsNoDamage(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	dir := t.TempDir()
@@ -27,7 +28,7 @@ func TestOutOfFilesIsNoDamage(t *testing.T) {
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 0, Max: was.Max}); err != nil {
 		t.Fatal(err)
 	}
-	_, err = newTableKeys(dir, key)
+	_, err = openKeyRegistry(dir, key)
 	logErr := NewLogs(dir, key, LogState{Logs: map[string]int64{"00001.mem": 1}}).verify()
 	if rerr := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was); rerr != nil {
 		t.Fatal(rerr)

@@ -56,7 +56,7 @@ func testBatchLimits(t *testing.T, e persistence.Engine) {
 	}
 	wantList(t, e, "", names...)
 	if err := e.BatchDelete(append(names[:len(names):len(names)], "one more")); err == nil {
-		t.Fatal("deleting more than MaxOps was taken")
+		t.Fatal("deleting more than MaxOps was accepted")
 	}
 	wantList(t, e, "", names...)
 	if err := e.BatchDelete(names); err != nil {
@@ -65,11 +65,11 @@ func testBatchLimits(t *testing.T, e persistence.Engine) {
 	wantList(t, e, "")
 	many["one more"] = nil
 	if err := e.BatchSet(many); err == nil {
-		t.Fatal("setting more than MaxOps was taken")
+		t.Fatal("setting more than MaxOps was accepted")
 	}
 	value := make([]byte, keys.MaxValueLen)
 	if err := e.BatchSet(map[string][]byte{"a": value, "b": value, "c": value}); err == nil {
-		t.Fatal("a batch of 1.5 MiB was taken")
+		t.Fatal("a batch of 1.5 MiB was accepted")
 	}
 	wantList(t, e, "")
 }

@@ -199,7 +199,7 @@ func testDelete(t *testing.T, e persistence.Engine) {
 	t.Helper()
 	mustSet(t, e, "a", "1")
 	mustSet(t, e, "b", "2")
-	for range 2 { // deleting what is absent is no error
+	for range 2 { // deleting a missing key is not an error
 		if err := e.Delete("a"); err != nil {
 			t.Fatal(err)
 		}

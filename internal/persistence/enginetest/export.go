@@ -15,7 +15,7 @@ func exporter(t *testing.T, e persistence.Engine) persistence.Exporter {
 	t.Helper()
 	x, ok := e.(persistence.Exporter)
 	if !ok {
-		t.Fatalf("%T is no Exporter", e)
+		t.Fatalf("%T does not implement Exporter", e)
 	}
 	return x
 }
@@ -81,7 +81,7 @@ func testExport(t *testing.T, e persistence.Engine) {
 	}
 	again, err := x.ExportData()
 	if err != nil || !reflect.DeepEqual(throughJSON(t, again), file) {
-		t.Fatalf("exported again it is another file: %v", err)
+		t.Fatalf("the second export differs: %v", err)
 	}
 }
 
@@ -105,7 +105,7 @@ func testImport(t *testing.T, e persistence.Engine) {
 		"a service of 1s": {"kv": map[string]any{"a": "1"}, "services": map[string]any{"web": 1}},
 	} {
 		if err := x.ImportData(bad); err == nil {
-			t.Errorf("%s is taken", name)
+			t.Errorf("%s is accepted", name)
 		}
 	}
 	wantList(t, e, "")

@@ -55,7 +55,7 @@ func testService(t *testing.T, e persistence.Engine) {
 	wantService(t, e, "web", "\x00\xff")
 	mustSet(t, e, "web", "a key of that name is another thing")
 	wantService(t, e, "web", "\x00\xff")
-	for range 2 { // deleting what is absent is no error
+	for range 2 { // deleting a missing service is not an error
 		if err := e.DeleteService("web"); err != nil {
 			t.Fatal(err)
 		}
@@ -140,7 +140,7 @@ func testServiceLimits(t *testing.T, e persistence.Engine) {
 		"large data":       e.SetService("a", make([]byte, keys.MaxServiceBytes), 0),
 		"a negative ttl":   e.SetService("a", nil, -time.Second),
 		"a tiny ttl":       e.SetService("a", nil, time.Millisecond),
-		"a ttl of ages":    e.SetService("a", nil, keys.MaxTTL+1),
+		"a huge ttl":       e.SetService("a", nil, keys.MaxTTL+1),
 		"get of no name":   second(e.GetService("")),
 		"delete of a path": e.DeleteService("a/b"),
 	} {

@@ -89,7 +89,7 @@ func testTxDone(t *testing.T, e persistence.Engine) {
 			t.Errorf("%s after Commit: %v, want ErrTxDone", name, err)
 		}
 	}
-	must(t, tx.Rollback(), tx.Rollback()) // as a deferred one does
+	must(t, tx.Rollback(), tx.Rollback()) // like a deferred Rollback
 	wantList(t, e, "", "a")
 }
 
@@ -104,11 +104,11 @@ func testTxLimits(t *testing.T, e persistence.Engine) {
 	tx = mustBegin(t, e)
 	// Refused at once or at Commit, but never written in part.
 	if err := errors.Join(tx.Set("", nil), tx.Commit()); err == nil {
-		t.Fatal("an empty key was taken")
+		t.Fatal("an empty key was accepted")
 	}
 	tx = mustBegin(t, e)
 	if err := errors.Join(tx.Set(strings.Repeat("k", keys.MaxKeyLen+1), nil), tx.Commit()); err == nil {
-		t.Fatal("a long key was taken")
+		t.Fatal("a long key was accepted")
 	}
 	tx = mustBegin(t, e)
 	var err error
@@ -116,7 +116,7 @@ func testTxLimits(t *testing.T, e persistence.Engine) {
 		err = errors.Join(err, tx.Set(fmt.Sprintf("l%04d", i), nil))
 	}
 	if errors.Join(err, tx.Commit()) == nil {
-		t.Fatal("more than MaxOps were taken")
+		t.Fatal("more than MaxOps were accepted")
 	}
 	_ = tx.Rollback()
 }

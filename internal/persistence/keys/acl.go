@@ -2,7 +2,7 @@ package keys
 
 import "bytes"
 
-// ACLKey returns the stored key of what all policies and tokens have in common. It is a prefix of
+// ACLKey returns the stored key of the common record of all policies and tokens. It is a prefix of
 // the stored keys of policies and tokens.
 func ACLKey() []byte { return []byte(aclKey) }
 

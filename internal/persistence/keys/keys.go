@@ -13,35 +13,39 @@ import (
 //	chk:<node>/<id>                a check of a node  record.Check
 //	ses:<id>                       a session          record.Session
 //	nod:<id>                       a node that services belong to record.Node
-//	evt:<place, 1 B>               one of the newest user events record.UserEvent
+//	evt:<slot, 1 B>                one of the newest user events record.UserEvent
 //	evt:                           the number of the newest one record.UserEvent
-//	sys:acl                        who may do what    record.Acl
+//	sys:acl                        common ACL record  record.Acl
 //	sys:acl-policy:<name>          a policy           record.AclPolicy
 //	sys:acl-token:<id>             a token            record.AclToken
 //	sys:cluster                    the cluster        record.Cluster
 //	sys:format                     the log's format   record.Format
 //	sys:backups                    which backups the next increments start from record.Backups
 //	sys:member:<node id>           a member           record.Member
-//	sys:idem:<idempotency key>     a remembered answer record.Idempotency
-//	sys:idem-queue:<index, 8 B BE> the answers by age: the idempotency key
+//	sys:idem:<idempotency key>     an idempotency result record.Idempotency
+//	sys:idem-queue:<index, 8 B BE> the results by age: the idempotency key
 //	sys:idem-window                the bounds of that queue record.IdempotencyWindow
-//	sys:idem-share:<client>        the size of a client's answers record.IdempotencyShare
+//	sys:idem-share:<client>        the size of a client's results record.IdempotencyShare
 //	sys:time                       cluster time record.Time
+//	sys:registry                   the cost of the registry record.Registry
 //	sys:lease:<subject>            the deadline of a subject record.Lease
 //	sys:due:<deadline, 8 B BE><subject> the index of deadlines: nothing
 //	sys:gone:<name>/<id>           an instance that expired record.Lease
 //	sys:delay:<key>                the lock delay of a user's key record.Lease
 //	sys:held:<session>/<key>       a user's key that a session holds: nothing
+//	sys:deletions:<level, 1 B>     where and when users' keys were deleted: a list of Deletion
 //	sys:restore                    the restore in progress record.Restore
 //	sys:restore-chunk:<seq, 8 B BE> a chunk of its backup
 //	sys:reset                      the last restore   record.Reset
 //
-// A subject is the stored key of what has a deadline: kv:, svc:, chk:, ses:,
-// sys:gone: or sys:delay:, or one without a lease: sys:acl-token: or sys:idem-window. The TTL check of an instance has no key of
-// its own: its subject is svc:<name>/<id>/<check>. A slash in an id is stored as two other bytes (storedSlash).
+// A subject is the stored key of a record with a deadline: kv:, svc:, chk:, ses:, sys:gone: or
+// sys:delay:, or one without a lease: sys:acl-token: or sys:idem-window. The TTL check of an
+// instance has no key of its own: its subject is svc:<name>/<id>/<check>. A slash in an id is
+// stored as two other bytes (storedSlash). The name of a service and the id of a node are stored in
+// lower case (Fold); the records have the registered spelling.
 //
-// All of this is replicated: the key space has nothing that is local to a node, or the digests of replicas
-// would differ.
+// All of this is replicated: the key space has nothing that is local to a node, or the digests of
+// replicas would differ.
 const (
 	KVPrefix        = "kv:"
 	ServicePrefix   = "svc:"
@@ -63,11 +67,13 @@ const (
 	idemWindowKey     = SysPrefix + "idem-window"
 	idemSharePrefix   = SysPrefix + "idem-share:"
 	timeKey           = SysPrefix + "time"
+	registryKey       = SysPrefix + "registry"
 	LeasePrefix       = SysPrefix + "lease:"
 	DuePrefix         = SysPrefix + "due:"
 	gonePrefix        = SysPrefix + "gone:"
 	delayPrefix       = SysPrefix + "delay:"
 	HeldPrefix        = SysPrefix + "held:"
+	deletionsPrefix   = SysPrefix + "deletions:"
 )
 
 // BadgerPrefix is the prefix of Badger's own keys.
@@ -100,15 +106,16 @@ func MemberPrefix() []byte { return []byte(memberPrefix) }
 // MemberKey returns the stored key of a member.
 func MemberKey(id string) []byte { return join(memberPrefix, []byte(id)) }
 
-// IdempotencyKey returns the stored key of the remembered answer for k.
+// IdempotencyKey returns the stored key of the idempotency result for k.
 func IdempotencyKey(k string) []byte { return join(idempotencyPrefix, []byte(k)) }
 
-// IdempotencyQueueKey returns the stored key of the queue entry for the answer given at index.
+// IdempotencyQueueKey returns the stored key of the queue entry for the idempotency result stored
+// at index.
 func IdempotencyQueueKey(index uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte(idemQueuePrefix), index)
 }
 
-// IdempotencyShareKey returns the stored key of the size of a client's remembered answers.
+// IdempotencyShareKey returns the stored key of the size of a client's idempotency results.
 func IdempotencyShareKey(client string) []byte { return join(idemSharePrefix, []byte(client)) }
 
 // IdempotencyWindowKey returns the stored key of the queue's bounds.

@@ -40,9 +40,11 @@ const (
 	KindGone
 	KindDelay
 	KindHeld
+	KindDeletions
 	KindRestore
 	KindRestoreChunk
 	KindReset
+	KindRegistry
 	// KindEnd is one more than the last kind.
 	KindEnd
 )
@@ -51,7 +53,7 @@ const (
 // a colon is the only key.
 var kinds = [KindEnd]struct {
 	prefix string
-	record func() proto.Message // nil: the value is no message
+	record func() proto.Message // nil: the value is not a message
 }{
 	KindKV:                {KVPrefix, func() proto.Message { return new(record.KV) }},
 	KindService:           {ServicePrefix, func() proto.Message { return new(record.Service) }},
@@ -76,9 +78,11 @@ var kinds = [KindEnd]struct {
 	KindGone:              {gonePrefix, func() proto.Message { return new(record.Lease) }},
 	KindDelay:             {delayPrefix, func() proto.Message { return new(record.Lease) }},
 	KindHeld:              {HeldPrefix, nil},
+	KindDeletions:         {deletionsPrefix, nil},
 	KindRestore:           {restoreKey, func() proto.Message { return new(record.Restore) }},
 	KindRestoreChunk:      {restoreChunkPrefix, nil},
 	KindReset:             {resetKey, func() proto.Message { return new(record.Reset) }},
+	KindRegistry:          {registryKey, func() proto.Message { return new(record.Registry) }},
 }
 
 // KindOf returns the kind of a stored key, and the rest of the key after the kind's prefix.
@@ -92,7 +96,7 @@ func KindOf(stored []byte) (Kind, []byte) {
 	return KindNone, nil
 }
 
-// Record returns an empty message of the kind; nil if its values are no messages.
+// Record returns an empty message of the kind; nil if its values are not messages.
 func (k Kind) Record() proto.Message {
 	if k <= KindNone || k >= KindEnd || kinds[k].record == nil {
 		return nil

@@ -98,7 +98,7 @@ func TestKindOf(t *testing.T) {
 	}
 }
 
-// ReadKV accepts and refuses the same records as DecodeRecord.
+// ReadKV and DecodeKV accept and refuse the same records as DecodeRecord.
 func FuzzReadKV(f *testing.F) {
 	for _, m := range []proto.Message{&record.KV{}, &record.KV{Value: []byte("v"), Flags: 1, CreateIndex: 2, ModifyIndex: 3, LockIndex: 4, Session: "s", Deadline: 5}} {
 		b, err := EncodeRecord(m)
@@ -120,6 +120,9 @@ func FuzzReadKV(f *testing.F) {
 		if err == nil && (got.ValueLen != len(kv.Value) || got.CreateIndex != kv.CreateIndex || got.ModifyIndex != kv.ModifyIndex ||
 			got.LockIndex != kv.LockIndex || got.Deadline != kv.Deadline || string(got.Session) != kv.Session) {
 			t.Fatalf("%x: %+v, want %v", b, got, &kv)
+		}
+		if shared, err := DecodeKV(b); (err == nil) != (want == nil) || err == nil && !proto.Equal(shared, &kv) {
+			t.Fatalf("%x: DecodeKV returns %v, %v, want %v, %v", b, shared, err, &kv, want)
 		}
 		if err != nil || got.Headless {
 			return

@@ -3,6 +3,7 @@ package keys
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -14,8 +15,8 @@ import (
 // MaxHead is the largest record of a user's key without its value, in bytes.
 const MaxHead = 8 << 10
 
-// KVBounds reads the deadline and the session of a stored record.KV, which have stored keys of their
-// own. That is cheaper than decoding the record.
+// KVBounds reads the deadline and the session of a stored record.KV, which have stored keys of
+// their own. That is cheaper than decoding the record.
 func KVBounds(b []byte) (deadline int64, session string, err error) {
 	f, err := ReadKV(b)
 	return f.Deadline, string(f.Session), err
@@ -29,12 +30,12 @@ type KVFields struct {
 	Session []byte
 	// ValueLen is the length of the user's value in bytes.
 	ValueLen int
-	// Headless: the value is not where EncodeRecord puts it, or the rest is larger than MaxHead. The state
-	// machine could not read the record without its value (DecodeHead).
+	// Headless means that the value is not where EncodeRecord puts it, or the rest is larger than
+	// MaxHead. The state machine could not read the record without its value (DecodeHead).
 	Headless bool
 }
 
-// ReadKV reads a stored record.KV. It accepts what DecodeRecord accepts, without allocating.
+// ReadKV reads a stored record.KV. It accepts the same input as DecodeRecord, without allocating.
 func ReadKV(b []byte) (f KVFields, err error) {
 	if len(b) == 0 || b[0] != recordFormat {
 		return f, DecodeRecord(b, new(record.KV))
@@ -92,8 +93,9 @@ func (f *KVFields) setNumber(num protowire.Number, v uint64) {
 	}
 }
 
-// CutValue splits a stored record.KV into its head, which is the record without its value, and the field
-// with the value. The value is the first field: EncodeRecord writes them in order. The head is a copy.
+// CutValue splits a stored record.KV into its head, which is the record without its value, and the
+// field with the value. The value is the first field: EncodeRecord writes them in order. The head
+// is a copy.
 func CutValue(b []byte) (head, field []byte) {
 	if len(b) < 2 || b[0] != recordFormat || b[1] != kvValueTag {
 		return b, nil
@@ -104,6 +106,20 @@ func CutValue(b []byte) (head, field []byte) {
 	}
 	end := 2 + n
 	return append(append(make([]byte, 0, 1+len(b)-end), b[0]), b[end:]...), b[1:end]
+}
+
+// DecodeKV reads a stored record.KV whose value then shares memory with b.
+func DecodeKV(b []byte) (*record.KV, error) {
+	head, field := CutValue(b)
+	kv := new(record.KV)
+	if err := DecodeRecord(head, kv); err != nil {
+		return nil, err
+	}
+	if len(field) > 0 && kv.Value == nil { // of two values the last one counts
+		value, _ := protowire.ConsumeBytes(field[1:])
+		kv.Value = slices.Clip(value)
+	}
+	return kv, nil
 }
 
 // JoinValue is the inverse of CutValue.
@@ -125,8 +141,9 @@ func valueLen(n int) int {
 	return 0
 }
 
-// DecodeHead reads the head of a record.KV, or a complete one, and the length of its value. The value is not
-// copied. cut is the length of the field that CutValue has cut off, 0 if the record is complete.
+// DecodeHead reads the head of a record.KV, or a complete one, and the length of its value. The
+// value is not copied. cut is the length of the field that CutValue has cut off, 0 if the record is
+// complete.
 func DecodeHead(b []byte, cut int) (kv *record.KV, length int, err error) {
 	if len(b) == 0 || b[0] != recordFormat {
 		return nil, 0, DecodeRecord(b, new(record.KV))

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// The limits are the same on every node and cannot be configured: replicas with different limits would
-// diverge. They are checked before a proposal, never when an entry is applied.
+// The limits are the same on every node and cannot be configured: replicas with different limits
+// would diverge. They are checked before a proposal, never when an entry is applied.
 const (
 	// MaxKeyLen is the longest user key, in bytes. The shortest has one byte.
 	MaxKeyLen = 4096
@@ -22,15 +22,19 @@ const (
 	MaxEntryBytes = 1 << 20
 	// MaxRecordLen is the largest stored value. It is below ValueThreshold.
 	MaxRecordLen = ValueThreshold - 1
-	// ValueThreshold is the size from which Badger puts values into its value log. Stored values are
-	// smaller, so the value log stays empty, and its garbage collection has nothing to do.
+	// ValueThreshold is the size from which Badger puts values into its value log. Stored values
+	// are smaller, so the value log stays empty, and its garbage collection has nothing to do.
 	ValueThreshold = 1 << 20
-	// MaxStoredKeyLen is MaxKeyLen plus the longest prefix, that of a held key, which has a session's id.
+	// MaxStoredKeyLen is MaxKeyLen plus the longest prefix, that of a held key, which has a
+	// session's id.
 	MaxStoredKeyLen = MaxKeyLen + 64 + MaxNameLen
 
-	// MaxNameLen is the longest name or id of a service, instance, check, session or
-	// node, in bytes.
+	// MaxNameLen is the longest name or id of a service, session or node, in bytes.
 	MaxNameLen = 128
+	// MaxIDLen is the longest id of an instance or a check, in bytes. Schedulers join a UUID and
+	// the names of a task, a service and a port, and the id of a check contains that of its
+	// instance.
+	MaxIDLen = 512
 	// MaxServiceBytes bounds an instance of a service as it is registered, data included.
 	MaxServiceBytes = 64 << 10
 	// MinTTL and MaxTTL bound a time to live. A time to live of 0 means no expiry.
@@ -73,24 +77,27 @@ func CheckValue(value []byte) error {
 	return nil
 }
 
-// CheckID checks the id of an instance or a check: 1 to MaxNameLen bytes of printable UTF-8.
-func CheckID(id string) error {
-	if id == "" || len(id) > MaxNameLen {
-		return fmt.Errorf("%w: %d bytes, must be 1 to %d", ErrBadName, len(id), MaxNameLen)
+// CheckID checks the id of an instance or a check: 1 to MaxIDLen bytes of printable UTF-8.
+func CheckID(id string) error { return checkPrintable(id, MaxIDLen) }
+
+func checkPrintable(id string, limit int) error {
+	if id == "" || len(id) > limit {
+		return fmt.Errorf("%w: %d bytes, must be 1 to %d", ErrBadName, len(id), limit)
 	}
 	if strings.ContainsFunc(id, func(c rune) bool { return c == utf8.RuneError || !unicode.IsPrint(c) }) {
-		return fmt.Errorf("%w: %q may only have printable characters in it", ErrBadName, id)
+		return fmt.Errorf("%w: %q may only contain printable characters", ErrBadName, id)
 	}
 	return nil
 }
 
-// CheckName checks what names a service, node or session. The rule is that of CheckID, without the slash.
+// CheckName checks the name of a service, node or session: 1 to MaxNameLen bytes of printable UTF-8
+// without a slash.
 func CheckName(name string) error {
-	if err := CheckID(name); err != nil {
+	if err := checkPrintable(name, MaxNameLen); err != nil {
 		return err
 	}
 	if strings.Contains(name, "/") {
-		return fmt.Errorf("%w: %q may not have a slash in it", ErrBadName, name)
+		return fmt.Errorf("%w: %q may not contain a slash", ErrBadName, name)
 	}
 	return nil
 }

@@ -8,14 +8,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// recordFormat is the first byte of every stored value; the protobuf message follows. A change that new
-// fields cannot express needs the next number.
+// recordFormat is the first byte of every stored value; the protobuf message follows. A change that
+// new fields cannot express needs the next number.
 const recordFormat = 1
 
 // errRecord: a stored value is not a record that this version can read.
 var errRecord = errors.New("bad record")
 
-// EncodeRecord returns m as a stored value. The result is the same on every node for the same message.
+// EncodeRecord returns m as a stored value. The result is the same on every node for the same
+// message.
 func EncodeRecord(m proto.Message) ([]byte, error) {
 	o := proto.MarshalOptions{Deterministic: true}
 	b := append(make([]byte, 0, 1+o.Size(m)), recordFormat)
@@ -67,7 +68,8 @@ func Read(from Getter, stored []byte, m proto.Message) (found bool, err error) {
 	return err == nil, err
 }
 
-// EmptyRecord returns the value of keys that have no record, such as those of the index of deadlines.
+// EmptyRecord returns the value of keys that have no record, such as those of the index of
+// deadlines.
 func EmptyRecord() []byte { return []byte{recordFormat} }
 
 func badWire(n int) error {

@@ -7,10 +7,12 @@ import (
 	"strings"
 )
 
-// The stored keys of services, checks and sessions, and of deadlines.
+// The stored keys of services, checks and sessions, and of deadlines. They contain the names of
+// services and the ids of nodes as Fold returns them, and so do the results of their inverses.
 
-// storedSlash replaces a slash in an id, because slashes separate the parts of a stored key. UTF-8 text never contains
-// it, and it sorts like a slash: after all text that begins with ".", and before "0".
+// storedSlash replaces a slash in an id, because slashes separate the parts of a stored key. UTF-8
+// text never contains it, and it sorts like a slash: after all text that begins with ".", and
+// before "0".
 const storedSlash = ".\xff"
 
 // idOf turns a part of a stored key back into an id.
@@ -33,28 +35,28 @@ func path(prefix string, names ...string) []byte {
 }
 
 // ServiceKey returns the stored key of an instance of a service.
-func ServiceKey(name, id string) []byte { return path(ServicePrefix, name, id) }
+func ServiceKey(name, id string) []byte { return path(ServicePrefix, Fold(name), id) }
 
 // ServiceInstances returns the prefix of the stored keys of a service's instances.
-func ServiceInstances(name string) []byte { return path(ServicePrefix, name, "") }
+func ServiceInstances(name string) []byte { return path(ServicePrefix, Fold(name), "") }
 
 // ServiceName is the inverse of ServiceKey.
 func ServiceName(stored []byte) (name, id string, ok bool) { return cutPath(stored, ServicePrefix) }
 
 // InstanceCheckSubject returns the subject of the TTL check of an instance.
 func InstanceCheckSubject(name, id, check string) []byte {
-	return path(ServicePrefix, name, id, check)
+	return path(ServicePrefix, Fold(name), id, check)
 }
 
 // NodeCheckKey returns the stored key of a check of a node.
-func NodeCheckKey(node, id string) []byte { return path(CheckPrefix, node, id) }
+func NodeCheckKey(node, id string) []byte { return path(CheckPrefix, Fold(node), id) }
 
 // NodeChecks returns the prefix of the stored keys of a node's checks; with "" of all.
 func NodeChecks(node string) []byte {
 	if node == "" {
 		return []byte(CheckPrefix)
 	}
-	return path(CheckPrefix, node, "")
+	return path(CheckPrefix, Fold(node), "")
 }
 
 // NodeCheckName is the inverse of NodeCheckKey.
@@ -70,10 +72,10 @@ func SessionID(stored []byte) (string, bool) {
 }
 
 // NodeKey returns the stored key of a node.
-func NodeKey(id string) []byte { return path(NodePrefix, id) }
+func NodeKey(id string) []byte { return path(NodePrefix, Fold(id)) }
 
-// UserEventKey returns the stored key of a place in the ring of user events.
-func UserEventKey(place byte) []byte { return append([]byte(UserEventPrefix), place) }
+// UserEventKey returns the stored key of a slot in the ring of user events.
+func UserEventKey(slot byte) []byte { return append([]byte(UserEventPrefix), slot) }
 
 // NewestUserEvent returns the stored key of the newest event's number.
 func NewestUserEvent() []byte { return []byte(UserEventPrefix) }
@@ -82,13 +84,13 @@ func NewestUserEvent() []byte { return []byte(UserEventPrefix) }
 func TimeKey() []byte { return []byte(timeKey) }
 
 // GoneKey returns the stored key that marks an instance as expired.
-func GoneKey(name, id string) []byte { return path(gonePrefix, name, id) }
+func GoneKey(name, id string) []byte { return path(gonePrefix, Fold(name), id) }
 
 // GoneName is the inverse of GoneKey.
 func GoneName(stored []byte) (name, id string, ok bool) { return cutPath(stored, gonePrefix) }
 
 // GoneInstances returns the prefix of the markers of a service's expired instances.
-func GoneInstances(name string) []byte { return path(gonePrefix, name, "") }
+func GoneInstances(name string) []byte { return path(gonePrefix, Fold(name), "") }
 
 // DelayKey returns the stored key that marks a user's key as under a lock delay.
 func DelayKey(key []byte) []byte { return join(delayPrefix, key) }
@@ -138,7 +140,7 @@ func cutPath(stored []byte, prefix string) (name, id string, ok bool) {
 	return name, idOf(id), ok && !strings.Contains(id, "/")
 }
 
-// Subject is what a deadline belongs to. One of the groups of fields is set.
+// Subject is the record that a deadline belongs to. One of the groups of fields is set.
 type Subject struct {
 	// Key is a user's key.
 	Key []byte
@@ -152,8 +154,8 @@ type Subject struct {
 	Token string
 	// Marker: the subject has no record besides its lease.
 	Marker bool
-	// Answers: the subject is the queue of remembered answers; it has no lease.
-	Answers bool
+	// IdempotencyQueue: the subject is the queue of idempotency results; it has no lease.
+	IdempotencyQueue bool
 }
 
 // ParseSubject parses the subject of a deadline. The key shares memory with it.
@@ -179,13 +181,14 @@ func ParseSubject(subject []byte) (Subject, bool) {
 		return Subject{Token: string(id)}, true
 	}
 	if string(subject) == idemWindowKey {
-		return Subject{Answers: true}, true
+		return Subject{IdempotencyQueue: true}, true
 	}
 	return Subject{Marker: true}, isMarker(subject)
 }
 
-// Owner returns the user's key that a stored key belongs to. The stored key is that of its record, of
-// its entry in the index of deadlines, or of the hold of a session. These are removed with the key.
+// Owner returns the user's key that a stored key belongs to. The stored key is that of its record,
+// of its entry in the index of deadlines, or of the hold of a session. These are removed with the
+// key.
 func Owner(stored []byte) (key []byte, ok bool) {
 	if key, ok := UserKey(stored); ok {
 		return key, true

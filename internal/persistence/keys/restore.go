@@ -25,12 +25,13 @@ func RestoreChunkKey(seq uint64) []byte {
 // ResetKey returns the stored key of the last restore.
 func ResetKey() []byte { return []byte(resetKey) }
 
-// OfRestore reports whether a stored key belongs to the restore in progress; watches do not show it.
+// OfRestore reports whether a stored key belongs to the restore in progress; watches do not show
+// it.
 func OfRestore(stored []byte) bool { return bytes.HasPrefix(stored, []byte(restoreKey)) }
 
-// OfCluster reports whether a stored key belongs to the cluster and not to its data: the cluster's id,
-// the format of its log, its members, the backups of its history, and its restores. A restore leaves
-// these records of the backup out.
+// OfCluster reports whether a stored key belongs to the cluster and not to its data: the cluster's
+// id, the format of its log, its members, the backups of its history, and its restores. A restore
+// leaves these records of the backup out.
 func OfCluster(stored []byte) bool {
 	return string(stored) == clusterKey || string(stored) == formatKey || string(stored) == backupsKey || string(stored) == resetKey ||
 		bytes.HasPrefix(stored, []byte(memberPrefix)) || OfRestore(stored)

@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// written counts what was written since the engine was opened: keys and values, in bytes, and versions.
+// written counts the writes since the engine was opened: keys and values, in bytes, and versions.
 type written struct{ bytes, versions atomic.Int64 }
 
-// noteEvery is the number of written bytes after which a sample is taken, besides one every ageStep.
+// noteEvery is the number of written bytes after which a sample is taken, besides one every
+// ageStep.
 const noteEvery = 16 << 20
 
 // wrote counts a committed run.
@@ -25,8 +26,8 @@ func (db *DB) noteAge(now time.Time, published uint64) {
 	db.ages.note(ageSample{now, published, db.written.bytes.Load(), db.written.versions.Load()})
 }
 
-// ages has samples of the published index over time, by the local clock: the history rule limits disk
-// space and is not replicated state.
+// ages has samples of the published index over time, by the local clock: the history rule limits
+// disk space and is not replicated state.
 type ages struct {
 	mu      sync.Mutex
 	samples []ageSample
@@ -35,7 +36,7 @@ type ages struct {
 type ageSample struct {
 	at    time.Time
 	index uint64
-	// bytes and versions that had been written then.
+	// The bytes and versions that had been written at that time.
 	bytes, versions int64
 }
 
@@ -52,7 +53,8 @@ func (a *ages) note(s ageSample) {
 	if len(a.samples) <= maxAges {
 		return
 	}
-	// The history may go back a week. Drop the sample of the older half whose neighbours are closest in index.
+	// The history may go back a week. Drop the sample of the older half whose neighbours are
+	// closest in index.
 	least, gap := 1, a.samples[2].index-a.samples[0].index
 	for i := 2; i < maxAges/2; i++ {
 		if g := a.samples[i+1].index - a.samples[i-1].index; g < gap {
@@ -97,8 +99,8 @@ func (a *ages) indexWithin(now, budget int64) uint64 {
 	return 0
 }
 
-// since returns the newest sample at or before index. At most as much was written after index as after
-// the sample.
+// since returns the newest sample at or before index. At most as much was written after index as
+// after the sample.
 func (a *ages) since(index uint64) (s ageSample, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -124,8 +126,9 @@ func (a *ages) before(now time.Time, d time.Duration) (s ageSample, known bool) 
 	return s, known
 }
 
-// timeOf returns the time of the first sample that includes a published index, or now if there is none yet. It
-// returns zero if that may be more than a minute late, and for the first step, in which a node replays old entries.
+// timeOf returns the time of the first sample that includes a published index, or now if there is
+// none yet. It returns zero if that may be more than a minute late, and for the first step, in
+// which a node replays old entries.
 func (a *ages) timeOf(index uint64, now time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -149,7 +152,7 @@ func (a *ages) reset() {
 	a.mu.Unlock()
 }
 
-// writtenSince returns approximately what was written after index, rounded up.
+// writtenSince returns approximately how much was written after index, rounded up.
 func (db *DB) writtenSince(index uint64) (bytes, versions int64) {
 	s, known := db.ages.since(index)
 	if !known {

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // benchValue is what a put of 256 bytes stores.
@@ -216,4 +217,66 @@ func BenchmarkCatchUp(b *testing.B) {
 		}
 		b.ReportMetric(float64(read)/b.Elapsed().Seconds()*float64(b.N), "changes/s")
 	}
+}
+
+// BenchmarkIncrement measures the CPU time of an increment after writes to random keys of a store
+// with 5 million keys (1.5 GB). Compactions have spread the writes over the tables by then.
+func BenchmarkIncrement(b *testing.B) {
+	size := testkit.Size(100_000, 5_000_000)
+	db, random := restoredDB(b, size), rand.New(rand.NewPCG(1, 2))
+	write := func(b *testing.B, changes int) {
+		b.Helper()
+		for range changes / 10 {
+			index := db.Published() + 1
+			var pairs []string
+			for i := range uint64(10) {
+				pairs = append(pairs, fmt.Sprintf("kv:bench/%08d", random.IntN(size)), string(benchRecord(b, 10*index+i)))
+			}
+			put(b, db, index, pairs...)
+		}
+		for before := time.Duration(0); cpuTime(b)-before > 20*time.Millisecond; <-time.After(time.Second) {
+			before = cpuTime(b) // compactions still run
+		}
+	}
+	write(b, size/10) // fills the upper levels
+	for _, changes := range []int{10, 200_000} {
+		b.Run(fmt.Sprintf("changes=%d", changes), func(b *testing.B) {
+			h := snapshot.Header{Since: db.Published()}
+			write(b, changes)
+			s, err := db.Snapshot(db.Published())
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer s.Close()
+			b.ReportAllocs()
+			before := cpuTime(b)
+			for b.Loop() {
+				if _, err := s.WriteTo(b.Context(), io.Discard, h); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric((cpuTime(b)-before).Seconds()*1000/float64(b.N), "cpu-ms/op")
+		})
+	}
+}
+
+// restoredDB holds n keys of 256 bytes. It is faster than benchDB, because it needs no compactions.
+func restoredDB(b *testing.B, n int) *DB {
+	b.Helper()
+	db, value := openTest(b, Options{Dir: b.TempDir()}), benchRecord(b, 1)
+	var file memFile
+	w, err := snapshot.NewWriter(&file, snapshot.Header{Index: 1, Keys: uint64(n)})
+	for i := 0; i < n && err == nil; i++ {
+		err = w.Write(snapshot.Record{Key: fmt.Appendf(nil, "kv:bench/%08d", i), Value: value, Version: 1})
+	}
+	if err == nil {
+		_, err = w.Close()
+	}
+	if err == nil {
+		_, err = db.Replace(b.Context(), file.reader())
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	return db
 }

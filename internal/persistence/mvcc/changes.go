@@ -13,19 +13,20 @@ import (
 )
 
 const (
-	// maxChangeBytes bounds what one page of a Backlog holds, beyond a single index.
+	// maxChangeBytes bounds the size of one page of a Backlog, beyond a single index.
 	maxChangeBytes = 1 << 20
-	// maxRemembered and maxRememberedBytes bound what a Backlog remembers. Each scan reads everything newer
-	// than its start, so remembering more means fewer scans.
+	// maxRemembered and maxRememberedBytes bound the changes that a Backlog caches. Each scan reads
+	// everything newer than its start, so a larger cache means fewer scans.
 	maxRemembered      = 64 << 10
 	maxRememberedBytes = 4 << 20
 )
 
-// Backlog reads the changes of the stored keys with a prefix, a page at a time, for one reader that continues
-// from index to index. One goroutine may use it. It keeps nothing open in the engine, and its memory is
-// bounded however long the history is.
+// Backlog reads the changes of the stored keys with a prefix, a page at a time, for one reader that
+// continues from index to index. One goroutine may use it. It keeps nothing open in the engine, and
+// its memory is bounded however long the history is.
 type Backlog struct {
-	// BeforeValues, if not nil, is called before Next reads values. It may wait for memory; Next returns its error.
+	// BeforeValues, if not nil, is called before Next reads values. It may wait for memory; Next
+	// returns its error.
 	BeforeValues func(ctx context.Context) error
 	// OnePage: a scan remembers only as many changes as Next may return.
 	OnePage bool
@@ -49,11 +50,12 @@ func (db *DB) Backlog(prefix []byte) *Backlog {
 	return &Backlog{db: db, prefix: bytes.Clone(prefix), remembers: maxRemembered}
 }
 
-// Next returns the changes after index after and up to upTo (or the published index, if that is lower),
-// in order of index, then key: as many complete indexes as make at most limit changes, or one index if
-// that alone has more. complete is the index up to which no change is missing; continue after it. It
-// may grow without a change. An index with very many changes comes in pieces: until the last, complete
-// is the index before it. The error is a CompactedError if the history does not reach back to after.
+// Next returns the changes after index after and up to upTo (or the published index, if that is
+// lower), in order of index, then key: as many complete indexes as make at most limit changes, or
+// one index if that alone has more. complete is the index up to which no change is missing;
+// continue after it. It may grow without a change. An index with very many changes comes in pieces:
+// until the last, complete is the index before it. The error is a CompactedError if the history
+// does not reach back to after.
 func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (changes []Change, complete uint64, err error) {
 	defer b.db.metrics.time(opChanges)(&err)
 	v, err := b.db.historyView(after, upTo)
@@ -78,8 +80,8 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 	return b.page(ctx, v, upTo, limit)
 }
 
-// findChanges finds the changes after index after. An index with more changes than may be remembered is left to
-// piece.
+// findChanges finds the changes after index after. An index with more changes than may be
+// remembered is left to piece.
 func (b *Backlog) findChanges(ctx context.Context, v *historyView, after uint64, limit int) error {
 	if err := b.db.waitSwept(ctx, v.engine, b.prefix, after, v.upTo); err != nil {
 		return err
@@ -191,8 +193,8 @@ func (v *historyView) valueAt(key []byte, index uint64) ([]byte, error) {
 	return item.ValueCopy(nil)
 }
 
-// enterHistory waits for one of the few slots for scans of the history, which read every table that has
-// something newer.
+// enterHistory waits for one of the few slots for scans of the history, which read every table that
+// has something newer.
 func (db *DB) enterHistory(ctx context.Context) (leave func(), err error) {
 	select {
 	case db.scans <- struct{}{}:
@@ -204,8 +206,8 @@ func (db *DB) enterHistory(ctx context.Context) (leave func(), err error) {
 	}
 }
 
-// historyView opens a view at upTo that also keeps the history since after; nil if there is nothing between
-// the two.
+// historyView opens a view at upTo that also keeps the history since after; nil if there is nothing
+// between the two.
 func (db *DB) historyView(after, upTo uint64) (*historyView, error) {
 	eng, err := db.acquire()
 	if err != nil {
@@ -269,8 +271,9 @@ func changeOf(item *badger.Item) Change {
 	return Change{Index: item.Version(), Key: item.KeyCopy(nil), Deleted: item.IsDeletedOrExpired()}
 }
 
-// window keeps the lowest of the changes that are added to it, in any order. It is a heap with the highest
-// change on top, which is dropped when the window is full. From index cutAt on changes are then missing.
+// window keeps the lowest of the changes that are added to it, in any order. It is a heap with the
+// highest change on top, which is dropped when the window is full. From index cutAt on changes are
+// then missing.
 type window struct {
 	limit   int
 	changes []Change
@@ -328,10 +331,11 @@ func (w *window) Pop() any {
 	return c
 }
 
-// ChangedSince reports whether the stored keys with prefix (or, if exact, that one key) have changed
-// after index after. Deletions count. So does a range tombstone of a longer or shorter prefix until it
-// is swept, even if it deleted no key with this prefix. The error is a CompactedError if the answer
-// needs history that is gone. An exact key that exists needs none: its version is enough.
+// ChangedSince reports whether the stored keys with prefix (or, if exact, that one key) have
+// changed after index after. Deletions count. So does a range tombstone of a longer or shorter
+// prefix until it is swept, even if it deleted no key with this prefix. The error is a
+// CompactedError if the check needs history that was dropped. An exact key that exists needs none:
+// its version is enough.
 func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after uint64) (changed bool, err error) {
 	defer db.metrics.time(opChanges)(&err)
 	v, err := db.View()
@@ -343,7 +347,7 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 		return false, nil
 	}
 	if exact {
-		ranges := v.engine.ranges.Load() // before the read: see sweeper
+		ranges := v.engine.ranges.Load() // load before the read; sweep.go says why
 		item, err := v.engine.verifiedItem(v.txn, prefix)
 		if err == nil {
 			version := item.Version()
@@ -365,7 +369,7 @@ func (v *View) touched(ctx context.Context, prefix []byte, exact bool, after uin
 	if !exact && v.engine.ranges.Load().touches(prefix, after, v.index) {
 		return true, nil
 	}
-	floor := v.engine.floor.Load() // before the scan: what is dropped meanwhile is at or below a later floor
+	floor := v.engine.floor.Load() // before the scan: versions that are dropped meanwhile are at or below a later floor
 	o := badger.IteratorOptions{AllVersions: true, SinceTs: after}
 	var it *cursor
 	if exact {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -21,8 +22,8 @@ type Maintained struct {
 const gcRatio = 0.5
 
 // CollectGarbage rewrites value log files that are mostly garbage. The engine's are empty (see
-// keys.ValueThreshold), so it has work only in an engine that another program wrote. When ctx ends, it
-// continues in the background and CollectGarbage returns ctx's error. Any goroutine may call it.
+// keys.ValueThreshold), so it has work only in an engine that another program wrote. When ctx ends,
+// it continues in the background and CollectGarbage returns ctx's error. Any goroutine may call it.
 // Errors: ErrMaintaining, ErrClosed.
 func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 	return db.maintain(ctx, opGC, func(ctx context.Context, eng *engineDir) error {
@@ -46,17 +47,17 @@ func (db *DB) CollectGarbage(ctx context.Context) (Maintained, error) {
 	})
 }
 
-// Compact rewrites the engine's tables into one level, without what is older than the history. Reads and
-// writes continue. It reads and writes the complete engine once, in steps that need BadgerOptions.Reserve of
-// free disk. Under heavy writes it does not finish until they pause. When ctx ends, it continues in the
-// background and Compact returns ctx's error. Any goroutine may call it. Errors: ErrMaintaining, ErrNoSpace,
-// ErrSuperseded, ErrClosed.
+// Compact rewrites the engine's tables into one level, without the versions that are older than the
+// history. Reads and writes continue. It reads and writes the complete engine once, in steps that
+// need BadgerOptions.Reserve of free disk. Under heavy writes it does not finish until they pause.
+// When ctx ends, it continues in the background and Compact returns ctx's error. Any goroutine may
+// call it. Errors: ErrMaintaining, ErrNoSpace, ErrSuperseded, ErrClosed.
 func (db *DB) Compact(ctx context.Context) (Maintained, error) {
 	return db.maintain(ctx, opCompact, db.compact)
 }
 
-// maintain runs work in a goroutine, one at a time. The work continues when ctx ends, and stops only
-// when the engine closes.
+// maintain runs work in a goroutine, one at a time. The work continues when ctx ends, and stops
+// only when the engine closes.
 func (db *DB) maintain(ctx context.Context, op string, work func(context.Context, *engineDir) error) (m Maintained, err error) {
 	select {
 	case db.compacting <- struct{}{}:
@@ -99,20 +100,26 @@ func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 	if snapshot := db.newestSnapshot.Load(); snapshot > 0 {
 		db.AdvanceFloor(snapshot)
 	}
-	if err := db.roomToCompact(eng); err != nil {
+	if err := db.checkSpaceToCompact(eng); err != nil {
 		return fmt.Errorf("compacting: %w", err)
 	}
 	failpoint.Hit("compact.after-floor")
 	before := db.written.versions.Load()
-	// In a new engine the first pass only moves all tables below level zero; see updateDiscardVersion.
-	// Another pass may only raise the discard version; see flatten.
-	for range 3 {
+	// In a new engine the first pass only moves all tables below level zero; see
+	// updateDiscardVersion. Another pass may only raise the discard version; see flatten. Flatten
+	// ignores an engine with only a few tables on level zero. Each pass adds one, and such a pass
+	// does not count: otherwise a small engine would only grow.
+	for passes, extra := 3, db.opts.Badger.NumLevelZeroTables; passes > 0; passes-- {
 		all, err := db.flatten(ctx, eng)
 		if err != nil {
 			return fmt.Errorf("compacting: %w", err)
 		}
 		if all {
 			break
+		}
+		lower := slices.ContainsFunc(eng.bdb.Levels()[1:], func(l badger.LevelInfo) bool { return l.NumTables > 0 })
+		if !lower && extra > 0 && eng.floor.Load() > 0 && db.checkSpaceToCompact(eng) == nil {
+			passes, extra = passes+1, extra-1
 		}
 	}
 	if err := eng.damageErr(); err != nil {
@@ -125,7 +132,8 @@ func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 	return nil
 }
 
-// flatten merges all tables into one level, and reports whether everything that may be dropped was dropped.
+// flatten merges all tables into one level, and reports whether everything that may be dropped was
+// dropped.
 func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error) {
 	floor, flushed := eng.floor.Load(), uint64(0)
 	db.floorMu.Lock()
@@ -144,8 +152,8 @@ func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error)
 	db.floorMu.Lock()
 	all = eng.updateDiscardVersion(flushed)
 	db.floorMu.Unlock()
-	// If level zero is full or empty, the flush may have started a compaction in the background with
-	// the old discard version. It leaves nothing that makes Flatten rewrite the tables again.
+	// If level zero is full or empty, the flush may have started a compaction in the background
+	// with the old discard version. It leaves nothing that makes Flatten rewrite the tables again.
 	if n := eng.bdb.Levels()[0].NumTables; !discarding && (n == 0 || n >= db.opts.Badger.NumLevelZeroTables) {
 		all = false
 	}
@@ -159,10 +167,10 @@ func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error)
 	return all, nil
 }
 
-// roomToCompact returns an error if the disk may be too full: tables are written through memory maps, where a
-// full disk is a SIGBUS. A step of a compaction takes some tables of one level and those below them, and
-// removes them at its end, unless the whole state is being read.
-func (db *DB) roomToCompact(eng *engineDir) error {
+// checkSpaceToCompact returns an error if the disk may be too full: tables are written through
+// memory maps, where a full disk is a SIGBUS. A step of a compaction takes some tables of one level
+// and those below them, and removes them at its end, unless the whole state is being read.
+func (db *DB) checkSpaceToCompact(eng *engineDir) error {
 	if eng.dir == "" {
 		return nil
 	}
@@ -190,9 +198,9 @@ func (db *DB) historyVersions(eng *engineDir) int64 {
 	return versions
 }
 
-// A scheduled compaction runs if garbage is more than a quarter of what is live and more
-// than garbageBytes, and less than quietRate bytes a second were written for quietTime: a
-// busy engine compacts by itself.
+// A scheduled compaction runs if garbage is more than a quarter of the live data and more than
+// garbageBytes, and less than quietRate bytes a second were written for quietTime: a busy engine
+// compacts by itself.
 const (
 	garbageBytes = 32 << 20
 	quietTime    = 15 * time.Second

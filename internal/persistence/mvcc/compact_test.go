@@ -52,6 +52,7 @@ var noHistoryAtAll = History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 
 // A compaction continues when its caller stops waiting, even if it has only just begun.
 func TestCompactGoesOnByItself(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	keys := testkit.Size[int64](3000, 10000)
 	db, index := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, int(keys), 6, 1000)
@@ -106,7 +107,8 @@ func TestCompactLeavesWhatIsAlive(t *testing.T) {
 }
 
 // The flush of Compact can start a compaction in the background before the discard version is
-// raised. With one table on level zero it does so in some rounds: Badger's timer has a random phase.
+// raised. With one table on level zero it does so in some rounds: Badger's timer has a random
+// phase.
 func TestCompactAfterACompactionInTheBackground(t *testing.T) {
 	t.Parallel()
 	eager := small
@@ -237,6 +239,20 @@ func TestCompactFlushesAYoungMemtable(t *testing.T) {
 	}
 }
 
+// The deletions that force a flush do not make a table of the size of a memtable.
+func TestAForcedFlushWritesASmallTable(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+		put(t, db, 1, "kv:a", "v")
+		eng := db.engine.Load()
+		flushed, err := db.rewriteTables(t.Context(), eng, 1)
+		require.NoError(t, err)
+		require.True(t, flushed)
+		_, versions := eng.stored()
+		require.Less(t, versions, int64(2*rewriteBatch))
+	})
+}
+
 func TestOneCompactionAtATime(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
@@ -255,6 +271,7 @@ func TestOneCompactionAtATime(t *testing.T) {
 
 // The schedule compacts a quiet engine that is mostly garbage, once.
 func TestScheduledCompaction(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, testkit.Size(5, 12), 1000)
 	eng := db.engine.Load()
@@ -281,8 +298,8 @@ func TestScheduledCompaction(t *testing.T) {
 	}
 }
 
-// The deletions that a compaction writes have an old version. If MakeDurable recorded as durable those
-// written after its fsync, their absence after a power cut would count as damage.
+// The deletions that a compaction writes have an old version. If MakeDurable recorded as durable
+// those written after its fsync, their absence after a power cut would count as damage.
 func TestCompactionWritesNothingWhileTheStateIsMadeDurable(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
@@ -298,7 +315,7 @@ func TestCompactionWritesNothingWhileTheStateIsMadeDurable(t *testing.T) {
 	eng.tombstoneMu.Lock() // as MakeDurable does
 	synced, done := log(), make(chan error, 1)
 	go func() {
-		w := tableRewriter{db: db, eng: eng, floor: 1, places: eng.places()}
+		w := tableRewriter{db: db, eng: eng, floor: 1, firstKeys: eng.firstKeys()}
 		done <- w.write(t.Context(), 10, nil)
 	}()
 	time.Sleep(20 * time.Millisecond) // a write that does not wait happens now

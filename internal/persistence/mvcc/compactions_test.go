@@ -8,11 +8,14 @@ import (
 
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // Badger leaves out a table that a compaction cannot create, without an error, and
 // removes its sources. The engine is then marked corrupt, at once and for later starts.
 func TestALostTableIsNoticed(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	told := make(damageLog, 1)
 	dir := t.TempDir()

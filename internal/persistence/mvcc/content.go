@@ -8,11 +8,11 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// An entry may concern a thousand keys with values of half a MiB each. So an Update never
-// retains a large record that it has read. Of a user's key it retains the head: the record
-// without its value. Whether the key exists, its indexes, its holder and its deadline are all
-// in there. Code that needs the value reads it again, and a record whose head has changed is
-// assembled when it is written (Commit), one at a time.
+// An entry may concern a thousand keys with values of half a MiB each. So an Update never retains a
+// large record that it has read. Of a user's key it retains the head: the record without its value.
+// Whether the key exists, its indexes, its holder and its deadline are all in the head. Code that
+// needs the value reads it again, and a record whose head has changed is assembled when it is
+// written (Commit), one at a time.
 
 // content is a record as an Update has it in memory.
 type content struct {
@@ -25,7 +25,7 @@ type content struct {
 
 func (s content) size() int { return len(s.value) + s.omitted }
 
-// withoutLargeValue returns a record without what is too large to retain.
+// withoutLargeValue returns a record without the part that is too large to retain.
 func withoutLargeValue(key, value []byte) content {
 	if len(value) <= keys.MaxHead {
 		return content{value: value}
@@ -58,7 +58,7 @@ func (u *Update) complete(key []byte, s content) ([]byte, error) {
 	return keys.JoinValue(s.value, field), nil
 }
 
-// content returns what Get would find, without the part that is not in memory.
+// content returns the record that Get would return, without the part that is not in memory.
 func (t *Tx) content(key []byte) (s content, found bool, err error) {
 	if t.u.err != nil {
 		return content{}, false, t.u.err
@@ -74,8 +74,8 @@ func (t *Tx) content(key []byte) (s content, found bool, err error) {
 	return c.content, c.found, err
 }
 
-// Head reads the record of a user's key without its value, and the length of the value. Its memory does not
-// grow with the value. kv is nil if the key does not exist.
+// Head reads the record of a user's key without its value, and the length of the value. Its memory
+// does not grow with the value. kv is nil if the key does not exist.
 func (t *Tx) Head(stored []byte) (kv *record.KV, length int, err error) {
 	s, found, err := t.content(stored)
 	if err != nil || !found {

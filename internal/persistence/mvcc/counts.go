@@ -1,6 +1,10 @@
 package mvcc
 
-import "github.com/neogan74/konsul/internal/persistence/keys"
+import (
+	"slices"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
 
 // Counts is how many user keys and services exist.
 type Counts struct{ Keys, Services uint64 }
@@ -14,11 +18,18 @@ func (db *DB) Counts() Counts {
 	return Counts{Keys: count(eng.keys.Load()), Services: count(eng.services.Load())}
 }
 
-// SetCounts sets the counts at the index from which entries are applied next: at the start, from the
-// snapshot's header. Replace sets them by itself.
+// CountsPending reports whether Counts still includes keys that a range tombstone hides. If not,
+// Counts is exact until the next Commit.
+func (db *DB) CountsPending() bool {
+	r := db.engine.Load().ranges.Load()
+	return r != nil && slices.ContainsFunc(r.list, func(x rangeTombstone) bool { return x.uncounted })
+}
+
+// SetCounts sets the counts at the index from which entries are applied next: at the start, from
+// the snapshot's header. Replace sets them by itself.
 func (db *DB) SetCounts(c Counts) {
 	eng := db.engine.Load()
-	// c already excludes what range tombstones hide.
+	// c already excludes the keys that range tombstones hide.
 	eng.changeRanges(func(list []rangeTombstone) []rangeTombstone {
 		for i := range list {
 			list[i].uncounted = false

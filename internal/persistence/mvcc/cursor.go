@@ -31,7 +31,7 @@ type cursor struct {
 func (eng *engineDir) iterate(view *badger.Txn, o badger.IteratorOptions) *cursor {
 	c := &cursor{engine: eng, guard: eng.guard.Load(), opts: o}
 	if !o.AllVersions {
-		// Before the iterator: see sweeper.
+		// Load the range tombstones before opening the iterator; sweep.go says why.
 		c.live = &live{ranges: eng.ranges.Load(), at: view.ReadTs()}
 		o.AllVersions = true
 	}
@@ -101,7 +101,7 @@ func (c *cursor) move(step func()) {
 		c.verifyUpTo(c.it.Item().Key())
 		return
 	}
-	c.verifyUpTo(keys.PrefixEnd(c.opts.Prefix)) // nil for no prefix: all there is
+	c.verifyUpTo(keys.PrefixEnd(c.opts.Prefix)) // nil without a prefix: up to the end
 }
 
 // verifyUpTo verifies the blocks of all keys up to key; nil means to the end.
@@ -128,8 +128,8 @@ func (c *cursor) Err() error { return c.err }
 // Close closes the iterator.
 func (c *cursor) Close() { c.it.Close() }
 
-// live finds what exists among all versions: the newest version of each key, unless that is a tombstone or
-// hidden by a range tombstone.
+// live finds the existing keys among all versions: the newest version of each key, unless that is a
+// tombstone or hidden by a range tombstone.
 type live struct {
 	ranges *ranges
 	at     uint64 // the index that is read
@@ -138,6 +138,8 @@ type live struct {
 	met  bool
 	// older counts the versions of last after the newest.
 	older int
+	// eager is the number of further keys whose older versions are skipped without steps.
+	eager int
 	// dead counts the deleted keys in a row; from is the first of them.
 	dead int
 	from []byte
@@ -147,10 +149,14 @@ type live struct {
 }
 
 const (
-	// manyVersions is the number of versions of one key after which the cursor seeks to the next key.
-	manyVersions = 32
-	// worthNoting is how many deleted keys in a row are recorded as a gap. A longer row is
-	// recorded every noteGapsEvery keys: gaps rejects what was read too long ago.
+	// manyVersions is the number of versions of one key after which the cursor seeks to the next
+	// key. A seek costs about as much as these steps.
+	manyVersions = 16
+	// eagerKeys is the number of keys for which the cursor then seeks at once, because neighbors
+	// tend to have as many versions. A wrong guess costs one seek for each.
+	eagerKeys = 32
+	// worthNoting is how many deleted keys in a row are recorded as a gap. A longer row is recorded
+	// every noteGapsEvery keys: gaps rejects gaps that were read too long ago.
 	worthNoting   = 64
 	noteGapsEvery = 4096
 )
@@ -164,7 +170,7 @@ func (c *cursor) skipHidden() {
 		item := c.it.Item()
 		key := item.Key()
 		if l.met && bytes.Equal(key, l.last) {
-			c.passVersion(key)
+			c.passVersion()
 			continue
 		}
 		l.last, l.met, l.older = append(l.last[:0], key...), true, 0
@@ -179,14 +185,19 @@ func (c *cursor) skipHidden() {
 	}
 }
 
-// passVersion skips a version that is not the newest.
-func (c *cursor) passVersion(key []byte) {
-	if c.live.older++; c.live.older < manyVersions {
+// passVersion skips one older version of the last key, or all of them.
+func (c *cursor) passVersion() {
+	l := c.live
+	switch l.older++; {
+	case l.eager > 0:
+		l.eager--
+	case l.older < manyVersions:
 		c.pass()
 		return
+	default:
+		l.eager = eagerKeys
 	}
-	c.live.older = 0
-	c.seek(append(bytes.Clone(key), 0)) // the next possible key
+	c.seek(append(l.last, 0)) // the next possible key
 }
 
 // passDead skips a key that does not exist, or the gap that it is in.

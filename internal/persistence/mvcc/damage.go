@@ -10,7 +10,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
-// verifyOrGuard verifies all tables of eng, or, with inBackground, sets a guard that verifies them later.
+// verifyOrGuard verifies all tables of eng, or, with inBackground, sets a guard that verifies them
+// later.
 func (db *DB) verifyOrGuard(eng *engineDir, inBackground bool) error {
 	if !inBackground {
 		return badgerfiles.VerifyTables(context.Background(), eng.dir, db.opts.EncryptionKey, false, nil)
@@ -20,7 +21,7 @@ func (db *DB) verifyOrGuard(eng *engineDir, inBackground bool) error {
 	return err
 }
 
-// verifyInBackground verifies in the background what was not verified at the start.
+// verifyInBackground verifies in the background the tables that were not verified at the start.
 func (db *DB) verifyInBackground() {
 	eng, err := db.acquire()
 	if err != nil {
@@ -39,7 +40,7 @@ func (db *DB) verifyInBackground() {
 		defer eng.release()
 		begin := time.Now()
 		if err := gd.Run(rate); err != nil {
-			return // closing, or damaged was called
+			return // the engine is closing, or damaged was called
 		}
 		eng.guard.Store(nil)
 		db.log.Info("verified all tables", "bytes", gd.Size(), "took", time.Since(begin))
@@ -69,7 +70,7 @@ func (db *DB) damaged(eng *engineDir, err error) {
 	werr := eng.writeState()
 	eng.stateMu.Unlock()
 	if werr != nil {
-		db.log.Error("the damage could not be noted down", "error", werr)
+		db.log.Error("cannot record the damage", "error", werr)
 	}
 	if db.opts.Damaged != nil && !eng.superseded.Load() {
 		go db.opts.Damaged(err)
@@ -84,9 +85,9 @@ func (eng *engineDir) damageErr() error {
 	return nil
 }
 
-// item is Badger's Get, without what a range tombstone hides.
+// item is Badger's Get, without the keys that a range tombstone hides.
 func (eng *engineDir) item(view *badger.Txn, key []byte) (*badger.Item, error) {
-	ranges := eng.ranges.Load() // before the read: see sweeper
+	ranges := eng.ranges.Load() // load before the read; sweep.go says why
 	item, err := eng.verifiedItem(view, key)
 	if err == nil && ranges.hides(key, item.Version(), view.ReadTs()) {
 		return nil, badger.ErrKeyNotFound

@@ -99,8 +99,8 @@ func openBehind(dir string, told damageLog) (*DB, error) {
 	return Open(Options{Dir: dir, Badger: small, VerifyInBackground: true, VerifyRate: 1, Damaged: told.note}, nil)
 }
 
-// readAll reads every key, one by one in random order and in scans, and checks the values; it returns
-// the error of a read.
+// readAll reads every key, one by one in random order and in scans, and checks the values; it
+// returns the error of a read.
 func readAll(t *testing.T, db *DB, r *rand.Rand) error {
 	t.Helper()
 	v, err := db.View()
@@ -165,6 +165,7 @@ func readAll(t *testing.T, db *DB, r *rand.Rand) error {
 // TestDamageIsNeverShown flips bits anywhere in an engine's files: either
 // everything that is read is right, or there is an error.
 func TestDamageIsNeverShown(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	whole := behindEngine(t)
 	var files []string
@@ -307,7 +308,8 @@ func TestCompactionWaits(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	db := openTest(t, Options{Dir: dir, Badger: small})
-	// Level zero gets one table, which starts no compaction. Its keys span those of the lower level.
+	// Level zero gets one table, which starts no compaction. Its keys span those of the lower
+	// level.
 	n := testkit.Size[uint64](60, 400)
 	for i := uint64(1); i <= n; i++ {
 		put(t, db, i, fmt.Sprintf("kv:%02d-%03d", i%30, i), string(randomBytes(i, 100_000)))

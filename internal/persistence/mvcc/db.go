@@ -1,5 +1,6 @@
-// Package mvcc is the engine's store of versions, on top of Badger in managed mode. The version of everything
-// that an entry of the Raft log writes is the entry's index. DESIGN.md explains the consequences.
+// Package mvcc is the engine's store of versions, on top of Badger in managed mode. The version of
+// everything that an entry of the Raft log writes is the entry's index. DESIGN.md explains the
+// consequences.
 package mvcc
 
 import (
@@ -14,11 +15,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 )
 
-// DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an Update,
-// Publish and Replace.
+// DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an
+// Update, Publish and Replace.
 type DB struct {
 	opts Options
 	log  hclog.Logger
@@ -40,7 +41,9 @@ type DB struct {
 	// newestSnapshot is the newest index that AdvanceFloor was called with. The janitor uses it to
 	// advance the floor between snapshots.
 	newestSnapshot atomic.Uint64
-	lowSpace       atomic.Bool // see SetLowSpace
+	lowSpace       atomic.Bool               // see SetLowSpace
+	dropBefore     atomic.Uint64             // see DropHistory
+	kept           atomic.Pointer[keptIndex] // see KeepHistory
 	// lostBackup is the last backup whose history was dropped because it was too large.
 	lostBackup atomic.Uint64
 
@@ -64,8 +67,9 @@ type DB struct {
 // closeTimeout is how long Close waits for open views.
 const closeTimeout = 10 * time.Second
 
-// Open opens the engine directory that Dir/engine/CURRENT names, creates an empty one if there is none, and
-// removes what an interrupted Replace has left. A damaged engine is ErrCorrupt, a directory in use ErrLocked.
+// Open opens the engine directory that Dir/engine/CURRENT names, creates an empty one if there is
+// none, and removes the leftovers of an interrupted Replace. A damaged engine is ErrCorrupt, a
+// directory in use ErrLocked.
 func Open(o Options, log hclog.Logger) (*DB, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
@@ -130,8 +134,8 @@ func (db *DB) open() (err error) {
 	return nil
 }
 
-// Close ends the background work and all waiting calls (ErrClosed), waits up to closeTimeout for open
-// views, and closes the files. It makes nothing durable. Later calls return nil.
+// Close ends the background work and all waiting calls (ErrClosed), waits up to closeTimeout for
+// open views, and closes the files. It makes nothing durable. Later calls return nil.
 func (db *DB) Close() error {
 	if db.closed.Swap(true) {
 		return nil
@@ -171,8 +175,8 @@ func (db *DB) acquire() (*engineDir, error) {
 	}
 }
 
-// MaxVersion returns the newest version in the engine, published or not. Lower versions may be missing
-// after a power cut.
+// MaxVersion returns the newest version in the engine, published or not. Lower versions may be
+// missing after a power cut.
 func (db *DB) MaxVersion() uint64 {
 	eng, err := db.acquire()
 	if err != nil {

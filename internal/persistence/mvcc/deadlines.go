@@ -15,8 +15,8 @@ import (
 // iterator would step over all tombstones up to the next live entry.
 
 // NextDue finds the earliest entry of the index of deadlines at or after a stored key (see
-// keys.DueKey), in at most budget entries, deleted ones included. It returns the entry; or nil and the
-// key goOn to continue from; or nil twice if there is none.
+// keys.DueKey), in at most budget entries, deleted ones included. It returns the entry; or nil and
+// the key to continue from; or nil twice if there is none.
 func (v *View) NextDue(from []byte, budget int) (found, goOn []byte, err error) {
 	if v.engine == nil {
 		return nil, nil, ErrClosed
@@ -39,12 +39,12 @@ func (v *View) NextDue(from []byte, budget int) (found, goOn []byte, err error) 
 // Due is an entry of the index of deadlines.
 type Due struct {
 	Deadline int64
-	// Subject is the stored key that it is about; see ParseSubject.
+	// Subject is the stored key that the deadline belongs to; see ParseSubject.
 	Subject []byte
 }
 
-// Due lists what is in the index of deadlines from one time to another, both
-// inclusive, as Get sees it: at most limit entries, the earliest first.
+// Due lists the entries of the index of deadlines from one time to another, both inclusive, as Get
+// sees it: at most limit entries, the earliest first.
 func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
 	if t.u.err != nil {
 		return nil, t.u.err
@@ -62,7 +62,7 @@ func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
 		due = append(due, Due{deadline, bytes.Clone(subject)})
 		return nil
 	}
-	// own adds what this run wrote up to key, and reports whether it wrote key itself.
+	// own adds this run's writes up to key, and reports whether it wrote key itself.
 	own := func(key []byte) (bool, error) {
 		for len(mine) > 0 && (key == nil || bytes.Compare(mine[0].key, key) <= 0) {
 			c := mine[0]
@@ -91,14 +91,14 @@ func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
 	if err := endScan(err); err != nil {
 		return nil, err
 	}
-	_, err = own(nil) // what this run wrote after the view's last entry
+	_, err = own(nil) // this run's writes after the view's last entry
 	return due, endScan(err)
 }
 
-// queue calls fn for the newest version of each entry of the index of deadlines from a stored key on.
-// alive reports whether it exists.
+// queue calls fn for the newest version of each entry of the index of deadlines from a stored key
+// on. alive reports whether it exists.
 func (eng *engineDir) queue(view *badger.Txn, from []byte, fn func(item *badger.Item, alive bool) error) error {
-	ranges := eng.ranges.Load() // before the read: see sweeper
+	ranges := eng.ranges.Load() // load before the read; sweep.go says why
 	it := eng.iterate(view, badger.IteratorOptions{Prefix: []byte(keys.DuePrefix), AllVersions: true})
 	defer it.Close()
 	var last []byte
@@ -146,8 +146,8 @@ func (t *Tx) SetTime(r *record.Time) error {
 	return nil
 }
 
-// Time returns the newest cluster time that an entry used, in nanoseconds since the cluster began. What
-// has an earlier deadline has expired, and a later tick removes it.
+// Time returns the newest cluster time that an entry used, in nanoseconds since the cluster began.
+// Records with an earlier deadline have expired, and a later tick removes them.
 func (v *View) Time() (int64, error) {
 	t, err := v.time()
 	return t.GetNow(), err

@@ -11,9 +11,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 // The engine's files in the data directory:
@@ -37,7 +37,8 @@ func lockDir(dir string) (*os.File, error) {
 	return f, err
 }
 
-// currentOrNew returns the name of the live engine directory, and creates the first one if the engine is new.
+// currentOrNew returns the name of the live engine directory, and creates the first one if the
+// engine is new.
 func currentOrNew(root string) (string, error) {
 	name, err := readCurrent(root)
 	if err == nil {
@@ -118,8 +119,8 @@ func engineNames(root string) ([]string, error) {
 	return names, nil
 }
 
-// removeUnusedDirs removes every engine directory but the live one: an interrupted Replace has left it. The caller has
-// the lock, so no other process is creating one.
+// removeUnusedDirs removes every engine directory but the live one: an interrupted Replace has left
+// it. The caller has the lock, so no other process is creating one.
 func removeUnusedDirs(root, live string, log hclog.Logger) error {
 	names, err := engineNames(root)
 	if err != nil {
@@ -137,9 +138,9 @@ func removeUnusedDirs(root, live string, log hclog.Logger) error {
 	return statefile.Sweep(root)
 }
 
-// Reset makes an empty engine directory the live one in data directory dir. It is for a node whose engine is
-// corrupt and that rebuilds it from its snapshot. The next Open removes the old files. The engine must be
-// closed.
+// Reset makes an empty engine directory the live one in data directory dir. It is for a node whose
+// engine is corrupt and that rebuilds it from its snapshot. The next Open removes the old files.
+// The engine must be closed.
 func Reset(dir string) error {
 	root := filepath.Join(dir, EngineDir)
 	if err := os.MkdirAll(root, 0o700); err != nil {

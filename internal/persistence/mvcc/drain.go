@@ -6,10 +6,10 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
-// drainLogs turns logs into tables whose memtables were larger than the configured size. Badger would
-// read them into a memtable that is too small, and end the process (skl.Arena, "Arena too small";
-// badger issue 2002). So after a crash with a larger size the engine is opened with that size once and
-// closed. The size is on disk before the first log that may need it.
+// drainLogs turns logs into tables whose memtables were larger than the configured size. Badger
+// would read them into a memtable that is too small, and end the process (skl.Arena, "Arena too
+// small"; badger issue 2002). So after a crash with a larger size the engine is opened with that
+// size once and closed. The size is on disk before the first log that may need it.
 func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) error {
 	size := db.opts.Badger.MemTableSize
 	was, err := eng.largestMemTable(st)
@@ -17,7 +17,7 @@ func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) err
 		return err
 	}
 	if was > size {
-		db.log.Info("making tables of the logs of larger memtables", "dir", eng.dir, "bytes", was, "now", size)
+		db.log.Info("flushing logs that were written with a larger memtable size", "dir", eng.dir, "bytes", was, "now", size)
 		if err := eng.openBadger(db, was); err != nil {
 			return err
 		}
@@ -25,9 +25,9 @@ func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) err
 		eng.unwatch()
 		eng.guard.Store(nil)
 		if err != nil {
-			return fmt.Errorf("making tables of the logs in %s: %w", eng.dir, err)
+			return fmt.Errorf("flushing the logs in %s to tables: %w", eng.dir, err)
 		}
-		if err := eng.damageErr(); err != nil { // it is in state.json, and must stay there
+		if err := eng.damageErr(); err != nil { // the damage is in state.json, and must stay there
 			return err
 		}
 		if err := eng.prepareLogs(st); err != nil {

@@ -12,8 +12,8 @@ import (
 func (db *DB) DurableIndex() uint64 { return db.engine.Load().durable.Load() }
 
 // MakeDurable makes everything at or below index survive a power cut, and then writes index to
-// state.json. index must be published. A Raft snapshot may only be finished after it, because the log
-// is truncated after a snapshot. The durable index never decreases.
+// state.json. index must be published. A Raft snapshot may only be finished after it, because the
+// log is truncated after a snapshot. The durable index never decreases.
 func (db *DB) MakeDurable(ctx context.Context, index uint64) (err error) {
 	defer db.metrics.time(opMakeDurable)(&err)
 	eng, err := db.acquire()
@@ -45,7 +45,7 @@ func (db *DB) MakeDurable(ctx context.Context, index uint64) (err error) {
 	eng.logs.LogState = logs
 	if err := eng.writeState(); err != nil {
 		eng.durable.Store(before)
-		eng.logs.KeepBoth(logsBefore) // state.json may have either
+		eng.logs.KeepBoth(logsBefore) // state.json may have the old content or the new
 		return fmt.Errorf("making %d durable: %w", index, err)
 	}
 	failpoint.Hit("durable.after-state")

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -117,6 +117,7 @@ func TestLogsAreAllocatedAhead(t *testing.T) {
 // TestTablesAreVerifiedWhileTheyGo: compactions truncate and remove tables
 // while they are verified.
 func TestTablesAreVerifiedWhileTheyGo(t *testing.T) {
+	testkit.Costly(t)
 	// Serial, because its loops are busy for as long as the writes take.
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: shortHistory})
 	stop := make(chan struct{})

@@ -10,14 +10,14 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/filesys"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
-// engineDir is one open engine directory. Replace may supersede it while there are readers: each view
-// has a reference, and the release of the last one closes and removes a superseded directory.
+// engineDir is one open engine directory. Replace may supersede it while there are readers: each
+// view has a reference, and the release of the last one closes and removes a superseded directory.
 type engineDir struct {
 	bdb  *badger.DB
 	name string
@@ -32,21 +32,21 @@ type engineDir struct {
 	before ageSample
 	gaps   gaps
 
-	refs       atomic.Int64 // one of the DB, and one of each reader
+	refs       atomic.Int64 // one reference of the DB, and one of each reader
 	superseded atomic.Bool
-	done       chan struct{} // closed when Badger is
+	done       chan struct{} // closed when Badger is closed
 	closeErr   error
 
-	// pinMu guards pins (open readers by index) and every change of floor, so that no reader is admitted
-	// below a floor that is about to move.
+	// pinMu guards pins (open readers by index) and every change of floor, so that no reader is
+	// admitted below a floor that is about to move.
 	pinMu sync.Mutex
 	pins  map[uint64]int
 	// floor is the oldest index that can be read.
 	floor atomic.Uint64
 
-	// tombstoneMu is held while tombstones with old versions are written, and by MakeDurable: all that a log
-	// has up to an index must be on disk when that index is recorded. It is taken before stateMu, which
-	// must not wait for Badger's writes.
+	// tombstoneMu is held while tombstones with old versions are written, and by MakeDurable: all
+	// that a log has up to an index must be on disk when that index is recorded. It is taken before
+	// stateMu, which must not wait for Badger's writes.
 	tombstoneMu sync.Mutex
 	// stateMu guards durable, logs, and the writing of state.json.
 	stateMu sync.Mutex
@@ -73,7 +73,7 @@ type engineDir struct {
 	broken  atomic.Pointer[error]
 
 	rangeMu sync.Mutex             // held while ranges changes
-	rangeID uint64                 // the last one given
+	rangeID uint64                 // the last id that was assigned
 	ranges  atomic.Pointer[ranges] // the range tombstones
 
 	// keys and services count users' keys and services.
@@ -81,8 +81,8 @@ type engineDir struct {
 	counted        atomic.Bool // SetCounts was called
 }
 
-// openEngineDir opens engine directory name and reads its state.json. With inBackground its tables may be verified
-// later.
+// openEngineDir opens engine directory name and reads its state.json. With inBackground its tables
+// may be verified later.
 func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) {
 	eng := &engineDir{name: name, done: make(chan struct{}), pins: map[uint64]int{}}
 	eng.refs.Store(1)
@@ -101,7 +101,7 @@ func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) 
 		}
 		other := ""
 		if known {
-			other = stateFile // written after the MANIFEST
+			other = stateFile // state.json is written after the MANIFEST
 		}
 		if err := badgerfiles.CheckManifest(eng.dir, other); err != nil {
 			return nil, err
@@ -113,7 +113,7 @@ func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) 
 		if err := db.verifyOrGuard(eng, inBackground); err != nil {
 			return nil, err
 		}
-		err = checkRoom(eng.dir, db.opts.Badger)
+		err = checkSpaceToOpen(eng.dir, db.opts.Badger)
 		if err == nil {
 			err = eng.drainLogs(db, &st, known, inBackground)
 		}
@@ -226,7 +226,7 @@ func (eng *engineDir) shut() {
 	eng.closeErr = eng.bdb.Close()
 	eng.unwatch()
 	if eng.superseded.Load() && eng.dir != "" {
-		// What cannot be removed now is swept at the next Open.
+		// Files that cannot be removed now are swept at the next Open.
 		_ = os.RemoveAll(eng.dir)
 	}
 	close(eng.done)

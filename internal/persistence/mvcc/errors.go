@@ -14,9 +14,9 @@ var (
 	// ErrClosed: the engine is closed or closing.
 	ErrClosed = errors.New("engine is closed")
 
-	// ErrCompacted: the index asked for is older than the history. See CompactedError.
+	// ErrCompacted: the requested index is older than the history. See CompactedError.
 	ErrCompacted = errors.New("index is older than the history")
-	// ErrFutureIndex: the index asked for does not exist yet. See FutureIndexError.
+	// ErrFutureIndex: the requested index does not exist yet. See FutureIndexError.
 	ErrFutureIndex = errors.New("index is newer than the newest")
 	// ErrNoSpace: the disk is too full to continue safely.
 	ErrNoSpace = errors.New("no space left for the engine")

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -76,8 +78,8 @@ func TestKilledWhileReplacing(t *testing.T) {
 	}
 }
 
-// TestKilledWhileMakingDurable kills the process between every two steps, the sweeper's included: the
-// recorded state of the logs is right at each, and the next start finds no damage.
+// TestKilledWhileMakingDurable kills the process between every two steps, the sweeper's included:
+// the recorded state of the logs is right at each, and the next start finds no damage.
 func TestKilledWhileMakingDurable(t *testing.T) {
 	for _, point := range []string{"durable.after-sync", "durable.after-marks", "durable.after-state",
 		"sweep.after-step", "sweep.after-sync", "sweep.after-state"} {
@@ -231,6 +233,11 @@ func TestDiskFull(t *testing.T) {
 		}
 	}
 	v.Close()
+}
+
+func init() {
+	// Badger ends the workers of a table only by writing it, which load cannot do on a full disk.
+	knownLeaks = append(knownLeaks, goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4/table.(*Builder).handleBlock"))
 }
 
 // TestReplaceOnAFullDisk: it returns an error and keeps the old engine, without a fault.

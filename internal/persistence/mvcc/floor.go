@@ -6,13 +6,14 @@ import (
 	"github.com/neogan74/konsul/internal/failpoint"
 )
 
-// Floor returns the oldest index that can be read. It never decreases, except that Replace starts a new
-// history at the snapshot's index.
+// Floor returns the oldest index that can be read. It never decreases, except that Replace starts a
+// new history at the snapshot's index.
 func (db *DB) Floor() uint64 { return db.engine.Load().floor.Load() }
 
-// AdvanceFloor lets Badger drop history up to the newest durable snapshot: a start applies the log from
-// there again and must read the same state. It keeps what open readers and the history rule need. The
-// floor is durable before Badger may drop anything. Any goroutine may call it.
+// AdvanceFloor lets Badger drop history up to the newest durable snapshot: a start applies the log
+// from there again and must read the same state. It keeps the versions that open readers and the
+// history rule need. The floor is durable before Badger may drop anything. Any goroutine may call
+// it.
 func (db *DB) AdvanceFloor(newestSnapshot uint64) {
 	db.floorMu.Lock()
 	defer db.floorMu.Unlock()
@@ -46,10 +47,10 @@ func (db *DB) AdvanceFloor(newestSnapshot uint64) {
 	failpoint.Hit("floor.after-discard")
 }
 
-// updateDiscardVersion lets Badger drop what is below the durable floor, as far as that is safe now
-// (badgerfiles.MayDropDeletions), and reports whether that is all of it. Everything up to version
-// flushed is known to be in tables; with 0 it finds that version itself. The caller holds floorMu,
-// or has exclusive use of the engine.
+// updateDiscardVersion lets Badger drop the versions below the durable floor, as far as that is
+// safe now (badgerfiles.MayDropDeletions), and reports whether that covers all of them. Everything
+// up to version flushed is known to be in tables; with 0 it finds that version itself. The caller
+// holds floorMu, or has exclusive use of the engine.
 func (eng *engineDir) updateDiscardVersion(flushed uint64) (all bool) {
 	if eng.savedFloor == 0 {
 		return true
@@ -100,12 +101,16 @@ func (db *DB) keepFrom(eng *engineDir) uint64 {
 		return published
 	}
 	keep := back(published, h.MinIndexes)
-	if h.MinAge >= ageStep { // shorter than the time between two samples counts as none
+	if h.MinAge >= ageStep { // an age below the time between two samples counts as 0
 		keep = min(keep, db.ages.indexAt(time.Now().Add(-h.MinAge)))
 	}
 	oldest := db.ages.indexWithin(db.written.bytes.Load(), db.historyLimit(eng))
 	keep = max(keep, back(published, h.MaxIndexes), oldest)
-	return min(db.keepBackups(eng, keep, oldest), published)
+	keep = db.keepBackups(eng, keep, oldest)
+	if k := db.kept.Load(); k != nil && time.Now().Before(k.until) {
+		keep = min(keep, k.index)
+	}
+	return min(max(keep, db.dropBefore.Load()), published)
 }
 
 // stored returns how many bytes and versions the tables have, uncompressed.
@@ -117,8 +122,26 @@ func (eng *engineDir) stored() (bytes, versions int64) {
 	return bytes, versions
 }
 
-// SetLowSpace sets whether the disk is short of space. While it is, no history is kept before the newest
-// snapshot, because that would keep the space of deleted data in use.
+// SetLowSpace sets whether the disk is short of space. While it is, no history is kept before the
+// newest snapshot, because that would keep the space of deleted data in use.
 func (db *DB) SetLowSpace(low bool) { db.lowSpace.Store(low) }
+
+// DropHistory exempts everything before the published index from the history rule. The floor
+// follows with the next snapshot, as far as open views allow.
+func (db *DB) DropHistory() { db.dropBefore.Store(db.Published()) }
+
+// keptIndex is the last request of KeepHistory.
+type keptIndex struct {
+	index uint64
+	until time.Time
+}
+
+// KeepHistory keeps the history since index for d, beyond its limits. It replaces the previous
+// call. SetLowSpace and DropHistory have precedence.
+func (db *DB) KeepHistory(index uint64, d time.Duration) {
+	db.floorMu.Lock() // wait for an AdvanceFloor in progress while the caller's view is still open
+	defer db.floorMu.Unlock()
+	db.kept.Store(&keptIndex{index, time.Now().Add(d)})
+}
 
 func back(index, by uint64) uint64 { return index - min(index, by) }

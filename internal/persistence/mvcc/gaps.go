@@ -9,20 +9,21 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// gaps caches ranges of stored keys in which no key exists, such as the head of a queue or a deleted
-// prefix, so that scans do not step over the same tombstones again and again. Scans add what they find,
-// and the state machine removes what it writes. Any range may be dropped.
+// gaps caches ranges of stored keys in which no key exists, such as the head of a queue or a
+// deleted prefix, so that scans do not step over the same tombstones again and again. Scans add the
+// gaps that they find, and the state machine removes the keys that it writes. Any range may be
+// dropped.
 type gaps struct {
 	mu   sync.RWMutex
 	list []gap // in order; they do not overlap
 	// puts is a ring of the newest keys written: a scan that adds a gap has read an older state.
 	puts []putKey
 	next int
-	// known: puts has all that was written after this index.
+	// known is the index after which puts has every written key.
 	known uint64
 }
 
-// gap: at every index from since on there is no key in from..to, to exclusive.
+// gap is a range from..to, to exclusive, that has no key at any index from since on.
 type gap struct {
 	from, to []byte
 	since    uint64
@@ -61,8 +62,8 @@ func (gs *gaps) note(from, to []byte, index uint64) {
 	gs.addChecked(from, to, index)
 }
 
-// addChecked adds a gap that ends before the first key in it that was written after index. During a replay
-// index is older than the state that readers see.
+// addChecked adds a gap that ends before the first key in it that was written after index. During a
+// replay index is older than the state that readers see.
 func (gs *gaps) addChecked(from, to []byte, index uint64) {
 	if index < gs.known {
 		return
@@ -100,8 +101,8 @@ func (gs *gaps) add(g gap) {
 	gs.list = slices.Replace(gs.list, first, last, g)
 }
 
-// wrote adds deleted prefixes, and removes the keys that were written, in order of index, before they are
-// published.
+// wrote adds deleted prefixes, and removes the keys that were written, in order of index, before
+// they are published.
 func (gs *gaps) wrote(writes []write, index uint64, deleted [][]byte) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()

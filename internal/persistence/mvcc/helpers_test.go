@@ -14,16 +14,16 @@ import (
 )
 
 // Tests that start a process are serial: until its exec a child has the file locks of other tests.
-func TestMain(m *testing.M) {
-	// Badger leaves these behind when its Open fails. An engine that stays open has others, too.
-	testkit.Main(m,
-		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4.(*DB).monitorCache"),
-		goleak.IgnoreTopFunction("github.com/dgraph-io/ristretto/v2/z.(*AllocatorPool).freeupAllocators"),
-		// StreamWriter.Cancel does not end the workers of its last table, and has no call that does.
-		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4/table.(*Builder).handleBlock"))
+// knownLeaks stay behind when Badger's Open fails. An engine that stays open has others, too.
+var knownLeaks = []goleak.Option{
+	goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4.(*DB).monitorCache"),
+	goleak.IgnoreTopFunction("github.com/dgraph-io/ristretto/v2/z.(*AllocatorPool).freeupAllocators"),
 }
 
-// smallValueLog makes an open engine cheap to copy. Its value log is empty, but has twice this size.
+func TestMain(m *testing.M) { testkit.Main(m, knownLeaks...) }
+
+// smallValueLog makes an open engine cheap to copy. Its value log is empty, but has twice this
+// size.
 const smallValueLog = 1 << 20
 
 // small makes flushes and compactions happen early.
@@ -105,8 +105,8 @@ func randomBytes(seed uint64, n int) []byte {
 	return b
 }
 
-// changesPage returns the first page of the changes after index after; more reports whether there are
-// others up to upTo.
+// changesPage returns the first page of the changes after index after; more reports whether there
+// are others up to upTo.
 func changesPage(ctx context.Context, db *DB, prefix []byte, after, upTo uint64, limit int) (changes []Change, more bool, err error) {
 	changes, complete, err := db.Backlog(prefix).Next(ctx, after, upTo, limit)
 	return changes, complete < min(upTo, db.Published()), err

@@ -1,9 +1,13 @@
 package mvcc
 
 import (
+	"bytes"
+	"context"
 	"time"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/dgraph-io/badger/v4"
+
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -12,12 +16,13 @@ import (
 type HistoryReport struct {
 	// Oldest is the oldest index that can be read.
 	Oldest uint64
-	// Age is the least time since that index was the newest.
+	// Age is the minimum time since that index was the newest.
 	Age time.Duration
-	// Bytes is the approximate size of the keys and values written since; Limit is the most that is kept.
+	// Bytes is the approximate size of the keys and values written since; Limit is the most that is
+	// kept.
 	Bytes, Limit int64
-	// FullBackup is the index of the newest full backup; 0 = none is known. Increments since
-	// it are possible while it is not below Oldest.
+	// FullBackup is the index of the newest full backup that is not continuous; 0 = none is known.
+	// Increments since it are possible while it is not below Oldest.
 	FullBackup uint64
 }
 
@@ -40,24 +45,78 @@ func (db *DB) History() (HistoryReport, error) {
 	return r, nil
 }
 
+// HistoryBytes returns the uncompressed size of the stored versions of users' keys that a later
+// version replaces. It reads all keys.
+func (db *DB) HistoryBytes(ctx context.Context) (size int64, err error) {
+	v, err := db.View()
+	if err != nil {
+		return 0, err
+	}
+	defer v.Close()
+	if err := db.waitSwept(ctx, v.engine, nil, 0, v.index); err != nil {
+		return 0, err
+	}
+	it := v.engine.iterate(v.txn, badger.IteratorOptions{Prefix: []byte(keys.KVPrefix), AllVersions: true})
+	defer it.Close()
+	var last []byte
+	for it.Rewind(); it.Valid(); it.Next() {
+		if err := db.interrupted(ctx); err != nil {
+			return 0, err
+		}
+		if item := it.Item(); !bytes.Equal(item.Key(), last) {
+			last = item.KeyCopy(last)
+		} else if !item.IsDeletedOrExpired() {
+			size += item.EstimatedSize()
+		}
+	}
+	return size, it.Err()
+}
+
 // historyFiles: tables of the history may take a 1/historyFiles of the files and memory maps
 // that the process may have.
 const historyFiles = 8
 
 // historyLimit returns how many bytes of keys and values the history may have now.
 func (db *DB) historyLimit(eng *engineDir) int64 {
-	h := db.opts.History
 	stored, _ := eng.stored()
-	limit := max(h.MaxBytes, stored/historyShare)
-	if eng.dir == "" || h.DiskShare == 0 {
-		return limit
+	share, most := db.historySpace(eng)
+	return max(db.opts.History.MaxBytes, stored/historyShare, min(share, most))
+}
+
+// historySpace returns the history's share of the disk, and the most that the free space and the
+// limit of open files allow, in bytes. Both are 0 in memory.
+func (db *DB) historySpace(eng *engineDir) (share, most int64) {
+	if eng.dir == "" {
+		return 0, 0
 	}
 	total, free, _, err := filesys.Space(eng.dir)
 	if err != nil {
-		return limit
+		return 0, 0
 	}
 	held, _ := db.writtenSince(eng.floor.Load())
-	return max(limit, min(total/100*int64(h.DiskShare), (free+held)/4, filesys.MaxFiles()/historyFiles*tableSize))
+	return total / 100 * int64(db.opts.History.DiskShare), min((free+held)/4, filesys.MaxFiles()/historyFiles*tableSize)
+}
+
+// chainGrace is how long the history for continuous backups may exceed historyLimit. Otherwise
+// heavy writes would turn each increment into a full backup.
+const chainGrace = 5 * time.Minute
+
+// chainLimit is historyLimit for continuous backups.
+func (db *DB) chainLimit(eng *engineDir) int64 {
+	limit := db.historyLimit(eng)
+	_, most := db.historySpace(eng)
+	recent, _ := db.writtenSince(db.ages.indexAt(time.Now().Add(-chainGrace)))
+	return max(limit, min(limit+recent, most))
+}
+
+// Backups returns the backups that the next increments start from. Any goroutine may call it.
+func (db *DB) Backups() (*record.Backups, error) {
+	eng, err := db.acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer eng.release()
+	return eng.backups()
 }
 
 // backups reads which backups the next increments start from.
@@ -72,24 +131,30 @@ func (eng *engineDir) backups() (*record.Backups, error) {
 	return rec, keys.DecodeRecord(value, rec)
 }
 
-// keepBackups lowers keep to the oldest backup that increments may start from, but not below oldest,
-// which is the limit by size.
+// keepBackups lowers keep to the oldest backup that increments may start from, but not below
+// oldest, which is the limit by size. Continuous backups have chainLimit instead.
 func (db *DB) keepBackups(eng *engineDir, keep, oldest uint64) uint64 {
 	if db.opts.Standalone {
 		return keep
 	}
 	b, err := eng.backups()
 	if err != nil {
-		db.log.Warn("reading which backups the history is kept for", "error", err)
+		db.log.Warn("cannot read the backups that the history is kept for", "error", err)
 		return eng.floor.Load() // drop nothing until that is known
+	}
+	floor := max(eng.floor.Load(), 1) // no increment can start below this index
+	for _, index := range []uint64{b.ChainBase, b.ChainTip} {
+		if index >= floor && index < keep && index >= db.ages.indexWithin(db.written.bytes.Load(), db.chainLimit(eng)) {
+			keep = index
+		}
 	}
 	for _, index := range []uint64{b.Full, b.Increment, b.Begun} {
 		switch {
-		case index == 0:
+		case index < floor:
 		case index >= oldest:
 			keep = min(keep, index)
-		case index >= eng.floor.Load() && db.lostBackup.Swap(index) != index:
-			db.log.Warn("the history that an increment since this backup needs has grown over its bound and is dropped: take a full backup next, more often, or raise persistence.history_share",
+		case db.lostBackup.Swap(index) != index:
+			db.log.Warn("dropping the history for increments since this backup, because it exceeds its limit: take a full backup next, take backups more often, or raise persistence.history_share",
 				"backup_index", index, "limit_bytes", db.historyLimit(eng))
 		}
 	}

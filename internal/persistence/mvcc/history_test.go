@@ -61,6 +61,34 @@ func TestTheHistoryIsKeptForBackups(t *testing.T) {
 	}
 }
 
+// Heavy writes do not break the chain of continuous backups. A long outage of the destination does.
+func TestTheHistoryOfAChainMayExceedItsLimitForAWhile(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MinAge: 1, MinIndexes: 1, MaxBytes: 4500}})
+	mark, err := keys.EncodeRecord(&record.Backups{ChainBase: 3, ChainTip: 17})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for index := uint64(1); index <= 20; index++ {
+		put(t, db, index, "kv:k", strings.Repeat("v", 1000), "sys:backups", string(mark))
+		db.noteAge(time.Now(), index)
+	}
+	if err := db.MakeDurable(t.Context(), 20); err != nil {
+		t.Fatal(err)
+	}
+	if db.AdvanceFloor(20); db.Floor() != 3 {
+		t.Errorf("right after the writes the floor is %d, want the base", db.Floor())
+	}
+	db.ages.mu.Lock()
+	for i, s := range db.ages.samples {
+		db.ages.samples[i].at = s.at.Add(-chainGrace)
+	}
+	db.ages.mu.Unlock()
+	if db.AdvanceFloor(20); db.Floor() != 17 {
+		t.Errorf("later the floor is %d, want the tip, which is within the limit", db.Floor())
+	}
+}
+
 // Older samples are dropped more, so that the history of a week is covered.
 func TestAgesThinOut(t *testing.T) {
 	var a ages

@@ -6,14 +6,14 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
-// reserveEvery is how often space is reserved ahead of need.
+// reserveEvery is how often space is reserved in advance.
 const reserveEvery = 500 * time.Millisecond
 
 // janitor advances the floor and reserves space until Close.
 func (db *DB) janitor() {
-	age, room := time.NewTicker(ageStep), time.NewTicker(reserveEvery)
+	age, reserveTick := time.NewTicker(ageStep), time.NewTicker(reserveEvery)
 	defer age.Stop()
-	defer room.Stop()
+	defer reserveTick.Stop()
 	for {
 		select {
 		case <-db.closing.Done():
@@ -25,13 +25,14 @@ func (db *DB) janitor() {
 			} else if snapshot > 0 {
 				db.AdvanceFloor(snapshot)
 			}
-		case <-room.C:
+		case <-reserveTick.C:
 			db.reserveAhead()
 		}
 	}
 }
 
-// reserveAhead allocates disk before the state machine needs it, and releases memory that Badger does not use.
+// reserveAhead allocates disk before the state machine needs it, and releases memory that Badger
+// does not use.
 func (db *DB) reserveAhead() {
 	eng, err := db.acquire()
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// A lease has the deadline of a subject, and the position of its entry in the index of deadlines. Each lease
-// has exactly one entry there, at or before its deadline:
+// A lease has the deadline of a subject, and the position of its entry in the index of deadlines.
+// Each lease has exactly one entry there, at or before its deadline:
 //
 //	SetLease, later     rewrites the lease alone: a heartbeat is one small record
 //	SetLease, earlier   moves the entry
@@ -49,7 +49,8 @@ func (t *Tx) SetLease(subject []byte, deadline int64) error {
 	return t.setLease(key, l)
 }
 
-// SetOutput stores the newest output of a check with its lease; nil means that the check's record has it.
+// SetOutput stores the newest output of a check with its lease; nil means that the check's record
+// has it.
 func (t *Tx) SetOutput(subject []byte, output *string) error {
 	l, found, err := t.Lease(subject)
 	if err != nil || !found || l.Output == nil && output == nil {

@@ -41,7 +41,7 @@ func newMetrics(db *DB) (*metrics, error) {
 		Name: "konsul_persistence_operations_total", Help: "Operations on the engine.",
 	}, []string{"operation", "status"})
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "konsul_persistence_operation_duration_seconds", Help: "How long operations on the engine took; set and delete: the commits with any in them.",
+		Name: "konsul_persistence_operation_duration_seconds", Help: "Duration of operations on the engine; for set and delete, of the commits that contain them.",
 		Buckets: prometheus.ExponentialBuckets(2e-6, 4, 13), // 2 us to 33 s
 	}, []string{"operation"})
 	for _, op := range []string{opGet, opScan, opCommit, opSet, opDelete, opChanges, opSnapshot, opReplace, opDigest, opMakeDurable, opCompact, opGC} {
@@ -113,8 +113,8 @@ func (m *metrics) observe(op string, begin time.Time, err error) {
 	m.done[op].Inc()
 }
 
-// committed counts a commit and its changes. A set takes as long as the commit that it shares with others,
-// which is measured once for all of them.
+// committed counts a commit and its changes. A set takes as long as the commit that it shares with
+// others, which is measured once for all of them.
 func (m *metrics) committed(begin time.Time, changes []Change) {
 	deletes := 0
 	for _, c := range changes {

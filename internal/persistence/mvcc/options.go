@@ -74,11 +74,11 @@ type BadgerOptions struct {
 	PrefetchSize int
 }
 
-// DefaultBadgerOptions are chosen for a small to middling store on a small machine. Under load
-// most memory is that of Badger's table builders: twice a table each, a dozen at a time, and as
-// much again with compression. So memtables are as small as the largest entry allows, tables are
-// small (tableSize), and not compressed; reads then need no cache besides the kernel's. An import
-// of ten million keys stays below 300 MB.
+// DefaultBadgerOptions are chosen for a small or medium store on a small machine. Under load most
+// memory is used by Badger's table builders: twice a table each, a dozen at a time, and as much
+// again with compression. So memtables are as small as the largest entry allows, tables are small
+// (tableSize), and not compressed; reads then need no cache besides the kernel's. An import of ten
+// million keys stays below 300 MB.
 func DefaultBadgerOptions() BadgerOptions {
 	return BadgerOptions{
 		MemTableSize:       8 << 20,
@@ -123,11 +123,11 @@ func (o BadgerOptions) Validate() error {
 	return nil
 }
 
-// History bounds how much of the past stays readable: the last MinAge or the
-// last MinIndexes, whichever is more, but at most MaxIndexes, and as far back as the newest
-// backups (record.Backups). All of it is bounded in bytes, because a store that is overwritten
-// all the time must not grow with what was in it: by DiskShare, a fifth of the engine or
-// MaxBytes, whichever is the most.
+// History bounds how much of the past stays readable: the last MinAge or the last MinIndexes,
+// whichever is more, but at most MaxIndexes, and as far back as the newest backups
+// (record.Backups). All of it is bounded in bytes, because a store that is overwritten all the time
+// must not grow with its former content: by DiskShare, a fifth of the engine or MaxBytes, whichever
+// is the most.
 type History struct {
 	MinAge     time.Duration
 	MinIndexes uint64
@@ -139,7 +139,7 @@ type History struct {
 	DiskShare int
 }
 
-// historyShare: a 1/historyShare of what is in the tables may be history.
+// historyShare: a 1/historyShare of the tables' size may be history.
 const historyShare = 5
 
 // DefaultHistory returns the default bounds.
@@ -163,12 +163,12 @@ func (o Options) badgerOptions(dir string, log hclog.Logger) badger.Options {
 		WithInMemory(o.InMemory).
 		WithSyncWrites(o.SyncWrites && o.Standalone).
 		WithDetectConflicts(false). // one writer; and in managed mode the list would never shrink
-		WithNumVersionsToKeep(1).   // of those at or below the discard version
+		WithNumVersionsToKeep(1).   // of the versions at or below the discard version
 		WithMemTableSize(t.MemTableSize).
 		WithNumMemtables(t.NumMemtables).
 		WithNumLevelZeroTables(t.NumLevelZeroTables).
 		WithNumLevelZeroTablesStall(3 * t.NumLevelZeroTables).
-		WithNumCompactors(2). // the least that Badger takes
+		WithNumCompactors(2). // the minimum that Badger accepts
 		WithNumGoroutines(2).
 		WithBlockCacheSize(t.BlockCacheSize).
 		WithCompression(options.None).

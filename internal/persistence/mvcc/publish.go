@@ -11,8 +11,8 @@ import (
 // Published returns the newest index that readers may see.
 func (db *DB) Published() uint64 { return db.engine.Load().published.Load() }
 
-// Publish lets readers see up to index. The state machine calls it for entries that write nothing, and at the
-// start; Commit calls it by itself. An index that is not newer changes nothing.
+// Publish lets readers see up to index. The state machine calls it for entries that write nothing,
+// and at the start; Commit calls it by itself. An index that is not newer changes nothing.
 func (db *DB) Publish(index uint64) {
 	eng := db.engine.Load()
 	if index > eng.published.Load() {
@@ -21,8 +21,8 @@ func (db *DB) Publish(index uint64) {
 	}
 }
 
-// WaitPublished returns when index is published. If it already is, that costs one atomic load. Waiters
-// are in a heap by index, so publishing wakes only those that wait for it.
+// WaitPublished returns when index is published. If it already is, that costs one atomic load.
+// Waiters are in a heap by index, so publishing wakes only the waiters for that index.
 func (db *DB) WaitPublished(ctx context.Context, index uint64) error {
 	if db.Published() >= index {
 		return nil
@@ -54,8 +54,8 @@ type waiter struct {
 	ready chan struct{}
 }
 
-// waiters is a heap of waiters, lowest index first. lowest repeats the index of the first one, so that
-// publishing takes no lock if nothing waits for it.
+// waiters is a heap of waiters, lowest index first. lowest repeats the index of the first one, so
+// that publishing takes no lock if nothing waits for it.
 type waiters struct {
 	lowest atomic.Uint64
 	mu     sync.Mutex

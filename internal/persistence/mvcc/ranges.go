@@ -11,28 +11,31 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// rangeTombstone is the deletion of all users' keys with a prefix by one entry. The tombstones of the
-// single keys follow in small steps (sweep.go). Until they are written, a reader at Index or later
-// ignores the records of such keys that have a lower version. So every index shows the state that it
-// would have if the entry had deleted each key.
+// rangeTombstone is the deletion of all users' keys with a prefix by one entry. The tombstones of
+// the single keys follow in small steps (sweep.go). Until they are written, a reader at Index or
+// later ignores the records of such keys that have a lower version. So every index shows the state
+// that it would have if the entry had deleted each key.
 //
-// Range tombstones are local to the node and not in the key space. One is in memory before its index is
-// published, and in state.json once its index is durable there; until then a restart applies the entry
-// again. It keeps the history at the index before it, which has the keys.
+// Range tombstones are local to the node and not in the key space. One is in memory before its
+// index is published, and in state.json once its index is durable there; until then a restart
+// applies the entry again. It keeps the history at the index before it, which has the keys.
 type rangeTombstone struct {
 	Index uint64 `json:"index"`
-	// Prefix is of users' keys, without KVPrefix.
+	// Prefix is a prefix of users' keys, without KVPrefix.
 	Prefix []byte `json:"prefix"`
 
 	// id changes when a replay adds the same range tombstone again.
 	id uint64
-	// shorter is the position in the list of the longest other prefix that Prefix begins with; -1 = none.
+	// shorter is the position in the list of the longest other prefix that Prefix begins with; -1 =
+	// none.
 	shorter int
-	// swept: the tombstones are on disk. uncounted: Counts still has the keys.
+	// swept is set when the tombstones are on disk. uncounted is set while Counts still includes
+	// the keys.
 	swept, uncounted bool
 }
 
-// ranges is an immutable list of range tombstones, ordered by prefix, then index. nil is an empty one.
+// ranges is an immutable list of range tombstones, ordered by prefix, then index. nil is an empty
+// one.
 type ranges struct {
 	list []rangeTombstone
 	// replaced is closed when this list is not the newest any more.
@@ -53,7 +56,8 @@ func newRanges(list []rangeTombstone) *ranges {
 	return &ranges{list: list, replaced: make(chan struct{})}
 }
 
-// hides reports whether a range tombstone deletes a version of a stored key for a reader at an index.
+// hides reports whether a range tombstone deletes a version of a stored key for a reader at an
+// index.
 func (r *ranges) hides(stored []byte, version, at uint64) bool {
 	if r == nil {
 		return false
@@ -72,8 +76,8 @@ func (r *ranges) hides(stored []byte, version, at uint64) bool {
 	return false
 }
 
-// touches reports whether a range tombstone after one index and up to another may have deleted a key with a
-// stored prefix.
+// touches reports whether a range tombstone after one index and up to another may have deleted a
+// key with a stored prefix.
 func (r *ranges) touches(stored []byte, after, upTo uint64) bool {
 	if r == nil {
 		return false
@@ -82,6 +86,20 @@ func (r *ranges) touches(stored []byte, after, upTo uint64) bool {
 		deleted := keys.KVKey(x.Prefix)
 		return after < x.Index && x.Index <= upTo && (bytes.HasPrefix(deleted, stored) || bytes.HasPrefix(stored, deleted))
 	})
+}
+
+// prefixes returns, in order, the stored prefixes of all records that the range tombstones after
+// one index and up to another can hide; see keys.Owner.
+func (r *ranges) prefixes(after, upTo uint64) (stored []string) {
+	if !r.touches(nil, after, upTo) {
+		return nil
+	}
+	for _, x := range r.list {
+		if after < x.Index && x.Index <= upTo {
+			stored = append(stored, string(keys.KVKey(x.Prefix)))
+		}
+	}
+	return append(stored, keys.DuePrefix, keys.HeldPrefix)
 }
 
 // changeRanges replaces the list of range tombstones.
@@ -142,7 +160,7 @@ func (eng *engineDir) loadRanges(list []rangeTombstone) {
 	eng.ranges.Store(newRanges(list))
 }
 
-// storedRanges returns those that state.json needs with a durable index.
+// storedRanges returns the range tombstones that state.json needs with a durable index.
 func (eng *engineDir) storedRanges(durable uint64) []rangeTombstone {
 	r := eng.ranges.Load()
 	if r == nil {
@@ -151,8 +169,8 @@ func (eng *engineDir) storedRanges(durable uint64) []rangeTombstone {
 	return slices.DeleteFunc(slices.Clone(r.list), func(x rangeTombstone) bool { return x.swept || x.Index > durable })
 }
 
-// WaitSwept waits until there is no range tombstone, and Counts is exact. Errors: ctx's, ErrClosed, or one
-// that says that the state was replaced.
+// WaitSwept waits until there is no range tombstone, and Counts is exact. Errors: ctx's, ErrClosed,
+// or one that says that the state was replaced.
 func (db *DB) WaitSwept(ctx context.Context) error {
 	eng, err := db.acquire()
 	if err != nil {

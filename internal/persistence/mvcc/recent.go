@@ -1,12 +1,12 @@
 package mvcc
 
-// recent caches records that the state machine has just read or written. A put reads its key first (for
-// create_index), and reading it back through Badger's tables was half of an entry's processor time.
-// Only Update uses it, so it needs no lock.
+// recent caches records that the state machine has just read or written. A put reads its key first
+// (for create_index), and reading it back through Badger's tables was half of an entry's processor
+// time. Only Update uses it, so it needs no lock.
 //
 // It has a part of the state at index at. That is also the state at a later index unless there were
-// other writes in between. The only such writes are versions that the engine had when it was opened:
-// their entries are applied again.
+// other writes in between. The only such writes are versions that the engine had when it was
+// opened: their entries are applied again.
 //
 // It has two halves, young and old. A hit moves a record to the young half. When that is full it
 // becomes the old one, whose records are dropped.
@@ -14,7 +14,7 @@ type recent struct {
 	engine     *engineDir
 	at         uint64
 	young, old map[string]content
-	bytes      int // of young
+	bytes      int // bytes in young
 }
 
 const (
@@ -23,7 +23,7 @@ const (
 	recentOverhead = 96
 )
 
-// begin prepares r for reads of eng at base, and drops what is not valid there.
+// begin prepares r for reads of eng at base, and drops the records that are not valid there.
 func (r *recent) begin(eng *engineDir, base uint64) {
 	if r.engine != eng || base < r.at || (base > r.at && r.at < eng.versionAtOpen) {
 		r.forget()

@@ -14,8 +14,8 @@ import (
 	"github.com/dgraph-io/badger/v4/pb"
 	"github.com/dgraph-io/ristretto/v2/z"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/filesys"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -23,9 +23,9 @@ import (
 
 // Replace replaces the engine's state with that in snapshot r. It builds a new engine directory,
 // verifies the complete snapshot and makes the new files durable, and only then changes CURRENT: a
-// crash anywhere leaves the old engine or the new one, complete. Open views continue to read the old
-// one until they are closed, then its files are removed. Published, floor and durable index become the
-// snapshot's index, and the counts those in its header.
+// crash anywhere leaves the old engine or the new one, complete. Open views continue to read the
+// old one until they are closed, then its files are removed. Published, floor and durable index
+// become the snapshot's index, and the counts those in its header.
 //
 // After an error the old engine stays live. No Update may be open.
 func (db *DB) Replace(ctx context.Context, r io.Reader) (h snapshot.Header, err error) {
@@ -95,7 +95,7 @@ func (db *DB) buildInMemory(ctx context.Context, sr snapshot.Source) (*engineDir
 	eng.published.Store(index)
 	eng.gaps.known = index
 	eng.savedFloor = index
-	eng.updateDiscardVersion(index) // all of it is in tables
+	eng.updateDiscardVersion(index) // all data is in tables
 	return eng, nil
 }
 
@@ -111,8 +111,8 @@ func (db *DB) fill(ctx context.Context, dir string, sr snapshot.Source) error {
 const (
 	// loadChunk is how many bytes of records go to the StreamWriter at a time.
 	loadChunk = 4 << 20
-	// loadPending bounds what the StreamWriter has taken and not yet written: the
-	// table it fills and one on its way to the disk.
+	// loadPending bounds the bytes that the StreamWriter has taken and not yet written: the table
+	// it fills and one on its way to the disk.
 	loadPending = 160 << 20
 )
 
@@ -125,9 +125,9 @@ func ReplaceBytes(records, bytes uint64) int64 {
 	return size + min(size/4, loadPending) + 2*loadChunk
 }
 
-// roomToLoad returns an error if the disk of dir may not have room for what is pending: tables are written
-// through memory maps, where a full disk is a SIGBUS.
-func roomToLoad(dir string, loaded int64) error {
+// checkSpaceToLoad returns an error if the disk of dir may not have space for the pending tables:
+// tables are written through memory maps, where a full disk is a SIGBUS.
+func checkSpaceToLoad(dir string, loaded int64) error {
 	if dir == "" {
 		return nil
 	}
@@ -144,50 +144,54 @@ func roomToLoad(dir string, loaded int64) error {
 // load streams the records into an empty Badger, at their own versions. They come
 // in key order, so the StreamWriter can write finished tables straight to the
 // lowest level: no log, no memtable, no compaction.
-func load(ctx context.Context, dir string, bdb *badger.DB, sr snapshot.Source) (err error) {
+func load(ctx context.Context, dir string, bdb *badger.DB, sr snapshot.Source) error {
 	sw := bdb.NewStreamWriter()
-	defer func() {
-		if err != nil {
-			sw.Cancel()
-		}
-	}()
+	defer sw.Cancel() // no effect after a Flush that succeeded
 	if err := sw.Prepare(); err != nil {
 		return err
 	}
+	loaded, err := feed(ctx, dir, sw, sr)
+	if err != nil && checkSpaceToLoad(dir, loaded) != nil {
+		return err
+	}
+	// Also after an error, if the disk has space: Cancel leaks the goroutines and the memory of the
+	// last table.
+	return errors.Join(err, sw.Flush())
+}
+
+// feed passes the records to sw, and returns the bytes of the full chunks that sw has taken.
+func feed(ctx context.Context, dir string, sw *badger.StreamWriter, sr snapshot.Source) (loaded int64, err error) {
 	buf := z.NewBuffer(loadChunk+(1<<20), "persistence.load")
 	defer func() { err = errors.Join(err, buf.Release()) }()
-	loaded := int64(0)
 	for {
 		r, err := sr.Next()
 		if errors.Is(err, io.EOF) {
 			break // the footer was verified
 		}
 		if err != nil {
-			return err
+			return loaded, err
 		}
 		if err := keys.CheckSize(r); err != nil {
-			return err
+			return loaded, err
 		}
 		badger.KVToBuffer(&pb.KV{Key: r.Key, Value: r.Value, Version: r.Version, StreamId: 1}, buf)
 		if buf.LenNoPadding() < loadChunk {
 			continue
 		}
-		loaded += int64(buf.LenNoPadding())
-		if err := errors.Join(ctx.Err(), roomToLoad(dir, loaded)); err != nil {
-			return err
+		size := int64(buf.LenNoPadding())
+		if err := errors.Join(ctx.Err(), checkSpaceToLoad(dir, loaded+size)); err != nil {
+			return loaded, err
 		}
+		loaded += size
 		if err := sw.Write(buf); err != nil {
-			return err
+			return loaded, err
 		}
 		buf.Reset()
 	}
-	if err := roomToLoad(dir, loaded+int64(buf.LenNoPadding())); err != nil {
-		return err
+	if err := checkSpaceToLoad(dir, loaded+int64(buf.LenNoPadding())); err != nil {
+		return loaded, err
 	}
-	if err := sw.Write(buf); err != nil {
-		return err
-	}
-	return sw.Flush()
+	return loaded, sw.Write(buf)
 }
 
 // switchTo makes eng the live engine directory, on disk and then for readers.
@@ -203,7 +207,7 @@ func (db *DB) switchTo(eng *engineDir) error {
 	index := eng.published.Load()
 	eng.writtenSince = db.writtenSince
 	old := db.engine.Swap(eng)
-	db.newestSnapshot.Store(0) // it belongs to another history
+	db.newestSnapshot.Store(0) // the newest snapshot belongs to another history
 	db.ages.reset()
 	db.noteAge(time.Now(), index)
 	db.waiters.wake(index)
@@ -214,8 +218,8 @@ func (db *DB) switchTo(eng *engineDir) error {
 	return nil
 }
 
-// undoSwitch is called when CURRENT could not be written: it may name either directory now, and must name the
-// old one before the new one's files are removed.
+// undoSwitch is called when CURRENT could not be written: it may name either directory now, and
+// must name the old one before the new one's files are removed.
 func (db *DB) undoSwitch(cause error) error {
 	old := db.engine.Load().name
 	if err := writeCurrent(db.root, old); err != nil {

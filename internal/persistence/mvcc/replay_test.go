@@ -211,6 +211,8 @@ func (m *machine) diff(index uint64) {
 // checkPast compares a few indexes of the history, and the changes after them.
 func (m *machine) checkPast() {
 	m.t.Helper()
+	m.db.floorMu.Lock() // the janitor raises the floor when a sweep has ended
+	defer m.db.floorMu.Unlock()
 	floor := m.db.Floor()
 	for range 4 {
 		index := floor + m.r.Uint64N(m.applied-floor+1)

@@ -28,17 +28,18 @@ type restored struct {
 	end  error
 }
 
-// NewRestored returns the state that from, a complete backup, becomes as of h.Index. What belongs to
-// the backup's cluster (keys.OfCluster) is replaced by own, and so are policies and tokens (keys.OfACL)
-// if ownACL is set. Cluster time is at least now. The time up to which the index of deadlines is empty
-// comes from the backup, as the deadlines do, but is before the deadlines in own.
+// NewRestored returns the state that from, a complete backup, becomes as of h.Index. The records of
+// the backup's cluster (keys.OfCluster) are replaced by own, and so are policies and tokens
+// (keys.OfACL) if ownACL is set. Cluster time is at least now. The time up to which the index of
+// deadlines is empty comes from the backup, as the deadlines do, but is before the deadlines in
+// own. A record of own replaces the backup's record with the same key.
 func NewRestored(from snapshot.Source, h snapshot.Header, own []snapshot.Record, ownACL bool, now int64) snapshot.Source {
 	slices.SortFunc(own, compareRecords)
 	s := &restored{from: from, header: h, now: now, own: own, acl: ownACL, swept: math.MaxInt64}
 	for _, r := range own {
 		if at, _, ok := keys.DueAt(r.Key); ok {
 			s.swept = at - 1
-			break // they are in order
+			break // the deadlines are in order
 		}
 	}
 	return s
@@ -63,14 +64,15 @@ func (s *restored) Next() (snapshot.Record, error) {
 	if s.end != nil && !errors.Is(s.end, io.EOF) {
 		return snapshot.Record{}, s.end
 	}
-	// The time record goes to its place in key order, whether the backup has one or not.
+	// The time record goes to its position in key order, whether the backup has one or not.
 	if !s.timed && (!s.have || bytes.Compare(s.next.Key, keys.TimeKey()) >= 0) {
 		if err := s.mergeTime(); err != nil {
 			return snapshot.Record{}, err
 		}
 	}
-	if len(s.own) > 0 && (!s.have || bytes.Compare(s.own[0].Key, s.next.Key) < 0) {
+	if len(s.own) > 0 && (!s.have || bytes.Compare(s.own[0].Key, s.next.Key) <= 0) {
 		r := s.own[0]
+		s.have = s.have && !bytes.Equal(r.Key, s.next.Key)
 		s.own = s.own[1:]
 		return r, nil
 	}

@@ -12,23 +12,25 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// rewriteKeyLen is the length of the keys that rewriteTables deletes: longer than a key may be, so that they cannot exist.
+// rewriteKeyLen is the length of the keys that rewriteTables deletes: longer than a key may be, so
+// that they cannot exist.
 const rewriteKeyLen = keys.MaxStoredKeyLen + 16
 
-// rewriteTables makes Badger rewrite tables that it would not rewrite by itself: a compaction reads a table
-// only if something from a level above overlaps with it. So it writes above every table, and has the
-// memtable flushed. It writes deletions of keys that cannot exist, at the floor: no reader sees them,
-// and the compaction drops them. (To write existing records again would be wrong: one that is deleted
-// meanwhile could exist again.) flushed reports that everything written before is in tables.
+// rewriteTables makes Badger rewrite tables that it would not rewrite by itself: a compaction reads
+// a table only if something from a level above overlaps with it. So it writes above every table,
+// and has the memtable flushed. It writes deletions of keys that cannot exist, at the floor: no
+// reader sees them, and the compaction drops them. (To write existing records again would be wrong:
+// one that is deleted meanwhile could exist again.) flushed reports that everything written before
+// is in tables.
 func (db *DB) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (flushed bool, err error) {
 	mark, err := eng.nextRewriteMark()
 	if err != nil {
 		return false, err
 	}
-	w := tableRewriter{db: db, eng: eng, floor: floor, places: eng.places()}
-	// One round over all places, and the mark: when the memtable with the mark is flushed,
-	// all before it are.
-	if err := w.write(ctx, len(w.places), mark); err != nil {
+	w := tableRewriter{db: db, eng: eng, floor: floor, firstKeys: eng.firstKeys()}
+	// Write once at each table's first key, and then the mark: when the memtable with the mark is
+	// flushed, all earlier ones are too.
+	if err := w.write(ctx, len(w.firstKeys), mark); err != nil {
 		return false, err
 	}
 	// Then enough to fill a memtable, so that Badger flushes it. The last few are written
@@ -47,29 +49,47 @@ func (db *DB) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (
 			return false, err
 		}
 	}
-	return eng.awaitFlush(ctx, db, mark, flushPatience)
+	return eng.awaitFlush(ctx, db, mark, flushTimeout)
 }
 
-// places returns keys at which writes overlap with every table: the first of each table below level zero.
-func (eng *engineDir) places() (places [][]byte) {
+// firstKeys returns keys at which writes overlap with every table: the first of each table below
+// level zero.
+func (eng *engineDir) firstKeys() (firstKeys [][]byte) {
 	for _, t := range eng.bdb.Tables() {
 		if left := badgerfiles.TableKey(t.Left); t.Level > 0 && len(left) > 0 && !bytes.HasPrefix(left, []byte(keys.BadgerPrefix)) {
-			places = append(places, left)
+			firstKeys = append(firstKeys, left)
 		}
 	}
-	if len(places) == 0 {
-		places = append(places, []byte(keys.KVPrefix))
+	if len(firstKeys) == 0 {
+		firstKeys = append(firstKeys, []byte(keys.KVPrefix))
 	}
-	return places
+	return firstKeys
 }
 
-// tableRewriter writes deletions at places, one after the other, again and again.
+// tableRewriter writes deletions at the keys of firstKeys, in a cycle.
 type tableRewriter struct {
-	db     *DB
-	eng    *engineDir
-	floor  uint64
-	places [][]byte
-	n      int
+	db        *DB
+	eng       *engineDir
+	floor     uint64
+	firstKeys [][]byte
+	n         int
+}
+
+// rewriteBatch is the number of deletions that are written together.
+const rewriteBatch = 32
+
+// next returns the key of the next deletion. Badger also flushes a memtable whose log is full, so
+// on disk the batches repeat their keys: they fill the log, and the table stays small.
+func (w *tableRewriter) next() []byte {
+	number := w.n
+	if w.eng.dir != "" {
+		number %= rewriteBatch
+	}
+	key := make([]byte, rewriteKeyLen)
+	copy(key, w.firstKeys[w.n%len(w.firstKeys)])
+	binary.BigEndian.PutUint64(key[rewriteKeyLen-8:], uint64(number))
+	w.n++
+	return key
 }
 
 // write writes count deletions, and after them the deletion of last, if there is one.
@@ -78,17 +98,13 @@ func (w *tableRewriter) write(ctx context.Context, count int, last []byte) error
 		if err := w.db.interrupted(ctx); err != nil {
 			return err
 		}
-		chunk := min(end-w.n, 256)
+		chunk := min(end-w.n, rewriteBatch)
 		if err := w.db.space.wait(w.db, w.eng, int64(chunk+1)*(rewriteKeyLen+perWrite)); err != nil {
 			return err
 		}
 		keys := make([][]byte, 0, chunk+1)
 		for range chunk {
-			key := make([]byte, rewriteKeyLen)
-			copy(key, w.places[w.n%len(w.places)])
-			binary.BigEndian.PutUint64(key[rewriteKeyLen-8:], uint64(w.n))
-			w.n++
-			keys = append(keys, key)
+			keys = append(keys, w.next())
 		}
 		if w.n == end && last != nil {
 			keys, last = append(keys, last), nil
@@ -100,8 +116,9 @@ func (w *tableRewriter) write(ctx context.Context, count int, last []byte) error
 	return nil
 }
 
-// A rewrite mark is a deleted key like the others that sorts after all keys of the engine: rewriteMarkPrefix, a
-// number (8, BE), zeros. A table that has the mark with the highest number ends with it.
+// A rewrite mark is a deleted key like the others that sorts after all keys of the engine:
+// rewriteMarkPrefix, a number (8, BE), zeros. A table that has the mark with the highest number
+// ends with it.
 const rewriteMarkPrefix = "\xff\xff\xff\xff"
 
 // nextRewriteMark returns a mark above those of earlier compactions that still exist.
@@ -119,7 +136,8 @@ func (eng *engineDir) nextRewriteMark() ([]byte, error) {
 	return mark, nil
 }
 
-// newestRewriteMark returns the highest mark in the engine, memtables included; nil if there is none.
+// newestRewriteMark returns the highest mark in the engine, memtables included; nil if there is
+// none.
 func (eng *engineDir) newestRewriteMark() (mark []byte, err error) {
 	view := eng.bdb.NewTransactionAt(eng.floor.Load(), false)
 	defer view.Discard()
@@ -131,8 +149,8 @@ func (eng *engineDir) newestRewriteMark() (mark []byte, err error) {
 	return mark, it.Err()
 }
 
-// flushed reports whether the memtable with mark, the highest, is a table by now. Badger has no call
-// for that. If it is, the mark is in a table, or a compaction has dropped it already.
+// flushed reports whether the memtable with mark, the highest, is a table by now. Badger has no
+// call for that. If it is, the mark is in a table, or a compaction has dropped it already.
 func (eng *engineDir) flushed(mark []byte) (bool, error) {
 	newest, err := eng.newestRewriteMark()
 	if err != nil {
@@ -151,15 +169,15 @@ func (eng *engineDir) flushed(mark []byte) (bool, error) {
 
 const (
 	flushPoll = 20 * time.Millisecond
-	// flushSoon is many times what the flush of a memtable takes.
+	// flushSoon is many times the duration of a memtable's flush.
 	flushSoon = time.Second
-	// flushPatience is for a flush under heavy writes, after those of other memtables.
-	flushPatience = 15 * time.Second
+	// flushTimeout bounds a flush under heavy writes, which follows the flushes of other memtables.
+	flushTimeout = 15 * time.Second
 )
 
-// awaitFlush waits until the memtable with mark is flushed, for a while.
-func (eng *engineDir) awaitFlush(ctx context.Context, db *DB, mark []byte, patience time.Duration) (bool, error) {
-	for deadline := time.Now().Add(patience); ; {
+// awaitFlush waits until the memtable with mark is flushed, or until the timeout.
+func (eng *engineDir) awaitFlush(ctx context.Context, db *DB, mark []byte, timeout time.Duration) (bool, error) {
+	for deadline := time.Now().Add(timeout); ; {
 		done, err := eng.flushed(mark)
 		if done || err != nil || time.Now().After(deadline) {
 			return done, err

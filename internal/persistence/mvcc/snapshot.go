@@ -21,13 +21,14 @@ type SnapshotView struct {
 	uncounted bool
 }
 
-// Snapshot pins the state at index and returns at once; writes continue. Close it.
+// Snapshot pins the state at index and returns at once; writes continue. Close it. Read the Counts
+// for the header after the call: WriteTo corrects them only if they are not exact now.
 func (db *DB) Snapshot(index uint64) (*SnapshotView, error) {
 	v, err := db.ViewAt(index)
 	if err != nil {
 		return nil, err
 	}
-	return &SnapshotView{v, v.engine.ranges.Load() != nil}, nil
+	return &SnapshotView{v, db.CountsPending()}, nil
 }
 
 // Index returns the pinned index.
@@ -36,9 +37,9 @@ func (s *SnapshotView) Index() uint64 { return s.v.Index() }
 // Close releases the state. It may be called more than once.
 func (s *SnapshotView) Close() { s.v.Close() }
 
-// WriteTo streams the state to w, in key order. It sets h.Index. With h.Since it writes an increment;
-// the error is a CompactedError if the history does not reach back to it. Nothing is durable on return.
-// A record that cannot be read is an error.
+// WriteTo streams the state to w, in key order. It sets h.Index. With h.Since it writes an
+// increment; the error is a CompactedError if the history does not reach back to it. Nothing is
+// durable on return. A record that cannot be read is an error.
 func (s *SnapshotView) WriteTo(ctx context.Context, w io.Writer, h snapshot.Header) (f snapshot.Footer, err error) {
 	if s.v.engine == nil {
 		return f, ErrClosed
@@ -70,43 +71,9 @@ func (s *SnapshotView) WriteTo(ctx context.Context, w io.Writer, h snapshot.Head
 	return sw.Close()
 }
 
-// increment writes the newest version of every key that changed after since.
-func (v *View) increment(ctx context.Context, since uint64, sw *snapshot.Writer) error {
-	if since > v.index {
-		return &FutureIndexError{Newest: v.index}
-	}
-	if err := v.engine.pinAt(since); err != nil {
-		return err
-	}
-	defer v.engine.unpin(since)
-	if err := v.db.waitSwept(ctx, v.engine, nil, since, v.index); err != nil {
-		return err
-	}
-	h := historyView{*v, v.index}
-	var last []byte
-	err := h.history(ctx, nil, nil, since, func(item *badger.Item) error {
-		if last != nil && string(item.Key()) == string(last) {
-			return nil // versions come newest first
-		}
-		last = item.KeyCopy(last)
-		r := snapshot.Record{Key: last, Version: item.Version(), Deleted: item.IsDeletedOrExpired()}
-		if r.Deleted {
-			return sw.Write(r)
-		}
-		return item.Value(func(value []byte) error {
-			r.Value = value
-			return sw.Write(r)
-		})
-	})
-	if err != nil {
-		return err
-	}
-	return v.VerifyTables(ctx, nil)
-}
-
-// each reads the complete state, in key order, and then verifies the tables that it was read from. The slices
-// are valid during the call. It uses an iterator and not Badger's Stream, which logs what it cannot read and
-// continues.
+// each reads the complete state, in key order, and then verifies the tables that it was read from.
+// The slices are valid during the call. It uses an iterator and not Badger's Stream, which logs
+// unreadable records and continues.
 func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint64) error) error {
 	if v.engine == nil {
 		return ErrClosed
@@ -128,11 +95,16 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 	return v.VerifyTables(ctx, nil)
 }
 
-// VerifyTables verifies the blocks of the engine's tables that can have stored keys with prefix. It is called
-// after a scan that must be complete: ErrCorrupt means that the scan may have ended too early without
-// an error. Without a prefix it takes about a second for each GB of the engine. With one it reads only
-// those blocks, and the indexes of all tables, which are about 2 % of the engine.
+// VerifyTables verifies the blocks of the engine's tables that can have stored keys with prefix. It
+// is called after a scan that must be complete: ErrCorrupt means that the scan may have ended too
+// early without an error. Without a prefix it takes about a second for each GB of the engine. With
+// one it reads only those blocks, and the indexes of all tables, which are about 2 % of the engine.
 func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
+	return v.verify(func(dir string, key []byte) error { return badgerfiles.VerifyTables(ctx, dir, key, true, prefix) })
+}
+
+// verify runs a check of the engine's files, and marks the engine corrupt if it finds damage.
+func (v *View) verify(check func(dir string, key []byte) error) error {
 	if v.engine == nil {
 		return ErrClosed
 	}
@@ -142,7 +114,7 @@ func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
 	if err := v.engine.damageErr(); err != nil {
 		return err
 	}
-	err := badgerfiles.VerifyTables(ctx, v.engine.dir, v.db.opts.EncryptionKey, true, prefix)
+	err := check(v.engine.dir, v.db.opts.EncryptionKey)
 	if errors.Is(err, ErrCorrupt) {
 		v.engine.damaged(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/ioerr"
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
@@ -33,21 +33,21 @@ func (db *DB) Waits() error {
 }
 
 const (
-	// perWrite is what Badger adds to a write, at most: skip list node, log header,
+	// perWrite is the most that Badger adds to a write, in bytes: skip list node, log header,
 	// checksum, version.
 	perWrite = 160
 	// spacePoll is the time between two checks of a batch that waits for space.
 	spacePoll = 200 * time.Millisecond
 )
 
-// logBytes returns the most that is written to a memtable's log: Badger changes to
-// the next one at MemTableSize, a batch is at most 15 % of it, and log headers are
-// a little larger than what the batch's size counts.
+// logBytes returns the most that is written to a memtable's log: Badger changes to the next one at
+// MemTableSize, a batch is at most 15 % of it, and log headers are a little larger than the batch's
+// size accounts for.
 func logBytes(o BadgerOptions) int64 { return o.MemTableSize + o.MemTableSize/4 }
 
-// Headroom returns how much free disk, in bytes, the engine needs to finish work in progress without
-// new writes: the flush of every full memtable and a compaction. A node should stop accepting writes
-// before less is left; at spaceFloor applying waits.
+// Headroom returns how much free disk, in bytes, the engine needs to finish work in progress
+// without new writes: the flush of every full memtable and a compaction. A node should stop
+// accepting writes before less is left; at spaceFloor applying waits.
 func (o BadgerOptions) Headroom() int64 {
 	o = o.withDefaults()
 	return o.spaceFloor(compactionMemtables*o.MemTableSize) + int64(o.NumMemtables)*o.MemTableSize
@@ -60,8 +60,8 @@ func (o BadgerOptions) Reserve() int64 {
 	return o.spaceFloor(compactionMemtables*o.MemTableSize) + o.MemTableSize
 }
 
-// compactionMemtables is how much a compaction may write before it removes what it
-// read, in memtables: the tables of level 0 and what they overlap in the next.
+// compactionMemtables is how much a compaction may write before it removes its input, in memtables:
+// the tables of level 0 and the tables that they overlap in the next level.
 const compactionMemtables = 8
 
 // spaceFloor returns the minimum free space for writing a batch: two tables for flushes, and a
@@ -74,7 +74,8 @@ func (o BadgerOptions) spaceFloor(tables int64) int64 {
 // finish.
 const minFiles = 128
 
-// freeBytes returns the free space in the file system of dir; 0 if it has fewer than minFiles free inodes.
+// freeBytes returns the free space in the file system of dir; 0 if it has fewer than minFiles free
+// inodes.
 func freeBytes(dir string) (int64, error) {
 	_, free, files, err := filesys.Space(dir)
 	if files < minFiles {
@@ -83,8 +84,8 @@ func freeBytes(dir string) (int64, error) {
 	return free, err
 }
 
-// checkRoom refuses to open an engine if Badger could not even create its files.
-func checkRoom(dir string, o BadgerOptions) error {
+// checkSpaceToOpen refuses to open an engine if Badger could not even create its files.
+func checkSpaceToOpen(dir string, o BadgerOptions) error {
 	free, err := freeBytes(dir)
 	if err != nil {
 		return err
@@ -95,12 +96,12 @@ func checkRoom(dir string, o BadgerOptions) error {
 	return nil
 }
 
-// ErrSuperseded ends work on an engine that a snapshot has replaced: its files cannot be removed before, and
-// the new one may need their space.
-var ErrSuperseded = errors.New("a snapshot has replaced the engine meanwhile")
+// ErrSuperseded ends work on an engine that a snapshot has replaced: its files cannot be removed
+// before, and the new one may need their space.
+var ErrSuperseded = errors.New("a snapshot replaced the engine during the operation")
 
-// wait blocks until there is disk space for n more bytes: an entry of the Raft log cannot be refused,
-// but it can wait.
+// wait blocks until there is disk space for n more bytes: an entry of the Raft log cannot be
+// refused, but it can wait.
 func (s *space) wait(db *DB, eng *engineDir, n int64) error {
 	if eng.dir == "" {
 		return nil
@@ -121,7 +122,7 @@ func (s *space) wait(db *DB, eng *engineDir, n int64) error {
 			continue
 		}
 		if warn {
-			db.log.Error("applying entries waits for the disk", "error", err)
+			db.log.Error("applying entries is blocked by the disk", "error", err)
 		}
 		select {
 		case <-time.After(spacePoll):
@@ -157,8 +158,8 @@ func (s *space) reserve(eng *engineDir, o BadgerOptions) {
 	_ = s.refill(eng, o, 0)
 }
 
-// low reports whether refill has something to do: the budget is low, or the free space has fallen below
-// the minimum since the last refill.
+// low reports whether refill has something to do: the budget is low, or the free space has fallen
+// below the minimum since the last refill.
 func (s *space) low(eng *engineDir, o BadgerOptions) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,8 +170,8 @@ func (s *space) low(eng *engineDir, o BadgerOptions) bool {
 	return err != nil || free < o.spaceFloor(compactionMemtables*o.MemTableSize)
 }
 
-// refill allocates the logs and sets a new budget: the log after the active one is allocated, and must
-// be full before another is needed. n is the size of a batch larger than the usual budget.
+// refill allocates the logs and sets a new budget: the log after the active one is allocated, and
+// must be full before another is needed. n is the size of a batch larger than the usual budget.
 func (s *space) refill(eng *engineDir, o BadgerOptions, n int64) error {
 	s.budget = 0
 	free, err := freeBytes(eng.dir)
@@ -206,7 +207,7 @@ func classifyOpen(dir string, err error) error {
 	return fmt.Errorf("%w: %s: %w", ErrCorrupt, dir, err)
 }
 
-// Usage is what the engine's files take on disk.
+// Usage is the disk usage of the engine's files.
 type Usage = badgerfiles.Usage
 
 // Usage adds up the files; all zero in memory.

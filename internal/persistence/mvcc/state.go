@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 const (
@@ -19,10 +19,10 @@ const (
 type state struct {
 	// Durable: everything at or below this index survives a power cut.
 	Durable uint64 `json:"durable_index"`
-	// Floor is the oldest index that can be read. It is written before Badger may
-	// drop older versions, so that no start offers what is gone.
+	// Floor is the oldest index that can be read. It is written before Badger may drop older
+	// versions, so that no start offers versions that were dropped.
 	Floor uint64 `json:"floor"`
-	// HistoryBytes and HistoryVersions approximate what was written after Floor.
+	// HistoryBytes and HistoryVersions approximate the writes after Floor.
 	HistoryBytes    int64 `json:"history_bytes,omitempty"`
 	HistoryVersions int64 `json:"history_versions,omitempty"`
 	// LogState describes the logs of the memtables and their durable records.

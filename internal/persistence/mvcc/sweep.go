@@ -15,10 +15,10 @@ import (
 )
 
 // The sweeper replaces a range tombstone by tombstones of its index, one for each key that existed
-// before it, as if the entry had deleted each key. A crash may leave any part of them; the next start
-// begins again with the keys as they were before the entry. It also writes the tombstones again that exist
-// already: after a crash records may have been written again, into newer tables than their tombstones, and
-// a compaction of the older tables would drop the tombstones alone.
+// before it, as if the entry had deleted each key. A crash may leave any part of them; the next
+// start begins again with the keys as they were before the entry. It also writes the tombstones
+// again that exist already: after a crash records may have been written again, into newer tables
+// than their tombstones, and a compaction of the older tables would drop the tombstones alone.
 //
 // A range tombstone is removed when Badger has all tombstones. So a reader loads the list of range
 // tombstones before it opens the iterator or gets the key.
@@ -51,7 +51,7 @@ func (db *DB) sweeper() {
 		if err == nil || db.closed.Load() || errors.Is(err, ErrSuperseded) {
 			continue
 		}
-		db.log.Warn("removing what was deleted by prefix; trying again", "error", err)
+		db.log.Warn("sweeping keys deleted by prefix failed; retrying", "error", err)
 		select {
 		case <-db.closing.Done():
 			return
@@ -111,7 +111,7 @@ func (db *DB) sweepRange(eng *engineDir, c rangeTombstone) error {
 		}
 		failpoint.Hit("sweep.after-step")
 		if count += s.alive; s.from == nil {
-			db.log.Debug("removed what was deleted by prefix", "index", c.Index, "keys", count, "took", time.Since(begin))
+			db.log.Debug("swept keys deleted by prefix", "index", c.Index, "keys", count, "took", time.Since(begin))
 			break
 		}
 		if eng.throttle.Writing() {
@@ -129,14 +129,16 @@ type sweepStep struct {
 	of rangeTombstone
 	// from is the stored key where the next step begins; nil after the last.
 	from []byte
-	// dead are the stored keys to delete, and alive how many users' keys were there before the entry.
+	// dead are the stored keys to delete, and alive how many users' keys were there before the
+	// entry.
 	dead  [][]byte
 	bytes int64
 	alive int
 }
 
-// read finds the keys for the next tombstones. It reads the state before the entry, even for a key that
-// has its tombstone already: those of its deadline and its hold may be missing after a crash.
+// read finds the keys for the next tombstones. It reads the state before the entry, even for a key
+// that has its tombstone already: the tombstones of its deadline and its session's hold may be
+// missing after a crash.
 func (s *sweepStep) read(eng *engineDir) error {
 	view := eng.bdb.NewTransactionAt(s.of.Index, false)
 	defer view.Discard()
@@ -158,7 +160,7 @@ func (s *sweepStep) read(eng *engineDir) error {
 		}
 		steps++
 		switch {
-		case met: // an older one
+		case met: // an older version
 		case item.Version() == s.of.Index:
 			own = !item.IsDeletedOrExpired()
 		default:
@@ -175,7 +177,8 @@ func (s *sweepStep) read(eng *engineDir) error {
 	return it.Err()
 }
 
-// add adds the tombstones of a key that the entry deleted. own: the entry then wrote a new record of it.
+// add adds the tombstones of a key that the entry deleted. own means that the entry then wrote a
+// new record of it.
 func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, own bool) error {
 	var b keyRefs
 	err := item.Value(func(value []byte) (err error) {
@@ -202,7 +205,8 @@ func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, own
 	return nil
 }
 
-// newestVersion returns the newest version of a key, and whether it is a record; 0 if there is none.
+// newestVersion returns the newest version of a key, and whether it is a record; 0 if there is
+// none.
 func (eng *engineDir) newestVersion(view *badger.Txn, key []byte) (version uint64, exists bool, err error) {
 	it := eng.iterateKey(view, key, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
@@ -242,8 +246,8 @@ func (eng *engineDir) writeDeletions(keys [][]byte, index uint64) error {
 	return batch.Flush()
 }
 
-// countHidden subtracts the keys that a range tombstone hides from Counts. It runs before the sweep,
-// which takes many times as long.
+// countHidden subtracts the keys that a range tombstone hides from Counts. It runs before the
+// sweep, which takes many times as long.
 func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 	view := eng.bdb.NewTransactionAt(x.Index-1, false)
 	defer view.Discard()
@@ -269,10 +273,10 @@ func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 	return nil
 }
 
-// endRange removes a range tombstone whose keys have their tombstones. If it is in state.json, the tombstones
-// are fsynced first, then it is removed there, and only then may the history before it be dropped. The marks of
-// the logs are renewed with it: a start must find the tombstones, or see that what they delete is in no log that
-// Badger reads again (badgerfiles.Logs).
+// endRange removes a range tombstone whose keys have their tombstones. If it is in state.json, the
+// tombstones are fsynced first, then it is removed there, and only then may the history before it
+// be dropped. The marks of the logs are renewed with it: a start must find the tombstones, or see
+// that the keys that they delete are in no log that Badger reads again (badgerfiles.Logs).
 func (eng *engineDir) endRange(c rangeTombstone) error {
 	eng.tombstoneMu.Lock()
 	defer eng.tombstoneMu.Unlock()
@@ -296,7 +300,7 @@ func (eng *engineDir) endRange(c rangeTombstone) error {
 			return list
 		})
 		if err := eng.writeState(); err != nil {
-			eng.logs.KeepBoth(logsBefore) // state.json may have either
+			eng.logs.KeepBoth(logsBefore) // state.json may have the old content or the new
 			return err
 		}
 		failpoint.Hit("sweep.after-state")

@@ -17,9 +17,9 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// After a crash the log is applied again, and Badger reads logs of memtables again, so a record that was
-// deleted may be in a newer table than its tombstone. The sweeper then writes the tombstone again: a
-// compaction of the older tables drops the first one.
+// After a crash the log is applied again, and Badger reads logs of memtables again, so a record
+// that was deleted may be in a newer table than its tombstone. The sweeper then writes the
+// tombstone again: a compaction of the older tables drops the first one.
 func TestTombstonesAreWrittenAgain(t *testing.T) {
 	db := openTest(t, Options{InMemory: true, Badger: small, RangeAfter: 1, withoutSweeper: true})
 	a, b := keys.KVKey([]byte("a")), keys.KVKey([]byte("b"))

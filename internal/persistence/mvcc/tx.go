@@ -15,7 +15,7 @@ type Tx struct {
 	u       *Update
 	index   uint64
 	number  uint64  // counts entries; 0 = none begun
-	touched []*cell // what this entry wrote, each once
+	touched []*cell // the keys that this entry wrote, each once
 
 	prefixes prefixes
 	// ranges are the prefixes of users' keys for which the entry leaves a range tombstone.
@@ -33,7 +33,8 @@ func (t *Tx) cell(key []byte) *cell {
 	return t.u.newCell(key)
 }
 
-// Get reads a key: what this entry wrote, or the state before it. The value may be kept but not changed.
+// Get reads a key: this entry's own write, or the state before it. The value may be kept but not
+// changed.
 func (t *Tx) Get(key []byte) (value []byte, found bool, err error) {
 	if t.u.err != nil {
 		return nil, false, t.u.err
@@ -52,8 +53,8 @@ func (t *Tx) Get(key []byte) (value []byte, found bool, err error) {
 	return value, c.found, err
 }
 
-// Set writes a key. It keeps value, which must not be changed afterwards and is at most keys.MaxRecordLen
-// long; key is copied.
+// Set writes a key. It keeps value, which must not be changed afterwards and is at most
+// keys.MaxRecordLen long; key is copied.
 func (t *Tx) Set(key, value []byte) {
 	if len(value) > keys.MaxRecordLen {
 		t.u.Fail(fmt.Errorf("entry %d: %w: record of %d bytes, at most %d", t.index, keys.ErrValueTooLarge, len(value), keys.MaxRecordLen))
@@ -81,7 +82,7 @@ func (t *Tx) put(key []byte, next content, exists bool) {
 	c.next, c.exists = next, exists
 }
 
-// Rollback drops what this entry wrote so far.
+// Rollback drops this entry's writes so far.
 func (t *Tx) Rollback() {
 	for _, c := range t.touched {
 		c.tx, c.next = 0, content{}
@@ -91,8 +92,8 @@ func (t *Tx) Rollback() {
 	t.ranges = nil
 }
 
-// finish reduces what the entry wrote to its net effect, one write for each key, in byte order of the keys,
-// and makes it the state that the next entry reads.
+// finish reduces the entry's writes to their net effect, one write for each key, in byte order of
+// the keys, and makes that the state that the next entry reads.
 func (t *Tx) finish() {
 	if len(t.touched) > 1 {
 		sortCells(t.touched)
@@ -139,9 +140,9 @@ func (u *Update) counter(key []byte) *int64 {
 	return nil
 }
 
-// Scan calls fn for each key with prefix, in byte order, with the state as Get reads it when Scan is called:
-// fn may write, but Scan does not show it. The slices are valid during the call. ErrStop ends the scan without
-// an error.
+// Scan calls fn for each key with prefix, in byte order, with the state as Get reads it when Scan
+// is called: fn may write, but Scan does not show it. The slices are valid during the call. ErrStop
+// ends the scan without an error.
 func (t *Tx) Scan(prefix []byte, fn func(key, value []byte) error) error {
 	return t.scan(prefix, func(c shownCell) error {
 		value, err := t.u.complete(c.key, c.content)
@@ -200,7 +201,7 @@ type shownCell struct {
 	found bool
 }
 
-// overlay lists what this run changed under prefix, in byte order.
+// overlay lists this run's changes under prefix, in byte order.
 func (t *Tx) overlay(prefix []byte) []shownCell {
 	var changed []*cell
 	p := string(prefix)

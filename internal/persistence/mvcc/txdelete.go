@@ -12,9 +12,9 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// prefixes are the prefixes that an entry has deleted, so that an entry of many such operations reads each key
-// of the state before it once. The cost of an entry is then bounded by the state and by its own size, not by
-// their product. Every node pays it whenever it applies the entry.
+// prefixes are the prefixes that an entry has deleted, so that an entry of many such operations
+// reads each key of the state before it once. The cost of an entry is then bounded by the state and
+// by its own size, not by their product. Every node pays it whenever it applies the entry.
 type prefixes struct {
 	// gone are the prefixes deleted, in byte order; none is a prefix of another.
 	gone [][]byte
@@ -59,7 +59,7 @@ func (p *prefixes) covering(key []byte) []byte {
 	return nil
 }
 
-// add adds a prefix that covering does not find; it replaces those that begin with it.
+// add adds a prefix that covering does not find; it replaces the prefixes that begin with it.
 func (p *prefixes) add(prefix []byte) {
 	from, found := slices.BinarySearchFunc(p.gone, prefix, bytes.Compare)
 	if found {
@@ -94,7 +94,7 @@ func (t *Tx) DeleteRange(prefix []byte) error {
 	}
 	t.remove(own)
 	if t.prefixes.covering(stored) != nil {
-		return nil // only its own writes can be left there
+		return nil // only the entry's own writes can be left there
 	}
 	few, all, err := t.listIfFew(stored)
 	switch {
@@ -146,7 +146,7 @@ func (t *Tx) remove(list []keyRefs) {
 	}
 }
 
-// writtenUnder lists what the entry itself has written under a stored prefix.
+// writtenUnder lists the entry's own writes under a stored prefix.
 func (t *Tx) writtenUnder(prefix []byte) (own []keyRefs, err error) {
 	for _, c := range t.prefixes.set {
 		if c.tx != t.number || !c.exists || !bytes.HasPrefix(c.key, prefix) {
@@ -162,8 +162,8 @@ func (t *Tx) writtenUnder(prefix []byte) (own []keyRefs, err error) {
 	return own, nil
 }
 
-// listIfFew lists what existed under a stored prefix before the entry and still does, if that takes
-// little work; all reports whether the list is complete.
+// listIfFew lists the keys under a stored prefix that existed before the entry and still exist, if
+// that takes little work; all reports whether the list is complete.
 func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 	defer func() {
 		if err != nil {
@@ -210,7 +210,7 @@ func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 	return few, true, nil
 }
 
-// hides reports whether a range tombstone of this entry deletes what a stored key had before.
+// hides reports whether a range tombstone of this entry deletes the earlier record of a stored key.
 func (t *Tx) hides(stored []byte) bool {
 	if len(t.ranges) == 0 {
 		return false
@@ -219,8 +219,8 @@ func (t *Tx) hides(stored []byte) bool {
 	return ok && slices.ContainsFunc(t.ranges, func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) })
 }
 
-// applyRanges makes the entry's writes count as if no key had existed under its range tombstones: the sweeper
-// counts and deletes those that did.
+// applyRanges makes the entry's writes count as if no key had existed under its range tombstones:
+// the sweeper counts and deletes the keys that did.
 func (t *Tx) applyRanges() {
 	if len(t.ranges) == 0 {
 		return

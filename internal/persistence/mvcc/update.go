@@ -9,6 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
@@ -21,14 +22,16 @@ type Change struct {
 	// Large: Value is missing, because the entries of one Commit wrote more than is kept in
 	// memory. The engine's history has it.
 	Large bool
-	// Prefix: every key with the prefix Key was deleted, except those that another change of the same index
-	// writes. Backlog lists them one by one. It comes before the other changes of its index.
+	// Prefix: every key with the prefix Key was deleted, except those that another change of the
+	// same index writes. Backlog lists them one by one. It comes before the other changes of its
+	// index.
 	Prefix bool
 }
 
-// Update applies a run of entries. Each entry reads the state at its index minus one: the engine's at
-// first-1, and what earlier entries of the run wrote. The state at first-1 never changes, even if the
-// engine has later versions already. So applying an entry again reads and writes exactly the same.
+// Update applies a run of entries. Each entry reads the state at its index minus one: the engine's
+// at first-1, and the writes of earlier entries of the run. The state at first-1 never changes,
+// even if the engine has later versions already. So applying an entry again reads and writes
+// exactly the same.
 //
 // Only one Update may be open. Commit ends it.
 type Update struct {
@@ -50,7 +53,7 @@ type Update struct {
 	err     error
 }
 
-// cell is what an Update knows about one key.
+// cell is an Update's cached state of one key.
 type cell struct {
 	key []byte
 	// content and found are those after the last finished entry, if known.
@@ -73,7 +76,7 @@ type write struct {
 
 func (w *write) size() int64 { return int64(len(w.key) + w.content.size()) }
 
-// maxReusedCells bounds what a big Update leaves allocated for the next one.
+// maxReusedCells bounds the cells that a large Update leaves allocated for the next one.
 const maxReusedCells = 4096
 
 // NewUpdate begins applying entries from index first on.
@@ -92,7 +95,7 @@ func (db *DB) NewUpdate(first uint64) *Update {
 	}
 	base := first - min(first, 1)
 	if floor := eng.floor.Load(); base < floor {
-		// Some of what these entries read is gone: applying them would diverge.
+		// Some versions that these entries read were dropped, so applying them would diverge.
 		u.Fail(fmt.Errorf("applying entry %d: %w", first, &CompactedError{Oldest: floor}))
 	}
 	u.view = eng.bdb.NewTransactionAt(base, false)
@@ -124,7 +127,8 @@ func (u *Update) reset() {
 	u.ranges, u.rangeAt = nil, 0
 }
 
-// At begins the next entry. Indexes must not decrease. The Tx of the entry before must not be used any more.
+// At begins the next entry. Indexes must not decrease. The Tx of the entry before must not be used
+// any more.
 func (u *Update) At(index uint64) *Tx {
 	u.tx.finish()
 	if index < max(u.tx.index, u.first) {
@@ -138,9 +142,9 @@ func (u *Update) At(index uint64) *Tx {
 	return &u.tx
 }
 
-// Full reports whether the entries so far must be committed before another is applied: they have written much,
-// or the last has left a range tombstone, which later ones must find in the engine. The state does not depend
-// on how entries are divided into runs.
+// Full reports whether the entries so far must be committed before another is applied: they have
+// written much, or the last has left a range tombstone, which later ones must find in the engine.
+// The state does not depend on how entries are divided into runs.
 func (u *Update) Full() bool {
 	u.tx.finish()
 	return u.bytes >= writeBytes || u.rangeAt > 0
@@ -169,7 +173,8 @@ func (u *Update) newCell(key []byte) *cell {
 	return c
 }
 
-// load reads a cell, from the view if necessary. If it has just read the complete record it returns it.
+// load reads a cell, from the view if necessary. If it has just read the complete record it returns
+// it.
 func (u *Update) load(c *cell) (record []byte, err error) {
 	if c.known {
 		return nil, nil
@@ -189,10 +194,17 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 	return record, nil
 }
 
-// Commit writes what the entries wrote and publishes last, which must not be below the last entry's index. It
-// returns the changes in order of index, then key. Nothing is durable yet; the Raft log is. After an error the
-// engine may have any part of the run, so the process must end; the next start applies the entries again.
+// Commit writes the entries' changes and publishes last, which must not be below the last entry's
+// index. It returns the changes in order of index, then key. Nothing is durable yet; the Raft log
+// is. After an error the engine may have any part of the run, so the process must end; the next
+// start applies the entries again.
 func (u *Update) Commit(last uint64) ([]Change, error) {
+	return u.CommitWith(last, func([]Change) error { return nil })
+}
+
+// CommitWith is Commit, and calls derive with the changes before it publishes them. So data that is
+// derived from the changes is never older than a view.
+func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change, error) {
 	begin := time.Now()
 	u.tx.finish()
 	if u.engine == nil {
@@ -209,7 +221,7 @@ func (u *Update) Commit(last uint64) ([]Change, error) {
 	if len(u.writes) > 0 {
 		u.engine.newestWrite.Store(max(u.engine.newestWrite.Load(), u.writes[len(u.writes)-1].index))
 		if err := u.write(); err != nil {
-			u.db.recent.forget() // it is not known what was written
+			u.db.recent.forget() // any part of the run may have been written
 			return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
 		}
 	}
@@ -218,13 +230,16 @@ func (u *Update) Commit(last uint64) ([]Change, error) {
 	u.engine.services.Add(u.svcs)
 	if u.rangeAt > 0 {
 		u.engine.addRanges(u.rangeAt, u.ranges)
-		u.db.recent.forget() // it may have keys with the prefixes
+		u.db.recent.forget() // the cache may have keys with the prefixes
 	} else {
 		u.remember(last)
 	}
 	u.engine.gaps.wrote(u.writes, u.rangeAt, u.ranges)
 	changes := u.changes()
 	u.db.metrics.committed(begin, changes)
+	if err := derive(changes); err != nil {
+		return nil, fmt.Errorf("committing entries up to %d: %w", last, err)
+	}
 	u.db.Publish(last)
 	if u.rangeAt > 0 {
 		u.db.wakeSweeper()
@@ -232,7 +247,7 @@ func (u *Update) Commit(last uint64) ([]Change, error) {
 	return changes, nil
 }
 
-// remember caches what this run read and wrote.
+// remember caches the records that this run read and wrote.
 func (u *Update) remember(last uint64) {
 	for _, c := range u.cells {
 		switch {
@@ -308,8 +323,8 @@ func (u *Update) writeSome(writes []write, kept *int) error {
 	return batch.Flush()
 }
 
-// writeAtomically is for an engine without a Raft log: no replay would complete half a batch after a
-// crash, so the batch is one Badger transaction, which is atomic. The entries have one index.
+// writeAtomically is for an engine without a Raft log: no replay would complete half a batch after
+// a crash, so the batch is one Badger transaction, which is atomic. The entries have one index.
 func (u *Update) writeAtomically() error {
 	txn := u.engine.bdb.NewTransactionAt(u.tx.index, true)
 	defer txn.Discard()
@@ -358,9 +373,7 @@ func (eng *engineDir) get(view *badger.Txn, key []byte) ([]byte, bool, error) {
 	if err != nil {
 		return nil, false, fmt.Errorf("reading %q: %w", key, err)
 	}
-	var value []byte
-	// The slice given to the function belongs to item, which nothing else uses.
-	err = item.Value(func(v []byte) error { value = v; return nil })
+	value, err := badgerfiles.TakeValue(item)
 	if err != nil {
 		return nil, false, fmt.Errorf("reading %q: %w", key, err)
 	}

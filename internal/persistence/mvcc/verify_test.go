@@ -67,7 +67,8 @@ func TestACancelledCheckIsNoDamage(t *testing.T) {
 }
 
 // Damage in a table that was intact when it was first read: a scan of the damaged part ends there
-// without an error, and VerifyTables reports it afterwards. VerifyTables for another prefix does not read that part.
+// without an error, and VerifyTables reports it afterwards. VerifyTables for another prefix does
+// not read that part.
 func TestDamageWithinAPrefix(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
@@ -123,8 +124,8 @@ func TestASnapshotFindsDamage(t *testing.T) {
 	}
 }
 
-// damageBlock changes a byte of a record whose key has the prefix. Records have 300,000 bytes, so each has a
-// block of its own; the last block of a table belongs to every read.
+// damageBlock changes a byte of a record whose key has the prefix. Records have 300,000 bytes, so
+// each has a block of its own; the last block of a table belongs to every read.
 func damageBlock(t *testing.T, dir string, prefix []byte) {
 	t.Helper()
 	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))

@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// View is the state at one index. It keeps the history and the engine's files until Close, so keep it short.
-// One goroutine at a time may use it.
+// View is the state at one index. It keeps the history and the engine's files until Close, so keep
+// it short. One goroutine at a time may use it.
 type View struct {
 	db     *DB
 	engine *engineDir
@@ -81,13 +81,17 @@ func (v *View) Get(storedKey []byte) (value []byte, found bool, err error) {
 
 // KV reads a user's key; ErrKeyNotFound if it is absent.
 func (v *View) KV(key []byte) (*record.KV, error) {
-	kv := new(record.KV)
-	found, err := keys.Read(v, keys.KVKey(key), kv)
+	stored := keys.KVKey(key)
+	value, found, err := v.Get(stored)
 	if err != nil {
 		return nil, err
 	}
 	if !found {
 		return nil, ErrKeyNotFound
+	}
+	kv, err := keys.DecodeKV(value)
+	if err != nil {
+		return nil, fmt.Errorf("record %q: %w", stored, err)
 	}
 	return kv, nil
 }
@@ -104,6 +108,11 @@ func (v *View) Scan(prefix, start []byte, fn func(key, value []byte) error) erro
 // ScanKeys is Scan without the values.
 func (v *View) ScanKeys(prefix, start []byte, fn func(key []byte) error) error {
 	return v.scan(prefix, start, false, func(item *badger.Item) error { return fn(item.Key()) })
+}
+
+// ScanVersions is ScanKeys with the index at which each key was written.
+func (v *View) ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error {
+	return v.scan(prefix, start, false, func(item *badger.Item) error { return fn(item.Key(), item.Version()) })
 }
 
 func (v *View) scan(prefix, start []byte, values bool, fn func(*badger.Item) error) (err error) {
@@ -160,12 +169,13 @@ func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	return item.Version(), nil
 }
 
-// DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history has no deletion.
+// DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history
+// has no deletion.
 func (v *View) DeletedAt(key []byte) (uint64, error) {
 	if v.engine == nil {
 		return 0, ErrClosed
 	}
-	stored, ranges := keys.KVKey(key), v.engine.ranges.Load() // before the iterator: see sweeper
+	stored, ranges := keys.KVKey(key), v.engine.ranges.Load() // load before opening the iterator; sweep.go says why
 	it := v.engine.iterateKey(v.txn, stored, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
 	if it.Rewind(); !it.Valid() {
@@ -182,7 +192,11 @@ func (v *View) DeletedAt(key []byte) (uint64, error) {
 	return index, nil
 }
 
-// AppliedAt returns about when this node applied an index up to the view's, by its own clock; zero if it does not know.
+// Deletions calls fn for each range in which users' keys were deleted, also before the history.
+func (v *View) Deletions(fn func(keys.Deletion)) error { return keys.ReadDeletions(v, fn) }
+
+// AppliedAt returns about when this node applied an index up to the view's, by its own clock; zero
+// if it does not know.
 func (v *View) AppliedAt(index uint64) time.Time { return v.db.ages.timeOf(index, time.Now()) }
 
 // Restoring reads the restore in progress; nil if there is none.

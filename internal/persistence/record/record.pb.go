@@ -24,6 +24,117 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Status is the result of a check. A higher number is worse.
+type Status int32
+
+const (
+	Status_STATUS_UNSPECIFIED Status = 0
+	Status_PASSING            Status = 1
+	Status_WARNING            Status = 2
+	Status_CRITICAL           Status = 3
+)
+
+// Enum value maps for Status.
+var (
+	Status_name = map[int32]string{
+		0: "STATUS_UNSPECIFIED",
+		1: "PASSING",
+		2: "WARNING",
+		3: "CRITICAL",
+	}
+	Status_value = map[string]int32{
+		"STATUS_UNSPECIFIED": 0,
+		"PASSING":            1,
+		"WARNING":            2,
+		"CRITICAL":           3,
+	}
+)
+
+func (x Status) Enum() *Status {
+	p := new(Status)
+	*p = x
+	return p
+}
+
+func (x Status) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Status) Descriptor() protoreflect.EnumDescriptor {
+	return file_internal_persistence_record_record_proto_enumTypes[0].Descriptor()
+}
+
+func (Status) Type() protoreflect.EnumType {
+	return &file_internal_persistence_record_record_proto_enumTypes[0]
+}
+
+func (x Status) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Status.Descriptor instead.
+func (Status) EnumDescriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{0}
+}
+
+type Check_Kind int32
+
+const (
+	Check_KIND_UNSPECIFIED Check_Kind = 0
+	Check_TTL              Check_Kind = 1 // critical unless it is updated within ttl
+	Check_HTTP             Check_Kind = 2 // requests target; 2xx is passing, 429 is warning, all else is critical
+	Check_TCP              Check_Kind = 3 // connects to target
+	Check_PASSIVE          Check_Kind = 4 // keeps the status of its last update
+	Check_GRPC             Check_Kind = 5 // calls grpc.health.v1.Health/Check of target; only SERVING is passing
+)
+
+// Enum value maps for Check_Kind.
+var (
+	Check_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "TTL",
+		2: "HTTP",
+		3: "TCP",
+		4: "PASSIVE",
+		5: "GRPC",
+	}
+	Check_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"TTL":              1,
+		"HTTP":             2,
+		"TCP":              3,
+		"PASSIVE":          4,
+		"GRPC":             5,
+	}
+)
+
+func (x Check_Kind) Enum() *Check_Kind {
+	p := new(Check_Kind)
+	*p = x
+	return p
+}
+
+func (x Check_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Check_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_internal_persistence_record_record_proto_enumTypes[1].Descriptor()
+}
+
+func (Check_Kind) Type() protoreflect.EnumType {
+	return &file_internal_persistence_record_record_proto_enumTypes[1]
+}
+
+func (x Check_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Check_Kind.Descriptor instead.
+func (Check_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4, 0}
+}
+
 // KV is the value under "kv:" + key.
 type KV struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -134,28 +245,39 @@ func (x *KV) GetLockCount() uint64 {
 	return 0
 }
 
-// Service is the value under "svc:" + name + "/" + id: one instance of a service.
-// When it expires is in its Lease, so that a heartbeat does not change it.
+// Service is the value under "svc:" + name + "/" + id: one instance of a service. Its deadline is in
+// its Lease, so that a heartbeat does not change it. It is also the command that registers the
+// instance; apply then sets the indexes.
 type Service struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// data is what the engine's SetService was given; empty for one with fields.
+	// data is the argument of the engine's SetService; empty for an instance with fields.
 	Data        []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	CreateIndex uint64 `protobuf:"varint,2,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
 	ModifyIndex uint64 `protobuf:"varint,3,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
 	Name        string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	Id          string `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`
-	// node is the member it was registered on, who runs its checks.
+	// id is unique among the instances of the service.
+	Id string `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`
+	// node is the id of the instance's node. If that node is a living member, it runs the active
+	// checks.
 	Node    string   `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
 	Address string   `protobuf:"bytes,8,opt,name=address,proto3" json:"address,omitempty"`
 	Port    uint32   `protobuf:"varint,9,opt,name=port,proto3" json:"port,omitempty"`
 	Tags    []string `protobuf:"bytes,10,rep,name=tags,proto3" json:"tags,omitempty"`
-	// meta is sorted by key.
-	Meta []*Pair `protobuf:"bytes,11,rep,name=meta,proto3" json:"meta,omitempty"`
-	// ttl in nanoseconds; 0 = until it is deregistered.
+	Meta    []*Pair  `protobuf:"bytes,11,rep,name=meta,proto3" json:"meta,omitempty"`
+	// ttl is in nanoseconds of cluster time; 0 = until it is deregistered.
 	Ttl    int64    `protobuf:"varint,12,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Checks []*Check `protobuf:"bytes,13,rep,name=checks,proto3" json:"checks,omitempty"`
-	// extra is that of konsul.command.v1.ServiceSet.
-	Extra         []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
+	// extra is a JSON object with the fields that Konsul only stores and returns, such as Proxy.
+	Extra []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
+	// depends_on_node makes the health of the node a part of the health of the instance.
+	DependsOnNode bool `protobuf:"varint,15,opt,name=depends_on_node,json=dependsOnNode,proto3" json:"depends_on_node,omitempty"`
+	// inherits_address is set if the instance has no address of its own. Then address is the one that
+	// the node had at the registration.
+	InheritsAddress bool `protobuf:"varint,16,opt,name=inherits_address,json=inheritsAddress,proto3" json:"inherits_address,omitempty"`
+	// local_id identifies the instance on its node, if id does not (registry.ServiceID).
+	LocalId string `protobuf:"bytes,17,opt,name=local_id,json=localId,proto3" json:"local_id,omitempty"`
+	// weights is unset if both weights are 1.
+	Weights       *Weights `protobuf:"bytes,18,opt,name=weights,proto3" json:"weights,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +403,89 @@ func (x *Service) GetExtra() []byte {
 	return nil
 }
 
+func (x *Service) GetDependsOnNode() bool {
+	if x != nil {
+		return x.DependsOnNode
+	}
+	return false
+}
+
+func (x *Service) GetInheritsAddress() bool {
+	if x != nil {
+		return x.InheritsAddress
+	}
+	return false
+}
+
+func (x *Service) GetLocalId() string {
+	if x != nil {
+		return x.LocalId
+	}
+	return ""
+}
+
+func (x *Service) GetWeights() *Weights {
+	if x != nil {
+		return x.Weights
+	}
+	return nil
+}
+
+// Weights are the shares of the traffic that an instance asks for, by its status.
+type Weights struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Passing       uint32                 `protobuf:"varint,1,opt,name=passing,proto3" json:"passing,omitempty"`
+	Warning       uint32                 `protobuf:"varint,2,opt,name=warning,proto3" json:"warning,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Weights) Reset() {
+	*x = Weights{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Weights) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Weights) ProtoMessage() {}
+
+func (x *Weights) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Weights.ProtoReflect.Descriptor instead.
+func (*Weights) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Weights) GetPassing() uint32 {
+	if x != nil {
+		return x.Passing
+	}
+	return 0
+}
+
+func (x *Weights) GetWarning() uint32 {
+	if x != nil {
+		return x.Warning
+	}
+	return 0
+}
+
+// Pair is an entry of a map. A list of pairs is sorted by key and has each key once, because
+// protobuf encodes a map in no fixed order.
 type Pair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -291,7 +496,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +508,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +521,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{2}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Pair) GetKey() string {
@@ -333,35 +538,65 @@ func (x *Pair) GetValue() string {
 	return ""
 }
 
-// Check is a check of a service instance (inside Service) or the value under
-// "chk:" + node + "/" + id.
+// Check is a check of an instance (inside Service), or the value under "chk:" + node + "/" + id.
+// Commands have it, too; apply then sets the output and the indexes.
 type Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// kind and status are numbers of konsul.command.v1.Check.
-	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Kind          uint32 `protobuf:"varint,3,opt,name=kind,proto3" json:"kind,omitempty"`
-	Target        string `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
-	Interval      int64  `protobuf:"varint,5,opt,name=interval,proto3" json:"interval,omitempty"`
-	Timeout       int64  `protobuf:"varint,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	Ttl           int64  `protobuf:"varint,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// id is unique within the instance or the node.
+	Id   string     `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name string     `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Kind Check_Kind `protobuf:"varint,3,opt,name=kind,proto3,enum=konsul.record.v1.Check_Kind" json:"kind,omitempty"`
+	// target is a URL for HTTP, host:port for TCP, and host:port or host:port/service for GRPC.
+	Target string `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
+	// interval, timeout and ttl are in nanoseconds.
+	Interval int64 `protobuf:"varint,5,opt,name=interval,proto3" json:"interval,omitempty"`
+	Timeout  int64 `protobuf:"varint,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	Ttl      int64 `protobuf:"varint,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// passing_after and critical_after are the numbers of consecutive results that change the
+	// status; 0 means 1.
 	PassingAfter  uint32 `protobuf:"varint,8,opt,name=passing_after,json=passingAfter,proto3" json:"passing_after,omitempty"`
 	CriticalAfter uint32 `protobuf:"varint,9,opt,name=critical_after,json=criticalAfter,proto3" json:"critical_after,omitempty"`
-	Status        uint32 `protobuf:"varint,10,opt,name=status,proto3" json:"status,omitempty"`
-	Output        string `protobuf:"bytes,11,opt,name=output,proto3" json:"output,omitempty"`
-	CreateIndex   uint64 `protobuf:"varint,12,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
-	// modify_index is that of the last change of the status.
+	// status in a command is the initial status; unspecified means CRITICAL.
+	Status      Status `protobuf:"varint,10,opt,name=status,proto3,enum=konsul.record.v1.Status" json:"status,omitempty"`
+	Output      string `protobuf:"bytes,11,opt,name=output,proto3" json:"output,omitempty"`
+	CreateIndex uint64 `protobuf:"varint,12,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
+	// modify_index is the index of the last change of the status.
 	ModifyIndex uint64 `protobuf:"varint,13,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
-	// extra and deregister_after are those of konsul.command.v1.Check.
-	Extra           []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
-	DeregisterAfter int64  `protobuf:"varint,15,opt,name=deregister_after,json=deregisterAfter,proto3" json:"deregister_after,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// extra is a JSON object with the fields that Konsul only stores and returns, such as the
+	// definition of a check that a client runs. It may contain secrets.
+	Extra []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
+	// deregister_after is how long the check may be critical before its instance is deregistered, in
+	// nanoseconds; 0 = forever.
+	DeregisterAfter int64 `protobuf:"varint,15,opt,name=deregister_after,json=deregisterAfter,proto3" json:"deregister_after,omitempty"`
+	// node_scoped is set if id identifies the check on its node, and not only within its instance
+	// (registry.CheckID).
+	NodeScoped bool   `protobuf:"varint,16,opt,name=node_scoped,json=nodeScoped,proto3" json:"node_scoped,omitempty"`
+	Notes      string `protobuf:"bytes,17,opt,name=notes,proto3" json:"notes,omitempty"`
+	// method, headers and body describe the request of an HTTP check. The default method is GET. The
+	// headers are sorted by name. Headers and body may contain secrets.
+	Method  string    `protobuf:"bytes,18,opt,name=method,proto3" json:"method,omitempty"`
+	Headers []*Header `protobuf:"bytes,19,rep,name=headers,proto3" json:"headers,omitempty"`
+	Body    string    `protobuf:"bytes,20,opt,name=body,proto3" json:"body,omitempty"`
+	// tls makes a TCP or GRPC check use TLS. The URL of an HTTP check says that itself. The
+	// certificate must have tls_server_name, by default the target's host, unless tls_skip_verify is
+	// set.
+	TlsSkipVerify bool   `protobuf:"varint,21,opt,name=tls_skip_verify,json=tlsSkipVerify,proto3" json:"tls_skip_verify,omitempty"`
+	Tls           bool   `protobuf:"varint,22,opt,name=tls,proto3" json:"tls,omitempty"`
+	TlsServerName string `protobuf:"bytes,23,opt,name=tls_server_name,json=tlsServerName,proto3" json:"tls_server_name,omitempty"`
+	// confined is set if the token that registered the check had no rights over checks. The check
+	// then connects only to addresses that command.MayConnect allows, and its output has no data of
+	// the target.
+	Confined bool `protobuf:"varint,24,opt,name=confined,proto3" json:"confined,omitempty"`
+	// member is the id of the member whose loopback interface has the target. Only checks of the
+	// shared node (SharedNode) have it.
+	Member        string `protobuf:"bytes,30,opt,name=member,proto3" json:"member,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -373,7 +608,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -386,7 +621,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{3}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Check) GetId() string {
@@ -403,11 +638,11 @@ func (x *Check) GetName() string {
 	return ""
 }
 
-func (x *Check) GetKind() uint32 {
+func (x *Check) GetKind() Check_Kind {
 	if x != nil {
 		return x.Kind
 	}
-	return 0
+	return Check_KIND_UNSPECIFIED
 }
 
 func (x *Check) GetTarget() string {
@@ -452,11 +687,11 @@ func (x *Check) GetCriticalAfter() uint32 {
 	return 0
 }
 
-func (x *Check) GetStatus() uint32 {
+func (x *Check) GetStatus() Status {
 	if x != nil {
 		return x.Status
 	}
-	return 0
+	return Status_STATUS_UNSPECIFIED
 }
 
 func (x *Check) GetOutput() string {
@@ -494,6 +729,129 @@ func (x *Check) GetDeregisterAfter() int64 {
 	return 0
 }
 
+func (x *Check) GetNodeScoped() bool {
+	if x != nil {
+		return x.NodeScoped
+	}
+	return false
+}
+
+func (x *Check) GetNotes() string {
+	if x != nil {
+		return x.Notes
+	}
+	return ""
+}
+
+func (x *Check) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Check) GetHeaders() []*Header {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *Check) GetBody() string {
+	if x != nil {
+		return x.Body
+	}
+	return ""
+}
+
+func (x *Check) GetTlsSkipVerify() bool {
+	if x != nil {
+		return x.TlsSkipVerify
+	}
+	return false
+}
+
+func (x *Check) GetTls() bool {
+	if x != nil {
+		return x.Tls
+	}
+	return false
+}
+
+func (x *Check) GetTlsServerName() string {
+	if x != nil {
+		return x.TlsServerName
+	}
+	return ""
+}
+
+func (x *Check) GetConfined() bool {
+	if x != nil {
+		return x.Confined
+	}
+	return false
+}
+
+func (x *Check) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+// Header is a header of an HTTP request.
+type Header struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Values        []string               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Header) Reset() {
+	*x = Header{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Header) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Header) ProtoMessage() {}
+
+func (x *Header) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Header.ProtoReflect.Descriptor instead.
+func (*Header) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Header) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Header) GetValues() []string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
 // Session is the value under "ses:" + id.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -512,16 +870,17 @@ type Session struct {
 	// ending: the session is over, but keys are still to be released. It has a deadline that has
 	// passed, so ticks go on with it.
 	Ending bool `protobuf:"varint,10,opt,name=ending,proto3" json:"ending,omitempty"`
-	// node_checks and service_checks are those of konsul.command.v1.SessionCreate.
+	// node_checks, service_checks and grace are those of konsul.command.v1.SessionCreate.
 	NodeChecks    []string `protobuf:"bytes,11,rep,name=node_checks,json=nodeChecks,proto3" json:"node_checks,omitempty"`
 	ServiceChecks []string `protobuf:"bytes,12,rep,name=service_checks,json=serviceChecks,proto3" json:"service_checks,omitempty"`
+	Grace         int64    `protobuf:"varint,13,opt,name=grace,proto3" json:"grace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -533,7 +892,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -546,7 +905,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Session) GetId() string {
@@ -633,26 +992,40 @@ func (x *Session) GetServiceChecks() []string {
 	return nil
 }
 
-// Node is the value under "nod:" + id: a node that services and checks belong to.
+func (x *Session) GetGrace() int64 {
+	if x != nil {
+		return x.Grace
+	}
+	return 0
+}
+
+// Node is the value under "nod:" + id: a node that instances and checks belong to. The members of
+// the cluster and SharedNode are such nodes. Clients register the others. It is also the command
+// that registers the node; apply then sets the indexes.
 type Node struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	Uuid          string                 `protobuf:"bytes,4,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	Addresses     []*Pair                `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	Meta          []*Pair                `protobuf:"bytes,6,rep,name=meta,proto3" json:"meta,omitempty"`
-	Member        bool                   `protobuf:"varint,7,opt,name=member,proto3" json:"member,omitempty"`
-	Lost          bool                   `protobuf:"varint,8,opt,name=lost,proto3" json:"lost,omitempty"`
-	CreateIndex   uint64                 `protobuf:"varint,9,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
-	ModifyIndex   uint64                 `protobuf:"varint,10,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// id is the id of the member, or the name of another node.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// name is unique among the nodes.
+	Name    string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// uuid identifies the node for clients that need one; it may be empty.
+	Uuid      string  `protobuf:"bytes,4,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Addresses []*Pair `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Meta      []*Pair `protobuf:"bytes,6,rep,name=meta,proto3" json:"meta,omitempty"`
+	// member is set if the node is a member of the cluster.
+	Member bool `protobuf:"varint,7,opt,name=member,proto3" json:"member,omitempty"`
+	// lost is set for a member that the leader does not reach, and for a former member.
+	Lost          bool   `protobuf:"varint,8,opt,name=lost,proto3" json:"lost,omitempty"`
+	CreateIndex   uint64 `protobuf:"varint,9,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
+	ModifyIndex   uint64 `protobuf:"varint,10,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -664,7 +1037,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -677,7 +1050,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Node) GetId() string {
@@ -769,7 +1142,7 @@ type UserEvent struct {
 
 func (x *UserEvent) Reset() {
 	*x = UserEvent{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +1154,7 @@ func (x *UserEvent) String() string {
 func (*UserEvent) ProtoMessage() {}
 
 func (x *UserEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +1167,7 @@ func (x *UserEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserEvent.ProtoReflect.Descriptor instead.
 func (*UserEvent) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UserEvent) GetId() string {
@@ -871,7 +1244,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +1256,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +1269,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Lease) GetDeadline() int64 {
@@ -935,7 +1308,7 @@ type Time struct {
 
 func (x *Time) Reset() {
 	*x = Time{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1320,7 @@ func (x *Time) String() string {
 func (*Time) ProtoMessage() {}
 
 func (x *Time) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1333,7 @@ func (x *Time) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Time.ProtoReflect.Descriptor instead.
 func (*Time) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Time) GetNow() int64 {
@@ -973,6 +1346,52 @@ func (x *Time) GetNow() int64 {
 func (x *Time) GetSwept() int64 {
 	if x != nil {
 		return x.Swept
+	}
+	return 0
+}
+
+// Registry is the value under "sys:registry".
+type Registry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// bytes is the sum of keys.Cost over all records.
+	Bytes         int64 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Registry) Reset() {
+	*x = Registry{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Registry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Registry) ProtoMessage() {}
+
+func (x *Registry) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Registry.ProtoReflect.Descriptor instead.
+func (*Registry) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Registry) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
 	}
 	return 0
 }
@@ -997,7 +1416,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1428,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1441,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Member) GetId() string {
@@ -1078,7 +1497,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1509,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1522,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Cluster) GetId() string {
@@ -1130,7 +1549,7 @@ type Format struct {
 
 func (x *Format) Reset() {
 	*x = Format{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1561,7 @@ func (x *Format) String() string {
 func (*Format) ProtoMessage() {}
 
 func (x *Format) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1574,7 @@ func (x *Format) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Format.ProtoReflect.Descriptor instead.
 func (*Format) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Format) GetFormat() uint32 {
@@ -1173,14 +1592,18 @@ type Backups struct {
 	Full      uint64 `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
 	Increment uint64 `protobuf:"varint,2,opt,name=increment,proto3" json:"increment,omitempty"`
 	// begun is the index of the newest backup that was begun and not finished.
-	Begun         uint64 `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"`
+	Begun uint64 `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"`
+	// Continuous backups set only these. chain_tip is the index of the last one that began; it may
+	// not reach the destination. chain_base is the index that the last increment started from.
+	ChainBase     uint64 `protobuf:"varint,4,opt,name=chain_base,json=chainBase,proto3" json:"chain_base,omitempty"`
+	ChainTip      uint64 `protobuf:"varint,5,opt,name=chain_tip,json=chainTip,proto3" json:"chain_tip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1615,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1628,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Backups) GetFull() uint64 {
@@ -1229,7 +1652,21 @@ func (x *Backups) GetBegun() uint64 {
 	return 0
 }
 
-// Idempotency is the value under "sys:idem:" + key: the remembered first answer.
+func (x *Backups) GetChainBase() uint64 {
+	if x != nil {
+		return x.ChainBase
+	}
+	return 0
+}
+
+func (x *Backups) GetChainTip() uint64 {
+	if x != nil {
+		return x.ChainTip
+	}
+	return 0
+}
+
+// Idempotency is the value under "sys:idem:" + key: the remembered first result.
 type Idempotency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// request_hash is SHA-256 of the command, to refuse a key used for another request.
@@ -1243,7 +1680,7 @@ type Idempotency struct {
 
 func (x *Idempotency) Reset() {
 	*x = Idempotency{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1692,7 @@ func (x *Idempotency) String() string {
 func (*Idempotency) ProtoMessage() {}
 
 func (x *Idempotency) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1705,7 @@ func (x *Idempotency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Idempotency.ProtoReflect.Descriptor instead.
 func (*Idempotency) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Idempotency) GetRequestHash() []byte {
@@ -1293,15 +1730,15 @@ func (x *Idempotency) GetIndex() uint64 {
 }
 
 // IdempotencyQueue is the value under "sys:idem-queue:" + sequence number: one
-// remembered answer, in the order they are forgotten.
+// remembered result, in the order they are forgotten.
 type IdempotencyQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// bytes is what the answer counts for in IdempotencyWindow.bytes.
+	// bytes is what the result counts for in IdempotencyWindow.bytes.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// deadline is until when the answer is kept, in cluster time.
+	// deadline is until when the result is kept, in cluster time.
 	Deadline int64 `protobuf:"varint,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// client is whose share the answer counts for.
+	// client is whose share the result counts for.
 	Client        string `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1309,7 +1746,7 @@ type IdempotencyQueue struct {
 
 func (x *IdempotencyQueue) Reset() {
 	*x = IdempotencyQueue{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1758,7 @@ func (x *IdempotencyQueue) String() string {
 func (*IdempotencyQueue) ProtoMessage() {}
 
 func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1771,7 @@ func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyQueue.ProtoReflect.Descriptor instead.
 func (*IdempotencyQueue) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *IdempotencyQueue) GetKey() string {
@@ -1366,13 +1803,13 @@ func (x *IdempotencyQueue) GetClient() string {
 }
 
 // IdempotencyWindow is the value under "sys:idem-window": the bounds of the
-// queue. Sequence numbers are dense, so that the next answer to forget is found
+// queue. Sequence numbers are dense, so that the next result to forget is found
 // without a search over the deletions before it.
 type IdempotencyWindow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Count uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	Bytes uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// first is the sequence number of the oldest remembered answer; the newest has first+count-1.
+	// first is the sequence number of the oldest remembered result; the newest has first+count-1.
 	First uint64 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`
 	// due is where the queue stands in the index of deadlines; 0 = nowhere.
 	Due           int64 `protobuf:"varint,4,opt,name=due,proto3" json:"due,omitempty"`
@@ -1382,7 +1819,7 @@ type IdempotencyWindow struct {
 
 func (x *IdempotencyWindow) Reset() {
 	*x = IdempotencyWindow{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1831,7 @@ func (x *IdempotencyWindow) String() string {
 func (*IdempotencyWindow) ProtoMessage() {}
 
 func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1844,7 @@ func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyWindow.ProtoReflect.Descriptor instead.
 func (*IdempotencyWindow) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *IdempotencyWindow) GetCount() uint64 {
@@ -1439,7 +1876,7 @@ func (x *IdempotencyWindow) GetDue() int64 {
 }
 
 // IdempotencyShare is the value under "sys:idem-share:" + client: what the remembered
-// answers of one client take.
+// results of one client take.
 type IdempotencyShare struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -1449,7 +1886,7 @@ type IdempotencyShare struct {
 
 func (x *IdempotencyShare) Reset() {
 	*x = IdempotencyShare{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1898,7 @@ func (x *IdempotencyShare) String() string {
 func (*IdempotencyShare) ProtoMessage() {}
 
 func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1911,7 @@ func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyShare.ProtoReflect.Descriptor instead.
 func (*IdempotencyShare) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *IdempotencyShare) GetBytes() uint64 {
@@ -1498,7 +1935,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1947,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1960,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Restore) GetId() string {
@@ -1547,7 +1984,8 @@ func (x *Restore) GetChunks() uint64 {
 	return 0
 }
 
-// Reset is the value under "sys:reset": where the state was last replaced by a backup.
+// Reset is the value under "sys:reset": where the state was last replaced by a backup, or
+// continued by a recovery or a sync.
 type Reset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// index is from where on entries count again.
@@ -1559,13 +1997,16 @@ type Reset struct {
 	// backup_cluster and backup_index are what the backup's header said.
 	BackupCluster string `protobuf:"bytes,4,opt,name=backup_cluster,json=backupCluster,proto3" json:"backup_cluster,omitempty"`
 	BackupIndex   uint64 `protobuf:"varint,5,opt,name=backup_index,json=backupIndex,proto3" json:"backup_index,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// locks_delayed_until is the cluster time before which no key can be acquired. It is 0 unless
+	// the restore had too many lock delays to keep one for each key.
+	LocksDelayedUntil int64 `protobuf:"varint,6,opt,name=locks_delayed_until,json=locksDelayedUntil,proto3" json:"locks_delayed_until,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Reset) Reset() {
 	*x = Reset{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +2018,7 @@ func (x *Reset) String() string {
 func (*Reset) ProtoMessage() {}
 
 func (x *Reset) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +2031,7 @@ func (x *Reset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reset.ProtoReflect.Descriptor instead.
 func (*Reset) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Reset) GetIndex() uint64 {
@@ -1628,6 +2069,13 @@ func (x *Reset) GetBackupIndex() uint64 {
 	return 0
 }
 
+func (x *Reset) GetLocksDelayedUntil() int64 {
+	if x != nil {
+		return x.LocksDelayedUntil
+	}
+	return 0
+}
+
 // Acl is the value under "sys:acl".
 type Acl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1644,7 +2092,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +2104,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +2117,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Acl) GetBootstrapped() bool {
@@ -1704,7 +2152,7 @@ func (x *Acl) GetTokens() uint64 {
 type AclPolicy struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Description string                 `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// rules are in JSON (internal/acl).
+	// rules are in JSON (internal/security/acl).
 	Rules         string `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"`
 	CreateIndex   uint64 `protobuf:"varint,3,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
 	ModifyIndex   uint64 `protobuf:"varint,4,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
@@ -1714,7 +2162,7 @@ type AclPolicy struct {
 
 func (x *AclPolicy) Reset() {
 	*x = AclPolicy{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +2174,7 @@ func (x *AclPolicy) String() string {
 func (*AclPolicy) ProtoMessage() {}
 
 func (x *AclPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +2187,7 @@ func (x *AclPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclPolicy.ProtoReflect.Descriptor instead.
 func (*AclPolicy) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AclPolicy) GetDescription() string {
@@ -1787,7 +2235,7 @@ type AclToken struct {
 
 func (x *AclToken) Reset() {
 	*x = AclToken{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +2247,7 @@ func (x *AclToken) String() string {
 func (*AclToken) ProtoMessage() {}
 
 func (x *AclToken) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +2260,7 @@ func (x *AclToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclToken.ProtoReflect.Descriptor instead.
 func (*AclToken) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AclToken) GetDescription() string {
@@ -1872,7 +2320,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\asession\x18\x06 \x01(\tR\asession\x12\x1a\n" +
 	"\bdeadline\x18\a \x01(\x03R\bdeadline\x12\x1d\n" +
 	"\n" +
-	"lock_count\x18\b \x01(\x04R\tlockCount\"\xe2\x02\n" +
+	"lock_count\x18\b \x01(\x04R\tlockCount\"\x85\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +
@@ -1887,27 +2335,55 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04meta\x18\v \x03(\v2\x16.konsul.record.v1.PairR\x04meta\x12\x10\n" +
 	"\x03ttl\x18\f \x01(\x03R\x03ttl\x12/\n" +
 	"\x06checks\x18\r \x03(\v2\x17.konsul.record.v1.CheckR\x06checks\x12\x14\n" +
-	"\x05extra\x18\x0e \x01(\fR\x05extra\".\n" +
+	"\x05extra\x18\x0e \x01(\fR\x05extra\x12&\n" +
+	"\x0fdepends_on_node\x18\x0f \x01(\bR\rdependsOnNode\x12)\n" +
+	"\x10inherits_address\x18\x10 \x01(\bR\x0finheritsAddress\x12\x19\n" +
+	"\blocal_id\x18\x11 \x01(\tR\alocalId\x123\n" +
+	"\aweights\x18\x12 \x01(\v2\x19.konsul.record.v1.WeightsR\aweights\"=\n" +
+	"\aWeights\x12\x18\n" +
+	"\apassing\x18\x01 \x01(\rR\apassing\x12\x18\n" +
+	"\awarning\x18\x02 \x01(\rR\awarning\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xa2\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xd8\x06\n" +
 	"\x05Check\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04kind\x18\x03 \x01(\rR\x04kind\x12\x16\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
+	"\x04kind\x18\x03 \x01(\x0e2\x1c.konsul.record.v1.Check.KindR\x04kind\x12\x16\n" +
 	"\x06target\x18\x04 \x01(\tR\x06target\x12\x1a\n" +
 	"\binterval\x18\x05 \x01(\x03R\binterval\x12\x18\n" +
 	"\atimeout\x18\x06 \x01(\x03R\atimeout\x12\x10\n" +
 	"\x03ttl\x18\a \x01(\x03R\x03ttl\x12#\n" +
 	"\rpassing_after\x18\b \x01(\rR\fpassingAfter\x12%\n" +
-	"\x0ecritical_after\x18\t \x01(\rR\rcriticalAfter\x12\x16\n" +
+	"\x0ecritical_after\x18\t \x01(\rR\rcriticalAfter\x120\n" +
 	"\x06status\x18\n" +
-	" \x01(\rR\x06status\x12\x16\n" +
+	" \x01(\x0e2\x18.konsul.record.v1.StatusR\x06status\x12\x16\n" +
 	"\x06output\x18\v \x01(\tR\x06output\x12!\n" +
 	"\fcreate_index\x18\f \x01(\x04R\vcreateIndex\x12!\n" +
 	"\fmodify_index\x18\r \x01(\x04R\vmodifyIndex\x12\x14\n" +
 	"\x05extra\x18\x0e \x01(\fR\x05extra\x12)\n" +
-	"\x10deregister_after\x18\x0f \x01(\x03R\x0fderegisterAfter\"\xc8\x02\n" +
+	"\x10deregister_after\x18\x0f \x01(\x03R\x0fderegisterAfter\x12\x1f\n" +
+	"\vnode_scoped\x18\x10 \x01(\bR\n" +
+	"nodeScoped\x12\x14\n" +
+	"\x05notes\x18\x11 \x01(\tR\x05notes\x12\x16\n" +
+	"\x06method\x18\x12 \x01(\tR\x06method\x122\n" +
+	"\aheaders\x18\x13 \x03(\v2\x18.konsul.record.v1.HeaderR\aheaders\x12\x12\n" +
+	"\x04body\x18\x14 \x01(\tR\x04body\x12&\n" +
+	"\x0ftls_skip_verify\x18\x15 \x01(\bR\rtlsSkipVerify\x12\x10\n" +
+	"\x03tls\x18\x16 \x01(\bR\x03tls\x12&\n" +
+	"\x0ftls_server_name\x18\x17 \x01(\tR\rtlsServerName\x12\x1a\n" +
+	"\bconfined\x18\x18 \x01(\bR\bconfined\x12\x16\n" +
+	"\x06member\x18\x1e \x01(\tR\x06member\"O\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\a\n" +
+	"\x03TTL\x10\x01\x12\b\n" +
+	"\x04HTTP\x10\x02\x12\a\n" +
+	"\x03TCP\x10\x03\x12\v\n" +
+	"\aPASSIVE\x10\x04\x12\b\n" +
+	"\x04GRPC\x10\x05\"4\n" +
+	"\x06Header\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"\xde\x02\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1923,7 +2399,8 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	" \x01(\bR\x06ending\x12\x1f\n" +
 	"\vnode_checks\x18\v \x03(\tR\n" +
 	"nodeChecks\x12%\n" +
-	"\x0eservice_checks\x18\f \x03(\tR\rserviceChecks\"\xac\x02\n" +
+	"\x0eservice_checks\x18\f \x03(\tR\rserviceChecks\x12\x14\n" +
+	"\x05grace\x18\r \x01(\x03R\x05grace\"\xac\x02\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -1954,7 +2431,9 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\a_output\".\n" +
 	"\x04Time\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x14\n" +
-	"\x05swept\x18\x02 \x01(\x03R\x05swept\"\xc0\x01\n" +
+	"\x05swept\x18\x02 \x01(\x03R\x05swept\" \n" +
+	"\bRegistry\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\"\xc0\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -1968,11 +2447,14 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\" \n" +
 	"\x06Format\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\rR\x06format\"Q\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\"\x8d\x01\n" +
 	"\aBackups\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x1c\n" +
 	"\tincrement\x18\x02 \x01(\x04R\tincrement\x12\x14\n" +
-	"\x05begun\x18\x03 \x01(\x04R\x05begun\"^\n" +
+	"\x05begun\x18\x03 \x01(\x04R\x05begun\x12\x1d\n" +
+	"\n" +
+	"chain_base\x18\x04 \x01(\x04R\tchainBase\x12\x1b\n" +
+	"\tchain_tip\x18\x05 \x01(\x04R\bchainTip\"^\n" +
 	"\vIdempotency\x12!\n" +
 	"\frequest_hash\x18\x01 \x01(\fR\vrequestHash\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\fR\x06result\x12\x14\n" +
@@ -1992,13 +2474,14 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\aRestore\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x16\n" +
-	"\x06chunks\x18\x03 \x01(\x04R\x06chunks\"\x97\x01\n" +
+	"\x06chunks\x18\x03 \x01(\x04R\x06chunks\"\xc7\x01\n" +
 	"\x05Reset\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05entry\x18\x02 \x01(\x04R\x05entry\x12\x18\n" +
 	"\arestore\x18\x03 \x01(\tR\arestore\x12%\n" +
 	"\x0ebackup_cluster\x18\x04 \x01(\tR\rbackupCluster\x12!\n" +
-	"\fbackup_index\x18\x05 \x01(\x04R\vbackupIndex\"|\n" +
+	"\fbackup_index\x18\x05 \x01(\x04R\vbackupIndex\x12.\n" +
+	"\x13locks_delayed_until\x18\x06 \x01(\x03R\x11locksDelayedUntil\"|\n" +
 	"\x03Acl\x12\"\n" +
 	"\fbootstrapped\x18\x01 \x01(\bR\fbootstrapped\x12\x1d\n" +
 	"\n" +
@@ -2016,7 +2499,12 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\bpolicies\x18\x03 \x03(\tR\bpolicies\x12\x1a\n" +
 	"\bdeadline\x18\x04 \x01(\x03R\bdeadline\x12!\n" +
 	"\fcreate_index\x18\x05 \x01(\x04R\vcreateIndex\x12!\n" +
-	"\fmodify_index\x18\x06 \x01(\x04R\vmodifyIndexB8Z6github.com/neogan74/konsul/internal/persistence/recordb\x06proto3"
+	"\fmodify_index\x18\x06 \x01(\x04R\vmodifyIndex*H\n" +
+	"\x06Status\x12\x16\n" +
+	"\x12STATUS_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aPASSING\x10\x01\x12\v\n" +
+	"\aWARNING\x10\x02\x12\f\n" +
+	"\bCRITICAL\x10\x03B8Z6github.com/neogan74/konsul/internal/persistence/recordb\x06proto3"
 
 var (
 	file_internal_persistence_record_record_proto_rawDescOnce sync.Once
@@ -2030,41 +2518,51 @@ func file_internal_persistence_record_record_proto_rawDescGZIP() []byte {
 	return file_internal_persistence_record_record_proto_rawDescData
 }
 
-var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_internal_persistence_record_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_internal_persistence_record_record_proto_goTypes = []any{
-	(*KV)(nil),                // 0: konsul.record.v1.KV
-	(*Service)(nil),           // 1: konsul.record.v1.Service
-	(*Pair)(nil),              // 2: konsul.record.v1.Pair
-	(*Check)(nil),             // 3: konsul.record.v1.Check
-	(*Session)(nil),           // 4: konsul.record.v1.Session
-	(*Node)(nil),              // 5: konsul.record.v1.Node
-	(*UserEvent)(nil),         // 6: konsul.record.v1.UserEvent
-	(*Lease)(nil),             // 7: konsul.record.v1.Lease
-	(*Time)(nil),              // 8: konsul.record.v1.Time
-	(*Member)(nil),            // 9: konsul.record.v1.Member
-	(*Cluster)(nil),           // 10: konsul.record.v1.Cluster
-	(*Format)(nil),            // 11: konsul.record.v1.Format
-	(*Backups)(nil),           // 12: konsul.record.v1.Backups
-	(*Idempotency)(nil),       // 13: konsul.record.v1.Idempotency
-	(*IdempotencyQueue)(nil),  // 14: konsul.record.v1.IdempotencyQueue
-	(*IdempotencyWindow)(nil), // 15: konsul.record.v1.IdempotencyWindow
-	(*IdempotencyShare)(nil),  // 16: konsul.record.v1.IdempotencyShare
-	(*Restore)(nil),           // 17: konsul.record.v1.Restore
-	(*Reset)(nil),             // 18: konsul.record.v1.Reset
-	(*Acl)(nil),               // 19: konsul.record.v1.Acl
-	(*AclPolicy)(nil),         // 20: konsul.record.v1.AclPolicy
-	(*AclToken)(nil),          // 21: konsul.record.v1.AclToken
+	(Status)(0),               // 0: konsul.record.v1.Status
+	(Check_Kind)(0),           // 1: konsul.record.v1.Check.Kind
+	(*KV)(nil),                // 2: konsul.record.v1.KV
+	(*Service)(nil),           // 3: konsul.record.v1.Service
+	(*Weights)(nil),           // 4: konsul.record.v1.Weights
+	(*Pair)(nil),              // 5: konsul.record.v1.Pair
+	(*Check)(nil),             // 6: konsul.record.v1.Check
+	(*Header)(nil),            // 7: konsul.record.v1.Header
+	(*Session)(nil),           // 8: konsul.record.v1.Session
+	(*Node)(nil),              // 9: konsul.record.v1.Node
+	(*UserEvent)(nil),         // 10: konsul.record.v1.UserEvent
+	(*Lease)(nil),             // 11: konsul.record.v1.Lease
+	(*Time)(nil),              // 12: konsul.record.v1.Time
+	(*Registry)(nil),          // 13: konsul.record.v1.Registry
+	(*Member)(nil),            // 14: konsul.record.v1.Member
+	(*Cluster)(nil),           // 15: konsul.record.v1.Cluster
+	(*Format)(nil),            // 16: konsul.record.v1.Format
+	(*Backups)(nil),           // 17: konsul.record.v1.Backups
+	(*Idempotency)(nil),       // 18: konsul.record.v1.Idempotency
+	(*IdempotencyQueue)(nil),  // 19: konsul.record.v1.IdempotencyQueue
+	(*IdempotencyWindow)(nil), // 20: konsul.record.v1.IdempotencyWindow
+	(*IdempotencyShare)(nil),  // 21: konsul.record.v1.IdempotencyShare
+	(*Restore)(nil),           // 22: konsul.record.v1.Restore
+	(*Reset)(nil),             // 23: konsul.record.v1.Reset
+	(*Acl)(nil),               // 24: konsul.record.v1.Acl
+	(*AclPolicy)(nil),         // 25: konsul.record.v1.AclPolicy
+	(*AclToken)(nil),          // 26: konsul.record.v1.AclToken
 }
 var file_internal_persistence_record_record_proto_depIdxs = []int32{
-	2, // 0: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
-	3, // 1: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
-	2, // 2: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
-	2, // 3: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 0: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
+	6, // 1: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
+	4, // 2: konsul.record.v1.Service.weights:type_name -> konsul.record.v1.Weights
+	1, // 3: konsul.record.v1.Check.kind:type_name -> konsul.record.v1.Check.Kind
+	0, // 4: konsul.record.v1.Check.status:type_name -> konsul.record.v1.Status
+	7, // 5: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
+	5, // 6: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
+	5, // 7: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_internal_persistence_record_record_proto_init() }
@@ -2072,19 +2570,20 @@ func file_internal_persistence_record_record_proto_init() {
 	if File_internal_persistence_record_record_proto != nil {
 		return
 	}
-	file_internal_persistence_record_record_proto_msgTypes[7].OneofWrappers = []any{}
+	file_internal_persistence_record_record_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_persistence_record_record_proto_rawDesc), len(file_internal_persistence_record_record_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   22,
+			NumEnums:      2,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_internal_persistence_record_record_proto_goTypes,
 		DependencyIndexes: file_internal_persistence_record_record_proto_depIdxs,
+		EnumInfos:         file_internal_persistence_record_record_proto_enumTypes,
 		MessageInfos:      file_internal_persistence_record_record_proto_msgTypes,
 	}.Build()
 	File_internal_persistence_record_record_proto = out.File

@@ -1,5 +1,7 @@
-// Package registry reads services, checks and sessions as clients see them, each from several stored records.
-// Something expires when a tick removes it; until then every view has it, regardless of the time.
+// Package registry reads services, checks, nodes and sessions as clients see them. A State has the
+// first three in memory, and a Follower keeps it up to date; DESIGN.md explains both. The package
+// has the only definition of health (health.go). Something expires when a tick removes it; until
+// then every view has it, regardless of the time.
 package registry
 
 import (
@@ -22,30 +24,14 @@ var (
 	ErrSessionNotFound = errors.New("session not found")
 )
 
-// statusCritical is konsul.command.v1.Check.CRITICAL.
-const statusCritical = 3
-
-// View is a view with the reads of the registry.
+// View reads sessions, user events and single records of the registry from the engine.
 type View struct{ *mvcc.View }
 
 // Of returns a View of v.
 func Of(v *mvcc.View) View { return View{v} }
 
-// Instance is one instance of a service as it is at the view's index.
-type Instance struct {
-	*record.Service
-	// Deadline is when it expires, in nanoseconds of cluster time; 0 = never.
-	Deadline int64
-	// Healthy: no check of the instance and none of its node is critical.
-	Healthy bool
-}
-
-// Instances returns the live instances of a service, ordered by id; none is no error.
-func (v View) Instances(name string) ([]Instance, error) {
-	return v.instances(keys.ServiceInstances(name), keys.NodeChecks)
-}
-
-// Instance returns one instance of a service, without its lease and those of its checks; nil if there is none.
+// Instance returns one instance of a service, without its lease and those of its checks; nil if
+// there is none.
 func (v View) Instance(name, id string) (*record.Service, error) {
 	s := new(record.Service)
 	if found, err := keys.Read(v, keys.ServiceKey(name, id), s); err != nil || !found {
@@ -54,119 +40,26 @@ func (v View) Instance(name, id string) (*record.Service, error) {
 	return s, nil
 }
 
-// Services calls fn for every live instance of every service, ordered by name, then
-// id. All are read before the first call. mvcc.ErrStop ends it without an error.
-func (v View) Services(fn func(Instance) error) error {
-	all, err := v.instances([]byte(keys.ServicePrefix), func(string) []byte { return []byte(keys.CheckPrefix) })
-	if err != nil {
-		return err
+// Node returns a node as State.Node does.
+func (v View) Node(id string) (*record.Node, error) {
+	n := new(record.Node)
+	if found, err := keys.Read(v, keys.NodeKey(id), n); err != nil || !found {
+		return unregistered(id), err
 	}
-	// The slash between name and id is not the lowest character of a name.
-	slices.SortStableFunc(all, func(a, b Instance) int { return cmp.Compare(a.Name, b.Name) })
-	for _, in := range all {
-		if err := fn(in); err != nil {
-			if errors.Is(err, mvcc.ErrStop) {
-				return nil
-			}
-			return err
-		}
-	}
-	return nil
+	return n, nil
 }
 
-// instances reads the instances under a stored prefix, and their leases in the
-// same order. checks returns the prefix of the checks of a node.
-func (v View) instances(prefix []byte, checks func(node string) []byte) ([]Instance, error) {
-	var found []Instance
-	err := v.Scan(prefix, nil, func(stored, value []byte) error {
-		s := new(record.Service)
-		if err := keys.DecodeAt(stored, value, s); err != nil {
-			return err
-		}
-		found = append(found, Instance{Service: s, Healthy: !anyCritical(s.Checks)})
-		return nil
-	})
-	if err != nil || len(found) == 0 {
+// NodeCheck returns a check of a node, without its lease; nil if there is none.
+func (v View) NodeCheck(node, id string) (*record.Check, error) {
+	c := new(record.Check)
+	if found, err := keys.Read(v, keys.NodeCheckKey(node, id), c); err != nil || !found {
 		return nil, err
 	}
-	if err := v.addLeases(prefix, found); err != nil {
-		return nil, err
-	}
-	return found, v.addNodeChecks(found, checks)
+	return c, nil
 }
 
-// addLeases adds the data of the leases of instances and of their checks: the deadlines, and
-// the newest outputs.
-func (v View) addLeases(prefix []byte, found []Instance) error {
-	type key struct{ name, id string }
-	byKey := make(map[key]*Instance)
-	for i := range found {
-		in := &found[i]
-		if in.Ttl > 0 || slices.ContainsFunc(in.Checks, func(c *record.Check) bool { return c.Ttl > 0 }) {
-			byKey[key{in.Name, in.Id}] = in
-		}
-	}
-	if len(byKey) == 0 {
-		return nil
-	}
-	return v.Scan(keys.LeaseKey(prefix), nil, func(stored, value []byte) error {
-		of, _ := keys.ParseSubject(stored[len(keys.LeasePrefix):])
-		in := byKey[key{of.Service, of.Instance}]
-		if in == nil {
-			return nil
-		}
-		var l record.Lease
-		if err := keys.DecodeAt(stored, value, &l); err != nil {
-			return err
-		}
-		if of.Check == "" {
-			in.Deadline = l.Deadline
-			return nil
-		}
-		for _, c := range in.Checks {
-			if c.Id == of.Check {
-				newestOutput(c, &l)
-			}
-		}
-		return nil
-	})
-}
-
-func newestOutput(c *record.Check, l *record.Lease) {
-	if l.Output != nil {
-		c.Output = *l.Output
-	}
-}
-
-// addNodeChecks marks instances as unhealthy whose node has a critical check.
-func (v View) addNodeChecks(found []Instance, checks func(node string) []byte) error {
-	read, critical := map[string]bool{}, map[string]bool{}
-	for i := range found {
-		in := &found[i]
-		if in.Node == "" {
-			continue
-		}
-		if prefix := string(checks(in.Node)); !read[prefix] {
-			read[prefix] = true
-			err := v.scanChecks([]byte(prefix), func(node string, c *record.Check) error {
-				critical[node] = critical[node] || c.Status == statusCritical
-				return nil
-			})
-			if err != nil {
-				return err
-			}
-		}
-		in.Healthy = in.Healthy && !critical[in.Node]
-	}
-	return nil
-}
-
-func anyCritical(checks []*record.Check) bool {
-	return slices.ContainsFunc(checks, func(c *record.Check) bool { return c.Status == statusCritical })
-}
-
-// ServiceGone reports whether an instance of a service has expired within the last hour of cluster time, and
-// was neither registered again nor deregistered since.
+// ServiceGone reports whether an instance of a service has expired within the last hour of cluster
+// time, and was neither registered again nor deregistered since.
 func (v View) ServiceGone(name string) (gone bool, err error) {
 	err = v.ScanKeys(keys.GoneInstances(name), nil, func([]byte) error {
 		gone = true
@@ -175,22 +68,22 @@ func (v View) ServiceGone(name string) (gone bool, err error) {
 	return gone, err
 }
 
-// GetService returns the data of the instance that has the service's name for an id, or else of the first one.
-// A deadline at or before now counts as expired. Errors: ErrServiceExpired, ErrServiceNotFound.
+// GetService returns the data of the instance that has the service's name for an id, or else of the
+// first one. A deadline at or before now counts as expired. Errors: ErrServiceExpired,
+// ErrServiceNotFound.
 func (v View) GetService(name string, now int64) ([]byte, error) {
-	all, err := v.Instances(name)
+	state, err := Load(v.View, name)
 	if err != nil {
 		return nil, err
 	}
 	var first *Instance
 	gone := false
-	for i := range all {
-		in := &all[i]
+	for in := range state.Instances(name) {
 		switch {
 		case !in.alive(now):
 			gone = gone || in.Deadline > now-int64(keys.GoneFor)
 		case first == nil || in.Id == name:
-			first = in
+			first = &in
 		}
 	}
 	if first != nil {
@@ -229,30 +122,35 @@ func (in *Instance) Bytes() ([]byte, error) {
 		Port    uint32            `json:"port"`
 		Tags    []string          `json:"tags"`
 		Meta    map[string]string `json:"meta"`
-	}{in.Name, in.Id, in.Address, in.Port, in.Tags, map[string]string{}}
+	}{in.Name, in.Id, in.Address, in.Port, in.Tags, record.MapOf(in.Meta)}
 	if out.Tags == nil {
 		out.Tags = []string{}
-	}
-	for _, p := range in.Meta {
-		out.Meta[p.Key] = p.Value
 	}
 	return json.Marshal(out)
 }
 
-// ServiceNames returns the names of services that have an instance whose deadline is after now, in byte order.
+// ServiceNames returns the names of services that have an instance whose deadline is after now, in
+// byte order.
 func (v View) ServiceNames(now int64) ([]string, error) {
+	state, err := Load(v.View, "")
+	if err != nil {
+		return nil, err
+	}
 	names := []string{}
-	err := v.Services(func(in Instance) error {
-		if in.alive(now) && (len(names) == 0 || names[len(names)-1] != in.Name) {
-			names = append(names, in.Name)
+	for service := range state.Services("") {
+		for in := range state.Instances(service.Name) {
+			if in.alive(now) {
+				names = append(names, service.Name)
+				break
+			}
 		}
-		return nil
-	})
-	return names, err
+	}
+	slices.Sort(names)
+	return names, nil
 }
 
-// Session returns a session and when it ends, in nanoseconds of cluster time (0 = when it is destroyed);
-// ErrSessionNotFound if it does not exist.
+// Session returns a session and when it ends, in nanoseconds of cluster time (0 = when it is
+// destroyed); ErrSessionNotFound if it does not exist.
 func (v View) Session(id string) (*record.Session, int64, error) {
 	key, s := keys.SessionKey(id), new(record.Session)
 	found, err := keys.Read(v, key, s)
@@ -304,16 +202,6 @@ func (v View) Sessions(fn func(s *record.Session, deadline int64) error) error {
 	})
 }
 
-// Nodes returns the nodes that services and checks belong to, ordered by id.
-func (v View) Nodes() (all []*record.Node, err error) {
-	err = v.Scan([]byte(keys.NodePrefix), nil, func(stored, value []byte) error {
-		n := new(record.Node)
-		all = append(all, n)
-		return keys.DecodeAt(stored, value, n)
-	})
-	return all, err
-}
-
 // UserEvents returns the newest user events, the oldest first.
 func (v View) UserEvents() (all []*record.UserEvent, err error) {
 	err = v.Scan([]byte(keys.UserEventPrefix), nil, func(stored, value []byte) error {
@@ -328,44 +216,11 @@ func (v View) UserEvents() (all []*record.UserEvent, err error) {
 	return all, err
 }
 
-// NodeChecks calls fn for every check of a node, or of all nodes for "", ordered by
-// node, then id. The checks of services are in their instances. mvcc.ErrStop ends it
-// without an error.
-func (v View) NodeChecks(node string, fn func(node string, c *record.Check) error) error {
-	return v.scanChecks(keys.NodeChecks(node), func(node string, c *record.Check) error {
-		if c.Ttl > 0 {
-			l, err := v.lease(keys.NodeCheckKey(node, c.Id))
-			if err != nil {
-				return err
-			}
-			newestOutput(c, l)
-		}
-		return fn(node, c)
-	})
-}
-
-func (v View) scanChecks(prefix []byte, fn func(node string, c *record.Check) error) error {
-	return v.Scan(prefix, nil, func(stored, value []byte) error {
-		c := new(record.Check)
-		if err := keys.DecodeAt(stored, value, c); err != nil {
-			return err
-		}
-		node, _, _ := keys.NodeCheckName(stored)
-		return fn(node, c)
-	})
-}
-
 // deadline returns the deadline of a subject's lease; 0 if it has none.
 func (v View) deadline(subject []byte) (int64, error) {
-	l, err := v.lease(subject)
-	return l.GetDeadline(), err
-}
-
-// lease returns the lease of a subject; empty if it has none.
-func (v View) lease(subject []byte) (*record.Lease, error) {
 	l := new(record.Lease)
 	_, err := keys.Read(v, keys.LeaseKey(subject), l)
-	return l, err
+	return l.Deadline, err
 }
 
 // Held calls fn for each key that a session holds. The key is valid during the call.

@@ -3,9 +3,12 @@ package registry
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -59,12 +62,12 @@ func openView(t *testing.T, db *mvcc.DB) View {
 // of the instances, do not mix up order, deadlines and health.
 func TestInstances(t *testing.T) {
 	db := memoryDB(t)
-	critical := []*record.Check{{Id: "x", Status: statusCritical}}
-	warning := []*record.Check{{Id: "x", Status: statusCritical - 1}}
+	critical := []*record.Check{{Id: "x", Status: record.Status_CRITICAL}}
+	warning := []*record.Check{{Id: "x", Status: record.Status_WARNING}}
 	writeAt(t, db, 1, func(tx *mvcc.Tx) {
 		for _, s := range []*record.Service{
-			{Name: "a", Id: "i", Ttl: 1, Node: "n"}, {Name: "a", Id: "i-b", Ttl: 1, Checks: critical}, {Name: "a", Id: "i.b"},
-			{Name: "a-b", Id: "i", Ttl: 1, Node: "n-1"}, {Name: "a.b", Id: "z", Node: "m", Checks: warning}, {Name: "a0", Id: "z", Ttl: 1},
+			{Name: "a", Id: "i", Ttl: 1, Node: "n", DependsOnNode: true}, {Name: "a", Id: "i-b", Ttl: 1, Checks: critical}, {Name: "a", Id: "i.b"},
+			{Name: "a-b", Id: "i", Ttl: 1, Node: "n-1", DependsOnNode: true}, {Name: "a.b", Id: "z", Node: "m", DependsOnNode: true, Checks: warning}, {Name: "a0", Id: "z", Ttl: 1},
 		} {
 			setRecord(t, tx, keys.ServiceKey(s.Name, s.Id), s)
 			if s.Ttl > 0 {
@@ -76,38 +79,36 @@ func TestInstances(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		setRecord(t, tx, keys.NodeCheckKey("n-1", "disk"), &record.Check{Id: "disk", Status: statusCritical})
+		setRecord(t, tx, keys.NodeCheckKey("n-1", "disk"), &record.Check{Id: "disk", Status: record.Status_CRITICAL})
 		setRecord(t, tx, keys.NodeCheckKey("n", "disk"), &record.Check{Id: "disk", Status: 1})
 		if err := tx.SetLease(keys.GoneKey("gone", "i"), 9); err != nil {
 			t.Fatal(err)
 		}
 	})
 	v := openView(t, db)
-	show := func(in Instance) string { return fmt.Sprintf("%s/%s %d %v", in.Name, in.Id, in.Deadline, in.Healthy) }
+	show := func(in Instance) string { return fmt.Sprintf("%s/%s %d %v", in.Name, in.Id, in.Deadline, in.Healthy()) }
 	var got []string
-	if err := v.Services(func(in Instance) error { got = append(got, show(in)); return nil }); err != nil {
-		t.Fatal(err)
+	state, err := Load(v.View, "")
+	require.NoError(t, err)
+	for s := range state.Services("") {
+		for in := range state.Instances(s.Name) {
+			got = append(got, show(in))
+		}
 	}
 	want := []string{"a/i 101 true", "a/i-b 103 false", "a/i.b 0 true", "a-b/i 301 false", "a.b/z 0 true", "a0/z 201 true"}
 	if !slices.Equal(got, want) {
 		t.Fatalf("services %q, want %q", got, want)
 	}
 	got = nil
-	for _, name := range []string{"a", "a-b", "a.b", "a0", "gone", ""} {
-		all, err := v.Instances(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, in := range all {
+	for _, name := range []string{"a", "a-b", "a.b", "a0", "gone"} {
+		one, err := Load(v.View, name)
+		require.NoError(t, err)
+		for in := range one.Instances(name) {
 			got = append(got, show(in))
 		}
 	}
 	if !slices.Equal(got, want) {
 		t.Fatalf("instances %q, want %q", got, want)
-	}
-	calls := 0
-	if err := v.Services(func(Instance) error { calls++; return mvcc.ErrStop }); err != nil || calls != 1 {
-		t.Fatalf("%d calls, %v", calls, err)
 	}
 	for name, want := range map[string]bool{"gone": true, "a": false, "gon": false, "gone-b": false} {
 		if gone, err := v.ServiceGone(name); err != nil || gone != want {
@@ -115,8 +116,28 @@ func TestInstances(t *testing.T) {
 		}
 	}
 	var checks []string
-	err := v.NodeChecks("n", func(node string, c *record.Check) error { checks = append(checks, node+" "+c.Id); return nil })
-	if err != nil || !slices.Equal(checks, []string{"n disk"}) {
-		t.Fatalf("%q, %v", checks, err)
+	for node, c := range state.NodeChecks("n") {
+		checks = append(checks, node+" "+c.Id)
+	}
+	require.Equal(t, []string{"n disk"}, checks)
+}
+
+// Shuffled returns each instance of the service once, and any of them first.
+func TestShuffled(t *testing.T) {
+	db := memoryDB(t)
+	writeAt(t, db, 1, func(tx *mvcc.Tx) {
+		for i := range 120 {
+			s := &record.Service{Name: fmt.Sprint("s", i%3), Id: fmt.Sprint(i)}
+			setRecord(t, tx, keys.ServiceKey(s.Name, s.Id), s)
+		}
+	})
+	state, err := Load(openView(t, db).View, "")
+	require.NoError(t, err)
+	all, firsts := slices.Collect(state.Instances("s1")), map[string]bool{}
+	for len(firsts) < len(all) {
+		shuffled := slices.Collect(state.Shuffled("S1"))
+		firsts[shuffled[0].Id] = true
+		slices.SortFunc(shuffled, func(a, b Instance) int { return strings.Compare(a.Id, b.Id) })
+		require.True(t, slices.Equal(all, shuffled))
 	}
 }

@@ -1,4 +1,5 @@
-// Package bubble runs whole nodes and clusters in a testing/synctest bubble, on a network in memory.
+// Package bubble runs whole nodes and clusters in a testing/synctest bubble, on a network in
+// memory.
 //
 // The clock of a bubble advances only while all its goroutines wait. Computing and disk I/O take no
 // time, so a busy machine causes no timeout and no election, and a bound on a duration is exact.
@@ -16,9 +17,6 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// raceDetector is set in builds with -race.
-var raceDetector bool
-
 // Test runs f in a bubble, in parallel with other tests.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
@@ -35,9 +33,10 @@ func Run(t *testing.T, name string, f func(*testing.T)) {
 // Serial runs f in a bubble. It panics if f leaves a goroutine behind.
 func Serial(t *testing.T, f func(*testing.T)) {
 	t.Helper()
-	if raceDetector {
+	if testkit.Race() {
 		// Go 1.26 runs all timers of a bubble in one context of the race detector, which can crash
-		// when two threads use it at once (go.dev/issue/78156). It also finds races on one processor.
+		// when two threads use it at once (go.dev/issue/78156). It also finds races on one
+		// processor.
 		runtime.GOMAXPROCS(1)
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -50,8 +49,8 @@ func Serial(t *testing.T, f func(*testing.T)) {
 // Inside reports whether the caller runs in a bubble, whose clock starts in the year 2000.
 func Inside() bool { return time.Now().Year() == 2000 }
 
-// Tick waits for the next full millisecond of the bubble, by which all work in progress has come to
-// rest. Concurrent callers continue together. Outside a bubble it does nothing.
+// Tick waits for the next full millisecond of the bubble, by which all work in progress is blocked
+// or done. Concurrent callers continue together. Outside a bubble it does nothing.
 func Tick() {
 	if Inside() {
 		time.Sleep(time.Until(time.Now().Truncate(time.Millisecond).Add(time.Millisecond)))

@@ -18,9 +18,9 @@ import (
 func (s *Log) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore: the entries are durable on return (with
-// SyncWrites), unless the function from SetAsyncSync allows syncing them while raft sends them. ErrDiskFull
-// means nothing was written; after any other error the entries may or may not be
-// found after a restart.
+// SyncWrites), unless the function from SetAsyncSync allows syncing them while raft sends them.
+// ErrDiskFull means nothing was written; after any other error the entries may or may not be found
+// after a restart.
 func (s *Log) StoreLogs(logs []*raft.Log) error {
 	cut := s.cut.Load()
 	if !cut && s.DiskFull() && s.hasCommand(logs) {
@@ -65,7 +65,7 @@ func (s *Log) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// batch describes what one StoreLogs call writes.
+// batch describes the entries of one StoreLogs call.
 type batch struct {
 	first          uint64
 	entries, bytes int
@@ -109,7 +109,7 @@ func (s *Log) store(logs []*raft.Log) error {
 func (s *Log) flushed(err error) {
 	s.written(s.batch) // the next batch waits for this one
 	if err != nil {
-		s.fatal(fmt.Errorf("syncing the log: %w: nothing that was acknowledged is in danger, but this disk is not to be trusted", err))
+		s.fatal(fmt.Errorf("syncing the log: %w: no acknowledged write is lost, but this disk is unreliable", err))
 	}
 }
 
@@ -129,10 +129,10 @@ func (s *Log) swap() error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. It removes a prefix that a snapshot covers,
-// or a suffix that conflicts with the leader's log. Applied entries were committed,
-// and every leader has those. If one does not, members have lost acknowledged data,
-// and this node would silently diverge from the others if it continued.
+// DeleteRange implements raft.LogStore. It removes a prefix that a snapshot covers, or a suffix
+// that conflicts with the leader's log. Applied entries were committed, and every leader has them.
+// If one does not, members have lost acknowledged data, and this node would silently diverge from
+// the others if it continued.
 func (s *Log) DeleteRange(from, to uint64) error {
 	inner := s.raw()
 	first, err := inner.FirstIndex()
@@ -143,12 +143,12 @@ func (s *Log) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	all := from <= first && to >= last // otherwise a compaction after an earlier snapshot
+	all := from <= first && to >= last // otherwise this is a compaction after an earlier snapshot
 	if all && s.Covered() < last && s.installed.Swap(false) {
 		// Raft removes the log, but still assumes that it ends at last. It would refuse every entry
-		// of the leader up to there, and get the same snapshot again and again (hashicorp/raft issue
-		// 697). This node may also have acknowledged the entries after the snapshot. So they stay,
-		// and are compared with the leader's log as usual.
+		// of the leader up to there, and get the same snapshot again and again (hashicorp/raft
+		// issue 697). This node may also have acknowledged the entries after the snapshot. So they
+		// stay, and are compared with the leader's log as usual.
 		to = s.Covered()
 	} else if from <= first && to < last {
 		to--

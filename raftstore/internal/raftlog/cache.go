@@ -100,5 +100,5 @@ func (c *logCache) resetLocked() {
 	c.bytes = 0
 }
 
-// Cost is what an entry takes in memory, in bytes.
+// Cost returns the memory of an entry, in bytes.
 func Cost(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + 128 }

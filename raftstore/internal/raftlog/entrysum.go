@@ -50,7 +50,7 @@ func checkSum(l *raft.Log, index uint64) error {
 		return fmt.Errorf("%w: log entry %d does not match its checksum", datadir.ErrDamaged, index)
 	}
 	if l.Index != index {
-		return fmt.Errorf("%w: in the place of log entry %d stands %d", datadir.ErrDamaged, index, l.Index)
+		return fmt.Errorf("%w: the position of log entry %d holds entry %d", datadir.ErrDamaged, index, l.Index)
 	}
 	if l.Extensions = l.Extensions[:at:at]; at == 0 {
 		l.Extensions = nil

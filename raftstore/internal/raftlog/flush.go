@@ -41,9 +41,6 @@ func (f *Flusher) begin(first uint64, sync func() error, ended func(error)) {
 	f.first.Store(first)
 	f.pending = true
 	go func() {
-		if gate := f.Gate.Load(); gate != nil {
-			(*gate)()
-		}
 		err := sync()
 		f.mu.Lock()
 		f.err = err

@@ -31,7 +31,7 @@ func (s *Log) ForRaft() raft.LogStore { return lazyLog{s} }
 // placeholder replaces data that is in the log. No command is that short.
 const placeholder = "\xc2"
 
-var errPlaceholder = errors.New("not stored: a log entry without its data")
+var errPlaceholder = errors.New("cannot store a log entry without its data")
 
 func isPlaceholder(l *raft.Log) bool {
 	return l.Type == raft.LogCommand && string(l.Data) == placeholder
@@ -86,7 +86,7 @@ func (s *Log) load(l *raft.Log) (*raft.Log, error) {
 		return nil, fmt.Errorf("reading log entry %d: %w", l.Index, err)
 	}
 	if full.Term != l.Term { // the log was truncated and continued with another leader's entries
-		return nil, fmt.Errorf("reading log entry %d: it is of term %d, not %d any more", l.Index, full.Term, l.Term)
+		return nil, fmt.Errorf("reading log entry %d: it now has term %d, not %d", l.Index, full.Term, l.Term)
 	}
 	return full, nil
 }

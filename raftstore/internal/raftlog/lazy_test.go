@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/logformat"
+	"github.com/neogan74/konsul/internal/security/encryption"
 )
 
 // read returns what raft reads for one message.
@@ -51,7 +51,8 @@ func encryptedLog(t *testing.T) *Log {
 	return s
 }
 
-// Raft reads 100 entries of 400 KB and retains almost nothing; what is sent and applied is complete.
+// Raft reads 100 entries of 400 KB and retains almost nothing; what is sent and applied is
+// complete.
 func TestRaftHoldsNoLargeEntries(t *testing.T) {
 	t.Parallel()
 	memory, err := Open(Options{Logger: hclog.NewNullLogger()})

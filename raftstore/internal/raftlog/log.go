@@ -1,5 +1,5 @@
-// Package raftlog is the Raft log of a node, with Raft's term and vote, on raft-wal. It adds
-// what raft-wal lacks: checksums over everything, encryption, and syncs in parallel with
+// Package raftlog is the Raft log of a node, with Raft's term and vote, on raft-wal. It adds the
+// features that raft-wal lacks: checksums over everything, encryption, and syncs in parallel with
 // replication. DESIGN.md explains how and why.
 package raftlog
 
@@ -16,10 +16,10 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/segment"
 
-	"github.com/neogan74/konsul/internal/encryption"
-	"github.com/neogan74/konsul/internal/ioerr"
-	"github.com/neogan74/konsul/internal/mono"
-	"github.com/neogan74/konsul/internal/statefile"
+	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -47,9 +47,9 @@ type Hooks struct {
 
 // Log is the log that raft uses: raft-wal with a cache and checks.
 //
-// While the disk has less free space than the reserve (Hooks.DiskFull), commands are refused with ErrDiskFull
-// before anything is written. No-ops, membership changes and a new leader's first entry still pass: they are
-// tiny and keep the cluster manageable.
+// While the disk has less free space than the reserve (Hooks.DiskFull), commands are refused with
+// ErrDiskFull before anything is written. No-ops, membership changes and a new leader's first entry
+// still pass: they are tiny and keep the cluster manageable.
 type Log struct {
 	Dir    string // "" = in memory
 	reopen func() (rawLog, error)
@@ -80,7 +80,8 @@ type Log struct {
 	cut atomic.Bool
 	// Appending is the start of the append in progress.
 	Appending mono.Instant
-	// FailedAt is when the last append failed for another reason than free space; unset if it succeeded.
+	// FailedAt is when the last append failed for another reason than free space; unset if it
+	// succeeded.
 	FailedAt mono.Instant
 }
 
@@ -99,7 +100,8 @@ type Options struct {
 	SegmentSize int
 	// Keys encrypt the entries; nil for none.
 	Keys *encryption.Directory
-	// FirstEntry is the data of the command that a new leader begins with. It is stored on a full disk too.
+	// FirstEntry is the data of the command that a new leader begins with. It is stored on a full
+	// disk too.
 	FirstEntry []byte
 	Logger     hclog.Logger
 	// Fatal ends the process: raft relies on something that is not on disk.
@@ -138,8 +140,8 @@ func Open(o Options) (*Log, error) {
 	return s, nil
 }
 
-// opener returns a function that opens raft-wal: at the start, and again if it could not begin its next
-// segment.
+// opener returns a function that opens raft-wal: at the start, and again if it could not begin its
+// next segment.
 func (s *Log) opener(o Options) func() (rawLog, error) {
 	fs := &walFS{sync: o.SyncWrites, flush: &s.Flush, batch: func() uint64 { return s.batch.first }, ended: s.flushed}
 	return func() (rawLog, error) {
@@ -153,7 +155,7 @@ func (s *Log) opener(o Options) func() (rawLog, error) {
 	}
 }
 
-// writable detects at the start what would stop raft later.
+// writable detects at the start write errors that would stop raft later.
 func writable(dir string) error {
 	f, err := os.CreateTemp(dir, "start-*.tmp") // statefile.Sweep removes it after a crash
 	if err != nil {
@@ -162,8 +164,8 @@ func writable(dir string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// SnapshotInstalled records that a snapshot has replaced the state. Raft removes the log next;
-// only what the snapshot covers is then removed.
+// SnapshotInstalled records that a snapshot has replaced the state. Raft removes the log next; only
+// the entries that the snapshot covers are then removed.
 func (s *Log) SnapshotInstalled() { s.installed.Store(true) }
 
 // SetTerm stores the term of a node that has no log yet.

@@ -61,8 +61,8 @@ func (s *Log) GetLog(index uint64, into *raft.Log) error {
 		return err
 	}
 	if index <= s.Covered() {
-		// A follower that needs it gets the snapshot.
-		s.Logger.Warn("an old log entry cannot be read; the snapshot stands in for it", "index", index, "error", err)
+		// A follower that needs this entry gets the snapshot.
+		s.Logger.Warn("an old log entry cannot be read; the snapshot replaces it", "index", index, "error", err)
 		return raft.ErrLogNotFound
 	}
 	s.Damaged(index, err)
@@ -80,16 +80,17 @@ func (s *Log) link(index uint64, into *raft.Log) bool {
 	return into.Term > 0
 }
 
-// Stored reads an entry from the disk. ErrDamaged means that it is not what was written.
+// Stored reads an entry from the disk. ErrDamaged means that it differs from the entry that was
+// written.
 func (s *Log) Stored(index uint64, into *raft.Log) (err error) {
 	defer func() {
-		if p := recover(); p != nil { // raft-wal trusts lengths
+		if p := recover(); p != nil { // raft-wal does not check lengths and may panic
 			err = fmt.Errorf("%w: log entry %d: %v", datadir.ErrDamaged, index, p)
 		}
 	}()
 	*into = raft.Log{}
-	// raft-wal still returns entries that were removed from the beginning of its last segment. After
-	// a snapshot was installed, no other node may have them.
+	// raft-wal still returns entries that were removed from the beginning of its last segment.
+	// After a snapshot was installed, no other node may have them.
 	if first, err := s.FirstIndex(); err != nil {
 		return err
 	} else if index < first {
@@ -117,9 +118,9 @@ func (s *Log) TermOf(index uint64) uint64 {
 	return l.Term
 }
 
-// LastApplicable returns the largest index, at most commit, that the state machine receives. Raft does not pass it
-// no-ops and barriers, so a reader must not wait for those. Every entry up to commit must be final.
-// published returns what the state machine has published.
+// LastApplicable returns the largest index, at most commit, that the state machine receives. Raft
+// does not pass it no-ops and barriers, so a reader must not wait for those. Every entry up to
+// commit must be final. published returns the state machine's published index.
 func (s *Log) LastApplicable(commit uint64, published func() uint64) (uint64, error) {
 	for i := commit; i > 0; i-- {
 		kind, ok := s.Cache.kind(i)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -38,14 +38,14 @@ func (s *entrySealer) seal(logs []*raft.Log) []*raft.Log {
 		if len(l.Data) > 0 {
 			buf := make([]byte, 1, 1+len(l.Data)+encryption.SealOverhead)
 			buf[0] = sealedEntry
-			copies[i].Data = s.sealer.Seal(buf, l.Data, place(l))
+			copies[i].Data = s.sealer.Seal(buf, l.Data, position(l))
 		}
 		out[i] = &copies[i]
 	}
 	return out
 }
 
-// open decrypts what seal encrypted.
+// open decrypts the output of seal.
 func (s *entrySealer) open(l *raft.Log) error {
 	sealed := len(l.Data) > 0 && l.Data[0] == sealedEntry
 	switch {
@@ -56,7 +56,7 @@ func (s *entrySealer) open(l *raft.Log) error {
 	case !sealed:
 		return fmt.Errorf("%w: log entry %d is not encrypted", datadir.ErrDamaged, l.Index)
 	}
-	data, err := s.sealer.Open(nil, l.Data[1:], place(l))
+	data, err := s.sealer.Open(nil, l.Data[1:], position(l))
 	if err != nil {
 		return fmt.Errorf("%w: log entry %d: %w", datadir.ErrDamaged, l.Index, err)
 	}
@@ -64,9 +64,9 @@ func (s *entrySealer) open(l *raft.Log) error {
 	return nil
 }
 
-// place is the additional data of an encrypted entry: it binds the entry to its position in the
+// position is the additional data of an encrypted entry: it binds the entry to its position in the
 // log.
-func place(l *raft.Log) []byte {
+func position(l *raft.Log) []byte {
 	b := make([]byte, 0, 32)
 	b = binary.BigEndian.AppendUint64(b, l.Index)
 	b = binary.BigEndian.AppendUint64(b, l.Term)

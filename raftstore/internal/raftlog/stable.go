@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/ioerr"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 )
 
 // The keys that hashicorp/raft uses, and the one that stores its vote here.
@@ -120,7 +120,7 @@ func (s *Stable) Set(key, val []byte) error {
 	defer s.mu.Unlock()
 	term := s.pendingTerm
 	if term == 0 {
-		return fmt.Errorf("a candidate without a term")
+		return fmt.Errorf("cannot store a vote without a term")
 	}
 	vote := append(binary.BigEndian.AppendUint64(nil, term), val...)
 	if err := s.write(func() error { return s.live().Set(keyVote, vote) }); err != nil {
@@ -147,7 +147,7 @@ func (s *Stable) write(do func() error) error {
 		}
 		if !said {
 			said = true
-			s.Logger.Error("this node takes no part in elections: its Raft term and vote cannot be stored", "error", ioerr.Explain(err))
+			s.Logger.Error("this node does not take part in elections: its Raft term and vote cannot be stored", "error", ioerr.Explain(err))
 		}
 	}
 }

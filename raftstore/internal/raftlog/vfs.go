@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/filesys"
 )
 
 // walFS is the file system under the log. It differs from raft-wal's own in four ways:
@@ -97,11 +97,11 @@ const (
 	walReadAhead = 256 << 10
 )
 
-// readFrame reads less than raft-wal asks for if the read is for an entry of unknown
-// length and the entry is short. It then returns io.EOF, as at the end of a file, and
-// raft-wal uses what it needs. Reading a log of small entries becomes ten times as
-// fast. Data that begins like an entry's frame is one: an entry itself begins with
-// its index and its term, and the term is not 0.
+// readFrame reads less than raft-wal asks for if the read is for an entry of unknown length and the
+// entry is short. It then returns io.EOF, as at the end of a file, and raft-wal uses the bytes that
+// it needs. Reading a log of small entries becomes ten times as fast. Data that begins like an
+// entry's frame is such a frame: an entry itself begins with its index and its term, and the term
+// is not 0.
 func readFrame(f io.ReaderAt, b []byte, off int64) (int, error) {
 	if len(b) != walBuffer {
 		return f.ReadAt(b, off)
@@ -174,13 +174,18 @@ func (f *walFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// Sync makes what was written durable, or only starts to if the flusher allows it.
+// Sync makes the written data durable, or only starts to if the flusher allows it.
 func (f *walFile) Sync() error {
 	if !f.fs.sync || failpoint.On("raftlog.skip-fsync") {
 		return nil
 	}
 	if f.metadataSynced.Load() {
-		sync := func() error { return errors.Join(fdatasync(f.File), f.inService()) }
+		sync := func() error {
+			if gate := f.fs.flush.Gate.Load(); gate != nil {
+				(*gate)()
+			}
+			return errors.Join(fdatasync(f.File), f.inService())
+		}
 		if f.fs.flush.async {
 			f.fs.flush.begin(f.fs.batch(), sync, f.fs.ended)
 			return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 

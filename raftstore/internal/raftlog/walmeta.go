@@ -9,14 +9,14 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/logformat"
-	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 const (
 	walMetaFile   = datadir.LogStateFile
-	walMetaFormat = logformat.First // datadir.CheckFormat refuses lower ones
+	walMetaFormat = logformat.First // datadir.CheckFormat refuses lower formats
 )
 
 // walMeta stores raft-wal's record of its segments and raft's term and vote in one small file with

@@ -7,22 +7,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// applied counts the bytes of applied entries, and marks which index they belong to.
+// applied counts the bytes of applied entries, and records the count at some indexes.
 type applied struct {
 	total atomic.Int64 // since the start of the process
 	mu    sync.Mutex
 	marks []mark // oldest first
 }
 
-// mark: entries up to index had so many bytes.
+// mark is the total size of the entries up to index.
 type mark struct {
 	index uint64
 	bytes int64
 }
 
 const (
-	// markBytes is how far marks are apart, and maxMarks how many are kept: together more than
-	// any limit that a log of usual entries comes to.
+	// markBytes is how far marks are apart, and maxMarks how many are kept: together they cover
+	// more bytes than any limit for a log of usual entries.
 	markBytes = 1 << 20
 	maxMarks  = 4096
 )
@@ -44,8 +44,8 @@ func (a *applied) note(logs []*raft.Log) {
 	a.marks = append(a.marks, mark{logs[len(logs)-1].Index, total})
 }
 
-// within returns how many of the newest entries come to at most limit bytes; false if all known
-// ones do.
+// within returns how many of the newest entries take at most limit bytes; false if all known ones
+// do.
 func (a *applied) within(limit int64) (entries uint64, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/sleep"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 const (
@@ -123,8 +123,8 @@ func (s *Store) Unlisted(list []*raft.SnapshotMeta) (ids []string, newest uint64
 	return ids, newest, nil
 }
 
-// VerifySlowly reads a snapshot's file against its checksum, at most rate bytes a second, until
-// ctx ends. damage is what is wrong with it, err why it is not known.
+// VerifySlowly reads a snapshot's file against its checksum, at most rate bytes a second, until ctx
+// ends. damage describes a damaged file; err means that the check did not finish.
 func (s *Store) VerifySlowly(ctx context.Context, id string, rate int64) (damage, err error) {
 	b, err := os.ReadFile(filepath.Join(s.dir, id, metaFile))
 	if err != nil {

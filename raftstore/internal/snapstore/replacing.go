@@ -18,9 +18,9 @@ type replacements struct {
 }
 
 // Replacing is called before another state replaces this one, which raft records as a snapshot. A
-// snapshot in progress is of the old state. If it ended later, it would be raft's newest, and a
-// leader whose log begins at the other one would send followers snapshots forever. So it fails,
-// or, if it is complete already, it ends first.
+// snapshot in progress has the old state. If it ended later, it would be raft's newest, and a
+// leader whose log begins at the other one would send followers snapshots forever. So it fails, or,
+// if it is complete already, it ends first.
 func (s *Store) Replacing() {
 	s.replaced.ending.Lock()
 	s.replaced.count.Add(1)

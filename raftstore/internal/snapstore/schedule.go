@@ -10,29 +10,29 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 )
 
 // Disk use depends on bytes: until the next snapshot the log keeps all entries, and the engine all
-// versions that a replay would read. So a snapshot is due when the entries since the last one
-// reach a share of the engine's size. This bounds both, and the cost of snapshots relative to
-// writes. A number of entries makes one due, too, but not in a large engine: a snapshot is as
-// large as the state, and 8,192 entries are a second's writes.
+// versions that a replay would read. So a snapshot is due when the entries since the last one reach
+// a share of the engine's size. This bounds both, and the cost of snapshots relative to writes. A
+// number of entries makes a snapshot due, too, but not in a large engine: a snapshot is as large as
+// the state, and 8,192 entries are a second's writes.
 const (
 	lookEvery = time.Second
 	// Entries worth a 1/dueShare of the engine's tables, and at least dueBytes, make a snapshot
 	// due.
 	dueShare = 4
 	dueBytes = 64 << 20
-	// minPause is the least time between two of these snapshots.
+	// minPause is the minimum time between two of these snapshots.
 	minPause = 10 * time.Second
 	// minTrailing entries below a snapshot are kept, however large they are, and more of them
 	// up to a 1/trailingShare of the tables or trailingBytes.
 	minTrailing   = 64
 	trailingShare = 16
 	trailingBytes = 16 << 20
-	// quietBytes since the last snapshot, or a 1/quietShare of the tables, make one due when
+	// quietBytes since the last snapshot, or a 1/quietShare of the tables, make a snapshot due when
 	// nothing was applied for quietTime, so that a burst's entries are not kept until the next
 	// burst.
 	quietBytes = 8 << 20
@@ -40,8 +40,8 @@ const (
 	quietTime  = 20 * time.Second
 	// largeEngine is the size of the tables from which an engine is large.
 	largeEngine = dueShare * dueBytes
-	// logShare: the log of a large engine makes one due when it takes a 1/logShare of the tables
-	// on disk, and at least largeEngine.
+	// logShare: the log of a large engine makes a snapshot due when it takes a 1/logShare of the
+	// tables on disk, and at least largeEngine.
 	logShare = 2
 )
 
@@ -53,19 +53,20 @@ type ScheduleOptions struct {
 	Newest func() uint64
 	// TableBytes is the size of the engine's tables on disk; 0 = unknown.
 	TableBytes func() int64
-	// DiskFull reports whether the disk is full: bytes make none due then.
+	// DiskFull reports whether the disk is full: if so, the size of the log triggers no snapshot.
 	DiskFull func() bool
 	// Threshold is after how many entries a snapshot is due, checked every Interval to twice that.
 	// Trailing entries below a snapshot stay in the log.
 	Threshold uint64
 	Interval  time.Duration
 	Trailing  uint64
-	// LargeEngine is the size of the tables from which only bytes count; 0 = 256 MiB.
+	// LargeEngine is the table size from which only bytes, not entries, trigger snapshots; 0 = 256
+	// MiB.
 	LargeEngine int64
 	Logger      hclog.Logger
 }
 
-// Schedule has raft take snapshots, and decides how much of the log stays below them.
+// Schedule triggers raft's snapshots, and decides how much of the log stays below them.
 type Schedule struct {
 	ScheduleOptions
 	applied applied
@@ -75,7 +76,7 @@ type Schedule struct {
 	newest  uint64    // the index of the newest snapshot
 	since   int64     // bytes applied when it was found
 	last    time.Time // when it was found, or an attempt was made
-	seen    int64     // bytes applied at the last look
+	seen    int64     // bytes applied at the last poll
 	changed time.Time // when that changed
 }
 
@@ -123,7 +124,7 @@ func (s *Schedule) Run(ctx context.Context, r *raft.Raft) {
 			return
 		case err := <-done:
 			if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && !errors.Is(err, raft.ErrRaftShutdown) {
-				s.Logger.Warn("taking a snapshot, so that the log can be truncated", "error", err)
+				s.Logger.Warn("cannot take a snapshot to truncate the log", "error", err)
 			}
 		}
 	}
@@ -170,11 +171,11 @@ func (s *Schedule) keepTrailing(r *raft.Raft, tables int64) {
 	}
 	c := r.ReloadableConfig()
 	if have := c.TrailingLogs; want == have || want < s.Trailing && want > have*3/4 && want < have*5/4 {
-		return // near enough
+		return // close enough to the current setting
 	}
 	c.TrailingLogs = want
 	if err := r.ReloadConfig(c); err != nil {
-		s.Logger.Warn("changing how many entries the log keeps below a snapshot", "trailing_logs", want, "error", err)
+		s.Logger.Warn("cannot change how many entries the log keeps below a snapshot", "trailing_logs", want, "error", err)
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/disk/writeback"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/statefile"
-	"github.com/neogan74/konsul/internal/writeback"
 )
 
 // headLen is enough of a snapshot to read its header.
@@ -24,7 +24,7 @@ const headLen = 80 << 10
 type sink struct {
 	raft.SnapshotSink
 	store  *Store
-	cipher io.WriteCloser // encrypts what SnapshotSink gets; nil without keys
+	cipher io.WriteCloser // encrypts the data for SnapshotSink; nil without keys
 	record record
 	head   []byte // the first bytes that were written
 	done   bool
@@ -66,7 +66,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 func (k *sink) Write(b []byte) (int, error) {
 	if k.store.diskFull != nil {
 		if err := k.store.diskFull(); err != nil {
-			return 0, err // the engine needs the rest to go on
+			return 0, err // the engine needs the remaining space
 		}
 	}
 	w := io.Writer(k.SnapshotSink)
@@ -77,8 +77,8 @@ func (k *sink) Write(b []byte) (int, error) {
 	if k.back != nil {
 		k.back.Grown(n)
 	}
-	if room := headLen - len(k.head); room > 0 && n > 0 {
-		k.head = append(k.head, b[:min(n, room)]...)
+	if missing := headLen - len(k.head); missing > 0 && n > 0 {
+		k.head = append(k.head, b[:min(n, missing)]...)
 	}
 	return n, err
 }
@@ -115,7 +115,7 @@ func (k *sink) Close() error {
 func (k *sink) writeRecord() error {
 	r, err := snapshot.NewReader(bytes.NewReader(k.head))
 	if errors.Is(err, snapshot.ErrNotSnapshot) {
-		return nil // not ours; no start will count on it
+		return nil // not in Konsul's format; no start will use it
 	}
 	if err != nil {
 		return fmt.Errorf("reading the header of a new snapshot: %w", err)
@@ -145,6 +145,6 @@ func (k *sink) remove() {
 		return
 	}
 	if err := os.RemoveAll(k.tmp()); err != nil {
-		k.store.log.Warn("removing an unfinished snapshot", "error", err)
+		k.store.log.Warn("cannot remove an unfinished snapshot", "error", err)
 	}
 }

@@ -11,19 +11,20 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm"
-	"github.com/neogan74/konsul/internal/encryption"
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/mono"
+	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
-// tmpSuffix ends the name of what is incomplete. It is removed at the next start.
+// tmpSuffix ends the names of incomplete snapshots. The next start removes them.
 const tmpSuffix = ".tmp"
 
 // Options configure a Store.
@@ -34,7 +35,7 @@ type Options struct {
 	Retain int
 	// Keys encrypt the snapshots; nil for none.
 	Keys *encryption.Directory
-	// DiskFull, if not nil, returns why the disk takes no more of a snapshot.
+	// DiskFull, if not nil, returns why the disk has no space for more snapshot data.
 	DiskFull func() error
 	Logger   hclog.Logger
 }
@@ -51,6 +52,7 @@ type Store struct {
 	// start, if not nil, is the only snapshot that List returns while raft starts.
 	start    atomic.Pointer[raft.SnapshotMeta]
 	replaced replacements
+	removing sync.Mutex // one RemoveUnusable at a time
 	// created is when the last snapshot got its name.
 	created mono.Instant
 }
@@ -96,7 +98,7 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	return list, err
 }
 
-// plainSize is the length of what a file of size bytes contains.
+// plainSize returns the length of the content of a file of size bytes.
 func (s *Store) plainSize(size int64) int64 {
 	if s.keys == nil {
 		return size
@@ -204,6 +206,8 @@ func (s *Store) RemoveUnusable(first uint64) {
 	if s.dir == "" {
 		return
 	}
+	s.removing.Lock()
+	defer s.removing.Unlock()
 	list, err := s.List()
 	if err != nil || len(list) < 2 {
 		return

@@ -8,9 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/filesys"
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/statefile"
 )
 
 const (
@@ -19,10 +19,10 @@ const (
 	checkpointFormat = 1
 )
 
-// Checkpoint is a point from which a start may continue without a snapshot: everything up to
-// Index is durable in the engine. It has what raft keeps in a snapshot's metadata, but it is
-// not a snapshot: the log is not truncated for it, and a node whose engine cannot be trusted
-// goes back to its newest snapshot.
+// Checkpoint is a point from which a start may continue without a snapshot: everything up to Index
+// is durable in the engine. It has the same fields as the metadata of a Raft snapshot, but it is
+// not a snapshot: the log is not truncated for it, and a node whose engine cannot be trusted goes
+// back to its newest snapshot.
 type Checkpoint struct {
 	Index              uint64             `json:"index"`
 	Term               uint64             `json:"term"`

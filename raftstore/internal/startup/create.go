@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/encryption"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/security/encryption"
 )
 
 // Create writes an empty log, a term and a snapshot to a locked data directory. write writes the

@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/filesys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -36,7 +36,7 @@ type Options struct {
 	Registerer          prometheus.Registerer
 	Logger              hclog.Logger
 	Fatal               func(error)
-	// DiskFull, if not nil, returns why the disk takes no more of a snapshot.
+	// DiskFull, if not nil, returns why the disk has no space for more snapshot data.
 	DiskFull func() error
 }
 
@@ -47,23 +47,24 @@ type Files struct {
 	Stable    *raftlog.Stable
 	Snapshots *snapstore.Store
 	DB        *mvcc.DB
+	// WasClean: the last run ended with a clean shutdown.
+	WasClean bool
 
 	dir  string
 	lock *os.File
 }
 
-// Open opens a node's files. forRecovery opens a node on which Recover was interrupted, too. Errors:
-// ErrLocked, ErrDamaged, ErrBadConfig.
+// Open opens a node's files. forRecovery opens a node on which Recover was interrupted, too.
+// Errors: ErrLocked, ErrDamaged, ErrBadConfig.
 func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	f = &Files{dir: o.DataDir}
 	defer func() {
 		if err != nil {
-			_ = f.Close(false) // err says more
+			_ = f.Close(false) // err is the more useful error
 			f = nil
 		}
 	}()
-	clean, err := f.claim(o.NodeID)
-	if err != nil {
+	if f.WasClean, err = f.claim(o.NodeID); err != nil {
 		return f, from, err
 	}
 	keys, err := openKeys(o)
@@ -88,13 +89,17 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if err := f.Stable.ForgetHalfBootstrap(f.Log, f.Snapshots); err != nil {
 		return f, from, err
 	}
-	d := decision{Options: o, keys: keys, log: f.Log, term: f.Stable.Term(), snapshots: f.Snapshots, clean: clean}
+	d := decision{Options: o, keys: keys, log: f.Log, term: f.Stable.Term(), snapshots: f.Snapshots, clean: f.WasClean}
 	from, err = d.run()
 	f.DB = d.db
 	if err != nil {
 		return f, from, err
 	}
-	return f, from, f.ID.ConfirmClusterID(from.clusterID)
+	if err := f.ID.ConfirmClusterID(from.clusterID); err != nil || f.dir == "" {
+		return f, from, err
+	}
+	// This is last, so that a restore can be repeated after a start with another node id or key.
+	return f, from, datadir.MarkUsed(f.dir)
 }
 
 // Close closes the files and frees the data directory. clean records that the node was shut down
@@ -175,7 +180,7 @@ func isFresh(dir string) (bool, error) {
 
 const (
 	defaultSegmentSize = 32 << 20
-	// MinSegmentSize is the least size of a file of the log.
+	// MinSegmentSize is the minimum size of a file of the log.
 	MinSegmentSize = 1 << 20
 )
 

@@ -7,12 +7,12 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/encryption"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/ioerr"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -29,6 +29,8 @@ type Origin struct {
 	Restore bool
 	// Corrupt are the corrupt snapshots, which a new one must replace.
 	Corrupt []string
+	// Checkpoint is the index of the last checkpoint, also if the engine has lost it; 0 = none.
+	Checkpoint uint64
 
 	clusterID string // of Base; "" = unknown
 }
@@ -74,12 +76,19 @@ func (d *decision) run() (Origin, error) {
 		return out, fmt.Errorf("%w: there is a snapshot up to index %d, but the raft log is gone: put %s back, or %s",
 			datadir.ErrDamaged, snapIndex, d.log.Dir, datadir.RecoverySteps(d.DataDir))
 	}
+	cp, err := d.checkpoint()
+	if err != nil {
+		return out, err
+	}
+	if cp != nil {
+		out.Checkpoint = cp.Index
+	}
 	var fresh bool
 	if d.db, fresh, err = d.engine(snapIndex); err != nil {
 		return out, err
 	}
 	if !fresh {
-		trusted, err := d.trustEngine(&out, found)
+		trusted, err := d.trustEngine(&out, found, cp)
 		if err != nil || trusted {
 			return out, err
 		}
@@ -93,14 +102,10 @@ func (d *decision) run() (Origin, error) {
 	return out, d.checkLog(out.Base)
 }
 
-// trustEngine reports whether the engine has everything up to a point from which raft can continue: a
-// checkpoint, or the newest snapshot, which is then not read.
-func (d *decision) trustEngine(out *Origin, found snapshots) (bool, error) {
+// trustEngine reports whether the engine has everything up to a point from which raft can continue:
+// a checkpoint, or the newest snapshot, which is then not read.
+func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bool, error) {
 	durable := d.db.DurableIndex()
-	cp, err := d.checkpoint()
-	if err != nil {
-		return false, err
-	}
 	switch {
 	case cp != nil && cp.usable(durable, d.first, d.last, d.log.TermOf) && cp.Index >= found.intactIndex() && d.linked(found.intactIndex()):
 		out.Base, out.clusterID = cp.meta(), cp.ClusterID
@@ -122,9 +127,9 @@ func (d *decision) trustEngine(out *Origin, found snapshots) (bool, error) {
 }
 
 // linked is false if the log begins right after the newest snapshot, as after a restore. Raft
-// takes what it starts from for its newest snapshot. If that is a later checkpoint, a leader
-// cannot send entries to a follower that has the real snapshot, because the entry before them
-// is missing, and sends the snapshot forever.
+// treats its starting point as its newest snapshot. If that is a later checkpoint, a leader cannot
+// send entries to a follower that has the real snapshot, because the entry before them is missing,
+// and sends the snapshot forever.
 func (d *decision) linked(snapIndex uint64) bool { return snapIndex == 0 || d.first != snapIndex+1 }
 
 func (d *decision) checkpoint() (*Checkpoint, error) {
@@ -139,7 +144,7 @@ func (d *decision) checkpoint() (*Checkpoint, error) {
 	return cp, err
 }
 
-// checkLog reads what raft will apply, to find damaged entries before raft does.
+// checkLog reads the entries that raft will apply, to find damaged entries before raft does.
 func (d *decision) checkLog(base *raft.SnapshotMeta) error {
 	from := d.first
 	if base != nil {
@@ -215,9 +220,9 @@ func (d *decision) open() (*mvcc.DB, error) {
 // because data may be missing. The engine is marked corrupt already.
 func (d *decision) engineDamaged(err error) { d.Fatal(ExplainDamage(err)) }
 
-// ExplainDamage adds what an operator can do about a damaged engine.
+// ExplainDamage adds the operator's remedy for a damaged engine.
 func ExplainDamage(err error) error {
-	return fmt.Errorf("%w: %w: start the node again: it makes its engine anew from its newest snapshot and the log", datadir.ErrDamaged, err)
+	return fmt.Errorf("%w: %w: start the node again: it rebuilds its engine from its newest snapshot and the log", datadir.ErrDamaged, err)
 }
 
 // restoredAhead reports whether an engine is ahead of the log, which ends at last, only

@@ -6,9 +6,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
-	"github.com/neogan74/konsul/internal/filesys"
-	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/ioerr"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/snapshot"
-	"github.com/neogan74/konsul/internal/statefile"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 )
@@ -20,7 +20,7 @@ type snapshots struct {
 	header  snapshot.Header
 	list    []*raft.SnapshotMeta // all that raft lists
 	corrupt []string             // and newer than meta
-	why     error                // what is wrong with the newest of them
+	why     error                // the damage in the newest of them
 	newest  uint64               // the newest index, intact or not, if it can be read
 }
 

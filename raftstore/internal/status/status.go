@@ -1,4 +1,5 @@
-// Package status has the errors that say what became of a request, and their codes between nodes.
+// Package status has the errors that describe the outcome of a request, and their codes between
+// nodes.
 package status
 
 import (
@@ -79,7 +80,7 @@ func Decode(e *peer.Error) error {
 	return &remoteError{is: ErrOutcomeUnknown, text: e.Text}
 }
 
-// remoteError has the text of the other node and the meaning of ours.
+// remoteError has the other node's text and wraps the local sentinel error.
 type remoteError struct {
 	is   error
 	text string

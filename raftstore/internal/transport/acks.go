@@ -8,16 +8,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Acks records which followers have acknowledged this leader, and since when. It orders events
-// by a counter, not a clock, so a paused process or machine cannot distort it.
+// Acks records which followers have acknowledged this leader, and since when. It orders events by a
+// counter, not a clock, so a paused process or machine cannot distort it.
 //
 // Each confirmation of leadership takes the next number. Each heartbeat notes the current number
-// when it is sent. When it succeeds in the same term, the follower gets that number: it was in
-// this leader's term at some moment after every confirmation up to that number began. A majority
-// of such voters cannot have elected a later leader before the confirmation began.
+// when it is sent. When it succeeds in the same term, the follower gets that number: it was in this
+// leader's term at some moment after every confirmation up to that number began. A majority of such
+// voters cannot have elected a later leader before the confirmation began.
 //
-// raft.VerifyLeader alone does not prove this: it counts the answer to a message that was sent
-// before the call. Such an answer may have been in the socket buffer of a paused leader while
+// raft.VerifyLeader alone does not prove this: it counts the response to a message that was sent
+// before the call. Such a response may have been in the socket buffer of a paused leader while
 // another leader was elected.
 type Acks struct {
 	// Begun is the number of the newest confirmation.

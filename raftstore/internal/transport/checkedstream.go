@@ -7,11 +7,11 @@ import (
 
 var errRefused = errors.New("the snapshot is refused")
 
-// checkedStream is the stream of a snapshot that arrives. Raft makes it the newest as soon as it
-// is complete, removes the log before it, and only then has the state machine read it. So the
-// stream ends with an error in place of io.EOF if check, which reads the same bytes on its own
-// goroutine, returned one: raft discards the snapshot, and this node keeps its state. After that
-// the stream goes on: raft reads it to its end.
+// checkedStream is the stream of a snapshot that arrives. Raft makes it the newest as soon as it is
+// complete, removes the log before it, and only then lets the state machine read it. So the stream
+// ends with an error in place of io.EOF if check, which reads the same bytes on its own goroutine,
+// returned one: raft discards the snapshot, and this node keeps its state. After that the stream
+// continues: raft reads it to its end.
 type checkedStream struct {
 	from  io.Reader
 	check func(io.Reader) error
@@ -55,7 +55,7 @@ func (s *checkedStream) start() {
 	}()
 }
 
-// end ends the check's input with why and returns what the check found.
+// end ends the check's input with why and returns the check's result.
 func (s *checkedStream) end(why error) error {
 	_ = s.to.CloseWithError(why) // of a pipe: cannot fail
 	s.to = nil

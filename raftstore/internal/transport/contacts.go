@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// silentAfter is how long a member does not answer before this is logged: restarts and
+	// silentAfter is how long a member does not respond before this is logged: restarts and
 	// elections take less.
 	silentAfter = 3 * time.Second
 	// silentAgain is the pause before the log names a silent member again.
 	silentAgain = time.Minute
 )
 
-// contacts logs which members do not answer this node's heartbeats and requests for votes. Only a
-// leader and a candidate send any, so it is one node, mostly, that logs it. Raft's own lines
-// about each failed message are dropped by NewLogger's.
+// contacts logs which members do not respond to this node's heartbeats and requests for votes. Only
+// a leader and a candidate send any, so usually only one node logs this. Raft's own lines about
+// each failed message are dropped by the logger of NewLogger.
 type contacts struct {
 	log hclog.Logger
 
@@ -33,15 +33,15 @@ type contacts struct {
 
 type contact struct {
 	addr   raft.ServerAddress
-	since  time.Time // when the first call since the last answer began; zero = it answers
+	since  time.Time // when the first call since the last response began; zero = it responds
 	calls  int       // in progress
 	ended  time.Time // when the last call ended
 	err    error     // of the last call that failed
-	logged bool      // the log says that it does not answer
+	logged bool      // the log says that it does not respond
 }
 
-// silent says how long a member has not answered, by the calls that were made: one that failed
-// says nothing about the time after it.
+// silent returns how long a member has not responded. It counts only the time up to the end of the
+// last call.
 func (m *contact) silent() time.Duration {
 	switch {
 	case m.since.IsZero():
@@ -56,7 +56,7 @@ func newContacts(log hclog.Logger) *contacts {
 	return &contacts{log: log, members: map[raft.ServerID]*contact{}}
 }
 
-// call sends a message to a member and notes whether it answers.
+// call sends a message to a member and notes whether it responds.
 func (c *contacts) call(id raft.ServerID, addr raft.ServerAddress, send func() error) error {
 	c.begin(id, addr)
 	err := send()
@@ -82,7 +82,7 @@ func (c *contacts) begin(id raft.ServerID, addr raft.ServerAddress) {
 func (c *contacts) end(id raft.ServerID, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m := c.members[id] // it stays while there are calls
+	m := c.members[id] // the record stays while there are calls
 	m.calls--
 	m.ended = time.Now()
 	if err != nil {
@@ -90,7 +90,7 @@ func (c *contacts) end(id raft.ServerID, err error) {
 		return
 	}
 	if m.logged {
-		c.log.Info(string(id)+" answers again", "node", id, "after", time.Since(m.since).Round(time.Second))
+		c.log.Info(string(id)+" responds again", "node", id, "after", time.Since(m.since).Round(time.Second))
 	}
 	m.since, m.err, m.logged = time.Time{}, nil, false
 	if m.calls > 0 { // heartbeats and requests for votes may overlap
@@ -107,7 +107,7 @@ func (c *contacts) forget() {
 	}
 }
 
-// report logs the members that do not answer: at once when there is another one, then once a
+// report logs the members that do not respond: at once when there is another one, then once a
 // minute. servers is the configuration.
 func (c *contacts) report(servers []raft.Server) {
 	c.mu.Lock()
@@ -135,7 +135,7 @@ func (c *contacts) report(servers []raft.Server) {
 		return
 	}
 	c.loggedAt = time.Now()
-	level, text := hclog.Warn, doNotAnswer(silent)
+	level, text := hclog.Warn, describeSilent(silent)
 	if votes <= voters/2 {
 		level, text = hclog.Error, "no majority: "+text
 	}
@@ -143,7 +143,7 @@ func (c *contacts) report(servers []raft.Server) {
 	args := []any{"for", time.Since(c.members[longest].since).Round(time.Second)}
 	for _, id := range silent {
 		m := c.members[id]
-		args = append(args, string(id), cmp.Or(errorText(m.err), "no answer from "+string(m.addr)))
+		args = append(args, string(id), cmp.Or(errorText(m.err), "no response from "+string(m.addr)))
 	}
 	c.log.Log(level, text, args...)
 }
@@ -155,17 +155,17 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// doNotAnswer is "n1, n2 and n3 do not answer".
-func doNotAnswer(ids []raft.ServerID) string {
+// describeSilent returns a text such as "n1, n2 and n3 do not respond".
+func describeSilent(ids []raft.ServerID) string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
 		names[i] = string(id)
 	}
 	last := len(names) - 1
 	if last == 0 {
-		return names[0] + " does not answer"
+		return names[0] + " does not respond"
 	}
-	return strings.Join(names[:last], ", ") + " and " + names[last] + " do not answer"
+	return strings.Join(names[:last], ", ") + " and " + names[last] + " do not respond"
 }
 
 // watchContacts reports until the transport is closed.

@@ -16,7 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// Members that do not answer are named once, then once a minute, and again when they are back.
+// Members that do not respond are named once, then once a minute, and again when they are back.
 // The records of a follower, and of a removed member, are dropped.
 func TestSilentMembersAreNamed(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
@@ -54,11 +54,11 @@ func TestSilentMembersAreNamed(t *testing.T) {
 		check(run(time.Hour, "n2", "n3"), "")
 		down["n3"] = true
 		check(run(2*time.Second, "n2", "n3"), "")
-		check(run(150*time.Second, "n2", "n3"), "[WARN]  n3 does not answer: for=3s n3=refused", "[WARN]  n3 does not answer: for=1m3s", "[WARN]  n3 does not answer: for=2m3s")
+		check(run(150*time.Second, "n2", "n3"), "[WARN]  n3 does not respond: for=3s n3=refused", "[WARN]  n3 does not respond: for=1m3s", "[WARN]  n3 does not respond: for=2m3s")
 		down["n2"] = true
-		check(run(50*time.Second, "n2", "n3"), "[ERROR] no majority: n2 and n3 do not answer: for=")
+		check(run(50*time.Second, "n2", "n3"), "[ERROR] no majority: n2 and n3 do not respond: for=")
 		down["n2"] = false
-		check(run(5*time.Second, "n2", "n3"), "[INFO]  n2 answers again: node=n2 after=50s")
+		check(run(5*time.Second, "n2", "n3"), "[INFO]  n2 responds again: node=n2 after=50s")
 		c.forget() // it follows a leader now
 		down["n2"] = true
 		check(run(time.Second, "n2"), "") // one call on the way to that: nothing is known about the time after it

@@ -84,7 +84,7 @@ func (*oneStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 type accepted struct {
 	net.Conn
 	stall time.Duration
-	begun bool // part of a message has come, and it is not answered
+	begun bool // part of a message has arrived, and the response is not sent yet
 	once  sync.Once
 	ended chan struct{} // closed by Close
 }
@@ -103,7 +103,7 @@ func (a *accepted) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write answers a message. The next one may come at any time.
+// Write responds to a message. The next one may come at any time.
 func (a *accepted) Write(b []byte) (int, error) {
 	a.begun = false
 	if err := a.SetReadDeadline(time.Time{}); err != nil {

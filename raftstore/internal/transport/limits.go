@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	// mostEntries is the largest that raft.Config.MaxAppendEntries may be, on any node.
+	// mostEntries is the upper limit of raft.Config.MaxAppendEntries on any node.
 	mostEntries = 1024
 	// smallMessage is for a few fields and addresses.
 	smallMessage = 16 << 10
 	// maxMembership bounds a configuration of Raft, which a snapshot's header has in it.
 	maxMembership = 1 << 20
-	// entryHead is what an entry has besides its data, which may be encrypted.
+	// entryHead is the size of an entry without its data, which may be encrypted.
 	entryHead = 1 << 10
 )
 
-// maxBytes bounds one of Raft's messages in memory, without the stream that follows it. It is 0
-// for an unknown message, which is refused. The sender waits ioTimeout for an answer. A snapshot
-// has as much again for each 256 KiB; its reader has one block of it in memory.
+// maxBytes bounds one of Raft's messages in memory, without the stream that follows it. It is 0 for
+// an unknown message, which is refused. The sender waits ioTimeout for a response. A snapshot has
+// as much again for each 256 KiB; its reader has one block of it in memory.
 func maxBytes(cmd any) int {
 	switch cmd.(type) {
 	case *raft.AppendEntriesRequest:

@@ -12,12 +12,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/nodetls"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
-// logger is the logger for hashicorp/raft. Raft logs each message that did not reach a
-// member, several a second; contacts logs once what matters. Here these lines become Debug,
-// and a warning or an error that repeats is logged once a minute.
+// logger is the logger for hashicorp/raft. Raft logs each message that did not reach a member,
+// several a second; contacts logs one summary instead. Here these lines become Debug, and a warning
+// or an error that repeats is logged once a minute.
 type logger struct {
 	hclog.Logger
 
@@ -30,10 +30,9 @@ const (
 	maxLines    = 256
 )
 
-// levels are raft's messages whose level does not fit what they mean to an operator. All
-// repeat.
+// levels are raft's messages whose level does not fit their importance for an operator. All repeat.
 var levels = map[string]hclog.Level{
-	"failed to contact":                 hclog.Debug, // contacts logs it
+	"failed to contact":                 hclog.Debug, // contacts logs this
 	"no known peers, aborting election": hclog.Debug, // a node that is not in a cluster yet
 	"skipping application of old log":   hclog.Debug, // every restart: the engine has applied it already
 	// Every first start of a cluster, and every election after that.
@@ -50,7 +49,8 @@ var levels = map[string]hclog.Level{
 	"rejecting pre-vote request since our last term is greater": hclog.Info,
 }
 
-// NewLogger returns the logger for hashicorp/raft: log without what says nothing to an operator.
+// NewLogger returns the logger for hashicorp/raft: log without the lines that are useless to an
+// operator.
 func NewLogger(log hclog.Logger) hclog.Logger {
 	return &logger{Logger: log, last: map[string]time.Time{}}
 }
@@ -80,13 +80,13 @@ func (l *logger) filter(level hclog.Level, msg string, args []any) {
 	l.Logger.Log(level, msg, args...)
 }
 
-// quietErrors are of lost connections, also after a change of the cluster's secret, and of messages that this
-// node did not send on purpose.
+// quietErrors are the errors of lost connections, also after a change of the cluster's secret, and
+// of messages that this node deliberately did not send.
 var quietErrors = []error{errMuted, errNotCandidate, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, nodetls.ErrWithdrawn,
 	raft.ErrTransportShutdown, raft.ErrRaftShutdown}
 
-// quiet says that a line is about a member that cannot be reached or has closed a connection, or
-// about a message that was not sent on purpose.
+// quiet reports whether a line is about a member that cannot be reached or has closed a connection,
+// or about a message that was deliberately not sent.
 func quiet(args []any) bool {
 	for _, a := range args {
 		err, ok := a.(error)
@@ -102,7 +102,7 @@ func quiet(args []any) bool {
 	return false
 }
 
-// repeated reports whether the same was logged within the last minute, about the same member
+// repeated reports whether the same line was logged within the last minute, about the same member
 // if it names one.
 func (l *logger) repeated(msg string, args []any) bool {
 	if len(args) > 1 && (args[0] == "peer" || args[0] == "target") {

@@ -7,9 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxTermStep is how far a term may be above this node's. Raft adopts every higher term, for good, and
-// a cluster whose terms are used up elects no leader any more. One election is one term: at two a
-// second, 2^32 take 68 years, and a new node has to accept all terms of its cluster's life at once.
+// maxTermStep is how far a term may be above this node's. Raft adopts every higher term
+// permanently, and a cluster whose terms are used up elects no leader any more. One election is one
+// term: at two a second, 2^32 take 68 years, and a new node has to accept all terms of its
+// cluster's life at once.
 const maxTermStep = 1 << 32
 
 const (
@@ -20,8 +21,8 @@ const (
 // Reasons are the labels with which refused messages are counted.
 var Reasons = []string{refusedSender, refusedTerm}
 
-// permit refuses a message that its sender may not send, and one with an impossible term. It waits until
-// raft runs.
+// permit refuses a message that its sender may not send, and one with an impossible term. It waits
+// until raft runs.
 func (t *Transport) permit(from raft.ServerID, cmd any) error {
 	select {
 	case <-t.started:
@@ -29,13 +30,13 @@ func (t *Transport) permit(from raft.ServerID, cmd any) error {
 		return raft.ErrTransportShutdown
 	}
 	r := t.node.Load().raft
-	if err := checkSender(r, from, cmd); err != nil {
+	if err := t.checkSender(r, from, cmd); err != nil {
 		return t.refuse(refusedSender, from, err)
 	}
 	if err := checkTerm(r.CurrentTerm(), cmd); err != nil {
 		return t.refuse(refusedTerm, from, err)
 	}
-	return nil
+	return t.Admit(from, cmd)
 }
 
 // refuse counts and logs a refused message, and returns err. The logger drops repetitions.
@@ -45,32 +46,38 @@ func (t *Transport) refuse(reason string, from raft.ServerID, err error) error {
 	return err
 }
 
-// checkSender refuses a message in the name of another node, and those of nodes that are not members.
+// checkSender refuses a message in the name of another node, and messages of nodes that are not
+// members.
 //
-// This node's configuration may be older than the leader's, so a node that is missing there may be the
-// new leader. A deposed leader loses its followers within an election timeout, and so a node that
-// has a leader can wait that long: it only takes messages of members. Without a leader it takes those of
-// any node of the cluster. Requests for votes always pass: raft denies them to nodes that are not
-// members, without a change of its own state.
-func checkSender(r Raft, from raft.ServerID, cmd any) error {
+// This node's configuration may be older than the leader's, so a node that is missing there may be
+// the new leader. A deposed leader loses its followers within an election timeout, and so a node
+// that has a leader can wait that long: it only accepts messages of members. Without a leader it
+// accepts messages of any node of the cluster. Requests for votes always pass: raft denies them to
+// nodes that are not members, without a change of its own state.
+//
+// The only member of a cluster has missed no change of members. Another leader is one of the nodes
+// that a recovery has left out, and would overwrite the recovered state. This does not hold for a
+// joiner: the only member in its configuration may be an earlier node with its id.
+func (t *Transport) checkSender(r Raft, from raft.ServerID, cmd any) error {
 	h, ok := cmd.(raft.WithRPCHeader)
 	if !ok || raft.ServerID(h.GetRPCHeader().ID) != from {
 		return fmt.Errorf("refused: node %s sent a message in the name of another node", from)
 	}
 	_, leader := r.LeaderWithID()
+	if leader == from {
+		return nil
+	}
+	servers := r.GetConfiguration().Configuration().Servers
 	switch cmd.(type) {
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
 		return nil
 	case *raft.TimeoutNowRequest: // of a leader that this node follows
 	default:
-		if leader == "" {
+		alone := len(servers) == 1 && string(servers[0].ID) == t.Dialer.Identity.NodeID() && !t.Joining()
+		if leader == "" && !alone {
 			return nil
 		}
 	}
-	if leader == from {
-		return nil
-	}
-	servers := r.GetConfiguration().Configuration().Servers
 	if len(servers) > 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == from }) {
 		return fmt.Errorf("refused: node %s is not a member, by this node's configuration", from)
 	}
@@ -112,9 +119,9 @@ func terms(cmd any) (term, entry uint64) {
 	return 0, 0
 }
 
-// answered checks the term in a node's answer to a message of term sent: a candidate adopts it. err is
-// the error of the exchange.
-func (t *Transport) answered(id raft.ServerID, sent, term uint64, err error) error {
+// checkResponse checks the term in a node's response to a message of term sent: a candidate adopts
+// it. err is the error of the exchange.
+func (t *Transport) checkResponse(id raft.ServerID, sent, term uint64, err error) error {
 	if err != nil {
 		return err
 	}

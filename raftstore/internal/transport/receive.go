@@ -22,7 +22,7 @@ func (t *Transport) take(from raft.ServerID, rpc raft.RPC) {
 	t.pass(rpc)
 }
 
-// prepare refuses a message that raft must not see, and corrects those that it does.
+// prepare refuses a message that raft must not see, and corrects the other messages.
 func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 	if err := checkMessage(rpc.Command); err != nil {
 		return err
@@ -34,7 +34,7 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 		return errNotCandidate
 	}
 	if t.Log.Flush.All() != nil {
-		// A former leader must not acknowledge what it failed to write.
+		// A former leader must not acknowledge entries that it failed to write.
 		return errNotFlushed
 	}
 	switch m := rpc.Command.(type) {
@@ -82,24 +82,24 @@ func (t *Transport) Announce(m *raft.AppendEntriesRequest) bool {
 
 // noteCommit reports the commit index of the leader of this node's term. It is valid even if raft
 // cannot use the message. In a part of a larger message it is cut to the part's entries (split),
-// and says nothing about what the leader has committed.
+// and is not the leader's commit index.
 func (t *Transport) noteCommit(m *raft.AppendEntriesRequest) {
 	if m.LeaderCommitIndex == 0 || !t.follows(m.Term) {
 		return
 	}
 	if n := len(m.Entries); n == 0 || m.LeaderCommitIndex != m.Entries[n-1].Index {
-		t.node.Load().heard(m.LeaderCommitIndex, time.Now())
+		t.node.Load().onCommit(m.LeaderCommitIndex, time.Now())
 	}
 }
 
 // SetHeartbeatHandler implements raft.Transport.
 func (t *Transport) SetHeartbeatHandler(fast func(raft.RPC)) { t.fast.Store(&fast) }
 
-// heartbeat handles a heartbeat. It bypasses the main goroutine, as raft intends, only if that changes
-// nothing but the time of last contact: this node is a follower in the heartbeat's term. Every other
-// heartbeat goes through the main goroutine like any message. Raft changes term and state in the bypass
-// without a lock, so a heartbeat of an old term could undo the new term in which this node has just
-// voted.
+// heartbeat handles a heartbeat. It bypasses the main goroutine, as raft intends, only if that
+// changes nothing but the time of last contact: this node is a follower in the heartbeat's term.
+// Every other heartbeat goes through the main goroutine like any message. Raft changes term and
+// state in the bypass without a lock, so a heartbeat of an old term could undo the new term in
+// which this node has just voted.
 func (t *Transport) heartbeat(from raft.ServerID, rpc raft.RPC) {
 	if err := t.permit(from, rpc.Command); err != nil {
 		rpc.Respond(nil, err)

@@ -17,9 +17,9 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 }
 
 // sendWhenUp sends a replication message. If the follower cannot be reached, it waits until a
-// heartbeat is answered and sends the message once more. Raft itself would double its pause
-// after each failure, up to 10 s, and leave a follower that is back without entries for that
-// long. A message may be sent late or twice: it only says what this leader's log holds.
+// heartbeat succeeds and sends the message once more. Raft itself would double its pause after each
+// failure, up to 10 s, and leave a follower that is back without entries for that long. A message
+// may be sent late or twice: it only repeats entries of this leader's log.
 func (t *Transport) sendWhenUp(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	start := time.Now()
 	err := t.exchange(id, target, args, resp)
@@ -32,8 +32,8 @@ func (t *Transport) sendWhenUp(id raft.ServerID, target raft.ServerAddress, args
 	return nil
 }
 
-// waitUp returns true when a heartbeat sent after since has been answered, and false if this
-// node no longer leads or id is no member.
+// waitUp returns true when a heartbeat sent after since has succeeded, and false if this node no
+// longer leads or id is not a member.
 func (t *Transport) waitUp(id raft.ServerID, term uint64, since time.Time) bool {
 	look := time.NewTicker(retryLook)
 	defer look.Stop()
@@ -42,7 +42,9 @@ func (t *Transport) waitUp(id raft.ServerID, term uint64, since time.Time) bool 
 			return false
 		}
 		at, moved := t.Acks.lastOrNext(id)
-		if at.After(since) {
+		// Raft ignores a newer term in the response to a heartbeat. It steps down only for one in
+		// the response to this message.
+		if at.After(since) || t.newerTerm.Load() > term {
 			return true
 		}
 		select {

@@ -13,7 +13,7 @@ var (
 	errNotCandidate = errors.New("not sent: this node does not campaign")
 )
 
-// AppendEntries implements raft.Transport. Heartbeats come this way, too; their answers confirm
+// AppendEntries implements raft.Transport. Heartbeats come this way, too; their responses confirm
 // leadership.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if t.muted.Load() {
@@ -26,8 +26,11 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if err := t.contacts.call(id, target, func() error { return t.exchange(id, target, args, resp) }); err != nil {
 		return err
 	}
-	if answered := t.Answered.Load(); answered != nil {
-		(*answered)(id)
+	if checkResponse := t.OnHeartbeatResponse.Load(); checkResponse != nil {
+		(*checkResponse)(id)
+	}
+	if resp.Term > args.Term {
+		t.newerTerm.Store(resp.Term)
 	}
 	if resp.Success && resp.Term == args.Term {
 		t.Acks.received(id, args.Term, sent)
@@ -38,21 +41,19 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 // exchange is one exchange of AppendEntries.
 func (t *Transport) exchange(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
-	return t.answered(id, args.Term, resp.Term, err)
+	return t.checkResponse(id, args.Term, resp.Term, err)
 }
 
-// stored is called when a follower has acknowledged a message. It returns when this node, too,
-// has the entries on disk: only then may raft see the answer, see raftlog.Flusher.
+// stored is called when a follower has acknowledged a message. It returns when this node, too, has
+// the entries on disk: only then may raft see the response, see raftlog.Flusher.
 func (t *Transport) stored(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	last := args.PrevLogEntry
-	if n := len(args.Entries); n > 0 {
-		last = args.Entries[n-1].Index
-		if err := t.Log.Flush.Wait(last); err != nil {
-			return err
-		}
+	if len(args.Entries) == 0 {
+		t.Acks.appended(id, args.Term, args.PrevLogEntry)
+		return nil
 	}
+	last := args.Entries[len(args.Entries)-1].Index
 	t.Acks.appended(id, args.Term, last)
-	return nil
+	return t.Log.Flush.Wait(last)
 }
 
 // repeated repeats a call that fails at once. Raft keeps connections, and all those to a restarted
@@ -75,7 +76,7 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 		return errNotCandidate
 	}
 	err := t.contacts.call(id, target, repeated(func() error { return t.NetworkTransport.RequestVote(id, peerAt(id, target), args, resp) }))
-	return t.answered(id, args.Term, resp.Term, err)
+	return t.checkResponse(id, args.Term, resp.Term, err)
 }
 
 // RequestPreVote implements raft.WithPreVote.
@@ -84,7 +85,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 		return errNotCandidate
 	}
 	err := t.contacts.call(id, target, repeated(func() error { return t.NetworkTransport.RequestPreVote(id, peerAt(id, target), args, resp) }))
-	return t.answered(id, args.Term, resp.Term, err)
+	return t.checkResponse(id, args.Term, resp.Term, err)
 }
 
 // TimeoutNow implements raft.Transport.
@@ -99,7 +100,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	}
 	leads := func() bool { return t.leads(args.Term, id) }
 	err := t.NetworkTransport.InstallSnapshot(id, peerAt(id, target), args, resp, &whileLeading{data, leads})
-	return t.answered(id, args.Term, resp.Term, err)
+	return t.checkResponse(id, args.Term, resp.Term, err)
 }
 
 // whileLeading ends a snapshot when its sender no longer leads. Raft would send it to the end,

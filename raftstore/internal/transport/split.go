@@ -36,8 +36,7 @@ func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.Appen
 			part, last := *m, run[len(run)-1]
 			part.Entries, part.PrevLogEntry, part.PrevLogTerm = run, prev, term
 			if left -= len(run); left > 0 {
-				// Raft would also commit what the follower has after these entries, whatever
-				// that is.
+				// Raft would also commit any later entries that the follower has.
 				part.LeaderCommitIndex = min(m.LeaderCommitIndex, last.Index)
 			}
 			if !yield(&part, nil) {
@@ -48,8 +47,8 @@ func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.Appen
 	}
 }
 
-// sendParts sends a replication message part by part. If one fails, or it takes long, it
-// leaves in args what the follower has: raft continues from there.
+// sendParts sends a replication message part by part. If one fails, or it takes long, it leaves in
+// args the entries that the follower has: raft continues from there.
 func (t *Transport) sendParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	begun, sent := time.Now(), 0
 	for part, err := range split(args, t.Log) {
@@ -59,27 +58,27 @@ func (t *Transport) sendParts(id raft.ServerID, target raft.ServerAddress, args 
 		if err != nil {
 			return err
 		}
-		var answer raft.AppendEntriesResponse
-		err = t.sendWhenUp(id, target, part, &answer)
-		if err == nil && answer.Success {
+		var partResp raft.AppendEntriesResponse
+		err = t.sendWhenUp(id, target, withPrevious(part, t.Log), &partResp)
+		if err == nil && partResp.Success {
 			err = t.stored(id, part)
 		}
-		if sent > 0 && (err != nil || !answer.Success && answer.Term <= args.Term) {
+		if sent > 0 && (err != nil || !partResp.Success && partResp.Term <= args.Term) {
 			t.pauseAfterRefusal()
 			break
 		}
-		*resp = answer
-		if err != nil || !answer.Success {
+		*resp = partResp
+		if err != nil || !partResp.Success {
 			return err
 		}
 		sent += len(part.Entries)
 	}
 	args.Entries = args.Entries[:sent]
-	return nil // what failed is sent again by raft
+	return nil // raft sends the failed part again
 }
 
-// pauseAfterRefusal replaces raft's own pause after a refusal. Raft sees only the parts that were accepted,
-// and would send the same again at once to a follower with a full disk.
+// pauseAfterRefusal replaces raft's own pause after a refusal. Raft sees only the parts that were
+// accepted, and would send the same again at once to a follower with a full disk.
 func (t *Transport) pauseAfterRefusal() {
 	select {
 	case <-time.After(refusedPause):

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"strings"
 	"sync"
@@ -54,14 +53,10 @@ func (s *streams) Accept() (net.Conn, error) {
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, dialTimeout))
 	defer cancel()
-	want, addr := splitTarget(address)
-	conn, id, err := s.dialer.Dial(ctx, addr, peer.KindRaft)
+	id, addr, _ := strings.Cut(string(address), "\x00") // see peerAt
+	conn, err := s.dialer.DialNode(ctx, id, addr, peer.KindRaft)
 	if err != nil {
 		return nil, err
-	}
-	if want != "" && id != want {
-		_ = conn.Close()
-		return nil, fmt.Errorf("node %s answers at %s, not %s", id, addr, want)
 	}
 	d := &dialled{Conn: conn, s: s}
 	s.mu.Lock()
@@ -74,19 +69,11 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	return d, nil
 }
 
-// peerAt adds the id of the intended node to its address. Raft counts an answer for the server
-// it asked, even if another node answers there (members may have exchanged addresses; it may
-// even be this node itself).
+// peerAt adds the id of the intended node to its address. Raft counts a response for the server it
+// asked, even if another node responds there (members may have exchanged addresses; it may even be
+// this node itself).
 func peerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + "\x00" + addr
-}
-
-func splitTarget(t raft.ServerAddress) (id, addr string) {
-	id, addr, ok := strings.Cut(string(t), "\x00")
-	if !ok {
-		return "", string(t)
-	}
-	return id, addr
 }
 
 // Close implements net.Listener. Idempotent.
@@ -114,27 +101,27 @@ type dialled struct {
 	net.Conn
 	s *streams
 
-	mu      sync.Mutex
-	answer  time.Time     // the deadline of the answer, without the time for sending
-	sending time.Duration // time that the bytes written since answer was set need
+	mu               sync.Mutex
+	responseDeadline time.Time     // the deadline of the response, without the time for sending
+	sending          time.Duration // time that the bytes written since responseDeadline was set need
 }
 
 // SetDeadline begins an exchange.
 func (d *dialled) SetDeadline(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.answer, d.sending = t, 0
+	d.responseDeadline, d.sending = t, 0
 	return d.Conn.SetDeadline(t)
 }
 
-// Write ends when the other side takes nothing for too long.
+// Write ends when the other side reads nothing for too long.
 func (d *dialled) Write(b []byte) (int, error) {
 	need := time.Duration(len(b)) * time.Second / slowest
 	d.mu.Lock()
 	d.sending += need
 	err := d.Conn.SetWriteDeadline(time.Now().Add(ioTimeout + need))
 	if err == nil {
-		err = d.Conn.SetReadDeadline(d.answer.Add(d.sending))
+		err = d.Conn.SetReadDeadline(d.responseDeadline.Add(d.sending))
 	}
 	d.mu.Unlock()
 	if err != nil {

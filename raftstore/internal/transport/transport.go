@@ -1,5 +1,5 @@
-// Package transport carries Raft's messages between nodes, and records which member acknowledged
-// what, and when. See DESIGN.md.
+// Package transport carries Raft's messages between nodes, and records the acknowledgements of each
+// member. See DESIGN.md.
 package transport
 
 import (
@@ -28,8 +28,13 @@ type Options struct {
 	// Log has the entries that are sent.
 	Log  *raftlog.Log
 	Acks *Acks
-	// MayCampaign reports whether this node may ask for votes; asked: the leader wants it to.
+	// MayCampaign reports whether this node may ask for votes; asked means that the leader has
+	// requested it.
 	MayCampaign func(asked bool) bool
+	// Joining reports whether this node has joined its cluster and has not caught up yet.
+	Joining func() bool
+	// Admit refuses a message of a permitted sender by an error.
+	Admit func(from raft.ServerID, cmd any) error
 	// CheckSnapshot reads a snapshot that arrives, and refuses it by an error.
 	CheckSnapshot func(*raft.InstallSnapshotRequest, io.Reader) error
 	// Refused counts a message that was refused because of its sender or its term.
@@ -37,7 +42,7 @@ type Options struct {
 	Logger  hclog.Logger
 }
 
-// Raft is what the transport reads of the node's *raft.Raft.
+// Raft is the part of the node's *raft.Raft that the transport reads.
 type Raft interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
@@ -48,7 +53,7 @@ type Raft interface {
 // Transport sits between raft and raft's own network transport.
 //
 //   - It counts acknowledgements (acks.go).
-//   - It keeps a node that cannot take writes from campaigning, and a leader whose
+//   - It keeps a node that cannot accept writes from campaigning, and a leader whose
 //     disk hangs from staying leader by heartbeats, which raft sends from other
 //     goroutines than the blocked one.
 //   - It limits what a heartbeat may change outside raft's main goroutine (receive.go).
@@ -67,8 +72,11 @@ type Transport struct {
 	fast atomic.Pointer[func(raft.RPC)]
 	// muted: messages of the leader are not sent.
 	muted atomic.Bool
-	// Answered is for a test: called when a heartbeat is answered, before that is counted.
-	Answered atomic.Pointer[func(raft.ServerID)]
+	// newerTerm is the term of the last member that rejected a heartbeat because of its term.
+	newerTerm atomic.Uint64
+	// OnHeartbeatResponse is a test hook. It is called with each response to a heartbeat, before
+	// the response is counted.
+	OnHeartbeatResponse atomic.Pointer[func(raft.ServerID)]
 
 	rpcs chan raft.RPC
 	stop chan struct{}
@@ -78,9 +86,9 @@ type Transport struct {
 
 type node struct {
 	raft Raft
-	// heard is called with the commit index and the arrival time of each accepted message of
-	// the leader.
-	heard func(commit uint64, at time.Time)
+	// onCommit is called with the commit index and the arrival time of each accepted message of the
+	// leader.
+	onCommit func(commit uint64, at time.Time)
 }
 
 // The interfaces that raft looks for. Without WithPreVote it would switch pre-votes off,
@@ -91,7 +99,8 @@ var (
 	_ raft.WithClose   = (*Transport)(nil)
 )
 
-// New returns a transport that receives messages and passes them on after Start. Close it, also after an error of raft.NewRaft.
+// New returns a transport that receives messages and passes them on after Start. Close it, also
+// after an error of raft.NewRaft.
 func New(o Options) *Transport {
 	t := &Transport{
 		Options: o, streams: newStreams(o.Listener, o.Dialer), contacts: newContacts(o.Logger),
@@ -106,9 +115,10 @@ func New(o Options) *Transport {
 	return t
 }
 
-// Start is called once, as soon as raft runs: messages wait for it. heard gets the commit index that the leader reports, and when.
-func (t *Transport) Start(r Raft, heard func(commit uint64, at time.Time)) {
-	t.node.Store(&node{r, heard})
+// Start is called once, as soon as raft runs: messages wait for it. onCommit receives each commit
+// index that the leader reports, and its arrival time.
+func (t *Transport) Start(r Raft, onCommit func(commit uint64, at time.Time)) {
+	t.node.Store(&node{r, onCommit})
 	close(t.started)
 	t.wg.Go(t.watchContacts)
 }
@@ -142,8 +152,8 @@ func (t *Transport) Mute() {
 // Unmute undoes Mute.
 func (t *Transport) Unmute() { t.muted.Store(false) }
 
-// SameNodeAt is peer.Listener.SameNodeAt: it reports whether another process with this node's id answers at
-// addr.
+// SameNodeAt is peer.Listener.SameNodeAt: it reports whether another process with this node's id
+// responds at addr.
 func (t *Transport) SameNodeAt(addr raft.ServerAddress) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
@@ -154,7 +164,7 @@ func (t *Transport) SameNodeAt(addr raft.ServerAddress) bool {
 func (t *Transport) Close() error {
 	t.once.Do(func() { close(t.stop) })
 	err := errors.Join(t.NetworkTransport.Close(), t.streams.Close())
-	t.CloseStreams() // what was returned to the pool before
+	t.CloseStreams() // the connections that were returned to the pool before
 	t.wg.Wait()
 	if err != nil {
 		return fmt.Errorf("closing transport: %w", err)

@@ -43,8 +43,14 @@ func pair(t *testing.T, answer func(raft.RPC)) (*Transport, *fakeRaft, *Transpor
 		if err != nil {
 			t.Fatal(err)
 		}
+		log, err := raftlog.Open(raftlog.Options{Logger: hclog.NewNullLogger()})
+		if err != nil {
+			t.Fatal(err)
+		}
 		tr := New(Options{
-			Listener: ln, Dialer: &peer.Dialer{Network: bubble.Network{}, Identity: id}, StallTimeout: time.Minute, Log: new(raftlog.Log), Acks: NewAcks(),
+			Joining:  func() bool { return false },
+			Admit:    func(raft.ServerID, any) error { return nil },
+			Listener: ln, Dialer: &peer.Dialer{Network: bubble.Network{}, Identity: id}, StallTimeout: time.Minute, Log: log, Acks: NewAcks(),
 			MayCampaign:   func(bool) bool { return true },
 			CheckSnapshot: func(*raft.InstallSnapshotRequest, io.Reader) error { return nil },
 			Refused:       func(string) {},

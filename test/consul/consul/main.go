@@ -1,9 +1,9 @@
 // Command consul starts a Konsul node for tests that start a program of this name.
 //
-// The test helpers of Consul's client (github.com/hashicorp/consul/sdk/testutil) run `consul version` and `consul agent
-// -config-file FILE`. This program translates the configuration to options of konsul, and passes all requests on
-// to the node. It answers only one itself: GET /v1/agent/connect/ca/roots. Nearly every test waits for that, and
-// Konsul has no service mesh.
+// The test helpers of Consul's client (github.com/hashicorp/consul/sdk/testutil) run `consul
+// version` and `consul agent -config-file FILE`. This program translates the configuration to
+// options of konsul, and passes all requests on to the node. It answers only one itself: GET
+// /v1/agent/connect/ca/roots. Nearly every test waits for that, and Konsul has no service mesh.
 package main
 
 import (
@@ -141,16 +141,16 @@ func (c *config) agent() error {
 	}
 }
 
-// serve passes requests on to the node. Consul's port for gossip serves them too, because that is the address that other
-// nodes join.
+// serve passes requests on to the node. Consul's port for gossip serves them too, because that is
+// the address that other nodes join.
 func (c *config) serve(failed chan<- error) {
 	for _, port := range []int{c.Ports.HTTP, c.Ports.SerfLAN} {
 		go func() { failed <- http.ListenAndServe(local(port), c.handler()) }()
 	}
 }
 
-// dial connects to the node as soon as it listens. A test gives up if nothing answers two seconds after the start, which
-// a busy machine may need for it.
+// dial connects to the node as soon as it listens. A test gives up if nothing answers two seconds
+// after the start, which a busy machine may need for it.
 func dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)

@@ -1,0 +1,266 @@
+// Package audit writes the audit log through a bounded queue and one goroutine, so that requests do
+// not wait for the disk.
+package audit
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/internal/clock/mono"
+)
+
+const (
+	// MaxLine is the size of the longest line, in bytes.
+	MaxLine = 2 << 10
+	// maxQueue bounds the lines that wait for the file, in bytes. The second half is for the writes
+	// that were admitted while the first was not full: 4,096 of them with lines of MaxLine.
+	maxQueue = 16 << 20
+	// keepQueue is the size up to which the memory of the queue is reused.
+	keepQueue = 1 << 20
+
+	retryEvery = time.Second
+	// stuckAfter is how long one write may take before the file counts as hanging.
+	stuckAfter = 5 * time.Second
+	// closeTime bounds how long Close waits for the last lines.
+	closeTime = 2 * time.Second
+)
+
+// Stdout is the path that stands for standard output.
+const Stdout = "-"
+
+// Config configures a Log.
+type Config struct {
+	Path string // or Stdout
+	// Required makes Ready return an error while the file cannot be written.
+	Required   bool
+	Logger     hclog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Log is an open audit log. A nil Log discards all lines, and is always ready. Its methods may be
+// used from any goroutine.
+type Log struct {
+	cfg     Config
+	log     hclog.Logger
+	dropped prometheus.Counter
+
+	mu    sync.Mutex
+	queue []byte
+	taken int   // bytes that the goroutine is writing
+	lost  int   // lines that were dropped since the last write
+	err   error // of the last write
+	began mono.Instant
+
+	wake chan struct{} // capacity 1
+	stop chan struct{}
+	done chan struct{}
+
+	file *os.File // only the goroutine uses it
+}
+
+// Open returns a log and starts its goroutine. A file that cannot be opened is not an error: the
+// log keeps retrying, and Trouble returns the reason.
+func Open(cfg Config) *Log {
+	l := &Log{
+		cfg: cfg, log: cfg.Logger.Named("audit"),
+		dropped: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "konsul_audit_lines_dropped_total", Help: "Lines that are missing in the audit log (audit.file), " +
+				"because they could not be written in time.",
+		}),
+		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+	}
+	cfg.Registerer.MustRegister(l.dropped, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "konsul_audit_failing", Help: "1 while the audit log (audit.file) cannot be written.",
+	}, func() float64 {
+		if l.Trouble() != nil {
+			return 1
+		}
+		return 0
+	}))
+	l.wake <- struct{}{} // opens the file
+	go l.run()
+	return l
+}
+
+// Write queues a line, which ends with a newline. It does not wait. If the queue is full, the line
+// is dropped and counted. A spare line, such as one about a refused request, may use only half of
+// the queue.
+func (l *Log) Write(line []byte, spare bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	limit := maxQueue
+	if spare {
+		limit /= 2
+	}
+	if len(l.queue)+l.taken+len(line) > limit {
+		l.dropped.Inc()
+		if l.lost++; l.lost == 1 {
+			l.log.Error("lines are missing in the audit log, because writing the file is too slow", "file", l.cfg.Path)
+		}
+		return
+	}
+	l.queue = append(l.queue, line...)
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+var errSlow = errors.New("the file is too slow for the request rate")
+
+// Ready returns an error if the log is required and the line about another write might be lost.
+func (l *Log) Ready() error {
+	if l == nil || !l.cfg.Required {
+		return nil
+	}
+	if err := l.Trouble(); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.queue)+l.taken > maxQueue/2 {
+		return l.explain(errSlow)
+	}
+	return nil
+}
+
+// Trouble returns why the file cannot be written at the moment; nil if it can.
+func (l *Log) Trouble() error {
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case l.err != nil:
+		return l.explain(l.err)
+	case l.began.Longer(stuckAfter):
+		return l.explain(errors.New("it hangs"))
+	case l.lost > 0:
+		return l.explain(errSlow)
+	}
+	return nil
+}
+
+func (l *Log) explain(err error) error {
+	return fmt.Errorf("the audit log %s cannot be written: %w (audit.file)", l.cfg.Path, err)
+}
+
+// Close writes the lines that are queued, waiting at most closeTime, and closes the log.
+func (l *Log) Close() {
+	if l == nil {
+		return
+	}
+	close(l.stop)
+	select {
+	case <-l.done:
+	case <-time.After(closeTime): // a hanging write cannot be cancelled
+	}
+	if err := l.Trouble(); err != nil {
+		l.log.Error("the last lines of the audit log are missing", "error", err)
+	}
+}
+
+func (l *Log) run() {
+	defer close(l.done)
+	var lines []byte
+	for stopped := false; !stopped; {
+		select {
+		case <-l.wake:
+		case <-l.stop:
+			stopped = true
+		}
+		lines = l.take(lines)
+		if !l.writeAll(lines) {
+			return
+		}
+	}
+	if l.file != nil && l.file != os.Stdout {
+		_ = l.file.Close() // each line was written when Write returned
+	}
+}
+
+// take returns the queued lines, and reuses the buffer used for the next ones.
+func (l *Log) take(used []byte) []byte {
+	if cap(used) > keepQueue {
+		used = nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lines := l.queue
+	l.queue, l.taken = used[:0], len(lines)
+	return lines
+}
+
+// writeAll retries until all lines are written. It returns false if the log was closed before.
+func (l *Log) writeAll(lines []byte) bool {
+	for at := 0; ; {
+		l.began.Set(time.Now())
+		opened, err := l.open()
+		if opened { // repeat a line that was only partly written to the previous file
+			at = bytes.LastIndexByte(lines[:at], '\n') + 1
+		}
+		if err == nil && at < len(lines) {
+			var n int
+			n, err = l.file.Write(lines[at:])
+			at += n
+		}
+		l.began.Clear()
+		l.wrote(len(lines)-at, err)
+		if err == nil {
+			return true
+		}
+		select {
+		case <-time.After(retryEvery):
+		case <-l.stop:
+			return false
+		}
+	}
+}
+
+// wrote records the result of a write, and logs when it differs from the last one.
+func (l *Log) wrote(left int, err error) {
+	l.mu.Lock()
+	failed, lost := l.err != nil, l.lost
+	l.err, l.taken = err, left
+	if err == nil {
+		l.lost = 0
+	}
+	l.mu.Unlock()
+	switch {
+	case err != nil && !failed:
+		l.log.Error("the audit log cannot be written; retrying every second", "file", l.cfg.Path, "required", l.cfg.Required, "error", err)
+	case err == nil && (failed || lost > 0):
+		l.log.Warn("audit logging resumed", "file", l.cfg.Path, "lines_missing", lost)
+	}
+}
+
+// open opens the file if it is not open, or if its path leads to another one: log rotation moves
+// it.
+func (l *Log) open() (opened bool, err error) {
+	if l.cfg.Path == Stdout {
+		l.file = os.Stdout
+		return false, nil
+	}
+	if l.file != nil {
+		at, err := os.Stat(l.cfg.Path)
+		if is, err2 := l.file.Stat(); err == nil && err2 == nil && os.SameFile(at, is) {
+			return false, nil
+		}
+		_ = l.file.Close()
+		l.file = nil
+	}
+	f, err := os.OpenFile(l.cfg.Path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return false, err
+	}
+	l.file = f
+	return true, nil
+}

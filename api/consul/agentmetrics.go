@@ -1,0 +1,53 @@
+package consul
+
+import (
+	"math"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+// gauge is a value of GET /v1/agent/metrics.
+type gauge struct {
+	Name   string
+	Value  float64
+	Labels map[string]string
+}
+
+// agentMetrics is GET /v1/agent/metrics, with the names of /metrics. Consul's counters and samples
+// cover an interval. Konsul has totals, so it reports them as gauges.
+func (c *call) agentMetrics() error {
+	metrics := c.surface.cfg.Gatherer
+	if c.query.Get("format") == "prometheus" {
+		return c.Delegate(promhttp.HandlerFor(metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
+	}
+	families, err := metrics.Gather()
+	if err != nil && len(families) == 0 { // one failed collector must not hide the others
+		return err
+	}
+	gauges := []gauge{}
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			labels := map[string]string{}
+			for _, l := range m.GetLabel() {
+				labels[l.GetName()] = l.GetValue()
+			}
+			add := func(suffix string, v float64) {
+				if !math.IsNaN(v) && !math.IsInf(v, 0) { // JSON has no such numbers
+					gauges = append(gauges, gauge{family.GetName() + suffix, v, labels})
+				}
+			}
+			// A metric has one type. The getters of the others return 0.
+			if h, s := m.GetHistogram(), m.GetSummary(); h != nil || s != nil {
+				add("_count", float64(h.GetSampleCount()+s.GetSampleCount()))
+				add("_sum", h.GetSampleSum()+s.GetSampleSum())
+			} else {
+				add("", m.GetGauge().GetValue()+m.GetCounter().GetValue()+m.GetUntyped().GetValue())
+			}
+		}
+	}
+	none := []gauge{}
+	return c.reply(map[string]any{
+		"Timestamp": time.Now().UTC().Truncate(time.Second).String(), "Gauges": gauges, "Points": none, "Counters": none, "Samples": none,
+	})
+}

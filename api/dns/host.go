@@ -1,0 +1,81 @@
+package dns
+
+import (
+	"net/netip"
+	"regexp"
+	"strings"
+
+	wire "github.com/miekg/dns"
+
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// host is an address, or the name of a host as in messages.
+type host struct {
+	ip   netip.Addr
+	name string
+}
+
+func (h host) valid() bool { return h != host{} }
+
+var hostPattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
+
+// hostOf returns the zero value if address is neither an IP address nor a host name.
+func hostOf(address string) host {
+	if ip, err := netip.ParseAddr(address); err == nil {
+		return host{ip: ip.WithZone("").Unmap()}
+	}
+	if _, ok := wire.IsDomainName(address); ok && hostPattern.MatchString(address) {
+		return host{name: wire.CanonicalName(address)}
+	}
+	return host{}
+}
+
+// addressOf returns the address of an instance, which may be that of its node.
+func addressOf(v *service.Catalog, in registry.Instance) host {
+	if in.Address != "" && !in.InheritsAddress {
+		return hostOf(in.Address)
+	}
+	return hostOf(v.Node(in.Node).Address)
+}
+
+// labelOf returns the name of a node for the target of an SRV record; "" if it is no DNS name.
+func labelOf(n *record.Node) string {
+	// The limit leaves space for the datacenter and the domain.
+	if _, ok := wire.IsDomainName(n.Name); ok && hostPattern.MatchString(n.Name) && len(n.Name) < 128 {
+		return strings.TrimSuffix(n.Name, ".")
+	}
+	return ""
+}
+
+// tagged reports whether an instance has a tag, and whether a longer tag ends in it (b.c for c).
+// tag is in lower case.
+func tagged(in registry.Instance, tag string) (has, below bool) {
+	if tag == "" {
+		return true, false
+	}
+	for _, t := range in.Tags {
+		t = strings.ToLower(t)
+		has, below = has || t == tag, below || strings.HasSuffix(t, "."+tag)
+	}
+	return has, below
+}
+
+// textOf returns the text of a TXT record as the library wants it: in pieces of at most 255 bytes,
+// with escapes.
+func textOf(key, value string) (pieces []string) {
+	text := key + "=" + value
+	if strings.HasPrefix(key, "rfc1035-") {
+		text = value
+	}
+	for len(text) > 255 {
+		pieces, text = append(pieces, text[:255]), text[255:]
+	}
+	pieces = append(pieces, text)
+	for i, p := range pieces {
+		pieces[i] = strings.ReplaceAll(p, `\`, `\\`)
+	}
+	return pieces
+}

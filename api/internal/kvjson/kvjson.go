@@ -1,0 +1,134 @@
+// Package kvjson writes the JSON of keys and values in the native API's format, for
+// responses and for events.
+//
+// These encoders are written by hand. They are on the hot path, and they send a large value in
+// pieces: its JSON can be six times its size, and thousands of slow clients may get it at once.
+package kvjson
+
+import (
+	"time"
+	"unicode/utf8"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// AppendKey appends the field "key", and "key_encoding" if the key is not UTF-8.
+func AppendKey(dst, key []byte) []byte {
+	dst, coded := jsonwire.AppendText(append(dst, `"key":`...), key)
+	if coded {
+		dst = append(dst, `,"key_encoding":"base64"`...)
+	}
+	return dst
+}
+
+// Record is a *record.KV, or the *service.OpResult of a get.
+type Record interface {
+	GetValue() []byte
+	GetCreateIndex() uint64
+	GetModifyIndex() uint64
+	GetFlags() uint64
+	GetLockIndex() uint64
+	GetSession() string
+}
+
+// AppendRecord appends the fields of a record, each after a comma.
+func AppendRecord(dst []byte, c *service.Caller, kv Record) []byte {
+	dst, coded := jsonwire.AppendText(append(dst, `,"value":`...), kv.GetValue())
+	return appendAfterValue(dst, c, kv, coded)
+}
+
+func appendAfterValue(dst []byte, c *service.Caller, kv Record, coded bool) []byte {
+	if coded {
+		dst = append(dst, `,"encoding":"base64"`...)
+	}
+	dst = jsonwire.AppendUintField(dst, `,"create_index":`, kv.GetCreateIndex())
+	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, kv.GetModifyIndex())
+	dst = jsonwire.AppendUintField(dst, `,"flags":`, kv.GetFlags())
+	return appendLock(dst, c, kv)
+}
+
+// AppendWritten appends the state of a key after a put, an acquisition or a release.
+func AppendWritten(dst []byte, c *service.Caller, res *service.OpResult) []byte {
+	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, res.GetModifyIndex())
+	dst = jsonwire.AppendUintField(dst, `,"create_index":`, res.GetCreateIndex())
+	return appendLock(dst, c, res)
+}
+
+// appendLock appends the fencing token and the holder of a key that was ever locked.
+func appendLock(dst []byte, c *service.Caller, kv Record) []byte {
+	if n := kv.GetLockIndex(); n != 0 {
+		dst = jsonwire.AppendUintField(dst, `,"lock_index":`, n)
+	}
+	if s := kv.GetSession(); s != "" && c.SeesSessions() {
+		dst = jsonwire.AppendStringField(dst, `,"session":`, s)
+	}
+	return dst
+}
+
+// Entry appends a key with its record to r.Out. It calls push after each piece of a large value.
+func Entry(r *api.Request, key []byte, kv *record.KV, push func() error) error {
+	return entry(r, key, kv, nil, push)
+}
+
+// entry takes the pieces of a large value from shared, unless that is nil.
+func entry(r *api.Request, key []byte, kv *record.KV, shared *Pieces, push func() error) (err error) {
+	c := r.Caller()
+	r.Out = AppendKey(append(r.Out, '{'), key)
+	if len(kv.GetValue()) <= piece {
+		r.Out = AppendRecord(r.Out, c, kv)
+	} else {
+		r.Out = append(r.Out, `,"value":`...)
+		var coded bool
+		if shared != nil {
+			coded, err = shared.text(r, kv.Value)
+		} else {
+			coded, err = Text(r, kv.Value, push)
+		}
+		if err != nil {
+			return err
+		}
+		r.Out = appendAfterValue(r.Out, c, kv, coded)
+	}
+	// A deadline is in cluster time, which is no wall clock, so the response has the remaining
+	// time.
+	if deadline := kv.GetDeadline(); deadline != 0 {
+		left := max(time.Duration(deadline-c.Now()), 0) // 0: the next tick deletes the key
+		r.Out = jsonwire.AppendStringField(r.Out, `,"expires_in":`, left.Truncate(time.Millisecond).String())
+	}
+	r.Out = append(r.Out, '}')
+	return nil
+}
+
+// Item appends a value of a batch to r.Out: a string, or an object if it is in base64.
+func Item(r *api.Request, value []byte) error {
+	coded := !utf8.Valid(value)
+	if coded {
+		r.Out = append(r.Out, `{"encoding":"base64","value":`...)
+	}
+	if _, err := Text(r, value, r.Push); err != nil {
+		return err
+	}
+	if coded {
+		r.Out = append(r.Out, '}')
+	}
+	return r.Push()
+}
+
+// Text is like jsonwire.AppendText on r.Out. It calls push after each piece.
+func Text(r *api.Request, b []byte, push func() error) (coded bool, err error) {
+	coded = !utf8.Valid(b)
+	r.Out = append(r.Out, '"')
+	for len(b) > 0 {
+		n := cutPiece(b, coded)
+		r.Out = appendPiece(r.Out, b[:n], coded)
+		b = b[n:]
+		if err := push(); err != nil {
+			return coded, err
+		}
+	}
+	r.Out = append(r.Out, '"')
+	return coded, nil
+}

@@ -1,0 +1,85 @@
+package limit
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// Clients that are gone take no memory, however many there were.
+func TestClientsAreForgotten(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rate, many = 10, 50_000
+		for _, limit := range []int{0, rate} {
+			cs := newClients(Config{ClientShare: 100, MaxInFlight: 1, MaxWaiting: 1, ClientRate: limit})
+			most := 0
+			for i := range many {
+				id := Address(fmt.Sprintf("10.%d.%d.%d:1", i>>16, i>>8&255, i&255))
+				if err := cs.begin(id); err != nil {
+					t.Fatal(err)
+				}
+				if err := cs.begin(id); !errors.Is(err, errClientRequests) {
+					t.Fatalf("a second request: %v", err)
+				}
+				cs.end(id)
+				if most = max(most, len(cs.by)); i == many/2 {
+					time.Sleep(time.Second / rate) // now all may ask as often as a new client
+				}
+			}
+			if want := map[int]int{0: 1, rate: many * 3 / 4}[limit]; most > want {
+				t.Errorf("with a rate of %d, %d clients are remembered, want at most %d", limit, most, want)
+			}
+		}
+	})
+}
+
+// A token counts as a client, whatever addresses it comes from.
+func TestWaitsOfAToken(t *testing.T) {
+	cs := newClients(Config{ClientShare: 50, MaxInFlight: 4, MaxWaiting: 4})
+	token := Client{token: "t"}
+	first, err1 := cs.wait(token)
+	_, err2 := cs.wait(token)
+	_, err3 := cs.wait(token)
+	if err1 != nil || err2 != nil || !errors.Is(err3, errClientWaits) {
+		t.Fatalf("%v, %v, %v", err1, err2, err3)
+	}
+	if _, err := cs.wait(Client{token: "other"}); err != nil {
+		t.Fatal(err)
+	}
+	first()
+	if _, err := cs.wait(token); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A client without an IP address, as on a Unix socket, uses nothing when its requests have ended.
+func TestClientWithoutAddress(t *testing.T) {
+	l := New(Config{ClientShare: 50, MaxInFlight: 4, MaxWaiting: 4})
+	for range 10 {
+		var r Counted
+		if err := l.Begin(&r, Address("@")); err != nil {
+			t.Fatal(err)
+		}
+		l.End(&r)
+	}
+	if used := l.inFlight.Load(); used != 0 || len(l.clients.by) != 0 {
+		t.Errorf("%d requests and %d clients are still counted", used, len(l.clients.by))
+	}
+}
+
+func TestAddress(t *testing.T) {
+	for remote, want := range map[string]string{
+		"10.1.2.3:4567":            "10.1.2.3",
+		"[::ffff:10.1.2.3]:1":      "10.1.2.3",
+		"[2001:db8:1:2:3:4:5:6]:1": "2001:db8:1:2::/64",
+		"[fe80::1%eth0]:1":         "fe80::/64",
+		"@":                        "",
+	} {
+		if got := Address(remote).String(); got != want {
+			t.Errorf("%s: %q, want %q", remote, got, want)
+		}
+	}
+}

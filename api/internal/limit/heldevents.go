@@ -1,0 +1,124 @@
+package limit
+
+import (
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/internal/conns"
+	"github.com/neogan74/konsul/fsm"
+)
+
+// HeldEvents bounds the memory of the events that watches are sending. Watches share records, so
+// each record counts once. Beyond the limit the watches whose clients have been silent for longest
+// end; their clients can resume from the last event on a new connection. That also frees the memory
+// for which other watches wait in fsm.Subscription.Next.
+type HeldEvents struct {
+	limit, small int
+
+	mu      sync.Mutex
+	bytes   int
+	records map[proto.Message]int // how many watches are sending each
+	by      map[*holder]struct{}
+}
+
+// holder is a watch with the events that it is sending.
+type holder struct {
+	conn   conns.Client
+	events []fsm.Event
+}
+
+// NewHeldEvents returns a budget of limit bytes. Events of together at most small bytes do not
+// count.
+func NewHeldEvents(limit int64, small int) *HeldEvents {
+	return &HeldEvents{limit: int(limit), small: small, records: make(map[proto.Message]int), by: make(map[*holder]struct{})}
+}
+
+// Hold counts the events that a watch is about to send to conn, until release is called.
+func (h *HeldEvents) Hold(conn conns.Client, events []fsm.Event) (release func()) {
+	size := 0
+	for i := range events {
+		_, shared := recordOf(&events[i])
+		size += shared + ownSize(&events[i])
+	}
+	if size <= h.small {
+		return func() {}
+	}
+	c := &holder{conn, events}
+	h.mu.Lock()
+	h.by[c] = struct{}{}
+	h.count(events, 1)
+	h.mu.Unlock()
+	h.Trim()
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.drop(c)
+	}
+}
+
+// Trim ends watches of silent clients while the events take more than the limit.
+func (h *HeldEvents) Trim() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for h.bytes > h.limit && h.endLongestSilent() {
+	}
+}
+
+// count adds by to the number of watches that send the events. The caller holds mu.
+func (h *HeldEvents) count(events []fsm.Event, by int) {
+	for i := range events {
+		shared, size := recordOf(&events[i])
+		h.bytes += by * ownSize(&events[i])
+		switch h.records[shared] += by; {
+		case h.records[shared] == 0:
+			delete(h.records, shared)
+			h.bytes -= size
+		case h.records[shared] == 1 && by > 0:
+			h.bytes += size
+		}
+	}
+}
+
+// recordOf returns the record of an event and its size in bytes; nil for a deletion.
+func recordOf(e *fsm.Event) (shared proto.Message, size int) {
+	switch {
+	case e.Record != nil:
+		return e.Record, len(e.Key) + len(e.Record.Value)
+	case e.Service != nil:
+		return e.Service, proto.Size(e.Service)
+	}
+	return nil, 0
+}
+
+// ownSize returns the bytes of an event that count for each watch.
+func ownSize(e *fsm.Event) int {
+	if e.Deleted {
+		return fsm.EventOverhead + len(e.Key)
+	}
+	return fsm.EventOverhead
+}
+
+func (h *HeldEvents) drop(c *holder) {
+	h.count(c.events, -1)
+	c.events = nil
+	delete(h.by, c)
+}
+
+// endLongestSilent reports whether there was a watch to end.
+func (h *HeldEvents) endLongestSilent() bool {
+	var longest *holder
+	var most time.Duration
+	for c := range h.by {
+		if silent := c.conn.Silent(); silent > most {
+			longest, most = c, silent
+		}
+	}
+	if longest == nil {
+		return false
+	}
+	h.drop(longest)
+	longest.conn.Cut()
+	return true
+}

@@ -1,0 +1,177 @@
+// Package sse sends the changes of a watch as server-sent events
+// (https://html.spec.whatwg.org/#server-sent-events), for the native API and the console.
+package sse
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// Sender sends the watches of one surface. It is safe for concurrent use.
+type Sender struct {
+	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
+	Keepalive time.Duration
+	// Instance appends the JSON of an instance to r.Out. Watches of keys do not need it.
+	Instance func(r *api.Request, s *record.Service) error
+
+	pieces kvjson.Pieces
+}
+
+// Send responds with the events of w until the client leaves or reads too slowly, or the watch
+// ends. In the last case the last event has the reason. prev adds the old record to deletions.
+func (s *Sender) Send(r *api.Request, w *service.Watch, prev bool) {
+	r.ExtendDeadlines(0)
+	r.Header()["Cache-Control"] = []string{"no-cache"}
+	r.Header()["X-Accel-Buffering"] = []string{"no"}
+	r.Begin(http.StatusOK, api.Events)
+	st := &stream{Sender: s, r: r, w: w, prev: prev}
+	if err := st.run(); !errors.Is(err, service.ErrClientGone) {
+		r.Out = jsonbody.AppendError(append(r.Out, "event: error\ndata: "...), service.ErrorOf(r.Context(), err), "")
+		r.Out = append(r.Out, "\n\n"...)
+		_ = st.flush()
+	}
+}
+
+// stream is the response to one watch.
+type stream struct {
+	*Sender
+	r    *api.Request
+	w    *service.Watch
+	prev bool
+	sent uint64 // the last id
+}
+
+// run returns the reason why the stream ends.
+func (s *stream) run() error {
+	s.comment("watching")
+	for s.flush() == nil {
+		events, err := s.w.Next(cmp.Or(s.Keepalive, 2*time.Second))
+		if err != nil {
+			return err
+		}
+		if len(events) == 0 {
+			s.r.HeldEvents().Trim() // this watch may be waiting for memory to read the history
+			s.comment("alive")
+		} else if err := s.events(events); err != nil {
+			return err
+		}
+	}
+	return service.ErrClientGone
+}
+
+// comment appends a comment and, if it has changed, the index to resume from. An id without data
+// sets Last-Event-ID without an event.
+func (s *stream) comment(text string) {
+	s.append(": " + text + "\n")
+	if s.w.Complete() != s.sent {
+		s.id(s.w.Complete())
+	}
+	s.append("\n")
+}
+
+func (s *stream) append(text string) { s.r.Out = append(s.r.Out, text...) }
+
+func (s *stream) id(index uint64) {
+	s.r.Out = append(strconv.AppendUint(append(s.r.Out, "id: "...), index, 10), '\n')
+	s.sent = index
+}
+
+// events writes the events of complete indexes, or a part of a large one.
+func (s *stream) events(events []fsm.Event) error {
+	release := s.r.HeldEvents().Hold(s.r.Conn(), events)
+	defer release()
+	for i := range events {
+		if err := s.event(&events[i]); err != nil {
+			return err
+		}
+		if events[i].Index > s.w.Complete() { // a client that resumes must get the rest of this index
+			s.id(s.w.Complete())
+			s.append("\n")
+		}
+		if len(s.r.Out) >= api.ChunkSize {
+			if err := cmp.Or(s.r.WriteOut(), s.w.Recheck()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *stream) event(e *fsm.Event) (err error) {
+	s.id(e.Index)
+	if e.Deleted {
+		s.append("event: delete\ndata: ")
+		err = s.deletion(e)
+	} else {
+		s.append("event: put\ndata: ")
+		err = s.put(e)
+	}
+	s.append("\n\n")
+	return err
+}
+
+func (s *stream) put(e *fsm.Event) error {
+	if e.Service != nil {
+		return s.Instance(s.r, e.Service)
+	}
+	return s.pieces.Entry(s.r, e.Key, e.Record)
+}
+
+func (s *stream) deletion(e *fsm.Event) (err error) {
+	out := append(s.r.Out, '{')
+	if e.Name != "" {
+		name := e.Name // in lower case: only the deleted record has the registered spelling
+		if before, ok := s.w.Previous(e); ok {
+			name = before.Service.Name
+		}
+		out = jsonwire.AppendStringField(out, `"name":`, name)
+		out = jsonwire.AppendStringField(out, `,"id":`, e.ID)
+	} else {
+		out = kvjson.AppendKey(out, e.Key)
+	}
+	out = jsonwire.AppendUintField(out, `,"index":`, e.Index)
+	s.r.Out = jsonwire.AppendUintField(out, `,"modify_index":`, e.Index)
+	if s.prev {
+		s.append(`,"prev":`)
+		err = s.previous(e)
+	}
+	s.append("}")
+	return err
+}
+
+// previous appends the record before a deletion; null if the history no longer has it.
+func (s *stream) previous(e *fsm.Event) error {
+	before, ok := s.w.Previous(e)
+	switch {
+	case !ok:
+		s.append("null")
+		return nil
+	case before.Service != nil:
+		return s.Instance(s.r, before.Service)
+	}
+	return kvjson.Entry(s.r, e.Key, before.Record, s.r.WriteOut) // no other watch has this copy
+}
+
+// flush sends the buffer and releases a large one, because most watches are idle most of the time.
+func (s *stream) flush() error {
+	if len(s.r.Out) > 0 {
+		if err := s.r.WriteOut(); err != nil {
+			return err
+		}
+	}
+	if cap(s.r.Out) > 1024 {
+		s.r.Out = nil
+	}
+	return s.r.Flush()
+}

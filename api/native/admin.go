@@ -1,0 +1,73 @@
+package native
+
+import (
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// engine serves the routes below /admin, which maintain this node's engine.
+type engine struct{ admin *service.Admin }
+
+func (h engine) routes() []api.Route {
+	write := service.On(acl.Cluster, acl.Write)
+	return []api.Route{
+		{Method: http.MethodPost, Pattern: "/admin/config", Serve: h.configure, Permission: write},
+		{Method: http.MethodPost, Pattern: "/admin/sync", Serve: h.sync, Permission: write},
+		{Method: http.MethodPost, Pattern: "/admin/gc", Serve: h.collectGarbage, Permission: write},
+		{Method: http.MethodPost, Pattern: "/admin/compact", Serve: h.compact, Permission: write},
+	}
+}
+
+func (h engine) collectGarbage(r *api.Request) error {
+	if err := noMore(r); err != nil {
+		return err
+	}
+	res, err := h.admin.CollectGarbage(r.Context(), r.Caller())
+	return respondCompacted(r, res, err)
+}
+
+func (h engine) compact(r *api.Request) error {
+	var in wire.CompactRequest
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	res, err := h.admin.Compact(r.Context(), r.Caller(), in)
+	return respondCompacted(r, res, err)
+}
+
+// respondCompacted is respond with status 202 if the work continues in the background.
+func respondCompacted(r *api.Request, res wire.CompactResult, err error) error {
+	if err == nil && res.After == nil {
+		return jsonbody.Send(r, http.StatusAccepted, res)
+	}
+	return respond(r, res, err)
+}
+
+func (h engine) configure(r *api.Request) error {
+	var in wire.ConfigRequest
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	res, err := h.admin.Configure(r.Caller(), in)
+	return respond(r, res, err)
+}
+
+func (h engine) sync(r *api.Request) error {
+	if err := noMore(r); err != nil {
+		return err
+	}
+	res, err := h.admin.Sync(r.Context(), r.Caller())
+	message := "Sync completed successfully; later writes are in memory until the next sync or a clean stop, and are lost in a crash"
+	if res == nil {
+		message = "nothing to sync: this node's data is on disk"
+	}
+	return respond(r, struct {
+		Message string `json:"message"`
+		*wire.SyncResult
+	}{message, res}, err)
+}

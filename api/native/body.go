@@ -1,0 +1,54 @@
+package native
+
+import (
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+)
+
+// noBody reads the body of a request that has none. It accepts {}, which some clients send.
+func noBody(r *api.Request) error {
+	if r.HTTP().ContentLength == 0 {
+		return nil
+	}
+	if err := r.ReadBody(jsonbody.Small.Subject, jsonbody.Small.Bytes); err != nil || len(r.Body) == 0 {
+		return err
+	}
+	return jsonbody.Unmarshal(r.Body, jsonbody.Small.Elements, &struct{}{})
+}
+
+// noMore returns an error if the request has a parameter that was not read, or a body.
+func noMore(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	return noBody(r)
+}
+
+// readBody decodes the body of a request whose parameters have all been read.
+func readBody(r *api.Request, l jsonbody.Limits, v any) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	return jsonbody.Read(r, l, v)
+}
+
+// readOptionalBody is readBody, except that a missing body is {}.
+func readOptionalBody(r *api.Request, l jsonbody.Limits, v any) error {
+	if r.HTTP().ContentLength == 0 {
+		return r.Query.Done()
+	}
+	return readBody(r, l, v)
+}
+
+// readAdmin reads an administrative request, which has no parameters.
+func readAdmin(r *api.Request, v any) error { return readOptionalBody(r, jsonbody.Admin, v) }
+
+// respond sends the result of an operation with status 200, or returns its error.
+func respond(r *api.Request, result any, err error) error {
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusOK, result)
+}

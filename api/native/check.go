@@ -1,0 +1,159 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/convert"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/watch"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// checks has the handlers for the checks of instances and of nodes.
+type checks struct{ svc *service.Service }
+
+func (h checks) routes() []api.Route {
+	write := service.On(acl.Checks, acl.Write)
+	return []api.Route{
+		{Method: http.MethodGet, Pattern: "/services/{name}/checks", Serve: h.listOfService, Permission: service.OnNamed(acl.Services, acl.Read)},
+		{Method: http.MethodPut, Pattern: "/services/{name}/checks/{check}", Serve: h.updateOfInstance, Permission: service.OnNamed(acl.Services, acl.Write)},
+		{Method: http.MethodGet, Pattern: "/checks", Serve: h.listOfNodes, Permission: service.On(acl.Checks, acl.Read)},
+		{Method: http.MethodPut, Pattern: "/checks/{check}", Serve: h.register, Permission: write},
+		{Method: http.MethodDelete, Pattern: "/checks/{check}", Serve: h.deregister, Permission: write},
+		{Method: http.MethodPut, Pattern: "/checks/{check}/status", Serve: h.updateOfNode, Permission: write},
+	}
+}
+
+func (h checks) listOfService(r *api.Request) error {
+	name, err := serviceInPath(r)
+	if err != nil {
+		return err
+	}
+	o, err := readOptions(r)
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	return r.Respond(service.InstancesQuery(name, o), nil, func(v *service.Catalog) error {
+		if err := v.Exists(name); err != nil {
+			return err
+		}
+		return jsonbody.AppendArray(r, "checks", func(list *jsonbody.Array) error {
+			for in := range v.Instances(name) {
+				for _, check := range in.Checks {
+					element := convert.Check(r.Caller(), name, check)
+					element.Service, element.Instance, element.Node = in.Name, in.Id, in.Node
+					if err := list.Add(element); err != nil {
+						return err
+					}
+				}
+			}
+			return nil
+		})
+	})
+}
+
+func (h checks) listOfNodes(r *api.Request) error {
+	o, err := readOptions(r)
+	if err != nil {
+		return err
+	}
+	node, err := nodeInQuery(r, "")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	v, err := h.svc.Registry.Open(r.Context(), r.Caller(), o, watch.Filter{Node: node, NodeChecks: node == ""})
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return jsonbody.SendArray(r, "checks", func(list *jsonbody.Array) error {
+		for node, check := range v.NodeChecks(node) {
+			element := convert.Check(r.Caller(), "", check)
+			element.Node = node
+			if err := list.Add(element); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// register registers a check of the caller's agent.
+func (h checks) register(r *api.Request) error {
+	id, err := checkInPath(r)
+	if err != nil {
+		return err
+	}
+	var spec wire.CheckSpec
+	if err := readBody(r, jsonbody.Small, &spec); err != nil {
+		return err
+	}
+	check, err := convert.ParseCheck("", spec)
+	if err != nil {
+		return err
+	}
+	if check.Id != id && check.Id != check.Kind.Name() {
+		return service.BadRequest("id is %s, but the path has %s", check.Id, id)
+	}
+	check.Id = id
+	index, err := h.svc.Registry.RegisterNodeCheck(r.Context(), r.Caller(), check)
+	return respond(r, wire.NodeCheckChanged{Message: "check registered", Node: r.Caller().Agent(), ID: id, ModifyIndex: index}, err)
+}
+
+func (h checks) deregister(r *api.Request) error {
+	ref, err := h.nodeCheckOf(r)
+	if err != nil {
+		return err
+	}
+	if err := noMore(r); err != nil {
+		return err
+	}
+	index, err := h.svc.Registry.DeregisterNodeCheck(r.Context(), r.Caller(), ref.Node, ref.ID)
+	return respond(r, wire.NodeCheckChanged{Message: "check deregistered", Node: ref.Node, ID: ref.ID, ModifyIndex: index}, err)
+}
+
+// nodeCheckOf returns the check that a request names. Its node is by default the caller's agent.
+func (h checks) nodeCheckOf(r *api.Request) (ref service.CheckRef, err error) {
+	if ref.ID, err = checkInPath(r); err == nil {
+		ref.Node, err = nodeInQuery(r, r.Caller().Agent())
+	}
+	return ref, err
+}
+
+func (h checks) updateOfNode(r *api.Request) error {
+	ref, err := h.nodeCheckOf(r)
+	if err != nil {
+		return err
+	}
+	return h.update(r, ref)
+}
+
+func (h checks) updateOfInstance(r *api.Request) (err error) {
+	var ref service.CheckRef
+	if ref.Service, ref.Instance, err = instanceOf(r); err != nil {
+		return err
+	}
+	if ref.ID, err = checkInPath(r); err != nil {
+		return err
+	}
+	return h.update(r, ref)
+}
+
+func (h checks) update(r *api.Request, ref service.CheckRef) error {
+	var result wire.CheckResult
+	if err := readBody(r, jsonbody.Small, &result); err != nil {
+		return err
+	}
+	status, err := convert.ParseStatus("", result.Status)
+	if err != nil {
+		return err
+	}
+	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref, service.CheckResult{Status: status, Output: result.Output})
+	return respond(r, wire.CheckUpdated{
+		Message: "check updated", Name: ref.Service, ID: ref.Instance, Node: ref.Node, Check: ref.ID, Status: result.Status,
+	}, err)
+}

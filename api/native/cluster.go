@@ -1,0 +1,128 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// members serves the routes below /cluster.
+type members struct{ admin *service.Admin }
+
+func (h members) routes() []api.Route {
+	read, write := service.On(acl.Cluster, acl.Read), service.On(acl.Cluster, acl.Write)
+	return []api.Route{
+		{Method: http.MethodGet, Pattern: "/cluster/status", Serve: h.status, Permission: read},
+		{Method: http.MethodGet, Pattern: "/cluster/leader", Serve: h.leader, Permission: read},
+		{Method: http.MethodGet, Pattern: "/cluster/peers", Serve: h.peers, Permission: read},
+		{Method: http.MethodGet, Pattern: "/cluster/digest", Serve: h.digest, Permission: read},
+		{Method: http.MethodPost, Pattern: "/cluster/join", Serve: h.join, Permission: write},
+		{Method: http.MethodPost, Pattern: "/cluster/bootstrap", Serve: h.bootstrap, Permission: write},
+		{Method: http.MethodDelete, Pattern: "/cluster/leave/{id}", Serve: h.leave, Permission: write},
+		{Method: http.MethodPost, Pattern: "/cluster/transfer", Serve: h.transfer, Permission: write},
+		{Method: http.MethodPost, Pattern: "/cluster/snapshot", Serve: h.snapshot, Permission: write},
+	}
+}
+
+func (h members) status(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	status, err := h.admin.Status(r.Context(), r.Caller())
+	return respond(r, status, err)
+}
+
+func (h members) leader(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	leader, err := h.admin.Leader(r.Caller())
+	return respond(r, leader, err)
+}
+
+func (h members) peers(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	peers, err := h.admin.Peers(r.Context(), r.Caller())
+	return respond(r, wire.PeerList{Peers: peers}, err)
+}
+
+func (h members) digest(r *api.Request) error {
+	index, given, err := r.Query.Number("at")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	var at *uint64
+	if given {
+		at = &index
+	}
+	digest, err := h.admin.Digest(r.Context(), r.Caller(), at)
+	return respond(r, digest, err)
+}
+
+// join adds a node to this cluster or, with the field join, makes this node join another one.
+func (h members) join(r *api.Request) (err error) {
+	var in struct {
+		wire.JoinRequest
+		Join []string `json:"join"`
+	}
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	var res wire.JoinResult
+	switch {
+	case len(in.Join) == 0:
+		res, err = h.admin.Join(r.Context(), r.Caller(), in.JoinRequest)
+	case in.JoinRequest == wire.JoinRequest{}:
+		res, err = h.admin.JoinTo(r.Context(), r.Caller(), in.Join)
+	default:
+		err = service.BadRequest("join makes this node join a cluster, the other fields add a node to this one: send only one of them")
+	}
+	return respond(r, struct {
+		Message string `json:"message"`
+		wire.JoinResult
+	}{"node joined", res}, err)
+}
+
+func (h members) bootstrap(r *api.Request) error {
+	var in cluster.BootstrapRequest
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	res, err := h.admin.Bootstrap(r.Context(), r.Caller(), in)
+	return respond(r, res, err)
+}
+
+func (h members) leave(r *api.Request) error {
+	id, err := pathParam(r, "id")
+	if err := cmp.Or(err, noMore(r)); err != nil {
+		return err
+	}
+	err = h.admin.Leave(r.Context(), r.Caller(), id)
+	return respond(r, wire.Left{Message: "node left", NodeID: id}, err)
+}
+
+func (h members) transfer(r *api.Request) error {
+	var in wire.TransferRequest
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	leader, err := h.admin.Transfer(r.Context(), r.Caller(), in.To)
+	return respond(r, wire.Transferred{Message: "leadership transferred", LeaderID: leader}, err)
+}
+
+func (h members) snapshot(r *api.Request) error {
+	if err := readAdmin(r, &struct{}{}); err != nil {
+		return err
+	}
+	begin := time.Now()
+	index, err := h.admin.TakeSnapshot(r.Context(), r.Caller())
+	return respond(r, wire.SnapshotTaken{Message: "snapshot taken", Index: index, DurationMS: time.Since(begin).Milliseconds()}, err)
+}

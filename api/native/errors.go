@@ -1,0 +1,28 @@
+package native
+
+import (
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+)
+
+// sendError implements api.Surface.Error.
+func sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
+	e := *f.Error
+	if f.Status == http.StatusMethodNotAllowed {
+		e.Text += elsewhere[r.HTTP().URL.Path]
+	}
+	requestID := ""
+	if f.Status >= http.StatusInternalServerError {
+		requestID = r.Caller().RequestID
+	}
+	r.Out = append(jsonbody.AppendError(r.Out, &e, requestID), '\n')
+	return f.Status, api.JSON
+}
+
+// elsewhere has hints for requests that clients of other stores send to a collection.
+var elsewhere = map[string]string{
+	"/kv":       "; a key is written with PUT /kv/KEY",
+	"/services": "; a service is registered with PUT /services/NAME",
+}

@@ -1,0 +1,122 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// kv serves the routes for keys.
+type kv struct{ keys *service.KV }
+
+func (h kv) routes() []api.Route {
+	readKey, writeKey := service.OnNamed(acl.Keys, acl.Read), service.OnNamed(acl.Keys, acl.Write)
+	read, write := service.OnEach(acl.Read, acl.Keys), service.OnEach(acl.Write, acl.Keys)
+	return []api.Route{
+		{Method: http.MethodGet, Pattern: api.KeyPattern, Serve: h.get, Permission: readKey},
+		{Method: http.MethodPut, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey},
+		{Method: http.MethodPost, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey},
+		{Method: http.MethodDelete, Pattern: api.KeyPattern, Serve: h.delete, Permission: writeKey},
+		{Method: http.MethodGet, Pattern: "/kv", Serve: h.list, Permission: service.OnEach(acl.List, acl.Keys)},
+		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write},
+		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write},
+		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write},
+		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},
+		{Method: http.MethodPost, Pattern: "/batch/delete", Serve: h.batchDelete, Permission: write},
+		{Method: http.MethodPost, Pattern: "/txn", Serve: h.txn, Permission: read},
+	}
+}
+
+// get handles GET /kv/{key}.
+func (h kv) get(r *api.Request) error {
+	o, err := readOptions(r)
+	if err := cmp.Or(service.CheckKey("key", r.Key), err); err != nil {
+		return err
+	}
+	switch history, err := r.Query.Flag("history"); {
+	case err != nil:
+		return err
+	case history:
+		return h.history(r, o)
+	}
+	raw, err := r.Query.Flag("raw")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	v, err := h.keys.Open(r.Context(), r.Caller(), o, r.Key)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	entry, err := r.Value(v)
+	if err != nil {
+		return err
+	}
+	if raw {
+		return r.Send(http.StatusOK, api.Bytes, entry.Value)
+	}
+	if err := kvjson.Entry(r, r.Key, entry, r.Push); err != nil {
+		return err
+	}
+	return r.End()
+}
+
+// history handles GET /kv/{key}?history=true.
+func (h kv) history(r *api.Request, o service.ReadOptions) error {
+	limit, err := readLimit(r, 20, 1000)
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	page, err := h.keys.History(r.Context(), r.Caller(), o, r.Key, limit)
+	if err != nil {
+		return err
+	}
+	r.Out = append(r.Out, `{"versions":[`...)
+	for i, v := range page.Versions {
+		r.Out = append(r.Out, jsonwire.Comma(i)...)
+		if err := pushVersion(r, v); err != nil {
+			return err
+		}
+	}
+	r.Out = jsonwire.AppendUintField(r.Out, `],"oldest_index":`, page.Oldest)
+	if page.Next > 0 {
+		r.Out = jsonwire.AppendUintField(r.Out, `,"next":`, page.Next)
+	}
+	r.Out = append(r.Out, '}')
+	return r.End()
+}
+
+func pushVersion(r *api.Request, v service.Version) error {
+	r.Out = jsonwire.AppendUintField(r.Out, `{"index":`, v.Index)
+	if !v.Time.IsZero() {
+		r.Out = jsonwire.AppendStringField(r.Out, `,"time":`, v.Time.UTC().Format(time.RFC3339))
+	}
+	if v.KV == nil {
+		r.Out = append(r.Out, `,"deleted":true}`...)
+		return nil
+	}
+	r.Out = append(r.Out, `,"entry":`...)
+	if err := kvjson.Entry(r, r.Key, v.KV, r.Push); err != nil {
+		return err
+	}
+	r.Out = append(r.Out, '}')
+	return r.Push()
+}
+
+// readLimit reads the parameter limit, which is 1 to most.
+func readLimit(r *api.Request, otherwise, most int) (int, error) {
+	limit, given, err := r.Query.Number("limit")
+	switch {
+	case !given:
+		return otherwise, err
+	case limit < 1 || limit > uint64(most):
+		return 0, service.BadRequest("parameter limit must be from 1 to %d", most)
+	}
+	return int(limit), nil
+}

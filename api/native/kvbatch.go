@@ -1,0 +1,139 @@
+package native
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// batchItem is a value of POST /batch/set: a string, or an object that can have an encoding.
+type batchItem wire.EncodedValue
+
+// UnmarshalJSONFrom implements json.UnmarshalerFrom.
+func (b *batchItem) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	if d.PeekKind() == '{' {
+		return json.UnmarshalDecode(d, (*wire.EncodedValue)(b))
+	}
+	return json.UnmarshalDecode(d, &b.Value)
+}
+
+// batchSet handles POST /batch/set.
+func (h kv) batchSet(r *api.Request) error {
+	var in wire.BatchItems[batchItem]
+	if err := readBody(r, txnLimits, &in); err != nil {
+		return err
+	}
+	// A request that is repeated with its idempotency key must result in the same command.
+	names := slices.Sorted(maps.Keys(in.Items))
+	all, err := decodeKeys("items", names, in.KeysEncoding)
+	if err != nil {
+		return err
+	}
+	txn := txnOfEach(service.OpSet, all)
+	for i, op := range txn.Then {
+		if op.Value, err = decodeValue(wire.EncodedValue(in.Items[names[i]])); err != nil {
+			return err
+		}
+	}
+	res, err := h.keys.Txn(r.Context(), r.Caller(), txn)
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusOK, wire.BatchSet{Message: "keys set", Count: len(all), ModifyIndex: res.Index})
+}
+
+// batchDelete handles POST /batch/delete.
+func (h kv) batchDelete(r *api.Request) error {
+	all, err := readKeys(r)
+	if err != nil {
+		return err
+	}
+	res, err := h.keys.Txn(r.Context(), r.Caller(), txnOfEach(service.OpDelete, all))
+	if err != nil {
+		return err
+	}
+	out := wire.BatchDeleted{Message: "keys deleted", Count: len(all)}
+	for _, one := range res.Results {
+		out.Deleted += int(one.GetDeleted())
+	}
+	return jsonbody.Send(r, http.StatusOK, out)
+}
+
+// txnOfEach returns a transaction with one operation for each key.
+func txnOfEach(kind service.OpKind, all [][]byte) *service.Txn {
+	ops := make([]service.Op, len(all))
+	txn := &service.Txn{Then: make([]*service.Op, len(all))}
+	for i, key := range all {
+		ops[i].Kind, ops[i].Key = kind, key
+		txn.Then[i] = &ops[i]
+	}
+	return txn
+}
+
+func readKeys(r *api.Request) ([][]byte, error) {
+	var in wire.BatchKeys
+	if err := readBody(r, txnLimits, &in); err != nil {
+		return nil, err
+	}
+	return decodeKeys("keys", in.Keys, in.KeysEncoding)
+}
+
+// decodeKeys returns the keys of a field, which must have at least one.
+func decodeKeys(field string, names []string, encoding string) (all [][]byte, err error) {
+	if len(names) == 0 {
+		return nil, service.BadRequest("%s is missing or empty", field)
+	}
+	all = make([][]byte, len(names))
+	for i, name := range names {
+		if all[i], err = decodeKey(wire.EncodedKey{Key: wire.Text(name), KeyEncoding: encoding}); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// batchGet handles POST /batch/get.
+func (h kv) batchGet(r *api.Request) error {
+	o, err := readOptions(r)
+	if err != nil {
+		return err
+	}
+	all, err := readKeys(r)
+	if err != nil {
+		return err
+	}
+	res, err := h.keys.GetMany(r.Context(), r.Caller(), o, all)
+	if err != nil {
+		return err
+	}
+	defer res.Close()
+	text := !slices.ContainsFunc(all, func(key []byte) bool { return !utf8.Valid(key) })
+	r.Out = append(r.Out, `{"found":{`...)
+	for i, key := range res.Found {
+		value, err := res.Value(i)
+		if err != nil {
+			return err
+		}
+		r.Out = append(appendName(append(r.Out, jsonwire.Comma(i)...), key, text), ':')
+		if err := kvjson.Item(r, value); err != nil {
+			return err
+		}
+	}
+	r.Out = append(r.Out, `},"not_found":[`...)
+	for i, key := range res.Missing {
+		r.Out = appendName(append(r.Out, jsonwire.Comma(i)...), key, text)
+	}
+	r.Out = append(jsonwire.AppendUintField(endNames(r.Out, text), `,"index":`, res.Index()), '}')
+	return r.End()
+}

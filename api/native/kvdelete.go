@@ -1,0 +1,79 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// delete handles DELETE /kv/{key}.
+func (h kv) delete(r *api.Request) error {
+	index, given, err := r.Query.Number("cas")
+	if err := cmp.Or(service.CheckKey("key", r.Key), err, r.Query.Done()); err != nil {
+		return err
+	}
+	if err := noBody(r); err != nil {
+		return err
+	}
+	existed, err := h.keys.Delete(r.Context(), r.Caller(), r.Key, service.CAS{Index: index, Given: given})
+	if err != nil {
+		return err
+	}
+	r.Out = kvjson.AppendKey(append(r.Out, `{"message":"key deleted",`...), r.Key)
+	r.Out = append(jsonwire.AppendBoolField(r.Out, `,"deleted":`, existed), '}')
+	return r.SendJSON(http.StatusOK)
+}
+
+// deletePrefix handles DELETE /kv.
+func (h kv) deletePrefix(r *api.Request) error {
+	prefix, err := readPrefix(r)
+	if err != nil {
+		return err
+	}
+	deleted, index, err := h.keys.DeletePrefix(r.Context(), r.Caller(), prefix)
+	return respond(r, wire.PrefixDeleted{Deleted: deleted, Index: index}, err)
+}
+
+// readPrefix reads the last parameter of a request without a body, which is prefix or all.
+func readPrefix(r *api.Request) ([]byte, error) {
+	prefix, _ := r.Query.Text("prefix")
+	all, err := r.Query.Flag("all")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return nil, err
+	}
+	switch err := noBody(r); {
+	case err != nil:
+		return nil, err
+	case all && prefix != "":
+		return nil, service.BadRequest("parameters prefix and all exclude each other")
+	case all:
+		return nil, nil
+	case prefix == "":
+		return nil, service.BadRequest("parameter prefix is required and not empty; all=true means every key")
+	}
+	return []byte(prefix), service.CheckKey("prefix", []byte(prefix))
+}
+
+// rollback handles POST /rollback.
+func (h kv) rollback(r *api.Request) (err error) {
+	var o service.RollbackOptions
+	if o.DryRun, err = r.Query.Flag("dry_run"); err != nil {
+		return err
+	}
+	if o.From, _, err = r.Query.Number("from"); err != nil {
+		return err
+	}
+	if o.To, _, err = r.Query.Number("to"); err != nil {
+		return err
+	}
+	if o.Prefix, err = readPrefix(r); err != nil {
+		return err
+	}
+	res, err := h.keys.Rollback(r.Context(), r.Caller(), o)
+	return respond(r, res, err)
+}

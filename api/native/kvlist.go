@@ -1,0 +1,140 @@
+package native
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"net/http"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// list handles GET /kv.
+func (h kv) list(r *api.Request) error {
+	read, err := readOptions(r)
+	if err != nil {
+		return err
+	}
+	prefix, _ := r.Query.Text("prefix")
+	after, _ := r.Query.Text("after")
+	separator, _ := r.Query.Text("separator")
+	o := service.ListOptions{Prefix: []byte(prefix), After: fromCursor(after), Separator: []byte(separator)}
+	if o.Limit, err = readLimit(r, 1000, 10_000); err != nil {
+		return err
+	}
+	o.Values, err = r.Query.Flag("values")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	if o.Values {
+		return h.listEntries(r, read, o)
+	}
+	return h.listKeys(r, read, o)
+}
+
+// listKeys reads all keys of the page before it sends them, because they are all sent as text or
+// all in base64.
+func (h kv) listKeys(r *api.Request, read service.ReadOptions, o service.ListOptions) error {
+	var joined []byte
+	var ends []int
+	text := true
+	next, err := h.keys.List(r.Context(), r.Caller(), read, o, func(key []byte, _ *record.KV) error {
+		if len(joined)+len(key) > cap(joined) {
+			more := max(cap(joined), len(key), api.SmallSize)
+			if err := r.Reserve(more); err != nil {
+				return err
+			}
+			joined = slices.Grow(joined, more)
+		}
+		joined = append(joined, key...)
+		ends = append(ends, len(joined))
+		text = text && utf8.Valid(key)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	r.Out = append(r.Out, `{"keys":[`...)
+	start := 0
+	for i, end := range ends {
+		r.Out = appendName(append(r.Out, jsonwire.Comma(i)...), joined[start:end], text)
+		start = end
+	}
+	r.Out = appendNext(endNames(r.Out, text), next)
+	return r.SendJSON(http.StatusOK)
+}
+
+// appendName appends one of several keys that are all text or all in base64.
+func appendName(dst, key []byte, text bool) []byte {
+	if text {
+		return jsonwire.AppendString(dst, key)
+	}
+	return jsonwire.AppendBase64(dst, key)
+}
+
+// endNames ends an array of appendName.
+func endNames(dst []byte, text bool) []byte {
+	if text {
+		return append(dst, ']')
+	}
+	return append(dst, `],"keys_encoding":"base64"`...)
+}
+
+// listEntries streams, because a page with values has up to 8 MiB.
+func (h kv) listEntries(r *api.Request, read service.ReadOptions, o service.ListOptions) error {
+	r.Out = append(r.Out, `{"entries":[`...)
+	n := 0
+	next, err := h.keys.List(r.Context(), r.Caller(), read, o, func(key []byte, entry *record.KV) error {
+		r.Out = append(r.Out, jsonwire.Comma(n)...)
+		n++
+		if entry == nil {
+			r.Out = append(kvjson.AppendKey(append(r.Out, '{'), key), `,"prefix":true}`...)
+		} else if err := kvjson.Entry(r, key, entry, r.Push); err != nil {
+			return err
+		}
+		return r.Push()
+	})
+	if err != nil {
+		return err
+	}
+	r.Out = appendNext(append(r.Out, ']'), next)
+	return r.End()
+}
+
+// appendNext ends a list with the cursor of the next page.
+func appendNext(dst, next []byte) []byte {
+	if next == nil {
+		return append(dst, `,"next":null}`...)
+	}
+	return append(jsonwire.AppendString(append(dst, `,"next":`...), toCursor(next)), '}')
+}
+
+// toCursor returns a key as text for the parameter after. That is the key itself, or
+// service.Base64Mark and the key in URL-safe base64 without padding.
+func toCursor(key []byte) []byte {
+	if !needsMark(key) {
+		return key
+	}
+	return base64.RawURLEncoding.AppendEncode([]byte(service.Base64Mark), key)
+}
+
+// fromCursor reads the result of toCursor. Any other text is the key itself.
+func fromCursor(after string) []byte {
+	if encoded, marked := strings.CutPrefix(after, service.Base64Mark); marked {
+		if key, err := base64.RawURLEncoding.Strict().DecodeString(encoded); err == nil && needsMark(key) {
+			return key
+		}
+	}
+	return []byte(after)
+}
+
+func needsMark(key []byte) bool {
+	return !utf8.Valid(key) || bytes.HasPrefix(key, []byte(service.Base64Mark))
+}

@@ -1,0 +1,200 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+// maxPutBody is the largest JSON body of a put, in bytes. A byte can take six in JSON (\u0000).
+const maxPutBody = 6*keys.MaxValueLen + 4096
+
+// envelopeHint explains the two forms of a put.
+const envelopeHint = `with Content-Type: application/json the body is {"value":"..."}, ` +
+	"and with Content-Type: application/octet-stream it is the value itself"
+
+var putMessages = map[service.OpKind]string{
+	service.OpSet: "key set", service.OpAcquire: "lock acquired", service.OpRelease: "lock released",
+}
+
+// put handles PUT and POST /kv/{key}.
+func (h kv) put(r *api.Request) error {
+	p := put{Put: service.Put{Key: r.Key, Kind: service.OpSet}}
+	if err := cmp.Or(service.CheckKey("key", r.Key), p.readLock(r), p.readQuery(r)); err != nil {
+		return err
+	}
+	if err := p.readBody(r); err != nil {
+		return err
+	}
+	if p.Kind == service.OpRelease && p.KeepValue && p.hasFlags {
+		return service.BadRequest("there are flags but no value: a release changes flags only together with the value")
+	}
+	res, err := h.keys.Put(r.Context(), r.Caller(), p.Put)
+	if err != nil {
+		return err
+	}
+	r.Out = append(append(append(r.Out, `{"message":"`...), putMessages[p.Kind]...), `",`...)
+	r.Out = append(kvjson.AppendWritten(kvjson.AppendKey(r.Out, r.Key), r.Caller(), res), '}')
+	return r.SendJSON(http.StatusOK)
+}
+
+// put is a write while it is decoded.
+type put struct {
+	service.Put
+	hasFlags bool
+}
+
+// readLock makes the put an acquisition or a release, if the query says so.
+func (p *put) readLock(r *api.Request) error {
+	acquire, acquires := r.Query.Text("acquire")
+	release, releases := r.Query.Text("release")
+	switch {
+	case acquires && releases:
+		return service.BadRequest("parameters acquire and release exclude each other")
+	case acquires:
+		p.Kind, p.Session = service.OpAcquire, acquire
+		return cmp.Or(service.CheckName("the session id in parameter acquire", acquire), p.readWait(r))
+	case releases:
+		p.Kind, p.Session = service.OpRelease, release
+		return service.CheckName("the session id in parameter release", release)
+	}
+	return nil
+}
+
+// readWait reads the parameters that only an acquisition has.
+func (p *put) readWait(r *api.Request) (err error) {
+	if p.Wait, p.Queued, err = r.Query.Duration("wait"); err != nil {
+		return err
+	}
+	p.Wait = min(p.Wait, maxWait)
+	p.KeepValue, err = r.Query.Flag("keep_value")
+	return err
+}
+
+func (p *put) readQuery(r *api.Request) (err error) {
+	if p.CAS.Index, p.CAS.Given, err = r.Query.Number("cas"); err != nil {
+		return err
+	}
+	if p.Flags, p.hasFlags, err = r.Query.Number("flags"); err != nil {
+		return err
+	}
+	p.TTL, _, err = r.Query.Duration("ttl")
+	return cmp.Or(err, r.Query.Done())
+}
+
+// readBody reads the value itself, or the envelope {"value":...}. curl -d sends both with the
+// content type of a form. The users' guide sends an envelope that way with POST. With PUT it is
+// refused, because storing it would ignore its cas.
+func (p *put) readBody(r *api.Request) error {
+	contentType := r.HTTP().Header.Get("Content-Type")
+	isJSON, limit := jsonbody.IsJSON(contentType), keys.MaxValueLen
+	if isJSON {
+		limit = maxPutBody
+	}
+	if err := r.ReadBody("value", limit); err != nil {
+		return err
+	}
+	isPost, unspecified := r.HTTP().Method == http.MethodPost, jsonbody.IsUnspecified(contentType)
+	switch {
+	case (p.Kind == service.OpRelease || p.KeepValue) && len(r.Body) == 0:
+		p.KeepValue = true
+	case isJSON, isPost && unspecified && isEnvelope(r.Body, true):
+		return p.decode(r)
+	case unspecified && contentType != "" && isEnvelope(r.Body, false):
+		return service.BadRequest("the body looks like a JSON request, but its content type is curl's default: %s", envelopeHint)
+	default:
+		p.Value = r.Body
+	}
+	return nil
+}
+
+// isEnvelope reports whether a body is a JSON object with the field value. It may have fields that
+// the envelope does not have only if unknownFields is set.
+func isEnvelope(body []byte, unknownFields bool) bool {
+	if jsontext.Value(body).Kind() != '{' {
+		return false
+	}
+	var fields struct {
+		Value    jsontext.Value `json:"value"`
+		Encoding jsontext.Value `json:"encoding"`
+		CAS      jsontext.Value `json:"cas"`
+		Flags    jsontext.Value `json:"flags"`
+		TTL      jsontext.Value `json:"ttl"`
+	}
+	err := json.Unmarshal(body, &fields,
+		json.RejectUnknownMembers(!unknownFields), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	return err == nil && fields.Value != nil
+}
+
+// decode reads an envelope.
+func (p *put) decode(r *api.Request) (err error) {
+	for _, name := range [...]string{"cas", "flags", "ttl"} {
+		if _, given := r.Query.Text(name); given {
+			return service.BadRequest("with a JSON body, %s is a field of the body and not a parameter", name)
+		}
+	}
+	var value wire.EncodedValue
+	if err := jsonbody.Fields(r.Body, func(f jsonbody.Field) error { return p.decodeField(f, &value) }); err != nil {
+		return service.BadRequest("%s; %s", err, envelopeHint)
+	}
+	if value.Value == nil && (p.Kind == service.OpRelease || p.KeepValue) {
+		p.KeepValue = true
+		return nil
+	}
+	p.Value, err = decodeValue(value)
+	return err
+}
+
+func (p *put) decodeField(f jsonbody.Field, value *wire.EncodedValue) (err error) {
+	var text []byte
+	switch string(f.Name) {
+	case "value":
+		value.Value, err = f.Text()
+	case "encoding":
+		text, err = f.Text()
+		value.Encoding = string(text)
+	case "cas":
+		p.CAS.Given = true
+		p.CAS.Index, err = f.Uint()
+	case "flags":
+		p.hasFlags = true
+		p.Flags, err = f.Uint()
+	case "ttl":
+		if text, err = f.Text(); err != nil || (*wire.Duration)(&p.TTL).UnmarshalText(text) != nil {
+			err = api.BadDuration("ttl", `"30s"`)
+		}
+	default:
+		err = f.Invalid("is unknown")
+	}
+	return err
+}
+
+// decodeValue returns a value that must be present.
+func decodeValue(v wire.EncodedValue) ([]byte, error) {
+	if v.Value == nil {
+		return nil, service.BadRequest("value is missing")
+	}
+	value, err := v.DecodeValue()
+	if err != nil {
+		return nil, service.BadRequest("value: %v", err)
+	}
+	return value, nil
+}
+
+// decodeKey returns a valid key.
+func decodeKey(k wire.EncodedKey) ([]byte, error) {
+	key, err := k.DecodeKey()
+	if err != nil {
+		return nil, service.BadRequest("key: %v", err)
+	}
+	return key, service.CheckKey("key", key)
+}

@@ -1,0 +1,61 @@
+// Package native is Konsul's own HTTP API. Its handlers decode a request, call package service, and
+// encode the result. docs/http-api.md is the contract.
+package native
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/native/transfer"
+	"github.com/neogan74/konsul/api/service"
+)
+
+// Config configures the surface. Zero values mean the defaults.
+type Config struct {
+	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
+	Keepalive time.Duration
+	// Registerer gets the metrics of this package. GET /metrics has those of Gatherer.
+	Registerer prometheus.Registerer
+	Gatherer   prometheus.Gatherer
+}
+
+func (c Config) withDefaults() Config {
+	if c.Registerer == nil || c.Gatherer == nil {
+		reg := prometheus.NewRegistry()
+		c.Registerer, c.Gatherer = reg, reg
+	}
+	return c
+}
+
+// Surface returns the API for api.New.
+func Surface(svc *service.Service, cfg Config) api.Surface {
+	cfg = cfg.withDefaults()
+	routes := slices.Concat(
+		kv{svc.KV}.routes(),
+		newWatches(svc, cfg.Keepalive).routes(),
+		transfer.Routes(svc, readOptions),
+		services{svc.Registry}.routes(),
+		checks{svc}.routes(),
+		sessions{svc}.routes(),
+		tokens{svc.Tokens}.routes(),
+		backups{svc.Admin}.routes(),
+		engine{svc.Admin}.routes(),
+		members{svc.Admin}.routes(),
+		newMonitoring(svc, cfg).routes(),
+	)
+	routes = append(routes, openAPIRoutes()...)
+	return api.Surface{Routes: routes, StrictQuery: true, Error: sendError, Secret: secretOf, Stale: wantsStale}
+}
+
+func secretOf(r *http.Request) string {
+	if v := r.Header["X-Konsul-Token"]; len(v) > 0 {
+		return v[0]
+	}
+	return api.BearerToken(r.Header)
+}
+
+func wantsStale(r *api.Request) bool { return r.Query.Peek("consistency") == "stale" }

@@ -1,0 +1,2576 @@
+# The native API. Nodes serve this document as JSON at /openapi.json. It is written by hand, and
+# openapi_test.go checks it against the routes and against real requests and responses.
+openapi: 3.0.3
+info:
+  title: Konsul
+  version: "1"
+  license: {name: MPL-2.0}
+  description: |
+    The native API of Konsul, a clustered key-value store and service registry. Any node takes any request.
+
+    - Unknown fields, repeated fields, `null` and unknown query parameters are refused with `bad_request`.
+    - The schemas describe this version exactly. Later versions may add fields to responses and codes to errors, so a
+      client should accept both.
+    - Indexes need 64 bits. They can exceed 2^32 at once, because a restore continues at the time in microseconds.
+    - Keys and values are bytes. In JSON, bytes that are not UTF-8 are in base64, and a field beside them says so.
+    - A write is applied after a status of 2xx. It is not applied after 4xx or 503. After 504 or a broken connection
+      its outcome is unknown: send it again with the same `Idempotency-Key`.
+    - `x-permission` of an operation is the permission that its token needs if the node has `acl.enabled`.
+      Operations on tokens and policies always need a token.
+    - A request may have the header `X-Request-Id`. The response and the node's log then use this id.
+    - `HEAD` works wherever `GET` does, except on `/watch`, `/export` and `/snapshot`.
+externalDocs:
+  url: https://github.com/neogan74/konsul/blob/main/docs/http-api.md
+servers:
+  - {url: /, description: The node that served this document.}
+  - {url: "http://127.0.0.1:8500", description: A local node with the default configuration.}
+security:
+  - bearer: []
+  - tokenHeader: []
+  - {}
+tags:
+  - {name: keys, description: "Keys, batches, transactions and watches."}
+  - {name: services, description: Services and their instances.}
+  - {name: checks, description: Health checks of instances and nodes.}
+  - {name: sessions, description: "Sessions, which hold keys as locks."}
+  - {name: data, description: "Backup, restore, export and import."}
+  - {name: cluster, description: Members and leadership.}
+  - {name: acl, description: Tokens and policies.}
+  - {name: maintenance, description: Maintenance of the node that gets the request.}
+  - {name: node, description: "Health, metrics and the description of a node."}
+
+paths:
+  /kv/{key}:
+    parameters:
+      - $ref: "#/components/parameters/Key"
+    get:
+      operationId: getKey
+      tags: [keys]
+      summary: Read a key, or its versions
+      x-permission: "keys: read for the name"
+      parameters:
+        - {name: raw, in: query, schema: {type: boolean}, description: Return only the value's bytes.}
+        - {name: history, in: query, schema: {type: boolean}, description: "Return the versions, the newest first."}
+        - name: limit
+          in: query
+          description: With `history`, the most versions on one page; default 20.
+          schema: {type: integer, minimum: 1, maximum: 1000}
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/BlockingIndex"
+        - $ref: "#/components/parameters/Wait"
+      responses:
+        "200":
+          description: The entry; with `history` its versions; with `raw` its value.
+          headers: &readHeaders
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
+            X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
+            X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/EntryOrVersions"}}
+            application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+    put:
+      operationId: putKey
+      tags: [keys]
+      summary: Write a key, or acquire or release it as a lock
+      x-permission: "keys: write for the name"
+      parameters: &putParameters
+        - $ref: "#/components/parameters/Cas"
+        - name: flags
+          in: query
+          description: A number that is stored with the entry. A JSON body has it as a field.
+          schema: {type: integer, format: uint64, minimum: 0}
+        - name: ttl
+          in: query
+          description: The key's lifetime; without it the key is permanent. A JSON body has it as a field.
+          schema: {$ref: "#/components/schemas/Duration"}
+        - {name: acquire, in: query, schema: {type: string}, description: The session that is to hold the key.}
+        - name: wait
+          in: query
+          description: |
+            With `acquire`: wait in the key's queue, and fail only if the key is still taken after this time, at most 10m.
+            The value has at most 4 KiB. It excludes `cas` and an idempotency key.
+          schema: {$ref: "#/components/schemas/Duration"}
+        - {name: keep_value, in: query, schema: {type: boolean}, description: "With `acquire` and `wait`: the key keeps its value, flags and TTL."}
+        - {name: release, in: query, schema: {type: string}, description: The session that releases the key.}
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody: {$ref: "#/components/requestBodies/PutBody"}
+      responses: &putResponses
+        "200":
+          description: The key was written.
+          headers: &writeHeaders
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
+            X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
+            X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/KeyWritten"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+    post:
+      operationId: postKey
+      tags: [keys]
+      summary: Write a key, as PUT does
+      x-permission: "keys: write for the name"
+      parameters: *putParameters
+      requestBody: {$ref: "#/components/requestBodies/PutBody"}
+      responses: *putResponses
+    delete:
+      operationId: deleteKey
+      tags: [keys]
+      summary: Delete a key
+      x-permission: "keys: write for the name"
+      parameters:
+        - $ref: "#/components/parameters/Cas"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The key no longer exists.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/KeyDeleted"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /kv:
+    get:
+      operationId: listKeys
+      tags: [keys]
+      summary: List keys or entries in byte order
+      x-permission: "keys: list for each name"
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - name: values
+          in: query
+          description: "Return entries instead of keys. This needs `keys: read`."
+          schema: {type: boolean}
+        - name: limit
+          in: query
+          description: The most keys on one page. A page also ends at 8 MiB.
+          schema: {type: integer, minimum: 1, maximum: 10000, default: 1000}
+        - {name: after, in: query, schema: {type: string}, description: The field `next` of the previous page.}
+        - name: separator
+          in: query
+          description: Keys that are equal up to the next separator after the prefix are returned as one name.
+          schema: {type: string}
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/BlockingIndex"
+        - $ref: "#/components/parameters/Wait"
+      responses:
+        "200":
+          description: One page.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Page"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: deletePrefix
+      tags: [keys]
+      summary: Delete all keys with a prefix, as one write
+      x-permission: "keys: write for each name"
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/All"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The keys were deleted.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/PrefixDeleted"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /rollback:
+    post:
+      operationId: rollback
+      tags: [keys]
+      summary: Return the keys with a prefix to their state at an earlier index
+      description: A rollback is not atomic. After an error it is safe to repeat it with the same `from`.
+      x-permission: "keys: write for each name"
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/All"
+        - name: to
+          in: query
+          required: true
+          description: The index whose state is restored.
+          schema: {$ref: "#/components/schemas/Index"}
+        - name: from
+          in: query
+          description: Writes after this index are kept. The default is the newest index.
+          schema: {$ref: "#/components/schemas/Index"}
+        - $ref: "#/components/parameters/DryRun"
+      responses:
+        "200":
+          description: The rollback is complete.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /batch/set:
+    post:
+      operationId: batchSet
+      tags: [keys]
+      summary: Write several keys atomically
+      x-permission: "keys: write for each name"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/BatchItems"}}}
+      responses:
+        "200":
+          description: All keys were written.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/BatchWritten"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /batch/get:
+    post:
+      operationId: batchGet
+      tags: [keys]
+      summary: Read several keys at one index
+      x-permission: "keys: read for each name"
+      parameters:
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/BatchKeys"}}}
+      responses:
+        "200":
+          description: The values. Keys that the token may not read are omitted.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/BatchFound"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /batch/delete:
+    post:
+      operationId: batchDelete
+      tags: [keys]
+      summary: Delete several keys atomically
+      x-permission: "keys: write for each name"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/BatchKeys"}}}
+      responses:
+        "200":
+          description: The keys no longer exist.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/BatchDeleted"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /txn:
+    post:
+      operationId: transaction
+      tags: [keys]
+      summary: Run a transaction
+      description: "An operation that writes needs `keys: write` for its key, in either branch."
+      x-permission: "keys: read for each name"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Txn"}}}
+      responses:
+        "200":
+          description: One of the branches was applied.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/TxnResult"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /watch:
+    get:
+      operationId: watch
+      tags: [keys]
+      summary: Stream the changes of keys or services
+      description: >-
+        The request has exactly one of `key`, `prefix`, `service` and `services`.
+        `healthy` in an event covers only the instance's own checks, because a change of its node causes no event.
+      x-permission: "keys: read or services: read for each name"
+      parameters:
+        - {name: key, in: query, schema: {type: string}, description: Watch this key.}
+        - name: prefix
+          in: query
+          description: Watch the keys with this prefix. An empty prefix selects all keys.
+          allowEmptyValue: true
+          schema: {type: string}
+        - {name: service, in: query, schema: {type: string}, description: Watch the instances of this service.}
+        - {name: services, in: query, schema: {type: boolean}, description: Watch all services.}
+        - name: from
+          in: query
+          description: Send the changes after this index. The default is the newest index.
+          schema: {$ref: "#/components/schemas/Index"}
+        - {name: prev, in: query, schema: {type: boolean}, description: Add the previous state to deletions.}
+        - name: Last-Event-ID
+          in: header
+          description: The same as `from`, over which it takes precedence.
+          schema: {$ref: "#/components/schemas/Index"}
+      responses:
+        "200":
+          description: |
+            Server-sent events, each change once and in order. `id` is the index of the change, `event` its kind, and
+            `data` JSON with the schema that `x-events` names. The stream has a comment at least every 2 s. An event
+            `error` ends it.
+
+            Events with one index belong to one write. To resume, send the last `id` whose events have all arrived.
+          headers: *writeHeaders
+          content:
+            text/event-stream:
+              schema: {type: string}
+              x-events:
+                put: {$ref: "#/components/schemas/PutEvent"}
+                delete: {$ref: "#/components/schemas/DeleteEvent"}
+                error: {$ref: "#/components/schemas/Error"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /services:
+    get:
+      operationId: listServices
+      tags: [services]
+      summary: List the services that have an instance
+      description: "`detail`, `tag`, `meta` and `healthy` need `services: read`."
+      x-permission: "services: list for each name"
+      parameters:
+        - {name: detail, in: query, schema: {type: boolean}, description: Return services instead of names.}
+        - $ref: "#/components/parameters/WithTag"
+        - $ref: "#/components/parameters/WithMeta"
+        - $ref: "#/components/parameters/Healthy"
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/BlockingIndex"
+        - $ref: "#/components/parameters/Wait"
+      responses:
+        "200":
+          description: The services, sorted by name.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/ServiceList"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /services/{name}:
+    parameters:
+      - $ref: "#/components/parameters/ServiceName"
+    get:
+      operationId: getService
+      tags: [services]
+      summary: Read a service with its instances
+      x-permission: "services: read for the name"
+      parameters:
+        - $ref: "#/components/parameters/WithTag"
+        - $ref: "#/components/parameters/WithMeta"
+        - $ref: "#/components/parameters/Healthy"
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/BlockingIndex"
+        - $ref: "#/components/parameters/Wait"
+      responses:
+        "200":
+          description: The service with the selected instances.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Service"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+    put:
+      operationId: registerInstance
+      tags: [services]
+      summary: Register or replace an instance
+      description: "An `http`, `tcp` or `grpc` check whose host is not the address of the instance also needs `checks: write`."
+      x-permission: "services: write for the name"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Registration"}}}
+      responses:
+        "200":
+          description: The instance is registered.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Registered"}}}
+        default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: deregisterService
+      tags: [services]
+      summary: Remove one instance or all instances
+      x-permission: "services: write for the name"
+      parameters:
+        - {name: id, in: query, schema: {type: string}, description: The instance. The default is all instances.}
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The instances were removed.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Deregistered"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /services/{name}/heartbeat:
+    parameters:
+      - $ref: "#/components/parameters/ServiceName"
+    put:
+      operationId: heartbeat
+      tags: [services]
+      summary: Renew the TTL of an instance
+      x-permission: "services: write for the name"
+      parameters:
+        - $ref: "#/components/parameters/InstanceId"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The TTL starts again.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/HeartbeatResult"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /services/{name}/checks:
+    parameters:
+      - $ref: "#/components/parameters/ServiceName"
+    get:
+      operationId: listServiceChecks
+      tags: [checks]
+      summary: List the checks of all instances of a service
+      x-permission: "services: read for the name"
+      parameters:
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/BlockingIndex"
+        - $ref: "#/components/parameters/Wait"
+      responses:
+        "200":
+          description: The checks, with `service`, `instance` and `node`.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/CheckList"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /services/{name}/checks/{check}:
+    parameters:
+      - $ref: "#/components/parameters/ServiceName"
+      - $ref: "#/components/parameters/CheckId"
+    put:
+      operationId: reportInstanceCheck
+      tags: [checks]
+      summary: Report the status of a TTL or passive check of an instance
+      x-permission: "services: write for the name"
+      parameters:
+        - $ref: "#/components/parameters/InstanceId"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody: {$ref: "#/components/requestBodies/CheckReportBody"}
+      responses:
+        "200":
+          description: The check has the status.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/CheckUpdated"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /checks:
+    get:
+      operationId: listNodeChecks
+      tags: [checks]
+      summary: List the checks of nodes
+      x-permission: "checks: read"
+      parameters:
+        - {name: node, in: query, schema: {type: string}, description: The id of a node. The default is all nodes.}
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+        - $ref: "#/components/parameters/BlockingIndex"
+        - $ref: "#/components/parameters/Wait"
+      responses:
+        "200":
+          description: The checks, with `node`.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/CheckList"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /checks/{check}:
+    parameters:
+      - $ref: "#/components/parameters/CheckId"
+    put:
+      operationId: registerNodeCheck
+      tags: [checks]
+      summary: Register a check of the caller's agent
+      description: The agent is the receiving member for a caller on its machine, and otherwise the shared node konsul-cluster. The check of a member counts for the health of its instances of /v1.
+      x-permission: "checks: write"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/CheckDefinition"}}}
+      responses:
+        "200":
+          description: The check is registered.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/NodeCheckChanged"}}}
+        default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: deregisterNodeCheck
+      tags: [checks]
+      summary: Remove a check of a node
+      x-permission: "checks: write"
+      parameters:
+        - $ref: "#/components/parameters/NodeId"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The check was removed.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/NodeCheckChanged"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /checks/{check}/status:
+    parameters:
+      - $ref: "#/components/parameters/CheckId"
+    put:
+      operationId: reportNodeCheck
+      tags: [checks]
+      summary: Report the status of a TTL or passive check of a node
+      x-permission: "checks: write"
+      parameters:
+        - $ref: "#/components/parameters/NodeId"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody: {$ref: "#/components/requestBodies/CheckReportBody"}
+      responses:
+        "200":
+          description: The check has the status.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/CheckUpdated"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /sessions:
+    get:
+      operationId: listSessions
+      tags: [sessions]
+      summary: List the sessions
+      x-permission: "sessions: read"
+      parameters:
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+      responses:
+        "200":
+          description: All sessions.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/SessionList"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+    post:
+      operationId: createSession
+      tags: [sessions]
+      summary: Create a session
+      x-permission: "sessions: write"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/NewSession"}}}
+      responses:
+        "201":
+          description: The session was created.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/SessionCreated"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /sessions/{session}:
+    parameters:
+      - $ref: "#/components/parameters/SessionId"
+    get:
+      operationId: getSession
+      tags: [sessions]
+      summary: Read a session
+      x-permission: "sessions: read"
+      parameters:
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+      responses:
+        "200":
+          description: The session.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: destroySession
+      tags: [sessions]
+      summary: End a session, and release or delete its keys
+      x-permission: "sessions: write"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The session has ended.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/SessionDestroyed"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /sessions/{session}/renew:
+    parameters:
+      - $ref: "#/components/parameters/SessionId"
+    put:
+      operationId: renewSession
+      tags: [sessions]
+      summary: Renew the TTL of a session
+      x-permission: "sessions: write"
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The TTL starts again.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/SessionRenewed"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /backup:
+    post:
+      operationId: saveBackup
+      tags: [data]
+      summary: Save a backup in the node's backup directory
+      x-permission: "data: write"
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/BackupRequest"}}}
+      responses:
+        "200":
+          description: The file is on disk.
+          headers: &plainHeaders
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/BackupSaved"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /backups:
+    get:
+      operationId: listBackups
+      tags: [data]
+      summary: List the node's backup files and its scheduled backups
+      x-permission: "data: read"
+      responses:
+        "200":
+          description: The backups.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/BackupList"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /restore:
+    post:
+      operationId: restoreBackup
+      tags: [data]
+      summary: Replace the cluster's data with backups from the node's backup directory
+      x-permission: "data: write"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/RestoreRequest"}}}
+      responses:
+        "200": {$ref: "#/components/responses/Restored"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /snapshot:
+    get:
+      operationId: downloadBackup
+      tags: [data]
+      summary: Download a backup
+      x-permission: "data: read"
+      parameters:
+        - name: since
+          in: query
+          description: Return an increment with the changes after this index.
+          schema: {$ref: "#/components/schemas/Index"}
+        - $ref: "#/components/parameters/Consistency"
+      responses:
+        "200":
+          description: The backup. It is not encrypted.
+          headers:
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
+            X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
+            X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Since:
+              description: The index after which an increment starts; 0 for a full backup.
+              required: true
+              schema: {$ref: "#/components/schemas/Index"}
+            X-Konsul-Encrypted-At-Rest:
+              description: Whether the node encrypts its own files.
+              required: true
+              schema: {type: boolean}
+            Content-Disposition: {description: The default name of the file., required: true, schema: {type: string}}
+          content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+    put:
+      operationId: uploadBackup
+      tags: [data]
+      summary: Replace the cluster's data with the full backup in the body
+      x-permission: "data: write"
+      parameters:
+        - name: with_acl
+          in: query
+          description: "Also replace tokens and policies. This needs `acl: write`."
+          schema: {type: boolean}
+      requestBody:
+        required: true
+        content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
+      responses:
+        "200": {$ref: "#/components/responses/Restored"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /export:
+    get:
+      operationId: exportData
+      tags: [data]
+      summary: Export keys, services and nodes as one JSON document
+      description: With `prefix` the document has only keys.
+      x-permission: "keys: read or services: read for each name"
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+      responses:
+        "200":
+          description: The data at one index.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Export"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /import:
+    post:
+      operationId: importData
+      tags: [data]
+      summary: Import an exported document
+      description: An import is not atomic, and it is safe to repeat it. With `prefix` it imports only keys.
+      x-permission: "data: write"
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/DryRun"
+        - name: on_conflict
+          in: query
+          description: The treatment of keys, services and nodes that exist.
+          schema: {type: string, enum: [overwrite, skip, fail], default: overwrite}
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Export"}}}
+      responses:
+        "200":
+          description: The import is complete.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/status:
+    get:
+      operationId: getClusterStatus
+      tags: [cluster]
+      summary: Read the state of the cluster as this node sees it
+      x-permission: "cluster: read"
+      responses:
+        "200":
+          description: The status.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterStatus"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/leader:
+    get:
+      operationId: getLeader
+      tags: [cluster]
+      summary: Read the leader's id and addresses
+      x-permission: "cluster: read"
+      responses:
+        "200":
+          description: The leader.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Leader"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/peers:
+    get:
+      operationId: listPeers
+      tags: [cluster]
+      summary: List the members
+      x-permission: "cluster: read"
+      responses:
+        "200":
+          description: The members.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/PeerList"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/digest:
+    get:
+      operationId: getDigest
+      tags: [cluster]
+      summary: Hash this node's replicated state
+      x-permission: "cluster: read"
+      parameters:
+        - $ref: "#/components/parameters/At"
+      responses:
+        "200":
+          description: The digest. All nodes have the same one at one index.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Digest"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/join:
+    post:
+      operationId: joinCluster
+      tags: [cluster]
+      summary: Join a cluster, or add another node to this one
+      x-permission: "cluster: write"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/JoinRequest"}}}
+      responses:
+        "200":
+          description: The node is a member. A new member votes when it has caught up.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Joined"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/leave/{id}:
+    delete:
+      operationId: removeMember
+      tags: [cluster]
+      summary: Remove a member
+      x-permission: "cluster: write"
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: The id of the node.}
+      responses:
+        "200":
+          description: The node is no longer a member.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/MemberRemoved"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/transfer:
+    post:
+      operationId: transferLeadership
+      tags: [cluster]
+      summary: Transfer the leadership
+      x-permission: "cluster: write"
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/TransferRequest"}}}
+      responses:
+        "200":
+          description: The new leader is elected.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Transferred"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/snapshot:
+    post:
+      operationId: takeRaftSnapshot
+      tags: [cluster]
+      summary: Take a Raft snapshot on the leader
+      description: A Raft snapshot shortens the log. It is not a backup.
+      x-permission: "cluster: write"
+      responses:
+        "200":
+          description: The snapshot is on disk.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/SnapshotTaken"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /cluster/bootstrap:
+    post:
+      operationId: bootstrapCluster
+      tags: [cluster]
+      summary: Agree on the first members (only between nodes)
+      description: Nodes with TLS use their Raft port instead, and refuse this request.
+      x-permission: "cluster: write"
+      x-internal: true
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/BootstrapRequest"}}}
+      responses:
+        "200":
+          description: The node's vote.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/BootstrapVote"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/bootstrap:
+    post:
+      operationId: createFirstToken
+      tags: [acl]
+      summary: Create the first token, with the policy `management`
+      description: This works once, on the node's machine, over a loopback address and without a proxy.
+      x-permission: nothing
+      security: []
+      responses:
+        "201":
+          description: The token with its secret.
+          headers: &aclHeaders
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
+            X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
+            X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            Cache-Control: {$ref: "#/components/headers/NoStore"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/self:
+    get:
+      operationId: getOwnToken
+      tags: [acl]
+      summary: Read the token of this request
+      x-permission: a valid token
+      security: &tokenRequired [{bearer: []}, {tokenHeader: []}]
+      responses:
+        "200":
+          description: The token with its rules.
+          headers:
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            Cache-Control: {$ref: "#/components/headers/NoStore"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/check:
+    post:
+      operationId: checkPermission
+      tags: [acl]
+      summary: Find out whether a token has a permission
+      x-permission: a valid token
+      security: *tokenRequired
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/PermissionQuery"}}}
+      responses:
+        "200":
+          description: The decision and its rule.
+          headers:
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            X-Konsul-Index: {description: Only for another token., schema: {$ref: "#/components/schemas/Index"}}
+            X-Konsul-Node: {description: Only for another token., schema: {type: string}}
+            X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            Cache-Control: {$ref: "#/components/headers/NoStore"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Decision"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/policies:
+    get:
+      operationId: listPolicies
+      tags: [acl]
+      summary: List the policies
+      x-permission: "acl: read"
+      security: *tokenRequired
+      responses:
+        "200":
+          description: All policies, the built-in ones first.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/PolicyList"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/policies/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {$ref: "#/components/schemas/Name"}, description: The policy.}
+    get:
+      operationId: getPolicy
+      tags: [acl]
+      summary: Read a policy
+      x-permission: "acl: read"
+      security: *tokenRequired
+      responses:
+        "200": {$ref: "#/components/responses/OnePolicy"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+    put:
+      operationId: putPolicy
+      tags: [acl]
+      summary: Create or replace a policy
+      x-permission: "acl: write"
+      security: *tokenRequired
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/PolicyDefinition"}}}
+      responses:
+        "200": {$ref: "#/components/responses/OnePolicy"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: deletePolicy
+      tags: [acl]
+      summary: Delete a policy that no token has
+      x-permission: "acl: write"
+      security: *tokenRequired
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200": {$ref: "#/components/responses/AclRemoved"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/tokens:
+    get:
+      operationId: listTokens
+      tags: [acl]
+      summary: List the tokens
+      x-permission: "acl: read"
+      security: *tokenRequired
+      responses:
+        "200":
+          description: All tokens, without secrets.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/TokenList"}}}
+        default: {$ref: "#/components/responses/Failure"}
+    post:
+      operationId: createToken
+      tags: [acl]
+      summary: Create a token
+      x-permission: "acl: write"
+      security: *tokenRequired
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/NewToken"}}}
+      responses:
+        "201":
+          description: The token with its secret.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/tokens/{id}:
+    parameters:
+      - $ref: "#/components/parameters/TokenId"
+    get:
+      operationId: getToken
+      tags: [acl]
+      summary: Read a token
+      x-permission: "acl: read"
+      security: *tokenRequired
+      responses:
+        "200":
+          description: The token, without its secret.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+    delete:
+      operationId: deleteToken
+      tags: [acl]
+      summary: Delete a token
+      x-permission: "acl: write"
+      security: *tokenRequired
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200": {$ref: "#/components/responses/AclRemoved"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/tokens/{id}/rotate:
+    parameters:
+      - $ref: "#/components/parameters/TokenId"
+    post:
+      operationId: rotateToken
+      tags: [acl]
+      summary: Replace the secret of a token
+      x-permission: "acl: write"
+      security: *tokenRequired
+      responses:
+        "200":
+          description: The token with its new secret. The old secret is invalid.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /admin/gc:
+    post:
+      operationId: collectGarbage
+      tags: [maintenance]
+      summary: Remove garbage from the engine's value log
+      x-permission: "cluster: write"
+      responses: &maintenanceResponses
+        "200":
+          description: The work is complete.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Maintenance"}}}
+        "202":
+          description: The work has taken ten minutes, and continues in the background.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Maintenance"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /admin/compact:
+    post:
+      operationId: compact
+      tags: [maintenance]
+      summary: Take a Raft snapshot and compact the engine
+      x-permission: "cluster: write"
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/CompactRequest"}}}
+      responses: *maintenanceResponses
+
+  /admin/config:
+    post:
+      operationId: enablePersistence
+      tags: [maintenance]
+      summary: Allow a node in memory to write its data to disk
+      x-permission: "cluster: write"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ConfigRequest"}}}
+      responses:
+        "200":
+          description: The node accepts `POST /admin/sync`.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Configured"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /admin/sync:
+    post:
+      operationId: syncToDisk
+      tags: [maintenance]
+      summary: Write the data of a node in memory to its data directory
+      x-permission: "cluster: write"
+      responses:
+        "200":
+          description: The data is on disk.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Synced"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /health:
+    get:
+      operationId: getHealth
+      tags: [node]
+      summary: Read the health of the node, its disk and its data
+      description: With `metrics.public` this needs no token.
+      x-permission: "cluster: read"
+      responses:
+        "200":
+          description: The node is healthy or degraded.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}
+        "503":
+          description: The node is unhealthy, or it cannot check the token.
+          headers:
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            Retry-After: {$ref: "#/components/headers/RetryAfter"}
+          content:
+            application/json:
+              schema:
+                oneOf: [{$ref: "#/components/schemas/Health"}, {$ref: "#/components/schemas/Error"}]
+        default: {$ref: "#/components/responses/Failure"}
+
+  /health/ready:
+    get:
+      operationId: getReadiness
+      tags: [node]
+      summary: Find out whether the node should get requests
+      description: This is for load balancers. A node that is not ready responds with 503 and the reason.
+      x-permission: nothing
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/ProbeSucceeded"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /health/live:
+    get:
+      operationId: getLiveness
+      tags: [node]
+      summary: Find out whether the process responds
+      x-permission: nothing
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/ProbeSucceeded"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /metrics:
+    get:
+      operationId: getMetrics
+      tags: [node]
+      summary: Read the metrics for Prometheus
+      description: With `metrics.public` this needs no token.
+      x-permission: "cluster: read"
+      responses:
+        "200":
+          description: The metrics in Prometheus's text format.
+          headers: *plainHeaders
+          content: {text/plain: {schema: {type: string}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /openapi.json:
+    get:
+      operationId: getOpenAPI
+      tags: [node]
+      summary: Read this document
+      x-permission: nothing
+      security: []
+      responses:
+        "200":
+          description: The OpenAPI document of the node's version.
+          headers: *plainHeaders
+          content: {application/json: {schema: {type: object, additionalProperties: true}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /:
+    get:
+      operationId: getWelcome
+      tags: [node]
+      summary: Read the node's version and the main paths
+      x-permission: nothing
+      security: []
+      responses:
+        "200":
+          description: JSON, or a page if the request accepts `text/html`.
+          headers: *plainHeaders
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Welcome"}}
+            text/html: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Failure"}
+
+components:
+  securitySchemes:
+    bearer: {type: http, scheme: bearer, description: The secret of a token.}
+    tokenHeader: {type: apiKey, in: header, name: X-Konsul-Token, description: The secret of a token.}
+
+  parameters:
+    Key:
+      name: key
+      in: path
+      required: true
+      description: |
+        The rest of the path, percent-decoded once: 1 to 4,096 bytes. A key may have slashes, and `a/b` is the same
+        key as `a%2Fb`. The node does not normalize the path.
+      schema: {type: string, minLength: 1}
+    ServiceName: {name: name, in: path, required: true, schema: {$ref: "#/components/schemas/Name"}, description: The service.}
+    SessionId: {name: session, in: path, required: true, schema: {type: string}, description: The id of the session.}
+    TokenId: {name: id, in: path, required: true, schema: {type: string}, description: The id of the token.}
+    CheckId:
+      name: check
+      in: path
+      required: true
+      description: The id of the check. A slash must be encoded as `%2F`.
+      schema: {$ref: "#/components/schemas/Id"}
+    InstanceId: {name: id, in: query, schema: {type: string}, description: The instance. The default is the service's name.}
+    NodeId: {name: node, in: query, schema: {type: string}, description: "The id of a node. The default is this member for a caller on its machine, else konsul-cluster."}
+    Prefix: {name: prefix, in: query, schema: {type: string}, description: Select the keys that start with this text.}
+    All: {name: all, in: query, schema: {type: boolean}, description: Select all keys. Either this or `prefix` is required.}
+    DryRun: {name: dry_run, in: query, schema: {type: boolean}, description: "Check and count, but change nothing."}
+    Healthy: {name: healthy, in: query, schema: {type: boolean}, description: Select the healthy instances.}
+    WithTag:
+      name: tag
+      in: query
+      description: Select the instances that have all these tags.
+      schema: {type: array, items: {type: string}}
+    WithMeta:
+      name: meta
+      in: query
+      description: Select the instances that have all these pairs, each as `KEY:VALUE`.
+      schema: {type: array, items: {type: string}}
+    Cas:
+      name: cas
+      in: query
+      description: |
+        Write only if the key has this `modify_index`; with 0, only if it does not exist. A JSON body has it as a field.
+      schema: {$ref: "#/components/schemas/Index"}
+    Consistency:
+      name: consistency
+      in: query
+      description: A stale read returns this node's state at once, also without a leader.
+      schema: {type: string, enum: [linearizable, stale], default: linearizable}
+    MaxStale:
+      name: max_stale
+      in: query
+      description: A stale read becomes linearizable if the node's state is older than this.
+      schema: {$ref: "#/components/schemas/Duration"}
+    At: {name: at, in: query, schema: {$ref: "#/components/schemas/Index"}, description: Read the state at this index.}
+    BlockingIndex:
+      name: index
+      in: query
+      description: Block until the result changes after this index, or until `wait` has passed. This excludes `at`.
+      schema: {$ref: "#/components/schemas/Index"}
+    Wait:
+      name: wait
+      in: query
+      description: With `index`, the longest wait. The default is 5m, the maximum 10m.
+      schema: {$ref: "#/components/schemas/Duration"}
+    IdempotencyKey:
+      name: Idempotency-Key
+      in: header
+      description: For 10 minutes, requests with the same key are applied once and get the same response.
+      schema: {type: string, minLength: 1, maxLength: 256}
+
+  headers:
+    RequestId: {description: The id of the request in the node's log., required: true, schema: {type: string}}
+    ResponseIndex:
+      description: The index up to which the response is complete.
+      required: true
+      schema: {$ref: "#/components/schemas/Index"}
+    RespondingNode: {description: The id of the node that responds., required: true, schema: {type: string}}
+    LeaderId: {description: "The id of the leader, if one is known.", schema: {type: string}}
+    Staleness: {description: The age of a stale read's state in milliseconds., schema: {type: integer, format: int64}}
+    NoStore: {required: true, schema: {type: string, enum: [no-store]}}
+    RetryAfter: {description: The seconds after which the same request may succeed., schema: {type: integer}}
+
+  requestBodies:
+    PutBody:
+      description: |
+        A value of at most 512 KiB, as bytes or in a JSON object. An empty body is the empty value, but a release
+        then keeps the value and the flags. With curl's default content type, POST reads a JSON object that has the field `value` as
+        JSON, and PUT refuses one that has only the fields of a put. Other bodies are bytes.
+      content:
+        application/json: {schema: {$ref: "#/components/schemas/Put"}}
+        application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
+    CheckReportBody:
+      required: true
+      content: {application/json: {schema: {$ref: "#/components/schemas/CheckReport"}}}
+
+  responses:
+    Failure:
+      description: An error. Its code determines the status.
+      headers: &errorHeaders
+        X-Request-Id: {$ref: "#/components/headers/RequestId"}
+        X-Konsul-Index: {description: The index at which the request failed., schema: {$ref: "#/components/schemas/Index"}}
+        X-Konsul-Node: {description: The id of the node that responds., schema: {type: string}}
+        X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+        X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
+        Retry-After: {$ref: "#/components/headers/RetryAfter"}
+      content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    NotFound:
+      description: Something that the request names does not exist.
+      headers: *errorHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    Conflict:
+      description: The current state does not allow the request.
+      headers: *errorHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    Gone:
+      description: The index is no longer in the history, a restore has replaced the data, or the service has expired.
+      headers: *errorHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    Restored:
+      description: The cluster has the data of the backup.
+      headers: *plainHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/RestoreResult"}}}
+    OnePolicy:
+      description: The policy.
+      headers: *aclHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/Policy"}}}
+    AclRemoved:
+      description: The token or policy was deleted.
+      headers: *aclHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/AclDeleted"}}}
+    ProbeSucceeded:
+      description: The probe has succeeded.
+      headers: *plainHeaders
+      content: {application/json: {schema: {$ref: "#/components/schemas/Probe"}}}
+
+  schemas:
+    Index: {type: integer, format: uint64, minimum: 0, description: The position of a write in the cluster's log.}
+    Count: {type: integer, format: uint64, minimum: 0}
+    Flags: {type: integer, format: uint64, minimum: 0, description: A number that is stored with an entry for the client.}
+    Bytes: {type: string, format: binary}
+    Duration: {type: string, pattern: "^(0|([0-9.]+(ns|us|µs|ms|s|m|h))+)$", example: 1m30s}
+    Name: {type: string, minLength: 1, maxLength: 128, description: Printable text without a slash.}
+    Id: {type: string, minLength: 1, maxLength: 512, description: Printable text.}
+    Encoding:
+      type: string
+      enum: [base64, utf-8]
+      description: The encoding of the key or value beside it. The default is `utf-8`, which responses omit.
+
+    Error:
+      type: object
+      additionalProperties: false
+      required: [error, code]
+      properties:
+        error: {type: string, description: A text for people. It may change.}
+        code: {$ref: "#/components/schemas/ErrorCode"}
+        request_id: {type: string, description: With a status of 500 or more.}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        oldest_index: {$ref: "#/components/schemas/Index"}
+        newest_index: {$ref: "#/components/schemas/Index"}
+        limit: {type: integer, format: int64, description: The limit that the request exceeds.}
+        session: {type: string, description: The session that holds the key.}
+        wait: {$ref: "#/components/schemas/Duration"}
+        field: {type: string, description: The field of the request that caused the error.}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        op: {type: integer, description: "The position of the failed operation in its branch, from 0."}
+        line: {type: integer, format: int64, description: The line of the failed record of an import.}
+        offset: {type: integer, format: int64, description: The byte offset of that record.}
+        kv: {type: integer, format: int64, description: The keys that were imported before the error.}
+        services: {type: integer, format: int64, description: The services that were imported before the error.}
+        nodes: {type: integer, format: int64, description: The nodes that were imported before the error.}
+        skipped: {type: integer, format: int64, description: The records that were skipped before the error.}
+    ErrorCode:
+      type: string
+      description: |
+        | status | codes |
+        |---|---|
+        | 400 | bad_request, not_a_backup, backup_corrupt, backup_too_new, backup_too_old, backup_chain, backup_key |
+        | 401 | unauthenticated |
+        | 403 | forbidden, host_not_allowed |
+        | 404 | not_found, key_not_found, service_not_found, check_not_found, session_not_found |
+        | 404 | member_not_found, token_not_found, policy_not_found |
+        | 405 | method_not_allowed |
+        | 409 | cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full |
+        | 409 | wrong_cluster, member_exists, address_in_use, removed, last_voter, would_lose_quorum, not_voter |
+        | 409 | acl_bootstrapped, policy_in_use, wrong_state, already_running |
+        | 410 | service_expired, compacted, reset |
+        | 413 | too_large |
+        | 415 | unsupported_media_type |
+        | 429 | overloaded |
+        | 499 | client_gone |
+        | 500 | internal, permission, file_error |
+        | 503 | no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed |
+        | 504 | outcome_unknown |
+      enum: [
+        bad_request, not_a_backup, backup_corrupt, backup_too_new, backup_too_old, backup_chain, backup_key,
+        unauthenticated, forbidden, host_not_allowed,
+        not_found, key_not_found, service_not_found, check_not_found, session_not_found,
+        member_not_found, token_not_found, policy_not_found, method_not_allowed,
+        cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full,
+        wrong_cluster, member_exists, address_in_use, removed, last_voter, would_lose_quorum, not_voter,
+        acl_bootstrapped, policy_in_use, wrong_state, already_running,
+        service_expired, compacted, reset, too_large, unsupported_media_type, overloaded, client_gone,
+        internal, permission, file_error,
+        no_leader, not_ready, shutting_down, audit_failed, disk_full, transfer_failed, not_formed, outcome_unknown]
+
+    # Keys
+    Entry:
+      type: object
+      additionalProperties: false
+      required: [key, value, create_index, modify_index, flags]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        create_index: {$ref: "#/components/schemas/Index"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        flags: {$ref: "#/components/schemas/Flags"}
+        lock_index: {$ref: "#/components/schemas/LockIndex"}
+        session: {$ref: "#/components/schemas/Holder"}
+        expires_in: {$ref: "#/components/schemas/Duration"}
+    LockIndex:
+      type: integer
+      format: uint64
+      minimum: 1
+      description: The fencing token of a key that is or was a lock. It grows from holder to holder.
+    Holder: {type: string, description: "The session that holds the key. Only a token with `sessions: write` sees it."}
+    EntryOrVersions:
+      oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Versions"}]
+    Versions:
+      type: object
+      description: The changes of a key in the node's history. Send `next` as `at` to get the next page.
+      additionalProperties: false
+      required: [versions, oldest_index]
+      properties:
+        versions: {type: array, items: {$ref: "#/components/schemas/Version"}}
+        oldest_index: {$ref: "#/components/schemas/Index"}
+        next: {$ref: "#/components/schemas/Index"}
+    Version:
+      type: object
+      description: A change of a key. It has either `entry` or `deleted`.
+      additionalProperties: false
+      required: [index]
+      properties:
+        index: {$ref: "#/components/schemas/Index"}
+        time: {type: string, format: date-time, description: "When this node applied the change, approximately."}
+        entry: {$ref: "#/components/schemas/Entry"}
+        deleted: {type: boolean}
+    Put:
+      type: object
+      description: Only a release may omit `value`.
+      additionalProperties: false
+      properties:
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        cas: {$ref: "#/components/schemas/Index"}
+        flags: {$ref: "#/components/schemas/Flags"}
+        ttl: {$ref: "#/components/schemas/Duration"}
+    KeyWritten:
+      type: object
+      additionalProperties: false
+      required: [message, key, modify_index, create_index]
+      properties:
+        message: {type: string}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        create_index: {$ref: "#/components/schemas/Index"}
+        lock_index: {$ref: "#/components/schemas/LockIndex"}
+        session: {$ref: "#/components/schemas/Holder"}
+    KeyDeleted:
+      type: object
+      additionalProperties: false
+      required: [message, key, deleted]
+      properties:
+        message: {type: string}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        deleted: {type: boolean, description: Whether the key existed.}
+    Page:
+      type: object
+      description: A page has `entries` if the request has `values`, and otherwise `keys`.
+      additionalProperties: false
+      required: [next]
+      properties:
+        keys: {type: array, items: {type: string}}
+        keys_encoding: {$ref: "#/components/schemas/Encoding"}
+        entries: {type: array, items: {$ref: "#/components/schemas/EntryOrFolder"}}
+        next: {type: string, nullable: true, description: The parameter `after` for the next page; null on the last.}
+    EntryOrFolder:
+      oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Folder"}]
+    Folder:
+      type: object
+      description: The common prefix of keys, up to and including the separator.
+      additionalProperties: false
+      required: [key, prefix]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        prefix: {type: boolean, description: Always true.}
+    PrefixDeleted:
+      type: object
+      additionalProperties: false
+      required: [deleted, index]
+      properties:
+        deleted: {$ref: "#/components/schemas/Count"}
+        index: {$ref: "#/components/schemas/Index"}
+    RollbackResult:
+      type: object
+      description: Numbers of keys. The lists have the first ten skipped keys and conflicts.
+      additionalProperties: false
+      required: [from, restored, reverted, deleted, unchanged, skipped, conflicts, skipped_keys, conflict_keys]
+      properties:
+        from: {$ref: "#/components/schemas/Index"}
+        restored: {$ref: "#/components/schemas/Count"}
+        reverted: {$ref: "#/components/schemas/Count"}
+        deleted: {$ref: "#/components/schemas/Count"}
+        unchanged: {$ref: "#/components/schemas/Count"}
+        skipped: {$ref: "#/components/schemas/Count"}
+        conflicts: {$ref: "#/components/schemas/Count"}
+        skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
+        conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
+    KeyName:
+      type: object
+      additionalProperties: false
+      required: [key]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+
+    # Batches and transactions
+    BatchValue:
+      oneOf: [{type: string}, {$ref: "#/components/schemas/EncodedValue"}]
+    EncodedValue:
+      type: object
+      additionalProperties: false
+      required: [value]
+      properties:
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+    BatchItems:
+      type: object
+      additionalProperties: false
+      required: [items]
+      properties:
+        items:
+          type: object
+          minProperties: 1
+          maxProperties: 1024
+          additionalProperties: {$ref: "#/components/schemas/BatchValue"}
+        keys_encoding: {$ref: "#/components/schemas/Encoding"}
+    BatchKeys:
+      type: object
+      additionalProperties: false
+      required: [keys]
+      properties:
+        keys: {type: array, minItems: 1, maxItems: 1024, items: {type: string}}
+        keys_encoding: {$ref: "#/components/schemas/Encoding"}
+    BatchWritten:
+      type: object
+      additionalProperties: false
+      required: [message, count, modify_index]
+      properties:
+        message: {type: string}
+        count: {$ref: "#/components/schemas/Count"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+    BatchDeleted:
+      type: object
+      description: "`count` is the number of keys in the request, and `deleted` the number of keys that existed."
+      additionalProperties: false
+      required: [message, count, deleted]
+      properties:
+        message: {type: string}
+        count: {$ref: "#/components/schemas/Count"}
+        deleted: {$ref: "#/components/schemas/Count"}
+    BatchFound:
+      type: object
+      additionalProperties: false
+      required: [found, not_found, index]
+      properties:
+        found: {type: object, additionalProperties: {$ref: "#/components/schemas/BatchValue"}}
+        not_found: {type: array, items: {type: string}}
+        keys_encoding: {$ref: "#/components/schemas/Encoding"}
+        index: {$ref: "#/components/schemas/Index"}
+    Txn:
+      type: object
+      description: If all comparisons hold, `then` is applied, otherwise `else`. Both have at most 1,024 operations in all.
+      additionalProperties: false
+      properties:
+        compare: {type: array, maxItems: 1024, items: {$ref: "#/components/schemas/Comparison"}}
+        then: {type: array, maxItems: 1024, items: {$ref: "#/components/schemas/Operation"}}
+        else: {type: array, maxItems: 1024, items: {$ref: "#/components/schemas/Operation"}}
+    Comparison:
+      type: object
+      additionalProperties: false
+      required: [key, target, op, value]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        target: {type: string, enum: [value, modify_index, create_index, exists]}
+        op: {type: string, enum: ["=", "!=", "<", ">"], x-enum-varnames: [Equal, NotEqual, Less, Greater]}
+        value:
+          description: A string for the target `value`, a boolean for `exists`, and otherwise an index.
+          oneOf: [{type: string}, {type: boolean}, {$ref: "#/components/schemas/Index"}]
+        encoding: {$ref: "#/components/schemas/Encoding"}
+    OperationKind: {type: string, enum: [set, get, delete, delete_prefix, acquire, release]}
+    Operation:
+      type: object
+      description: |
+        `set` and `acquire` take `value`, `encoding`, `flags` and `ttl`. `acquire` and `release` take `session`. All
+        writes of one key take `cas`.
+      additionalProperties: false
+      required: [op, key]
+      properties:
+        op: {$ref: "#/components/schemas/OperationKind"}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        cas: {$ref: "#/components/schemas/Index"}
+        flags: {$ref: "#/components/schemas/Flags"}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        session: {type: string}
+    TxnResult:
+      type: object
+      additionalProperties: false
+      required: [succeeded, index, results]
+      properties:
+        succeeded: {type: boolean, description: Whether all comparisons held.}
+        index: {$ref: "#/components/schemas/Index"}
+        results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
+    OperationResult:
+      type: object
+      description: A `get` has `found` and the entry, a deletion has `deleted`, and other writes have the indexes.
+      additionalProperties: false
+      required: [op, key]
+      properties:
+        op: {$ref: "#/components/schemas/OperationKind"}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        found: {type: boolean}
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        create_index: {$ref: "#/components/schemas/Index"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        flags: {$ref: "#/components/schemas/Flags"}
+        lock_index: {$ref: "#/components/schemas/LockIndex"}
+        session: {$ref: "#/components/schemas/Holder"}
+        deleted:
+          description: For `delete`, whether the key existed. For `delete_prefix`, the number of keys.
+          oneOf: [{type: boolean}, {$ref: "#/components/schemas/Count"}]
+
+    # Events
+    PutEvent:
+      oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Instance"}]
+    DeleteEvent:
+      type: object
+      description: The deletion of a key has `key`. That of an instance has `name` and `id`.
+      additionalProperties: false
+      required: [index, modify_index]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        name: {type: string}
+        id: {type: string}
+        index: {$ref: "#/components/schemas/Index"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        prev:
+          description: With `prev`, the state before the deletion; null if the history no longer has it.
+          nullable: true
+          oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Instance"}]
+
+    # Services and checks
+    Port: {type: integer, minimum: 0, maximum: 65535}
+    Tags: {type: array, maxItems: 1024, items: {type: string}}
+    Meta: {type: object, maxProperties: 64, additionalProperties: {type: string}}
+    Registration:
+      type: object
+      description: The default `id` is the service's name. An instance with a `ttl` expires without heartbeats.
+      additionalProperties: false
+      required: [address, port]
+      properties: &registration
+        id: {$ref: "#/components/schemas/Id"}
+        address: {type: string}
+        port: {$ref: "#/components/schemas/Port"}
+        tags: {$ref: "#/components/schemas/Tags"}
+        meta: {$ref: "#/components/schemas/Meta"}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        checks: {type: array, maxItems: 16, items: {$ref: "#/components/schemas/CheckDefinition"}}
+    Instance:
+      type: object
+      additionalProperties: false
+      required: [id, address, port, tags, meta, create_index, modify_index, node, healthy, checks]
+      properties:
+        <<: &instance
+          name: {type: string, description: The service. It is omitted in `instances`.}
+          id: {type: string}
+          address: {type: string}
+          port: {$ref: "#/components/schemas/Port"}
+          tags: {$ref: "#/components/schemas/Tags"}
+          meta: {$ref: "#/components/schemas/Meta"}
+          ttl: {$ref: "#/components/schemas/Duration"}
+          expires_in: {$ref: "#/components/schemas/Duration"}
+          create_index: {$ref: "#/components/schemas/Index"}
+          modify_index: {$ref: "#/components/schemas/Index"}
+          node: {type: string, description: "The node of the instance: konsul-cluster for a native registration."}
+          data: {type: string, description: Opaque data from an import.}
+          data_encoding: {$ref: "#/components/schemas/Encoding"}
+          healthy: {type: boolean, description: "Whether no check is critical. For an instance of /v1, its node also counts."}
+        checks: {type: array, items: {$ref: "#/components/schemas/Check"}}
+    Service:
+      type: object
+      description: The fields beside `name` and `instances` repeat the first instance, if there is one.
+      additionalProperties: false
+      required: [name, instances]
+      properties:
+        <<: *instance
+        instances: {type: array, items: {$ref: "#/components/schemas/Instance"}}
+    ServiceList:
+      type: object
+      additionalProperties: false
+      required: [services]
+      properties:
+        services: {type: array, items: {$ref: "#/components/schemas/NameOrService"}}
+    NameOrService:
+      oneOf: [{type: string}, {$ref: "#/components/schemas/Service"}]
+    Registered:
+      type: object
+      additionalProperties: false
+      required: [message, name, id, modify_index]
+      properties:
+        message: {type: string}
+        name: {type: string}
+        id: {type: string}
+        modify_index: {$ref: "#/components/schemas/Index"}
+    Deregistered:
+      type: object
+      additionalProperties: false
+      required: [message, name, deleted, modify_index]
+      properties:
+        message: {type: string}
+        name: {type: string}
+        id: {type: string}
+        deleted: {$ref: "#/components/schemas/Count"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+    HeartbeatResult:
+      type: object
+      additionalProperties: false
+      required: [message, name, id]
+      properties:
+        message: {type: string}
+        name: {type: string}
+        id: {type: string}
+        expires_in: {$ref: "#/components/schemas/Duration"}
+    CheckStatus: {type: string, enum: [passing, warning, critical], description: A warning counts as healthy.}
+    CheckDefinition:
+      type: object
+      description: |
+        A check has exactly one of `ttl`, `http`, `tcp`, `grpc` and `passive`, and the default `id` is the name of that field.
+        `status` is the first status, by default `critical`. The default `interval` is 10s, the default `timeout` 5s.
+      additionalProperties: false
+      properties: &checkDefinition
+        id: {$ref: "#/components/schemas/Id"}
+        name: {type: string}
+        status: {$ref: "#/components/schemas/CheckStatus"}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        http: {type: string, description: "A URL. 2xx is passing, 429 is warning, and all else is critical."}
+        tcp: {type: string, description: "A `host:port` that must accept a connection."}
+        grpc: {type: string, description: "`host:port` or `host:port/service` of a gRPC health service. Only SERVING is passing."}
+        tls: {type: boolean, description: A `tcp` or `grpc` check uses TLS.}
+        tls_server_name: {type: string, description: "The name that the certificate must have, by default the target's host."}
+        tls_skip_verify: {type: boolean, description: Any certificate is accepted.}
+        passive: {type: boolean, description: The check keeps the status that was reported last. Only true is valid.}
+        interval: {$ref: "#/components/schemas/Duration"}
+        timeout: {$ref: "#/components/schemas/Duration"}
+        passing_after: {type: integer, minimum: 0, maximum: 100, description: The successes in a row that pass the check.}
+        critical_after: {type: integer, minimum: 0, maximum: 100, description: The failures in a row that fail the check.}
+    Check:
+      type: object
+      description: A check with its state. Credentials in a URL are shown as `xxxxx`.
+      additionalProperties: false
+      required: [id, name, kind, status, output, create_index, modify_index]
+      properties:
+        <<: *checkDefinition
+        kind: {type: string, enum: [ttl, http, tcp, grpc, passive]}
+        output: {type: string}
+        create_index: {$ref: "#/components/schemas/Index"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        service: {type: string, description: Only in a list of checks.}
+        instance: {type: string, description: Only in a list of checks.}
+        node: {type: string, description: Only in a list of checks.}
+    CheckList:
+      type: object
+      additionalProperties: false
+      required: [checks]
+      properties:
+        checks: {type: array, items: {$ref: "#/components/schemas/Check"}}
+    CheckReport:
+      type: object
+      additionalProperties: false
+      required: [status]
+      properties:
+        status: {$ref: "#/components/schemas/CheckStatus"}
+        output: {type: string, description: The first 4 KiB are kept.}
+    CheckUpdated:
+      type: object
+      description: The check of an instance has `name` and `id`. That of a node has `node`.
+      additionalProperties: false
+      required: [message, check, status]
+      properties:
+        message: {type: string}
+        name: {type: string}
+        id: {type: string}
+        node: {type: string}
+        check: {type: string}
+        status: {$ref: "#/components/schemas/CheckStatus"}
+    NodeCheckChanged:
+      type: object
+      additionalProperties: false
+      required: [message, node, id, modify_index]
+      properties:
+        message: {type: string}
+        node: {type: string}
+        id: {type: string}
+        modify_index: {$ref: "#/components/schemas/Index"}
+
+    # Sessions
+    Behavior: {type: string, enum: [release, delete], description: The effect of a session's end on its keys.}
+    NewSession:
+      type: object
+      description: |
+        Without `ttl` a session lives until it is destroyed. The default `behavior` is `release`. After a session is
+        lost, its keys cannot be acquired for `lock_delay`, by default 15s.
+      additionalProperties: false
+      properties:
+        name: {type: string}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        behavior: {$ref: "#/components/schemas/Behavior"}
+        lock_delay: {$ref: "#/components/schemas/Duration"}
+    Session:
+      type: object
+      additionalProperties: false
+      required: [name, node, ttl, behavior, lock_delay, held, create_index, modify_index]
+      properties:
+        id: {type: string, description: "Only a token with `sessions: write` sees it."}
+        name: {type: string}
+        node: {type: string}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        expires_in: {$ref: "#/components/schemas/Duration"}
+        behavior: {$ref: "#/components/schemas/Behavior"}
+        lock_delay: {$ref: "#/components/schemas/Duration"}
+        held: {type: integer, description: The number of keys that the session holds.}
+        create_index: {$ref: "#/components/schemas/Index"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+    SessionList:
+      type: object
+      additionalProperties: false
+      required: [sessions]
+      properties:
+        sessions: {type: array, items: {$ref: "#/components/schemas/Session"}}
+    SessionCreated:
+      type: object
+      additionalProperties: false
+      required: [id, ttl, modify_index]
+      properties:
+        id: {type: string}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+    SessionRenewed:
+      type: object
+      additionalProperties: false
+      required: [message, id]
+      properties:
+        message: {type: string}
+        id: {type: string}
+        expires_in: {$ref: "#/components/schemas/Duration"}
+    SessionDestroyed:
+      type: object
+      additionalProperties: false
+      required: [message, id, modify_index]
+      properties:
+        message: {type: string}
+        id: {type: string}
+        modify_index: {$ref: "#/components/schemas/Index"}
+
+    # Backups
+    BackupRequest:
+      type: object
+      description: With `since` the backup is an increment with the changes after that index.
+      additionalProperties: false
+      properties:
+        path: {type: string, description: A name inside the backup directory. The default has the time and the index.}
+        since: {$ref: "#/components/schemas/Index"}
+        overwrite: {type: boolean, description: Replace an existing file.}
+        stale: {type: boolean, description: "Save this node's state, also without a leader."}
+    BackupHeader:
+      type: object
+      description: Only an increment has `since`.
+      additionalProperties: false
+      required: [index, cluster_id, created_at, keys, services]
+      properties: &backupHeader
+        index: {$ref: "#/components/schemas/Index"}
+        since: {$ref: "#/components/schemas/Index"}
+        cluster_id: {type: string}
+        created_at: {type: string, format: date-time}
+        keys: {$ref: "#/components/schemas/Count"}
+        services: {$ref: "#/components/schemas/Count"}
+    BackupFile:
+      type: object
+      additionalProperties: false
+      required: [path, size_bytes, index, cluster_id, created_at, keys, services]
+      properties:
+        <<: *backupHeader
+        path: {type: string}
+        size_bytes: {type: integer, format: int64}
+    BackupSaved:
+      type: object
+      additionalProperties: false
+      required: [message, path, size_bytes, duration_ms, sha256, index, cluster_id, created_at, keys, services]
+      properties:
+        <<: *backupHeader
+        message: {type: string}
+        path: {type: string}
+        size_bytes: {type: integer, format: int64}
+        duration_ms: {type: integer, format: int64}
+        sha256: {type: string}
+    BackupList:
+      type: object
+      additionalProperties: false
+      required: [node, backups]
+      properties:
+        node: {type: string}
+        backups: {type: array, items: {$ref: "#/components/schemas/BackupFile"}}
+        unreadable: {type: array, items: {$ref: "#/components/schemas/UnreadableFile"}}
+        destination: {$ref: "#/components/schemas/BackupDestination"}
+    UnreadableFile:
+      type: object
+      additionalProperties: false
+      required: [path, error]
+      properties:
+        path: {type: string}
+        error: {type: string}
+    BackupDestination:
+      type: object
+      description: The store of the scheduled backups.
+      additionalProperties: false
+      required: [location, ranges]
+      properties:
+        location: {type: string}
+        ranges: {type: array, nullable: true, items: {$ref: "#/components/schemas/BackupRange"}}
+        error: {type: string, description: The reason why the listing or the node's backups fail.}
+    BackupRange:
+      type: object
+      description: A full backup and its increments.
+      additionalProperties: false
+      required: [cluster_id, from, to, from_index, to_index, increments, size_bytes]
+      properties:
+        cluster_id: {type: string}
+        from: {type: string, format: date-time}
+        to: {type: string, format: date-time}
+        from_index: {$ref: "#/components/schemas/Index"}
+        to_index: {$ref: "#/components/schemas/Index"}
+        increments: {type: integer}
+        size_bytes: {type: integer, format: int64}
+        broken: {type: boolean, description: The increments follow a missing file.}
+    BackupPaths:
+      description: One full backup, or a full backup and its increments in order.
+      oneOf: [{type: string}, {type: array, minItems: 1, maxItems: 1000, items: {type: string}}]
+    RestoreRequest:
+      type: object
+      additionalProperties: false
+      required: [path]
+      properties:
+        path: {$ref: "#/components/schemas/BackupPaths"}
+        with_acl: {type: boolean, description: "Also replace tokens and policies. This needs `acl: write`."}
+    RestoreResult:
+      type: object
+      additionalProperties: false
+      required: [message, duration_ms, index, backup, acl]
+      properties:
+        message: {type: string}
+        path: {$ref: "#/components/schemas/BackupPaths"}
+        duration_ms: {type: integer, format: int64}
+        index: {$ref: "#/components/schemas/Index"}
+        backup: {$ref: "#/components/schemas/BackupHeader"}
+        acl: {$ref: "#/components/schemas/RestoredAcl"}
+    RestoredAcl:
+      type: object
+      description: The numbers of tokens and policies in the backup, and whether they were restored.
+      additionalProperties: false
+      required: [tokens, policies, restored]
+      properties:
+        tokens: {$ref: "#/components/schemas/Count"}
+        policies: {$ref: "#/components/schemas/Count"}
+        restored: {type: boolean}
+
+    # Export and import
+    Export:
+      type: object
+      description: "`kv_base64` has the keys that are not UTF-8, in base64. `nodes` must precede `services`."
+      additionalProperties: false
+      properties:
+        kv: {type: object, additionalProperties: {$ref: "#/components/schemas/ExportedValue"}}
+        kv_base64: {type: object, additionalProperties: {$ref: "#/components/schemas/ExportedValue"}}
+        nodes: {type: object, additionalProperties: {$ref: "#/components/schemas/ExportedNode"}}
+        services: {type: object, additionalProperties: {$ref: "#/components/schemas/ExportedService"}}
+    ExportedValue:
+      oneOf: [{type: string}, {$ref: "#/components/schemas/ExportedEntry"}]
+    ExportedEntry:
+      type: object
+      additionalProperties: false
+      required: [value]
+      properties:
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        flags: {$ref: "#/components/schemas/Flags"}
+        ttl: {$ref: "#/components/schemas/Duration"}
+    ExportedCheck:
+      type: object
+      description: Without the permission to register the check, an export omits `headers`, `body` and `extra`.
+      additionalProperties: false
+      properties:
+        <<: *checkDefinition
+        output: {type: string, description: Only for a passive check.}
+        node_scoped: {type: boolean, description: "The id identifies the check on its node, as in /v1."}
+        notes: {type: string}
+        deregister_after: {$ref: "#/components/schemas/Duration"}
+        method: {type: string}
+        headers: {type: object, additionalProperties: {type: array, items: {type: string}}}
+        body: {type: string}
+        confined: {type: boolean, description: "A token without `checks: write` has registered the check."}
+        extra: {type: string, description: JSON that Konsul only stores and returns.}
+    ExportedNode:
+      type: object
+      description: A node of /v1/catalog/register, or a member that has checks.
+      additionalProperties: false
+      properties:
+        member: {type: boolean}
+        address: {type: string}
+        uuid: {type: string}
+        addresses: {$ref: "#/components/schemas/Meta"}
+        meta: {$ref: "#/components/schemas/Meta"}
+        checks: {type: array, items: {$ref: "#/components/schemas/ExportedCheck"}}
+    ExportedInstance:
+      type: object
+      additionalProperties: false
+      properties: &exportedInstance
+        <<: *registration
+        data: {type: string, description: Opaque data. An instance without it needs `address` and `port`.}
+        data_encoding: {$ref: "#/components/schemas/Encoding"}
+        checks: {type: array, maxItems: 16, items: {$ref: "#/components/schemas/ExportedCheck"}}
+        node: {type: string, description: The name of the node. The default is the shared node konsul-cluster.}
+        depends_on_node: {type: boolean, description: The health of the node counts for the instance.}
+        inherits_address: {type: boolean, description: The instance has the address of its node.}
+        local_id: {type: string, description: "The id on the node, if it differs from `id`."}
+        weights:
+          type: object
+          additionalProperties: false
+          properties: {passing: {type: integer, minimum: 0}, warning: {type: integer, minimum: 0}}
+        extra: {type: string, description: JSON that Konsul only stores and returns.}
+    ExportedService:
+      type: object
+      description: A service is one instance, or it has `instances`. The other fields then repeat the first instance.
+      additionalProperties: false
+      properties:
+        <<: *exportedInstance
+        name: {type: string}
+        instances: {type: array, items: {$ref: "#/components/schemas/ExportedInstance"}}
+    Imported:
+      type: object
+      additionalProperties: false
+      required: [message, kv, services, skipped]
+      properties:
+        message: {type: string}
+        kv: {$ref: "#/components/schemas/Count"}
+        services: {$ref: "#/components/schemas/Count"}
+        skipped: {$ref: "#/components/schemas/Count"}
+        nodes: {$ref: "#/components/schemas/Count"}
+
+    # Cluster
+    Term: {type: integer, format: uint64, minimum: 0, description: A term of Raft.}
+    NodeState: {type: string, enum: [leader, follower, candidate, shutdown, removed, diverged]}
+    RaftAddress: {type: string, description: "The `host:port` for traffic between nodes."}
+    ApiAddress: {type: string, description: "`host:port`, or `https://host:port` if the API uses HTTPS."}
+    Incarnation: {type: string, description: The id of a node's data directory.}
+    FailureTolerance: {type: integer, description: The number of further voters that may fail.}
+    ClusterStatus:
+      type: object
+      additionalProperties: false
+      required: [
+        cluster_id, node_id, state, leader_id, leader_addr, term, commit_index, applied_index, peers, failure_tolerance,
+        last_log_term, last_log_index, address, api_address, incarnation, has_state, bootstrap_expect, tls, version,
+        format, newest_format]
+      properties:
+        cluster_id: {type: string}
+        node_id: {type: string}
+        state: {$ref: "#/components/schemas/NodeState"}
+        leader_id: {type: string, description: Empty if no leader is known.}
+        leader_addr: {$ref: "#/components/schemas/RaftAddress"}
+        term: {$ref: "#/components/schemas/Term"}
+        commit_index: {$ref: "#/components/schemas/Index"}
+        applied_index: {$ref: "#/components/schemas/Index"}
+        peers: {type: array, items: {$ref: "#/components/schemas/Peer"}}
+        failure_tolerance: {$ref: "#/components/schemas/FailureTolerance"}
+        last_log_term: {$ref: "#/components/schemas/Term"}
+        last_log_index: {$ref: "#/components/schemas/Index"}
+        address: {$ref: "#/components/schemas/RaftAddress"}
+        api_address: {$ref: "#/components/schemas/ApiAddress"}
+        incarnation: {$ref: "#/components/schemas/Incarnation"}
+        has_state: {type: boolean, description: "Whether the node has a term, a log or a snapshot."}
+        bootstrap_expect: {type: integer}
+        tls: {type: boolean, description: Whether the nodes use TLS between each other.}
+        version: {type: string}
+        format: {type: integer, description: The format of the cluster's log.}
+        newest_format: {type: integer, description: The newest format that this node reads.}
+    Peer:
+      type: object
+      additionalProperties: false
+      required: [
+        id, address, api_address, voter, leader, last_contact_ms, applied_index, healthy, version, format, diverged,
+        last_log_term, last_log_index, disk_full, clock_offset_ms, unreachable]
+      properties:
+        id: {type: string}
+        address: {$ref: "#/components/schemas/RaftAddress"}
+        api_address: {$ref: "#/components/schemas/ApiAddress"}
+        voter: {type: boolean}
+        leader: {type: boolean}
+        last_contact_ms:
+          type: integer
+          format: int64
+          description: The time since the member's last contact with the leader; -1 if it does not respond.
+        applied_index: {$ref: "#/components/schemas/Index"}
+        healthy: {type: boolean}
+        version: {type: string}
+        format: {type: integer, description: The newest log format that the member reads.}
+        diverged: {type: boolean}
+        last_log_term: {$ref: "#/components/schemas/Term"}
+        last_log_index: {$ref: "#/components/schemas/Index"}
+        disk_full: {type: boolean}
+        clock_offset_ms: {type: integer, format: int64, description: How far the member's clock is ahead of this node's.}
+        unreachable: {type: boolean, description: The member did not respond within a second.}
+    PeerList:
+      type: object
+      additionalProperties: false
+      required: [peers]
+      properties:
+        peers: {type: array, items: {$ref: "#/components/schemas/Peer"}}
+    Leader:
+      type: object
+      additionalProperties: false
+      required: [leader_id, leader_addr, api_address]
+      properties:
+        leader_id: {type: string}
+        leader_addr: {$ref: "#/components/schemas/RaftAddress"}
+        api_address: {$ref: "#/components/schemas/ApiAddress"}
+    Digest:
+      type: object
+      additionalProperties: false
+      required: [index, digest, records]
+      properties:
+        index: {$ref: "#/components/schemas/Index"}
+        digest: {type: string, description: A SHA-256 in hexadecimal.}
+        records: {$ref: "#/components/schemas/Count"}
+    JoinRequest:
+      oneOf: [{$ref: "#/components/schemas/JoinTargets"}, {$ref: "#/components/schemas/NewMember"}]
+    JoinTargets:
+      type: object
+      description: Makes this node join the cluster at one of these addresses.
+      additionalProperties: false
+      required: [join]
+      properties:
+        join: {type: array, minItems: 1, items: {$ref: "#/components/schemas/ApiAddress"}}
+    NewMember:
+      type: object
+      description: Adds another node to this cluster, or changes its addresses.
+      additionalProperties: false
+      required: [node_id, address, api_address]
+      properties:
+        node_id: {$ref: "#/components/schemas/Name"}
+        address: {$ref: "#/components/schemas/RaftAddress"}
+        api_address: {$ref: "#/components/schemas/ApiAddress"}
+        cluster_id: {type: string, description: The cluster whose data the node has.}
+        voter: {type: boolean, default: true}
+        rejoin: {type: boolean, description: Only nodes send it.}
+        incarnation: {$ref: "#/components/schemas/Incarnation"}
+        format: {type: integer, description: The newest log format that the node reads. Only nodes send it.}
+    Joined:
+      type: object
+      additionalProperties: false
+      required: [message, cluster_id, node_id, leader_id, voter]
+      properties:
+        message: {type: string}
+        cluster_id: {type: string}
+        node_id: {type: string}
+        leader_id: {type: string}
+        voter: {type: boolean}
+        removed: {type: boolean, description: Only in the response to `rejoin`.}
+        skipped: {type: string, description: Only in the response to `rejoin`.}
+    MemberRemoved:
+      type: object
+      additionalProperties: false
+      required: [message, node_id]
+      properties:
+        message: {type: string}
+        node_id: {type: string}
+    TransferRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        to: {type: string, description: The id of the new leader. The default is the voter with the longest log.}
+    Transferred:
+      type: object
+      additionalProperties: false
+      required: [message, leader_id]
+      properties:
+        message: {type: string}
+        leader_id: {type: string}
+    SnapshotTaken:
+      type: object
+      additionalProperties: false
+      required: [message, index, duration_ms]
+      properties:
+        message: {type: string}
+        index: {$ref: "#/components/schemas/Index"}
+        duration_ms: {type: integer, format: int64}
+    BootstrapRequest:
+      type: object
+      additionalProperties: false
+      required: [phase, from, expect, format, ballot]
+      properties:
+        phase: {type: string, enum: [prepare, accept, decide]}
+        from: {type: string}
+        expect: {type: integer}
+        format: {type: integer}
+        ballot: {$ref: "#/components/schemas/Ballot"}
+        value: {$ref: "#/components/schemas/FirstMembers"}
+    BootstrapVote:
+      type: object
+      additionalProperties: false
+      required: [node_id, incarnation, ok, has_state, promised, accepted, decided]
+      properties:
+        node_id: {type: string}
+        incarnation: {$ref: "#/components/schemas/Incarnation"}
+        ok: {type: boolean}
+        reason: {type: string}
+        has_state: {type: boolean}
+        promised: {$ref: "#/components/schemas/Ballot"}
+        accepted: {$ref: "#/components/schemas/Ballot"}
+        value: {$ref: "#/components/schemas/FirstMembers"}
+        decided: {type: boolean}
+    Ballot:
+      type: object
+      additionalProperties: false
+      required: [round, node]
+      properties:
+        round: {$ref: "#/components/schemas/Count"}
+        node: {type: string}
+    FirstMembers:
+      type: object
+      additionalProperties: false
+      required: [cluster_id, members]
+      properties:
+        cluster_id: {type: string}
+        members: {type: array, items: {$ref: "#/components/schemas/FirstMember"}}
+    FirstMember:
+      type: object
+      additionalProperties: false
+      required: [id, address, api_address]
+      properties:
+        id: {type: string}
+        address: {$ref: "#/components/schemas/RaftAddress"}
+        api_address: {$ref: "#/components/schemas/ApiAddress"}
+        incarnation: {$ref: "#/components/schemas/Incarnation"}
+
+    # Tokens and policies
+    Level: {type: string, enum: [deny, list, read, write], description: Each level includes the previous ones.}
+    Rules:
+      type: object
+      description: |
+        A name that is empty or ends in `/` is a prefix. Any other name, and any name after `key:`, is exact. The most
+        specific rule decides. Without a rule, access is denied.
+      additionalProperties: false
+      properties:
+        keys: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
+        services: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
+        sessions: {$ref: "#/components/schemas/Level"}
+        checks: {$ref: "#/components/schemas/Level"}
+        cluster: {$ref: "#/components/schemas/Level"}
+        data: {$ref: "#/components/schemas/Level"}
+        acl: {$ref: "#/components/schemas/Level"}
+    PolicyDefinition:
+      type: object
+      additionalProperties: false
+      required: [rules]
+      properties:
+        description: {type: string}
+        rules: {$ref: "#/components/schemas/Rules"}
+    Policy:
+      type: object
+      additionalProperties: false
+      required: [name, rules, modify_index]
+      properties:
+        name: {type: string}
+        description: {type: string}
+        rules: {$ref: "#/components/schemas/Rules"}
+        built_in: {type: boolean}
+        modify_index: {$ref: "#/components/schemas/Index"}
+    PolicyList:
+      type: object
+      additionalProperties: false
+      required: [policies]
+      properties:
+        policies: {type: array, items: {$ref: "#/components/schemas/Policy"}}
+    NewToken:
+      type: object
+      description: The default `id` is random. Without `expires_in` the token does not expire.
+      additionalProperties: false
+      properties:
+        id: {$ref: "#/components/schemas/Name"}
+        description: {type: string}
+        policies: {type: array, items: {type: string}}
+        expires_in: {$ref: "#/components/schemas/Duration"}
+    Token:
+      type: object
+      additionalProperties: false
+      required: [id, policies, create_index, modify_index]
+      properties:
+        id: {type: string}
+        secret: {type: string, description: Only in the response that creates it. The cluster stores only its hash.}
+        description: {type: string}
+        policies: {type: array, items: {type: string}}
+        expires_in: {$ref: "#/components/schemas/Duration"}
+        create_index: {$ref: "#/components/schemas/Index"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        rules:
+          type: object
+          description: The rules by policy. Only `GET /acl/self` has them.
+          additionalProperties: {$ref: "#/components/schemas/Rules"}
+    TokenList:
+      type: object
+      additionalProperties: false
+      required: [tokens]
+      properties:
+        tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
+    AclDeleted:
+      type: object
+      additionalProperties: false
+      required: [message, id]
+      properties:
+        message: {type: string}
+        id: {type: string}
+    PermissionQuery:
+      type: object
+      additionalProperties: false
+      required: [resource, level]
+      properties:
+        token: {type: string, description: "The id of another token. This needs `acl: read`."}
+        resource: {type: string, enum: [keys, services, sessions, checks, cluster, data, acl]}
+        name: {type: string, description: "Required for keys and services, and invalid for other resources."}
+        level: {$ref: "#/components/schemas/Level"}
+    Decision:
+      type: object
+      additionalProperties: false
+      required: [allowed, because]
+      properties:
+        allowed: {type: boolean}
+        because: {type: string, description: The rule that decides.}
+
+    # Maintenance and health
+    DiskUsage:
+      type: object
+      description: Bytes on disk, by part.
+      additionalProperties: false
+      required: [sst, vlog, mem, raft, snapshots, backups]
+      properties:
+        sst: {type: integer, format: int64}
+        vlog: {type: integer, format: int64}
+        mem: {type: integer, format: int64}
+        raft: {type: integer, format: int64}
+        snapshots: {type: integer, format: int64}
+        backups: {type: integer, format: int64}
+    CompactRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        drop_history: {type: boolean, description: Also drop deleted and overwritten values from the history.}
+    Maintenance:
+      type: object
+      additionalProperties: false
+      required: [message, before, reclaimed_bytes, duration_ms]
+      properties:
+        message: {type: string}
+        before: {$ref: "#/components/schemas/DiskUsage"}
+        after: {$ref: "#/components/schemas/DiskUsage"}
+        reclaimed_bytes: {type: integer, format: int64}
+        duration_ms: {type: integer, format: int64}
+        hint: {type: string, description: Advice if the history takes much of the remaining space.}
+    ConfigRequest:
+      type: object
+      additionalProperties: false
+      required: [persistence]
+      properties:
+        persistence:
+          type: object
+          additionalProperties: false
+          minProperties: 1
+          properties:
+            enabled: {type: boolean, description: Only true is valid.}
+            type: {type: string, enum: [badger]}
+    Configured:
+      type: object
+      additionalProperties: false
+      required: [message, persistence]
+      properties:
+        message: {type: string}
+        persistence:
+          type: object
+          additionalProperties: false
+          required: [enabled, type]
+          properties:
+            enabled: {type: boolean}
+            type: {type: string}
+            data_dir: {type: string, description: Only on a node in memory.}
+    Synced:
+      type: object
+      description: A node whose data is already on disk returns only `message`.
+      additionalProperties: false
+      required: [message]
+      properties:
+        message: {type: string}
+        data_dir: {type: string}
+        index: {$ref: "#/components/schemas/Index"}
+        num_keys: {$ref: "#/components/schemas/Count"}
+        num_services: {$ref: "#/components/schemas/Count"}
+        duration_ms: {type: integer, format: int64}
+    Health:
+      type: object
+      additionalProperties: false
+      required: [status, persistence, raft]
+      properties:
+        status: {type: string, enum: [healthy, degraded, unhealthy]}
+        reason: {type: string}
+        warnings: {type: array, items: {type: string}, description: "Unsafe or ineffective parts of the configuration, and a registry that is almost full."}
+        persistence: {$ref: "#/components/schemas/PersistenceHealth"}
+        raft: {$ref: "#/components/schemas/RaftHealth"}
+    PersistenceHealth:
+      type: object
+      additionalProperties: false
+      required: [enabled, type, healthy, disk_usage_bytes, disk, num_keys, num_services, registry_bytes, registry_quota_bytes, history]
+      properties:
+        enabled: {type: boolean}
+        type: {type: string, enum: [badger, memory]}
+        healthy: {type: boolean}
+        disk_usage_bytes: {type: integer, format: int64, description: The size of the data directory.}
+        disk: {$ref: "#/components/schemas/DiskUsage"}
+        num_keys: {$ref: "#/components/schemas/Count"}
+        num_services: {$ref: "#/components/schemas/Count"}
+        registry_bytes: {$ref: "#/components/schemas/Count"}
+        registry_quota_bytes: {$ref: "#/components/schemas/Count"}
+        history: {$ref: "#/components/schemas/History"}
+    History:
+      type: object
+      description: The past that watches, reads with `at` and increments can reach.
+      additionalProperties: false
+      required: [oldest_index, seconds, bytes, limit_bytes, full_backup_index, increment_possible]
+      properties:
+        oldest_index: {$ref: "#/components/schemas/Index"}
+        seconds: {type: integer, format: int64}
+        bytes: {type: integer, format: int64}
+        limit_bytes: {type: integer, format: int64}
+        full_backup_index: {$ref: "#/components/schemas/Index"}
+        increment_possible: {type: boolean, description: Whether the history reaches back to the newest full backup.}
+    RaftHealth:
+      type: object
+      additionalProperties: false
+      required: [healthy, node_id, state, leader_id, term, commit_index, applied_index, last_contact_ms, failure_tolerance]
+      properties:
+        healthy: {type: boolean}
+        node_id: {type: string}
+        state: {$ref: "#/components/schemas/NodeState"}
+        leader_id: {type: string}
+        term: {$ref: "#/components/schemas/Term"}
+        commit_index: {$ref: "#/components/schemas/Index"}
+        applied_index: {$ref: "#/components/schemas/Index"}
+        last_contact_ms: {type: integer, format: int64}
+        failure_tolerance: {$ref: "#/components/schemas/FailureTolerance"}
+    Probe:
+      type: object
+      additionalProperties: false
+      required: [status]
+      properties:
+        status: {type: string, enum: [ready, alive]}
+    Welcome:
+      type: object
+      additionalProperties: false
+      required: [message, version]
+      properties:
+        message: {type: string}
+        version: {type: string}

@@ -1,0 +1,45 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+func (h tokens) listPolicies(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	list, err := h.tokens.Policies(r.Context(), r.Caller())
+	return respondPrivate(r, http.StatusOK, wire.PolicyList{Policies: list}, err)
+}
+
+func (h tokens) getPolicy(r *api.Request) error {
+	name, err := pathParam(r, "name")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	policy, err := h.tokens.Policy(r.Context(), r.Caller(), name)
+	return respondPrivate(r, http.StatusOK, policy, err)
+}
+
+func (h tokens) setPolicy(r *api.Request) error {
+	var in wire.PolicyRequest
+	name, err := pathParam(r, "name")
+	if err := cmp.Or(err, readAdmin(r, &in)); err != nil {
+		return err
+	}
+	policy, err := h.tokens.SetPolicy(r.Context(), r.Caller(), name, in)
+	return respondPrivate(r, http.StatusOK, policy, err)
+}
+
+func (h tokens) deletePolicy(r *api.Request) error {
+	name, err := pathParam(r, "name")
+	if err := cmp.Or(err, noMore(r)); err != nil {
+		return err
+	}
+	err = h.tokens.DeletePolicy(r.Context(), r.Caller(), name)
+	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "policy deleted", ID: name}, err)
+}

@@ -1,0 +1,73 @@
+package native
+
+import (
+	"time"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
+)
+
+const (
+	defaultWait = 5 * time.Minute
+	maxWait     = 10 * time.Minute
+)
+
+// readOptions reads the parameters that all reads share.
+func readOptions(r *api.Request) (o service.ReadOptions, err error) {
+	if r.Query.Empty() {
+		return o, nil
+	}
+	if err := readConsistency(r, &o); err != nil {
+		return o, err
+	}
+	at, past, err := r.Query.Number("at")
+	if err != nil {
+		return o, err
+	}
+	if past && at == 0 {
+		return o, service.BadRequest("parameter at must be an index, from 1 on")
+	}
+	o.At = at
+	var blocking bool
+	if o.After, blocking, err = r.Query.Number("index"); err != nil {
+		return o, err
+	}
+	wait, waits, err := r.Query.Duration("wait")
+	switch {
+	case err != nil:
+		return o, err
+	case waits && !blocking:
+		return o, service.BadRequest("parameter wait is only for reads with index")
+	case past && blocking:
+		return o, service.BadRequest("parameters at and index exclude each other: the past does not change")
+	case !waits:
+		wait = defaultWait
+	}
+	if blocking {
+		o.Wait = min(max(wait, 1), maxWait)
+	}
+	return o, nil
+}
+
+func readConsistency(r *api.Request, o *service.ReadOptions) error {
+	level, _ := r.Query.Text("consistency")
+	switch level {
+	case "", "linearizable":
+	case "stale":
+		o.Stale = true
+	default:
+		return service.BadRequest("parameter consistency must be linearizable or stale")
+	}
+	bound, given, err := r.Query.Duration("max_stale")
+	if err != nil {
+		return err
+	}
+	if given && !o.Stale {
+		return service.BadRequest("parameter max_stale is only for consistency=stale")
+	}
+	if given && bound == 0 {
+		bound = 1 // raftstore takes 0 for no bound
+	}
+	o.MaxStale = bound
+	return nil
+}

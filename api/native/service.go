@@ -1,0 +1,89 @@
+package native
+
+import (
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/convert"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// services has the handlers for instances. servicequery.go has the reads.
+type services struct{ registry *service.Registry }
+
+func (h services) routes() []api.Route {
+	read, write := service.OnNamed(acl.Services, acl.Read), service.OnNamed(acl.Services, acl.Write)
+	return []api.Route{
+		{Method: http.MethodGet, Pattern: "/services", Serve: h.list, Permission: service.OnEach(acl.List, acl.Services)},
+		{Method: http.MethodGet, Pattern: "/services/{name}", Serve: h.get, Permission: read},
+		{Method: http.MethodPut, Pattern: "/services/{name}", Serve: h.register, Permission: write},
+		{Method: http.MethodDelete, Pattern: "/services/{name}", Serve: h.deregister, Permission: write},
+		{Method: http.MethodPut, Pattern: "/services/{name}/heartbeat", Serve: h.heartbeat, Permission: write},
+	}
+}
+
+var registrationLimits = jsonbody.Limits{Subject: "service", Bytes: service.MaxRegistrationBody, Elements: jsonbody.Small.Elements}
+
+func (h services) register(r *api.Request) error {
+	name, err := serviceInPath(r)
+	if err != nil {
+		return err
+	}
+	var reg wire.Registration
+	if err := readBody(r, registrationLimits, &reg); err != nil {
+		return err
+	}
+	if reg.Address == "" {
+		return service.BadRequest("address is missing or empty")
+	}
+	s, err := convert.ParseRegistration(name, reg)
+	if err != nil {
+		return err
+	}
+	index, err := h.registry.Register(r.Context(), r.Caller(), s)
+	return respond(r, wire.Registered{Message: "service registered", Name: name, ID: s.Id, ModifyIndex: index}, err)
+}
+
+func (h services) heartbeat(r *api.Request) error {
+	name, id, err := instanceOf(r)
+	if err != nil {
+		return err
+	}
+	if err := noMore(r); err != nil {
+		return err
+	}
+	ttl, err := h.registry.Heartbeat(r.Context(), r.Caller(), name, id)
+	return respond(r, wire.Renewed{Message: "heartbeat received", Name: name, ID: id, ExpiresIn: wire.Duration(ttl)}, err)
+}
+
+// instanceOf returns the service and the instance of a request. By default the instance has the
+// service's name.
+func instanceOf(r *api.Request) (name, id string, err error) {
+	if name, err = serviceInPath(r); err != nil {
+		return "", "", err
+	}
+	id, err = instanceInQuery(r, name)
+	return name, id, err
+}
+
+// deregister removes one instance, or all of them.
+func (h services) deregister(r *api.Request) error {
+	name, err := serviceInPath(r)
+	if err != nil {
+		return err
+	}
+	id, err := instanceInQuery(r, "")
+	if err != nil {
+		return err
+	}
+	if err := noMore(r); err != nil {
+		return err
+	}
+	deleted, index, err := h.registry.Deregister(r.Context(), r.Caller(), name, id)
+	return respond(r, wire.Deregistered{
+		Message: "service deregistered", Name: name, ID: id, Deleted: deleted, ModifyIndex: index,
+	}, err)
+}

@@ -1,0 +1,110 @@
+package native
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/convert"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// readSelection reads the parameters of a read of instances. They must be the last ones to be read.
+func readSelection(r *api.Request) (o service.ReadOptions, s service.Selection, err error) {
+	if o, err = readOptions(r); err != nil {
+		return o, s, err
+	}
+	s.Tags, s.Meta = r.Query.Texts("tag"), r.Query.Texts("meta")
+	if slices.ContainsFunc(s.Meta, func(m string) bool { return !strings.Contains(m, ":") }) {
+		return o, s, service.BadRequest("parameter meta must be key:value")
+	}
+	healthy, err := r.Query.Flag("healthy")
+	if healthy {
+		s.Worst = record.Status_WARNING
+	}
+	return o, s, cmp.Or(err, r.Query.Done())
+}
+
+func (h services) get(r *api.Request) error {
+	name, err := serviceInPath(r)
+	if err != nil {
+		return err
+	}
+	o, selection, err := readSelection(r)
+	if err != nil {
+		return err
+	}
+	return r.Respond(service.InstancesQuery(name, o), nil, func(v *service.Catalog) error {
+		if err := v.Exists(name); err != nil {
+			return err
+		}
+		return appendService(r, name, v.Select(name, selection))
+	})
+}
+
+// first returns the first instance; ok is false if there is none.
+func first(instances iter.Seq[registry.Instance]) (in registry.Instance, ok bool) {
+	for in := range instances {
+		return in, true
+	}
+	return in, false
+}
+
+// appendService appends a wire.Service. With a selection it may have no instances.
+func appendService(r *api.Request, name string, instances iter.Seq[registry.Instance]) error {
+	var head any = map[string]string{"name": name}
+	if in, ok := first(instances); ok {
+		fields := convert.Instance(r.Caller(), in)
+		fields.Checks = nil
+		head = fields
+	}
+	list, err := jsonbody.BeginArray(r, head, "instances")
+	if err != nil {
+		return err
+	}
+	for in := range instances {
+		element := convert.Instance(r.Caller(), in)
+		element.Name = ""
+		if err := list.Add(element); err != nil {
+			return err
+		}
+	}
+	list.Close()
+	return nil
+}
+
+func (h services) list(r *api.Request) error {
+	detail, err := r.Query.Flag("detail")
+	if err != nil {
+		return err
+	}
+	o, selection, err := readSelection(r)
+	if err != nil {
+		return err
+	}
+	return r.Respond(service.ListQuery(o, selection, !detail), nil, func(v *service.Catalog) error {
+		return jsonbody.AppendArray(r, "services", func(list *jsonbody.Array) (err error) {
+			for s := range v.Services() {
+				instances := v.Select(s.Name, selection)
+				if _, ok := first(instances); !ok {
+					continue
+				}
+				if detail {
+					list.Next()
+					err = appendService(r, s.Name, instances)
+				} else {
+					err = list.Add(s.Name)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	})
+}

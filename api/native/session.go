@@ -1,0 +1,142 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/convert"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// sessions has the handlers for sessions.
+type sessions struct{ svc *service.Service }
+
+func (h sessions) routes() []api.Route {
+	read, write := service.On(acl.Sessions, acl.Read), service.On(acl.Sessions, acl.Write)
+	return []api.Route{
+		{Method: http.MethodPost, Pattern: "/sessions", Serve: h.create, Permission: write},
+		{Method: http.MethodGet, Pattern: "/sessions", Serve: h.list, Permission: read},
+		{Method: http.MethodGet, Pattern: "/sessions/{session}", Serve: h.get, Permission: read},
+		{Method: http.MethodDelete, Pattern: "/sessions/{session}", Serve: h.destroy, Permission: write},
+		{Method: http.MethodPut, Pattern: "/sessions/{session}/renew", Serve: h.renew, Permission: write},
+	}
+}
+
+func sessionInPath(r *api.Request) (string, error) { return pathName(r, "session", "session id") }
+
+func (h sessions) create(r *api.Request) error {
+	spec, err := readSessionSpec(r)
+	if err != nil {
+		return err
+	}
+	id, index, err := h.svc.Sessions.Create(r.Context(), r.Caller(), spec)
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusCreated, wire.SessionCreated{ID: id, TTL: wire.Duration(spec.TTL), ModifyIndex: index})
+}
+
+// readSessionSpec reads the body, which is optional.
+func readSessionSpec(r *api.Request) (service.SessionSpec, error) {
+	in := wire.SessionSpec{Behavior: new(wire.ReleaseKeys), LockDelay: new(wire.Duration(service.DefaultLockDelay))}
+	err := readOptionalBody(r, jsonbody.Small, &in)
+	switch {
+	case err != nil:
+	case *in.Behavior != wire.ReleaseKeys && *in.Behavior != wire.DeleteKeys:
+		err = service.BadRequest("behavior must be release or delete")
+	case in.Name != "":
+		err = service.CheckName("name", in.Name)
+	}
+	return service.SessionSpec{
+		Name: in.Name, TTL: time.Duration(in.TTL), LockDelay: time.Duration(*in.LockDelay), DeleteKeys: *in.Behavior == wire.DeleteKeys,
+	}, err
+}
+
+func (h sessions) renew(r *api.Request) error {
+	id, err := sessionInPath(r)
+	if err != nil {
+		return err
+	}
+	if err := noMore(r); err != nil {
+		return err
+	}
+	ttl, err := h.svc.Sessions.Renew(r.Context(), r.Caller(), id)
+	return respond(r, wire.Renewed{Message: "session renewed", ID: id, ExpiresIn: wire.Duration(ttl)}, err)
+}
+
+func (h sessions) destroy(r *api.Request) error {
+	id, err := sessionInPath(r)
+	if err != nil {
+		return err
+	}
+	if err := noMore(r); err != nil {
+		return err
+	}
+	index, err := h.svc.Sessions.Destroy(r.Context(), r.Caller(), id)
+	return respond(r, wire.SessionDestroyed{Message: "session destroyed", ID: id, ModifyIndex: index}, err)
+}
+
+func (h sessions) get(r *api.Request) error {
+	id, err := sessionInPath(r)
+	if err != nil {
+		return err
+	}
+	v, err := h.view(r)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	s, deadline, err := v.Session(id)
+	if err != nil {
+		return err
+	}
+	return jsonbody.Send(r, http.StatusOK, sessionOf(r.Caller(), s, deadline))
+}
+
+func (h sessions) list(r *api.Request) error {
+	v, err := h.view(r)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return jsonbody.SendArray(r, "sessions", func(list *jsonbody.Array) error {
+		return v.Sessions(func(s *record.Session, deadline int64) error {
+			return list.Add(sessionOf(r.Caller(), s, deadline))
+		})
+	})
+}
+
+// view opens the version to read sessions from. These reads cannot block; clients can watch the
+// keys of a session.
+func (h sessions) view(r *api.Request) (service.View, error) {
+	o, err := readOptions(r)
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return nil, err
+	}
+	if o.Wait > 0 {
+		return nil, service.BadRequest("parameter index is not for this endpoint")
+	}
+	v, _, err := h.svc.Read(r.Context(), r.Caller(), o)
+	return v, err
+}
+
+func sessionOf(c *service.Caller, s *record.Session, deadline int64) wire.Session {
+	out := wire.Session{
+		Name: s.Name, Node: s.Node, TTL: wire.Duration(s.Ttl), ExpiresIn: convert.ExpiresIn(c, deadline),
+		Behavior: wire.ReleaseKeys, LockDelay: wire.Duration(s.LockDelay), Held: s.Held,
+		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
+	}
+	if c.SeesSessions() {
+		out.ID = s.Id
+	}
+	if service.DeletesKeys(s) {
+		out.Behavior = wire.DeleteKeys
+	}
+	return out
+}

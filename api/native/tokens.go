@@ -1,0 +1,111 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// tokens serves the routes below /acl.
+type tokens struct{ tokens *service.Tokens }
+
+func (h tokens) routes() []api.Route {
+	read, write := service.On(acl.ACL, acl.Read), service.On(acl.ACL, acl.Write)
+	return []api.Route{
+		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: h.bootstrap, Permission: service.Open},
+		{Method: http.MethodGet, Pattern: "/acl/self", Serve: h.self, Permission: service.AnyToken},
+		{Method: http.MethodPost, Pattern: "/acl/check", Serve: h.check, Permission: service.AnyToken, ReadOnly: true},
+		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: h.listPolicies, Permission: read},
+		{Method: http.MethodGet, Pattern: "/acl/policies/{name}", Serve: h.getPolicy, Permission: read},
+		{Method: http.MethodPut, Pattern: "/acl/policies/{name}", Serve: h.setPolicy, Permission: write},
+		{Method: http.MethodDelete, Pattern: "/acl/policies/{name}", Serve: h.deletePolicy, Permission: write},
+		{Method: http.MethodGet, Pattern: "/acl/tokens", Serve: h.list, Permission: read},
+		{Method: http.MethodPost, Pattern: "/acl/tokens", Serve: h.create, Permission: write},
+		{Method: http.MethodGet, Pattern: "/acl/tokens/{id}", Serve: h.get, Permission: read},
+		{Method: http.MethodDelete, Pattern: "/acl/tokens/{id}", Serve: h.delete, Permission: write},
+		{Method: http.MethodPost, Pattern: "/acl/tokens/{id}/rotate", Serve: h.rotate, Permission: write},
+	}
+}
+
+// respondPrivate is respond for a result that no cache may store.
+func respondPrivate(r *api.Request, status int, result any, err error) error {
+	if err != nil {
+		return err
+	}
+	r.Header().Set("Cache-Control", "no-store")
+	return jsonbody.Send(r, status, result)
+}
+
+func (h tokens) bootstrap(r *api.Request) error {
+	if err := readAdmin(r, &struct{}{}); err != nil {
+		return err
+	}
+	token, err := h.tokens.Bootstrap(r.Context(), r.Caller())
+	return respondPrivate(r, http.StatusCreated, token, err)
+}
+
+func (h tokens) self(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	self, err := h.tokens.Self(r.Context(), r.Caller())
+	return respondPrivate(r, http.StatusOK, self, err)
+}
+
+func (h tokens) check(r *api.Request) error {
+	var in wire.AccessCheck
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	decision, err := h.tokens.Check(r.Context(), r.Caller(), in)
+	return respondPrivate(r, http.StatusOK, decision, err)
+}
+
+func (h tokens) list(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	list, err := h.tokens.List(r.Context(), r.Caller())
+	return respondPrivate(r, http.StatusOK, wire.TokenList{Tokens: list}, err)
+}
+
+func (h tokens) create(r *api.Request) error {
+	var in wire.TokenRequest
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	token, err := h.tokens.Create(r.Context(), r.Caller(), in)
+	return respondPrivate(r, http.StatusCreated, token, err)
+}
+
+func (h tokens) get(r *api.Request) error {
+	id, err := pathParam(r, "id")
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	token, err := h.tokens.Get(r.Context(), r.Caller(), id)
+	return respondPrivate(r, http.StatusOK, token, err)
+}
+
+func (h tokens) delete(r *api.Request) error {
+	id, err := pathParam(r, "id")
+	if err := cmp.Or(err, noMore(r)); err != nil {
+		return err
+	}
+	err = h.tokens.Delete(r.Context(), r.Caller(), id)
+	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
+}
+
+func (h tokens) rotate(r *api.Request) error {
+	id, err := pathParam(r, "id")
+	if err := cmp.Or(err, noMore(r)); err != nil {
+		return err
+	}
+	token, err := h.tokens.Rotate(r.Context(), r.Caller(), id)
+	return respondPrivate(r, http.StatusOK, token, err)
+}

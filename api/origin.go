@@ -1,0 +1,89 @@
+package api
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/neogan74/konsul/api/internal/limit"
+	"github.com/neogan74/konsul/api/service"
+)
+
+// origin is a Request as package service uses it. It implements service.Origin.
+type origin Request
+
+func (o *origin) Secret() string { return o.route.surface.Secret(o.r) }
+
+func (o *origin) Stale() bool { return o.route.surface.Stale((*Request)(o)) }
+
+func (o *origin) FromThisMachine() bool { return !o.s.cfg.LocalProxy && fromThisMachine(o.r) }
+
+func (o *origin) Remote() bool { return o.s.cfg.LocalProxy || proxied(o.r) || !o.s.machine.sent(o.r) }
+
+func (o *origin) Hash() []byte {
+	h := sha256.New()
+	fmt.Fprintf(h, "%s %q %s", o.r.Method, o.r.URL.RequestURI(), o.Body)
+	return h.Sum(nil)
+}
+
+func (o *origin) Client() string { return limit.Address(o.r.RemoteAddr).String() }
+
+func (o *origin) Admit() error { return (*Request)(o).admit() }
+
+func (o *origin) Reserve(n int) error { return (*Request)(o).Reserve(n) }
+
+func (o *origin) ExtendDeadlines(d time.Duration) { (*Request)(o).ExtendDeadlines(d) }
+
+// EnterWaiting counts the request for MaxWaiting instead of MaxInFlight. While it waits it only
+// takes a connection and little memory.
+func (o *origin) EnterWaiting() (leave func(), err error) {
+	r := (*Request)(o)
+	if r.s.service.Draining() {
+		return nil, service.ErrDraining
+	}
+	done, err := r.s.limits.Wait(limit.Address(r.r.RemoteAddr), r.token())
+	if err != nil {
+		return nil, err
+	}
+	r.release()
+	return r.untimed(done), nil
+}
+
+func (o *origin) TakeSlot(j service.Job) (leave func(), err error) {
+	r := (*Request)(o)
+	if r.slot, err = r.s.slots[j].Take(r.conn); err != nil {
+		return nil, err
+	}
+	return r.untimed(r.slot.Free), nil
+}
+
+// untimed returns a function that calls done. The time until then does not count in the metrics.
+func (r *Request) untimed(done func()) func() {
+	begin := time.Now()
+	return func() {
+		r.waited += time.Since(begin)
+		done()
+	}
+}
+
+// admit counts the request and refuses it if too many are in progress.
+func (r *Request) admit() error {
+	if r.route.Exempt || r.counted.InFlight() {
+		return nil
+	}
+	if err := r.s.limits.Begin(&r.counted, limit.Address(r.r.RemoteAddr)); err != nil {
+		return err
+	}
+	return r.s.limits.BeginForToken(&r.counted, r.token())
+}
+
+// release takes the request out of the count of admit.
+func (r *Request) release() { r.s.limits.End(&r.counted) }
+
+// token returns the request's token as a client; zero if it has none, or is not authorized yet.
+func (r *Request) token() limit.Client {
+	if t := r.caller.Token(); t != nil {
+		return limit.Token(t.ID)
+	}
+	return limit.Client{}
+}

@@ -1,0 +1,257 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/go-chi/chi/v5"
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/api/internal/conns"
+	"github.com/neogan74/konsul/api/internal/limit"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// keepBuffer is the largest buffer, in bytes, that goes back to the pool.
+const keepBuffer = 64 << 10
+
+// Request is one request and its response. Requests are pooled: nothing of a Request may be used
+// after its handler has returned.
+type Request struct {
+	// Key is the key in the path of KeyPattern, percent-decoded once.
+	Key []byte
+	// Query has the parameters if the surface has StrictQuery.
+	Query Query
+	// Body is set by ReadBody.
+	Body []byte
+	// Out is the part of the response that is not sent yet.
+	Out []byte
+
+	s      *Server
+	route  *route
+	r      *http.Request
+	w      http.ResponseWriter
+	caller service.Caller
+
+	arrived bool          // the whole body was read
+	denied  bool          // Route.Denied has run
+	status  int           // sent; 0 = nothing yet
+	waited  time.Duration // not spent on work
+
+	counted limit.Counted
+	slot    *limit.Slot
+	conn    conns.Client
+	claim   *conns.Claim // the memory for body and response
+
+	// encodeLimit is not 0 while Push collects a response for Respond instead of sending it.
+	encodeLimit int
+	// streaming is the result that Respond streams.
+	streaming *service.Result
+}
+
+// HTTP returns the request as it arrived. Read the body with ReadBody or LongBody.
+func (r *Request) HTTP() *http.Request { return r.r }
+
+// Context ends when the client disconnects.
+func (r *Request) Context() context.Context { return r.r.Context() }
+
+// Caller returns the authorized caller for the operations of package service.
+func (r *Request) Caller() *service.Caller { return &r.caller }
+
+// Conn returns the client's connection.
+func (r *Request) Conn() conns.Client { return r.conn }
+
+// HeldEvents returns the memory budget that the watches of all surfaces share.
+func (r *Request) HeldEvents() *limit.HeldEvents { return r.s.events }
+
+// Param returns a parameter of the path, percent-decoded.
+func (r *Request) Param(name string) (string, error) {
+	value := chi.URLParam(r.r, name)
+	if r.r.URL.RawPath == "" {
+		return value, nil
+	}
+	return url.PathUnescape(value) // the router has used the raw path
+}
+
+// run serves one request, or responds with refused if that is not nil.
+func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused error) {
+	begin := time.Now()
+	r := s.requests.Get().(*Request)
+	r.s, r.route, r.r = s, rt, hr
+	r.conn, r.w = conns.Of(w, hr)
+	r.claim.Reset(s.memory, r.conn)
+	r.caller.Reset(s.service, &rt.action, (*origin)(r))
+	r.caller.RequestID = w.Header()[requestIDHeader][0]
+	if rt.Pattern == KeyPattern {
+		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
+	}
+	defer r.finish(begin)
+	if refused == nil {
+		refused = r.serve()
+	}
+	if refused != nil {
+		r.fail(refused)
+	}
+}
+
+// serve admits and authorizes the request, and runs its handler.
+func (r *Request) serve() error {
+	if !r.route.Exempt && !r.conn.Admit(r.Context()) {
+		r.Header()["Connection"] = closeConnection
+		return errTooManyConnections
+	}
+	if r.fromNode() {
+		return r.handOver()
+	}
+	// A request with a body counts for the limit only when the body has arrived.
+	if r.r.ContentLength == 0 || r.r.Method == http.MethodGet || r.r.Method == http.MethodHead {
+		if err := r.admit(); err != nil {
+			return err
+		}
+	}
+	if r.route.surface.StrictQuery {
+		if err := r.Query.parse(r.r.URL.RawQuery); err != nil {
+			return err
+		}
+	}
+	if err := r.authorize(); err != nil {
+		return r.deny(err)
+	}
+	if r.route.action.Writes {
+		if err := cmp.Or(r.caller.MayAudit(), r.readIdempotencyKey()); err != nil {
+			return err
+		}
+	}
+	return r.route.Serve(r)
+}
+
+func (r *Request) authorize() error {
+	var name []byte
+	switch p := &r.route.Permission; {
+	case !p.Named():
+	case p.About(acl.Keys):
+		name = r.Key
+	default:
+		param, err := r.Param("name")
+		if err != nil {
+			return service.BadRequest("malformed service name: %v", err)
+		}
+		name = []byte(param)
+	}
+	if err := r.caller.Authorize(r.Context(), name); err != nil {
+		return err
+	}
+	return r.s.limits.BeginForToken(&r.counted, r.token())
+}
+
+// deny passes a request that authorize has refused to Route.Denied, if that is for it.
+func (r *Request) deny(refusal error) error {
+	if r.route.Denied == nil || !r.caller.LacksPermission() {
+		return refusal
+	}
+	r.denied = true
+	if err := r.s.limits.BeginForToken(&r.counted, r.token()); err != nil {
+		return err
+	}
+	return r.route.Denied(r, refusal)
+}
+
+// readIdempotencyKey reads the header, which is 1 to 256 printable ASCII characters.
+func (r *Request) readIdempotencyKey() error {
+	values := r.r.Header["Idempotency-Key"]
+	switch {
+	case len(values) == 0:
+		return nil
+	case len(values) > 1 || values[0] == "" || len(values[0]) > command.MaxIdempotencyKeyLen:
+		return service.BadRequest("Idempotency-Key must be one value of 1 to %d characters", command.MaxIdempotencyKeyLen)
+	case strings.ContainsFunc(values[0], func(c rune) bool { return c < ' ' || c > '~' }):
+		return service.BadRequest("Idempotency-Key must be printable ASCII")
+	}
+	r.caller.IdempotencyKey = values[0]
+	return nil
+}
+
+var errPanic = errors.New("handler panicked")
+
+// finish is deferred. It recovers from a panic, and records the request.
+func (r *Request) finish(begin time.Time) {
+	p := recover()
+	if p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a panic value, compared as net/http does
+		r.log().Error("request panicked", "panic", p, "stack", string(debug.Stack()))
+		if r.status == 0 {
+			r.fail(errPanic)
+			p = nil
+		}
+	}
+	r.release()
+	took := time.Since(begin) - r.waited
+	r.route.metrics.observe(r.status, took)
+	r.s.metrics.traffic.observe(&r.route.action, took)
+	r.audit(begin)
+	r.recycle()
+	if p != nil {
+		panic(http.ErrAbortHandler) // the response is incomplete, so the connection must end
+	}
+}
+
+// log returns a logger that names the request.
+func (r *Request) log() hclog.Logger {
+	return r.s.log.With("request_id", r.caller.RequestID, "method", r.r.Method, "path", r.r.URL.Path)
+}
+
+// audit records a write or a refusal in the audit log.
+func (r *Request) audit(begin time.Time) {
+	refused := r.denied || r.status == http.StatusUnauthorized || r.status == http.StatusForbidden || r.status == http.StatusTooManyRequests
+	if !r.caller.Audited(refused) {
+		return
+	}
+	if !r.caller.HasSubject() {
+		r.addSubjects()
+	}
+	host := r.r.RemoteAddr[:max(strings.LastIndexByte(r.r.RemoteAddr, ':'), 0)]
+	r.Out = r.caller.Audit(r.Out[:0], service.AuditEntry{
+		Time: begin, Client: strings.Trim(host, "[]"), Method: r.r.Method, Route: r.route.path, Status: r.status, Refused: refused,
+	})
+}
+
+// addSubjects adds the names in the path and the query, for a request that has reached no
+// operation.
+func (r *Request) addSubjects() {
+	if len(r.Key) > 0 {
+		r.caller.AddSubject(r.Key)
+	}
+	for _, param := range [...]string{"name", "service", "check", "event", "id"} {
+		if name, err := r.Param(param); err == nil && name != "" {
+			r.caller.AddSubject([]byte(name))
+		}
+	}
+	for _, param := range [...]string{"key", "prefix", "service"} {
+		if value, ok := r.Query.Text(param); ok {
+			r.caller.AddSubject([]byte(value))
+		}
+	}
+}
+
+func (r *Request) recycle() {
+	s := r.s
+	r.claim.Release()
+	r.conn.Done()
+	r.caller.Reset(nil, nil, nil)
+	*r = Request{Key: r.Key[:0], Body: small(r.Body), Out: small(r.Out), claim: r.claim, caller: r.caller}
+	s.requests.Put(r)
+}
+
+func small(b []byte) []byte {
+	if cap(b) > keepBuffer {
+		return nil
+	}
+	return b[:0]
+}

@@ -1,0 +1,202 @@
+package api
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/go-chi/chi/v5"
+
+	"github.com/neogan74/konsul/api/service"
+)
+
+// route is a Route that is mounted in the server.
+type route struct {
+	Route
+	surface *mounted
+	path    string // the prefix and the pattern
+	action  service.Action
+	metrics *routeMetrics
+}
+
+// mounted is a Surface with its router.
+type mounted struct {
+	Surface
+	mux *chi.Mux
+	// keyPrefix is the path before a key, and keys has the handlers of KeyPattern by method.
+	keyPrefix string
+	keys      map[string]http.Handler
+	// wrongMethod responds with 405.
+	wrongMethod http.Handler
+}
+
+// mount adds a surface to the server's router.
+func (s *Server) mount(sf Surface) {
+	m := &mounted{Surface: sf, mux: chi.NewRouter(), keyPrefix: sf.Prefix + "/kv/", keys: map[string]http.Handler{}}
+	s.surfaces = append(s.surfaces, m)
+	s.mux.Mount(cmp.Or(sf.Prefix, "/"), m.mux)
+	m.wrongMethod = s.handler(m, refusal("method not allowed", m.refuseMethod))
+	m.mux.MethodNotAllowed(m.wrongMethod.ServeHTTP)
+	m.mux.NotFound(s.handler(m, refusal("not found", func(*Request) error { return errNoRoute })).ServeHTTP)
+	for _, rt := range sf.Routes {
+		h, methods := s.handler(m, rt), []string{rt.Method}
+		if rt.Method == http.MethodGet && !rt.NoHead {
+			methods = append(methods, http.MethodHead)
+		}
+		for _, method := range methods {
+			switch rt.Pattern {
+			case KeyPattern:
+				m.keys[method] = h
+			case "":
+				s.mux.Method(method, sf.Prefix, h)
+			default:
+				m.mux.Method(method, rt.Pattern, h)
+			}
+		}
+		if before, _, ok := strings.Cut(rt.Pattern, "{"); ok && sf.Prefix != "" {
+			s.beforeParams = append(s.beforeParams, sf.Prefix+before)
+		}
+	}
+}
+
+// unknownMethod serves a method that chi does not know. chi passes it to no mounted router.
+func (s *Server) unknownMethod(w http.ResponseWriter, r *http.Request) {
+	var owner *mounted
+	for _, m := range s.surfaces {
+		if strings.HasPrefix(r.URL.Path, m.Prefix+"/") && (owner == nil || m.Prefix != "") {
+			owner = m
+		}
+	}
+	cmp.Or(owner, s.surfaces[0]).wrongMethod.ServeHTTP(w, r)
+}
+
+// anyMethod is the method of a refusal in the metrics.
+const anyMethod = "any"
+
+// refusal returns the route for requests that match no other one.
+func refusal(name string, serve func(*Request) error) Route {
+	return Route{Method: anyMethod, Pattern: name, Serve: serve, Permission: service.Open, Exempt: true}
+}
+
+// handler returns the handler of a route, behind the middleware.
+func (s *Server) handler(m *mounted, r Route) http.Handler {
+	rt := &route{Route: r, surface: m, path: m.Prefix + r.Pattern}
+	if r.Method == anyMethod {
+		rt.path = r.Pattern
+	}
+	if !r.Permission.Stated() {
+		panic("the route " + r.Method + " " + rt.path + " states no permission")
+	}
+	writes := !r.ReadOnly && slices.Contains([]string{http.MethodPut, http.MethodPost, http.MethodDelete}, r.Method)
+	rt.action = service.Action{Permission: r.Permission, Writes: writes, Local: r.Local}
+	rt.metrics = s.metrics.forRoute(r.Method, rt.path)
+	middleware := chi.Chain(s.closeIfDraining, s.ids.assign, s.guard(rt, s.checkHost), s.guard(rt, checkOrigin))
+	return middleware.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.run(rt, w, r, nil) })
+}
+
+// guard returns middleware that refuses a request if check fails. The refusal counts for the route
+// in the metrics and the audit log.
+func (s *Server) guard(rt *route, check func(*http.Request) error) func(http.Handler) http.Handler {
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if err := check(r); err != nil {
+				s.run(rt, w, r, err)
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+	}
+}
+
+// closeIfDraining sends clients to other nodes while this one stops.
+func (s *Server) closeIfDraining(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.service.Draining() {
+			w.Header()["Connection"] = closeConnection
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// ServeHTTP finds the route and serves the request.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	for _, m := range s.surfaces {
+		if m.LoosePaths {
+			r = s.tighten(m, r)
+		}
+		if m.isKey(r.URL) {
+			cmp.Or(m.keys[r.Method], m.wrongMethod).ServeHTTP(w, r)
+			return
+		}
+	}
+	s.mux.ServeHTTP(w, s.escapeRest(r))
+}
+
+// maxDoubled bounds the places with doubled slashes that tighten repairs in a path.
+const maxDoubled = 4
+
+// tighten returns the request with the exact path if it has a loose path of m, see
+// Surface.LoosePaths. Parameters keep their slashes.
+func (s *Server) tighten(m *mounted, r *http.Request) *http.Request {
+	allKeys := m.keyPrefix[:len(m.keyPrefix)-1]
+	if r.URL.Path != allKeys && !strings.Contains(r.URL.Path, "//") {
+		return r
+	}
+	raw := cmp.Or(r.URL.RawPath, r.URL.EscapedPath())
+	for range maxDoubled {
+		head, rest, doubled := strings.Cut(raw, "//")
+		head += "/"
+		if !doubled || slices.ContainsFunc(s.beforeParams, func(before string) bool { return strings.HasPrefix(head, before) }) {
+			break
+		}
+		raw = head + strings.TrimLeft(rest, "/")
+	}
+	if raw == allKeys {
+		raw = m.keyPrefix
+	}
+	path, err := url.PathUnescape(raw)
+	if err != nil || !strings.HasPrefix(raw, m.Prefix+"/") {
+		return r
+	}
+	r = r.Clone(r.Context())
+	r.URL.Path, r.URL.RawPath = path, raw
+	return r
+}
+
+// isKey reports whether a path names a key. The prefix must not be encoded: "/kv%2Fa" is not a key.
+func (m *mounted) isKey(u *url.URL) bool {
+	return len(m.keys) > 0 && strings.HasPrefix(u.Path, m.keyPrefix) && (u.RawPath == "" || strings.HasPrefix(u.RawPath, m.keyPrefix))
+}
+
+// escapeRest returns the request with the slashes encoded that belong to a parameter, see
+// Route.Pattern. With a wildcard of chi, GET /service/{id} would also match
+// /service/deregister/{id}, which must get 405.
+func (s *Server) escapeRest(r *http.Request) *http.Request {
+	path, longest := cmp.Or(r.URL.RawPath, r.URL.Path), ""
+	for _, before := range s.beforeParams {
+		if len(before) > len(longest) && strings.HasPrefix(path, before) {
+			longest = before
+		}
+	}
+	if longest == "" || !strings.Contains(path[len(longest):], "/") {
+		return r
+	}
+	r = r.Clone(r.Context())
+	r.URL.RawPath = longest + url.PathEscape(r.URL.Path[len(longest):])
+	return r
+}
+
+// refuseMethod returns the error for a path that has only other methods.
+func (m *mounted) refuseMethod(r *Request) error {
+	u := r.HTTP().URL
+	path := cmp.Or(strings.TrimPrefix(cmp.Or(u.RawPath, u.Path), m.Prefix), "/")
+	methods := []string{http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodDelete}
+	return r.WrongMethod(slices.DeleteFunc(methods, func(method string) bool {
+		if m.isKey(u) {
+			return m.keys[method] == nil
+		}
+		return !m.mux.Match(chi.NewRouteContext(), method, path)
+	})...)
+}

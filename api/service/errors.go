@@ -1,0 +1,206 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// Error is an error as a client gets it. docs/http-api.md has the codes.
+type Error struct {
+	Code string
+	Text string
+	// RetryAfter is in seconds. It is set if and only if nothing was applied and the same request
+	// may succeed later.
+	RetryAfter int
+	Numbers    []Number      // modify_index, limit, oldest_index, newest_index, op
+	Field      string        // the invalid field of a cluster request
+	Session    string        // the session that holds the key
+	Wait       time.Duration // the rest of the lock delay
+	Key        []byte        // the key that the error is about, if the request has several
+}
+
+// Number is a detail of an Error.
+type Number struct {
+	Name  string
+	Value uint64
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// retrySoon is the usual Error.RetryAfter.
+const retrySoon = 1
+
+var (
+	// ErrDraining refuses or ends a long request while the node stops.
+	ErrDraining = &Error{Code: "shutting_down", Text: "this node is shutting down", RetryAfter: retrySoon}
+	// ErrCheckNotFound means that there is no check with the id.
+	ErrCheckNotFound = errors.New("check not found")
+	// ErrStop ends a scan of a View without an error.
+	ErrStop = mvcc.ErrStop
+	// ErrClientGone means that the client has closed the connection.
+	ErrClientGone = errors.New("client went away")
+
+	errIdempotencyFull = &Error{Code: "overloaded", RetryAfter: 10,
+		Text: "nothing was applied: the idempotency results of the last 10 minutes fill this client's share; wait, or write without a key"}
+	errNotCompacted = &Error{Code: "not_ready", RetryAfter: 60,
+		Text: "nothing was compacted: the snapshot that is needed first takes longer; it continues in the background, try again later"}
+)
+
+// Errorf returns an error with a code.
+func Errorf(code, format string, args ...any) *Error {
+	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
+}
+
+// BadRequest returns the error for an invalid request.
+func BadRequest(format string, args ...any) *Error { return Errorf("bad_request", format, args...) }
+
+// TooLarge returns the error for a subject that exceeds a limit.
+func TooLarge(subject string, limit int) *Error {
+	e := Errorf("too_large", "%s too large: at most %d", subject, limit)
+	e.Numbers = []Number{{Name: "limit", Value: uint64(limit)}}
+	return e
+}
+
+// Overloaded returns the error for a request that may succeed when the node has less load.
+func Overloaded(text string) *Error {
+	return &Error{Code: "overloaded", Text: text, RetryAfter: retrySoon}
+}
+
+// notReady returns err as the reason why this node is unavailable.
+func notReady(err error) *Error {
+	if e := cmp.Or(typedError(err), sentinelError(err)); e != nil && e.RetryAfter > 0 && e.Code != "overloaded" {
+		return e
+	}
+	return &Error{Code: "not_ready", Text: err.Error(), RetryAfter: retrySoon}
+}
+
+// sentinels maps the errors of the packages below. The first match wins, so an unknown outcome
+// comes before all others.
+var sentinels = []struct {
+	is         error
+	code       string
+	retryAfter int
+}{
+	{raftstore.ErrOutcomeUnknown, "outcome_unknown", 0},
+	{mvcc.ErrKeyNotFound, "key_not_found", 0},
+	{registry.ErrServiceNotFound, "service_not_found", 0},
+	{registry.ErrServiceExpired, "service_expired", 0},
+	{registry.ErrSessionNotFound, "session_not_found", 0},
+	{ErrCheckNotFound, "check_not_found", 0},
+	{ErrContended, "overloaded", retrySoon},
+	{raftstore.ErrWrongCluster, "wrong_cluster", 0},
+	{raftstore.ErrBadConfig, "wrong_state", 0},
+	{raftstore.ErrLocked, "wrong_state", 0},
+	{snapshot.ErrClock, "wrong_state", 0},
+	{raftstore.ErrOverloaded, "overloaded", retrySoon},
+	{raftstore.ErrDiskFull, "disk_full", 5},
+	{mvcc.ErrMaintaining, "already_running", 0},
+	{mvcc.ErrSuperseded, "not_ready", retrySoon},
+	{mvcc.ErrNoSpace, "disk_full", 5},
+	{raftstore.ErrShuttingDown, "shutting_down", retrySoon},
+	{mvcc.ErrClosed, "shutting_down", retrySoon},
+	{raftstore.ErrNoLeader, "no_leader", retrySoon},
+	{raftstore.ErrNotLeader, "no_leader", retrySoon},
+	{raftstore.ErrRemoved, "not_ready", retrySoon},
+	{raftstore.ErrNotMember, "not_ready", retrySoon},
+	{raftstore.ErrNotReady, "not_ready", retrySoon},
+
+	{cluster.ErrUnknownMember, "member_not_found", 0},
+	{cluster.ErrLastVoter, "last_voter", 0},
+	{cluster.ErrWouldLoseQuorum, "would_lose_quorum", 0},
+	{cluster.ErrNotVoter, "not_voter", 0},
+	{cluster.ErrAddressInUse, "address_in_use", 0},
+	{cluster.ErrMemberExists, "member_exists", 0},
+	{cluster.ErrUnreachable, "bad_request", 0},
+	{cluster.ErrTransferFailed, "transfer_failed", retrySoon},
+	{cluster.ErrNotFormed, "not_formed", retrySoon},
+
+	{fsm.ErrReset, "reset", 0},
+	{ErrClientGone, "client_gone", 0},
+
+	{syscall.ENOSPC, "disk_full", 5},
+	{syscall.EDQUOT, "disk_full", 5},
+	{syscall.EMFILE, "not_ready", 5},
+	{syscall.ENFILE, "not_ready", 5},
+}
+
+// ErrorOf returns err as a client gets it. ctx is that of the request. An error that is in no table
+// is a bug or a broken node, and only the log has its details.
+func ErrorOf(ctx context.Context, err error) *Error {
+	if f := typedError(err); f != nil {
+		return f
+	}
+	if f := sentinelError(err); f != nil {
+		return f
+	}
+	switch {
+	case ctx.Err() != nil:
+		return &Error{Code: "client_gone", Text: "the client went away"}
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		// Only of reads: outcome in write.go handles that of writes.
+		return &Error{Code: "not_ready", Text: "not done in time", RetryAfter: retrySoon}
+	}
+	return &Error{Code: "internal", Text: "internal error; see the node's log"}
+}
+
+// sentinelError maps the errors in sentinels; nil for others.
+func sentinelError(err error) *Error {
+	for _, s := range sentinels {
+		if errors.Is(err, s.is) {
+			return &Error{Code: s.code, Text: ioerr.Explain(err).Error(), RetryAfter: s.retryAfter}
+		}
+	}
+	return nil
+}
+
+// typedError maps errors that have fields.
+func typedError(err error) *Error {
+	var (
+		own       *Error
+		limit     *command.LimitError
+		invalid   *command.InvalidError
+		member    *cluster.InvalidError
+		compacted *mvcc.CompactedError
+		future    *mvcc.FutureIndexError
+	)
+	switch {
+	case errors.As(err, &own):
+		return own
+	case errors.As(err, &limit):
+		f := TooLarge(limit.What, limit.Limit)
+		f.Text = limit.Error()
+		return f
+	case errors.As(err, &invalid):
+		return BadRequest("%s", invalid)
+	case errors.As(err, &member):
+		f := BadRequest("%s", err)
+		f.Field = member.Field
+		return f
+	case errors.As(err, &compacted):
+		return &Error{
+			Code: "compacted", Text: err.Error(),
+			Numbers: []Number{{Name: "oldest_index", Value: compacted.Oldest}},
+		}
+	case errors.As(err, &future):
+		f := BadRequest("%s", err)
+		f.Numbers = []Number{{Name: "newest_index", Value: future.Newest}}
+		return f
+	}
+	return nil
+}
+
+// ClipName shortens a name for an error.
+func ClipName(name []byte) []byte { return name[:min(len(name), 64)] }

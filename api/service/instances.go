@@ -1,0 +1,140 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/api/internal/seq"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// Register registers or replaces an instance, and returns the index of the entry. It sets the node
+// of s to the shared node. It needs write access to the service, and checks: write for a check that
+// cannot be confined.
+func (r *Registry) Register(ctx context.Context, c *Caller, s *record.Service) (index uint64, err error) {
+	if err := c.require(onService(s.Name, acl.Write)); err != nil {
+		return 0, err
+	}
+	if err := c.confineChecks(s, nil); err != nil {
+		return 0, err
+	}
+	s.Node = record.SharedNode
+	r.s.pinLoopback(s.Node, s.Checks...)
+	if state, err := r.newest(ctx); err == nil { // without a state the id may be ambiguous
+		s.LocalId = distinctID(state, s)
+	}
+	res, err := c.applyDerived(ctx, command.Type_TYPE_SERVICE_SET, s)
+	return res.GetIndex(), err
+}
+
+// distinctID returns the node-local id of a native instance; "" = its own id. Clients such as Fabio
+// join checks by that id, so with the id of another service's instance, the maintenance of one
+// would take both out of service.
+func distinctID(state *registry.State, s *record.Service) string {
+	if have := state.Instance(s.Name, s.Id).Service; have.GetNode() == s.Node {
+		return have.LocalId
+	}
+	if id := s.Id + "@" + s.Name; state.LocalInstance(s.Node, s.Id).Service != nil && len(id) <= command.MaxIDLen {
+		return id
+	}
+	return ""
+}
+
+// Heartbeat restarts the TTL of an instance and returns it; 0 = the instance has none. It needs
+// write access to the service. Errors: registry.ErrServiceNotFound, registry.ErrServiceExpired.
+func (r *Registry) Heartbeat(ctx context.Context, c *Caller, name, id string) (time.Duration, error) {
+	if err := c.require(onService(name, acl.Write)); err != nil {
+		return 0, err
+	}
+	res, err := c.apply(ctx, command.Type_TYPE_HEARTBEAT, &command.Heartbeat{Name: name, Id: id})
+	return time.Duration(res.GetTtl()), withInstance(err, name, id)
+}
+
+// withInstance adds the id to registry.ErrServiceNotFound, because the service may have other
+// instances.
+func withInstance(err error, name, id string) error {
+	if id == "" || !errors.Is(err, registry.ErrServiceNotFound) {
+		return err
+	}
+	return fmt.Errorf("%w: %q has no instance %q", err, name, id)
+}
+
+// Deregister removes an instance, or all instances of the service if id is empty. It returns their
+// number and the index of the entry. It needs write access to the service. Error:
+// registry.ErrServiceNotFound.
+func (r *Registry) Deregister(ctx context.Context, c *Caller, name, id string) (deleted, index uint64, err error) {
+	if err := c.require(onService(name, acl.Write)); err != nil {
+		return 0, 0, err
+	}
+	res, err := c.apply(ctx, command.Type_TYPE_SERVICE_DELETE, &command.ServiceDelete{Name: name, Id: id})
+	return res.GetCount(), res.GetIndex(), withInstance(err, name, id)
+}
+
+// Selection selects instances. The zero value selects all.
+type Selection struct {
+	// Worst is the worst status to select; 0 = any.
+	Worst record.Status
+	// An instance must have all Tags, and all of Meta. An element of Meta is "key:value".
+	Tags, Meta []string
+	// FoldTags ignores the case of tags.
+	FoldTags bool
+}
+
+// Matches reports whether s selects an instance.
+func (s *Selection) Matches(in registry.Instance) bool {
+	if s.Worst != 0 && in.Status() > s.Worst {
+		return false
+	}
+	for _, want := range s.Tags {
+		if !slices.ContainsFunc(in.Tags, func(tag string) bool { return tag == want || s.FoldTags && strings.EqualFold(tag, want) }) {
+			return false
+		}
+	}
+	for _, want := range s.Meta { // compared as a whole, so that a key may contain a colon
+		if !slices.ContainsFunc(in.Meta, func(p *record.Pair) bool { return p.Key+":"+p.Value == want }) {
+			return false
+		}
+	}
+	return true
+}
+
+// InstancesQuery returns the query for the instances of a service. It needs read access to the
+// service.
+func InstancesQuery(name string, o ReadOptions) Query {
+	return Query{ReadOptions: o, Scope: registry.Scope{Service: name}, needs: new(onService(name, acl.Read))}
+}
+
+// ListQuery returns the query for a list of services. It needs read access to some service.
+// List access is enough for the names without a selection, which would reveal more.
+func ListQuery(o ReadOptions, s Selection, namesOnly bool) Query {
+	o.namesOnly = namesOnly && s.Worst == 0 && len(s.Tags)+len(s.Meta) == 0
+	return Query{ReadOptions: o, Scope: registry.Scope{Names: o.namesOnly}, needs: new(OnEach(o.level(), acl.Services))}
+}
+
+// Select returns the selected instances of a service, ordered by id.
+func (v *Catalog) Select(name string, s Selection) iter.Seq[registry.Instance] {
+	return seq.Where(v.Instances(name), s.Matches)
+}
+
+// Exists returns nil if a service has an instance. Errors: registry.ErrServiceNotFound,
+// registry.ErrServiceExpired.
+func (v *Catalog) Exists(name string) error {
+	if v.Service(name).Instances > 0 {
+		return nil
+	}
+	switch expired, err := v.ServiceGone(name); {
+	case err != nil:
+		return err
+	case expired:
+		return registry.ErrServiceExpired
+	}
+	return registry.ErrServiceNotFound
+}

@@ -1,0 +1,159 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// The operations in this file work on the instances and checks of Caller.Agent, by their node-local
+// ids. They need write access to each service that they change, and checks: write for a check of
+// the node and for a check that cannot be confined.
+
+// RegisterLocal registers an instance on the agent, or replaces the one with its id. An empty
+// address means the node's. Checks that are registered again keep their state. The other checks of
+// the old instance remain, unless replaceChecks is set; maintenance remains in any case.
+func (r *Registry) RegisterLocal(ctx context.Context, c *Caller, instance *record.Service, replaceChecks bool) error {
+	if err := c.require(onService(instance.Name, acl.Write)); err != nil {
+		return err
+	}
+	return r.edit(ctx, c, func(e *edit) error {
+		s := e.instanceOn(e.state.Node(c.Agent()), instance)
+		old, err := e.replaced(s)
+		if err != nil {
+			return err
+		}
+		for _, check := range s.Checks {
+			e.freeCheckID(old, check)
+		}
+		for _, check := range old.now.GetChecks() {
+			if !replaceChecks || registry.IsMaintenance(check) {
+				addMissingCheck(s, check)
+			}
+		}
+		for _, check := range s.Checks {
+			copyState(check, old.now.GetChecks()...)
+		}
+		e.setInstance(old, s)
+		return nil
+	})
+}
+
+// addMissingCheck adds a check that an instance had before, unless s has one with its id.
+func addMissingCheck(s *record.Service, check *record.Check) {
+	if !slices.ContainsFunc(s.Checks, func(c *record.Check) bool { return c.Id == registry.CheckID(s, check) }) {
+		s.Checks = append(s.Checks, check)
+	}
+}
+
+// copyState gives a check that is registered again the state that it had. old may have nil.
+func copyState(check *record.Check, old ...*record.Check) {
+	for _, o := range old {
+		if o != nil && sameCheck(o, check) {
+			check.Status, check.Output = o.Status, o.Output
+			check.CreateIndex, check.ModifyIndex = o.CreateIndex, o.ModifyIndex
+		}
+	}
+}
+
+// localInstance returns an instance of the agent that the caller may change.
+func (e *edit) localInstance(id string) (*change[record.Service], error) {
+	s := e.instance(e.c.Agent(), id)
+	if !e.c.sees(s.now) {
+		return nil, registry.ErrServiceNotFound
+	}
+	return s, e.c.check(onService(s.now.Name, acl.Write))
+}
+
+// DeregisterLocal removes an instance. Error: registry.ErrServiceNotFound.
+func (r *Registry) DeregisterLocal(ctx context.Context, c *Caller, id string) error {
+	return r.edit(ctx, c, func(e *edit) error {
+		s, err := e.localInstance(id)
+		if err == nil {
+			s.now = nil
+		}
+		return err
+	})
+}
+
+// RegisterLocalCheck adds a check to an instance, or to the node if instance is empty. A check that
+// is registered again keeps its state. Error: registry.ErrServiceNotFound.
+func (r *Registry) RegisterLocalCheck(ctx context.Context, c *Caller, instance string, definition *record.Check) error {
+	return r.edit(ctx, c, func(e *edit) error {
+		check := proto.CloneOf(definition)
+		r.s.pinLoopback(c.Agent(), check)
+		if instance == "" {
+			old, err := e.writableNodeCheck(c.Agent(), check.Id)
+			if err == nil {
+				copyState(check, old.was)
+				old.now = check
+			}
+			return err
+		}
+		s, err := e.localInstance(instance)
+		if err != nil {
+			return err
+		}
+		e.freeCheckID(s, check)
+		copyState(check, s.now.Checks...)
+		setCheck(s.now, check)
+		return nil
+	})
+}
+
+// DeregisterLocalCheck removes a check of the node or of an instance. Error: ErrCheckNotFound.
+func (r *Registry) DeregisterLocalCheck(ctx context.Context, c *Caller, id string) error {
+	return r.edit(ctx, c, func(e *edit) error {
+		if !e.removeCheck(c.Agent(), id) {
+			return ErrCheckNotFound
+		}
+		return nil
+	})
+}
+
+// UpdateLocalCheck stores the result of a check with a TTL, and renews the TTL. Errors:
+// ErrCheckNotFound, ErrNoTTL.
+func (r *Registry) UpdateLocalCheck(ctx context.Context, c *Caller, id string, result CheckResult) error {
+	if err := c.mayEdit(); err != nil {
+		return err
+	}
+	// Clients send results all the time, so this node's own state is tried first.
+	state, err := r.newest(ctx)
+	if err != nil {
+		return err
+	}
+	ref, check := findLocalCheck(c, state, id)
+	if check == nil {
+		if state, err = r.linearizable(ctx, c); err != nil {
+			return err
+		}
+		ref, check = findLocalCheck(c, state, id)
+	}
+	switch {
+	case check == nil:
+		return ErrCheckNotFound
+	case check.Kind != record.Check_TTL:
+		return fmt.Errorf("updating check %q: %w", id, ErrNoTTL)
+	}
+	if err := c.require(onChecksOf(ref.Service, acl.Write)); err != nil {
+		return err
+	}
+	return c.storeResult(ctx, ref, result)
+}
+
+// findLocalCheck returns a check of the caller's agent or of one of its instances; nil if there is
+// none.
+func findLocalCheck(c *Caller, state *registry.State, id string) (CheckRef, *record.Check) {
+	node := c.Agent()
+	if s := state.InstanceWithCheck(node, id).Service; c.sees(s) {
+		check := registry.LocalCheck(s, id)
+		return CheckRef{Service: s.Name, Instance: s.Id, ID: check.Id}, check
+	}
+	return CheckRef{Node: node, ID: id}, state.NodeCheck(node, id)
+}

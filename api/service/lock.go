@@ -1,0 +1,161 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+const (
+	// maxWaitingValue bounds the value of an acquisition that waits. Larger values would keep the
+	// memory budget of all requests for minutes.
+	maxWaitingValue = 4 << 10
+	// minTurnWait lets even the shortest wait reach the leader's queue.
+	minTurnWait = 250 * time.Millisecond
+)
+
+// acquisition is one request for a lock.
+type acquisition struct {
+	*Caller
+	one *single
+}
+
+// acquire proposes an acquisition, unless a read shows that it would be refused. Such a refusal
+// changes nothing, so it is linearizable at the index of the read.
+func (k *KV) acquire(ctx context.Context, c *Caller, p *Put, one *single) (*TxnResult, error) {
+	switch {
+	case p.Queued && (p.CAS.Given || c.IdempotencyKey != ""):
+		return nil, BadRequest("an acquisition that waits takes neither cas nor an Idempotency-Key; it is safe to repeat without one")
+	case p.Queued && len(p.Value) > maxWaitingValue:
+		return nil, TooLarge("the value of an acquisition that waits is", maxWaitingValue)
+	case p.KeepValue && (!p.Queued || len(p.Value) > 0 || p.Flags != 0 || p.TTL != 0):
+		return nil, BadRequest("keep_value needs wait, and takes no value, flags or ttl")
+	case p.CAS.Given || c.IdempotencyKey != "": // only the log has the first result of an idempotency key
+		return c.applyTxn(ctx, &one.txn)
+	}
+	c.note(&one.txn)
+	if err := c.require(OnNamed(acl.Keys, acl.Write).For(p.Key)); err != nil {
+		return nil, err
+	}
+	if err := c.admit(&one.txn); err != nil {
+		return nil, err
+	}
+	if err := command.Validate(command.Type_TYPE_TXN, &one.txn); err != nil {
+		return nil, err
+	}
+	a := acquisition{c, one}
+	if p.Queued {
+		return a.queue(ctx, p.Wait, p.KeepValue)
+	}
+	return a.try(ctx, &k.attempts)
+}
+
+// try is an acquisition that does not wait. Clients that watch a key all see it free at the same
+// time. So a node proposes one acquisition of a key at a time, and the others read its result.
+func (a acquisition) try(ctx context.Context, attempts *sync.Map) (*TxnResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.s.cfg.WriteTimeout)
+	defer cancel()
+	// The stale read only saves the request to the leader if the key is free.
+	local, err := a.read(ctx, raftstore.Stale)
+	key, done := string(a.one.op.Key), make(chan struct{})
+	defer close(done)
+	for check := err == nil && local.Taken(); ; check = true {
+		if check {
+			state, err := a.read(ctx, raftstore.Linearizable)
+			if err != nil {
+				return nil, err
+			}
+			if refusal := state.Refusal(); refusal != nil {
+				return a.result(&a.one.txn, refusal)
+			}
+		}
+		other, busy := attempts.LoadOrStore(key, done)
+		if !busy {
+			break
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, errLockBusy
+		}
+	}
+	defer attempts.Delete(key)
+	return a.propose(ctx, command.Type_TYPE_TXN, &a.one.txn)
+}
+
+var errLockBusy = Overloaded("nothing was applied: other acquisitions of this key were ahead until the time limit; try again")
+
+// queue acquires the key at the session's turn. After wait it returns the reason why the key is
+// taken. It continues to wait while the key is free, because the queue then advances.
+func (a acquisition) queue(ctx context.Context, wait time.Duration, keepValue bool) (*TxnResult, error) {
+	end := time.Now().Add(wait)
+	for check := wait == 0; time.Since(end) < a.s.cfg.WriteTimeout; check = true {
+		if check { // the read also ends the wait on a node that has no leader
+			state, err := a.read(ctx, raftstore.Linearizable)
+			if err != nil {
+				return nil, err
+			}
+			if refusal := state.Refusal(); refusal != nil && time.Until(end) <= 0 {
+				return a.result(&a.one.txn, refusal)
+			}
+		}
+		turn, err := a.awaitTurn(ctx, max(time.Until(end), minTurnWait))
+		if turn && err == nil && keepValue {
+			err = a.copyValue(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !turn {
+			continue
+		}
+		res, err := a.propose(ctx, command.Type_TYPE_TXN, &a.one.txn)
+		if c := res.GetCode(); c != command.Result_LOCK_HELD && c != command.Result_LOCK_DELAY && c != command.Result_CAS_CONFLICT {
+			return res, err
+		}
+	}
+	return nil, errLockBusy
+}
+
+// awaitTurn waits in the leader's queue like a blocking read, and then admits the write again.
+func (a acquisition) awaitTurn(ctx context.Context, wait time.Duration) (turn bool, err error) {
+	var refused error
+	_, err = a.block(ctx, wait, func(ctx context.Context) error {
+		turn, refused = a.s.node.AwaitLock(ctx, a.one.op.Key, a.one.op.Session)
+		return ctx.Err()
+	})
+	if err := cmp.Or(refused, err); err != nil {
+		return false, err
+	}
+	if err := a.recheck(); err != nil {
+		return false, err
+	}
+	return turn, a.admit(&a.one.txn)
+}
+
+// copyValue makes the operation write the key's current value, flags and TTL, on the condition that
+// the key does not change in between.
+func (a acquisition) copyValue(ctx context.Context) error {
+	state, err := a.read(ctx, raftstore.Linearizable)
+	if err != nil {
+		return err
+	}
+	op, kv := &a.one.op, state.KV
+	op.Value, op.Flags, op.Cas, op.Ttl = kv.GetValue(), kv.GetFlags(), new(kv.GetModifyIndex()), 0
+	if kv.GetDeadline() != 0 {
+		op.Ttl = max(kv.Deadline-a.s.node.ClusterTime(), int64(command.MinTTL))
+	}
+	return nil
+}
+
+func (a acquisition) read(ctx context.Context, c raftstore.Consistency) (fsm.LockState, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.s.cfg.ReadTimeout)
+	defer cancel()
+	return a.s.node.ReadLock(ctx, c, a.one.op.Key, a.one.op.Session)
+}

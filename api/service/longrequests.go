@@ -1,0 +1,117 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// reviewEvery is how often long requests are reviewed although no token or policy has changed:
+// tokens expire, and a node may lose the leader.
+const reviewEvery = 500 * time.Millisecond
+
+// longRequests ends watches, waiting reads and long streams whose tokens do not allow them any
+// more, and all reads when the node stops being readable. One goroutine does it, and runs only
+// while there are any.
+type longRequests struct {
+	s    *Service
+	mu   sync.Mutex
+	open map[*longRequest]struct{}
+	stop context.CancelFunc // ends the goroutine
+}
+
+// longRequest has its own copy of the access, because the request changes its own.
+type longRequest struct {
+	access
+	ownState bool
+	writes   bool
+	end      context.CancelCauseFunc
+}
+
+var errNoContact = &Error{Code: "no_leader", RetryAfter: retrySoon,
+	Text: "this node has had no contact with a leader for 10 s, so the token may have been deleted"}
+
+// enter adds a request that end ends. Call leave, once or more, before the request is done.
+func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func()) {
+	r := &longRequest{access: c.access, ownState: c.readsOwnState(), writes: c.action.Writes, end: end}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.open) == 0 {
+		var ctx context.Context
+		ctx, l.stop = context.WithCancel(context.Background())
+		go l.run(ctx)
+	}
+	l.open[r] = struct{}{}
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if delete(l.open, r); len(l.open) == 0 {
+			l.stop()
+		}
+	}
+}
+
+func (l *longRequests) run(ctx context.Context) {
+	tick := time.NewTicker(reviewEvery)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		_, changed := l.s.node.ACL() // before the review, which may see a later state
+		if err := l.s.node.Readable(); err != nil {
+			l.endReads(&Error{Code: "not_ready", Text: err.Error(), RetryAfter: retrySoon})
+		}
+		if l.s.cfg.ACL {
+			l.review(ctx)
+		}
+		select {
+		case <-changed:
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// endReads ends all requests that do not write.
+func (l *longRequests) endReads(cause error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for r := range l.open {
+		if !r.writes {
+			r.end(cause)
+		}
+	}
+}
+
+func (l *longRequests) review(ctx context.Context) {
+	if l.s.tokenAge() > maxTokenAge/2 {
+		_ = l.s.askLeader(ctx, askTimeout) // tokenAge says whether it worked
+	}
+	outdated := l.s.tokenAge() >= maxTokenAge
+	tokens, _ := l.s.node.ACL()
+	now := l.s.node.ClusterTime()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for r := range l.open {
+		if outdated && !r.ownState {
+			r.end(errNoContact)
+		} else if err := r.renew(tokens, now); err != nil {
+			r.end(err)
+		}
+	}
+}
+
+// longContext returns a context for a request that waits or streams. It also ends when the node
+// drains or stops being readable, and when the token no longer allows the request.
+func (c *Caller) longContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := c.s.untilDrained(ctx)
+	leave := c.s.long.enter(c, cancel)
+	return ctx, func() { leave(); cancel(nil) }
+}
+
+// Ended returns the reason if the node has ended the context of a long request, and otherwise nil.
+func Ended(ctx context.Context) error {
+	if e, ok := errors.AsType[*Error](context.Cause(ctx)); ok {
+		return e
+	}
+	return nil
+}

@@ -1,0 +1,213 @@
+package service
+
+import (
+	"context"
+	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// Query is a read of the registry that may block.
+type Query struct {
+	ReadOptions
+	// Scope must include everything that the response depends on.
+	Scope registry.Scope
+	// Key identifies the request apart from ReadOptions. Queries with the same Key, Scope and
+	// permissions must have the same response.
+	Key string
+	// Encode appends the complete response to dst. It returns ErrTooLargeToShare as soon as that
+	// exceeds limit bytes. Other requests send the result, too. Only a blocking query calls Encode.
+	Encode func(dst []byte, v *Catalog, limit int) ([]byte, error)
+
+	needs *Permission // nil if that of the route is enough
+}
+
+// Result is the result of a Query. It must be closed.
+type Result struct {
+	// Index is the index for the next blocking query. It stays the same while the scope does.
+	Index uint64
+	// Body is the response if it is shared, and must not be modified. Otherwise it is nil, and the
+	// surface streams its response from Catalog.
+	Body    []byte
+	Catalog *Catalog
+
+	shared *sharedResponses
+	body   *sharedBody
+	// turn is set while the result has one of the turns of shared.
+	turn bool
+}
+
+// Query reads the registry and sets the caller's position. A blocking query first waits until its
+// response differs from the one at index q.After, and equal blocking queries share one encoding of
+// their response. The result omits the services that the caller may not read.
+func (r *Registry) Query(ctx context.Context, c *Caller, q Query) (*Result, error) {
+	if q.needs != nil {
+		if err := c.require(*q.needs); err != nil {
+			return nil, err
+		}
+	}
+	o := q.ReadOptions
+	if o.Wait = 0; q.Wait > 0 {
+		if err := r.Await(ctx, c, q); err != nil {
+			return nil, err
+		}
+	}
+	v, err := r.open(ctx, c, o, q.Scope.Service)
+	if err != nil {
+		return nil, err
+	}
+	version := v.version(q.Scope)
+	res := &Result{Index: version.Index, Catalog: v, shared: &r.shared}
+	if q.Wait == 0 {
+		return res, nil
+	}
+	if v.Index() >= q.After { // otherwise the response may lack changes up to that index
+		res.Index = max(res.Index, q.After) // another node may have returned a later one
+	}
+	done := false
+	defer func() {
+		if !done { // also after a panic of q.Encode
+			res.Close()
+		}
+	}()
+	if err := r.share(ctx, c, &q, res, version); err != nil {
+		return nil, err
+	}
+	done = true
+	return res, nil
+}
+
+// Await is only the wait of a blocking query. Without q.Encode, every change of the scope ends it.
+func (r *Registry) Await(ctx context.Context, c *Caller, q Query) error {
+	_, err := c.wait(ctx, q.Wait, func(ctx context.Context) error { return r.awaitChange(ctx, c, &q) })
+	return err
+}
+
+// share gives res the shared response if there is one, and otherwise a turn to stream its own.
+func (r *Registry) share(ctx context.Context, c *Caller, q *Query, res *Result, version registry.Version) error {
+	allowed := c.who.Permissions
+	response, err := r.response(ctx, q, res.Catalog.access, stateOf(res.Catalog, version), true)
+	if err != nil {
+		return err
+	}
+	// The response may come from a later index, at which the token is no longer valid.
+	if res.body = response.body; res.body != nil {
+		if err := c.recheck(); err != nil {
+			return err
+		}
+		if c.who.Equal(allowed) {
+			res.Body, res.Index = res.body.bytes, max(res.Index, response.version.Index)
+			c.position.Index = max(c.position.Index, response.index)
+			res.Catalog.Close()
+			res.Catalog = nil // a slow client must not keep an old state in memory
+			return nil
+		}
+	}
+	return res.takeTurn(ctx)
+}
+
+// awaitChange returns nil when the response to a query has changed after q.After. It reads only
+// this node's state. It may also return early, for example if it cannot compare the responses.
+func (r *Registry) awaitChange(ctx context.Context, c *Caller, q *Query) error {
+	var known response // the last one that equals the response at q.After
+	for {
+		v, err := r.local(ctx, &c.access, q)
+		if err != nil {
+			return err
+		}
+		err = c.recheck()
+		at := stateOf(v, v.version(q.Scope))
+		if v.Close(); err != nil {
+			return err
+		}
+		now, changed, err := r.compare(ctx, q, &c.access, at, known)
+		if changed || err != nil {
+			return err
+		}
+		if now.version.Index > max(q.After, known.version.Index) {
+			_ = sleep.For(ctx, min(comparePause*now.took, maxComparePause))
+		}
+		known = now
+		select {
+		case <-now.version.Changed:
+		case <-at.history:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// compare reports whether the response in a state or in a later one differs from the one at
+// q.After, and returns it if it does not. known is its last result.
+func (r *Registry) compare(ctx context.Context, q *Query, a *access, at state, known response) (now response, changed bool, err error) {
+	switch {
+	case at.index < q.After: // this node lags behind the one that has returned the index
+		return response{state: state{version: at.version}}, false, nil
+	case at.version.Index > q.After && known.fingerprint == 0:
+		return response{}, true, nil
+	case q.Encode == nil, known.history != nil && at.version.Index == known.version.Index:
+		known.version = at.version
+		return known, false, nil
+	}
+	now, err = r.response(ctx, q, a, at, false)
+	return now, now.version.Index > q.After && (known.fingerprint == 0 || now.fingerprint != known.fingerprint), err
+}
+
+// response is sharedResponses.get for the permissions of a.
+func (r *Registry) response(ctx context.Context, q *Query, a *access, at state, withBody bool) (response, error) {
+	return r.shared.get(ctx, q, a.who.Permissions, at, withBody, func() (*Catalog, error) { return r.local(ctx, a, q) })
+}
+
+const (
+	// comparePause is the pause after a change that left a response the same, as a multiple of the
+	// time that its encoding took. It bounds the share of a processor that comparisons take.
+	comparePause    = 4
+	maxComparePause = 2 * time.Second
+)
+
+// local opens the catalog of this node's newest state, without a request to the leader. It does not
+// check whether a is still valid.
+func (r *Registry) local(ctx context.Context, a *access, q *Query) (*Catalog, error) {
+	v, err := r.s.node.Newest()
+	if err != nil {
+		return nil, err
+	}
+	return r.catalog(ctx, a, v, q.ReadOptions, "")
+}
+
+func (res *Result) takeTurn(ctx context.Context) error {
+	err := res.shared.takeTurn(ctx)
+	res.turn = err == nil
+	return err
+}
+
+// Write calls write, which sends a part of a streamed response. Other queries may encode meanwhile.
+func (res *Result) Write(ctx context.Context, write func() error) error {
+	if !res.turn {
+		return write()
+	}
+	res.endTurn()
+	if err := write(); err != nil {
+		return err
+	}
+	return res.takeTurn(ctx)
+}
+
+func (res *Result) endTurn() {
+	if res.turn {
+		res.turn = false
+		res.shared.endTurn()
+	}
+}
+
+// Close releases the result. It may be called more than once.
+func (res *Result) Close() {
+	res.endTurn()
+	res.shared.release(res.body)
+	if res.Catalog != nil {
+		res.Catalog.Close()
+	}
+	res.Body, res.body, res.Catalog = nil, nil, nil
+}

@@ -1,0 +1,148 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// ReadOptions selects the state that a read returns. The zero value is a linearizable read.
+type ReadOptions struct {
+	// Stale accepts this node's state if it is not older than MaxStale; 0 = any age.
+	Stale    bool
+	MaxStale time.Duration
+	// At is an index of the history; 0 = the newest.
+	At uint64
+	// Wait, if not 0, makes a blocking read: it first waits that long for a change after index
+	// After.
+	Wait  time.Duration
+	After uint64
+	// namesOnly is set if the response has only names of services, which need a lower level.
+	namesOnly bool
+}
+
+// level returns the level that the services in the response need.
+func (o *ReadOptions) level() acl.Level {
+	if o.namesOnly {
+		return acl.List
+	}
+	return acl.Read
+}
+
+// Read opens a view that has only the data which the caller may read, and sets the caller's
+// position. A blocking read first waits for a change that matches a filter; changed is false if
+// there was none. The caller must close the view.
+func (s *Service) Read(ctx context.Context, c *Caller, o ReadOptions, filters ...fsm.Filter) (v View, changed bool, err error) {
+	all, changed, err := s.read(ctx, c, o, filters)
+	if err != nil {
+		return nil, false, err
+	}
+	return s.filter(all, &c.access), changed, nil
+}
+
+// filter returns the part of a view that a request may read.
+func (s *Service) filter(all View, a *access) View {
+	if !s.cfg.ACL {
+		return all
+	}
+	return &filteredView{all: all, access: a}
+}
+
+// read is Read without the filter for permissions.
+func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []fsm.Filter) (v StateView, changed bool, err error) {
+	changed = true
+	if o.Wait > 0 {
+		await := func(ctx context.Context) error { return c.waitVisible(ctx, filters, o.After) }
+		if changed, err = c.wait(ctx, o.Wait, await); err != nil {
+			return nil, false, err
+		}
+	}
+	opts := raftstore.ReadOptions{At: o.At}
+	if o.Stale {
+		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.ReadTimeout)
+	v, info, err := s.node.View(ctx, opts)
+	cancel()
+	if err != nil {
+		return nil, false, err
+	}
+	if err = c.recheck(); err == nil && o.At != 0 {
+		c.now, err = v.Time()
+	}
+	if err != nil {
+		v.Close()
+		return nil, false, err
+	}
+	c.nowKnown = o.At != 0
+	c.setPosition(Position{Index: v.Index(), Leader: info.Leader, Stale: o.Stale, Staleness: info.Staleness})
+	return v, changed, nil
+}
+
+// wait runs the wait of a blocking read, and ends it after limit. await returns nil after a change.
+// An index older than the history counts as a change, because the changes since then are unknown.
+func (c *Caller) wait(ctx context.Context, limit time.Duration, await func(context.Context) error) (changed bool, err error) {
+	if err := c.s.node.Readable(); err != nil {
+		return false, err
+	}
+	return c.block(ctx, limit, func(ctx context.Context) error {
+		if err := await(ctx); !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, fsm.ErrReset) {
+			return err
+		}
+		return nil
+	})
+}
+
+// block counts the request as waiting while await runs, and reports whether await has returned nil.
+// The context of await ends after limit, which is no error, and as that of longContext does.
+func (c *Caller) block(parent context.Context, limit time.Duration, await func(context.Context) error) (done bool, err error) {
+	leave, err := c.origin.EnterWaiting()
+	if err != nil {
+		return false, err
+	}
+	defer leave()
+	c.origin.ExtendDeadlines(limit)
+	ctx, cancel := c.longContext(parent)
+	defer cancel()
+	defer time.AfterFunc(limit, cancel).Stop() // less memory than another context
+	err = await(ctx)
+	switch {
+	case err == nil:
+		return true, nil
+	case Ended(ctx) != nil:
+		return false, Ended(ctx)
+	case parent.Err() != nil:
+		return false, ErrClientGone
+	case errors.Is(err, context.Canceled): // by the timer
+		return false, nil
+	}
+	return false, err
+}
+
+// Pause holds a blocking read whose response does not depend on the state, for d at most. It needs
+// no permission.
+func (s *Service) Pause(ctx context.Context, c *Caller, d time.Duration) error {
+	c.required = Open
+	_, err := c.block(ctx, d, func(ctx context.Context) error {
+		<-ctx.Done()
+		return context.Canceled
+	})
+	return err
+}
+
+// Reached reports whether the cluster has reached an index. If this node has not, it waits up to a
+// second for the leader's response.
+func (s *Service) Reached(ctx context.Context, index uint64) (bool, error) {
+	if index <= s.node.Published() {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	newest, err := s.node.ReadIndex(ctx)
+	return err == nil && newest >= index, err
+}

@@ -1,0 +1,107 @@
+package service
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// apply authorizes and proposes a command, notes its names for the audit log, and sets the caller's
+// position. If the command was applied without effect, it returns both the result and an *Error.
+func (c *Caller) apply(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
+	c.note(m)
+	if err := c.admit(m); err != nil {
+		return nil, err
+	}
+	return c.propose(ctx, t, m)
+}
+
+// admit returns an error if the caller may not propose a command now.
+func (c *Caller) admit(m proto.Message) error {
+	if err := c.origin.Admit(); err != nil { // a request with a body that the handler does not read
+		return err
+	}
+	if err := c.mayPropose(m); err != nil {
+		return err
+	}
+	return c.s.mayWrite()
+}
+
+// propose is apply for a command that is admitted.
+func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
+	ctx, cancel := context.WithTimeout(raftstore.WithRequestID(ctx, c.RequestID), c.s.cfg.WriteTimeout)
+	idem := c.idempotencyKey()
+	if idem != "" {
+		ctx = raftstore.ForClient(ctx, c.client())
+	}
+	res, err := c.s.node.Apply(ctx, t, m, idem)
+	cancel()
+	if err != nil {
+		return nil, outcome(err)
+	}
+	return c.result(m, res)
+}
+
+// result sets the caller's position, and returns an error for a refusal.
+func (c *Caller) result(m proto.Message, res *command.Result) (*command.Result, error) {
+	leader, _, _ := c.s.node.Leader()
+	c.setPosition(Position{Index: res.Index, Leader: leader})
+	if res.Code != command.Result_OK {
+		return res, c.withoutSession(refused(m, res))
+	}
+	return res, nil
+}
+
+// applyDerived is apply for a command that depends on this node or on its state. A retry derives
+// another command, so the idempotency key stands for the request instead.
+func (c *Caller) applyDerived(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
+	if c.IdempotencyKey != "" {
+		ctx = raftstore.ForRequest(ctx, c.origin.Hash())
+	}
+	return c.apply(ctx, t, m)
+}
+
+// mayWrite refuses writes if the node's join addresses lead to another cluster. The clients mean
+// that cluster, and the data here is lost when the node joins it.
+func (s *Service) mayWrite() error {
+	if err := s.cluster.Fault(); err != nil {
+		return notReady(err)
+	}
+	return nil
+}
+
+// idempotencyKey returns the key for the log. With tokens it is a hash that includes the token's
+// id, so that no token gets the result of another one.
+func (c *Caller) idempotencyKey() string {
+	if c.IdempotencyKey == "" || !c.s.cfg.ACL {
+		return c.IdempotencyKey
+	}
+	sum := sha256.Sum256([]byte(c.who.ID() + "\x00" + c.IdempotencyKey))
+	return hex.EncodeToString(sum[:])
+}
+
+// outcome turns an error into "outcome unknown" unless it says that nothing was applied.
+func outcome(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		if !raftstore.NotApplied(err) && !errors.Is(err, raftstore.ErrOutcomeUnknown) {
+			return fmt.Errorf("%w: %w", raftstore.ErrOutcomeUnknown, err)
+		}
+	}
+	return err
+}
+
+// client returns the token or the address for whose share an idempotency result counts.
+func (c *Caller) client() string {
+	if c.who.Token == nil {
+		return c.origin.Client()
+	}
+	client := "token:" + c.who.ID()
+	return client[:min(len(client), command.MaxClientLen)]
+}

@@ -1,0 +1,32 @@
+package ui
+
+import (
+	"net/url"
+
+	"github.com/neogan74/konsul/api/service"
+)
+
+// eventsPattern is the route of the event stream. A script reads its errors, so they are JSON.
+const eventsPattern = "/activity/events"
+
+func activityPage(c *call) error {
+	return c.page("activity", "Activity", data{"Prefix": url.QueryEscape(unquote(c.get("prefix")))})
+}
+
+// events streams the changes of keys until the user signs out.
+func events(c *call) error {
+	from, err := c.number("from")
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.untilSignOut()
+	defer cancel()
+	o := service.WatchOptions{Subject: service.WatchPrefix, Name: c.get("prefix"), From: from, Resume: c.get("from") != ""}
+	w, err := c.ui.svc.Watch(ctx, c.Caller(), o)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	c.ui.events.Send(c.Request, w, false)
+	return nil
+}

@@ -1,0 +1,75 @@
+package ui
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// leaderless is a node that has lost its leader.
+type leaderless struct{ *apitest.Local }
+
+func (leaderless) Leader() (id, addr string, known bool) { return "", "", false }
+
+func (n leaderless) View(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+	if o.Consistency == raftstore.Linearizable {
+		return nil, raftstore.ReadInfo{}, raftstore.ErrNoLeader
+	}
+	return n.Local.View(ctx, o)
+}
+
+func TestTheBackupsPageWithTokensAndWithoutALeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		dir, err := backup.New(t.TempDir())
+		require.NoError(t, err)
+		n := leaderless{apitest.NewLocal(t)}
+		secret, _ := n.Token(t, `{"data":"write"}`, 0)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Data: service.DataConfig{Dir: dir}}, Surfaces: []apitest.Surface{func(s *service.Service) api.Surface { return New(s).Surface() }}}, n, nil)
+		time.Sleep(time.Minute) // the node's tokens are outdated
+		s.Do(http.MethodPost, "/backup", `{"path":"monday.snap","stale":true}`, "X-Konsul-Token", secret).Want(200)
+		require.Equal(t, 401, s.Get("/ui/backups").Status)
+		cookie := cookieFor(t, s, secret)
+		require.Contains(t, string(s.Get("/ui/backups", "Cookie", cookie).Want(200).Body), "monday.snap")
+		require.Contains(t, string(post(s, "/backups/take", "", "Cookie", cookie).Want(200).Body), "There is no leader")
+	})
+}
+
+// countingStore is a destination that counts its listings.
+type countingStore struct {
+	backup.Store
+	lists atomic.Int32
+}
+
+func (s *countingStore) String() string { return "s3://bucket" }
+
+func (s *countingStore) List(context.Context, string) ([]backup.Info, error) {
+	s.lists.Add(1)
+	return nil, nil
+}
+
+func TestARestoreDoesNotListTheDestination(t *testing.T) {
+	dir, err := backup.New(t.TempDir())
+	require.NoError(t, err)
+	store := new(countingStore)
+	s, _, _ := serve(t, apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir, Schedule: &backup.Schedule{Store: store, Every: time.Hour}}}})
+	s.Put("/kv/k", "old").Want(200)
+	file := s.Post("/backup", "").Want(200).String("path")
+	s.Put("/kv/k", "new").Want(200)
+	post(s, "/backups/restore", "path="+url.QueryEscape(file)).Want(200)
+	require.Equal(t, "old", s.Get("/kv/k").String("value"))
+	require.Zero(t, store.lists.Load())
+	require.Contains(t, string(s.Get("/ui/backups").Want(200).Body), "s3://bucket")
+	require.NotZero(t, store.lists.Load())
+}

@@ -1,0 +1,188 @@
+package ui
+
+import (
+	"iter"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/api/internal/seq"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// tally counts instances or checks by their status.
+type tally struct{ Total, Warning, Critical int }
+
+// Passing returns the number of those that pass.
+func (t tally) Passing() int { return t.Total - t.Warning - t.Critical }
+
+// with returns the tally with one more item.
+func (t tally) with(status record.Status) tally {
+	t.Total++
+	switch status {
+	case record.Status_WARNING:
+		t.Warning++
+	case record.Status_CRITICAL:
+		t.Critical++
+	}
+	return t
+}
+
+func countFailing(notPassing iter.Seq[registry.Instance]) (t tally) {
+	for in := range notPassing {
+		t = t.with(in.Status())
+	}
+	return t
+}
+
+// failingFirst returns the critical items of failing, then its warnings, and then the passing items
+// of all. It collects nothing, and does not search for a status that t has not counted.
+func failingFirst[T any](failing, all iter.Seq[T], t tally, status func(T) record.Status) iter.Seq[T] {
+	var lists []iter.Seq[T]
+	add := func(n int, from iter.Seq[T], want record.Status) {
+		if n > 0 {
+			lists = append(lists, seq.Where(from, func(item T) bool { return status(item) == want }))
+		}
+	}
+	add(t.Critical, failing, record.Status_CRITICAL)
+	add(t.Warning, failing, record.Status_WARNING)
+	add(t.Passing(), all, record.Status_PASSING)
+	return seq.Concat(lists...)
+}
+
+// catalogPage makes the rows of one page about services or nodes.
+type catalogPage struct {
+	c      *call
+	v      *service.Catalog
+	filter string // in lower case
+	// inherited has the reasons that nodes pass on, because many rows may have the same node.
+	inherited map[string]reasons
+}
+
+func newCatalogPage(c *call, v *service.Catalog) *catalogPage {
+	return &catalogPage{c: c, v: v, filter: strings.ToLower(strings.TrimSpace(c.get("q"))), inherited: map[string]reasons{}}
+}
+
+// matches reports whether one of the texts contains the filter.
+func (p *catalogPage) matches(texts ...string) bool {
+	return slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(strings.ToLower(s), p.filter) })
+}
+
+func (p *catalogPage) matchesPairs(pairs []*record.Pair) bool {
+	return slices.ContainsFunc(pairs, func(pair *record.Pair) bool { return p.matches(pair.Key + "=" + pair.Value) })
+}
+
+// checkResult is a check with the target and the output that the token may read.
+type checkResult struct {
+	*record.Check
+	ShownTarget, ShownOutput string
+	// Hidden is set if the check has an output that the token may not read.
+	Hidden bool
+	// Maintenance is set for the check of a maintenance, and Lost for that of a lost member.
+	Maintenance, Lost bool
+	// OfNode is set if the check belongs to a node.
+	OfNode  bool
+	TTL     time.Duration
+	Changed time.Time
+}
+
+// result returns the result of a check of a service, or of a node if name is "".
+func (p *catalogPage) result(name string, check *record.Check) checkResult {
+	output := p.c.Caller().CheckOutput(name, check)
+	return checkResult{
+		Check: check, ShownTarget: service.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
+		Maintenance: registry.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: p.v.AppliedAt(check.ModifyIndex),
+	}
+}
+
+func checksFailingFirst(all iter.Seq[*record.Check]) (_ iter.Seq[*record.Check], t tally) {
+	for check := range all {
+		t = t.with(check.Status)
+	}
+	return failingFirst(all, all, t, (*record.Check).GetStatus), t
+}
+
+// checks returns a page of the checks of a service, or of a node if name is "".
+func (p *catalogPage) checks(name string, all iter.Seq[*record.Check]) part[checkResult] {
+	sorted, _ := checksFailingFirst(all)
+	return paginate(p.c, "checks", sorted, func(check *record.Check) checkResult { return p.result(name, check) })
+}
+
+// maxReasons bounds the checks that a row shows of an instance, and those of a node.
+const maxReasons = 3
+
+// reasons has the worst of the checks that do not pass, and the number of the others.
+type reasons struct {
+	Shown []checkResult
+	More  int
+}
+
+// reasons returns the reasons among the checks of a service, or of a node if name is "".
+func (p *catalogPage) reasons(name string, all iter.Seq[*record.Check]) (r reasons) {
+	sorted, t := checksFailingFirst(seq.Where(all, func(check *record.Check) bool { return check.Status > record.Status_PASSING }))
+	for check := range sorted {
+		if r.Shown = append(r.Shown, p.result(name, check)); len(r.Shown) == maxReasons {
+			break
+		}
+	}
+	r.More = t.Total - len(r.Shown)
+	return r
+}
+
+// nodeReasons returns the reasons among checks of a node, after the loss of a member.
+func (p *catalogPage) nodeReasons(n *record.Node, checks iter.Seq[*record.Check]) reasons {
+	r := p.reasons("", checks)
+	if n.Member && n.Lost {
+		r.Shown = slices.Insert(r.Shown, 0, checkResult{Check: registry.MemberCheck(n), OfNode: true, Lost: true})
+	}
+	return r
+}
+
+// instance is an instance together with the reasons for its status.
+type instance struct {
+	registry.Instance
+	Endpoint, NodeName string
+	// ShowsNode is set if the token may read the node. Otherwise Inherited is empty, and
+	// HiddenReason is set if the node does not pass.
+	ShowsNode, HiddenReason bool
+	Shared, OutOfRotation   bool
+	Own, Inherited          reasons
+	At                      uint64 // the index for links
+}
+
+func (p *catalogPage) instance(in registry.Instance) instance {
+	out := instance{
+		Instance: in, Endpoint: endpoint(in), NodeName: p.nodeName(in.Node), ShowsNode: p.v.ShowsNodes(), Shared: in.Node == record.SharedNode,
+		OutOfRotation: slices.ContainsFunc(in.Checks, registry.IsMaintenance), Own: p.reasons(in.Name, slices.Values(in.Checks)), At: p.c.at,
+	}
+	switch {
+	case in.NodeStatus <= record.Status_PASSING:
+	case !out.ShowsNode:
+		out.HiddenReason = true
+	default:
+		if _, ok := p.inherited[in.Node]; !ok {
+			p.inherited[in.Node] = p.nodeReasons(p.v.Node(in.Node), slices.Values(p.v.InheritedChecks(in.Node)))
+		}
+		out.Inherited = p.inherited[in.Node]
+	}
+	return out
+}
+
+// nodeName returns the name of a node, or its id if the token may not read nodes.
+func (p *catalogPage) nodeName(id string) string {
+	if !p.v.ShowsNodes() {
+		return id
+	}
+	return p.v.Node(id).Name
+}
+
+func endpoint(in registry.Instance) string {
+	if in.Port == 0 {
+		return in.Address
+	}
+	return net.JoinHostPort(in.Address, strconv.Itoa(int(in.Port)))
+}

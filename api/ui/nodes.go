@@ -1,0 +1,93 @@
+package ui
+
+import (
+	"iter"
+	"net/http"
+	"slices"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/seq"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// node is a node of the catalog together with the reasons for its status.
+type node struct {
+	*record.Node
+	Status         record.Status
+	Reasons        reasons
+	Instances      int
+	Shared, Former bool
+}
+
+func nodesPage(c *call) error {
+	v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), c.readOptions())
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	p := newCatalogPage(c, v)
+	var failing tally
+	for n := range v.FailingNodes() {
+		failing = failing.with(p.nodeStatus(n))
+	}
+	order := failing
+	order.Total++ // the passing nodes are not counted, and there may be some
+	found := seq.Where(failingFirst(v.FailingNodes(), v.Nodes(), order, p.nodeStatus), p.matchesNode)
+	return c.page("nodes", "Nodes", data{"Failing": failing, "Nodes": paginate(c, "skip", found, p.node)})
+}
+
+func (p *catalogPage) matchesNode(n *record.Node) bool {
+	return p.matches(n.Name, n.Id, n.Address) || p.matchesPairs(n.Meta)
+}
+
+// nodeStatus returns the worst status among all checks of a node. The shared node passes only some
+// of them on to its instances.
+func (p *catalogPage) nodeStatus(n *record.Node) record.Status {
+	status := p.v.NodeStatus(n.Id)
+	if n.Id == record.SharedNode {
+		for check := range p.v.FailingNodeChecks(n.Id) {
+			status = max(status, check.Status)
+		}
+	}
+	return status
+}
+
+func (p *catalogPage) storedChecks(n *record.Node) iter.Seq[*record.Check] {
+	return func(yield func(*record.Check) bool) {
+		for _, check := range p.v.NodeChecks(n.Id) {
+			if !yield(check) {
+				return
+			}
+		}
+	}
+}
+
+func (p *catalogPage) node(n *record.Node) node {
+	out := node{Node: n, Status: p.nodeStatus(n), Instances: p.v.CountOn(n.Id), Shared: n.Id == record.SharedNode, Former: registry.Former(n)}
+	if out.Status != record.Status_PASSING {
+		out.Reasons = p.nodeReasons(n, p.v.FailingNodeChecks(n.Id))
+	}
+	return out
+}
+
+// nodePage shows the node whose id is in the parameter name.
+func nodePage(c *call) error {
+	v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), c.readOptions())
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	n := v.Node(c.get("name"))
+	if !n.Registered() && v.CountOn(n.Id) == 0 { // a new member has instances before its record
+		return api.Fail(http.StatusNotFound, "not_found", "the catalog has no node with this id")
+	}
+	p := newCatalogPage(c, v)
+	shown, checks := p.node(n), p.storedChecks(n)
+	if n.Member {
+		checks = seq.Concat(slices.Values([]*record.Check{registry.MemberCheck(n)}), checks)
+	}
+	d := p.instances(v.NotPassingOn(n.Id), v.InstancesOn(n.Id), shown.Instances)
+	d["Host"], d["Checks"] = shown, p.checks("", checks)
+	return c.page("node", quote(n.Name), d)
+}

@@ -1,0 +1,105 @@
+package compare
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/neogan74/konsul/internal/security/certs"
+)
+
+// access has the credentials for a system. The zero value is for a system without TLS and tokens.
+type access struct {
+	// tls is nil for plain text.
+	tls *tls.Config
+	// token is sent with every request to the HTTP interface, if not empty.
+	token string
+	// cert, key and ca are the files of the members' certificate and its authority.
+	cert, key, ca string
+}
+
+// newAccess creates an authority, and a certificate for members with these names.
+func newAccess(dir string, names []string) (*access, error) {
+	root, err := certs.NewAuthority()
+	if err != nil {
+		return nil, err
+	}
+	authority, err := certs.ParseAuthority(root)
+	if err != nil {
+		return nil, err
+	}
+	member, err := authority.Server(names, 24*time.Hour)
+	if err != nil {
+		return nil, err
+	}
+	a := &access{cert: filepath.Join(dir, "cert.pem"), key: filepath.Join(dir, "key.pem"), ca: filepath.Join(dir, "ca.pem")}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	for path, b := range map[string][]byte{a.cert: member.Cert, a.key: member.Key, a.ca: root.Cert} {
+		if err := os.WriteFile(path, b, 0o600); err != nil {
+			return nil, err
+		}
+	}
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(root.Cert)
+	a.tls = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
+	return a, nil
+}
+
+func (a *access) scheme() string {
+	if a.tls != nil {
+		return "https://"
+	}
+	return "http://"
+}
+
+// suffix is the end of the system's name.
+func (a *access) suffix() string {
+	if a.tls != nil {
+		return secureSuffix
+	}
+	return ""
+}
+
+// request sends a JSON body to a member and decodes the response into result, unless that is nil.
+func (a *access) request(ctx context.Context, method, url string, body, result any) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	b, err := json.Marshal(body)
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(b))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	if a.token != "" {
+		req.Header.Set("Authorization", "Bearer "+a.token)
+	}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: a.tls, DisableKeepAlives: true}}
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if b, err = io.ReadAll(resp.Body); err != nil {
+		return err
+	}
+	if resp.StatusCode >= 300 {
+		return fmt.Errorf("%s %s: %s: %.200s", method, url, resp.Status, b)
+	}
+	if result == nil {
+		return nil
+	}
+	return json.Unmarshal(b, result)
+}

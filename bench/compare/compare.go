@@ -1,0 +1,123 @@
+// Package compare measures three Konsul nodes beside three etcd members, or beside another build of
+// Konsul, on one machine and one disk. bench/README.md describes the method and has the results.
+package compare
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// config has the options of a run.
+type config struct {
+	binary, before, dir, jsonFile, markdownFile string
+	clients                                     []int
+	workloads                                   []string
+	duration, warmup                            time.Duration
+	repetitions                                 int
+	keys                                        uint64
+	valueSize                                   int
+	etcdClient                                  EtcdClient
+	etcdConnections                             int
+	systems                                     []string
+}
+
+func parse(args []string) (*config, error) {
+	c := &config{}
+	f := flag.NewFlagSet("bench", flag.ContinueOnError)
+	clients, workloads, systems := "1,64,256", strings.Join(allWorkloads, ","), "konsul,etcd"
+	f.StringVar(&c.binary, "konsul", "bin/konsul", "the Konsul binary")
+	f.StringVar(&c.before, "before", "bin/konsul-before", "the binary of the system konsul-before, to compare two versions")
+	f.StringVar(&c.dir, "dir", "", "directory for all data, on the disk to measure (default: a temporary one here)")
+	f.StringVar(&c.jsonFile, "json", "", "also write every measurement to this file")
+	f.StringVar(&c.markdownFile, "markdown", "", "also write the table to this file")
+	f.StringVar(&clients, "clients", clients, "numbers of clients")
+	f.StringVar(&workloads, "workloads", workloads, "workloads to run")
+	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before, konsul-v1 (Consul's API), konsul-secure and etcd-secure (TLS and authentication)")
+	f.DurationVar(&c.duration, "duration", 5*time.Second, "duration of one measurement")
+	f.DurationVar(&c.warmup, "warmup", time.Second, "duration of the load before each measurement")
+	f.IntVar(&c.repetitions, "repetitions", 3, "measurements of each kind; the medians are printed")
+	f.Uint64Var(&c.keys, "keys", 10_000, "number of different keys")
+	f.IntVar(&c.valueSize, "value-size", 256, "size of a value in bytes")
+	f.IntVar(&c.etcdConnections, "etcd-connections", 0, "share this many connections between etcd's clients (0 = one each, as Konsul's have)")
+	if err := f.Parse(args); err != nil {
+		return nil, err
+	}
+	var err error
+	if c.clients, err = numbers(clients); err != nil {
+		return nil, fmt.Errorf("clients: %w", err)
+	}
+	c.workloads, c.systems = strings.Split(workloads, ","), strings.Split(systems, ",")
+	if c.repetitions < 1 || c.keys < 1 {
+		return nil, errors.New("repetitions and keys must be above 0")
+	}
+	return c, nil
+}
+
+// numbers parses a list of positive numbers with commas between them.
+func numbers(list string) (all []int, err error) {
+	for s := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(s)
+		if err != nil || n < 1 {
+			return nil, fmt.Errorf("%q is not a number above 0", s)
+		}
+		all = append(all, n)
+	}
+	return all, nil
+}
+
+// Run runs the benchmark that the command line in args describes, until it is done or the process
+// receives SIGINT or SIGTERM. If etcd is nil, Run puts no load on etcd.
+func Run(args []string, etcd EtcdClient) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if len(args) > 0 {
+		switch args[0] {
+		case "restart":
+			return runRestart(ctx, args[1:])
+		case "backup":
+			return runBackup(ctx, args[1:], etcd)
+		case "lock":
+			return runLock(ctx, args[1:], etcd)
+		case "continuous":
+			return runContinuous(ctx, args[1:])
+		case "registry":
+			return runRegistry(ctx, args[1:])
+		}
+	}
+	return runLoad(ctx, args, etcd)
+}
+
+// runLoad compares the throughput and latency of the systems.
+func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
+	cfg, err := parse(args)
+	if err != nil {
+		return err
+	}
+	cfg.etcdClient = etcd
+	if cfg.dir == "" {
+		if cfg.dir, err = os.MkdirTemp(".", ".bench-"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(cfg.dir)
+	}
+	systems, err := startAll(ctx, cfg)
+	for _, s := range systems {
+		defer s.stop()
+	}
+	if err != nil {
+		return err
+	}
+	all, err := measureAll(ctx, cfg, systems)
+	if err != nil {
+		return err
+	}
+	return report(cfg, systems, all)
+}

@@ -1,0 +1,166 @@
+package compare
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+
+	"github.com/neogan74/konsul/bench/loadgen"
+)
+
+// EtcdClient returns the load generator's target for an etcd cluster. The module bench/etcdload
+// implements it, so that this module does not depend on gRPC.
+type EtcdClient func(EtcdOptions) loadgen.Target
+
+// EtcdOptions describe the load on an etcd cluster.
+type EtcdOptions struct {
+	// Addresses are the members, as host:port. Connections go to them in turn.
+	Addresses []string
+	// Prefix precedes the ten digits of every key.
+	Prefix string
+	// Stale selects serializable reads, which the addressed member serves from its own state.
+	Stale bool
+	// Connections is the number of connections that the workers share; 0 gives each worker its own.
+	Connections int
+	// TLS is nil for plain text.
+	TLS *tls.Config
+	// Login returns the token for all requests. It is nil without authentication.
+	Login func(context.Context) (string, error)
+}
+
+type etcd struct {
+	processes
+	access
+	about       string
+	addresses   []string
+	leader      string
+	client      EtcdClient
+	connections int
+}
+
+// startEtcd starts three members. secure: with TLS for clients and between members, and with
+// authentication.
+func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (system, error) {
+	e := &etcd{about: output("etcd", "--version"), client: cfg.etcdClient, connections: cfg.etcdConnections}
+	hosts := hostsOf(2, secure)
+	var settings []string
+	if secure {
+		a, err := newAccess(dir, hosts)
+		if err != nil {
+			return nil, err
+		}
+		e.access = *a
+		settings = []string{"--cert-file", e.cert, "--key-file", e.key, "--peer-cert-file", e.cert, "--peer-key-file", e.key,
+			"--peer-trusted-ca-file", e.ca, "--peer-client-cert-auth"}
+	}
+	var initial []string
+	for i, host := range hosts {
+		e.addresses = append(e.addresses, host+":2379")
+		initial = append(initial, fmt.Sprintf("m%d=%s%s:2380", i+1, e.scheme(), host))
+	}
+	for i, host := range hosts {
+		client, peer := e.scheme()+host+":2379", e.scheme()+host+":2380"
+		// All settings except the addresses and certificates are etcd's defaults (it fsyncs before
+		// it acknowledges), with a larger quota for the history of a long run.
+		err := e.add(filepath.Join(dir, fmt.Sprint(i+1)), nil, append([]string{"etcd", "--name", fmt.Sprintf("m%d", i+1),
+			"--data-dir", filepath.Join(dir, fmt.Sprint(i+1), "data"), "--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(initial, ","),
+			"--quota-backend-bytes", "8589934592", "--log-level", "error", "--logger", "zap"}, settings...)...)
+		if err != nil {
+			e.stop()
+			return nil, err
+		}
+	}
+	err := e.ready(ctx, func() error { return e.find(ctx) })
+	if err == nil && secure {
+		err = e.authenticate(ctx)
+	}
+	if err != nil {
+		e.stop()
+		return nil, fmt.Errorf("starting %s: %w", e.name(), err)
+	}
+	return e, nil
+}
+
+// find reads each member's state through etcd's JSON gateway.
+func (e *etcd) find(ctx context.Context) error {
+	for _, a := range e.addresses {
+		var s struct {
+			Header struct {
+				Member string `json:"member_id"`
+			} `json:"header"`
+			Leader string `json:"leader"`
+		}
+		if err := e.call(ctx, a, "maintenance/status", struct{}{}, &s); err != nil {
+			return err
+		}
+		if s.Leader == "" || s.Leader == "0" {
+			return fmt.Errorf("%s: no leader", a)
+		}
+		if s.Leader == s.Header.Member {
+			e.leader = a
+		}
+	}
+	if e.leader == "" {
+		return errors.New("no member is the leader")
+	}
+	return nil
+}
+
+func (e *etcd) call(ctx context.Context, address, method string, body, result any) error {
+	return e.request(ctx, http.MethodPost, e.scheme()+address+"/v3/"+method, body, result)
+}
+
+const etcdUser, etcdPassword = "bench", "bench"
+
+// authenticate turns etcd's authentication on, with a user who may use the keys of the load.
+func (e *etcd) authenticate(ctx context.Context) error {
+	end := []byte(keyPrefix)
+	end[len(end)-1]++
+	for _, step := range []struct {
+		method string
+		body   map[string]any
+	}{
+		{"auth/user/add", map[string]any{"name": "root", "password": etcdPassword}},
+		{"auth/user/grant", map[string]any{"user": "root", "role": "root"}},
+		{"auth/role/add", map[string]any{"name": etcdUser}},
+		{"auth/role/grant", map[string]any{"name": etcdUser, "perm": map[string]any{"permType": "READWRITE", "key": []byte(keyPrefix), "range_end": end}}},
+		{"auth/user/add", map[string]any{"name": etcdUser, "password": etcdPassword}},
+		{"auth/user/grant", map[string]any{"user": etcdUser, "role": etcdUser}},
+		{"auth/enable", map[string]any{}},
+	} {
+		if err := e.call(ctx, e.leader, step.method, step.body, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// login returns a token. It expires on a member after five minutes without use.
+func (e *etcd) login(ctx context.Context) (string, error) {
+	var result struct {
+		Token string `json:"token"`
+	}
+	err := e.call(ctx, e.leader, "auth/authenticate", map[string]any{"name": etcdUser, "password": etcdPassword}, &result)
+	return result.Token, err
+}
+
+func (e *etcd) name() string    { return "etcd" + e.suffix() }
+func (e *etcd) version() string { return e.about }
+
+func (e *etcd) target(one, stale bool) loadgen.Target {
+	o := EtcdOptions{Addresses: e.addresses, Prefix: keyPrefix, Stale: stale, Connections: e.connections, TLS: e.tls}
+	if one {
+		o.Addresses = []string{e.leader}
+	}
+	if e.tls != nil {
+		o.Login = e.login
+	}
+	return e.client(o)
+}
+
+func (e *etcd) turn(n int) { e.addresses = turned(e.addresses, e.leader, n) }

@@ -1,0 +1,125 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/neogan74/konsul/bench/loadgen"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+// filler writes keys with their values in one request.
+type filler func(ctx context.Context, keys []string, values [][]byte) error
+
+func konsulFiller(address string) (filler, error) {
+	c, err := client.New(client.Config{Addresses: []string{address}})
+	return func(ctx context.Context, keys []string, values [][]byte) error {
+		items := make(map[string][]byte, len(keys))
+		for i, key := range keys {
+			items[key] = values[i]
+		}
+		_, err := c.BatchSet(ctx, items)
+		return err
+	}, err
+}
+
+func etcdFiller(address string) filler {
+	c := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+	return func(_ context.Context, keys []string, values [][]byte) error {
+		puts := make([]any, len(keys))
+		for i, key := range keys {
+			puts[i] = map[string]any{"requestPut": map[string][]byte{"key": []byte(key), "value": values[i]}}
+		}
+		return post(c, "http://"+address+"/v3/kv/txn", map[string]any{"success": puts}, nil)
+	}
+}
+
+func benchKey(i int) string { return fmt.Sprintf("bench/%010d", i) }
+
+func randomValue(rnd *rand.ChaCha8, size int) []byte {
+	value := make([]byte, size)
+	_, _ = rnd.Read(value) // never fails
+	return value
+}
+
+// fill writes every key of d once, in batches of at most most keys, several at a time.
+func fill(ctx context.Context, set filler, most int, d dataset) error {
+	const streams = 4
+	keys, valueSize := int(d.keys), d.valueSize
+	batch := max(1, min(most, 800_000/(valueSize+50)))
+	begin := time.Now()
+	var wg sync.WaitGroup
+	errs := make([]error, streams)
+	for w := range streams {
+		rnd := rand.NewChaCha8([32]byte{byte(w)})
+		wg.Go(func() {
+			for from := w * batch; from < keys && errs[w] == nil; from += streams * batch {
+				var names []string
+				var values [][]byte
+				for k := from; k < min(from+batch, keys); k++ {
+					names, values = append(names, benchKey(int(d.first)+k)), append(values, randomValue(rnd, valueSize))
+				}
+				errs[w] = set(ctx, names, values)
+				for tries := 1; errs[w] != nil && tries < 10 && ctx.Err() == nil; tries++ { // writing twice does no harm
+					harness.Hold(ctx, time.Second)
+					errs[w] = set(ctx, names, values)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	if d.versions <= 1 {
+		fmt.Printf("loaded %d keys of %d bytes in %v\n", keys, valueSize, time.Since(begin).Round(time.Second))
+	}
+	return errors.Join(errs...)
+}
+
+// preload writes every key of d once.
+func preload(ctx context.Context, d dataset, s system) error {
+	if strings.HasSuffix(s.name(), secureSuffix) {
+		return putEach(ctx, d, s.target(true, false))
+	}
+	var set filler
+	most := 128 // etcd's limit for a transaction
+	switch s := s.(type) {
+	case *konsul:
+		most = 1000
+		var err error
+		if set, err = konsulFiller(s.leader); err != nil {
+			return err
+		}
+	case *etcd:
+		set = etcdFiller(s.leader)
+	}
+	return fill(ctx, set, most, d)
+}
+
+// putEach writes every key with the client of the load. Unlike the fillers, that has TLS and a
+// token.
+func putEach(ctx context.Context, d dataset, target loadgen.Target) error {
+	const streams = 16
+	var wg sync.WaitGroup
+	errs := make([]error, streams)
+	for i := range streams {
+		var w loadgen.Worker
+		if w, errs[i] = target.NewWorker(ctx, i); errs[i] != nil {
+			break
+		}
+		wg.Go(func() {
+			defer w.Close()
+			rnd := rand.NewChaCha8([32]byte{byte(i)})
+			for key := uint64(i); key < d.keys && errs[i] == nil; key += streams {
+				errs[i] = w.Do(ctx, &loadgen.Op{Kind: loadgen.Put, Key: d.first + key, Value: randomValue(rnd, d.valueSize)})
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}

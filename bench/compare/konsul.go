@@ -1,0 +1,146 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/neogan74/konsul/bench/loadgen"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+type konsul struct {
+	processes
+	access
+	about     string
+	addresses []string
+	leader    string
+	kind      string // a key of konsuls
+}
+
+// konsuls has the number for hostsOf of each kind: the plain one, with the load on /v1/kv, another
+// binary, and with continuous backup.
+var konsuls = map[string]int{"konsul": 1, "konsul-v1": 5, "konsul-before": 6, withBackup: 9}
+
+// startKonsul starts three nodes. secure: with HTTPS, tokens, and TLS between them. extra
+// is added to their environment.
+func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool, extra ...string) (*konsul, error) {
+	binary := cfg.binary
+	if kind == "konsul-before" {
+		binary = cfg.before
+	}
+	binary, err := filepath.Abs(binary)
+	if err != nil {
+		return nil, err
+	}
+	k := &konsul{about: output(binary, "version"), kind: kind}
+	hosts := hostsOf(konsuls[kind], secure)
+	env := []string{"KONSUL_JOIN=" + strings.Join(hosts, ":8500,") + ":8500", fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", members), "KONSUL_SYNC_WRITES=true"}
+	env = append(env, extra...)
+	if secure {
+		settings, err := k.secure(dir, hosts)
+		if err != nil {
+			return nil, err
+		}
+		env = append(env, settings...)
+	}
+	for i, host := range hosts {
+		k.addresses = append(k.addresses, k.scheme()+host+":8500")
+		own := append([]string{"KONSUL_HOST=" + host, "KONSUL_RAFT_BIND_ADDR=" + host + ":7000"}, env...)
+		if err := k.add(filepath.Join(dir, fmt.Sprint(i+1)), own, binary, "agent"); err != nil {
+			k.stop()
+			return nil, err
+		}
+	}
+	err = k.ready(ctx, func() error { return k.find(ctx) })
+	if err == nil && secure {
+		err = k.restrict(ctx)
+	}
+	if err != nil {
+		k.stop()
+		return nil, fmt.Errorf("starting %s: %w", k.name(), err)
+	}
+	return k, nil
+}
+
+// secure creates certificates, the cluster's secret and the first token, and returns the settings
+// that use them.
+func (k *konsul) secure(dir string, hosts []string) ([]string, error) {
+	a, err := newAccess(dir, hosts)
+	if err != nil {
+		return nil, err
+	}
+	k.access = *a
+	secret, token := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "token")
+	k.token = strings.TrimSpace(harness.NewSecret())
+	if err := errors.Join(os.WriteFile(secret, []byte(harness.NewSecret()), 0o600), os.WriteFile(token, []byte(k.token), 0o600)); err != nil {
+		return nil, err
+	}
+	return []string{"KONSUL_TLS_CERT_FILE=" + k.cert, "KONSUL_TLS_KEY_FILE=" + k.key, "KONSUL_TLS_CLUSTER_KEY_FILE=" + secret,
+		"KONSUL_ACL_ENABLED=true", "KONSUL_ACL_BOOTSTRAP_TOKEN_FILE=" + token}, nil
+}
+
+// restrict replaces the management token with one for the keys of the load.
+func (k *konsul) restrict(ctx context.Context) error {
+	rules := map[string]any{"rules": map[string]any{"keys": map[string]string{keyPrefix: "write"}}}
+	if err := k.request(ctx, http.MethodPut, k.leader+"/acl/policies/bench", rules, nil); err != nil {
+		return err
+	}
+	var token struct {
+		Secret string `json:"secret"`
+	}
+	if err := k.request(ctx, http.MethodPost, k.leader+"/acl/tokens", map[string]any{"policies": []string{"bench"}}, &token); err != nil {
+		return err
+	}
+	k.token = token.Secret
+	return nil
+}
+
+// find waits until every node is ready and records the leader.
+func (k *konsul) find(ctx context.Context) error {
+	for _, a := range k.addresses {
+		if err := k.request(ctx, http.MethodGet, a+"/health/ready", nil, nil); err != nil {
+			return err
+		}
+		var leader struct {
+			API string `json:"api_address"`
+		}
+		if err := k.request(ctx, http.MethodGet, a+"/cluster/leader", nil, &leader); err != nil {
+			return err
+		}
+		if leader.API == "" {
+			return errors.New("no leader")
+		}
+		_, host, found := strings.Cut(leader.API, "://")
+		if !found {
+			host = leader.API
+		}
+		k.leader = k.scheme() + host
+	}
+	return nil
+}
+
+func (k *konsul) name() string    { return k.kind + k.suffix() }
+func (k *konsul) version() string { return k.about }
+
+func (k *konsul) target(one, stale bool) loadgen.Target {
+	t := &loadgen.HTTPTarget{Addresses: k.addresses, Prefix: keyPrefix, Stale: stale, Consul: k.kind == "konsul-v1", TLS: k.tls, Token: k.token}
+	if one {
+		t.Addresses = []string{k.leader}
+	}
+	return t
+}
+
+func (k *konsul) turn(n int) { k.addresses = turned(k.addresses, k.leader, n) }
+
+// output returns the first line that a program prints.
+func output(argv ...string) string {
+	b, _ := exec.Command(argv[0], argv[1:]...).CombinedOutput() // for the report only
+	line, _, _ := strings.Cut(string(b), "\n")
+	return strings.TrimSpace(line)
+}

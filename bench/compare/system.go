@@ -1,0 +1,132 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/bench/loadgen"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+// system is a running cluster of three members.
+type system interface {
+	name() string
+	version() string
+	// target sends to all members, or only to the leader (one).
+	target(one, stale bool) loadgen.Target
+	// turn makes the clients start at the nth member after the leader.
+	turn(n int)
+	pids() []int
+	stop()
+}
+
+const members = 3
+
+// keyPrefix precedes all keys of the load.
+const keyPrefix = "bench/"
+
+// secureSuffix ends the name of a system with TLS and authentication.
+const secureSuffix = "-secure"
+
+// hostsOf returns the addresses of the members of a system.
+func hostsOf(number int, secure bool) (hosts []string) {
+	if secure {
+		number += 2
+	}
+	for i := range members {
+		hosts = append(hosts, fmt.Sprintf("127.9.%d.%d", number, i+1))
+	}
+	return hosts
+}
+
+// processes are the members of one system.
+type processes struct {
+	list []*harness.Process
+	logs []string
+}
+
+func (p *processes) pids() (pids []int) {
+	for _, m := range p.list {
+		pids = append(pids, m.PID())
+	}
+	return pids
+}
+
+func (p *processes) stop() {
+	for _, m := range p.list {
+		_ = m.Kill() // nothing of the run is kept
+	}
+}
+
+// add starts one member with its output in dir/log.
+func (p *processes) add(dir string, env []string, argv ...string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	log := filepath.Join(dir, "log")
+	m, err := harness.StartProcess(argv, append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, env...), dir, log)
+	if err != nil {
+		return err
+	}
+	p.list, p.logs = append(p.list, m), append(p.logs, log)
+	return nil
+}
+
+// ready polls until check succeeds or a member has ended. An etcd with a gigabyte of data takes
+// minutes to start on two processors.
+func (p *processes) ready(ctx context.Context, check func() error) error {
+	return testkit.Poll(5*time.Minute, func() error {
+		for i, m := range p.list {
+			if !m.Running() {
+				return testkit.Permanent(fmt.Errorf("member %d has ended; its log is %s", i+1, p.logs[i]))
+			}
+		}
+		if ctx.Err() != nil {
+			return testkit.Permanent(ctx.Err())
+		}
+		return check()
+	})
+}
+
+// startAll starts the systems to compare. It skips etcd if its server or client is missing.
+func startAll(ctx context.Context, cfg *config) (all []system, err error) {
+	dir, err := filepath.Abs(cfg.dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range cfg.systems {
+		var s system
+		kind, secure := strings.CutSuffix(name, secureSuffix)
+		switch kind {
+		case "konsul", "konsul-v1", "konsul-before":
+			s, err = startKonsul(ctx, cfg, filepath.Join(dir, name), kind, secure)
+		case "etcd":
+			if cfg.etcdClient == nil {
+				fmt.Fprintf(os.Stderr, "skipping %s: this command has no etcd client; use `make bench`\n", name)
+				continue
+			}
+			if _, missing := exec.LookPath("etcd"); missing != nil {
+				fmt.Fprintf(os.Stderr, "skipping %s: etcd is not on the PATH; on Debian, install etcd-server\n", name)
+				continue
+			}
+			s, err = startEtcd(ctx, cfg, filepath.Join(dir, name), secure)
+		default:
+			err = fmt.Errorf("unknown system %q: use konsul, konsul-v1, konsul-before, konsul-secure, etcd or etcd-secure", name)
+		}
+		if err != nil {
+			return all, err
+		}
+		all = append(all, s)
+	}
+	if len(all) == 0 {
+		return nil, errors.New("nothing to measure")
+	}
+	return all, nil
+}

@@ -1,0 +1,29 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// compactWait is how long a node waits for a compaction before it responds.
+const compactWait = 10 * time.Minute
+
+// The types of a compaction.
+type (
+	// CompactOptions configure a compaction.
+	CompactOptions = wire.CompactRequest
+	// CompactResult is the result of a compaction.
+	CompactResult = wire.CompactResult
+	// DiskUsage is the size of a node's files by part, in bytes.
+	DiskUsage = wire.DiskUsage
+)
+
+// Compact frees unused disk space on one node; use Client.Node to choose it. It needs the
+// permission cluster: write.
+func (c *Client) Compact(ctx context.Context, o CompactOptions) (CompactResult, error) {
+	req := &request{method: http.MethodPost, path: "/admin/compact", document: o, extra: compactWait}
+	return fetch[CompactResult](ctx, c, req)
+}

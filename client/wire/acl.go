@@ -1,0 +1,109 @@
+package wire
+
+import "errors"
+
+// Level is how much a rule allows: deny, list, read or write. Each level includes those before it.
+type Level string
+
+// UnmarshalText refuses an empty level, which Rules would take for a missing rule.
+func (l *Level) UnmarshalText(text []byte) error {
+	if len(text) == 0 {
+		return errors.New("the level is empty: use deny, list, read or write")
+	}
+	*l = Level(text)
+	return nil
+}
+
+// Rules say what a policy allows. Everything without a rule is denied. A name that ends in "/", or
+// is empty, is a prefix. Any other name is exact, and so is one after "key:". The most specific
+// rule decides.
+type Rules struct {
+	Keys     map[string]Level `json:"keys,omitempty"`
+	Services map[string]Level `json:"services,omitempty"`
+	Sessions Level            `json:"sessions,omitempty"`
+	Checks   Level            `json:"checks,omitempty"`  // nodes, and checks of any address
+	Cluster  Level            `json:"cluster,omitempty"` // members and maintenance
+	Data     Level            `json:"data,omitempty"`    // backup, restore, snapshot, import
+	ACL      Level            `json:"acl,omitempty"`     // tokens and policies
+}
+
+// Policy is a named set of rules.
+type Policy struct {
+	Name        string `json:"name"`
+	Description string `json:"description,omitzero"`
+	Rules       Rules  `json:"rules"`
+	// BuiltIn is set for a policy that always exists and cannot be changed.
+	BuiltIn     bool   `json:"built_in,omitzero"`
+	ModifyIndex uint64 `json:"modify_index"`
+}
+
+// PolicyRequest is the body of PUT /acl/policies/{name}.
+type PolicyRequest struct {
+	Description string `json:"description,omitzero"`
+	// Rules must not be nil.
+	Rules *Rules `json:"rules"`
+}
+
+// PolicyList is the response to GET /acl/policies.
+type PolicyList struct {
+	Policies []Policy `json:"policies"`
+}
+
+// Token is a token in a response.
+type Token struct {
+	ID string `json:"id"`
+	// Secret is only in the response to the request that creates it. The cluster stores its hash.
+	Secret      string   `json:"secret,omitzero"`
+	Description string   `json:"description,omitzero"`
+	Policies    []string `json:"policies"`
+	// ExpiresIn is the remaining lifetime; nil = unlimited, 0 = expired.
+	ExpiresIn   *Duration `json:"expires_in,omitzero"`
+	CreateIndex uint64    `json:"create_index,omitzero"`
+	ModifyIndex uint64    `json:"modify_index,omitzero"`
+}
+
+// TokenRequest is the body of POST /acl/tokens.
+type TokenRequest struct {
+	// ID is shown in logs; "" = a random one.
+	ID          string   `json:"id,omitzero"`
+	Description string   `json:"description,omitzero"`
+	Policies    []string `json:"policies,omitzero"`
+	// ExpiresIn is the lifetime, such as "24h"; "" = unlimited.
+	ExpiresIn string `json:"expires_in,omitzero"`
+}
+
+// TokenList is the response to GET /acl/tokens.
+type TokenList struct {
+	Tokens []Token `json:"tokens"`
+}
+
+// Self is the response to GET /acl/self.
+type Self struct {
+	Token
+	// Rules has the rules of the token's policies, by the name of the policy.
+	Rules map[string]Rules `json:"rules,omitempty"`
+}
+
+// ACLDeleted is the response to the deletion of a token or a policy.
+type ACLDeleted struct {
+	Message string `json:"message"`
+	ID      string `json:"id"`
+}
+
+// AccessCheck is the body of POST /acl/check, which reports whether a token has a permission.
+type AccessCheck struct {
+	// Token is the id of a token; "" = the request's own.
+	Token string `json:"token,omitzero"`
+	// Resource is keys, services, sessions, checks, cluster, data or acl. Name is for the first
+	// two.
+	Resource string `json:"resource"`
+	Name     string `json:"name,omitzero"`
+	Level    Level  `json:"level"`
+}
+
+// AccessDecision is the response to an AccessCheck.
+type AccessDecision struct {
+	Allowed bool `json:"allowed"`
+	// Because names the rule that decides.
+	Because string `json:"because"`
+}

@@ -1,0 +1,129 @@
+package wire
+
+import (
+	"encoding/json"
+	"errors"
+	"time"
+)
+
+// BackupInfo is the header of a backup.
+type BackupInfo struct {
+	// Index is the index of the state in the backup. Since, if not 0, is the index that an
+	// increment starts from.
+	Index     uint64    `json:"index"`
+	Since     uint64    `json:"since,omitzero"`
+	ClusterID string    `json:"cluster_id"`
+	CreatedAt time.Time `json:"created_at"`
+	Keys      uint64    `json:"keys"`
+	Services  uint64    `json:"services"`
+}
+
+// Backup is a backup in a node's backup directory.
+type Backup struct {
+	Path      string `json:"path"`
+	SizeBytes int64  `json:"size_bytes"`
+	BackupInfo
+}
+
+// BackupList is the response to GET /backups.
+type BackupList struct {
+	// Node is the id of the node that has the files.
+	Node string `json:"node,omitzero"`
+	// Backups are the files in the backup directory, the oldest first, without scheduled
+	// increments.
+	Backups []Backup `json:"backups"`
+	// Unreadable are the files there that are damaged, or have another key or an unknown format.
+	Unreadable []UnreadableBackup `json:"unreadable,omitempty"`
+	// Destination is nil if the node has no schedule.
+	Destination *BackupDestination `json:"destination,omitzero"`
+}
+
+// UnreadableBackup is a file whose header the node cannot read.
+type UnreadableBackup struct {
+	Path  string `json:"path"`
+	Error string `json:"error"`
+}
+
+// BackupDestination is the directory or bucket of the scheduled backups.
+type BackupDestination struct {
+	Location string `json:"location"`
+	// Ranges are ordered by time.
+	Ranges []BackupRange `json:"ranges"`
+	// Error says why the node cannot list the destination, or why its backups fail.
+	Error string `json:"error,omitzero"`
+}
+
+// BackupRange is a full backup and the increments after it. A restore can reach each of their
+// states.
+type BackupRange struct {
+	ClusterID  string    `json:"cluster_id"`
+	From       time.Time `json:"from"`
+	To         time.Time `json:"to"`
+	FromIndex  uint64    `json:"from_index"`
+	ToIndex    uint64    `json:"to_index"`
+	Increments int       `json:"increments"`
+	SizeBytes  int64     `json:"size_bytes"`
+	// Broken marks increments that cannot be restored, because a backup before them is missing.
+	Broken bool `json:"broken,omitzero"`
+}
+
+// BackupRequest is the body of POST /backup.
+type BackupRequest struct {
+	// Path names a file in the backup directory; "" = a default name.
+	Path string `json:"path,omitzero"`
+	// Since, if not 0, selects an increment with the changes after that index.
+	Since uint64 `json:"since,omitzero"`
+	// Stale backs up the node's own state, which also works without a leader.
+	Stale bool `json:"stale,omitzero"`
+	// Overwrite replaces an existing file.
+	Overwrite bool `json:"overwrite,omitzero"`
+}
+
+// BackupResult describes the file that POST /backup has saved.
+type BackupResult struct {
+	Backup
+	DurationMS int64  `json:"duration_ms"`
+	SHA256     string `json:"sha256"`
+}
+
+// RestoreRequest is the body of POST /restore.
+type RestoreRequest struct {
+	// Path is a backup in the backup directory, or a full backup and its increments in order.
+	Path Paths `json:"path"`
+	// WithACL replaces the cluster's tokens and policies by those of the backup.
+	WithACL bool `json:"with_acl,omitzero"`
+}
+
+// Paths is a list of paths. JSON may have a single path as a string.
+type Paths []string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (p *Paths) UnmarshalJSON(b []byte) error {
+	var one string
+	if json.Unmarshal(b, &one) == nil {
+		*p = Paths{one}
+		return nil
+	}
+	if json.Unmarshal(b, (*[]string)(p)) != nil {
+		return errors.New("must be a string or a list of strings")
+	}
+	return nil
+}
+
+// RestoreResult is the result of a restore.
+type RestoreResult struct {
+	DurationMS int64 `json:"duration_ms"`
+	// Index is the index of the restored state.
+	Index  uint64      `json:"index"`
+	Backup BackupInfo  `json:"backup"`
+	ACL    RestoredACL `json:"acl"`
+}
+
+// RestoredACL describes the tokens and policies of a restored backup.
+type RestoredACL struct {
+	// Tokens and Policies are the numbers in the backup.
+	Tokens   uint64 `json:"tokens"`
+	Policies uint64 `json:"policies"`
+	// Restored is false if the cluster has kept its own tokens and policies.
+	Restored bool `json:"restored"`
+}

@@ -1,0 +1,77 @@
+package wire
+
+import "encoding/json"
+
+// PrefixDeleted is the response to DELETE /kv.
+type PrefixDeleted struct {
+	Deleted uint64 `json:"deleted"`
+	Index   uint64 `json:"index"`
+}
+
+// BatchItems is the body of POST /batch/set. An Item is a string or an EncodedValue. Names in JSON
+// are text, so all keys are in base64 if one is not UTF-8.
+type BatchItems[Item any] struct {
+	Items        map[string]Item `json:"items"`
+	KeysEncoding string          `json:"keys_encoding,omitempty"`
+}
+
+// BatchKeys is the body of POST /batch/get and POST /batch/delete.
+type BatchKeys struct {
+	Keys         []string `json:"keys"`
+	KeysEncoding string   `json:"keys_encoding,omitempty"`
+}
+
+// BatchSet is the response to POST /batch/set.
+type BatchSet struct {
+	Message     string `json:"message"`
+	Count       int    `json:"count"`
+	ModifyIndex uint64 `json:"modify_index"`
+}
+
+// BatchDeleted is the response to POST /batch/delete. Deleted is the number of keys that existed.
+type BatchDeleted struct {
+	Message string `json:"message"`
+	Count   int    `json:"count"`
+	Deleted int    `json:"deleted"`
+}
+
+// Txn is the body of POST /txn.
+type Txn struct {
+	Compare []Compare `json:"compare,omitempty"`
+	Then    []Op      `json:"then,omitempty"`
+	Else    []Op      `json:"else,omitempty"`
+}
+
+// Compare is a condition of a transaction.
+type Compare struct {
+	EncodedKey
+	Target string `json:"target"`
+	Op     string `json:"op"`
+	// Value is a string, a number or a boolean, depending on Target.
+	Value    json.RawMessage `json:"value"`
+	Encoding string          `json:"encoding,omitempty"`
+}
+
+// Op is an operation of a transaction.
+type Op struct {
+	Op string `json:"op"`
+	EncodedKey
+	EncodedValue
+	CAS     *uint64  `json:"cas,omitempty"`
+	Flags   uint64   `json:"flags,omitzero"`
+	TTL     Duration `json:"ttl,omitzero"`
+	Session string   `json:"session,omitempty"`
+}
+
+// RolledBack is the response to POST /rollback. client.RollbackResult describes the fields.
+type RolledBack struct {
+	From         uint64       `json:"from"`
+	Restored     uint64       `json:"restored"`
+	Reverted     uint64       `json:"reverted"`
+	Deleted      uint64       `json:"deleted"`
+	Unchanged    uint64       `json:"unchanged"`
+	Skipped      uint64       `json:"skipped"`
+	Conflicts    uint64       `json:"conflicts"`
+	SkippedKeys  []EncodedKey `json:"skipped_keys"`
+	ConflictKeys []EncodedKey `json:"conflict_keys"`
+}

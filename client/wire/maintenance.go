@@ -1,0 +1,48 @@
+package wire
+
+// CompactRequest is the body of POST /admin/compact.
+type CompactRequest struct {
+	// DropHistory also removes all earlier versions, the Raft log and old snapshots. Reads,
+	// watches, rollbacks and incremental backups that need an earlier index then fail with the code
+	// compacted.
+	DropHistory bool `json:"drop_history"`
+}
+
+// CompactResult is the response to POST /admin/compact and POST /admin/gc.
+type CompactResult struct {
+	Message string    `json:"message"`
+	Before  DiskUsage `json:"before"`
+	// After is nil if the work continues in the background after ten minutes.
+	After          *DiskUsage `json:"after,omitzero"`
+	ReclaimedBytes int64      `json:"reclaimed_bytes"`
+	DurationMS     int64      `json:"duration_ms"`
+	// Hint is set if the history still takes much space, and says how to free it.
+	Hint string `json:"hint,omitzero"`
+}
+
+// ConfigRequest is the body of POST /admin/config.
+type ConfigRequest struct {
+	Persistence struct {
+		Enabled *bool   `json:"enabled,omitzero"`
+		Type    *string `json:"type,omitzero"`
+	} `json:"persistence"`
+}
+
+// ConfigResult is the response to POST /admin/config.
+type ConfigResult struct {
+	Message     string `json:"message"`
+	Persistence struct {
+		Enabled bool   `json:"enabled"`
+		Type    string `json:"type"`
+		DataDir string `json:"data_dir,omitzero"`
+	} `json:"persistence"`
+}
+
+// SyncResult describes the data that POST /admin/sync has written.
+type SyncResult struct {
+	DataDir     string `json:"data_dir"`
+	Index       uint64 `json:"index"`
+	NumKeys     uint64 `json:"num_keys"`
+	NumServices uint64 `json:"num_services"`
+	DurationMS  int64  `json:"duration_ms"`
+}

@@ -1,0 +1,20 @@
+package wire
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestUndoCommandQuotesThePrefix(t *testing.T) {
+	for prefix, want := range map[string]string{
+		"":          `--all`,
+		"app/a-1.b": `--prefix app/a-1.b`,
+		"~/*":       `--prefix '~/*'`,
+		"it's $(ü)": `--prefix 'it'\''s $(ü)'`,
+		"a\n":       `--prefix $'a\012'`,
+		"\xff1'\\":  `--prefix $'\3771\047\134'`,
+	} {
+		require.Equal(t, "konsul kv rollback "+want+" --to 7 --token-file 'a b'", UndoCommand(prefix, 7, "--token-file", "a b"))
+	}
+}

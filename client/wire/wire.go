@@ -1,0 +1,24 @@
+// Package wire has the requests and responses of Konsul's HTTP API, as docs/http-api.md defines
+// them. The server and the client share these types. It imports only the standard library.
+package wire
+
+import (
+	"errors"
+	"time"
+)
+
+// Duration is a duration in Go's format, such as "1m30s". It is not negative.
+type Duration time.Duration
+
+// MarshalText implements encoding.TextMarshaler.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *Duration) UnmarshalText(text []byte) error {
+	parsed, err := time.ParseDuration(string(text))
+	if err != nil || parsed < 0 {
+		return errors.New(`must be a duration such as "30s", and not negative`)
+	}
+	*d = Duration(parsed)
+	return nil
+}

@@ -1,0 +1,75 @@
+package catalog
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// register keeps the record of this node up to date. The state may lag: then the proposal does not
+// apply, and register runs again when the missing change arrives.
+func (c *Catalog) register(v view) ([]proposal, trigger, error) {
+	members, err := c.members()
+	if err != nil || !slices.Contains(members, c.node.NodeID()) { // a node that was removed must not register itself again
+		return nil, retry, err
+	}
+	have := v.registered(c.node.NodeID())
+	want := c.self(v, have)
+	next := trigger{changes: []fsm.Filter{{Nodes: true}}}
+	if have != nil && proto.Equal(have, want) {
+		return nil, next, nil
+	}
+	return []proposal{setNode(have, want)}, next, nil
+}
+
+// members returns the ids of the cluster's members.
+func (c *Catalog) members() (ids []string, err error) {
+	servers, err := c.node.Servers()
+	for _, s := range servers {
+		ids = append(ids, s.ID)
+	}
+	return ids, err
+}
+
+// self returns the record that this node should have. have is the one that it has, or nil.
+func (c *Catalog) self(v view, have *record.Node) *record.Node {
+	id := c.node.NodeID()
+	host, _, _ := net.SplitHostPort(c.node.Addr())
+	want := &record.Node{Id: id, Name: c.cfg.Name, Address: cmp.Or(host, "127.0.0.1"), Uuid: uuidOf(id), Member: true}
+	if record.NamesShared(want.Name) || taken(v, have, id, want.Name) {
+		suffix := "-" + id
+		want.Name = strings.ToValidUTF8(want.Name[:min(len(want.Name), max(keys.MaxNameLen-len(suffix), 0))], "") + suffix
+		want.Name = want.Name[max(len(want.Name)-keys.MaxNameLen, 0):]
+	}
+	want.Meta = record.PairsOf(c.cfg.Meta)
+	want.CreateIndex, want.ModifyIndex = have.GetCreateIndex(), have.GetModifyIndex()
+	want.Lost = have.GetMember() && have.Lost // only the leader sets Lost
+	return want
+}
+
+// taken reports whether another node has the name. If two nodes took it at the same time, the first
+// one keeps it.
+func taken(v view, have *record.Node, id, name string) bool {
+	return slices.ContainsFunc(slices.Collect(v.NodesNamed(name)), func(n *record.Node) bool {
+		return !keys.SameName(n.Id, id) && (have == nil || have.Name != name || n.CreateIndex < have.CreateIndex)
+	})
+}
+
+// uuidOf returns a node's id if that is a UUID in the usual form of 36 characters. Otherwise it
+// derives a UUID from the id.
+func uuidOf(id string) string {
+	if parsed, err := uuid.Parse(id); err == nil && len(id) == 36 {
+		return parsed.String()
+	}
+	sum := sha256.Sum256([]byte("konsul node " + id))
+	return uuid.UUID(sum[:16]).String()
+}

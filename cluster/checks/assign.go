@@ -1,0 +1,89 @@
+package checks
+
+import (
+	"hash/fnv"
+	"net"
+	"slices"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// members has the folded ids of the living members. All members derive it from the replicated
+// state, so they agree on who runs a check without a message.
+type members []string
+
+// living returns the members that are not lost. self counts until it has a record.
+func living(state *registry.State, self string) (m members) {
+	for n := range state.Members() {
+		if n.Member && !n.Lost {
+			m = append(m, keys.Fold(n.Id))
+		}
+	}
+	if !state.Node(self).Registered() {
+		m = append(m, keys.Fold(self))
+	}
+	slices.Sort(m)
+	return m
+}
+
+// runner returns the member that runs a check of o: its home if that is a living member, and
+// otherwise the member with the highest score. So a change of the members moves only the checks of
+// the member that comes or goes (rendezvous hashing).
+func (m members) runner(o owner, home string) (id string) {
+	if home = keys.Fold(home); slices.Contains(m, home) {
+		return home
+	}
+	var highest uint64
+	for _, member := range m {
+		if s := score(member, o); s >= highest {
+			id, highest = member, s
+		}
+	}
+	return id
+}
+
+// score is the same in every process and version.
+func score(member string, o owner) uint64 {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(member + "/" + o.node + "/" + o.service + "/" + o.instance))
+	// FNV alone spreads similar ids unevenly. This is the finalizer of SplitMix64.
+	x := h.Sum64()
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+// unreachable returns the result of a check that only its home can run, because the target is on
+// that machine's loopback interface. An instance that sends heartbeats is alive and keeps its
+// status.
+func (t *task) unreachable() (res result, ok bool) {
+	if keys.SameName(t.home.node, t.r.node.NodeID()) || !t.check.OnLoopback() || t.r.sameMachine(t.home.node) {
+		return result{}, false
+	}
+	res.output = notChecked + "only node " + t.home.node + " can run this check, and the leader does not reach it"
+	if !t.home.heartbeats {
+		res.status = record.Status_CRITICAL
+	}
+	return res, true
+}
+
+// sameMachine reports whether a node has the same loopback interface as this one, judging by
+// their addresses.
+func (r *Runner) sameMachine(node string) bool {
+	servers, err := r.node.Servers()
+	if err != nil {
+		return false
+	}
+	var mine, other string
+	for _, s := range servers {
+		switch host, _, _ := net.SplitHostPort(s.Address); keys.Fold(s.ID) {
+		case keys.Fold(r.node.NodeID()):
+			mine = host
+		case keys.Fold(node):
+			other = host
+		}
+	}
+	return mine == other || record.Loopback(mine)
+}

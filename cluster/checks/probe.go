@@ -1,0 +1,249 @@
+package checks
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+const (
+	// maxRedirects bounds the redirects of a run. They are followed only within the original
+	// host: a service must not send this node elsewhere.
+	maxRedirects = 3
+	// maxHeaderBytes bounds the headers of a response.
+	maxHeaderBytes = 64 << 10
+)
+
+// result is the outcome of one run of a check.
+type result struct {
+	status record.Status // or unknown
+	output string
+	// noResponse is set if the service neither responded nor refused the connection.
+	noResponse bool
+}
+
+// prober runs checks. It does not reuse connections.
+type prober struct {
+	resolver *net.Resolver // nil = the default
+	dial     func(ctx context.Context, c *record.Check, addr string) (net.Conn, error)
+}
+
+func newProber() *prober {
+	// Read the root certificates now, while files can be opened. A process reads them only
+	// once.
+	_, _ = x509.SystemCertPool()
+	p := new(prober)
+	p.dial = p.dialTCP
+	return p
+}
+
+var errConfined = errors.New("a check connects to this address only if a token with checks: write has registered it")
+
+// dialTCP tests the addresses of a confined check after the host name is resolved.
+func (p *prober) dialTCP(ctx context.Context, c *record.Check, addr string) (net.Conn, error) {
+	d := net.Dialer{Resolver: p.resolver}
+	if c.Confined {
+		d.Control = func(_, resolved string, _ syscall.RawConn) error {
+			if to, err := netip.ParseAddrPort(resolved); err != nil || !command.MayConnect(c.Host(), to.Addr()) {
+				return errConfined
+			}
+			return nil
+		}
+	}
+	return d.DialContext(ctx, "tcp", addr)
+}
+
+// probe is one run of a check.
+type probe struct {
+	*prober
+	ctx   context.Context
+	check *record.Check
+	what  string // the start of the output
+	// unresolved is set while the run waits for a name server. When ctx ends, the error of an HTTP
+	// client does not show that.
+	unresolved atomic.Bool
+}
+
+// run runs a check once, until ctx ends at the latest.
+func (p *prober) run(ctx context.Context, c *record.Check) result {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r := &probe{prober: p, check: c}
+	r.ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) { r.unresolved.Store(true) },
+		DNSDone:  func(d httptrace.DNSDoneInfo) { r.unresolved.Store(d.Err != nil && isLocalFailure(d.Err)) },
+	})
+	switch c.Kind {
+	case record.Check_HTTP:
+		return r.request()
+	case record.Check_TCP:
+		return r.connect()
+	case record.Check_GRPC:
+		return r.call()
+	}
+	return critical(fmt.Sprintf("nodes do not run checks of kind %d", c.Kind))
+}
+
+// open returns a connection that ends with the run. It ignores the context of an HTTP transport,
+// with which a dial and a TLS handshake outlive their request.
+func (r *probe) open(_ context.Context, _, addr string) (net.Conn, error) {
+	conn, err := r.dial(r.ctx, r.check, addr)
+	if err == nil {
+		context.AfterFunc(r.ctx, func() { _ = conn.Close() })
+	}
+	return conn, err
+}
+
+func (r *probe) tlsConfig() *tls.Config {
+	return &tls.Config{ServerName: cmp.Or(r.check.TlsServerName, r.check.Host()), InsecureSkipVerify: r.check.TlsSkipVerify}
+}
+
+func (r *probe) transport() *http.Transport {
+	return &http.Transport{
+		Proxy:                  nil, // the check tests the service, not this node's proxy
+		DialContext:            r.open,
+		TLSClientConfig:        r.tlsConfig(),
+		DisableKeepAlives:      true,
+		DisableCompression:     true,
+		MaxResponseHeaderBytes: maxHeaderBytes,
+	}
+}
+
+// checkRedirect follows a redirect only to the same host and port. The scheme implies a port.
+func checkRedirect(req *http.Request, via []*http.Request) error {
+	if first := via[0].URL; len(via) > maxRedirects || req.URL.Host != first.Host || req.URL.Scheme != first.Scheme {
+		return http.ErrUseLastResponse
+	}
+	return nil
+}
+
+func critical(output string) result {
+	return result{status: record.Status_CRITICAL, output: command.CutOutput(output)}
+}
+
+// failed returns the result of a run that ended with an error.
+func (r *probe) failed(err error) result {
+	output := r.what + ": " + r.cause(err)
+	if r.unresolved.Load() || isLocalFailure(err) {
+		return result{output: command.CutOutput(notChecked + output)}
+	}
+	res := critical(output)
+	res.noResponse = !errors.Is(err, syscall.ECONNREFUSED)
+	return res
+}
+
+// cause describes an error without the request, which may have secrets. Errors of HTTP and TLS
+// quote the target's data, so a confined check shows only those of the network.
+func (r *probe) cause(err error) string {
+	if u, ok := errors.AsType[*url.Error](err); ok {
+		err = u.Err
+	}
+	network, ofNetwork := errors.AsType[*net.OpError](err)
+	_, ofCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	switch {
+	case r.ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded):
+		return "no response within the check's timeout"
+	case !r.check.Confined:
+		return err.Error()
+	case ofNetwork:
+		return network.Error()
+	case ofCertificate:
+		return "the certificate is not valid for this check"
+	}
+	return "the response is not valid"
+}
+
+// responded returns the result of a response. A confined check does not show the target's text.
+func (r *probe) responded(status record.Status, summary, text string) result {
+	output := r.what + ": " + strings.TrimSpace(summary)
+	if text = strings.TrimSpace(text); text != "" && !r.check.Confined {
+		output += ": " + text
+	}
+	return result{status: status, output: command.CutOutput(output)}
+}
+
+// newRequest returns a request with the headers of the check. The headers and the body may be
+// secret, so no output contains them.
+func (r *probe) newRequest(method, target string, body []byte) (*http.Request, error) {
+	req, err := http.NewRequestWithContext(r.ctx, method, target, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("User-Agent", "konsul-check")
+	for _, h := range r.check.Headers {
+		req.Header[http.CanonicalHeaderKey(h.Name)] = h.Values
+	}
+	// The node sends the request for a client. With this header, its own API does not take the
+	// request for one from a user of its machine.
+	req.Header["Via"] = append(slices.Clip(req.Header["Via"]), "1.1 konsul-check")
+	req.Host = cmp.Or(req.Header.Get("Host"), req.Host)
+	return req, nil
+}
+
+func (r *probe) request() result {
+	method := cmp.Or(r.check.Method, http.MethodGet)
+	r.what = method + " " + command.ShownTarget(r.check.Target)
+	req, err := r.newRequest(method, r.check.Target, []byte(r.check.Body))
+	if err != nil {
+		return r.failed(err)
+	}
+	resp, err := (&http.Client{Transport: r.transport(), CheckRedirect: checkRedirect}).Do(req)
+	if err != nil {
+		return r.failed(err)
+	}
+	defer resp.Body.Close()
+	var body []byte
+	if resp.StatusCode != http.StatusSwitchingProtocols { // the data that follows is not a body
+		// The status counts even if reading the body fails.
+		body, _ = io.ReadAll(io.LimitReader(resp.Body, command.MaxCheckOutput))
+	}
+	return r.responded(httpStatus(resp.StatusCode), statusLine(resp), string(body))
+}
+
+func statusLine(resp *http.Response) string {
+	return fmt.Sprintf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+}
+
+func httpStatus(code int) record.Status {
+	switch {
+	case code >= 200 && code <= 299:
+		return record.Status_PASSING
+	case code == http.StatusTooManyRequests:
+		return record.Status_WARNING
+	}
+	return record.Status_CRITICAL
+}
+
+func (r *probe) connect() result {
+	r.what = "connecting to " + r.check.Target
+	conn, err := r.open(r.ctx, "tcp", r.check.Target)
+	if err != nil {
+		return r.failed(err)
+	}
+	if r.check.Tls {
+		secure := tls.Client(conn, r.tlsConfig())
+		if err := secure.HandshakeContext(r.ctx); err != nil {
+			return r.failed(err)
+		}
+		conn = secure
+	}
+	_ = conn.Close()
+	return result{status: record.Status_PASSING, output: command.CutOutput("connected to " + r.check.Target)}
+}

@@ -1,0 +1,187 @@
+// Package checks runs this member's share of the active checks of services and nodes, and
+// replicates changes of their status. DESIGN.md has the details.
+package checks
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// Node is the part of the node that the runner uses; *raftstore.Store implements it.
+type Node interface {
+	NodeID() string
+	FSM() *fsm.FSM
+	// Ready returns nil when the node has applied everything that was committed at the time of
+	// the call.
+	Ready(ctx context.Context) error
+	Leader() (id, addr string, ok bool)
+	Servers() ([]raftstore.Server, error)
+	// Apply replicates a command.
+	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+}
+
+const (
+	// minSlots and maxSlots bound how many checks run at the same time, separately for checks that
+	// were fast and checks that were slow in their last run. Further checks wait.
+	minSlots, maxSlots = 64, 512
+	// slowRun is the duration of a run from which its check counts as slow.
+	slowRun = time.Second
+	// proposals is the maximum number of status changes in flight.
+	proposals = 16
+	// proposalTime bounds the wait for one proposal.
+	proposalTime = 10 * time.Second
+	// soon bounds the delay of the first run of a newly registered check, and of the next run
+	// after a change could not be replicated.
+	soon = time.Second
+)
+
+// Runner runs checks from Start to Close.
+type Runner struct {
+	node  Node
+	log   hclog.Logger
+	probe func(ctx context.Context, c *record.Check) result
+
+	metrics *metrics
+	ctx     context.Context // cancelled by Close
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	run     chan struct{} // a token for each running check
+	slow    chan struct{} // the same for checks that were slow in their last run
+	send    chan struct{} // a token for each proposal
+
+	mu      sync.Mutex
+	closed  bool
+	tasks   map[owner]map[string]*task // by check id
+	members members
+	warned  time.Time // when this node last logged that it cannot run checks
+}
+
+// owner identifies the service instance or the node that checks belong to. node and service
+// are folded (keys.Fold). With node, instance is the id of the node's check.
+type owner struct{ node, service, instance string }
+
+// home describes where checks were registered.
+type home struct {
+	// node is the node of the owner. In a task it is Check.Member if the check has one.
+	node string
+	// heartbeats is set for an instance with a TTL, which is alive as long as it is registered.
+	heartbeats bool
+}
+
+// Start waits until the node is ready, follows the state and runs its checks. It opens at most
+// twice as many connections at a time as slots, which is limited to the range from 64 to 512.
+// Metrics are registered with reg if it is not nil.
+func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) (*Runner, error) {
+	r := newRunner(node, log, slots, newProber().run)
+	var err error
+	if r.metrics, err = newMetrics(r, reg); err != nil {
+		return nil, err
+	}
+	r.start()
+	return r, nil
+}
+
+func (r *Runner) start() { r.wg.Go(r.follow) }
+
+func newRunner(node Node, log hclog.Logger, slots int, probe func(context.Context, *record.Check) result) *Runner {
+	slots = min(max(slots, minSlots), maxSlots)
+	r := &Runner{node: node, log: log.Named("checks"), probe: probe,
+		run: make(chan struct{}, slots), slow: make(chan struct{}, slots), send: make(chan struct{}, proposals), tasks: make(map[owner]map[string]*task),
+		members: members{keys.Fold(node.NodeID())}}
+	r.metrics, _ = newMetrics(r, nil)
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	return r
+}
+
+// Close stops all checks and waits for them to end. Call it before the node is closed.
+func (r *Runner) Close() {
+	r.mu.Lock()
+	r.closed = true
+	for _, tasks := range r.tasks {
+		for _, t := range tasks {
+			t.end()
+		}
+	}
+	r.tasks = nil
+	r.mu.Unlock()
+	r.cancel()
+	r.wg.Wait()
+	r.metrics.unregister()
+}
+
+// Count returns the number of checks that this node runs.
+func (r *Runner) Count() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := 0
+	for _, tasks := range r.tasks {
+		n += len(tasks)
+	}
+	return n
+}
+
+// set replaces the tasks of o by those checks in list that this member runs. The first run of a new
+// check is at a random time within spread or its interval, whichever is shorter.
+func (r *Runner) set(o owner, h home, list []*record.Check, spread time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return
+	}
+	have := r.tasks[o]
+	next := make(map[string]*task, len(list))
+	for _, c := range list {
+		h := home{cmp.Or(c.Member, h.node), h.heartbeats}
+		if !c.Active() || !keys.SameName(r.members.runner(o, h.node), r.node.NodeID()) {
+			continue
+		}
+		t := have[c.Id]
+		if t != nil && t.home == h && sameCheck(t.check, c) {
+			delete(have, c.Id)
+			t.is(c)
+		} else {
+			t = r.newTask(o, h, c, spread)
+		}
+		next[c.Id] = t
+	}
+	for _, t := range have {
+		t.end()
+	}
+	if len(next) == 0 {
+		delete(r.tasks, o)
+		return
+	}
+	r.tasks[o] = next
+}
+
+// sameCheck reports whether a running check can continue with the new definition.
+func sameCheck(a, b *record.Check) bool {
+	return a.CreateIndex == b.CreateIndex && a.SameDefinition(b)
+}
+
+// propose replicates a result.
+func (r *Runner) propose(ctx context.Context, u *command.CheckUpdate) (*command.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposalTime)
+	defer cancel()
+	return r.node.Apply(ctx, command.Type_TYPE_CHECK_UPDATE, u, "")
+}
+
+func jitter(within time.Duration) time.Duration {
+	if within <= 0 {
+		return 0
+	}
+	return rand.N(within)
+}

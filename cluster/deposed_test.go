@@ -1,0 +1,22 @@
+package cluster
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// deposed is the store of a former leader, which gets a read index from the next one.
+type deposed struct{ *simStore }
+
+func (deposed) ReadIndex(context.Context) (uint64, error) { return 1, nil }
+
+// A leader that was paused has a configuration without the nodes that joined meanwhile.
+func TestADeposedLeaderConfirmsNoRemoval(t *testing.T) {
+	m := &Manager{store: deposed{&simStore{id: "n1"}}}
+	_, err := m.confirmRemoved(t.Context(), "n4")
+	require.ErrorIs(t, err, raftstore.ErrNotLeader)
+}

@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var (
+	toleranceDesc = prometheus.NewDesc("konsul_cluster_failure_tolerance",
+		"How many more voters may fail before the cluster refuses writes, as this node sees it.", nil, nil)
+	availableDesc = prometheus.NewDesc("konsul_cluster_voter_available",
+		"1 if a voter responds to this node, is healthy and has free space.", []string{"voter"}, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (*Manager) Describe(ch chan<- *prometheus.Desc) {
+	ch <- toleranceDesc
+	ch <- availableDesc
+}
+
+// Collect implements prometheus.Collector. It asks the members, for at most a second. A node that
+// is not a member has no samples.
+func (m *Manager) Collect(ch chan<- prometheus.Metric) {
+	if !m.Joined() {
+		return
+	}
+	peers := m.Peers(context.Background())
+	ch <- prometheus.MustNewConstMetric(toleranceDesc, prometheus.GaugeValue, float64(FailureTolerance(peers)))
+	for _, p := range peers {
+		if !p.Voter {
+			continue
+		}
+		available := 0.0
+		if p.Available() {
+			available = 1
+		}
+		ch <- prometheus.MustNewConstMetric(availableDesc, prometheus.GaugeValue, available, p.ID)
+	}
+}

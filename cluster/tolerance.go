@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// ErrVotersUnavailable means that the cluster tolerates fewer failures than its size allows.
+var ErrVotersUnavailable = errors.New("not all voters are available")
+
+// FailureTolerance returns how many more voters may fail before the cluster refuses writes. It is
+// also 0 if the available voters are not a majority.
+func FailureTolerance(peers []Peer) int {
+	all, available := 0, 0
+	for _, p := range peers {
+		if p.Voter {
+			all++
+			if p.Available() {
+				available++
+			}
+		}
+	}
+	return max(available-(all/2+1), 0)
+}
+
+// CheckVoters returns nil if all voters are available. Otherwise it returns ErrVotersUnavailable,
+// with the name of each unavailable voter and its repair.
+func CheckVoters(peers []Peer) error {
+	var faults []string
+	for _, p := range peers {
+		switch {
+		case !p.Voter || p.Available():
+		case p.Diverged:
+			faults = append(faults, p.ID+" has diverged: stop it and run `konsul cluster reset` on its data directory")
+		case p.DiskFull:
+			faults = append(faults, p.ID+" has a full disk: free space on it")
+		case p.Unreachable:
+			faults = append(faults, fmt.Sprintf("%s is unreachable: start it, or remove it with `konsul cluster leave %[1]s`", p.ID))
+		default:
+			faults = append(faults, fmt.Sprintf("%s does not follow the leader: see `konsul cluster status --http-addr %s`", p.ID, p.APIAddress))
+		}
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w, and the failure tolerance is %d; %s", ErrVotersUnavailable, FailureTolerance(peers), strings.Join(faults, "; "))
+}

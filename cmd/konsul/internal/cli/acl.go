@@ -1,0 +1,308 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+)
+
+// ACLCommand returns `konsul acl`. resetACL lets a stopped node allow one more bootstrap; nil =
+// there is no --reset.
+func ACLCommand(resetACL func(dataDir string) error) *cobra.Command {
+	f := &kvFlags{}
+	cmd := group("acl", "Manage tokens and policies",
+		"Manage tokens and policies, for clusters with acl.enabled. A policy is a named set of rules. A token has\n"+
+			"policies, and a secret that clients send, from a file that --token-file or "+envTokenFile+" names.",
+		aclBootstrap(f, resetACL), aclSelf(f), aclCheck(f), tokenCommand(f), policyCommand(f))
+	f.register(cmd, defaultTimeout)
+	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
+	return cmd
+}
+
+func aclBootstrap(f *kvFlags, resetACL func(dataDir string) error) *cobra.Command {
+	var reset bool
+	var dataDir, out string
+	cmd := &cobra.Command{
+		Use:   "bootstrap",
+		Short: "Create the first management token",
+		Long: "Create the first management token, which may do everything, and write its secret to the file of --out, or to\n" +
+			"standard output. This works once per cluster, without a token, on a machine where a node runs.\n\n" +
+			"If all management tokens are lost: stop a node, run the command with --reset and the node's --data-dir,\n" +
+			"start the node, and bootstrap again. Other tokens and all policies stay.",
+		Example: "  konsul acl bootstrap --out admin.token\n  konsul acl self --token-file admin.token",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if reset != (dataDir != "") {
+				return usage(cmd, "--reset and --data-dir must be used together")
+			}
+			if reset {
+				if err := resetACL(dataDir); err != nil {
+					return explain("acl bootstrap --reset", err)
+				}
+				return f.done(cmd, map[string]any{"data_dir": dataDir}, "Start the node, then run `konsul acl bootstrap` on its machine.")
+			}
+			f.noToken = true // KONSUL_TOKEN_FILE may name the file that is to be written
+			return f.run(cmd, "acl bootstrap", func(c *client.Client) error {
+				return f.issue(cmd, out, func() (client.Token, error) { return firstToken(cmd, c) })
+			})
+		},
+	}
+	secretFlag(cmd, &out)
+	if resetACL != nil {
+		cmd.Flags().BoolVar(&reset, "reset", false, "allow one more bootstrap, from a stopped node")
+		cmd.Flags().StringVar(&dataDir, "data-dir", "", "with --reset: the stopped node's data directory")
+	}
+	return cmd
+}
+
+func firstToken(cmd *cobra.Command, c *client.Client) (client.Token, error) {
+	token, err := c.BootstrapACL(cmd.Context())
+	if errors.Is(err, client.ErrForbidden) { // the error is not about a token
+		text := "acl bootstrap: " + Reason(err) + "; run the command on that machine, with --http-addr localhost"
+		err = &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
+	}
+	return token, err
+}
+
+func aclSelf(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:     "self",
+		Short:   "Show what your own token may do",
+		Example: "  konsul acl self\n  konsul acl self --token-file app.token --json",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd, "acl self", func(c *client.Client) error {
+				own, err := c.Self(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), own)
+				}
+				err = printTokens(cmd.OutOrStdout(), []client.Token{own.Token})
+				for _, name := range own.Token.Policies {
+					if err == nil {
+						err = printRules(cmd.OutOrStdout(), name, own.Rules[name])
+					}
+				}
+				return err
+			})
+		},
+	}
+}
+
+// resources are the subjects of rules; the first two have names.
+var resources = []string{"keys", "services", "sessions", "checks", "cluster", "data", "acl"}
+
+func aclCheck(f *kvFlags) *cobra.Command {
+	var token string
+	cmd := &cobra.Command{
+		Use:   "check RESOURCE [NAME] LEVEL",
+		Short: "Check whether a token has a permission, and why",
+		Long: "Check whether a token has a permission, and show which rule decides. RESOURCE is one of " + strings.Join(resources, ", ") + ";\n" +
+			"keys and services have a NAME. LEVEL is list, read or write. Exits with 0 if it is allowed, 1 if not.",
+		Example: "  konsul acl check keys app/config write\n  konsul acl check cluster read --id backup",
+		Args:    args(2, 3),
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			if len(args) == 0 {
+				return resources, cobra.ShellCompDirectiveNoFileComp
+			}
+			return []string{"list", "read", "write"}, cobra.ShellCompDirectiveNoFileComp
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			check := client.AccessCheck{Token: token, Resource: args[0], Level: client.Level(args[len(args)-1])}
+			named := slices.Contains(resources[:2], check.Resource)
+			if named != (len(args) == 3) {
+				return usage(cmd, "NAME is required for keys and services, and not allowed for other resources")
+			}
+			if named {
+				check.Name = args[1]
+			}
+			return f.run(cmd, "acl check", func(c *client.Client) error {
+				decision, err := c.CheckAccess(cmd.Context(), check)
+				if err != nil {
+					return err
+				}
+				text := "allowed: "
+				if !decision.Allowed {
+					text = "not allowed: "
+				}
+				if err := f.done(cmd, map[string]any{"allowed": decision.Allowed, "because": decision.Because}, text+decision.Because); err != nil || decision.Allowed {
+					return err
+				}
+				return &ExitError{Code: exitFailed}
+			})
+		},
+	}
+	cmd.Flags().StringVar(&token, "id", "", "id of the token (default: your own token)")
+	return cmd
+}
+
+func tokenCommand(f *kvFlags) *cobra.Command {
+	return group("token", "Create, list, rotate and delete tokens", "Create, list, rotate and delete tokens. Secrets are "+
+		"shown once, when they are created.",
+		tokenCreate(f), tokenList(f), tokenGet(f), tokenRotate(f), tokenDelete(f))
+}
+
+func tokenCreate(f *kvFlags) *cobra.Command {
+	var spec client.TokenSpec
+	var out string
+	cmd := &cobra.Command{
+		Use:   "create --policy POLICY",
+		Short: "Create a token",
+		Long: "Create a token, and write its secret to the file of --out, or as the only text on standard output. The\n" +
+			"policies management, which allows everything, and read-only always exist; `konsul acl policy set`\n" +
+			"creates others.",
+		Example: "  konsul acl token create --policy app --id web-1 --out web-1.token\n" +
+			"  konsul acl token create --policy read-only --expires-in 24h --description 'Alice, on call'",
+		Args: args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if len(spec.Policies) == 0 {
+				return usage(cmd, "--policy is required: a token without a policy has no permissions")
+			}
+			if cmd.Flags().Changed("expires-in") && spec.ExpiresIn <= 0 {
+				return usage(cmd, "--expires-in %v: it must be more than 0", spec.ExpiresIn)
+			}
+			return f.run(cmd, "acl token create", func(c *client.Client) error {
+				return f.issue(cmd, out, func() (client.Token, error) { return c.CreateToken(cmd.Context(), spec) })
+			})
+		},
+	}
+	secretFlag(cmd, &out)
+	cmd.Flags().StringSliceVar(&spec.Policies, "policy", nil, "a policy of the token; may be repeated")
+	cmd.Flags().StringVar(&spec.ID, "id", "", "id of the token, which logs show (default: a random one)")
+	cmd.Flags().StringVar(&spec.Description, "description", "", "what the token is for")
+	cmd.Flags().DurationVar(&spec.ExpiresIn, "expires-in", 0, "how long it is valid (default: until it is deleted)")
+	if err := cmd.RegisterFlagCompletionFunc("policy", completePolicies(f)); err != nil {
+		panic(err) // no such flag: a bug in this package
+	}
+	return cmd
+}
+
+func tokenList(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the tokens",
+		Example: "  konsul acl token list",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd, "acl token list", func(c *client.Client) error {
+				tokens, err := c.Tokens(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), map[string]any{"tokens": list0(tokens)})
+				}
+				return printTokens(cmd.OutOrStdout(), tokens)
+			})
+		},
+	}
+}
+
+func printTokens(out io.Writer, tokens []client.Token) error {
+	if len(tokens) == 0 {
+		return nil
+	}
+	rows := [][]string{{"ID", "POLICIES", "EXPIRES IN", "DESCRIPTION"}}
+	for _, t := range tokens {
+		expires := "-"
+		if t.ExpiresIn > 0 {
+			expires = t.ExpiresIn.Round(time.Second).String()
+		}
+		rows = append(rows, []string{t.ID, dash(strings.Join(t.Policies, ", ")), expires, readable([]byte(t.Description))})
+	}
+	return table(out, rows)
+}
+
+func tokenGet(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:               "get ID",
+		Short:             "Show a token, without its secret",
+		Example:           "  konsul acl token get web-1",
+		Args:              args(1, 1),
+		ValidArgsFunction: completeTokens(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.run(cmd, "acl token get "+readable([]byte(args[0])), func(c *client.Client) error {
+				token, err := c.Token(cmd.Context(), args[0])
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), token)
+				}
+				return printTokens(cmd.OutOrStdout(), []client.Token{token})
+			})
+		},
+	}
+}
+
+func tokenRotate(f *kvFlags) *cobra.Command {
+	var out string
+	cmd := &cobra.Command{
+		Use:   "rotate ID",
+		Short: "Replace the secret of a token",
+		Long: "Replace the secret of a token, and write the new one to the file of --out, or to standard output. The old one is\n" +
+			"invalid at once: to change clients without an interruption, create another token with the same policies, and\n" +
+			"delete this one at the end.",
+		Example:           "  konsul acl token rotate web-1 --out web-1.token",
+		Args:              args(1, 1),
+		ValidArgsFunction: completeTokens(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.run(cmd, "acl token rotate "+readable([]byte(args[0])), func(c *client.Client) error {
+				return f.issue(cmd, out, func() (client.Token, error) { return c.RotateToken(cmd.Context(), args[0]) })
+			})
+		},
+	}
+	secretFlag(cmd, &out)
+	return cmd
+}
+
+func tokenDelete(f *kvFlags) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "delete ID",
+		Short: "Delete a token",
+		Long: "Delete a token. Its requests are refused at once, and its watches end. If it is the last one that may manage\n" +
+			"tokens, the command asks for confirmation; use --yes in scripts.",
+		Example:           "  konsul acl token delete web-1",
+		Args:              args(1, 1),
+		ValidArgsFunction: completeTokens(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			what := "acl token delete " + readable([]byte(args[0]))
+			if !yes {
+				if err := f.confirmLockout(cmd, what, func(m *managers) {
+					m.tokens = slices.DeleteFunc(m.tokens, func(t client.Token) bool { return t.ID == args[0] })
+				}); err != nil {
+					return err
+				}
+			}
+			return f.run(cmd, what, func(c *client.Client) error {
+				if err := c.DeleteToken(cmd.Context(), args[0]); err != nil {
+					return err
+				}
+				return f.done(cmd, map[string]any{"id": args[0]}, args[0]+" is deleted")
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt, even if no other token may manage tokens")
+	return cmd
+}
+
+// completeTokens completes the ids of tokens.
+func completeTokens(f *kvFlags) cobra.CompletionFunc {
+	return completeFirst(f, func(ctx context.Context, c *client.Client) (ids []string, _ error) {
+		tokens, err := c.Tokens(ctx)
+		for _, t := range tokens {
+			ids = append(ids, cobra.CompletionWithDesc(t.ID, t.Description))
+		}
+		return ids, err
+	})
+}

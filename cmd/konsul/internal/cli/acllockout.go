@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+)
+
+const lockout = "after this no token may manage tokens and policies: none can be created, changed or deleted. " +
+	"To regain access, stop a node and run `konsul acl bootstrap --reset` there"
+
+// managers has the tokens and policies that determine which tokens may manage tokens and policies.
+type managers struct {
+	tokens []client.Token
+	levels map[string]client.Level // of the resource acl, by policy
+}
+
+func readManagers(cmd *cobra.Command, c *client.Client) (m managers, err error) {
+	if m.tokens, err = c.Tokens(cmd.Context()); err != nil {
+		return m, err
+	}
+	policies, err := c.Policies(cmd.Context())
+	m.levels = make(map[string]client.Level, len(policies))
+	for _, p := range policies {
+		m.levels[p.Name] = p.Rules.ACL
+	}
+	return m, err
+}
+
+// none reports whether no token may manage tokens. Among the policies of a token deny wins.
+func (m *managers) none() bool {
+	return !slices.ContainsFunc(m.tokens, func(t client.Token) bool {
+		has := func(level client.Level) bool {
+			return slices.ContainsFunc(t.Policies, func(name string) bool { return m.levels[name] == level })
+		}
+		return has(client.LevelWrite) && !has(client.LevelDeny)
+	})
+}
+
+// confirmLockout asks whether to continue if no token may manage tokens after a change.
+func (f *kvFlags) confirmLockout(cmd *cobra.Command, what string, change func(*managers)) error {
+	var m managers
+	ctx := cmd.Context()
+	err := f.run(cmd, what, func(c *client.Client) (err error) {
+		m, err = readManagers(cmd, c)
+		return err
+	})
+	cmd.SetContext(ctx) // run has replaced it by one with a timeout
+	if err != nil {
+		return err
+	}
+	if change(&m); !m.none() {
+		return nil
+	}
+	if _, noTerminal := keyboard(cmd); noTerminal != nil {
+		return usage(cmd, "%s: %s. Add --yes to confirm", what, lockout)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s.\n", what, lockout)
+	return Confirm(cmd, cmd.ErrOrStderr())
+}

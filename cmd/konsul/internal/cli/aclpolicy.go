@@ -1,0 +1,218 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/neogan74/konsul/client"
+)
+
+func policyCommand(f *kvFlags) *cobra.Command {
+	return group("policy", "Set, show and delete policies", "Set, show and delete policies: named sets of rules, which tokens have.",
+		policySet(f), policyGet(f), policyList(f), policyDelete(f))
+}
+
+func policySet(f *kvFlags) *cobra.Command {
+	var description string
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "set NAME FILE|-",
+		Short: "Create or replace a policy",
+		Long: "Create or replace a policy by the rules in FILE, in JSON or YAML; - is standard input. Tokens that have the\n" +
+			"policy get the new rules at once. Levels are deny, list (names without values), read and write. Anything\n" +
+			"without a rule is denied. A name that ends in / is a prefix, \"\" is everything, and the most specific rule\n" +
+			"decides:\n\n" +
+			"  keys: {app/: write, app/secret/: deny, shared/: read}\n" +
+			"  services: {web: write, \"\": read}\n" +
+			"  sessions: write\n\n" +
+			"sessions, checks (nodes, checks of any host), cluster (members and maintenance), data (backup, restore, import)\n" +
+			"and acl (tokens and policies) have no names. The policy anonymous is for requests without a token,\n" +
+			"and the policy dns for DNS queries.\n\n" +
+			"If no token may manage tokens with the new rules, the command asks for confirmation; use --yes in scripts.",
+		Example: "  konsul acl policy set app app.yaml\n  echo 'keys: {app/: read}' | konsul acl policy set app-reader -",
+		Args:    args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			rules, err := readRules(cmd, args[1])
+			if err != nil {
+				return &ExitError{Code: exitUsage, Err: fmt.Errorf("acl policy set %s: %w", readable([]byte(args[0])), err)}
+			}
+			what := "acl policy set " + readable([]byte(args[0]))
+			if !yes && rules.ACL != client.LevelWrite {
+				if err := f.confirmLockout(cmd, what, func(m *managers) { m.levels[args[0]] = rules.ACL }); err != nil {
+					return err
+				}
+			}
+			return f.run(cmd, what, func(c *client.Client) error {
+				policy, err := c.SetPolicy(cmd.Context(), args[0], description, rules)
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), policy)
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is set\n", args[0])
+				return err
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt, even if no token may manage tokens afterwards")
+	cmd.Flags().StringVar(&description, "description", "", "what the policy is for")
+	return cmd
+}
+
+// maxRules bounds the file that is read; the cluster stores less.
+const maxRules = 1 << 20
+
+// readRules reads rules in YAML, which is a superset of JSON. An unknown field is an error.
+func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
+	var rules client.Rules
+	in := cmd.InOrStdin()
+	if path != "-" {
+		file, err := os.Open(path)
+		if err != nil {
+			return rules, err
+		}
+		defer file.Close()
+		in = file
+	}
+	text, err := io.ReadAll(io.LimitReader(in, maxRules))
+	if err != nil {
+		return rules, err
+	}
+	var tree map[string]any
+	if err := yaml.Unmarshal(text, &tree); err != nil {
+		return rules, fmt.Errorf("the rules are neither JSON nor YAML: %w", err)
+	}
+	if len(tree) == 0 {
+		return rules, fmt.Errorf("there are no rules in %s", path)
+	}
+	encoded, err := json.Marshal(tree)
+	if err != nil {
+		return rules, fmt.Errorf("the rules have a name that is not a string: %w", err)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(encoded))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&rules); err != nil {
+		return rules, fmt.Errorf("reading the rules: %w", err)
+	}
+	return rules, nil
+}
+
+func policyGet(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:               "get NAME",
+		Short:             "Print the rules of a policy",
+		Long:              "Print the rules of a policy, as `konsul acl policy set` reads them. With --json also its description.",
+		Example:           "  konsul acl policy get app > app.yaml",
+		Args:              args(1, 1),
+		ValidArgsFunction: completePolicies(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.run(cmd, "acl policy get "+readable([]byte(args[0])), func(c *client.Client) error {
+				policy, err := c.Policy(cmd.Context(), args[0])
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), policy)
+				}
+				return writeRules(cmd.OutOrStdout(), policy.Rules)
+			})
+		},
+	}
+}
+
+// printRules prints a policy with its name as a comment.
+func printRules(out io.Writer, name string, rules client.Rules) error {
+	if _, err := fmt.Fprintf(out, "\n# %s\n", name); err != nil {
+		return err
+	}
+	return writeRules(out, rules)
+}
+
+// writeRules writes rules in YAML, with the names of the JSON fields.
+func writeRules(out io.Writer, rules client.Rules) error {
+	encoded, err := json.Marshal(rules)
+	if err != nil {
+		return err
+	}
+	var tree yaml.Node
+	if err := yaml.Unmarshal(encoded, &tree); err != nil {
+		return err
+	}
+	plain(&tree)
+	text, err := yaml.Marshal(&tree)
+	if err != nil {
+		return err
+	}
+	_, err = out.Write(text)
+	return err
+}
+
+// plain removes the style of JSON from a YAML document, and keeps the order of its fields.
+func plain(n *yaml.Node) {
+	n.Style = 0
+	for _, inner := range n.Content {
+		plain(inner)
+	}
+}
+
+func policyList(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the policies",
+		Example: "  konsul acl policy list",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd, "acl policy list", func(c *client.Client) error {
+				policies, err := c.Policies(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), map[string]any{"policies": list0(policies)})
+				}
+				rows := [][]string{{"NAME", "BUILT IN", "DESCRIPTION"}}
+				for _, p := range policies {
+					rows = append(rows, []string{p.Name, yesNo(p.BuiltIn), readable([]byte(p.Description))})
+				}
+				return table(cmd.OutOrStdout(), rows)
+			})
+		},
+	}
+}
+
+func policyDelete(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:               "delete NAME",
+		Short:             "Delete a policy that no token has",
+		Example:           "  konsul acl policy delete app",
+		Args:              args(1, 1),
+		ValidArgsFunction: completePolicies(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.run(cmd, "acl policy delete "+readable([]byte(args[0])), func(c *client.Client) error {
+				if err := c.DeletePolicy(cmd.Context(), args[0]); err != nil {
+					return err
+				}
+				return f.done(cmd, map[string]any{"name": args[0]}, args[0]+" is deleted")
+			})
+		},
+	}
+}
+
+// completePolicies completes the names of policies.
+func completePolicies(f *kvFlags) cobra.CompletionFunc {
+	return completeFirst(f, func(ctx context.Context, c *client.Client) (names []string, _ error) {
+		policies, err := c.Policies(ctx)
+		for _, p := range policies {
+			names = append(names, cobra.CompletionWithDesc(p.Name, p.Description))
+		}
+		return names, err
+	})
+}

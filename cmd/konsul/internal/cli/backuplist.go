@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/backup"
+)
+
+func backupList(f *kvFlags, keys *keyFile) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list [SOURCE]",
+		Short: "List the backups of a node, a directory or a bucket",
+		Long: "List the files in the node's backup directory, and the times that a restore from its\n" +
+			"backup.destination can reach. With SOURCE, a directory or s3://BUCKET/PREFIX, list these times\n" +
+			"without a node. Each range of times is a full backup and its increments.",
+		Example: "  konsul backup list\n  konsul backup list s3://backups/konsul\n  konsul backup list --http-addr 127.0.0.1:8502 --json",
+		Args:    args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				return explain("backup list", f.listSource(cmd, keys, args[0]))
+			}
+			return f.run(cmd, "backup list", func(c *client.Client) error {
+				list, err := c.Backups(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), list)
+				}
+				return printBackups(cmd, list)
+			})
+		},
+	}
+}
+
+func (f *kvFlags) listSource(cmd *cobra.Command, keys *keyFile, location string) error {
+	_, all, unreadable, err := scanSource(cmd, keys, location)
+	if err != nil {
+		return err
+	}
+	if f.json {
+		return printJSON(cmd.OutOrStdout(), struct {
+			Ranges     []backup.Range      `json:"ranges"`
+			Unreadable []backup.Unreadable `json:"unreadable,omitempty"`
+		}{all.Ranges(), unreadable})
+	}
+	return printRanges(cmd.OutOrStdout(), rangesOf(all))
+}
+
+func printBackups(cmd *cobra.Command, list client.BackupList) error {
+	for _, u := range list.Unreadable {
+		warnUnreadable(cmd, u.Path, u.Error)
+	}
+	rows := [][]string{{"MADE AT", "INDEX", "SINCE", "KEYS", "BYTES", "PATH"}}
+	for _, b := range list.Backups {
+		since := "-"
+		if b.Since > 0 {
+			since = number(b.Since)
+		}
+		rows = append(rows, []string{b.CreatedAt.UTC().Format(time.RFC3339), number(b.Index), since, number(b.Keys), fmt.Sprint(b.SizeBytes), readable([]byte(b.Path))})
+	}
+	out, d := cmd.OutOrStdout(), list.Destination
+	if len(list.Backups) > 0 || d == nil {
+		if err := table(out, rows); err != nil || d == nil {
+			return err
+		}
+		fmt.Fprintln(out)
+	}
+	fmt.Fprintf(out, "Scheduled backups in %s:\n", readable([]byte(d.Location)))
+	if d.Error != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "konsul: warning: %s\n", readable([]byte(d.Error)))
+	}
+	return printRanges(out, d.Ranges)
+}
+
+func rangesOf(all backup.Catalog) (ranges []client.BackupRange) {
+	for _, r := range all.Ranges() {
+		ranges = append(ranges, client.BackupRange(r))
+	}
+	return ranges
+}
+
+func printRanges(out io.Writer, ranges []client.BackupRange) error {
+	rows := [][]string{{"CLUSTER", "FROM", "TO", "INDEX", "INCREMENTS", "SIZE", "CHAIN"}}
+	for _, r := range ranges {
+		state := "complete"
+		if r.Broken {
+			state = "broken: an earlier file is missing"
+		}
+		rows = append(rows, []string{readable([]byte(r.ClusterID)), r.From.Format(backup.TimeLayout), r.To.Format(backup.TimeLayout),
+			number(r.ToIndex), fmt.Sprint(r.Increments), size(r.SizeBytes), state})
+	}
+	return table(out, rows)
+}

@@ -1,0 +1,243 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/snapshot"
+)
+
+func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command {
+	var dataDir, nodeID string
+	var onNode, yes bool
+	in := new(restoreInput)
+	var o client.RestoreOptions
+	cmd := &cobra.Command{
+		Use:   "restore SOURCE|FILE...|-",
+		Short: "Replace the cluster's data by a backup",
+		Long: "Replace all data of the cluster by a backup. SOURCE is a directory or s3://BUCKET/PREFIX: the\n" +
+			"command finds the newest state there, or the newest up to --until, and prints its index and time.\n" +
+			"AWS_ENDPOINT_URL, AWS_REGION and the usual AWS credentials apply. FILEs are a full backup and its\n" +
+			"increments in order. All files are read to the end and checked before anything\n" +
+			"changes. Members, the cluster's id, tokens and policies stay; new indexes start above all earlier\n" +
+			"ones. --with-acl replaces tokens and policies, too: yours may be invalid then.\n" +
+			"On a terminal it asks for confirmation; use --yes in scripts. With - the\n" +
+			"backup comes from standard input.\n" +
+			"With --data-dir no node is contacted: an empty data directory is filled, and a node started on it\n" +
+			"is a new cluster of one, which others can join. It has the backup's tokens and policies. Its id,\n" +
+			"address and encryption key come from the environment and --config, as for `konsul agent`.\n" +
+			"The command can be repeated until a node has started on the directory.\n" +
+			"--timeout bounds each wait for the node to accept data, not the whole upload or the restore.",
+		Example: "  konsul backup restore s3://backups/konsul --until 2026-03-01T14:30:00Z\n" +
+			"  konsul backup restore monday.snap\n  konsul backup restore --yes monday.snap tuesday.snap wednesday.snap\n" +
+			"  ssh vault 'cat monday.snap' | konsul backup restore --yes -\n" +
+			"  konsul backup restore monday.snap --data-dir /var/lib/konsul",
+		Args: args(1, 1000),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case onNode && dataDir != "":
+				return usage(cmd, "--on-node and --data-dir exclude each other")
+			case cmd.Flags().Changed("node-id") && dataDir == "":
+				return usage(cmd, "--node-id requires --data-dir")
+			case o.WithACL && dataDir != "":
+				return usage(cmd, "--with-acl is for a running cluster: --data-dir always restores tokens and policies")
+			}
+			if err := cmp.Or(noKeyOnNode(cmd, onNode), notEmpty(cmd, "data-dir"), notEmpty(cmd, "until"), notEmpty(cmd, "cluster")); err != nil {
+				return err
+			}
+			in.paths = args
+			if err := in.plan(cmd, keys, onNode); err != nil {
+				return err
+			}
+			if dataDir == "" && !yes {
+				if err := f.confirm(cmd, in); err != nil {
+					return err
+				}
+			}
+			defer interruptible(cmd)()
+			switch {
+			case onNode:
+				return f.onNode(cmd, "backup restore", func(c *client.Client) error {
+					result, err := c.RestoreBackups(cmd.Context(), args, o)
+					if err != nil {
+						return err
+					}
+					return f.restored(cmd, result)
+				})
+			case dataDir != "":
+				return restoreOffline(cmd, f, keys, offline, dataDir, nodeID, in)
+			}
+			return f.stream(cmd, "backup restore", func(c *client.Client) error {
+				result, err := send(cmd, c, keys, in, o)
+				if err != nil {
+					return err
+				}
+				return f.restored(cmd, result)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&in.until, "until", "", "restore the newest state in SOURCE up to this time, such as 2026-03-01T14:30:00Z")
+	cmd.Flags().StringVar(&in.cluster, "cluster", "", "id of the cluster to restore, if SOURCE has backups of several")
+	cmd.Flags().BoolVar(&in.allowUnencrypted, "allow-unencrypted", false, "accept unencrypted files in SOURCE although there is a key")
+	cmd.Flags().BoolVar(&yes, "yes", false, "replace the cluster's data without asking")
+	cmd.Flags().BoolVar(&o.WithACL, "with-acl", false, "also replace tokens and policies by those in the backup")
+	cmd.Flags().BoolVar(&onNode, "on-node", false, "FILEs are names in the node's backup directory")
+	if offline != nil {
+		cmd.Flags().StringVar(&dataDir, "data-dir", "", "fill this empty data directory instead, without a node")
+		cmd.Flags().StringVar(&nodeID, "node-id", "", "with --data-dir: the node's id; default the configured one, or a random one [KONSUL_RAFT_NODE_ID]")
+	}
+	return cmd
+}
+
+func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
+	if f.json {
+		return printJSON(cmd.OutOrStdout(), r)
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "restored: the data is that of %s; it starts at index %d\n",
+		describeState(r.Backup.Index, r.Backup.ClusterID, r.Backup.CreatedAt), r.Index)
+	switch acl := r.ACL; {
+	case acl.Restored:
+		fmt.Fprintf(cmd.OutOrStdout(), "The backup's %d tokens and %d policies replace the cluster's. Other tokens are invalid now.\n", acl.Tokens, acl.Policies)
+	case acl.Tokens+acl.Policies > 0:
+		fmt.Fprintf(cmd.OutOrStdout(), "The backup's %d tokens and %d policies were not restored; the cluster keeps its own. To replace them, repeat the command with --with-acl.\n",
+			acl.Tokens, acl.Policies)
+	}
+	return nil
+}
+
+// confirm shows what a restore replaces and asks whether to continue.
+func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
+	if _, err := keyboard(cmd); err != nil {
+		return err
+	}
+	defer cmd.SetContext(cmd.Context()) // run replaces it by one with a timeout
+	err := f.run(cmd, "backup restore", func(c *client.Client) error {
+		s, err := c.Status(cmd.Context())
+		if err != nil {
+			return err
+		}
+		h, err := c.Health(cmd.Context())
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "This replaces all data of cluster %s (nodes: %d, keys: %d, services: %d) by that of %s.\n",
+			s.ClusterID, len(s.Peers), h.Persistence.NumKeys, h.Persistence.NumServices, in)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return Confirm(cmd, cmd.ErrOrStderr())
+}
+
+// openBackup opens a file, or copies standard input to a temporary one.
+func openBackup(cmd *cobra.Command, keys *encryption.Keys, path string) (*os.File, error) {
+	if path != "-" {
+		return os.Open(path)
+	}
+	if interactive(cmd) {
+		return nil, usage(cmd, "standard input is a terminal: redirect a backup to it; with docker compose, add -T")
+	}
+	return spool(cmd, keys, cmd.InOrStdin())
+}
+
+// spool copies r to a temporary file.
+func spool(cmd *cobra.Command, keys *encryption.Keys, r io.Reader) (*os.File, error) {
+	file, err := backup.Spool(os.TempDir(), keys.Files(), r, cmd.Context().Err)
+	if err != nil {
+		return nil, fmt.Errorf("copying the backup to %s (TMPDIR names another directory): %w", os.TempDir(), err)
+	}
+	return file, nil
+}
+
+// openChain opens and verifies files. The caller must close them, also after an error.
+func openChain(cmd *cobra.Command, keys *encryption.Keys, input *restoreInput) (*backup.Chain, []*os.File, error) {
+	files, names, err := input.open(cmd, keys)
+	if err != nil {
+		return nil, files, err
+	}
+	in, total := make([]backup.File, len(files)), int64(0)
+	for _, file := range files {
+		total += sizeOf(file)
+	}
+	meter := newGauge(cmd.ErrOrStderr(), "checking", total)
+	defer meter.done()
+	for i, file := range files {
+		in[i] = &metered{file, meter}
+	}
+	chain, err := backup.NewChain(cmd.Context(), keys.Files(), in, names, nil)
+	return chain, files, NeedsKey(err)
+}
+
+func closeAll(files []*os.File) {
+	for _, f := range files {
+		_ = f.Close() // it was only read
+	}
+}
+
+// send uploads a chain as one complete backup.
+func send(cmd *cobra.Command, c *client.Client, k *keyFile, in *restoreInput, o client.RestoreOptions) (client.RestoreResult, error) {
+	keys, err := k.read()
+	if err != nil {
+		return client.RestoreResult{}, err
+	}
+	chain, files, err := openChain(cmd, keys, in)
+	defer closeAll(files)
+	if err != nil {
+		return client.RestoreResult{}, err
+	}
+	meter := newGauge(cmd.ErrOrStderr(), "sending", chain.Bytes)
+	defer meter.done()
+	src, err := chain.Source(cmd.Context(), meter.at)
+	if err != nil {
+		return client.RestoreResult{}, err
+	}
+	pr, pw := io.Pipe()
+	go func() {
+		_, err := snapshot.Copy(pw, src)
+		meter.waiting("restoring")
+		_ = pw.CloseWithError(err) // closing a pipe cannot fail
+	}()
+	defer pr.Close()
+	return c.WriteBackup(cmd.Context(), pr, o)
+}
+
+func restoreOffline(cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNode, dataDir, nodeID string, in *restoreInput) error {
+	keys, err := k.read()
+	if err != nil {
+		return explain("backup restore", err)
+	}
+	chain, files, err := openChain(cmd, keys, in)
+	defer closeAll(files)
+	if err != nil {
+		return explain("backup restore", err)
+	}
+	meter := newGauge(cmd.ErrOrStderr(), "restoring", chain.Bytes)
+	defer meter.done()
+	src, err := chain.Source(cmd.Context(), meter.at)
+	if err != nil {
+		return explain("backup restore", err)
+	}
+	dir, err := offline.Restore(cmd.Context(), RestoreTarget{ConfigFile: k.configFile, DataDir: dataDir, NodeID: nodeID, Keys: keys}, src)
+	meter.done()
+	if err != nil {
+		return explain("backup restore", err)
+	}
+	if f.json {
+		return printJSON(cmd.OutOrStdout(), map[string]any{"data_dir": dataDir, "cluster_id": dir.ClusterID, "node_id": dir.NodeID, "encrypted": dir.Encrypted,
+			"access": dir.Access, "index": chain.Header.Index, "backup": describe("", chain.Header, snapshot.Footer{}).BackupInfo})
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "restored into %s, as the new cluster %s: start the node on it; other nodes join with empty data directories\n", dataDir, dir.ClusterID)
+	fmt.Fprintf(cmd.OutOrStdout(), "Node id: %s. Encrypted: %s. If the node's configuration differs, repeat the command with --config FILE.\n", dir.NodeID, yesNo(dir.Encrypted))
+	if dir.Access != "" {
+		fmt.Fprintln(cmd.OutOrStdout(), dir.Access)
+	}
+	return nil
+}

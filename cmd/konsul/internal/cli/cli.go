@@ -1,0 +1,233 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/neogan74/konsul/client"
+)
+
+// The environment variables of the connection flags.
+const (
+	envAddr      = "KONSUL_HTTP_ADDR"
+	envToken     = "KONSUL_TOKEN"
+	envTokenFile = "KONSUL_TOKEN_FILE"
+)
+
+// retryTimeout is how long a command retries a request that was not applied. An election takes
+// seconds.
+const retryTimeout = 10 * time.Second
+
+// The defaults of --timeout. They are longer than a node's own timeouts; the second is for
+// operations on members and data.
+const (
+	defaultTimeout = 30 * time.Second
+	adminTimeout   = 90 * time.Second
+)
+
+// Commands returns the client's commands, to be added to the root.
+func Commands(version string) []*cobra.Command {
+	return []*cobra.Command{
+		kvCommand(), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(), importCommand(),
+		clusterCommand(), benchCommand(),
+		keygenCommand(), tlsCommand(), versionCommand(version), completionCommand(),
+	}
+}
+
+// Prepare makes a root command return usage errors like this package: Execute returns them without
+// printing, and each error points to the command's help.
+func Prepare(root *cobra.Command) {
+	root.SilenceErrors, root.SilenceUsage = true, true
+	root.SetFlagErrorFunc(flagError)
+}
+
+// connection has the flags for the address, the token and the timeout.
+type connection struct {
+	addr, tokenFile string
+	noToken         bool // the command needs no token
+	secure          Secure
+	timeout         time.Duration
+}
+
+// register adds the flags that all client commands have, to cmd and those below it.
+// timeout is the default of --timeout.
+func (c *connection) register(cmd *cobra.Command, timeout time.Duration) {
+	c.registerOn(cmd.PersistentFlags(), timeout)
+	cmd.SetFlagErrorFunc(flagError)
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+}
+
+func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
+	flags.StringVar(&c.addr, "http-addr", "",
+		"API address (a host alone means port "+client.DefaultPort+"), or several separated by commas for fail-over ["+envAddr+"] (default "+client.DefaultAddress+")")
+	flags.StringVar(&c.tokenFile, "token-file", "", "file with the secret of a token, for nodes that need one ["+envTokenFile+"] (default: the secret in "+envToken+")")
+	c.secure.Register(flags)
+	flags.DurationVar(&c.timeout, "timeout", timeout, "how long to wait for a response")
+}
+
+// config returns the client's configuration from flags, environment and defaults, in this order of
+// precedence.
+func (c *connection) config() client.Config {
+	addr := c.addr
+	if addr == "" {
+		addr = os.Getenv(envAddr)
+	}
+	cfg := client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout)}
+	for one := range strings.SplitSeq(addr, ",") {
+		if one = strings.TrimSpace(one); one != "" {
+			cfg.Addresses = append(cfg.Addresses, one)
+		}
+	}
+	// With an idempotency key a write can be repeated at the next address if a node hangs. The
+	// cluster has to store the result, so there is no key if there is only one address.
+	cfg.AutoIdempotency = len(cfg.Addresses) > 1
+	// Leave time for the next address if one hangs.
+	share := c.timeout / time.Duration(max(len(cfg.Addresses), 1))
+	cfg.Timeout = min(c.timeout, max(share, client.DefaultTimeout))
+	return cfg
+}
+
+// client returns the client of a command. An invalid address is a usage error.
+func (c *connection) client(cmd *cobra.Command) (*client.Client, error) {
+	if c.timeout <= 0 {
+		return nil, usage(cmd, "--timeout %v: it must be more than 0", c.timeout)
+	}
+	cfg := c.config()
+	cfg.OnRetry = retryReporter(cmd.ErrOrStderr())
+	made, err := c.open(cfg)
+	if err != nil {
+		return nil, usage(cmd, "%w", err)
+	}
+	return made, nil
+}
+
+// secret returns the secret of a token, which is never an argument: every user of the machine can
+// see arguments.
+func (c *connection) secret() (string, error) {
+	if c.noToken {
+		return "", nil
+	}
+	file, source := c.tokenFile, "--token-file"
+	if file == "" {
+		file, source = os.Getenv(envTokenFile), envTokenFile
+	}
+	if file == "" {
+		return os.Getenv(envToken), nil
+	}
+	return readSecret(source, file)
+}
+
+// readSecret reads the secret of a token from a file; source is the flag or variable that named the
+// file.
+func readSecret(source, file string) (string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", source, err)
+	}
+	secret := strings.TrimSpace(string(text))
+	if secret == "" {
+		return "", fmt.Errorf("%s: %s is empty", source, file)
+	}
+	if strings.ContainsAny(secret, "\r\n") { // client.New would not name the file
+		return "", fmt.Errorf("%s: %s has more than one line", source, file)
+	}
+	return secret, nil
+}
+
+// open returns a client with the token and the TLS settings of c.
+func (c *connection) open(cfg client.Config) (_ *client.Client, err error) {
+	if cfg.Token, err = c.secret(); err != nil {
+		return nil, err
+	}
+	if cfg.TLS, err = c.secure.Config(); err != nil {
+		return nil, err
+	}
+	return client.New(cfg)
+}
+
+// group returns a command that only has subcommands.
+func group(use, short, long string, subs ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long}
+	cmd.AddCommand(subs...)
+	var names []string
+	for _, sub := range subs {
+		names = append(names, sub.Name())
+	}
+	// Without RunE cobra would print the help and exit with 0 for an unknown subcommand.
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		choice := strings.Join(names, ", ")
+		if len(args) == 0 {
+			return usage(cmd, "a subcommand is required: one of %s", choice)
+		}
+		if here := commandHints[cmd.Name()+" "+strings.ToLower(args[0])]; here != "" {
+			return usage(cmd, "unknown command %q, did you mean `%s %s`?", args[0], cmd.Root().Name(), here)
+		}
+		if near := nearestCommand(cmd, args[0]); near != "" {
+			return usage(cmd, "unknown command %q, did you mean %q?", args[0], near)
+		}
+		return usage(cmd, "unknown command %q; the commands are %s", args[0], choice)
+	}
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.SuggestionsMinimumDistance = 2
+	return cmd
+}
+
+// args checks the number of arguments; names are their names in the usage line.
+func args(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		switch {
+		case len(args) < least:
+			return usage(cmd, "an argument is missing: %s", cmd.UseLine())
+		case len(args) > most:
+			return usage(cmd, "too many arguments: %s", cmd.UseLine())
+		}
+		return nil
+	}
+}
+
+// ExitError is a failure with an exit code. Without Err nothing is printed: the code is that of a
+// program that `konsul lock` ran.
+type ExitError struct {
+	Code int
+	Err  error
+}
+
+func (e *ExitError) Error() string {
+	if e.Err == nil {
+		return fmt.Sprintf("exit status %d", e.Code)
+	}
+	return e.Err.Error()
+}
+func (e *ExitError) Unwrap() error { return e.Err }
+
+// The exit codes.
+const (
+	exitFailed   = 1
+	exitUsage    = 2
+	exitNotFound = 3
+)
+
+// ExitCode returns the exit code for the error of Execute. An error that is not an ExitError comes
+// from cobra (an unknown command) and means wrong usage.
+func ExitCode(err error) int {
+	var exit *ExitError
+	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, &exit):
+		return exit.Code
+	}
+	return exitUsage
+}
+
+// usage returns an error with the exit code for wrong usage.
+func usage(cmd *cobra.Command, format string, values ...any) error {
+	err := fmt.Errorf(format, values...)
+	return &ExitError{Code: exitUsage, Err: fmt.Errorf("%w (see %s --help)", err, cmd.CommandPath())}
+}

@@ -1,0 +1,339 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+)
+
+func clusterCommand() *cobra.Command {
+	f := &kvFlags{}
+	cmd := group("cluster", "Show and change the cluster's nodes",
+		"Show and change the cluster's nodes.",
+		clusterStatus(f), clusterPeers(f), clusterJoin(f), clusterLeave(f), clusterTransfer(f), clusterSnapshot(f), clusterCompact(f))
+	f.register(cmd, adminTimeout)
+	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
+	return cmd
+}
+
+func clusterStatus(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Show how a node sees the cluster",
+		Long: "Show how a node sees the cluster. Without a majority, compare the logs of all nodes that\n" +
+			"respond, and name the node to recover from.",
+		Example: "  konsul cluster status\n  konsul cluster status --http-addr 127.0.0.1:8502",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd, "cluster status", func(c *client.Client) error {
+				status, err := c.Status(cmd.Context())
+				if err != nil {
+					return err
+				}
+				var left survivors
+				if status.LeaderID == "" {
+					left = compareLogs(survey(cmd.Context(), c, status))
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), struct {
+						client.Status
+						RecoverFrom string `json:"recover_from,omitempty"`
+					}{status, left.recoverFrom()})
+				}
+				var why string
+				if err := c.Ready(cmd.Context()); errors.Is(err, client.ErrNotReady) {
+					why = Reason(err)
+				}
+				return errors.Join(printStatus(cmd.OutOrStdout(), status, why), left.print(cmd.OutOrStdout()))
+			})
+		},
+	}
+}
+
+// stateRemoved is the state of a removed node.
+const stateRemoved = "removed"
+
+// printStatus prints s. why is the reason if the node does not serve requests.
+func printStatus(out io.Writer, s client.Status, why string) error {
+	leader := "none"
+	if s.LeaderID != "" {
+		leader = s.LeaderID + " (" + s.LeaderAddr + ")"
+	}
+	rows := [][]string{
+		{"cluster", s.ClusterID},
+		{"node", s.NodeID + " (" + s.State + ")"},
+		{"leader", leader},
+		{"term", number(s.Term)},
+		{"commit index", number(s.CommitIndex)},
+		{"applied index", number(s.AppliedIndex)},
+		{"last log", fmt.Sprintf("term %d, index %d", s.LastLogTerm, s.LastLogIndex)},
+		{"log format", logFormat(s)},
+	}
+	err := table(out, rows)
+	switch {
+	case err != nil:
+	case s.State == stateRemoved:
+		_, err = fmt.Fprintln(out, "\nremoved from its cluster: to come back it needs an empty data directory")
+	case why != "":
+		_, err = fmt.Fprintln(out, "\nnot ready: "+why)
+	case !s.HasState && s.LeaderID == "":
+		_, err = fmt.Fprintln(out, "\nnot in a cluster yet: "+joinHint(s))
+	}
+	if err != nil || len(s.Peers) == 0 || s.State == stateRemoved { // a removed node has an outdated list
+		return err
+	}
+	fmt.Fprintln(out)
+	if err := printPeers(out, s.Peers); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "\nfailure tolerance: %d (how many more voters may fail)\n", s.FailureTolerance)
+	return printTroubles(out, s)
+}
+
+// clockTolerance is the smallest clock skew that causes a warning. Konsul does not depend on
+// clocks, but the times in logs and the names of backups do.
+const clockTolerance = 3 * time.Second
+
+// printTroubles prints the problems of members.
+func printTroubles(out io.Writer, s client.Status) error {
+	var found []string
+	for _, p := range s.Peers {
+		if p.Diverged {
+			found = append(found, p.ID+": its data has diverged from the majority's, and it serves no requests; "+
+				"stop it and run `konsul cluster reset --data-dir DIR --http-addr OTHER-NODES`")
+		}
+		if p.Voter && p.Unreachable && s.LeaderID != "" {
+			found = append(found, fmt.Sprintf("%s: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave %[1]s`", p.ID))
+		}
+		if p.DiskFull {
+			found = append(found, p.ID+": the disk is full; the node accepts no new data")
+		}
+		offset := (time.Duration(p.ClockOffsetMS) * time.Millisecond).Round(time.Second)
+		if offset.Abs() > clockTolerance {
+			direction := "ahead of"
+			if offset < 0 {
+				direction = "behind"
+			}
+			found = append(found, fmt.Sprintf("%s: the clock is %v %s that of %s; synchronise the clocks (NTP)", p.ID, offset.Abs(), direction, s.NodeID))
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	_, err := fmt.Fprintln(out, "\n"+strings.Join(found, "\n"))
+	return err
+}
+
+// logFormat returns the log's format, and the one to which an upgrade of all members would raise
+// it.
+func logFormat(s client.Status) string {
+	if s.Format < s.NewestFormat {
+		return fmt.Sprintf("%d (%d when every member reads it)", s.Format, s.NewestFormat)
+	}
+	return fmt.Sprint(s.Format)
+}
+
+// joinHint describes what a node without a cluster waits for.
+func joinHint(s client.Status) string {
+	if s.BootstrapExpect > 1 {
+		return fmt.Sprintf("it waits until it has found %d new nodes at the addresses in raft.join", s.BootstrapExpect)
+	}
+	return fmt.Sprintf("it joins when a node in raft.join accepts it, or with `konsul cluster join ADDR --http-addr %s`", s.APIAddress)
+}
+
+func clusterPeers(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:     "peers",
+		Short:   "List the cluster's nodes",
+		Example: "  konsul cluster peers\n  konsul cluster peers --json",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd, "cluster peers", func(c *client.Client) error {
+				peers, err := c.Peers(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), map[string]any{"peers": peers})
+				}
+				return printPeers(cmd.OutOrStdout(), peers)
+			})
+		},
+	}
+}
+
+func printPeers(out io.Writer, peers []client.Peer) error {
+	rows := [][]string{{"NODE", "RAFT ADDRESS", "API ADDRESS", "ROLE", "HEALTHY", "APPLIED", "LAST CONTACT", "VERSION", "FORMAT"}}
+	for _, p := range peers {
+		contact := fmt.Sprintf("%d ms", p.LastContactMS)
+		if p.Leader || p.LastContactMS < 0 {
+			contact = "-"
+		}
+		applied, version, format := number(p.AppliedIndex), cmp.Or(p.Version, "-"), fmt.Sprint(p.Format)
+		if p.Unreachable {
+			applied = "-"
+		}
+		if p.Format == 0 {
+			format = "-"
+		}
+		rows = append(rows, []string{p.ID, p.Address, p.APIAddress, role(p), yesNo(p.Healthy), applied, contact, version, format})
+	}
+	return table(out, rows)
+}
+
+func role(p client.Peer) string {
+	switch {
+	case p.Leader:
+		return "leader"
+	case p.Voter:
+		return "voter"
+	}
+	return "non-voter"
+}
+
+func clusterJoin(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "join ADDR",
+		Short: "Make a node join the cluster at ADDR",
+		Long: "Make the node at --http-addr join the cluster that has a node with the API address\n" +
+			"ADDR. Run it against the node that is to join; it must not have data of its own.",
+		Example: "  konsul cluster join 10.0.0.1:8500 --http-addr 10.0.0.4:8500",
+		Args:    args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.run(cmd, "cluster join "+args[0], func(c *client.Client) error {
+				if status, ok := memberAlready(cmd.Context(), c, args[0]); ok {
+					return f.done(cmd, map[string]any{"cluster_id": status.ClusterID, "node_id": status.NodeID, "leader_id": status.LeaderID},
+						fmt.Sprintf("%s is a member of the cluster %s already", status.NodeID, status.ClusterID))
+				}
+				joined, err := c.JoinTo(cmd.Context(), args[0])
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), joined)
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has joined the cluster %s\n", joined.NodeID, joined.ClusterID)
+				return err
+			})
+		},
+	}
+}
+
+// memberAlready reports whether the node at --http-addr belongs to the cluster of the node at addr.
+// It ignores errors, because the join returns them.
+func memberAlready(ctx context.Context, c *client.Client, addr string) (client.Status, bool) {
+	there, err := c.Node(addr)
+	if err != nil {
+		return client.Status{}, false
+	}
+	its, err := there.Status(ctx)
+	if err != nil || its.ClusterID == "" {
+		return client.Status{}, false
+	}
+	own, err := c.Status(ctx)
+	return own, err == nil && own.HasState && own.State != stateRemoved && own.ClusterID == its.ClusterID
+}
+
+func clusterLeave(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:               "leave [ID]",
+		Short:             "Remove a node from the cluster",
+		Long:              "Remove the node with this id, or the node at --http-addr, from the cluster. A leader\ntransfers its leadership first.",
+		Example:           "  konsul cluster leave n4\n  konsul cluster leave --http-addr 10.0.0.4:8500",
+		Args:              args(0, 1),
+		ValidArgsFunction: completeNodes(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if n := len(f.config().Addresses); len(args) == 0 && n > 1 {
+				return usage(cmd, "which of the nodes at the %d addresses is to leave? Name it: %s ID", n, cmd.CommandPath())
+			}
+			return f.run(cmd, "cluster leave", func(c *client.Client) error {
+				id, err := nodeArg(cmd, c, args)
+				if err != nil {
+					return err
+				}
+				if err := c.Leave(cmd.Context(), id); err != nil {
+					return err
+				}
+				return f.done(cmd, map[string]any{"left": id}, id+" has left the cluster")
+			})
+		},
+	}
+}
+
+// nodeArg returns the node named on the command line, or else the one at --http-addr.
+func nodeArg(cmd *cobra.Command, c *client.Client, args []string) (string, error) {
+	if len(args) == 1 {
+		return args[0], nil
+	}
+	status, err := c.Status(cmd.Context())
+	return status.NodeID, err
+}
+
+func clusterTransfer(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:     "transfer [ID]",
+		Short:   "Move the leadership to a node",
+		Long:    "Move the leadership to the node with this id, or to the one that is best caught up.",
+		Example: "  konsul cluster transfer\n  konsul cluster transfer n2",
+		Args:    args(0, 1),
+
+		ValidArgsFunction: completeNodes(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			to := ""
+			if len(args) == 1 {
+				to = args[0]
+			}
+			return f.run(cmd, "cluster transfer", func(c *client.Client) error {
+				leader, err := c.Transfer(cmd.Context(), to)
+				if err != nil {
+					return err
+				}
+				if leader == "" {
+					leader = to
+				}
+				text := "the leadership has moved"
+				if leader != "" {
+					text = leader + " leads now"
+				}
+				return f.done(cmd, map[string]any{"leader_id": leader}, text)
+			})
+		},
+	}
+}
+
+func clusterSnapshot(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "snapshot",
+		Short: "Make the leader take a Raft snapshot",
+		Long: "Make the leader take a Raft snapshot now, so that its log can be shortened. This is not a backup:\n" +
+			"`konsul backup save` makes one.",
+		Example: "  konsul cluster snapshot",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd, "cluster snapshot", func(c *client.Client) error {
+				index, err := c.Snapshot(cmd.Context())
+				if err != nil {
+					return err
+				}
+				return f.done(cmd, map[string]any{"index": index}, fmt.Sprintf("snapshot taken at index %d", index))
+			})
+		},
+	}
+}
+
+// done reports a success.
+func (f *kvFlags) done(cmd *cobra.Command, doc map[string]any, text string) error {
+	if f.json {
+		return printJSON(cmd.OutOrStdout(), doc)
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
+	return err
+}

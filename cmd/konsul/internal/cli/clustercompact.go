@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+)
+
+func clusterCompact(f *kvFlags) *cobra.Command {
+	var o client.CompactOptions
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "compact [ID]",
+		Short: "Free disk space on all members",
+		Long: "Compact the data of all members, one after the other, or of the member with this id, and\n" +
+			"print the sizes before and after. Reads and writes continue. Deleted and overwritten values\n" +
+			"stay in the history unless --drop-history is given.",
+		Example:           "  konsul cluster compact\n  konsul cluster compact --drop-history",
+		Args:              args(0, 1),
+		ValidArgsFunction: completeNodes(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.stream(cmd, "cluster compact", func(c *client.Client) error {
+				status, err := c.Status(cmd.Context())
+				if err != nil {
+					return err
+				}
+				status.Peers = slices.DeleteFunc(status.Peers, func(p client.Peer) bool { return len(args) == 1 && p.ID != args[0] })
+				if len(status.Peers) == 0 {
+					return fmt.Errorf("member %w; see `konsul cluster status`", client.ErrNotFound)
+				}
+				if o.DropHistory && !yes {
+					if interactive(cmd) {
+						fmt.Fprintf(cmd.ErrOrStderr(), "This drops the history on %d members of cluster %s. Earlier changes cannot be undone afterwards.\n",
+							len(status.Peers), status.ClusterID)
+					}
+					if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
+						return err
+					}
+				}
+				return f.compactMembers(cmd, c, status, o)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&o.DropHistory, "drop-history", false, "also drop the history, the Raft log and old snapshots")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	return cmd
+}
+
+// compactMembers prints a line for each member. A member that fails does not stop the others.
+func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.Status, o client.CompactOptions) error {
+	var failures []string
+	for _, p := range s.Peers {
+		result, err := compactMember(cmd.Context(), c, s.ClusterID, p, o)
+		if err != nil {
+			failures = append(failures, p.ID+": "+Reason(err))
+			continue
+		}
+		doc := map[string]any{"node_id": p.ID, "before_bytes": result.Before.Total()}
+		after := "the compaction continues in the background"
+		if result.After != nil {
+			doc["after_bytes"], after = result.After.Total(), size(result.After.Total())+" after"
+		}
+		if result.Hint != "" {
+			doc["hint"], after = result.Hint, after+"; "+result.Hint
+		}
+		if err := f.done(cmd, doc, fmt.Sprintf("%s: %s before, %s", p.ID, size(result.Before.Total()), after)); err != nil {
+			return err
+		}
+	}
+	if len(failures) > 0 {
+		return fmt.Errorf("%s; repeat the command with the id of such a member, and with its address in --http-addr if that differs",
+			strings.Join(failures, "; "))
+	}
+	return nil
+}
+
+// compactMember finds a member at its advertised address or at one of the client's. Outside
+// the cluster's network the advertised address may be unreachable, or belong to another node.
+func compactMember(ctx context.Context, c *client.Client, clusterID string, p client.Peer, o client.CompactOptions) (_ client.CompactResult, err error) {
+	for _, address := range append([]string{p.APIAddress}, c.Addresses()...) {
+		node, failed := memberAt(ctx, c, address, clusterID, p.ID)
+		if failed == nil {
+			return node.Compact(ctx, o)
+		}
+		if err == nil {
+			err = failed
+		}
+	}
+	return client.CompactResult{}, err
+}
+
+// memberAt returns a client for address if the member with these ids responds there.
+func memberAt(ctx context.Context, c *client.Client, address, clusterID, id string) (*client.Client, error) {
+	node, err := c.Node(address)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
+	defer cancel()
+	s, err := node.Status(ctx)
+	if err == nil && (s.ClusterID != clusterID || s.NodeID != id) {
+		err = errors.New("another node responds at " + address)
+	}
+	return node, err
+}

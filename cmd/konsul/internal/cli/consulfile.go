@@ -1,0 +1,122 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// importDocument returns the document in r in the format of /import. A JSON array is the output of
+// `consul kv export`, and is translated while it is read. Everything else is passed on as it is.
+func importDocument(r io.Reader) (io.Reader, error) {
+	in := bufio.NewReader(r)
+	head, err := in.Peek(3)
+	if bytes.Equal(head, []byte("\xef\xbb\xbf")) { // a byte order mark
+		_, err = in.Discard(len(head))
+	}
+	for err == nil || errors.Is(err, io.EOF) {
+		var c byte
+		if c, err = in.ReadByte(); err != nil {
+			break
+		}
+		if bytes.IndexByte([]byte(" \t\r\n"), c) >= 0 {
+			continue
+		}
+		if err = in.UnreadByte(); err == nil && c == '[' {
+			return &consulExport{in: json.NewDecoder(in)}, nil
+		}
+		break
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return in, nil
+}
+
+// consulExport translates the output of `consul kv export` to a document for /import. Each key gets
+// a line of its own, so the line in an error is the number of the key.
+type consulExport struct {
+	in    *json.Decoder
+	out   bytes.Buffer
+	count int
+	begun bool
+	ended bool
+}
+
+// Read implements io.Reader.
+func (x *consulExport) Read(p []byte) (int, error) {
+	for x.out.Len() == 0 {
+		if x.ended {
+			return 0, io.EOF
+		}
+		if err := x.next(); err != nil {
+			return 0, err
+		}
+	}
+	return x.out.Read(p)
+}
+
+// next translates the next element of the array.
+func (x *consulExport) next() error {
+	if !x.begun {
+		x.begun = true
+		x.out.WriteString(`{"kv":{`)
+		_, err := x.in.Token() // the bracket
+		return err
+	}
+	if !x.in.More() {
+		x.ended = true
+		x.out.WriteString("}}")
+		if _, err := x.in.Token(); err != nil {
+			return fmt.Errorf("the array of keys is not complete: %w", err)
+		}
+		if _, err := x.in.Token(); !errors.Is(err, io.EOF) {
+			return errors.New("unexpected data after the array of keys")
+		}
+		return nil
+	}
+	var record struct {
+		Key   *string
+		Flags uint64
+		Value []byte
+	}
+	if err := x.in.Decode(&record); err != nil {
+		return fmt.Errorf("key %d of the array: %w", x.count+1, err)
+	}
+	if record.Key == nil {
+		return fmt.Errorf("element %d of the array has no key: an array must be the output of `consul kv export`", x.count+1)
+	}
+	if x.count > 0 {
+		x.out.WriteString(",\n")
+	}
+	x.count++
+	return x.write(*record.Key, importedValue{Value: record.Value, Encoding: "base64", Flags: record.Flags})
+}
+
+// importedValue is a value in a document for /import.
+type importedValue struct {
+	Value    []byte `json:"value"`
+	Encoding string `json:"encoding"`
+	Flags    uint64 `json:"flags,omitempty"`
+}
+
+func (x *consulExport) write(key string, value importedValue) error {
+	if value.Value == nil {
+		value.Value = []byte{} // nil would be null
+	}
+	name, err := json.Marshal(key)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	x.out.Write(name)
+	x.out.WriteByte(':')
+	x.out.Write(text)
+	return nil
+}

@@ -1,0 +1,173 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/neogan74/konsul/client"
+)
+
+// explain turns an error into one line: what failed, why, and what to do next.
+func explain(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	var exit *ExitError
+	if errors.As(err, &exit) {
+		return err
+	}
+	code := exitFailed
+	var apiErr *client.Error
+	switch {
+	case client.IsNotFound(err):
+		code = exitNotFound
+	case errors.As(err, &apiErr) && (apiErr.Code == "bad_request" || apiErr.Code == "too_large"):
+		code = exitUsage // the same exit code as a usage error that the command detects
+	}
+	text := Reason(err)
+	if apiErr != nil && apiErr.Op >= 0 {
+		text = fmt.Sprintf("operation %d: %s", apiErr.Op, text)
+	}
+	if next := advice(err); next != "" {
+		text += "; " + next
+	}
+	return &ExitError{Code: code, Err: &explained{text: what + ": " + text, cause: err}}
+}
+
+// retryReporter prints once, on a terminal, why a command is still waiting.
+func retryReporter(w io.Writer) func(error) {
+	if !isTerminal(w) {
+		return nil
+	}
+	var once sync.Once
+	return func(err error) {
+		once.Do(func() { fmt.Fprintf(w, "konsul: %s; trying again\n", Reason(err)) })
+	}
+}
+
+// explained has its own text and wraps the error that it explains.
+type explained struct {
+	text  string
+	cause error
+}
+
+func (e *explained) Error() string { return e.text }
+func (e *explained) Unwrap() error { return e.cause }
+
+// Reason returns why a call of the client failed, on one line.
+func Reason(err error) string { return oneLine(reason(err)) }
+
+// reason returns the server's text without its code, or the network error without its wrappers.
+func reason(err error) string {
+	var e *client.Error
+	switch {
+	case !errors.As(err, &e):
+		return err.Error()
+	case e.Proxy != "":
+		return e.Error()
+	case client.IsUnreachable(err) && errors.Is(err, syscall.ECONNREFUSED):
+		return fmt.Sprintf("cannot connect to %s: connection refused", e.Address)
+	case errors.Is(err, client.ErrNotKonsul) && client.IsUnknownOutcome(err):
+		return e.Address + " does not respond like Konsul, and the write may or may not have been applied: is it its API address?"
+	case errors.Is(err, client.ErrNotKonsul):
+		return e.Address + " does not respond like Konsul: is it its API address?"
+	case e.Status != 0 && e.Message != "":
+		return e.Message
+	}
+	return e.Error()
+}
+
+// advice says what to do about an error; "" if there is nothing to say.
+func advice(err error) string {
+	var e *client.Error
+	errors.As(err, &e)
+	switch {
+	case errors.Is(err, context.Canceled) && !client.IsUnknownOutcome(err):
+		return ""
+	case e != nil && e.Proxy != "":
+		text := "the proxy is set by HTTP_PROXY; to reach the node without it, add its host to NO_PROXY"
+		if client.IsUnknownOutcome(err) {
+			text = "it may or may not have been applied: read before you try again; " + text
+		}
+		return text
+	case e != nil && secureAdvice(err, e.Address) != "":
+		return secureAdvice(err, e.Address)
+	case errors.Is(err, client.ErrNotKonsul):
+		return ""
+	case hungUp(err) && client.IsUnknownOutcome(err):
+		return "it may or may not have been applied: read before you try again (or is this the port of Raft, and not of the API?)"
+	case hungUp(err):
+		return "is it the address of the API, and not of Raft?"
+	case client.IsUnreachable(err) && e != nil && !hasPort(e.Address):
+		return fmt.Sprintf("a URL without a port means port 80 or 443; a node is at %s, unless it is configured otherwise", net.JoinHostPort(strings.Trim(e.Address, "[]"), client.DefaultPort))
+	case client.IsUnreachable(err) && e != nil:
+		return fmt.Sprintf("is a node running at %s? Start one with `konsul`, or name another with --http-addr", e.Address)
+	case client.IsUnknownOutcome(err) && strings.Contains(Reason(err), "may or may not have been applied"):
+		return "read before you try again"
+	case client.IsUnknownOutcome(err):
+		return "it may or may not have been applied: read before you try again"
+	case e != nil && e.Code == "exists" && e.ModifyIndex == 0: // a file; the server says what to do
+		return ""
+	case e != nil && e.Code == "permission":
+		return "nothing was changed: give the user that runs the node access to the file and its directory"
+	case client.IsCASConflict(err):
+		return "read the key again and decide"
+	case e != nil && registryAdvice[e.Code] != "":
+		return registryAdvice[e.Code]
+	case client.IsCompacted(err):
+		return fmt.Sprintf("the history begins at index %d: start there, or read the current state", e.OldestIndex)
+	case client.IsReset(err):
+		return "read everything again, then watch from there"
+	case errors.Is(err, client.ErrNoLeader):
+		return "are more than half of the nodes running? See `konsul cluster status`"
+	case errors.Is(err, client.ErrNotReady) && strings.Contains(err.Error(), "removed from the cluster"):
+		return "use another node"
+	case errors.Is(err, client.ErrNotReady):
+		return "the node is starting or not in a cluster yet: see `konsul cluster status`"
+	case errors.Is(err, client.ErrOverloaded), errors.Is(err, client.ErrShuttingDown):
+		return "nothing was changed: try again"
+	case errors.Is(err, client.ErrDiskFull):
+		return "nothing was changed; `konsul cluster status` names the nodes"
+	case errors.Is(err, client.ErrUnauthenticated):
+		return "name the file with the secret of a token with --token-file or in " + envTokenFile + "; `konsul acl token create` " +
+			"creates one, and `konsul acl bootstrap` the first"
+	case errors.Is(err, client.ErrForbidden):
+		return "`konsul acl self` shows what your token may do"
+	case errors.Is(err, client.ErrBootstrapped):
+		return "`konsul acl token create` creates more tokens"
+	}
+	return ""
+}
+
+// registryAdvice is advice by the API's code, for services, sessions, locks and members.
+var registryAdvice = map[string]string{
+	"service_not_found": "see `konsul service list --detail`",
+	"service_expired":   "its TTL has passed without a heartbeat: register it again",
+	"check_not_found":   "see `konsul service get NAME --json` for its checks",
+	"session_not_found": "it was destroyed or has expired: create another with `konsul session create`",
+	"lock_held":         "wait for it with `konsul lock`, or look up the holder with `konsul session get ID`",
+	"lock_delay":        "try again after the lock delay",
+	"not_holder":        "see `konsul kv get KEY --detail` for the holder",
+	"limit_reached":     "release some keys, or use one more session",
+	"member_exists":     "give the node another id (raft.node_id), or remove the lost member first with `konsul cluster leave ID`",
+}
+
+func hasPort(address string) bool {
+	_, _, err := net.SplitHostPort(address)
+	return err == nil
+}
+
+// hungUp reports whether the other side closed the connection without a response.
+func hungUp(err error) bool {
+	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
+}
+
+func oneLine(text string) string {
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), ", ")
+}

@@ -1,0 +1,242 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+)
+
+// The environment variables for the secret of Consul's token, as Consul's own commands have them.
+const (
+	envConsulToken     = "CONSUL_HTTP_TOKEN"
+	envConsulTokenFile = "CONSUL_HTTP_TOKEN_FILE"
+)
+
+// consulImport has the flags of `konsul import --from-consul`.
+type consulImport struct {
+	address, state string
+	delete         bool
+}
+
+func (i *consulImport) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&i.address, "from-consul", "", "copy from the Consul that has its API at this address, in place of a FILE")
+	cmd.Flags().StringVar(&i.state, "state", "", "with --from-consul: state file that records the copied keys, so that "+
+		"the next import copies only changes")
+	cmd.Flags().BoolVar(&i.delete, "delete", false, "with --state: also delete the keys and services that an earlier "+
+		"import copied and Consul no longer has")
+}
+
+// args checks the arguments of the command: a file, unless the data comes from Consul.
+func (i *consulImport) args(cmd *cobra.Command, given []string) error {
+	if i.address != "" {
+		if len(given) > 0 {
+			return usage(cmd, "%s and --from-consul exclude each other", given[0])
+		}
+		if i.delete && i.state == "" {
+			return usage(cmd, "--delete needs --state: it deletes only keys and services that an earlier import copied")
+		}
+		return nil
+	}
+	if i.state != "" || i.delete {
+		return usage(cmd, "--state and --delete are for --from-consul")
+	}
+	return args(1, 1)(cmd, given)
+}
+
+// source returns the Consul to copy from, with the settings that its own commands take from the
+// environment.
+func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
+	secure := Secure{
+		authority: os.Getenv("CONSUL_CACERT"), cert: os.Getenv("CONSUL_CLIENT_CERT"), key: os.Getenv("CONSUL_CLIENT_KEY"),
+		serverName: os.Getenv("CONSUL_TLS_SERVER_NAME"),
+	}
+	settings, err := secure.load()
+	if err != nil {
+		return nil, usage(cmd, "certificates of Consul (CONSUL_CACERT, CONSUL_CLIENT_CERT): %w", err)
+	}
+	address, err := consulcopy.ParseAddress(i.address, settings != nil)
+	if err != nil {
+		return nil, usage(cmd, "--from-consul: %w", err)
+	}
+	token := os.Getenv(envConsulToken)
+	if file := os.Getenv(envConsulTokenFile); file != "" {
+		if token, err = readSecret(envConsulTokenFile, file); err != nil {
+			return nil, usage(cmd, "%w", err)
+		}
+	}
+	return &consulcopy.Source{
+		Address: address, Token: token, HTTP: consulcopy.NewHTTP(settings), OnRetry: retryReporter(cmd.ErrOrStderr()), Name: "Consul",
+		Advice: "give a token that may read everything in " + envConsulTokenFile + " or " + envConsulToken,
+	}, nil
+}
+
+// run copies the keys and prints what was done, also after an error or an interrupt.
+func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options) error {
+	from, err := i.source(cmd)
+	if err != nil {
+		return err
+	}
+	// The first interrupt ends the import after the current transaction, the second at once.
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop)
+	return f.stream(cmd, "import from "+from.Address.Host, func(c *client.Client) error {
+		line := newProgressLine(cmd.ErrOrStderr())
+		o.Delete = i.delete
+		catalog, err := f.catalog(c)
+		if err != nil {
+			return err
+		}
+		o.Catalog = catalog
+		o.Progress = func(done, all uint64) { line.show("copying: %d of %d keys", done, all) }
+		report, err := i.copy(ctx, cmd, from, c, o)
+		line.clear()
+		if errors.Is(err, context.Canceled) {
+			err = errors.New("interrupted; import again to continue")
+		}
+		if err != nil && report.Keys+report.Unchanged+report.Deleted+report.Refused.Count == 0 {
+			return err
+		}
+		return errors.Join(err, i.printReport(cmd, f, report, o.DryRun))
+	})
+}
+
+// catalog returns Konsul's /v1 API as the target for services, because that API accepts all their
+// fields.
+func (c *connection) catalog(to *client.Client) (*consulcopy.Source, error) {
+	secret, err := c.secret()
+	if err != nil {
+		return nil, err
+	}
+	settings, err := c.secure.Config()
+	if err != nil {
+		return nil, err
+	}
+	address, err := consulcopy.ParseAddress(to.Addresses()[0], false)
+	return &consulcopy.Source{
+		Address: address, Token: secret, HTTP: consulcopy.NewHTTP(settings), Name: "Konsul", Advice: "`konsul acl self` shows what your token may do",
+	}, err
+}
+
+// copy copies with the file of --state, if there is one.
+func (i *consulImport) copy(ctx context.Context, cmd *cobra.Command, from *consulcopy.Source, to *client.Client, o consulcopy.Options) (report consulcopy.Report, err error) {
+	if i.state == "" {
+		return consulcopy.Copy(ctx, from, to, o)
+	}
+	status, err := to.Status(ctx)
+	if err != nil {
+		return report, fmt.Errorf("asking for the id of the cluster, for --state: %w", err)
+	}
+	o.Cluster = status.ClusterID
+	last, err := os.Open(i.state)
+	switch {
+	case err == nil:
+		defer last.Close()
+		o.Last = last
+	case !errors.Is(err, fs.ErrNotExist):
+		return report, err
+	}
+	if o.DryRun {
+		report, err = consulcopy.Copy(ctx, from, to, o)
+		return report, i.aboutState(err)
+	}
+	var failed error
+	_, err = writeTo(cmd, i.state, func(w io.Writer) (int64, error) {
+		o.State = w
+		report, failed = consulcopy.Copy(ctx, from, to, o)
+		if errors.Is(failed, consulcopy.ErrState) {
+			return 0, failed // the file stays as it is
+		}
+		return 0, nil
+	})
+	if err != nil {
+		return report, i.aboutState(err)
+	}
+	return report, failed
+}
+
+// aboutState adds the name of the file to an error about it.
+func (i *consulImport) aboutState(err error) error {
+	if errors.Is(err, consulcopy.ErrState) {
+		return fmt.Errorf("--state %s: %w", i.state, err)
+	}
+	return err
+}
+
+// printReport prints the report. Keys that cannot be copied are an error.
+func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.Report, dry bool) error {
+	var err error
+	if f.json {
+		err = printJSON(cmd.OutOrStdout(), r)
+	} else {
+		_, err = io.WriteString(cmd.OutOrStdout(), describeCopy(r, dry))
+	}
+	if err == nil && r.Refused.Count > 0 {
+		err = fmt.Errorf("%d keys or services cannot be copied", r.Refused.Count)
+	}
+	return err
+}
+
+func describeCopy(r consulcopy.Report, dry bool) string {
+	var text strings.Builder
+	would := map[bool]string{true: "would have "}[dry]
+	fmt.Fprintf(&text, "%scopied %d keys, %d are unchanged", would, r.Keys, r.Unchanged)
+	if r.Deleted > 0 {
+		fmt.Fprintf(&text, ", %sdeleted %d", would, r.Deleted)
+	}
+	if r.Skipped > 0 {
+		fmt.Fprintf(&text, ", %d that exist are skipped", r.Skipped)
+	}
+	text.WriteByte('\n')
+	if r.Gone > 0 {
+		fmt.Fprintf(&text, "%d keys were deleted in Consul since they were copied; --delete deletes them here, too\n", r.Gone)
+	}
+	if s := r.Services; s != (consulcopy.Services{}) {
+		fmt.Fprintf(&text, "%sregistered %d instances of services, %d are unchanged", would, s.Copied, s.Unchanged)
+		if s.Deleted > 0 {
+			fmt.Fprintf(&text, ", %sderegistered %d", would, s.Deleted)
+		}
+		if s.Gone > 0 {
+			fmt.Fprintf(&text, ", %d are no longer in Consul", s.Gone)
+		}
+		text.WriteByte('\n')
+	}
+	if r.Filtered {
+		text.WriteString("Consul omitted entries that the token may not read\n")
+	}
+	for _, list := range []struct {
+		what string
+		keys consulcopy.Named
+	}{
+		{"locked in Consul (locks are not copied)", r.Locked},
+		{"changed here and in Consul since the last import, and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept},
+		{"cannot be copied", r.Refused},
+	} {
+		if list.keys.Count == 0 {
+			continue
+		}
+		fmt.Fprintf(&text, "%d %s:\n", list.keys.Count, list.what)
+		for _, key := range list.keys.Keys {
+			line := "  " + readable([]byte(key.Key))
+			if key.Reason != "" {
+				line += ": " + key.Reason
+			}
+			text.WriteString(line + "\n")
+		}
+		if more := list.keys.Count - uint64(len(list.keys.Keys)); more > 0 {
+			fmt.Fprintf(&text, "  and %d more\n", more)
+		}
+	}
+	return text.String()
+}

@@ -1,0 +1,215 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/disk/atomicfile"
+)
+
+func exportCommand() *cobra.Command {
+	f := &kvFlags{}
+	var o client.ExportOptions
+	var stale bool
+	var at uint64
+	cmd := &cobra.Command{
+		Use:   "export [FILE]",
+		Short: "Write all keys and services as JSON",
+		Long: "Write all keys and services, or the keys that start with --prefix, as one JSON document\n" +
+			"at one version: to FILE, readable by its owner only, or to standard output. FILE is\n" +
+			"replaced when the export is complete. For a copy to restore a cluster from see `konsul backup`.",
+		Example: "  konsul export data.json\n  konsul export --prefix app/ app.json\n" +
+			"  konsul export | jq '.kv | keys | length'",
+		Args: args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			file := "-"
+			if len(args) == 1 {
+				file = args[0]
+			}
+			var meta client.Meta
+			options := append(keyReadOptions(cmd, stale, at), client.WithMeta(&meta))
+			// An interrupt must not leave a temporary file.
+			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+			defer stop()
+			return f.stream(cmd, "export", func(c *client.Client) error {
+				n, err := writeTo(cmd, file, func(w io.Writer) (int64, error) {
+					m := newGauge(cmd.ErrOrStderr(), "exported", 0)
+					defer m.done()
+					return c.Export(ctx, io.MultiWriter(w, m), o, options...)
+				})
+				if err != nil || file == "-" {
+					return err
+				}
+				return f.done(cmd, map[string]any{"file": file, "size_bytes": n, "index": meta.Index},
+					fmt.Sprintf("exported to %s (%s, index %d)", file, size(n), meta.Index))
+			})
+		},
+	}
+	f.register(cmd, adminTimeout)
+	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON about the file")
+	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
+	cmd.Flags().BoolVar(&stale, "stale", false, "export the node's local state, without contacting the leader")
+	cmd.Flags().Uint64Var(&at, "at", 0, "export the state at this index")
+	return cmd
+}
+
+func importCommand() *cobra.Command {
+	f := &kvFlags{}
+	var o client.ImportOptions
+	var policy string
+	consul := &consulImport{}
+	cmd := &cobra.Command{
+		Use:   "import FILE|- | --from-consul URL",
+		Short: "Read keys and services from JSON, or from a running Consul",
+		Long: "Read keys and services from a file as `konsul export` writes it, or keys from one of\n" +
+			"`consul kv export`, or from standard input.\n" +
+			"They are written in chunks, so a failed import is partly applied, and reports how much;\n" +
+			"importing again is harmless. --dry-run checks everything and changes nothing.\n" +
+			"--from-consul copies from a running Consul, whose token is in " + envConsulToken + "_FILE or\n" +
+			envConsulToken + ". With --state the next import copies only the changes.",
+		Example: "  konsul import data.json\n  konsul import --dry-run --on-conflict fail data.json\n" +
+			"  konsul export --http-addr old:8500 | konsul import -\n  consul kv export | konsul import -\n" +
+			"  konsul import --from-consul http://consul:8500 --state copied.json",
+		Args: consul.args,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			o.OnConflict = client.Conflict(policy)
+			switch o.OnConflict {
+			case client.Overwrite, client.Skip, client.FailOnConflict:
+			default:
+				return usage(cmd, "--on-conflict %q: it must be overwrite, skip or fail", policy)
+			}
+			if consul.address != "" {
+				copying := consulcopy.Options{Prefix: o.Prefix, DryRun: o.DryRun}
+				if cmd.Flags().Changed("on-conflict") {
+					copying.OnConflict = o.OnConflict
+				}
+				return consul.run(cmd, f, copying)
+			}
+			in, total, err := openInput(cmd, args[0])
+			if err != nil {
+				return explain("import "+args[0], err)
+			}
+			defer in.Close()
+			return f.stream(cmd, "import "+args[0], func(c *client.Client) error {
+				m := newGauge(cmd.ErrOrStderr(), "sent", total)
+				doc, err := importDocument(io.TeeReader(in, m))
+				var result client.ImportResult
+				if err == nil {
+					result, err = c.Import(cmd.Context(), doc, o)
+				}
+				m.done()
+				if err != nil {
+					return err
+				}
+				if f.json {
+					return printJSON(cmd.OutOrStdout(), result)
+				}
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), describeImport(result, o.DryRun))
+				return err
+			})
+		},
+	}
+	f.register(cmd, adminTimeout)
+	consul.register(cmd)
+	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "check everything, change nothing")
+	cmd.Flags().StringVar(&policy, "on-conflict", string(client.Overwrite), "what to do with keys, services and nodes that exist: overwrite, skip or fail")
+	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
+	CompleteValues(cmd, "on-conflict", "overwrite", "skip", "fail")
+	return cmd
+}
+
+func describeImport(r client.ImportResult, dry bool) string {
+	did := "imported"
+	if dry {
+		did = "would import"
+	}
+	text := fmt.Sprintf("%s %d keys and %d services", did, r.Keys, r.Services)
+	if r.Nodes > 0 {
+		text += fmt.Sprintf(", with %d nodes", r.Nodes)
+	}
+	if r.Skipped > 0 {
+		text += fmt.Sprintf(", %d that exist are skipped", r.Skipped)
+	}
+	return text
+}
+
+// openInput opens a file, or standard input for "-"; total is its size, 0 = not known.
+func openInput(cmd *cobra.Command, name string) (in io.ReadCloser, total int64, err error) {
+	if name == "-" {
+		return io.NopCloser(cmd.InOrStdin()), 0, nil
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := file.Stat()
+	if err == nil && info.IsDir() {
+		err = fmt.Errorf("%s is a directory", name)
+	}
+	if err != nil {
+		return nil, 0, errors.Join(err, file.Close())
+	}
+	return file, info.Size(), nil
+}
+
+// writeTo calls write with the file name, or with standard output for "-". A file gets its name
+// when it is complete and on disk, readable by its owner only; if write fails, an existing file is
+// not changed. Pipes and devices are written directly.
+func writeTo(cmd *cobra.Command, name string, write func(io.Writer) (int64, error)) (n int64, err error) {
+	if name == "-" {
+		return write(cmd.OutOrStdout())
+	}
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
+		if info.IsDir() {
+			return 0, fmt.Errorf("%s is a directory", name)
+		}
+		file, err := os.OpenFile(name, os.O_WRONLY, 0)
+		if err != nil {
+			return 0, err
+		}
+		n, err := write(file)
+		return n, errors.Join(err, file.Close())
+	}
+	root, err := os.OpenRoot(filepath.Dir(name))
+	if err != nil {
+		return 0, err
+	}
+	defer root.Close()
+	_, _ = atomicfile.Sweep(root) // left by killed processes; an error does no harm
+	return writeAtomically(root, filepath.Base(name), 0o600, true, write)
+}
+
+// writeAtomically writes a file that gets its name when it is complete and on disk. Without replace
+// an existing file is fs.ErrExist.
+func writeAtomically(root *os.Root, name string, mode fs.FileMode, replace bool, write func(io.Writer) (int64, error)) (n int64, err error) {
+	tmp, err := atomicfile.Create(root)
+	if err != nil {
+		return 0, err
+	}
+	defer tmp.Close() // it has its name now, or is not needed
+	if n, err = write(tmp); err != nil {
+		return n, err
+	}
+	if err := errors.Join(tmp.Chmod(mode), tmp.Sync()); err != nil {
+		return n, err
+	}
+	if err := tmp.Commit(name, replace); err != nil {
+		return n, err
+	}
+	return n, atomicfile.SyncDirs(root, name)
+}
+
+// size formats a number of bytes.
+func size(n int64) string { return humanize.IBytes(uint64(n)) }

@@ -1,0 +1,381 @@
+package config
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// minMemTable is the smallest memtable with which the largest log entry fits in one engine
+// batch.
+const minMemTable = 8 << 20
+
+var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
+
+// check checks the values and their combinations.
+func (r *Result) check(p *problems) {
+	report := func(key, msg string, args ...any) { p.add(r.sources[key], key, msg, args...) }
+	r.checkHTTP(report)
+	r.checkHTTPS(report)
+	r.checkPersistence(report)
+	r.checkApart(report, "persistence.backup_dir", r.Persistence.BackupDir)
+	r.checkEncryption(report)
+	r.checkEngine(report)
+	r.checkRaftAddresses(report)
+	r.checkPeerTLS(report)
+	r.checkACL(report)
+	r.checkCluster(report)
+	r.checkPace(report)
+	r.checkBackup(report)
+	r.checkCatalog(report)
+	r.checkDNS(report)
+	if r.Audit.Required && r.Audit.File == "" {
+		report("audit.required", "needs audit.file")
+	}
+	oneOf(report, "log.level", r.Log.Level, "trace", "debug", "info", "warn", "error")
+	oneOf(report, "log.format", r.Log.Format, "text", "json")
+}
+
+var hostName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,253}$`)
+
+type sayFunc func(key, msg string, args ...any)
+
+func (r *Result) checkHTTP(report sayFunc) {
+	if r.HTTP.Host == "" {
+		report("http.host", "must not be empty; 0.0.0.0 listens on every address")
+	}
+	if r.HTTP.Port < 0 || r.HTTP.Port > 65535 {
+		report("http.port", "%d is not a port (0 to 65535)", r.HTTP.Port)
+	}
+	if s := r.HTTP.ClientShare; s < 1 || s > 100 {
+		report("http.client_share", "%d is out of range; use 1 to 100 percent", s)
+	}
+	if r.HTTP.ClientRate < 0 {
+		report("http.client_rate", "must not be negative; 0 means no limit")
+	}
+	for _, name := range r.HTTP.AllowedHosts {
+		if !hostName.MatchString(name) {
+			report("http.allowed_hosts", "%q is not a host name; leave out the scheme and the port", name)
+		}
+	}
+	if r.HTTP.AdvertiseAddr != "" {
+		checkAdvertise(report, "http.advertise_addr", r.HTTP.AdvertiseAddr)
+	} else if unspecified(r.HTTP.Host) && (len(r.Raft.Join) > 0 || r.Raft.BootstrapExpect != 1) {
+		report("http.advertise_addr", "must be set when http.host is %s: other nodes need an address to reach this API", r.HTTP.Host)
+	}
+}
+
+func (r *Result) checkHTTPS(report sayFunc) {
+	t := r.TLS
+	switch {
+	case t.CertFile != "" && t.KeyFile == "":
+		report("tls.cert_file", "needs the certificate's private key in tls.key_file")
+	case t.CertFile == "" && t.KeyFile != "":
+		report("tls.key_file", "needs the certificate in tls.cert_file")
+	case t.CertFile == "" && t.ClientCAFile != "":
+		report("tls.client_ca_file", "needs HTTPS: set tls.cert_file and tls.key_file")
+	}
+	oneOf(report, "tls.client_auth", t.ClientAuth, ClientAuthRequire, ClientAuthOptional)
+	if t.ClientCAFile == "" && t.ClientAuth != ClientAuthRequire {
+		report("tls.client_auth", "needs the clients' CA certificates in tls.client_ca_file")
+	}
+}
+
+func (r *Result) checkACL(report sayFunc) {
+	switch {
+	case !r.ACL.Enabled || r.InMemory(): // an in-memory node has no Raft port
+	case !r.PeerSecured():
+		report("acl.enabled", "needs a secret for the nodes, because anyone who connects as a node gets all data without a "+
+			"token: run `konsul keygen --cluster cluster.key`, copy the file to every node and set tls.cluster_key_file "+
+			"to it")
+	case r.TLS.Peer.Mode == PeerPermissive:
+		report("acl.enabled", "needs tls.peer.mode strict, because a permissive node lets others act as nodes without the secret: first finish the change to TLS, see docs/security.md")
+	}
+	if r.ACL.BootstrapTokenFile != "" && !r.ACL.Enabled {
+		report("acl.bootstrap_token_file", "needs acl.enabled")
+	}
+}
+
+func (r *Result) checkPersistence(report sayFunc) {
+	oneOf(report, "persistence.type", r.Persistence.Type, TypeBadger, TypeMemory)
+	if r.Persistence.DataDir == "" {
+		report("persistence.data_dir", "must not be empty")
+	}
+	if r.Persistence.BackupDir == "" {
+		report("persistence.backup_dir", "must not be empty")
+	}
+	if d := r.Persistence.Maintenance; d != 0 && d < time.Second {
+		report("persistence.maintenance_interval", "%v is too short; use at least 1s, or 0 for never", d)
+	}
+	if s := r.Persistence.HistoryShare; s < 0 || s > 50 {
+		report("persistence.history_share", "%d is out of range; use 0 to 50 percent, to leave disk space for the data", s)
+	}
+	if !r.Persistence.WALEnabled && !r.InMemory() {
+		report("persistence.wal_enabled", "cannot be false with type badger: the Raft log is the write-ahead log; to trade durability for speed set sync_writes to false")
+	}
+	if !r.InMemory() {
+		return
+	}
+	key := "persistence.type"
+	if !r.Persistence.Enabled {
+		key = "persistence.enabled"
+	}
+	if len(r.Raft.Join) > 0 {
+		report(key, "a node that keeps its data in memory cannot join a cluster (raft.join): a voter that loses its log can "+
+			"lose acknowledged writes")
+	}
+	if r.Raft.BootstrapExpect > 1 {
+		report(key, "a node that keeps its data in memory cannot be one of %d (raft.bootstrap_expect): a voter that loses "+
+			"its log can lose acknowledged writes", r.Raft.BootstrapExpect)
+	}
+}
+
+// checkEncryption refuses a contradiction, because a node cannot change its choice after its first
+// start.
+func (r *Result) checkEncryption(report sayFunc) {
+	const key = "persistence.encryption.enabled"
+	switch e := r.Persistence.Encryption; {
+	case e.Enabled && e.KeyFile == "":
+		report(key, "needs a key: run `konsul keygen FILE` and set persistence.encryption.key_file to that file")
+	case !e.Enabled && e.KeyFile != "":
+		report(key, "is false, but persistence.encryption.key_file is set: set it to true to encrypt the data, or remove key_file")
+	}
+}
+
+// minSchedule prevents a wrong unit from filling the disk.
+const minSchedule = time.Minute
+
+func (r *Result) checkBackup(report sayFunc) {
+	if s := r.Backup.Schedule; s < 0 || s > 0 && s < minSchedule {
+		report("backup.schedule", "%v is too short; use at least %v, or 0 for never", s, minSchedule)
+	}
+	if i := r.Backup.IncrementInterval; i != 0 && i < time.Second {
+		report("backup.increment_interval", "%v is too short; use at least 1s, or 0 for never", i)
+	}
+	if b := r.Backup; b.Schedule == 0 && (b.Destination != "" || b.IncrementInterval > 0) {
+		report("backup.schedule", "is 0, but backup.destination and backup.increment_interval need full backups; the usual values are schedule 24h and increment_interval 10s")
+	}
+	if to := r.Backup.Destination; !backup.IsURL(to) {
+		r.checkApart(report, "backup.destination", to)
+	} else if _, _, err := backup.ParseS3(to); err != nil {
+		report("backup.destination", "%v", err)
+	}
+	if r.Backup.Keep < 0 {
+		report("backup.keep", "must not be negative; 0 keeps all")
+	}
+	if !nodeIDPattern.MatchString(r.Backup.Node) {
+		report("backup.node", "%q is not a node id; %s selects the current leader", r.Backup.Node, BackupByLeader)
+	}
+}
+
+// datacenterPattern matches one label of a DNS name.
+var datacenterPattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+
+func (r *Result) checkCatalog(report sayFunc) {
+	if !datacenterPattern.MatchString(r.Datacenter) {
+		report("datacenter", "%q must be 1 to 63 of a-z 0-9 _ -", r.Datacenter)
+	}
+	if r.Node.Name != "" && keys.CheckName(r.Node.Name) != nil {
+		report("node.name", "%q must be 1 to %d printable characters without a slash", r.Node.Name, keys.MaxNameLen)
+	}
+	if len(r.Node.Meta) > maxNodeMeta {
+		report("node.meta", "has %d pairs; at most %d", len(r.Node.Meta), maxNodeMeta)
+	}
+	seen := map[string]bool{}
+	for _, text := range r.Node.Meta {
+		key, value, found := strings.Cut(text, "=")
+		switch {
+		case !found || !metaKeyPattern.MatchString(key) || len(value) > maxMetaValue || !utf8.ValidString(value):
+			report("node.meta", "%q must be key=value, with a key of 1 to 128 of A-Z a-z 0-9 _ - and a value of at most %d bytes", text, maxMetaValue)
+		case strings.HasPrefix(key, "consul-"):
+			report("node.meta", "%q: keys that begin with consul- are set by the node itself", text)
+		case seen[key]:
+			report("node.meta", "has the key %q twice", key)
+		}
+		seen[key] = true
+	}
+	within(report, "session_ttl_min", r.SessionTTLMin, time.Second, 24*time.Hour)
+	atLeast(report, "registry_quota", r.RegistryQuota, 1<<20)
+}
+
+var domainPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63}){0,3}\.?$`)
+
+func (r *Result) checkDNS(report sayFunc) {
+	if r.DNS.Addr != "" {
+		if _, _, err := splitAddr(r.DNS.Addr); err != nil {
+			report("dns.addr", "%v", err)
+		}
+	}
+	if !domainPattern.MatchString(r.DNS.Domain) {
+		report("dns.domain", "%q is not a domain of at most four labels", r.DNS.Domain)
+	}
+	for _, addr := range r.DNS.Servers() {
+		if _, err := netip.ParseAddrPort(addr); err != nil {
+			report("dns.recursors", "%q is not an IP address, with or without a port", addr)
+		}
+		if addr == r.DNS.Addr {
+			report("dns.recursors", "%s is this node (dns.addr)", addr)
+		}
+	}
+	const minPacket, maxPacket = 512, 65507 // of DNS, and of UDP over IPv4
+	within(report, "dns.max_udp_size", r.DNS.MaxUDPSize, minPacket, maxPacket)
+	within(report, "dns.max_public_udp_size", r.DNS.MaxPublicUDPSize, minPacket, maxPacket)
+	within(report, "dns.ttl", r.DNS.TTL, 0, 7*24*time.Hour)
+}
+
+// maxNodeMeta and maxMetaValue are Consul's limits.
+const maxNodeMeta, maxMetaValue = 60, 512
+
+var metaKeyPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,128}$`)
+
+func (r *Result) checkEngine(report sayFunc) {
+	b := r.Persistence.Badger
+	// The engine checks the same bounds, but its errors do not have the names of the options.
+	within(report, "persistence.badger.memtable_size", b.MemTableSize, minMemTable, 1<<30)
+	within(report, "persistence.badger.num_memtables", b.NumMemtables, 1, 64)
+	within(report, "persistence.badger.l0_tables", b.L0Tables, 1, 64)
+	within(report, "persistence.badger.vlog_size", b.VlogSize, 1<<20, 1<<30)
+	within(report, "persistence.badger.prefetch_size", b.PrefetchCount, 0, 10000)
+}
+
+func (r *Result) checkRaftAddresses(report sayFunc) {
+	host, port, err := splitAddr(r.Raft.BindAddr)
+	if err != nil {
+		report("raft.bind_addr", "%v", err)
+		return
+	}
+	if r.Raft.AdvertiseAddr != "" {
+		checkAdvertise(report, "raft.advertise_addr", r.Raft.AdvertiseAddr)
+	} else if unspecified(host) {
+		report("raft.advertise_addr", "must be set when raft.bind_addr is %s: other nodes cannot reach %s", r.Raft.BindAddr, host)
+	}
+	if port != 0 && strconv.Itoa(r.HTTP.Port) == strconv.Itoa(port) && (host == r.HTTP.Host || unspecified(host) || unspecified(r.HTTP.Host)) {
+		report("raft.bind_addr", "%s is already used by the API (http.host, http.port)", r.Raft.BindAddr)
+	}
+}
+
+func (r *Result) checkCluster(report sayFunc) {
+	if r.Raft.NodeID != "" && !nodeIDPattern.MatchString(r.Raft.NodeID) {
+		report("raft.node_id", "%q must be 1 to 128 of A-Z a-z 0-9 . _ -", r.Raft.NodeID)
+	}
+	if record.NamesShared(r.Raft.NodeID) {
+		report("raft.node_id", "%q names the shared node of the catalog; choose another id", r.Raft.NodeID)
+	}
+	for _, addr := range r.Raft.Join {
+		if err := checkJoin(addr); err != nil {
+			report("raft.join", "%v", err)
+		}
+	}
+	expect := r.Raft.BootstrapExpect
+	switch {
+	case expect < 0:
+		report("raft.bootstrap_expect", "%d must not be negative", expect)
+	case expect > 1 && len(r.Raft.Join) == 0:
+		report("raft.bootstrap_expect", "%d nodes need raft.join to find each other", expect)
+	case expect == 1 && len(r.Raft.Join) > 0:
+		report("raft.bootstrap_expect", "1 together with raft.join would start a separate cluster instead of joining; leave "+
+			"it out to join, or set it to the number of new nodes")
+	}
+}
+
+func (r *Result) checkPace(report sayFunc) {
+	raft := r.Raft
+	atLeast(report, "raft.snapshot_threshold", raft.SnapshotThreshold, 1)
+	atLeast(report, "raft.trailing_logs", raft.TrailingLogs, 1)
+	atLeast(report, "raft.snapshot_interval", raft.SnapshotInterval, 5*time.Millisecond)
+	atLeast(report, "raft.heartbeat_timeout", raft.HeartbeatTimeout, 5*time.Millisecond)
+	atLeast(report, "raft.leader_lease_timeout", raft.LeaderLeaseTimeout, 5*time.Millisecond)
+	atLeast(report, "raft.commit_timeout", raft.CommitTimeout, time.Millisecond)
+	within(report, "raft.max_append_entries", raft.MaxAppendEntries, 1, 1024)
+	atLeast(report, "raft.snapshot_retention", raft.SnapshotRetention, 1)
+	// Raft's own rules: a leader must step down before the others can elect a new one.
+	if raft.ElectionTimeout < raft.HeartbeatTimeout {
+		report("raft.election_timeout", "%v must not be less than raft.heartbeat_timeout (%v)", raft.ElectionTimeout, raft.HeartbeatTimeout)
+	}
+	if raft.LeaderLeaseTimeout > raft.HeartbeatTimeout {
+		report("raft.leader_lease_timeout", "%v must not be more than raft.heartbeat_timeout (%v)", raft.LeaderLeaseTimeout, raft.HeartbeatTimeout)
+	}
+}
+
+func oneOf(report sayFunc, key, value string, allowed ...string) {
+	if !slices.Contains(allowed, value) {
+		report(key, "%q is not one of %s", value, strings.Join(allowed, ", "))
+	}
+}
+
+type number interface {
+	~int | ~int64 | ~uint64
+}
+
+func atLeast[T number](report sayFunc, key string, value, least T) {
+	if value < least {
+		report(key, "%v is less than the minimum of %v", value, least)
+	}
+}
+
+func within[T number](report sayFunc, key string, value, least, most T) {
+	atLeast(report, key, value, least)
+	if value > most {
+		report(key, "%v is more than the maximum of %v", value, most)
+	}
+}
+
+func splitAddr(addr string) (host string, port int, err error) {
+	host, text, err := net.SplitHostPort(addr)
+	if err != nil {
+		return "", 0, fmt.Errorf("%q is not host:port", addr)
+	}
+	port, err = strconv.Atoi(text)
+	if err != nil || port < 0 || port > 65535 {
+		return "", 0, fmt.Errorf("%q has no valid port (0 to 65535)", addr)
+	}
+	return host, port, nil
+}
+
+// checkAdvertise rejects addresses that other machines cannot connect to.
+func checkAdvertise(report sayFunc, key, addr string) {
+	host, port, err := splitAddr(addr)
+	switch {
+	case err != nil:
+		report(key, "%v", err)
+	case unspecified(host):
+		report(key, "%s is not an address others can connect to", addr)
+	case port == 0:
+		report(key, "%s needs a port other than 0", addr)
+	}
+}
+
+// unspecified reports whether a listener on host accepts connections to every address of the
+// machine.
+func unspecified(host string) bool {
+	ip := net.ParseIP(strings.Trim(host, "[]"))
+	return host == "" || ip != nil && ip.IsUnspecified()
+}
+
+// checkJoin accepts host:port or an http(s) URL without a path.
+func checkJoin(addr string) error {
+	hostport := addr
+	if strings.Contains(addr, "://") {
+		u, err := url.Parse(addr)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+			return fmt.Errorf("%q is not host:port or http(s)://host:port", addr)
+		}
+		hostport = u.Host
+	}
+	host, port, err := splitAddr(hostport)
+	if err != nil || host == "" || port == 0 {
+		return fmt.Errorf("%q is not host:port or http(s)://host:port", addr)
+	}
+	return nil
+}

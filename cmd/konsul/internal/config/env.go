@@ -1,0 +1,70 @@
+package config
+
+import (
+	"regexp"
+	"strings"
+)
+
+// otherEnv are KONSUL_ variables that are not options of a node: those of the client, of the
+// configuration file, of the fault tests, and those that `konsul lock` sets for its command.
+var otherEnv = map[string]bool{
+	"KONSUL_CONFIG":          true,
+	"KONSUL_HTTP_ADDR":       true,
+	"KONSUL_TOKEN":           true,
+	"KONSUL_TOKEN_FILE":      true,
+	"KONSUL_CACERT":          true,
+	"KONSUL_CLIENT_CERT":     true,
+	"KONSUL_CLIENT_KEY":      true,
+	"KONSUL_TLS_SERVER_NAME": true,
+	"KONSUL_FAILPOINTS":      true,
+	"KONSUL_LOCK_KEY":        true,
+	"KONSUL_LOCK_INDEX":      true,
+	"KONSUL_LOCK_SESSION":    true,
+}
+
+// kubernetesEnv matches the variables that Kubernetes sets in every container for a Service
+// named konsul.
+var kubernetesEnv = regexp.MustCompile(`^KONSUL_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_PROTO|_PORT|_ADDR)?)$`)
+
+// envLayer reads the options from the environment. An empty variable counts as not set, because
+// templates produce empty values (`KONSUL_JOIN=${JOIN:-}`). An unknown KONSUL_ variable is a
+// problem. An unknown BADGER_ variable is one only if it resembles an option, because other
+// programs use that prefix, too.
+func envLayer(environ []string, problems *problems) layer {
+	l := newLayer()
+	known := map[string]Option{}
+	var names []string
+	for _, o := range Options() {
+		known[o.Env] = o
+		names = append(names, o.Env)
+	}
+	for _, pair := range environ {
+		name, value, _ := strings.Cut(pair, "=")
+		source := "environment " + name
+		o, isOption := known[name]
+		switch {
+		case isOption && value == "":
+		case name == "KONSUL_PORT" && strings.HasPrefix(value, "tcp://"):
+			problems.add(source, o.Key, "%q was set by Kubernetes for a Service named konsul: set enableServiceLinks: false in the pod", value)
+		case isOption:
+			l.values[o.Key], l.names[o.Key] = value, source
+		case strings.HasPrefix(name, "KONSUL_") && !otherEnv[name] && !strings.HasPrefix(name, "KONSUL_TEST_") && !kubernetesEnv.MatchString(name):
+			problems.add(source, name, "unknown variable%s", didYouMean(name, names))
+		case strings.HasPrefix(name, "BADGER_"):
+			if hint := didYouMean(name, names); hint != "" {
+				problems.add(source, name, "unknown variable%s", hint)
+			}
+		}
+	}
+	return l
+}
+
+// lookup returns the value of one variable in an environment.
+func lookup(environ []string, name string) string {
+	for _, pair := range environ {
+		if k, v, _ := strings.Cut(pair, "="); k == name {
+			return v
+		}
+	}
+	return ""
+}

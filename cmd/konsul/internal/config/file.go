@@ -1,0 +1,97 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/knadh/koanf/parsers/yaml"
+
+	"github.com/neogan74/konsul/cmd/konsul/internal/spelling"
+)
+
+// fileLayer reads a YAML file. Unknown keys are problems: otherwise the node would silently ignore
+// a misspelt option.
+func fileLayer(path string, problems *problems) layer {
+	l := newLayer()
+	if path == "" {
+		return l
+	}
+	source := "file " + path
+	text, err := os.ReadFile(path)
+	if err != nil {
+		problems.add(source, "--config", "%v", err)
+		return l
+	}
+	tree, err := yaml.Parser().Unmarshal(text)
+	if err != nil {
+		problems.add(source, "--config", "not valid YAML: %v", err)
+		return l
+	}
+	l.flatten(tree, "", source, problems)
+	return l
+}
+
+// flatten converts the sections of a file to options.
+func (l layer) flatten(tree map[string]any, prefix, source string, problems *problems) {
+	options, sections := optionKeys()
+	for _, name := range slices.Sorted(maps.Keys(tree)) {
+		key, v := prefix+name, tree[name]
+		isOption, isSection := slices.Contains(options, key), slices.Contains(sections, key)
+		// "http.port: 1" next to "http: {port: 2}" would be ambiguous.
+		if strings.Contains(name, ".") || !isOption && !isSection {
+			problems.add(source, key, "unknown key%s", didYouMean(key, append(options, sections...)))
+			continue
+		}
+		sub, isMap := v.(map[string]any)
+		switch {
+		case v == nil: // "http:" with all its options commented out
+		case isSection && isMap:
+			l.flatten(sub, key+".", source, problems)
+		case isSection:
+			problems.add(source, key, "is a section, not a value")
+		case isMap:
+			problems.add(source, key, "is a value, not a section")
+		default:
+			l.values[key], l.names[key] = v, source
+		}
+	}
+}
+
+// optionKeys returns the keys of all options and of all sections.
+func optionKeys() (options, sections []string) {
+	for _, o := range Options() {
+		options = append(options, o.Key)
+		for i, c := range o.Key {
+			if section := o.Key[:i]; c == '.' && !slices.Contains(sections, section) {
+				sections = append(sections, section)
+			}
+		}
+	}
+	return options, sections
+}
+
+// didYouMean returns a suggestion if a known name is similar to an unknown one.
+func didYouMean(name string, known []string) string {
+	best, distance := "", 3
+	if len(name) < 8 {
+		distance = 2
+	}
+	for _, k := range known {
+		d := spelling.Distance(name, k)
+		if d <= distance {
+			best, distance = k, d-1
+		}
+	}
+	for _, k := range known { // the section is missing
+		if best == "" && strings.HasSuffix(k, "."+name) {
+			best = k
+		}
+	}
+	if best == "" {
+		return ""
+	}
+	return fmt.Sprintf(" (did you mean %s?)", best)
+}

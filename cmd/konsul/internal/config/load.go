@@ -1,0 +1,159 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/knadh/koanf/providers/confmap"
+	"github.com/knadh/koanf/v2"
+)
+
+// ErrInvalid is wrapped by every error of [Load]: the configuration must be changed before the
+// node can start.
+var ErrInvalid = errors.New("configuration error")
+
+// Input has the sources of a configuration.
+type Input struct {
+	File  string   // YAML file; empty for the one KONSUL_CONFIG names, or none
+	Env   []string // as os.Environ
+	Flags *Flags   // nil for none
+}
+
+// Result is a checked configuration and where each value came from.
+type Result struct {
+	Config
+	sources map[string]string // option key -> "default", "file konsul.yaml", "environment KONSUL_PORT", "flag --port"
+}
+
+// layer has the options of one source: raw values by option key, and the name of each in
+// messages.
+type layer struct {
+	values map[string]any
+	names  map[string]string
+}
+
+func newLayer() layer {
+	return layer{values: map[string]any{}, names: map[string]string{}}
+}
+
+// Load merges the layers (flag over environment over file over default), parses every value and
+// checks the result. It reports all problems at once, one line each, in an error that wraps
+// [ErrInvalid].
+func Load(in Input) (*Result, error) {
+	var problems problems
+	r, err := merge(&problems, in.fileLayer(&problems), envLayer(in.Env, &problems), in.Flags.layer(&problems))
+	if err != nil {
+		return nil, err
+	}
+	r.check(&problems)
+	return r, problems.err()
+}
+
+// LoadPartial is [Load] for commands that work on a node's files. They do not have the node's
+// flags, so it does not check the combination of options. It ignores unknown variables.
+func LoadPartial(in Input) (*Result, error) {
+	var found, ignored problems
+	r, err := merge(&found, in.fileLayer(&found), envLayer(in.Env, &ignored))
+	return r, cmp.Or(err, found.err())
+}
+
+func (in Input) fileLayer(problems *problems) layer {
+	return fileLayer(cmp.Or(in.File, lookup(in.Env, "KONSUL_CONFIG")), problems)
+}
+
+// merge parses the layers; a later one overrides an earlier one.
+func merge(problems *problems, layers ...layer) (*Result, error) {
+	merged := koanf.New(".")
+	r := &Result{Config: Default(), sources: map[string]string{}}
+	for _, l := range layers {
+		if err := merged.Load(confmap.Provider(l.values, "."), nil); err != nil {
+			return nil, fmt.Errorf("merging the configuration: %w", err)
+		}
+		maps.Copy(r.sources, l.names)
+	}
+	for _, o := range Options() {
+		r.set(o, merged, problems)
+	}
+	r.settle()
+	return r, nil
+}
+
+// set parses an option's effective value into its field.
+func (r *Result) set(o Option, merged *koanf.Koanf, problems *problems) {
+	if r.sources[o.Key] == "" {
+		r.sources[o.Key] = sourceDefault
+		return
+	}
+	v, err := o.parse(merged.Get(o.Key))
+	if err != nil {
+		problems.add(r.sources[o.Key], o.Key, "%v", err)
+		return
+	}
+	o.value(&r.Config).Set(reflect.ValueOf(v))
+}
+
+// sourceDefault is the source of options that are not set.
+const sourceDefault = "default"
+
+// settle sets the defaults that depend on other options.
+func (r *Result) settle() {
+	unset := func(key string) bool { return !r.IsSet(key) }
+	if required := r.Headroom(); r.Persistence.MinFreeSpace < required && unset("persistence.min_free_space") {
+		r.Persistence.MinFreeSpace = required
+		r.sources["persistence.min_free_space"] = "the engine's minimum with this tuning"
+	}
+	if e := &r.Persistence.Encryption; e.KeyFile != "" && unset("persistence.encryption.enabled") {
+		e.Enabled = true
+		r.sources["persistence.encryption.enabled"] = "default with key_file"
+	}
+	if (r.Backup.Destination != "" || r.Backup.IncrementInterval > 0) && unset("backup.schedule") {
+		r.Backup.Schedule = 24 * time.Hour
+		r.sources["backup.schedule"] = "default with destination or increments"
+	}
+	if r.Backup.Destination != "" && unset("backup.increment_interval") {
+		r.Backup.IncrementInterval = 10 * time.Second
+		r.sources["backup.increment_interval"] = "default with destination"
+	}
+	raft := &r.Raft
+	if len(raft.Join) > 0 && unset("raft.bootstrap_expect") {
+		raft.BootstrapExpect = 0
+		r.sources["raft.bootstrap_expect"] = "default with join"
+	}
+	if raft.ElectionTimeout < raft.HeartbeatTimeout && unset("raft.election_timeout") {
+		raft.ElectionTimeout = raft.HeartbeatTimeout
+		r.sources["raft.election_timeout"] = "heartbeat_timeout, at least"
+	}
+	if raft.LeaderLeaseTimeout > raft.HeartbeatTimeout && unset("raft.leader_lease_timeout") {
+		raft.LeaderLeaseTimeout = raft.HeartbeatTimeout
+		r.sources["raft.leader_lease_timeout"] = "heartbeat_timeout, at most"
+	}
+}
+
+// IsSet reports whether an option was configured, and does not have its default.
+func (r *Result) IsSet(key string) bool { return r.sources[key] != sourceDefault }
+
+// Source returns where an option's value came from.
+func (r *Result) Source(key string) string { return r.sources[key] }
+
+// problems collects the errors in a configuration.
+type problems struct {
+	errs []error
+	keys []string
+}
+
+// add records a problem with its source and key. Only the first problem of a key is kept: an
+// unreadable value leaves the default in place, and errors about that default would mislead.
+func (p *problems) add(source, key, msg string, args ...any) {
+	if slices.Contains(p.keys, key) {
+		return
+	}
+	p.keys = append(p.keys, key)
+	p.errs = append(p.errs, fmt.Errorf("%w: %s (%s): %s", ErrInvalid, key, source, fmt.Sprintf(msg, args...)))
+}
+
+func (p *problems) err() error { return errors.Join(p.errs...) }

@@ -1,0 +1,116 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// parse converts a raw value of a layer (text from flags and the environment, a scalar or list
+// from YAML) to the type of the option's field. The error describes the value; the caller adds
+// the option and the layer.
+func (o Option) parse(raw any) (any, error) {
+	switch o.Kind {
+	case KindString:
+		return parseString(raw)
+	case KindList:
+		return parseList(raw)
+	}
+	s := strings.TrimSpace(fmt.Sprint(raw))
+	switch o.Kind {
+	case KindBool:
+		return parseBool(s)
+	case KindInt:
+		n, err := strconv.Atoi(s)
+		return n, replaceError(err, "%q is not a whole number", s)
+	case KindUint:
+		n, err := strconv.ParseUint(s, 10, 64)
+		return n, replaceError(err, "%q is not a whole number of at least 0", s)
+	case KindDuration:
+		d, err := time.ParseDuration(s)
+		return d, replaceError(err, "%q is not a duration like 500ms, 30s or 5m", s)
+	default:
+		return ParseSize(s)
+	}
+}
+
+// parseString requires text, because YAML does not preserve the digits of an unquoted number (007
+// becomes 7).
+func parseString(raw any) (string, error) {
+	s, ok := raw.(string)
+	if !ok {
+		return "", fmt.Errorf("%v is not text; put it in quotes", raw)
+	}
+	return s, nil
+}
+
+// parseBool accepts only true and false: YAML versions disagree about yes, on and y.
+func parseBool(s string) (bool, error) {
+	switch strings.ToLower(s) {
+	case "true", "1":
+		return true, nil
+	case "false", "0":
+		return false, nil
+	}
+	return false, fmt.Errorf("%q is not true or false", s)
+}
+
+// parseList accepts a YAML list or text separated by commas. It drops empty parts, because
+// templates can leave a trailing comma.
+func parseList(raw any) ([]string, error) {
+	var parts []string
+	switch v := raw.(type) {
+	case string:
+		parts = strings.Split(v, ",")
+	case []any:
+		for _, item := range v {
+			s, err := parseString(item)
+			if err != nil {
+				return nil, err
+			}
+			parts = append(parts, s)
+		}
+	default:
+		return nil, fmt.Errorf("%v is not a list", raw)
+	}
+	var list []string
+	for _, p := range parts {
+		if p = strings.TrimSpace(p); p != "" {
+			list = append(list, p)
+		}
+	}
+	return list, nil
+}
+
+// replaceError replaces a parser's error by a readable one.
+func replaceError(err error, format string, args ...any) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf(format, args...)
+}
+
+// format is the inverse of parse for scalars, for --print-config and the help.
+func format(v any) string {
+	switch v := v.(type) {
+	case time.Duration:
+		return formatDuration(v)
+	case []string:
+		return strings.Join(v, ",")
+	default:
+		return fmt.Sprint(v)
+	}
+}
+
+// formatDuration drops the zero parts that Duration.String adds (5m0s is 5m).
+func formatDuration(d time.Duration) string {
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
+}

@@ -1,0 +1,260 @@
+// Package consulcopy copies keys and services from a running Consul to Konsul, through the HTTP
+// APIs of both.
+//
+// A copy can be repeated, and interrupted at any time. With a state file, the next pass copies only
+// the keys that have changed in Consul since, and keeps keys that programs have changed in Konsul.
+package consulcopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/neogan74/konsul/client"
+)
+
+const (
+	// A batch is one transaction: one log entry, of at most 1 MiB.
+	batchKeys  = 512
+	batchBytes = 768 << 10
+)
+
+// Options configure a copy.
+type Options struct {
+	// Prefix limits the copy to keys that begin with it, and excludes services. Empty = everything.
+	Prefix string
+	// Catalog is Konsul, for the services; nil = they are not copied.
+	Catalog *Source
+	// OnConflict says what happens to keys that exist with another value. Default: the first pass
+	// overwrites them, later ones keep and report them.
+	OnConflict client.Conflict
+	// Delete also deletes the keys and instances that an earlier pass copied and Consul no longer
+	// has.
+	Delete bool
+	// DryRun changes nothing.
+	DryRun bool
+	// Last reads the state file of the previous pass; nil = there was none.
+	Last io.Reader
+	// State receives the new state file; nil = none is written.
+	State io.Writer
+	// Cluster is the id of the target cluster.
+	Cluster string
+	// Progress, if not nil, is called with the number of keys that are done, and of all.
+	Progress func(done, all uint64)
+}
+
+// Copy copies the keys, and then the services. If it returns an error, the report and the state
+// cover the work up to the error.
+func Copy(ctx context.Context, from *Source, to *client.Client, o Options) (Report, error) {
+	c := &copier{from: from, to: to, o: o}
+	var err error
+	if c.last, err = readState(o.Last, o.Cluster); err != nil {
+		return c.report, err
+	}
+	if c.state, err = writeState(o.State, o.Cluster); err != nil {
+		return c.report, err
+	}
+	err = c.keys(ctx)
+	if err == nil && o.Catalog != nil && o.Prefix == "" {
+		err = c.services(ctx)
+	}
+	c.report.Filtered = from.filtered
+	return c.report, errors.Join(err, c.keepRest())
+}
+
+// copier compares the keys of Consul with the records of the last pass, both in order, and applies
+// the differences in batches.
+type copier struct {
+	from   *Source
+	to     *client.Client
+	o      Options
+	last   *stateReader
+	state  *stateWriter
+	report Report
+
+	members map[string]bool // names of the nodes that Konsul has itself
+
+	batch []*item
+	bytes int // of the values in the batch
+	done  uint64
+	all   uint64
+}
+
+// item is a key that Consul has, or that the last pass copied, or both.
+type item struct {
+	key    string
+	entry  *Entry  // nil = Consul does not have it
+	last   *copied // nil = the last pass did not copy it
+	record *copied // for the next pass
+	ready  bool    // there is nothing left to do
+	tried  bool    // this pass has tried to write it
+}
+
+func (c *copier) keys(ctx context.Context) error {
+	all, err := c.from.list(ctx, c.o.Prefix, func(name string) {
+		c.report.Refused.add(name, "its name is not UTF-8, which Consul's API cannot show")
+	})
+	if err != nil {
+		return err
+	}
+	defer all.close()
+	c.all = all.count
+	p := &pieces{names: all, prefix: c.o.Prefix, limit: pieceKeys}
+	for {
+		next, err := p.next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		keys, bytes := 0, 0
+		err = c.from.read(ctx, next, func(e *Entry) error {
+			keys, bytes = keys+1, bytes+len(e.Value)
+			return c.entry(ctx, e)
+		})
+		if errors.Is(err, errRedirected) {
+			c.report.Refused.add(next.name, errRedirected.Error())
+			err = nil
+		}
+		if err != nil {
+			return err
+		}
+		p.adapt(keys, bytes)
+	}
+	if err := c.goneBefore(ctx, func(string) bool { return true }); err != nil {
+		return err
+	}
+	return c.flush(ctx)
+}
+
+// entry handles a key of Consul.
+func (c *copier) entry(ctx context.Context, e *Entry) error {
+	if err := c.goneBefore(ctx, func(key string) bool { return key < e.Key }); err != nil {
+		return err
+	}
+	last, err := c.last.take(func(key string) bool { return key == e.Key })
+	if err != nil {
+		return err
+	}
+	if e.Session != "" {
+		c.report.Locked.add(e.Key, "")
+	}
+	it := &item{key: e.Key, entry: e, last: last, record: last}
+	reason := refusal(e)
+	switch {
+	case last != nil && last.From == e.ModifyIndex:
+		it.ready, it.entry = true, nil
+		c.report.Unchanged++
+	case reason != "":
+		c.report.Refused.add(e.Key, reason)
+		it.ready, it.entry = true, nil
+	}
+	return c.add(ctx, it)
+}
+
+// goneBefore handles the records of the last pass whose keys Consul no longer has.
+func (c *copier) goneBefore(ctx context.Context, before func(key string) bool) error {
+	for {
+		last, err := c.last.take(before)
+		if err != nil || last == nil {
+			return err
+		}
+		it := &item{key: last.Key, last: last, record: last}
+		if strings.HasPrefix(last.Key, c.o.Prefix) {
+			err = c.gone(ctx, it)
+		} else {
+			it.ready = true
+		}
+		if err != nil {
+			c.batch = append(c.batch, it) // so that its record is kept
+			return err
+		}
+		if err := c.add(ctx, it); err != nil {
+			return err
+		}
+	}
+}
+
+// gone asks Consul for the key before it is deleted: it may have been created again, or the token
+// may have lost the permission to read it.
+func (c *copier) gone(ctx context.Context, it *item) error {
+	switch {
+	case !it.last.Own:
+		it.ready, it.record = true, nil
+		return nil
+	case !c.o.Delete:
+		it.ready = true
+		c.report.Gone++
+		return nil
+	}
+	err := c.from.read(ctx, piece{it.key, true}, func(e *Entry) error {
+		it.entry = e
+		return nil
+	})
+	if errors.Is(err, errRedirected) {
+		it.ready, err = true, nil
+	}
+	if err != nil {
+		return fmt.Errorf("asking Consul whether %q is deleted: %w", it.key, err)
+	}
+	return nil
+}
+
+// add adds an item to the batch, even if it returns the error of the previous batch.
+func (c *copier) add(ctx context.Context, it *item) (err error) {
+	size := len(it.key)
+	if it.entry != nil {
+		size += len(it.entry.Value)
+	}
+	if len(c.batch) == batchKeys || len(c.batch) > 0 && c.bytes+size > batchBytes {
+		err = c.flush(ctx)
+	}
+	c.batch, c.bytes = append(c.batch, it), c.bytes+size
+	return err
+}
+
+// flush applies the batch and records it. An interrupt takes effect between batches, so the outcome
+// of every batch is known.
+func (c *copier) flush(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := c.apply(ctx, c.batch); err != nil {
+		return err
+	}
+	c.done += uint64(len(c.batch))
+	if c.o.Progress != nil {
+		c.o.Progress(c.done, max(c.all, c.done))
+	}
+	return c.record()
+}
+
+func (c *copier) record() error {
+	batch := c.batch
+	c.batch, c.bytes = c.batch[:0], 0
+	for _, it := range batch {
+		if err := c.state.add(it.record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepRest keeps the records of the last pass that this one did not get to.
+func (c *copier) keepRest() error {
+	if err := c.record(); err != nil {
+		return err
+	}
+	for c.last.next != nil {
+		if err := c.state.add(c.last.next); err != nil {
+			return err
+		}
+		if err := c.last.advance(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+package consulcopy
+
+// maxNamed bounds the number of keys in each list of a report.
+const maxNamed = 10_000
+
+// Report says what a copy did; in a dry run what it would have done.
+type Report struct {
+	// Keys were written, Unchanged were the same already or have not changed since the last pass,
+	// Deleted were removed because Consul no longer has them.
+	Keys      uint64 `json:"kv"`
+	Unchanged uint64 `json:"unchanged"`
+	Deleted   uint64 `json:"deleted"`
+	// Skipped existed with another value, and were not to be overwritten.
+	Skipped uint64 `json:"skipped"`
+	// Gone keys were copied by an earlier pass and have been deleted in Consul since, but not here.
+	Gone uint64 `json:"gone"`
+	// Locked keys were held by a session in Consul. Locks are not copied.
+	Locked Named `json:"locked"`
+	// Kept keys have changed in Konsul since they were copied, and in Consul, too. They keep
+	// Konsul's value.
+	Kept Named `json:"kept"`
+	// Refused keys and services cannot be copied.
+	Refused Named `json:"refused"`
+	// Services are the instances of services.
+	Services Services `json:"services"`
+	// Filtered means that Consul omitted entries that the token may not read.
+	Filtered bool `json:"filtered,omitempty"`
+}
+
+// Services are numbers of instances: registered, the same as in the last pass, deregistered because
+// Consul no longer has them, and those that it no longer has but that are still registered here.
+type Services struct {
+	Copied    uint64 `json:"copied"`
+	Unchanged uint64 `json:"unchanged"`
+	Deleted   uint64 `json:"deleted"`
+	Gone      uint64 `json:"gone"`
+}
+
+// Named is a list of keys in a report.
+type Named struct {
+	Count uint64 `json:"count"`
+	// Keys are the first of them, at most 10,000.
+	Keys []Key `json:"keys"`
+}
+
+// Key is a key with an optional reason why the report lists it.
+type Key struct {
+	Key    string `json:"key"`
+	Reason string `json:"reason,omitempty"`
+}
+
+func (n *Named) add(key, reason string) {
+	n.Count++
+	if len(n.Keys) < maxNamed {
+		n.Keys = append(n.Keys, Key{key, reason})
+	}
+}

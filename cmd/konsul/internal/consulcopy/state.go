@@ -1,0 +1,124 @@
+package consulcopy
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// stateFormat is the version of the file.
+const stateFormat = 1
+
+// ErrState means that the state file of the last pass is unusable. The caller must not replace the
+// file.
+var ErrState = errors.New("it cannot be used")
+
+// stateHead is the first line of a state file. Each further line is one record of type copied.
+type stateHead struct {
+	Format int `json:"konsul_import"`
+	// Cluster is the id of the cluster that has the keys.
+	Cluster string `json:"cluster"`
+}
+
+// copied is the record of a key, or of an instance of a service. The keys are in order, and the
+// instances after them.
+type copied struct {
+	Key string `json:"k,omitempty"`
+	// From and To are its modify index in Consul and in Konsul when it was copied.
+	From uint64 `json:"from"`
+	To   uint64 `json:"to"`
+	// Own means that the copy wrote the key, and did not find it with the same value.
+	Own bool `json:"own,omitempty"`
+	// Instance is set in the record of an instance; all other fields are then zero.
+	Instance *copiedInstance `json:"instance,omitempty"`
+}
+
+// copiedInstance is an instance of a service on a node of Consul.
+type copiedInstance struct {
+	Node string
+	ID   string
+	// Sum is a checksum of the registration.
+	Sum uint64
+}
+
+// stateReader reads the records of the last pass. The zero value has none.
+type stateReader struct {
+	in   *json.Decoder
+	next *copied // nil = there are no more
+	// exists is set if there was a previous pass.
+	exists bool
+}
+
+func readState(r io.Reader, cluster string) (*stateReader, error) {
+	if r == nil {
+		return &stateReader{}, nil
+	}
+	s := &stateReader{in: json.NewDecoder(bufio.NewReader(r))}
+	var head stateHead
+	switch err := s.in.Decode(&head); {
+	case errors.Is(err, io.EOF):
+		return s, nil // an empty file
+	case err != nil || head.Format == 0:
+		return nil, fmt.Errorf("%w: it is not a state file of konsul import; choose a new file name", ErrState)
+	case head.Format != stateFormat:
+		return nil, fmt.Errorf("%w: it is from another version of this command; choose a new file name, which compares all keys again", ErrState)
+	case head.Cluster != cluster:
+		return nil, fmt.Errorf("%w: it belongs to a copy to another cluster (%s, and this one is %s); choose a new file "+
+			"name", ErrState, head.Cluster, cluster)
+	}
+	s.exists = true
+	return s, s.advance()
+}
+
+func (s *stateReader) advance() error {
+	s.next = new(copied)
+	err := s.in.Decode(s.next)
+	if err == nil {
+		return nil
+	}
+	s.next = nil
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrState, err)
+}
+
+// take returns the next record if it is that of a key for which before is true.
+func (s *stateReader) take(before func(key string) bool) (*copied, error) {
+	r := s.next
+	if r == nil || r.Instance != nil || !before(r.Key) {
+		return nil, nil
+	}
+	return r, s.advance()
+}
+
+// instances returns the records after those of the keys.
+func (s *stateReader) instances() (all []copiedInstance, err error) {
+	for err == nil && s.next != nil {
+		if s.next.Instance != nil {
+			all = append(all, *s.next.Instance)
+		}
+		err = s.advance()
+	}
+	return all, err
+}
+
+// stateWriter writes the records of this pass. Without a writer it does nothing.
+type stateWriter struct{ out *json.Encoder }
+
+func writeState(w io.Writer, cluster string) (*stateWriter, error) {
+	if w == nil {
+		return &stateWriter{}, nil
+	}
+	s := &stateWriter{json.NewEncoder(w)}
+	return s, s.out.Encode(stateHead{stateFormat, cluster})
+}
+
+func (s *stateWriter) add(r *copied) error {
+	if r == nil || s.out == nil {
+		return nil
+	}
+	return s.out.Encode(r)
+}

@@ -1,0 +1,75 @@
+//go:build !windows
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/offline"
+)
+
+// localNode gives commands the configuration that an agent has in the same environment.
+type localNode struct{ env []string }
+
+// KeyFile implements cli.LocalNode.
+func (l localNode) KeyFile(configFile string) (string, error) {
+	cfg, err := config.LoadPartial(config.Input{File: configFile, Env: l.env})
+	if err != nil {
+		return "", err
+	}
+	return cfg.Persistence.Encryption.KeyFile, nil
+}
+
+// Restore implements cli.LocalNode.
+func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapshot.Source) (cli.RestoredDir, error) {
+	cfg, err := config.LoadPartial(config.Input{File: to.ConfigFile, Env: l.env})
+	if err != nil {
+		return cli.RestoredDir{}, err
+	}
+	// The node opens the directory with its own key, which may differ from that of the backup.
+	if path := cfg.Persistence.Encryption.KeyFile; path != "" {
+		if to.Keys, err = encryption.ReadKeyFile(path); err != nil {
+			return cli.RestoredDir{}, fmt.Errorf("%w (persistence.encryption.key_file)", err)
+		}
+	}
+	counted := &backup.ACLCounter{Source: src}
+	id, err := offline.Restore(ctx, raftstore.Config{
+		DataDir: to.DataDir, NodeID: cmp.Or(to.NodeID, cfg.Raft.NodeID), Encryption: to.Keys,
+		BindAddr: cfg.Raft.BindAddr, AdvertiseAddr: cfg.Raft.AdvertiseAddr,
+		SyncWrites: true, Logger: hclog.New(&hclog.LoggerOptions{Name: "konsul", Level: hclog.Warn}),
+	}, counted)
+	if err != nil {
+		cfg.Persistence.DataDir = to.DataDir
+		return cli.RestoredDir{}, explainPermission(cfg, err)
+	}
+	nodeID, err := datadir.NodeIDOf(to.DataDir)
+	return cli.RestoredDir{ClusterID: id, NodeID: nodeID, Encrypted: to.Keys != nil, Access: describeAccess(cfg, to.DataDir, counted)}, err
+}
+
+// describeAccess says which tokens a node with cfg accepts on a restored directory. A restore does
+// not add the token of acl.bootstrap_token_file to the backup's tokens: it may have been deleted on
+// purpose.
+func describeAccess(cfg *config.Result, dir string, acl *backup.ACLCounter) string {
+	restored := fmt.Sprintf("The backup's %d tokens and %d policies are restored. ", acl.Tokens, acl.Policies)
+	switch {
+	case acl.Tokens > 0 && cfg.ACL.Enabled:
+		return restored + "Only these tokens are valid; acl.bootstrap_token_file adds none.\n" +
+			"If you have no management token among them, run `konsul acl bootstrap --reset --data-dir " + dir + "` before you start the node."
+	case acl.Tokens > 0:
+		return restored + "Start the node with acl.enabled: without it the node serves every request without a token."
+	case cfg.ACL.Enabled:
+		return "The backup has no tokens. Create the first one with acl.bootstrap_token_file, or with `konsul acl bootstrap` after the start."
+	}
+	return ""
+}

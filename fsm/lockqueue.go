@@ -1,0 +1,248 @@
+package fsm
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// LockState is the state of a key for a session that wants to acquire it.
+type LockState struct {
+	// Index is the version that was read.
+	Index uint64
+	// KV is nil if the key does not exist.
+	KV *record.KV
+
+	session string
+	// ticket is the index at which the session was created, or last acquired or released a key;
+	// 0 if the session has ended.
+	ticket uint64
+	delay  time.Duration // the rest of the lock delay
+}
+
+// ReadLock reads the state of a key for a session. now is the cluster time.
+func ReadLock(v *mvcc.View, key []byte, session string, now int64) (s LockState, err error) {
+	s = LockState{Index: v.Index(), session: session}
+	if s.KV, err = v.KV(key); err != nil && !errors.Is(err, mvcc.ErrKeyNotFound) {
+		return s, err
+	}
+	var ses record.Session
+	found, err := keys.Read(v, keys.SessionKey(session), &ses)
+	if found && err == nil && !ses.Ending {
+		s.ticket, err = v.VersionOf(keys.SessionKey(session))
+	}
+	if err != nil {
+		return s, err
+	}
+	reset, err := v.LastReset()
+	if err != nil || s.KV.GetSession() != "" && s.KV.LockIndex > reset.Index {
+		return s, err
+	}
+	var delay record.Lease
+	_, err = keys.Read(v, keys.LeaseKey(keys.DelayKey(key)), &delay)
+	s.delay = time.Duration(max(delay.Deadline, reset.LocksDelayedUntil, now) - now)
+	return s, err
+}
+
+// Taken reports whether another session holds the key, or a lock delay runs.
+func (s LockState) Taken() bool { return s.heldByOther() || s.delay > 0 }
+
+func (s LockState) heldByOther() bool { return s.KV.GetSession() != "" && s.KV.Session != s.session }
+
+// Refusal returns the result that kvAcquire has in this state for an operation without a cas, if
+// the session has ended or the key is taken. Otherwise it returns nil.
+func (s LockState) Refusal() *command.Result {
+	res := &command.Result{Index: s.Index, Succeeded: true, ModifyIndex: s.KV.GetModifyIndex(), Exists: s.KV != nil}
+	switch {
+	case s.ticket == 0:
+		res.Code = command.Result_SESSION_NOT_FOUND
+	case s.heldByOther():
+		res.Code, res.Session = command.Result_LOCK_HELD, s.KV.Session
+	case s.delay > 0:
+		res.Code, res.Wait = command.Result_LOCK_DELAY, int64(s.delay)
+	default:
+		return nil
+	}
+	return res
+}
+
+// turnTime is how long a free key is kept for the contender whose turn it is.
+const turnTime = time.Second
+
+// LockQueue orders the sessions that wait for keys, so that one at a time tries to acquire a free
+// key. The leader's queue serves the cluster. It only decides who tries next: the log decides who
+// holds a key, so the queue may be lost at any time. It is safe for concurrent use.
+type LockQueue struct {
+	fsm *FSM
+	now func() int64
+
+	mu    sync.Mutex
+	lines map[string]*lockLine
+}
+
+// lockLine has the contenders for one key, ordered by ticket. It exists, and has a goroutine, while
+// it is not empty.
+type lockLine struct {
+	key        []byte
+	contenders []*contender
+	stop       context.CancelFunc
+}
+
+type contender struct {
+	session string
+	ticket  uint64
+	turn    chan error // gets one value
+}
+
+// NewLockQueue returns an empty queue. now returns the cluster time.
+func NewLockQueue(f *FSM, now func() int64) *LockQueue {
+	return &LockQueue{fsm: f, now: now, lines: make(map[string]*lockLine)}
+}
+
+// Await returns nil when the session should try to acquire the key: the key is free and the session
+// is the first in line, or the session holds the key or has ended. The order depends only on the
+// replicated state, so a session has the same place in each call and on each leader.
+func (q *LockQueue) Await(ctx context.Context, key []byte, session string) error {
+	s, err := q.read(key, session)
+	if err != nil || s.needsNoTurn() {
+		return err
+	}
+	c := &contender{session: session, ticket: s.ticket, turn: make(chan error, 1)}
+	line := q.enter(key, c)
+	// An earlier request of the session may have acquired the key before c was in the line.
+	if s, err = q.read(key, session); err == nil && !s.needsNoTurn() {
+		select {
+		case err := <-c.turn:
+			return err
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	q.remove(line, nil, func(o *contender) bool { return o == c })
+	return err
+}
+
+func (s LockState) needsNoTurn() bool {
+	return s.ticket == 0 || s.KV.GetSession() == s.session && s.delay == 0
+}
+
+// Waiting returns the number of contenders for a key.
+func (q *LockQueue) Waiting(key []byte) int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if line := q.lines[string(key)]; line != nil {
+		return len(line.contenders)
+	}
+	return 0
+}
+
+func (q *LockQueue) read(key []byte, session string) (LockState, error) {
+	v, err := q.fsm.db.View()
+	if err != nil {
+		return LockState{}, err
+	}
+	defer v.Close()
+	return ReadLock(v, key, session, q.now())
+}
+
+func (q *LockQueue) enter(key []byte, c *contender) *lockLine {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	line := q.lines[string(key)]
+	if line == nil {
+		ctx, stop := context.WithCancel(context.Background())
+		line = &lockLine{key: slices.Clone(key), stop: stop}
+		q.lines[string(key)] = line
+		go q.serve(ctx, line)
+	}
+	at := sort.Search(len(line.contenders), func(i int) bool { return line.contenders[i].ticket > c.ticket })
+	line.contenders = slices.Insert(line.contenders, at, c)
+	return line
+}
+
+// remove takes the matching contenders out of a line, and ends their wait with err.
+func (q *LockQueue) remove(line *lockLine, err error, match func(*contender) bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	line.contenders = slices.DeleteFunc(line.contenders, func(c *contender) bool {
+		matches := match(c)
+		if matches {
+			c.wake(err)
+		}
+		return matches
+	})
+	if len(line.contenders) == 0 && q.lines[string(line.key)] == line {
+		delete(q.lines, string(line.key))
+		line.stop()
+	}
+}
+
+func (c *contender) wake(err error) {
+	select {
+	case c.turn <- err:
+	default:
+	}
+}
+
+func (q *LockQueue) first(line *lockLine) *contender {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(line.contenders) == 0 {
+		return nil
+	}
+	return line.contenders[0]
+}
+
+// serve runs until the line is empty. It is the only watcher of the key.
+func (q *LockQueue) serve(ctx context.Context, line *lockLine) {
+	for c := q.first(line); c != nil; c = q.first(line) {
+		if err := q.advance(ctx, line, c); err != nil {
+			q.remove(line, err, func(*contender) bool { return true })
+		}
+	}
+}
+
+// advance gives the first contender its turn, or waits for a change that may allow that.
+func (q *LockQueue) advance(ctx context.Context, line *lockLine, first *contender) error {
+	s, err := q.read(line.key, first.session)
+	switch holder := s.KV.GetSession(); {
+	case err != nil:
+		return err
+	case s.ticket == 0:
+	case s.delay > 0:
+		return q.waitChange(ctx, line.key, s.Index, s.delay)
+	case holder != "":
+		q.remove(line, nil, func(c *contender) bool { return c.session == holder })
+		return q.waitChange(ctx, line.key, s.Index, time.Hour)
+	default:
+		// The contender stays in the line during its turn, so that later ones wait for it.
+		first.wake(nil)
+		err = q.waitChange(ctx, line.key, s.Index, turnTime)
+	}
+	q.remove(line, nil, func(c *contender) bool { return c == first })
+	return err
+}
+
+// waitChange returns when a key has changed after an index, after limit, or when ctx ends.
+func (q *LockQueue) waitChange(ctx context.Context, key []byte, after uint64, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := q.fsm.WaitChange(ctx, after, Filter{Key: key})
+	if err == nil && q.fsm.db.Published() == after {
+		// The state is being replaced. Until then WaitChange returns at once.
+		err = sleep.For(ctx, 50*time.Millisecond)
+	}
+	if ctx.Err() != nil {
+		return nil // the caller reads again
+	}
+	return err
+}

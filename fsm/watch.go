@@ -1,0 +1,35 @@
+package fsm
+
+import (
+	"context"
+
+	"github.com/neogan74/konsul/fsm/watch"
+)
+
+type (
+	// Filter selects the changes for Subscribe and WaitChange.
+	Filter = watch.Filter
+	// Event is one change.
+	Event = watch.Event
+	// Subscription is a cursor over changes.
+	Subscription = watch.Subscription
+)
+
+// EventOverhead is the memory of an Event besides its key and value, in bytes.
+const EventOverhead = watch.EventOverhead
+
+// ErrReset ends a subscription when a snapshot replaces the state.
+var ErrReset = watch.ErrReset
+
+// Subscribe starts a subscription after index from; see [watch.Hub.Subscribe].
+func (f *FSM) Subscribe(filter Filter, from uint64) (*Subscription, error) {
+	return f.hub.Subscribe(filter, from)
+}
+
+// WaitChange waits for a matching change at an index above after; see [watch.Hub.WaitChange].
+func (f *FSM) WaitChange(ctx context.Context, after uint64, filters ...Filter) error {
+	return f.hub.WaitChange(ctx, after, filters...)
+}
+
+// EndWatches ends all open and future subscriptions and calls of WaitChange with err.
+func (f *FSM) EndWatches(err error) { f.hub.Close(err) }

@@ -1,0 +1,68 @@
+package watch
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// Event is one change of a key, an instance of a service or a check of a node, as a watcher sees
+// it. It is shared between watchers: do not modify it.
+type Event struct {
+	// Index is the Raft index of the entry that made the change; the events of
+	// one index are ordered by key, keys of users first.
+	Index uint64
+	// Key is the key without the prefix of the engine; nil for a service.
+	Key     []byte
+	Deleted bool
+	// Record is the new record of a key; nil if Deleted.
+	Record *record.KV
+
+	// Name and ID identify the instance of a service; they are empty for a key. Name and Node are
+	// folded (keys.Fold), so that a deletion has the same ones as the registration.
+	Name, ID string
+	// Service is the new record of the instance; nil if Deleted.
+	Service *record.Service
+
+	// Node is the node of a node's check, whose id is ID; empty for everything else. Such an event
+	// has no record.
+	Node string
+}
+
+// newEvent makes the event of a stored change.
+func newEvent(c *mvcc.Change) (*Event, error) {
+	ev := &Event{Index: c.Index, Deleted: c.Deleted}
+	if key, ok := keys.UserKey(c.Key); ok {
+		ev.Key = key
+		if !c.Deleted {
+			ev.Record = new(record.KV)
+			return ev, decodeChange(c, ev.Record)
+		}
+		return ev, nil
+	}
+	if node, id, ok := keys.NodeCheckName(c.Key); ok {
+		ev.Node, ev.ID = node, id
+		return ev, nil
+	}
+	name, id, ok := keys.ServiceName(c.Key)
+	if !ok {
+		return nil, fmt.Errorf("change at %d: %q is not the key of a watched record", c.Index, c.Key)
+	}
+	ev.Name, ev.ID = name, id
+	if !c.Deleted {
+		ev.Service = new(record.Service)
+		return ev, decodeChange(c, ev.Service)
+	}
+	return ev, nil
+}
+
+func decodeChange(c *mvcc.Change, m proto.Message) error {
+	if err := keys.DecodeRecord(c.Value, m); err != nil {
+		return fmt.Errorf("change of %q at %d: %w", c.Key, c.Index, err)
+	}
+	return nil
+}

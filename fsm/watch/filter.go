@@ -1,0 +1,85 @@
+package watch
+
+import (
+	"bytes"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+)
+
+// Filter selects the records to watch: one key, every key with a prefix, the instances of one
+// service or of all, the checks of one node or of all. The first field that is set
+// applies.
+type Filter struct {
+	// Sessions, Nodes and UserEvents select all records of their kind. These records have no Event,
+	// so the fields are only for WaitChange.
+	Sessions, Nodes, UserEvents bool
+	// NodeChecks selects the checks of all nodes. The checks of an instance are part
+	// of the instance.
+	NodeChecks bool
+	// Node, if not empty, is the node whose checks to watch.
+	Node string
+	// Services selects the instances of all services.
+	Services bool
+	// Service, if not empty, is the service whose instances to watch.
+	Service string
+	// Key, if not nil, is the one key to watch, and Prefix is ignored.
+	Key []byte
+	// Prefix is the start of the keys to watch; empty means every key.
+	Prefix []byte
+}
+
+// OfPrefix reports whether the filter selects the keys with Prefix.
+func (f Filter) OfPrefix() bool {
+	t := f.target()
+	return !t.exact && bytes.HasPrefix(t.stored, []byte(keys.KVPrefix))
+}
+
+// target is a Filter in terms of stored keys, as changes have them. To watch
+// another kind of record, add a case to Filter.target, an entry to watched and
+// a field to Event.
+type target struct {
+	stored []byte
+	exact  bool
+}
+
+func (f Filter) target() target {
+	switch {
+	case f.Sessions:
+		return target{stored: []byte(keys.SessionPrefix)}
+	case f.Nodes:
+		return target{stored: []byte(keys.NodePrefix)}
+	case f.UserEvents:
+		return target{stored: []byte(keys.UserEventPrefix)}
+	case f.NodeChecks:
+		return target{stored: keys.NodeChecks("")}
+	case f.Node != "":
+		return target{stored: keys.NodeChecks(f.Node)}
+	case f.Services:
+		return target{stored: []byte(keys.ServicePrefix)}
+	case f.Service != "":
+		return target{stored: keys.ServiceInstances(f.Service)}
+	case f.Key != nil:
+		return target{stored: keys.KVKey(f.Key), exact: true}
+	}
+	return target{stored: keys.KVKey(f.Prefix)}
+}
+
+func (t target) matches(stored []byte) bool {
+	if t.exact {
+		return bytes.Equal(stored, t.stored)
+	}
+	return bytes.HasPrefix(stored, t.stored)
+}
+
+// affectedBy reports whether a change may affect the target.
+func (t target) affectedBy(c *mvcc.Change) bool {
+	if !c.Prefix {
+		return t.matches(c.Key)
+	}
+	return bytes.HasPrefix(t.stored, c.Key) || !t.exact && bytes.HasPrefix(c.Key, t.stored)
+}
+
+// watched reports whether changes of a stored key wake watchers. Changes of internal
+// records do not.
+func watched(stored []byte) bool { return !bytes.HasPrefix(stored, []byte(keys.SysPrefix)) }

@@ -1,0 +1,127 @@
+package watch
+
+import (
+	"slices"
+
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+)
+
+// watchIndex finds the watchers of a key: one map lookup for the key
+// itself, and one for each distinct length of a watched prefix. The cost does
+// not depend on the number of watchers of other keys.
+type watchIndex struct {
+	exact    map[string]*bucket
+	prefixes map[string]*bucket
+	lengths  []prefixLength // ordered
+	count    int
+}
+
+// bucket holds the watchers of one target.
+type bucket struct {
+	key      string
+	watchers []*watcher
+}
+
+// prefixLength counts the buckets in prefixes with keys of one length.
+type prefixLength struct{ length, buckets int }
+
+func newWatchIndex() watchIndex {
+	return watchIndex{exact: make(map[string]*bucket), prefixes: make(map[string]*bucket)}
+}
+
+func (x *watchIndex) add(w *watcher) {
+	m := x.prefixes
+	if w.exact {
+		m = x.exact
+	}
+	b, ok := m[string(w.stored)]
+	if !ok {
+		b = &bucket{key: string(w.stored)}
+		m[b.key] = b
+		if !w.exact {
+			x.countLength(len(b.key), 1)
+		}
+	}
+	w.bucket, w.pos = b, len(b.watchers)
+	b.watchers = append(b.watchers, w)
+	x.count++
+}
+
+// remove removes a watcher; a second call does nothing.
+func (x *watchIndex) remove(w *watcher) {
+	b := w.bucket
+	if b == nil {
+		return
+	}
+	last := len(b.watchers) - 1
+	b.watchers[w.pos] = b.watchers[last]
+	b.watchers[w.pos].pos = w.pos
+	b.watchers[last] = nil
+	b.watchers = b.watchers[:last]
+	w.bucket = nil
+	x.count--
+	if last > 0 {
+		return
+	}
+	if w.exact {
+		delete(x.exact, b.key)
+		return
+	}
+	delete(x.prefixes, b.key)
+	x.countLength(len(b.key), -1)
+}
+
+func (x *watchIndex) countLength(length, by int) {
+	i, found := slices.BinarySearchFunc(x.lengths, length, func(p prefixLength, l int) int { return p.length - l })
+	if !found {
+		x.lengths = slices.Insert(x.lengths, i, prefixLength{length: length})
+	}
+	if x.lengths[i].buckets += by; x.lengths[i].buckets == 0 {
+		x.lengths = slices.Delete(x.lengths, i, i+1)
+	}
+}
+
+// notify wakes the watchers of a stored key.
+func (x *watchIndex) notify(stored []byte, index uint64) {
+	if b, ok := x.exact[string(stored)]; ok {
+		b.notify(index)
+	}
+	for _, p := range x.lengths {
+		if p.length > len(stored) {
+			return
+		}
+		if b, ok := x.prefixes[string(stored[:p.length])]; ok {
+			b.notify(index)
+		}
+	}
+}
+
+// notifyPrefix wakes the watchers that a deletion by prefix may affect.
+func (x *watchIndex) notifyPrefix(c *mvcc.Change) {
+	for _, m := range []map[string]*bucket{x.exact, x.prefixes} {
+		for _, b := range m {
+			if len(b.watchers) > 0 && b.watchers[0].affectedBy(c) {
+				b.notify(c.Index)
+			}
+		}
+	}
+}
+
+func (b *bucket) notify(index uint64) {
+	for _, w := range b.watchers {
+		w.notify(index)
+	}
+}
+
+// failAll ends every watcher with an error.
+func (x *watchIndex) failAll(err error) {
+	for _, m := range []map[string]*bucket{x.exact, x.prefixes} {
+		for _, b := range m {
+			for _, w := range b.watchers {
+				w.bucket = nil
+				w.fail(err)
+			}
+		}
+	}
+	*x = newWatchIndex()
+}

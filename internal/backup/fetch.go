@@ -1,0 +1,207 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/snapshot"
+)
+
+const (
+	// mergeWidth is the number of increments that are merged at a time.
+	mergeWidth = 32
+	// downloads is the number of concurrent downloads.
+	downloads = 8
+)
+
+// Fetcher turns a chain of any length in a store into at most two local files.
+type Fetcher struct {
+	Store Store
+	// Keys decrypt and authenticate the files. With keys an unencrypted file counts as damaged
+	// (ErrUnencrypted), unless AllowUnencrypted is set.
+	Keys             *encryption.FileKeys
+	AllowUnencrypted bool
+	// Spool copies r to a temporary file, like the function Spool.
+	Spool func(r io.Reader) (*os.File, error)
+	// Progress receives a copy of the downloaded bytes, from several goroutines.
+	Progress io.Writer
+	// Skipped receives the error of each unusable file that other backups replace.
+	Skipped func(error)
+}
+
+// Fetch verifies a chain of all.Plan and returns the full backup and, if there are increments, one
+// increment with all their changes. The caller must close the files. If a file is damaged, Fetch
+// uses another chain to the same state. If there is none, the error names the time that a restore
+// can reach.
+func (f *Fetcher) Fetch(ctx context.Context, all, chain Catalog) ([]*os.File, error) {
+	target := chain.Last()
+	all = all[:slices.Index(all, target)+1].of(target.Header.ClusterID)
+	for intact := all; ; {
+		groups := []Catalog{chain[:1], chain[1:]}
+		files, err := f.each(ctx, groups[:min(len(chain), 2)], 1)
+		var bad *fileError
+		if !errors.As(err, &bad) || !damaged(err) {
+			return files, err
+		}
+		intact = intact.where(func(i Info) bool { return i.Name != bad.name })
+		if chain = intact.chain(target); chain == nil {
+			return nil, fmt.Errorf("%w; %s", err, all.advice(intact))
+		}
+		f.Skipped(err)
+	}
+}
+
+// fileError is the failure to read one file.
+type fileError struct {
+	name string
+	err  error
+}
+
+func (e *fileError) Error() string { return e.name + ": " + e.err.Error() }
+func (e *fileError) Unwrap() error { return e.err }
+
+// damaged reports whether the cause of err is in a file, and not in the network or the keys.
+func damaged(err error) bool {
+	return errors.Is(err, ErrNotFound) || errors.Is(err, snapshot.ErrCorrupt) || errors.Is(err, ErrUnencrypted) ||
+		errors.Is(err, snapshot.ErrNotSnapshot) || errors.Is(err, encryption.ErrDamaged)
+}
+
+// each returns one file for each group. The error is that of the earliest group that fails: all
+// backups before it are verified.
+func (f *Fetcher) each(ctx context.Context, groups []Catalog, parallel int) ([]*os.File, error) {
+	files, errs := make([]*os.File, len(groups)), make([]error, len(groups))
+	slots := make(chan struct{}, parallel)
+	var failed atomic.Bool
+	var wg sync.WaitGroup
+	for i, group := range groups {
+		if slots <- struct{}{}; failed.Load() {
+			break
+		}
+		wg.Go(func() {
+			if files[i], errs[i] = f.merge(ctx, group); errs[i] != nil {
+				failed.Store(true)
+			}
+			<-slots
+		})
+	}
+	wg.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		closeFiles(files)
+		return nil, err
+	}
+	return files, nil
+}
+
+// merge returns one backup, or consecutive increments, as one file. It merges them as a tree, so
+// each level has at most mergeWidth open files.
+func (f *Fetcher) merge(ctx context.Context, chain Catalog) (*os.File, error) {
+	if len(chain) == 1 {
+		file, err := f.download(ctx, chain[0])
+		if err != nil {
+			return nil, &fileError{chain[0].Name, err}
+		}
+		return file, nil
+	}
+	size, parallel := 1, downloads
+	for size*mergeWidth < len(chain) {
+		size, parallel = size*mergeWidth, 1
+	}
+	files, err := f.each(ctx, slices.Collect(slices.Chunk(chain, size)), parallel)
+	if err != nil {
+		return nil, err
+	}
+	defer closeFiles(files)
+	sources := make([]snapshot.Source, len(files))
+	for i, file := range files {
+		if sources[i], err = newReader(ctx, file, f.Keys); err != nil {
+			return nil, err
+		}
+	}
+	merged, stop := pipe(func(w io.Writer) error {
+		_, err := snapshot.Copy(w, snapshot.NewMerge(sources))
+		return err
+	})
+	defer stop()
+	return f.Spool(merged)
+}
+
+// download returns a verified local file. It does not copy the file of a directory.
+func (f *Fetcher) download(ctx context.Context, i Info) (*os.File, error) {
+	opened, err := f.Store.Open(ctx, i.Name)
+	if err != nil {
+		return nil, err
+	}
+	var r io.Reader = opened
+	if f.Keys != nil && !f.AllowUnencrypted {
+		r, err = requireSealed(r) // before Spool, which encrypts
+	}
+	file, local := opened.(*os.File)
+	if !local {
+		defer opened.Close()
+		if err == nil {
+			file, err = f.Spool(io.TeeReader(r, f.Progress))
+		}
+	}
+	if err == nil {
+		err = f.verify(ctx, file, i)
+	}
+	if err != nil {
+		_ = file.Close() // it was only read, or is nil
+		return nil, err
+	}
+	return file, nil
+}
+
+func (f *Fetcher) verify(ctx context.Context, file *os.File, i Info) error {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	clear, err := Unseal(&ctxReader{ctx, file}, f.Keys)
+	if err != nil {
+		return err
+	}
+	h, _, err := snapshot.Verify(clear)
+	if err != nil {
+		return err
+	}
+	if want := i.Header; h.ClusterID != want.ClusterID || h.Index != want.Index || h.Since != want.Since || !i.Time().Equal(Info{Header: h}.Time()) {
+		return fmt.Errorf("%w: the name does not match the content", snapshot.ErrCorrupt)
+	}
+	_, err = file.Seek(0, io.SeekStart)
+	return err
+}
+
+func closeFiles(files []*os.File) {
+	for _, f := range files {
+		_ = f.Close() // it was only read, or is nil
+	}
+}
+
+// newReader reads a backup that may be encrypted.
+func newReader(ctx context.Context, r io.Reader, keys *encryption.FileKeys) (*snapshot.Reader, error) {
+	clear, err := Unseal(&ctxReader{ctx, r}, keys)
+	if err != nil {
+		return nil, err
+	}
+	return snapshot.NewReader(clear)
+}
+
+// pipe returns the output of write, followed by its error. stop makes further writes fail and
+// waits until write returns.
+func pipe(write func(io.Writer) error) (r io.Reader, stop func()) {
+	pr, pw := io.Pipe()
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = pw.CloseWithError(write(pw)) }) // closing a pipe cannot fail
+	return pr, func() {
+		_ = pr.Close()
+		wg.Wait()
+	}
+}

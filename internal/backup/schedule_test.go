@@ -1,0 +1,400 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// writeModel writes a backup of a history in which entry i sets key i%50, or deletes it
+// if i%3 is 0.
+func writeModel(w io.Writer, h snapshot.Header) error {
+	sw, err := snapshot.NewWriter(w, h)
+	if err != nil {
+		return err
+	}
+	for key := range min(50, h.Index+1) {
+		i := h.Index - (h.Index-key)%50
+		if i > h.Since && (i%3 != 0 || h.Since > 0) {
+			sw.Write(snapshot.Record{Key: fmt.Appendf(nil, "%02d", key), Version: i, Deleted: i%3 == 0})
+		}
+	}
+	_, err = sw.Close()
+	return err
+}
+
+// site is a cluster with the history of writeModel, and its directory as a Store with faults.
+type site struct {
+	Store
+	t             *testing.T
+	keys          *encryption.FileKeys
+	index, oldest atomic.Uint64
+	base, tip     atomic.Uint64 // the marks of backups
+	lists         atomic.Int64
+	fault         atomic.Value // a fault
+	skipped       []error
+}
+
+// fault runs in place of an operation of the store: "list", "put NAME" or "remove".
+type fault func(ctx context.Context, op string, do func() error) error
+
+func noFault(_ context.Context, _ string, do func() error) error { return do() }
+
+var errDown = errors.New("the store is down")
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	s := &site{Store: dirStore{open(t)}, t: t}
+	s.index.Store(100)
+	s.inject(noFault)
+	return s
+}
+
+func (s *site) inject(f fault) { s.fault.Store(f) }
+
+func (s *site) List(ctx context.Context, prefix string) (all []Info, err error) {
+	s.lists.Add(1)
+	err = s.fault.Load().(fault)(ctx, "list", func() error { all, err = s.Store.List(ctx, prefix); return err })
+	return all, err
+}
+
+func (s *site) Put(ctx context.Context, name string, r io.Reader) error {
+	return s.fault.Load().(fault)(ctx, "put "+name, func() error { return s.Store.Put(ctx, name, r) })
+}
+
+func (s *site) Remove(ctx context.Context, name string) error {
+	return s.fault.Load().(fault)(ctx, "remove", func() error { return s.Store.Remove(ctx, name) })
+}
+
+// lead runs the schedule of a new leader until its first backup is saved.
+func (s *site) lead(every time.Duration, change ...func(*Schedule)) (_ *Schedule, depose func()) {
+	var deposed atomic.Bool
+	schedule := &Schedule{
+		Store: s, Keys: s.keys, Every: every, Increment: 10 * time.Second, Keep: 2, Log: hclog.NewNullLogger(),
+		Cluster: func() string { return "c" }, Mine: func() bool { return !deposed.Load() },
+		Position: func(context.Context) (Position, error) {
+			return Position{Index: s.index.Load(), Changed: s.index.Load(), Oldest: s.oldest.Load(), Marked: []uint64{s.base.Load(), s.tip.Load()}}, nil
+		},
+		Save: func(_ context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) error {
+			h := snapshot.Header{ClusterID: "c", Index: s.index.Load(), Since: since, CreatedAt: time.Now().UnixNano()}
+			s.base.Store(cmp.Or(since, s.base.Load()))
+			s.tip.Store(h.Index)
+			begin(h)
+			return writeModel(w, h)
+		},
+	}
+	for _, f := range change {
+		f(schedule)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { schedule.Run(s.t.Context()) })
+	s.t.Cleanup(wg.Wait)
+	pass(time.Second)
+	return schedule, func() { deposed.Store(true); pass(time.Second) }
+}
+
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+// write adds ten entries in each of n intervals.
+func (s *site) write(n int) {
+	for range n {
+		s.index.Add(10)
+		pass(10 * time.Second)
+	}
+}
+
+func (s *site) catalog() Catalog {
+	all, _, err := Scan(s.t.Context(), s.Store, s.keys)
+	require.NoError(s.t, err)
+	return all
+}
+
+func (s *site) path(i Info) string { return filepath.Join(s.String(), i.Name) }
+
+// add stores a backup without a schedule.
+func (s *site) add(i Info) {
+	require.NoError(s.t, os.MkdirAll(filepath.Dir(s.path(i)), 0o700))
+	f, err := os.Create(s.path(i))
+	require.NoError(s.t, err)
+	require.NoError(s.t, errors.Join(writeModel(f, i.Header), f.Close()))
+}
+
+// restore compares the state of cluster c at a time with the model, and returns its index.
+func (s *site) restore(until time.Time) (uint64, error) {
+	t, ctx, all, dir := s.t, s.t.Context(), s.catalog(), s.t.TempDir()
+	plan, err := all.Plan("c", until)
+	if err != nil {
+		return 0, err
+	}
+	f := Fetcher{Store: s.Store, Keys: s.keys, Progress: io.Discard, Skipped: func(err error) { s.skipped = append(s.skipped, err) },
+		Spool: func(r io.Reader) (*os.File, error) { return Spool(dir, s.keys, r, ctx.Err) }}
+	files, err := f.Fetch(ctx, all, plan)
+	if err != nil {
+		return 0, err
+	}
+	defer closeFiles(files)
+	var in []File
+	for _, f := range files {
+		in = append(in, f)
+	}
+	chain, err := NewChain(ctx, s.keys, in, []string{"full", "increments"}, nil)
+	require.NoError(t, err)
+	src, err := chain.Source(ctx, nil)
+	require.NoError(t, err)
+	var got, want strings.Builder
+	_, err = snapshot.Copy(&got, src)
+	require.NoError(t, errors.Join(err, writeModel(&want, chain.Header)))
+	require.Equal(t, want.String(), got.String())
+	return chain.Header.Index, nil
+}
+
+// has checks the backups of cluster c, and that a restore reaches the newest entry.
+func (s *site) has(want string) {
+	s.t.Helper()
+	require.Equal(s.t, want, brief(s.catalog().of("c")))
+	index, err := s.restore(time.Time{})
+	require.NoError(s.t, err)
+	require.Equal(s.t, s.index.Load(), index)
+}
+
+func TestAnIdleClusterSavesNothingAndIsNotLate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule, _ := s.lead(time.Hour)
+		s.write(2)
+		s.lists.Store(0)
+		pass(5 * time.Minute)
+		s.has("100 100-110 110-120")
+		require.NoError(t, schedule.Status().Err)
+		require.Less(t, time.Since(schedule.Status().RecoveryPoint), schedule.Increment)
+		require.EqualValues(t, 5, s.lists.Load())
+
+		s.inject(func(context.Context, string, func() error) error { return errDown })
+		pass(time.Minute)
+		require.ErrorIs(t, schedule.Status().Err, errDown)
+		s.write(60)
+		s.inject(noFault)
+		pass(maxPause)
+		require.NoError(t, schedule.Status().Err)
+		s.has("100 100-110 110-120 120-720")
+	})
+}
+
+func TestLeadersContinueOneChain(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.keys = fileKeys(t)
+		_, depose := s.lead(time.Hour)
+		s.index.Add(5)
+		s.lead(time.Hour) // while the first one still leads
+		s.has("100 100-105")
+		s.write(1)
+		depose()
+		s.write(1)
+		s.has("100 100-105 105-115 100-115 115-125")
+
+		// An upload succeeds, but its response is lost.
+		s.inject(func(_ context.Context, _ string, do func() error) error {
+			s.inject(noFault)
+			s.index.Add(1)
+			return errors.Join(do(), errDown)
+		})
+		s.write(1)
+		s.has("100 100-105 105-115 100-115 115-125 125-135 125-136")
+		for _, i := range s.catalog() {
+			_, err := readHeader(t.Context(), s, nil, i.Name)
+			require.ErrorIs(t, err, encryption.ErrNoKey)
+		}
+	})
+}
+
+func TestIncrementsContinueDuringAFullBackup(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.lead(time.Minute)
+		s.inject(func(ctx context.Context, op string, do func() error) error {
+			if strings.Contains(op, "full") {
+				sleep.For(ctx, 25*time.Second)
+			}
+			return do()
+		})
+		pass(50 * time.Second)
+		s.write(3)
+		s.has("100 100-110 110-120 120-130")
+		s.write(1)
+		s.has("100 100-110 110 110-120 120-130 130-140")
+	})
+}
+
+func TestAStoreThatHangsIsLate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule, depose := s.lead(time.Hour)
+		s.inject(func(ctx context.Context, _ string, _ func() error) error { return sleep.For(ctx, time.Hour) })
+		s.write(3)
+		require.ErrorContains(t, schedule.Status().Err, "late")
+		_, err := schedule.Ranges(t.Context())
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		depose()
+		require.NoError(t, schedule.Status().Err)
+	})
+}
+
+// An open stream pins the history, which would fill the node's disk.
+func TestAFileSystemThatHangsHoldsNoStream(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, thaw := newSite(t), make(chan struct{})
+		defer close(thaw)
+		s.inject(func(_ context.Context, op string, do func() error) error {
+			if op != "list" {
+				<-thaw
+			}
+			return do()
+		})
+		var streams atomic.Int64
+		endless := func(schedule *Schedule) {
+			schedule.Save = func(_ context.Context, w io.Writer, _ uint64, _ func(snapshot.Header)) error {
+				streams.Add(1)
+				defer streams.Add(-1)
+				_, err := io.Copy(w, rand.Reader)
+				return err
+			}
+		}
+		_, depose := s.lead(time.Hour, endless)
+		s.lead(time.Hour, endless)
+		require.EqualValues(t, 2, streams.Load())
+		depose()
+		require.EqualValues(t, 1, streams.Load())
+		pass(requestTimeout)
+		require.Zero(t, streams.Load())
+	})
+}
+
+func TestABrokenChainIsReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(s *site, depose func())
+		want  string
+	}{
+		"history dropped": {func(s *site, _ func()) { s.oldest.Store(125); s.write(1) }, "100 100-110 110-120 130 130-140"},
+		"store emptied":   {func(s *site, _ func()) { os.RemoveAll(s.String()); pass(time.Minute) }, "120 120-130"},
+		"increment lost":  {func(s *site, _ func()) { os.Remove(s.path(s.catalog()[1])); pass(listInterval) }, "100 110-120 100-120 120-130"},
+		"disks reset":     {func(s *site, depose func()) { depose(); s.index.Store(105); s.lead(time.Hour) }, "100 100-110 110-120 105 105-115"},
+		"reset and passed": {func(s *site, depose func()) {
+			depose()
+			s.base.Store(100)
+			s.tip.Store(110)
+			s.index.Store(125)
+			s.lead(time.Hour)
+		}, "100 100-110 110-120 125 125-135"},
+		"a copy is ahead": {func(s *site, _ func()) { s.add(entry("c", 0, 999, time.Now())); pass(listInterval) }, "100 100-110 110-120 999 120 120-130"},
+		"key added": {func(s *site, depose func()) {
+			depose()
+			for _, i := range s.catalog() {
+				s.add(i) // unencrypted
+			}
+			s.lead(time.Hour)
+		}, "100 100-110 110-120 120 120-130"},
+		"key retired": {func(s *site, depose func()) { depose(); s.keys = fileKeys(s.t); s.lead(time.Hour) }, "100 100-110 110-120 120 120-130"},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			s := newSite(t)
+			s.keys = fileKeys(t)
+			_, depose := s.lead(24 * time.Hour)
+			s.write(2)
+			c.event(s, depose)
+			s.write(1)
+			s.has(c.want)
+		})
+	}
+}
+
+func TestExtraFullBackupsAreLimitedAndRemoveNothing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule, _ := s.lead(time.Hour)
+		for range 2 * extraBurst {
+			s.oldest.Store(s.index.Load() + 1)
+			s.write(1)
+		}
+		require.Len(t, s.catalog(), extraBurst)
+		require.ErrorContains(t, schedule.Status().Err, "once an hour")
+	})
+}
+
+func TestAStoreThatKeepsNothingIsAnError(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.inject(func(context.Context, string, func() error) error { return nil })
+		schedule, _ := s.lead(time.Hour)
+		pass(5 * time.Second)
+		require.ErrorContains(t, schedule.Status().Err, "keeps its files")
+	})
+}
+
+func TestRetentionLeavesChainsAtEveryStep(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		lost, manual := entry("c-lost", 0, 7, time.Now().Add(-time.Hour)), entry("c", 0, 8, time.Now().Add(-time.Hour))
+		manual.Name = "mine.snap"
+		s.add(lost)
+		s.add(manual)
+		s.add(entry("c", 0, 9, time.Now().Add(time.Hour))) // the clock was ahead
+		s.inject(func(_ context.Context, _ string, do func() error) error {
+			if all := s.catalog(); len(all.restorable()) != len(all) {
+				t.Errorf("a chain is broken: %s", brief(all))
+			}
+			return do()
+		})
+		s.lead(24 * time.Second)
+		s.write(8)
+		s.has("8 150 150-160 160-170 170-180 180")
+		require.FileExists(t, s.path(lost))
+	})
+}
+
+func TestABackupThatFailsLateBacksOff(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		var tries atomic.Int64
+		block := make([]byte, costlyBytes+1)
+		s.lead(time.Hour, func(schedule *Schedule) {
+			schedule.Store = fullDisk{s}
+			schedule.Save = func(_ context.Context, w io.Writer, _ uint64, _ func(snapshot.Header)) error {
+				tries.Add(1)
+				_, err := w.Write(block)
+				return err
+			}
+		})
+		pass(2 * time.Minute)
+		require.EqualValues(t, 7, tries.Load()) // at 0, 1, 3, 7, 15, 31 and 63 s
+	})
+}
+
+type fullDisk struct{ Store }
+
+func (fullDisk) Put(_ context.Context, _ string, r io.Reader) error {
+	io.Copy(io.Discard, r)
+	return errors.New("no space")
+}

@@ -1,0 +1,52 @@
+// Package ioerr distinguishes file system errors that an operator can fix from damage, and
+// explains how to fix them.
+package ioerr
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// remedies are the errors that do not mean that a file is damaged.
+var remedies = []struct {
+	is  []syscall.Errno
+	how string
+}{
+	{[]syscall.Errno{syscall.EMFILE}, "this process has too many files open: raise its limit (ulimit -n, or LimitNOFILE of the systemd unit)"},
+	{[]syscall.Errno{syscall.ENFILE}, "this machine has too many files open: raise its limit (sysctl fs.file-max)"},
+	{[]syscall.Errno{syscall.EACCES, syscall.EPERM}, "the user that runs konsul must own this path and be able to write to it"},
+	{[]syscall.Errno{syscall.EROFS}, "the file system is read-only: look for disk errors in the kernel's log, and mount it writable"},
+	{[]syscall.Errno{syscall.ENOSPC}, "free disk space or inodes"},
+	{[]syscall.Errno{syscall.EDQUOT}, "free disk space or raise the quota"},
+	{[]syscall.Errno{syscall.ENOMEM}, "free memory"},
+}
+
+// Explain adds to err the operator's remedy. Other errors and nil are returned unchanged.
+func Explain(err error) error {
+	if how := remedy(err); how != "" && !strings.Contains(err.Error(), how) {
+		return fmt.Errorf("%w: %s", err, how)
+	}
+	return err
+}
+
+// Fixable reports whether Explain has a remedy for err: the file may be intact, and the same
+// operation can succeed later.
+func Fixable(err error) bool { return remedy(err) != "" }
+
+func remedy(err error) string {
+	if err == nil {
+		return ""
+	}
+	for _, r := range remedies {
+		if slices.ContainsFunc(r.is, func(e syscall.Errno) bool {
+			// Badger's errors contain only the text of the errors they wrap.
+			return errors.Is(err, e) || strings.HasSuffix(err.Error(), ": "+e.Error())
+		}) {
+			return r.how
+		}
+	}
+	return ""
+}

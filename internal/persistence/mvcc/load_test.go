@@ -1,0 +1,27 @@
+package mvcc
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/snapshot"
+)
+
+// The error comes after Badger has begun a table. TestMain finds goroutines that are left.
+func TestAFailedLoadLeaksNothing(t *testing.T) {
+	var file bytes.Buffer
+	w, err := snapshot.NewWriter(&file, snapshot.Header{ClusterID: "c", Index: 1})
+	require.NoError(t, err)
+	value := make([]byte, 16<<10)
+	for i := range loadChunk/len(value) + 1 {
+		require.NoError(t, w.Write(snapshot.Record{Key: fmt.Appendf(nil, "kv:%05d", i), Version: 1, Value: value}))
+	}
+	_, err = w.Close()
+	require.NoError(t, err)
+	file.Truncate(file.Len() - 1)
+	_, err = openTest(t, Options{Dir: t.TempDir(), Badger: small}).Replace(t.Context(), &file)
+	require.ErrorIs(t, err, snapshot.ErrCorrupt)
+}

@@ -1,0 +1,87 @@
+// Package record has the messages that the engine stores. Service, Check and Node are the model of
+// the registry: commands, the state and all surfaces use the same types.
+package record
+
+import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+)
+
+var (
+	statusNames = map[Status]string{Status_PASSING: "passing", Status_WARNING: "warning", Status_CRITICAL: "critical"}
+	kindNames   = map[Check_Kind]string{Check_TTL: "ttl", Check_HTTP: "http", Check_TCP: "tcp", Check_GRPC: "grpc", Check_PASSIVE: "passive"}
+)
+
+// Name returns the status as the APIs write it, such as "passing"; "" if it is unspecified.
+func (s Status) Name() string { return statusNames[s] }
+
+// ParseStatus returns the status with a name.
+func ParseStatus(name string) (s Status, ok bool) {
+	for s, known := range statusNames {
+		if known == name {
+			return s, true
+		}
+	}
+	return Status_STATUS_UNSPECIFIED, false
+}
+
+// Name returns the kind as the APIs write it, such as "http"; "" if it is unspecified.
+func (k Check_Kind) Name() string { return kindNames[k] }
+
+// Active reports whether a member runs the check. Clients report the results of the other checks.
+func (c *Check) Active() bool {
+	return c.Kind == Check_HTTP || c.Kind == Check_TCP || c.Kind == Check_GRPC
+}
+
+// Definition returns a copy of the check for a command: without its output and its indexes.
+func (c *Check) Definition() *Check {
+	c = proto.CloneOf(c)
+	c.clearState()
+	return c
+}
+
+func (c *Check) clearState() { c.Output, c.CreateIndex, c.ModifyIndex = "", 0, 0 }
+
+// SameDefinition reports whether two checks differ at most in status, output and indexes.
+func (c *Check) SameDefinition(other *Check) bool {
+	a, b := c.Definition(), other.Definition()
+	a.Status = b.Status
+	return proto.Equal(a, b)
+}
+
+// Definition returns a copy of the instance for a command: without indexes and outputs.
+func (s *Service) Definition() *Service {
+	s = proto.CloneOf(s)
+	s.CreateIndex, s.ModifyIndex = 0, 0
+	for _, c := range s.Checks {
+		c.clearState()
+	}
+	return s
+}
+
+// PairsOf returns the entries of a map, sorted by key.
+func PairsOf(m map[string]string) (pairs []*Pair) {
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		pairs = append(pairs, &Pair{Key: key, Value: m[key]})
+	}
+	return pairs
+}
+
+// MapOf returns the map of pairs. It is not nil.
+func MapOf(pairs []*Pair) map[string]string {
+	m := make(map[string]string, len(pairs))
+	for _, p := range pairs {
+		m[p.Key] = p.Value
+	}
+	return m
+}
+
+// HeadersOf returns the headers in a map, sorted by name.
+func HeadersOf(m map[string][]string) (headers []*Header) {
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		headers = append(headers, &Header{Name: name, Values: m[name]})
+	}
+	return headers
+}

@@ -1,0 +1,56 @@
+package registry
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// The state identifies an instance within its service, and a check within its instance. Consul's
+// API and sessions identify both within their node.
+
+const (
+	// NodeExists is the id of a check that only sessions have. It passes while the node is
+	// registered.
+	NodeExists = record.NodeExists
+	// NodeMaintenance is the id of the critical check of a node in maintenance.
+	NodeMaintenance = record.NodeMaintenance
+	// ServiceMaintenance precedes the ServiceID in the id of the same check of an instance.
+	ServiceMaintenance = "_service_maintenance:"
+)
+
+// ServiceID returns the node-local id of an instance.
+func ServiceID(s *record.Service) string { return cmp.Or(s.LocalId, s.Id) }
+
+// CheckID returns the node-local id of a check of an instance, or of a node if of is nil.
+func CheckID(of *record.Service, c *record.Check) string {
+	if of == nil || c.NodeScoped {
+		return c.Id
+	}
+	return "service:" + ServiceID(of) + ":" + c.Id
+}
+
+// CheckWithID returns the check of an instance with an id; nil if there is none.
+func CheckWithID(s *record.Service, id string) *record.Check {
+	if i := slices.IndexFunc(s.GetChecks(), func(c *record.Check) bool { return c.Id == id }); i >= 0 {
+		return s.Checks[i]
+	}
+	return nil
+}
+
+// LocalCheck returns the check of an instance with a node-local id; nil if there is none.
+func LocalCheck(s *record.Service, id string) *record.Check {
+	for _, check := range s.GetChecks() {
+		if CheckID(s, check) == id {
+			return check
+		}
+	}
+	return nil
+}
+
+// IsMaintenance reports whether a check marks its instance or its node as in maintenance.
+func IsMaintenance(c *record.Check) bool {
+	return c.Id == NodeMaintenance || strings.HasPrefix(c.Id, ServiceMaintenance)
+}

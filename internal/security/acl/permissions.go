@@ -1,0 +1,182 @@
+package acl
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+// Permissions are the rules of all policies of a token, prepared for decisions. They never change.
+// The zero value allows nothing.
+type Permissions struct {
+	names [2][]span // of Keys and Services
+	plain [resources]Level
+}
+
+// span is the level of all names from one on up to the next span. The spans of a resource are
+// ordered, and the first one begins with the empty name. A rule covers a contiguous range of names,
+// so a decision is a binary search, whatever the rules are.
+type span struct {
+	from  string
+	level Level
+}
+
+// Combine joins the rules of several policies. The most specific rule decides, whichever policy it
+// is from: an exact name before a prefix, a longer prefix before a shorter one. Among rules for the
+// same name "deny" wins, then the highest level. Names of services that differ only in case are the
+// same name, also within one policy.
+func Combine(policies ...Rules) *Permissions {
+	p := new(Permissions)
+	for r := range resources {
+		denied := false
+		for _, rules := range policies {
+			if l := rules.of(r); l != nil {
+				denied = denied || *l == Deny
+				p.plain[r] = max(p.plain[r], *l)
+			}
+		}
+		if denied {
+			p.plain[r] = Deny
+		}
+	}
+	for _, r := range [...]Resource{Keys, Services} {
+		all := make(ruleSet)
+		for _, rules := range policies {
+			all.add(r, rules.named(r))
+		}
+		p.names[r] = all.spans()
+	}
+	return p
+}
+
+// ruleSet has the rules of all policies for one resource.
+type ruleSet map[pattern]Level
+
+func (all ruleSet) add(r Resource, rules map[string]Level) {
+	for text, level := range rules {
+		at := parseName(r, text)
+		if have, ok := all[at]; !ok || level == Deny || have != Deny && level > have {
+			all[at] = level
+		}
+	}
+}
+
+// spans goes through the names at which the level may change, in order, with the prefixes that are
+// open there: the last one decides.
+func (all ruleSet) spans() (spans []span) {
+	changes := []string{""}
+	for at := range all {
+		changes = append(changes, at.name, at.next())
+	}
+	slices.Sort(changes)
+	var open []string
+	for _, name := range slices.Compact(changes) {
+		for len(open) > 0 && !strings.HasPrefix(name, open[len(open)-1]) {
+			open = open[:len(open)-1]
+		}
+		if _, ok := all[pattern{name, true}]; ok {
+			open = append(open, name)
+		}
+		level, exact := all[pattern{name, false}]
+		if !exact && len(open) > 0 {
+			level = all[pattern{open[len(open)-1], true}]
+		}
+		if len(spans) == 0 || spans[len(spans)-1].level != level {
+			spans = append(spans, span{name, level})
+		}
+	}
+	return spans
+}
+
+// next returns the first name after the names that the pattern matches. If the pattern matches all
+// names, it returns the empty name, which changes nothing.
+func (p pattern) next() string {
+	switch {
+	case !p.prefix:
+		return p.name + "\x00"
+	case p.name == "":
+		return ""
+	}
+	return p.name[:len(p.name)-1] + "0" // a prefix ends in "/", and "0" comes after it
+}
+
+// through returns how many spans begin at or before a name.
+func through(spans []span, name []byte) int {
+	low, high := 0, len(spans)
+	for low < high {
+		if mid := (low + high) / 2; spans[mid].from <= string(name) {
+			low = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	return low
+}
+
+// Equal reports whether p and q allow the same.
+func (p *Permissions) Equal(q *Permissions) bool {
+	return p.plain == q.plain && slices.Equal(p.names[Keys], q.names[Keys]) && slices.Equal(p.names[Services], q.names[Services])
+}
+
+// Allows reports whether want is allowed on a resource without names.
+func (p *Permissions) Allows(r Resource, want Level) bool { return p.plain[r] >= want }
+
+// folded returns a name as the spans of a resource have it.
+func folded(r Resource, name []byte) []byte {
+	if r != Services || !slices.ContainsFunc(name, keys.MayFold) {
+		return name
+	}
+	return []byte(keys.Fold(string(name)))
+}
+
+// AllowsName reports whether want is allowed on one key or service. It allocates nothing for a key
+// or for a name in lower-case ASCII.
+func (p *Permissions) AllowsName(r Resource, name []byte, want Level) bool {
+	n := through(p.names[r], folded(r, name))
+	return n > 0 && p.names[r][n-1].level >= want
+}
+
+// Below returns the lowest and the highest level of the names that begin with prefix, whether they
+// exist or not.
+func (p *Permissions) Below(r Resource, prefix []byte) (lowest, highest Level) {
+	spans, prefix := p.names[r], folded(r, prefix)
+	n := through(spans, prefix)
+	if n == 0 {
+		return Deny, Deny
+	}
+	lowest, highest = spans[n-1].level, spans[n-1].level
+	for _, s := range spans[n:] {
+		if !strings.HasPrefix(s.from, string(prefix)) {
+			break
+		}
+		lowest, highest = min(lowest, s.level), max(highest, s.level)
+	}
+	return lowest, highest
+}
+
+// AllowsBelow reports whether want is allowed on every name that begins with prefix, whether it
+// exists or not.
+func (p *Permissions) AllowsBelow(r Resource, prefix []byte, want Level) bool {
+	lowest, _ := p.Below(r, prefix)
+	return lowest >= want
+}
+
+// AllowsAny reports whether want is allowed on some name that begins with prefix, whether it exists
+// or not.
+func (p *Permissions) AllowsAny(r Resource, prefix []byte, want Level) bool {
+	_, highest := p.Below(r, prefix)
+	return highest >= want
+}
+
+// NextAllowed returns the first name after a denied one on which want is allowed; ok is false if
+// there is none. A scan continues there, so that it does not read denied names.
+func (p *Permissions) NextAllowed(r Resource, denied []byte, want Level) (name string, ok bool) {
+	spans := p.names[r]
+	for _, s := range spans[through(spans, folded(r, denied)):] {
+		if s.level >= want {
+			return s.from, true
+		}
+	}
+	return "", false
+}

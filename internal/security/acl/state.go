@@ -1,0 +1,176 @@
+package acl
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"strings"
+	"sync"
+)
+
+// The policies that always exist and cannot be changed. The policies Anonymous and DNS can be set
+// like any other. Anonymous applies to requests without a token, and DNS to DNS queries.
+const (
+	Management = "management"
+	ReadOnly   = "read-only"
+	Anonymous  = "anonymous"
+	DNS        = "dns"
+)
+
+// BuiltIn returns the rules of a built-in policy.
+func BuiltIn(name string) (Rules, bool) {
+	write, read, deny := Write, Read, Deny
+	switch name {
+	case Management:
+		all := map[string]Level{"": Write}
+		return Rules{Keys: all, Services: all, Sessions: &write, Checks: &write, Cluster: &write, Data: &write, ACL: &write}, true
+	case ReadOnly:
+		all := map[string]Level{"": Read}
+		return Rules{Keys: all, Services: all, Sessions: &deny, Checks: &read, Cluster: &read, Data: &deny, ACL: &deny}, true
+	}
+	return Rules{}, false
+}
+
+// Policy is a named set of rules.
+type Policy struct {
+	Name, Description string
+	Rules             Rules
+	ModifyIndex       uint64
+}
+
+// Token is the record that a secret identifies. The secret itself is not stored.
+type Token struct {
+	ID, Description string
+	// Hash is the SHA-256 of the secret. The secret is random, so a slow hash would add nothing.
+	Hash     [sha256.Size]byte
+	Policies []string
+	// Expires is in nanoseconds of cluster time; 0 = never.
+	Expires                  int64
+	CreateIndex, ModifyIndex uint64
+}
+
+// NewSecret returns a random secret and its hash.
+func NewSecret() (secret string, hash [sha256.Size]byte) {
+	var b [32]byte
+	_, _ = rand.Read(b[:]) // crypto/rand never fails
+	secret = base64.RawURLEncoding.EncodeToString(b[:])
+	return secret, sha256.Sum256([]byte(secret))
+}
+
+// Identity is the sender of a request, with its permissions.
+type Identity struct {
+	// Token is nil for a request without one.
+	Token *Token
+	*Permissions
+}
+
+// ID returns the id of the token; "" = there is none.
+func (id *Identity) ID() string {
+	if id.Token == nil {
+		return ""
+	}
+	return id.Token.ID
+}
+
+// State has all policies and tokens at one index. It never changes.
+type State struct {
+	// Bootstrapped: the first management token was given out.
+	Bootstrapped bool
+	Policies     map[string]*Policy
+	Tokens       map[string]*Token // by id
+
+	byHash    map[[sha256.Size]byte]*Token
+	anonymous *Identity
+	dns       *Identity
+	known     sync.Map // of *Token to *Identity, made at the first use
+	combined  sync.Map // of the names of policies to *Permissions
+}
+
+// NewState returns the state that these records make.
+func NewState(bootstrapped bool, policies []*Policy, tokens []*Token) *State {
+	s := &State{
+		Bootstrapped: bootstrapped,
+		Policies:     make(map[string]*Policy, len(policies)),
+		Tokens:       make(map[string]*Token, len(tokens)),
+		byHash:       make(map[[sha256.Size]byte]*Token, len(tokens)),
+	}
+	for _, p := range policies {
+		s.Policies[p.Name] = p
+	}
+	for _, t := range tokens {
+		s.Tokens[t.ID], s.byHash[t.Hash] = t, t
+	}
+	s.anonymous = &Identity{Permissions: s.combine([]string{Anonymous})}
+	if s.dns = s.anonymous; s.Policies[DNS] != nil {
+		s.dns = &Identity{Permissions: s.combine([]string{DNS})}
+	}
+	return s
+}
+
+// ForDNS returns the identity of DNS queries. It has the policy DNS, or Anonymous if that is not
+// set.
+func (s *State) ForDNS() *Identity { return s.dns }
+
+// Policy returns a policy, which may be built in; nil if there is none with this name.
+func (s *State) Policy(name string) *Policy {
+	if rules, ok := BuiltIn(name); ok {
+		return &Policy{Name: name, Rules: rules}
+	}
+	return s.Policies[name]
+}
+
+// combine ignores policies that do not exist. Tokens with the same policies get the same pointer,
+// so their requests can share responses.
+func (s *State) combine(policies []string) *Permissions {
+	key := strings.Join(policies, "/")
+	if known, ok := s.combined.Load(key); ok {
+		return known.(*Permissions)
+	}
+	var rules []Rules
+	for _, name := range policies {
+		if p := s.Policy(name); p != nil {
+			rules = append(rules, p.Rules)
+		}
+	}
+	known, _ := s.combined.LoadOrStore(key, Combine(rules...))
+	return known.(*Permissions)
+}
+
+// ErrUnknown means that no token has this secret, or that it has expired.
+var ErrUnknown = errors.New("the token is unknown or has expired")
+
+// Authenticate returns the identity of a secret ("" = a request without one) at a cluster time in
+// nanoseconds.
+func (s *State) Authenticate(secret string, now int64) (*Identity, error) {
+	if secret == "" {
+		return s.anonymous, nil
+	}
+	var buf [64]byte // a secret of NewSecret fits, so that nothing is allocated
+	return s.find(sha256.Sum256(append(buf[:0], secret...)), now)
+}
+
+// Renew returns the current identity for an identity from an earlier state.
+func (s *State) Renew(id *Identity, now int64) (*Identity, error) {
+	if id.Token == nil {
+		return s.anonymous, nil
+	}
+	return s.find(id.Token.Hash, now)
+}
+
+func (s *State) find(hash [sha256.Size]byte, now int64) (*Identity, error) {
+	t := s.byHash[hash]
+	if t == nil || t.Expires != 0 && t.Expires <= now {
+		return nil, ErrUnknown
+	}
+	return s.Of(t), nil
+}
+
+// Of returns the identity of a token of this state.
+func (s *State) Of(t *Token) *Identity {
+	if id, ok := s.known.Load(t); ok {
+		return id.(*Identity)
+	}
+	id, _ := s.known.LoadOrStore(t, &Identity{Token: t, Permissions: s.combine(t.Policies)})
+	return id.(*Identity)
+}

@@ -1,0 +1,93 @@
+// Package certstest makes certificates for tests.
+package certstest
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/neogan74/konsul/internal/security/certs"
+)
+
+// Authority signs certificates for a test.
+type Authority struct {
+	File string // file with its certificate
+	*certs.Authority
+	dir string
+	t   testing.TB
+}
+
+// Files are the paths of a certificate and its key.
+type Files struct{ Cert, Key string }
+
+// New creates an authority.
+func New(t testing.TB) *Authority {
+	t.Helper()
+	pair := must(t)(certs.NewAuthority())
+	ca, err := certs.ParseAuthority(pair)
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := &Authority{Authority: ca, dir: t.TempDir(), t: t}
+	a.File = a.Write("ca", pair).Cert
+	return a
+}
+
+func must(t testing.TB) func(certs.Pair, error) certs.Pair {
+	t.Helper()
+	return func(p certs.Pair, err error) certs.Pair {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+}
+
+// Node creates a certificate for a server on this machine.
+func (a *Authority) Node(name string) Files {
+	a.t.Helper()
+	return a.Write(name, must(a.t)(a.Server([]string{name}, time.Hour)))
+}
+
+// User creates a certificate for a client, which expires after age.
+func (a *Authority) User(name string, age time.Duration) Files {
+	a.t.Helper()
+	return a.Write(name, must(a.t)(a.Client(name, age)))
+}
+
+// Write writes the files of a name, or replaces them.
+func (a *Authority) Write(name string, p certs.Pair) Files {
+	a.t.Helper()
+	f := Files{Cert: filepath.Join(a.dir, name+".pem"), Key: filepath.Join(a.dir, name+"-key.pem")}
+	for path, text := range map[string][]byte{f.Cert: p.Cert, f.Key: p.Key} {
+		if err := os.WriteFile(path, text, 0o600); err != nil {
+			a.t.Fatal(err)
+		}
+	}
+	return f
+}
+
+// Trust returns the configuration of a client that trusts a and uses the given certificate, if
+// any.
+func (a *Authority) Trust(shown ...Files) *tls.Config {
+	a.t.Helper()
+	text, err := os.ReadFile(a.File)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	cfg := &tls.Config{RootCAs: x509.NewCertPool()}
+	cfg.RootCAs.AppendCertsFromPEM(text)
+	for _, f := range shown {
+		pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+		if err != nil {
+			a.t.Fatal(err)
+		}
+		// Send it whatever authorities the server names.
+		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+	}
+	return cfg
+}

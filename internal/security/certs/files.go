@@ -1,0 +1,199 @@
+package certs
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// lookEvery is the interval at which the files, which are small, are read again.
+const lookEvery = 10 * time.Second
+
+// Options name the files of a node's API.
+type Options struct {
+	CertFile, KeyFile string
+	// ClientCAFile has the authorities that sign clients' certificates; "" = clients need none.
+	ClientCAFile string
+	// RequireClient rejects clients without a certificate.
+	RequireClient bool
+	Logger        hclog.Logger
+}
+
+// Files are the certificates of a running node. New connections use changed files, unless they
+// are invalid. Files is safe for concurrent use.
+type Files struct {
+	o   Options
+	now atomic.Pointer[loaded]
+
+	mu     sync.Mutex // held by Reload
+	seen   [3][]byte  // the last content read, valid or not
+	failed error      // why that content is not in use
+}
+
+// loaded is one version of the files.
+type loaded struct {
+	leaf   *x509.Certificate
+	server *tls.Config
+	client *tls.Config
+}
+
+// Open reads the files.
+func Open(o Options) (*Files, error) {
+	f := &Files{o: o}
+	contents, err := f.read()
+	if err != nil {
+		return nil, err
+	}
+	now, err := f.load(contents)
+	if err != nil {
+		return nil, err
+	}
+	f.seen = contents
+	f.now.Store(now)
+	if info, err := os.Stat(o.KeyFile); err == nil && info.Mode().Perm()&0o004 != 0 {
+		o.Logger.Warn("other users of this machine can read the private key: chmod 600", "path", o.KeyFile)
+	}
+	return f, nil
+}
+
+// Server returns the configuration of a listener.
+func (f *Files) Server() *tls.Config {
+	return &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return f.now.Load().server, nil },
+	}
+}
+
+// Client returns the configuration for one request to another node. It uses this node's
+// certificate and trusts the authorities of the system, those for clients, and those in this
+// node's certificate file.
+func (f *Files) Client() *tls.Config { return f.now.Load().client.Clone() }
+
+// Expires returns when the certificate in use expires.
+func (f *Files) Expires() time.Time { return f.now.Load().leaf.NotAfter }
+
+// Problem returns an error for a problem with the certificate in use, or with newer files that are
+// not in use.
+func (f *Files) Problem() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.failed != nil {
+		return fmt.Errorf("the certificate of the API was not replaced: %w", f.failed)
+	}
+	if err := current(f.now.Load().leaf); err != nil {
+		return fmt.Errorf("the certificate of the API (tls.cert_file) %w: replace it", err)
+	}
+	return nil
+}
+
+// Watch calls Reload periodically until ctx ends.
+func (f *Files) Watch(ctx context.Context) {
+	look := time.NewTicker(lookEvery)
+	defer look.Stop()
+	for {
+		select {
+		case <-look.C:
+			f.Reload()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Reload uses the files if they have changed and are valid.
+func (f *Files) Reload() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	contents, err := f.read()
+	if err == nil && same(contents, f.seen) {
+		return
+	}
+	f.seen = contents
+	if err == nil {
+		var next *loaded
+		if next, err = f.load(contents); err == nil {
+			err = current(next.leaf)
+		}
+		if err == nil {
+			f.now.Store(next)
+			f.failed = nil
+			f.o.Logger.Info("reloaded the certificate of the API", "names", next.leaf.DNSNames, "expires", next.leaf.NotAfter)
+			return
+		}
+		err = fmt.Errorf("%s: %w", f.o.CertFile, err)
+	}
+	if f.failed == nil || f.failed.Error() != err.Error() {
+		f.o.Logger.Error("the certificate of the API was not replaced, the old one stays", "error", err)
+	}
+	f.failed = err
+}
+
+func same(a, b [3][]byte) bool {
+	return bytes.Equal(a[0], b[0]) && bytes.Equal(a[1], b[1]) && bytes.Equal(a[2], b[2])
+}
+
+// read returns the contents of the certificate, key and client authority files.
+func (f *Files) read() (contents [3][]byte, err error) {
+	for i, path := range []string{f.o.CertFile, f.o.KeyFile, f.o.ClientCAFile} {
+		if path == "" {
+			continue
+		}
+		if contents[i], err = os.ReadFile(path); err != nil {
+			return [3][]byte{}, err
+		}
+	}
+	return contents, nil
+}
+
+func (f *Files) load(contents [3][]byte) (*loaded, error) {
+	pair, err := tls.X509KeyPair(contents[0], contents[1])
+	if err != nil {
+		return nil, fmt.Errorf("reading %s and %s: %w", f.o.CertFile, f.o.KeyFile, err)
+	}
+	server := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2", "http/1.1"}}
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+	roots.AppendCertsFromPEM(contents[0])
+	if f.o.ClientCAFile != "" {
+		server.ClientCAs = x509.NewCertPool()
+		if !server.ClientCAs.AppendCertsFromPEM(contents[2]) {
+			return nil, fmt.Errorf("%s has no certificate in PEM", f.o.ClientCAFile)
+		}
+		roots.AppendCertsFromPEM(contents[2])
+		server.ClientAuth = tls.VerifyClientCertIfGiven
+		if f.o.RequireClient {
+			server.ClientAuth = tls.RequireAndVerifyClientCert
+		}
+		// The certificate of a resumed session would not be checked against new authorities.
+		server.SessionTicketsDisabled = true
+	}
+	return &loaded{leaf: pair.Leaf, server: server, client: &tls.Config{
+		MinVersion: tls.VersionTLS12, RootCAs: roots,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil },
+	}}, nil
+}
+
+var errNotYetValid = errors.New("is not valid yet")
+
+// current returns an error unless the certificate is valid now.
+func current(leaf *x509.Certificate) error {
+	now := time.Now()
+	switch {
+	case now.After(leaf.NotAfter):
+		return fmt.Errorf("has expired on %s", leaf.NotAfter.Format(time.DateOnly))
+	case now.Before(leaf.NotBefore):
+		return errNotYetValid
+	}
+	return nil
+}

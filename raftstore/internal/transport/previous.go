@@ -1,0 +1,33 @@
+package transport
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/raftstore/internal/raftlog"
+)
+
+// sumMark precedes the checksum of the previous entry in the deprecated field Leader of a message.
+// Raft sets that field to an address, and ignores it if the header has one.
+const sumMark = "\x00"
+
+// withPrevious returns a copy of m with the checksum of its previous entry, if the log has that
+// entry.
+func withPrevious(m *raft.AppendEntriesRequest, log *raftlog.Log) *raft.AppendEntriesRequest {
+	out := *m
+	if previous := log.Fingerprint(m.PrevLogEntry); previous.Term == m.PrevLogTerm {
+		out.Leader = binary.BigEndian.AppendUint32([]byte(sumMark), previous.Sum) //nolint:staticcheck // see sumMark
+	}
+	return &out
+}
+
+// Previous returns the fingerprint of the sender's entry at m.PrevLogEntry.
+func Previous(m *raft.AppendEntriesRequest) raftlog.Fingerprint {
+	previous := raftlog.Fingerprint{Term: m.PrevLogTerm}
+	if sum, ok := bytes.CutPrefix(m.Leader, []byte(sumMark)); ok && len(sum) == 4 { //nolint:staticcheck // see sumMark
+		previous.Sum = binary.BigEndian.Uint32(sum)
+	}
+	return previous
+}

@@ -1,0 +1,89 @@
+//go:build cluster
+
+package cluster
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/backup/s3test"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+func TestAClusterReturnsFromTheBucket(t *testing.T) {
+	harness.Parallel(t)
+	server := s3test.Start()
+	t.Cleanup(server.Close)
+	const bucket = "s3://" + s3test.Bucket + "/konsul"
+	key := filepath.Join(t.TempDir(), "key")
+	konsul := func(code int, args ...string) string {
+		t.Helper()
+		cmd := exec.Command(harness.Binary(t, harness.Plain), args...)
+		cmd.Env = server.Env()
+		out, _ := cmd.CombinedOutput()
+		require.Equal(t, code, cmd.ProcessState.ExitCode(), "%v: %s", args, out)
+		return string(out)
+	}
+	konsul(0, "keygen", key)
+	env := map[string]string{"KONSUL_BACKUP_DESTINATION": bucket, "KONSUL_BACKUP_INCREMENT_INTERVAL": "1s", "KONSUL_ENCRYPTION_KEY_FILE": key}
+	for _, e := range server.Env() {
+		name, value, _ := strings.Cut(e, "=")
+		env[name] = value
+	}
+	saved := func(c *harness.Cluster) {
+		t.Helper()
+		now := float64(time.Now().Unix())
+		testkit.Until(t, "the bucket to have all writes", func() bool {
+			return c.Leader().MustMetric("konsul_backup_recovery_point_timestamp_seconds") > now
+		})
+	}
+	lose := func(c *harness.Cluster) {
+		t.Helper()
+		saved(c)
+		for _, n := range c.Nodes {
+			n.Kill9()
+		}
+	}
+
+	c := harness.Start(t, harness.Options{Nodes: 3, Env: env})
+	load := c.StartWriters("a/", 4, 64)
+	saved(c)
+	server.Inject(s3test.Hang)
+	load.Run(t, 2*time.Second)
+	leader := c.Leader()
+	leader.Kill9()
+	server.Inject(nil)
+	server.CloseClientConnections()
+	leader.Start()
+	load.Run(t, time.Second)
+	load.Stop()
+	lose(c)
+	lost := time.Now().Format(time.RFC3339Nano)
+	require.Equal(t, 1, strings.Count(konsul(0, "backup", "list", bucket), "complete"), "the new leader continues the chain")
+	require.Contains(t, konsul(1, "backup", "restore", bucket, "--data-dir", t.TempDir()), "--key-file")
+
+	// An empty cluster uses the bucket before the restore.
+	c = harness.Start(t, harness.Options{Env: env})
+	saved(c)
+	restore := []string{"backup", "restore", bucket, "--key-file", key, "--yes", "--http-addr", c.Addresses()}
+	require.Contains(t, konsul(1, restore...), "--cluster")
+	konsul(0, append(restore, "--until", lost)...)
+	c.Verify(t, load.Ledger)
+	later := c.StartWriters("b/", 4, 64)
+	later.Run(t, time.Second)
+	later.Stop()
+	lose(c)
+
+	c = harness.New(t, harness.Options{Env: env})
+	require.Contains(t, konsul(0, "backup", "restore", bucket, "--key-file", key, "--data-dir", c.Nodes[0].DataDir), "found index")
+	c.Nodes[0].Start()
+	c.WaitReady(testkit.Timeout)
+	c.Verify(t, load.Ledger)
+	c.Verify(t, later.Ledger)
+}

@@ -1,0 +1,125 @@
+package suite
+
+import (
+	"crypto/tls"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+)
+
+func listen(t *testing.T) net.Listener {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ln
+}
+
+// serveGRPC starts a server and returns its address. It has no health service if h is nil.
+func serveGRPC(t *testing.T, h *health.Server, options ...grpc.ServerOption) string {
+	t.Helper()
+	ln, s := listen(t), grpc.NewServer(options...)
+	if h != nil {
+		healthpb.RegisterHealthServer(s, h)
+	}
+	go func() { _ = s.Serve(ln) }()
+	t.Cleanup(s.Stop)
+	return ln.Addr().String()
+}
+
+// startNode starts a node that trusts the certificates in a file.
+func startNode(t *testing.T, roots string) *api.Client {
+	t.Helper()
+	web, raft := listen(t), listen(t)
+	_, port, _ := net.SplitHostPort(web.Addr().String())
+	node := exec.Command(os.Getenv("KONSUL_TEST_BINARY"), "agent", "--host", "127.0.0.1", "--port", port,
+		"--raft-bind-addr", raft.Addr().String(), "--dns-addr=", "--data-dir", t.TempDir(), "--persistence-backup-dir", t.TempDir())
+	node.Env, node.Stderr = []string{"SSL_CERT_FILE=" + roots}, t.Output()
+	web.Close()
+	raft.Close()
+	if err := node.Start(); err != nil {
+		t.Fatalf("starting KONSUL_TEST_BINARY: %v: run make test-consul", err)
+	}
+	t.Cleanup(func() {
+		_ = node.Process.Kill()
+		_ = node.Wait()
+	})
+	c, err := api.NewClient(&api.Config{Address: web.Addr().String()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func eventually(t *testing.T, try func() error) {
+	t.Helper()
+	deadline := time.Now().Add(time.Minute)
+	for err := try(); err != nil; err = try() {
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// TestGRPCChecks runs Konsul's own gRPC client against the servers of grpc-go.
+func TestGRPCChecks(t *testing.T) {
+	issuer := httptest.NewTLSServer(nil) // its certificate is for example.com and 127.0.0.1
+	issuer.Close()
+	roots := filepath.Join(t.TempDir(), "roots.pem")
+	if err := os.WriteFile(roots, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h := health.NewServer()
+	h.SetServingStatus("shop.Cart", healthpb.HealthCheckResponse_SERVING)
+	h.SetServingStatus("shop.Down", healthpb.HealthCheckResponse_NOT_SERVING)
+	plain := serveGRPC(t, h)
+	secure := serveGRPC(t, h, grpc.Creds(credentials.NewTLS(&tls.Config{Certificates: issuer.TLS.Certificates})))
+	agent := startNode(t, roots).Agent()
+	want := map[string][2]string{}
+	service := &api.AgentServiceRegistration{Name: "shop"}
+	add := func(status, output string, c api.AgentServiceCheck) {
+		c.CheckID, c.Interval, c.Status = fmt.Sprint(len(want)), "1s", api.HealthWarning
+		want[c.CheckID], service.Checks = [2]string{status, output}, append(service.Checks, &c)
+	}
+	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: plain})
+	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: plain + "/shop.Cart"})
+	add("critical", "NOT_SERVING", api.AgentServiceCheck{GRPC: plain + "/shop.Down"})
+	add("critical", "NOT_FOUND", api.AgentServiceCheck{GRPC: plain + "/shop.Other"})
+	add("critical", "UNIMPLEMENTED", api.AgentServiceCheck{GRPC: serveGRPC(t, nil)})
+	add("critical", "", api.AgentServiceCheck{GRPC: secure})
+	add("critical", "", api.AgentServiceCheck{GRPC: plain, GRPCUseTLS: true})
+	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true})
+	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true, TLSServerName: "example.com"})
+	add("critical", "not other.test", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true, TLSServerName: "other.test"})
+	add("passing", ": SERVING", api.AgentServiceCheck{GRPC: secure, GRPCUseTLS: true, TLSServerName: "other.test", TLSSkipVerify: true})
+	add("passing", "connected", api.AgentServiceCheck{TCP: secure, TCPUseTLS: true, TLSServerName: "example.com"})
+	add("critical", "", api.AgentServiceCheck{TCP: plain, TCPUseTLS: true})
+	eventually(t, func() error { return agent.ServiceRegister(service) })
+	eventually(t, func() error {
+		checks, err := agent.Checks()
+		if err != nil {
+			return err
+		}
+		for id, w := range want {
+			if c := checks[id]; c == nil || c.Status != w[0] || !strings.Contains(c.Output, w[1]) {
+				return fmt.Errorf("check %s is %+v, want %q", id, c, w)
+			}
+		}
+		return nil
+	})
+}
