@@ -1,8 +1,10 @@
 package fsm_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -65,6 +67,21 @@ func TestKeyTTL(t *testing.T) {
 		t.Fatalf("%d keys counted", got)
 	}
 	wantNothingLeft(t, m)
+}
+
+// A reader that sees a deadline also sees the time at which it was set.
+func TestTheClockMovesBeforeTheStateIsPublished(t *testing.T) {
+	m := New(t)
+	release := m.HoldClock()
+	var applying sync.WaitGroup
+	applying.Go(func() { txnAt(m, time.Hour, setTTL("a", "1", time.Second)) })
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if m.DB.WaitPublished(ctx, 1) == nil {
+		t.Error("the state was published with the earlier time")
+	}
+	release()
+	applying.Wait()
 }
 
 // A heartbeat does not change the index of deadlines: the next tick that finds the entry moves it.

@@ -32,3 +32,9 @@ func AllBounds() map[command.Type]Bounds {
 
 // RegisterWithout registers a kind of entry without a bound.
 func RegisterWithout() { make(table).register(command.Type_TYPE_TXN, decoded(applyTxn), bounds{}) }
+
+// HoldClock blocks all uses of the clock until release is called.
+func (f *FSM) HoldClock() (release func()) {
+	f.clock.mu.Lock()
+	return f.clock.mu.Unlock
+}

@@ -167,12 +167,11 @@ func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 		f.recount(first - 1)
 	}
 	for len(logs) > 0 {
-		r, err := f.applySome(logs, results)
+		r, err := f.applySome(logs, results, start)
 		if err != nil {
 			f.die(fmt.Errorf("applying entries %d to %d: %w", logs[0].Index, logs[len(logs)-1].Index, err))
 		}
 		f.applied = logs[r.entries-1].Index
-		f.clock.advance(r.newest, start)
 		f.deadlines.note(r.changes)
 		f.noteChanges(r.changes)
 		if err := f.acl.update(r.changes); err != nil {
@@ -187,16 +186,16 @@ func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 
 // run is the result of applySome.
 type run struct {
-	entries  int   // entries that were applied
-	commands int   // commands among these entries
-	newest   int64 // stamp
+	entries  int // entries that were applied
+	commands int // commands among these entries
 	changes  []mvcc.Change
 }
 
 // applySome applies entries and commits them: all, or as many as fit into one commit. It fills in
 // their results.
-func (f *FSM) applySome(logs []*raft.Log, results []any) (r run, err error) {
+func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run, err error) {
 	var update *mvcc.Update
+	var newest int64  // stamp
 	var access uint64 // the first entry that may have changed policies or tokens
 	tx := &f.tx
 	for i, l := range logs {
@@ -214,7 +213,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any) (r run, err error) {
 		if err != nil {
 			return r, abort(update, l.Index, err)
 		}
-		r.newest = max(r.newest, stamp)
+		newest = max(newest, stamp)
 		tx.begin(update.At(l.Index), stamp)
 		res, err := f.table.applyEntry(tx, l.Data)
 		if err == nil {
@@ -232,6 +231,8 @@ func (f *FSM) applySome(logs []*raft.Log, results []any) (r run, err error) {
 			access = l.Index
 		}
 	}
+	// The clock moves first. With an earlier time, a reader would see lifetimes above their TTL.
+	f.clock.advance(newest, start)
 	last := logs[r.entries-1].Index
 	if update == nil {
 		f.db.Publish(last)
