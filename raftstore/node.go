@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -38,6 +39,9 @@ type node struct {
 	trans   *transport.Transport // nil in memory
 	raft    *raft.Raft
 
+	// removedAt is the last index of the log when this process marked the node as removed.
+	removedAt atomic.Uint64
+
 	// up is closed when the node is open. closing ends when it accepts no new work, stopping when
 	// the goroutines of this package must end.
 	up                          chan struct{}
@@ -71,7 +75,14 @@ func (n *node) Removed() bool { return n.id.Removed() }
 
 // MarkRemoved records that this node was removed from the cluster. From now on it serves no
 // reads and no writes.
-func (n *node) MarkRemoved() error { return n.id.SetRemoved(true) }
+func (n *node) MarkRemoved() error { return n.setRemoved(true) }
+
+func (n *node) setRemoved(removed bool) error {
+	if removed {
+		n.removedAt.Store(n.raft.LastIndex())
+	}
+	return n.id.SetRemoved(removed)
+}
 
 // Skipped returns the entries that this node skips, as all members must; "" = none.
 func (n *node) Skipped() string { return n.id.Skipped() }

@@ -39,6 +39,14 @@ func (r *removal) received(conf raft.Configuration) {
 	}
 }
 
+// applied is received for an entry of the log. The entry is older than the removal if the log had
+// it when the node was marked, or if the log has the removal after it.
+func (r *removal) applied(entry *raft.Log) {
+	if r.Removed() && entry.Index > r.removedAt.Load() && r.isMember(r.NodeID()) {
+		r.received(raft.DecodeConfiguration(entry.Data))
+	}
+}
+
 // refused is called when a member says that this node is not a member. A node has the id of its
 // cluster only after it has become a member, so that is a removal.
 func (r *removal) refused() {
@@ -50,7 +58,7 @@ func (r *removal) mark(removed bool) {
 	if r.id.Removed() == removed {
 		return
 	}
-	if err := r.id.SetRemoved(removed); err != nil {
+	if err := r.setRemoved(removed); err != nil {
 		r.log.Error("cannot record whether this node is a member", "error", err)
 		return
 	}

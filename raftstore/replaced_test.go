@@ -178,7 +178,8 @@ func TestTheRoleChangesBeforeTheStateIsPublished(t *testing.T) {
 	})
 }
 
-// A node gets the notification of its removal before it applies an older configuration.
+// A node gets the notification of its removal before it applies an older configuration. The entry
+// with the removal never arrives.
 func TestAnOldConfigurationDoesNotUndoARemoval(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var applies sync.Map // by node id: a channel on which the node waits before it applies
@@ -194,10 +195,11 @@ func TestAnOldConfigurationDoesNotUndoARemoval(t *testing.T) {
 		applies.Store(n.ID, held)
 		require.NoError(t, leader.Store.Demote(t.Context(), n.ID))
 		old := leader.Store.AppliedIndex()
-		require.NoError(t, leader.Store.RemoveServer(t.Context(), n.ID))
-		bubble.Tick()
-		require.NoError(t, n.Store.MarkRemoved())
+		leader.MustPut("k", "v")
+		testkit.Until(t, "the commit of the demotion", func() bool { return n.Store.Raft().CommitIndex() >= old })
 		n.Isolate()
+		require.NoError(t, leader.Store.RemoveServer(t.Context(), n.ID))
+		require.NoError(t, n.Store.MarkRemoved())
 		close(held)
 		require.NoError(t, n.Store.DB().WaitPublished(t.Context(), old))
 		bubble.Tick()

@@ -68,9 +68,8 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 		t.applied()
 	}
 	for _, l := range logs {
-		// The log may have the removal after this entry.
-		if l.Type == raft.LogConfiguration && m.node.Removed() && m.node.isMember(m.node.NodeID()) {
-			m.removal.received(raft.DecodeConfiguration(l.Data))
+		if l.Type == raft.LogConfiguration {
+			m.removal.applied(l)
 		}
 	}
 	return out
