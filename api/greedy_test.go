@@ -211,7 +211,7 @@ func TestSlowReadersShareABudget(t *testing.T) {
 func TestBlockingReadsShareABudget(t *testing.T) {
 	t.Parallel()
 	const budget, reads = 2 << 20, 100
-	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}})
+	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: budget}, Service: service.Config{ReadTimeout: testkit.Timeout}})
 	large := strings.Repeat("v", 300<<10)
 	index := s.Put("/kv/large", large).Want(200).Index()
 	var waiting []net.Conn
@@ -224,7 +224,8 @@ func TestBlockingReadsShareABudget(t *testing.T) {
 		if used := metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // a response of a few KiB is not refused
 			t.Fatalf("%v bytes are in use", used)
 		}
-		if i%2 == 0 {
+		// Ten silent clients stay. The budget serves six of them at a time, for a second.
+		if i%10 != 9 {
 			_ = conn.Close()
 		}
 	}
