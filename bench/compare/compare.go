@@ -40,7 +40,7 @@ func parse(args []string) (*config, error) {
 	f.StringVar(&c.markdownFile, "markdown", "", "also write the table to this file")
 	f.StringVar(&clients, "clients", clients, "numbers of clients")
 	f.StringVar(&workloads, "workloads", workloads, "workloads to run")
-	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before, konsul-v1 (Consul's API), konsul-secure and etcd-secure (TLS and authentication)")
+	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before and konsul-v1 (Consul's API); the suffix -secure adds TLS and authentication")
 	f.DurationVar(&c.duration, "duration", 5*time.Second, "duration of one measurement")
 	f.DurationVar(&c.warmup, "warmup", time.Second, "duration of the load before each measurement")
 	f.IntVar(&c.repetitions, "repetitions", 3, "measurements of each kind; the medians are printed")

@@ -43,7 +43,7 @@ func medians(all []measurement, system, workload string, clients int) (m measure
 
 // bases are the systems that each one is compared with: the other product, and the same one without
 // TLS and authentication or with its native API.
-var bases = map[string][]string{"konsul": {"etcd", "konsul-before"}, "konsul-v1": {"konsul"}, "konsul-secure": {"konsul", "etcd-secure"}, "etcd-secure": {"etcd"}}
+var bases = map[string][]string{"konsul": {"etcd", "konsul-before"}, "konsul-v1": {"konsul"}, "konsul-secure": {"konsul", "etcd-secure", "konsul-before-secure"}, "etcd-secure": {"etcd"}}
 
 // ratios returns the system's throughput relative to that of base for each repetition, in ascending
 // order. The measurements of a repetition ran one after the other, which reduces the effect of
