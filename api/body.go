@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/conns"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -18,10 +19,14 @@ import (
 const SmallSize = 4 << 10
 
 // ReadBody reads the whole body into r.Body, checks the token again and admits the request. If its
-// announced length exceeds limit, it is refused before it is read.
+// announced length exceeds limit, it is refused before it is read. A route that needs no token
+// takes at most SmallSize. Use ReadJSON or ReadForm for a body that the handler decodes.
 func (r *Request) ReadBody(subject string, limit int) error {
 	if err := r.CheckEncoding(); err != nil {
 		return err
+	}
+	if r.route.Permission.IsOpen() {
+		limit = min(limit, SmallSize)
 	}
 	if r.r.ContentLength > int64(limit) {
 		return service.TooLarge(subject, limit)
@@ -81,16 +86,19 @@ func (r *Request) receive(subject string, limit int) error {
 }
 
 // Reserve claims memory for n more bytes of a request or a response.
-func (r *Request) Reserve(n int) error {
-	if r.claim.TryTake(int64(n)) {
+func (r *Request) Reserve(n int) error { return r.take(r.claim, n) }
+
+// take adds n bytes to a claim. It waits for them for up to ReadTimeout.
+func (r *Request) take(claim *conns.Claim, n int) error {
+	if claim.TryTake(int64(n)) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), r.s.service.Config().ReadTimeout)
 	defer cancel()
-	if r.claim.Take(ctx, int64(n)) == nil {
+	if claim.Take(ctx, int64(n)) == nil {
 		return nil
 	}
-	if r.claim.Lost() {
+	if claim.Lost() {
 		return errSlowBody
 	}
 	return errNoMemory
@@ -107,7 +115,7 @@ func (r *Request) ReserveMore(n int) error {
 }
 
 func (r *Request) bodyError(err error) error {
-	if r.claim.Lost() {
+	if r.claim.Lost() || r.kept.Lost() {
 		return errSlowBody
 	}
 	if r.Context().Err() != nil {

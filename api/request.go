@@ -50,6 +50,9 @@ type Request struct {
 	slot    *limit.Slot
 	conn    conns.Client
 	claim   *conns.Claim // the memory for body and response
+	decoded *conns.Claim // see reserveDecoded
+	kept    *conns.Claim // see Keep
+	keeps   int          // the sum of the arguments of Keep
 
 	// encodeLimit is not 0 while Push collects a response for Respond instead of sending it.
 	encodeLimit int
@@ -88,13 +91,15 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	r.s, r.route, r.r = s, rt, hr
 	r.conn, r.w = conns.Of(w, hr)
 	r.claim.Reset(s.memory, r.conn)
+	r.decoded.Reset(s.decoded, r.conn)
+	r.kept.Reset(s.kept, r.conn)
 	r.caller.Reset(s.service, &rt.action, (*origin)(r))
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
 	if rt.Pattern == KeyPattern {
 		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
 	}
 	defer r.finish(begin)
-	if refused == nil {
+	if refused = cmp.Or(r.checkHeader(), refused); refused == nil {
 		refused = r.serve()
 	}
 	if refused != nil {
@@ -243,9 +248,11 @@ func (r *Request) addSubjects() {
 func (r *Request) recycle() {
 	s := r.s
 	r.claim.Release()
+	r.decoded.Release()
+	r.kept.Release()
 	r.conn.Done()
 	r.caller.Reset(nil, nil, nil)
-	*r = Request{Key: r.Key[:0], Body: small(r.Body), Out: small(r.Out), claim: r.claim, caller: r.caller}
+	*r = Request{Key: r.Key[:0], Body: small(r.Body), Out: small(r.Out), claim: r.claim, decoded: r.decoded, kept: r.kept, caller: r.caller}
 	s.requests.Put(r)
 }
 

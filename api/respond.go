@@ -47,6 +47,18 @@ func (r *Request) Respond(q service.Query, describe func(index uint64), encode f
 	return r.End()
 }
 
+// Aside runs slow work for the function encode of Respond, while other blocking queries have its
+// turn. A response that needs such work is not shared.
+func (r *Request) Aside(work func() error) error {
+	switch {
+	case r.encodeLimit > 0:
+		return service.ErrTooLargeToShare
+	case r.streaming != nil:
+		return r.streaming.Write(r.Context(), work)
+	}
+	return work()
+}
+
 // sharedChunk is the size of one write of a shared response, in bytes. It needs no buffer, so it is
 // larger than ChunkSize.
 const sharedChunk = 256 << 10

@@ -156,6 +156,12 @@ func (r *Request) fail(err error) {
 		return
 	}
 	rc := http.NewResponseController(r.w)
+	if r.keeps > usualKept && r.kept.Held() == 0 { // there is no memory to keep the header meanwhile
+		r.Header()["Connection"] = closeConnection
+		_ = rc.SetReadDeadline(time.Now())
+		_ = r.Send(status, contentType, r.Out)
+		return
+	}
 	_ = rc.EnableFullDuplex() // otherwise the response would wait for the body
 	_ = r.Send(status, contentType, r.Out)
 	_ = rc.Flush()

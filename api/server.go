@@ -54,6 +54,8 @@ type Server struct {
 	machine  machine
 
 	memory   *conns.Memory   // the budget for requests and responses
+	decoded  *conns.Memory   // for decoded bodies
+	kept     *conns.Memory   // for large headers and filters
 	listener *conns.Listener // nil until Limit
 	limits   *limit.Limits
 	events   *limit.HeldEvents // a second budget of the same size, for watches
@@ -72,6 +74,8 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 		ids:     newRequestIDs(),
 		headers: positionHeaders{node: []string{svc.NodeID()}},
 		memory:  conns.NewMemory(cfg.MaxMemory),
+		decoded: conns.NewMemory(cfg.MaxMemory / 2),
+		kept:    conns.NewMemory(cfg.MaxMemory / 2),
 		events:  limit.NewHeldEvents(cfg.MaxMemory, SmallSize),
 		limits:  limit.New(limit.Config{MaxInFlight: cfg.MaxInFlight, MaxWaiting: cfg.MaxWaiting, ClientShare: cfg.ClientShare, ClientRate: cfg.ClientRate}),
 		// Each backup and each transfer pins the history, and takes some megabytes.
@@ -82,7 +86,9 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 		},
 		woken: make(chan struct{}, maxWoken),
 	}
-	s.requests.New = func() any { return &Request{claim: new(conns.Claim)} }
+	s.requests.New = func() any {
+		return &Request{claim: new(conns.Claim), decoded: new(conns.Claim), kept: new(conns.Claim)}
+	}
 	s.metrics = newMetrics(cfg, s)
 	s.mux.MethodNotAllowed(s.unknownMethod)
 	for _, sf := range surfaces {

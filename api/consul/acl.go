@@ -54,16 +54,13 @@ func (c *call) aclSelf() error {
 	return c.sendToken(self.Token)
 }
 
-// maxTokenBody bounds the body of a request about tokens, in bytes.
-const maxTokenBody = 64 << 10
-
 // aclBootstrap is PUT /v1/acl/bootstrap.
 func (c *call) aclBootstrap() error {
 	if err := c.requireACL(); err != nil {
 		return err
 	}
 	var in struct{ BootstrapSecret string }
-	if err := c.decode("request", maxTokenBody, &in); err != nil {
+	if err := c.decode("request", api.SmallSize, &in); err != nil {
 		return err
 	}
 	if in.BootstrapSecret != "" {

@@ -57,46 +57,21 @@ func canonical(v any, keepNames bool) any {
 	return v
 }
 
-// maxDepth bounds the nesting of a body. Unknown fields are given back, and with pretty their size
-// grows with the square of the depth.
-const maxDepth = 16
-
-// depth returns how deep the objects and arrays of decoded JSON are nested.
-func depth(v any) (d int) {
-	switch v := v.(type) {
-	case []any:
-		for _, part := range v {
-			d = max(d, 1+depth(part))
-		}
-	case map[string]any:
-		for _, part := range v {
-			d = max(d, 1+depth(part))
-		}
-	}
-	return d
-}
-
 // decode reads the body of the request into v.
 func (c *call) decode(subject string, limit int, v any) error {
-	body, err := c.body(subject, limit)
-	if err != nil {
+	if err := c.ReadJSON(subject, limit); err != nil || len(bytes.TrimSpace(c.Body)) == 0 {
 		return err
 	}
-	if len(bytes.TrimSpace(body)) == 0 {
-		return nil
-	}
-	return decodeNamed(body, v)
+	return decodeNamed(c.Body, v)
 }
 
-// decodeNamed decodes JSON whose fields have names in any of the forms that clients use.
+// decodeNamed decodes JSON whose fields have names in any of the forms that clients use. The
+// JSON must come from ReadJSON.
 func decodeNamed(body []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.UseNumber()
 	var parts any
 	err := d.Decode(&parts)
-	if depth(parts) > maxDepth {
-		err = fmt.Errorf("objects and arrays are nested more than %d deep", maxDepth)
-	}
 	if err == nil {
 		body, err = json.Marshal(canonical(parts, false))
 	}

@@ -5,6 +5,7 @@ package consul
 
 import (
 	"net/http"
+	"runtime"
 	"strings"
 	"time"
 
@@ -34,6 +35,8 @@ type Config struct {
 type surface struct {
 	svc *service.Service
 	cfg Config
+	// The turns for the first and the second attempts of filters.
+	usualFilters, costlyFilters chan struct{}
 }
 
 // Surface returns the API for api.New.
@@ -47,7 +50,7 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 	if cfg.Gatherer == nil {
 		cfg.Gatherer = prometheus.Gatherers{}
 	}
-	f := &surface{svc: svc, cfg: cfg}
+	f := &surface{svc: svc, cfg: cfg, usualFilters: make(chan struct{}, runtime.GOMAXPROCS(0)), costlyFilters: make(chan struct{}, 1)}
 	return api.Surface{Prefix: "/v1", Routes: f.endpoints(), Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
 }
 

@@ -3,91 +3,209 @@ package consul
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"reflect"
+	"regexp"
 	"regexp/syntax"
+	"strings"
+	"sync"
+	"unicode/utf8"
 
 	"github.com/hashicorp/go-bexpr"
 	"github.com/hashicorp/go-bexpr/grammar"
 )
 
+// Parsing a filter, and testing an element with it, each have two attempts. The first has low
+// limits, which usual filters meet. The second runs for one request at a time, so that costly
+// filters take one processor and delay only each other.
 const (
-	// maxFilterSteps bounds the time that the parser takes.
-	maxFilterSteps = 1 << 18
-	// maxFilterCost bounds the work for one element of a response; see cost.
-	maxFilterCost = 8 << 10
+	// maxFilterLen is in bytes. It and maxParentheses bound the stack of the parser.
+	maxFilterLen, maxParentheses = 8 << 10, 512
+	// usualFilterLen bounds the text in the first attempt, in bytes.
+	usualFilterLen = 1 << 10
+	// The steps of the parser grow exponentially with the nesting.
+	usualParse, maxParse = 1 << 14, 1 << 18
+	// The size of all regular expressions of a filter; see regexpSize.
+	usualRegexps, maxRegexps = 256, 4 << 10
+
+	// A step of a test takes some nanoseconds; see meter. A request may spend usualSteps, and
+	// stepsPerByte for each byte of its elements, in first attempts. maxSteps is for one element.
+	usualSteps, stepsPerByte, maxSteps = 1 << 18, 32, 1 << 24
+	// lookupSteps is the cost of one part of a selector, and keySteps that of each key of the map
+	// that it searches.
+	lookupSteps, keySteps = 64, 8
+
+	// The memory in bytes for a byte of the text, for a unit of regexpSize, and for a request that
+	// waits for a second attempt with an element.
+	textMemory, regexpMemory, queueMemory = 16, 128, 256 << 10
 )
+
+var errComplexFilter = refuse("Invalid filter: it is too complex: shorten it and its regular expressions, use fewer parentheses, and do not nest any or all")
 
 // filter is the parameter filter: a condition on the elements of a response, with the names that
 // their JSON has.
 type filter struct {
-	ctx        context.Context // of the request
+	c          *call
 	expression *bexpr.Evaluator
+	regexps    int  // their size
+	loops      bool // the expression has any or all
+	steps      int  // that are left for the current attempt
+	keys       int  // of the current element
+	costly     bool // an element has needed a second attempt
 }
 
 // filter returns nil if the request has no filter.
 func (c *call) filter() (*filter, error) {
 	text := c.query.Get("filter")
-	if text == "" {
+	switch {
+	case text == "":
 		return nil, nil
+	case len(text) > maxFilterLen, strings.Count(text, "(") > maxParentheses:
+		return nil, errComplexFilter
+	case !utf8.ValidString(text): // the parser would collect an error in each step
+		return nil, refuse("Invalid filter: it is not UTF-8")
 	}
-	expression, err := bexpr.CreateEvaluator(text, bexpr.WithMaxExpressions(maxFilterSteps))
+	f := &filter{c: c, steps: usualSteps}
+	err := errComplexFilter
+	if len(text) <= usualFilterLen {
+		err = inTurn(c.Context(), c.surface.usualFilters, func() error { return f.parse(text, usualParse, usualRegexps) })
+	}
 	if err != nil {
-		return nil, refuse("Failed to create boolean expression evaluator: %v", err)
+		err = inTurn(c.Context(), c.surface.costlyFilters, func() error { return f.parse(text, maxParse, maxRegexps) })
 	}
-	// The evaluator does not expose its syntax tree.
-	if tree, err := grammar.Parse("", []byte(text)); err != nil || len(text)+cost(tree, false) > maxFilterCost {
-		return nil, refuse("Invalid filter: it is too complex: shorten it and its regular expressions, and do not nest any or all")
+	if err != nil {
+		return nil, err
 	}
-	return &filter{c.HTTP().Context(), expression}, nil
+	return f, c.Keep(textMemory*len(text) + regexpMemory*f.regexps)
 }
 
-// cost returns the size of the regular expressions in a syntax tree. A loop in a loop costs the
-// maximum.
-func cost(tree any, inLoop bool) int {
+// inTurn runs work when turns has room, unless the client leaves first.
+func inTurn(ctx context.Context, turns chan struct{}, work func() error) (err error) {
+	select {
+	case turns <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	// The goroutine of a connection would keep the large stack of the parser.
+	var wg sync.WaitGroup
+	wg.Go(func() { err = work() })
+	wg.Wait()
+	<-turns
+	return err
+}
+
+// parse sets the expression if it is within the limits.
+func (f *filter) parse(text string, steps uint64, regexps int) error {
+	// The evaluator does not expose its syntax tree.
+	tree, err := grammar.Parse("", []byte(text), grammar.MaxExpressions(steps))
+	if err != nil {
+		return refuse("Failed to create boolean expression evaluator: %.500v", err)
+	}
+	if f.regexps = regexps - f.spend(tree, regexps, false); f.regexps > regexps {
+		return errComplexFilter
+	}
+	f.expression, err = bexpr.CreateEvaluator(text, bexpr.WithHookFn(f.meter))
+	return err
+}
+
+// spend subtracts the size of the regular expressions in a syntax tree from left. The result is
+// negative if they are larger, or if there is a loop in a loop.
+func (f *filter) spend(tree any, left int, inLoop bool) int {
 	switch e := tree.(type) {
 	case *grammar.UnaryExpression:
-		return cost(e.Operand, inLoop)
+		return f.spend(e.Operand, left, inLoop)
 	case *grammar.BinaryExpression:
-		return cost(e.Left, inLoop) + cost(e.Right, inLoop)
+		return f.spend(e.Right, f.spend(e.Left, left, inLoop), inLoop)
 	case *grammar.CollectionExpression:
 		if inLoop {
-			return maxFilterCost
+			return -1
 		}
-		return cost(e.Inner, true)
+		f.loops = true
+		return f.spend(e.Inner, left, true)
 	case *grammar.MatchExpression:
-		if e.Operator == grammar.MatchMatches || e.Operator == grammar.MatchNotMatches {
-			if re, err := syntax.Parse(e.Value.Raw, syntax.Perl); err == nil { // the evaluation reports an error
-				return expandedSize(re)
-			}
+		if e.Operator != grammar.MatchMatches && e.Operator != grammar.MatchNotMatches {
+			break
+		}
+		if left -= wideClassSize * len(wideClass.FindAllStringIndex(e.Value.Raw, -1)); left < 0 {
+			break
+		}
+		if re, err := syntax.Parse(e.Value.Raw, syntax.Perl); err == nil { // the evaluation reports an error
+			left -= regexpSize(re)
 		}
 	}
-	return 0
+	return left
 }
 
-// expandedSize returns the size of a regular expression with its repetitions written out.
-func expandedSize(re *syntax.Regexp) int {
-	size := 1
-	if re.Op == syntax.OpLiteral {
-		size = len(re.Rune)
+// wideClass matches Unicode classes, and ranges that end beyond ASCII. The parser of regular
+// expressions takes up to milliseconds for one, so they count before it runs.
+var wideClass = regexp.MustCompile(`\\[pP]|-(\\x\{|[^[:ascii:]])`)
+
+const (
+	wideClassSize = 512
+	// branchSize is the size of an alternative or an optional part. A compiled expression may have a
+	// table for each.
+	branchSize = 8
+)
+
+// regexpSize returns the number of characters, ranges and branches of a regular expression with
+// its repetitions written out.
+func regexpSize(re *syntax.Regexp) int {
+	size := max(1, len(re.Rune))
+	if re.Op == syntax.OpCharClass {
+		size = 1 + len(re.Rune)/2
 	}
 	for _, sub := range re.Sub {
-		size += max(1, re.Min, re.Max) * expandedSize(sub)
+		one := regexpSize(sub)
+		if re.Op == syntax.OpAlternate || re.Op == syntax.OpQuest || re.Op == syntax.OpStar || re.Op == syntax.OpPlus || re.Min != re.Max {
+			one += branchSize
+		}
+		size += max(1, re.Min, re.Max) * one
 	}
-	return size
+	return min(size, maxRegexps+1) // nested repetitions could overflow
 }
 
 // takes reports whether an element fulfils the condition. A nil filter takes everything.
-func (f *filter) takes(element []byte) (bool, error) {
+func (f *filter) takes(element []byte) (takes bool, err error) {
 	if f == nil {
 		return true, nil
 	}
-	if err := f.ctx.Err(); err != nil {
+	ctx := f.c.Context()
+	if err := ctx.Err(); err != nil {
 		return false, err
 	}
+	f.steps = min(f.steps, usualSteps) + stepsPerByte*len(element)
+	if takes, err = f.test(element); !errors.Is(err, errComplexFilter) {
+		return takes, err
+	}
+	err = f.c.Aside(func() error {
+		if !f.costly {
+			if err := f.c.Keep(queueMemory + len(element)); err != nil {
+				return err
+			}
+		}
+		f.costly, f.steps = true, maxSteps
+		return inTurn(ctx, f.c.surface.costlyFilters, func() (err error) {
+			takes, err = f.test(element)
+			return err
+		})
+	})
+	f.steps = 0
+	return takes, err
+}
+
+// test is one attempt of takes. It returns errComplexFilter if it needs more than f.steps.
+func (f *filter) test(element []byte) (takes bool, err error) {
 	var v map[string]any
 	if err := json.Unmarshal(element, &v); err != nil {
 		return false, err
 	}
-	takes, err := f.expression.Evaluate(v)
+	defer func() {
+		if recover() != nil { // the library panics if some operators get null
+			takes, err = false, refuse("Invalid filter: an operator does not apply to the value of its selector")
+		}
+	}()
+	f.keys = len(v)
+	takes, err = f.expression.Evaluate(v)
 	if checks, ok := v["Checks"].([]any); ok && err != nil { // Checks.Status is that of any one check
 		takes, err = false, nil
 		for i := 0; i < len(checks) && !takes && err == nil; i++ {
@@ -95,8 +213,34 @@ func (f *filter) takes(element []byte) (bool, error) {
 			takes, err = f.expression.Evaluate(v)
 		}
 	}
-	if err != nil {
-		return false, refuse("Invalid filter: %v", err)
+	switch {
+	case f.steps < 0:
+		return false, errComplexFilter
+	case err != nil:
+		return false, refuse("Invalid filter: %.500v", err)
 	}
 	return takes, nil
+}
+
+// meter gets the value of each part of a selector before an operator does. It counts the most steps
+// that an operator can take for the value, and ends the evaluation if they exceed f.steps.
+func (f *filter) meter(v reflect.Value) reflect.Value {
+	f.steps -= lookupSteps + keySteps*f.keys
+	switch value := v.Interface().(type) {
+	case string:
+		f.steps -= len(value) * (1 + f.regexps)
+	case []any:
+		f.steps -= len(value) * lookupSteps
+	case map[string]any:
+		f.steps -= len(value) * keySteps
+		if f.loops { // a loop gets the keys without a selector
+			for key := range value {
+				f.steps -= lookupSteps + len(key)*f.regexps
+			}
+		}
+	}
+	if f.steps < 0 {
+		return reflect.Value{}
+	}
+	return v
 }

@@ -8,10 +8,13 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // contains checks that the body of an answer has a text.
@@ -135,14 +138,60 @@ func TestHostileRegistrations(t *testing.T) {
 func TestFiltersAreBounded(t *testing.T) {
 	s, _ := start(t)
 	for filter, status := range map[string]int{
-		`any ServiceTags as a { a matches "^v[0-9]{1,3}$" }`:                200,
-		`not (any ServiceTags as a { all ServiceTags as b { a == b } })`:    400,
-		`any ServiceTags as a { all ServiceTags as b { a == b } }`:          400,
-		`Node == a or Node matches "` + strings.Repeat("a{1000}", 20) + `"`: 400,
-		`Node == "` + strings.Repeat("a", 20_000) + `"`:                     400,
+		`any ServiceTags as a { a matches "^v[0-9]{1,3}$" }`:                                        200,
+		`not (any ServiceTags as a { all ServiceTags as b { a == b } })`:                            400,
+		`any ServiceTags as a { all ServiceTags as b { a == b } }`:                                  400,
+		`Node == a or Node matches "` + strings.Repeat("a{1000}", 20) + `"`:                         400,
+		`Node == "` + strings.Repeat("a", 20_000) + `"`:                                             400,
+		`Node matches "(?i)` + strings.Repeat("[B-\U0001e942]", 9) + `"`:                            400,
+		`Node matches "` + strings.Repeat("((", 7) + "a" + strings.Repeat("){0}){1000}", 7) + `"`:   400,
+		"Node matches `" + strings.Repeat(`\pL`, 9) + "`":                                           400,
+		`Node matches "^(` + strings.Repeat("some-service-[0-9]|", 100) + `web)$"`:                  200,
+		`((Node == a or Node == b) and not (v1 in ServiceTags or ServiceMeta.a == b)) or Node == c`: 200,
+		strings.Repeat(`Node == "some-node" or `, 100) + `Node == a`:                                200,
 	} {
 		s.Get("/v1/catalog/service/web?filter=" + url.QueryEscape(filter)).Want(status)
 	}
+	contains(t, s.Get("/v1/catalog/services?filter="+strings.Repeat("(", 8000)).Want(400), "too complex")
+}
+
+func TestTheTestOfAnElementIsBounded(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	s.Put("/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Tags":[%s"b"],"Meta":{"m":%q},"Odd":[null]}`,
+		strings.Repeat(`"a",`, 200), strings.Repeat("a", 1000))).Want(200)
+	target := func(filter string) string { return "/v1/catalog/service/web?filter=" + url.QueryEscape(filter) }
+	long := `ServiceMeta.m matches "` + strings.Repeat("b", 1000) + `"`
+	contains(t, s.Get(target(`any ServiceTags as t { `+long+` }`)).Want(400), "too complex")
+	contains(t, s.Get(target(`a in ServiceOdd`)).Want(400), "does not apply")
+	for _, blocking := range []string{"", "&index=1"} { // one match is costly, but allowed
+		contains(t, s.Get(target("not "+long)+blocking).Want(200), `"ServiceName":"web"`)
+	}
+}
+
+func TestWaitingFiltersShareABudget(t *testing.T) {
+	l := apitest.NewLocal(t)
+	join(t, l, false)
+	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 1 << 20}, Surfaces: v1}, l, nil)
+	large := "/v1/catalog/service/web?filter=" + url.QueryEscape(`Node matches "a{1000}b{1000}c{1000}"`)
+	blocking := fmt.Sprint(large, "&index=", s.Put("/kv/k", "").Want(200).Index())
+	statuses := make(chan int, 2)
+	for range cap(statuses) { // the budget has room for one
+		req := s.Request("GET", blocking, nil).WithContext(t.Context())
+		go func() {
+			if resp, err := s.HTTP.Client().Do(req); err == nil {
+				_ = resp.Body.Close()
+				statuses <- resp.StatusCode
+			}
+		}()
+	}
+	select {
+	case status := <-statuses:
+		require.Equal(t, 429, status)
+	case <-testkit.Context(t).Done():
+		t.Fatal("both queries wait")
+	}
+	s.Get("/v1/catalog/service/web?filter=" + url.QueryEscape(`Node matches "^web-[0-9]+$"`)).Want(200)
 }
 
 func TestAHiddenCheckOfTheNodeCounts(t *testing.T) {

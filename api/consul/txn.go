@@ -42,12 +42,11 @@ type kvOp struct {
 // If all of them may run, the native transaction compares the keys that this depended on; if one
 // has changed meanwhile, everything is done again.
 func (c *call) txn() error {
-	body, err := c.body("Transaction", maxTxnBody)
-	if err != nil {
+	if err := c.ReadJSON("Transaction", maxTxnBody); err != nil {
 		return err
 	}
 	var ops []txnOp
-	if err := json.Unmarshal(body, &ops); err != nil {
+	if err := json.Unmarshal(c.Body, &ops); err != nil {
 		return refuse("Failed to parse body: %v", err)
 	}
 	if len(ops) > maxTxnOps {

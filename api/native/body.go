@@ -12,7 +12,7 @@ func noBody(r *api.Request) error {
 	if r.HTTP().ContentLength == 0 {
 		return nil
 	}
-	if err := r.ReadBody(jsonbody.Small.Subject, jsonbody.Small.Bytes); err != nil || len(r.Body) == 0 {
+	if err := r.ReadJSON(jsonbody.Small.Subject, jsonbody.Small.Bytes); err != nil || len(r.Body) == 0 {
 		return err
 	}
 	return jsonbody.Unmarshal(r.Body, jsonbody.Small.Elements, &struct{}{})

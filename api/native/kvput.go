@@ -123,6 +123,9 @@ func isEnvelope(body []byte, unknownFields bool) bool {
 	if jsontext.Value(body).Kind() != '{' {
 		return false
 	}
+	if _, err := api.CountJSON(body); err != nil { // the decoder takes a frame of stack for each level
+		return false
+	}
 	var fields struct {
 		Value    jsontext.Value `json:"value"`
 		Encoding jsontext.Value `json:"encoding"`

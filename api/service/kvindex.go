@@ -80,7 +80,7 @@ func (k *KV) skipHistory(ctx context.Context, c *Caller, o ReadOptions, changed 
 		return o, err
 	}
 	defer v.Close()
-	is, err := changed(c.s.filter(v, &c.access))
+	is, err := changed(&requestView{c.s.filter(v, &c.access), ctx})
 	if is {
 		o.Wait = 0
 	}

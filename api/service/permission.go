@@ -75,6 +75,9 @@ func (p Permission) For(name []byte) Permission {
 // Stated reports whether p is not the zero value.
 func (p *Permission) Stated() bool { return p.scope != unstated }
 
+// IsOpen reports whether p is Open.
+func (p *Permission) IsOpen() bool { return p.scope == nothing }
+
 // Named reports whether p comes from OnNamed.
 func (p *Permission) Named() bool { return p.scope == one }
 

@@ -36,13 +36,36 @@ func (o *ReadOptions) level() acl.Level {
 
 // Read opens a view that has only the data which the caller may read, and sets the caller's
 // position. A blocking read first waits for a change that matches a filter; changed is false if
-// there was none. The caller must close the view.
+// there was none. The scans of the view end with ctx. The caller must close the view.
 func (s *Service) Read(ctx context.Context, c *Caller, o ReadOptions, filters ...fsm.Filter) (v View, changed bool, err error) {
 	all, changed, err := s.read(ctx, c, o, filters)
 	if err != nil {
 		return nil, false, err
 	}
-	return s.filter(all, &c.access), changed, nil
+	return &requestView{s.filter(all, &c.access), ctx}, changed, nil
+}
+
+// requestView is a view whose scans end when the client has left.
+type requestView struct {
+	View
+	ctx context.Context
+}
+
+func (v *requestView) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
+	return v.View.Scan(prefix, start, untilDone(v.ctx, fn))
+}
+
+func (v *requestView) ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error {
+	return v.View.ScanVersions(prefix, start, untilDone(v.ctx, fn))
+}
+
+func untilDone[T any](ctx context.Context, fn func([]byte, T) error) func([]byte, T) error {
+	return func(key []byte, value T) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return fn(key, value)
+	}
 }
 
 // filter returns the part of a view that a request may read.

@@ -65,15 +65,9 @@ func (c *call) readForm() error {
 	if c.HTTP().Header.Get(formHeader) == "" {
 		return api.Fail(http.StatusForbidden, "forbidden", "the form was not sent by the console: allow JavaScript and reload the page")
 	}
-	if err := c.ReadBody("the form", maxForm); err != nil {
-		return err
-	}
-	form, err := url.ParseQuery(string(c.Body))
-	if err != nil {
-		return service.BadRequest("the form is malformed: reload the page")
-	}
+	form, err := c.ReadForm(maxForm)
 	maps.Copy(c.params, form)
-	return nil
+	return err
 }
 
 func (c *call) get(name string) string { return c.params.Get(name) }

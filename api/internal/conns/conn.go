@@ -1,6 +1,7 @@
 package conns
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -24,6 +25,8 @@ const (
 	// usualHeader is the size up to which a request's header does not count for the memory budget,
 	// in bytes.
 	usualHeader = 8 << 10
+	// FieldSize estimates the memory of a field of the header apart from its text, in bytes.
+	FieldSize = 96
 	// lingerTimeout is how long a client may take to read why its TLS handshake failed.
 	lingerTimeout = 100 * time.Millisecond
 )
@@ -182,7 +185,11 @@ func (c *Conn) Cut() {
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.inHeader.Load() {
-		if c.header.Add(int64(n)) > usualHeader && !c.claim.try(int64(n), true) {
+		size := int64(n)
+		if !c.secure && !bytes.Contains(p[:n], []byte("\r\n\r\n")) { // the lines of a body do not count
+			size += FieldSize * int64(bytes.Count(p[:n], []byte{'\n'}))
+		}
+		if c.header.Add(size) > usualHeader && !c.claim.try(size, true) {
 			return 0, errNoMemory
 		}
 	}

@@ -39,15 +39,12 @@ var Small = Limits{Subject: "request", Bytes: 64 << 10, Elements: 1024}
 // condition, and Bytes bounds the rules of a policy.
 var Admin = Limits{Subject: "request", Bytes: 64 << 10, Elements: 64 << 10, AllowNull: true}
 
-// maxDepth bounds the nesting. The API's documents need 5.
-const maxDepth = 16
-
 // Read decodes the body of r into v. The content type may also be missing or curl's default.
 func Read(r *api.Request, l Limits, v any) error {
 	if t := r.HTTP().Header.Get("Content-Type"); !IsJSON(t) && !IsUnspecified(t) {
 		return api.Unsupported("content type %q is not supported: send application/json", t)
 	}
-	if err := r.ReadBody(l.Subject, l.Bytes); err != nil {
+	if err := r.ReadJSON(l.Subject, l.Bytes); err != nil {
 		return err
 	}
 	return unmarshal(r.Body, l, v)
@@ -74,6 +71,9 @@ func hasType(contentType, want string) bool {
 
 // Unmarshal decodes a document into v. It checks the number of elements before it allocates any.
 func Unmarshal(b []byte, maxElements int, v any) error {
+	if _, err := api.CountJSON(b); err != nil {
+		return err
+	}
 	return unmarshal(b, Limits{Elements: maxElements}, v)
 }
 
@@ -96,8 +96,6 @@ func check(b []byte, l Limits) error {
 			return Explain(err)
 		case token.Kind() == 'n' && (!l.AllowNull || d.StackDepth() == 0):
 			return service.BadRequest("malformed JSON: %s is null: give a value, or omit it", field(d.StackPointer()))
-		case d.StackDepth() > maxDepth:
-			return service.BadRequest("malformed JSON: it is nested more than %d levels deep", maxDepth)
 		}
 		// Only the end of a value is a complete element of the innermost array or object.
 		kind, n := d.StackIndex(d.StackDepth())
