@@ -127,7 +127,7 @@ func TestHostileRegistrations(t *testing.T) {
 	s, l := start(t)
 	join(t, l, false)
 	s.Put("/v1/agent/service/register", `{"Name":"web","a\"b":1,"Service\":\"db\",\"ID":"db"}`).Want(200)
-	if got := decode[map[string]object](t, s, "/v1/agent/services")["web"]; got["Service"] != "web" || got[`a"b`] != 1.0 {
+	if got := decode[map[string]object](t, s, "/v1/agent/services")["web"]; got["Service"] != "web" || got[`a"b`] != nil {
 		t.Errorf("%v", got)
 	}
 	deep := strings.Repeat("[", 100) + strings.Repeat("]", 100)

@@ -9,11 +9,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// registration is a service in a body. Parts has all of its fields by name.
+// registration is a service in a body.
 type registration struct {
 	ID, Name, Service, Address string
 	Tags                       []string
@@ -24,11 +25,11 @@ type registration struct {
 	Check                      *checkBody
 	Checks                     []*checkBody // after decoding, Check is the first of them
 
-	parts serviceExtra
+	extra []byte // see convert.ParseExtra
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (r *registration) UnmarshalJSON(b []byte) error {
+func (r *registration) UnmarshalJSON(b []byte) (err error) {
 	type plain registration
 	if err := json.Unmarshal(b, (*plain)(r)); err != nil {
 		return err
@@ -36,17 +37,9 @@ func (r *registration) UnmarshalJSON(b []byte) error {
 	// Clients send empty tags and checks for none.
 	r.Tags = slices.DeleteFunc(r.Tags, func(tag string) bool { return tag == "" })
 	r.Checks = slices.DeleteFunc(append([]*checkBody{r.Check}, r.Checks...), func(c *checkBody) bool { return c == nil || reflect.ValueOf(*c).IsZero() })
-	return json.Unmarshal(b, &r.parts)
+	r.extra, err = convert.ParseExtra(b)
+	return err
 }
-
-// typedFields has the fields that are no part of serviceExtra: the typed fields of the state, and
-// the fields that only responses have.
-var typedFields = []string{
-	"ID", "Name", "Service", "Address", "Tags", "Meta", "Port", "Weights", "Check", "Checks", "Namespace", "Partition", "Token", "CreateIndex", "ModifyIndex", "ContentHash", "Datacenter", "PeerName",
-}
-
-// empty are values that mean the same as none.
-var empty = []string{`null`, `""`, `{}`, `[]`, `false`, `0`}
 
 // serviceName returns the name of the service: in Name for an agent, in Service for the catalog.
 func (r *registration) serviceName() string { return cmp.Or(r.Name, r.Service) }
@@ -58,7 +51,7 @@ func (r *registration) serviceID() string { return cmp.Or(r.ID, r.serviceName())
 func (r *registration) record() (*record.Service, error) {
 	s := &record.Service{
 		Name: r.serviceName(), Id: r.serviceID(), DependsOnNode: true,
-		Address: r.Address, Port: r.Port, Tags: r.Tags, Meta: record.PairsOf(r.Meta),
+		Address: r.Address, Port: r.Port, Tags: r.Tags, Meta: record.PairsOf(r.Meta), Extra: r.extra,
 	}
 	if s.Name == "" {
 		return nil, refuse("Missing service name")
@@ -66,18 +59,7 @@ func (r *registration) record() (*record.Service, error) {
 	if r.Weights != (weights{}) {
 		s.Weights = &record.Weights{Passing: r.Weights.Passing, Warning: r.Weights.Warning}
 	}
-	extra := serviceExtra{}
-	for name, value := range r.parts {
-		if !slices.Contains(typedFields, name) && !slices.Contains(empty, string(value)) {
-			extra[name] = value
-		}
-	}
-	if len(extra) == 0 {
-		return s, nil
-	}
-	var err error
-	s.Extra, err = json.Marshal(extra)
-	return s, err
+	return s, nil
 }
 
 // checkBody is a check in the body of a registration with the agent.

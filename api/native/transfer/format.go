@@ -72,7 +72,7 @@ type instance struct {
 	InheritsAddress bool     `json:"inherits_address,omitzero"`
 	LocalID         string   `json:"local_id,omitzero"`
 	Weights         *weights `json:"weights,omitzero"`
-	// Extra is JSON in a string, so that it stays unchanged and may contain null.
+	// Extra is JSON in a string, so that it may contain null.
 	Extra string `json:"extra,omitzero"`
 }
 
@@ -119,7 +119,10 @@ func (in *instance) record(name string) (*record.Service, error) {
 		return nil, err
 	}
 	s.Node, s.DependsOnNode, s.InheritsAddress = in.Node, in.DependsOnNode, in.InheritsAddress
-	s.LocalId, s.Extra = in.LocalID, []byte(in.Extra)
+	s.LocalId = in.LocalID
+	if s.Extra, err = convert.ParseExtra([]byte(in.Extra)); err != nil {
+		return nil, service.BadRequest("extra: %v", err)
+	}
 	if w := in.Weights; w != nil {
 		s.Weights = &record.Weights{Passing: w.Passing, Warning: w.Warning}
 	}
