@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/audit"
@@ -25,12 +27,13 @@ func openAudit(path string, required bool) *audit.Log {
 type auditLine struct {
 	Time, Token, Client, Method, Route string
 	RequestID                          string `json:"request_id"`
-	What                               []string
+	What, Proposed, Else               []string
+	Branch                             string
 	Omitted, Status                    int
 	Index                              uint64
 }
 
-// auditLines returns the lines by request id, once the file has n of them.
+// auditLines returns the last line of each request by its id, once the file has n lines.
 func auditLines(t *testing.T, path string, n int) (lines map[string]auditLine, text string) {
 	t.Helper()
 	testkit.Until(t, "all lines of the audit log", func() bool {
@@ -43,10 +46,12 @@ func auditLines(t *testing.T, path string, n int) (lines map[string]auditLine, t
 		var l auditLine
 		d := json.NewDecoder(strings.NewReader(line))
 		d.DisallowUnknownFields()
-		if err := d.Decode(&l); err != nil || len(line) > audit.MaxLine {
+		if err := d.Decode(&l); err != nil || len(line) > audit.MaxLine && l.Status != 0 {
 			t.Fatalf("a line of %d bytes: %v\n%s", len(line), err, line)
 		}
-		lines[l.RequestID] = l
+		if l.Status != 0 {
+			lines[l.RequestID] = l
+		}
 	}
 	return lines, text
 }
@@ -84,7 +89,7 @@ func TestAudit(t *testing.T) {
 		s.Get("/services/web", "X-Request-Id", "unknown", "X-Konsul-Token", value).Want(401)
 		s.Get("/kv?prefix=app/", "X-Request-Id", "none").Want(401)
 
-		lines, text := auditLines(t, path, 15)
+		lines, text := auditLines(t, path, 16)
 		for _, hidden := range []string{value, secret, made, session} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("the audit log has %q:\n%s", hidden, text)
@@ -97,7 +102,7 @@ func TestAudit(t *testing.T) {
 		for id, want := range map[string]auditLine{
 			"bootstrap": {Method: "POST", Route: "/acl/bootstrap", What: []string{management}, Status: 201},
 			"put":       {Method: "PUT", Route: "/kv/{key}", What: []string{"app/x"}, Status: 200, Token: management, Index: put.Uint("modify_index")},
-			"txn":       {Method: "POST", Route: "/txn", What: []string{"app/\x00", "app/else"}, Status: 200, Token: management},
+			"txn":       {Method: "POST", Route: "/txn", What: []string{"app/\x00"}, Status: 200, Token: management},
 			"batch":     {Method: "POST", Route: "/batch/set", What: []string{strings.Repeat("k", 900)}, Omitted: 1, Status: 200, Token: management},
 			"prefix":    {Method: "DELETE", Route: "/kv", What: []string{"app/"}, Status: 200, Token: management},
 			"service":   {Method: "PUT", Route: "/services/{name}", What: []string{"web"}, Status: 200, Token: management},
@@ -154,4 +159,33 @@ func TestARefusedCheckOfTheNodeIsAuditedWithItsID(t *testing.T) {
 	if _, text := auditLines(t, path, 1); !strings.Contains(text, `"what":["disk"],"status":403`) {
 		t.Error(text)
 	}
+}
+
+func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.log")
+		log := openAudit(path, true)
+		s := startMember(t, service.Config{Audit: log})
+		pad := strings.Repeat("p", 1020)
+		requests := []struct{ method, target, body, want string }{
+			{"POST", "/txn", `{"compare":[{"key":"a","target":"exists","op":"=","value":true}],"then":[{"op":"delete","key":"PAD"}],"else":[{"op":"set","key":"goal","value":""}]}`,
+				`"what":\["goal"\],"branch":"else"`},
+			{"POST", "/txn", `{"then":[{"op":"delete","key":"PAD"},{"op":"set","key":"goal","value":""}]}`, `"proposed":\["p+","goal"\]`},
+			{"POST", "/batch/delete", `{"keys":["PAD","goal"]}`, `"goal"`},
+			{"PUT", "/kv/PADPADgoal", "", `pgoal"`},
+			{"PUT", "/v1/txn", `[{"KV":{"Verb":"delete","Key":"PAD"}},{"KV":{"Verb":"set","Key":"goal"}}]`, `"goal"`},
+			{"PUT", "/v1/txn", `[{"Check":{"Verb":"set","Check":{"Node":"one","CheckID":"` + strings.Repeat(`\"`, 512) + `"}}}]`, `\\""\]`},
+			{"POST", "/import", `{"kv":{"PAD":"","goal":""}}`, `"goal"`},
+			{"POST", "/rollback?to=1&all=true", "", `"goal"`},
+		}
+		for i, r := range requests {
+			s.Do(r.method, strings.ReplaceAll(r.target, "PAD", pad), strings.ReplaceAll(r.body, "PAD", pad), "X-Request-Id", fmt.Sprint(i)).Want(200)
+		}
+		s.HTTP.Close()
+		log.Close()
+		_, text := auditLines(t, path, len(requests))
+		for i, r := range requests {
+			require.Regexp(t, fmt.Sprintf(`"request_id":"%d".*%s`, i, r.want), text, r.target)
+		}
+	})
 }

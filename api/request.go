@@ -219,7 +219,7 @@ func (r *Request) audit(begin time.Time) {
 		return
 	}
 	if !r.caller.HasSubject() {
-		r.addSubjects()
+		r.addSubjects(refused)
 	}
 	host := r.r.RemoteAddr[:max(strings.LastIndexByte(r.r.RemoteAddr, ':'), 0)]
 	r.Out = r.caller.Audit(r.Out[:0], service.AuditEntry{
@@ -229,7 +229,7 @@ func (r *Request) audit(begin time.Time) {
 
 // addSubjects adds the names in the path and the query, for a request that has reached no
 // operation.
-func (r *Request) addSubjects() {
+func (r *Request) addSubjects(refused bool) {
 	if len(r.Key) > 0 {
 		r.caller.AddSubject(r.Key)
 	}
@@ -238,7 +238,10 @@ func (r *Request) addSubjects() {
 			r.caller.AddSubject([]byte(name))
 		}
 	}
-	for _, param := range [...]string{"key", "prefix", "service"} {
+	if refused && !r.route.surface.StrictQuery {
+		_ = r.Query.parse(r.r.URL.RawQuery) // it keeps the parameters before a malformed one
+	}
+	for _, param := range [...]string{"key", "prefix", "service", "name", "subject"} {
 		if value, ok := r.Query.Text(param); ok {
 			r.caller.AddSubject([]byte(value))
 		}

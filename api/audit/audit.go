@@ -4,6 +4,7 @@ package audit
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,18 +15,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 const (
-	// MaxLine is the size of the longest line, in bytes.
+	// MaxLine is the size of the longest line of Write, in bytes.
 	MaxLine = 2 << 10
 	// maxQueue bounds the lines that wait for the file, in bytes. The second half is for the writes
 	// that were admitted while the first was not full: 4,096 of them with lines of MaxLine.
 	maxQueue = 16 << 20
+	// maxAhead is the size of the queue from which WriteLong waits. A long line has at most 6 MiB,
+	// so these lines leave the second half of the queue free.
+	maxAhead = 1 << 20
 	// keepQueue is the size up to which the memory of the queue is reused.
 	keepQueue = 1 << 20
 
 	retryEvery = time.Second
+	// pollEvery is how often WriteLong looks at the queue.
+	pollEvery = 5 * time.Millisecond
 	// stuckAfter is how long one write may take before the file counts as hanging.
 	stuckAfter = 5 * time.Second
 	// closeTime bounds how long Close waits for the last lines.
@@ -107,6 +114,40 @@ func (l *Log) Write(line []byte, spare bool) {
 		return
 	}
 	l.queue = append(l.queue, line...)
+	l.signal()
+}
+
+// WriteLong queues a line that may exceed MaxLine. appendLine appends it. WriteLong waits until the
+// queue is short, so that long lines displace no others. While the file cannot be written, it
+// returns an error if the log is required, and otherwise treats the line as spare.
+func (l *Log) WriteLong(ctx context.Context, appendLine func([]byte) []byte) error {
+	for !l.appendIfShort(appendLine) {
+		if err := l.Trouble(); err != nil && l.cfg.Required {
+			return err
+		} else if err != nil {
+			l.Write(appendLine(nil), true)
+			return nil
+		}
+		if err := sleep.For(ctx, pollEvery); err != nil {
+			return l.explain(errSlow)
+		}
+	}
+	return nil
+}
+
+func (l *Log) appendIfShort(appendLine func([]byte) []byte) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.queue)+l.taken >= maxAhead {
+		return false
+	}
+	l.queue = appendLine(l.queue)
+	l.signal()
+	return true
+}
+
+// signal wakes the goroutine.
+func (l *Log) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default:

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -144,4 +145,24 @@ func BenchmarkWrite(b *testing.B) {
 	for b.Loop() {
 		l.Write(line, false)
 	}
+}
+
+func TestLongLinesWaitForTheFile(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "later", "audit")
+		l := open(t, path, true)
+		long := func(dst []byte) []byte { return append(append(dst, make([]byte, maxAhead)...), '\n') }
+		require.NoError(t, l.WriteLong(t.Context(), long))
+		require.ErrorIs(t, l.WriteLong(t.Context(), long), os.ErrNotExist)
+
+		require.NoError(t, os.Mkdir(filepath.Dir(path), 0o700))
+		time.Sleep(2 * retryEvery)
+		for range 3 {
+			require.NoError(t, l.WriteLong(t.Context(), long))
+		}
+		l.Close()
+		info, err := os.Stat(path)
+		require.NoError(t, err)
+		require.EqualValues(t, 4*(maxAhead+1), info.Size())
+	})
 }

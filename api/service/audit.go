@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"strconv"
 	"strings"
 	"time"
@@ -21,82 +22,130 @@ const maxNames = 1 << 10
 // or the id of a session.
 type subjects struct {
 	json    []byte
-	omitted int // names beyond maxNames
+	omitted int  // names beyond maxNames
+	ranElse bool // the comparisons of a transaction did not hold
 }
 
 // AddSubject adds a name to the line of the audit log.
 func (c *Caller) AddSubject(name []byte) {
 	n := &c.subjects
 	before := len(n.json)
-	if before > 0 {
-		n.json = append(n.json, ',')
+	if len(name) <= maxNames {
+		n.json = appendName(n.json, name, before == 0)
 	}
-	if utf8.Valid(name) && !strings.HasPrefix(string(name), Base64Mark) {
-		n.json = jsonwire.AppendString(n.json, name)
-	} else { // as in the cursor of a list
-		n.json = append(append(append(n.json, '"'), Base64Mark...), jsonwire.AppendBase64(nil, name)[1:]...)
-	}
-	if len(n.json) > maxNames {
+	if len(name) > maxNames || len(n.json) > maxNames {
 		n.json = n.json[:before]
 		n.omitted++
 	}
 }
 
+// appendName appends an element of a JSON array.
+func appendName(dst, name []byte, first bool) []byte {
+	if !first {
+		dst = append(dst, ',')
+	}
+	if utf8.Valid(name) && !strings.HasPrefix(string(name), Base64Mark) {
+		return jsonwire.AppendString(dst, name)
+	}
+	return append(append(append(dst, '"'), Base64Mark...), jsonwire.AppendBase64(nil, name)[1:]...) // as in the cursor of a list
+}
+
 // note adds the names in a command, before it is decided whether it may be applied.
 func (c *Caller) note(m proto.Message) {
-	if c.s.cfg.Audit == nil {
-		return
+	if c.s.cfg.Audit != nil {
+		c.subjects.ranElse = false // a transaction of /v1 is tried again
+		eachName(m, c.AddSubject)
 	}
+}
+
+// eachName calls add for the names of everything that a command may change.
+func eachName(m proto.Message, add func([]byte)) {
 	switch m := m.(type) {
 	case *command.Txn:
-		for _, ops := range [][]*command.Op{m.Then, m.Else} {
-			for _, op := range ops {
-				if op.Kind != command.Op_GET {
-					c.AddSubject(op.Key)
-				}
-			}
-		}
+		eachKey(m.Then, add)
+		eachKey(m.Else, add)
 	case *record.Service:
-		c.AddSubject([]byte(m.Name))
+		add([]byte(m.Name))
 	case *command.ServiceDelete:
-		c.AddSubject([]byte(m.Name))
+		add([]byte(m.Name))
+	case *command.CheckSet:
+		add([]byte(m.Check.GetId()))
+	case *command.CheckDelete:
+		add([]byte(m.Id))
+	case *command.CheckUpdate:
+		if m.Service != "" {
+			add([]byte(m.Service))
+		}
+		add([]byte(m.Id))
+	case *record.Node:
+		add([]byte(m.Name))
+	case *command.NodeDelete:
+		add([]byte(m.Id))
 	case *command.Acl:
-		c.AddSubject([]byte(m.Id))
+		add([]byte(m.Id))
 	case *command.Batch:
 		for _, p := range m.Parts {
-			c.notePart(p)
+			if p.CheckUpdate != nil { // an earlier part has its service
+				add([]byte(p.CheckUpdate.Id))
+				continue
+			}
+			_, part := p.Command()
+			eachName(part, add)
 		}
 	}
 }
 
-func (c *Caller) notePart(p *command.Part) {
-	switch {
-	case p.Txn != nil:
-		c.note(p.Txn)
-	case p.ServiceSet != nil:
-		c.note(p.ServiceSet)
-	case p.ServiceDelete != nil:
-		c.note(p.ServiceDelete)
-	case p.CheckSet != nil:
-		c.AddSubject([]byte(p.CheckSet.Check.GetId()))
-	case p.CheckDelete != nil:
-		c.AddSubject([]byte(p.CheckDelete.Id))
-	case p.CheckUpdate != nil:
-		c.AddSubject([]byte(p.CheckUpdate.Id))
-	case p.NodeSet != nil:
-		c.AddSubject([]byte(p.NodeSet.Name))
-	case p.NodeDelete != nil:
-		c.AddSubject([]byte(p.NodeDelete.Id))
+func eachKey(ops []*command.Op, add func([]byte)) {
+	for _, op := range ops {
+		if op.Kind != command.Op_GET {
+			add(op.Key)
+		}
+	}
+}
+
+// auditAhead writes all names of a command in a line of their own, if the line of the request omits
+// names. It runs after note and before the proposal, so no write is applied without its names.
+func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message) error {
+	if c.subjects.omitted == 0 {
+		return nil
+	}
+	if err := command.Validate(t, m); err != nil { // it bounds the line
+		return err
+	}
+	return auditFailed(c.s.cfg.Audit.WriteLong(ctx, func(line []byte) []byte {
+		add := func(name []byte) { line = appendName(line, name, line[len(line)-1] == '[') }
+		line = append(c.beginLine(line, time.Now()), `,"proposed":[`...)
+		if txn, ok := m.(*command.Txn); ok && len(txn.Else) > 0 {
+			eachKey(txn.Then, add)
+			line = append(line, `],"else":[`...)
+			eachKey(txn.Else, add)
+		} else {
+			eachName(m, add)
+		}
+		return append(line, "]}\n"...)
+	}))
+}
+
+// noteBranch leaves only the names of the branch of a transaction that has run.
+func (c *Caller) noteBranch(m proto.Message, res *command.Result) {
+	if txn, ok := m.(*command.Txn); ok && c.s.cfg.Audit != nil && (!res.Succeeded || len(txn.Else) > 0) {
+		c.subjects = subjects{json: c.subjects.json[:0], ranElse: !res.Succeeded}
+		eachKey(Branch(txn, res), c.AddSubject)
 	}
 }
 
 // MayAudit refuses a write if the audit log is required and does not take lines.
 func (c *Caller) MayAudit() error {
-	if err := c.s.cfg.Audit.Ready(); err != nil {
-		c.unaudited = true
-		return &Error{Code: "audit_failed", Text: "writes are refused: " + err.Error(), RetryAfter: 5}
+	err := c.s.cfg.Audit.Ready()
+	c.unaudited = err != nil
+	return auditFailed(err)
+}
+
+func auditFailed(err error) error {
+	if err == nil {
+		return nil
 	}
-	return nil
+	return &Error{Code: "audit_failed", Text: "writes are refused: " + err.Error(), RetryAfter: 5}
 }
 
 // Base64Mark precedes a name in base64 where the name would otherwise be text.
@@ -123,11 +172,7 @@ type AuditEntry struct {
 func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 	text := func(field, s string) { buf = jsonwire.AppendString(append(buf, field...), s) }
 	number := func(field string, n uint64) { buf = strconv.AppendUint(append(buf, field...), n, 10) }
-	buf = e.Time.UTC().AppendFormat(append(buf, `{"time":"`...), "2006-01-02T15:04:05.000Z07:00")
-	text(`","request_id":`, c.RequestID)
-	if t := c.Token(); t != nil {
-		text(`,"token":`, t.ID)
-	}
+	buf = c.beginLine(buf, e.Time)
 	text(`,"client":`, e.Client)
 	text(`,"method":`, strings.ToValidUTF8(e.Method[:min(len(e.Method), 16)], ""))
 	text(`,"route":`, e.Route)
@@ -137,6 +182,9 @@ func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 	if c.subjects.omitted > 0 {
 		number(`,"omitted":`, uint64(c.subjects.omitted))
 	}
+	if c.subjects.ranElse {
+		text(`,"branch":`, "else")
+	}
 	number(`,"status":`, uint64(e.Status))
 	if c.position.Index > 0 {
 		number(`,"index":`, c.position.Index)
@@ -144,4 +192,14 @@ func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 	buf = append(buf, '}', '\n')
 	c.s.cfg.Audit.Write(buf, e.Refused)
 	return buf
+}
+
+// beginLine appends the fields that all lines of a request have.
+func (c *Caller) beginLine(dst []byte, at time.Time) []byte {
+	dst = at.UTC().AppendFormat(append(dst, `{"time":"`...), "2006-01-02T15:04:05.000Z07:00")
+	dst = jsonwire.AppendString(append(dst, `","request_id":`...), c.RequestID)
+	if t := c.Token(); t != nil {
+		dst = jsonwire.AppendString(append(dst, `,"token":`...), t.ID)
+	}
+	return dst
 }

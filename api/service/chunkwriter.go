@@ -49,11 +49,16 @@ func (w *chunkWriter) state() (*registry.State, error) {
 	return v.State(w.ctx, "")
 }
 
-// apply proposes one entry and sets the caller's position. It proposes the entry again only if it
-// was certainly not applied. The caller must check the code of the result.
+// apply proposes one entry, notes its names for the audit log, and sets the caller's position. It
+// proposes the entry again only if it was certainly not applied. The caller must check the code of
+// the result.
 func (w *chunkWriter) apply(t command.Type, m proto.Message) (res *command.Result, err error) {
 	s := w.c.s
 	if err := s.mayWrite(); err != nil {
+		return nil, err
+	}
+	w.c.note(m)
+	if err := w.c.auditAhead(w.ctx, t, m); err != nil {
 		return nil, err
 	}
 	err = w.retry(func() error {

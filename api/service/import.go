@@ -83,13 +83,6 @@ type Importer struct {
 	nodes map[string]*record.Node
 }
 
-// note adds the names in a command to the line of the audit log.
-func (im *Importer) note(m proto.Message) {
-	if !im.options.DryRun {
-		im.w.c.note(m)
-	}
-}
-
 // apply proposes a command, unless this is a dry run. A refused command is an error.
 func (im *Importer) apply(t command.Type, m proto.Message) (*command.Result, error) {
 	if im.options.DryRun {

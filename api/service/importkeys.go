@@ -51,7 +51,6 @@ func (im *Importer) Key(k ExportedKey) error {
 func (im *Importer) flushKeys() error {
 	ops := im.chunk.ops
 	im.chunk = keyChunk{}
-	im.note(&command.Txn{Then: ops})
 	if !im.keepsExisting() {
 		_, err := im.applyKeys(ops)
 		return err

@@ -33,7 +33,6 @@ func (im *Importer) Node(n ExportedNode) error {
 	if len(im.options.Prefix) > 0 {
 		return nil
 	}
-	im.note(&command.Batch{Parts: []*command.Part{{NodeSet: n.Node}}})
 	if err := cmp.Or(im.mayRegister(n.Checks), im.readNodes()); err != nil {
 		return err
 	}
@@ -89,7 +88,6 @@ func (im *Importer) Service(name string, read func(add func(*record.Service) err
 	si := serviceImport{Importer: im, wanted: len(im.options.Prefix) == 0, taken: map[[2]string]bool{}}
 	var err error
 	if si.wanted {
-		im.note(&record.Service{Name: name})
 		si.wanted, err = im.wants("service", name, func(state *registry.State) bool {
 			return state.Service(name).Instances > 0
 		})

@@ -41,8 +41,11 @@ func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message) (
 	if idem != "" {
 		ctx = raftstore.ForClient(ctx, c.client())
 	}
+	defer cancel()
+	if err := c.auditAhead(ctx, t, m); err != nil {
+		return nil, err
+	}
 	res, err := c.s.node.Apply(ctx, t, m, idem)
-	cancel()
 	if err != nil {
 		return nil, outcome(err)
 	}
@@ -56,6 +59,7 @@ func (c *Caller) result(m proto.Message, res *command.Result) (*command.Result, 
 	if res.Code != command.Result_OK {
 		return res, c.withoutSession(refused(m, res))
 	}
+	c.noteBranch(m, res)
 	return res, nil
 }
 

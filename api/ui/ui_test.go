@@ -248,11 +248,13 @@ func TestTheAuditLogHasTheNamesOfDeregistrationsAndRefusals(t *testing.T) {
 		post(s, "/services/deregister", "name=web&id=one", "Cookie", cookie).Want(200)
 		post(s, "/services/deregister", "name=db&id=one", "Cookie", cookie)
 		s.Get("/ui/keys/key?key=secret", "Cookie", cookie)
+		post(s, "/keys/delete?key=anonymous", "") // these two are refused at the route
+		post(s, "/access/policy?subject=policy", "name=policy", "Cookie", cookie)
 		s.HTTP.Close()
 		log.Close()
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
-		for _, want := range []string{`["web"],"status":200`, `["db"],"status":403`, `["secret"],"status":403`} {
+		for _, want := range []string{`["web"],"status":200`, `["db"],"status":403`, `["secret"],"status":403`, `["anonymous"],"status":401`, `["policy"],"status":403`} {
 			require.Contains(t, string(b), want)
 		}
 	})

@@ -22,10 +22,16 @@ function show(form, ...nodes) {
 
 async function send(form) {
   const slow = form.action.includes('/ui/backups/');
-  const answer = await fetch(form.action, {
+  const body = new URLSearchParams(new FormData(form));
+  const url = new URL(form.action);
+  // A node does not read the body of a refused form, so the audit log takes the name from the URL.
+  // The id of a session is a secret, and is only in the body.
+  const subject = body.get('name') ?? url.searchParams.get('path') ?? url.searchParams.get('id');
+  if (subject && !url.searchParams.has('name')) url.searchParams.set('subject', subject.slice(0, 1024));
+  const answer = await fetch(url, {
     method: 'POST',
     headers: {'X-Konsul-Form': pageID},
-    body: new URLSearchParams(new FormData(form)),
+    body,
     signal: AbortSignal.timeout(slow ? 3600_000 : 60_000),
   });
   const text = await answer.text();
