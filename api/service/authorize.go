@@ -63,8 +63,12 @@ func (a *access) mayProposePart(p *command.Part) error {
 		_, m := p.Command()
 		return cmp.Or(a.check(On(acl.Checks, acl.Write)), a.mayPropose(m))
 	}
-	// A request can reach a service by the id of an instance or check. The refusal must not reveal
-	// a hidden name.
+	return a.mayWriteService(service)
+}
+
+// mayWriteService is for a service that a request may have reached by the id of an instance or a
+// check. The refusal does not reveal a hidden name.
+func (a *access) mayWriteService(service string) error {
 	if !a.who.AllowsName(acl.Services, []byte(service), acl.List) {
 		return a.refuse("write access to each changed service")
 	}

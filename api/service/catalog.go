@@ -98,8 +98,8 @@ func (e *edit) setCatalogCheck(n *record.Node, in CatalogCheck) error {
 		}
 		return err
 	}
-	s := e.instance(n.Id, in.Instance)
-	if !e.c.sees(s.now) {
+	s := e.visibleInstance(n.Id, in.Instance)
+	if s.now == nil {
 		return &UnknownInstanceError{Instance: in.Instance, Check: check.Id}
 	}
 	e.freeCheckID(s, check)
@@ -150,7 +150,7 @@ func (e *edit) deregister(n *change[record.Node], instance, check string) (more 
 	case n.now == nil:
 		return false, nil
 	case instance != "":
-		e.instance(n.now.Id, instance).now = nil
+		e.visibleInstance(n.now.Id, instance).now = nil
 		return false, nil
 	case check != "":
 		e.removeCheck(n.now.Id, check)
@@ -168,6 +168,10 @@ func (e *edit) removeNode(n *change[record.Node]) (more bool, err error) {
 	}
 	if node == record.SharedNode {
 		return false, BadRequest("node %q is shared by all remote callers and cannot be deregistered: name a service or a check", node)
+	}
+	if err := e.c.check(On(acl.Checks, acl.Write)); err != nil {
+		e.c.AddSubject([]byte(n.now.Name))
+		return false, err
 	}
 	removeOn(e.checkChanges, node)
 	removeOn(e.instanceChanges, node)

@@ -104,12 +104,21 @@ type instanceKey struct{ service, id string }
 
 func keyOf(s *record.Service) instanceKey { return instanceKey{keys.Fold(s.Name), s.Id} }
 
-// instance returns the instance with an id on a node.
+// instance returns the instance with an id on a node, also a hidden one.
 func (e *edit) instance(node, id string) *change[record.Service] {
 	if c := findChange(e.instanceChanges, node, id); c != nil {
 		return c
 	}
 	return e.track(node, id, e.state.LocalInstance(node, id).Service)
+}
+
+// visibleInstance is instance with a hidden instance like a missing one. The edit ignores changes
+// of that result.
+func (e *edit) visibleInstance(node, id string) *change[record.Service] {
+	if c := e.instance(node, id); c.now == nil || e.c.sees(c.now) {
+		return c
+	}
+	return new(change[record.Service])
 }
 
 func (e *edit) track(node, id string, s *record.Service) *change[record.Service] {
@@ -118,7 +127,7 @@ func (e *edit) track(node, id string, s *record.Service) *change[record.Service]
 	return c
 }
 
-// instanceWithCheck returns the instance that has a check; nil if there is none.
+// instanceWithCheck returns the instance that has a check, also a hidden one; nil if there is none.
 func (e *edit) instanceWithCheck(node, id string) *change[record.Service] {
 	for _, c := range e.instanceChanges {
 		if c.node == node && registry.LocalCheck(c.now, id) != nil {
@@ -141,6 +150,18 @@ func (e *edit) nodeCheck(node, id string) *change[record.Check] {
 	c := &change[record.Check]{node: node, id: id, was: check, now: proto.CloneOf(check)}
 	e.checkChanges = append(e.checkChanges, c)
 	return c
+}
+
+// visibleCheck returns the check that an id means for the caller, and its instance; nil if there
+// is none. A check of the node comes first, so that no instance can take its place.
+func (e *edit) visibleCheck(node, id string) (check *record.Check, of *record.Service) {
+	if ofNode := e.nodeCheck(node, id).now; ofNode != nil && e.c.seesNodeChecks() {
+		return ofNode, nil
+	}
+	if s := e.instanceWithCheck(node, id); s != nil && e.c.sees(s.now) {
+		return registry.LocalCheck(s.now, id), s.now
+	}
+	return nil, nil
 }
 
 // writableNodeCheck is nodeCheck for a caller that must have checks: write.
@@ -185,7 +206,19 @@ func (e *edit) instanceOn(n *record.Node, instance *record.Service) *record.Serv
 // instance of another service, whose owner has chosen an id that is unique only in that service.
 func (e *edit) replaced(s *record.Service) (*change[record.Service], error) {
 	c := e.instance(s.Node, s.Id)
-	if old := c.now; old != nil && !old.DependsOnNode && !keys.SameName(old.Name, s.Name) {
+	old := c.now
+	if old == nil && s.Id == registry.MemberService && e.state.Node(s.Node).Member {
+		old = &record.Service{Name: registry.MemberService} // it is not stored
+	}
+	if old == nil || keys.SameName(old.Name, s.Name) {
+		return c, nil
+	}
+	// Later operations of a transaction would see the checks of old, so the refusal cannot wait.
+	if err := e.c.mayWriteService(old.Name); err != nil {
+		e.c.AddSubject([]byte(old.Name))
+		return nil, err
+	}
+	if !old.DependsOnNode {
 		return nil, BadRequest("an instance of another service has the id %q on node %s: choose another id", s.Id, s.Node)
 	}
 	return c, nil
@@ -228,18 +261,16 @@ func (e *edit) freeCheckID(to *change[record.Service], check *record.Check) {
 	}
 }
 
-// removeCheck removes a check of a node or of an instance on it, and reports whether there was one.
+// removeCheck removes the result of visibleCheck, and reports whether there was one.
 func (e *edit) removeCheck(node, id string) bool {
-	if check := e.nodeCheck(node, id); check.now != nil {
-		check.now = nil
-		return true
+	check, of := e.visibleCheck(node, id)
+	switch {
+	case of != nil:
+		deleteCheck(of, id)
+	case check != nil:
+		e.nodeCheck(node, id).now = nil
 	}
-	s := e.instanceWithCheck(node, id)
-	if s == nil || !e.c.sees(s.now) {
-		return false
-	}
-	deleteCheck(s.now, id)
-	return true
+	return check != nil
 }
 
 func deleteCheck(s *record.Service, id string) {

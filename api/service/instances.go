@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -29,23 +31,32 @@ func (r *Registry) Register(ctx context.Context, c *Caller, s *record.Service) (
 	s.Node = record.SharedNode
 	r.s.pinLoopback(s.Node, s.Checks...)
 	if state, err := r.newest(ctx); err == nil { // without a state the id may be ambiguous
-		s.LocalId = distinctID(state, s)
+		setDistinctID(state, s)
 	}
 	res, err := c.applyDerived(ctx, command.Type_TYPE_SERVICE_SET, s)
 	return res.GetIndex(), err
 }
 
-// distinctID returns the node-local id of a native instance; "" = its own id. Clients such as Fabio
-// join checks by that id, so with the id of another service's instance, the maintenance of one
-// would take both out of service.
-func distinctID(state *registry.State, s *record.Service) string {
+// setDistinctID gives a native instance a node-local id with which it takes no id from others.
+// Clients such as Fabio join checks by that id, so with the id of another service's instance, the
+// maintenance of one would take both out of service. The ids of its checks derive from it.
+func setDistinctID(state *registry.State, s *record.Service) {
+	other := func(in registry.Instance) bool { return in.Service != nil && keyOf(in.Service) != keyOf(s) }
+	taken := func(c *record.Check) bool {
+		id := registry.CheckID(s, c)
+		return state.NodeCheck(s.Node, id) != nil || other(state.InstanceWithCheck(s.Node, id))
+	}
+	before := "" // its own id
 	if have := state.Instance(s.Name, s.Id).Service; have.GetNode() == s.Node {
-		return have.LocalId
+		before = have.LocalId
 	}
-	if id := s.Id + "@" + s.Name; state.LocalInstance(s.Node, s.Id).Service != nil && len(id) <= command.MaxIDLen {
-		return id
+	for _, id := range [...]string{before, s.Id + "@" + s.Name} {
+		s.LocalId = id
+		if len(id) <= command.MaxIDLen && !other(state.LocalInstance(s.Node, registry.ServiceID(s))) && !slices.ContainsFunc(s.Checks, taken) {
+			return
+		}
 	}
-	return ""
+	s.LocalId = uuid.NewString()
 }
 
 // Heartbeat restarts the TTL of an instance and returns it; 0 = the instance has none. It needs

@@ -64,8 +64,8 @@ func copyState(check *record.Check, old ...*record.Check) {
 
 // localInstance returns an instance of the agent that the caller may change.
 func (e *edit) localInstance(id string) (*change[record.Service], error) {
-	s := e.instance(e.c.Agent(), id)
-	if !e.c.sees(s.now) {
+	s := e.visibleInstance(e.c.Agent(), id)
+	if s.now == nil {
 		return nil, registry.ErrServiceNotFound
 	}
 	return s, e.c.check(onService(s.now.Name, acl.Write))
@@ -128,12 +128,12 @@ func (r *Registry) UpdateLocalCheck(ctx context.Context, c *Caller, id string, r
 	if err != nil {
 		return err
 	}
-	ref, check := findLocalCheck(c, state, id)
+	ref, check := findLocalCheck(c, state, c.Agent(), id)
 	if check == nil {
 		if state, err = r.linearizable(ctx, c); err != nil {
 			return err
 		}
-		ref, check = findLocalCheck(c, state, id)
+		ref, check = findLocalCheck(c, state, c.Agent(), id)
 	}
 	switch {
 	case check == nil:
@@ -147,13 +147,14 @@ func (r *Registry) UpdateLocalCheck(ctx context.Context, c *Caller, id string, r
 	return c.storeResult(ctx, ref, result)
 }
 
-// findLocalCheck returns a check of the caller's agent or of one of its instances; nil if there is
-// none.
-func findLocalCheck(c *Caller, state *registry.State, id string) (CheckRef, *record.Check) {
-	node := c.Agent()
+// findLocalCheck is edit.visibleCheck for a state. It copies no record.
+func findLocalCheck(c *Caller, state *registry.State, node, id string) (CheckRef, *record.Check) {
+	if check := state.NodeCheck(node, id); check != nil && c.seesNodeChecks() {
+		return CheckRef{Node: node, ID: id}, check
+	}
 	if s := state.InstanceWithCheck(node, id).Service; c.sees(s) {
 		check := registry.LocalCheck(s, id)
 		return CheckRef{Service: s.Name, Instance: s.Id, ID: check.Id}, check
 	}
-	return CheckRef{Node: node, ID: id}, state.NodeCheck(node, id)
+	return CheckRef{}, nil
 }

@@ -70,6 +70,9 @@ func (c *Caller) sees(s *record.Service) bool {
 	return s != nil && c.Allows(onService(s.Name, acl.Read))
 }
 
+// seesNodeChecks is sees for the stored checks of nodes.
+func (c *Caller) seesNodeChecks() bool { return c.Allows(On(acl.Checks, acl.Read)) }
+
 // linearizable returns the state after all acknowledged writes. It also has the data which the
 // caller may not read, so it must not leave this package.
 func (r *Registry) linearizable(ctx context.Context, c *Caller) (*registry.State, error) {

@@ -101,7 +101,7 @@ func (t *RegistryTxn) Commit(ctx context.Context, keys *Txn) (*TxnResult, error)
 
 // Do checks an operation against the state so far, and adds its changes. A deletion has no result.
 // failure is the reason if a condition of the operation does not hold. A write needs the
-// permissions of RegisterInCatalog, and a get treats a hidden record like a missing one.
+// permissions of RegisterInCatalog, and a hidden record counts as missing.
 func (t *RegistryTxn) Do(op *RegistryOp) (result *RegistryResult, failure string, err error) {
 	e := t.e
 	// The permission comes first, because a failure says whether the record exists.
@@ -135,9 +135,9 @@ func (e *edit) permissionFor(op *RegistryOp) Permission {
 
 // failure returns the reason why the operation cannot run on a record; "" = it can. modifyIndex is
 // 0 if the record is missing or new. The texts are Consul's.
-func (op *RegistryOp) failure(subject string, exists, visible bool, modifyIndex uint64) string {
+func (op *RegistryOp) failure(subject string, exists bool, modifyIndex uint64) string {
 	switch stale := modifyIndex != op.ModifyIndex; {
-	case op.Verb == "get" && (!exists || !visible):
+	case op.Verb == "get" && !exists:
 		return subject + " doesn't exist"
 	case op.Verb == "cas" && stale:
 		return fmt.Sprintf("failed to set %s, index is stale", subject)
@@ -150,8 +150,8 @@ func (op *RegistryOp) failure(subject string, exists, visible bool, modifyIndex 
 }
 
 func (e *edit) doOnNode(op *RegistryOp, n *change[record.Node]) (*RegistryResult, string, error) {
-	subject, visible := fmt.Sprintf("node %q", op.Node.Name), e.c.Allows(On(acl.Checks, acl.Read))
-	switch failure := op.failure(subject, n.now != nil, visible, n.now.GetModifyIndex()); {
+	subject := fmt.Sprintf("node %q", op.Node.Name)
+	switch failure := op.failure(subject, n.now != nil && e.c.seesNodeChecks(), n.now.GetModifyIndex()); {
 	case failure != "", op.deletes() && n.now == nil:
 		return nil, failure, nil
 	case op.deletes():
@@ -167,9 +167,9 @@ func (e *edit) doOnNode(op *RegistryOp, n *change[record.Node]) (*RegistryResult
 }
 
 func (e *edit) doOnInstance(op *RegistryOp, n *record.Node) (*RegistryResult, string, error) {
-	s := e.instance(n.Id, op.Instance.Id)
+	s := e.visibleInstance(n.Id, op.Instance.Id)
 	subject := fmt.Sprintf("service %q on node %q", op.Instance.Id, op.Node.Name)
-	switch failure := op.failure(subject, s.now != nil, e.c.sees(s.now), s.now.GetModifyIndex()); {
+	switch failure := op.failure(subject, s.now != nil, s.now.GetModifyIndex()); {
 	case failure != "":
 		return nil, failure, nil
 	case op.deletes():
@@ -185,9 +185,9 @@ func (e *edit) doOnInstance(op *RegistryOp, n *record.Node) (*RegistryResult, st
 
 func (e *edit) doOnCheck(op *RegistryOp, n *record.Node) (*RegistryResult, string, error) {
 	id := op.Check.Id
-	check, of := e.anyCheck(n.Id, id)
-	subject, visible := fmt.Sprintf("check %q on node %q", id, op.Node.Name), e.c.Allows(onChecksOf(of.GetName(), acl.Read))
-	switch failure := op.failure(subject, check != nil, visible, check.GetModifyIndex()); {
+	check, of := e.visibleCheck(n.Id, id)
+	subject := fmt.Sprintf("check %q on node %q", id, op.Node.Name)
+	switch failure := op.failure(subject, check != nil, check.GetModifyIndex()); {
 	case failure != "":
 		return nil, failure, nil
 	case op.deletes():
@@ -206,16 +206,4 @@ func (e *edit) doOnCheck(op *RegistryOp, n *record.Node) (*RegistryResult, strin
 		}
 	}
 	return &RegistryResult{Kind: CheckRecord, node: n.Id, instance: of, check: id}, "", nil
-}
-
-// anyCheck returns the check of a node with an id, or else that of an instance on the node with
-// this instance. It returns nil if there is none.
-func (e *edit) anyCheck(node, id string) (check *record.Check, of *record.Service) {
-	if ofNode := e.nodeCheck(node, id); ofNode.now != nil {
-		return ofNode.now, nil
-	}
-	if s := e.instanceWithCheck(node, id); s != nil {
-		return registry.LocalCheck(s.now, id), s.now
-	}
-	return nil, nil
 }

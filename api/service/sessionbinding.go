@@ -20,16 +20,17 @@ type SessionBinding struct {
 	NodeChecks, ServiceChecks, Checks []string
 }
 
-// FailingCheckError means that a check of a SessionBinding is critical or missing.
+// FailingCheckError means that a check of a SessionBinding is critical, missing or hidden.
 type FailingCheckError struct{ Check string }
 
 func (e *FailingCheckError) Error() string {
 	return fmt.Sprintf("check %q is critical, or does not exist on the session's node", e.Check)
 }
 
-// bind adds a binding to a command. The node and all checks must exist, and none may be critical.
+// bind adds a binding to a command. The node must exist. The caller must be able to read each
+// check, and none may be critical.
 func (s *Sessions) bind(ctx context.Context, c *Caller, b *SessionBinding, create *command.SessionCreate) error {
-	state, err := s.s.Registry.linearizable(ctx, c) // a session may depend on checks that its token cannot read
+	state, err := s.s.Registry.linearizable(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -40,30 +41,45 @@ func (s *Sessions) bind(ctx context.Context, c *Caller, b *SessionBinding, creat
 		}
 		create.Node = node.Id
 	}
-	create.NodeChecks, create.ServiceChecks = b.split(state, create.Node)
+	create.NodeChecks, create.ServiceChecks = b.split(c, state, create.Node)
 	if create.Node == record.SharedNode && endless(create) {
 		create.Node = s.s.NodeID()
 	}
-	session := &record.Session{Node: create.Node, NodeChecks: create.NodeChecks, ServiceChecks: create.ServiceChecks}
-	if check, failed := state.FailedCheck(session, math.MaxUint64, s.s.NodeID()); failed {
-		return &FailingCheckError{check}
+	holds := func(one *record.Session) bool {
+		one.Node = create.Node
+		_, failed := state.FailedCheck(one, math.MaxUint64, s.s.NodeID())
+		return !failed
+	}
+	// The error names the first check that fails, whatever the reason is.
+	for _, id := range create.NodeChecks {
+		if !builtIn(id) && !c.seesNodeChecks() || !holds(&record.Session{NodeChecks: []string{id}}) {
+			return &FailingCheckError{id}
+		}
+	}
+	for _, id := range create.ServiceChecks {
+		if !c.sees(state.InstanceWithCheck(create.Node, id).Service) || !holds(&record.Session{ServiceChecks: []string{id}}) {
+			return &FailingCheckError{id}
+		}
 	}
 	return nil
 }
 
+// builtIn reports whether a check stands for the node itself. Every session may depend on it.
+func builtIn(id string) bool { return id == registry.SerfHealth || id == registry.NodeExists }
+
 // endless reports whether nothing but the loss of its node ends a session. The shared node is never
 // lost, so such a session belongs to the member that creates it.
 func endless(create *command.SessionCreate) bool {
-	mayFail := func(id string) bool { return id != registry.SerfHealth && id != registry.NodeExists }
+	mayFail := func(id string) bool { return !builtIn(id) }
 	return create.Ttl == 0 && len(create.ServiceChecks) == 0 && !slices.ContainsFunc(create.NodeChecks, mayFail)
 }
 
 // split sorts the checks by their kind. Without a check of the node, the session depends on the
 // existence of the node.
-func (b *SessionBinding) split(state *registry.State, node string) (ofNode, ofServices []string) {
+func (b *SessionBinding) split(c *Caller, state *registry.State, node string) (ofNode, ofServices []string) {
 	ofNode, ofServices = b.NodeChecks, b.ServiceChecks
 	for _, id := range b.Checks {
-		if state.InstanceWithCheck(node, id).Service != nil {
+		if ref, _ := findLocalCheck(c, state, node, id); ref.Service != "" {
 			ofServices = append(ofServices, id)
 		} else {
 			ofNode = append(ofNode, id)

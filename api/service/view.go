@@ -1,6 +1,7 @@
 package service
 
 import (
+	"bytes"
 	"context"
 	"time"
 
@@ -40,10 +41,16 @@ func (v *filteredView) DeletedAt(key []byte) (uint64, error) {
 	return v.all.DeletedAt(key)
 }
 
-// Deletions omits single keys that are hidden. A wider range may have keys that are not.
+// Deletions omits the keys and ranges that are hidden completely.
 func (v *filteredView) Deletions(fn func(keys.Deletion)) error {
 	return v.all.Deletions(func(d keys.Deletion) {
-		if key, _ := keys.UserKey(d.From); len(d.To) > 0 || v.who.AllowsName(acl.Keys, key, acl.List) {
+		key, _ := keys.UserKey(d.From)
+		shown := v.who.AllowsName(acl.Keys, key, acl.List)
+		if !shown && len(d.To) > 0 {
+			next, more := v.who.NextAllowed(acl.Keys, key, acl.List)
+			shown = more && bytes.Compare(keys.KVKey([]byte(next)), d.To) < 0
+		}
+		if shown {
 			fn(d)
 		}
 	})
