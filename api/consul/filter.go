@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"regexp"
 	"regexp/syntax"
+	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -49,6 +50,7 @@ type filter struct {
 	expression *bexpr.Evaluator
 	regexps    int  // their size
 	loops      bool // the expression has any or all
+	optional   bool // a selector has an optionalPart
 	steps      int  // that are left for the current attempt
 	keys       int  // of the current element
 	costly     bool // an element has needed a second attempt
@@ -104,8 +106,21 @@ func (f *filter) parse(text string, steps uint64, regexps int) error {
 	if f.regexps = regexps - f.spend(tree, regexps, false); f.regexps > regexps {
 		return errComplexFilter
 	}
-	f.expression, err = bexpr.CreateEvaluator(text, bexpr.WithHookFn(f.meter))
+	options := []bexpr.Option{bexpr.WithHookFn(f.meter)}
+	if f.optional {
+		options = append(options, bexpr.WithUnknownValue(""))
+	}
+	f.expression, err = bexpr.CreateEvaluator(text, options...)
 	return err
+}
+
+// optionalPart matches the parts of a selector whose presence or type a registration chooses. With
+// such a part, an element that cannot be evaluated does not match. An error would let one instance
+// break the filters of all clients.
+var optionalPart = regexp.MustCompile(`^((Service)?(TaggedAddresses|Ports|Locality|Connect|Proxy)|Definition|Interval|Timeout|\d+)$`)
+
+func (f *filter) noteSelector(s grammar.Selector) {
+	f.optional = f.optional || slices.ContainsFunc(s.Path, optionalPart.MatchString)
 }
 
 // spend subtracts the size of the regular expressions in a syntax tree from left. The result is
@@ -121,8 +136,10 @@ func (f *filter) spend(tree any, left int, inLoop bool) int {
 			return -1
 		}
 		f.loops = true
+		f.noteSelector(e.Selector)
 		return f.spend(e.Inner, left, true)
 	case *grammar.MatchExpression:
+		f.noteSelector(e.Selector)
 		if e.Operator != grammar.MatchMatches && e.Operator != grammar.MatchNotMatches {
 			break
 		}
@@ -200,7 +217,7 @@ func (f *filter) test(element []byte) (takes bool, err error) {
 		return false, err
 	}
 	defer func() {
-		if recover() != nil { // the library panics if some operators get null
+		if recover() != nil && !f.optional { // the library panics if some operators get null
 			takes, err = false, refuse("Invalid filter: an operator does not apply to the value of its selector")
 		}
 	}()
@@ -216,10 +233,10 @@ func (f *filter) test(element []byte) (takes bool, err error) {
 	switch {
 	case f.steps < 0:
 		return false, errComplexFilter
-	case err != nil:
+	case err != nil && !f.optional:
 		return false, refuse("Invalid filter: %.500v", err)
 	}
-	return takes, nil
+	return takes && err == nil, nil
 }
 
 // meter gets the value of each part of a selector before an operator does. It counts the most steps

@@ -207,3 +207,22 @@ func TestAHiddenCheckOfTheNodeCounts(t *testing.T) {
 	s.Put("/v1/agent/maintenance?enable=true", "", "X-Consul-Token", admin).Want(200)
 	contains(t, s.Get(critical, "X-Consul-Token", web), `"CheckID":"konsul:node-check"`)
 }
+
+func TestAnInstanceBreaksNoFilter(t *testing.T) {
+	s, l := start(t)
+	join(t, l, false)
+	for _, body := range []string{
+		`{"Name":"db","Tags":["a"],"TaggedAddresses":{"lan":{"Port":80}},"Proxy":{"Mode":"direct","Config":{"a":"b","c":["d"]},"Upstreams":[{"DestinationName":"x"}]}}`,
+		`{"Name":"plain"}`, `{"Name":"odd","Proxy":{"Config":{"a":{},"c":[null]}}}`,
+	} {
+		s.Put("/v1/agent/service/register", body).Want(200)
+	}
+	for _, filter := range []string{
+		`Proxy.Mode == direct`, `TaggedAddresses.lan.Port == 80`, `Tags.0 == a`, `Proxy.Config.a == b`, `d in Proxy.Config.c`,
+		`any Proxy.Upstreams as u { u.DestinationName == x }`, `Locality.Zone == a or Service == db`,
+	} {
+		if got := decode[map[string]object](t, s, "/v1/agent/services?filter="+url.QueryEscape(filter)); len(got) != 1 || got["db"] == nil {
+			t.Errorf("%s: %v", filter, got)
+		}
+	}
+}
