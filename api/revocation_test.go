@@ -299,7 +299,7 @@ func TestNothingIsLeftOfLongRequests(t *testing.T) {
 }
 
 // TestRevocationOnEveryNode: a token made through one node works on all of them at once, and after
-// its deletion watches end on all of them.
+// its deletion all of them refuse its writes and end its watches.
 func TestRevocationOnEveryNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, servers := startClusterWith(t, 3, apitest.Config{Service: service.Config{ACL: true}})
@@ -313,6 +313,9 @@ func TestRevocationOnEveryNode(t *testing.T) {
 				watches = append(watches, s.Watch("/watch?prefix=", "X-Konsul-Token", made.String("secret")))
 			}
 			servers[(round+1)%3].Delete("/acl/tokens/"+made.String("id"), "X-Konsul-Token", admin).Want(200)
+			for _, s := range servers {
+				s.Post("/acl/tokens", `{"policies":["management"]}`, "X-Konsul-Token", made.String("secret")).Want(401, "unauthenticated")
+			}
 			for _, w := range watches {
 				begin := time.Now()
 				if code := endOf(w); code != "unauthenticated" || time.Since(begin) > time.Second {

@@ -42,6 +42,16 @@ func (f *FSM) ACL() (*acl.State, <-chan struct{}) {
 	return a.state, a.changed
 }
 
+// before returns the policies and tokens that the entry at an index sees; nil if the entry is
+// applied again, because the published ones may then be newer. Only the applying goroutine calls
+// it.
+func (a *aclState) before(index uint64) *acl.State {
+	if index <= a.db.Published() {
+		return nil
+	}
+	return a.state
+}
+
 // expect records that the engine is about to publish a change at an index; 0 = there is none. set
 // or keep must follow.
 func (a *aclState) expect(index uint64) {

@@ -197,6 +197,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 	var update *mvcc.Update
 	var newest int64  // stamp
 	var access uint64 // the first entry that may have changed policies or tokens
+	tokens := f.acl.before(logs[0].Index)
 	tx := &f.tx
 	for i, l := range logs {
 		if update != nil && update.Full() {
@@ -215,7 +216,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 		}
 		newest = max(newest, stamp)
 		tx.begin(update.At(l.Index), stamp)
-		res, err := f.table.applyEntry(tx, l.Data)
+		res, err := f.table.applyEntry(tx, l.Data, tokens)
 		if err == nil {
 			err = tx.end()
 		}
@@ -228,7 +229,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 			f.format.Store(tx.raised)
 		}
 		if tx.access && access == 0 {
-			access = l.Index
+			access, tokens = l.Index, nil
 		}
 	}
 	// The clock moves first. With an earlier time, a reader would see lifetimes above their TTL.

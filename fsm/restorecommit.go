@@ -34,20 +34,20 @@ func isRestoreCommit(l *raft.Log) bool {
 	if l.Type != raft.LogCommand || len(l.Data) < 2 || command.Type(l.Data[1]) != command.Type_TYPE_RESTORE {
 		return false
 	}
-	_, ok := commitOf(l)
+	_, _, ok := commitOf(l)
 	return ok
 }
 
-func commitOf(l *raft.Log) (*command.Restore, bool) {
+func commitOf(l *raft.Log) (*command.Restore, *command.Header, bool) {
 	entry, err := command.Decode(l.Data)
 	if err != nil {
-		return nil, false
+		return nil, nil, false
 	}
 	m := new(command.Restore)
 	if err := command.Unmarshal(entry.Payload, m); err != nil {
-		return nil, false
+		return nil, nil, false
 	}
-	return m, m.Step == command.Restore_COMMIT
+	return m, entry.Header, m.Step == command.Restore_COMMIT
 }
 
 // split calls apply for each run of ordinary entries in a batch, and handles the
@@ -101,7 +101,7 @@ func (f *FSM) commitRestore(l *raft.Log) *command.Result {
 }
 
 func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
-	m, _ := commitOf(l)
+	m, by, _ := commitOf(l)
 	stamp, err := command.DecodeStamp(l.Extensions)
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	commit := &restoreCommit{Restore: m, entry: l.Index, stamp: stamp, format: format, view: view}
+	commit := &restoreCommit{Restore: m, by: by, entry: l.Index, stamp: stamp, format: format, view: view}
 	res, header, err := commit.check()
 	if err != nil {
 		return nil, err
@@ -151,10 +151,17 @@ func (f *FSM) tryCommit(l *raft.Log) (*command.Result, error) {
 // restoreCommit is a COMMIT with everything that its result depends on.
 type restoreCommit struct {
 	*command.Restore
-	entry  uint64 // the index of the entry
+	by     *command.Header // has the identity that authorized the restore
+	entry  uint64          // the index of the entry
 	stamp  int64
 	format uint32     // the format of the log at the entry
 	view   *mvcc.View // the state before the entry
+}
+
+// now returns the time of the entry.
+func (c *restoreCommit) now() (int64, error) {
+	now, err := c.view.Time()
+	return max(now, c.stamp), err
 }
 
 // check verifies all pieces of the restore. It returns the backup's header, or
@@ -168,6 +175,9 @@ func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
 	if last.Restore == c.Id && c.Id != "" {
 		res.Index = last.Index // the COMMIT was applied before
 		return res, nil, nil
+	}
+	if ok, err := authorized(c.by, c.view, nil, c.now); err != nil || !ok {
+		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: c.entry}, nil, err
 	}
 	current, err := c.view.Restoring()
 	if err != nil {
@@ -242,11 +252,11 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	if max(c.Index, h.Index) >= c.entry {
 		at = max(c.Index, max(c.entry, h.Index)+restoreGap)
 	}
-	now, err := c.view.Time() // no entry may get an earlier time
+	now, err := c.now() // no entry may get an earlier time
 	if err != nil {
 		return nil, err
 	}
-	delays, err := readLockDelays(c.view, max(now, c.stamp), &pieces{view: c.view, n: c.Chunks})
+	delays, err := readLockDelays(c.view, now, &pieces{view: c.view, n: c.Chunks})
 	if err != nil {
 		return nil, fmt.Errorf("reading lock delays: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // handler applies one kind of entry. It sees the state before the entry through tx and writes
@@ -129,8 +130,8 @@ func (t table) register(ct command.Type, h handler, b bounds) {
 	t[ct] = operation{withinQuota(h), b}
 }
 
-// applyEntry decodes one entry and hands it to its handler.
-func (t table) applyEntry(tx *entryTx, data []byte) (*command.Result, error) {
+// applyEntry decodes one entry and hands it to its handler. tokens is as decoded in authorized.
+func (t table) applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command.Result, error) {
 	entry, err := command.Decode(data)
 	if err != nil {
 		return nil, err
@@ -138,6 +139,11 @@ func (t table) applyEntry(tx *entryTx, data []byte) (*command.Result, error) {
 	op, ok := t[entry.Type]
 	if !ok {
 		return nil, fmt.Errorf("%w: no handler for %v", command.ErrUndecodable, entry.Type)
+	}
+	// The check comes first, so a deleted token does not get the result of an idempotency key, and
+	// the key does not store the refusal.
+	if ok, err := authorized(entry.Header, tx, tokens, tx.now); err != nil || !ok {
+		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: tx.Index()}, err
 	}
 	tx.quota = entry.Header.GetRegistryQuota()
 	if key := entry.Header.GetIdempotencyKey(); key != "" {

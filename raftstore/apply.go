@@ -20,7 +20,8 @@ import (
 // Apply proposes a command and returns its result when the leader has applied it. It works on any
 // node: a follower forwards to the leader. It waits at most Config.ElectionWait for a leader. A
 // failed condition is a result, not an error. A command that exceeds the work limit of one entry
-// takes several; the result is their sum.
+// takes several; the result is their sum. If ctx has an identity (acl.NewContext) that has changed
+// when the first entry is applied, the result is ACCESS_CHANGED.
 //
 // Errors: *command.LimitError and *command.InvalidError before anything is done; those for which
 // NotApplied holds; ErrOutcomeUnknown, after which the command may have been applied or may still

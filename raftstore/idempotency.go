@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 type (
@@ -38,12 +39,16 @@ func WithRequestID(ctx context.Context, id string) context.Context {
 
 // commandHeader returns the header of a command; nil if it needs none.
 func commandHeader(ctx context.Context, idempotencyKey string, registryQuota uint64) *command.Header {
-	if idempotencyKey == "" && registryQuota == 0 {
+	token, version := acl.FromContext(ctx)
+	if idempotencyKey == "" && registryQuota == 0 && token == "" && version == 0 {
 		return nil
 	}
-	client, _ := ctx.Value(clientKey{}).(string)
-	request, _ := ctx.Value(requestKey{}).([]byte)
-	return &command.Header{IdempotencyKey: idempotencyKey, Client: client, Request: request, RegistryQuota: registryQuota}
+	h := &command.Header{IdempotencyKey: idempotencyKey, RegistryQuota: registryQuota, Token: token, TokenVersion: version}
+	if idempotencyKey != "" {
+		h.Client, _ = ctx.Value(clientKey{}).(string)
+		h.Request, _ = ctx.Value(requestKey{}).([]byte)
+	}
+	return h
 }
 
 // readAgain completes the result for a repeated idempotency key with the values that the first

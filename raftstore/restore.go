@@ -27,6 +27,9 @@ func (s *Store) newRestorer() *restore.Restorer {
 	})
 }
 
+// ErrAccessChanged is an error of Restore.
+var ErrAccessChanged = restore.ErrAccessChanged
+
 // RestoreOptions are options of a restore.
 type RestoreOptions = restore.Choices
 

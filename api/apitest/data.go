@@ -17,8 +17,8 @@ func (l *Local) Backup(ctx context.Context, w io.Writer, o raftstore.BackupOptio
 
 // Restore implements api.Backuper.
 func (l *Local) Restore(ctx context.Context, src snapshot.Source, o raftstore.RestoreOptions) (uint64, error) {
-	return restore.Propose(ctx, src, o, LocalID, func(_ context.Context, m *command.Restore) (*command.Result, error) {
-		return l.Apply0(m, command.Type_TYPE_RESTORE), nil
+	return restore.Propose(ctx, src, o, LocalID, func(ctx context.Context, m *command.Restore) (*command.Result, error) {
+		return l.Apply(ctx, command.Type_TYPE_RESTORE, m, "")
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -83,7 +84,8 @@ func (l *Local) Apply(ctx context.Context, t command.Type, m proto.Message, key 
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	res := l.do(fsmtest.Command{Type: t, Message: m, Key: key, Quota: l.Quota.Load()})
+	token, version := acl.FromContext(ctx)
+	res := l.do(fsmtest.Command{Type: t, Message: m, Key: key, Quota: l.Quota.Load(), Token: token, TokenVersion: version})
 	if txn, ok := m.(*command.Txn); ok {
 		return res, l.CountDeleted(ctx, txn, res)
 	}

@@ -180,14 +180,31 @@ func (a *Admin) StreamBackup(ctx context.Context, c *Caller, w io.Writer, o Back
 		return err
 	}
 	defer end()
-	_, _, err = a.s.node.Backup(ctx, w, raftstore.BackupOptions{Since: o.Since, Stale: o.Stale, Begin: func(h snapshot.Header) {
+	out := &gatedWriter{w: w}
+	_, _, err = a.s.node.Backup(ctx, out, raftstore.BackupOptions{Since: o.Since, Stale: o.Stale, Begin: func(h snapshot.Header) {
+		if out.err = c.recheck(); out.err != nil { // the backup may have the deletion of the token
+			return
+		}
 		c.setPosition(Position{Index: h.Index, Leader: a.s.Leader().ID})
 		o.Begin(describeBackup(h), backup.DefaultName(h))
 	}})
 	if err != nil {
-		return fileError(cmp.Or(Ended(ctx), err))
+		return fileError(cmp.Or(out.err, Ended(ctx), err))
 	}
 	return nil
+}
+
+// gatedWriter writes to w unless err is set.
+type gatedWriter struct {
+	w   io.Writer
+	err error
+}
+
+func (g *gatedWriter) Write(p []byte) (int, error) {
+	if g.err != nil {
+		return 0, g.err
+	}
+	return g.w.Write(p)
 }
 
 // EncryptsBackups reports whether this node encrypts the files in its backup directory.

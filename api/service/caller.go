@@ -261,8 +261,13 @@ const (
 
 // confirmTokens makes sure that this node's tokens and policies are not older than maxTokenAge.
 // Without a leader only the requests of readsOwnState are served.
+//
+// A change of the cluster or of this node's files is no command, so the log cannot refuse it. For
+// such a request the node always asks the leader.
 func (c *Caller) confirmTokens(ctx context.Context) error {
-	if c.s.tokenAge() < maxTokenAge {
+	a := c.action
+	administers := a.Writes && (a.Local || a.Permission.About(acl.Cluster))
+	if !administers && c.s.tokenAge() < maxTokenAge {
 		return nil
 	}
 	if !c.readsOwnState() {

@@ -65,7 +65,7 @@ func (w *chunkWriter) apply(t command.Type, m proto.Message) (res *command.Resul
 		// w.ctx ends when the node drains, which would leave the outcome of this entry unknown.
 		ctx, cancel := context.WithTimeout(raftstore.WithRequestID(w.request, w.c.RequestID), s.cfg.WriteTimeout)
 		defer cancel()
-		res, err = s.node.Apply(ctx, t, m, "")
+		res, err = w.c.submit(ctx, t, m, "", nil)
 		return err
 	})
 	if err != nil {

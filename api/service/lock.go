@@ -157,5 +157,9 @@ func (a acquisition) copyValue(ctx context.Context) error {
 func (a acquisition) read(ctx context.Context, c raftstore.Consistency) (fsm.LockState, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.s.cfg.ReadTimeout)
 	defer cancel()
-	return a.s.node.ReadLock(ctx, c, a.one.op.Key, a.one.op.Session)
+	state, err := a.s.node.ReadLock(ctx, c, a.one.op.Key, a.one.op.Session)
+	if err == nil && c == raftstore.Linearizable { // the client may get this state in a refusal
+		err = a.recheck()
+	}
+	return state, err
 }

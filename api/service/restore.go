@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -99,11 +100,11 @@ func (c *Caller) mayRestore(ctx context.Context, withACL bool) error {
 // mayReplaceTokens checks the caller's token against this node's newest state. Like the operations
 // of Tokens, a restore with tokens needs a token even while tokens are off.
 func (c *Caller) mayReplaceTokens(ctx context.Context, withACL bool) error {
-	if !withACL {
-		return nil
-	}
-	if err := c.identify(ctx, c.origin.Secret()); err != nil {
+	if err := c.recheck(); err != nil || !withACL {
 		return err
+	}
+	if c.tokens == nil {
+		return c.requireToken(ctx, On(acl.ACL, acl.Write))
 	}
 	return c.check(On(acl.ACL, acl.Write))
 }
@@ -134,7 +135,10 @@ func (a *Admin) restore(ctx, job context.Context, c *Caller, files []backup.File
 	}
 	log.Warn("restoring a backup", "index", chain.Header.Index, "cluster_id", chain.Header.ClusterID, "files", len(files), "bytes", chain.Bytes)
 	counted := &backup.ACLCounter{Source: src}
-	index, err := a.s.node.Restore(job, counted, raftstore.RestoreOptions{WithACL: withACL})
+	index, err := a.s.node.Restore(c.withIdentity(job), counted, raftstore.RestoreOptions{WithACL: withACL})
+	if errors.Is(err, raftstore.ErrAccessChanged) {
+		return wire.RestoreResult{}, cmp.Or(c.catchUp(ctx), error(errWriteOutdated))
+	}
 	if err != nil {
 		return wire.RestoreResult{}, outcome(fileError(err))
 	}

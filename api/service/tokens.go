@@ -165,8 +165,7 @@ func (t *Tokens) newest(ctx context.Context, c *Caller, level acl.Level) (*acl.S
 		return nil, err
 	}
 	v.Close()
-	state, _ := t.s.node.ACL()
-	return state, nil
+	return c.tokens, nil // Read has renewed them
 }
 
 func (t *Tokens) describe(token *acl.Token) wire.Token {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -45,11 +46,62 @@ func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message) (
 	if err := c.auditAhead(ctx, t, m); err != nil {
 		return nil, err
 	}
-	res, err := c.s.node.Apply(ctx, t, m, idem)
+	res, err := c.submit(ctx, t, m, idem, c.mayPropose)
 	if err != nil {
 		return nil, outcome(err)
 	}
 	return c.result(m, res)
+}
+
+// submit is the only way from a request to the log. The entry has no effect if the caller's token
+// or one of its policies has changed before it. submit then authorizes the command again, also with
+// may unless that is nil, and repeats it.
+func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
+	for {
+		res, err := c.s.node.Apply(c.withIdentity(ctx), t, m, idempotencyKey)
+		if err != nil || res.Code != command.Result_ACCESS_CHANGED {
+			return res, err
+		}
+		before := c.who
+		if err := c.catchUp(ctx); err != nil {
+			return nil, err
+		}
+		if may != nil {
+			if err := may(m); err != nil {
+				return nil, err
+			}
+		}
+		if !c.who.KeepsLevels(before.Permissions) { // the operation may have relied on the lost level
+			return nil, errWriteOutdated
+		}
+	}
+}
+
+var errWriteOutdated = &Error{Code: "not_ready", RetryAfter: retrySoon,
+	Text: "the write was not applied, because the policies of its token changed meanwhile; send it again"}
+
+// withIdentity returns a context whose commands depend on the caller's token and its policies.
+func (c *Caller) withIdentity(ctx context.Context) context.Context {
+	if c.tokens == nil {
+		return ctx
+	}
+	return acl.NewContext(ctx, c.who)
+}
+
+// catchUp renews the caller's identity after the log has refused it. It returns an error if the
+// token no longer allows the request.
+func (c *Caller) catchUp(ctx context.Context) error {
+	refused := c.who.Version
+	if err := c.s.askLeader(ctx, c.s.cfg.ReadTimeout); err != nil {
+		return err
+	}
+	if err := c.recheck(); err != nil {
+		return err
+	}
+	if c.who.Version == refused { // the token has expired, and this node's clock is behind
+		return errUnknownToken
+	}
+	return nil
 }
 
 // result sets the caller's position, and returns an error for a refusal.

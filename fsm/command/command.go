@@ -40,6 +40,9 @@ type Entry struct {
 	Payload []byte
 }
 
+// HasIdentity reports whether the entry depends on a token, or on the policy anonymous.
+func (h *Header) HasIdentity() bool { return h.GetToken() != "" || h.GetTokenVersion() != 0 }
+
 // MustEncode encodes an entry without a header that is the same each time. It panics if that is not
 // possible.
 func MustEncode(t Type, m proto.Message) []byte {
@@ -58,7 +61,7 @@ var Empty = sync.OnceValue(func() []byte { return MustEncode(Type_TYPE_TXN, &Txn
 // *InvalidError.
 func Encode(h *Header, t Type, m proto.Message) ([]byte, error) {
 	var header []byte
-	if h.GetIdempotencyKey() != "" || h.GetRegistryQuota() != 0 {
+	if h.GetIdempotencyKey() != "" || h.GetRegistryQuota() != 0 || h.HasIdentity() {
 		if err := checkHeader(h); err != nil {
 			return nil, err
 		}
@@ -127,9 +130,12 @@ func Unmarshal(b []byte, m proto.Message) error {
 	return nil
 }
 
-// hasUnknown looks for unknown fields, at any depth. Txn has its own code because
-// it is the hot path.
+// hasUnknown looks for unknown fields, at any depth. Header and Txn have their own code because
+// they are the hot path.
 func hasUnknown(m proto.Message) bool {
+	if h, ok := m.(*Header); ok {
+		return len(h.ProtoReflect().GetUnknown()) > 0
+	}
 	txn, ok := m.(*Txn)
 	if !ok {
 		return unknownIn(m.ProtoReflect())
@@ -190,6 +196,9 @@ func checkHeader(h *Header) error {
 	}
 	if n := len(h.Client); n > MaxClientLen {
 		return &LimitError{What: "client", Limit: MaxClientLen, Got: n}
+	}
+	if n := len(h.Token); n > MaxIDLen {
+		return &LimitError{What: "token id", Limit: MaxIDLen, Got: n}
 	}
 	return checkIdempotencyKey(h.IdempotencyKey)
 }

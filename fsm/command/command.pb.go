@@ -540,6 +540,9 @@ const (
 	Result_RESTORE_REFUSED Result_Code = 22
 	// REGISTRY_FULL: the registry would grow beyond its quota, Result.limit; nothing was changed.
 	Result_REGISTRY_FULL Result_Code = 23
+	// ACCESS_CHANGED: the token of the header was deleted or rotated, has expired, or one of its
+	// policies has changed; nothing was changed or stored.
+	Result_ACCESS_CHANGED Result_Code = 24
 )
 
 // Enum value maps for Result_Code.
@@ -569,6 +572,7 @@ var (
 		21: "RESTORE_LOST",
 		22: "RESTORE_REFUSED",
 		23: "REGISTRY_FULL",
+		24: "ACCESS_CHANGED",
 	}
 	Result_Code_value = map[string]int32{
 		"OK":                0,
@@ -595,6 +599,7 @@ var (
 		"RESTORE_LOST":      21,
 		"RESTORE_REFUSED":   22,
 		"REGISTRY_FULL":     23,
+		"ACCESS_CHANGED":    24,
 	}
 )
 
@@ -639,6 +644,11 @@ type Header struct {
 	// registry_quota bounds the cost of the registry after this entry, if the entry increases it;
 	// 0 = no bound. It is an option of the proposing node.
 	RegistryQuota uint64 `protobuf:"varint,4,opt,name=registry_quota,json=registryQuota,proto3" json:"registry_quota,omitempty"`
+	// token and token_version name the identity that has authorized the command (acl.Identity);
+	// token is empty for a request without one. If either is set, the entry is applied only if the
+	// identity still has this version and has not expired. ACCESS_CHANGED.
+	Token         string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	TokenVersion  uint64 `protobuf:"fixed64,6,opt,name=token_version,json=tokenVersion,proto3" json:"token_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -697,6 +707,20 @@ func (x *Header) GetRequest() []byte {
 func (x *Header) GetRegistryQuota() uint64 {
 	if x != nil {
 		return x.RegistryQuota
+	}
+	return 0
+}
+
+func (x *Header) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *Header) GetTokenVersion() uint64 {
+	if x != nil {
+		return x.TokenVersion
 	}
 	return 0
 }
@@ -2712,12 +2736,14 @@ var File_fsm_command_command_proto protoreflect.FileDescriptor
 
 const file_fsm_command_command_proto_rawDesc = "" +
 	"\n" +
-	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\x1a(internal/persistence/record/record.proto\"\x8a\x01\n" +
+	"\x19fsm/command/command.proto\x12\x11konsul.command.v1\x1a(internal/persistence/record/record.proto\"\xc5\x01\n" +
 	"\x06Header\x12'\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tR\x0eidempotencyKey\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
 	"\arequest\x18\x03 \x01(\fR\arequest\x12%\n" +
-	"\x0eregistry_quota\x18\x04 \x01(\x04R\rregistryQuota\"\xe4\x02\n" +
+	"\x0eregistry_quota\x18\x04 \x01(\x04R\rregistryQuota\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\x12#\n" +
+	"\rtoken_version\x18\x06 \x01(\x06R\ftokenVersion\"\xe4\x02\n" +
 	"\x02Op\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.konsul.command.v1.Op.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -2896,7 +2922,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05CHUNK\x10\x02\x12\n" +
 	"\n" +
 	"\x06COMMIT\x10\x03\x12\t\n" +
-	"\x05ABORT\x10\x04\"\xc4\a\n" +
+	"\x05ABORT\x10\x04\"\xd8\a\n" +
 	"\x06Result\x122\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1e.konsul.command.v1.Result.CodeR\x04code\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
@@ -2915,7 +2941,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x03ttl\x18\x0e \x01(\x03R\x03ttl\x12%\n" +
 	"\x0ewithout_values\x18\x0f \x01(\bR\rwithoutValues\x12\x12\n" +
 	"\x04name\x18\x10 \x01(\tR\x04name\x12/\n" +
-	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\"\xb3\x03\n" +
+	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\"\xc7\x03\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x10\n" +
 	"\fCAS_CONFLICT\x10\x01\x12\x0e\n" +
@@ -2947,7 +2973,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\tRESTORING\x10\x14\x12\x10\n" +
 	"\fRESTORE_LOST\x10\x15\x12\x13\n" +
 	"\x0fRESTORE_REFUSED\x10\x16\x12\x11\n" +
-	"\rREGISTRY_FULL\x10\x17\"\xa2\x02\n" +
+	"\rREGISTRY_FULL\x10\x17\x12\x12\n" +
+	"\x0eACCESS_CHANGED\x10\x18\"\xa2\x02\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +

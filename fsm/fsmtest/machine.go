@@ -158,6 +158,9 @@ type Command struct {
 	Quota uint64
 	// Request is command.Header.Request.
 	Request []byte
+	// Token and TokenVersion are those of command.Header.
+	Token        string
+	TokenVersion uint64
 	// Stamp is the entry's cluster time; 0 = it has none.
 	Stamp int64
 }
@@ -176,7 +179,10 @@ func MustEncode(t testing.TB, c Command) []byte {
 	if err := command.Validate(c.Type, c.Message); err != nil {
 		t.Fatalf("validating %v: %v", c.Message, err)
 	}
-	b, err := command.Encode(&command.Header{IdempotencyKey: c.Key, Client: c.Client, Request: c.Request, RegistryQuota: command.QuotaFor(c.Type, c.Quota)}, c.Type, c.Message)
+	b, err := command.Encode(&command.Header{
+		IdempotencyKey: c.Key, Client: c.Client, Request: c.Request, RegistryQuota: command.QuotaFor(c.Type, c.Quota),
+		Token: c.Token, TokenVersion: c.TokenVersion,
+	}, c.Type, c.Message)
 	if err != nil {
 		t.Fatalf("encoding %v: %v", c.Message, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -133,12 +134,17 @@ func (p *proposer) step(m *command.Restore) error {
 	return nil
 }
 
-// abort removes the pieces. If it fails, removeLeftovers does it later.
+// abort removes the pieces. If it fails, removeLeftovers does it later. It does not depend on the
+// client's token, whose deletion may be the reason for it.
 func (p *proposer) abort() {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.ctx), 5*time.Second)
+	ctx, cancel := context.WithTimeout(acl.NewContext(context.WithoutCancel(p.ctx), nil), 5*time.Second)
 	defer cancel()
 	_, _ = p.apply(ctx, &command.Restore{Step: command.Restore_ABORT, Id: p.id})
 }
+
+// ErrAccessChanged means that nothing was restored, because the identity in the context
+// (acl.NewContext) has changed.
+var ErrAccessChanged = errors.New("the token or one of its policies has changed")
 
 // stepError makes an error of a result that is not OK.
 func stepError(res *command.Result) error {
@@ -149,6 +155,8 @@ func stepError(res *command.Result) error {
 		return fmt.Errorf("%w: another restore began meanwhile", status.ErrOverloaded)
 	case command.Result_RESTORE_REFUSED:
 		return fmt.Errorf("%w: its pieces did not arrive as they were sent", snapshot.ErrCorrupt)
+	case command.Result_ACCESS_CHANGED:
+		return ErrAccessChanged
 	case command.Result_RESTORING:
 		return fmt.Errorf("%w: a restore is being completed", status.ErrNotReady)
 	default:

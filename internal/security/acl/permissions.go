@@ -119,6 +119,16 @@ func (p *Permissions) Equal(q *Permissions) bool {
 	return p.plain == q.plain && slices.Equal(p.names[Keys], q.names[Keys]) && slices.Equal(p.names[Services], q.names[Services])
 }
 
+// KeepsLevels reports whether p allows all that q does on the resources without names.
+func (p *Permissions) KeepsLevels(q *Permissions) bool {
+	for r, level := range q.plain {
+		if p.plain[r] < level {
+			return false
+		}
+	}
+	return true
+}
+
 // Allows reports whether want is allowed on a resource without names.
 func (p *Permissions) Allows(r Resource, want Level) bool { return p.plain[r] >= want }
 

@@ -1,9 +1,11 @@
 package acl
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/binary"
 	"errors"
 	"strings"
 	"sync"
@@ -63,6 +65,31 @@ type Identity struct {
 	// Token is nil for a request without one.
 	Token *Token
 	*Permissions
+	// Version changes with the token's secret and with each of its policies; see [Version].
+	Version uint64
+}
+
+// Version returns the version of an identity. hash is that of its secret, and zero if it has no
+// token. policies is the sum of the modify indexes of its policies, which grows with every change.
+// Log entries contain the result, so the function is part of the log's format.
+func Version(hash [sha256.Size]byte, policies uint64) uint64 {
+	return binary.BigEndian.Uint64(hash[:]) + policies
+}
+
+type contextKey struct{}
+
+// NewContext returns a context whose commands are applied only while id is unchanged. With a nil id
+// they are applied unconditionally.
+func NewContext(ctx context.Context, id *Identity) context.Context {
+	return context.WithValue(ctx, contextKey{}, id)
+}
+
+// FromContext returns the token's id and the version of the identity in ctx; zero if it has none.
+func FromContext(ctx context.Context) (token string, version uint64) {
+	if id, _ := ctx.Value(contextKey{}).(*Identity); id != nil {
+		return id.ID(), id.Version
+	}
+	return "", 0
 }
 
 // ID returns the id of the token; "" = there is none.
@@ -101,7 +128,7 @@ func NewState(bootstrapped bool, policies []*Policy, tokens []*Token) *State {
 	for _, t := range tokens {
 		s.Tokens[t.ID], s.byHash[t.Hash] = t, t
 	}
-	s.anonymous = &Identity{Permissions: s.combine([]string{Anonymous})}
+	s.anonymous = &Identity{Permissions: s.combine([]string{Anonymous}), Version: s.version(&Token{Policies: []string{Anonymous}})}
 	if s.dns = s.anonymous; s.Policies[DNS] != nil {
 		s.dns = &Identity{Permissions: s.combine([]string{DNS})}
 	}
@@ -135,6 +162,29 @@ func (s *State) combine(policies []string) *Permissions {
 	}
 	known, _ := s.combined.LoadOrStore(key, Combine(rules...))
 	return known.(*Permissions)
+}
+
+func (s *State) version(t *Token) uint64 {
+	var sum uint64
+	for _, name := range t.Policies {
+		if p := s.Policies[name]; p != nil {
+			sum += p.ModifyIndex
+		}
+	}
+	return Version(t.Hash, sum)
+}
+
+// VersionOf returns the version and the expiry of a token, or with "" those of requests without
+// one. Unlike Of it does not combine policies, so it takes the same time whatever their size.
+func (s *State) VersionOf(id string) (version uint64, expires int64, found bool) {
+	if id == "" {
+		return s.anonymous.Version, 0, true
+	}
+	t := s.Tokens[id]
+	if t == nil {
+		return 0, 0, false
+	}
+	return s.version(t), t.Expires, true
 }
 
 // ErrUnknown means that no token has this secret, or that it has expired.
@@ -171,6 +221,6 @@ func (s *State) Of(t *Token) *Identity {
 	if id, ok := s.known.Load(t); ok {
 		return id.(*Identity)
 	}
-	id, _ := s.known.LoadOrStore(t, &Identity{Token: t, Permissions: s.combine(t.Policies)})
+	id, _ := s.known.LoadOrStore(t, &Identity{Token: t, Permissions: s.combine(t.Policies), Version: s.version(t)})
 	return id.(*Identity)
 }
