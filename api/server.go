@@ -97,8 +97,8 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 	return s
 }
 
-// Limit makes l accept at most Config.MaxConnections at a time. Beyond that, the connection that
-// has been silent the longest is closed. Call it once, and serve on the listener that it returns.
+// Limit makes l accept at most Config.MaxConnections at a time; see conns.Listener. Call it once,
+// and serve on the listener that it returns.
 func (s *Server) Limit(l net.Listener) net.Listener {
 	s.listener = conns.Limit(l, s.cfg.MaxConnections, s.memory)
 	return s.listener

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -439,6 +440,56 @@ func TestSlowConnection(t *testing.T) {
 	if n, err := conn.Read(make([]byte, 1)); n != 0 || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("%d bytes, %v", n, err)
 	}
+}
+
+// Busy connections of one address must not keep out those of another one.
+func TestOneAddressYieldsConnectionsToAnother(t *testing.T) {
+	t.Parallel()
+	r := start(t, dns.Config{})
+	// On a busy machine a connection may time out. The test then starts again.
+	testkit.Eventually(t, "a response to the other address", func() error {
+		var held []*wire.Conn
+		defer func() {
+			for _, conn := range held {
+				_ = conn.Close()
+			}
+		}()
+		ask := func(from net.IP) error {
+			client := &wire.Client{Net: "tcp", Dialer: &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}}
+			conn, err := client.Dial(r.addr)
+			if errors.Is(err, syscall.EADDRNOTAVAIL) {
+				t.Skipf("this system has no address %s", from)
+			}
+			if err != nil {
+				return err
+			}
+			held = append(held, conn)
+			return query(conn)
+		}
+		for range 128 {
+			if err := ask(net.IPv4(127, 0, 0, 66)); err != nil {
+				return err
+			}
+		}
+		if err := ask(net.IPv4(127, 0, 0, 1)); err != nil {
+			return err
+		}
+		if query(held[0]) == nil {
+			return errors.New("the oldest connection is still open")
+		}
+		for _, conn := range held[1:] {
+			if err := query(conn); err != nil {
+				return fmt.Errorf("more than one connection has ended: %w", err)
+			}
+		}
+		return nil
+	})
+}
+
+func query(conn *wire.Conn) error {
+	client := &wire.Client{Timeout: testkit.Timeout}
+	_, _, err := client.ExchangeWithConn(new(wire.Msg).SetQuestion("web.service.consul.", wire.TypeA), conn)
+	return err
 }
 
 func TestMetrics(t *testing.T) {

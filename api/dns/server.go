@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/fair"
 
 	wire "github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/net/netutil"
 )
 
 const (
@@ -72,7 +72,7 @@ func Start(cfg Config, discovery service.Discovery) (*Server, error) {
 	s.parts = []*wire.Server{
 		{PacketConn: packets, UDPSize: maxPacket, Handler: h},
 		{
-			Listener: netutil.LimitListener(listener, maxConnections), Handler: h,
+			Listener: fair.Limit(listener, maxConnections), Handler: h,
 			ReadTimeout: ioTimeout, WriteTimeout: ioTimeout, IdleTimeout: func() time.Duration { return idleTimeout },
 		},
 	}

@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"container/list"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -14,20 +13,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
-const (
-	// maxHandshakes bounds the connections whose handshake is not complete. Above it, the
-	// oldest one of the host with the most is closed. Nodes complete the handshake at once, so
-	// idle connections of other hosts cannot keep them out.
-	maxHandshakes = 128
-	// refusalLogInterval is the minimum interval between log messages about refused certificates,
-	// so that other hosts cannot flood the log.
-	refusalLogInterval = time.Minute
-)
+// maxHandshakes bounds the connections whose handshake is not complete; see package fair. Nodes
+// complete the handshake at once, so idle connections of other hosts cannot keep them out.
+const maxHandshakes = 128
 
 // WrapFunc adds a layer around a connection, below TLS. dialled is the address of an outgoing
 // connection, "" for an accepted one.
@@ -65,9 +58,7 @@ type Listener struct {
 
 	mu     sync.Mutex
 	conns  map[net.Conn]struct{}
-	silent list.List // of net.Conn: handshakes in progress, the oldest first
-	// refusalLogged is when a refused certificate was last logged.
-	refusalLogged mono.Instant
+	silent fair.Set[net.Conn] // handshakes in progress
 	// asked has the pending probes of SameNodeAt; true = this listener received the probe itself.
 	asked map[string]bool
 }
@@ -130,8 +121,8 @@ func (l *Listener) Close() error {
 	l.cancel()
 	err := l.ln.Close()
 	l.mu.Lock()
-	for e := l.silent.Front(); e != nil; e = e.Next() {
-		hangUp(e)
+	for conn := range l.silent.All() {
+		_ = conn.Close()
 	}
 	l.mu.Unlock()
 	l.DropConnections()
@@ -167,7 +158,8 @@ func (l *Listener) accept() {
 			continue
 		}
 		l.wg.Add(1)
-		go l.welcome(conn, l.expect(conn), false)
+		l.expect(conn)
+		go l.welcome(conn, false)
 	}
 }
 
@@ -184,60 +176,37 @@ func (l *Listener) Take(conn net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	go l.welcome(conn, l.expect(conn), true)
+	l.expect(conn)
+	go l.welcome(conn, true)
 }
 
 // expect registers a connection whose handshake starts, and closes another one if there are too
 // many.
-func (l *Listener) expect(conn net.Conn) *list.Element {
+func (l *Listener) expect(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx.Err() != nil {
 		_ = conn.Close()
 	}
-	if l.silent.Len() >= maxHandshakes {
-		e := l.crowd()
-		hangUp(e)
-		l.silent.Remove(e)
+	if displaced, ok := l.silent.Add(conn, maxHandshakes); ok {
+		_ = displaced.Close()
 	}
-	return l.silent.PushBack(conn)
 }
-
-// crowd returns the oldest handshake of the host that has the most.
-func (l *Listener) crowd() *list.Element {
-	oldest, count := make(map[string]*list.Element), make(map[string]int)
-	var most string
-	for e := l.silent.Front(); e != nil; e = e.Next() {
-		host, _, _ := net.SplitHostPort(e.Value.(net.Conn).RemoteAddr().String())
-		if oldest[host] == nil {
-			oldest[host] = e
-		}
-		if count[host]++; count[host] > count[most] {
-			most = host
-		}
-	}
-	return oldest[most]
-}
-
-// hangUp ends the handshake of a connection.
-func hangUp(e *list.Element) { _ = e.Value.(net.Conn).Close() }
 
 // introduced unregisters the connection of expect; false if it was closed because there were too
 // many.
-func (l *Listener) introduced(e *list.Element) bool {
+func (l *Listener) introduced(conn net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	before := l.silent.Len()
-	l.silent.Remove(e)
-	return l.silent.Len() < before
+	return l.silent.Remove(conn)
 }
 
 // welcome runs the handshake and then serves the connection or passes it to Accept. taken means
 // that the connection is from another port.
-func (l *Listener) welcome(raw net.Conn, e *list.Element, taken bool) {
+func (l *Listener) welcome(raw net.Conn, taken bool) {
 	defer l.wg.Done()
 	conn, h, err := l.handshake(raw, taken)
-	if !l.introduced(e) && err == nil {
+	if !l.introduced(raw) && err == nil {
 		err = net.ErrClosed
 	}
 	if err != nil {
@@ -268,13 +237,9 @@ func (l *Listener) welcome(raw net.Conn, e *list.Element, taken bool) {
 func (l *Listener) refused(from net.Addr, err error) {
 	level := hclog.Debug
 	var cert *tls.CertificateVerificationError
-	certified := errors.As(err, &cert) || errors.Is(err, nodetls.ErrUntrusted)
-	l.mu.Lock()
-	if _, before := l.refusalLogged.Since(); certified && (!before || l.refusalLogged.Longer(refusalLogInterval)) {
-		l.refusalLogged.Set(time.Now())
+	if errors.As(err, &cert) || errors.Is(err, nodetls.ErrUntrusted) {
 		level = hclog.Warn
 	}
-	l.mu.Unlock()
 	l.log.Log(level, "connection refused", "remote", from, "error", err)
 }
 

@@ -269,7 +269,8 @@ func (c *Conn) Close() error {
 		return c.Conn.Close()
 	}
 	c.l.mu.Lock()
-	c.l.forget(c)
+	c.l.open.Remove(c)
+	c.l.extra.Remove(c)
 	c.l.mu.Unlock()
 	c.claim.Release()
 	if c.secure && !c.served.Load() && c.CloseWrite() == nil {

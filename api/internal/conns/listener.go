@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 const (
@@ -17,26 +19,29 @@ const (
 	silenceGrace = time.Second
 	// firstRequestGrace replaces silenceGrace for a client that has not sent a request yet.
 	firstRequestGrace = 100 * time.Millisecond
+	// minorGrace replaces both for an address with at most a quarter of the connections of the
+	// largest one. Otherwise the largest could end every handshake over a slow network.
+	minorGrace = 5 * time.Second
 	// retry is the interval between searches for a silent client.
 	retry = 10 * time.Millisecond
 )
 
 // Listener limits the number of open connections. When the limit is reached, the connection that
 // has been silent for longest is closed. If none is silent, a few extra connections are accepted:
-// health checks on them are served at once, other requests when a slot is free. Any goroutine may
-// use a Listener.
+// health checks on them are served at once, other requests when they get a slot. Package fair
+// shares both kinds among addresses. Any goroutine may use a Listener.
 type Listener struct {
 	net.Listener
 	max, maxExtra int
 	memory        *Memory
 	sending       chan struct{} // a semaphore that limits concurrent large writes
 
-	mu    sync.Mutex
-	open  map[*Conn]struct{}
-	extra int // how many of open are extra
+	mu          sync.Mutex
+	open, extra fair.Set[*Conn] // with a slot, and without
 	// silent has connections to close, the longest silent first. When it is empty, it is filled by
 	// a new search.
-	silent []candidate
+	silent     []candidate
+	nextSearch time.Time // after a search that has found none
 }
 
 type candidate struct {
@@ -50,7 +55,6 @@ func Limit(l net.Listener, max int, memory *Memory) *Listener {
 	return &Listener{
 		Listener: l, max: max, maxExtra: max/16 + 4, memory: memory,
 		sending: make(chan struct{}, (runtime.GOMAXPROCS(0)+1)/2),
-		open:    make(map[*Conn]struct{}),
 	}
 }
 
@@ -61,64 +65,60 @@ func (l *Listener) Open() int {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.open)
+	return l.open.Len() + l.extra.Len()
 }
 
-// Accept returns the next connection, a *Conn.
+// Accept returns the next connection, a *Conn. It never waits for a slot: the connections of one
+// address would then fill the kernel's queue before all others.
 func (l *Listener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
 	c := newConn(l, nc)
-	for !l.add(c) {
-		time.Sleep(retry)
+	l.mu.Lock()
+	displaced, ok := l.add(c)
+	l.mu.Unlock()
+	if ok {
+		_ = displaced.Conn.Close()
 	}
 	return c, nil
 }
 
-// add counts a connection, as an extra one if the limit is reached. It returns false if there can
-// be no more.
-func (l *Listener) add(c *Conn) bool {
-	return l.withSlot(func(free bool) bool {
-		if !free && l.extra == l.maxExtra {
-			return false
-		}
-		if !free {
-			l.extra++
-			c.extra.Store(true)
-		}
-		l.open[c] = struct{}{}
-		return true
-	})
+// add counts a connection, as an extra one if it gets no slot. The caller holds mu, and closes the
+// displaced connection.
+func (l *Listener) add(c *Conn) (displaced *Conn, ok bool) {
+	if displaced = l.freeSilent(); l.open.Len() < l.max {
+		l.open.Add(c, l.max)
+		return displaced, displaced != nil
+	}
+	c.extra.Store(true)
+	return l.extra.Add(c, l.maxExtra)
 }
 
-// withSlot calls fn with mu held and returns its result. Its argument says whether a connection
-// slot is free. If necessary, it first closes the connection that has been silent for longest.
-func (l *Listener) withSlot(fn func(free bool) bool) bool {
-	var silent *Conn
+// promote tries to give a slot to an extra connection. It takes the slot of a busy connection only
+// from an address that keeps at least as many as that of c.
+func (l *Listener) promote(c *Conn) bool {
+	var displaced *Conn
 	l.mu.Lock()
-	for len(l.open)-l.extra >= l.max {
-		if silent = l.longestSilent(); silent == nil {
-			break
+	if l.extra.Has(c) {
+		if displaced = l.freeSilent(); l.open.Len() == l.max {
+			if oldest, most := l.open.Largest(); most > l.open.Count(c)+1 {
+				displaced = oldest
+				l.open.Remove(oldest)
+			}
 		}
-		l.forget(silent)
-		defer silent.Conn.Close()
+		if l.open.Len() < l.max {
+			l.extra.Remove(c)
+			l.open.Add(c, l.max)
+			c.extra.Store(false)
+		}
 	}
-	done := fn(len(l.open)-l.extra < l.max)
 	l.mu.Unlock()
-	return done
-}
-
-// forget no longer counts a connection. The caller holds mu.
-func (l *Listener) forget(c *Conn) {
-	if _, open := l.open[c]; !open {
-		return
+	if displaced != nil {
+		_ = displaced.Conn.Close()
 	}
-	delete(l.open, c)
-	if c.extra.Load() {
-		l.extra--
-	}
+	return !c.extra.Load()
 }
 
 // Admit implements Client. On an extra connection it waits for a free slot, until silent clients
@@ -130,13 +130,7 @@ func (c *Conn) Admit(ctx context.Context) bool {
 	look := time.NewTicker(retry)
 	defer look.Stop()
 	for end := time.Now().Add(2 * silenceGrace); ; {
-		if c.l.withSlot(func(free bool) bool {
-			if _, open := c.l.open[c]; free && open {
-				c.l.extra--
-				c.extra.Store(false)
-			}
-			return free
-		}) {
+		if c.l.promote(c) {
 			return true
 		}
 		select {
@@ -150,30 +144,39 @@ func (c *Conn) Admit(ctx context.Context) bool {
 	}
 }
 
-// longestSilent returns the connection that has been silent for longest; nil if none is silent.
-func (l *Listener) longestSilent() *Conn {
-	for searched := false; ; searched = true {
-		for len(l.silent) > 0 {
-			first := l.silent[0]
-			l.silent = l.silent[1:]
-			if _, open := l.open[first.conn]; open && first.conn.silent.Longer(first.silent-1) {
-				return first.conn
+// freeSilent frees a slot if none is free. It removes and returns the connection that has been
+// silent for longest; nil if a slot was free or none is silent. The caller holds mu.
+func (l *Listener) freeSilent() *Conn {
+	for l.open.Len() == l.max {
+		if len(l.silent) == 0 {
+			if time.Now().Before(l.nextSearch) {
+				return nil
+			}
+			if l.silent = l.search(); len(l.silent) == 0 {
+				l.nextSearch = time.Now().Add(retry)
+				return nil
 			}
 		}
-		if searched {
-			return nil
+		first := l.silent[0]
+		l.silent = l.silent[1:]
+		if first.conn.silent.Longer(first.silent-1) && l.open.Remove(first.conn) {
+			return first.conn
 		}
-		l.silent = l.search()
 	}
+	return nil
 }
 
 // search returns the connections that have been silent for longest. It finds several at a time, so
 // that many new connections do not each cost a search of all.
 func (l *Listener) search() []candidate {
 	var found []candidate
-	for c := range l.open {
+	_, most := l.open.Largest()
+	for c := range l.open.All() {
 		enough := silenceGrace
-		if !c.served.Load() {
+		switch {
+		case l.open.Count(c) <= most/4:
+			enough = minorGrace
+		case !c.served.Load():
 			enough = firstRequestGrace
 		}
 		if silent, _ := c.silent.Since(); silent > enough {

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Client is a network, or a token. Many tokens may come from one address, and one
@@ -16,18 +17,8 @@ type Client struct {
 	token   string
 }
 
-// Address returns the client at host:port: its IPv4 address, or the network of its IPv6 address,
-// because a host may use all addresses of the network.
-func Address(remote string) Client {
-	from, _ := netip.ParseAddrPort(remote)
-	addr := from.Addr().Unmap().WithZone("")
-	bits := 32
-	if addr.Is6() {
-		bits = 64
-	}
-	network, _ := addr.Prefix(bits)
-	return Client{network: network}
-}
+// Address returns the client at host:port; see fair.Address.
+func Address(remote string) Client { return Client{network: fair.Address(remote)} }
 
 // Token returns the client that uses the token with an id.
 func Token(id string) Client { return Client{token: id} }

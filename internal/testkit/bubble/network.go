@@ -2,6 +2,7 @@ package bubble
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -18,7 +19,10 @@ import (
 )
 
 // Network is a network in memory inside a bubble, and the real one outside.
-type Network struct{}
+type Network struct {
+	// From is the IPv4 address of the connections that it dials in a bubble; "" = 127.0.0.1.
+	From string
+}
 
 // All bubbles share the addresses. A port is used by one bubble only.
 var (
@@ -58,11 +62,11 @@ func (Network) Listen(network, addr string) (net.Listener, error) {
 }
 
 // DialContext is the method of net.Dialer.
-func (Network) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+func (n Network) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	if !Inside() {
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
-	from, to := address("127.0.0.1:0"), address(addr)
+	from, to := address(cmp.Or(n.From, "127.0.0.1")+":0"), address(addr)
 	if found, ok := listeners.Load(addr); ok {
 		l, up, down := found.(*listener), newStream(), newStream()
 		select {
