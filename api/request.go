@@ -207,9 +207,13 @@ func (r *Request) finish(begin time.Time) {
 	}
 }
 
+// maxLoggedPath is how many bytes of a path the log shows.
+const maxLoggedPath = 256
+
 // log returns a logger that names the request.
 func (r *Request) log() hclog.Logger {
-	return r.s.log.With("request_id", r.caller.RequestID, "method", r.r.Method, "path", r.r.URL.Path)
+	path := r.r.URL.Path
+	return r.s.log.With("request_id", r.caller.RequestID, "method", r.r.Method, "path", path[:min(len(path), maxLoggedPath)])
 }
 
 // audit records a write or a refusal in the audit log.

@@ -140,7 +140,8 @@ func (r *Request) fail(err error) {
 		panic(http.ErrAbortHandler)
 	}
 	f := r.FailureOf(err)
-	if f.Status == http.StatusInternalServerError && !errors.Is(err, errPanic) {
+	// Consul's API has the status 500 for some mistakes of the client.
+	if f.Status == http.StatusInternalServerError && f.Code != "bad_request" && !errors.Is(err, errPanic) {
 		r.log().Error("request failed", "error", err)
 	}
 	if f.RetryAfter > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/internal/loglimit"
 )
 
 const (
@@ -147,7 +148,7 @@ func (a *agent) reconfigure() {
 
 // newLogger writes to out, which is standard error.
 func newLogger(cfg config.Log, out io.Writer) hclog.Logger {
-	return hclog.New(&hclog.LoggerOptions{
+	return loglimit.New(hclog.LoggerOptions{
 		Name:       "konsul",
 		Level:      hclog.LevelFromString(cfg.Level),
 		Output:     out,

@@ -19,6 +19,7 @@ import (
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func TestNodeWithoutConfigurationKeepsItsData(t *testing.T) {
@@ -177,6 +178,17 @@ func TestJSONLogIsJSON(t *testing.T) {
 	for line := range strings.SplitSeq(strings.TrimSpace(n.stderr.String()), "\n") {
 		require.True(t, json.Valid([]byte(line)), line)
 	}
+}
+
+func TestTheLogOmitsRepeatedLines(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		log := newLogger(config.Log{Level: "info"}, &out)
+		for range 100 {
+			log.Named("peer").Warn("connection refused")
+		}
+		require.Equal(t, 20, strings.Count(out.String(), "\n"))
+	})
 }
 
 func TestHangupReadsTheLogLevelAgain(t *testing.T) {
