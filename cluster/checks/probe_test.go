@@ -253,13 +253,53 @@ func TestConfinedChecksRevealNothing(t *testing.T) {
 		check.Confined = true
 		require.Equal(t, "GET "+check.Target+": "+want, newProber().run(testkit.Context(t), check).output)
 	}
-	// The API of a node takes a request with Via for one from another machine.
-	check := &record.Check{Kind: record.Check_HTTP, Target: srv.URL, Headers: []*record.Header{{Name: "via"}}}
-	require.Contains(t, newProber().run(testkit.Context(t), check).output, "1.1 konsul-check")
 
 	// The name of a confined check has resolved to an address that it may not reach.
 	for _, addr := range []string{srv.Listener.Addr().String(), "169.254.169.254:80", "0.0.0.0:80"} {
 		_, err := newProber().dial(testkit.Context(t), &record.Check{Kind: record.Check_TCP, Target: "web.example:80", Confined: true}, addr)
 		require.ErrorIs(t, err, errConfined, addr)
 	}
+}
+
+// The API of a node takes a request with Via for one from another machine.
+func TestEveryRequestOfACheckHasVia(t *testing.T) {
+	seen := make(chan string, 10)
+	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(strings.Join(r.Header["Via"], ","), "konsul-check") {
+			seen <- r.URL.Path
+		} else {
+			seen <- "no Via"
+		}
+		if r.URL.Path == "/302" {
+			http.Redirect(w, r, "/307", http.StatusFound)
+		} else if r.URL.Path == "/307" {
+			http.Redirect(w, r, "/end", http.StatusTemporaryRedirect)
+		}
+	}))
+	srv.Config.Protocols = new(http.Protocols)
+	srv.Config.Protocols.SetHTTP1(true)
+	srv.Config.Protocols.SetUnencryptedHTTP2(true)
+	srv.Start()
+	defer srv.Close()
+	// The headers try to remove Via, and to make the body a second request.
+	headers := record.HeadersOf(map[string][]string{
+		"via": {""}, "Connection": {"keep-alive, Via"}, "content-length": {"0"}, "transfer-encoding": {"identity"},
+	})
+	const body = "POST /acl/bootstrap HTTP/1.1\r\nHost: localhost\r\n\r\n"
+	addr := srv.Listener.Addr().String()
+	for _, check := range []*record.Check{
+		{Kind: record.Check_TCP, Target: addr, Body: body},
+		{Kind: record.Check_HTTP, Target: srv.URL + "/302", Method: http.MethodPost, Headers: headers, Body: body},
+		{Kind: record.Check_HTTP, Target: srv.URL + "/get", Headers: []*record.Header{{Name: "Via"}}, Body: body},
+		{Kind: record.Check_GRPC, Target: addr},
+	} {
+		newProber().run(testkit.Context(t), check)
+	}
+	srv.Close()
+	close(seen)
+	var paths []string
+	for path := range seen {
+		paths = append(paths, path)
+	}
+	require.Equal(t, []string{"/302", "/307", "/end", "/get", healthMethod}, paths)
 }
