@@ -31,6 +31,8 @@ x-environment: &environment
   # The same list everywhere; it may include the node's own address.
   KONSUL_JOIN: konsul1:8500,konsul2:8500,konsul3:8500
   KONSUL_BOOTSTRAP_EXPECT: "3"
+  # Clients may use IP addresses, localhost and the names of these services. Add any other name:
+  # KONSUL_HTTP_ALLOWED_HOSTS: konsul.example.com
 
 services:
   # Generates the secret with which the nodes authenticate each other, at the first start, and exits.

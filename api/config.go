@@ -10,8 +10,8 @@ import (
 
 // Config configures a Server. Zero values mean the defaults.
 type Config struct {
-	// AllowedHosts has the host names that requests on a loopback address may use besides localhost
-	// and IP addresses; the comparison ignores case.
+	// AllowedHosts has the host names that requests without TLS may use besides those of isOwnName.
+	// "*.example.com" is every name in a domain, and "*" every name. The comparison ignores case.
 	AllowedHosts []string
 	// LocalProxy makes all callers count as remote, because a proxy on this machine forwards their
 	// requests. See service.Caller.Agent.
@@ -59,7 +59,7 @@ func (c Config) withDefaults() Config {
 	set(&c.ClientShare, 75)
 	hosts := make([]string, len(c.AllowedHosts))
 	for i, name := range c.AllowedHosts {
-		hosts[i] = strings.ToLower(name)
+		hosts[i] = strings.ToLower(strings.TrimSuffix(name, "."))
 	}
 	c.AllowedHosts = hosts
 	if c.Registerer == nil {

@@ -13,21 +13,18 @@ import (
 	"github.com/neogan74/konsul/api/service"
 )
 
-// checkHost refuses a request on a loopback address whose Host is not a name of this node. A web
-// page can give its own name the address 127.0.0.1 after it was loaded (DNS rebinding), and the
-// browser then lets it read a node that only serves its own machine. Over TLS this is impossible,
-// because the node's certificate does not have the page's name.
+// checkHost refuses a request whose Host is not a name of this node. A web page can give its own
+// name the node's address after it was loaded (DNS rebinding), and the browser then lets it use a
+// node that only its machine or its network reaches. Over TLS this is impossible, because the
+// node's certificate does not have the page's name. Load balancers send their probes with any name.
 func (s *Server) checkHost(r *http.Request) error {
-	if r.TLS != nil || s.isOwnName(r.Host) {
-		return nil
-	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if local == nil || !local.IP.IsLoopback() {
+	if r.TLS != nil || local == nil || s.isOwnName(r.Host, local.IP.IsLoopback()) || r.URL.Path == "/health/live" || r.URL.Path == "/health/ready" {
 		return nil
 	}
 	return &service.Error{
 		Code: "host_not_allowed",
-		Text: fmt.Sprintf("requests for the host %.100q are refused on a loopback address, because a web page could have sent them: use localhost or 127.0.0.1, or add the name to http.allowed_hosts", r.Host),
+		Text: fmt.Sprintf("requests for the host %.100q are refused, because a web page could have sent them: use the node's IP address, or add the name to http.allowed_hosts (KONSUL_HTTP_ALLOWED_HOSTS)", r.Host),
 	}
 }
 
@@ -42,9 +39,13 @@ func checkOrigin(r *http.Request) error {
 	return nil
 }
 
+// serviceDomains have the names of Kubernetes, of Docker and clouds, and of Consul. The public DNS
+// does not have them, so a page from the internet cannot have such a name.
+var serviceDomains = []string{"*.svc", "*.cluster.local", "*.internal", "*.consul"}
+
 // isOwnName reports whether host, with or without a port, is an IP address, localhost or an allowed
-// name.
-func (s *Server) isOwnName(host string) bool {
+// name. On other addresses than loopback it may also be the name of a service in a private network.
+func (s *Server) isOwnName(host string, loopback bool) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -53,7 +54,12 @@ func (s *Server) isOwnName(host string) bool {
 		return true
 	}
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
-	return name == "localhost" || strings.HasSuffix(name, ".localhost") || slices.Contains(s.cfg.AllowedHosts, name)
+	matches := func(pattern string) bool {
+		suffix, wildcard := strings.CutPrefix(pattern, "*")
+		return name == pattern || wildcard && strings.HasSuffix(name, suffix)
+	}
+	return name == "localhost" || matches("*.localhost") || slices.ContainsFunc(s.cfg.AllowedHosts, matches) ||
+		!loopback && (!strings.Contains(name, ".") || slices.ContainsFunc(serviceDomains, matches))
 }
 
 // fromThisMachine reports whether both ends of the connection are loopback addresses, and no proxy

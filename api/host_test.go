@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/neogan74/konsul/api"
@@ -23,7 +24,7 @@ func TestOnlyKnownHostsOnALoopbackAddress(t *testing.T) {
 		"evil.example": 403, "evil.example:8500": 403, "localhost.evil.example": 403, "127.0.0.1.evil.example": 403,
 		"node1.example.evil": 403, "xnode1.example": 403, "notlocalhost": 403, "evil.example:localhost": 403, "127.1": 403, "[evil]:1": 403,
 	} {
-		for _, path := range []string{"/", "/health/live", "/health", "/kv", "/metrics", "/nowhere"} {
+		for _, path := range []string{"/", "/health", "/kv", "/metrics", "/nowhere"} {
 			conn := raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n")
 			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 			if err != nil {
@@ -48,16 +49,33 @@ func TestOnlyKnownHostsOnALoopbackAddress(t *testing.T) {
 	}
 }
 
-// Requests on other addresses may use any host name, for example through a container's port.
-func TestAnyHostOnOtherAddresses(t *testing.T) {
-	s, _ := apitest.StartLocal(t)
-	for addr, want := range map[string]int{"172.18.0.2": 200, "127.0.0.1": 403, "::1": 403} {
-		r := httptest.NewRequest(http.MethodGet, "http://node.example/health/live", nil)
-		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(addr)}))
+// A container gets the requests for its published port on an address that is not loopback.
+func TestOnlyKnownHostsAndServiceNamesOnOtherAddresses(t *testing.T) {
+	t.Parallel()
+	node := apitest.NewLocal(t)
+	get := func(local, url string, allowed ...string) *httptest.ResponseRecorder {
+		r := httptest.NewRequest(http.MethodGet, url, nil)
+		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(local)}))
 		w := httptest.NewRecorder()
-		s.ServeHTTP(w, r)
-		if w.Code != want {
-			t.Errorf("on %s: status %d, want %d", addr, w.Code, want)
+		apitest.New(apitest.Config{HTTP: api.Config{AllowedHosts: allowed}}, node, nil).ServeHTTP(w, r)
+		return w
+	}
+	for url, want := range map[string]int{
+		"http://127.0.0.1:8501/kv": 200, "http://konsul1:8500/kv": 200, "http://konsul.shop.svc/kv": 200,
+		"http://konsul.shop.svc.cluster.local./kv": 200, "http://host.docker.internal/kv": 200, "http://a.b.lb.example/kv": 200,
+		"https://page.example/kv": 200, "http://page.example/health/live": 200, "http://page.example/health/ready": 200,
+		"http://page.example/kv": 403, "http://page.example./kv": 403, "http://page.example/health": 403,
+		"http://a.svc.example/kv": 403, "http://xlb.example/kv": 403, "http://printer.local/kv": 403,
+	} {
+		w := get("172.18.0.2", url, "*.LB.example")
+		if w.Code != want || want == 403 && !strings.Contains(w.Body.String(), "http.allowed_hosts") {
+			t.Errorf("%s: status %d, want %d: %s", url, w.Code, want, w.Body)
 		}
+	}
+	if w := get("::1", "http://konsul1/kv"); w.Code != 403 {
+		t.Errorf("a service's name on a loopback address: status %d", w.Code)
+	}
+	if w := get("172.18.0.2", "http://page.example/kv", "*"); w.Code != 200 {
+		t.Errorf("with every name allowed: status %d", w.Code)
 	}
 }

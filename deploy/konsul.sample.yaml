@@ -9,8 +9,8 @@ http:
   port: 8500
   # host:port under which others reach this API; empty = host and port. [KONSUL_HTTP_ADVERTISE_ADDR]
   advertise_addr: ""
-  # Host names, besides localhost and the names above, that requests may use on a loopback
-  # address: for a proxy on the same machine.                           [KONSUL_HTTP_ALLOWED_HOSTS]
+  # Further host names that requests without TLS may use, such as that of a load balancer.
+  # "*.example.com" is every name in a domain.                          [KONSUL_HTTP_ALLOWED_HOSTS]
   allowed_hosts: []
   # A proxy on this machine forwards requests: treat all callers as remote, so that their
   # registrations and sessions belong to the cluster, not to this node. [KONSUL_HTTP_LOCAL_PROXY]

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
@@ -76,10 +78,19 @@ func (n *node) advertisedAPI() string {
 	return n.localAPI()
 }
 
-// allowedHosts returns the host names of this API in the configuration.
+// allowedHosts returns the host names of this API in the configuration. Other nodes usually have
+// the same join addresses, and one of them may be a name for all nodes.
 func (n *node) allowedHosts() []string {
-	advertised, _, _ := net.SplitHostPort(n.cfg.HTTP.AdvertiseAddr)
-	return append([]string{n.cfg.HTTP.Host, advertised}, n.cfg.HTTP.AllowedHosts...)
+	names := append([]string{n.cfg.HTTP.Host}, n.cfg.HTTP.AllowedHosts...)
+	for _, addr := range append([]string{n.cfg.HTTP.AdvertiseAddr}, n.cfg.Raft.Join...) {
+		if !strings.Contains(addr, "://") {
+			addr = "//" + addr
+		}
+		if u, err := url.Parse(addr); err == nil {
+			names = append(names, u.Hostname())
+		}
+	}
+	return names
 }
 
 // localAPI returns the address of the API on this machine.

@@ -65,8 +65,8 @@ func (r *Result) checkHTTP(report sayFunc) {
 		report("http.client_rate", "must not be negative; 0 means no limit")
 	}
 	for _, name := range r.HTTP.AllowedHosts {
-		if !hostName.MatchString(name) {
-			report("http.allowed_hosts", "%q is not a host name; leave out the scheme and the port", name)
+		if name != "*" && !hostName.MatchString(strings.TrimPrefix(name, "*.")) {
+			report("http.allowed_hosts", "%q is not a host name, *.DOMAIN or *; leave out the scheme and the port", name)
 		}
 	}
 	if r.HTTP.AdvertiseAddr != "" {

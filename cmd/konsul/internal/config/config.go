@@ -80,8 +80,8 @@ type HTTP struct {
 	Host          string `koanf:"host" env:"KONSUL_HOST" alias:"host" doc:"address the API listens on"`
 	Port          int    `koanf:"port" env:"KONSUL_PORT" alias:"port" doc:"port the API listens on; 0 picks a free one"`
 	AdvertiseAddr string `koanf:"advertise_addr" env:"KONSUL_HTTP_ADVERTISE_ADDR" doc:"host:port under which others reach this API (default: from host and port)"`
-	// AllowedHosts are additional names; those in Host and AdvertiseAddr are always allowed.
-	AllowedHosts []string `koanf:"allowed_hosts" env:"KONSUL_HTTP_ALLOWED_HOSTS" doc:"additional host names that requests to a loopback address may use"`
+	// AllowedHosts are names besides those in Host, AdvertiseAddr and Raft.Join.
+	AllowedHosts []string `koanf:"allowed_hosts" env:"KONSUL_HTTP_ALLOWED_HOSTS" doc:"additional host names that requests without TLS may use, such as that of a load balancer"`
 	LocalProxy   bool     `koanf:"local_proxy" env:"KONSUL_HTTP_LOCAL_PROXY" doc:"a proxy on this machine forwards requests: treat all callers as remote, so that their registrations and sessions belong to the cluster and not to this node"`
 	ClientShare  int      `koanf:"client_share" env:"KONSUL_HTTP_CLIENT_SHARE" doc:"percent of the node's requests in progress, and of its watches, that one client address or one token may use"`
 	ClientRate   int      `koanf:"client_rate" env:"KONSUL_HTTP_CLIENT_RATE" doc:"requests per second that one client address or one token may send; 0 means no limit"`
