@@ -72,11 +72,14 @@ func decodeNamed(body []byte, v any) error {
 	d.UseNumber()
 	var parts any
 	err := d.Decode(&parts)
+	var named bytes.Buffer
 	if err == nil {
-		body, err = json.Marshal(canonical(parts, false))
+		e := json.NewEncoder(&named)
+		e.SetEscapeHTML(false) // an escape takes six bytes for one, in each further copy
+		err = e.Encode(canonical(parts, false))
 	}
 	if err == nil {
-		err = json.Unmarshal(body, v)
+		err = json.Unmarshal(named.Bytes(), v)
 	}
 	if err != nil {
 		return refuse("Request decode failed: %v", err)
