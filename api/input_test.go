@@ -58,7 +58,10 @@ func TestDecodedBodiesShareABudget(t *testing.T) {
 		node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
 			if writes.Add(1) == 1 {
 				close(entered)
-				<-resume
+				select {
+				case <-resume:
+				case <-t.Context().Done():
+				}
 			}
 			return l.Apply(ctx, command.Type_TYPE_TXN, m, key)
 		}}
