@@ -32,7 +32,7 @@ const (
 	// A step of a test takes some nanoseconds; see meter. A request may spend usualSteps, and
 	// stepsPerByte for each byte of its elements, in first attempts. maxSteps is for one element.
 	usualSteps, stepsPerByte, maxSteps = 1 << 18, 32, 1 << 24
-	// lookupSteps is the cost of one part of a selector, and keySteps that of each key of the map
+	// lookupSteps is the cost of one part of a selector, and keySteps that of each key or item
 	// that it searches.
 	lookupSteps, keySteps = 64, 8
 
@@ -49,10 +49,11 @@ type filter struct {
 	c          *call
 	expression *bexpr.Evaluator
 	regexps    int  // their size
-	loops      bool // the expression has any or all
+	looped     int  // the number of conditions inside any or all
 	optional   bool // a selector has an optionalPart
 	steps      int  // that are left for the current attempt
 	keys       int  // of the current element
+	longest    int  // the length of the longest list or map in the current evaluation
 	costly     bool // an element has needed a second attempt
 }
 
@@ -103,6 +104,7 @@ func (f *filter) parse(text string, steps uint64, regexps int) error {
 	if err != nil {
 		return refuse("Failed to create boolean expression evaluator: %.500v", err)
 	}
+	f.looped = 0
 	if f.regexps = regexps - f.spend(tree, regexps, false); f.regexps > regexps {
 		return errComplexFilter
 	}
@@ -135,10 +137,12 @@ func (f *filter) spend(tree any, left int, inLoop bool) int {
 		if inLoop {
 			return -1
 		}
-		f.loops = true
 		f.noteSelector(e.Selector)
 		return f.spend(e.Inner, left, true)
 	case *grammar.MatchExpression:
+		if inLoop {
+			f.looped++
+		}
 		f.noteSelector(e.Selector)
 		if e.Operator != grammar.MatchMatches && e.Operator != grammar.MatchNotMatches {
 			break
@@ -221,12 +225,12 @@ func (f *filter) test(element []byte) (takes bool, err error) {
 			takes, err = false, refuse("Invalid filter: an operator does not apply to the value of its selector")
 		}
 	}()
-	f.keys = len(v)
+	f.keys, f.longest = len(v), 0
 	takes, err = f.expression.Evaluate(v)
 	if checks, ok := v["Checks"].([]any); ok && err != nil { // Checks.Status is that of any one check
 		takes, err = false, nil
 		for i := 0; i < len(checks) && !takes && err == nil; i++ {
-			v["Checks"] = checks[i]
+			v["Checks"], f.longest = checks[i], 0
 			takes, err = f.expression.Evaluate(v)
 		}
 	}
@@ -243,19 +247,22 @@ func (f *filter) test(element []byte) (takes bool, err error) {
 // that an operator can take for the value, and ends the evaluation if they exceed f.steps.
 func (f *filter) meter(v reflect.Value) reflect.Value {
 	f.steps -= lookupSteps + keySteps*f.keys
+	n := 0
 	switch value := v.Interface().(type) {
 	case string:
 		f.steps -= len(value) * (1 + f.regexps)
 	case []any:
-		f.steps -= len(value) * lookupSteps
+		n = len(value)
 	case map[string]any:
-		f.steps -= len(value) * keySteps
-		if f.loops { // a loop gets the keys without a selector
+		if n = len(value); f.looped > 0 { // a loop gets the keys without a selector
 			for key := range value {
-				f.steps -= lookupSteps + len(key)*f.regexps
+				f.steps -= len(key) * f.regexps
 			}
 		}
 	}
+	// The conditions of a loop count in advance, because those that find no value do not get here.
+	f.steps -= n*keySteps + max(n-f.longest, 0)*f.looped*4*lookupSteps
+	f.longest = max(f.longest, n)
 	if f.steps < 0 {
 		return reflect.Value{}
 	}

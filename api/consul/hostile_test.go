@@ -158,12 +158,13 @@ func TestFiltersAreBounded(t *testing.T) {
 func TestTheTestOfAnElementIsBounded(t *testing.T) {
 	s, l := start(t)
 	join(t, l, false)
-	s.Put("/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Tags":[%s"b"],"Meta":{"m":%q},"Odd":[null]}`,
-		strings.Repeat(`"a",`, 200), strings.Repeat("a", 1000))).Want(200)
+	s.Put("/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Tags":[%s"b"],"Meta":{"m":%q}}`,
+		strings.Repeat(`"a",`, 1000), strings.Repeat("a", 1000))).Want(200)
 	target := func(filter string) string { return "/v1/catalog/service/web?filter=" + url.QueryEscape(filter) }
 	long := `ServiceMeta.m matches "` + strings.Repeat("b", 1000) + `"`
 	contains(t, s.Get(target(`any ServiceTags as t { `+long+` }`)).Want(400), "too complex")
-	contains(t, s.Get(target(`a in ServiceOdd`)).Want(400), "does not apply")
+	contains(t, s.Get(target(`any ServiceTags as t { `+strings.Repeat("Ports==1 or ", 70)+`t==c }`)).Want(400), "too complex")
+	contains(t, s.Get(target(`any ServiceTags as t { t == b }`)).Want(200), `"ServiceName":"web"`)
 	for _, blocking := range []string{"", "&index=1"} { // one match is costly, but allowed
 		contains(t, s.Get(target("not "+long)+blocking).Want(200), `"ServiceName":"web"`)
 	}
