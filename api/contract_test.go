@@ -133,6 +133,7 @@ func TestClusterErrors(t *testing.T) {
 	}{
 		{cluster.ErrUnknownMember, 404, "member_not_found"}, {cluster.ErrLastVoter, 409, "last_voter"},
 		{cluster.ErrWouldLoseQuorum, 409, "would_lose_quorum"}, {cluster.ErrNotVoter, 409, "not_voter"},
+		{cluster.ErrNotAdmitted, 409, "not_admitted"},
 		{cluster.ErrAddressInUse, 409, "address_in_use"}, {cluster.ErrMemberExists, 409, "member_exists"}, {cluster.ErrUnreachable, 400, "bad_request"},
 		{cluster.ErrTransferFailed, 503, "transfer_failed"}, {cluster.ErrNotFormed, 503, "not_formed"},
 		{raftstore.ErrWrongCluster, 409, "wrong_cluster"}, {raftstore.ErrNoLeader, 503, "no_leader"},

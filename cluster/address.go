@@ -27,7 +27,8 @@ func (m *Manager) freeAddress(ctx context.Context, other raftstore.Server, serve
 	}
 	if moved {
 		m.log.Info("the address of a member now belongs to another member; waiting for its new address", "member", other.ID, "address", other.Address)
-		if err := m.store.AddNonvoter(ctx, other.ID, unknownAddress(other.ID)); err != nil {
+		addr := unknownAddress(other.ID)
+		if err := m.audit("move", other.ID, addr, m.store.AddNonvoter(ctx, other.ID, addr)); err != nil {
 			return fmt.Errorf("freeing the address %s: %w", other.Address, err)
 		}
 		return nil
@@ -36,7 +37,7 @@ func (m *Manager) freeAddress(ctx context.Context, other raftstore.Server, serve
 		return fmt.Errorf("a different node responds at address %s of member %s, which cannot be removed: %w", other.Address, other.ID, err)
 	}
 	m.log.Warn("a new node has the address of a member; removing that member", "member", other.ID, "address", other.Address)
-	return m.remove(ctx, other)
+	return m.remove(ctx, "replace", other)
 }
 
 // unknownAddress returns a placeholder for a member whose new address is not known yet. Raft needs

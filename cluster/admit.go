@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -19,8 +21,9 @@ import (
 // new node starts without a vote and gets one when it has caught up, unless voter is false.
 // Repeating the call changes nothing.
 //
-// Errors: raftstore.ErrWrongCluster; ErrNotFormed; ErrMemberExists; ErrAddressInUse; ErrLastVoter
-// (voter false for the only voter); *InvalidError; and those of raftstore.Store.Apply.
+// Errors: raftstore.ErrWrongCluster; ErrNotFormed; ErrMemberExists; ErrNotAdmitted;
+// ErrAddressInUse; ErrLastVoter (voter false for the only voter); *InvalidError; and those of
+// raftstore.Store.Apply.
 func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if err := checkJoin(req); err != nil {
 		return JoinResponse{}, err
@@ -105,6 +108,10 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 		return m.confirmRemoved(ctx, req.NodeID)
 	case refused != nil:
 		return JoinResponse{}, refused
+	case m.bound && self == nil && req.Incarnation != "": // the request of a node, not of an operator
+		m.notices.log(hclog.Warn, "not admitted", "refused the join of a node that is not admitted", "node", req.NodeID, "address", req.Address)
+		return JoinResponse{}, fmt.Errorf("%w: to admit node %s, run `konsul cluster join ADDR` on its machine, with the API address of a member "+
+			"and a token with cluster: write", ErrNotAdmitted, req.NodeID)
 	}
 	if err := m.checkCopy(ctx, req, self); err != nil {
 		return JoinResponse{}, err
@@ -142,21 +149,30 @@ func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Se
 		return ErrLastVoter
 	}
 	rec := &command.MemberSet{Id: req.NodeID, RaftAddress: req.Address, ApiAddress: req.APIAddress, WantVoter: want, Incarnation: req.Incarnation}
-	if rec.Incarnation == "" {
+	if rec.Incarnation == "" && self != nil { // a new member does not inherit the directory of a former one
 		rec.Incarnation = m.directoryOf(req.NodeID, have)
 	}
-	if err := m.setMember(ctx, have, rec); err != nil {
+	err := m.setMember(ctx, have, rec)
+	if self != nil && req.Incarnation != "" && m.directoryOf(req.NodeID, have) == "" { // it was admitted in advance
+		err = m.audit("join", req.NodeID, req.Address, err)
+	}
+	if err != nil {
 		return err
 	}
 	if self == nil || self.Address != req.Address {
-		// For a member this only changes the address; a voter keeps its vote.
-		if err := m.store.AddNonvoter(ctx, req.NodeID, req.Address); err != nil {
+		event := "join"
+		if self != nil { // only the address changes; a voter keeps its vote
+			event = "move"
+		} else if req.Incarnation == "" {
+			event = "admit"
+		}
+		if err := m.audit(event, req.NodeID, req.Address, m.store.AddNonvoter(ctx, req.NodeID, req.Address)); err != nil {
 			return fmt.Errorf("adding node %s: %w", req.NodeID, err)
 		}
 		m.log.Info("node admitted", "node", req.NodeID, "address", req.Address, "new", self == nil, "voter", want)
 	}
 	if demote {
-		if err := m.store.Demote(ctx, req.NodeID); err != nil {
+		if err := m.audit("demote", req.NodeID, req.Address, m.store.Demote(ctx, req.NodeID)); err != nil {
 			return fmt.Errorf("removing the vote of node %s: %w", req.NodeID, err)
 		}
 	}

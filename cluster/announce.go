@@ -87,15 +87,29 @@ func (m *Manager) announceOverHTTP(ctx context.Context) {
 			m.logForeign(s)
 			continue
 		}
-		jctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
-		var resp JoinResponse
-		err := m.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true), &resp)
-		cancel()
-		m.handleResponse(ctx, resp, err)
-		if err == nil || m.store.Removed() {
+		if m.announceTo(ctx, s) || m.store.Removed() {
 			return
 		}
 	}
+}
+
+// announceTo sends the announcement through s, and reports whether a leader has accepted it. A
+// removed node may respond at s, so with bound ids only the response of a known member counts.
+func (m *Manager) announceTo(ctx context.Context, s foundNode) bool {
+	jctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
+	defer cancel()
+	var resp JoinResponse
+	var err error
+	if m.bound {
+		resp, err = call[JoinResponse](jctx, m, s.status.LeaderID, s.status.LeaderAddr, methodJoin, m.announcement(true))
+		if !m.isMember(s.status.LeaderID) {
+			return false
+		}
+	} else {
+		err = m.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true), &resp)
+	}
+	m.handleResponse(ctx, resp, err)
+	return err == nil
 }
 
 // knownAPIs returns the API addresses at which other members may be: the join addresses, those of

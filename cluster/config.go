@@ -37,6 +37,9 @@ type Config struct {
 	// HTTP carries discovery and joins; nil = a transport that trusts the system's authorities.
 	HTTP   http.RoundTripper
 	Logger hclog.Logger
+	// Audit, if set, is called on the leader with each change of membership. certain is false if
+	// its outcome is unknown.
+	Audit func(event, id, addr string, certain bool)
 	// Clock is the wall clock that this node reports to the others; nil = time.Now.
 	Clock func() time.Time
 }

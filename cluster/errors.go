@@ -26,6 +26,8 @@ var (
 	ErrAddressInUse = errors.New("address is used by another member")
 	// ErrMemberExists: a member has that id, and its data is in another directory.
 	ErrMemberExists = errors.New("a member with this id exists, and this is not its data directory")
+	// ErrNotAdmitted: the node has a certificate of its own, and no operator has added it.
+	ErrNotAdmitted = errors.New("the node is not admitted to the cluster")
 	// ErrUnreachable: no node responds at the address that this node should join.
 	ErrUnreachable = errors.New("no konsul node responds at this address")
 	// ErrNotFormed: the node that received the request is not part of a cluster yet.
@@ -61,6 +63,7 @@ var codes = []struct {
 	{"transfer_failed", ErrTransferFailed},
 	{"address_in_use", ErrAddressInUse},
 	{"member_exists", ErrMemberExists},
+	{"not_admitted", ErrNotAdmitted},
 	{"not_formed", ErrNotFormed},
 	{"not_ready", raftstore.ErrNotReady},
 }

@@ -17,8 +17,8 @@ import (
 )
 
 // Fault returns an error if this node must not serve requests even though Raft may work: it was
-// removed, it has diverged, its data directory is not the member's, or its join addresses lead to
-// another cluster.
+// removed, it has diverged, the cluster refuses its join, or its join addresses lead to another
+// cluster.
 func (m *Manager) Fault() error {
 	if err := m.store.Diverged(); err != nil {
 		return err
@@ -34,11 +34,11 @@ func (m *Manager) Fault() error {
 	return m.elsewhere
 }
 
-func (m *Manager) reportNewDirectory(err error) {
+func (m *Manager) reportRefusal(err error) {
 	m.faultMu.Lock()
 	m.lost = err
 	m.faultMu.Unlock()
-	m.notices.logEvery(m.time.alarm, hclog.Error, "new directory", "this node cannot enter the cluster", "error", err)
+	m.notices.logEvery(m.time.alarm, hclog.Error, "refused", "this node cannot enter the cluster", "error", err)
 }
 
 // nonNodeResponded reports whether a program other than a node responded to a request. If not, the
@@ -111,6 +111,6 @@ func (m *Manager) checkJoinAddresses(ctx context.Context) {
 // newDirectory reports that another data directory belongs to the member with this node's id.
 func (m *Manager) newDirectory(clusterID string) error {
 	err := newDirectory(m.cfg.NodeID, clusterID)
-	m.reportNewDirectory(err)
+	m.reportRefusal(err)
 	return err
 }

@@ -48,8 +48,8 @@ func (m *Manager) attempt(ctx context.Context) error {
 	} else {
 		m.notices.log(hclog.Info, "join", "waiting for a cluster", "join", m.cfg.Join)
 	}
-	if errors.Is(err, ErrMemberExists) {
-		m.reportNewDirectory(err)
+	if errors.Is(err, ErrMemberExists) || errors.Is(err, ErrNotAdmitted) {
+		m.reportRefusal(err)
 	} else if err != nil && ctx.Err() == nil {
 		m.notices.log(hclog.Warn, "join failed", "could not join yet, trying again", "error", err)
 	}
@@ -108,7 +108,7 @@ func (m *Manager) joinThrough(ctx context.Context, s foundNode) (JoinResponse, e
 // leader has reached it. It may be repeated. Errors: ErrWrongCluster if this node has the state of
 // another cluster; ErrNotFormed if the node at addr has no cluster; ErrUnreachable if there is no
 // node; raftstore.ErrRemoved if this node was removed; ErrMemberExists if the member with this
-// node's id has another data directory.
+// node's id has another data directory; ErrNotAdmitted.
 func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	var resp JoinResponse
 	if m.store.Removed() {

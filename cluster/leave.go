@@ -66,7 +66,7 @@ func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
 		}
 		return none{}, fmt.Errorf("leadership was transferred: %w", raftstore.ErrNotLeader) // the new leader removes this node
 	}
-	if err := m.remove(ctx, *server); err != nil {
+	if err := m.remove(ctx, "leave", *server); err != nil {
 		return none{}, err
 	}
 	m.log.Info("node removed", "node", server.ID, "address", server.Address)
@@ -75,9 +75,9 @@ func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
 }
 
 // remove removes a member from the configuration, and its record. If the latter fails,
-// reconcileLoop removes the record.
-func (m *Manager) remove(ctx context.Context, s raftstore.Server) error {
-	if err := m.store.RemoveServer(ctx, s.ID); err != nil {
+// reconcileLoop removes the record. event is for the audit log.
+func (m *Manager) remove(ctx context.Context, event string, s raftstore.Server) error {
+	if err := m.audit(event, s.ID, s.Address, m.store.RemoveServer(ctx, s.ID)); err != nil {
 		return fmt.Errorf("removing node %s: %w", s.ID, err)
 	}
 	return m.dropMember(ctx, s.ID)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -21,15 +22,14 @@ type caller interface {
 // Joined reports whether this node is in its cluster's configuration according to its local state,
 // and was not removed.
 func (m *Manager) Joined() bool {
-	if m.store.Removed() || !m.store.HasState() {
-		return false
-	}
+	return !m.store.Removed() && m.store.HasState() && m.isMember(m.cfg.NodeID)
+}
+
+// isMember reports whether this node's configuration has the node id.
+func (m *Manager) isMember(id string) bool {
 	servers, err := m.store.Servers()
-	if err != nil {
-		return false
-	}
-	self, _ := find(servers, m.cfg.NodeID, "")
-	return self != nil
+	self, _ := find(servers, id, "")
+	return err == nil && self != nil
 }
 
 // Removed says whether this node was removed from its cluster.
@@ -82,6 +82,15 @@ func (m *Manager) configuration() ([]raftstore.Server, map[string]*record.Member
 	}
 	records, err := m.members()
 	return servers, records, err
+}
+
+// audit reports a change of membership that has ended with err, unless it certainly had no effect.
+// It returns err.
+func (m *Manager) audit(event, id, addr string, err error) error {
+	if m.cfg.Audit != nil && (err == nil || errors.Is(err, raftstore.ErrOutcomeUnknown)) {
+		m.cfg.Audit(event, id, addr, err == nil)
+	}
+	return err
 }
 
 // setMember writes a member record if it differs from have. Leader only.

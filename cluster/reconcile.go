@@ -164,7 +164,7 @@ func (m *Manager) promote(ctx context.Context, p *promoter, servers []raftstore.
 		if steady[s.ID] < steadyRounds {
 			continue
 		}
-		if err := m.store.Promote(ctx, s.ID); err != nil {
+		if err := m.audit("promote", s.ID, s.Address, m.store.Promote(ctx, s.ID)); err != nil {
 			return fmt.Errorf("giving node %s a vote: %w", s.ID, err)
 		}
 		m.log.Info("node has caught up and is now a voter", "node", s.ID, "applied", info.Applied)

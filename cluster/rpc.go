@@ -53,23 +53,21 @@ const longestCall = 10 * time.Minute
 // register registers this package's methods for calls of other nodes.
 func (m *Manager) register(s *peer.Server) {
 	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) { return m.info(), nil }))
-	join := forItself(leading(m, m.joinHere), func(r JoinRequest) string { return r.NodeID })
-	s.Handle(methodJoin, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.joinHere)), join))
-	s.Handle(methodLeave, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.leaveHere)), m.refuse))
-	s.Handle(methodTransfer, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.transferHere)), m.refuse))
-	s.Handle(methodSnapshot, peer.Small(longestCall), m.ofMembers(handler(leading(m, m.snapshotHere)), m.refuse))
-	s.Handle(methodRemoved, peer.Small(longestCall), m.ofMembers(handler(m.removedHere), m.refuse))
+	checked := peer.Small(longestCall)
+	checked.Unguarded = true // ofMembers checks the caller
+	join := forItself(byNode(leading(m, m.joinHere)), func(r JoinRequest) string { return r.NodeID })
+	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.joinHere)), join))
+	s.Handle(methodLeave, checked, m.ofMembers(handler(leading(m, m.leaveHere)), m.refuse))
+	s.Handle(methodTransfer, checked, m.ofMembers(handler(leading(m, m.transferHere)), m.refuse))
+	s.Handle(methodSnapshot, checked, m.ofMembers(handler(leading(m, m.snapshotHere)), m.refuse))
+	s.Handle(methodRemoved, checked, m.ofMembers(handler(m.removedHere), m.refuse))
 }
 
 // ofMembers serves requests of members with one handler, and requests of other nodes with another
 // handler: a removed node still has its certificate.
 func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 	return func(ctx context.Context, from string, body []byte) ([]byte, error) {
-		servers, err := m.store.Servers()
-		if err != nil {
-			return json.Marshal(envelope{Error: toWire(err)})
-		}
-		if self, _ := find(servers, from, ""); self != nil {
+		if m.isMember(from) {
 			return members(ctx, from, body)
 		}
 		return others(ctx, from, body)
@@ -92,7 +90,17 @@ func (m *Manager) refuse(_ context.Context, from string, _ []byte) ([]byte, erro
 func (m *Manager) registerForming(s *peer.Server) {
 	s.HandleForming(methodVote, peer.Small(longestCall), forItself(m.agree, func(r BootstrapRequest) string { return r.From }))
 	s.HandleForming(methodStatus, peer.Small(longestCall), handler(func(context.Context, none) (Status, error) { return m.ownStatus(), nil }))
-	s.HandleForming(methodEnter, peer.Small(longestCall), forItself(m.Join, func(r JoinRequest) string { return r.NodeID }))
+	s.HandleForming(methodEnter, peer.Small(longestCall), forItself(byNode(m.Join), func(r JoinRequest) string { return r.NodeID }))
+}
+
+// byNode refuses a join without a directory id, which would count as the request of an operator.
+func byNode(join func(context.Context, JoinRequest) (JoinResponse, error)) func(context.Context, JoinRequest) (JoinResponse, error) {
+	return func(ctx context.Context, req JoinRequest) (JoinResponse, error) {
+		if req.Incarnation == "" {
+			return JoinResponse{}, &InvalidError{Field: "incarnation", Why: "is empty"}
+		}
+		return join(ctx, req)
+	}
 }
 
 // forItself makes a peer handler that refuses requests in the name of other nodes.

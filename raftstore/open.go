@@ -157,7 +157,8 @@ func (s *Store) connect() (raft.Transport, error) {
 	s.addr = ln.Addr().String()
 	s.trans = transport.New(transport.Options{
 		Listener: ln, Dialer: dialer, StallTimeout: s.cfg.StallTimeout, Log: s.logs, Acks: s.acks,
-		MayCampaign: s.mayCampaign, Joining: s.id.Joining, Admit: s.logMatch.admit, CheckSnapshot: s.checkReceived, Logger: s.log,
+		MayCampaign: s.mayCampaign, Joining: s.id.Joining, Stranger: s.removal.stranger,
+		Admit: s.logMatch.admit, CheckSnapshot: s.checkReceived, Logger: s.log,
 		Refused: func(reason string) { s.metrics.refused.WithLabelValues(reason).Inc() },
 	})
 	return s.trans, nil

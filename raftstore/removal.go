@@ -22,6 +22,8 @@ type removal struct {
 
 	// votes is set if this node is a voter in the configuration of its published state.
 	votes atomic.Bool
+	// named is the leader that a member has named in the current round of watch, or nil.
+	named atomic.Pointer[string]
 }
 
 // setRole records this node's role in a committed configuration.
@@ -78,6 +80,7 @@ func (r *removal) mark(removed bool) {
 func (r *removal) watch() {
 	interval := 4 * max(r.cfg.Election, r.cfg.Heartbeat)
 	check := func() {
+		r.named.Store(nil)
 		if leader, _, ok := r.Leader(); (!ok || leader == r.NodeID()) && !r.id.Removed() {
 			r.askOthers(interval)
 		}
@@ -95,7 +98,10 @@ func (r *removal) askOthers(timeout time.Duration) {
 			continue
 		}
 		wg.Go(func() {
-			_, err := r.client.Call(ctx, string(srv.ID), string(srv.Address), methodMember, nil)
+			leader, err := r.client.Call(ctx, string(srv.ID), string(srv.Address), methodMember, nil)
+			if len(leader) > 0 {
+				r.named.Store(new(string(leader)))
+			}
 			var remote *peer.Error
 			if errors.As(err, &remote) && errors.Is(status.Decode(remote), ErrNotMember) {
 				r.refused()

@@ -19,7 +19,7 @@ import (
 const (
 	methodApply     uint16 = 1  // an encoded command -> command.Result; leader
 	methodReadIndex uint16 = 2  // nothing -> indexResponse; leader
-	methodMember    uint16 = 3  // nothing -> nothing, or ErrNotMember; leader
+	methodMember    uint16 = 3  // nothing -> the leader's id, or ErrNotMember; any node
 	methodDisk      uint16 = 6  // nothing -> diskReport; any node
 	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
 
@@ -32,18 +32,21 @@ const longestCall = time.Minute
 
 // manyCallers is for requests that each read on a follower may send: tiny ones, thousands at a
 // time.
-var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, Time: longestCall}
+var manyCallers = peer.Bounds{Request: 256, Response: 256, InFlight: 64 << 20, Time: longestCall, Unguarded: true}
 
+// registerMethods registers this package's methods. The unguarded ones call serves, whose
+// ErrNotMember informs a node of its removal.
 func (s *Store) registerMethods() {
+	s.server.Guard = s.removal.guard
 	// The proposal queue bounds the requests in progress (maxInflightBytes), except on a leader
 	// that has to confirm its term first.
 	s.server.HandleBatch(methodApply, peer.Bounds{
-		Request: command.MaxEntryBytes, Response: peer.MaxBody, InFlight: maxInflightBytes, Time: longestCall,
+		Request: command.MaxEntryBytes, Response: peer.MaxBody, InFlight: maxInflightBytes, Time: longestCall, Unguarded: true,
 	}, s.handleApplies)
 	s.server.Handle(methodReadIndex, manyCallers, s.handleReadIndex)
 	s.server.Handle(methodAwaitLock, lockWaiters, s.handleAwaitLock)
 	s.server.Handle(methodCompare, peer.Small(longestCall), s.handleCompare)
-	s.server.Handle(methodMember, peer.Small(longestCall), s.handleMember)
+	s.server.Handle(methodMember, manyCallers, s.handleMember)
 	s.server.Handle(methodDisk, peer.Small(longestCall), s.guard.handleDisk)
 }
 
@@ -139,11 +142,15 @@ func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]b
 	return s.indexResponseFor(index).encode(), nil
 }
 
-// handleMember returns ErrNotMember to a node that is not a member. A follower responds, too: the
-// caller may not have the address of the leader.
+// handleMember returns the id of this node's leader to a member, and ErrNotMember to another node.
+// A follower responds, too: the caller may not have the address of the leader.
 func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte, error) {
 	err := s.serves(ctx, from)
-	if errors.Is(err, ErrNotLeader) && !s.isMember(from) && s.hasCurrentMembers(ctx) && !s.isMember(from) {
+	if err == nil || errors.Is(err, ErrNotLeader) && s.isMember(from) {
+		leader, _, _ := s.Leader()
+		return []byte(leader), nil
+	}
+	if errors.Is(err, ErrNotLeader) && s.hasCurrentMembers(ctx) && !s.isMember(from) {
 		err = fmt.Errorf("%w: %s", ErrNotMember, from)
 	}
 	return nil, status.Encode(err)

@@ -1458,7 +1458,7 @@ components:
         | 404 | member_not_found, token_not_found, policy_not_found |
         | 405 | method_not_allowed |
         | 409 | cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full |
-        | 409 | wrong_cluster, member_exists, address_in_use, removed, last_voter, would_lose_quorum, not_voter |
+        | 409 | wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter |
         | 409 | acl_bootstrapped, policy_in_use, wrong_state, already_running |
         | 410 | service_expired, compacted, reset |
         | 413 | too_large |
@@ -1474,7 +1474,7 @@ components:
         not_found, key_not_found, service_not_found, check_not_found, session_not_found,
         member_not_found, token_not_found, policy_not_found, method_not_allowed,
         cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full,
-        wrong_cluster, member_exists, address_in_use, removed, last_voter, would_lose_quorum, not_voter,
+        wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter,
         acl_bootstrapped, policy_in_use, wrong_state, already_running,
         service_expired, compacted, reset, too_large, unsupported_media_type, overloaded, client_gone,
         internal, permission, file_error,

@@ -100,8 +100,9 @@ func (c *Caller) changeCluster(ctx context.Context, change func(context.Context)
 }
 
 // Join adds a node to this cluster, or updates its addresses. It needs cluster: write. Errors:
-// wrong_cluster, member_exists, address_in_use, removed.
+// wrong_cluster, member_exists, not_admitted, address_in_use, removed.
 func (a *Admin) Join(ctx context.Context, c *Caller, in wire.JoinRequest) (res wire.JoinResult, err error) {
+	c.AddSubject([]byte(in.NodeID))
 	err = c.changeCluster(ctx, func(ctx context.Context) (err error) {
 		res, err = a.s.cluster.Join(ctx, in)
 		return joinError(err)

@@ -124,6 +124,7 @@ var sentinels = []struct {
 	{cluster.ErrNotVoter, "not_voter", 0},
 	{cluster.ErrAddressInUse, "address_in_use", 0},
 	{cluster.ErrMemberExists, "member_exists", 0},
+	{cluster.ErrNotAdmitted, "not_admitted", 0},
 	{cluster.ErrUnreachable, "bad_request", 0},
 	{cluster.ErrTransferFailed, "transfer_failed", retrySoon},
 	{cluster.ErrNotFormed, "not_formed", retrySoon},

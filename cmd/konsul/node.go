@@ -313,7 +313,7 @@ func (n *node) clusterConfig() cluster.Config {
 		NodeID: n.store.NodeID(), RaftAddr: n.store.Addr(), APIAddr: n.advertisedAPI(), DataDir: dataDir,
 		BootstrapExpect: n.cfg.Raft.BootstrapExpect, Join: n.cfg.Raft.Join, Secure: n.certs != nil, HTTP: n.nodeTransport(),
 		TLS: n.creds.peers != nil, Permissive: n.cfg.TLS.Peer.Mode == config.PeerPermissive,
-		Version: programVersion(), Logger: n.log,
+		Version: programVersion(), Logger: n.log, Audit: n.audit.Member,
 	}
 }
 

@@ -10,10 +10,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/security/nodetls"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // The cluster's secret is in its file, and nowhere else: not in what a node prints, sends, or
@@ -54,4 +58,36 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 		}
 		return err
 	}))
+}
+
+// With certificates of their own, only the command of an operator with a token adds a node.
+func TestAnOperatorAdmitsANodeWithItsOwnCertificate(t *testing.T) {
+	testkit.Costly(t)
+	t.Parallel()
+	ca, audit := certstest.New(t), filepath.Join(t.TempDir(), "audit")
+	args := func(id string, more ...string) []string {
+		pair, err := ca.Server([]string{id, nodetls.Name}, time.Hour)
+		require.NoError(t, err)
+		f := ca.Write(id, pair)
+		return append(more, "--raft-node-id="+id, "--data-dir="+t.TempDir(), "--acl-enabled",
+			"--tls-peer-cert-file="+f.Cert, "--tls-peer-key-file="+f.Key, "--tls-peer-ca-file="+ca.File)
+	}
+	member := start(t, nil, args("n1", "--audit-file="+audit)...)
+	token := firstToken(t, member)
+	n, started := launch(t, nil, args("n2", "--bootstrap-expect=0", "--join="+member.url)...)
+	join := []string{"cluster", "join", member.url, "--timeout=1m", "--http-addr", n.address(started)}
+	n.logs("to admit node n2")
+
+	code, _, stderr := command(t, nil, join...)
+	require.NotZero(t, code)
+	require.Contains(t, stderr, "token")
+	code, stdout, stderr := command(t, nil, append(join, "--token-file", token)...)
+	require.Zero(t, code, stderr)
+	require.Contains(t, stdout, "n2 has joined")
+	for _, want := range []string{`"route":"/cluster/join","what":["n2"],"status":200`, `"event":"admit","what":["n2"],"address":"127.`} {
+		testkit.Until(t, want+" in the audit log", func() bool {
+			b, _ := os.ReadFile(audit)
+			return strings.Contains(string(b), want)
+		})
+	}
 }

@@ -18,6 +18,8 @@ type Bounds struct {
 	InFlight int64
 	// Time bounds a request, whatever the caller's deadline is.
 	Time time.Duration
+	// Unguarded exempts the method from Server.Guard: its handler checks the caller.
+	Unguarded bool
 }
 
 // Small returns bounds for requests and responses of a few fields.

@@ -20,6 +20,10 @@ type Handler func(ctx context.Context, from string, body []byte) ([]byte, error)
 
 // Server holds the methods of this node.
 type Server struct {
+	// Guard, if set, refuses a caller by an error. It applies to all methods except those for
+	// forming and the Unguarded ones. It must not block. Set it before the server is used.
+	Guard func(from string) error
+
 	mu      sync.RWMutex
 	methods map[uint16]*method
 }
@@ -117,11 +121,9 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 				f.requestID = named.body
 			}
 			m := ss.srv.method(f.method, ss.kind)
-			switch {
-			case m == nil:
-				ss.fail(f.id, &Error{Code: CodeUnknownMethod, Text: fmt.Sprintf("unknown method %d", f.method)})
-			case len(f.body) > m.Request:
-				ss.fail(f.id, &Error{Code: CodeTooLarge, Text: fmt.Sprintf("request of %d bytes, but method %d accepts at most %d", len(f.body), f.method, m.Request)})
+			switch err := ss.check(f, m); {
+			case err != nil:
+				ss.fail(f.id, asError(err))
 			case m.batch != nil:
 				together.take(ctx, f, m)
 			default:
@@ -140,6 +142,19 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 			}})
 		}
 	}
+}
+
+// check refuses a request that must not reach a handler. m is nil for an unknown method.
+func (ss *session) check(f frame, m *method) error {
+	switch {
+	case m == nil:
+		return &Error{Code: CodeUnknownMethod, Text: fmt.Sprintf("unknown method %d", f.method)}
+	case len(f.body) > m.Request:
+		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("request of %d bytes, but method %d accepts at most %d", len(f.body), f.method, m.Request)}
+	case m.forming || m.Unguarded || ss.srv.Guard == nil:
+		return nil
+	}
+	return ss.srv.Guard(ss.from)
 }
 
 // begin starts a handler.

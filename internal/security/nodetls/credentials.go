@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,6 +83,12 @@ func (c *Credentials) Reload() (changed bool, err error) {
 func (c *Credentials) Check(nodeID string) error {
 	_, err := c.current.Load().config(nodeID)
 	return err
+}
+
+// BindsIDs reports whether a node can use no other id than that of its certificate. The holder of
+// the cluster's secret can use any id, and so can any caller in plain text. c may be nil.
+func (c *Credentials) BindsIDs() bool {
+	return c != nil && c.cfg.ClusterKey == "" && !c.cfg.Permissive
 }
 
 // material is the content of the files at one time.
@@ -193,10 +200,12 @@ func (m *material) check(chain []*x509.Certificate, use x509.ExtKeyUsage) error 
 	return namesNode(chain[0])
 }
 
-// namesNode rejects the certificates of clients.
+// namesNode rejects the certificates of clients. VerifyHostname would accept a wildcard.
 func namesNode(cert *x509.Certificate) error {
-	err := cert.VerifyHostname(Name)
-	if err == nil && cert.Subject.CommonName == "" {
+	var err error
+	if !slices.Contains(cert.DNSNames, Name) {
+		err = fmt.Errorf("it lacks the exact DNS name %s, which marks a node", Name)
+	} else if cert.Subject.CommonName == "" {
 		err = errors.New("its subject has no common name, which is the node's id")
 	}
 	if err != nil {

@@ -84,6 +84,7 @@ func TestCertificatesThatNoNodeMayHave(t *testing.T) {
 		want   string
 	}{
 		"of a client":             {func(c *x509.Certificate) { c.DNSNames = []string{"host.example"} }, Name},
+		"with a wildcard":         {func(c *x509.Certificate) { c.DNSNames = []string{"*.konsul"} }, Name},
 		"without an id":           {func(c *x509.Certificate) { c.Subject = pkix.Name{} }, "common name"},
 		"for servers only":        {func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, "key usage"},
 		"that has expired":        {func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }, "expired"},

@@ -52,8 +52,8 @@ func (t *Transport) refuse(reason string, from raft.ServerID, err error) error {
 // This node's configuration may be older than the leader's, so a node that is missing there may be
 // the new leader. A deposed leader loses its followers within an election timeout, and so a node
 // that has a leader can wait that long: it only accepts messages of members. Without a leader it
-// accepts messages of any node of the cluster. Requests for votes always pass: raft denies them to
-// nodes that are not members, without a change of its own state.
+// accepts messages of any node that is not a Stranger. Requests for votes always pass: raft denies
+// them to nodes that are not members, without a change of its own state.
 //
 // The only member of a cluster has missed no change of members. Another leader is one of the nodes
 // that a recovery has left out, and would overwrite the recovered state. This does not hold for a
@@ -74,7 +74,7 @@ func (t *Transport) checkSender(r Raft, from raft.ServerID, cmd any) error {
 	case *raft.TimeoutNowRequest: // of a leader that this node follows
 	default:
 		alone := len(servers) == 1 && string(servers[0].ID) == t.Dialer.Identity.NodeID() && !t.Joining()
-		if leader == "" && !alone {
+		if leader == "" && !alone && !t.Stranger(string(from)) {
 			return nil
 		}
 	}

@@ -49,6 +49,7 @@ func pair(t *testing.T, answer func(raft.RPC)) (*Transport, *fakeRaft, *Transpor
 		}
 		tr := New(Options{
 			Joining:  func() bool { return false },
+			Stranger: func(string) bool { return false },
 			Admit:    func(raft.ServerID, any) error { return nil },
 			Listener: ln, Dialer: &peer.Dialer{Network: bubble.Network{}, Identity: id}, StallTimeout: time.Minute, Log: log, Acks: NewAcks(),
 			MayCampaign:   func(bool) bool { return true },

@@ -204,7 +204,8 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 		Use:   "join ADDR",
 		Short: "Make a node join the cluster at ADDR",
 		Long: "Make the node at --http-addr join the cluster that has a node with the API address\n" +
-			"ADDR. Run it against the node that is to join; it must not have data of its own.",
+			"ADDR. Run it against the node that is to join; it must not have data of its own.\n" +
+			"If nodes have certificates of their own, the command also asks ADDR to admit the node.",
 		Example: "  konsul cluster join 10.0.0.1:8500 --http-addr 10.0.0.4:8500",
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -213,7 +214,7 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 					return f.done(cmd, map[string]any{"cluster_id": status.ClusterID, "node_id": status.NodeID, "leader_id": status.LeaderID},
 						fmt.Sprintf("%s is a member of the cluster %s already", status.NodeID, status.ClusterID))
 				}
-				joined, err := c.JoinTo(cmd.Context(), args[0])
+				joined, err := join(cmd.Context(), c, args[0])
 				if err != nil {
 					return err
 				}
@@ -225,6 +226,27 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
+}
+
+// join makes the node at --http-addr join through addr. If the cluster has to admit the node first,
+// join requests that with the operator's token.
+func join(ctx context.Context, c *client.Client, addr string) (client.JoinResult, error) {
+	joined, err := c.JoinTo(ctx, addr)
+	if e := (*client.Error)(nil); !errors.As(err, &e) || e.Code != "not_admitted" {
+		return joined, err
+	}
+	own, err := c.Status(ctx)
+	if err != nil {
+		return joined, err
+	}
+	there, err := c.Node(addr)
+	if err != nil {
+		return joined, err
+	}
+	if _, err := there.Join(ctx, client.JoinRequest{NodeID: own.NodeID, Address: own.Address, APIAddress: own.APIAddress}); err != nil {
+		return joined, fmt.Errorf("admitting node %s: %w", own.NodeID, err)
+	}
+	return c.JoinTo(ctx, addr)
 }
 
 // memberAlready reports whether the node at --http-addr belongs to the cluster of the node at addr.

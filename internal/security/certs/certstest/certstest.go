@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/security/certs"
+	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
 // Authority signs certificates for a test.
@@ -51,6 +52,17 @@ func must(t testing.TB) func(certs.Pair, error) certs.Pair {
 func (a *Authority) Node(name string) Files {
 	a.t.Helper()
 	return a.Write(name, must(a.t)(a.Server([]string{name}, time.Hour)))
+}
+
+// Peer returns the credentials with which the node id connects to other nodes.
+func (a *Authority) Peer(id string) *nodetls.Credentials {
+	a.t.Helper()
+	f := a.Write("peer-"+id, must(a.t)(a.Server([]string{id, nodetls.Name}, time.Hour)))
+	creds, err := nodetls.Open(nodetls.Config{Cert: f.Cert, Key: f.Key, CA: a.File})
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	return creds
 }
 
 // User creates a certificate for a client, which expires after age.

@@ -1,0 +1,42 @@
+package raftstore
+
+import (
+	"fmt"
+
+	"github.com/neogan74/konsul/raftstore/internal/status"
+)
+
+// BindsIDs reports whether each node can use only the id of its certificate.
+func (n *node) BindsIDs() bool { return n.cfg.TLS.BindsIDs() }
+
+// stranger reports whether this node has to refuse the node id, of which it knows only the
+// certificate. Raft must run.
+//
+// This node's configuration may be old, so it also accepts its leader, and a leader that a member
+// has named. A joiner accepts all nodes: all members of the old configurations that it receives may
+// be gone. Unless ids are bound to certificates, a refused node could use the id of a member.
+func (r *removal) stranger(id string) bool {
+	if !r.BindsIDs() || r.id.Joining() || r.isMember(id) {
+		return false
+	}
+	leader, _, _ := r.Leader()
+	named := r.named.Load()
+	return id != leader && (named == nil || id != *named)
+}
+
+// guard refuses the requests of strangers. Its error is not ErrNotMember, because this node's
+// configuration does not prove a removal.
+func (r *removal) guard(from string) error {
+	if !r.BindsIDs() {
+		return nil
+	}
+	select {
+	case <-r.up:
+	default: // the port is open before raft runs
+		return status.Encode(ErrNotReady)
+	}
+	if r.stranger(from) {
+		return status.Encode(fmt.Errorf("%w: node %s is not in the configuration of node %s", ErrNotReady, from, r.NodeID()))
+	}
+	return nil
+}
