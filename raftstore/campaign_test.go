@@ -20,7 +20,7 @@ func TestWhoMayCampaign(t *testing.T) {
 		"no space for new data":        {func(l *leadership) { l.disk.low.Store(true) }, false, true, true},
 		"no space for any command":     {func(l *leadership) { l.disk.out.Store(true) }, false, false, false},
 		"another process as this node": {func(l *leadership) { l.SetDuplicateID(true) }, false, false, false},
-		"removed":                      {func(l *leadership) { _ = l.MarkRemoved() }, false, false, false},
+		"removed":                      {func(l *leadership) { _ = l.id.SetRemoved(true) }, false, false, false},
 		"not open yet":                 {func(l *leadership) { l.up = make(chan struct{}) }, false, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
