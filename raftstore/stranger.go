@@ -16,12 +16,12 @@ func (n *node) BindsIDs() bool { return n.cfg.TLS.BindsIDs() }
 // has named. A joiner accepts all nodes: all members of the old configurations that it receives may
 // be gone. Unless ids are bound to certificates, a refused node could use the id of a member.
 func (r *removal) stranger(id string) bool {
-	if !r.BindsIDs() || r.id.Joining() || r.isMember(id) {
+	if !r.BindsIDs() {
 		return false
 	}
 	leader, _, _ := r.Leader()
 	named := r.named.Load()
-	return id != leader && (named == nil || id != *named)
+	return id != leader && !r.isMember(id) && (named == nil || id != *named) && !r.id.Joining()
 }
 
 // guard refuses the requests of strangers. Its error is not ErrNotMember, because this node's

@@ -49,6 +49,9 @@ func TestAStrangerChangesNothingOnANodeWithoutALeader(t *testing.T) {
 		ln, err := bubble.Network{}.Listen("tcp", bubble.Addr(t))
 		require.NoError(t, err)
 		dialer := &peer.Dialer{Network: bubble.Network{}, Identity: stranger{}, TLS: ca.Peer("out")}
+		conn, _, err := dialer.Dial(t.Context(), s.Addr(), peer.KindRaft)
+		require.NoError(t, err, "the handshake must succeed, or the test shows nothing")
+		conn.Close()
 		trans := raft.NewNetworkTransportWithLogger(stranger{ln, dialer}, 0, time.Minute, hclog.NewNullLogger())
 		defer trans.Close()
 		head := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("out"), Addr: []byte("out:1")}
@@ -60,17 +63,16 @@ func TestAStrangerChangesNothingOnANodeWithoutALeader(t *testing.T) {
 			Entries: []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogNoop}},
 		}
 		snapshot := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: term, LastLogIndex: last + 1, LastLogTerm: term}
+		vote := &raft.RequestVoteRequest{RPCHeader: head, Term: term, LastLogIndex: last, LastLogTerm: term}
 		for what, err := range map[string]error{
+			"a vote":      trans.RequestVote(id, addr, vote, &raft.RequestVoteResponse{}),
 			"an entry":    trans.AppendEntries(id, addr, entry, &raft.AppendEntriesResponse{}),
 			"a heartbeat": trans.AppendEntries(id, addr, &raft.AppendEntriesRequest{RPCHeader: head, Term: term}, &raft.AppendEntriesResponse{}),
 			"a snapshot":  trans.InstallSnapshot(id, addr, snapshot, &raft.InstallSnapshotResponse{}, strings.NewReader("")),
 			"TimeoutNow":  trans.TimeoutNow(id, addr, &raft.TimeoutNowRequest{RPCHeader: head}, &raft.TimeoutNowResponse{}),
 		} {
-			require.ErrorContains(t, err, "node out is not a member", what)
+			require.Error(t, err, what)
 		}
-		var vote raft.RequestVoteResponse
-		require.NoError(t, trans.RequestVote(id, addr, &raft.RequestVoteRequest{RPCHeader: head, Term: term, LastLogIndex: last, LastLogTerm: term}, &vote))
-		require.False(t, vote.Granted)
 		require.Less(t, s.Term(), term)
 		_, after := s.LastLog()
 		require.Equal(t, last, after)

@@ -18,6 +18,7 @@ func (t *Transport) accept() {
 			return
 		}
 		in := &accepted{Conn: conn, stall: t.StallTimeout, ended: make(chan struct{})}
+		in.check = func() error { return t.checkStranger(raft.ServerID(node)) }
 		t.wg.Go(func() { t.serve(in, raft.ServerID(node)) })
 	}
 }
@@ -84,7 +85,8 @@ func (*oneStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 type accepted struct {
 	net.Conn
 	stall time.Duration
-	begun bool // part of a message has arrived, and the response is not sent yet
+	check func() error // refuses the sender
+	begun bool         // part of a message has arrived, and the response is not sent yet
 	once  sync.Once
 	ended chan struct{} // closed by Close
 }
@@ -99,6 +101,12 @@ func (a *accepted) Read(b []byte) (int, error) {
 	n, err := a.Conn.Read(b)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = a.Close() // raft tries to read the rest
+	}
+	if n > 0 { // on every read: the sender may have been removed since the last one
+		if err := a.check(); err != nil {
+			_ = a.Close()
+			return 0, err
+		}
 	}
 	return n, err
 }

@@ -21,14 +21,26 @@ const (
 // Reasons are the labels with which refused messages are counted.
 var Reasons = []string{refusedSender, refusedTerm}
 
-// permit refuses a message that its sender may not send, and one with an impossible term. It waits
-// until raft runs.
-func (t *Transport) permit(from raft.ServerID, cmd any) error {
+// checkStranger refuses the bytes of a Stranger before they are decoded. It waits until raft runs.
+func (t *Transport) checkStranger(from raft.ServerID) error {
 	select {
 	case <-t.started:
 	case <-t.stop:
 		return raft.ErrTransportShutdown
 	}
+	if t.Stranger(string(from)) {
+		return t.refuse(refusedSender, from, notMember(from))
+	}
+	return nil
+}
+
+func notMember(id raft.ServerID) error {
+	return fmt.Errorf("refused: node %s is not a member, by this node's configuration", id)
+}
+
+// permit refuses a message that its sender may not send, and one with an impossible term. The
+// message has passed checkStranger, so raft runs.
+func (t *Transport) permit(from raft.ServerID, cmd any) error {
 	r := t.node.Load().raft
 	if err := t.checkSender(r, from, cmd); err != nil {
 		return t.refuse(refusedSender, from, err)
@@ -52,8 +64,8 @@ func (t *Transport) refuse(reason string, from raft.ServerID, err error) error {
 // This node's configuration may be older than the leader's, so a node that is missing there may be
 // the new leader. A deposed leader loses its followers within an election timeout, and so a node
 // that has a leader can wait that long: it only accepts messages of members. Without a leader it
-// accepts messages of any node that is not a Stranger. Requests for votes always pass: raft denies
-// them to nodes that are not members, without a change of its own state.
+// accepts messages of any node that has passed checkStranger. Requests for votes always pass: raft
+// denies them to nodes that are not members, without a change of its own state.
 //
 // The only member of a cluster has missed no change of members. Another leader is one of the nodes
 // that a recovery has left out, and would overwrite the recovered state. This does not hold for a
@@ -74,12 +86,12 @@ func (t *Transport) checkSender(r Raft, from raft.ServerID, cmd any) error {
 	case *raft.TimeoutNowRequest: // of a leader that this node follows
 	default:
 		alone := len(servers) == 1 && string(servers[0].ID) == t.Dialer.Identity.NodeID() && !t.Joining()
-		if leader == "" && !alone && !t.Stranger(string(from)) {
+		if leader == "" && !alone {
 			return nil
 		}
 	}
 	if len(servers) > 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == from }) {
-		return fmt.Errorf("refused: node %s is not a member, by this node's configuration", from)
+		return notMember(from)
 	}
 	return nil
 }

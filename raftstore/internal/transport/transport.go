@@ -33,7 +33,7 @@ type Options struct {
 	MayCampaign func(asked bool) bool
 	// Joining reports whether this node has joined its cluster and has not caught up yet.
 	Joining func() bool
-	// Stranger reports whether a node must not become this node's leader.
+	// Stranger reports whether all messages of a node are refused.
 	Stranger func(id string) bool
 	// Admit refuses a message of a permitted sender by an error.
 	Admit func(from raft.ServerID, cmd any) error
