@@ -149,8 +149,13 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 				for in := range v.All() {
 					r.Out = append(r.Out, in.Name+" "...)
 				}
-				r.Out = append(r.Out, make([]byte, padding.Load())...)
-				return r.Push()
+				for range padding.Load() >> 20 {
+					r.Out = append(r.Out, make([]byte, 1<<20)...)
+					if err := r.Push(); err != nil {
+						return err
+					}
+				}
+				return nil
 			})
 		}
 		s, root, web := withTokens(t, func(svc *service.Service) api.Surface {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/conns"
 	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // SmallSize is the size in bytes up to which a body or a response does not count for the memory
@@ -104,16 +103,6 @@ func (r *Request) take(claim *conns.Claim, n int) error {
 	return errNoMemory
 }
 
-// ReserveMore is Reserve for a request that may hold memory already. Only the first claim waits,
-// because requests that hold memory and wait for more would block each other.
-func (r *Request) ReserveMore(n int) error {
-	if r.claim.Held() == 0 {
-		return r.Reserve(n)
-	}
-	r.claim.Owe(int64(n))
-	return nil
-}
-
 func (r *Request) bodyError(err error) error {
 	if r.claim.Lost() || r.kept.Lost() {
 		return errSlowBody
@@ -135,43 +124,6 @@ func grow(b []byte, n int) []byte {
 // Unsupported returns the error for a body in a form that the endpoint does not read.
 func Unsupported(format string, args ...any) *service.Error {
 	return &service.Error{Code: "unsupported_media_type", Text: fmt.Sprintf(format, args...)}
-}
-
-// Value reads r.Key. If there is no memory for a large value, it waits without holding the value:
-// thousands of blocking reads may wake at once, and their clients may read slowly.
-func (r *Request) Value(v service.View) (*record.KV, error) {
-	kv, size, err := r.tryValue(v)
-	if kv != nil || err != nil {
-		return kv, err
-	}
-	if err := r.Reserve(size); err != nil {
-		return nil, err
-	}
-	defer r.readTurn()()
-	return v.KV(r.Key)
-}
-
-// readTurn limits the number of woken blocking reads that read from the engine at the same time,
-// because each has its value in memory before it can claim memory for it.
-func (r *Request) readTurn() (done func()) {
-	if r.waited == 0 {
-		return func() {}
-	}
-	r.claim.WaitLast()
-	r.s.woken <- struct{}{}
-	return func() { <-r.s.woken }
-}
-
-// tryValue returns only the size of the value if there is no memory for it.
-func (r *Request) tryValue(v service.View) (kv *record.KV, size int, err error) {
-	defer r.readTurn()()
-	if kv, err = v.KV(r.Key); err != nil {
-		return nil, 0, err
-	}
-	if size = len(kv.Value); size > SmallSize && !r.claim.TryTake(int64(size)) {
-		return nil, size, nil
-	}
-	return kv, size, nil
 }
 
 // bodyTimeout bounds the wait for the next bytes of a long body.

@@ -195,10 +195,10 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 
 func TestSlowReadersShareABudget(t *testing.T) {
 	t.Parallel()
-	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}})
+	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}, Service: service.Config{ReadTimeout: testkit.Timeout}})
 	large := strings.Repeat("v", 512<<10)
 	s.Put("/kv/large", large).Want(200)
-	for i := range 30 {
+	for i := range 6 { // twice as many as the budget serves
 		raw(t, s, "GET /kv/large?raw="+fmt.Sprint(i%2 == 0)+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	}
 	if got := s.Get("/kv/large?raw=true").Want(200); len(got.Body) != len(large) {

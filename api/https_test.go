@@ -31,13 +31,18 @@ type secureServer struct {
 
 func secure(t *testing.T, cfg apitest.Config) *secureServer {
 	t.Helper()
+	return secureNode(t, cfg, apitest.NewLocal(t))
+}
+
+func secureNode(t *testing.T, cfg apitest.Config, local *apitest.Local) *secureServer {
+	t.Helper()
 	ca := certstest.New(t)
 	node := ca.Node("node")
 	pair, err := tls.LoadX509KeyPair(node.Cert, node.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := apitest.New(cfg, apitest.NewLocal(t), &apitest.Cluster{})
+	s := apitest.New(cfg, local, &apitest.Cluster{})
 	server := s.HTTPServer()
 	server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
 	l := bubble.Listen(t)

@@ -149,7 +149,7 @@ func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 		ctx, leave := context.WithCancel(r.Context())
 		defer leave()
 		n := 0
-		_, err := svc.KV.List(ctx, r.Caller(), service.ReadOptions{}, service.ListOptions{}, func([]byte, *record.KV) error {
+		_, err := svc.KV.List(ctx, r.Caller(), service.ReadOptions{}, service.ListOptions{Values: true}, func([]byte, *record.KV) error {
 			n++
 			leave()
 			return nil
@@ -157,7 +157,9 @@ func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 		visited <- n
 		return err
 	})})
-	s.Post("/batch/set", `{"items":{"a":"","b":"","c":""}}`).Want(200)
+	for _, key := range []string{"a", "b", "c"} { // a list scans 64 KiB before it visits
+		s.Put("/kv/"+key, strings.Repeat("v", 64<<10)).Want(200)
+	}
 	require.NotEqual(t, 200, s.Get("/test/it").Status)
 	require.Equal(t, 1, <-visited)
 }

@@ -30,23 +30,44 @@ func (o *origin) Client() string { return limit.Address(o.r.RemoteAddr).String()
 
 func (o *origin) Admit() error { return (*Request)(o).admit() }
 
-func (o *origin) Reserve(n int) error { return (*Request)(o).Reserve(n) }
+func (o *origin) Expect(n int) error { return (*Request)(o).Expect(n) }
+
+func (o *origin) Hold(n int) { (*Request)(o).Hold(n) }
+
+// TakeTurn bounds the memory of the responses that are being built, which the budget does not have
+// yet. A write gets no turn, because it waits for Raft.
+func (o *origin) TakeTurn() error {
+	if o.turn || o.route.action.Writes || o.route.Exempt {
+		return nil
+	}
+	select {
+	case o.s.turns <- struct{}{}:
+		o.turn = true
+		return nil
+	case <-o.r.Context().Done():
+		return service.ErrClientGone
+	}
+}
+
+func (o *origin) EndTurn() { (*Request)(o).endTurn() }
 
 func (o *origin) ExtendDeadlines(d time.Duration) { (*Request)(o).ExtendDeadlines(d) }
 
-// EnterWaiting counts the request for MaxWaiting instead of MaxInFlight. While it waits it only
-// takes a connection and little memory.
+// EnterWaiting counts the request for MaxWaiting instead of MaxInFlight, until its response is
+// sent. While it waits it only takes a connection and little memory.
 func (o *origin) EnterWaiting() (leave func(), err error) {
 	r := (*Request)(o)
 	if r.s.service.Draining() {
 		return nil, service.ErrDraining
 	}
-	done, err := r.s.limits.Wait(limit.Address(r.r.RemoteAddr), r.token())
-	if err != nil {
-		return nil, err
+	if r.waiting == nil {
+		if r.waiting, err = r.s.limits.Wait(limit.Address(r.r.RemoteAddr), r.token()); err != nil {
+			return nil, err
+		}
 	}
 	r.release()
-	return r.untimed(done), nil
+	r.endTurn()
+	return r.untimed(func() {}), nil
 }
 
 func (o *origin) TakeSlot(j service.Job) (leave func(), err error) {

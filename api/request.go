@@ -47,6 +47,7 @@ type Request struct {
 	waited  time.Duration // not spent on work
 
 	counted limit.Counted
+	waiting func() // ends the count for MaxWaiting; nil = it does not count
 	slot    *limit.Slot
 	conn    conns.Client
 	claim   *conns.Claim // the memory for body and response
@@ -56,8 +57,7 @@ type Request struct {
 
 	// encodeLimit is not 0 while Push collects a response for Respond instead of sending it.
 	encodeLimit int
-	// streaming is the result that Respond streams.
-	streaming *service.Result
+	output
 }
 
 // HTTP returns the request as it arrived. Read the body with ReadBody or LongBody.
@@ -135,7 +135,7 @@ func (r *Request) serve() error {
 			return err
 		}
 	}
-	return r.route.Serve(r)
+	return r.respond()
 }
 
 func (r *Request) authorize() error {
@@ -189,12 +189,20 @@ var errPanic = errors.New("handler panicked")
 // finish is deferred. It recovers from a panic, and records the request.
 func (r *Request) finish(begin time.Time) {
 	p := recover()
+	r.endTurn()
 	if p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a panic value, compared as net/http does
 		r.log().Error("request panicked", "panic", p, "stack", string(debug.Stack()))
-		if r.status == 0 {
+		if r.status == 0 && !r.broken {
 			r.fail(errPanic)
 			p = nil
 		}
+	}
+	if r.sent != nil {
+		r.sent()
+	}
+	incomplete := p != nil || r.broken
+	if r.waiting != nil {
+		r.waiting()
 	}
 	r.release()
 	took := time.Since(begin) - r.waited
@@ -202,8 +210,8 @@ func (r *Request) finish(begin time.Time) {
 	r.s.metrics.traffic.observe(&r.route.action, took)
 	r.audit(begin)
 	r.recycle()
-	if p != nil {
-		panic(http.ErrAbortHandler) // the response is incomplete, so the connection must end
+	if incomplete {
+		panic(http.ErrAbortHandler) // the client must not take a part for the complete response
 	}
 }
 

@@ -3,7 +3,6 @@ package api
 import (
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/neogan74/konsul/api/service"
@@ -37,9 +36,10 @@ func (r *Request) Respond(q service.Query, describe func(index uint64), encode f
 		describe(res.Index)
 	}
 	if res.Body != nil {
-		return r.sendShared(res.Body)
+		r.send(http.StatusOK, JSON, res.Body) // the service accounts for its memory
+		return nil
 	}
-	r.Out, r.streaming = r.Out[:0], res
+	r.Out = r.Out[:0]
 	if err := encode(res.Catalog); err != nil {
 		return err
 	}
@@ -47,30 +47,11 @@ func (r *Request) Respond(q service.Query, describe func(index uint64), encode f
 	return r.End()
 }
 
-// Aside runs slow work for the function encode of Respond, while other blocking queries have its
-// turn. A response that needs such work is not shared.
+// Aside runs slow work for the function encode of Respond, while another request has its turn. A
+// response that needs such work is not shared.
 func (r *Request) Aside(work func() error) error {
-	switch {
-	case r.encodeLimit > 0:
+	if r.encodeLimit > 0 {
 		return service.ErrTooLargeToShare
-	case r.streaming != nil:
-		return r.streaming.Write(r.Context(), work)
 	}
-	return work()
-}
-
-// sharedChunk is the size of one write of a shared response, in bytes. It needs no buffer, so it is
-// larger than ChunkSize.
-const sharedChunk = 256 << 10
-
-// sendShared sends JSON whose memory the service accounts for.
-func (r *Request) sendShared(body []byte) error {
-	r.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
-	r.Begin(http.StatusOK, JSON)
-	for part := range slices.Chunk(body, sharedChunk) {
-		if _, err := r.Write(part); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.withoutTurn(work)
 }

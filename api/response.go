@@ -1,11 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -32,30 +33,71 @@ const ChunkSize = 32 << 10
 // Header returns the header of the response.
 func (r *Request) Header() http.Header { return r.w.Header() }
 
-// Send sends a complete response. It returns nil: no client could get an error of the connection.
+// Send sends a complete response. The only error is a lack of memory, which the handler must
+// return.
 func (r *Request) Send(status int, t ContentType, body []byte) error {
+	if len(body) > SmallSize {
+		if err := r.charge(len(body)); err != nil {
+			return err
+		}
+	}
+	r.send(status, t, body)
+	return nil
+}
+
+// send is Send for a body that is charged already.
+func (r *Request) send(status int, t ContentType, body []byte) {
 	if len(body) > 1024 { // net/http counts the small ones itself
 		r.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	}
 	r.Begin(status, t)
-	_, _ = r.w.Write(body)
-	return nil
+	if r.endTurn(); len(body) <= SmallSize {
+		_, _ = r.w.Write(body)
+		return
+	}
+	for part := range slices.Chunk(body, largeResponse) {
+		if _, err := r.write(part); err != nil {
+			return
+		}
+	}
 }
 
 // SendJSON sends r.Out as the complete response.
 func (r *Request) SendJSON(status int) error {
 	r.Out = append(r.Out, '\n')
-	if len(r.Out) > SmallSize {
-		r.claim.Owe(int64(len(r.Out)))
-	}
 	return r.Send(status, JSON, r.Out)
 }
 
-// Delegate lets h write the response, which counts as status 200.
+// Delegate sends the response of h. One such handler runs at a time, and it does not wait for the
+// client, because the budget does not know its memory.
 func (r *Request) Delegate(h http.Handler) error {
-	r.status = http.StatusOK
-	h.ServeHTTP(r.w, r.r)
-	return nil
+	w := &collector{r: r, status: http.StatusOK}
+	func() {
+		r.s.delegating.Lock()
+		defer r.s.delegating.Unlock()
+		if r.Context().Err() == nil {
+			h.ServeHTTP(w, r.r)
+		}
+	}()
+	err := r.Send(w.status, r.Header()["Content-Type"], r.Out)
+	if err != nil {
+		r.Header().Del("Content-Encoding")
+	}
+	return err
+}
+
+// collector is an http.ResponseWriter that appends to Request.Out.
+type collector struct {
+	r      *Request
+	status int
+}
+
+func (c *collector) Header() http.Header    { return c.r.Header() }
+func (c *collector) WriteHeader(status int) { c.status = status }
+
+func (c *collector) Write(b []byte) (int, error) {
+	c.r.Out = append(c.r.Out, b...)
+	return len(b), nil
 }
 
 // Begin sends the header of a response, with the caller's position.
@@ -69,15 +111,14 @@ func (r *Request) Begin(status int, t ContentType) {
 	r.w.WriteHeader(status)
 }
 
-// Write sends a part of the body. Every write has its own deadline: a client that reads slowly is
-// served, and one that does not read is disconnected. Errors wrap service.ErrClientGone.
+// Write sends a part of the body after Begin. It does not charge b, which must be shared or belong
+// to a job. If the client is gone, the error wraps service.ErrClientGone.
 func (r *Request) Write(b []byte) (int, error) {
-	_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(r.s.cfg.SendTimeout))
-	n, err := r.w.Write(b)
-	if err != nil {
-		return n, fmt.Errorf("%w: %w", service.ErrClientGone, err)
+	if err := r.charge(len(r.Out)); err != nil {
+		r.broken = true
+		return 0, err
 	}
-	return n, nil
+	return r.write(b)
 }
 
 // WriteOut writes r.Out and empties it.
@@ -87,16 +128,25 @@ func (r *Request) WriteOut() error {
 	return err
 }
 
-// Flush empties the buffers of net/http, with the deadline of a Write.
+// Flush sends all of a stream that then becomes idle, and releases its memory.
 func (r *Request) Flush() error {
-	rc := http.NewResponseController(r.w)
-	_ = rc.SetWriteDeadline(time.Now().Add(r.s.cfg.SendTimeout))
-	return rc.Flush()
+	if err := r.WriteOut(); err != nil {
+		return err
+	}
+	if cap(r.Out) > 1024 {
+		r.Out = nil
+	}
+	r.held, r.charged = 0, 0
+	r.claim.Release()
+	return http.NewResponseController(r.w).Flush()
 }
 
 // Push writes the JSON in r.Out when it is large enough. The header goes out with the first part,
 // so that an earlier error gets its own status, and a small response a Content-Length.
-func (r *Request) Push() error {
+func (r *Request) Push() error { return r.PushAs(http.StatusOK, JSON) }
+
+// PushAs is Push for any status and type.
+func (r *Request) PushAs(status int, t ContentType) error {
 	if r.encodeLimit > 0 && len(r.Out) > r.encodeLimit {
 		return service.ErrTooLargeToShare
 	}
@@ -104,21 +154,25 @@ func (r *Request) Push() error {
 		return nil
 	}
 	if r.status == 0 {
-		r.claim.Owe(ChunkSize)
-		r.Begin(http.StatusOK, JSON)
+		if err := r.charge(max(len(r.Out), 2*ChunkSize)); err != nil { // later parts vary in size
+			return err
+		}
+		r.Begin(status, t)
 	}
-	if r.streaming != nil {
-		return r.streaming.Write(r.Context(), r.WriteOut)
-	}
-	return r.WriteOut()
+	return r.withoutTurn(r.WriteOut)
 }
 
 // End sends the rest of the JSON after Push.
 func (r *Request) End() error {
-	if r.status == 0 {
-		return r.SendJSON(http.StatusOK)
-	}
 	r.Out = append(r.Out, '\n')
+	return r.EndAs(http.StatusOK, JSON)
+}
+
+// EndAs sends the rest after PushAs.
+func (r *Request) EndAs(status int, t ContentType) error {
+	if r.status == 0 {
+		return r.Send(status, t, r.Out)
+	}
 	return r.WriteOut()
 }
 
@@ -133,10 +187,11 @@ func (r *Request) ExtendDeadlines(d time.Duration) {
 // fail responds with an error. If a response has begun it closes the connection, so that the client
 // does not take a part for the complete response.
 func (r *Request) fail(err error) {
-	if r.status != 0 {
-		if !errors.Is(err, service.ErrClientGone) {
+	if r.status != 0 || r.broken {
+		if !r.broken && !errors.Is(err, service.ErrClientGone) {
 			r.log().Warn("response cut short", "error", err)
 		}
+		r.status = cmp.Or(r.status, statusClientGone)
 		panic(http.ErrAbortHandler)
 	}
 	f := r.FailureOf(err)
@@ -150,10 +205,14 @@ func (r *Request) fail(err error) {
 	if f.Status == http.StatusUnauthorized {
 		r.Header().Set("Www-Authenticate", "Bearer")
 	}
-	r.Out = r.Out[:0]
+	r.Out = small(r.Out)
 	status, contentType := r.route.surface.Error(r, f)
+	if len(r.Out) > 2*SmallSize && !r.claim.Borrow(int64(len(r.Out))) { // it repeats parts of the request
+		r.status = status
+		panic(http.ErrAbortHandler)
+	}
 	if r.arrived || r.r.ContentLength == 0 || r.r.ProtoMajor > 1 { // HTTP/2 ends the stream after the response
-		_ = r.Send(status, contentType, r.Out)
+		r.send(status, contentType, r.Out)
 		return
 	}
 	rc := http.NewResponseController(r.w)
@@ -164,7 +223,7 @@ func (r *Request) fail(err error) {
 		return
 	}
 	_ = rc.EnableFullDuplex() // otherwise the response would wait for the body
-	_ = r.Send(status, contentType, r.Out)
+	r.send(status, contentType, r.Out)
 	_ = rc.Flush()
 	r.discardBody(rc)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"time"
 
@@ -33,8 +34,9 @@ const (
 	streamWindow = 64 << 10
 )
 
-// maxWoken is how many woken blocking reads may read at the same time.
-const maxWoken = 16
+// minTurns is how many requests may build a response at the same time on a node with few
+// processors. Some of them wait for the disk.
+const minTurns = 8
 
 // Server serves the surfaces of one node. It is safe for concurrent use.
 type Server struct {
@@ -60,7 +62,9 @@ type Server struct {
 	limits   *limit.Limits
 	events   *limit.HeldEvents // a second budget of the same size, for watches
 	slots    map[service.Job]*limit.Slots
-	woken    chan struct{} // has an element for each woken blocking read that is reading
+	turns    chan struct{} // see origin.TakeTurn
+
+	delegating sync.Mutex // see Request.Delegate
 }
 
 var closeConnection = []string{"close"}
@@ -84,7 +88,7 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 			service.RestoreJob:  limit.NewSlots(1, stallTimeout, "another restore is in progress on this node"),
 			service.TransferJob: limit.NewSlots(4, stallTimeout, "too many exports, imports and rollbacks at the same time"),
 		},
-		woken: make(chan struct{}, maxWoken),
+		turns: make(chan struct{}, max(minTurns, runtime.GOMAXPROCS(0))),
 	}
 	s.requests.New = func() any {
 		return &Request{claim: new(conns.Claim), decoded: new(conns.Claim), kept: new(conns.Claim)}

@@ -29,7 +29,7 @@ func echo(svc *service.Service) api.Surface {
 			return err
 		}
 		defer v.Close()
-		kv, err := r.Value(v)
+		kv, err := v.KV(r.Key)
 		if err != nil {
 			return err
 		}

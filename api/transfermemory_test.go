@@ -72,5 +72,5 @@ func TestAnExportEncodesOneInstanceAtATime(t *testing.T) {
 	probe, before := &heapProbe{ResponseWriter: httptest.NewRecorder()}, liveBytes()
 	s.ServeHTTP(probe, httptest.NewRequest(http.MethodGet, "/export", nil))
 	require.NotZero(t, probe.live)
-	require.Less(t, probe.live-before, int64(3*instances*size))
+	require.Less(t, probe.live-before, int64(instances*size/2))
 }

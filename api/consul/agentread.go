@@ -1,7 +1,6 @@
 package consul
 
 import (
-	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"iter"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -96,13 +96,6 @@ func (c *call) agentChecks() error {
 	})
 }
 
-// health is a service of the agent in a response of /v1/agent/health.
-type health struct {
-	AggregatedStatus string
-	Service          json.RawMessage
-	Checks           []json.RawMessage
-}
-
 // statuses are from the best to the worst, with the status codes of responses.
 var statuses = []struct {
 	name string
@@ -129,44 +122,46 @@ func (c *call) agentHealth(param string, find func(*catalog, string) iter.Seq[re
 		return err
 	}
 	defer v.Close()
-	self, found, worst := v.Node(c.Caller().Agent()), []health{}, 0
-	for in := range find(v, wanted) {
-		if !keys.SameName(in.GetNode(), self.Id) {
-			continue
-		}
-		inherited := v.inheritedChecks(self, in)
-		h := health{Service: c.appendAgentService(nil, in.Service), Checks: []json.RawMessage{}}
-		for _, check := range inherited {
-			if check.Id != registry.SerfHealth || check.Status != record.Status_PASSING { // Consul's agent omits it
-				h.Checks = append(h.Checks, c.appendCheck(nil, self, nil, check))
-			}
-		}
-		for _, check := range in.Checks {
-			h.Checks = append(h.Checks, c.appendCheck(nil, self, in.Service, check))
-		}
-		status := severity(in, inherited)
-		h.AggregatedStatus = statuses[status].name
-		found, worst = append(found, h), max(worst, status)
+	self, found, worst := v.Node(c.Caller().Agent()), false, 0
+	local := seq.Where(find(v, wanted), func(in registry.Instance) bool { return keys.SameName(in.GetNode(), self.Id) })
+	for in := range local { // the status of the response precedes its body
+		found, worst = true, max(worst, severity(in, v.inheritedChecks(self, in)))
 	}
-	return c.replyHealth(found, worst, param == "service")
-}
-
-func (c *call) replyHealth(found []health, worst int, one bool) error {
-	var response any = found
-	code, status := statuses[worst].code, statuses[worst].name
-	if len(found) == 0 {
+	code, status, one := statuses[worst].code, statuses[worst].name, param == "service"
+	if !found {
 		code, status = http.StatusNotFound, "critical"
 	}
-	if one {
-		response = nil
-		if len(found) > 0 {
-			response = found[0]
+	switch {
+	case c.query.Get("format") == "text":
+		return c.Send(code, api.ContentType{"text/plain"}, []byte(status))
+	case !found && one:
+		return c.replyWith(code, nil)
+	}
+	l := c.list()
+	l.status = code
+	for in := range local {
+		if l.element, err = v.appendHealth(l.element[:0], self, in); err != nil {
+			return err
+		}
+		if one {
+			c.Out = c.indented(l.element)
+			return c.Send(code, api.JSON, c.Out)
+		}
+		if err := l.add(l.element); err != nil {
+			return err
 		}
 	}
-	if c.query.Get("format") == "text" {
-		return c.Send(code, api.ContentType{"text/plain"}, []byte(status))
-	}
-	return c.replyWith(code, response)
+	return l.end()
+}
+
+// appendHealth appends a service of the agent as /v1/agent/health has it.
+func (v *catalog) appendHealth(dst []byte, self *record.Node, in registry.Instance) ([]byte, error) {
+	inherited := v.inheritedChecks(self, in)
+	dst = jsonwire.AppendStringField(dst, `{"AggregatedStatus":`, statuses[severity(in, inherited)].name)
+	dst = v.c.appendAgentService(append(dst, `,"Service":`...), in.Service)
+	return v.c.appendChecks(dst, self, in, slices.DeleteFunc(inherited, func(check *record.Check) bool {
+		return check.Id == registry.SerfHealth && check.Status == record.Status_PASSING // Consul's agent omits it
+	}))
 }
 
 // severity returns the index in statuses for an instance with these checks of its node.

@@ -2,6 +2,7 @@ package consul
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"math/rand/v2"
 	"net/http"
@@ -101,7 +102,7 @@ func (c *call) parseWait() (err error) {
 		wait = defaultWait
 	}
 	wait = min(wait, maxWait)
-	c.wait = wait + rand.N(wait/16+1) // so that clients that began together do not return together
+	c.wait = c.Wait(wait + rand.N(wait/16+1)) // so that clients that began together do not return together
 	if c.read.After > 0 {
 		c.read.Wait = c.wait
 	}
@@ -182,6 +183,7 @@ type list struct {
 	c      *call
 	closer byte
 	n      int
+	status int     // of the response; 0 = 200
 	filter *filter // nil = all elements
 	// element is a buffer for the next element.
 	element []byte
@@ -217,7 +219,29 @@ func (l *list) addNamed(name string, element []byte) error {
 		l.c.Out = append(jsonwire.AppendStringField(l.c.Out, "", name), colon...)
 	}
 	l.c.Out = append(l.c.Out, element...)
-	return l.c.Push()
+	return l.c.PushAs(cmp.Or(l.status, http.StatusOK), api.JSON)
+}
+
+// addStrings is addNamed for an array of any size. It ignores the filter.
+func (l *list) addStrings(name string, all []string) error {
+	c, outer, inner, colon := l.c, "", "", ":["
+	if c.has("pretty") {
+		outer, inner, colon = "\n"+indent, "\n"+indent+indent, ": ["
+	}
+	c.Hold(16 * len(all)) // the texts belong to the state
+	c.Out = append(jsonwire.AppendStringField(append(c.Out, jsonwire.Comma(l.n)...), outer, name), colon...)
+	l.n++
+	for i, s := range all {
+		c.Out = jsonwire.AppendStringField(append(c.Out, jsonwire.Comma(i)...), inner, s)
+		if err := c.Push(); err != nil {
+			return err
+		}
+	}
+	if len(all) > 0 {
+		c.Out = append(c.Out, outer...)
+	}
+	c.Out = append(c.Out, ']')
+	return c.Push()
 }
 
 func (l *list) close() {
@@ -230,7 +254,8 @@ func (l *list) close() {
 // end closes the list and sends the rest of the response.
 func (l *list) end() error {
 	l.close()
-	return l.c.End()
+	l.c.Out = append(l.c.Out, '\n')
+	return l.c.EndAs(cmp.Or(l.status, http.StatusOK), api.JSON)
 }
 
 // body reads a body of at most limit bytes.

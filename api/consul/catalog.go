@@ -90,17 +90,14 @@ func (c *call) catalogServices() error {
 	wanted := c.selection()
 	selects := len(wanted.meta)+len(wanted.instances.Tags) > 0 || c.query.Get("filter") != ""
 	return c.respondList(registry.Scope{Names: !selects}, func(v *catalog, l *list) error {
-		filter := l.filter // it selects instances
-		l.filter = nil
 		l.asObject()
 		for name := range v.serviceNames() {
 			tags, listed, err := v.Tags(name), true, error(nil)
 			if selects {
-				tags, listed, err = v.selectedTags(name, &wanted, filter)
+				tags, listed, err = v.selectedTags(name, &wanted, l.filter) // it selects instances
 			}
 			if listed && err == nil {
-				l.element = appendStrings(l.element[:0], "", tags)
-				err = l.addNamed(name, l.element)
+				err = l.addStrings(name, tags)
 			}
 			if err != nil {
 				return err

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -101,15 +102,27 @@ func (c *call) healthService() error {
 		}
 		element := c.surface.appendNode(append(l.element[:0], `{"Node":`...), n)
 		element = c.surface.appendService(append(element, `,"Service":`...), in.Service, catalogDefaults)
-		element = append(element, `,"Checks":[`...)
-		inherited := v.inheritedChecks(n, in)
-		for i, check := range inherited {
-			element = c.appendCheck(append(element, jsonwire.Comma(i)...), n, nil, check)
+		if l.element, err = c.appendChecks(element, n, in, v.inheritedChecks(n, in)); err != nil {
+			return err
 		}
-		for i, check := range in.Checks {
-			element = c.appendCheck(append(element, jsonwire.Comma(i+len(inherited))...), n, in.Service, check)
-		}
-		l.element = append(element, "]}"...)
 		return l.add(l.element)
 	})
+}
+
+// maxElement bounds an instance with its checks, in bytes of JSON. Filters need it in one piece.
+// Only the checks of its node can exceed this.
+const maxElement = 8 << 20
+
+// appendChecks ends the object of an instance with the inherited checks and its own.
+func (c *call) appendChecks(dst []byte, n *record.Node, in registry.Instance, inherited []*record.Check) ([]byte, error) {
+	dst = append(dst, `,"Checks":[`...)
+	for i, check := range inherited {
+		if dst = c.appendCheck(append(dst, jsonwire.Comma(i)...), n, nil, check); len(dst) > maxElement {
+			return nil, service.TooLarge("the checks of node "+n.Name+" together are", maxElement)
+		}
+	}
+	for i, check := range in.Checks {
+		dst = c.appendCheck(append(dst, jsonwire.Comma(i+len(inherited))...), n, in.Service, check)
+	}
+	return append(dst, "]}"...), nil
 }

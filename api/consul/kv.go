@@ -32,7 +32,7 @@ func (c *call) kvGet() error {
 		return err
 	}
 	defer v.Close()
-	kv, err := c.Value(v)
+	kv, err := v.KV(c.Key)
 	if errors.Is(err, service.ErrKeyNotFound) {
 		return c.kvMissing(v)
 	}
@@ -90,7 +90,7 @@ func (c *call) kvRecurse() error {
 	}
 	defer v.Close()
 	l, element := c.list(), []byte(nil)
-	err = eachEntry(v, prefix, func(key []byte, kv *record.KV) error {
+	err = c.eachEntry(v, prefix, func(key []byte, kv *record.KV) error {
 		element = c.appendEntry(element[:0], key, kv, kv.Value)
 		return l.add(element)
 	})
@@ -104,8 +104,8 @@ func (c *call) kvRecurse() error {
 }
 
 // eachEntry calls fn for the keys under a prefix, in order. The key is valid during the call.
-func eachEntry(v service.View, prefix []byte, fn service.ListFunc) error {
-	_, err := service.Walk(v, service.ListOptions{Prefix: prefix, Values: true}, fn)
+func (c *call) eachEntry(v service.View, prefix []byte, fn service.ListFunc) error {
+	_, err := c.Caller().Walk(v, service.ListOptions{Prefix: prefix, Values: true}, fn)
 	return err
 }
 
@@ -120,7 +120,7 @@ func (c *call) kvKeys() error {
 	}
 	defer v.Close()
 	l, element := c.list(), []byte(nil)
-	_, err = service.Walk(v, o, func(name []byte, _ *record.KV) error {
+	_, err = c.Caller().Walk(v, o, func(name []byte, _ *record.KV) error {
 		element = appendText(element[:0], name)
 		return l.add(element)
 	})

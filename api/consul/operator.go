@@ -20,15 +20,15 @@ func (s *server) id() string { return cmp.Or(s.node.Uuid, s.ID) }
 
 // servers returns the members and the index of the state with their names.
 func (c *call) servers() ([]server, uint64, error) {
+	peers, err := c.surface.svc.Admin.Peers(c.Context(), c.Caller())
+	if err != nil {
+		return nil, 0, err
+	}
 	v, err := c.catalog()
 	if err != nil {
 		return nil, 0, err
 	}
 	defer v.Close()
-	peers, err := c.surface.svc.Admin.Peers(c.Context(), c.Caller())
-	if err != nil {
-		return nil, 0, err
-	}
 	var all []server
 	for _, p := range peers {
 		all = append(all, server{p, v.node(p.ID)})

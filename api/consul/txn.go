@@ -21,6 +21,9 @@ const (
 	// txnTries is how often a transaction is tried while others change the keys that its conditions
 	// are about.
 	txnTries = 16
+	// resultMemory is the usual memory for sending one large result, in bytes. A transaction waits
+	// for it, because its handler cannot run again.
+	resultMemory = 2 * keys.MaxValueLen
 )
 
 // txnOp is one operation of a transaction; one field is set.
@@ -96,6 +99,11 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 	}
 	if err := p.checkTrees(); err != nil {
 		return false, err
+	}
+	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.value || r.shown != nil }) {
+		if err := c.Expect(resultMemory); err != nil {
+			return false, err
+		}
 	}
 	c.describe(v.Index())
 	if len(p.failures) > 0 {
@@ -194,11 +202,13 @@ func (c *call) txnResults(before, after service.View, p *plan, res *service.TxnR
 	for _, r := range p.results {
 		switch {
 		case r.shown != nil:
-			c.Out, err = c.appendRegistryResult(next(), after, r.shown)
+			if c.Out, err = c.appendRegistryResult(next(), after, r.shown); err == nil {
+				err = c.Push()
+			}
 		case p.readsBefore(r):
-			err = eachEntry(before, r.key, addStored)
+			err = c.eachEntry(before, r.key, addStored)
 		case r.tree:
-			err = eachEntry(after, r.key, addStored)
+			err = c.eachEntry(after, r.key, addStored)
 		default:
 			err = r.read(after, p, res, add)
 		}

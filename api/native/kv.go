@@ -54,7 +54,7 @@ func (h kv) get(r *api.Request) error {
 		return err
 	}
 	defer v.Close()
-	entry, err := r.Value(v)
+	entry, err := v.KV(r.Key)
 	if err != nil {
 		return err
 	}

@@ -133,6 +133,9 @@ func (h kv) batchGet(r *api.Request) error {
 	r.Out = append(r.Out, `},"not_found":[`...)
 	for i, key := range res.Missing {
 		r.Out = appendName(append(r.Out, jsonwire.Comma(i)...), key, text)
+		if err := r.Push(); err != nil {
+			return err
+		}
 	}
 	r.Out = append(jsonwire.AppendUintField(endNames(r.Out, text), `,"index":`, res.Index()), '}')
 	return r.End()

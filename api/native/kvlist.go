@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
-	"net/http"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -46,13 +44,6 @@ func (h kv) listKeys(r *api.Request, read service.ReadOptions, o service.ListOpt
 	var ends []int
 	text := true
 	next, err := h.keys.List(r.Context(), r.Caller(), read, o, func(key []byte, _ *record.KV) error {
-		if len(joined)+len(key) > cap(joined) {
-			more := max(cap(joined), len(key), api.SmallSize)
-			if err := r.Reserve(more); err != nil {
-				return err
-			}
-			joined = slices.Grow(joined, more)
-		}
 		joined = append(joined, key...)
 		ends = append(ends, len(joined))
 		text = text && utf8.Valid(key)
@@ -61,14 +52,18 @@ func (h kv) listKeys(r *api.Request, read service.ReadOptions, o service.ListOpt
 	if err != nil {
 		return err
 	}
+	r.Hold(len(joined) + 8*len(ends))
 	r.Out = append(r.Out, `{"keys":[`...)
 	start := 0
 	for i, end := range ends {
 		r.Out = appendName(append(r.Out, jsonwire.Comma(i)...), joined[start:end], text)
 		start = end
+		if err := r.Push(); err != nil {
+			return err
+		}
 	}
 	r.Out = appendNext(endNames(r.Out, text), next)
-	return r.SendJSON(http.StatusOK)
+	return r.End()
 }
 
 // appendName appends one of several keys that are all text or all in base64.

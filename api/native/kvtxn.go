@@ -3,7 +3,6 @@ package native
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 
 	"github.com/go-json-experiment/json"
@@ -62,29 +61,34 @@ func (h kv) txn(r *api.Request) (err error) {
 	r.Out = append(jsonwire.AppendUintField(r.Out, `,"index":`, res.Index), `,"results":[`...)
 	for i, op := range service.Branch(txn, res) {
 		r.Out = jsonwire.AppendStringField(append(r.Out, jsonwire.Comma(i)...), `{"op":`, ran[i].Op)
-		r.Out = append(appendOpResult(append(r.Out, ','), r.Caller(), op, res.Results[i]), '}')
+		if err := pushOpResult(r, op, res.Results[i]); err != nil {
+			return err
+		}
 	}
 	r.Out = append(r.Out, `]}`...)
-	return r.SendJSON(http.StatusOK)
+	return r.End()
 }
 
-// appendOpResult appends the key of an operation, and the fields that its own endpoint returns.
-func appendOpResult(dst []byte, c *service.Caller, op *service.Op, res *service.OpResult) []byte {
-	dst = kvjson.AppendKey(dst, op.Key)
+// pushOpResult appends the key of an operation and the fields that its own endpoint returns, and
+// ends the object.
+func pushOpResult(r *api.Request, op *service.Op, res *service.OpResult) error {
+	r.Out = kvjson.AppendKey(append(r.Out, ','), op.Key)
 	switch op.Kind {
 	case service.OpGet:
-		dst = jsonwire.AppendBoolField(dst, `,"found":`, res.GetFound())
-		if res.GetFound() {
-			dst = kvjson.AppendRecord(dst, c, res)
+		if r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound()); res.GetFound() {
+			if err := kvjson.Fields(r, res); err != nil {
+				return err
+			}
 		}
-		return dst
 	case service.OpDelete:
-		return jsonwire.AppendBoolField(dst, `,"deleted":`, res.GetFound())
+		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
 	case service.OpDeletePrefix:
-		return jsonwire.AppendUintField(dst, `,"deleted":`, res.GetDeleted())
+		r.Out = jsonwire.AppendUintField(r.Out, `,"deleted":`, res.GetDeleted())
 	default:
-		return kvjson.AppendWritten(dst, c, res)
+		r.Out = kvjson.AppendWritten(r.Out, r.Caller(), res)
 	}
+	r.Out = append(r.Out, '}')
+	return r.Push()
 }
 
 // decodeEach decodes the elements of a field. An error names the element.

@@ -37,11 +37,17 @@ type Origin interface {
 	Client() string
 	// Admit counts the request as in progress, or refuses it.
 	Admit() error
-	// Reserve claims n bytes of the memory budget until the request ends.
-	Reserve(n int) error
+	// Expect waits until the response has n bytes of the memory budget.
+	Expect(n int) error
+	// Hold declares that the request keeps n bytes while it sends its response.
+	Hold(n int)
+	// TakeTurn waits until the request may build its response. Few requests have a turn at a time.
+	// It ends with EndTurn, when the request begins to wait, and while the response is being sent.
+	TakeTurn() error
+	EndTurn()
 	// ExtendDeadlines lets the request take d longer than an ordinary one.
 	ExtendDeadlines(d time.Duration)
-	// EnterWaiting counts the request as a watch or a blocking read until leave is called.
+	// EnterWaiting counts the request as a watch or a blocking read. leave ends the wait.
 	EnterWaiting() (leave func(), err error)
 	// TakeSlot counts the request as a job until leave is called.
 	TakeSlot(j Job) (leave func(), err error)
@@ -64,6 +70,8 @@ type Caller struct {
 	positioned bool
 	now        int64 // see Now
 	nowKnown   bool
+
+	source source // see Sending
 
 	subjects  subjects
 	unaudited bool

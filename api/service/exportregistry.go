@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -50,19 +51,23 @@ func (x *Exporter) Nodes(fn func(ExportedNode) error) error {
 	return nil
 }
 
-// Services calls fn with the instances of each service, ordered by name and id. Their field Node is
-// the name of the node, or empty for a native instance on the shared node. The secrets in checks
+// Services calls fn with the n instances of each service, ordered by name and id. Their field Node
+// is the name of the node, or empty for a native instance on the shared node. The secrets in checks
 // are only for a caller who may register the same checks.
-func (x *Exporter) Services(fn func(instances []*record.Service) error) error {
+func (x *Exporter) Services(fn func(n int, instances iter.Seq[*record.Service]) error) error {
 	if len(x.prefix) > 0 {
 		return nil
 	}
 	for service := range x.catalog.Services() {
-		var all []*record.Service
-		for in := range x.catalog.Instances(service.Name) {
-			all = append(all, x.instance(proto.CloneOf(in.Service), x.catalog.Node(in.Node)))
+		stored := x.catalog.Instances(service.Name)
+		all := func(yield func(*record.Service) bool) {
+			for in := range stored {
+				if !yield(x.instance(proto.CloneOf(in.Service), x.catalog.Node(in.Node))) {
+					return
+				}
+			}
 		}
-		if err := cmp.Or(fn(all), x.Err()); err != nil {
+		if err := cmp.Or(fn(service.Instances, all), x.Err()); err != nil {
 			return err
 		}
 	}

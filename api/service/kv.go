@@ -45,8 +45,6 @@ func checkPrefix(subject string, prefix []byte) error {
 // Open is Service.Read for some keys. It requires read permission for each, so ErrKeyNotFound from
 // the view means that the key does not exist. A blocking read waits for a change of one of the
 // keys.
-//
-// Open returns a view and not a value, because a surface must reserve memory for a large value.
 func (k *KV) Open(ctx context.Context, c *Caller, o ReadOptions, names ...[]byte) (v View, err error) {
 	var filters []fsm.Filter
 	for _, key := range names {
@@ -58,6 +56,7 @@ func (k *KV) Open(ctx context.Context, c *Caller, o ReadOptions, names ...[]byte
 		}
 	}
 	if len(names) == 1 {
+		o.oneKey = o.Wait == 0 // one change wakes thousands of blocking reads
 		o, err = k.skipHistory(ctx, c, o, func(v View) (bool, error) { return keyChanged(v, names[0], o.After) })
 		if err != nil {
 			return nil, err
@@ -102,6 +101,7 @@ type Lookup struct {
 
 	view   View
 	cached [][]byte // the values of the first keys of Found
+	held   int      // the bytes of cached and of the largest other value
 }
 
 // GetMany reads keys at one index; it never blocks. The result omits the keys that the caller may
@@ -123,6 +123,7 @@ func (k *KV) GetMany(ctx context.Context, c *Caller, o ReadOptions, names [][]by
 		l.Close()
 		return nil, err
 	}
+	c.origin.Hold(l.held)
 	return l, nil
 }
 
@@ -146,7 +147,9 @@ func (l *Lookup) fill(names [][]byte) error {
 			return TooLarge("the values of these keys together are", maxPage)
 		}
 		if size <= maxCached {
-			l.cached = append(l.cached, kv.Value)
+			l.cached, l.held = append(l.cached, kv.Value), size
+		} else {
+			l.held = max(l.held, maxCached+len(kv.Value))
 		}
 		l.Found = append(l.Found, key)
 	}

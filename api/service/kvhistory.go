@@ -41,9 +41,10 @@ func (k *KV) History(ctx context.Context, c *Caller, o ReadOptions, key []byte, 
 		return h, err
 	}
 	defer v.Close()
-	if err := c.origin.Reserve(maxVersionBytes); err != nil {
+	if err := c.origin.Expect(maxVersionBytes); err != nil {
 		return h, err
 	}
+	c.origin.Hold(maxVersionBytes)
 	one, err := newestVersion(v, key)
 	for size := 0; err == nil && one.Index > 0; one, err = k.versionBefore(one.Index, key) {
 		if len(h.Versions) == limit || size >= maxVersionBytes {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
-	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -30,7 +29,6 @@ func PrefixIndex(v View, prefix, separator []byte) (uint64, error) {
 		return 0, err
 	}
 	l := lister{ListOptions: ListOptions{Prefix: prefix, Separator: separator}}
-	l.visit = func([]byte, *record.KV) error { return nil }
 	err = l.walk(v)
 	return max(removed, l.newest), err
 }
@@ -74,6 +72,9 @@ func prefixChanged(v View, prefix, separator []byte, after uint64) (bool, error)
 func (k *KV) skipHistory(ctx context.Context, c *Caller, o ReadOptions, changed func(View) (bool, error)) (ReadOptions, error) {
 	if o.Wait == 0 {
 		return o, nil
+	}
+	if err := c.origin.TakeTurn(); err != nil {
+		return o, err
 	}
 	v, _, err := k.s.node.View(ctx, raftstore.ReadOptions{Consistency: raftstore.Stale})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -18,6 +19,10 @@ const (
 	// maxFolded is how many keys of one folder are skipped one by one before a new scan starts
 	// after them.
 	maxFolded = 64
+	// batchSize is the memory in bytes from which a scan ends and its keys are visited.
+	batchSize = 64 << 10
+	// entrySize estimates the memory of a key in a batch without its name and value, in bytes.
+	entrySize = 64
 )
 
 // ListOptions selects keys.
@@ -68,13 +73,16 @@ func (k *KV) List(ctx context.Context, c *Caller, read ReadOptions, o ListOption
 		return nil, err
 	}
 	defer v.Close()
-	return Walk(v, o, visit)
+	return c.Walk(v, o, visit)
 }
 
 // Walk visits the keys and folders of a view in byte order. next is the After of the next page; nil
 // if this page is the last.
-func Walk(v View, o ListOptions, visit ListFunc) (next []byte, err error) {
-	l := lister{ListOptions: o, visit: visit}
+//
+// It visits between two scans, because visit may wait for a client, and an open scan of the engine
+// keeps copies of several values.
+func (c *Caller) Walk(v View, o ListOptions, visit ListFunc) (next []byte, err error) {
+	l := lister{ListOptions: o, visit: visit, origin: c.origin}
 	if err := l.walk(v); err != nil || !l.more {
 		return nil, err
 	}
@@ -84,19 +92,44 @@ func Walk(v View, o ListOptions, visit ListFunc) (next []byte, err error) {
 // lister is the state of one Walk.
 type lister struct {
 	ListOptions
-	visit ListFunc
+	visit  ListFunc // nil = only newest is needed
+	origin Origin
+
+	// batch has the names of the last scan, and batched their memory in bytes.
+	batch   []listed
+	batched int
+	names   []byte
 
 	count, size int
-	last        []byte // the name that was visited last
+	last        []byte // the name that was taken last
 	more        bool   // the page is full, and there are names after last
 	newest      uint64 // the highest modify index among the keys that were read without values
 }
 
+type listed struct {
+	name []byte
+	kv   *record.KV
+}
+
 func (l *lister) walk(v View) (err error) {
 	for start := l.first(); start != nil && err == nil; {
-		start, err = l.scan(v, start)
+		if start, err = l.scan(v, start); err == nil && l.visit != nil {
+			err = l.visitBatch()
+		}
 	}
 	return err
+}
+
+func (l *lister) visitBatch() error {
+	l.origin.Hold(l.batched)
+	for _, e := range l.batch {
+		if err := l.visit(e.name, e.kv); err != nil {
+			return err
+		}
+	}
+	clear(l.batch)
+	l.batch, l.batched, l.names = l.batch[:0], 0, l.names[:0]
+	return nil
 }
 
 // first returns the stored key at which the list starts.
@@ -119,6 +152,10 @@ func (l *lister) first() []byte {
 func (l *lister) scan(v View, start []byte) (next []byte, err error) {
 	skipped := 0
 	each := func(stored, value []byte) error {
+		if l.batched >= batchSize {
+			next = bytes.Clone(stored)
+			return mvcc.ErrStop
+		}
 		key, _ := keys.UserKey(stored)
 		folder := l.folderOf(key)
 		switch {
@@ -146,7 +183,7 @@ func (l *lister) scan(v View, start []byte) (next []byte, err error) {
 	return next, err
 }
 
-// take visits one name, or ends the page. stored is nil for a folder.
+// take adds one name to the batch, or ends the page. stored is nil for a folder.
 func (l *lister) take(name, stored, value []byte) error {
 	l.size += len(name) + len(value)
 	if l.Limit > 0 && (l.count == l.Limit || l.size > maxPage) {
@@ -162,7 +199,12 @@ func (l *lister) take(name, stored, value []byte) error {
 	}
 	l.count++
 	l.last = append(l.last[:0], name...)
-	return l.visit(name, kv)
+	if l.visit != nil {
+		l.names = append(l.names, name...)
+		l.batch = append(l.batch, listed{slices.Clip(l.names[len(l.names)-len(name):]), kv})
+		l.batched += entrySize + len(name) + len(value)
+	}
+	return nil
 }
 
 // folderOf returns the folder of a key; nil if it is in none.

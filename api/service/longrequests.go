@@ -27,6 +27,8 @@ type longRequest struct {
 	ownState bool
 	writes   bool
 	end      context.CancelCauseFunc
+	// response is set for a request that is sending; see Caller.Sending.
+	response *longResponse
 }
 
 var errNoContact = &Error{Code: "no_leader", RetryAfter: retrySoon,
@@ -34,21 +36,34 @@ var errNoContact = &Error{Code: "no_leader", RetryAfter: retrySoon,
 
 // enter adds a request that end ends. Call leave, once or more, before the request is done.
 func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func()) {
-	r := &longRequest{access: c.access, ownState: c.readsOwnState(), writes: c.action.Writes, end: end}
+	r := newLongRequest(c, end)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.add(r)
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.remove(r)
+	}
+}
+
+func newLongRequest(c *Caller, end context.CancelCauseFunc) *longRequest {
+	return &longRequest{access: c.access, ownState: c.readsOwnState(), writes: c.action.Writes, end: end}
+}
+
+// The callers of add and remove hold mu.
+func (l *longRequests) add(r *longRequest) {
 	if len(l.open) == 0 {
 		var ctx context.Context
 		ctx, l.stop = context.WithCancel(context.Background())
 		go l.run(ctx)
 	}
 	l.open[r] = struct{}{}
-	return func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if delete(l.open, r); len(l.open) == 0 {
-			l.stop()
-		}
+}
+
+func (l *longRequests) remove(r *longRequest) {
+	if delete(l.open, r); len(l.open) == 0 && l.stop != nil {
+		l.stop()
 	}
 }
 
@@ -63,6 +78,7 @@ func (l *longRequests) run(ctx context.Context) {
 		if l.s.cfg.ACL {
 			l.review(ctx)
 		}
+		l.reviewResponses()
 		select {
 		case <-changed:
 		case <-tick.C:
@@ -71,12 +87,12 @@ func (l *longRequests) run(ctx context.Context) {
 	}
 }
 
-// endReads ends all requests that do not write.
+// endReads ends all requests that do not write. A response that has begun has its data.
 func (l *longRequests) endReads(cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for r := range l.open {
-		if !r.writes {
+		if !r.writes && r.response == nil {
 			r.end(cause)
 		}
 	}
@@ -92,6 +108,9 @@ func (l *longRequests) review(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for r := range l.open {
+		if r.tokens == nil { // the request needs no token
+			continue
+		}
 		if outdated && !r.ownState {
 			r.end(errNoContact)
 		} else if err := r.renew(tokens, now); err != nil {

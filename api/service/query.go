@@ -34,8 +34,6 @@ type Result struct {
 
 	shared *sharedResponses
 	body   *sharedBody
-	// turn is set while the result has one of the turns of shared.
-	turn bool
 }
 
 // Query reads the registry and sets the caller's position. A blocking query first waits until its
@@ -59,19 +57,22 @@ func (r *Registry) Query(ctx context.Context, c *Caller, q Query) (*Result, erro
 	}
 	version := v.version(q.Scope)
 	res := &Result{Index: version.Index, Catalog: v, shared: &r.shared}
-	if q.Wait == 0 {
-		return res, nil
-	}
-	if v.Index() >= q.After { // otherwise the response may lack changes up to that index
-		res.Index = max(res.Index, q.After) // another node may have returned a later one
-	}
 	done := false
 	defer func() {
 		if !done { // also after a panic of q.Encode
 			res.Close()
 		}
 	}()
-	if err := r.share(ctx, c, &q, res, version); err != nil {
+	if q.Wait > 0 {
+		if v.Index() >= q.After { // otherwise the response may lack changes up to that index
+			res.Index = max(res.Index, q.After) // another node may have returned a later one
+		}
+		err = r.share(ctx, c, &q, res, version)
+	}
+	if err == nil && res.Catalog != nil {
+		err = res.Catalog.respondFrom(c)
+	}
+	if err != nil {
 		return nil, err
 	}
 	done = true
@@ -84,7 +85,7 @@ func (r *Registry) Await(ctx context.Context, c *Caller, q Query) error {
 	return err
 }
 
-// share gives res the shared response if there is one, and otherwise a turn to stream its own.
+// share gives res the shared response instead of its catalog, if there is one.
 func (r *Registry) share(ctx context.Context, c *Caller, q *Query, res *Result, version registry.Version) error {
 	allowed := c.who.Permissions
 	response, err := r.response(ctx, q, res.Catalog.access, stateOf(res.Catalog, version), true)
@@ -101,10 +102,10 @@ func (r *Registry) share(ctx context.Context, c *Caller, q *Query, res *Result, 
 			c.position.Index = max(c.position.Index, response.index)
 			res.Catalog.Close()
 			res.Catalog = nil // a slow client must not keep an old state in memory
-			return nil
+			c.source.shared = &r.shared
 		}
 	}
-	return res.takeTurn(ctx)
+	return nil
 }
 
 // awaitChange returns nil when the response to a query has changed after q.After. It reads only
@@ -177,34 +178,8 @@ func (r *Registry) local(ctx context.Context, a *access, q *Query) (*Catalog, er
 	return r.catalog(ctx, a, v, q.ReadOptions, "")
 }
 
-func (res *Result) takeTurn(ctx context.Context) error {
-	err := res.shared.takeTurn(ctx)
-	res.turn = err == nil
-	return err
-}
-
-// Write calls write, which sends a part of a streamed response. Other queries may encode meanwhile.
-func (res *Result) Write(ctx context.Context, write func() error) error {
-	if !res.turn {
-		return write()
-	}
-	res.endTurn()
-	if err := write(); err != nil {
-		return err
-	}
-	return res.takeTurn(ctx)
-}
-
-func (res *Result) endTurn() {
-	if res.turn {
-		res.turn = false
-		res.shared.endTurn()
-	}
-}
-
 // Close releases the result. It may be called more than once.
 func (res *Result) Close() {
-	res.endTurn()
 	res.shared.release(res.body)
 	if res.Catalog != nil {
 		res.Catalog.Close()

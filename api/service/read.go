@@ -24,6 +24,8 @@ type ReadOptions struct {
 	After uint64
 	// namesOnly is set if the response has only names of services, which need a lower level.
 	namesOnly bool
+	// oneKey is set if the response has one value. It needs no turn, so it never waits behind lists.
+	oneKey bool
 }
 
 // level returns the level that the services in the response need.
@@ -41,6 +43,12 @@ func (s *Service) Read(ctx context.Context, c *Caller, o ReadOptions, filters ..
 	all, changed, err := s.read(ctx, c, o, filters)
 	if err != nil {
 		return nil, false, err
+	}
+	if !o.oneKey {
+		if err := c.origin.TakeTurn(); err != nil {
+			all.Close()
+			return nil, false, err
+		}
 	}
 	return &requestView{s.filter(all, &c.access), ctx}, changed, nil
 }
@@ -78,6 +86,7 @@ func (s *Service) filter(all View, a *access) View {
 
 // read is Read without the filter for permissions.
 func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []fsm.Filter) (v StateView, changed bool, err error) {
+	c.origin.EndTurn()
 	changed = true
 	if o.Wait > 0 {
 		await := func(ctx context.Context) error { return c.waitVisible(ctx, filters, o.After) }
@@ -102,7 +111,7 @@ func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []
 		v.Close()
 		return nil, false, err
 	}
-	c.nowKnown = o.At != 0
+	c.nowKnown, c.source.allowed = o.At != 0, c.who.Permissions
 	c.setPosition(Position{Index: v.Index(), Leader: info.Leader, Stale: o.Stale, Staleness: info.Staleness})
 	return v, changed, nil
 }

@@ -80,6 +80,9 @@ func (t *RegistryTxn) Writes() bool { return len(t.e.batch().Parts) > 0 }
 // be empty. If a record has changed since Begin, or a Compare does not hold, nothing is applied and
 // the result has not Succeeded.
 func (t *RegistryTxn) Commit(ctx context.Context, keys *Txn) (*TxnResult, error) {
+	if err := t.e.c.expectValues(keys); err != nil {
+		return nil, err
+	}
 	b := t.e.batch()
 	if len(keys.Compare)+len(keys.Then) > 0 {
 		b.Parts = append(b.Parts, &command.Part{Txn: keys})

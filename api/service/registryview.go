@@ -22,12 +22,34 @@ type Catalog struct {
 	state *registry.State
 	*access
 	// level is the level that a service needs: acl.List if only names are sent.
-	level acl.Level
+	level  acl.Level
+	source *source // of the caller that responds from it; nil = none
 }
 
 // Open is Service.Read for the registry. The caller must close the result.
 func (r *Registry) Open(ctx context.Context, c *Caller, o ReadOptions, filters ...fsm.Filter) (*Catalog, error) {
-	return r.open(ctx, c, o, "", filters...)
+	v, err := r.open(ctx, c, o, "", filters...)
+	if err != nil {
+		return nil, err
+	}
+	if err := v.respondFrom(c); err != nil {
+		v.Close()
+		return nil, err
+	}
+	return v, nil
+}
+
+// respondFrom prepares c to build its response from v.
+func (v *Catalog) respondFrom(c *Caller) error {
+	v.source, c.source.state = &c.source, v.state
+	return c.origin.TakeTurn()
+}
+
+// Close releases the view. It may be called more than once.
+func (v *Catalog) Close() {
+	if v.View.Close(); v.source != nil {
+		v.source.state = nil
+	}
 }
 
 // open is Open for a catalog that needs only one service, unless service is empty.

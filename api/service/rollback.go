@@ -119,7 +119,7 @@ func (r *rollback) run() (err error) {
 // scan visits each key of v below the prefix, with its records in v and in other. inOther is nil if
 // other does not have the key.
 func (r *rollback) scan(v, other View, visit func(key []byte, inV, inOther *record.KV) error) error {
-	_, err := Walk(v, ListOptions{Prefix: r.options.Prefix, Values: true}, func(key []byte, inV *record.KV) error {
+	_, err := r.c.Walk(v, ListOptions{Prefix: r.options.Prefix, Values: true}, func(key []byte, inV *record.KV) error {
 		inOther, err := optionalKV(other, key)
 		if err := cmp.Or(r.ctx.Err(), err); err != nil {
 			return err

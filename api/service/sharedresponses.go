@@ -205,6 +205,9 @@ func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, n
 	return out, nil
 }
 
+// crowded reports whether a further response may be refused because of the bodies in use.
+func (s *sharedResponses) crowded() bool { return s.bytes.Load() > maxSharedBytes-maxSharedBody }
+
 // expire stops sharing a body, unless a newer one has replaced it.
 func (s *sharedResponses) expire(shared *sharedQuery, body *sharedBody) {
 	shared.lock <- struct{}{}

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/neogan74/konsul/fsm/command"
 )
@@ -64,6 +65,9 @@ func (k *KV) Txn(ctx context.Context, c *Caller, txn *Txn) (*TxnResult, error) {
 	if len(txn.Compare)+len(txn.Then)+len(txn.Else) == 0 {
 		return nil, BadRequest("the transaction is empty")
 	}
+	if err := c.expectValues(txn); err != nil {
+		return nil, err
+	}
 	res, err := c.applyTxn(ctx, txn)
 	switch res.GetCode() {
 	case command.Result_CAS_CONFLICT, command.Result_RESULT_TOO_LARGE, command.Result_LOCK_HELD, command.Result_LOCK_DELAY,
@@ -73,6 +77,17 @@ func (k *KV) Txn(ctx context.Context, c *Caller, txn *Txn) (*TxnResult, error) {
 		return res, e
 	}
 	return res, err
+}
+
+// expectValues waits for the memory of the values that a transaction may read. After the entry is
+// applied, it is too late to refuse the request.
+func (c *Caller) expectValues(txn *Txn) error {
+	isGet := func(op *Op) bool { return op.Kind == OpGet }
+	if !slices.ContainsFunc(txn.Then, isGet) && !slices.ContainsFunc(txn.Else, isGet) {
+		return nil
+	}
+	c.origin.Hold(command.MaxResultBytes)
+	return c.origin.Expect(command.MaxResultBytes)
 }
 
 // Branch returns the operations of txn to which a result belongs.

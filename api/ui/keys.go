@@ -85,7 +85,7 @@ func newKeyPage(c *call) error {
 
 func keyPage(c *call) error {
 	key := c.get("key")
-	if err := c.Reserve(maxForm); err != nil { // the page has the form with the value
+	if err := c.Expect(maxForm); err != nil { // the page has the form with the value
 		return err
 	}
 	e, err := readEntry(c, key, c.at)

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"html/template"
+	"io"
 	"iter"
 	"net/http"
 	"net/url"
@@ -48,24 +49,35 @@ func (c *call) page(name, title string, d data) error {
 }
 
 func (c *call) render(status int, name string, d data) error {
-	b, err := c.ui.execute(c.Request, name, d)
-	if err != nil {
+	if err := c.ui.execute(pageWriter{c.Request, status}, c.Request, name, d); err != nil {
 		return err
 	}
-	if err := c.ReserveMore(len(b)); err != nil {
-		return err
-	}
-	return c.Send(status, api.HTML, b)
+	return c.EndAs(status, api.HTML)
 }
 
-func (u *Console) execute(req *api.Request, name string, d data) ([]byte, error) {
+// pageBuffer is the size in bytes from which a page is streamed. The memory budget charges as much
+// again for the data of the page.
+const pageBuffer = 1 << 20
+
+// pageWriter writes a page to the response.
+type pageWriter struct {
+	r      *api.Request
+	status int
+}
+
+func (w pageWriter) Write(b []byte) (int, error) {
+	if w.r.Out = append(w.r.Out, b...); len(w.r.Out) < pageBuffer {
+		return len(b), nil
+	}
+	return len(b), w.r.PushAs(w.status, api.HTML)
+}
+
+func (u *Console) execute(w io.Writer, req *api.Request, name string, d data) error {
 	r := req.HTTP()
 	d["ACL"] = u.svc.Config().ACL
 	d["Section"], _, _ = strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
 	d["Who"], d["Path"] = u.logins.of(r).tokenID, r.URL.Path
-	var b bytes.Buffer
-	err := u.pages.ExecuteTemplate(&b, name, d)
-	return b.Bytes(), err
+	return u.pages.ExecuteTemplate(w, name, d)
 }
 
 // done responds to a form: the browser goes to next and shows the message there.
@@ -96,11 +108,11 @@ func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
 	case f.Status == http.StatusUnauthorized:
 		name, d["Title"] = "sign-in", "Sign in"
 	}
-	b, err := u.execute(r, name, d)
-	if err != nil {
+	var b bytes.Buffer
+	if u.execute(&b, r, name, d) != nil {
 		return []byte(template.HTMLEscapeString(f.Text))
 	}
-	return b
+	return b.Bytes()
 }
 
 func redirect(c *call) error {

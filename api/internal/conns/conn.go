@@ -174,6 +174,9 @@ func (c *Conn) Done() {}
 
 // Cut implements Client.
 func (c *Conn) Cut() {
+	if c == nil {
+		return
+	}
 	if c.inBody.Load() {
 		_ = c.SetReadDeadline(time.Unix(1, 0))
 		return

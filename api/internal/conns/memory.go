@@ -47,7 +47,7 @@ func NewMemory(size int64) *Memory {
 	return &Memory{size: size, free: size, claims: make(map[*Claim]struct{})}
 }
 
-// Used returns the claimed bytes. They may exceed the budget, because Owe always succeeds.
+// Used returns the claimed bytes. They may exceed the budget, because of Owe and Borrow.
 func (m *Memory) Used() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -149,6 +149,23 @@ func (c *Claim) Owe(n int64) {
 	silent := m.reclaim(c, 0)
 	m.mu.Unlock()
 	cut(silent)
+}
+
+// Borrow is Owe that fails if the claims would exceed twice the budget, or if c is lost.
+func (c *Claim) Borrow(n int64) (taken bool) {
+	m := c.memory
+	if m == nil {
+		return true
+	}
+	n = min(n, m.size)
+	m.mu.Lock()
+	silent := m.reclaim(c, n)
+	if taken = m.free+m.size >= n && !c.Lost(); taken {
+		m.add(c, n)
+	}
+	m.mu.Unlock()
+	cut(silent)
+	return taken
 }
 
 // Release releases all bytes of the claim.

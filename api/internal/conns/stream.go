@@ -100,6 +100,19 @@ func (s *Stream) Cut() {
 		_ = s.conn.Conn.Close()
 	default:
 		_ = rc.SetWriteDeadline(time.Unix(1, 0))
+		time.AfterFunc(resetTimeout, s.closeUnlessDone)
+	}
+}
+
+// resetTimeout is how long a stream may take to end after Cut. Its write returns only when the
+// connection has accepted the reset, and the handler keeps its memory until then.
+const resetTimeout = time.Second
+
+func (s *Stream) closeUnlessDone() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.done {
+		_ = s.conn.Conn.Close()
 	}
 }
 

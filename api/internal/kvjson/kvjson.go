@@ -34,8 +34,16 @@ type Record interface {
 	GetSession() string
 }
 
-// AppendRecord appends the fields of a record, each after a comma.
-func AppendRecord(dst []byte, c *service.Caller, kv Record) []byte {
+// Fields appends the fields of a record to r.Out, each after a comma. It calls r.Push after each
+// piece of the value.
+func Fields(r *api.Request, kv Record) error {
+	r.Out = append(r.Out, `,"value":`...)
+	coded, err := Text(r, kv.GetValue(), r.Push)
+	r.Out = appendAfterValue(r.Out, r.Caller(), kv, coded)
+	return err
+}
+
+func appendRecord(dst []byte, c *service.Caller, kv Record) []byte {
 	dst, coded := jsonwire.AppendText(append(dst, `,"value":`...), kv.GetValue())
 	return appendAfterValue(dst, c, kv, coded)
 }
@@ -78,7 +86,7 @@ func entry(r *api.Request, key []byte, kv *record.KV, shared *Pieces, push func(
 	c := r.Caller()
 	r.Out = AppendKey(append(r.Out, '{'), key)
 	if len(kv.GetValue()) <= piece {
-		r.Out = AppendRecord(r.Out, c, kv)
+		r.Out = appendRecord(r.Out, c, kv)
 	} else {
 		r.Out = append(r.Out, `,"value":`...)
 		var coded bool
@@ -119,6 +127,7 @@ func Item(r *api.Request, value []byte) error {
 
 // Text is like jsonwire.AppendText on r.Out. It calls push after each piece.
 func Text(r *api.Request, b []byte, push func() error) (coded bool, err error) {
+	r.Hold(len(b))
 	coded = !utf8.Valid(b)
 	r.Out = append(r.Out, '"')
 	for len(b) > 0 {

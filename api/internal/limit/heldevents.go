@@ -35,15 +35,16 @@ func NewHeldEvents(limit int64, small int) *HeldEvents {
 	return &HeldEvents{limit: int(limit), small: small, records: make(map[proto.Message]int), by: make(map[*holder]struct{})}
 }
 
-// Hold counts the events that a watch is about to send to conn, until release is called.
-func (h *HeldEvents) Hold(conn conns.Client, events []fsm.Event) (release func()) {
+// Hold counts the events that a watch is about to send to conn, until release is called. large
+// is false if they are too small to count.
+func (h *HeldEvents) Hold(conn conns.Client, events []fsm.Event) (release func(), large bool) {
 	size := 0
 	for i := range events {
 		_, shared := recordOf(&events[i])
 		size += shared + ownSize(&events[i])
 	}
 	if size <= h.small {
-		return func() {}
+		return func() {}, false
 	}
 	c := &holder{conn, events}
 	h.mu.Lock()
@@ -55,7 +56,7 @@ func (h *HeldEvents) Hold(conn conns.Client, events []fsm.Event) (release func()
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.drop(c)
-	}
+	}, true
 }
 
 // Trim ends watches of silent clients while the events take more than the limit.

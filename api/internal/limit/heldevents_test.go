@@ -13,7 +13,8 @@ func TestARecordCountsOnceForAllWatches(t *testing.T) {
 	large := make([]byte, 60_000)
 	events := []fsm.Event{{Record: &record.KV{Value: large}}, {Service: &record.Service{Data: large}}, {Key: []byte("k"), Deleted: true}}
 	h := NewHeldEvents(1<<30, 0)
-	first, second := h.Hold(nil, events), h.Hold(nil, events)
+	first, _ := h.Hold(nil, events)
+	second, _ := h.Hold(nil, events)
 	require.InDelta(t, 2*len(large), h.bytes, 2000)
 	first()
 	second()

@@ -39,7 +39,7 @@ func (s *Sender) Send(r *api.Request, w *service.Watch, prev bool) {
 	if err := st.run(); !errors.Is(err, service.ErrClientGone) {
 		r.Out = jsonbody.AppendError(append(r.Out, "event: error\ndata: "...), service.ErrorOf(r.Context(), err), "")
 		r.Out = append(r.Out, "\n\n"...)
-		_ = st.flush()
+		_ = r.Flush()
 	}
 }
 
@@ -55,7 +55,7 @@ type stream struct {
 // run returns the reason why the stream ends.
 func (s *stream) run() error {
 	s.comment("watching")
-	for s.flush() == nil {
+	for s.r.Flush() == nil {
 		events, err := s.w.Next(cmp.Or(s.Keepalive, 2*time.Second))
 		if err != nil {
 			return err
@@ -89,8 +89,13 @@ func (s *stream) id(index uint64) {
 
 // events writes the events of complete indexes, or a part of a large one.
 func (s *stream) events(events []fsm.Event) error {
-	release := s.r.HeldEvents().Hold(s.r.Conn(), events)
+	release, large := s.r.HeldEvents().Hold(s.r.Conn(), events)
 	defer release()
+	if large { // one change wakes thousands of watches, which must not all encode at once
+		if err := s.r.Expect(2 * api.ChunkSize); err != nil {
+			return err
+		}
+	}
 	for i := range events {
 		if err := s.event(&events[i]); err != nil {
 			return err
@@ -161,17 +166,4 @@ func (s *stream) previous(e *fsm.Event) error {
 		return s.Instance(s.r, before.Service)
 	}
 	return kvjson.Entry(s.r, e.Key, before.Record, s.r.WriteOut) // no other watch has this copy
-}
-
-// flush sends the buffer and releases a large one, because most watches are idle most of the time.
-func (s *stream) flush() error {
-	if len(s.r.Out) > 0 {
-		if err := s.r.WriteOut(); err != nil {
-			return err
-		}
-	}
-	if cap(s.r.Out) > 1024 {
-		s.r.Out = nil
-	}
-	return s.r.Flush()
 }

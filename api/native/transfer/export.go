@@ -3,6 +3,7 @@ package transfer
 import (
 	"cmp"
 	"encoding/base64"
+	"iter"
 	"slices"
 	"unicode/utf8"
 
@@ -54,7 +55,7 @@ func (e *encoder) document(x *service.Exporter) error {
 		return err
 	}
 	e.enter(sectionServices)
-	return x.Services(func(all []*record.Service) error { return e.service(x, all) })
+	return x.Services(func(n int, all iter.Seq[*record.Service]) error { return e.service(x, n, all) })
 }
 
 // keys reads the keys a second time if some are not UTF-8.
@@ -87,16 +88,20 @@ func valueOf(k service.ExportedKey) any {
 }
 
 // service writes one instance at a time, because a service can have any number of them.
-func (e *encoder) service(x *service.Exporter, all []*record.Service) (err error) {
-	first := namedInstance{all[0].Name, instanceOf(all[0])}
-	if len(all) == 1 && first.ID == nil {
+func (e *encoder) service(x *service.Exporter, n int, all iter.Seq[*record.Service]) (err error) {
+	var first namedInstance
+	for s := range all {
+		first = namedInstance{s.Name, instanceOf(s)}
+		break
+	}
+	if n == 1 && first.ID == nil {
 		return e.record(sectionServices, first.Name, first)
 	}
 	if err := e.encodeRecord(sectionServices, first.Name, first); err != nil {
 		return err
 	}
 	e.buf = append(e.buf[:len(e.buf)-1], `,"instances":[`...) // instead of the closing brace
-	for _, s := range all {
+	for s := range all {
 		if err := cmp.Or(e.send(), x.Err()); err != nil {
 			return err
 		}

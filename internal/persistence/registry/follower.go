@@ -22,6 +22,9 @@ type Follower struct {
 	// loading has a token while a reader has a large State of the past, which may take as much
 	// memory as the present one.
 	loading chan struct{}
+	waiting atomic.Int32 // the readers that wait for loading
+	// written estimates the memory that all changes have allocated, in bytes.
+	written atomic.Int64
 }
 
 // states has the newest State and its predecessor. The engine publishes the index of the newest a
@@ -65,7 +68,7 @@ func (f *Follower) load() error {
 		return err
 	}
 	f.w = writer{State: state}
-	f.states.Store(&states{newest: state.copy()})
+	f.states.Store(&states{newest: f.copy()})
 	return nil
 }
 
@@ -87,13 +90,45 @@ func (f *Follower) Apply(changes []mvcc.Change) error {
 			return fmt.Errorf("following the registry: the change of %q at %d has no record", c.Key, c.Index)
 		}
 		f.w.index = c.Index
+		f.written.Add(changeCost + 2*int64(len(c.Value)))
 		if err := f.w.set(c.Key, c.Value); err != nil {
 			return fmt.Errorf("following the registry: %w", err)
 		}
 	}
-	f.states.Store(&states{newest: f.w.copy(), previous: f.states.Load().newest, first: changes[first].Index})
+	f.states.Store(&states{newest: f.copy(), previous: f.states.Load().newest, first: changes[first].Index})
 	return nil
 }
+
+// copy returns the writer's state for readers.
+func (f *Follower) copy() *State {
+	s := f.w.copy()
+	s.follower, s.written = f, f.written.Load()
+	return s
+}
+
+const (
+	// changeCost estimates the bytes of the tree nodes that one change copies.
+	changeCost = 1 << 10
+	// maxRetained is how many bytes of later changes make a state outdated.
+	maxRetained = 64 << 20
+)
+
+// Outdated reports whether a reader should release s, because newer states share too little with
+// it. All states that are not outdated take at most about maxRetained bytes more than one.
+func (s *State) Outdated() bool {
+	if s.follower == nil || s.past {
+		return false
+	}
+	select {
+	case <-s.replaced:
+		return true
+	default:
+		return s.follower.written.Load()-s.written > maxRetained
+	}
+}
+
+// Blocking reports whether s is a large state of the past for whose release another reader waits.
+func (s *State) Blocking() bool { return s.past && s.follower.waiting.Load() > 0 }
 
 // Notify wakes the readers that wait for a change that Apply has made.
 func (f *Follower) Notify() {
@@ -176,9 +211,11 @@ func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 	w, size := &writer{State: newState(s.Index())}, 0
 	err := w.load(s.View.View, service, func(stored, value []byte) error {
 		if size += len(stored) + len(value); size > smallPast && !s.loaded {
+			s.f.waiting.Add(1)
+			defer s.f.waiting.Add(-1)
 			select {
 			case s.f.loading <- struct{}{}:
-				s.loaded = true
+				s.loaded, w.follower, w.past = true, s.f, true
 			case <-ctx.Done():
 				return fmt.Errorf("waiting for another large read of the past: %w", ctx.Err())
 			}

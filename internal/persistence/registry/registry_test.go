@@ -34,6 +34,23 @@ func setRecord(t *testing.T, tx *mvcc.Tx, key []byte, m proto.Message) {
 	tx.Set(key, b)
 }
 
+func TestAStateIsOutdatedByLaterChanges(t *testing.T) {
+	f, err := Follow(memoryDB(t))
+	require.NoError(t, err)
+	first := f.states.Load().newest
+	value, err := keys.EncodeRecord(&record.Service{Name: "s", Data: make([]byte, 512<<10)})
+	require.NoError(t, err)
+	for i := range uint64(maxRetained >> 20) {
+		require.False(t, first.Outdated())
+		require.NoError(t, f.Apply([]mvcc.Change{{Index: i + 1, Key: keys.ServiceKey("s", ""), Value: value}}))
+	}
+	require.True(t, first.Outdated())
+	last := f.states.Load().newest
+	require.False(t, last.Outdated())
+	require.NoError(t, f.Replace(func() error { return nil }))
+	require.True(t, last.Outdated())
+}
+
 func memoryDB(t *testing.T) *mvcc.DB {
 	t.Helper()
 	db, err := mvcc.Open(mvcc.Options{InMemory: true}, nil)

@@ -33,6 +33,11 @@ type State struct {
 	domains       tree[int]        // a name without its first labels: the number of nodes
 
 	versions
+
+	// follower is nil for a state of the past that is small, and for one of Load.
+	follower *Follower
+	past     bool
+	written  int64 // Follower.written when the state was made
 }
 
 func newState(index uint64) *State {
