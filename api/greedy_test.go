@@ -359,3 +359,29 @@ func TestStalledTransfersGiveWay(t *testing.T) {
 		}
 	})
 }
+
+// A response that waited for the body would hold its memory, and its client would not count as
+// silent.
+func TestAResponseDoesNotWaitForAnUnreadBody(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{})
+		for _, size := range []int{1, 100 << 10} {
+			s.Put("/kv/a", strings.Repeat("v", size)).Want(200)
+			const get = "GET /kv/a?raw HTTP/1.1\r\nHost: localhost\r\n"
+			conn, begin := raw(t, s, get+"Content-Length: 2\r\n\r\n{"), time.Now()
+			in := bufio.NewReader(conn)
+			resp, err := http.ReadResponse(in, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.ReadFull(resp.Body, make([]byte, size)); err != nil || time.Since(begin) > time.Second {
+				t.Fatalf("a value of %d bytes after %s: %v", size, time.Since(begin), err)
+			}
+			_, _ = io.WriteString(conn, "}"+get+"\r\n")
+			_ = resp.Body.Close()
+			if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 200 {
+				t.Errorf("the next request on the connection: %v, %v", resp, err)
+			}
+		}
+	})
+}

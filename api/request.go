@@ -104,6 +104,8 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	}
 	if refused != nil {
 		r.fail(refused)
+	} else if r.status >= http.StatusOK && !r.broken {
+		r.discardBody()
 	}
 }
 

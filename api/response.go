@@ -108,7 +108,16 @@ func (r *Request) Begin(status int, t ContentType) {
 	}
 	h["Content-Type"] = t
 	r.status = status
+	if r.bodyPending() { // otherwise the response would wait for the body, and hold its memory
+		_ = http.NewResponseController(r.w).EnableFullDuplex()
+	}
 	r.w.WriteHeader(status)
+}
+
+// bodyPending reports whether the connection may still carry a body that the handler has not read.
+// HTTP/2 ends such a stream after the response.
+func (r *Request) bodyPending() bool {
+	return !r.arrived && r.r.ContentLength != 0 && r.r.ProtoMajor < 2
 }
 
 // Write sends a part of the body after Begin. It does not charge b, which must be shared or belong
@@ -211,31 +220,29 @@ func (r *Request) fail(err error) {
 		r.status = status
 		panic(http.ErrAbortHandler)
 	}
-	if r.arrived || r.r.ContentLength == 0 || r.r.ProtoMajor > 1 { // HTTP/2 ends the stream after the response
-		r.send(status, contentType, r.Out)
-		return
-	}
-	rc := http.NewResponseController(r.w)
-	if r.keeps > usualKept && r.kept.Held() == 0 { // there is no memory to keep the header meanwhile
+	if r.bodyPending() && r.keeps > usualKept && r.kept.Held() == 0 { // there is no memory to keep the header meanwhile
 		r.Header()["Connection"] = closeConnection
-		_ = rc.SetReadDeadline(time.Now())
+		_ = http.NewResponseController(r.w).SetReadDeadline(time.Now())
 		_ = r.Send(status, contentType, r.Out)
 		return
 	}
-	_ = rc.EnableFullDuplex() // otherwise the response would wait for the body
 	r.send(status, contentType, r.Out)
-	_ = rc.Flush()
-	r.discardBody(rc)
+	r.discardBody()
 }
 
-// discardTime is how long the rest of a refused request is read.
+// discardTime is how long the rest of an unread body is read.
 const discardTime = 10 * time.Second
 
-// discardBody reads the rest of a refused request. Many clients read the response only after they
-// have sent everything, and would lose it if the connection was closed earlier.
-func (r *Request) discardBody(rc *http.ResponseController) {
+// discardBody reads the rest of an unread body after the response. Many clients read the response
+// only after they have sent everything, and would lose it if the connection was closed earlier.
+func (r *Request) discardBody() {
+	if !r.bodyPending() {
+		return
+	}
+	rc := http.NewResponseController(r.w)
+	_ = rc.Flush()
 	r.release()
-	r.Body = nil
+	r.Body, r.Out = nil, small(r.Out)
 	r.claim.Release()
 	if r.r.Header.Get("Expect") != "" {
 		return // the client has not begun, and net/http closes the connection
