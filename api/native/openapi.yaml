@@ -2355,7 +2355,7 @@ components:
       type: object
       description: |
         A name that is empty or ends in `/` is a prefix. Any other name, and any name after `key:`, is exact. The most
-        specific rule decides. Without a rule, access is denied.
+        specific rule decides. Without a rule, access is denied. There are no wildcards: a name with `*` or `?` needs `key:`.
       additionalProperties: false
       properties:
         keys: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}

@@ -16,7 +16,7 @@ func (l *Level) UnmarshalText(text []byte) error {
 
 // Rules say what a policy allows. Everything without a rule is denied. A name that ends in "/", or
 // is empty, is a prefix. Any other name is exact, and so is one after "key:". The most specific
-// rule decides.
+// rule decides. There are no wildcards: a name with "*" or "?" needs "key:".
 type Rules struct {
 	Keys     map[string]Level `json:"keys,omitempty"`
 	Services map[string]Level `json:"services,omitempty"`

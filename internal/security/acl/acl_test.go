@@ -278,3 +278,31 @@ func TestNamesOfServicesIgnoreCase(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestParseRefusesNamesThatMatchNothing(t *testing.T) {
+	for text, hint := range map[string]string{
+		`{"keys":{"secret/*":"deny"}}`:      `use "secret/" for all keys with that prefix, or "key:secret/*"`,
+		`{"keys":{"a/b*/c/":"deny"}}`:       `use "a/"`,
+		`{"keys":{"a?":"deny"}}`:            `use ""`,
+		`{"services":{"web-*":"deny"}}`:     `use "" for all services, or "key:web-*"`,
+		`{"services":{"web/":"deny"}}`:      "no slash",
+		`{"keys":{"key:secret/*":"deny"}}`:  "",
+		`{"services":{"key:web-*":"deny"}}`: "",
+	} {
+		if _, err := Parse([]byte(text)); (err == nil) != (hint == "") || err != nil && !strings.Contains(err.Error(), hint) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestReadOnlyTakesNothingAway(t *testing.T) {
+	management, _ := BuiltIn(Management)
+	readOnly, _ := BuiltIn(ReadOnly)
+	if !Combine(management, readOnly).Equal(Combine(management)) {
+		t.Error("read-only restricts management")
+	}
+	want, err := Parse([]byte(`{"keys":{"":"read"},"services":{"":"read"},"checks":"read","cluster":"read"}`))
+	if err != nil || !Combine(readOnly).Equal(Combine(want)) {
+		t.Errorf("read-only is %+v, %v", readOnly, err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -103,8 +104,8 @@ func (r *Rules) named(res Resource) map[string]Level {
 	return r.Services
 }
 
-// Parse reads rules in JSON. Unknown fields and levels are errors, because a misspelt rule must not
-// be ignored.
+// Parse reads rules in JSON. Unknown fields and levels are errors, and so are names with wildcards,
+// because a misspelt rule must not be ignored.
 func Parse(text []byte) (Rules, error) {
 	var r Rules
 	d := json.NewDecoder(bytes.NewReader(text))
@@ -115,7 +116,30 @@ func Parse(text []byte) (Rules, error) {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return Rules{}, errors.New("rules: unexpected data after the JSON object")
 	}
+	for _, res := range [...]Resource{Keys, Services} {
+		for _, name := range slices.Sorted(maps.Keys(r.named(res))) {
+			if err := checkName(res, name); err != nil {
+				return Rules{}, fmt.Errorf("%s %q: %w", res, name, err)
+			}
+		}
+	}
 	return r, nil
+}
+
+// checkName refuses a name that seems to cover names that it does not match. Such a rule with
+// "deny" would protect nothing.
+func checkName(r Resource, text string) error {
+	wildcard := strings.IndexAny(text, "*?")
+	switch {
+	case r == Services && strings.Contains(text, "/"):
+		return errors.New(`the name of a service has no slash: name one service, or "" for all`)
+	case wildcard < 0 || strings.HasPrefix(text, exactMark):
+		return nil
+	case r == Services:
+		return fmt.Errorf(`rules have no wildcards: use "" for all services, or %q for the service with exactly this name`, exactMark+text)
+	}
+	prefix := text[:strings.LastIndexByte(text[:wildcard], '/')+1]
+	return fmt.Errorf("rules have no wildcards: use %q for all keys with that prefix, or %q for the key with exactly this name", prefix, exactMark+text)
 }
 
 // pattern is the set of names that a rule matches: one name, or all names with a prefix.

@@ -20,16 +20,17 @@ const (
 	DNS        = "dns"
 )
 
-// BuiltIn returns the rules of a built-in policy.
+// BuiltIn returns the rules of a built-in policy. They have no "deny", which would override the
+// other policies of a token.
 func BuiltIn(name string) (Rules, bool) {
-	write, read, deny := Write, Read, Deny
+	write, read := Write, Read
 	switch name {
 	case Management:
 		all := map[string]Level{"": Write}
 		return Rules{Keys: all, Services: all, Sessions: &write, Checks: &write, Cluster: &write, Data: &write, ACL: &write}, true
 	case ReadOnly:
 		all := map[string]Level{"": Read}
-		return Rules{Keys: all, Services: all, Sessions: &deny, Checks: &read, Cluster: &read, Data: &deny, ACL: &deny}, true
+		return Rules{Keys: all, Services: all, Checks: &read, Cluster: &read}, true
 	}
 	return Rules{}, false
 }

@@ -28,7 +28,7 @@ func policySet(f *kvFlags) *cobra.Command {
 		Long: "Create or replace a policy by the rules in FILE, in JSON or YAML; - is standard input. Tokens that have the\n" +
 			"policy get the new rules at once. Levels are deny, list (names without values), read and write. Anything\n" +
 			"without a rule is denied. A name that ends in / is a prefix, \"\" is everything, and the most specific rule\n" +
-			"decides:\n\n" +
+			"decides. There are no wildcards:\n\n" +
 			"  keys: {app/: write, app/secret/: deny, shared/: read}\n" +
 			"  services: {web: write, \"\": read}\n" +
 			"  sessions: write\n\n" +
