@@ -95,6 +95,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	r.kept.Reset(s.kept, r.conn)
 	r.caller.Reset(s.service, &rt.action, (*origin)(r))
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
+	w.Header()["X-Content-Type-Options"] = noSniff
 	if rt.Pattern == KeyPattern {
 		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
 	}

@@ -100,6 +100,12 @@ func (c *collector) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// Stored values must not run as a page or a script in the origin of the console. A handler that
+// sends a page sets a policy of its own.
+var noSniff, sandbox = []string{"nosniff"}, []string{"sandbox"}
+
+const policyHeader = "Content-Security-Policy"
+
 // Begin sends the header of a response, with the caller's position.
 func (r *Request) Begin(status int, t ContentType) {
 	h := r.Header()
@@ -107,6 +113,10 @@ func (r *Request) Begin(status int, t ContentType) {
 		r.s.headers.set(h, p)
 	}
 	h["Content-Type"] = t
+	// A browser never runs JSON that has nosniff, so the most frequent responses need no policy.
+	if !slices.Equal(t, JSON) && h[policyHeader] == nil {
+		h[policyHeader] = sandbox
+	}
 	r.status = status
 	if r.bodyPending() { // otherwise the response would wait for the body, and hold its memory
 		_ = http.NewResponseController(r.w).EnableFullDuplex()

@@ -41,8 +41,6 @@ func (c *call) kvGet() error {
 	}
 	c.describe(kv.ModifyIndex)
 	if c.has("raw") {
-		c.Header().Set("X-Content-Type-Options", "nosniff")
-		c.Header().Set("Content-Security-Policy", "sandbox")
 		return c.Send(http.StatusOK, api.ContentType{"text/plain"}, kv.Value)
 	}
 	l := c.list()
