@@ -91,6 +91,10 @@ func (x *Exporter) instance(s *record.Service, n *record.Node) *record.Service {
 	return s
 }
 
+// redacted is the field Extra of a check whose secrets an export omits. An import refuses such a
+// check, which would replace a working one.
+const redacted = `{"redacted":true}`
+
 // exportedCheck prepares c for the export, in place. Only a passive check keeps its output, because
 // the others soon get a new one.
 func exportedCheck(c *record.Check, secrets bool) *record.Check {
@@ -98,8 +102,8 @@ func exportedCheck(c *record.Check, secrets bool) *record.Check {
 		c.Output = ""
 	}
 	c.Member = "" // ids differ between clusters
-	if !secrets {
-		c.Target, c.Headers, c.Body, c.Extra = command.ShownTarget(c.Target), nil, "", nil
+	if shown := command.ShownTarget(c.Target); !secrets && (shown != c.Target || len(c.Headers)+len(c.Body)+len(c.Extra) > 0) {
+		c.Target, c.Headers, c.Body, c.Extra = shown, nil, "", []byte(redacted)
 	}
 	return c
 }

@@ -180,8 +180,15 @@ func (im *Importer) register(set *command.Part, owner *command.CheckUpdate, chec
 	return err
 }
 
-// mayRegister checks the token again, and requires checks: write for checks that a member runs.
+// mayRegister refuses redacted checks, checks the token again, and requires checks: write for
+// checks that a member runs.
 func (im *Importer) mayRegister(checks []*record.Check) error {
+	for _, c := range checks {
+		if string(c.Extra) == redacted {
+			return BadRequest(`the export omits the secrets of check %q: export again with checks: write and write access to the service, `+
+				`or complete the check and remove its field "extra"`, c.Id)
+		}
+	}
 	if err := im.w.c.recheck(); err != nil || !slices.ContainsFunc(checks, (*record.Check).Active) {
 		return err
 	}
