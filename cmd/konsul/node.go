@@ -31,6 +31,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/security/secretfile"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
@@ -296,7 +297,7 @@ func (n *node) masterKeys() (*encryption.Keys, error) {
 	}
 	keys, err := encryption.ReadKeyFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("%w (persistence.encryption.key_file)", err)
+		return nil, secretfile.Explain(fmt.Errorf("%w (persistence.encryption.key_file)", err))
 	}
 	if keys.Exposed {
 		n.log.Warn("other users of this machine can read the key file: chmod 600", "path", path)

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/nodetls"
+	"github.com/neogan74/konsul/internal/security/secretfile"
 )
 
 // openWarning is for the log and GET /health of a node whose Raft port accepts plain text from
@@ -34,7 +35,7 @@ func openCredentials(cfg *config.Result, log hclog.Logger) (c credentials, err e
 	if err == nil && cfg.ACL.BootstrapTokenFile != "" {
 		c.firstToken, err = readFirstToken(cfg.ACL.BootstrapTokenFile)
 	}
-	return c, err
+	return c, secretfile.Explain(err)
 }
 
 // The length of a secret that an operator may choose. It is stored as a plain SHA-256, so it must
@@ -44,12 +45,8 @@ const shortestSecret, longestSecret = 32, 256
 // readFirstToken returns the hash of the secret in a file. Errors do not quote it.
 func readFirstToken(path string) (hash [sha256.Size]byte, err error) {
 	const key = "acl.bootstrap_token_file"
-	info, err := os.Stat(path)
-	if err != nil {
+	if err := secretfile.Check(path); err != nil {
 		return hash, fmt.Errorf("%w: %s: %w", config.ErrInvalid, key, err)
-	}
-	if info.Mode().Perm()&0o027 != 0 {
-		return hash, fmt.Errorf("%w: %s: other users of this machine can use the secret in %s: chmod 600 %s", config.ErrInvalid, key, path, path)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -88,7 +88,7 @@ func readKeyFile(path string) (*Keys, error) {
 	case !info.Mode().IsRegular():
 		return nil, errors.New("it is not a regular file")
 	case info.Mode().Perm()&0o022 != 0:
-		return nil, errors.New("other users can write to it: chmod 600")
+		return nil, errors.New("other users can write to it: chmod 600, or 640 for a container")
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {

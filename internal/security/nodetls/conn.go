@@ -134,7 +134,7 @@ func (c *Conn) accepted() error {
 			c.withdrawn.Store(&now.since)
 		}
 	}
-	if since := c.withdrawn.Load(); since != nil && since.Longer(c.creds.grace) {
+	if since := c.withdrawn.Load(); since != nil && since.Longer(Grace) {
 		return ErrWithdrawn
 	}
 	return nil

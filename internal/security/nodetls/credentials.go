@@ -17,6 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/internal/security/secretfile"
 )
 
 // Name is a DNS name in the certificate of every node. Other certificates of the same authority
@@ -40,13 +41,12 @@ type Config struct {
 // Credentials authenticate a node and verify others. They are safe for concurrent use.
 type Credentials struct {
 	cfg     Config
-	grace   time.Duration // Grace, except in tests
 	current atomic.Pointer[material]
 }
 
 // Open reads the files. Errors name the file and never quote it.
 func Open(cfg Config) (*Credentials, error) {
-	c := &Credentials{cfg: cfg, grace: Grace}
+	c := &Credentials{cfg: cfg}
 	if _, err := c.Reload(); err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ type material struct {
 
 // readSecret derives an authority from each secret in the file. The first one signs.
 func (c Config) readSecret() (*material, error) {
-	if err := private(c.ClusterKey); err != nil {
+	if err := secretfile.Check(c.ClusterKey); err != nil {
 		return nil, err
 	}
 	keys, err := encryption.ReadKeyFile(c.ClusterKey)
@@ -132,7 +132,7 @@ func (c Config) readSecret() (*material, error) {
 
 // readFiles reads the certificates of the operator's own authority.
 func (c Config) readFiles() (*material, error) {
-	if err := private(c.Key); err != nil {
+	if err := secretfile.Check(c.Key); err != nil {
 		return nil, err
 	}
 	var pem [3][]byte
@@ -170,19 +170,6 @@ func (c Config) readFiles() (*material, error) {
 		return &cert, nil
 	}
 	return m, nil
-}
-
-// private rejects a secret file that all users of the machine can read. The group may read it:
-// orchestrators pass secrets to a process like that.
-func private(path string) error {
-	info, err := os.Stat(path)
-	if err != nil {
-		return fmt.Errorf("reading the node's secret: %w", err)
-	}
-	if info.Mode().Perm()&0o027 != 0 {
-		return fmt.Errorf("other users of this machine can use the secret in %s: chmod 600 %s", path, path)
-	}
-	return nil
 }
 
 // check verifies that a certificate chain is that of a node.

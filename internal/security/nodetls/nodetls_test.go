@@ -3,6 +3,7 @@ package nodetls
 import (
 	"crypto/ed25519"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -139,12 +140,13 @@ func TestAConnectionEndsWhenItsSecretIsWithdrawn(t *testing.T) {
 			if changed, err := server.Reload(); err != nil || !changed {
 				t.Fatal(changed, err)
 			}
-			server.grace = time.Hour
-			if err := say(); err != nil {
-				t.Fatalf("requests in progress do not get their time: %v", err)
+			for _, wait := range []time.Duration{0, 14 * time.Second} {
+				time.Sleep(wait)
+				if err := say(); err != nil {
+					t.Fatalf("requests in progress do not get their time: %v", err)
+				}
 			}
-			server.grace = 50 * time.Millisecond
-			time.Sleep(2 * server.grace)
+			time.Sleep(2 * time.Second)
 			if err := say(); strings.Contains(lines, first) != (err == nil) || err != nil && !errors.Is(err, ErrWithdrawn) {
 				t.Errorf("afterwards: %v", err)
 			}
@@ -180,4 +182,45 @@ func TestFilesThatAreRefused(t *testing.T) {
 	if _, err := Open(Config{ClusterKey: path}); err != nil {
 		t.Errorf("a secret that an orchestrator gives to the process's group: %v", err)
 	}
+}
+
+// handshake returns the error of the server for a client with this configuration.
+func handshake(server *Credentials, client *tls.Config) error {
+	a, b := net.Pipe()
+	defer a.Close()
+	go func() {
+		_, _ = io.Copy(io.Discard, tls.Client(b, client))
+		_ = b.Close()
+	}()
+	_, _, err := server.Server(a, "server")
+	return err
+}
+
+func TestTheSecretWorksForEverAndOnlyWithTLS13(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		path := write(t, "secret", encryption.NewKeyLine())
+		creds, err := Open(Config{ClusterKey: path})
+		if err != nil {
+			t.Fatal(err)
+		}
+		client, err := creds.current.Load().config("server")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := creds.Reload(); err == nil {
+			t.Error("a missing file is no error")
+		}
+		time.Sleep(100 * 365 * 24 * time.Hour)
+		if err := handshake(creds, client); err != nil {
+			t.Errorf("after a failed reload and a century: %v", err)
+		}
+		old := client.Clone()
+		old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
+		if err := handshake(creds, old); err == nil {
+			t.Error("the node accepts TLS 1.2")
+		}
+	})
 }

@@ -1,0 +1,37 @@
+// Package secretfile checks who has access to a file with a secret, and explains how to correct it.
+// The advice also covers mounted files, which cannot be changed from inside a container.
+package secretfile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+)
+
+// Check returns an error if all users have access to a file, or if its group may change it. The
+// group may read it: that is how a container gets a secret that another user owns.
+func Check(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if mode := info.Mode().Perm(); mode&0o027 != 0 {
+		return fmt.Errorf("other users can use the secret in %s (mode %04o): run chmod 600 on it; %s", path, mode, mounted())
+	}
+	return nil
+}
+
+// Explain adds advice to the error for a file that the process may not read. It returns other
+// errors, and nil, unchanged.
+func Explain(err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return fmt.Errorf("%w: give user %d access to the file and its directory; %s", err, os.Getuid(), mounted())
+}
+
+func mounted() string {
+	return fmt.Sprintf("with Docker, run chmod 640 on the host and add the file's group to the container (group_add); "+
+		"with Kubernetes, set defaultMode: 0440 and fsGroup: %d; see \"Files with secrets\" in docs/security.md", os.Getgid())
+}
