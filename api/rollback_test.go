@@ -122,5 +122,12 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 		time.Sleep(11 * time.Minute)
 		trim()
 		require.Greater(t, s.Post(rollbackTo(to), "").Want(410, "compacted").Uint("oldest_index"), to)
+
+		// A node that is short of space keeps no history for rollbacks.
+		to = l.Published()
+		l.DB.KeepHistory(to, time.Hour)
+		l.DB.SetLowSpace(true)
+		s.Put("/kv/q", "v").Want(200)
+		s.Post(rollbackTo(to), "").Want(410, "compacted")
 	})
 }

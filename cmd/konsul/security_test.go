@@ -21,7 +21,7 @@ import (
 )
 
 // The cluster's secret is in its file, and nowhere else: not in what a node prints, sends, or
-// stores.
+// stores. The same holds for the secret of a token.
 func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 	t.Parallel()
 	line := encryption.NewKeyLine()
@@ -39,6 +39,9 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 
 	n := start(t, nil, "--tls-cluster-key-file="+file, "--data-dir="+data, "--log-level=trace")
 	n.put("a", "1")
+	token, err := os.ReadFile(firstToken(t, n))
+	require.NoError(t, err)
+	token = bytes.TrimSpace(token)
 	responses := n.body("/metrics") + n.body("/health") + n.body("/cluster/status") + n.body("/export")
 	require.NoError(t, os.WriteFile(file, []byte(text+"x\n"), 0o600)) // an error must not quote it
 	n.signals <- syscall.SIGHUP
@@ -47,14 +50,15 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 
 	for what, out := range map[string]string{"--print-config": printed.String(), "a response": responses, "the log": n.stderr.String()} {
 		require.NotContains(t, out, text, what)
+		require.NotContains(t, out, string(token), what)
 	}
 	require.NoError(t, filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
 		b, err := os.ReadFile(path)
-		if bytes.Contains(b, []byte(text)) || bytes.Contains(b, raw) {
-			t.Errorf("%s has the secret", path)
+		if bytes.Contains(b, []byte(text)) || bytes.Contains(b, raw) || bytes.Contains(b, token) {
+			t.Errorf("%s has a secret", path)
 		}
 		return err
 	}))

@@ -30,6 +30,7 @@ type lockTest struct {
 	node   *harness.Node
 	client *client.Client
 	dir    string
+	env    []string // further variables for the program
 }
 
 // process is a run of the program that the test controls with signals and files.
@@ -44,7 +45,7 @@ type process struct {
 func (t *lockTest) start(args ...string) *process {
 	t.Helper()
 	p := &process{t: t, cmd: exec.Command(harness.Binary(t, harness.Plain), args...), done: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), "KONSUL_HTTP_ADDR="+t.node.HTTP)
+	p.cmd.Env = append(append(os.Environ(), t.env...), "KONSUL_HTTP_ADDR="+t.node.HTTP)
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr, p.cmd.WaitDelay = t.dir, &p.stdout, &p.stderr, 5*time.Second
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -179,6 +180,13 @@ func lockPassesOn(t *lockTest) {
 		t.Errorf("out %q, err %q, entry %+v, %v", out, p.stderr.String(), entry, err)
 	}
 	t.free("k")
+	// The command gets the token of the environment, but not that of the flag.
+	if err := os.WriteFile(filepath.Join(t.dir, "token"), []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.start("lock", "k", "--token-file", "token", "--", "sh", "-c", `test -z "$KONSUL_TOKEN$KONSUL_TOKEN_FILE"`).exit(0)
+	t.env = []string{"KONSUL_TOKEN=secret", "KONSUL_TOKEN_FILE=token"}
+	t.start("lock", "k", "--", "sh", "-c", `test "$KONSUL_TOKEN $KONSUL_TOKEN_FILE" = "secret token"`).exit(0)
 	t.start("lock", "k", "--", "sh", "-c", "kill -KILL $$").exit(137)
 	syscall.ForkLock.RLock() // a child of another test would keep the file open: "text file busy"
 	err = os.WriteFile(filepath.Join(t.dir, "broken"), []byte{0}, 0o755)
