@@ -134,7 +134,7 @@ func (d documents) wide(p plan) []walkRequest {
 }
 
 func (d documents) blank(p plan) []walkRequest {
-	return []walkRequest{p.request("own", "", d.repeat("", "        ", "", "", p.bodySize()))}
+	return []walkRequest{p.request("own", "", d.repeat("[", "        ", "", "]", p.bodySize()))}
 }
 
 // hostile is one connection of a flood.
