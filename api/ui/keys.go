@@ -80,7 +80,7 @@ func mayWrite(c *call, key string) bool {
 }
 
 func newKeyPage(c *call) error {
-	return c.page("key", "New key", data{"Key": c.get("key"), "New": true, "Writes": true, "Format": "text", "KV": new(record.KV)})
+	return c.page("key", "New key", data{"Key": c.get("key"), "New": true, "Writes": true, "Format": "text", "Text": "", "KV": new(record.KV)})
 }
 
 func keyPage(c *call) error {

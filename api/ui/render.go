@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
@@ -28,8 +29,21 @@ func parsePages() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented, "lower": strings.ToLower,
 		"fields": strings.Fields, "hasSuffix": strings.HasSuffix, "trimPrefix": strings.TrimPrefix, "crumbs": crumbs, "base": path.Base,
-		"expiry": expiry, "excerpt": excerpt,
+		"expiry": expiry, "excerpt": excerpt, "pieces": pieces,
 	}).ParseFS(files, "pages/*.html"))
+}
+
+// pieces splits a long text between characters. A template escapes each value as a whole, which
+// takes up to 30 times its size.
+func pieces(text string) (all []string) {
+	for text != "" {
+		n := min(len(text), api.SmallSize)
+		for n < len(text) && !utf8.RuneStart(text[n]) {
+			n++
+		}
+		all, text = append(all, text[:n]), text[n:]
+	}
+	return all
 }
 
 func protect(h http.Header) {

@@ -264,3 +264,12 @@ func TestAWrongMethodOnThePrefixNamesTheRightOnes(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
 	require.Equal(t, "GET, HEAD", post(s, "", "").Header.Get("Allow"))
 }
+
+func TestALongValueIsShownInPieces(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	value := strings.Repeat("<€", api.SmallSize)
+	require.Greater(t, len(pieces(value)), 1)
+	s.Put("/kv/k", value).Want(200)
+	require.Contains(t, string(s.Get("/ui/keys/key?key=k").Want(200).Body), ">\n"+html.EscapeString(value)+"</textarea>")
+	require.Contains(t, string(s.Get("/ui/keys/new").Want(200).Body), ">\n</textarea>")
+}
