@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -193,13 +194,38 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 	})
 }
 
+// dialNarrow opens a connection with small buffers at both ends. With the large segments of
+// loopback, the kernel would buffer megabytes for the server.
+func dialNarrow(t *testing.T, s *apitest.Server) net.Conn {
+	t.Helper()
+	d := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1400)
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 32<<10)
+		})
+	}}
+	conn, err := d.DialContext(t.Context(), "tcp", s.HTTP.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	_ = conn.SetDeadline(time.Now().Add(testkit.Timeout))
+	return conn
+}
+
 func TestSlowReadersShareABudget(t *testing.T) {
 	t.Parallel()
 	s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}, Service: service.Config{ReadTimeout: testkit.Timeout}})
 	large := strings.Repeat("v", 512<<10)
 	s.Put("/kv/large", large).Want(200)
+	// Each reader gets its memory before the next request begins. A reader that still waited could
+	// take the memory of the last put, whose client counts as silent until its body is read.
 	for i := range 6 { // twice as many as the budget serves
-		raw(t, s, "GET /kv/large?raw="+fmt.Sprint(i%2 == 0)+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		conn := dialNarrow(t, s)
+		fmt.Fprintf(conn, "GET /kv/large?raw=%t HTTP/1.1\r\nHost: localhost\r\n\r\n", i%2 == 0)
+		if got := status(conn); got != 200 {
+			t.Fatalf("reader %d: status %d", i, got)
+		}
 	}
 	if got := s.Get("/kv/large?raw=true").Want(200); len(got.Body) != len(large) {
 		t.Errorf("%d bytes", len(got.Body))
