@@ -34,13 +34,13 @@ import (
 // The test has no list of routes. It takes them from the surfaces, probes each one for the bodies
 // that it reads and for its largest response (walkprobe_test.go), and sends these from hundreds of
 // connections (walkflood_test.go). The short form floods all routes together, the long form each
-// route by itself.
+// route by itself. The test is serial, because the floods keep all processors busy and would cause
+// elections in other tests.
 func TestNoRouteStopsANode(t *testing.T) {
 	if os.Getenv("KONSUL_TEST_RACE") == "1" {
 		t.Skip("the race detector needs more than the node's 1 GiB")
 	}
 	testkit.Perf(t)
-	harness.Parallel(t)
 	v := startVictim(t)
 	v.seed(t)
 	weak := v.weakToken(t)
