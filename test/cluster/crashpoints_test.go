@@ -279,9 +279,7 @@ func writeKey(t *testing.T, path string) string {
 // killedAt runs an offline command that is killed at point.
 func killedAt(t *testing.T, n *harness.Node, point string, args ...string) {
 	t.Helper()
-	cmd := exec.Command(n.Binary(), args...)
-	cmd.Env = append(os.Environ(), "KONSUL_FAILPOINTS="+point+"=kill")
-	out, err := cmd.CombinedOutput()
+	out, err := offlineWith(n, []string{"KONSUL_FAILPOINTS=" + point + "=kill"}, args...)
 	if err == nil || !strings.Contains(err.Error(), "killed") {
 		t.Fatalf("%s: the command was not killed: %v\n%s", point, err, out)
 	}

@@ -18,9 +18,22 @@ import (
 )
 
 // offline runs an offline command of the program under test.
-func offline(n *harness.Node, args ...string) (string, error) {
-	out, err := exec.Command(n.Binary(), args...).CombinedOutput()
-	return string(out), err
+func offline(n *harness.Node, args ...string) (string, error) { return offlineWith(n, nil, args...) }
+
+// offlineWith is offline with more variables. A reset removes the node from its cluster first, so
+// it is repeated after a refusal, for the reasons of leave.
+func offlineWith(n *harness.Node, env []string, args ...string) (out string, err error) {
+	_ = testkit.Poll(testkit.Timeout, func() error {
+		cmd := exec.Command(n.Binary(), args...)
+		cmd.Env = append(os.Environ(), env...)
+		var b []byte
+		b, err = cmd.CombinedOutput()
+		if out = string(b); strings.Contains(out, "from its cluster, nothing was changed here") {
+			return err
+		}
+		return nil
+	})
+	return out, err
 }
 
 // Two nodes of three are lost permanently. The third one has every acknowledged write after its
