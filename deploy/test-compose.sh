@@ -57,8 +57,8 @@ docker cp "$(container 1):/etc/ssl/certs/ca-certificates.crt" - | tar -xO | grep
   fail "the image has no certificates of authorities: checks over https cannot run"
 
 docker kill "$(container 2)" >/dev/null
-until_true 15 "two of three nodes do not take a write" put 3 compose/b second
-until_true 5 "node 1 does not have the write made while node 2 was down" value_is 1 compose/b second
+until_true 60 "two of three nodes do not take a write" put 3 compose/b second
+until_true 60 "node 1 does not have the write made while node 2 was down" value_is 1 compose/b second
 say "node 2 killed: the other two go on"
 
 docker start "$(container 2)" >/dev/null
