@@ -55,6 +55,16 @@ func TestRollbackRestoresRevertsAndDeletes(t *testing.T) {
 	}
 }
 
+// The prefix is too long for a line of the audit log, and the node has no audit log.
+func TestRollbackOfALongPrefix(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	key := strings.Repeat("k", 2000)
+	to := s.Put("/kv/"+key, "old").Index()
+	s.Put("/kv/"+key, "new").Want(200)
+	s.Post(fmt.Sprintf("/rollback?prefix=%s&to=%d", key, to), "").Want(200)
+	require.Equal(t, "old", s.Get("/kv/"+key).String("value"))
+}
+
 func TestRollbackRespectsLocksAndDeadlines(t *testing.T) {
 	s, l := apitest.StartLocal(t)
 	releases := s.Post("/sessions", "{}").String("id")
