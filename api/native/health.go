@@ -3,7 +3,6 @@ package native
 import (
 	"net/http"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/neogan74/konsul/api"
@@ -22,10 +21,8 @@ type monitoring struct {
 func newMonitoring(svc *service.Service, cfg Config) monitoring {
 	cfg.Registerer.MustRegister(svc.Admin.Collectors()...)
 	return monitoring{svc, promhttp.HandlerFor(cfg.Gatherer, promhttp.HandlerOpts{
-		// It logs each client that disconnects.
-		ErrorLog:            svc.Config().Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
-		ErrorHandling:       promhttp.ContinueOnError,
-		MaxRequestsInFlight: 4,
+		ErrorLog:      svc.Config().Logger.StandardLogger(nil),
+		ErrorHandling: promhttp.ContinueOnError,
 	})}
 }
 
