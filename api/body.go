@@ -58,7 +58,7 @@ func (r *Request) receive(subject string, limit int) error {
 		most = int(r.r.ContentLength) + 1
 	}
 	if r.r.ProtoMajor > 1 { // the connection limit bounds concurrent small bodies, except on HTTP/2 streams
-		if err := r.Reserve(SmallSize); err != nil {
+		if err := r.reserve(r.claim, SmallSize); err != nil {
 			return err
 		}
 	}
@@ -76,7 +76,7 @@ func (r *Request) receive(subject string, limit int) error {
 		}
 		if len(r.Body) == cap(r.Body) {
 			more := min(most, max(2*cap(r.Body), 16*SmallSize)) - cap(r.Body)
-			if err := r.Reserve(more); err != nil {
+			if err := r.reserve(r.claim, more); err != nil {
 				return err
 			}
 			r.Body = grow(r.Body, more)
@@ -84,11 +84,8 @@ func (r *Request) receive(subject string, limit int) error {
 	}
 }
 
-// Reserve claims memory for n more bytes of a request or a response.
-func (r *Request) Reserve(n int) error { return r.take(r.claim, n) }
-
-// take adds n bytes to a claim. It waits for them for up to ReadTimeout.
-func (r *Request) take(claim *conns.Claim, n int) error {
+// reserve adds n bytes to a claim. It waits for them for up to ReadTimeout.
+func (r *Request) reserve(claim *conns.Claim, n int) error {
 	if claim.TryTake(int64(n)) {
 		return nil
 	}

@@ -18,8 +18,8 @@ const (
 	// maxPairs bounds the parameters of a query, and those of a form.
 	maxPairs = 128
 
-	// copies is how many copies of its text a decoded body or target has.
-	copies = 4
+	// textCopies is how many copies of its text a decoded body or target has.
+	textCopies = 4
 	// elementSize estimates the memory of a name or a value of JSON apart from its text, in bytes.
 	elementSize = 512
 	// largeDocument is the decoded size from which a body gets its memory after smaller ones.
@@ -90,14 +90,14 @@ func (r *Request) ReadForm(limit int) (url.Values, error) {
 // reserveDecoded claims the memory for the decoded body. That has a budget of its own, because
 // requests that hold their bodies and wait for more of the same budget would block each other.
 func (r *Request) reserveDecoded(elements int) error {
-	n := copies*len(r.Body) + elementSize*elements
+	n := textCopies*len(r.Body) + elementSize*elements
 	if n > largeDocument {
 		r.decoded.WaitLast()
 	}
 	if n <= SmallSize {
 		return nil
 	}
-	return r.take(r.decoded, n)
+	return r.reserve(r.decoded, n)
 }
 
 // Keep counts n bytes that the request needs until it ends, such as those of a compiled filter. A
@@ -110,9 +110,12 @@ func (r *Request) Keep(n int) error {
 	return nil
 }
 
+// headerUncounted reports whether the request keeps bytes for which Keep has found no memory.
+func (r *Request) headerUncounted() bool { return r.keeps > usualKept && r.kept.Held() == 0 }
+
 // checkHeader counts the memory of the target and the header, before anything parses the query.
 func (r *Request) checkHeader() error {
-	size := copies*len(r.r.RequestURI) + len(r.r.Host)
+	size := textCopies*len(r.r.RequestURI) + len(r.r.Host)
 	for name, values := range r.r.Header {
 		for _, value := range values {
 			size += len(name) + len(value) + conns.FieldSize
@@ -122,7 +125,7 @@ func (r *Request) checkHeader() error {
 		return err
 	}
 	if strings.Count(r.r.URL.RawQuery, "&") >= maxPairs {
-		return service.BadRequest("more than %d parameters", maxPairs)
+		return service.BadRequest("the query has more than %d parameters: send fewer", maxPairs)
 	}
 	return nil
 }

@@ -34,8 +34,8 @@ func (o *origin) Expect(n int) error { return (*Request)(o).Expect(n) }
 
 func (o *origin) Hold(n int) { (*Request)(o).Hold(n) }
 
-// TakeTurn bounds the memory of the responses that are being built, which the budget does not have
-// yet. A write gets no turn, because it waits for Raft.
+// TakeTurn bounds how many responses are built at a time, because their memory is not charged yet.
+// A write needs no turn, because it would hold it while it waits for Raft.
 func (o *origin) TakeTurn() error {
 	if o.turn || o.route.action.Writes || o.route.Exempt {
 		return nil

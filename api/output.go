@@ -24,10 +24,10 @@ type output struct {
 	broken bool // a write has failed, so the connection must end
 }
 
-// respond runs the handler. If a read finds no memory for its response, it drops the response,
+// runHandler runs the handler. If a read finds no memory for its response, it drops the response,
 // waits for the memory and runs again. So a request that waits holds nothing, and a small response
 // never waits behind large ones.
-func (r *Request) respond() error {
+func (r *Request) runHandler() error {
 	keeps := r.keeps
 	err := r.route.Serve(r)
 	if r.wanted == 0 {
@@ -46,9 +46,9 @@ func (r *Request) respond() error {
 	return r.route.Serve(r)
 }
 
-// Wait returns how long a blocking read waits if its client asks for d. A handler that runs again
-// has waited already.
-func (r *Request) Wait(d time.Duration) time.Duration {
+// WaitTime returns how long a blocking read waits if its client asks for d. A handler that runs
+// again has waited already.
+func (r *Request) WaitTime(d time.Duration) time.Duration {
 	if r.wanted > 0 {
 		return 1 // 0 would not be a blocking read
 	}
@@ -67,7 +67,7 @@ func (r *Request) Expect(n int) error {
 		return nil
 	}
 	r.endTurn()
-	if err := r.Reserve(n - r.charged); err != nil {
+	if err := r.reserve(r.claim, n-r.charged); err != nil {
 		return err
 	}
 	r.charged = n
@@ -97,7 +97,7 @@ func (r *Request) charge(n int) error {
 	return nil
 }
 
-// repeatable reports whether respond may run the handler again.
+// repeatable reports whether runHandler may run the handler again.
 func (r *Request) repeatable() bool {
 	reads := r.r.Method == http.MethodGet || r.r.Method == http.MethodHead
 	return reads && r.status == 0 && r.wanted == 0 && !r.route.Exempt
@@ -131,7 +131,7 @@ func (r *Request) endTurn() (had bool) {
 	return had
 }
 
-// withoutTurn runs work that may wait, while another request has the turn of r.
+// withoutTurn ends the turn of r, runs work that may wait, and then takes a turn again.
 func (r *Request) withoutTurn(work func() error) error {
 	had := r.endTurn()
 	if err := work(); err != nil || !had {

@@ -138,7 +138,7 @@ func (r *Request) serve() error {
 			return err
 		}
 	}
-	return r.respond()
+	return r.runHandler()
 }
 
 func (r *Request) authorize() error {

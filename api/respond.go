@@ -47,8 +47,8 @@ func (r *Request) Respond(q service.Query, describe func(index uint64), encode f
 	return r.End()
 }
 
-// Aside runs slow work for the function encode of Respond, while another request has its turn. A
-// response that needs such work is not shared.
+// Aside runs slow work in the function encode of Respond. The request gives up its turn meanwhile.
+// A response that needs such work is not shared: encode must return the error, and runs again.
 func (r *Request) Aside(work func() error) error {
 	if r.encodeLimit > 0 {
 		return service.ErrTooLargeToShare

@@ -45,17 +45,21 @@ func (r *Request) Send(status int, t ContentType, body []byte) error {
 	return nil
 }
 
+// sendChunk is the size in bytes of one write of a complete response. Each has its own deadline.
+const sendChunk = 256 << 10
+
 // send is Send for a body that is charged already.
 func (r *Request) send(status int, t ContentType, body []byte) {
 	if len(body) > 1024 { // net/http counts the small ones itself
 		r.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	}
 	r.Begin(status, t)
-	if r.endTurn(); len(body) <= SmallSize {
+	r.endTurn()
+	if len(body) <= SmallSize {
 		_, _ = r.w.Write(body)
 		return
 	}
-	for part := range slices.Chunk(body, largeResponse) {
+	for part := range slices.Chunk(body, sendChunk) {
 		if _, err := r.write(part); err != nil {
 			return
 		}
@@ -226,14 +230,14 @@ func (r *Request) fail(err error) {
 	}
 	r.Out = small(r.Out)
 	status, contentType := r.route.surface.Error(r, f)
-	if len(r.Out) > 2*SmallSize && !r.claim.Borrow(int64(len(r.Out))) { // it repeats parts of the request
+	if len(r.Out) > 2*SmallSize && !r.claim.Borrow(int64(len(r.Out))) { // an error may quote the request
 		r.status = status
 		panic(http.ErrAbortHandler)
 	}
-	if r.bodyPending() && r.keeps > usualKept && r.kept.Held() == 0 { // there is no memory to keep the header meanwhile
+	if r.bodyPending() && r.headerUncounted() { // discardBody would keep the header for seconds
 		r.Header()["Connection"] = closeConnection
 		_ = http.NewResponseController(r.w).SetReadDeadline(time.Now())
-		_ = r.Send(status, contentType, r.Out)
+		r.send(status, contentType, r.Out)
 		return
 	}
 	r.send(status, contentType, r.Out)

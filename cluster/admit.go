@@ -108,7 +108,7 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 		return m.confirmRemoved(ctx, req.NodeID)
 	case refused != nil:
 		return JoinResponse{}, refused
-	case m.bound && self == nil && req.Incarnation != "": // the request of a node, not of an operator
+	case m.bindsIDs && self == nil && req.Incarnation != "": // the request of a node, not of an operator
 		m.notices.log(hclog.Warn, "not admitted", "refused the join of a node that is not admitted", "node", req.NodeID, "address", req.Address)
 		return JoinResponse{}, fmt.Errorf("%w: to admit node %s, run `konsul cluster join ADDR` on its machine, with the API address of a member "+
 			"and a token with cluster: write", ErrNotAdmitted, req.NodeID)

@@ -100,7 +100,7 @@ func (m *Manager) announceTo(ctx context.Context, s foundNode) bool {
 	defer cancel()
 	var resp JoinResponse
 	var err error
-	if m.bound {
+	if m.bindsIDs {
 		resp, err = call[JoinResponse](jctx, m, s.status.LeaderID, s.status.LeaderAddr, methodJoin, m.announcement(true))
 		if !m.isMember(s.status.LeaderID) {
 			return false

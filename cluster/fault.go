@@ -28,15 +28,15 @@ func (m *Manager) Fault() error {
 	}
 	m.faultMu.Lock()
 	defer m.faultMu.Unlock()
-	if m.lost != nil && !m.store.HasState() {
-		return m.lost
+	if m.refusal != nil && !m.store.HasState() {
+		return m.refusal
 	}
 	return m.elsewhere
 }
 
 func (m *Manager) reportRefusal(err error) {
 	m.faultMu.Lock()
-	m.lost = err
+	m.refusal = err
 	m.faultMu.Unlock()
 	m.notices.logEvery(m.time.alarm, hclog.Error, "refused", "this node cannot enter the cluster", "error", err)
 }

@@ -27,9 +27,9 @@ type Manager struct {
 	http    *httpClient
 	votes   *votes
 	notices *notices
-	// bound is set if each node can use only the id of its certificate. Then a node joins only
+	// bindsIDs is set if each node can use only the id of its certificate. Then a node joins only
 	// after an operator has admitted it.
-	bound bool
+	bindsIDs bool
 	// members reads the member records, by id.
 	members func() (map[string]*record.Member, error)
 
@@ -51,9 +51,9 @@ type Manager struct {
 	turnSince time.Time
 	highest   uint64
 
-	faultMu sync.Mutex // guards lost and elsewhere
-	// lost is set if the cluster refuses this node's join until an operator acts.
-	lost error
+	faultMu sync.Mutex // guards refusal and elsewhere
+	// refusal is set if the cluster refuses this node's join until an operator acts.
+	refusal error
 	// elsewhere is set if the join addresses lead to another cluster than this node's own.
 	elsewhere error
 }
@@ -70,7 +70,7 @@ func (m chanMutex) Unlock() { <-m }
 func New(cfg Config, store *raftstore.Store) *Manager {
 	m := newManager(cfg, store, store.PeerClient())
 	m.register(store.PeerServer())
-	m.forming, m.bound = store.PeerClient(), store.BindsIDs()
+	m.forming, m.bindsIDs = store.PeerClient(), store.BindsIDs()
 	m.registerForming(store.PeerServer())
 	return m
 }

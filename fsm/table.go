@@ -130,7 +130,8 @@ func (t table) register(ct command.Type, h handler, b bounds) {
 	t[ct] = operation{withinQuota(h), b}
 }
 
-// applyEntry decodes one entry and hands it to its handler. tokens is as decoded in authorized.
+// applyEntry decodes one entry and hands it to its handler. tokens is nil, or has the tokens and
+// policies of the state before the entry.
 func (t table) applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command.Result, error) {
 	entry, err := command.Decode(data)
 	if err != nil {

@@ -27,7 +27,8 @@ func (s *Store) newRestorer() *restore.Restorer {
 	})
 }
 
-// ErrAccessChanged is an error of Restore.
+// ErrAccessChanged means that Restore has changed nothing, because the caller's token or one of its
+// policies has changed.
 var ErrAccessChanged = restore.ErrAccessChanged
 
 // RestoreOptions are options of a restore.

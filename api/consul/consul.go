@@ -35,7 +35,7 @@ type Config struct {
 type surface struct {
 	svc *service.Service
 	cfg Config
-	// The turns for the first and the second attempts of filters.
+	// Semaphores for the first and the second attempts of filters; see filter.go.
 	usualFilters, costlyFilters chan struct{}
 }
 

@@ -44,7 +44,7 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 		wait = defaultWait
 	}
 	if blocking {
-		o.Wait = r.Wait(min(max(wait, 1), maxWait))
+		o.Wait = r.WaitTime(min(max(wait, 1), maxWait))
 	}
 	return o, nil
 }

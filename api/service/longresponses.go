@@ -16,8 +16,8 @@ const (
 	cutAfter = 250 * time.Millisecond
 )
 
-// Client is the receiver of a response. Any goroutine may call its methods.
-type Client interface {
+// Receiver is the client of a response. Any goroutine may call its methods.
+type Receiver interface {
 	// Silent returns how long the client has not read; 0 if that is a normal pause.
 	Silent() time.Duration
 	// Cut ends the response so that the client gets an error.
@@ -34,13 +34,13 @@ type source struct {
 // longResponse is the part of a longRequest that is sending. longRequests.mu guards it.
 type longResponse struct {
 	source
-	client        Client
+	client        Receiver
 	cutting, done bool
 }
 
 // Sending supervises a response until done is called. It cuts the response within a second when the
 // token no longer allows the request, or when the response keeps memory that others need.
-func (c *Caller) Sending(client Client) (done func()) {
+func (c *Caller) Sending(client Receiver) (done func()) {
 	l, response := &c.s.long, &longResponse{source: c.source, client: client}
 	unlessDone := func(d time.Duration, fn func()) *time.Timer {
 		return time.AfterFunc(d, func() {
@@ -85,6 +85,6 @@ func (r *longResponse) mustEnd(who *acl.Identity) bool {
 	if r.allowed != nil && !who.Equal(r.allowed) || r.state != nil && r.state.Outdated() {
 		return true
 	}
-	needed := r.state != nil && r.state.Blocking() || r.shared != nil && r.shared.crowded()
+	needed := r.state != nil && r.state.Contended() || r.shared != nil && r.shared.crowded()
 	return needed && r.client.Silent() > 0
 }

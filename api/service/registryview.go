@@ -47,7 +47,8 @@ func (v *Catalog) respondFrom(c *Caller) error {
 
 // Close releases the view. It may be called more than once.
 func (v *Catalog) Close() {
-	if v.View.Close(); v.source != nil {
+	v.View.Close()
+	if v.source != nil {
 		v.source.state = nil
 	}
 }

@@ -33,8 +33,8 @@ var ErrTooLargeToShare = errors.New("the response is too large to share")
 // sharedResponses has the last response to each distinct blocking query. One change of a service
 // wakes all of its queries at once. The first one encodes the response, and the others wait for it.
 type sharedResponses struct {
-	// turns has a token for each blocking query that is encoding. Without this bound, thousands of
-	// runnable goroutines would delay Raft's heartbeats.
+	// turns has a token for each shared response that is being encoded. Without this bound,
+	// thousands of runnable goroutines would delay Raft's heartbeats.
 	turns chan struct{}
 	seed  maphash.Seed
 	bytes atomic.Int64 // of all bodies that are in use
@@ -98,9 +98,6 @@ func (s *sharedResponses) init() {
 	s.turns, s.seed = make(chan struct{}, runtime.GOMAXPROCS(0)), maphash.MakeSeed()
 	s.queries = map[queryKey]*sharedQuery{}
 }
-
-func (s *sharedResponses) takeTurn(ctx context.Context) error { return take(ctx, s.turns) }
-func (s *sharedResponses) endTurn()                           { <-s.turns }
 
 func take(ctx context.Context, tokens chan struct{}) error {
 	select {
@@ -168,10 +165,10 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // encode returns a new response. Its body has one user. Without withBody it has a body only after a
 // change, because a query that begins to wait needs only the fingerprint.
 func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, newest func() (*Catalog, error)) (response, error) {
-	if err := s.takeTurn(ctx); err != nil {
+	if err := take(ctx, s.turns); err != nil {
 		return response{}, err
 	}
-	defer s.endTurn()
+	defer func() { <-s.turns }()
 	v, err := newest()
 	if err != nil {
 		return response{}, err

@@ -127,8 +127,8 @@ func (s *State) Outdated() bool {
 	}
 }
 
-// Blocking reports whether s is a large state of the past for whose release another reader waits.
-func (s *State) Blocking() bool { return s.past && s.follower.waiting.Load() > 0 }
+// Contended reports whether s is a large state of the past, and another reader waits to load one.
+func (s *State) Contended() bool { return s.past && s.follower.waiting.Load() > 0 }
 
 // Notify wakes the readers that wait for a change that Apply has made.
 func (f *Follower) Notify() {
