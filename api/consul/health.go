@@ -109,16 +109,18 @@ func (c *call) healthService() error {
 	})
 }
 
-// maxElement bounds an instance with its checks, in bytes of JSON. Filters need it in one piece.
-// Only the checks of its node can exceed this.
-const maxElement = 8 << 20
+// maxInstanceJSON bounds an instance with its checks, in bytes. Filters need it in one piece. Only
+// the checks of its node can exceed this.
+const maxInstanceJSON = 8 << 20
 
 // appendChecks ends the object of an instance with the inherited checks and its own.
 func (c *call) appendChecks(dst []byte, n *record.Node, in registry.Instance, inherited []*record.Check) ([]byte, error) {
 	dst = append(dst, `,"Checks":[`...)
 	for i, check := range inherited {
-		if dst = c.appendCheck(append(dst, jsonwire.Comma(i)...), n, nil, check); len(dst) > maxElement {
-			return nil, service.TooLarge("the checks of node "+n.Name+" together are", maxElement)
+		if dst = c.appendCheck(append(dst, jsonwire.Comma(i)...), n, nil, check); len(dst) > maxInstanceJSON {
+			err := service.TooLarge("the checks of node "+n.Name+" together are", maxInstanceJSON)
+			err.Text += " bytes; deregister some of them, or shorten their output and notes"
+			return nil, err
 		}
 	}
 	for i, check := range in.Checks {
