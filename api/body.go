@@ -18,8 +18,8 @@ import (
 const SmallSize = 4 << 10
 
 // ReadBody reads the whole body into r.Body, checks the token again and admits the request. If its
-// announced length exceeds limit, it is refused before it is read. A route that needs no token
-// takes at most SmallSize. Use ReadJSON or ReadForm for a body that the handler decodes.
+// announced length exceeds limit, it is refused before it is read. A route with the permission
+// Open takes at most SmallSize. Use ReadJSON or ReadForm for a body that the handler decodes.
 func (r *Request) ReadBody(subject string, limit int) error {
 	if err := r.CheckEncoding(); err != nil {
 		return err

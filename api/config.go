@@ -41,7 +41,7 @@ type Config struct {
 	// blocking reads may use three quarters of them. Default 16,384.
 	MaxConnections int
 	// MaxMemory bounds the memory of requests and responses of more than a few KiB, in bytes.
-	// Decoded bodies have another half of it, and so have large headers and filters.
+	// Responses that have begun may take as much again. Other budgets derive from it; see New.
 	// Default 64 MiB.
 	MaxMemory int64
 
