@@ -163,8 +163,8 @@ var wideClass = regexp.MustCompile(`\\[pP]|-(\\x\{|[^[:ascii:]])`)
 
 const (
 	wideClassSize = 512
-	// branchSize is the size of an alternative or an optional part. A compiled expression may have a
-	// table for each.
+	// branchSize is the size of an alternative or an optional part. A compiled expression may have
+	// a table for each.
 	branchSize = 8
 )
 

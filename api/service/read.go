@@ -24,7 +24,7 @@ type ReadOptions struct {
 	After uint64
 	// namesOnly is set if the response has only names of services, which need a lower level.
 	namesOnly bool
-	// oneKey is set if the response has one value. It needs no turn, so it never waits behind lists.
+	// oneKey is set for one value. Such a read needs no turn, so it never waits behind lists.
 	oneKey bool
 }
 
