@@ -13,13 +13,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/testkit"
-	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 func TestNodeWithoutConfigurationKeepsItsData(t *testing.T) {
@@ -181,7 +181,8 @@ func TestJSONLogIsJSON(t *testing.T) {
 }
 
 func TestTheLogOmitsRepeatedLines(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	// Under the race detector, bubble.Test would leave the nodes of all other tests one processor.
+	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		log := newLogger(config.Log{Level: "info"}, &out)
 		for range 100 {
