@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"reflect"
 	"regexp"
 	"regexp/syntax"
@@ -91,7 +92,14 @@ func inTurn(ctx context.Context, turns chan struct{}, work func() error) (err er
 	}
 	// The goroutine of a connection would keep the large stack of the parser.
 	var wg sync.WaitGroup
-	wg.Go(func() { err = work() })
+	wg.Go(func() {
+		defer func() {
+			if p := recover(); p != nil { // the router's recovery does not cover this goroutine
+				err = fmt.Errorf("processing the filter: %v", p)
+			}
+		}()
+		err = work()
+	})
 	wg.Wait()
 	<-turns
 	return err
