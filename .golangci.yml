@@ -135,7 +135,7 @@ linters:
             - {pkg: github.com/neogan74/konsul/cluster, desc: imports go down only}
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
         cluster-floor:
-          files: ["**/cluster/*.go", "${base-path}/cluster/**"]
+          files: ["**/cluster/*.go", "${base-path}/cluster/**", "!**/test/cluster/*.go"]
           deny:
             - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
         acl-floor:

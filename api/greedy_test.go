@@ -405,7 +405,7 @@ func TestAResponseDoesNotWaitForAnUnreadBody(t *testing.T) {
 			}
 			_, _ = io.WriteString(conn, "}"+get+"\r\n")
 			_ = resp.Body.Close()
-			if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 200 {
+			if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != http.StatusOK {
 				t.Errorf("the next request on the connection: %v, %v", resp, err)
 			}
 		}

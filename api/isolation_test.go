@@ -137,6 +137,7 @@ func txnProbes() (all []string) {
 // hiding starts a node whose keys, instances and checks have a name that a token may not read. It
 // returns the routes, and a function that describes the response to a request of that token.
 func hiding(t *testing.T, name, rules string) (routes []string, ask func(method, target, body string) string) {
+	t.Helper()
 	s := &memberAPI{t: t, node: apitest.NewLocal(t)}
 	all := serveSurfaces(t, service.Config{ACL: true}, s.node, nil)
 	s.Server = all.Server

@@ -122,9 +122,11 @@ func (l *Log) Write(line []byte, spare bool) {
 // returns an error if the log is required, and otherwise treats the line as spare.
 func (l *Log) WriteLong(ctx context.Context, appendLine func([]byte) []byte) error {
 	for !l.appendIfShort(appendLine) {
-		if err := l.Trouble(); err != nil && l.cfg.Required {
-			return err
-		} else if err != nil {
+		switch trouble := l.Trouble(); {
+		case trouble == nil:
+		case l.cfg.Required:
+			return trouble
+		default:
 			l.Write(appendLine(nil), true)
 			return nil
 		}

@@ -270,9 +270,10 @@ func TestEveryRequestOfACheckHasVia(t *testing.T) {
 		} else {
 			seen <- "no Via"
 		}
-		if r.URL.Path == "/302" {
+		switch r.URL.Path {
+		case "/302":
 			http.Redirect(w, r, "/307", http.StatusFound)
-		} else if r.URL.Path == "/307" {
+		case "/307":
 			http.Redirect(w, r, "/end", http.StatusTemporaryRedirect)
 		}
 	}))

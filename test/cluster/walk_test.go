@@ -81,6 +81,7 @@ func (r route) String() string { return r.Method + " " + r.path() }
 // allRoutes returns the tables that the router mounts. chi.Walk would miss the routes of keys,
 // which do not go through chi.
 func allRoutes(t *testing.T) (all []route) {
+	t.Helper()
 	svc := service.New(service.Config{}, apitest.NewLocal(t), &apitest.Cluster{})
 	for _, s := range []api.Surface{native.Surface(svc, native.Config{}), consul.Surface(svc, consul.Config{}), ui.New(svc).Surface()} {
 		for _, r := range s.Routes {
@@ -248,8 +249,8 @@ func (v *victim) checkProbes(t *testing.T, plans []plan) {
 		}
 		t.Logf("%s: reads %d bytes %v; %s has %d bytes", p, p.limit, p.fields, p.largest.target, p.size)
 		c := counts[p.surface.Prefix]
-		c.reads += one[p.Method == "GET"]
-		c.found += one[p.Method == "GET" && p.size >= 0]
+		c.reads += one[p.Method == http.MethodGet]
+		c.found += one[p.Method == http.MethodGet && p.size >= 0]
 		c.large += one[p.size >= largeResponse]
 		c.bodies += one[p.limit > 0]
 		c.fields += len(p.fields)

@@ -93,7 +93,7 @@ func (v *victim) ask(t *testing.T, r walkRequest) response {
 
 // candidates returns the requests that may have a large response, the most promising ones first.
 func (p plan) candidates(names []string) (all []walkRequest) {
-	if p.Method != "GET" {
+	if p.Method != http.MethodGet {
 		var keys, gets []string
 		for i := range 15 {
 			keys = append(keys, fmt.Sprintf(`"seed/large/%d"`, i))
