@@ -55,8 +55,11 @@ type Route struct {
 // allocate a context and a copy of every request.
 const KeyPattern = "/kv/{key}"
 
-// BearerToken returns the secret in the header Authorization; "" = none.
-func BearerToken(h http.Header) string {
+// HeaderSecret returns the secret in the header X-Konsul-Token or Authorization; "" = none.
+func HeaderSecret(h http.Header) string {
+	if v := h["X-Konsul-Token"]; len(v) > 0 && v[0] != "" {
+		return v[0]
+	}
 	if scheme, secret, _ := strings.Cut(h.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 		return strings.TrimSpace(secret)
 	}

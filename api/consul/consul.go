@@ -135,12 +135,12 @@ func (f *surface) addSessions(add func(method, pattern string, p service.Permiss
 	add(http.MethodGet, "/event/list", service.OnEach(acl.Read, acl.Services), (*call).eventList)
 }
 
-// secretOf returns the secret of a request, which may have it in any of Consul's ways.
+// secretOf returns the secret of a request, which may have it in Konsul's or Consul's ways.
 func secretOf(r *http.Request) string {
 	if v := r.Header.Get("X-Consul-Token"); v != "" {
 		return v
 	}
-	if secret := api.BearerToken(r.Header); secret != "" {
+	if secret := api.HeaderSecret(r.Header); secret != "" {
 		return secret
 	}
 	if strings.Contains(r.URL.RawQuery, "token=") {

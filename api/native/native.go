@@ -51,11 +51,6 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 	return api.Surface{Routes: routes, StrictQuery: true, Error: sendError, Secret: secretOf, Stale: wantsStale}
 }
 
-func secretOf(r *http.Request) string {
-	if v := r.Header["X-Konsul-Token"]; len(v) > 0 {
-		return v[0]
-	}
-	return api.BearerToken(r.Header)
-}
+func secretOf(r *http.Request) string { return api.HeaderSecret(r.Header) }
 
 func wantsStale(r *api.Request) bool { return r.Query.Peek("consistency") == "stale" }
