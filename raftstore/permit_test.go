@@ -33,6 +33,7 @@ func requests(s *Store, trans *raft.NetworkTransport, head raft.RPCHeader, term,
 		"a snapshot": func() (bool, error) {
 			var resp raft.InstallSnapshotResponse
 			m := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: term, LastLogIndex: 9, LastLogTerm: entry}
+			m.Configuration = raft.EncodeConfiguration(raft.Configuration{})
 			err := trans.InstallSnapshot("n1", to, m, &resp, strings.NewReader(""))
 			return resp.Success, err
 		},

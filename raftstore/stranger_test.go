@@ -63,6 +63,7 @@ func TestAStrangerChangesNothingOnANodeWithoutALeader(t *testing.T) {
 			Entries: []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogNoop}},
 		}
 		snapshot := &raft.InstallSnapshotRequest{RPCHeader: head, SnapshotVersion: 1, Term: term, LastLogIndex: last + 1, LastLogTerm: term}
+		snapshot.Configuration = raft.EncodeConfiguration(raft.Configuration{})
 		vote := &raft.RequestVoteRequest{RPCHeader: head, Term: term, LastLogIndex: last, LastLogTerm: term}
 		for what, err := range map[string]error{
 			"a vote":      trans.RequestVote(id, addr, vote, &raft.RequestVoteResponse{}),

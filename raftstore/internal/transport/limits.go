@@ -34,7 +34,7 @@ func maxBytes(cmd any) int {
 	return 0
 }
 
-// checkMessage refuses a message over its limit before Raft sees it.
+// checkMessage refuses a message over its limit, and one that would make Raft panic.
 func checkMessage(cmd any) error {
 	limit := maxBytes(cmd)
 	if limit == 0 {
@@ -42,6 +42,29 @@ func checkMessage(cmd any) error {
 	}
 	if size := messageSize(cmd); size > limit {
 		return fmt.Errorf("refused: %T of %d bytes, at most %d", cmd, size, limit)
+	}
+	return checkConfigurations(cmd)
+}
+
+// checkConfigurations decodes the configurations in a message. Raft panics on one that it cannot
+// decode, and does so again at every start if the entry is in its log.
+func checkConfigurations(cmd any) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("refused: %T: %v", cmd, p)
+		}
+	}()
+	switch m := cmd.(type) {
+	case *raft.AppendEntriesRequest:
+		for _, l := range m.Entries {
+			if l.Type == raft.LogConfiguration {
+				raft.DecodeConfiguration(l.Data)
+			}
+		}
+	case *raft.InstallSnapshotRequest:
+		if m.SnapshotVersion > 0 {
+			raft.DecodeConfiguration(m.Configuration)
+		}
 	}
 	return nil
 }

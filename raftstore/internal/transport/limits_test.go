@@ -8,7 +8,8 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// Each message that Raft sends has a limit, and a larger one does not reach Raft.
+// Each message that Raft sends has a limit, and a larger one does not reach Raft. Neither does a
+// configuration that cannot be decoded.
 func TestRaftsMessagesHaveLimits(t *testing.T) {
 	full := make([]*raft.Log, mostEntries)
 	for i := range full {
@@ -19,6 +20,7 @@ func TestRaftsMessagesHaveLimits(t *testing.T) {
 	for i := range over {
 		over[i] = huge
 	}
+	members := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1:1"}}})
 	for _, test := range []struct {
 		cmd     any
 		refused bool
@@ -32,6 +34,10 @@ func TestRaftsMessagesHaveLimits(t *testing.T) {
 		{cmd: &raft.TimeoutNowRequest{}},
 		{cmd: &raft.InstallSnapshotRequest{Size: 1 << 40}},
 		{cmd: &raft.InstallSnapshotRequest{Configuration: make([]byte, maxMembership+1)}, refused: true},
+		{cmd: &raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: members}},
+		{cmd: &raft.InstallSnapshotRequest{SnapshotVersion: 1}, refused: true},
+		{cmd: &raft.AppendEntriesRequest{Entries: []*raft.Log{{Type: raft.LogConfiguration, Data: members}}}},
+		{cmd: &raft.AppendEntriesRequest{Entries: []*raft.Log{{Type: raft.LogConfiguration, Data: members[:9]}}}, refused: true},
 		{cmd: "a message of a later version", refused: true},
 	} {
 		if err := checkMessage(test.cmd); (err != nil) != test.refused {
