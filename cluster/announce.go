@@ -103,6 +103,7 @@ func (m *Manager) announceTo(ctx context.Context, s foundNode) bool {
 	if m.bindsIDs {
 		resp, err = call[JoinResponse](jctx, m, s.status.LeaderID, s.status.LeaderAddr, methodJoin, m.announcement(true))
 		if !m.isMember(s.status.LeaderID) {
+			m.store.AskMember(jctx, s.status.NodeID, s.status.Address) // it may have a new address
 			return false
 		}
 	} else {

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,14 +50,16 @@ func (e *events) await(t *testing.T, want ...string) {
 	require.Equal(t, want, got)
 }
 
-// certified starts nodes with certificates of their own. A node keeps its id when it is wiped.
+// certified starts nodes with certificates of their own. A node keeps its id when it is wiped or
+// moved.
 func certified(t *testing.T, nodes int, e *events) (*clustertest.Cluster, *certstest.Authority) {
 	t.Helper()
-	ca := certstest.New(t)
+	ca, ids := certstest.New(t), map[string]string{}
 	return clustertest.Started(t, clustertest.Options{
 		Nodes: nodes,
 		Store: func(c *raftstore.Config) {
-			c.NodeID = strings.ReplaceAll(c.BindAddr, ":", "-")
+			c.NodeID = cmp.Or(ids[c.DataDir], strings.ReplaceAll(c.BindAddr, ":", "-"))
+			ids[c.DataDir] = c.NodeID
 			c.TLS = ca.Peer(c.NodeID)
 		},
 		Cluster: func(c *cluster.Config) { c.TLS = true; e.record(c) },
@@ -86,6 +89,43 @@ func TestARemovedNodeJoinsOnlyAfterAnOperatorAdmitsIt(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "v", value)
 		e.await(t, "leave "+id, "admit "+id, "join "+id, "promote "+id)
+	})
+}
+
+func TestAMemberFindsANewLeaderThroughAMemberThatHasMoved(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, _ := certified(t, 1, new(events))
+		first := c.Leader()
+		admit := func(n *clustertest.Node, voter bool) {
+			testkit.Eventually(t, "the admission", func() error {
+				_, err := first.Manager.Join(testkit.Context(t), cluster.JoinRequest{NodeID: n.ID(), Address: n.Raft, APIAddress: n.API, Voter: &voter})
+				return err
+			})
+		}
+		catchesUp := func(n *clustertest.Node) {
+			index := c.Leader().Store.AppliedIndex()
+			testkit.Until(t, "the node to catch up", func() bool { return n.Store.AppliedIndex() >= index && n.Store.Readable() == nil })
+		}
+		away := c.Add(0)
+		away.Start()
+		admit(away, false)
+		catchesUp(away)
+		away.Stop()
+
+		added := c.Add(0)
+		added.Start()
+		admit(added, true)
+		testkit.Eventually(t, "the transfer", func() error {
+			_, err := first.Manager.Transfer(testkit.Context(t), added.ID())
+			return err
+		})
+		admit(first, false) // so only the added node can lead
+		first.Stop()
+		first.Raft = bubble.Addr(t)
+		first.Start()
+
+		away.Start()
+		catchesUp(away)
 	})
 }
 

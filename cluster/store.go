@@ -58,6 +58,7 @@ type (
 		Demote(ctx context.Context, id string) error
 		RemoveServer(ctx context.Context, id string) error
 		Transfer(ctx context.Context, id string) error
+		AskMember(ctx context.Context, id, addr string)
 	}
 	// state is the replicated state.
 	state interface {

@@ -97,16 +97,27 @@ func (r *removal) askOthers(timeout time.Duration) {
 		if age, ok := r.PeerContact(string(srv.ID)); ok && age < r.cfg.Heartbeat || string(srv.ID) == r.id.NodeID() {
 			continue
 		}
-		wg.Go(func() {
-			leader, err := r.client.Call(ctx, string(srv.ID), string(srv.Address), methodMember, nil)
-			if len(leader) > 0 {
-				r.named.Store(new(string(leader)))
-			}
-			var remote *peer.Error
-			if errors.As(err, &remote) && errors.Is(status.Decode(remote), ErrNotMember) {
-				r.refused()
-			}
-		})
+		wg.Go(func() { r.ask(ctx, string(srv.ID), string(srv.Address)) })
 	}
 	wg.Wait()
+}
+
+// ask asks a member for its leader, and whether this node was removed.
+func (r *removal) ask(ctx context.Context, id, addr string) {
+	leader, err := r.client.Call(ctx, id, addr, methodMember, nil)
+	if len(leader) > 0 {
+		r.named.Store(new(string(leader)))
+	}
+	var remote *peer.Error
+	if errors.As(err, &remote) && errors.Is(status.Decode(remote), ErrNotMember) {
+		r.refused()
+	}
+}
+
+// AskMember asks the member id for its leader, and whether this node was removed. addr may be newer
+// than this node's configuration. It ignores a node that is not in that configuration.
+func (s *Store) AskMember(ctx context.Context, id, addr string) {
+	if s.isMember(id) {
+		s.removal.ask(ctx, id, addr)
+	}
 }
