@@ -188,6 +188,20 @@ func TestAWriteIsAuthorizedAgain(t *testing.T) {
 	})
 }
 
+// The first instance is authorized with the old policy and waits in its chunk. The search for its
+// node makes the follower catch up, so the second instance renews the identity.
+func TestAnImportAuthorizesAWaitingInstanceAgain(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f, s, _ := startFollower(t)
+		secret, id := f.Token(t, `{"data":"write","checks":"write"}`, 0)
+		f.lag()
+		f.SetPolicy(t, id, `{"data":"write"}`)
+		document := `{"services":{"db":{"instances":[{"id":"1","node":"n","address":"a","port":1,"checks":[{"tcp":"b:1"}]},{"id":"2","address":"a","port":1}]}}}`
+		s.Post("/import", document, "Authorization", "Bearer "+secret).Want(403, "forbidden")
+		s.Get("/services/db").Want(404)
+	})
+}
+
 // TestALaggingNodeRefusesADeletedToken has the requests that are no entries.
 func TestALaggingNodeRefusesADeletedToken(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

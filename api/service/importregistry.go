@@ -168,6 +168,9 @@ func (si *serviceImport) flush() error {
 // register applies a registration together with the results of its passive checks, which nothing
 // else would restore. owner names the instance or the node of the checks.
 func (im *Importer) register(set *command.Part, owner *command.CheckUpdate, checks ...*record.Check) error {
+	if err := im.mayRegister(checks); err != nil { // the policy may have changed within the chunk
+		return err
+	}
 	b := &command.Batch{Parts: []*command.Part{set}}
 	for _, c := range checks {
 		if c.Kind == record.Check_PASSIVE {
