@@ -71,7 +71,7 @@ var Statuses = func() map[string]int {
 var (
 	errNoRoute = service.Errorf("not_found", "no such endpoint: keys are at /kv/KEY, services at "+
 		"/services/NAME; see GET / for more")
-	errCrossOrigin        = service.Errorf("forbidden", "writes from a web page of another origin are refused")
+	errCrossOrigin        = service.Errorf("forbidden", "writes from a web page of another origin are refused; a proxy in front of the console must pass on the header Host unchanged")
 	errTooManyConnections = service.Overloaded("too many connections at the same time")
 	errNoMemory           = service.Overloaded("too many large requests and responses at the same time")
 	errSlowBody           = service.Overloaded("the request's body arrived too slowly while others needed the memory")

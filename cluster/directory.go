@@ -83,5 +83,6 @@ func (m *Manager) explainNoLeader(req JoinRequest, err error) error {
 
 func newDirectory(id, clusterID string) error {
 	return fmt.Errorf("%w: %s is a member of cluster %s, but this data directory is new: run `konsul cluster leave %s` "+
-		"on a running member; this node then joins through raft.join", ErrMemberExists, id, clusterID, id)
+		"on a running member; this node then joins through raft.join, or with tls.peer.cert_file by `konsul cluster join ADDR`",
+		ErrMemberExists, id, clusterID, id)
 }

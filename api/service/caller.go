@@ -321,6 +321,9 @@ func (s *Service) askLeader(ctx context.Context, timeout time.Duration) error {
 	defer cancel()
 	begin := time.Now()
 	v, _, err := s.node.View(ctx, raftstore.ReadOptions{})
+	if errors.Is(err, raftstore.ErrRemoved) {
+		return err // with ErrNoLeader, clients would wait for an election
+	}
 	if err != nil {
 		if !errors.Is(err, raftstore.ErrNoLeader) {
 			err = fmt.Errorf("%w: %w", raftstore.ErrNoLeader, err)

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
@@ -100,7 +102,12 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	decoder := json.NewDecoder(bytes.NewReader(encoded))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&rules); err != nil {
-		return rules, fmt.Errorf("reading the rules: %w", err)
+		why := strings.TrimPrefix(err.Error(), "json: ")
+		if e := (*json.UnmarshalTypeError)(nil); errors.As(err, &e) {
+			why = e.Field + " has the wrong form"
+		}
+		return rules, fmt.Errorf("rules are invalid: %s: keys and services take {NAME: LEVEL}; "+
+			"sessions, checks, cluster, data and acl take a level", why)
 	}
 	return rules, nil
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,6 +96,8 @@ func tlsCert() *cobra.Command {
 			next := "On the node set tls.cert_file and tls.key_file to them; give clients KONSUL_CACERT=" + f.path(authorityCert)
 			if forClient {
 				next = "On the nodes set tls.client_ca_file to " + f.path(authorityCert) + "; give the client KONSUL_CLIENT_CERT and KONSUL_CLIENT_KEY"
+			} else if slices.Contains(names, "node.konsul") {
+				next = "On the node with raft.node_id " + names[0] + " set tls.peer.cert_file and tls.peer.key_file to them, and tls.peer.ca_file to " + f.path(authorityCert)
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "Created %s and %s, valid for %d days. %s.\n", f.path(cert), f.path(key), days, next)
 			return nil

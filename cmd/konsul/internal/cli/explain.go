@@ -118,16 +118,18 @@ func advice(err error) string {
 		return "nothing was changed: give the user that runs the node access to the file and its directory"
 	case client.IsCASConflict(err):
 		return "read the key again and decide"
+	case e != nil && e.Code == "member_exists" && strings.Contains(err.Error(), "konsul cluster leave"):
+		return "" // the server says what to do
 	case e != nil && registryAdvice[e.Code] != "":
 		return registryAdvice[e.Code]
 	case client.IsCompacted(err):
 		return fmt.Sprintf("the history begins at index %d: start there, or read the current state", e.OldestIndex)
 	case client.IsReset(err):
 		return "read everything again, then watch from there"
+	case errors.Is(err, client.ErrNotReady) && strings.Contains(err.Error(), "removed from the cluster"):
+		return "use another node; to let this one join again, stop it, clear its data directory and start it"
 	case errors.Is(err, client.ErrNoLeader):
 		return "are more than half of the nodes running? See `konsul cluster status`"
-	case errors.Is(err, client.ErrNotReady) && strings.Contains(err.Error(), "removed from the cluster"):
-		return "use another node"
 	case errors.Is(err, client.ErrNotReady):
 		return "the node is starting or not in a cluster yet: see `konsul cluster status`"
 	case errors.Is(err, client.ErrOverloaded), errors.Is(err, client.ErrShuttingDown):
@@ -145,7 +147,7 @@ func advice(err error) string {
 	return ""
 }
 
-// registryAdvice is advice by the API's code, for services, sessions, locks and members.
+// registryAdvice is advice by the API's code, for services, sessions, locks, members and tokens.
 var registryAdvice = map[string]string{
 	"service_not_found": "see `konsul service list --detail`",
 	"service_expired":   "its TTL has passed without a heartbeat: register it again",
@@ -155,6 +157,8 @@ var registryAdvice = map[string]string{
 	"lock_delay":        "try again after the lock delay",
 	"not_holder":        "see `konsul kv get KEY --detail` for the holder",
 	"limit_reached":     "release some keys, or use one more session",
+	"policy_not_found":  "see `konsul acl policy list`; `konsul acl policy set` creates a policy",
+	"token_not_found":   "see `konsul acl token list`",
 	"member_exists":     "give the node another id (raft.node_id), or remove the lost member first with `konsul cluster leave ID`",
 }
 
