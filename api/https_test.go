@@ -44,7 +44,7 @@ func secureNode(t *testing.T, cfg apitest.Config, local *apitest.Local) *secureS
 	}
 	s := apitest.New(cfg, local, &apitest.Cluster{})
 	server := s.HTTPServer()
-	server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
+	server.TLSConfig = api.LimitTLS(&tls.Config{Certificates: []tls.Certificate{pair}})
 	l := bubble.Listen(t)
 	served := make(chan struct{})
 	go func() {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -113,6 +114,20 @@ func (r *Request) Keep(n int) error {
 // headerUncounted reports whether the request keeps bytes for which Keep has found no memory.
 func (r *Request) headerUncounted() bool { return r.keeps > usualKept && r.kept.Held() == 0 }
 
+// flushKept sends the rest of an HTTP/2 response whose request keeps more than usual. net/http
+// would keep the header for as long as the client does not read, outside the budget. If there is no
+// memory for the wait, flushKept returns false, and the stream must be reset.
+func (r *Request) flushKept() bool {
+	if r.r.ProtoMajor < 2 || r.keeps <= usualKept {
+		return true
+	}
+	if more := int64(r.keeps) - r.kept.Held(); more > 0 && !r.kept.Borrow(more) {
+		return false
+	}
+	_ = http.NewResponseController(r.w).Flush()
+	return true
+}
+
 // checkHeader counts the memory of the target and the header, before anything parses the query.
 func (r *Request) checkHeader() error {
 	size := textCopies*len(r.r.RequestURI) + len(r.r.Host)
@@ -120,6 +135,9 @@ func (r *Request) checkHeader() error {
 		for _, value := range values {
 			size += len(name) + len(value) + conns.FieldSize
 		}
+	}
+	for name := range r.r.Trailer { // net/http makes these of the header Trailer
+		size += len(name) + conns.FieldSize
 	}
 	if err := r.Keep(size); err != nil {
 		return err

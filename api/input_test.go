@@ -163,3 +163,16 @@ func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 	require.NotEqual(t, 200, s.Get("/test/it").Status)
 	require.Equal(t, 1, <-visited)
 }
+
+func TestAnnouncedTrailersCount(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
+		names := []string{}
+		for i := range 1000 {
+			names = append(names, fmt.Sprint(i))
+		}
+		put := "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nTrailer: " + strings.Join(names, ",") + "\r\n\r\n"
+		raw(t, s, put)
+		require.Equal(t, 429, status(raw(t, s, put+"0\r\n\r\n")))
+	})
+}

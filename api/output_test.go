@@ -200,3 +200,12 @@ func TestSlowClientsReleaseOldStates(t *testing.T) {
 		require.Error(t, err)
 	})
 }
+
+// The alert for 5xx is about the node, so a client's mistake must not count for it.
+func TestAMistakeWithStatus500CountsAs400(t *testing.T) {
+	s := greedy(t, apitest.Config{Surfaces: otherSurfaces})
+	require.Equal(t, 500, s.Get("/v1/status/leader?dc=other").Status)
+	testkit.Until(t, "the count", func() bool {
+		return strings.Contains(string(s.Get("/metrics").Body), `route="/v1/status/leader",status="400"`)
+	})
+}

@@ -43,6 +43,7 @@ type Request struct {
 
 	arrived bool          // the whole body was read
 	denied  bool          // Route.Denied has run
+	invalid bool          // the error is a mistake of the client
 	status  int           // sent; 0 = nothing yet
 	waited  time.Duration // not spent on work
 
@@ -209,9 +210,14 @@ func (r *Request) finish(begin time.Time) {
 	}
 	r.release()
 	took := time.Since(begin) - r.waited
-	r.route.metrics.observe(r.status, took)
+	status := r.status
+	if r.invalid { // otherwise any client could cause the alert for errors of the node
+		status = http.StatusBadRequest
+	}
+	r.route.metrics.observe(status, took)
 	r.s.metrics.traffic.observe(&r.route.action, took)
 	r.audit(begin)
+	incomplete = incomplete || !r.flushKept()
 	r.recycle()
 	if incomplete {
 		panic(http.ErrAbortHandler) // the client must not take a part for the complete response

@@ -219,7 +219,8 @@ func (r *Request) fail(err error) {
 	}
 	f := r.FailureOf(err)
 	// Consul's API has the status 500 for some mistakes of the client.
-	if f.Status == http.StatusInternalServerError && f.Code != "bad_request" && !errors.Is(err, errPanic) {
+	r.invalid = f.Status == http.StatusInternalServerError && f.Code == "bad_request"
+	if f.Status == http.StatusInternalServerError && !r.invalid && !errors.Is(err, errPanic) {
 		r.log().Error("request failed", "error", err)
 	}
 	if f.RetryAfter > 0 {

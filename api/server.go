@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"net/http"
 	"runtime"
@@ -32,6 +33,8 @@ const (
 	// many bytes of their bodies it may send before a handler reads them: the minimum of HTTP/2.
 	maxStreams   = 100
 	streamWindow = 64 << 10
+	// maxFrame is the minimum of HTTP/2. A connection allocates a frame before its bytes arrive.
+	maxFrame = 16 << 10
 )
 
 // minTurns is how many requests may build a response at the same time on a node with few
@@ -108,6 +111,9 @@ func (s *Server) Limit(l net.Listener) net.Listener {
 	return s.listener
 }
 
+// LimitTLS returns cfg with the limits of connections over TLS. Set it as TLSConfig of HTTPServer.
+func LimitTLS(cfg *tls.Config) *tls.Config { return conns.Secure(cfg) }
+
 // HTTPServer returns an http.Server with the timeouts that s needs. Serve with it on the listener
 // that Limit returns, and call Drain before its Shutdown.
 func (s *Server) HTTPServer() *http.Server {
@@ -121,7 +127,7 @@ func (s *Server) HTTPServer() *http.Server {
 		// The window bounds the body bytes that HTTP/2 buffers before a handler reads them.
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: streamWindow, MaxReceiveBufferPerStream: streamWindow,
-			WriteByteTimeout: s.cfg.SendTimeout,
+			MaxReadFrameSize: maxFrame, WriteByteTimeout: s.cfg.SendTimeout,
 		},
 		ErrorLog:    s.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		BaseContext: func(net.Listener) context.Context { return context.Background() },

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/security/certs"
 )
@@ -55,7 +56,7 @@ func (n *node) serveAPI(limited net.Listener) error {
 	if n.certs == nil {
 		return n.http.Serve(limited)
 	}
-	n.http.TLSConfig = n.certs.Server()
+	n.http.TLSConfig = api.LimitTLS(n.certs.Server())
 	return n.http.ServeTLS(limited, "", "")
 }
 

@@ -45,12 +45,17 @@ type Conn struct {
 	inBody atomic.Bool // the node waits for a request's body
 	closed atomic.Bool
 	secure bool // TLS is on top; set before the connection is served
+	http2  bool // counts for Listener.http2; set in the handshake, under Listener.mu
 
 	// The state of an incomplete header. One goroutine reads from the connection; under HTTP/2 the
 	// server begins and ends headers on another one.
 	inHeader atomic.Bool
 	header   atomic.Int64
 	claim    Claim
+	// longHeader means that the connection counts for maxHeaders.
+	longHeader atomic.Bool
+	// multiplexed means that an HTTP/2 request has begun since the connection was idle.
+	multiplexed atomic.Bool
 
 	// working is how many requests of an HTTP/2 connection do not wait for the client; see Stream.
 	working int
@@ -129,13 +134,14 @@ func Of(w http.ResponseWriter, r *http.Request) (Client, http.ResponseWriter) {
 
 func (c *Conn) idle() {
 	c.header.Store(0)
+	c.multiplexed.Store(false)
 	c.inHeader.Store(true)
 	c.silent.Set(time.Now())
 }
 
 func (c *Conn) active() {
 	c.inHeader.Store(false)
-	c.claim.Release()
+	c.endHeader()
 	if !c.served.Load() {
 		c.served.Store(true)
 	}
@@ -186,13 +192,26 @@ func (c *Conn) Cut() {
 
 // Read counts the memory of headers, which net/http buffers until they are complete.
 func (c *Conn) Read(p []byte) (int, error) {
+	if c.http2 { // Secure bounds the number of these connections
+		// net/http would queue its responses to 10,000 frames of a client that does not read.
+		c.writing.Lock()
+		c.writing.Unlock() //nolint:staticcheck // waits for the write in progress
+		return c.Conn.Read(p)
+	}
+	if c.secure && c.inHeader.Load() && c.header.Load() > smallHeader {
+		c.awaitHeader()
+	}
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.inHeader.Load() {
 		size := int64(n)
 		if !c.secure && !bytes.Contains(p[:n], []byte("\r\n\r\n")) { // the lines of a body do not count
 			size += FieldSize * int64(bytes.Count(p[:n], []byte{'\n'}))
 		}
-		if c.header.Add(size) > usualHeader && !c.claim.try(size, true) {
+		unusual := min(size, c.header.Add(size)-usualHeader)
+		if c.secure {
+			unusual *= secureGrowth
+		}
+		if unusual > 0 && !c.claim.try(unusual, true) {
 			return 0, errNoMemory
 		}
 	}
@@ -274,8 +293,11 @@ func (c *Conn) Close() error {
 	c.l.mu.Lock()
 	c.l.open.Remove(c)
 	c.l.extra.Remove(c)
+	if c.http2 {
+		c.l.http2--
+	}
 	c.l.mu.Unlock()
-	c.claim.Release()
+	c.endHeader()
 	if c.secure && !c.served.Load() && c.CloseWrite() == nil {
 		go c.linger()
 		return nil

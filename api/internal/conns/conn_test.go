@@ -88,3 +88,26 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 		t.Error("the write to a client that was cut off succeeded")
 	}
 }
+
+func TestHTTP2IsNotReadWhileItsClientDoesNotRead(t *testing.T) {
+	c, client := pair(t, listen(t))
+	c.greet(true)
+	written, read := write(c, 64<<20), make(chan error, 1)
+	testkit.Until(t, "the start of the write", func() bool {
+		_, err := client.Read(make([]byte, 1))
+		return err == nil
+	})
+	wantDone(t, "the client's write", write(client, 1))
+	go func() {
+		_, err := c.Read(make([]byte, 1))
+		read <- err
+	}()
+	select {
+	case <-read:
+		t.Fatal("the read has not waited")
+	case <-time.After(20 * time.Millisecond):
+	}
+	go func() { _, _ = io.Copy(io.Discard, client) }()
+	wantDone(t, "the write", written)
+	wantDone(t, "the read", read)
+}

@@ -42,3 +42,15 @@ func TestASilentClientLosesItsMemory(t *testing.T) {
 		require.False(t, silent.TryTake(1))
 	})
 }
+
+func TestBorrowingEndsAtTwiceTheBudget(t *testing.T) {
+	m := NewMemory(100)
+	var c Claim
+	c.Reset(m, (*Conn)(nil))
+	if !c.Borrow(100) || !c.Borrow(100) || c.Borrow(1) {
+		t.Errorf("%d bytes are borrowed, want 200", m.Used())
+	}
+	if c.Release(); m.Used() != 0 {
+		t.Errorf("%d bytes remain", m.Used())
+	}
+}

@@ -1,0 +1,87 @@
+package conns
+
+import (
+	"crypto/tls"
+	"slices"
+)
+
+// Behind TLS, a Conn cannot tell what net/http makes of the bytes that it reads. So the number of
+// connections in a costly state is bounded, in addition to the budget.
+const (
+	// secureGrowth is how many bytes of memory a byte of a header may take, if its fields are tiny.
+	secureGrowth = 16
+	// maxHeaders bounds the connections that wait for the rest of a header after smallHeader bytes.
+	maxHeaders, smallHeader = 512, 1 << 10
+	// One connection may use HTTP/2 for each http2Size bytes of the budget, and at least minHTTP2.
+	// Each of them can keep 200 KB for an unfinished header of 2 KB.
+	http2Size, minHTTP2 = 64 << 10, 16
+	// minStreams is the least limit of HTTP/2 streams.
+	minStreams = 1024
+)
+
+// Secure returns the configuration of TLS for the connections of a Listener. It is cfg, but offers
+// only HTTP/1.1 while too many connections use HTTP/2.
+func Secure(cfg *tls.Config) *tls.Config {
+	limited := cfg.Clone()
+	limited.GetConfigForClient = func(hello *tls.ClientHelloInfo) (chosen *tls.Config, err error) {
+		if cfg.GetConfigForClient != nil {
+			if chosen, err = cfg.GetConfigForClient(hello); err != nil {
+				return nil, err
+			}
+		}
+		if c := below(hello.Conn); c == nil || c.greet(slices.Contains(hello.SupportedProtos, "h2")) {
+			return chosen, nil
+		}
+		if chosen == nil {
+			chosen = cfg
+		}
+		chosen = chosen.Clone()
+		chosen.NextProtos = []string{"http/1.1"}
+		return chosen, nil
+	}
+	return limited
+}
+
+// greet ends the first message of the handshake, and reports whether the client may use all the
+// protocols that it offers.
+func (c *Conn) greet(http2 bool) bool {
+	c.header.Store(0)
+	c.endHeader()
+	if !http2 {
+		return true
+	}
+	c.l.mu.Lock()
+	defer c.l.mu.Unlock()
+	if c.closed.Load() || c.l.http2 >= max(int(c.l.memory.size/http2Size), minHTTP2) {
+		return false
+	}
+	c.l.http2++
+	c.http2 = true
+	return true
+}
+
+// awaitHeader counts c for maxHeaders.
+func (c *Conn) awaitHeader() {
+	if c.longHeader.Swap(true) {
+		return
+	}
+	var displaced *Conn
+	c.l.mu.Lock()
+	if !c.closed.Load() {
+		displaced, _ = c.l.headers.Add(c, maxHeaders)
+	}
+	c.l.mu.Unlock()
+	if displaced != nil {
+		_ = displaced.Conn.Close()
+	}
+}
+
+// endHeader releases what an unfinished header has taken.
+func (c *Conn) endHeader() {
+	c.claim.Release()
+	if c.longHeader.Swap(false) {
+		c.l.mu.Lock()
+		defer c.l.mu.Unlock()
+		c.l.headers.Remove(c)
+	}
+}
