@@ -87,19 +87,11 @@ func TestFurtherClientsGetHTTP1(t *testing.T) {
 	})
 }
 
-// A stream counts after its handler has returned, until its response is sent.
+// net/http keeps a stream after its handler has returned, until its response is sent.
 func TestUnreadSmallResponsesAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 100}})
-		other, first := s.unreadStreams("10.0.0.1", 10, ""), s.unreadStreams("10.0.0.66", 100, "")
-		var last *tls.Conn
-		for range 10 {
-			last = s.unreadStreams("10.0.0.66", 100, "")
-		}
-		for conn, want := range map[*tls.Conn]bool{other: false, first: true, last: false} {
-			_, closed := drain(conn)
-			require.Equal(t, want, closed)
-		}
+		got, _ := drain(secure(t, apitest.Config{}).unreadStreams("10.0.0.66", 10, ""))
+		require.Equal(t, 2, bytes.Count(got, []byte{0, 0, 4, resetFrame, 0}))
 	})
 }
 

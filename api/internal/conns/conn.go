@@ -54,8 +54,6 @@ type Conn struct {
 	claim    Claim
 	// longHeader means that the connection counts for maxHeaders.
 	longHeader atomic.Bool
-	// multiplexed means that an HTTP/2 request has begun since the connection was idle.
-	multiplexed atomic.Bool
 
 	// working is how many requests of an HTTP/2 connection do not wait for the client; see Stream.
 	working int
@@ -134,7 +132,6 @@ func Of(w http.ResponseWriter, r *http.Request) (Client, http.ResponseWriter) {
 
 func (c *Conn) idle() {
 	c.header.Store(0)
-	c.multiplexed.Store(false)
 	c.inHeader.Store(true)
 	c.silent.Set(time.Now())
 }

@@ -39,8 +39,7 @@ type Listener struct {
 	mu          sync.Mutex
 	open, extra fair.Set[*Conn] // with a slot, and without
 	headers     fair.Set[*Conn] // see maxHeaders
-	streams     fair.Set[*streamSlot]
-	http2       int // the number of connections that may use HTTP/2
+	http2       int             // the number of connections that may use HTTP/2
 	// silent has connections to close, the longest silent first. When it is empty, it is filled by
 	// a new search.
 	silent     []candidate

@@ -15,8 +15,6 @@ const (
 	// One connection may use HTTP/2 for each http2Size bytes of the budget, and at least minHTTP2.
 	// Each of them can keep 200 KB for an unfinished header of 2 KB.
 	http2Size, minHTTP2 = 64 << 10, 16
-	// minStreams is the least limit of HTTP/2 streams.
-	minStreams = 1024
 )
 
 // Secure returns the configuration of TLS for the connections of a Listener. It is cfg, but offers

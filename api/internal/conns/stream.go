@@ -19,30 +19,14 @@ type Stream struct {
 	conn   *Conn
 	silent mono.Instant
 	inBody atomic.Bool
-	slot   *streamSlot // nil if the slot of the connection covers the stream
 
 	mu   sync.Mutex
 	done bool
 }
 
-// streamSlot is a stream in Listener.streams. A stream takes about as much memory as a connection,
-// also if no other limit counts it. One too many closes the connection of the oldest stream of the
-// address with the most.
-type streamSlot struct{ *Conn }
-
 func newStream(c *Conn, w http.ResponseWriter) *Stream {
 	c.work(1)
-	s := &Stream{ResponseWriter: w, conn: c}
-	if c.multiplexed.Swap(true) {
-		s.slot = &streamSlot{c}
-		c.l.mu.Lock()
-		displaced, ok := c.l.streams.Add(s.slot, max(c.l.max/4*3, minStreams))
-		c.l.mu.Unlock()
-		if ok {
-			_ = displaced.Conn.Conn.Close()
-		}
-	}
-	return s
+	return &Stream{ResponseWriter: w, conn: c}
 }
 
 // work counts requests that do not wait for the client.
@@ -138,15 +122,4 @@ func (s *Stream) Done() {
 	defer s.mu.Unlock()
 	s.done = true
 	s.conn.work(-1)
-	if s.slot == nil {
-		return
-	}
-	// net/http sends the rest of the response after the handler, and the client can delay that.
-	closed := s.ResponseWriter.(http.CloseNotifier).CloseNotify() //nolint:staticcheck // the context ends with the handler
-	go func() {
-		<-closed
-		s.conn.l.mu.Lock()
-		defer s.conn.l.mu.Unlock()
-		s.conn.l.streams.Remove(s.slot)
-	}()
 }
