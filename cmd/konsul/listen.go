@@ -41,6 +41,12 @@ func maxConnections() int {
 	return int(min(files.Cur/2, mostConnections))
 }
 
+// maxSecureConnections lowers a limit of connections for HTTPS. An idle connection takes 42 KB,
+// and all of them may take a third of Go's memory limit.
+func maxSecureConnections(limit int, heap int64) int {
+	return int(min(int64(limit), max(heap/(128<<10), 1024)))
+}
+
 const (
 	defaultConnections = 4096
 	// mostConnections is enough for all requests and watches that the API allows at the same time.

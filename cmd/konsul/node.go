@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime/debug"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -323,6 +324,9 @@ func (n *node) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.S
 	cfg := api.Config{
 		MaxConnections: maxConnections(), AllowedHosts: n.allowedHosts(), LocalProxy: n.cfg.HTTP.LocalProxy,
 		ClientShare: n.cfg.HTTP.ClientShare, ClientRate: n.cfg.HTTP.ClientRate, Registerer: metrics,
+	}
+	if n.certs != nil {
+		cfg.MaxConnections = maxSecureConnections(cfg.MaxConnections, debug.SetMemoryLimit(-1))
 	}
 	if n.cfg.ACL.Enabled && n.creds.peers != nil {
 		cfg.Nodes = n.store.TakePeer
