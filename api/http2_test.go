@@ -90,7 +90,7 @@ func TestFurtherClientsGetHTTP1(t *testing.T) {
 // net/http keeps a stream after its handler has returned, until its response is sent.
 func TestUnreadSmallResponsesAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		got, _ := drain(secure(t, apitest.Config{}).unreadStreams("10.0.0.66", 10, ""))
+		got, _ := drain(secure(t, apitest.Config{}).unreadStreams("10.0.0.66", 102, ""))
 		require.Equal(t, 2, bytes.Count(got, []byte{0, 0, 4, resetFrame, 0}))
 	})
 }

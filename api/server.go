@@ -29,9 +29,9 @@ const (
 	settleTime = 500 * time.Millisecond
 	// maxHeaderBytes must let a key of 4,096 bytes pass, which is 12 KiB percent-encoded.
 	maxHeaderBytes = 64 << 10
-	// maxStreams is how many requests an HTTP/2 connection may have at a time. Nothing else bounds
-	// them: each takes 20 KB before its handler runs, and after it until the response is read.
-	maxStreams = 8
+	// maxStreams is how many requests an HTTP/2 connection may have at a time. RFC 9113 recommends
+	// at least 100, and some clients open no second connection. conns.Secure bounds their total.
+	maxStreams = 100
 	// streamWindow is how many bytes of bodies a connection may send before a handler reads them:
 	// the minimum of HTTP/2.
 	streamWindow = 64 << 10

@@ -62,6 +62,7 @@ func TestNoRouteStopsANode(t *testing.T) {
 			v.checkRunning(t)
 		}
 	}
+	v.floodConnections(t)
 	v.must(t, walkRequest{method: "GET", target: "/ui/access", header: weak}) // the token and its login have lasted
 	if strings.Contains(v.Log(math.MaxInt), "panic") {
 		t.Error("a handler has panicked")

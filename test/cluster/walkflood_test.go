@@ -26,10 +26,10 @@ import (
 
 // load is the size of a flood for each route, caller and protocol.
 type load struct {
-	// served is the least number of connections if the route reads the body or has a large
+	// served is the least number of clients if the route reads the body or has a large
 	// response. refused is the number otherwise.
 	refused, served int
-	// streams is the number of requests that each HTTP/2 connection leaves open.
+	// streams is the number of requests that each HTTP/2 client leaves open.
 	streams int
 }
 
@@ -137,7 +137,11 @@ func (d documents) blank(p plan) []walkRequest {
 	return []walkRequest{p.request("own", "", d.repeat("[", "        ", "", "]", p.bodySize()))}
 }
 
-// hostile is one connection of a flood.
+// http2Connections is close to the number of HTTP/2 connections that a node accepts. The clients of
+// a flood share them.
+const http2Connections = 56
+
+// hostile is one client of a flood.
 type hostile struct {
 	walkRequest
 	protocol protocol
@@ -197,11 +201,21 @@ func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
 	}()
 	var g errgroup.Group
 	g.SetLimit(16)
+	var multiplexed []*hostile
 	for _, h := range conns {
+		if h.protocol == http2 {
+			if multiplexed = append(multiplexed, h); len(multiplexed) > http2Connections {
+				continue
+			}
+		}
 		g.Go(func() error { return h.connect(ctx, v.HTTP, a.unread) })
 	}
 	if err := g.Wait(); err != nil {
 		t.Fatalf("%s: connecting: %v", a.name, err)
+	}
+	for i, h := range multiplexed {
+		shared := multiplexed[i%http2Connections]
+		h.socket, h.conn = shared.socket, shared.conn
 	}
 
 	finish := make(chan struct{}) // releases the last byte of each body
@@ -251,8 +265,31 @@ func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
 
 	mu.Lock()
 	defer mu.Unlock()
-	t.Logf("%s: %d connections, statuses %v, %d MiB, %s of CPU time in %s; the other client took %v, then %v", a.name, len(conns), statuses,
+	t.Logf("%s: %d clients, statuses %v, %d MiB, %s of CPU time in %s; the other client took %v, then %v", a.name, len(conns), statuses,
 		v.Memory()>>20, v.CPU()-cpu, time.Since(begin).Round(time.Millisecond), during, after)
+}
+
+// floodConnections opens more connections than a node with 1 GiB has memory for.
+func (v *victim) floodConnections(t *testing.T) {
+	t.Helper()
+	const limit = 4096 // for Go's memory limit of 512 MiB; a sixteenth more may wait
+	for range limit + limit/8 {
+		conn, err := net.Dial("tcp", v.HTTP)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+	}
+	v.bystander.CloseIdleConnections() // the node accepts the new connection after all of the above
+	metrics, err := v.try(t.Context(), v.bystander, v.asAdmin("GET", "/metrics", ""), response.success)
+	if err != nil {
+		t.Fatalf("another client is not served: %v", err)
+	}
+	_, value, _ := strings.Cut(metrics.body, "\nkonsul_http_connections ")
+	var open int
+	if _, err := fmt.Sscan(value, &open); err != nil || open > limit+limit/16+4 {
+		t.Errorf("the node has %d connections (%v)", open, err)
+	}
 }
 
 func waitAtMost(wg *sync.WaitGroup, d time.Duration) {

@@ -13,8 +13,9 @@ const (
 	// maxHeaders bounds the connections that wait for the rest of a header after smallHeader bytes.
 	maxHeaders, smallHeader = 512, 1 << 10
 	// One connection may use HTTP/2 for each http2Size bytes of the budget, and at least minHTTP2.
-	// Each of them can keep 200 KB for an unfinished header of 2 KB.
-	http2Size, minHTTP2 = 64 << 10, 16
+	// Each of them can keep 2 to 5 MB: a stream takes memory before its handler runs, and after it
+	// until the response is read.
+	http2Size, minHTTP2 = 1 << 20, 16
 )
 
 // Secure returns the configuration of TLS for the connections of a Listener. It is cfg, but offers
