@@ -47,7 +47,7 @@ func TestBorrowingEndsAtTwiceTheBudget(t *testing.T) {
 	m := NewMemory(100)
 	var c Claim
 	c.Reset(m, (*Conn)(nil))
-	if !c.Borrow(100) || !c.Borrow(100) || c.Borrow(1) {
+	if !c.Borrow(100) || !c.Borrow(60) || !c.Borrow(40) || c.Borrow(1) {
 		t.Errorf("%d bytes are borrowed, want 200", m.Used())
 	}
 	if c.Release(); m.Used() != 0 {
