@@ -201,7 +201,7 @@ func (s *Store) newProposal(data []byte) (*proposal, error) {
 	}
 	size := int64(len(data))
 	if !s.queue.reserveSlot(size) {
-		return nil, ErrOverloaded
+		return nil, errQueueFull
 	}
 	// Checked after admission: Shutdown first refuses new work and then waits for admitted
 	// proposals, because raft drops its queue when it stops.

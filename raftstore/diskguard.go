@@ -30,6 +30,8 @@ const (
 	resignFor = 10 * time.Minute
 )
 
+var errHotKey = fmt.Errorf("%w: a record is overwritten faster than this node can drop its old versions: write it less often", ErrOverloaded)
+
 // diskGuard keeps the disks of this node and of a majority from filling up, and moves leadership
 // away from a full or slow disk.
 type diskGuard struct {
@@ -44,8 +46,12 @@ type diskGuard struct {
 
 // admit returns an error if this node may not accept a command, as the leader or to forward it.
 // While its own disk or a majority's is full, it accepts only commands that do not grow the state.
-// Errors: ErrDiskFull.
+// It also refuses to overwrite a record whose history is at its bound (mvcc.History.KeyMemory).
+// Errors: ErrDiskFull, ErrOverloaded.
 func (g *diskGuard) admit(data []byte) error {
+	if over := g.db.OverHistory(); over != nil && command.Overwrites(data, over) {
+		return errHotKey
+	}
 	low := g.disk.belowMinimum()
 	if g.disk.belowReserve() || low && command.Grows(data) {
 		return g.disk.err()

@@ -17,7 +17,7 @@ var (
 	// ErrNotReady: this node has not caught up with its log or its new leadership yet. Not
 	// applied.
 	ErrNotReady = status.ErrNotReady
-	// ErrOverloaded: the bounded queue is full. Not applied.
+	// ErrOverloaded: a bounded queue is full, or a record is overwritten too fast. Not applied.
 	ErrOverloaded = status.ErrOverloaded
 	// ErrShuttingDown: this node is stopping. Not applied.
 	ErrShuttingDown = status.ErrShuttingDown

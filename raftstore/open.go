@@ -112,7 +112,8 @@ func (s *Store) open() (err error) {
 // continueFrom prepares the parts for the point from which raft continues.
 func (s *Store) continueFrom(from startup.Origin) {
 	s.schedule = snapstore.NewSchedule(snapstore.ScheduleOptions{
-		Snapshots: s.snaps, Log: s.logs, Newest: s.fsm.SnapshotIndex, TableBytes: s.tableBytes, DiskFull: s.disk.belowMinimum,
+		Snapshots: s.snaps, Log: s.logs, Newest: s.fsm.SnapshotIndex, Needed: s.db.NeededSnapshot,
+		TableBytes: s.tableBytes, DiskFull: s.disk.belowMinimum,
 		Threshold: s.cfg.SnapshotThreshold, Interval: s.cfg.SnapshotInterval, Trailing: s.cfg.TrailingLogs, LargeEngine: s.cfg.largeEngine, Logger: s.log,
 	})
 	s.machine.FSM, s.machine.schedule, s.machine.checkpoints = s.fsm, s.schedule, newCheckpoints(s.node, from.Base)
@@ -266,7 +267,7 @@ func outcome(err error) error {
 	case errors.Is(err, raft.ErrNotLeader):
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	case errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrAbortedByRestore):
-		return fmt.Errorf("%w: %w", ErrOverloaded, err)
+		return fmt.Errorf("%w: %w", errQueueFull, err)
 	case errors.Is(err, ErrDiskFull):
 		return err
 	default:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,9 +18,18 @@ import (
 	"github.com/neogan74/konsul/internal/peer"
 )
 
-// maxInflightBytes bounds the proposals in flight: uncommitted entries stay in memory, here
-// and on the way to the followers.
-const maxInflightBytes = 64 << 20
+const (
+	// The proposals in flight may have a 1/inflightShare of Go's memory limit, from minInflightBytes
+	// to maxInflightBytes. Uncommitted entries stay in memory, here and on the way to the followers,
+	// and they do not count for the history of their keys yet.
+	inflightShare                      = 32
+	minInflightBytes, maxInflightBytes = 16 << 20, 64 << 20
+	// Proposals of up to smallProposal bytes are only bounded in number, so that large ones cannot
+	// keep them out.
+	smallProposal = 4 << 10
+)
+
+var errQueueFull = fmt.Errorf("%w: the queue of proposals is full", ErrOverloaded)
 
 // proposal is one command on its way through raft.
 type proposal struct {
@@ -52,6 +62,8 @@ type proposalQueue struct {
 	limit int // of a batch: it fits into raft's channel together with ownEntries
 	count atomic.Int64
 	bytes atomic.Int64
+	// maxBytes bounds bytes.
+	maxBytes int64
 
 	mu        sync.Mutex
 	waiting   []*proposal
@@ -71,6 +83,7 @@ const ownEntries = 4
 
 func newProposalQueue(n *node) *proposalQueue {
 	q := &proposalQueue{node: n, limit: max(n.cfg.MaxAppendEntries-ownEntries, 1), sent: make(chan []*proposal, 1)}
+	q.maxBytes = min(max(debug.SetMemoryLimit(-1)/inflightShare, minInflightBytes), maxInflightBytes)
 	q.late = time.AfterFunc(time.Hour, q.timedOut)
 	q.late.Stop()
 	return q
@@ -82,7 +95,7 @@ func (q *proposalQueue) reserveSlot(size int64) bool {
 		q.count.Add(-1)
 		return false
 	}
-	if q.bytes.Add(size) > maxInflightBytes && q.count.Load() > 1 {
+	if q.bytes.Add(size) > q.maxBytes && size > smallProposal {
 		q.release(size)
 		return false
 	}
@@ -113,7 +126,7 @@ func (p *proposal) wait(ctx context.Context) (*command.Result, error) {
 	case <-ctx.Done():
 	}
 	if p.step.CompareAndSwap(proposalWaiting, proposalAbandoned) {
-		return nil, fmt.Errorf("%w: %w", ErrOverloaded, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", errQueueFull, ctx.Err())
 	}
 	return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
 }

@@ -41,17 +41,14 @@ func growPart(p *Part) bool {
 	return p.ServiceSet != nil || p.CheckSet != nil || p.NodeSet != nil && !p.NodeSet.Member || grow(p.GetTxn().GetThen()) || grow(p.GetTxn().GetElse())
 }
 
-func grow(ops []*Op) bool {
-	for _, op := range ops {
-		switch op.Kind {
-		case Op_GET, Op_DELETE, Op_DELETE_PREFIX:
-		case Op_RELEASE:
-			if op.HasValue {
-				return true
-			}
-		default:
-			return true
-		}
+func grow(ops []*Op) bool { return slices.ContainsFunc(ops, growOp) }
+
+func growOp(op *Op) bool {
+	switch op.Kind {
+	case Op_GET, Op_DELETE, Op_DELETE_PREFIX:
+		return false
+	case Op_RELEASE:
+		return op.HasValue
 	}
-	return false
+	return true
 }

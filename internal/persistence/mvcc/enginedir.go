@@ -31,6 +31,7 @@ type engineDir struct {
 	// before describes the history at the start.
 	before ageSample
 	gaps   gaps
+	hot    hotKeys
 
 	refs       atomic.Int64 // one reference of the DB, and one of each reader
 	superseded atomic.Bool
@@ -138,7 +139,9 @@ func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) 
 	eng.savedFloor = st.Floor // passed to Badger after the replay
 	eng.gaps.known = eng.published.Load()
 	eng.loadRanges(st.Ranges)
-	eng.compactions.CheckOrder(eng.bdb.Tables())
+	tables := eng.bdb.Tables()
+	eng.compactions.CheckOrder(tables)
+	eng.hot.init(db.opts.History.KeyMemory, tables)
 	if !known {
 		if err := eng.writeState(); err != nil {
 			eng.shut()

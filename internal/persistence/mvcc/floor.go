@@ -104,13 +104,14 @@ func (db *DB) keepFrom(eng *engineDir) uint64 {
 	if h.MinAge >= ageStep { // an age below the time between two samples counts as 0
 		keep = min(keep, db.ages.indexAt(time.Now().Add(-h.MinAge)))
 	}
-	oldest := db.ages.indexWithin(db.written.bytes.Load(), db.historyLimit(eng))
+	hot := eng.hot.trim.Load()
+	oldest := max(hot, db.ages.indexWithin(db.written.bytes.Load(), db.historyLimit(eng)))
 	keep = max(keep, back(published, h.MaxIndexes), oldest)
 	keep = db.keepBackups(eng, keep, oldest)
 	if k := db.kept.Load(); k != nil && time.Now().Before(k.until) {
 		keep = min(keep, k.index)
 	}
-	return min(max(keep, db.dropBefore.Load()), published)
+	return min(max(keep, hot, db.dropBefore.Load()), published)
 }
 
 // stored returns how many bytes and versions the tables have, uncompressed.
@@ -137,7 +138,7 @@ type keptIndex struct {
 }
 
 // KeepHistory keeps the history since index for d, beyond its limits. It replaces the previous
-// call. SetLowSpace and DropHistory have precedence.
+// call. SetLowSpace, DropHistory and History.KeyMemory have precedence.
 func (db *DB) KeepHistory(index uint64, d time.Duration) {
 	db.floorMu.Lock() // wait for an AdvanceFloor in progress while the caller's view is still open
 	defer db.floorMu.Unlock()

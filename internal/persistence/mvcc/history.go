@@ -154,8 +154,8 @@ func (db *DB) keepBackups(eng *engineDir, keep, oldest uint64) uint64 {
 		case index >= oldest:
 			keep = min(keep, index)
 		case db.lostBackup.Swap(index) != index:
-			db.log.Warn("dropping the history for increments since this backup, because it exceeds its limit: take a full backup next, take backups more often, or raise persistence.history_share",
-				"backup_index", index, "limit_bytes", db.historyLimit(eng))
+			db.log.Warn("dropping the history for increments since this backup, because it exceeds its limit: take a full backup next, take backups more often, or raise persistence.history_share (for a hot key: the node's memory)",
+				"backup_index", index, "limit_bytes", db.historyLimit(eng), "hot_key", index < eng.hot.trim.Load())
 		}
 	}
 	return keep

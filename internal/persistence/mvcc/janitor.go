@@ -20,14 +20,22 @@ func (db *DB) janitor() {
 			return
 		case now := <-age.C:
 			db.noteAge(now, db.Published())
-			if snapshot := db.newestSnapshot.Load(); db.opts.Standalone {
-				db.AdvanceFloor(db.Published())
-			} else if snapshot > 0 {
-				db.AdvanceFloor(snapshot)
-			}
+			db.trimHistory()
 		case <-reserveTick.C:
 			db.reserveAhead()
+			if db.NeededSnapshot() > db.Floor() {
+				db.trimHistory()
+			}
 		}
+	}
+}
+
+// trimHistory advances the floor between snapshots.
+func (db *DB) trimHistory() {
+	if snapshot := db.newestSnapshot.Load(); db.opts.Standalone {
+		db.AdvanceFloor(db.Published())
+	} else if snapshot > 0 {
+		db.AdvanceFloor(snapshot)
 	}
 }
 

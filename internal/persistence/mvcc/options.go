@@ -3,6 +3,7 @@ package mvcc
 import (
 	"cmp"
 	"fmt"
+	"runtime/debug"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -137,6 +138,10 @@ type History struct {
 	// DiskShare is how many percent of the disk may be history, as long as that leaves three
 	// times as much free. 0 = none beyond the other bounds.
 	DiskShare int
+	// KeyMemory bounds the memory that a compaction needs for the versions of one key, in bytes. It
+	// has precedence over the other fields: a key that reaches half of it shortens the history of
+	// all keys. The default is an eighth of Go's memory limit, from 64 to 512 MiB.
+	KeyMemory int64
 }
 
 // historyShare: a 1/historyShare of the tables' size may be history.
@@ -144,7 +149,10 @@ const historyShare = 5
 
 // DefaultHistory returns the default bounds.
 func DefaultHistory() History {
-	return History{MinAge: 10 * time.Minute, MinIndexes: 100_000, MaxIndexes: 10_000_000, MaxBytes: 32 << 20}
+	return History{
+		MinAge: 10 * time.Minute, MinIndexes: 100_000, MaxIndexes: 10_000_000, MaxBytes: 32 << 20,
+		KeyMemory: min(max(debug.SetMemoryLimit(-1)/8, 64<<20), 512<<20),
+	}
 }
 
 func (h History) withDefaults() History {
@@ -153,6 +161,7 @@ func (h History) withDefaults() History {
 	h.MinIndexes = cmp.Or(h.MinIndexes, d.MinIndexes)
 	h.MaxIndexes = cmp.Or(h.MaxIndexes, d.MaxIndexes)
 	h.MaxBytes = cmp.Or(h.MaxBytes, d.MaxBytes)
+	h.KeyMemory = cmp.Or(h.KeyMemory, d.KeyMemory)
 	return h
 }
 

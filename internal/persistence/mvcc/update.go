@@ -226,6 +226,10 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 		}
 	}
 	u.db.wrote(u.bytes, len(u.writes), last)
+	for i := range u.writes {
+		w := &u.writes[i]
+		u.engine.hot.add(w.key, w.index, w.size())
+	}
 	u.engine.keys.Add(u.keys)
 	u.engine.services.Add(u.svcs)
 	if u.rangeAt > 0 {

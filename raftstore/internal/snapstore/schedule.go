@@ -51,6 +51,8 @@ type ScheduleOptions struct {
 	Log       *raftlog.Log
 	// Newest is the index of the newest snapshot.
 	Newest func() uint64
+	// Needed is the index that the engine needs a snapshot to reach, to drop old versions.
+	Needed func() uint64
 	// TableBytes is the size of the engine's tables on disk; 0 = unknown.
 	TableBytes func() int64
 	// DiskFull reports whether the disk is full: if so, the size of the log triggers no snapshot.
@@ -146,7 +148,6 @@ func (s *Schedule) dueByBytes(r *raft.Raft) bool {
 	}
 	if s.Newest() != s.newest {
 		s.restart()
-		return false
 	}
 	tables := s.TableBytes()
 	s.keepTrailing(r, tables)
@@ -155,7 +156,8 @@ func (s *Schedule) dueByBytes(r *raft.Raft) bool {
 		s.seen, s.changed = total, time.Now()
 	}
 	quiet := total-s.since >= share(tables, quietShare, quietBytes) && time.Since(s.changed) >= quietTime
-	if time.Since(s.last) < minPause || total-s.since < share(tables, dueShare, dueBytes) && !quiet {
+	due := time.Since(s.last) >= minPause && (quiet || total-s.since >= share(tables, dueShare, dueBytes))
+	if !due && s.Needed() <= s.newest {
 		return false
 	}
 	s.last = time.Now()

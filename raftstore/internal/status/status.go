@@ -14,7 +14,7 @@ var (
 	ErrNoLeader       = errors.New("no leader")
 	ErrNotLeader      = errors.New("not the leader")
 	ErrNotReady       = errors.New("node is not ready")
-	ErrOverloaded     = errors.New("overloaded: the queue of proposals is full")
+	ErrOverloaded     = errors.New("overloaded")
 	ErrShuttingDown   = errors.New("node is shutting down")
 	ErrOutcomeUnknown = errors.New("outcome unknown: it may or may not have been applied")
 	ErrRemoved        = errors.New("node was removed from the cluster")

@@ -1,0 +1,85 @@
+package mvcc
+
+import (
+	"hash/maphash"
+	"sync/atomic"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/y"
+)
+
+// Badger puts all versions of a key into one table, and builds a table in memory. So the history of
+// one key needs a bound of its own, History.KeyMemory. See "Hot keys" in DESIGN.md.
+const (
+	// hotBuckets is the number of counters. Keys that share a counter also share its bound.
+	hotBuckets = 4096
+	// blockSize is Badger's. A larger version takes three times its size in a table builder,
+	// because the builder copies its block into one of twice the size.
+	blockSize = 4 << 10
+)
+
+// hotKeys counts the builder memory of each key's versions, in steps of half of its bound.
+type hotKeys struct {
+	step    int64
+	seed    maphash.Seed
+	buckets [hotBuckets]hotBucket
+	// trim is the highest index after which a key has one step of versions: the floor should move
+	// there. overdue is the same for two steps.
+	trim, overdue atomic.Uint64
+}
+
+// hotBucket has one writer, the state machine.
+type hotBucket struct {
+	bytes int64 // in the current step
+	// The indexes at which the last three steps ended.
+	last, trim uint64
+	overdue    atomic.Uint64
+}
+
+// init counts the tables that one key has made larger than others. That key is a table's last.
+func (h *hotKeys) init(limit int64, tables []badger.TableInfo) {
+	h.step, h.seed = limit/2, maphash.MakeSeed()
+	for _, t := range tables {
+		if t.Level > 0 && t.UncompressedSize > 2*tableSize {
+			h.add(y.ParseKey(t.Right), t.MaxVersion, int64(t.UncompressedSize))
+		}
+	}
+}
+
+func (h *hotKeys) bucket(key []byte) *hotBucket {
+	return &h.buckets[maphash.Bytes(h.seed, key)%hotBuckets]
+}
+
+// add counts a version of size bytes, with its key.
+func (h *hotKeys) add(key []byte, index uint64, size int64) {
+	if size > blockSize {
+		size *= 3
+	}
+	b := h.bucket(key)
+	if b.bytes += size + perVersion; b.bytes < h.step {
+		return
+	}
+	b.overdue.Store(b.trim)
+	h.overdue.Store(max(h.overdue.Load(), b.trim))
+	h.trim.Store(max(h.trim.Load(), b.last))
+	b.bytes, b.trim, b.last = 0, b.last, max(b.last, index)
+}
+
+// perVersion is the approximate overhead of a version in a table builder, in bytes.
+const perVersion = 16
+
+// NeededSnapshot returns the index that a snapshot must reach, so that the engine can drop the old
+// versions of a hot key; 0 if there is no hot key. Any goroutine may call it.
+func (db *DB) NeededSnapshot() uint64 { return db.engine.Load().hot.trim.Load() }
+
+// OverHistory returns a function that reports whether the history of a stored key has reached
+// History.KeyMemory, or nil if no key's has. Writes of such a key should be refused until the floor
+// has moved. Any goroutine may call both functions.
+func (db *DB) OverHistory() func(key []byte) bool {
+	eng := db.engine.Load()
+	floor := eng.floor.Load()
+	if eng.hot.overdue.Load() <= floor {
+		return nil
+	}
+	return func(key []byte) bool { return eng.hot.bucket(key).overdue.Load() > floor }
+}

@@ -1,0 +1,59 @@
+package raftstore_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/raftstoretest"
+)
+
+// A compaction has all versions of a key in memory, so their size must have a bound.
+func TestTheHistoryOfOneKeyIsBounded(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const versions = 10 // of the value below, in the bound
+		value := strings.Repeat("v", 10_000)
+		n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
+			cfg.History.KeyMemory = versions * 3 * int64(len(value))
+		}).Leader()
+		db := n.Store.DB()
+
+		// Many keys with the same bytes keep their history.
+		for i := range 3 * versions {
+			n.MustPut(strings.Repeat("k", i+1), value)
+		}
+		require.Less(t, db.NeededSnapshot(), db.Published()-versions)
+
+		// A steady writer is not refused, and the history stays between half of the bound and all.
+		for i := range 3 * versions {
+			last := n.MustPut("hot", value)
+			time.Sleep(time.Second)
+			if i > 2*versions {
+				require.InDelta(t, versions*3/4, last-db.Floor(), versions/2)
+			}
+		}
+
+		// An open view prevents that. Then only the hot key is refused.
+		view, err := db.View()
+		require.NoError(t, err)
+		for range versions + 1 {
+			if _, err = n.Put("hot", value); err != nil {
+				break
+			}
+			time.Sleep(time.Second)
+		}
+		for i := 0; err == nil && i < versions/2; i++ {
+			_, err = n.Put("hot", value)
+		}
+		require.ErrorIs(t, err, raftstore.ErrOverloaded)
+		n.MustPut("other", value)
+
+		view.Close()
+		time.Sleep(2 * time.Second)
+		n.MustPut("hot", value)
+	})
+}
