@@ -35,9 +35,8 @@ func (o *origin) Expect(n int) error { return (*Request)(o).Expect(n) }
 func (o *origin) Hold(n int) { (*Request)(o).Hold(n) }
 
 // TakeTurn bounds how many responses are built at a time, because their memory is not charged yet.
-// A write needs no turn, because it would hold it while it waits for Raft.
 func (o *origin) TakeTurn() error {
-	if o.turn || o.route.action.Writes || o.route.Exempt {
+	if o.turn || o.route.Exempt {
 		return nil
 	}
 	select {

@@ -1,10 +1,14 @@
 package consul
 
 import (
+	"encoding/json"
 	"math"
+	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/neogan74/konsul/api"
 )
 
 // gauge is a value of GET /v1/agent/metrics.
@@ -14,16 +18,21 @@ type gauge struct {
 	Labels map[string]string
 }
 
-// agentMetrics is GET /v1/agent/metrics, with the names of /metrics. Consul's counters and samples
-// cover an interval. Konsul has totals, so it reports them as gauges.
+// agentMetrics is GET /v1/agent/metrics, with the names of /metrics.
 func (c *call) agentMetrics() error {
-	metrics := c.surface.cfg.Gatherer
 	if c.query.Get("format") == "prometheus" {
-		return c.Delegate(promhttp.HandlerFor(metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
+		return c.Delegate(promhttp.HandlerFor(c.surface.cfg.Gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
 	}
-	families, err := metrics.Gather()
+	return c.Delegate(http.HandlerFunc(c.metricsAsJSON))
+}
+
+// metricsAsJSON reports all metrics as gauges. Konsul has totals, while Consul's counters and
+// samples cover an interval.
+func (c *call) metricsAsJSON(w http.ResponseWriter, _ *http.Request) {
+	families, err := c.surface.cfg.Gatherer.Gather()
 	if err != nil && len(families) == 0 { // one failed collector must not hide the others
-		return err
+		http.Error(w, "gathering the metrics: "+err.Error(), http.StatusInternalServerError)
+		return
 	}
 	gauges := []gauge{}
 	for _, family := range families {
@@ -47,7 +56,9 @@ func (c *call) agentMetrics() error {
 		}
 	}
 	none := []gauge{}
-	return c.reply(map[string]any{
+	body, _ := json.Marshal(map[string]any{ // it has only strings and finite numbers
 		"Timestamp": time.Now().UTC().Truncate(time.Second).String(), "Gauges": gauges, "Points": none, "Counters": none, "Samples": none,
 	})
+	w.Header()["Content-Type"] = api.JSON
+	_, _ = w.Write(c.indented(body))
 }

@@ -46,8 +46,6 @@ type result struct {
 	shown *service.RegistryResult
 }
 
-func newPlan(v service.View) *plan { return &plan{view: v, keys: map[string]*keyState{}} }
-
 // stateOf returns the key as the operations so far leave it.
 func (p *plan) stateOf(key string) (*keyState, error) {
 	if s := p.keys[key]; s != nil {

@@ -55,6 +55,11 @@ func (c *call) txn() error {
 	if len(ops) > maxTxnOps {
 		return api.Fail(http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
 	}
+	if slices.ContainsFunc(ops, hasLargeResult) {
+		if err := c.Expect(resultMemory); err != nil {
+			return err
+		}
+	}
 	for range txnTries {
 		done, err := c.tryTxn(ops)
 		if done || err != nil {
@@ -63,6 +68,8 @@ func (c *call) txn() error {
 	}
 	return refuse500("conflict: the data changed during all %d attempts; nothing was written: send the request again", txnTries)
 }
+
+func hasLargeResult(op txnOp) bool { return op.KV == nil || strings.HasPrefix(op.KV.Verb, "get") }
 
 // keysOf returns the single keys of a transaction. The caller must be allowed to read them, because
 // a hidden key would look like a missing one to the plan.
@@ -76,17 +83,18 @@ func keysOf(ops []txnOp) (all [][]byte) {
 }
 
 func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
+	var edit *service.RegistryTxn
+	if slices.ContainsFunc(ops, func(op txnOp) bool { return op.KV == nil }) {
+		if edit, err = c.registry().Begin(c.Context(), c.Caller()); err != nil {
+			return false, err
+		}
+	}
 	v, err := c.surface.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{}, keysOf(ops)...)
 	if err != nil {
 		return false, err
 	}
 	defer v.Close()
-	p := newPlan(v)
-	if slices.ContainsFunc(ops, func(op txnOp) bool { return op.KV == nil }) {
-		if p.edit, err = c.registry().Begin(c.Context(), c.Caller()); err != nil {
-			return false, err
-		}
-	}
+	p := &plan{view: v, edit: edit, keys: map[string]*keyState{}}
 	for i, op := range ops {
 		if op.KV != nil {
 			err = p.add(i, op.KV)
@@ -99,11 +107,6 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 	}
 	if err := p.checkTrees(); err != nil {
 		return false, err
-	}
-	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.value || r.shown != nil }) {
-		if err := c.Expect(resultMemory); err != nil {
-			return false, err
-		}
 	}
 	c.describe(v.Index())
 	if len(p.failures) > 0 {

@@ -55,8 +55,7 @@ func (k *KV) Open(ctx context.Context, c *Caller, o ReadOptions, names ...[]byte
 			filters = append(filters, fsm.Filter{Key: key})
 		}
 	}
-	if len(names) == 1 {
-		o.oneKey = o.Wait == 0 // one change wakes thousands of blocking reads
+	if o.values = len(names); o.values == 1 {
 		o, err = k.skipHistory(ctx, c, o, func(v View) (bool, error) { return keyChanged(v, names[0], o.After) })
 		if err != nil {
 			return nil, err

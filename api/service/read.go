@@ -24,8 +24,9 @@ type ReadOptions struct {
 	After uint64
 	// namesOnly is set if the response has only names of services, which need a lower level.
 	namesOnly bool
-	// oneKey is set for one value. Such a read needs no turn, so it never waits behind lists.
-	oneKey bool
+	// values is the number of keys that the request names. One needs no turn, so it never waits
+	// behind lists. Several need one, also for a write.
+	values int
 }
 
 // level returns the level that the services in the response need.
@@ -44,13 +45,25 @@ func (s *Service) Read(ctx context.Context, c *Caller, o ReadOptions, filters ..
 	if err != nil {
 		return nil, false, err
 	}
-	if !o.oneKey {
-		if err := c.origin.TakeTurn(); err != nil {
-			all.Close()
-			return nil, false, err
-		}
+	switch {
+	case o.values > 1:
+		err = c.origin.TakeTurn()
+	case o.values == 0 || o.Wait > 0: // one change wakes thousands of blocking reads
+		err = c.takeTurn()
+	}
+	if err != nil {
+		all.Close()
+		return nil, false, err
 	}
 	return &requestView{s.filter(all, &c.access), ctx}, changed, nil
+}
+
+// takeTurn is Origin.TakeTurn, except for a write, which reads little and must not wait for lists.
+func (c *Caller) takeTurn() error {
+	if c.action.Writes {
+		return nil
+	}
+	return c.origin.TakeTurn()
 }
 
 // requestView is a view whose scans end when the client has left.

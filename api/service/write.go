@@ -57,6 +57,7 @@ func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message) (
 // or one of its policies has changed before it. submit then authorizes the command again, also with
 // may unless that is nil, and repeats it.
 func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
+	c.origin.EndTurn()
 	for {
 		res, err := c.s.node.Apply(c.withIdentity(ctx), t, m, idempotencyKey)
 		if err != nil || res.Code != command.Result_ACCESS_CHANGED {
