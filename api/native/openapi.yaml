@@ -2360,6 +2360,7 @@ components:
       properties:
         keys: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         services: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
+        hosts: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         sessions: {$ref: "#/components/schemas/Level"}
         checks: {$ref: "#/components/schemas/Level"}
         cluster: {$ref: "#/components/schemas/Level"}
@@ -2432,7 +2433,7 @@ components:
       required: [resource, level]
       properties:
         token: {type: string, description: "The id of another token. This needs `acl: read`."}
-        resource: {type: string, enum: [keys, services, sessions, checks, cluster, data, acl]}
+        resource: {type: string, enum: [keys, services, hosts, sessions, checks, cluster, data, acl]}
         name: {type: string, description: "Required for keys and services, and invalid for other resources."}
         level: {$ref: "#/components/schemas/Level"}
     Decision:

@@ -85,7 +85,7 @@ func parsePermission(in wire.AccessCheck) (Permission, error) {
 	case err != nil:
 		return Permission{}, BadRequest("%s", err)
 	case resource.Named() != (in.Name != ""):
-		return Permission{}, BadRequest("keys and services need a name, and the other resources have none")
+		return Permission{}, BadRequest("keys, services and hosts need a name, and the other resources have none")
 	case resource.Named():
 		return OnNamed(resource, level).For([]byte(in.Name)), nil
 	}

@@ -73,7 +73,7 @@ func describePolicy(p *acl.Policy) wire.Policy {
 
 func describeRules(r acl.Rules) wire.Rules {
 	return wire.Rules{
-		Keys: describeLevels(r.Keys), Services: describeLevels(r.Services),
+		Keys: describeLevels(r.Keys), Services: describeLevels(r.Services), Hosts: describeLevels(r.Hosts),
 		Sessions: describeLevel(r.Sessions), Checks: describeLevel(r.Checks), Cluster: describeLevel(r.Cluster),
 		Data: describeLevel(r.Data), ACL: describeLevel(r.ACL),
 	}

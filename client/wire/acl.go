@@ -20,6 +20,7 @@ func (l *Level) UnmarshalText(text []byte) error {
 type Rules struct {
 	Keys     map[string]Level `json:"keys,omitempty"`
 	Services map[string]Level `json:"services,omitempty"`
+	Hosts    map[string]Level `json:"hosts,omitempty"` // write: running the host agent
 	Sessions Level            `json:"sessions,omitempty"`
 	Checks   Level            `json:"checks,omitempty"`  // nodes, and checks of any address
 	Cluster  Level            `json:"cluster,omitempty"` // members and maintenance
@@ -94,8 +95,8 @@ type ACLDeleted struct {
 type AccessCheck struct {
 	// Token is the id of a token; "" = the request's own.
 	Token string `json:"token,omitzero"`
-	// Resource is keys, services, sessions, checks, cluster, data or acl. Name is for the first
-	// two.
+	// Resource is keys, services, hosts, sessions, checks, cluster, data or acl. Name is for the
+	// first three.
 	Resource string `json:"resource"`
 	Name     string `json:"name,omitzero"`
 	Level    Level  `json:"level"`

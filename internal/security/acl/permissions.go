@@ -10,7 +10,7 @@ import (
 // Permissions are the rules of all policies of a token, prepared for decisions. They never change.
 // The zero value allows nothing.
 type Permissions struct {
-	names [2][]span // of Keys and Services
+	names [Hosts + 1][]span
 	plain [resources]Level
 }
 
@@ -40,7 +40,7 @@ func Combine(policies ...Rules) *Permissions {
 			p.plain[r] = Deny
 		}
 	}
-	for _, r := range [...]Resource{Keys, Services} {
+	for r := range Hosts + 1 {
 		all := make(ruleSet)
 		for _, rules := range policies {
 			all.add(r, rules.named(r))
@@ -116,7 +116,7 @@ func through(spans []span, name []byte) int {
 
 // Equal reports whether p and q allow the same.
 func (p *Permissions) Equal(q *Permissions) bool {
-	return p.plain == q.plain && slices.Equal(p.names[Keys], q.names[Keys]) && slices.Equal(p.names[Services], q.names[Services])
+	return p.plain == q.plain && slices.EqualFunc(p.names[:], q.names[:], slices.Equal)
 }
 
 // KeepsLevels reports whether p allows all that q does on the resources without names.
@@ -134,7 +134,7 @@ func (p *Permissions) Allows(r Resource, want Level) bool { return p.plain[r] >=
 
 // folded returns a name as the spans of a resource have it.
 func folded(r Resource, name []byte) []byte {
-	if r != Services || !slices.ContainsFunc(name, keys.MayFold) {
+	if r == Keys || !slices.ContainsFunc(name, keys.MayFold) {
 		return name
 	}
 	return []byte(keys.Fold(string(name)))

@@ -50,10 +50,11 @@ func (l *Level) UnmarshalText(text []byte) (err error) {
 // Resource is the subject of a rule.
 type Resource uint8
 
-// The resources. Keys and services have names; a rule for one of the others has none.
+// The resources. The first three have names; a rule for one of the others has none.
 const (
 	Keys Resource = iota
 	Services
+	Hosts // write: running the host agent with the name
 	Sessions
 	Checks  // nodes, and checks that can read from addresses that only a node can reach
 	Cluster // membership and maintenance
@@ -62,12 +63,12 @@ const (
 	resources
 )
 
-var resourceNames = [resources]string{"keys", "services", "sessions", "checks", "cluster", "data", "acl"}
+var resourceNames = [resources]string{"keys", "services", "hosts", "sessions", "checks", "cluster", "data", "acl"}
 
 func (r Resource) String() string { return resourceNames[r] }
 
 // Named reports whether rules for r are by name.
-func (r Resource) Named() bool { return r == Keys || r == Services }
+func (r Resource) Named() bool { return r <= Hosts }
 
 // ParseResource is the inverse of String.
 func ParseResource(s string) (Resource, error) {
@@ -80,10 +81,11 @@ func ParseResource(s string) (Resource, error) {
 // Rules are the rules of one policy. Access that no rule grants is denied.
 //
 // A name that ends in "/", or is empty, is a prefix; every other name is exact. "key:" before a
-// name makes it exact, whatever follows. The names of services ignore case.
+// name makes it exact, whatever follows. The names of services and hosts ignore case.
 type Rules struct {
 	Keys     map[string]Level `json:"keys,omitempty"`
 	Services map[string]Level `json:"services,omitempty"`
+	Hosts    map[string]Level `json:"hosts,omitempty"`
 	Sessions *Level           `json:"sessions,omitempty"`
 	Checks   *Level           `json:"checks,omitempty"`
 	Cluster  *Level           `json:"cluster,omitempty"`
@@ -98,10 +100,7 @@ func (r *Rules) of(res Resource) *Level {
 
 // named returns the rules for a resource with names.
 func (r *Rules) named(res Resource) map[string]Level {
-	if res == Keys {
-		return r.Keys
-	}
-	return r.Services
+	return [...]map[string]Level{Keys: r.Keys, Services: r.Services, Hosts: r.Hosts}[res]
 }
 
 // Parse reads rules in JSON. Unknown fields and levels are errors, and so are names with wildcards,
@@ -116,7 +115,7 @@ func Parse(text []byte) (Rules, error) {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return Rules{}, errors.New("rules: unexpected data after the JSON object")
 	}
-	for _, res := range [...]Resource{Keys, Services} {
+	for res := range Hosts + 1 {
 		for _, name := range slices.Sorted(maps.Keys(r.named(res))) {
 			if err := checkName(res, name); err != nil {
 				return Rules{}, fmt.Errorf("%s %q: %w", res, name, err)
@@ -129,14 +128,14 @@ func Parse(text []byte) (Rules, error) {
 // checkName refuses a name that seems to cover names that it does not match. Such a rule with
 // "deny" would protect nothing.
 func checkName(r Resource, text string) error {
-	wildcard := strings.IndexAny(text, "*?")
+	wildcard, one := strings.IndexAny(text, "*?"), strings.TrimSuffix(r.String(), "s")
 	switch {
-	case r == Services && strings.Contains(text, "/"):
-		return errors.New(`the name of a service has no slash: name one service, or "" for all`)
+	case r != Keys && strings.Contains(text, "/"):
+		return fmt.Errorf(`the name of a %s has no slash: name one %[1]s, or "" for all`, one)
 	case wildcard < 0 || strings.HasPrefix(text, exactMark):
 		return nil
-	case r == Services:
-		return fmt.Errorf(`rules have no wildcards: use "" for all services, or %q for the service with exactly this name`, exactMark+text)
+	case r != Keys:
+		return fmt.Errorf(`rules have no wildcards: use "" for all %s, or %q for the %s with exactly this name`, r, exactMark+text, one)
 	}
 	prefix := text[:strings.LastIndexByte(text[:wildcard], '/')+1]
 	return fmt.Errorf("rules have no wildcards: use %q for all keys with that prefix, or %q for the key with exactly this name", prefix, exactMark+text)
@@ -157,7 +156,7 @@ const exactMark = "key:"
 
 func parseName(r Resource, text string) pattern {
 	name, exact := strings.CutPrefix(text, exactMark)
-	if r == Services {
+	if r != Keys {
 		name = keys.Fold(name)
 	}
 	return pattern{name, !exact && (name == "" || strings.HasSuffix(name, "/"))}

@@ -27,7 +27,7 @@ func BuiltIn(name string) (Rules, bool) {
 	switch name {
 	case Management:
 		all := map[string]Level{"": Write}
-		return Rules{Keys: all, Services: all, Sessions: &write, Checks: &write, Cluster: &write, Data: &write, ACL: &write}, true
+		return Rules{Keys: all, Services: all, Hosts: all, Sessions: &write, Checks: &write, Cluster: &write, Data: &write, ACL: &write}, true
 	case ReadOnly:
 		all := map[string]Level{"": Read}
 		return Rules{Keys: all, Services: all, Checks: &read, Cluster: &read}, true

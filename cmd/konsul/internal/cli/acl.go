@@ -98,8 +98,8 @@ func aclSelf(f *kvFlags) *cobra.Command {
 	}
 }
 
-// resources are the subjects of rules; the first two have names.
-var resources = []string{"keys", "services", "sessions", "checks", "cluster", "data", "acl"}
+// resources are the subjects of rules; the first three have names.
+var resources = []string{"keys", "services", "hosts", "sessions", "checks", "cluster", "data", "acl"}
 
 func aclCheck(f *kvFlags) *cobra.Command {
 	var token string
@@ -107,7 +107,7 @@ func aclCheck(f *kvFlags) *cobra.Command {
 		Use:   "check RESOURCE [NAME] LEVEL",
 		Short: "Check whether a token has a permission, and why",
 		Long: "Check whether a token has a permission, and show which rule decides. RESOURCE is one of " + strings.Join(resources, ", ") + ";\n" +
-			"keys and services have a NAME. LEVEL is list, read or write. Exits with 0 if it is allowed, 1 if not.",
+			"keys, services and hosts have a NAME. LEVEL is list, read or write. Exits with 0 if it is allowed, 1 if not.",
 		Example: "  konsul acl check keys app/config write\n  konsul acl check cluster read --id backup",
 		Args:    args(2, 3),
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -118,9 +118,9 @@ func aclCheck(f *kvFlags) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			check := client.AccessCheck{Token: token, Resource: args[0], Level: client.Level(args[len(args)-1])}
-			named := slices.Contains(resources[:2], check.Resource)
+			named := slices.Contains(resources[:3], check.Resource)
 			if named != (len(args) == 3) {
-				return usage(cmd, "NAME is required for keys and services, and not allowed for other resources")
+				return usage(cmd, "NAME is required for keys, services and hosts, and not allowed for other resources")
 			}
 			if named {
 				check.Name = args[1]

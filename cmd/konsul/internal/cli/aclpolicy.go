@@ -33,6 +33,7 @@ func policySet(f *kvFlags) *cobra.Command {
 			"decides. There are no wildcards:\n\n" +
 			"  keys: {app/: write, app/secret/: deny, shared/: read}\n" +
 			"  services: {web: write, \"\": read}\n" +
+			"  hosts: {app1: write}    # may run the host agent app1\n" +
 			"  sessions: write\n\n" +
 			"sessions, checks (nodes, checks of any host), cluster (members and maintenance), data (backup, restore, import)\n" +
 			"and acl (tokens and policies) have no names. The policy anonymous is for requests without a token,\n" +
@@ -106,7 +107,7 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 		if e := (*json.UnmarshalTypeError)(nil); errors.As(err, &e) {
 			why = e.Field + " has the wrong form"
 		}
-		return rules, fmt.Errorf("rules are invalid: %s: keys and services take {NAME: LEVEL}; "+
+		return rules, fmt.Errorf("rules are invalid: %s: keys, services and hosts take {NAME: LEVEL}; "+
 			"sessions, checks, cluster, data and acl take a level", why)
 	}
 	return rules, nil
