@@ -85,7 +85,8 @@ type checkBody struct {
 func (b *checkBody) unsupported() error {
 	switch {
 	case b.Script != "", b.DockerContainerID != "", len(b.Args) > 0, len(b.ScriptArgs) > 0:
-		return refuse("Scripts are disabled on this agent: Konsul runs no programs for its clients; use a check with TTL, HTTP, TCP or GRPC")
+		return refuse("Scripts are disabled on this agent: Konsul runs no programs for its clients; use a check with TTL, HTTP, TCP or GRPC, " +
+			"or put the check into a definition file of `konsul host-agent --enable-local-script-checks`")
 	case b.UDP != "", b.H2PING != "", b.AliasNode != "", b.AliasService != "", b.OSService != "":
 		return refuse("Konsul has no checks with UDP, H2PING, AliasNode, AliasService or OSService; use a check with TTL, HTTP, TCP or GRPC")
 	}
@@ -151,19 +152,21 @@ var bracketedIPv4 = regexp.MustCompile(`^(https?://)\[([0-9.]+)\]`)
 // checks returns the checks of a registration with their ids.
 func (r *registration) checks(s *record.Service) (all []*record.Check, err error) {
 	for i, b := range r.Checks {
-		id := cmp.Or(b.CheckID, b.ID)
-		if id == "" {
-			id = "service:" + s.Id
-			if len(r.Checks) > 1 {
-				id = fmt.Sprintf("%s:%d", id, i+1)
-			}
-		}
-		b.Name = cmp.Or(b.Name, fmt.Sprintf("Service '%s' check", s.Name))
-		check, err := b.record(id)
+		check, err := b.record(b.idIn(s, i, len(r.Checks)))
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, check)
 	}
 	return all, nil
+}
+
+// idIn returns the id of check i of the n checks of an instance. It also sets the default name.
+func (b *checkBody) idIn(s *record.Service, i, n int) string {
+	b.Name = cmp.Or(b.Name, fmt.Sprintf("Service '%s' check", s.Name))
+	id := "service:" + s.Id
+	if n > 1 {
+		id = fmt.Sprintf("%s:%d", id, i+1)
+	}
+	return cmp.Or(b.CheckID, b.ID, id)
 }

@@ -97,6 +97,8 @@ func (p *prober) run(ctx context.Context, c *record.Check) result {
 		return r.connect()
 	case record.Check_GRPC:
 		return r.call()
+	case record.Check_SCRIPT:
+		return r.execute()
 	}
 	return critical(fmt.Sprintf("nodes do not run checks of kind %d", c.Kind))
 }

@@ -129,6 +129,9 @@ func validateCheck(c *record.Check) error {
 	if n := max(c.PassingAfter, c.CriticalAfter); n > MaxCheckThreshold {
 		return &LimitError{What: "passing_after or critical_after", Limit: MaxCheckThreshold, Got: int(n)}
 	}
+	if c.Kind == record.Check_SCRIPT || len(c.Args) > 0 { // a server must never run a program
+		return &InvalidError{Field: "args", Problem: "and script checks are only for the definition files of a host agent"}
+	}
 	if c.DeregisterAfter < 0 {
 		return &InvalidError{Field: "deregister_after", Problem: "is negative"}
 	}

@@ -95,6 +95,8 @@ func TestValidateRegistry(t *testing.T) {
 		"no host":             check(func(c *record.Check) { c.Target = "http:///x" }),
 		"no url":              check(func(c *record.Check) { c.Target = "://" }),
 		"no target":           check(func(c *record.Check) { c.Target = "" }),
+		"script":              check(func(c *record.Check) { c.Kind = record.Check_SCRIPT }),
+		"args":                check(func(c *record.Check) { c.Args = []string{"true"} }),
 		"no port":             check(func(c *record.Check) { c.Kind, c.Target = record.Check_TCP, "host" }),
 		"port 0":              check(func(c *record.Check) { c.Kind, c.Target = record.Check_TCP, "host:0" }),
 		"port http":           check(func(c *record.Check) { c.Kind, c.Target = record.Check_TCP, "host:http" }),

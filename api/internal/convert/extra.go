@@ -2,9 +2,9 @@ package convert
 
 import "encoding/json"
 
-// extra has the fields of an instance that Konsul only stores and returns. Their names and types
+// Extra has the fields of an instance that Konsul only stores and returns. Their names and types
 // are those of Consul's Go client, which fails on a whole list if one field has another type.
-type extra struct {
+type Extra struct {
 	Kind, SocketPath  string `json:",omitzero"`
 	EnableTagOverride bool   `json:",omitzero"`
 	TaggedAddresses   map[string]struct {
@@ -77,7 +77,7 @@ func ParseExtra(object []byte) ([]byte, error) {
 	if len(object) == 0 {
 		return nil, nil
 	}
-	var e extra
+	var e Extra
 	if err := json.Unmarshal(object, &e); err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 
 var (
 	statusNames = map[Status]string{Status_PASSING: "passing", Status_WARNING: "warning", Status_CRITICAL: "critical"}
-	kindNames   = map[Check_Kind]string{Check_TTL: "ttl", Check_HTTP: "http", Check_TCP: "tcp", Check_GRPC: "grpc", Check_PASSIVE: "passive"}
+	kindNames   = map[Check_Kind]string{Check_TTL: "ttl", Check_HTTP: "http", Check_TCP: "tcp", Check_GRPC: "grpc", Check_PASSIVE: "passive", Check_SCRIPT: "script"}
 )
 
 // Name returns the status as the APIs write it, such as "passing"; "" if it is unspecified.
@@ -30,9 +30,10 @@ func ParseStatus(name string) (s Status, ok bool) {
 // Name returns the kind as the APIs write it, such as "http"; "" if it is unspecified.
 func (k Check_Kind) Name() string { return kindNames[k] }
 
-// Active reports whether a member runs the check. Clients report the results of the other checks.
+// Active reports whether a member or a host agent runs the check. Clients report the results of the
+// other checks.
 func (c *Check) Active() bool {
-	return c.Kind == Check_HTTP || c.Kind == Check_TCP || c.Kind == Check_GRPC
+	return c.Kind == Check_HTTP || c.Kind == Check_TCP || c.Kind == Check_GRPC || c.Kind == Check_SCRIPT
 }
 
 // Definition returns a copy of the check for a command: without its output and its indexes.

@@ -86,6 +86,7 @@ const (
 	Check_TCP              Check_Kind = 3 // connects to target
 	Check_PASSIVE          Check_Kind = 4 // keeps the status of its last update
 	Check_GRPC             Check_Kind = 5 // calls grpc.health.v1.Health/Check of target; only SERVING is passing
+	Check_SCRIPT           Check_Kind = 6 // runs args; only a host agent has this kind, and no command
 )
 
 // Enum value maps for Check_Kind.
@@ -97,6 +98,7 @@ var (
 		3: "TCP",
 		4: "PASSIVE",
 		5: "GRPC",
+		6: "SCRIPT",
 	}
 	Check_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
@@ -105,6 +107,7 @@ var (
 		"TCP":              3,
 		"PASSIVE":          4,
 		"GRPC":             5,
+		"SCRIPT":           6,
 	}
 )
 
@@ -589,7 +592,9 @@ type Check struct {
 	Confined bool `protobuf:"varint,24,opt,name=confined,proto3" json:"confined,omitempty"`
 	// member is the id of the member whose loopback interface has the target. Only checks of the
 	// shared node (SharedNode) have it.
-	Member        string `protobuf:"bytes,30,opt,name=member,proto3" json:"member,omitempty"`
+	Member string `protobuf:"bytes,30,opt,name=member,proto3" json:"member,omitempty"`
+	// args are the program of a SCRIPT check and its arguments. They may contain secrets.
+	Args          []string `protobuf:"bytes,31,rep,name=args,proto3" json:"args,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -797,6 +802,13 @@ func (x *Check) GetMember() string {
 		return x.Member
 	}
 	return ""
+}
+
+func (x *Check) GetArgs() []string {
+	if x != nil {
+		return x.Args
+	}
+	return nil
 }
 
 // Header is a header of an HTTP request.
@@ -2345,7 +2357,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\awarning\x18\x02 \x01(\rR\awarning\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xd8\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xf8\x06\n" +
 	"\x05Check\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -2373,14 +2385,17 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x03tls\x18\x16 \x01(\bR\x03tls\x12&\n" +
 	"\x0ftls_server_name\x18\x17 \x01(\tR\rtlsServerName\x12\x1a\n" +
 	"\bconfined\x18\x18 \x01(\bR\bconfined\x12\x16\n" +
-	"\x06member\x18\x1e \x01(\tR\x06member\"O\n" +
+	"\x06member\x18\x1e \x01(\tR\x06member\x12\x12\n" +
+	"\x04args\x18\x1f \x03(\tR\x04args\"[\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\a\n" +
 	"\x03TTL\x10\x01\x12\b\n" +
 	"\x04HTTP\x10\x02\x12\a\n" +
 	"\x03TCP\x10\x03\x12\v\n" +
 	"\aPASSIVE\x10\x04\x12\b\n" +
-	"\x04GRPC\x10\x05\"4\n" +
+	"\x04GRPC\x10\x05\x12\n" +
+	"\n" +
+	"\x06SCRIPT\x10\x06\"4\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\"\xde\x02\n" +

@@ -1,0 +1,345 @@
+package consul
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/api/internal/conffile"
+	"github.com/neogan74/konsul/api/internal/convert"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+const (
+	maxDefinitionFiles = 1024
+	maxDefinitionFile  = 512 << 10 // bytes of one file
+	maxDefinitionBytes = 4 << 20   // bytes of all files
+
+	// defaultScriptTimeout is Consul's.
+	defaultScriptTimeout = 30 * time.Second
+)
+
+// Definitions are the services and checks in a directory of Consul's configuration files.
+type Definitions struct {
+	Instances  []DefinedInstance
+	NodeChecks []*record.Check
+	// Ignored names the keys that have no effect, without their values: "FILE: key" at the top
+	// level of a file, and "FILE:LINE: key" in a service or a check.
+	Ignored []string
+}
+
+// DefinedInstance is an instance with all its checks. It has no node, and an address only if its
+// definition has one.
+type DefinedInstance struct {
+	*record.Service
+	Token  string // the secret in the definition; "" if it has none
+	Source string // "FILE:LINE"
+}
+
+// LoadDefinitions reads the files *.json and *.hcl of a directory in lexical order. It follows
+// symbolic links and skips subdirectories. A script check is an error unless scripts is set. Apart
+// from script checks, all records pass command.Validate.
+//
+// An error in a file has the form "FILE:LINE: problem". An error about a whole file, such as its
+// size, has no line.
+func LoadDefinitions(dir string, scripts bool) (*Definitions, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("reading the definition files: %w", err)
+	}
+	l := newLoader(scripts)
+	var files, size int
+	for _, e := range entries {
+		name := filepath.Join(dir, e.Name())
+		if ext := filepath.Ext(name); ext != ".json" && ext != ".hcl" {
+			continue
+		}
+		src, err := readDefinitionFile(name)
+		if err != nil {
+			return nil, err
+		}
+		if files, size = files+1, size+len(src); files > maxDefinitionFiles || size > maxDefinitionBytes {
+			return nil, fmt.Errorf("%s: the directory may have at most %d definition files with %d bytes in all", dir, maxDefinitionFiles, maxDefinitionBytes)
+		}
+		if err := l.file(name, src); err != nil {
+			return nil, err
+		}
+	}
+	return l.finish()
+}
+
+// readDefinitionFile returns nothing for a directory.
+func readDefinitionFile(name string) ([]byte, error) {
+	switch info, err := os.Stat(name); {
+	case err != nil || info.IsDir():
+		return nil, err
+	case !info.Mode().IsRegular(): // opening a pipe would block
+		return nil, fmt.Errorf("%s: not a regular file", name)
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	src, err := io.ReadAll(io.LimitReader(f, maxDefinitionFile+1))
+	if len(src) > maxDefinitionFile {
+		return nil, fmt.Errorf("%s: the file has more than %d bytes; split it", name, maxDefinitionFile)
+	}
+	return src, err
+}
+
+// serviceKeys has the keys of a service in a file, apart from its checks.
+type serviceKeys struct {
+	ID, Name, Address, Token string
+	Tags                     []string
+	Meta                     map[string]string
+	Port                     uint16
+	Weights                  weights
+	convert.Extra
+}
+
+// The keys that are valid in Consul and have no effect in Konsul.
+var (
+	unusedServiceKeys = strings.Fields("Namespace Partition SidecarService")
+	unusedCheckKeys   = strings.Fields("Namespace Partition Token Shell OutputMaxSize DisableRedirects FailuresBeforeWarning H2PingUseTLS")
+)
+
+// loader collects the definitions of several files.
+type loader struct {
+	Definitions
+	scripts bool
+	places  map[string]conffile.Place // by "service ID" and "check ID"
+	// topLevel has the checks outside services. Their instances may be in later files.
+	topLevel []*definedCheck
+	programs map[*record.Check][]string
+}
+
+// definedCheck is a check in a file. Until finish, a script check has the form of a TCP check with
+// the same schedule, so the defaults and limits of active checks apply to it.
+type definedCheck struct {
+	checkBody
+	at      conffile.Place
+	program []string
+}
+
+func newLoader(scripts bool) *loader {
+	return &loader{scripts: scripts, places: map[string]conffile.Place{}, programs: map[*record.Check][]string{}}
+}
+
+func (l *loader) file(name string, src []byte) error {
+	members, err := conffile.Parse(name, src)
+	if err != nil {
+		return err
+	}
+	ignored := map[string]bool{}
+	for _, m := range members {
+		switch {
+		case m.Is("service", "services"):
+			for _, n := range m.Elements() {
+				if err := l.service(n); err != nil {
+					return err
+				}
+			}
+		case m.Is("check", "checks"):
+			checks, err := l.checks(m)
+			if err != nil {
+				return err
+			}
+			l.topLevel = append(l.topLevel, checks...)
+		case !ignored[m.Key]:
+			ignored[m.Key] = true
+			l.Ignored = append(l.Ignored, name+": "+m.Key)
+		}
+	}
+	return nil
+}
+
+// shape is conffile.Shape. It notes the unused keys.
+func (l *loader) shape(members conffile.Object, t reflect.Type, unused []string) (map[string]any, error) {
+	return conffile.Shape(members, t, func(m conffile.Node) bool {
+		if m.Is(unused...) {
+			l.Ignored = append(l.Ignored, m.Place.String()+": "+m.Key)
+		}
+		return m.Is(unused...)
+	})
+}
+
+// decodeFields decodes the fields as the body of a request.
+func decodeFields(fields map[string]any, v any) error {
+	body, err := json.Marshal(fields)
+	if err != nil {
+		return err
+	}
+	return decodeNamed(body, v)
+}
+
+func (l *loader) service(n conffile.Node) error {
+	members, err := n.Members()
+	if err != nil {
+		return err
+	}
+	var checks []*definedCheck
+	for _, key := range []string{"checks", "check"} { // Consul numbers the checks of a file in this order
+		for _, m := range members {
+			if m.Is(key) {
+				more, err := l.checks(m)
+				if err != nil {
+					return err
+				}
+				checks = append(checks, more...)
+			}
+		}
+	}
+	members = slices.DeleteFunc(members, func(m conffile.Node) bool { return m.Is("checks", "check") })
+	fields, err := l.shape(members, reflect.TypeFor[serviceKeys](), unusedServiceKeys)
+	if err != nil {
+		return err
+	}
+	var r registration
+	if fields["Weights"] != nil {
+		r.Weights = weights{1, 1} // in a file, each weight has its own default
+	}
+	if err := decodeFields(fields, &r); err != nil {
+		return n.Errorf("%w", err)
+	}
+	s, err := r.record()
+	if err != nil {
+		return n.Errorf("%w", err)
+	}
+	if err := cmp.Or(validateInstance(n.Place, s), l.claim(n.Place, "service", s.Id)); err != nil {
+		return err
+	}
+	for i, c := range checks {
+		if err := l.add(s, c, c.idIn(s, i, len(checks))); err != nil {
+			return err
+		}
+	}
+	token, _ := fields["Token"].(string)
+	l.Instances = append(l.Instances, DefinedInstance{s, token, n.Place.String()})
+	return nil
+}
+
+// checks decodes the value of a key check or checks. It omits empty checks.
+func (l *loader) checks(m conffile.Node) (all []*definedCheck, err error) {
+	for _, n := range m.Elements() {
+		members, err := n.Members()
+		if err != nil {
+			return nil, err
+		}
+		fields, err := l.shape(members, reflect.TypeFor[checkBody](), unusedCheckKeys)
+		if err != nil {
+			return nil, err
+		}
+		c := &definedCheck{at: n.Place}
+		if err := decodeFields(fields, &c.checkBody); err != nil {
+			return nil, n.Errorf("%w", err)
+		}
+		if err := c.takeProgram(l.scripts); err != nil {
+			return nil, n.Errorf("%w", err)
+		}
+		if !reflect.ValueOf(c.checkBody).IsZero() {
+			all = append(all, c)
+		}
+	}
+	return all, nil
+}
+
+// takeProgram gives a script check the form of a TCP check.
+func (c *definedCheck) takeProgram(allowed bool) error {
+	if c.program = c.Args; len(c.Args) == 0 {
+		c.program = c.ScriptArgs
+	}
+	switch text := strings.Join(c.program, " "); {
+	case c.Script != "":
+		return errors.New(`"script" is not supported, as in Consul since 1.1; use args = ["sh", "-c", "..."]`)
+	case c.DockerContainerID != "":
+		return errors.New(`"docker_container_id" is not supported; use args = ["docker", "exec", ...]`)
+	case len(c.program) == 0:
+		return nil
+	case !allowed:
+		return errors.New("script checks are disabled; start the agent with --enable-local-script-checks")
+	case c.TTL != 0 || c.HTTP != "" || c.TCP != "" || c.GRPC != "":
+		return errors.New("a check with args may not have ttl, http, tcp or grpc")
+	case c.Interval <= 0:
+		return errors.New("a check with args needs an interval")
+	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > command.MaxExtraBytes:
+		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", command.MaxExtraBytes)
+	}
+	c.Args, c.ScriptArgs, c.TCP, c.TCPUseTLS = nil, nil, "localhost:1", false
+	c.Timeout = cmp.Or(c.Timeout, duration(defaultScriptTimeout))
+	return nil
+}
+
+// add adds a check to an instance, or to the node if s is nil.
+func (l *loader) add(s *record.Service, c *definedCheck, id string) error {
+	if id == record.SerfHealth || id == record.NodeMaintenance {
+		return c.at.Errorf("the check id %q is reserved; choose another id", id)
+	}
+	check, err := c.record(id)
+	if err != nil {
+		return c.at.Errorf("%w", err)
+	}
+	if err := command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "host", Check: check}); err != nil {
+		return c.at.Errorf("invalid check: %w", err)
+	}
+	if err := l.claim(c.at, "check", id); err != nil {
+		return err
+	}
+	if len(c.program) > 0 {
+		l.programs[check] = c.program
+	}
+	if s == nil {
+		l.NodeChecks = append(l.NodeChecks, check)
+		return nil
+	}
+	s.Checks = append(s.Checks, check)
+	return validateInstance(c.at, s)
+}
+
+func validateInstance(at conffile.Place, s *record.Service) error {
+	if err := command.Validate(command.Type_TYPE_SERVICE_SET, s); err != nil {
+		return at.Errorf("invalid service: %w", err)
+	}
+	return nil
+}
+
+// claim returns an error if the id of a service or a check is in use.
+func (l *loader) claim(at conffile.Place, kind, id string) error {
+	if other, used := l.places[kind+" "+id]; used {
+		return at.Errorf("the %s id %q is also defined at %s; give one of them another id", kind, id, other)
+	}
+	l.places[kind+" "+id] = at
+	return nil
+}
+
+func (l *loader) finish() (*Definitions, error) {
+	instances := map[string]*record.Service{}
+	for _, in := range l.Instances {
+		instances[in.Id] = in.Service
+	}
+	for _, c := range l.topLevel {
+		s, id := instances[c.ServiceID], cmp.Or(c.CheckID, c.ID, c.Name)
+		switch {
+		case id == "":
+			return nil, c.at.Errorf("a check outside a service needs a name or an id")
+		case s == nil && c.ServiceID != "":
+			return nil, c.at.Errorf("no file defines a service with the id %q", c.ServiceID)
+		}
+		if err := l.add(s, c, id); err != nil {
+			return nil, err
+		}
+	}
+	for check, program := range l.programs {
+		check.Kind, check.Target, check.Args = record.Check_SCRIPT, "", program
+	}
+	return &Definitions{l.Instances, l.NodeChecks, l.Ignored}, nil
+}

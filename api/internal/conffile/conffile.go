@@ -1,0 +1,117 @@
+// Package conffile reads Consul's configuration files, JSON and version 1 of HCL, into one kind of
+// tree with line numbers. Its errors quote no values, because the files contain secrets.
+package conffile
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// maxDepth bounds the nesting of objects and lists.
+const maxDepth = 32
+
+// Place is a line of a file.
+type Place struct {
+	File string
+	Line int
+}
+
+// String returns "FILE:LINE".
+func (p Place) String() string { return fmt.Sprintf("%s:%d", p.File, p.Line) }
+
+// Errorf returns an error of the form "FILE:LINE: problem".
+func (p Place) Errorf(format string, args ...any) error {
+	return fmt.Errorf("%s: %w", p, fmt.Errorf(format, args...))
+}
+
+func (p Place) tooDeep() error {
+	return p.Errorf("objects and lists are nested more than %d deep", maxDepth)
+}
+
+// Node is a value in a file.
+type Node struct {
+	Place
+	// Key is the key of the value in its object. The elements of a list have the key of the list.
+	Key string
+	// Value is an Object, a List, a string, a bool, a number or nil.
+	Value any
+}
+
+type (
+	// Object has the members of an object or a block in the order of the file. Keys may repeat.
+	Object []Node
+	// List has the elements of a list.
+	List []Node
+)
+
+// Parse returns the top-level members of a file. The file is JSON if its name ends in ".json", and
+// otherwise HCL. The caller bounds the size of src.
+func Parse(name string, src []byte) (Object, error) {
+	start := Place{name, 1}
+	if len(bytes.TrimSpace(src)) == 0 {
+		return nil, nil
+	}
+	if !strings.HasSuffix(name, ".json") {
+		return parseHCL(start, src)
+	}
+	// The offsets in the errors of a Decoder do not count from the start of the input.
+	if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(src, new(json.RawMessage))); ok {
+		start.Line += bytes.Count(src[:max(bad.Offset-1, 0)], newline)
+		return nil, start.Errorf("invalid JSON: %w", bad)
+	}
+	p := jsonParser{Decoder: json.NewDecoder(bytes.NewReader(src)), src: src, at: start}
+	p.UseNumber()
+	root, err := p.value("", 0)
+	members, ok := root.Value.(Object)
+	if err == nil && !ok {
+		err = root.Errorf("the file must contain a JSON object")
+	}
+	return members, err
+}
+
+var newline = []byte("\n")
+
+// jsonParser reads valid JSON.
+type jsonParser struct {
+	*json.Decoder
+	src []byte
+	at  Place // of the last token
+}
+
+func (p *jsonParser) next() json.Token {
+	from := p.InputOffset()
+	t, _ := p.Token() // the syntax is valid
+	p.at.Line += bytes.Count(p.src[from:p.InputOffset()], newline)
+	return t
+}
+
+func (p *jsonParser) value(key string, depth int) (Node, error) {
+	t := p.next()
+	n := Node{p.at, key, t}
+	open, nested := t.(json.Delim)
+	if !nested {
+		return n, nil
+	}
+	if depth > maxDepth {
+		return n, n.tooDeep()
+	}
+	var parts []Node
+	for p.More() {
+		if open == '{' {
+			key, _ = p.next().(string)
+		}
+		part, err := p.value(key, depth+1)
+		if err != nil {
+			return n, err
+		}
+		parts = append(parts, part)
+	}
+	p.next()
+	if n.Value = List(parts); open == '{' {
+		n.Value = Object(parts)
+	}
+	return n, nil
+}
