@@ -10,8 +10,12 @@ import (
 )
 
 // spareBuilders is how many allocators TrimBuilders keeps: one for a flush and one for a part of a
-// compaction.
-const spareBuilders = 2
+// compaction. It keeps none of more than maxSpare bytes. A compaction within level zero builds one
+// table of all its inputs, and its allocator may have 256 MiB.
+const (
+	spareBuilders = 2
+	maxSpare      = 32 << 20
+)
 
 // TrimBuilders releases memory that Badger keeps for building tables. Badger uses a pool of eight
 // allocators in turn, and each grows to the largest table that it had: with values of 512 KiB,
@@ -47,7 +51,7 @@ func trim(p *z.AllocatorPool) {
 	}
 	slices.SortFunc(idle, func(a, b *z.Allocator) int { return cmp.Compare(a.Allocated(), b.Allocated()) })
 	for i, a := range idle {
-		if i < spareBuilders {
+		if i < spareBuilders && a.Allocated() <= maxSpare {
 			p.Return(a)
 			continue
 		}

@@ -31,3 +31,14 @@ func TestSpareBuildersAreReleased(t *testing.T) {
 		t.Errorf("the pool keeps %d allocators", kept)
 	}
 }
+
+func TestALargeBuilderIsReleased(t *testing.T) {
+	p := builderPool(openWatched(t).DB)
+	p.Return(z.NewAllocator(2*maxSpare, "test"))
+	trim(p)
+	a := p.Get(1024, "test")
+	defer a.Release()
+	if a.Allocated() > maxSpare {
+		t.Errorf("the pool keeps an allocator of %d bytes", a.Allocated())
+	}
+}
