@@ -79,12 +79,13 @@ type jsonParser struct {
 	*json.Decoder
 	src []byte
 	at  Place // of the last token
+	end int64 // of the last token; More advances InputOffset further
 }
 
 func (p *jsonParser) next() json.Token {
-	from := p.InputOffset()
 	t, _ := p.Token() // the syntax is valid
-	p.at.Line += bytes.Count(p.src[from:p.InputOffset()], newline)
+	p.at.Line += bytes.Count(p.src[p.end:p.InputOffset()], newline)
+	p.end = p.InputOffset()
 	return t
 }
 
