@@ -160,7 +160,7 @@ linters:
           deny: *above-client
         # A surface decodes, calls api/service and encodes.
         surfaces:
-          files: ["**/api/native/**", "**/api/consul/**", "**/api/dns/**", "**/api/ui/**", "**/api/internal/**", "!$test"]
+          files: ["**/api/native/**", "**/api/consul/**", "**/api/dns/**", "**/api/forward/**", "**/api/ui/**", "**/api/internal/**", "!$test"]
           deny:
             - {pkg: github.com/neogan74/konsul/fsm/command, desc: only api/service builds commands}
             - {pkg: github.com/neogan74/konsul/internal/persistence/mvcc, desc: only api/service opens views}

@@ -43,6 +43,21 @@ func (r *Request) ReadBody(subject string, limit int) error {
 	return r.admit()
 }
 
+// ReadStart is ReadBody for a body that the handler passes on. If the body has more than limit
+// bytes, r.Body has only its start, which may be empty, and LongBody has the rest.
+func (r *Request) ReadStart(limit int) (complete bool, err error) {
+	if r.r.ContentLength <= int64(limit) {
+		r.conn.Await()
+		err = r.receive("body", limit)
+		r.conn.Work()
+		if len(r.Body) <= limit && err != nil {
+			return false, err
+		}
+		r.arrived = err == nil
+	}
+	return r.arrived, r.admit()
+}
+
 // CheckEncoding refuses a compressed body.
 func (r *Request) CheckEncoding() error {
 	if enc := r.r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
@@ -129,7 +144,7 @@ const bodyTimeout = time.Minute
 var errSlotLost = &service.Error{Code: "overloaded", RetryAfter: 5,
 	Text: "the request's body arrived too slowly while other requests were waiting"}
 
-// LongBody returns the body of a request that runs as a job. It ends with ctx.
+// LongBody returns the body of a job, or the rest after ReadStart. It ends with ctx.
 func (r *Request) LongBody(ctx context.Context) io.Reader { return &longBody{ctx, r} }
 
 // longBody fills the buffer in each Read, so that a client that sends single bytes counts as

@@ -14,7 +14,9 @@ type origin Request
 
 func (o *origin) Secret() string { return o.route.surface.Secret(o.r) }
 
-func (o *origin) Stale() bool { return o.route.surface.Stale((*Request)(o)) }
+func (o *origin) Stale() bool {
+	return o.route.surface.Stale != nil && o.route.surface.Stale((*Request)(o))
+}
 
 func (o *origin) FromThisMachine() bool { return !o.s.cfg.LocalProxy && fromThisMachine(o.r) }
 

@@ -50,7 +50,8 @@ const sendChunk = 256 << 10
 
 // send is Send for a body that is charged already.
 func (r *Request) send(status int, t ContentType, body []byte) {
-	if len(body) > 1024 { // net/http counts the small ones itself
+	// net/http counts a small body itself, but not if discardBody flushes it.
+	if len(body) > 1024 || r.bodyPending() {
 		r.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	}
 	r.Begin(status, t)

@@ -39,7 +39,12 @@ func (s *Server) mount(sf Surface) {
 	s.mux.Mount(cmp.Or(sf.Prefix, "/"), m.mux)
 	m.wrongMethod = s.handler(m, refusal("method not allowed", m.refuseMethod))
 	m.mux.MethodNotAllowed(m.wrongMethod.ServeHTTP)
-	m.mux.NotFound(s.handler(m, refusal("not found", func(*Request) error { return errNoRoute })).ServeHTTP)
+	other := refusal("not found", func(*Request) error { return errNoRoute })
+	if sf.Fallback != nil {
+		other = *sf.Fallback
+		other.Method = anyMethod
+	}
+	m.mux.NotFound(s.handler(m, other).ServeHTTP)
 	for _, rt := range sf.Routes {
 		h, methods := s.handler(m, rt), []string{rt.Method}
 		if rt.Method == http.MethodGet && !rt.NoHead {
@@ -72,7 +77,7 @@ func (s *Server) unknownMethod(w http.ResponseWriter, r *http.Request) {
 	cmp.Or(owner, s.surfaces[0]).wrongMethod.ServeHTTP(w, r)
 }
 
-// anyMethod is the method of a refusal in the metrics.
+// anyMethod is the method of a refusal or a fallback in the metrics.
 const anyMethod = "any"
 
 // refusal returns the route for requests that match no other one.

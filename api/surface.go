@@ -14,6 +14,9 @@ type Surface struct {
 	// paths.
 	Prefix string
 	Routes []Route
+	// Fallback, if not nil, serves every path without a route, with any method. Its Pattern is its
+	// name in the metrics.
+	Fallback *Route
 	// StrictQuery fills Request.Query, and refuses a malformed query.
 	StrictQuery bool
 	// LoosePaths ignores doubled slashes before the parameters of a path, and a missing slash
@@ -23,7 +26,7 @@ type Surface struct {
 	Error func(r *Request, f Failure) (status int, contentType ContentType)
 	// Secret returns the secret of a request's token; "" = none.
 	Secret func(r *http.Request) string
-	// Stale reports whether a request accepts this node's state, however old it is.
+	// Stale reports whether a request accepts this node's state, however old it is; nil = never.
 	Stale func(r *Request) bool
 }
 

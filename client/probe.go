@@ -44,7 +44,7 @@ type waiting struct {
 }
 
 // probeWhileWaiting calls cancel with errNodeHangs if the node at address hangs before the returned
-// function is called. Only for requests that may be sent again.
+// function is called.
 func (c *Client) probeWhileWaiting(address *url.URL, cancel context.CancelCauseFunc) (done func()) {
 	w := &waiting{cancel: cancel}
 	timer := time.AfterFunc(probeEvery, func() { c.probes.join(c, address, w) })

@@ -12,6 +12,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -33,6 +34,8 @@ type request struct {
 	keyable        bool
 	// harmless marks a write that may be applied twice, such as a heartbeat.
 	harmless bool
+	// spent is set when a body that cannot be sent again has begun.
+	spent atomic.Bool
 	// noResponseTimeout disables the timeout for the response after an upload.
 	noResponseTimeout bool
 	// extra is added to the timeout of an attempt: the wait of a blocking read.
@@ -145,7 +148,12 @@ func (c *Client) send(ctx context.Context, address *url.URL, req *request) (*htt
 	if err != nil {
 		return nil, badRequest("building the request: %v", err)
 	}
-	begin := time.Now()
+	return c.roundTrip(httpReq, address, req)
+}
+
+// roundTrip is send for a request that is built already.
+func (c *Client) roundTrip(httpReq *http.Request, address *url.URL, req *request) (*http.Response, *Error) {
+	ctx, begin := httpReq.Context(), time.Now()
 	watch := &sentWatch{keyed: req.idempotencyKey != ""}
 	httpReq = httpReq.WithContext(httptrace.WithClientTrace(ctx, watch.trace()))
 	resp, err := c.http.Do(httpReq)

@@ -91,6 +91,9 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 // mayRepeat reports whether a failed request may be repeated: it was certainly not applied, or
 // repeating it is harmless.
 func (a *attempts) mayRepeat(failed *Error) bool {
+	if a.req.spent.Load() {
+		return false
+	}
 	if errors.Is(failed, ErrNotApplied) {
 		return true
 	}

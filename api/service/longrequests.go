@@ -127,6 +127,17 @@ func (c *Caller) longContext(ctx context.Context) (context.Context, context.Canc
 	return ctx, func() { leave(); cancel(nil) }
 }
 
+// WaitElsewhere counts a request that waits at another node as a watch or a blocking read, until
+// leave is called. Drain calls end with ErrDraining.
+func (c *Caller) WaitElsewhere(end context.CancelCauseFunc) (leave func(), err error) {
+	done, err := c.origin.EnterWaiting()
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(c.s.stopping, func() { end(ErrDraining) })
+	return func() { stop(); done() }, nil
+}
+
 // Ended returns the reason if the node has ended the context of a long request, and otherwise nil.
 func Ended(ctx context.Context) error {
 	if e, ok := errors.AsType[*Error](context.Cause(ctx)); ok {

@@ -72,4 +72,4 @@ func (s *Slot) Free() {
 }
 
 // Lost reports whether another request has taken the slot.
-func (s *Slot) Lost() bool { return s.lost.Load() }
+func (s *Slot) Lost() bool { return s != nil && s.lost.Load() }

@@ -1,0 +1,204 @@
+// Package forward is the route with which a host agent passes requests on to the servers. Package
+// client chooses the server and decides about retries. See ../DESIGN.md.
+package forward
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client"
+)
+
+const (
+	// maxBuffered is the size in bytes up to which a body is kept for another server.
+	maxBuffered = 1 << 20
+	// maxWait bounds the wait for a response from a server that passes its probes. The longest
+	// request is a restore.
+	maxWait = time.Hour
+)
+
+// Config configures the route.
+type Config struct {
+	// Client has the servers and the TLS settings. Its token is not used.
+	Client *client.Client
+	// DefaultToken returns the secret for a request without one; nil or "" = none.
+	DefaultToken func() string
+	// HostID is the UUID of the agent's node, for the header X-Konsul-Host.
+	HostID string
+}
+
+// Route returns the route for api.Surface.Fallback. It needs no token, because the server
+// authorizes the request. Its own errors are no_leader if no server responds, and outcome_unknown
+// if a write may have been applied.
+func Route(cfg Config) api.Route {
+	return api.Route{Pattern: "forwarded", Permission: service.Open, Serve: cfg.serve}
+}
+
+func (cfg Config) serve(r *api.Request) error {
+	f, err := cfg.outgoing(r)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	stopUpload, err := attachBody(ctx, r, &f)
+	if err != nil {
+		return err
+	}
+	if f.Waits {
+		leave, err := r.Caller().WaitElsewhere(cancel)
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
+	r.ExtendDeadlines(maxWait)
+	timeout := time.AfterFunc(maxWait, func() { cancel(context.DeadlineExceeded) })
+	resp, err := cfg.Client.Forward(ctx, f)
+	timeout.Stop()
+	stopUpload()
+	r.ExtendDeadlines(0)
+	if err != nil {
+		return failure(ctx, r, err)
+	}
+	defer resp.Body.Close()
+	if f.Read && !f.Waits && resp.Header.Get("Content-Type") == api.Events[0] {
+		leave, err := r.Caller().WaitElsewhere(cancel)
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
+	return relay(ctx, r, resp)
+}
+
+// outgoing returns the request for the server, without its body.
+func (cfg Config) outgoing(r *api.Request) (client.Forwarded, error) {
+	in := r.HTTP()
+	target, err := url.ParseRequestURI(in.RequestURI) // the router may have changed in.URL
+	if err != nil || !strings.HasPrefix(target.Path, "/") {
+		return client.Forwarded{}, service.BadRequest("the target of the request is not a path")
+	}
+	h, query := in.Header.Clone(), target.Query()
+	dropHopByHop(h)
+	// The agent has checked Origin. The server would compare it with its own name.
+	h.Del("Origin")
+	h.Del("Expect")
+	h.Add("Via", "1.1 konsul-host-agent")
+	h.Set("X-Konsul-Host", cfg.HostID)
+	h.Set("X-Request-Id", r.Caller().RequestID)
+	if cfg.DefaultToken != nil && api.HeaderSecret(h)+h.Get("X-Consul-Token")+query.Get("token") == "" {
+		if secret := cfg.DefaultToken(); secret != "" {
+			h.Set("X-Konsul-Token", secret)
+		}
+	}
+	is := func(method, pattern string) bool {
+		matches, _ := path.Match(pattern, target.Path)
+		return matches && in.Method == method
+	}
+	return client.Forwarded{
+		Method: in.Method, URL: target, Header: h,
+		Read:     in.Method == http.MethodGet || in.Method == http.MethodHead || is(http.MethodPost, "/batch/get"),
+		Harmless: is(http.MethodPut, "/v1/session/renew/*") || is(http.MethodPut, "/sessions/*/renew"),
+		Waits:    query.Has("index") || query.Has("wait"),
+	}, nil
+}
+
+// dropHopByHop removes the fields that concern one connection (RFC 9110, section 7.6.1).
+func dropHopByHop(h http.Header) {
+	for name := range strings.SplitSeq(strings.Join(h["Connection"], ","), ",") {
+		h.Del(strings.TrimSpace(name))
+	}
+	for _, name := range [...]string{
+		"Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Connection",
+		"Te", "Trailer", "Transfer-Encoding", "Upgrade",
+	} {
+		delete(h, name)
+	}
+}
+
+// attachBody gives f the body of r. net/http may read a body after the response has arrived, but r
+// is pooled: after stop, nothing uses r.
+func attachBody(ctx context.Context, r *api.Request, f *client.Forwarded) (stop func(), err error) {
+	complete, err := r.ReadStart(maxBuffered)
+	f.Body, r.Body = r.Body, nil
+	if complete || err != nil {
+		return func() {}, err
+	}
+	rest := &upload{ctx: ctx, body: r.LongBody(ctx), turn: make(chan struct{}, 1)}
+	f.Rest, f.Length = rest, r.HTTP().ContentLength
+	return func() { rest.turn <- struct{}{} }, r.Expect(2 * api.ChunkSize)
+}
+
+// upload is the rest of a long body. Without a turn Read waits, because an error would close the
+// connection that carries the response.
+type upload struct {
+	ctx  context.Context
+	body io.Reader
+	turn chan struct{}
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	select {
+	case u.turn <- struct{}{}:
+		defer func() { <-u.turn }()
+		return u.body.Read(p)
+	case <-u.ctx.Done():
+		return 0, u.ctx.Err()
+	}
+}
+
+// failure returns the error for a request without a response.
+func failure(ctx context.Context, r *api.Request, err error) error {
+	switch {
+	case r.Context().Err() != nil:
+		return service.ErrClientGone
+	case client.IsUnknownOutcome(err):
+		return service.Errorf("outcome_unknown", "the write may or may not have been applied: %v", err)
+	case service.Ended(ctx) != nil:
+		return service.Ended(ctx)
+	}
+	return &service.Error{Code: "no_leader", RetryAfter: 1, Text: "the host agent reaches no server: " + err.Error()}
+}
+
+// relay sends a server's response. After an error the client gets no end of the body.
+func relay(ctx context.Context, r *api.Request, resp *http.Response) error {
+	dropHopByHop(resp.Header)
+	if r.HTTP().TLS == nil { // a browser would not return the console's cookie
+		for i, cookie := range resp.Header["Set-Cookie"] {
+			resp.Header["Set-Cookie"][i] = strings.Replace(cookie, "; Secure", "", 1)
+		}
+	}
+	maps.Copy(r.Header(), resp.Header)
+	r.Begin(resp.StatusCode, resp.Header["Content-Type"])
+	small := make([]byte, api.SmallSize/2) // all that an idle stream keeps
+	for buf := small; ; {
+		n, end := resp.Body.Read(buf)
+		r.Hold(len(buf))
+		_, err := r.Write(buf[:n])
+		if err == nil && resp.ContentLength < 0 {
+			err = r.Flush()
+		}
+		switch {
+		case err != nil, errors.Is(end, io.EOF):
+			return err
+		case end != nil && ctx.Err() != nil:
+			return service.ErrClientGone // or the agent stops; neither needs a line in the log
+		case end != nil:
+			return end
+		case n < len(small):
+			buf = small
+		case len(buf) == len(small):
+			buf = make([]byte, api.ChunkSize)
+		}
+	}
+}

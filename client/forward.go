@@ -1,0 +1,154 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// forwardRetries bounds the retries of Forward. The sender of the request has its own.
+	forwardRetries = 3 * time.Second
+	// slowFailure is the duration from which any failed attempt makes later calls use another node.
+	slowFailure = time.Second
+	// maxFailureBody is how many bytes of a response with a 5xx status Forward looks at.
+	maxFailureBody = 4 << 10
+)
+
+// Forwarded is the request of another program, for Client.Forward.
+type Forwarded struct {
+	Method string
+	// URL has the path and the query, which are sent unchanged.
+	URL    *url.URL
+	Header http.Header
+	// Body is the body. If Rest is not nil, the body continues there and has Length bytes in all
+	// (-1 = unknown). Such a request is not repeated after its body has begun. Forward may read
+	// both until its context ends.
+	Body   []byte
+	Rest   io.Reader
+	Length int64
+	// Read marks a request that changes nothing, Harmless a write that may be applied twice, and
+	// Waits a request that a healthy node may take long for, such as a blocking read.
+	Read, Harmless, Waits bool
+}
+
+// Forward sends the request of another program, without the client's token, and returns a node's
+// response, whatever its status. The caller must close the body. A node that hangs ends the
+// request, also during the body; only ctx bounds it otherwise.
+//
+// For up to 3 s after the first failure, Forward tries other nodes if that is safe: the request is
+// a read, is harmless, has the header Idempotency-Key, or was certainly not applied. The error is
+// an *Error, and ErrOutcomeUnknown if a write may have been applied.
+func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, error) {
+	brief := *c
+	brief.retryTimeout = min(c.retryTimeout, forwardRetries)
+	req := &request{read: f.Read, harmless: f.Harmless, idempotencyKey: f.Header.Get("Idempotency-Key")}
+	var resp *http.Response
+	err := brief.retry(ctx, req, func(address *url.URL) (failed *Error) {
+		if resp != nil {
+			resp.Body.Close()
+		}
+		begin := time.Now()
+		resp, failed = c.forward(ctx, address, req, &f)
+		// A sender with a short timeout gives up before a probe ends, and before a node that is
+		// cut off says so. Its next request must not go to the same node.
+		slow := failed != nil && !f.Waits && time.Since(begin) >= slowFailure
+		if slow || resp != nil && resp.Close {
+			c.leave(address)
+		}
+		return failed
+	})
+	if resp == nil {
+		return nil, err
+	}
+	if errors.Is(err, ErrOutcomeUnknown) && retryAfter(resp.Header) > 0 {
+		resp.Body.Close() // it denies that anything was applied, but an earlier attempt may have been
+		return nil, err
+	}
+	return resp, nil
+}
+
+// forward makes one attempt. It returns a response and an error if another node may do better.
+func (c *Client) forward(ctx context.Context, address *url.URL, req *request, f *Forwarded) (*http.Response, *Error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stopProbing := c.probeWhileWaiting(address, func(hangs error) {
+		c.leave(address)
+		cancel(hangs)
+	})
+	end := func() { stopProbing(); cancel(nil) }
+	resp, failed := c.roundTrip(f.build(ctx, address, req), address, req)
+	if failed != nil {
+		end()
+		return nil, failed
+	}
+	body := &forwardedBody{Reader: resp.Body, body: resp.Body, end: end}
+	if resp.Body = body; resp.StatusCode < http.StatusInternalServerError {
+		return resp, nil
+	}
+	text, err := io.ReadAll(io.LimitReader(body.body, maxFailureBody))
+	if err != nil {
+		body.Close()
+		return nil, transportError(address, req, true, err)
+	}
+	body.Reader = io.MultiReader(bytes.NewReader(text), body.body)
+	// The errors of /v1 have no code, and it has the status 500 for some invalid requests, too.
+	failed = &Error{Status: resp.StatusCode, Op: -1, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.read}
+	switch {
+	case failed.RetryAfter > 0:
+		failed.Code = "not_ready"
+	case failed.Status == http.StatusBadGateway, failed.Status == http.StatusGatewayTimeout,
+		bytes.HasPrefix(text, []byte("rpc error: outcome unknown")):
+		failed.Code = codeConnectionLost
+	default:
+		return resp, nil
+	}
+	return resp, failed
+}
+
+// build returns the request of one attempt.
+func (f *Forwarded) build(ctx context.Context, address *url.URL, req *request) *http.Request {
+	u := &url.URL{Scheme: address.Scheme, Host: address.Host, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: f.URL.RawQuery}
+	if u.RawPath != "" && u.RawPath != u.EscapedPath() { // net/http would encode it anew
+		u.Opaque = "//" + u.Host + u.RawPath
+	}
+	out := (&http.Request{Method: f.Method, URL: u, Header: f.Header.Clone()}).WithContext(ctx)
+	out.Header.Del("X-Idempotency-Key") // net/http repeats a write that has it, and nodes ignore it
+	switch {
+	case f.Rest != nil:
+		out.ContentLength = f.Length
+		out.Body = io.NopCloser(&onceReader{io.MultiReader(bytes.NewReader(f.Body), f.Rest), &req.spent})
+	case len(f.Body) > 0:
+		out.ContentLength = int64(len(f.Body))
+		out.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(f.Body)), nil }
+		out.Body, _ = out.GetBody()
+	}
+	return out
+}
+
+// onceReader is a body that cannot be read again.
+type onceReader struct {
+	io.Reader
+	spent *atomic.Bool
+}
+
+func (r *onceReader) Read(p []byte) (int, error) {
+	r.spent.Store(true)
+	return r.Reader.Read(p)
+}
+
+// forwardedBody is the body of a response. Close ends its attempt.
+type forwardedBody struct {
+	io.Reader
+	body io.ReadCloser
+	end  func()
+}
+
+func (b *forwardedBody) Close() error {
+	defer b.end()
+	return b.body.Close()
+}
