@@ -84,11 +84,33 @@ func proxied(r *http.Request) bool {
 // addressesAge is how long the list of this machine's addresses is used.
 const addressesAge = 10 * time.Second
 
-// machine has the addresses of this machine's interfaces. The zero value is ready to use.
+// machine has the addresses of this machine's interfaces and gateways. The zero value is ready to
+// use.
 type machine struct {
 	mu        sync.Mutex
 	read      time.Time
 	addresses []net.Addr
+	gateways  []netip.Addr
+}
+
+// refresh reads the addresses if they are old; the lock is held.
+func (m *machine) refresh() {
+	if time.Since(m.read) <= addressesAge {
+		return
+	}
+	if all, err := net.InterfaceAddrs(); err == nil { // otherwise the last lists stay in use
+		m.addresses, m.gateways = all, defaultGateways()
+	}
+	m.read = time.Now()
+}
+
+// isGateway reports whether ip is a default gateway of this machine. A gateway that translates
+// addresses, such as Docker's bridge, sends the requests of other hosts from its own address.
+func (m *machine) isGateway(ip netip.Addr) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.refresh()
+	return slices.Contains(m.gateways, ip)
 }
 
 // sent reports whether a request comes from an address of this machine.
@@ -104,12 +126,7 @@ func (m *machine) sent(r *http.Request) bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.read) > addressesAge {
-		if all, err := net.InterfaceAddrs(); err == nil { // otherwise the last list stays in use
-			m.addresses = all
-		}
-		m.read = time.Now()
-	}
+	m.refresh()
 	return slices.ContainsFunc(m.addresses, func(a net.Addr) bool {
 		own, ok := a.(*net.IPNet)
 		return ok && own.IP.Equal(from)

@@ -56,7 +56,7 @@ func TestANativeInstanceTakesNoIDOfACheck(t *testing.T) {
 	}
 	register("old")
 	for _, id := range []string{"host:80", "host@web:80"} {
-		s.Put("/v1/agent/service/register", `{"Name":"db","ID":"`+id+`","Check":{"TTL":"1h"}}`, root...).Want(200)
+		s.Put("/v1/agent/service/register", `{"Name":"db","Address":"h","ID":"`+id+`","Check":{"TTL":"1h"}}`, root...).Want(200)
 	}
 	register("80")
 	for _, id := range []string{"service:host:80", "service:host@web:80"} {

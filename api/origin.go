@@ -2,7 +2,9 @@ package api
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/limit"
@@ -21,6 +23,22 @@ func (o *origin) Stale() bool {
 func (o *origin) FromThisMachine() bool { return !o.s.cfg.LocalProxy && fromThisMachine(o.r) }
 
 func (o *origin) Remote() bool { return o.s.cfg.LocalProxy || proxied(o.r) || !o.s.machine.sent(o.r) }
+
+func (o *origin) Address() (string, error) {
+	remote, _ := netip.ParseAddrPort(o.r.RemoteAddr)
+	switch ip := remote.Addr().Unmap(); {
+	case o.s.cfg.LocalProxy:
+		return "", errors.New("http.local_proxy is set")
+	case proxied(o.r):
+		return "", errors.New("the request has the header of a proxy or uses HTTP/1.0")
+	case !ip.IsGlobalUnicast():
+		return "", fmt.Errorf("other machines cannot connect to %s", ip)
+	case o.s.machine.isGateway(ip):
+		return "", fmt.Errorf("the request comes from the gateway %s, as with a published port of Docker", ip)
+	default:
+		return ip.String(), nil
+	}
+}
 
 func (o *origin) Hash() []byte {
 	h := sha256.New()

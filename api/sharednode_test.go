@@ -41,8 +41,8 @@ func (s surfaces) nodesOf(target string) (nodes []string) {
 // undone them.
 func (s surfaces) retryOn(other surfaces) {
 	for i, w := range []struct{ target, body, undo, list string }{
-		{"/checks/again", `{"tcp":"localhost:1"}`, "/v1/agent/check/deregister/again", "/checks"},
-		{"/v1/agent/service/register", `{"Name":"again"}`, "/v1/agent/service/deregister/again", "/services"},
+		{"/checks/again", `{"tcp":"h:1"}`, "/v1/agent/check/deregister/again", "/checks"},
+		{"/v1/agent/service/register", `{"Address":"h","Name":"again"}`, "/v1/agent/service/deregister/again", "/services"},
 		{"/v1/event/fire/again", "", "", "/v1/event/list"},
 	} {
 		for j, caller := range [][]string{nil, forwarded} {
@@ -102,7 +102,7 @@ func TestTheAgentOfRemoteCallers(t *testing.T) {
 	require.NotContains(t, get("/v1/catalog/nodes"), record.SharedNode)
 	require.Contains(t, get("/v1/agent/self"), `"NodeName":"konsul-cluster"`)
 	s.put([]string{
-		`/v1/agent/service/register {"Name":"web","Checks":[{"TTL":"1m"},{"TCP":"localhost:1","Interval":"1s","Status":"passing"}]}`,
+		`/v1/agent/service/register {"Name":"web","Address":"h","Checks":[{"TTL":"1m"},{"TCP":"h:1","Interval":"1s","Status":"passing"}]}`,
 		`/v1/agent/check/pass/service:web:1`,
 		`/v1/agent/check/register {"Name":"disk","TCP":"h:1","Interval":"1s"}`,
 		`/v1/catalog/register {"Node":"Konsul-Cluster","Address":"10.6.6.6","NodeMeta":{"taken":"over"}}`,
@@ -111,13 +111,12 @@ func TestTheAgentOfRemoteCallers(t *testing.T) {
 		require.Contains(t, get("/v1/agent/"+target), `"web"`, target)
 		require.False(t, s.has("/v1/agent/"+target, `"web"`), "the member has %s", target)
 	}
-	require.Contains(t, get("/v1/catalog/service/web"), `"ServiceAddress":"10.0.0.1"`, "the address of the member")
 	require.NotContains(t, get("/v1/catalog/node/konsul-cluster"), "10.6.6.6")
 
 	for target, body := range map[string]string{
 		"/v1/catalog/deregister":     `{"Node":"konsul-cluster"}`,
 		"/v1/agent/check/register":   `{"Name":"serfHealth","TTL":"1m"}`,
-		"/v1/agent/service/register": `{"Name":"db","Check":{"CheckID":"_node_maintenance","TTL":"1m"}}`,
+		"/v1/agent/service/register": `{"Address":"h","Name":"db","Check":{"CheckID":"_node_maintenance","TTL":"1m"}}`,
 		"/v1/catalog/register":       `{"Node":"other","Address":"h","ID":"` + record.Shared().Uuid + `"}`,
 	} {
 		s.Put(target, body, forwarded...).Want(400)
@@ -137,7 +136,7 @@ func TestPermissionsOnTheSharedNode(t *testing.T) {
 	}
 	web, checks := as(`{"services":{"web":"write"}}`), as(`{"services":{"db":"write"},"checks":"write"}`)
 	s.Put("/v1/agent/service/register", `{"Name":"web","Address":"h"}`, web...).Want(200)
-	s.Put("/v1/agent/service/register", `{"Name":"db","ID":"web"}`, checks...).Want(403)
+	s.Put("/v1/agent/service/register", `{"Address":"h","Name":"db","ID":"web"}`, checks...).Want(403)
 	for target, body := range map[string]string{
 		"/v1/agent/maintenance?enable=true": "",
 		"/v1/agent/check/register":          `{"Name":"_node_maintenance","TTL":"1m"}`,
@@ -159,7 +158,7 @@ func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
 	for _, name := range []string{"web", "db", "db"} {
 		s.PutJSON("/services/"+name, `{"id":"host1","address":"h","port":1}`).Want(200)
 	}
-	s.Put("/v1/agent/service/register", `{"Name":"cache","ID":"host1"}`, forwarded...).Want(400)
+	s.Put("/v1/agent/service/register", `{"Address":"h","Name":"cache","ID":"host1"}`, forwarded...).Want(400)
 	s.Put("/v1/catalog/register", `{"Node":"konsul-cluster","Address":"h","Service":{"Service":"cache","ID":"host1"}}`).Want(400)
 	require.True(t, s.has("/v1/catalog/service/web", `"ServiceID":"host1"`))
 	require.True(t, s.has("/v1/catalog/service/db", `"ServiceID":"host1@db"`), "Fabio joins checks by the node and this id")
@@ -167,7 +166,7 @@ func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
 	s.Delete("/services/web").Want(200)
 	s.PutJSON("/services/db", `{"id":"host1","address":"h","port":2}`).Want(200)
 	require.True(t, s.has("/v1/catalog/service/db", `"ServiceID":"host1@db"`), "the id stays")
-	s.Put("/v1/agent/service/register", `{"Name":"db","ID":"host1"}`, forwarded...).Want(200)
+	s.Put("/v1/agent/service/register", `{"Address":"h","Name":"db","ID":"host1"}`, forwarded...).Want(200)
 	s.Put("/v1/agent/service/deregister/host1", "", forwarded...).Want(200)
 }
 
@@ -175,8 +174,8 @@ func TestIDsOfOtherServicesOnTheSharedNode(t *testing.T) {
 func TestHostsWithTheSameIDOfACheck(t *testing.T) {
 	s := startMember(t, service.Config{})
 	s.put([]string{
-		`/v1/agent/service/register {"Name":"web","ID":"a","Check":{"CheckID":"http","TCP":"a:1","Interval":"1s"}}`,
-		`/v1/agent/service/register {"Name":"web","ID":"b","Check":{"CheckID":"http","TCP":"b:1","Interval":"1s"}}`,
+		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"a","Check":{"CheckID":"http","TCP":"a:1","Interval":"1s"}}`,
+		`/v1/agent/service/register {"Address":"h","Name":"web","ID":"b","Check":{"CheckID":"http","TCP":"b:1","Interval":"1s"}}`,
 	}, forwarded...)
 	require.JSONEq(t, "[]", string(s.Get("/v1/health/service/web?passing").Body))
 }

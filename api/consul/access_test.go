@@ -172,10 +172,12 @@ func TestChecksOfAServiceToken(t *testing.T) {
 	for _, c := range [][2]string{
 		{"10.0.0.1", `"HTTP":"http://10.0.0.2/"`}, {"10.0.0.1", `"HTTP":"http://10.0.0.1@10.0.0.2/"`}, {"10.0.0.1", `"GRPC":"h:1/10.0.0.1:1"`},
 		{"h", `"HTTP":"http://h/","Method":"POST"`}, {"h", `"HTTP":"http://h/","Body":"b"`}, {"h", `"HTTP":"http://h/","Header":{"A":["b"]}`},
-		{"127.0.0.1", `"TCP":"127.0.0.1:22"`}, {"localhost", `"TCP":"localhost:22"`}, {"0.0.0.0", `"TCP":"0.0.0.0:22"`},
 		{"169.254.169.254", `"HTTP":"http://169.254.169.254/"`}, {"::ffff:169.254.169.254", `"TCP":"[::ffff:169.254.169.254]:80"`},
 	} {
 		require.Contains(t, string(register(c[0], c[1], remote...).Want(403).Body), "checks: write", c)
+	}
+	for _, host := range []string{"127.0.0.1", "localhost", "0.0.0.0"} {
+		register(host, `"TCP":"`+host+`:22"`, remote...).Want(400)
 	}
 	register("10.0.0.1", `"HTTP":"http://localhost:80/"`, "X-Consul-Token", app).Want(200) // from the node's machine
 	register("Web.example", `"HTTP":"http://web.example:9000/health"`, remote...).Want(200)

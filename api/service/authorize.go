@@ -116,7 +116,7 @@ func (c *Caller) exceedsConfinement(s *record.Service, check *record.Check) stri
 		return ""
 	case record.Loopback(host), err == nil && !command.MayConnect(host, ip):
 		return "of a loopback, link-local or multicast address"
-	case !strings.EqualFold(host, s.Address):
+	case !strings.EqualFold(host, s.Address) && !c.isCallersHost(host):
 		return "of another host than the address of the instance"
 	}
 	return ""

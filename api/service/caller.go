@@ -31,6 +31,8 @@ type Origin interface {
 	// Remote reports whether the client counts as running on another machine, see Caller.Agent.
 	// Unlike FromThisMachine it takes all addresses of the machine as local.
 	Remote() bool
+	// Address returns the IP address of a remote client's host. The error says why it is unknown.
+	Address() (string, error)
 	// Hash returns the SHA-256 of the request's method, target and body.
 	Hash() []byte
 	// Client identifies the client's address or network, for its share of the idempotency results.

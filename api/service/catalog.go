@@ -77,7 +77,10 @@ func (e *edit) setCatalogInstance(n *record.Node, instance *record.Service) erro
 	if err := e.c.require(onService(instance.Name, acl.Write)); err != nil {
 		return err
 	}
-	s := e.instanceOn(n, instance)
+	s, err := e.instanceOn(n, instance)
+	if err != nil {
+		return err
+	}
 	old, err := e.replaced(s)
 	if err != nil {
 		return err

@@ -37,7 +37,9 @@ func (r *Registry) RegisterNodeCheck(ctx context.Context, c *Caller, check *reco
 		return 0, err
 	}
 	set := &command.CheckSet{Node: c.Agent(), Check: check.Definition()}
-	r.s.pinLoopback(set.Node, set.Check)
+	if err := c.locateChecks(set.Node, set.Check); err != nil {
+		return 0, err
+	}
 	res, err := c.applyDerived(ctx, command.Type_TYPE_CHECK_SET, set)
 	return res.GetIndex(), err
 }

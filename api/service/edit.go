@@ -187,19 +187,22 @@ func (e *edit) node(name string) *change[record.Node] {
 }
 
 // instanceOn returns a copy of an instance for a node. Every stored instance has an address. The
-// shared node has none, so an instance without one gets that of this member.
-func (e *edit) instanceOn(n *record.Node, instance *record.Service) *record.Service {
-	s := proto.CloneOf(instance)
+// shared node has none, so an instance without one gets that of the caller's host.
+func (e *edit) instanceOn(n *record.Node, instance *record.Service) (s *record.Service, err error) {
+	s = proto.CloneOf(instance)
 	s.Node = n.Id
 	switch {
 	case s.Address != "":
+	case n.Id == record.SharedNode && e.c.origin.Remote():
+		if s.Address, err = e.c.hostAddress("the instance has no address"); err != nil {
+			return nil, err
+		}
 	case n.Id == record.SharedNode:
 		s.Address = e.state.Node(e.c.s.NodeID()).Address
 	default:
 		s.Address, s.InheritsAddress = n.Address, true
 	}
-	e.c.s.pinLoopback(n.Id, s.Checks...)
-	return s
+	return s, e.c.locateChecks(n.Id, s.Checks...)
 }
 
 // replaced returns the instance that a registration of s replaces. That must not be a native

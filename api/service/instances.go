@@ -25,11 +25,13 @@ func (r *Registry) Register(ctx context.Context, c *Caller, s *record.Service) (
 	if err := c.require(onService(s.Name, acl.Write)); err != nil {
 		return 0, err
 	}
+	s.Node = record.SharedNode
+	if err := c.locateChecks(s.Node, s.Checks...); err != nil {
+		return 0, err
+	}
 	if err := c.confineChecks(s, nil); err != nil {
 		return 0, err
 	}
-	s.Node = record.SharedNode
-	r.s.pinLoopback(s.Node, s.Checks...)
 	if state, err := r.newest(ctx); err == nil { // without a state the id may be ambiguous
 		setDistinctID(state, s)
 	}

@@ -17,16 +17,19 @@ import (
 // the node and for a check that cannot be confined.
 
 // RegisterLocal registers an instance on the agent, or replaces the one with its id. An empty
-// address means the node's. Checks that are registered again keep their state. The other checks of
-// the old instance remain, unless replaceChecks is set; maintenance remains in any case.
+// address means the caller's host. Checks that are registered again keep their state. The other
+// checks of the old instance remain, unless replaceChecks is set; maintenance remains in any case.
 func (r *Registry) RegisterLocal(ctx context.Context, c *Caller, instance *record.Service, replaceChecks bool) error {
 	if err := c.require(onService(instance.Name, acl.Write)); err != nil {
 		return err
 	}
-	return r.edit(ctx, c, func(e *edit) error {
-		s := e.instanceOn(e.state.Node(c.Agent()), instance)
-		old, err := e.replaced(s)
+	var old *change[record.Service]
+	err := r.edit(ctx, c, func(e *edit) error {
+		s, err := e.instanceOn(e.state.Node(c.Agent()), instance)
 		if err != nil {
+			return err
+		}
+		if old, err = e.replaced(s); err != nil {
 			return err
 		}
 		for _, check := range s.Checks {
@@ -43,6 +46,10 @@ func (r *Registry) RegisterLocal(ctx context.Context, c *Caller, instance *recor
 		e.setInstance(old, s)
 		return nil
 	})
+	if err == nil {
+		r.s.logMove(old)
+	}
+	return err
 }
 
 // addMissingCheck adds a check that an instance had before, unless s has one with its id.
@@ -87,7 +94,9 @@ func (r *Registry) DeregisterLocal(ctx context.Context, c *Caller, id string) er
 func (r *Registry) RegisterLocalCheck(ctx context.Context, c *Caller, instance string, definition *record.Check) error {
 	return r.edit(ctx, c, func(e *edit) error {
 		check := proto.CloneOf(definition)
-		r.s.pinLoopback(c.Agent(), check)
+		if err := c.locateChecks(c.Agent(), check); err != nil {
+			return err
+		}
 		if instance == "" {
 			old, err := e.writableNodeCheck(c.Agent(), check.Id)
 			if err == nil {

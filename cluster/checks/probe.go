@@ -146,6 +146,9 @@ func (r *probe) failed(err error) result {
 	if r.unresolved.Load() || isLocalFailure(err) {
 		return result{output: command.CutOutput(notChecked + output)}
 	}
+	if strings.HasSuffix(r.check.Notes, record.LoopbackReplaced) {
+		output += ". " + record.LoopbackReplaced
+	}
 	res := critical(output)
 	res.noResponse = !errors.Is(err, syscall.ECONNREFUSED)
 	return res

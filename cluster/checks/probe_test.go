@@ -237,6 +237,13 @@ func TestConnectionsEndWithTheRun(t *testing.T) {
 	}
 }
 
+func TestAFailureExplainsAReplacedLoopbackTarget(t *testing.T) {
+	for notes, want := range map[string]bool{"mine": false, "mine " + record.LoopbackReplaced: true} {
+		res := newProber().run(testkit.Context(t), &record.Check{Kind: record.Check_TCP, Target: "127.0.0.1:1", Notes: notes})
+		require.Equal(t, want, strings.Contains(res.output, "konsul host-agent"), res.output)
+	}
+}
+
 func TestConfinedChecksRevealNothing(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/banner" {

@@ -22,6 +22,31 @@ func (c *Check) Host() string {
 	return host
 }
 
+// LoopbackReplaced ends the notes of a check whose loopback target got the address of the remote
+// caller that registered it. The output repeats it if the connection fails.
+const LoopbackReplaced = "The caller's address replaces localhost in this check. " +
+	"The program must listen on that address, or register through `konsul host-agent`."
+
+// SetHost makes a check with a valid target connect to an IP address. TLS still verifies the name
+// that it verified before.
+func (c *Check) SetHost(ip string) {
+	old, secure := c.Host(), c.Tls
+	if strings.Contains(ip, ":") {
+		ip = "[" + ip + "]"
+	}
+	if c.Kind == Check_HTTP {
+		u, _ := url.Parse(c.Target)
+		u.Host = strings.TrimSuffix(ip+":"+u.Port(), ":")
+		c.Target, secure = u.String(), u.Scheme == "https"
+	} else {
+		addr, _ := c.SplitTarget()
+		c.Target = ip + c.Target[strings.LastIndexByte(addr, ':'):]
+	}
+	if secure && !c.TlsSkipVerify && c.TlsServerName == "" {
+		c.TlsServerName = old
+	}
+}
+
 // SplitTarget returns the host:port of a TCP or gRPC check, and the service that a gRPC check asks
 // for; "" = the whole server.
 func (c *Check) SplitTarget() (addr, service string) {
