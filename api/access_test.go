@@ -58,7 +58,7 @@ var routeCases = map[string]routeCase{
 	"DELETE /acl/policies/{name}": {"acl", "write", "", ""}, "GET /acl/tokens": {"acl", "read", "", ""}, "POST /acl/tokens": {"acl", "write", "", `{}`},
 	"GET /acl/tokens/{id}": {"acl", "read", "", ""}, "DELETE /acl/tokens/{id}": {"acl", "write", "", ""}, "POST /acl/tokens/{id}/rotate": {"acl", "write", "", ""},
 	"GET /health": {"cluster", "read", "", ""}, "GET /metrics": {"cluster", "read", "", ""},
-	"GET /": {}, "GET /openapi.json": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {},
+	"GET /": {}, "GET /openapi.json": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {}, "POST /dns-query": {},
 }
 
 var lower = map[string]string{"list": "deny", "read": "list", "write": "read"}

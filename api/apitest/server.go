@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -32,6 +33,8 @@ type Config struct {
 	Service service.Config
 	HTTP    api.Config
 	Native  native.Config
+	// Recursors are those of POST /dns-query.
+	Recursors []string
 	// Surfaces are served beside the native one.
 	Surfaces []Surface
 }
@@ -50,6 +53,7 @@ func New(cfg Config, node service.Node, cl service.Cluster) *api.Server {
 	}
 	cfg.HTTP.Registerer = cfg.Native.Registerer
 	svc := service.New(cfg.Service, node, cl)
+	cfg.Native.DNS = dns.NewResolver(dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: cfg.Recursors, Logger: svc.Config().Logger}, svc.Discovery())
 	surfaces := []api.Surface{native.Surface(svc, cfg.Native)}
 	for _, surface := range cfg.Surfaces {
 		surfaces = append(surfaces, surface(svc))

@@ -16,35 +16,43 @@ import (
 // network without fragments.
 const maxPacket = 1232
 
-// handler answers the queries of both protocols.
+// handler answers queries from this node's state.
 type handler struct {
 	cfg       Config
 	zone      string          // the domain, as in messages
-	ctx       context.Context // of the server
+	ctx       context.Context // of the server, or of a request over HTTP
 	discovery service.Discovery
 	worst     record.Status // of an instance in a response
 	recursors *recursors
-	metrics   *metrics
-	slots     chan struct{} // one for each query over UDP
 }
 
-// NewHandler returns the handler that Start serves. Its background work ends with ctx.
-func NewHandler(ctx context.Context, cfg Config, discovery service.Discovery) wire.Handler {
+func newHandler(ctx context.Context, cfg Config, discovery service.Discovery, outside *recursors) *handler {
 	worst := record.Status_WARNING
 	if cfg.OnlyPassing {
 		worst = record.Status_PASSING
 	}
-	return &handler{
-		cfg: cfg, zone: wire.CanonicalName(cfg.Domain),
-		ctx: ctx, discovery: discovery, worst: worst,
-		recursors: newRecursors(ctx, cfg.Recursors),
-		metrics:   newMetrics(cfg.Registerer),
-		slots:     make(chan struct{}, maxQueries),
-	}
+	return &handler{cfg: cfg, zone: wire.CanonicalName(cfg.Domain), ctx: ctx, discovery: discovery, worst: worst, recursors: outside}
+}
+
+// NewHandler returns the handler that Start serves. Its background work ends with ctx.
+func NewHandler(ctx context.Context, cfg Config, discovery service.Discovery) wire.Handler {
+	return newFront(cfg, newHandler(ctx, cfg, discovery, newRecursors(ctx, cfg.Recursors)).respond)
+}
+
+// front bounds and measures the queries of UDP and TCP, for a server or a forwarder.
+type front struct {
+	cfg     Config
+	respond func(req *wire.Msg, udp bool, size int) *wire.Msg
+	metrics *metrics
+	slots   chan struct{} // one for each query over UDP
+}
+
+func newFront(cfg Config, respond func(req *wire.Msg, udp bool, size int) *wire.Msg) *front {
+	return &front{cfg: cfg, respond: respond, metrics: newMetrics(cfg.Registerer), slots: make(chan struct{}, maxQueries)}
 }
 
 // ServeDNS implements wire.Handler.
-func (h *handler) ServeDNS(w wire.ResponseWriter, req *wire.Msg) {
+func (h *front) ServeDNS(w wire.ResponseWriter, req *wire.Msg) {
 	begin := time.Now()
 	from, udp := w.RemoteAddr().(*net.UDPAddr)
 	size := wire.MaxMsgSize
@@ -95,7 +103,7 @@ var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 
 // packetSize returns the size that the client announces, up to the maximum for its address. The
 // address may be forged: a large response to a public one would amplify an attack on any host.
-func (h *handler) packetSize(opt *wire.OPT, client netip.Addr) int {
+func (h *front) packetSize(opt *wire.OPT, client netip.Addr) int {
 	if opt == nil {
 		return wire.MinMsgSize
 	}

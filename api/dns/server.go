@@ -62,13 +62,18 @@ type Server struct {
 
 // Start listens on the address for UDP and TCP. The error is that of the listener.
 func Start(cfg Config, discovery service.Discovery) (*Server, error) {
+	return start(cfg, func(ctx context.Context) wire.Handler { return NewHandler(ctx, cfg, discovery) })
+}
+
+// start serves a handler. Its context ends with Close.
+func start(cfg Config, handler func(context.Context) wire.Handler) (*Server, error) {
 	packets, listener, err := listen(cfg.Addr)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{addr: packets.LocalAddr(), stop: cancel}
-	h := NewHandler(ctx, cfg, discovery)
+	h := handler(ctx)
 	s.parts = []*wire.Server{
 		{PacketConn: packets, UDPSize: maxPacket, Handler: h},
 		{

@@ -107,7 +107,8 @@ func (cfg Config) outgoing(r *api.Request) (client.Forwarded, error) {
 	}
 	return client.Forwarded{
 		Method: in.Method, URL: target, Header: h,
-		Read:     in.Method == http.MethodGet || in.Method == http.MethodHead || is(http.MethodPost, "/batch/get"),
+		Read: in.Method == http.MethodGet || in.Method == http.MethodHead ||
+			is(http.MethodPost, "/batch/get") || is(http.MethodPost, "/dns-query"),
 		Harmless: is(http.MethodPut, "/v1/session/renew/*") || is(http.MethodPut, "/sessions/*/renew"),
 		Waits:    query.Has("index") || query.Has("wait"),
 	}, nil

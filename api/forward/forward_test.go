@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api"
@@ -40,9 +40,9 @@ type server struct {
 	loses    atomic.Bool // it serves requests, and their responses are lost
 }
 
-func startServer(t *testing.T, cfg service.Config, node service.Node, cl service.Cluster) *server {
+func startServer(t *testing.T, cfg service.Config, node service.Node, cl service.Cluster, recursors ...string) *server {
 	t.Helper()
-	s := &server{api: apitest.New(apitest.Config{Service: cfg, Surfaces: []apitest.Surface{
+	s := &server{api: apitest.New(apitest.Config{Service: cfg, Recursors: recursors, Surfaces: []apitest.Surface{
 		func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) },
 		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
 	}}, node, cl)}

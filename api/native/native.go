@@ -18,6 +18,8 @@ import (
 type Config struct {
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
 	Keepalive time.Duration
+	// DNS answers POST /dns-query; nil = the route responds with 404.
+	DNS Resolver
 	// Registerer gets the metrics of this package. GET /metrics has those of Gatherer.
 	Registerer prometheus.Registerer
 	Gatherer   prometheus.Gatherer
@@ -45,6 +47,7 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 		backups{svc.Admin}.routes(),
 		engine{svc.Admin}.routes(),
 		members{svc.Admin}.routes(),
+		cfg.DNS.routes(),
 		newMonitoring(svc, cfg).routes(),
 	)
 	routes = append(routes, openAPIRoutes()...)

@@ -1205,6 +1205,30 @@ paths:
                 oneOf: [{$ref: "#/components/schemas/Health"}, {$ref: "#/components/schemas/Error"}]
         default: {$ref: "#/components/responses/Failure"}
 
+  /dns-query:
+    post:
+      operationId: queryDNS
+      tags: [services]
+      summary: Answer a DNS query (RFC 8484)
+      description: >-
+        The answer has the records that the caller may read. A token with write on a host gets those
+        of the policy `dns`, and may use the recursors. This needs no leader.
+      x-permission: nothing
+      security: []
+      parameters:
+        - name: udp_size
+          in: query
+          description: Answer as over UDP, with at most this many bytes. Default as over TCP.
+          schema: {type: integer, minimum: 512, maximum: 65535}
+      requestBody:
+        required: true
+        content: {application/dns-message: {schema: {type: string, format: binary}}}
+      responses:
+        "200":
+          description: The answer, whatever its DNS result is.
+          content: {application/dns-message: {schema: {type: string, format: binary}}}
+        default: {$ref: "#/components/responses/Failure"}
+
   /health/ready:
     get:
       operationId: getReadiness

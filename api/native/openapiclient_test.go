@@ -25,7 +25,7 @@ import (
 )
 
 func init() {
-	for _, text := range []string{"text/html", "text/event-stream"} {
+	for _, text := range []string{"text/html", "text/event-stream", "application/dns-message"} {
 		openapi3filter.RegisterBodyDecoder(text, openapi3filter.PlainBodyDecoder)
 	}
 }

@@ -300,6 +300,9 @@ func callNode(c *checkedClient, n *clustertest.Node) {
 		c.do(200, "GET "+path, "")
 	}
 	c.do(200, "GET /", "", "Accept", "text/html")
+	soa := "\x00\x01\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x06consul\x00\x00\x06\x00\x01"
+	c.do(200, "POST /dns-query?udp_size=512", soa, "Content-Type", "application/dns-message")
+	c.do(400, "POST /dns-query", "x", "Content-Type", "application/dns-message")
 	c = c.on(serveNode(c.t, service.Config{}, n), "")
 	n.Stop()
 	c.do(503, "GET /health", "")

@@ -18,11 +18,7 @@ func (n *node) startDNS(svc *service.Service, metrics prometheus.Registerer) (er
 	if cfg.Addr == "" {
 		return nil
 	}
-	n.dns, err = dns.Start(dns.Config{
-		Addr: cfg.Addr, Domain: cfg.Domain, Datacenter: n.cfg.Datacenter, Recursors: cfg.Servers(),
-		TTL: cfg.TTL, OnlyPassing: cfg.OnlyPassing, MaxUDPSize: cfg.MaxUDPSize, MaxPublicUDPSize: cfg.MaxPublicUDPSize,
-		Logger: log, Registerer: metrics,
-	}, svc.Discovery())
+	n.dns, err = dns.Start(n.dnsConfig(metrics), svc.Discovery())
 	switch {
 	case err == nil:
 		log.Info("serving", "addr", n.dns.Addr(), "domain", cfg.Domain)
@@ -32,4 +28,13 @@ func (n *node) startDNS(svc *service.Service, metrics prometheus.Registerer) (er
 		log.Warn("this node answers no DNS queries, because its default address cannot be used: choose another with --dns-addr (dns.addr, KONSUL_DNS_ADDR)", "error", err)
 	}
 	return nil
+}
+
+func (n *node) dnsConfig(metrics prometheus.Registerer) dns.Config {
+	cfg := n.cfg.DNS
+	return dns.Config{
+		Addr: cfg.Addr, Domain: cfg.Domain, Datacenter: n.cfg.Datacenter, Recursors: cfg.Servers(),
+		TTL: cfg.TTL, OnlyPassing: cfg.OnlyPassing, MaxUDPSize: cfg.MaxUDPSize, MaxPublicUDPSize: cfg.MaxPublicUDPSize,
+		Logger: n.log.Named("dns"), Registerer: metrics,
+	}
 }

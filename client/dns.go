@@ -1,0 +1,29 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+// dnsTimeout bounds one attempt of ExchangeDNS. Resolvers wait for a few seconds in all.
+const dnsTimeout = time.Second
+
+// ExchangeDNS sends a DNS query in its wire format, and returns the answer. With a udpSize of 512
+// or more, the answer is that over UDP with at most so many bytes; with 0, that over TCP. It has
+// the records that the token may read, or with write on a host those of the policy dns.
+func (c *Client) ExchangeDNS(ctx context.Context, query []byte, udpSize int) ([]byte, error) {
+	req := &request{method: http.MethodPost, path: "/dns-query", contentType: "application/dns-message", body: query, read: true}
+	if udpSize != 0 {
+		req.query = url.Values{"udp_size": {strconv.Itoa(udpSize)}}
+	}
+	brief := *c
+	brief.timeout, brief.failFast = dnsTimeout, true
+	resp, err := brief.do(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return resp.body, nil
+}
