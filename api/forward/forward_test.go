@@ -249,3 +249,16 @@ func TestWaitsAndStreams(t *testing.T) {
 		assert.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	})
 }
+
+func TestTheConsoleOfAServerWithTLS(t *testing.T) {
+	l, s, _ := startServers(t, service.Config{ACL: true})
+	secure := &server{Server: httptest.NewTLSServer(s.api)}
+	defer secure.Close()
+	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
+	agent := agentOf(t, secure)
+	signIn := agent.Do(http.MethodPost, "/ui/sign-in", "secret="+secret, "Content-Type", "application/x-www-form-urlencoded", "Origin", agent.URL, "X-Konsul-Form", "page").Want(200)
+	cookie, err := http.ParseSetCookie(signIn.Header.Get("Set-Cookie"))
+	require.NoError(t, err)
+	assert.False(t, cookie.Secure)
+	agent.Get("/ui/keys", "Cookie", cookie.Name+"="+cookie.Value).Want(200)
+}
