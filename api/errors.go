@@ -51,7 +51,7 @@ var Statuses = func() map[string]int {
 			"member_not_found token_not_found policy_not_found",
 		http.StatusMethodNotAllowed: "method_not_allowed",
 		http.StatusConflict: "cas_conflict exists limit_reached registry_full lock_held lock_delay not_holder policy_in_use acl_bootstrapped " +
-			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter address_in_use member_exists not_admitted",
+			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter address_in_use member_exists not_admitted host_conflict",
 		http.StatusGone:                  "compacted reset service_expired",
 		http.StatusRequestEntityTooLarge: "too_large",
 		http.StatusUnsupportedMediaType:  "unsupported_media_type",

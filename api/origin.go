@@ -39,6 +39,7 @@ func (o *origin) Address() (string, error) {
 		return ip.String(), nil
 	}
 }
+func (o *origin) Host() string { return o.r.Header.Get("X-Konsul-Host") }
 
 func (o *origin) Hash() []byte {
 	h := sha256.New()

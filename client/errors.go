@@ -40,6 +40,8 @@ var (
 	ErrLimitReached = errors.New("limit reached")
 	// ErrRegistryFull: the registration would take the registry beyond its quota, Error.Limit.
 	ErrRegistryFull = errors.New("registry full")
+	// ErrHostConflict: another node has the name or the id of a host, or the host is not registered.
+	ErrHostConflict = errors.New("host conflict")
 	// ErrCASConflict: a condition on a modify index did not hold; Error.ModifyIndex is the current
 	// one.
 	ErrCASConflict = errors.New("cas conflict")
@@ -111,6 +113,7 @@ var codes = map[string]struct {
 	"not_holder":        {is(ErrNotHolder), false},
 	"limit_reached":     {is(ErrLimitReached), false},
 	"registry_full":     {is(ErrRegistryFull), false},
+	"host_conflict":     {is(ErrHostConflict), false},
 	"compacted":         {is(ErrCompacted), false},
 	"reset":             {is(ErrReset), false},
 	"too_large":         {is(ErrTooLarge), false},

@@ -10,7 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
-// member is a member of the cluster as Consul's gossip would know it.
+// member is a server or a host agent as Consul's gossip would know it.
 type member struct {
 	Name   string
 	Addr   string
@@ -27,13 +27,17 @@ const (
 	memberFailed = 4
 )
 
-func (f *surface) member(n *record.Node) member {
+func (f *surface) member(n *record.Node, alive bool) member {
 	m := member{
 		Name: n.Name, Addr: n.Address, Port: registry.MemberPort, Status: memberAlive,
 		ProtocolMin: 1, ProtocolMax: 5, ProtocolCur: 2, DelegateMin: 2, DelegateMax: 5, DelegateCur: 4,
-		Tags: map[string]string{"role": "consul", "dc": f.cfg.Datacenter, "id": n.Uuid, "port": strconv.Itoa(registry.MemberPort), "build": apiVersion, "vsn": "2"},
+		Tags: map[string]string{"role": "consul", "dc": f.datacenter(), "id": n.Uuid, "port": strconv.Itoa(registry.MemberPort), "build": apiVersion, "vsn": "2"},
 	}
-	if n.Lost {
+	if !n.Member {
+		m.Tags["role"] = "node"
+		delete(m.Tags, "port")
+	}
+	if !alive {
 		m.Status = memberFailed
 	}
 	return m
@@ -41,13 +45,24 @@ func (f *surface) member(n *record.Node) member {
 
 // agentMembers is GET /v1/agent/members.
 func (c *call) agentMembers() error {
-	return c.respondList(registry.Scope{Nodes: true}, func(v *catalog, l *list) error {
+	return c.respondList(registry.Scope{}, func(v *catalog, l *list) error {
+		add := func(n *record.Node, alive bool) error {
+			element, _ := json.Marshal(c.surface.member(n, alive)) // it has only strings and numbers
+			return l.add(element)
+		}
 		for _, n := range slices.SortedFunc(v.Members(), byName) {
 			if !n.Member {
 				continue
 			}
-			element, _ := json.Marshal(c.surface.member(n)) // it has only strings and numbers
-			if err := l.add(element); err != nil {
+			if err := add(n, !n.Lost); err != nil {
+				return err
+			}
+		}
+		if c.has("wan") { // Consul has only the servers there
+			return nil
+		}
+		for n, alive := range v.Hosts {
+			if err := add(n, alive); err != nil {
 				return err
 			}
 		}
@@ -67,30 +82,35 @@ func (c *call) agentSelf() error {
 	if err != nil {
 		return err
 	}
-	self, leader := v.node(raft.NodeID), c.surface.svc.Leader()
-	agent := v.node(c.Caller().Agent())
-	member := c.surface.member(self)
-	member.Name, member.Tags["id"] = agent.Name, agent.Uuid // clients look their node up by either name
-	type object = map[string]any
+	leader := c.surface.svc.Leader()
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	return c.reply(object{
+	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(c.Caller().Agent()), object{
+		"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
+		"raft": object{
+			"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),
+			"applied_index": number(raft.AppliedIndex), "last_contact": leader.LastContact.String(),
+		},
+	}))
+}
+
+type object = map[string]any
+
+// describeAgent returns the response of agent/self. self is the node that responds, and agent the
+// one that the caller's registrations belong to.
+func (f *surface) describeAgent(self, agent *record.Node, stats object) object {
+	server, dc := stats["raft"] != nil, f.datacenter()
+	member := f.member(self, !self.Lost)
+	member.Name, member.Tags["id"] = agent.Name, agent.Uuid // clients look their node up by either name
+	return object{
 		"Config": object{
-			"Datacenter": c.surface.cfg.Datacenter, "PrimaryDatacenter": c.surface.cfg.Datacenter, "NodeName": agent.Name, "NodeID": agent.Uuid,
-			"Server": true, "Version": apiVersion, "KonsulVersion": c.surface.cfg.Version, "Revision": c.surface.cfg.Revision,
+			"Datacenter": dc, "PrimaryDatacenter": dc, "NodeName": agent.Name, "NodeID": agent.Uuid,
+			"Server": server, "Version": apiVersion, "KonsulVersion": f.cfg.Version, "Revision": f.cfg.Revision,
 		},
 		"DebugConfig": object{
-			"Datacenter": c.surface.cfg.Datacenter, "NodeName": self.Name, "NodeID": self.Uuid, "ServerMode": true,
-			"ACLsEnabled": c.surface.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(c.surface.cfg.DNSDomain, ".") + ".",
+			"Datacenter": dc, "NodeName": self.Name, "NodeID": self.Uuid, "ServerMode": server, "AdvertiseAddrLAN": self.Address,
+			"ACLsEnabled": f.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(f.cfg.DNSDomain, ".") + ".",
 			"ConnectEnabled": false, "GRPCPort": -1, "GRPCTLSPort": -1, // schedulers ask whether there is a service mesh
 		},
-		"Member": member,
-		"Meta":   record.MapOf(self.Meta),
-		"Stats": object{
-			"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
-			"raft": object{
-				"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),
-				"applied_index": number(raft.AppliedIndex), "last_contact": leader.LastContact.String(),
-			},
-		},
-	})
+		"Member": member, "Meta": record.MapOf(self.Meta), "Stats": stats,
+	}
 }

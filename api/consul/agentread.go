@@ -29,7 +29,7 @@ func (c *call) agentServices() error {
 // appendAgentService appends an instance as the agent shows it.
 func (c *call) appendAgentService(dst []byte, s *record.Service) []byte {
 	dst = c.surface.appendRegistration(dst, s, agentDefaults)
-	return append(jsonwire.AppendStringField(dst, `,"Datacenter":`, c.surface.cfg.Datacenter), '}')
+	return append(jsonwire.AppendStringField(dst, `,"Datacenter":`, c.surface.datacenter()), '}')
 }
 
 // agentService is GET /v1/agent/service/{service}. With the parameter hash it waits until the

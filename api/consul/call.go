@@ -65,7 +65,7 @@ func (c *call) parse() error {
 	if raw := c.HTTP().URL.RawQuery; raw != "" {
 		c.query = c.HTTP().URL.Query()
 	}
-	if dc := c.query.Get("dc"); dc != "" && dc != c.surface.cfg.Datacenter {
+	if dc := c.query.Get("dc"); dc != "" && dc != c.surface.datacenter() {
 		return api.Fail(http.StatusInternalServerError, "bad_request", "No path to datacenter")
 	}
 	for _, name := range [...]string{"ns", "partition"} {

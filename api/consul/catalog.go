@@ -47,6 +47,8 @@ func nearest[T any](v *catalog, s *selection, all iter.Seq[T], nodeOf func(T) st
 	near := v.c.Caller().Agent()
 	if s.near != "_agent" {
 		near = v.NodeNamed(s.near).GetId()
+	} else if host := v.c.Caller().Host(); host != "" {
+		near = v.NodeNamed(host).GetId()
 	}
 	if near == "" {
 		return all
@@ -66,7 +68,7 @@ func idOfNode(n *record.Node) string             { return n.Id }
 func nodeOfInstance(in registry.Instance) string { return in.Node }
 
 // catalogDatacenters is GET /v1/catalog/datacenters.
-func (c *call) catalogDatacenters() error { return c.reply([]string{c.surface.cfg.Datacenter}) }
+func (c *call) catalogDatacenters() error { return c.reply([]string{c.surface.datacenter()}) }
 
 // catalogNodes is GET /v1/catalog/nodes.
 func (c *call) catalogNodes() error {

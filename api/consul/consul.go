@@ -35,12 +35,22 @@ type Config struct {
 type surface struct {
 	svc *service.Service
 	cfg Config
+	// datacenter replaces cfg.Datacenter.
+	datacenter func() string
 	// Semaphores for the first and the second attempts of filters; see filter.go.
 	usualFilters, costlyFilters chan struct{}
 }
 
 // Surface returns the API for api.New.
 func Surface(svc *service.Service, cfg Config) api.Surface {
+	return describeSurface(newSurface(svc, cfg).endpoints())
+}
+
+func describeSurface(routes []api.Route) api.Surface {
+	return api.Surface{Prefix: "/v1", Routes: routes, Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
+}
+
+func newSurface(svc *service.Service, cfg Config) *surface {
 	if cfg.Datacenter == "" {
 		cfg.Datacenter = "dc1"
 	}
@@ -50,15 +60,24 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 	if cfg.Gatherer == nil {
 		cfg.Gatherer = prometheus.Gatherers{}
 	}
-	f := &surface{svc: svc, cfg: cfg, usualFilters: make(chan struct{}, runtime.GOMAXPROCS(0)), costlyFilters: make(chan struct{}, 1)}
-	return api.Surface{Prefix: "/v1", Routes: f.endpoints(), Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
+	return &surface{
+		svc: svc, cfg: cfg, datacenter: func() string { return cfg.Datacenter },
+		usualFilters: make(chan struct{}, runtime.GOMAXPROCS(0)), costlyFilters: make(chan struct{}, 1),
+	}
+}
+
+// addRoute adds an endpoint.
+type addRoute func(method, pattern string, p service.Permission, serve func(*call) error)
+
+func (f *surface) adder(all *[]api.Route) addRoute {
+	return func(method, pattern string, p service.Permission, serve func(*call) error) {
+		*all = append(*all, api.Route{Method: method, Pattern: pattern, Permission: p, Serve: f.with(serve), Denied: f.denied(method, pattern)})
+	}
 }
 
 func (f *surface) endpoints() []api.Route {
 	var all []api.Route
-	add := func(method, pattern string, p service.Permission, serve func(*call) error) {
-		all = append(all, api.Route{Method: method, Pattern: pattern, Permission: p, Serve: f.with(serve), Denied: f.denied(method, pattern)})
-	}
+	add := f.adder(&all)
 	add(http.MethodGet, "/kv/{key}", service.OnEach(acl.List, acl.Keys), withKey((*call).kvGet))
 	add(http.MethodPut, "/kv/{key}", service.OnEach(acl.Write, acl.Keys), withKey((*call).kvPut))
 	add(http.MethodDelete, "/kv/{key}", service.OnEach(acl.Write, acl.Keys), withKey((*call).kvDelete))
@@ -79,7 +98,7 @@ func (f *surface) endpoints() []api.Route {
 }
 
 // addCatalog adds the endpoints for nodes, services and checks.
-func (f *surface) addCatalog(add func(method, pattern string, p service.Permission, serve func(*call) error)) {
+func (f *surface) addCatalog(add addRoute) {
 	cluster, nodes := service.On(acl.Cluster, acl.Read), service.On(acl.Checks, acl.Read)
 	services, named := service.OnEach(acl.Read, acl.Services), service.OnNamed(acl.Services, acl.Read)
 	add(http.MethodGet, "/agent/self", cluster, (*call).agentSelf)
@@ -102,7 +121,7 @@ func (f *surface) addCatalog(add func(method, pattern string, p service.Permissi
 
 // addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
 // and in the state, so the operations check the permissions for them.
-func (f *surface) addAgent(add func(method, pattern string, p service.Permission, serve func(*call) error)) {
+func (f *surface) addAgent(add addRoute) {
 	write, checks := service.OnEach(acl.Write, acl.Services), service.On(acl.Checks, acl.Write)
 	read := service.OnEach(acl.Read, acl.Services)
 	add(http.MethodGet, "/agent/services", read, (*call).agentServices)
@@ -123,7 +142,7 @@ func (f *surface) addAgent(add func(method, pattern string, p service.Permission
 }
 
 // addSessions adds the endpoints for sessions and user events.
-func (f *surface) addSessions(add func(method, pattern string, p service.Permission, serve func(*call) error)) {
+func (f *surface) addSessions(add addRoute) {
 	read, write := service.On(acl.Sessions, acl.Read), service.On(acl.Sessions, acl.Write)
 	add(http.MethodPut, "/session/create", write, (*call).sessionCreate)
 	add(http.MethodPut, "/session/destroy/{session}", write, (*call).sessionDestroy)

@@ -36,7 +36,7 @@ func (f *surface) appendNode(dst []byte, n *record.Node) []byte {
 	dst = jsonwire.AppendStringField(dst, `{"ID":`, n.Uuid)
 	dst = jsonwire.AppendStringField(dst, `,"Node":`, n.Name)
 	dst = jsonwire.AppendStringField(dst, `,"Address":`, n.Address)
-	dst = jsonwire.AppendStringField(dst, `,"Datacenter":`, f.cfg.Datacenter)
+	dst = jsonwire.AppendStringField(dst, `,"Datacenter":`, f.datacenter())
 	dst = appendPairs(dst, `,"TaggedAddresses":`, n.Addresses)
 	dst = appendPairs(dst, `,"Meta":`, n.Meta)
 	return appendIndexes(dst, n.CreateIndex, n.ModifyIndex)

@@ -48,7 +48,10 @@ func (c *call) respond(scope registry.Scope, encode func(*catalog) error) error 
 	if err := c.checkIndex(); err != nil {
 		return err
 	}
-	q := service.Query{ReadOptions: c.read, Scope: scope, Key: c.Caller().Agent()} // near=_agent depends on the agent
+	q := service.Query{ReadOptions: c.read, Scope: scope, Key: c.Caller().Agent()}
+	if c.query.Get("near") == "_agent" { // all other queries of host agents can share their responses
+		q.Key += " " + c.Caller().Host()
+	}
 	return c.Respond(q, c.describe, func(v *service.Catalog) error { return encode(c.catalogOf(v)) })
 }
 

@@ -85,7 +85,7 @@ func (f *surface) appendCatalogService(dst []byte, n *record.Node, s *record.Ser
 	dst = jsonwire.AppendStringField(dst, `{"ID":`, n.Uuid)
 	dst = jsonwire.AppendStringField(dst, `,"Node":`, n.Name)
 	dst = jsonwire.AppendStringField(dst, `,"Address":`, n.Address)
-	dst = jsonwire.AppendStringField(dst, `,"Datacenter":`, f.cfg.Datacenter)
+	dst = jsonwire.AppendStringField(dst, `,"Datacenter":`, f.datacenter())
 	dst = appendPairs(dst, `,"TaggedAddresses":`, n.Addresses)
 	dst = appendPairs(dst, `,"NodeMeta":`, n.Meta)
 	dst = jsonwire.AppendStringField(dst, `,"ServiceID":`, registry.ServiceID(s))

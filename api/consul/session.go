@@ -53,7 +53,7 @@ func (c *call) sessionCreate() error {
 	case ok:
 		return refuse500("Check '%s' is critical, or does not exist on the session's node", failing.Check)
 	case errors.Is(err, service.ErrNodeNotFound):
-		return refuse500("Missing node registration: there is no node %q", in.Node)
+		return refuse500("Missing node registration: there is no node %.200q", cmp.Or(in.Node, c.Caller().Host()))
 	case err != nil:
 		return err
 	}

@@ -16,6 +16,8 @@ import (
 
 // Config configures the surface. Zero values mean the defaults.
 type Config struct {
+	// Datacenter is the name that host agents show.
+	Datacenter string
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
 	Keepalive time.Duration
 	// DNS answers POST /dns-query; nil = the route responds with 404.
@@ -42,6 +44,7 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 		transfer.Routes(svc, readOptions),
 		services{svc.Registry}.routes(),
 		checks{svc}.routes(),
+		hosts{svc.Registry, cfg.Datacenter}.routes(),
 		sessions{svc}.routes(),
 		tokens{svc.Tokens}.routes(),
 		backups{svc.Admin}.routes(),
@@ -52,6 +55,12 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 	)
 	routes = append(routes, openAPIRoutes()...)
 	return api.Surface{Routes: routes, StrictQuery: true, Error: sendError, Secret: secretOf, Stale: wantsStale}
+}
+
+// HostSurface returns a surface without routes, for a host agent that forwards the requests. Its
+// errors have the form of this API.
+func HostSurface() api.Surface {
+	return api.Surface{Error: sendError, Secret: secretOf, Stale: wantsStale}
 }
 
 func secretOf(r *http.Request) string { return api.HeaderSecret(r.Header) }

@@ -31,6 +31,7 @@ security:
 tags:
   - {name: keys, description: "Keys, batches, transactions and watches."}
   - {name: services, description: Services and their instances.}
+  - {name: hosts, description: The requests of host agents. Other programs do not need them.}
   - {name: checks, description: Health checks of instances and nodes.}
   - {name: sessions, description: "Sessions, which hold keys as locks."}
   - {name: data, description: "Backup, restore, export and import."}
@@ -564,6 +565,42 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Failure"}
 
+  /hosts/{name}:
+    parameters:
+      - &hostName {name: name, in: path, required: true, schema: {type: string}, description: The name of the host.}
+    put:
+      operationId: renewHost
+      tags: [hosts]
+      summary: Register a host and renew its lease
+      x-permission: "hosts: write for the name"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/HostRenewal"}}}
+      responses:
+        "200":
+          description: The host is registered.
+          content: {application/json: {schema: {$ref: "#/components/schemas/HostState"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /hosts/{name}/changes:
+    parameters:
+      - *hostName
+    post:
+      operationId: changeHost
+      tags: [hosts]
+      summary: Write or remove an instance or a check of a host
+      x-permission: "hosts: write or services: write for each name"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/HostChange"}}}
+      responses:
+        "200":
+          description: The catalog has the change.
+          content: {application/json: {schema: {type: object}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
   /sessions:
     get:
       operationId: listSessions
@@ -967,6 +1004,19 @@ paths:
             X-Request-Id: {$ref: "#/components/headers/RequestId"}
             Cache-Control: {$ref: "#/components/headers/NoStore"}
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /acl/rules:
+    get:
+      operationId: getAccess
+      tags: [acl]
+      summary: Get the rules that apply to the request, with or without a token
+      x-permission: "nothing"
+      security: []
+      responses:
+        "200":
+          description: The rules. Without `acl.enabled` they allow everything.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Access"}}}
         default: {$ref: "#/components/responses/Failure"}
 
   /acl/check:
@@ -1482,7 +1532,7 @@ components:
         | 404 | member_not_found, token_not_found, policy_not_found |
         | 405 | method_not_allowed |
         | 409 | cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full |
-        | 409 | wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter |
+        | 409 | wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict |
         | 409 | acl_bootstrapped, policy_in_use, wrong_state, already_running |
         | 410 | service_expired, compacted, reset |
         | 413 | too_large |
@@ -1498,7 +1548,7 @@ components:
         not_found, key_not_found, service_not_found, check_not_found, session_not_found,
         member_not_found, token_not_found, policy_not_found, method_not_allowed,
         cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full,
-        wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter,
+        wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict,
         acl_bootstrapped, policy_in_use, wrong_state, already_running,
         service_expired, compacted, reset, too_large, unsupported_media_type, overloaded, client_gone,
         internal, permission, file_error,
@@ -2390,6 +2440,52 @@ components:
         cluster: {$ref: "#/components/schemas/Level"}
         data: {$ref: "#/components/schemas/Level"}
         acl: {$ref: "#/components/schemas/Level"}
+    Access:
+      type: object
+      additionalProperties: false
+      required: [rules]
+      properties:
+        token: {type: string, description: The id of the request's token.}
+        rules: {type: array, items: {$ref: "#/components/schemas/Rules"}}
+    HostRenewal:
+      type: object
+      additionalProperties: false
+      required: [id, address]
+      properties:
+        id: {type: string, description: The UUID of the host's node.}
+        address: {type: string}
+        meta: {type: object, additionalProperties: {type: string}}
+        remove_after: {type: string, description: How long the host stays in the catalog without a lease.}
+        version: {type: integer, format: int64, description: That of the last response.}
+        revive: {type: boolean, description: Renew a lease that has expired.}
+    HostState:
+      type: object
+      additionalProperties: false
+      required: [alive, datacenter, version]
+      properties:
+        alive: {type: boolean, description: False if the lease has expired and was not renewed.}
+        datacenter: {type: string}
+        version: {type: integer, format: int64, description: Changes with the records of the host.}
+        records: {$ref: "#/components/schemas/HostRecords"}
+    HostRecords:
+      type: object
+      description: A fingerprint of each record by its id. It is missing if the request has the same version.
+      additionalProperties: false
+      required: [instances, checks]
+      properties:
+        instances: {type: object, additionalProperties: {type: string}}
+        checks: {type: object, additionalProperties: {type: string}}
+    HostChange:
+      type: object
+      description: It has `id` and one other field.
+      additionalProperties: false
+      required: [id]
+      properties:
+        id: {type: string, description: The UUID of the host's node.}
+        instance: {type: object, description: A stored record in protobuf's JSON form. Its checks are passive.}
+        check: {type: object, description: The same for a check of the node.}
+        remove_instance: {type: string}
+        remove_check: {type: string}
     PolicyDefinition:
       type: object
       additionalProperties: false

@@ -43,6 +43,7 @@ func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 		callSessions(c)
 		callServices(c)
 		callNodeChecks(c, nodes.Nodes[0].ID())
+		callHosts(c)
 		callTransfer(c)
 		callBackups(c, backups)
 		callMaintenance(c, nodes.Nodes[0])
@@ -58,7 +59,16 @@ func serveNode(t *testing.T, cfg service.Config, n *clustertest.Node) *apitest.S
 	return apitest.Start(t, apitest.Config{Service: cfg}, service.NodeOf(n.Store), n.Manager)
 }
 
+func callHosts(c *checkedClient) {
+	const id = `"id":"0b0c0d0e-0000-4000-8000-000000000001"`
+	c.do(409, "POST /hosts/app1/changes", `{`+id+`,"remove_instance":"web"}`)
+	c.do(200, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.1","meta":{"a":"b"},"remove_after":"1h","version":1,"revive":true}`)
+	c.do(409, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.2"}`)
+	c.do(200, "POST /hosts/app1/changes", `{`+id+`,"instance":{"name":"on-host","id":"on-host"}}`)
+}
+
 func callTokens(c *checkedClient) {
+	c.do(200, "GET /acl/rules", "")
 	c.do(409, "POST /acl/bootstrap", "")
 	c.do(200, "PUT /acl/policies/app", `{"description":"d","rules":{"keys":{"app/":"write"},"services":{"":"list"},
 		"sessions":"read","checks":"read","cluster":"read","data":"deny","acl":"deny"}}`)

@@ -19,6 +19,7 @@ func (h tokens) routes() []api.Route {
 	return []api.Route{
 		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: h.bootstrap, Permission: service.Open},
 		{Method: http.MethodGet, Pattern: "/acl/self", Serve: h.self, Permission: service.AnyToken},
+		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: service.Open},
 		{Method: http.MethodPost, Pattern: "/acl/check", Serve: h.check, Permission: service.AnyToken, ReadOnly: true},
 		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: h.listPolicies, Permission: read},
 		{Method: http.MethodGet, Pattern: "/acl/policies/{name}", Serve: h.getPolicy, Permission: read},
@@ -55,6 +56,14 @@ func (h tokens) self(r *api.Request) error {
 	}
 	self, err := h.tokens.Self(r.Context(), r.Caller())
 	return respondPrivate(r, http.StatusOK, self, err)
+}
+
+func (h tokens) access(r *api.Request) error {
+	if err := r.Query.Done(); err != nil {
+		return err
+	}
+	access, err := h.tokens.Access(r.Context(), r.Caller())
+	return respondPrivate(r, http.StatusOK, access, err)
 }
 
 func (h tokens) check(r *api.Request) error {

@@ -6,13 +6,16 @@ import (
 
 // Agent returns the id of the node that the caller's node-local requests refer to. That is this
 // member for a caller on its machine. For all others it is record.SharedNode, so that any member
-// can serve their next request.
+// can serve their next request. On a host agent it is the host.
 func (c *Caller) Agent() string {
-	if c.origin.Remote() {
+	if c.s.host == nil && c.origin.Remote() {
 		return record.SharedNode
 	}
 	return c.s.NodeID()
 }
+
+// Host returns the UUID of the host whose agent has forwarded the request; "" = none.
+func (c *Caller) Host() string { return c.origin.Host() }
 
 // pinLoopback gives this member the checks of the shared node that have a loopback target. On
 // another member such a check would probe another program.

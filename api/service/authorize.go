@@ -17,7 +17,7 @@ import (
 // mayPropose checks what the body of a request names, everything before anything is written. The
 // need of the route covers all other commands.
 func (a *access) mayPropose(m proto.Message) error {
-	if a.who == everyone {
+	if a.who == everyone || a.forHost {
 		return nil
 	}
 	switch m := m.(type) {
@@ -88,7 +88,8 @@ func marksOther(s *record.Service) bool {
 // has. A caller without checks: write gets confined checks. It chooses the instance's address, so
 // that address proves nothing: such a check must be harmless wherever it goes.
 func (c *Caller) confineChecks(s *record.Service, has []*record.Check) error {
-	if c.Allows(On(acl.Checks, acl.Write)) {
+	// A host agent reaches nothing that a program on its host does not.
+	if c.Allows(On(acl.Checks, acl.Write)) || c.s.host != nil && !c.origin.Remote() {
 		return nil
 	}
 	for _, check := range s.GetChecks() {

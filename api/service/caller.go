@@ -33,6 +33,9 @@ type Origin interface {
 	Remote() bool
 	// Address returns the IP address of a remote client's host. The error says why it is unknown.
 	Address() (string, error)
+	// Host returns the UUID of the host whose agent has forwarded the request; "" = none. Any client
+	// can claim one, so it only supplies defaults.
+	Host() string
 	// Hash returns the SHA-256 of the request's method, target and body.
 	Hash() []byte
 	// Client identifies the client's address or network, for its share of the idempotency results.
@@ -129,6 +132,8 @@ type access struct {
 	who    *acl.Identity
 	// required must hold for as long as the request takes.
 	required Permission
+	// forHost is set by actForHost.
+	forHost bool
 }
 
 // everyone is the identity of each request while tokens are off, and nobody that of a request that
@@ -186,6 +191,11 @@ func (a *access) renew(tokens *acl.State, now int64) error {
 func (c *Caller) Authorize(ctx context.Context, name []byte) error {
 	p := c.action.Permission
 	switch {
+	case c.s.host != nil && p.scope != nothing:
+		if err := c.identifyOnHost(ctx, false); err != nil {
+			return err
+		}
+		return c.require(p.For(name))
 	case !c.s.cfg.ACL && !p.managesTokens(), c.isLocalSetup():
 		c.who = everyone
 		return nil

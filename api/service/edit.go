@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -48,6 +49,11 @@ const editAttempts = 16
 // edit runs fn and applies its changes as one entry. After a conflict it runs fn again, so fn must
 // not change its inputs. Error: ErrContended.
 func (r *Registry) edit(ctx context.Context, c *Caller, fn func(*edit) error) error {
+	if r.s.host != nil { // no log entry checks the token
+		if err := cmp.Or(c.identifyOnHost(ctx, true), c.check(c.required)); err != nil {
+			return err
+		}
+	}
 	if err := c.mayEdit(); err != nil {
 		return err
 	}
@@ -62,7 +68,7 @@ func (r *Registry) edit(ctx context.Context, c *Caller, fn func(*edit) error) er
 // mayEdit refuses a caller that may change nothing in the registry, before an error reveals whether
 // an id exists.
 func (c *Caller) mayEdit() error {
-	if c.Allows(On(acl.Checks, acl.Write)) {
+	if c.forHost || c.Allows(On(acl.Checks, acl.Write)) {
 		return nil
 	}
 	return c.check(OnEach(acl.Write, acl.Services))

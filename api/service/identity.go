@@ -91,3 +91,28 @@ func parsePermission(in wire.AccessCheck) (Permission, error) {
 	}
 	return On(resource, level), nil
 }
+
+// Access returns the rules that apply to the caller, so that a host agent can authorize it. Anyone
+// may call it. Errors: unauthenticated.
+func (t *Tokens) Access(ctx context.Context, c *Caller) (wire.Access, error) {
+	if !t.s.cfg.ACL {
+		all, _ := acl.BuiltIn(acl.Management)
+		return wire.Access{Rules: []wire.Rules{describeRules(all)}}, nil
+	}
+	if err := t.s.node.Readable(); err != nil {
+		return wire.Access{}, err
+	}
+	if err := c.requireToken(ctx, Open); err != nil {
+		return wire.Access{}, err
+	}
+	out, policies := wire.Access{Token: c.who.ID(), Rules: []wire.Rules{}}, []string{acl.Anonymous}
+	if c.who.Token != nil {
+		policies = c.who.Token.Policies
+	}
+	for _, name := range policies {
+		if p := c.tokens.Policy(name); p != nil {
+			out.Rules = append(out.Rules, describeRules(p.Rules))
+		}
+	}
+	return out, c.takeTurn()
+}

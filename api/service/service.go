@@ -94,7 +94,8 @@ type Service struct {
 
 	cfg     Config
 	node    Node
-	cluster Cluster
+	cluster Cluster   // nil on a host agent
+	host    HostStore // nil on a server
 
 	// confirmed is when this node last had all of the cluster's tokens and policies for certain.
 	confirmed mono.Instant

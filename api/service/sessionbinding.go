@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -14,7 +15,7 @@ import (
 // SessionBinding names the node and the checks that a session depends on. The session ends when the
 // node or a check is removed, or when a check becomes critical.
 type SessionBinding struct {
-	// Node is a name or a UUID; "" = the caller's agent.
+	// Node is a name or a UUID; "" = the caller's host or agent.
 	Node string
 	// NodeChecks and ServiceChecks have node-local ids. Checks may have both kinds.
 	NodeChecks, ServiceChecks, Checks []string
@@ -34,10 +35,10 @@ func (s *Sessions) bind(ctx context.Context, c *Caller, b *SessionBinding, creat
 	if err != nil {
 		return err
 	}
-	if b.Node != "" {
-		node := state.NodeNamed(b.Node)
+	if name := cmp.Or(b.Node, c.Host()); name != "" {
+		node := state.NodeNamed(name)
 		if node == nil {
-			return fmt.Errorf("%w: %q", ErrNodeNotFound, b.Node)
+			return fmt.Errorf("%w: %.200q", ErrNodeNotFound, name)
 		}
 		create.Node = node.Id
 	}

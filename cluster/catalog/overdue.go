@@ -13,8 +13,8 @@ import (
 )
 
 // overdue is the leader's reconciler that deregisters instances with a check that has been critical
-// for its deregister_after. A new leader restarts the timer, so an instance may stay longer, and is
-// never removed early.
+// for its deregister_after, and hosts whose lease has. A new leader restarts the timer, so a record
+// may stay longer, and is never removed early.
 type overdue struct {
 	log hclog.Logger
 	// since has the time at which this leader first saw each check critical.
@@ -30,32 +30,40 @@ func (o *overdue) reconciler() reconciler {
 }
 
 func (o *overdue) plan(v view) (todo []proposal, next trigger, err error) {
-	next.changes = []fsm.Filter{{Services: true}}
+	next.changes = []fsm.Filter{{Services: true}, {NodeChecks: true}}
 	still := map[string]*mono.Instant{}
+	due := func(owner, id string, checks ...*record.Check) bool {
+		left, counts := o.left(owner, id, checks, still)
+		if counts && left > 0 && (next.after == 0 || left < next.after) {
+			next.after = left
+		}
+		return counts && left <= 0
+	}
+	for n := range v.FailingNodes() {
+		if lease := v.HostLease(n.Id); lease != nil && due(n.Id, "", lease) {
+			o.log.Info("removing a host whose agent has been unreachable for too long", "node", n.Name)
+			todo = append(todo, removeHost(v, n.Id, lease))
+		}
+	}
 	for s := range v.Failing() {
-		left, counts := o.left(s.Service, still)
-		switch {
-		case !counts:
-		case left <= 0:
+		if due(s.Name, s.Id, s.Checks...) {
 			o.log.Info("deregistering an instance whose check has been critical for too long", "service", s.Name, "instance", s.Id, "node", s.Node)
 			todo = append(todo, unlessChanged(&command.Expect{Service: s.Name, Instance: s.Id, ModifyIndex: s.ModifyIndex},
 				&command.Part{ServiceDelete: &command.ServiceDelete{Name: s.Name, Id: s.Id}}))
-		case next.after == 0 || left < next.after:
-			next.after = left
 		}
 	}
 	o.since = still
 	return todo, next, nil
 }
 
-// left returns how much longer an instance may stay critical; counts is false if it has no such
-// check. left adds the critical checks to still.
-func (o *overdue) left(s *record.Service, still map[string]*mono.Instant) (left time.Duration, counts bool) {
-	for _, c := range s.Checks {
+// left returns how much longer the checks of an instance or a node may stay critical; counts is
+// false if none has a limit. left adds the critical checks to still.
+func (o *overdue) left(owner, id string, checks []*record.Check, still map[string]*mono.Instant) (left time.Duration, counts bool) {
+	for _, c := range checks {
 		if c.DeregisterAfter == 0 || c.Status != record.Status_CRITICAL {
 			continue
 		}
-		key := fmt.Sprintf("%q %q %q %d", s.Name, s.Id, c.Id, c.ModifyIndex) // the index differs: the check was not critical in between
+		key := fmt.Sprintf("%q %q %q %d", owner, id, c.Id, c.ModifyIndex) // the index differs: the check was not critical in between
 		since := o.since[key]
 		if since == nil {
 			since = new(mono.Instant)

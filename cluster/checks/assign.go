@@ -59,7 +59,7 @@ func score(member string, o owner) uint64 {
 // that machine's loopback interface. An instance that sends heartbeats is alive and keeps its
 // status.
 func (t *task) unreachable() (res result, ok bool) {
-	if keys.SameName(t.home.node, t.r.node.NodeID()) || !t.check.OnLoopback() || t.r.sameMachine(t.home.node) {
+	if keys.SameName(t.home.node, t.r.host.NodeID()) || !t.check.OnLoopback() || t.r.sameMachine(t.home.node) {
 		return result{}, false
 	}
 	res.output = notChecked + "only node " + t.home.node + " can run this check, and the leader does not reach it"

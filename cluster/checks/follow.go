@@ -72,7 +72,7 @@ func (r *Runner) followOnce() error {
 		return err
 	}
 	m := living(state, r.node.NodeID())
-	r.assignAll(state, m)
+	r.assignAll(state, m, maxSpread)
 	var wg sync.WaitGroup
 	for _, filter := range []fsm.Filter{{Services: true}, {NodeChecks: true}} {
 		wg.Go(func() { cancel(r.subscribe(ctx, filter, index)) })
@@ -138,21 +138,21 @@ func (r *Runner) subscribe(ctx context.Context, filter fsm.Filter, index uint64)
 }
 
 // assignAll makes the tasks match this member's share of all checks.
-func (r *Runner) assignAll(state *registry.State, m members) {
+func (r *Runner) assignAll(state *registry.State, m members, spread time.Duration) {
 	r.mu.Lock()
 	r.members = m
 	running := slices.Collect(maps.Keys(r.tasks))
 	r.mu.Unlock()
 	for _, o := range running { // they may be gone
-		r.assign(state, o, maxSpread)
+		r.assign(state, o, spread)
 	}
 	for service := range state.Services("") {
 		for in := range state.Instances(service.Name) {
-			r.assign(state, owner{service: keys.Fold(in.Name), instance: in.Id}, maxSpread)
+			r.assign(state, owner{service: keys.Fold(in.Name), instance: in.Id}, spread)
 		}
 	}
 	for node, c := range state.NodeChecks("") {
-		r.assign(state, owner{node: keys.Fold(node), instance: c.Id}, maxSpread)
+		r.assign(state, owner{node: keys.Fold(node), instance: c.Id}, spread)
 	}
 }
 

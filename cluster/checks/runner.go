@@ -1,5 +1,6 @@
 // Package checks runs this member's share of the active checks of services and nodes, and
-// replicates changes of their status. DESIGN.md has the details.
+// replicates changes of their status. A host agent runs its checks with it, too.
+// DESIGN.md has the details.
 package checks
 
 import (
@@ -17,20 +18,26 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Node is the part of the node that the runner uses; *raftstore.Store implements it.
-type Node interface {
+// Host is the owner of the checks that a runner runs.
+type Host interface {
 	NodeID() string
+	// Apply stores a *command.CheckUpdate.
+	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+}
+
+// Node is the part of a member that the runner uses; *raftstore.Store implements it.
+type Node interface {
+	Host
 	FSM() *fsm.FSM
 	// Ready returns nil when the node has applied everything that was committed at the time of
 	// the call.
 	Ready(ctx context.Context) error
 	Leader() (id, addr string, ok bool)
 	Servers() ([]raftstore.Server, error)
-	// Apply replicates a command.
-	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
 }
 
 const (
@@ -50,7 +57,8 @@ const (
 
 // Runner runs checks from Start to Close.
 type Runner struct {
-	node  Node
+	host  Host
+	node  Node // nil on a host agent
 	log   hclog.Logger
 	probe func(ctx context.Context, c *record.Check) result
 
@@ -94,13 +102,24 @@ func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) (*
 	return r, nil
 }
 
+// StartOnHost returns a runner for a host agent, which calls Assign after each change of its state.
+func StartOnHost(host Host, log hclog.Logger, reg prometheus.Registerer) (r *Runner, err error) {
+	r = newRunner(host, log, minSlots, newProber().run)
+	r.metrics, err = newMetrics(r, reg)
+	return r, err
+}
+
+// Assign makes a runner of StartOnHost run all active checks of a state.
+func (r *Runner) Assign(state *registry.State) { r.assignAll(state, r.members, soon) }
+
 func (r *Runner) start() { r.wg.Go(r.follow) }
 
-func newRunner(node Node, log hclog.Logger, slots int, probe func(context.Context, *record.Check) result) *Runner {
+func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Context, *record.Check) result) *Runner {
 	slots = min(max(slots, minSlots), maxSlots)
-	r := &Runner{node: node, log: log.Named("checks"), probe: probe,
+	r := &Runner{host: host, log: log.Named("checks"), probe: probe,
 		run: make(chan struct{}, slots), slow: make(chan struct{}, slots), send: make(chan struct{}, proposals), tasks: make(map[owner]map[string]*task),
-		members: members{keys.Fold(node.NodeID())}}
+		members: members{keys.Fold(host.NodeID())}}
+	r.node, _ = host.(Node)
 	r.metrics, _ = newMetrics(r, nil)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -145,7 +164,7 @@ func (r *Runner) set(o owner, h home, list []*record.Check, spread time.Duration
 	next := make(map[string]*task, len(list))
 	for _, c := range list {
 		h := home{cmp.Or(c.Member, h.node), h.heartbeats}
-		if !c.Active() || !keys.SameName(r.members.runner(o, h.node), r.node.NodeID()) {
+		if !c.Active() || !keys.SameName(r.members.runner(o, h.node), r.host.NodeID()) {
 			continue
 		}
 		t := have[c.Id]
@@ -176,7 +195,7 @@ func sameCheck(a, b *record.Check) bool {
 func (r *Runner) propose(ctx context.Context, u *command.CheckUpdate) (*command.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
-	return r.node.Apply(ctx, command.Type_TYPE_CHECK_UPDATE, u, "")
+	return r.host.Apply(ctx, command.Type_TYPE_CHECK_UPDATE, u, "")
 }
 
 func jitter(within time.Duration) time.Duration {

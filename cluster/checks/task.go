@@ -108,6 +108,9 @@ func (t *task) probe() (result, bool) {
 // connected reports whether this node has a leader. A node that is cut off from the cluster may
 // also be cut off from healthy targets, and cannot know that its checks have moved.
 func (r *Runner) connected() bool {
+	if r.node == nil {
+		return true
+	}
 	_, _, ok := r.node.Leader()
 	return ok
 }

@@ -333,7 +333,9 @@ func (n *node) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.S
 	}
 	n.console = ui.New(svc)
 	return api.New(cfg, svc,
-		native.Surface(svc, native.Config{DNS: dns.NewResolver(n.dnsConfig(metrics), svc.Discovery()), Registerer: metrics, Gatherer: metrics}),
+		native.Surface(svc, native.Config{
+			Datacenter: n.cfg.Datacenter, DNS: dns.NewResolver(n.dnsConfig(metrics), svc.Discovery()), Registerer: metrics, Gatherer: metrics,
+		}),
 		n.console.Surface(),
 		consul.Surface(svc, consul.Config{
 			Datacenter: n.cfg.Datacenter, MinSessionTTL: n.cfg.SessionTTLMin, Version: programVersion(),

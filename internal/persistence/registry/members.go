@@ -7,6 +7,9 @@ import "github.com/neogan74/konsul/internal/persistence/record"
 const (
 	// SerfHealth is the id of the check.
 	SerfHealth = record.SerfHealth
+	// SerfHealthName and AgentAlive are its name and its output while it passes.
+	SerfHealthName = "Serf Health Status"
+	AgentAlive     = "Agent alive and reachable"
 	// MemberService and MemberPort are the name and the port of the instance.
 	MemberService = "consul"
 	MemberPort    = 8300
@@ -16,8 +19,8 @@ const (
 // the member is lost. The shared node is never lost.
 func MemberCheck(n *record.Node) *record.Check {
 	c := &record.Check{
-		Id: SerfHealth, Name: "Serf Health Status", Kind: record.Check_PASSIVE,
-		Status: record.Status_PASSING, Output: "Agent alive and reachable",
+		Id: SerfHealth, Name: SerfHealthName, Kind: record.Check_PASSIVE,
+		Status: record.Status_PASSING, Output: AgentAlive,
 		CreateIndex: n.CreateIndex, ModifyIndex: n.ModifyIndex,
 	}
 	if n.Lost {

@@ -120,12 +120,12 @@ func (c *connection) secret() (string, error) {
 	if file == "" {
 		return os.Getenv(envToken), nil
 	}
-	return readSecret(source, file)
+	return ReadSecret(source, file)
 }
 
-// readSecret reads the secret of a token from a file; source is the flag or variable that named the
+// ReadSecret reads the secret of a token from a file; source is the flag or variable that named the
 // file.
-func readSecret(source, file string) (string, error) {
+func ReadSecret(source, file string) (string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", source, err)

@@ -71,7 +71,7 @@ func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
 	}
 	token := os.Getenv(envConsulToken)
 	if file := os.Getenv(envConsulTokenFile); file != "" {
-		if token, err = readSecret(envConsulTokenFile, file); err != nil {
+		if token, err = ReadSecret(envConsulTokenFile, file); err != nil {
 			return nil, usage(cmd, "%w", err)
 		}
 	}

@@ -1,0 +1,81 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/convert"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// hosts serves the routes that host agents call.
+type hosts struct {
+	registry   *service.Registry
+	datacenter string
+}
+
+func (h hosts) routes() []api.Route {
+	return []api.Route{
+		{Method: http.MethodPut, Pattern: "/hosts/{name}", Serve: h.renew, Permission: service.OnNamed(acl.Hosts, acl.Write)},
+		{Method: http.MethodPost, Pattern: "/hosts/{name}/changes", Serve: h.change, Permission: service.OnEach(acl.Write, acl.Hosts, acl.Services)},
+	}
+}
+
+func (h hosts) renew(r *api.Request) error {
+	var in wire.HostRenewal
+	name, err := hostInPath(r)
+	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
+		return err
+	}
+	state, err := h.registry.RenewHost(r.Context(), r.Caller(), name, in)
+	state.Datacenter = h.datacenter
+	return respond(r, state, err)
+}
+
+func hostInPath(r *api.Request) (string, error) {
+	name, err := r.Param("name")
+	if err != nil {
+		return "", service.BadRequest("malformed host name: %v", err)
+	}
+	return name, nil
+}
+
+var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * service.MaxRegistrationBody, Elements: service.ListLimit("tags")}
+
+func (h hosts) change(r *api.Request) error {
+	var in wire.HostChange
+	name, err := hostInPath(r)
+	if err := cmp.Or(err, readBody(r, hostChangeLimits, &in)); err != nil {
+		return err
+	}
+	change := service.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck}
+	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) + min(len(in.RemoveCheck), 1); {
+	case given != 1:
+		return service.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")
+	case in.Instance != nil:
+		change.Instance = new(record.Service)
+		if err = decodeRecord(in.Instance, change.Instance); err == nil {
+			change.Instance.Extra, err = convert.ParseExtra(change.Instance.Extra)
+		}
+	case in.Check != nil:
+		change.Check = new(record.Check)
+		err = decodeRecord(in.Check, change.Check)
+	}
+	if err != nil {
+		return service.BadRequest("malformed record: %.200v", err)
+	}
+	return respond(r, struct{}{}, h.registry.ChangeHost(r.Context(), r.Caller(), name, change))
+}
+
+// decodeRecord ignores unknown fields, because an agent may be newer than the servers.
+func decodeRecord(b []byte, m proto.Message) error {
+	return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, m)
+}

@@ -1,0 +1,261 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// The operations in this file are those of a server for host agents. docs/host-agent.md has the
+// contract.
+
+const (
+	// HostTTL is the duration of a host's lease, in cluster time.
+	HostTTL = 12 * time.Second
+	// MaxHostRecords bounds the instances of a host agent, and the checks of its node.
+	MaxHostRecords = 1024
+)
+
+func onHost(name string) Permission { return OnNamed(acl.Hosts, acl.Write).For([]byte(name)) }
+
+// actForHost requires write access to a host. That permission replaces those for each command, so
+// the operation must change only records of this host.
+func (c *Caller) actForHost(name string) error {
+	c.forHost = true
+	return c.require(onHost(name))
+}
+
+// RenewHost registers the node of a host agent and renews its lease. It takes over a node of that
+// name unless that is a server or another living host. It needs write access to the host. Error:
+// host_conflict.
+func (r *Registry) RenewHost(ctx context.Context, c *Caller, name string, in wire.HostRenewal) (wire.HostState, error) {
+	if err := c.actForHost(name); err != nil {
+		return wire.HostState{}, err
+	}
+	// Most renewals find nothing changed, so this node's own state is tried first.
+	if state, err := r.newest(ctx); err == nil && in.Version != 0 {
+		n, err := hostNode(state, name, in.ID)
+		if err == nil && state.Version(registry.Scope{NodeID: n.Id}).Index == in.Version && alive(state, n) {
+			if renewed, err := c.renewLease(ctx, state, n); renewed || err != nil {
+				c.unaudited = c.unaudited || renewed // thousands of idle hosts would fill the audit log
+				return wire.HostState{Alive: true, Version: in.Version}, err
+			}
+		}
+	}
+	if err := r.edit(ctx, c, func(e *edit) error { return e.claimHost(name, in) }); err != nil {
+		return wire.HostState{}, err
+	}
+	state, err := r.linearizable(ctx, c)
+	if err != nil {
+		return wire.HostState{}, err
+	}
+	n, err := hostNode(state, name, in.ID)
+	if err != nil {
+		return wire.HostState{}, err
+	}
+	out := wire.HostState{Version: state.Version(registry.Scope{NodeID: n.Id}).Index}
+	if alive(state, n) || in.Revive {
+		out.Alive, err = c.renewLease(ctx, state, n)
+	}
+	out.Records = hostRecords(state, n.Id)
+	return out, err
+}
+
+func hostConflict(format string, args ...any) error { return Errorf("host_conflict", format, args...) }
+
+// hostNode returns the node that the agent with an id has registered.
+func hostNode(state *registry.State, name, id string) (*record.Node, error) {
+	n := state.NodeNamed(name)
+	if n == nil || n.Uuid != id || !keys.SameName(n.Name, name) || state.HostLease(n.Id) == nil {
+		return nil, hostConflict("host %q is not registered with the id %.40q: renew its lease first", name, id)
+	}
+	return n, nil
+}
+
+func alive(state *registry.State, n *record.Node) bool {
+	return state.HostLease(n.GetId()).GetStatus() == record.Status_PASSING
+}
+
+// renewLease reports false if the node or the status of its lease has changed since state.
+func (c *Caller) renewLease(ctx context.Context, state *registry.State, n *record.Node) (bool, error) {
+	c.IdempotencyKey = "" // a request may have two entries
+	res, err := c.apply(ctx, command.Type_TYPE_BATCH, &command.Batch{
+		Expect: []*command.Expect{
+			{Node: n.Id, ModifyIndex: n.ModifyIndex},
+			{Node: n.Id, Check: registry.SerfHealth, ModifyIndex: state.HostLease(n.Id).ModifyIndex},
+		},
+		Parts: []*command.Part{{CheckUpdate: &command.CheckUpdate{
+			Node: n.Id, Id: registry.SerfHealth, Status: record.Status_PASSING, Output: registry.AgentAlive,
+		}}},
+		UseReserve: true,
+	})
+	if res.GetCode() == command.Result_CAS_CONFLICT {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// claimHost writes the record of a host and the definition of its lease.
+func (e *edit) claimHost(name string, in wire.HostRenewal) error {
+	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
+		return BadRequest("a host needs an address, and a UUID in lower case as its id")
+	}
+	have := e.node(name).now
+	switch other := e.state.NodeNamed(in.ID); {
+	case have.IsAgent(), record.NamesShared(name), have != nil && !keys.SameName(have.Name, name):
+		return hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
+	case other != nil && other.Id != have.GetId():
+		return hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
+	case have != nil && alive(e.state, have) && (have.Uuid != in.ID || have.Address != in.Address):
+		return hostConflict("a living host at %s has the name %q: stop its agent, or choose another name with --node-name", have.Address, name)
+	}
+	n := e.setNode(&record.Node{Name: name, Address: in.Address, Uuid: in.ID, Meta: record.PairsOf(in.Meta)})
+	check := &record.Check{
+		Id: registry.SerfHealth, Name: registry.SerfHealthName, Kind: record.Check_TTL, NodeScoped: true,
+		Ttl: int64(HostTTL), DeregisterAfter: int64(in.RemoveAfter), Status: record.Status_PASSING,
+	}
+	if e.state.CountOn(n.Id) > 0 { // their statuses may be out of date
+		check.Status = record.Status_CRITICAL
+	}
+	lease := e.nodeCheck(n.Id, check.Id)
+	copyState(check, lease.was)
+	lease.now = check
+	return nil
+}
+
+// hostRecords lists a bounded number of records. An agent removes those that it does not have, and
+// then gets further ones.
+func hostRecords(state *registry.State, node string) *wire.HostRecords {
+	all := &wire.HostRecords{Instances: map[string]string{}, Checks: map[string]string{}}
+	for in := range state.InstancesOn(node) {
+		if all.Instances[registry.ServiceID(in.Service)] = registry.InstanceFingerprint(in.Service); len(all.Instances) > MaxHostRecords {
+			break
+		}
+	}
+	for _, check := range state.NodeChecks(node) {
+		if check.Id == registry.SerfHealth {
+			continue
+		}
+		if all.Checks[check.Id] = registry.CheckFingerprint(check); len(all.Checks) > MaxHostRecords {
+			break
+		}
+	}
+	return all
+}
+
+// HostChange is one change of a host's records. One field besides ID is set. All ids are
+// node-local, and all checks are passive.
+type HostChange struct {
+	// ID is that of RenewHost.
+	ID                          string
+	Instance                    *record.Service
+	Check                       *record.Check
+	RemoveInstance, RemoveCheck string
+}
+
+// ChangeHost applies a change of a host agent. A new definition of an instance needs write access
+// to its service. New results of its checks, and all other changes, need write access to the host.
+// So a host cannot pose as a service for which it has no token. Error: host_conflict.
+func (r *Registry) ChangeHost(ctx context.Context, c *Caller, name string, in HostChange) error {
+	checks := in.Instance.GetChecks()
+	if in.Check != nil {
+		checks = []*record.Check{in.Check}
+	}
+	for _, check := range checks {
+		if check.Kind != record.Check_PASSIVE {
+			return BadRequest("check %.100q of a host is not passive", check.Id)
+		}
+		check.NodeScoped, check.Output = true, command.CutOutput(check.Output)
+	}
+	if id := in.Check.GetId() + in.RemoveCheck; id == registry.SerfHealth || id == registry.NodeExists {
+		return BadRequest("the check id %s is reserved: choose another", id)
+	}
+	forService := in.Instance != nil && c.Allows(onService(in.Instance.Name, acl.Write))
+	var err error
+	if forService {
+		err = c.require(onService(in.Instance.Name, acl.Write))
+	} else {
+		err = c.actForHost(name)
+	}
+	if err != nil {
+		return err
+	}
+	return r.edit(ctx, c, func(e *edit) error {
+		n, err := hostNode(e.state, name, in.ID)
+		switch {
+		case err != nil:
+			return err
+		case in.Instance != nil:
+			return e.setHostInstance(n, in.Instance)
+		case in.Check != nil:
+			check, old := in.Check.Definition(), e.nodeCheck(n.Id, in.Check.Id)
+			copyIndexes(check, old.was)
+			check.Output, old.now = in.Check.Output, check
+			e.useReserve = registry.IsMaintenance(check)
+		case in.RemoveInstance != "":
+			e.instance(n.Id, in.RemoveInstance).now = nil
+		default:
+			e.nodeCheck(n.Id, in.RemoveCheck).now = nil
+		}
+		return nil
+	})
+}
+
+func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
+	s := proto.CloneOf(&record.Service{
+		Name: in.Name, Id: in.Id, Node: n.Id, Address: in.Address, Port: in.Port, Tags: in.Tags, Meta: in.Meta, Weights: in.Weights,
+		Extra: in.Extra, Checks: in.Checks, DependsOnNode: true, InheritsAddress: in.InheritsAddress || in.Address == "",
+	})
+	if s.InheritsAddress {
+		s.Address = n.Address
+	}
+	old, err := e.replaced(s)
+	if err != nil {
+		return err
+	}
+	if e.c.forHost && !sameDefinition(old.now, s) {
+		return e.c.check(onService(s.Name, acl.Write))
+	}
+	for _, check := range s.Checks {
+		if registry.LocalCheck(old.now, check.Id) == nil {
+			e.freeCheckID(old, check)
+		}
+		check.CreateIndex, check.ModifyIndex = 0, 0
+		copyIndexes(check, old.was.GetChecks()...)
+	}
+	e.useReserve = slices.ContainsFunc(s.Checks, registry.IsMaintenance)
+	e.setInstance(old, s)
+	return nil
+}
+
+// sameDefinition reports whether s differs from a stored instance only in the results of checks.
+func sameDefinition(stored, s *record.Service) bool {
+	if stored == nil {
+		return false
+	}
+	a, b := stored.Definition(), s.Definition()
+	a.Id, a.LocalId = registry.ServiceID(a), ""
+	for _, check := range slices.Concat(a.Checks, b.Checks) {
+		check.Status = 0
+	}
+	return proto.Equal(a, b)
+}
+
+// Hosts returns the nodes of host agents, and whether each is alive.
+func (v *Catalog) Hosts(yield func(n *record.Node, alive bool) bool) {
+	for n := range v.state.Nodes() {
+		if v.state.HostLease(n.Id) != nil && !yield(n, alive(v.state, n)) {
+			return
+		}
+	}
+}

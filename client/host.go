@@ -1,0 +1,35 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// WithToken returns a client with another token, and the same settings, connections and current
+// address.
+func (c *Client) WithToken(secret string) *Client {
+	other := *c
+	other.token = secret
+	return &other
+}
+
+// Access returns the rules that apply to the client's requests, with or without a token. A cluster
+// without tokens responds with the rules of the policy management.
+func (c *Client) Access(ctx context.Context) (wire.Access, error) {
+	return fetch[wire.Access](ctx, c, getRequest("/acl/rules"))
+}
+
+// RenewHost registers a host and renews its lease. It is for the host agent, and needs write access
+// to the host. Error: ErrHostConflict.
+func (c *Client) RenewHost(ctx context.Context, name string, in wire.HostRenewal) (wire.HostState, error) {
+	return fetch[wire.HostState](ctx, c, &request{method: http.MethodPut, path: "/hosts/" + url.PathEscape(name), document: in, harmless: true})
+}
+
+// ChangeHost writes or removes a record of a host. It is for the host agent. Error:
+// ErrHostConflict.
+func (c *Client) ChangeHost(ctx context.Context, name string, in wire.HostChange) error {
+	return c.call(ctx, &request{method: http.MethodPost, path: "/hosts/" + url.PathEscape(name) + "/changes", document: in, harmless: true}, nil)
+}

@@ -1,0 +1,55 @@
+package wire
+
+import "encoding/json"
+
+// The bodies in this file are those between a host agent and the servers.
+
+// HostRenewal is the body of PUT /hosts/{name}, which registers a host and renews its lease.
+type HostRenewal struct {
+	// ID is the UUID of the host's node.
+	ID      string            `json:"id"`
+	Address string            `json:"address"`
+	Meta    map[string]string `json:"meta,omitempty"`
+	// RemoveAfter is how long the host stays in the catalog without a lease; 0 = for ever.
+	RemoveAfter Duration `json:"remove_after,omitzero"`
+	// Version is that of the last response; 0 if the other fields have changed since.
+	Version uint64 `json:"version,omitzero"`
+	// Revive renews a lease that has expired. The agent first brings its records up to date.
+	Revive bool `json:"revive,omitzero"`
+}
+
+// HostState is the response to a HostRenewal.
+type HostState struct {
+	// Alive is false if the lease has expired and was not renewed.
+	Alive      bool   `json:"alive"`
+	Datacenter string `json:"datacenter"`
+	// Version changes with the records of the host.
+	Version uint64 `json:"version"`
+	// Records is nil if the request has the same version.
+	Records *HostRecords `json:"records,omitzero"`
+}
+
+// HostRecords has a fingerprint of each instance of a host and of each check of its node, by id.
+type HostRecords struct {
+	Instances map[string]string `json:"instances"`
+	Checks    map[string]string `json:"checks"`
+}
+
+// HostChange is the body of POST /hosts/{name}/changes. It has ID and one other field.
+type HostChange struct {
+	// ID is that of the HostRenewal.
+	ID string `json:"id"`
+	// Instance and Check are stored records in protobuf's JSON form. Their checks are passive.
+	Instance       json.RawMessage `json:"instance,omitzero"`
+	Check          json.RawMessage `json:"check,omitzero"`
+	RemoveInstance string          `json:"remove_instance,omitzero"`
+	RemoveCheck    string          `json:"remove_check,omitzero"`
+}
+
+// Access is the response to GET /acl/rules.
+type Access struct {
+	// Token is the id of the request's token; "" = it has none, or the cluster needs none.
+	Token string `json:"token,omitzero"`
+	// Rules are those of all policies that apply to the request.
+	Rules []Rules `json:"rules"`
+}

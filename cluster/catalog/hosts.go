@@ -1,0 +1,27 @@
+package catalog
+
+import (
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// removeHost removes a host with its instances and checks, unless its lease is renewed first. If
+// they are too many for one entry, it removes some and keeps the host for the next run.
+func removeHost(v view, node string, lease *record.Check) proposal {
+	var parts []*command.Part
+	for in := range v.InstancesOn(node) {
+		parts = append(parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: in.Name, Id: in.Id}})
+	}
+	for _, c := range v.NodeChecks(node) {
+		if c.Id != lease.Id {
+			parts = append(parts, &command.Part{CheckDelete: &command.CheckDelete{Node: node, Id: c.Id}})
+		}
+	}
+	last := []*command.Part{{CheckDelete: &command.CheckDelete{Node: node, Id: lease.Id}}, {NodeDelete: &command.NodeDelete{Id: node}}}
+	if room := command.MaxParts - len(last); len(parts) > room {
+		parts, last = parts[:room], nil
+	}
+	return proposal{command.Type_TYPE_BATCH, &command.Batch{
+		Expect: []*command.Expect{{Node: node, Check: lease.Id, ModifyIndex: lease.ModifyIndex}}, Parts: append(parts, last...),
+	}}
+}

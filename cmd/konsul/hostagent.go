@@ -1,0 +1,210 @@
+//go:build !windows
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
+)
+
+// hostStopTimeout bounds the wait for open requests when a host agent stops.
+const hostStopTimeout = 5 * time.Second
+
+// hostFlags are the options of `konsul host-agent`.
+type hostFlags struct {
+	hostagent.Config
+	secure                      cli.Secure
+	log                         config.Log
+	httpAddr, configDir         string
+	tokenFile, defaultTokenFile string
+	scripts                     bool
+}
+
+func hostAgentCommand(p program, notify func()) *cobra.Command {
+	var f hostFlags
+	cmd := &cobra.Command{
+		Use:   "host-agent --servers ADDR,... [flags]",
+		Short: "Run the agent of a host, for programs that expect Consul on localhost",
+		Long: "Run the agent of a host. Programs register their services with it, and it runs their checks.\n" +
+			"It forwards all other requests and DNS queries to the servers, and stores no other data.\n\n" +
+			"SIGHUP reloads the definition files and the token files. docs/host-agent.md has the details.",
+		Example: "  konsul host-agent --servers 10.0.0.1,10.0.0.2,10.0.0.3\n" +
+			"  konsul host-agent --servers k1,k2,k3 --cacert ca.pem --token-file host.token --config-dir /etc/consul.d",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			notify()
+			return failed(f.run(cmd.Context(), p))
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringSliceVar(&f.Servers.Addresses, "servers", nil, "API addresses of the servers: host, host:port or a URL")
+	flags.StringVar(&f.Name, "node-name", "", "name of this host in the catalog (default: the host name)")
+	flags.StringVar(&f.Address, "advertise-addr", "", "address of this host in the catalog (default: the one from which it reaches the servers)")
+	flags.StringToStringVar(&f.Meta, "node-meta", nil, "metadata of this host, as KEY=VALUE,...")
+	flags.StringVar(&f.DataDir, "data-dir", "", "directory for the registrations and their tokens (default: ./host-NAME)")
+	flags.StringVar(&f.configDir, "config-dir", "", "directory with Consul's service definitions, in JSON or HCL")
+	flags.BoolVar(&f.scripts, "enable-local-script-checks", false, "run the script checks of the definition files")
+	flags.DurationVar(&f.RemoveAfter, "remove-after", 72*time.Hour, "time after which the servers remove this host if it is down; 0 = never")
+	flags.StringVar(&f.httpAddr, "http-addr", "127.0.0.1:8500", "address of the API for programs")
+	flags.StringSliceVar(&f.API.AllowedHosts, "http-allowed-hosts", nil, "further host names that requests may use")
+	flags.StringVar(&f.DNS.Addr, "dns-addr", "127.0.0.1:8600", "address for DNS queries; empty = no DNS")
+	flags.StringVar(&f.tokenFile, "token-file", "", "file with the agent's token, which needs hosts: {NAME: write}")
+	flags.StringVar(&f.defaultTokenFile, "default-token-file", "", "file with the token for requests that have none")
+	f.secure.Register(flags)
+	flags.StringVar(&f.log.Level, "log-level", "info", "trace, debug, info, warn or error")
+	flags.StringVar(&f.log.Format, "log-format", "text", "text or json")
+	flags.SortFlags = false
+	return cmd
+}
+
+func (f *hostFlags) run(ctx context.Context, p program) error {
+	f.Logger = newLogger(f.log, p.stderr)
+	settings, err := f.settings()
+	if err := cmp.Or(f.complete(), err); err != nil {
+		return &cli.ExitError{Code: exitUsage, Err: err}
+	}
+	if f.Address == "" {
+		if f.Address, err = addressTowards(f.Servers); err != nil {
+			return fmt.Errorf("finding the address of this host: %w: set --advertise-addr", err)
+		}
+	}
+	if f.HTTP, err = net.Listen("tcp", f.httpAddr); err != nil {
+		return fmt.Errorf("listening for the API: %w: choose another address with --http-addr", err)
+	}
+	limitHeap(f.Logger)
+	f.Metrics = prometheus.NewRegistry()
+	f.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	f.Version, f.Revision, f.API.MaxConnections = programVersion(), revision(), min(maxConnections(), defaultConnections)
+	defaults := config.Default().DNS
+	f.DNS.MaxUDPSize, f.DNS.MaxPublicUDPSize = defaults.MaxUDPSize, defaults.MaxPublicUDPSize
+	agent, err := hostagent.Start(f.Config, settings)
+	if err != nil {
+		return err
+	}
+	f.Logger.Info("serving", "http", f.HTTP.Addr(), "dns", f.DNS.Addr, "data_dir", f.DataDir)
+	if p.started != nil {
+		p.started(f.HTTP.Addr().String())
+	}
+	err = f.wait(ctx, agent, p.signals)
+	ctx, cancel := context.WithTimeout(context.Background(), hostStopTimeout)
+	defer cancel()
+	return errors.Join(err, agent.Close(ctx))
+}
+
+// wait handles signals until the agent must stop.
+func (f *hostFlags) wait(ctx context.Context, agent *hostagent.Agent, signals <-chan os.Signal) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-agent.Failed():
+			return err
+		case sig := <-signals:
+			if sig != syscall.SIGHUP {
+				f.Logger.Info("stopping", "signal", sig.String())
+				return nil
+			}
+		}
+		settings, err := f.settings()
+		if err == nil {
+			err = agent.Reload(settings)
+		}
+		if err != nil {
+			f.Logger.Error("reloading failed; the previous definitions and tokens stay", "error", err)
+		} else {
+			f.Logger.Info("reloaded", "services", len(settings.Definitions.Instances))
+		}
+	}
+}
+
+// complete checks the flags and fills in the defaults that need no network.
+func (f *hostFlags) complete() (err error) {
+	switch {
+	case len(f.Servers.Addresses) == 0:
+		return errors.New("--servers is missing: name the API addresses of the servers")
+	case f.RemoveAfter < 0:
+		return errors.New("--remove-after is negative")
+	case hclog.LevelFromString(f.log.Level) == hclog.NoLevel, f.log.Format != "text" && f.log.Format != "json":
+		return errors.New("--log-level or --log-format is unknown: see --help")
+	case net.ParseIP(f.Address).IsUnspecified():
+		return errors.New("--advertise-addr must be an address that other hosts can reach")
+	}
+	if f.Servers.TLS, err = f.secure.Config(); err != nil {
+		return err
+	}
+	if _, err := client.New(f.Servers); err != nil {
+		return fmt.Errorf("--servers: %w", err)
+	}
+	// The agents of a fleet have the same list, and each begins with its first server.
+	rand.Shuffle(len(f.Servers.Addresses), func(i, j int) {
+		f.Servers.Addresses[i], f.Servers.Addresses[j] = f.Servers.Addresses[j], f.Servers.Addresses[i]
+	})
+	if f.Name == "" {
+		if f.Name, err = os.Hostname(); err != nil {
+			return fmt.Errorf("reading the host name: %w: set --node-name", err)
+		}
+	}
+	f.DataDir = cmp.Or(f.DataDir, "host-"+url.PathEscape(strings.ToLower(f.Name)))
+	return nil
+}
+
+// settings reads the token files and the definition files.
+func (f *hostFlags) settings() (s hostagent.Settings, err error) {
+	if f.tokenFile != "" {
+		if s.Tokens.Agent, err = cli.ReadSecret("--token-file", f.tokenFile); err != nil {
+			return s, err
+		}
+	}
+	if f.defaultTokenFile != "" {
+		if s.Tokens.Default, err = cli.ReadSecret("--default-token-file", f.defaultTokenFile); err != nil {
+			return s, err
+		}
+	}
+	if s.Definitions = new(consul.Definitions); f.configDir == "" {
+		return s, nil
+	}
+	if s.Definitions, err = consul.LoadDefinitions(f.configDir, f.scripts); err != nil {
+		return s, err
+	}
+	if ignored := s.Definitions.Ignored; len(ignored) > 0 {
+		f.Logger.Warn("these keys of the definition files have no effect", "keys", strings.Join(slices.Compact(ignored), ", "))
+	}
+	return s, nil
+}
+
+// addressTowards returns the address from which this machine reaches a server. It sends nothing.
+func addressTowards(servers client.Config) (string, error) {
+	c, err := client.New(servers)
+	if err != nil {
+		return "", err
+	}
+	for _, address := range slices.Sorted(slices.Values(c.Addresses())) {
+		u, _ := url.Parse(address) // the client has parsed it
+		var conn net.Conn
+		if conn, err = net.DialTimeout("udp", net.JoinHostPort(u.Hostname(), client.DefaultPort), 5*time.Second); err == nil {
+			return conn.LocalAddr().(*net.UDPAddr).IP.String(), conn.Close()
+		}
+	}
+	return "", err
+}

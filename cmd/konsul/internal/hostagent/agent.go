@@ -1,0 +1,267 @@
+// Package hostagent runs the agent of one host. The agent owns the host's registrations, runs their
+// checks, and copies the results to the catalog of the servers. docs/host-agent.md has the contract
+// and DESIGN.md the reasons.
+package hostagent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/api/dns"
+	"github.com/neogan74/konsul/api/forward"
+	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cluster/checks"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// Config configures an agent.
+type Config struct {
+	// Name, Address and Meta describe the host's node in the catalog.
+	Name, Address string
+	Meta          map[string]string
+	// RemoveAfter is how long the host stays in the catalog after its lease has expired; 0 = for
+	// ever.
+	RemoveAfter time.Duration
+	DataDir     string
+	// Servers has the addresses of the servers and the TLS settings. The agent sets the timeouts.
+	Servers client.Config
+	// HTTP is the listener for programs. The agent closes it. API has its limits.
+	HTTP net.Listener
+	API  api.Config
+	// DNS has the address and the sizes for dns.StartForwarder. Without an address there is no DNS.
+	DNS dns.Config
+
+	Version, Revision string
+	Logger            hclog.Logger
+	Metrics           *prometheus.Registry
+}
+
+// Settings can change while the agent runs.
+type Settings struct {
+	Tokens      Tokens
+	Definitions *consul.Definitions
+}
+
+// Tokens has secrets; "" = none.
+type Tokens struct {
+	// Agent needs write access to the host. Default is for requests without a token.
+	Agent, Default string
+}
+
+const (
+	// serverTimeout bounds one request of the agent itself to one server, and the retries after it.
+	serverTimeout = 3 * time.Second
+	// settlePause lets a burst of changes finish before all checks are visited again.
+	settlePause = 50 * time.Millisecond
+)
+
+// Agent runs from Start to Close.
+type Agent struct {
+	store      *store
+	servers    *client.Client
+	tokens     atomic.Pointer[Tokens]
+	identities identities
+	syncer     *syncer
+	runner     *checks.Runner
+	api        *api.Server
+	http       *http.Server
+	dns        *dns.Server
+	log        hclog.Logger
+
+	failed chan error
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+}
+
+// Start loads the data directory and serves. It needs no server, but waits up to two seconds for
+// one, so that the first requests find the host in the catalog.
+func Start(cfg Config, settings Settings) (_ *Agent, err error) {
+	a := &Agent{log: cfg.Logger, failed: make(chan error, 2)}
+	a.identities.known = map[[32]byte]identity{}
+	node := &record.Node{Id: cfg.Name, Name: cfg.Name, Address: cfg.Address, Meta: record.PairsOf(cfg.Meta), CreateIndex: 1, ModifyIndex: 1}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, cfg.HTTP.Close(), a.Close(context.Background()))
+		}
+	}()
+	if err := command.Validate(command.Type_TYPE_NODE_SET, node); err != nil {
+		return nil, fmt.Errorf("the name, address or metadata of the host: %w", err)
+	}
+	cfg.Servers.Timeout, cfg.Servers.RetryTimeout = serverTimeout, serverTimeout
+	if a.servers, err = client.New(cfg.Servers); err != nil {
+		return nil, err
+	}
+	if a.store, err = openStore(cfg.DataDir, node); err != nil {
+		return nil, fmt.Errorf("opening the data directory (--data-dir): %w", err)
+	}
+	if err := a.Reload(settings); err != nil {
+		return nil, err
+	}
+	a.syncer = &syncer{
+		store: a.store, servers: a.servers, tokens: &a.tokens, log: a.log, refused: map[ref]copied{}, ended: make(chan struct{}),
+		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
+	}
+	if a.runner, err = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics); err != nil {
+		return nil, err
+	}
+	if cfg.DNS.Addr != "" {
+		cfg.DNS.Logger, cfg.DNS.Registerer = a.log.Named("dns"), cfg.Metrics
+		if a.dns, err = dns.StartForwarder(cfg.DNS, a.resolve); err != nil {
+			return nil, fmt.Errorf("listening on %s for DNS: %w: choose another address with --dns-addr, or an empty one for no DNS", cfg.DNS.Addr, err)
+		}
+	}
+	a.registerMetrics(cfg.Metrics)
+	var ctx context.Context
+	ctx, a.cancel = context.WithCancel(context.Background())
+	a.wg.Go(func() { a.runChecks(ctx) })
+	a.wg.Go(func() {
+		if err := a.syncer.run(ctx); err != nil {
+			a.failed <- err
+		}
+	})
+	a.syncer.flush(ctx)
+	a.serve(cfg)
+	return a, nil
+}
+
+// serve serves /v1/agent from the store, and forwards all other requests.
+func (a *Agent) serve(cfg Config) {
+	svc := service.ForHost(service.Config{Logger: a.log}, cfg.Name, a)
+	others := forward.Route(forward.Config{Client: a.servers, HostID: a.store.node.Uuid, DefaultToken: func() string { return a.tokens.Load().Default }})
+	v1 := consul.HostSurface(svc, consul.Config{Version: cfg.Version, Revision: cfg.Revision, DNSDomain: "consul", Gatherer: cfg.Metrics},
+		func() string { return *a.store.file.datacenter.Load() })
+	root := native.HostSurface()
+	v1.Fallback, root.Fallback = &others, &others
+	// All callers have the same address, so they need no shares.
+	cfg.API.MaxMemory, cfg.API.ClientShare, cfg.API.Registerer = 16<<20, 100, cfg.Metrics
+	a.api = api.New(cfg.API, svc, root, v1)
+	a.http = a.api.HTTPServer()
+	listener := a.api.Limit(cfg.HTTP)
+	a.wg.Go(func() {
+		if err := a.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			a.failed <- fmt.Errorf("serving the API: %w", err)
+		}
+	})
+}
+
+func (a *Agent) resolve(ctx context.Context, query []byte, udpSize int) ([]byte, error) {
+	tokens := a.tokens.Load()
+	return a.servers.WithToken(cmp.Or(tokens.Default, tokens.Agent)).ExchangeDNS(ctx, query, udpSize)
+}
+
+func (a *Agent) registerMetrics(reg prometheus.Registerer) {
+	gauge := func(name, help string, value func(refused int, err error) int) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(value(a.syncer.status())) })
+	}
+	reg.MustRegister(
+		gauge("konsul_host_refused_records", "Instances and checks of this host that the servers refuse.", func(refused int, _ error) int { return refused }),
+		gauge("konsul_host_connected", "1 if the last request of this host agent to the servers has succeeded.", func(_ int, err error) int {
+			if err != nil {
+				return 0
+			}
+			return 1
+		}))
+}
+
+// runChecks keeps the runner and the timers of checks in step with the store.
+func (a *Agent) runChecks(ctx context.Context) {
+	var assigned *registry.State
+	for ctx.Err() == nil {
+		state := a.store.state.Load()
+		if state != assigned {
+			a.runner.Assign(state)
+			assigned = state
+		}
+		next, err := a.store.expire(time.Now())
+		if err != nil {
+			a.log.Error("saving the state of the host failed; retrying", "error", err)
+		}
+		_ = sleep.For(ctx, settlePause)
+		waitForChange(ctx, state, next)
+	}
+}
+
+// Reload applies new settings. After an error the old ones stay.
+func (a *Agent) Reload(settings Settings) error {
+	if err := a.store.define(settings.Definitions); err != nil {
+		return fmt.Errorf("storing the definitions: %w", err)
+	}
+	a.tokens.Store(&settings.Tokens)
+	return nil
+}
+
+// Failed returns a channel that gets an error if the agent cannot continue.
+func (a *Agent) Failed() <-chan error { return a.failed }
+
+// Close waits for open requests until ctx ends, and stops the agent. The lease of the host stays
+// until it expires, so a restart does not disturb services and sessions.
+func (a *Agent) Close(ctx context.Context) (err error) {
+	if a.http != nil {
+		a.api.Drain()
+		if a.http.Shutdown(ctx) != nil {
+			err = a.http.Close()
+		}
+	}
+	if a.dns != nil {
+		err = errors.Join(err, a.dns.Close(ctx))
+	}
+	if a.cancel != nil {
+		a.cancel()
+	}
+	a.wg.Wait()
+	if a.runner != nil {
+		a.runner.Close()
+	}
+	if a.store != nil {
+		a.servers.CloseIdleConnections()
+		err = errors.Join(err, a.store.close())
+	}
+	return err
+}
+
+// State implements service.HostStore.
+func (a *Agent) State() *registry.State { return a.store.state.Load() }
+
+// Apply implements service.HostStore.
+func (a *Agent) Apply(ctx context.Context, m proto.Message, secret string) (*command.Result, error) {
+	res, urgent := &command.Result{Succeeded: true}, true
+	var err error
+	if u, ok := m.(*command.CheckUpdate); ok {
+		res.Code, urgent = a.store.update(u)
+	} else if res.Code, err = a.store.apply(m.(*command.Batch), secret); err != nil {
+		return nil, err
+	}
+	if res.Index = a.State().Index(); urgent {
+		a.syncer.flush(ctx)
+	}
+	return res, nil
+}
+
+// results implements checks.Host.
+type results struct{ store *store }
+
+func (r results) NodeID() string { return r.store.node.Id }
+
+func (r results) Apply(_ context.Context, _ command.Type, m proto.Message, _ string) (*command.Result, error) {
+	code, _ := r.store.update(m.(*command.CheckUpdate))
+	return &command.Result{Code: code}, nil
+}

@@ -1,0 +1,104 @@
+package hostagent
+
+import (
+	"time"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// saveAfter is how long a new status may be missing in the file. A flapping check would otherwise
+// write it all the time.
+const saveAfter = 5 * time.Second
+
+// update stores the result of a check and renews its TTL. It reports whether the catalog needs the
+// result at once.
+func (s *store) update(u *command.CheckUpdate) (code command.Result_Code, urgent bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	state := s.state.Load()
+	check := state.NodeCheck(u.Node, u.Id)
+	if u.Service != "" {
+		check = registry.CheckWithID(state.Instance(u.Service, u.Instance).Service, u.Id)
+	}
+	if check == nil || u.CreateIndex != 0 && u.CreateIndex != check.CreateIndex {
+		return command.Result_CHECK_NOT_FOUND, false
+	}
+	if check.Status != record.Status_CRITICAL {
+		s.since[period{u.Instance, u.Id, check.ModifyIndex}] = time.Now()
+	}
+	if check.Status != u.Status || check.Output != u.Output {
+		s.setResult(u, check)
+	}
+	return command.Result_OK, check.Status != u.Status
+}
+
+// setResult replaces the result of a check. The caller holds mu.
+func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
+	c := &change{Draft: s.state.Load().Next(), node: s.node}
+	c.setResult(u)
+	s.publish(c.Draft)
+	if old.Status != u.Status && s.unsaved.IsZero() {
+		s.unsaved = time.Now()
+	}
+}
+
+// expire makes TTL checks critical, deregisters instances that have been critical for too long, and
+// saves new statuses. It returns when it must run again, unless the state changes before.
+func (s *store) expire(now time.Time) (next time.Time, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next, still := now.Add(time.Hour), map[period]time.Time{}
+	due := func(at time.Time) bool {
+		if at.After(now) && at.Before(next) {
+			next = at
+		}
+		return !at.After(now)
+	}
+	var overdue []ref
+	s.eachCheck(s.state.Load(), func(u *command.CheckUpdate, c *record.Check) {
+		key := period{u.Instance, u.Id, c.ModifyIndex}
+		since, known := s.since[key]
+		if !known {
+			since = now
+		}
+		still[key] = since
+		switch critical := c.Status == record.Status_CRITICAL; {
+		case !critical && c.Ttl > 0 && due(since.Add(time.Duration(c.Ttl))):
+			u.Status, u.Output = record.Status_CRITICAL, "TTL expired"
+			s.setResult(u, c)
+		case critical && c.DeregisterAfter > 0 && u.Instance != "" && due(since.Add(time.Duration(c.DeregisterAfter))):
+			overdue = append(overdue, ref{id: u.Instance})
+		}
+	})
+	s.since = still
+	if len(overdue) > 0 || !s.unsaved.IsZero() && due(s.unsaved.Add(saveAfter)) {
+		if err = s.removeAndSave(overdue); err != nil {
+			due(now.Add(saveAfter))
+		}
+	}
+	return next, err
+}
+
+// removeAndSave removes records, and writes the file. The caller holds mu.
+func (s *store) removeAndSave(all []ref) error {
+	return s.register(func(c *change) error {
+		for _, of := range all {
+			c.remove(of)
+		}
+		return nil
+	})
+}
+
+// eachCheck visits the checks of a state, each with an update that names it.
+func (s *store) eachCheck(state *registry.State, visit func(*command.CheckUpdate, *record.Check)) {
+	for in := range state.InstancesOn(s.node.Id) {
+		for _, c := range in.Checks {
+			visit(&command.CheckUpdate{Service: in.Name, Instance: in.Id, Id: c.Id}, c)
+		}
+	}
+	for _, c := range state.NodeChecks(s.node.Id) {
+		visit(&command.CheckUpdate{Node: s.node.Id, Id: c.Id}, c)
+	}
+}

@@ -1,0 +1,150 @@
+package hostagent
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+const (
+	fileFormat = 1
+	// maxDefinitions bounds the definitions and tokens of all records, in bytes.
+	maxDefinitions = 4 << 20
+	// maxDowntime is the longest stop after which the saved statuses still count. After a longer
+	// one, such as a reboot, the services may be gone.
+	maxDowntime = 30 * time.Second
+)
+
+// saved is the content of the file.
+type saved struct {
+	// Seed is random. The id of the node derives from it and the name, so that a renamed copy of a
+	// machine has another id.
+	Seed       uuid.UUID     `json:"seed"`
+	Datacenter string        `json:"datacenter"`
+	Records    []savedRecord `json:"records"`
+}
+
+// savedRecord has an instance or a check in protobuf.
+type savedRecord struct {
+	Instance []byte `json:"instance,omitempty"`
+	Check    []byte `json:"check,omitempty"`
+	source
+}
+
+// stateFile is the file host.json in a locked directory. Its modification time is the last time
+// at which the agent ran.
+type stateFile struct {
+	path       string
+	lock       *os.File
+	seed       uuid.UUID
+	datacenter atomic.Pointer[string]
+}
+
+// openStore loads the store of a node from a directory, and sets the UUID of the node.
+func openStore(dir string, node *record.Node) (_ *store, err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	f := &stateFile{path: filepath.Join(dir, "host.json")}
+	if f.lock, err = filesys.Lock(filepath.Join(dir, "host.lock")); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, f.lock.Close())
+		}
+	}()
+	content := saved{Seed: uuid.New(), Datacenter: "dc1"}
+	if _, err := statefile.Read(f.path, fileFormat, &content); err != nil {
+		return nil, err
+	}
+	f.seed = content.Seed
+	f.datacenter.Store(&content.Datacenter)
+	node.Uuid = uuid.NewSHA1(f.seed, []byte(keys.Fold(node.Name))).String()
+
+	s := &store{node: node, file: f, sources: map[ref]source{}, since: map[period]time.Time{}}
+	c := &change{registry.Empty().Next(), node, s.sources}
+	c.SetNode(node)
+	for _, r := range content.Records {
+		if err := c.load(r); err != nil {
+			return nil, fmt.Errorf("%s: %w: %w", f.path, statefile.ErrDamaged, err)
+		}
+	}
+	if info, err := os.Stat(f.path); err == nil && time.Since(info.ModTime()).Abs() > maxDowntime {
+		s.eachCheck(c.Next().State, func(u *command.CheckUpdate, check *record.Check) {
+			if u.Status = record.Status_CRITICAL; check.Kind != record.Check_PASSIVE {
+				c.setResult(u)
+			}
+		})
+	}
+	s.publish(c.Draft)
+	return s, nil
+}
+
+// load adds a saved record with the results of its checks.
+func (c *change) load(r savedRecord) error {
+	in, check := new(record.Service), new(record.Check)
+	if err := cmp.Or(proto.Unmarshal(r.Instance, in), proto.Unmarshal(r.Check, check)); err != nil {
+		return err
+	}
+	if r.Instance == nil {
+		c.setCheck(check)
+		c.setResult(&command.CheckUpdate{Node: c.node.Id, Id: check.Id, Status: check.Status, Output: check.Output})
+		c.sources[ref{true, check.Id}] = r.source
+		return nil
+	}
+	c.setInstance(in)
+	for _, check := range in.Checks {
+		c.setResult(&command.CheckUpdate{Service: in.Name, Instance: in.Id, Id: check.Id, Status: check.Status, Output: check.Output})
+	}
+	c.sources[ref{id: in.Id}] = r.source
+	return nil
+}
+
+// save replaces the file. It refuses records beyond the limits of a host.
+func (f *stateFile) save(records map[ref]proto.Message, sources map[ref]source) error {
+	content, size := saved{Seed: f.seed, Datacenter: *f.datacenter.Load()}, 0
+	for of, m := range records {
+		b, err := proto.Marshal(m)
+		if err != nil {
+			return err
+		}
+		r := savedRecord{Instance: b, source: sources[of]}
+		if in, ok := m.(*record.Service); ok {
+			size += proto.Size(in.Definition()) + len(r.Token)
+		} else {
+			size += proto.Size(m.(*record.Check).Definition())
+			r.Instance, r.Check = nil, b
+		}
+		content.Records = append(content.Records, r)
+	}
+	if len(records) > service.MaxHostRecords || size > maxDefinitions {
+		return service.Errorf("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", service.MaxHostRecords, maxDefinitions)
+	}
+	return statefile.Write(f.path, fileFormat, content)
+}
+
+// touch records that the agent runs. After a failure the next start only discards the statuses.
+func (f *stateFile) touch() { _ = os.Chtimes(f.path, time.Time{}, time.Now()) }
+
+// close saves the newest statuses and unlocks the directory.
+func (s *store) close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return errors.Join(s.removeAndSave(nil), s.file.lock.Close())
+}

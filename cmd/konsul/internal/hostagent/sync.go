@@ -1,0 +1,314 @@
+package hostagent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+const (
+	// renewEvery leaves time to try two servers that hang before the lease expires.
+	renewEvery = service.HostTTL / 3
+	// retryEvery is the mean pause after a failure.
+	retryEvery = time.Second
+	// conflictTimeout is how long the agent waits for the lease of another agent to expire. That
+	// may be this host before it lost its data directory or changed its address.
+	conflictTimeout = service.HostTTL + 3*time.Second
+	// outputEvery is the least time between two writes of a record in which only outputs differ.
+	outputEvery = 5 * time.Minute
+	// refusedEvery is the pause before a record that the servers have refused is sent again.
+	refusedEvery = 30 * time.Second
+)
+
+// syncer keeps the lease of the host, and makes its records in the catalog equal to the store.
+type syncer struct {
+	store   *store
+	servers *client.Client
+	tokens  *atomic.Pointer[Tokens]
+	log     hclog.Logger
+
+	// Only run uses these fields.
+	renewal  wire.HostRenewal
+	renewAt  time.Time
+	alive    bool
+	catalog  map[ref]copied
+	refused  map[ref]copied
+	conflict time.Time // since when the servers refuse the name
+
+	mu sync.Mutex
+	// done is the index of the state of the last round, and err its error. ended is closed by the
+	// end of the next round.
+	done  uint64
+	err   error
+	ended chan struct{}
+	// behind is the number of records that the servers have refused.
+	behind int
+}
+
+// copied is a record as it was sent to the servers, or found there.
+type copied struct {
+	fingerprint string
+	of          proto.Message // the record in the store; nil if it is not known
+	at          time.Time
+}
+
+// run returns nil when ctx ends, and an error if the name of the host stays in use.
+func (s *syncer) run(ctx context.Context) error {
+	for {
+		state := s.store.state.Load()
+		err := s.round(ctx, state)
+		if ctx.Err() != nil {
+			return nil
+		}
+		s.store.file.touch()
+		s.report(state.Index(), err)
+		if !s.conflict.IsZero() && time.Since(s.conflict) > conflictTimeout {
+			return fmt.Errorf("registering the host: %w", err)
+		}
+		if err != nil {
+			_ = sleep.For(ctx, retryEvery/2+rand.N(retryEvery))
+			continue
+		}
+		waitForChange(ctx, state, s.renewAt)
+	}
+}
+
+// waitForChange returns when the store has a state after this one, or at a deadline.
+func waitForChange(ctx context.Context, state *registry.State, deadline time.Time) {
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	select {
+	case <-state.Version(registry.Scope{}).Changed:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+func (s *syncer) report(index uint64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err != nil && (s.err == nil || err.Error() != s.err.Error()):
+		s.log.Error("the catalog does not get the changes of this host; retrying", "error", err)
+	case err == nil && (s.err != nil || s.done == 0):
+		s.log.Info("the host is in the catalog", "node", s.store.node.Name, "address", s.store.node.Address)
+	}
+	s.done, s.err, s.behind = index, err, len(s.refused)
+	close(s.ended)
+	s.ended = make(chan struct{})
+}
+
+// status returns the error of the last round, and the number of refused records.
+func (s *syncer) status() (refused int, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.behind, s.err
+}
+
+// flushTimeout bounds the wait of a request for the catalog.
+const flushTimeout = 2 * time.Second
+
+// flush waits until the catalog has the current state, because programs look themselves up right
+// after their registration. It does not wait while the servers fail.
+func (s *syncer) flush(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	for index := s.store.state.Load().Index(); ctx.Err() == nil; {
+		s.mu.Lock()
+		done, ended := s.done >= index || s.err != nil, s.ended
+		s.mu.Unlock()
+		if done {
+			return
+		}
+		select {
+		case <-ended:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// round sends the differences between a state and the catalog. A lease that has expired is renewed
+// only afterwards, so that outdated instances do not return to discovery.
+func (s *syncer) round(ctx context.Context, state *registry.State) error {
+	if err := s.renewIfDue(ctx); err != nil {
+		return err
+	}
+	want := s.store.records(state)
+	for of := range s.refused {
+		if _, exists := s.catalog[of]; want[of] == nil && !exists {
+			delete(s.refused, of)
+		}
+	}
+	var gone []ref
+	for of := range s.catalog {
+		if want[of] == nil {
+			gone = append(gone, of)
+		}
+	}
+	for _, of := range gone {
+		if err := s.update(ctx, of, nil); err != nil {
+			return err
+		}
+	}
+	for of, m := range want {
+		if err := s.update(ctx, of, m); err != nil {
+			return err
+		}
+	}
+	if s.alive {
+		return nil
+	}
+	return s.renew(ctx, true)
+}
+
+func (s *syncer) renewIfDue(ctx context.Context) error {
+	if time.Now().Before(s.renewAt) {
+		return nil
+	}
+	return s.renew(ctx, false)
+}
+
+func (s *syncer) renew(ctx context.Context, revive bool) error {
+	begin := time.Now()
+	s.renewal.Revive, s.renewAt = revive, begin
+	state, err := s.servers.WithToken(s.tokens.Load().Agent).RenewHost(ctx, s.store.node.Name, s.renewal)
+	if !errors.Is(err, client.ErrHostConflict) {
+		s.conflict = time.Time{}
+	} else if s.conflict.IsZero() {
+		s.conflict = begin
+	}
+	if err != nil {
+		return err
+	}
+	// The jitter spreads the hosts that have returned together after an outage.
+	s.renewAt = begin.Add(renewEvery - rand.N(renewEvery/8))
+	s.alive, s.renewal.Version = state.Alive, state.Version
+	s.store.file.datacenter.Store(&state.Datacenter)
+	if state.Records == nil {
+		return nil
+	}
+	known := s.catalog
+	s.catalog = map[ref]copied{}
+	for check, all := range map[bool]map[string]string{false: state.Records.Instances, true: state.Records.Checks} {
+		for id, fingerprint := range all {
+			of := ref{check, id}
+			if s.catalog[of] = known[of]; known[of].fingerprint != fingerprint {
+				s.catalog[of] = copied{fingerprint: fingerprint, at: begin}
+			}
+		}
+	}
+	return nil
+}
+
+// update makes one record of the catalog equal to m, or removes it if m is nil. A record that the
+// servers refuse is no error, because it must not hold up the others.
+func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
+	have, exists := s.catalog[of]
+	if last, refused := s.refused[of]; m != nil && have.of == m || refused && last.of == m && time.Since(last.at) < refusedEvery {
+		return nil
+	}
+	change, fingerprint := s.describe(of, m)
+	if exists && have.fingerprint == fingerprint && time.Since(have.at) < outputEvery {
+		return nil
+	}
+	if err := s.renewIfDue(ctx); err != nil {
+		return err
+	}
+	err := s.send(ctx, of, change)
+	if denied(err) && m != nil && exists { // the outdated record must not keep its status
+		removal, _ := s.describe(of, nil)
+		if s.send(ctx, of, removal) == nil {
+			delete(s.catalog, of)
+			err = s.send(ctx, of, change) // the id may have belonged to another service
+		}
+	}
+	failed, _ := errors.AsType[*client.Error](err)
+	switch {
+	case err == nil && m == nil:
+		delete(s.catalog, of)
+	case err == nil:
+		s.catalog[of] = copied{fingerprint, m, time.Now()}
+	case errors.Is(err, client.ErrHostConflict): // the catalog has lost the host
+		s.renewAt = time.Time{}
+		return err
+	case failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrDiskFull):
+		s.log.Error("the servers refuse a service or a check of this host; retrying", "id", of.id, "error", err)
+		s.refused[of] = copied{of: m, at: time.Now()}
+		return nil
+	default: // the change may have been applied
+		s.catalog[of] = copied{}
+		return err
+	}
+	delete(s.refused, of)
+	return nil
+}
+
+func denied(err error) bool {
+	return errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrUnauthenticated)
+}
+
+// send sends a change. An instance is first sent with the token that has registered it. The agent's
+// token can still report its statuses after that one has expired.
+func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error {
+	tokens := s.tokens.Load()
+	first := tokens.Agent
+	if change.Instance != nil {
+		first = cmp.Or(s.store.token(of), tokens.Default, tokens.Agent)
+	}
+	err := s.servers.WithToken(first).ChangeHost(ctx, s.store.node.Name, change)
+	if denied(err) && first != tokens.Agent {
+		if second := s.servers.WithToken(tokens.Agent).ChangeHost(ctx, s.store.node.Name, change); !denied(second) {
+			return second
+		}
+	}
+	return err
+}
+
+// describe returns the change that writes a record to the catalog, and the fingerprint there.
+func (s *syncer) describe(of ref, m proto.Message) (change wire.HostChange, fingerprint string) {
+	change.ID, fingerprint = s.store.node.Uuid, "removed"
+	switch m := m.(type) {
+	case *record.Service:
+		in := proto.CloneOf(m)
+		for i, c := range in.Checks {
+			in.Checks[i] = passive(c)
+		}
+		change.Instance, _ = protojson.Marshal(in) // the store has only valid records
+		fingerprint = registry.InstanceFingerprint(in)
+	case *record.Check:
+		change.Check, _ = protojson.Marshal(passive(m))
+		fingerprint = registry.CheckFingerprint(passive(m))
+	case nil:
+		if of.check {
+			change.RemoveCheck = of.id
+		} else {
+			change.RemoveInstance = of.id
+		}
+	}
+	return change, fingerprint
+}
+
+// passive returns a check as the catalog has it. Its target, headers and arguments stay on the host.
+func passive(c *record.Check) *record.Check {
+	out := &record.Check{Id: c.Id, NodeScoped: true, Name: c.Name, Notes: c.Notes, Kind: record.Check_PASSIVE, Status: c.Status, Output: c.Output}
+	if c.Kind != record.Check_PASSIVE {
+		out.Extra = fmt.Appendf(nil, `{"Type":%q}`, c.Kind.Name())
+	}
+	return out
+}
