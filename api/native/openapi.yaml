@@ -579,6 +579,7 @@ paths:
       responses:
         "200":
           description: The host is registered.
+          headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/HostState"}}}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Failure"}
@@ -590,13 +591,14 @@ paths:
       operationId: changeHost
       tags: [hosts]
       summary: Write or remove an instance or a check of a host
-      x-permission: "hosts: write or services: write for each name"
+      x-permission: "hosts: write or services: write"
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/HostChange"}}}
       responses:
         "200":
           description: The catalog has the change.
+          headers: *writeHeaders
           content: {application/json: {schema: {type: object}}}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Failure"}
