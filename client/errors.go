@@ -40,7 +40,8 @@ var (
 	ErrLimitReached = errors.New("limit reached")
 	// ErrRegistryFull: the registration would take the registry beyond its quota, Error.Limit.
 	ErrRegistryFull = errors.New("registry full")
-	// ErrHostConflict: another node has the name or the id of a host, or the host is not registered.
+	// ErrHostConflict: another node has the name or the id of a host, or the host is not
+	// registered.
 	ErrHostConflict = errors.New("host conflict")
 	// ErrCASConflict: a condition on a modify index did not hold; Error.ModifyIndex is the current
 	// one.

@@ -9,7 +9,8 @@ import (
 )
 
 // HostSurface returns the part of the API that a host agent serves itself. svc comes from
-// service.ForHost. datacenter returns the name of the servers' datacenter, and replaces that in cfg.
+// service.ForHost. datacenter returns the name of the servers' datacenter, and replaces that in
+// cfg.
 func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api.Surface {
 	f := newSurface(svc, cfg)
 	f.datacenter = datacenter

@@ -33,8 +33,8 @@ type Origin interface {
 	Remote() bool
 	// Address returns the IP address of a remote client's host. The error says why it is unknown.
 	Address() (string, error)
-	// Host returns the UUID of the host whose agent has forwarded the request; "" = none. Any client
-	// can claim one, so it only supplies defaults.
+	// Host returns the UUID of the host whose agent has forwarded the request; "" = none. Any
+	// client can claim one, so it only supplies defaults.
 	Host() string
 	// Hash returns the SHA-256 of the request's method, target and body.
 	Hash() []byte

@@ -19,8 +19,8 @@ type HostStore interface {
 	// Apply applies a *command.Batch or a *command.CheckUpdate, which the token with secret has
 	// sent. A registration is durable on return.
 	Apply(ctx context.Context, m proto.Message, secret string) (*command.Result, error)
-	// Identify returns the permissions for a secret, which may be empty. Unless current is set, they
-	// may come from a cache.
+	// Identify returns the permissions for a secret, which may be empty. Unless current is set,
+	// they may come from a cache.
 	Identify(ctx context.Context, secret string, current bool) (*acl.Identity, error)
 }
 

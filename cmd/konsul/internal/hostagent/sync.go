@@ -304,7 +304,8 @@ func (s *syncer) describe(of ref, m proto.Message) (change wire.HostChange, fing
 	return change, fingerprint
 }
 
-// passive returns a check as the catalog has it. Its target, headers and arguments stay on the host.
+// passive returns a check as the catalog has it. Its target, headers and arguments stay on the
+// host.
 func passive(c *record.Check) *record.Check {
 	out := &record.Check{Id: c.Id, NodeScoped: true, Name: c.Name, Notes: c.Notes, Kind: record.Check_PASSIVE, Status: c.Status, Output: c.Output}
 	if c.Kind != record.Check_PASSIVE {
