@@ -19,8 +19,8 @@ import (
 func TestLocksUnderPartitions(t *testing.T) {
 	testkit.Perf(t)
 	harness.Parallel(t)
-	w := newNetwork(t, 3)
-	c := harness.Start(t, w.options())
+	w := harness.NewNetwork(t, 3)
+	c := harness.Start(t, w.Options())
 	load := locks.Default()
 	judge := locks.Run(t, c, load)
 	names := slices.Sorted(maps.Keys(cuts))
@@ -29,7 +29,7 @@ func TestLocksUnderPartitions(t *testing.T) {
 		l, f, g := roles(c)
 		cuts[names[rand.IntN(len(names))]](w, l, f, g)
 		harness.Hold(t.Context(), time.Duration(500+rand.IntN(4000))*time.Millisecond)
-		w.heal()
+		w.Heal()
 		recovers(t, c)
 	}
 	judge.Check(t)

@@ -40,19 +40,19 @@ var faults = []named[func(ctx context.Context, m *mixture, i int)]{
 	{"isolate", func(ctx context.Context, m *mixture, i int) {
 		n := m.Nodes[i]
 		n.MarkDown()
-		m.net.isolate(i)
+		m.net.Isolate(i)
 		harness.Hold(ctx, 4*time.Second)
-		m.net.heal()
+		m.net.Heal()
 		n.WaitReady(testkit.Timeout)
 	}},
 	{"slow-link", func(ctx context.Context, m *mixture, i int) {
 		n := m.Nodes[i]
 		n.MarkDown() // the slow link also affects its clients
-		must(m.t, sh("nsenter --net=/run/netns/%s tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 100ms", m.net.name(i)))
-		must(m.t, sh("tc qdisc add dev %s root tbf rate 20mbit burst 64kb latency 100ms", m.net.name(i)))
+		must(m.t, sh("nsenter --net=/run/netns/%s tc qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 100ms", m.net.Name(i)))
+		must(m.t, sh("tc qdisc add dev %s root tbf rate 20mbit burst 64kb latency 100ms", m.net.Name(i)))
 		harness.Hold(ctx, 8*time.Second)
-		must(m.t, sh("nsenter --net=/run/netns/%s tc qdisc del dev eth0 root", m.net.name(i)))
-		must(m.t, sh("tc qdisc del dev %s root", m.net.name(i)))
+		must(m.t, sh("nsenter --net=/run/netns/%s tc qdisc del dev eth0 root", m.net.Name(i)))
+		must(m.t, sh("tc qdisc del dev %s root", m.net.Name(i)))
 		n.WaitReady(testkit.Timeout)
 	}},
 	{"full-disk", func(_ context.Context, m *mixture, _ int) {

@@ -32,7 +32,7 @@ const nodeMemory = 1 << 30
 type mixture struct {
 	*harness.Cluster
 	t    *testing.T
-	net  *network
+	net  *harness.Network
 	disk *disk // of node 1
 	rand *rand.Rand
 	// errors has the errors of the heavy clients, apart from documented refusals.
@@ -63,10 +63,10 @@ func newMixture(t *testing.T) *mixture {
 		seed = rand.Uint64()
 	}
 	t.Logf("choices: -args -mixture-seed=%d", seed)
-	m := &mixture{t: t, net: newNetwork(t, 3), rand: rand.New(rand.NewPCG(seed, 0)), errors: harness.NewLedger("")}
-	o := m.net.options()
+	m := &mixture{t: t, net: harness.NewNetwork(t, 3), rand: rand.New(rand.NewPCG(seed, 0)), errors: harness.NewLedger("")}
+	o := m.net.Options()
 	inside := o.Prefix
-	o.Prefix = func(i int) []string { return append(inside(i), limitMemory(t, m.net.name(i), nodeMemory)...) }
+	o.Prefix = func(i int) []string { return append(inside(i), limitMemory(t, m.net.Name(i), nodeMemory)...) }
 	o.DataDir = func(i int) string {
 		d := newMemoryDisk(t, "ext4", 2500)
 		if i == 0 {

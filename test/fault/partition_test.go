@@ -14,14 +14,14 @@ import (
 )
 
 // cuts are the partitions around the leader l; f and g are the followers.
-var cuts = map[string]func(w *network, l, f, g int){
-	"the leader alone":                   func(w *network, l, _, _ int) { w.isolate(l) },
-	"a follower alone":                   func(w *network, _, f, _ int) { w.isolate(f) },
-	"the leader hears nobody":            func(w *network, l, f, g int) { w.deafen(l, f); w.deafen(l, g) },
-	"nobody hears the leader":            func(w *network, l, f, g int) { w.deafen(f, l); w.deafen(g, l) },
-	"one link of the leader":             func(w *network, l, f, _ int) { w.deafen(l, f); w.deafen(f, l) },
-	"one link of the leader, one way":    func(w *network, l, f, _ int) { w.deafen(f, l) },
-	"a follower hears only the follower": func(w *network, l, f, g int) { w.deafen(f, l); w.deafen(g, f) },
+var cuts = map[string]func(w *harness.Network, l, f, g int){
+	"the leader alone":                   func(w *harness.Network, l, _, _ int) { w.Isolate(l) },
+	"a follower alone":                   func(w *harness.Network, _, f, _ int) { w.Isolate(f) },
+	"the leader hears nobody":            func(w *harness.Network, l, f, g int) { w.Deafen(l, f); w.Deafen(l, g) },
+	"nobody hears the leader":            func(w *harness.Network, l, f, g int) { w.Deafen(f, l); w.Deafen(g, l) },
+	"one link of the leader":             func(w *harness.Network, l, f, _ int) { w.Deafen(l, f); w.Deafen(f, l) },
+	"one link of the leader, one way":    func(w *harness.Network, l, f, _ int) { w.Deafen(f, l) },
+	"a follower hears only the follower": func(w *harness.Network, l, f, g int) { w.Deafen(f, l); w.Deafen(g, f) },
 }
 
 // Reads and writes through all nodes, including an isolated one, are linearizable. After the
@@ -32,15 +32,15 @@ func TestLinearizableUnderPartitions(t *testing.T) {
 	for name, cut := range cuts {
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
-			w := newNetwork(t, 3)
-			c := harness.Start(t, w.options())
+			w := harness.NewNetwork(t, 3)
+			c := harness.Start(t, w.Options())
 			stop := linear.Run(t, c, linear.Default())
 			for range harness.Size(1, 2, 6) {
 				harness.Hold(t.Context(), time.Duration(300+rand.IntN(700))*time.Millisecond)
 				l, f, g := roles(c)
 				cut(w, l, f, g)
 				harness.Hold(t.Context(), time.Duration(1000+rand.IntN(4000))*time.Millisecond)
-				w.heal()
+				w.Heal()
 				recovers(t, c)
 			}
 			stop().Check(t)
@@ -84,20 +84,20 @@ func recovers(t *testing.T, c *harness.Cluster) {
 func TestWritesGoOnBesideAnIsolatedLeader(t *testing.T) {
 	testkit.Perf(t)
 	harness.Parallel(t)
-	w := newNetwork(t, 3)
-	c := harness.Start(t, w.options())
+	w := harness.NewNetwork(t, 3)
+	c := harness.Start(t, w.Options())
 	load := c.StartWriters("isolated", 12, 128)
 	for round := range harness.Size(1, 2, 8) {
 		load.Run(t, time.Second)
 		l, _, _ := roles(c)
 		c.Nodes[l].MarkDown()
 		cutAt := time.Now()
-		w.isolate(l)
+		w.Isolate(l)
 		isolated := time.Now()
 		load.WaitWrite(t, isolated.Add(time.Second))
 		testkit.AtMost(t, "time until writes resume", time.Since(isolated), 15*time.Second)
 		t.Logf("round %d: longest time without a write %s", round+1, load.LongestGap(cutAt, time.Now()).Round(time.Millisecond))
-		w.heal()
+		w.Heal()
 		c.Nodes[l].WaitReady(testkit.Timeout)
 		recovers(t, c)
 	}

@@ -18,8 +18,8 @@ func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	if !testkit.Measuring() {
 		testkit.Long(t)
 	}
-	w := newNetwork(t, 3)
-	c := harness.Start(t, w.options())
+	w := harness.NewNetwork(t, 3)
+	c := harness.Start(t, w.Options())
 	l, f, _ := roles(c)
 	leader, follower := c.Nodes[l], c.Nodes[f]
 	id := follower.ID()
@@ -34,7 +34,7 @@ func TestAFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	for range 30 { // 12 MB take 16 s at 6 Mbit/s
 		put()
 	}
-	must(t, sh("tc qdisc add dev %s root tbf rate 6mbit burst 64kb latency 100ms", w.name(f)))
+	must(t, sh("tc qdisc add dev %s root tbf rate 6mbit burst 64kb latency 100ms", w.Name(f)))
 	follower.Start()
 	for range 3 {
 		begin := time.Now()
