@@ -75,8 +75,8 @@ test-perf: build ## bounds on latency, CPU time and memory, one test at a time; 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
 
-test-programs: build bin/consul-template ## programs written for Consul, through kills; needs curl, dig, haproxy and python3-consul2
-	$(GOTEST) -tags programs $(TESTFLAGS) ./test/programs
+test-programs: build bin/consul-template ## programs written for Consul, through kills; needs root, curl, dig, HAProxy, RabbitMQ, Patroni and PostgreSQL
+	$(GOTEST) -tags programs -p 1 $(TESTFLAGS) ./test/programs/...
 
 bin/consul-template:
 	GOBIN="$(CURDIR)/bin" $(GO) install github.com/hashicorp/consul-template@v0.41.1
