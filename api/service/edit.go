@@ -26,6 +26,9 @@ type edit struct {
 	nodeChanges     []*change[record.Node]
 	// useReserve is that of command.Batch.
 	useReserve bool
+	// onlyResults means that no definition changes. A leader with little disk space refuses
+	// definitions, but must still take a failing instance out of discovery.
+	onlyResults bool
 }
 
 // change is one record before and after an edit; nil = there is none. id is node-local.
@@ -241,16 +244,22 @@ func (e *edit) setInstance(c *change[record.Service], s *record.Service) {
 		c.now = s
 		return
 	}
+	for local := s.Id; e.idTaken(s, local); {
+		s.Id, s.LocalId = s.Id+"@"+s.Node, local // stored ids are unique within the service
+	}
+	c.now = s
+}
+
+// idTaken reports whether the stored id of s belongs to an instance on another node or with another
+// node-local id.
+func (e *edit) idTaken(s *record.Service, local string) bool {
 	other := e.state.Instance(s.Name, s.Id).Service
 	for _, earlier := range e.instanceChanges {
 		if earlier.now != nil && keyOf(earlier.now) == keyOf(s) {
 			other = earlier.now
 		}
 	}
-	if other != nil && (!keys.SameName(other.Node, s.Node) || registry.ServiceID(other) != s.Id) {
-		s.Id, s.LocalId = s.Id+"@"+s.Node, s.Id // stored ids are unique within the service
-	}
-	c.now = s
+	return other != nil && (!keys.SameName(other.Node, s.Node) || registry.ServiceID(other) != local)
 }
 
 // freeCheckID removes the check with the id of check from the node of the instance to, or from

@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,6 +21,9 @@ func (e *edit) batch() *command.Batch {
 	}
 	for _, c := range e.checkChanges {
 		addCheck(b, c)
+	}
+	if e.onlyResults {
+		b.Parts = slices.DeleteFunc(b.Parts, func(p *command.Part) bool { return p.CheckUpdate == nil })
 	}
 	return b
 }

@@ -198,10 +198,7 @@ func (r *Registry) ChangeHost(ctx context.Context, c *Caller, name string, in Ho
 		case in.Instance != nil:
 			return e.setHostInstance(n, in.Instance)
 		case in.Check != nil:
-			check, old := in.Check.Definition(), e.nodeCheck(n.Id, in.Check.Id)
-			copyIndexes(check, old.was)
-			check.Output, old.now = in.Check.Output, check
-			e.useReserve = registry.IsMaintenance(check)
+			return e.setHostCheck(n, in.Check)
 		case in.RemoveInstance != "":
 			e.instance(n.Id, in.RemoveInstance).now = nil
 		default:
@@ -209,6 +206,24 @@ func (r *Registry) ChangeHost(ctx context.Context, c *Caller, name string, in Ho
 		}
 		return nil
 	})
+}
+
+func (e *edit) setHostCheck(n *record.Node, in *record.Check) error {
+	check, old := in.Definition(), e.nodeCheck(n.Id, in.Id)
+	if old.was == nil {
+		others := 0
+		for range e.state.NodeChecks(n.Id) {
+			others++
+		}
+		if others > MaxHostRecords { // one is the lease
+			return Errorf("limit_reached", "a host has at most %d checks of its node: deregister some", MaxHostRecords)
+		}
+	}
+	copyIndexes(check, old.was)
+	check.Output, old.now = in.Output, check
+	e.useReserve = check.Id == registry.NodeMaintenance
+	e.onlyResults = old.was != nil && old.was.SameDefinition(check)
+	return nil
 }
 
 func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
@@ -223,7 +238,8 @@ func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
 	if err != nil {
 		return err
 	}
-	if e.c.forHost && !sameDefinition(old.now, s) {
+	e.onlyResults = sameDefinition(old.now, s)
+	if e.c.forHost && !e.onlyResults {
 		return e.c.check(onService(s.Name, acl.Write))
 	}
 	for _, check := range s.Checks {
@@ -233,7 +249,10 @@ func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
 		check.CreateIndex, check.ModifyIndex = 0, 0
 		copyIndexes(check, old.was.GetChecks()...)
 	}
-	e.useReserve = slices.ContainsFunc(s.Checks, registry.IsMaintenance)
+	// The reserve is for the maintenance of a stored instance, and not for new definitions.
+	plain := proto.CloneOf(s)
+	deleteCheck(plain, registry.ServiceMaintenance+s.Id)
+	e.useReserve = sameDefinition(old.now, plain)
 	e.setInstance(old, s)
 	return nil
 }

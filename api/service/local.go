@@ -44,6 +44,9 @@ func (r *Registry) RegisterLocal(ctx context.Context, c *Caller, instance *recor
 			copyState(check, old.now.GetChecks()...)
 		}
 		e.setInstance(old, s)
+		if r.s.host != nil {
+			s.ModifyIndex = 0 // an equal registration is applied, too: it may have a new token
+		}
 		return nil
 	})
 	if err == nil {
