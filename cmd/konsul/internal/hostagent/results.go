@@ -39,7 +39,12 @@ func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
 	c := &change{Draft: s.state.Load().Next(), node: s.node}
 	c.setResult(u)
 	s.publish(c.Draft)
-	if old.Status != u.Status && s.unsaved.IsZero() {
+	switch {
+	case old.Status == u.Status:
+	case old.Kind == record.Check_TTL && u.Status == record.Status_CRITICAL:
+		// After a crash the old status would count for a whole TTL, because no probe corrects it.
+		s.unsaved = time.Now().Add(-saveAfter)
+	case s.unsaved.IsZero():
 		s.unsaved = time.Now()
 	}
 }
@@ -49,7 +54,7 @@ func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
 func (s *store) expire(now time.Time) (next time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next, still := now.Add(time.Hour), map[period]time.Time{}
+	next, still := now.Add(saveAfter), map[period]time.Time{}
 	due := func(at time.Time) bool {
 		if at.After(now) && at.Before(next) {
 			next = at
@@ -74,9 +79,10 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 	})
 	s.since = still
 	if len(overdue) > 0 || !s.unsaved.IsZero() && due(s.unsaved.Add(saveAfter)) {
-		if err = s.removeAndSave(overdue); err != nil {
-			due(now.Add(saveAfter))
-		}
+		err = s.removeAndSave(overdue)
+	}
+	if err == nil { // otherwise the next start must not trust the statuses in the file
+		s.file.touch()
 	}
 	return next, err
 }

@@ -51,6 +51,7 @@ type savedRecord struct {
 type stateFile struct {
 	path       string
 	lock       *os.File
+	found      bool // the file existed at the start
 	seed       uuid.UUID
 	datacenter atomic.Pointer[string]
 }
@@ -70,7 +71,7 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 		}
 	}()
 	content := saved{Seed: uuid.New(), Datacenter: "dc1"}
-	if _, err := statefile.Read(f.path, fileFormat, &content); err != nil {
+	if f.found, err = statefile.Read(f.path, fileFormat, &content); err != nil {
 		return nil, err
 	}
 	f.seed = content.Seed
@@ -86,6 +87,7 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 		}
 	}
 	if info, err := os.Stat(f.path); err == nil && time.Since(info.ModTime()).Abs() > maxDowntime {
+		s.unsaved = time.Now().Add(-saveAfter)
 		s.eachCheck(c.Next().State, func(u *command.CheckUpdate, check *record.Check) {
 			if u.Status = record.Status_CRITICAL; check.Kind != record.Check_PASSIVE {
 				c.setResult(u)

@@ -124,7 +124,9 @@ func (s *store) apply(b *command.Batch, secret string) (command.Result_Code, err
 			case p.ServiceSet != nil:
 				c.setInstance(p.ServiceSet)
 				of := ref{id: p.ServiceSet.Id}
-				c.sources[of] = source{Token: cmp.Or(secret, c.sources[of].Token), File: c.sources[of].File}
+				// The old token must not authorize the change of another caller. An instance of a
+				// file stays one if it moves to another service: it may have a script check.
+				c.sources[of] = source{Token: secret, File: s.sources[of].File}
 			case p.ServiceDelete != nil:
 				c.remove(ref{id: p.ServiceDelete.Id})
 			case p.CheckSet != nil:
@@ -156,11 +158,13 @@ func validate(b *command.Batch) error {
 
 func reserved(check string) bool { return check == registry.SerfHealth || check == registry.NodeExists }
 
-// define replaces the records of the definition files. An instance stays in maintenance.
+// define replaces the records of the definition files. An instance stays in maintenance. If the
+// definitions are the stored ones, a failed write is no error, so the agent starts on a full disk.
 func (s *store) define(files *consul.Definitions) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.register(func(c *change) error {
+	unchanged := false
+	err := s.register(func(c *change) error {
 		gone := maps.Clone(c.sources)
 		for _, d := range files.Instances {
 			in := proto.CloneOf(d.Service)
@@ -184,8 +188,21 @@ func (s *store) define(files *consul.Definitions) error {
 				c.remove(of)
 			}
 		}
+		unchanged = maps.Equal(s.sources, c.sources) && maps.EqualFunc(s.records(s.state.Load()), s.records(c.State), sameDefinition)
 		return nil
 	})
+	if unchanged && s.file.found {
+		return nil
+	}
+	return err
+}
+
+// sameDefinition compares two instances or two checks, without their indexes and outputs.
+func sameDefinition(a, b proto.Message) bool {
+	if in, ok := a.(*record.Service); ok {
+		return proto.Equal(in.Definition(), b.(*record.Service).Definition())
+	}
+	return a.(*record.Check).SameDefinition(b.(*record.Check))
 }
 
 // setInstance registers a copy of an instance. An empty address means that of the host.
@@ -197,6 +214,7 @@ func (c *change) setInstance(definition *record.Service) {
 	}
 	for _, check := range in.Checks {
 		c.continueCheck(check, registry.CheckWithID(old, check.Id))
+		c.freeCheckID(ref{id: in.Id}, check.Id)
 	}
 	if old != nil {
 		c.SetInstance(old.Name, old.Id, nil) // its service may be another one
@@ -208,7 +226,22 @@ func (c *change) setInstance(definition *record.Service) {
 func (c *change) setCheck(definition *record.Check) {
 	check := definition.Definition()
 	c.continueCheck(check, c.NodeCheck(c.node.Id, check.Id))
+	c.freeCheckID(ref{true, check.Id}, check.Id)
 	c.SetNodeCheck(c.node.Id, check.Id, check)
+}
+
+// freeCheckID removes the check with an id from every record but its new owner. The servers keep
+// these ids unique on a node, so two records with one id would replace each other there for ever.
+func (c *change) freeCheckID(owner ref, id string) {
+	if !owner.check && c.NodeCheck(c.node.Id, id) != nil {
+		c.remove(ref{true, id})
+	}
+	if other := c.InstanceWithCheck(c.node.Id, id).Service; other != nil && owner != (ref{id: other.Id}) {
+		other = proto.CloneOf(other)
+		other.Checks = slices.DeleteFunc(other.Checks, func(check *record.Check) bool { return check.Id == id })
+		other.ModifyIndex = c.Index()
+		c.SetInstance(other.Name, other.Id, other)
+	}
 }
 
 // continueCheck gives a check the state of old, if that tests the same. old may be nil.

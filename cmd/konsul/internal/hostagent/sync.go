@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,11 +73,10 @@ type copied struct {
 func (s *syncer) run(ctx context.Context) error {
 	for {
 		state := s.store.state.Load()
-		err := s.round(ctx, state)
+		err := s.round(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
-		s.store.file.touch()
 		s.report(state.Index(), err)
 		if !s.conflict.IsZero() && time.Since(s.conflict) > conflictTimeout {
 			return fmt.Errorf("registering the host: %w", err)
@@ -143,13 +143,13 @@ func (s *syncer) flush(ctx context.Context) {
 	}
 }
 
-// round sends the differences between a state and the catalog. A lease that has expired is renewed
-// only afterwards, so that outdated instances do not return to discovery.
-func (s *syncer) round(ctx context.Context, state *registry.State) error {
+// round sends the differences between the store and the catalog. A lease that has expired is
+// renewed only afterwards, so that outdated instances do not return to discovery.
+func (s *syncer) round(ctx context.Context) error {
 	if err := s.renewIfDue(ctx); err != nil {
 		return err
 	}
-	want := s.store.records(state)
+	want := s.store.records(s.store.state.Load()) // the renewal may have taken seconds
 	for of := range s.refused {
 		if _, exists := s.catalog[of]; want[of] == nil && !exists {
 			delete(s.refused, of)
@@ -231,14 +231,13 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 		return err
 	}
 	err := s.send(ctx, of, change)
-	if denied(err) && m != nil && exists { // the outdated record must not keep its status
+	if m != nil && exists && (denied(err) || refusal(err) && critical(m)) { // the outdated record must not keep its status
 		removal, _ := s.describe(of, nil)
 		if s.send(ctx, of, removal) == nil {
 			delete(s.catalog, of)
 			err = s.send(ctx, of, change) // the id may have belonged to another service
 		}
 	}
-	failed, _ := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil && m == nil:
 		delete(s.catalog, of)
@@ -247,7 +246,7 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 	case errors.Is(err, client.ErrHostConflict): // the catalog has lost the host
 		s.renewAt = time.Time{}
 		return err
-	case failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrDiskFull):
+	case refusal(err):
 		s.log.Error("the servers refuse a service or a check of this host; retrying", "id", of.id, "error", err)
 		s.refused[of] = copied{of: m, at: time.Now()}
 		return nil
@@ -259,6 +258,18 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 	return nil
 }
 
+// refusal reports whether the servers work, but do not accept a record.
+func refusal(err error) bool {
+	failed, _ := errors.AsType[*client.Error](err)
+	return failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrDiskFull)
+}
+
+// critical reports whether m is an instance with a critical check.
+func critical(m proto.Message) bool {
+	in, _ := m.(*record.Service)
+	return slices.ContainsFunc(in.GetChecks(), func(c *record.Check) bool { return c.Status == record.Status_CRITICAL })
+}
+
 func denied(err error) bool {
 	return errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrUnauthenticated)
 }
@@ -267,14 +278,16 @@ func denied(err error) bool {
 // token can still report its statuses after that one has expired.
 func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error {
 	tokens := s.tokens.Load()
-	first := tokens.Agent
+	first, second := tokens.Agent, tokens.Agent
 	if change.Instance != nil {
-		first = cmp.Or(s.store.token(of), tokens.Default, tokens.Agent)
+		if first = cmp.Or(s.store.token(of), tokens.Default); first == "" {
+			first, second = tokens.Agent, "" // the policy anonymous may have allowed it
+		}
 	}
 	err := s.servers.WithToken(first).ChangeHost(ctx, s.store.node.Name, change)
-	if denied(err) && first != tokens.Agent {
-		if second := s.servers.WithToken(tokens.Agent).ChangeHost(ctx, s.store.node.Name, change); !denied(second) {
-			return second
+	if denied(err) && first != second {
+		if again := s.servers.WithToken(second).ChangeHost(ctx, s.store.node.Name, change); !denied(again) {
+			return again
 		}
 	}
 	return err
