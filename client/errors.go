@@ -58,7 +58,7 @@ var (
 	ErrNotApplied = errors.New("not applied")
 	// ErrUnreachable: no connection to any address.
 	ErrUnreachable = errors.New("unreachable")
-	// ErrOverloaded: the node's queue is full.
+	// ErrOverloaded: a queue of the node is full, or the key is overwritten too fast.
 	ErrOverloaded = errors.New("overloaded")
 	// ErrNoLeader: the cluster has no leader at the moment, or the node cannot reach it.
 	ErrNoLeader = errors.New("no leader")

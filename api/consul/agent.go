@@ -101,16 +101,19 @@ func (f *surface) describeAgent(self, agent *record.Node, stats object) object {
 	server, dc := stats["raft"] != nil, f.datacenter()
 	member := f.member(self, !self.Lost)
 	member.Name, member.Tags["id"] = agent.Name, agent.Uuid // clients look their node up by either name
+	debug := object{
+		"Datacenter": dc, "NodeName": self.Name, "NodeID": self.Uuid, "ServerMode": server, "AdvertiseAddrLAN": self.Address,
+		"ConnectEnabled": false, "GRPCPort": -1, "GRPCTLSPort": -1, // schedulers ask whether there is a service mesh
+	}
+	if server {
+		debug["ACLsEnabled"], debug["DNSDomain"] = f.svc.Config().ACL, strings.TrimSuffix(f.cfg.DNSDomain, ".")+"."
+	}
 	return object{
 		"Config": object{
 			"Datacenter": dc, "PrimaryDatacenter": dc, "NodeName": agent.Name, "NodeID": agent.Uuid,
 			"Server": server, "Version": apiVersion, "KonsulVersion": f.cfg.Version, "Revision": f.cfg.Revision,
 		},
-		"DebugConfig": object{
-			"Datacenter": dc, "NodeName": self.Name, "NodeID": self.Uuid, "ServerMode": server, "AdvertiseAddrLAN": self.Address,
-			"ACLsEnabled": f.svc.Config().ACL, "DNSDomain": strings.TrimSuffix(f.cfg.DNSDomain, ".") + ".",
-			"ConnectEnabled": false, "GRPCPort": -1, "GRPCTLSPort": -1, // schedulers ask whether there is a service mesh
-		},
-		"Member": member, "Meta": record.MapOf(self.Meta), "Stats": stats,
+		"DebugConfig": debug,
+		"Member":      member, "Meta": record.MapOf(self.Meta), "Stats": stats,
 	}
 }

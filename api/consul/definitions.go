@@ -281,7 +281,7 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 
 // add adds a check to an instance, or to the node if s is nil.
 func (l *loader) add(s *record.Service, c *definedCheck, id string) error {
-	if id == record.SerfHealth || id == record.NodeMaintenance {
+	if record.BuiltInCheck(id) || id == record.NodeMaintenance {
 		return c.at.Errorf("the check id %q is reserved; choose another id", id)
 	}
 	check, err := c.record(id)

@@ -2445,8 +2445,9 @@ components:
     Access:
       type: object
       additionalProperties: false
-      required: [rules]
+      required: [enabled, rules]
       properties:
+        enabled: {type: boolean, description: Whether the node requires tokens.}
         token: {type: string, description: The id of the request's token.}
         rules: {type: array, items: {$ref: "#/components/schemas/Rules"}}
     HostRenewal:

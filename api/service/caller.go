@@ -77,6 +77,8 @@ type Caller struct {
 	nowKnown   bool
 
 	source source // see Sending
+	// registers is set by RegisterLocal. A host agent keeps the token of such a request.
+	registers bool
 
 	subjects  subjects
 	unaudited bool

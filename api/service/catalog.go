@@ -54,10 +54,11 @@ func (r *Registry) RegisterInCatalog(ctx context.Context, c *Caller, reg Catalog
 	})
 }
 
-// setNode creates or replaces a node. It leaves a member and the shared node unchanged.
+// setNode creates or replaces a node. It leaves a member and the shared node unchanged, and a host
+// unless the caller is its agent.
 func (e *edit) setNode(node *record.Node) *record.Node {
 	c := e.node(node.Name)
-	if c.now.IsAgent() {
+	if c.now.IsAgent() || c.now != nil && !e.c.forHost && e.state.HostLease(c.now.Id) != nil {
 		return c.now
 	}
 	n := &record.Node{Id: node.Name, Name: node.Name, Address: node.Address, Uuid: node.Uuid, Addresses: node.Addresses, Meta: node.Meta}

@@ -26,15 +26,14 @@ type edit struct {
 	nodeChanges     []*change[record.Node]
 	// useReserve is that of command.Batch.
 	useReserve bool
-	// onlyResults means that no definition changes. A leader with little disk space refuses
-	// definitions, but must still take a failing instance out of discovery.
-	onlyResults bool
 }
 
 // change is one record before and after an edit; nil = there is none. id is node-local.
 type change[T any] struct {
 	node, id string
 	was, now *T
+	// always writes an instance even if it is unchanged.
+	always bool
 }
 
 func findChange[T any](all []*change[T], node, id string) *change[T] {
@@ -52,7 +51,7 @@ const editAttempts = 16
 // edit runs fn and applies its changes as one entry. After a conflict it runs fn again, so fn must
 // not change its inputs. Error: ErrContended.
 func (r *Registry) edit(ctx context.Context, c *Caller, fn func(*edit) error) error {
-	if r.s.host != nil { // no log entry checks the token
+	if r.s.host != nil { // an agent has no log entry that checks the token again
 		if err := cmp.Or(c.identifyOnHost(ctx, true), c.check(c.required)); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package service
 
 import (
 	"cmp"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -21,9 +20,6 @@ func (e *edit) batch() *command.Batch {
 	}
 	for _, c := range e.checkChanges {
 		addCheck(b, c)
-	}
-	if e.onlyResults {
-		b.Parts = slices.DeleteFunc(b.Parts, func(p *command.Part) bool { return p.CheckUpdate == nil })
 	}
 	return b
 }
@@ -47,8 +43,10 @@ func addNode(b *command.Batch, c *change[record.Node]) {
 	b.Expect = append(b.Expect, &command.Expect{Node: cmp.Or(c.now, c.was).Id, ModifyIndex: c.was.GetModifyIndex()})
 }
 
+// addInstance adds only CheckUpdates for new results, because a nearly full disk still accepts
+// them.
 func addInstance(b *command.Batch, c *change[record.Service]) {
-	if unchanged(c) {
+	if unchanged(c) && !c.always {
 		return
 	}
 	if c.was != nil {
@@ -67,7 +65,9 @@ func addInstance(b *command.Batch, c *change[record.Service]) {
 		before = nil
 	}
 	s := c.now
-	b.Parts = append(b.Parts, &command.Part{ServiceSet: s.Definition()})
+	if c.always || !s.SameDefinition(c.was) {
+		b.Parts = append(b.Parts, &command.Part{ServiceSet: s.Definition()})
+	}
 	for _, check := range s.Checks {
 		if needsUpdate(before, check) {
 			b.Parts = append(b.Parts, &command.Part{CheckUpdate: &command.CheckUpdate{
@@ -86,7 +86,9 @@ func addCheck(b *command.Batch, c *change[record.Check]) {
 		b.Parts = append(b.Parts, &command.Part{CheckDelete: &command.CheckDelete{Node: c.node, Id: c.id}})
 		return
 	}
-	b.Parts = append(b.Parts, &command.Part{CheckSet: &command.CheckSet{Node: c.node, Check: c.now.Definition()}})
+	if c.was == nil || !c.was.SameDefinition(c.now) {
+		b.Parts = append(b.Parts, &command.Part{CheckSet: &command.CheckSet{Node: c.node, Check: c.now.Definition()}})
+	}
 	before := []*record.Check{}
 	if c.was != nil {
 		before = append(before, c.was)
@@ -102,14 +104,9 @@ func addCheck(b *command.Batch, c *change[record.Check]) {
 // is registered again keeps its old status and output, and a new one has no output.
 func needsUpdate(before []*record.Check, check *record.Check) bool {
 	for _, have := range before {
-		if sameCheck(have, check) {
+		if check.Continues(have) {
 			return have.Status != check.Status || have.Output != check.Output
 		}
 	}
 	return check.Output != ""
-}
-
-// sameCheck reports whether the state machine keeps the state of a when b is registered.
-func sameCheck(a, b *record.Check) bool {
-	return a.Id == b.Id && a.Kind == b.Kind && a.Target == b.Target
 }

@@ -16,9 +16,9 @@ import (
 type HostStore interface {
 	// State returns the newest state.
 	State() *registry.State
-	// Apply applies a *command.Batch or a *command.CheckUpdate, which the token with secret has
-	// sent. A registration is durable on return.
-	Apply(ctx context.Context, m proto.Message, secret string) (*command.Result, error)
+	// Apply applies a *command.Batch, which is durable on return, or a *command.CheckUpdate. secret
+	// is that of the caller if it registers an instance, and otherwise nil.
+	Apply(ctx context.Context, m proto.Message, secret *string) (*command.Result, error)
 	// Identify returns the permissions for a secret, which may be empty. Unless current is set,
 	// they may come from a cache.
 	Identify(ctx context.Context, secret string, current bool) (*acl.Identity, error)
@@ -39,6 +39,14 @@ func (c *Caller) identifyOnHost(ctx context.Context, current bool) (err error) {
 		c.who = who
 	}
 	return err
+}
+
+func (c *Caller) applyOnHost(ctx context.Context, m proto.Message) (*command.Result, error) {
+	var secret *string
+	if c.registers {
+		secret = new(c.origin.Secret())
+	}
+	return c.s.host.Apply(ctx, m, secret)
 }
 
 // hostAsNode has the methods of Node that the operations of ForHost use. Its state is always

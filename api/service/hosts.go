@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -36,8 +35,8 @@ func (c *Caller) actForHost(name string) error {
 }
 
 // RenewHost registers the node of a host agent and renews its lease. It takes over a node of that
-// name unless that is a server or another living host. It needs write access to the host. Error:
-// host_conflict.
+// name unless that is a server or another host with a valid lease. It needs write access to the
+// host. Error: host_conflict.
 func (r *Registry) RenewHost(ctx context.Context, c *Caller, name string, in wire.HostRenewal) (wire.HostState, error) {
 	if err := c.actForHost(name); err != nil {
 		return wire.HostState{}, err
@@ -117,7 +116,7 @@ func (e *edit) claimHost(name string, in wire.HostRenewal) error {
 	case other != nil && other.Id != have.GetId():
 		return hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
 	case have != nil && alive(e.state, have) && (have.Uuid != in.ID || have.Address != in.Address):
-		return hostConflict("a living host at %s has the name %q: stop its agent, or choose another name with --node-name", have.Address, name)
+		return hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
 	}
 	n := e.setNode(&record.Node{Name: name, Address: in.Address, Uuid: in.ID, Meta: record.PairsOf(in.Meta)})
 	check := &record.Check{
@@ -177,17 +176,14 @@ func (r *Registry) ChangeHost(ctx context.Context, c *Caller, name string, in Ho
 		}
 		check.NodeScoped, check.Output = true, command.CutOutput(check.Output)
 	}
-	if id := in.Check.GetId() + in.RemoveCheck; id == registry.SerfHealth || id == registry.NodeExists {
+	if id := in.Check.GetId() + in.RemoveCheck; record.BuiltInCheck(id) {
 		return BadRequest("the check id %s is reserved: choose another", id)
 	}
-	forService := in.Instance != nil && c.Allows(onService(in.Instance.Name, acl.Write))
-	var err error
-	if forService {
-		err = c.require(onService(in.Instance.Name, acl.Write))
-	} else {
-		err = c.actForHost(name)
+	authorize := func() error { return c.actForHost(name) }
+	if service := onService(in.Instance.GetName(), acl.Write); in.Instance != nil && c.Allows(service) {
+		authorize = func() error { return c.require(service) }
 	}
-	if err != nil {
+	if err := authorize(); err != nil {
 		return err
 	}
 	return r.edit(ctx, c, func(e *edit) error {
@@ -222,7 +218,6 @@ func (e *edit) setHostCheck(n *record.Node, in *record.Check) error {
 	copyIndexes(check, old.was)
 	check.Output, old.now = in.Output, check
 	e.useReserve = check.Id == registry.NodeMaintenance
-	e.onlyResults = old.was != nil && old.was.SameDefinition(check)
 	return nil
 }
 
@@ -238,10 +233,6 @@ func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
 	if err != nil {
 		return err
 	}
-	e.onlyResults = sameDefinition(old.now, s)
-	if e.c.forHost && !e.onlyResults {
-		return e.c.check(onService(s.Name, acl.Write))
-	}
 	for _, check := range s.Checks {
 		if registry.LocalCheck(old.now, check.Id) == nil {
 			e.freeCheckID(old, check)
@@ -249,25 +240,15 @@ func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
 		check.CreateIndex, check.ModifyIndex = 0, 0
 		copyIndexes(check, old.was.GetChecks()...)
 	}
+	e.setInstance(old, s)
 	// The reserve is for the maintenance of a stored instance, and not for new definitions.
 	plain := proto.CloneOf(s)
-	deleteCheck(plain, registry.ServiceMaintenance+s.Id)
-	e.useReserve = sameDefinition(old.now, plain)
-	e.setInstance(old, s)
-	return nil
-}
-
-// sameDefinition reports whether s differs from a stored instance only in the results of checks.
-func sameDefinition(stored, s *record.Service) bool {
-	if stored == nil {
-		return false
+	deleteCheck(plain, registry.ServiceMaintenance+in.Id)
+	e.useReserve = plain.SameDefinition(old.was)
+	if s.SameDefinition(old.was) {
+		return nil
 	}
-	a, b := stored.Definition(), s.Definition()
-	a.Id, a.LocalId = registry.ServiceID(a), ""
-	for _, check := range slices.Concat(a.Checks, b.Checks) {
-		check.Status = 0
-	}
-	return proto.Equal(a, b)
+	return e.c.check(onService(s.Name, acl.Write))
 }
 
 // Hosts returns the nodes of host agents, and whether each is alive.

@@ -105,7 +105,7 @@ func (t *Tokens) Access(ctx context.Context, c *Caller) (wire.Access, error) {
 	if err := c.requireToken(ctx, Open); err != nil {
 		return wire.Access{}, err
 	}
-	out, policies := wire.Access{Token: c.who.ID(), Rules: []wire.Rules{}}, []string{acl.Anonymous}
+	out, policies := wire.Access{Enabled: true, Token: c.who.ID(), Rules: []wire.Rules{}}, []string{acl.Anonymous}
 	if c.who.Token != nil {
 		policies = c.who.Token.Policies
 	}
@@ -114,5 +114,5 @@ func (t *Tokens) Access(ctx context.Context, c *Caller) (wire.Access, error) {
 			out.Rules = append(out.Rules, describeRules(p.Rules))
 		}
 	}
-	return out, c.takeTurn()
+	return out, c.takeTurnUnlessWrite()
 }

@@ -73,7 +73,7 @@ func (k *KV) skipHistory(ctx context.Context, c *Caller, o ReadOptions, changed 
 	if o.Wait == 0 {
 		return o, nil
 	}
-	if err := c.takeTurn(); err != nil {
+	if err := c.takeTurnUnlessWrite(); err != nil {
 		return o, err
 	}
 	v, _, err := k.s.node.View(ctx, raftstore.ReadOptions{Consistency: raftstore.Stale})

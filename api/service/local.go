@@ -23,6 +23,7 @@ func (r *Registry) RegisterLocal(ctx context.Context, c *Caller, instance *recor
 	if err := c.require(onService(instance.Name, acl.Write)); err != nil {
 		return err
 	}
+	c.registers = true
 	var old *change[record.Service]
 	err := r.edit(ctx, c, func(e *edit) error {
 		s, err := e.instanceOn(e.state.Node(c.Agent()), instance)
@@ -44,9 +45,7 @@ func (r *Registry) RegisterLocal(ctx context.Context, c *Caller, instance *recor
 			copyState(check, old.now.GetChecks()...)
 		}
 		e.setInstance(old, s)
-		if r.s.host != nil {
-			s.ModifyIndex = 0 // an equal registration is applied, too: it may have a new token
-		}
+		old.always = r.s.host != nil // the token may be another one
 		return nil
 	})
 	if err == nil {
@@ -65,7 +64,7 @@ func addMissingCheck(s *record.Service, check *record.Check) {
 // copyState gives a check that is registered again the state that it had. old may have nil.
 func copyState(check *record.Check, old ...*record.Check) {
 	for _, o := range old {
-		if o != nil && sameCheck(o, check) {
+		if check.Continues(o) {
 			check.Status, check.Output = o.Status, o.Output
 			check.CreateIndex, check.ModifyIndex = o.CreateIndex, o.ModifyIndex
 		}

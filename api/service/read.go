@@ -49,7 +49,7 @@ func (s *Service) Read(ctx context.Context, c *Caller, o ReadOptions, filters ..
 	case o.values > 1:
 		err = c.origin.TakeTurn()
 	case o.values == 0 || o.Wait > 0: // one change wakes thousands of blocking reads
-		err = c.takeTurn()
+		err = c.takeTurnUnlessWrite()
 	}
 	if err != nil {
 		all.Close()
@@ -58,8 +58,8 @@ func (s *Service) Read(ctx context.Context, c *Caller, o ReadOptions, filters ..
 	return &requestView{s.filter(all, &c.access), ctx}, changed, nil
 }
 
-// takeTurn is Origin.TakeTurn, except for a write, which reads little and must not wait for lists.
-func (c *Caller) takeTurn() error {
+// takeTurnUnlessWrite takes no turn for a write, which reads little and must not wait for lists.
+func (c *Caller) takeTurnUnlessWrite() error {
 	if c.action.Writes {
 		return nil
 	}

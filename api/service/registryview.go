@@ -42,7 +42,7 @@ func (r *Registry) Open(ctx context.Context, c *Caller, o ReadOptions, filters .
 // respondFrom prepares c to build its response from v.
 func (v *Catalog) respondFrom(c *Caller) error {
 	v.source, c.source.state = &c.source, v.state
-	return c.takeTurn()
+	return c.takeTurnUnlessWrite()
 }
 
 // Close releases the view. It may be called more than once.

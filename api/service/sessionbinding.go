@@ -53,7 +53,7 @@ func (s *Sessions) bind(ctx context.Context, c *Caller, b *SessionBinding, creat
 	}
 	// The error names the first check that fails, whatever the reason is.
 	for _, id := range create.NodeChecks {
-		if !builtIn(id) && !c.seesNodeChecks() || !holds(&record.Session{NodeChecks: []string{id}}) {
+		if !record.BuiltInCheck(id) && !c.seesNodeChecks() || !holds(&record.Session{NodeChecks: []string{id}}) {
 			return &FailingCheckError{id}
 		}
 	}
@@ -65,13 +65,10 @@ func (s *Sessions) bind(ctx context.Context, c *Caller, b *SessionBinding, creat
 	return nil
 }
 
-// builtIn reports whether a check stands for the node itself. Every session may depend on it.
-func builtIn(id string) bool { return id == registry.SerfHealth || id == registry.NodeExists }
-
 // endless reports whether nothing but the loss of its node ends a session. The shared node is never
 // lost, so such a session belongs to the member that creates it.
 func endless(create *command.SessionCreate) bool {
-	mayFail := func(id string) bool { return !builtIn(id) }
+	mayFail := func(id string) bool { return !record.BuiltInCheck(id) }
 	return create.Ttl == 0 && len(create.ServiceChecks) == 0 && !slices.ContainsFunc(create.NodeChecks, mayFail)
 }
 

@@ -59,7 +59,7 @@ func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message) (
 func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
 	c.origin.EndTurn()
 	if c.s.host != nil {
-		return c.s.host.Apply(ctx, m, c.origin.Secret())
+		return c.applyOnHost(ctx, m)
 	}
 	for {
 		res, err := c.s.node.Apply(c.withIdentity(ctx), t, m, idempotencyKey)

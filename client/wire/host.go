@@ -48,6 +48,8 @@ type HostChange struct {
 
 // Access is the response to GET /acl/rules.
 type Access struct {
+	// Enabled is set if the node requires tokens.
+	Enabled bool `json:"enabled"`
 	// Token is the id of the request's token; "" = it has none, or the cluster needs none.
 	Token string `json:"token,omitzero"`
 	// Rules are those of all policies that apply to the request.

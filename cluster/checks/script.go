@@ -53,7 +53,6 @@ func (r *probe) execute() result {
 
 // isToken reports whether an entry of the environment has a token or the name of its file.
 func isToken(entry string) bool {
-	entry = strings.ToUpper(entry) // Windows ignores the case
 	return strings.HasPrefix(entry, "KONSUL_TOKEN") || strings.HasPrefix(entry, "CONSUL_HTTP_TOKEN")
 }
 

@@ -233,7 +233,7 @@ func (m *Heartbeat) validate() error {
 }
 
 func (m *CheckSet) validate() error {
-	if id := m.Check.GetId(); m.Node == record.SharedNode && (id == record.SerfHealth || id == record.NodeExists) {
+	if id := m.Check.GetId(); m.Node == record.SharedNode && record.BuiltInCheck(id) {
 		return &InvalidError{Field: "check", Problem: "has the id " + id + ", which always passes on the shared node: choose another id"}
 	}
 	if err := checkSegment("node", m.Node); err != nil {

@@ -11,7 +11,7 @@ import (
 // Badger puts all versions of a key into one table, and builds a table in memory. So the history of
 // one key needs a bound of its own, History.KeyMemory. See "Hot keys" in DESIGN.md.
 const (
-	// hotBuckets is the number of counters. Keys that share a counter also share its bound.
+	// hotBuckets is the number of counters. Keys that share one are counted together.
 	hotBuckets = 4096
 	// blockSize is Badger's. A larger version takes three times its size in a table builder,
 	// because the builder copies its block into one of twice the size.
@@ -34,20 +34,29 @@ type hotBucket struct {
 	// The indexes at which the last three steps ended.
 	last, trim uint64
 	overdue    atomic.Uint64
+	// hot is the hash of the key that has completed the last step. Only this key is refused.
+	hot atomic.Uint64
 }
 
-// init counts the tables that one key has made larger than others. That key is a table's last.
+// init counts the tables that one key has made larger than others. Badger ends a table only between
+// keys, so that key is the table's last.
 func (h *hotKeys) init(limit int64, tables []badger.TableInfo) {
 	h.step, h.seed = limit/2, maphash.MakeSeed()
 	for _, t := range tables {
-		if t.Level > 0 && t.UncompressedSize > 2*tableSize {
-			h.add(y.ParseKey(t.Right), t.MaxVersion, int64(t.UncompressedSize))
+		switch size := int64(t.UncompressedSize); {
+		case t.Level == 0 || size <= 2*tableSize:
+		case size >= h.step:
+			h.trim.Store(max(h.trim.Load(), t.MaxVersion))
+		default:
+			b, _ := h.bucket(y.ParseKey(t.Right))
+			b.bytes += size
 		}
 	}
 }
 
-func (h *hotKeys) bucket(key []byte) *hotBucket {
-	return &h.buckets[maphash.Bytes(h.seed, key)%hotBuckets]
+func (h *hotKeys) bucket(key []byte) (b *hotBucket, hash uint64) {
+	hash = maphash.Bytes(h.seed, key)
+	return &h.buckets[hash%hotBuckets], hash
 }
 
 // add counts a version of size bytes, with its key.
@@ -55,10 +64,11 @@ func (h *hotKeys) add(key []byte, index uint64, size int64) {
 	if size > blockSize {
 		size *= 3
 	}
-	b := h.bucket(key)
+	b, hash := h.bucket(key)
 	if b.bytes += size + perVersion; b.bytes < h.step {
 		return
 	}
+	b.hot.Store(hash)
 	b.overdue.Store(b.trim)
 	h.overdue.Store(max(h.overdue.Load(), b.trim))
 	h.trim.Store(max(h.trim.Load(), b.last))
@@ -81,5 +91,8 @@ func (db *DB) OverHistory() func(key []byte) bool {
 	if eng.hot.overdue.Load() <= floor {
 		return nil
 	}
-	return func(key []byte) bool { return eng.hot.bucket(key).overdue.Load() > floor }
+	return func(key []byte) bool {
+		b, hash := eng.hot.bucket(key)
+		return b.overdue.Load() > floor && b.hot.Load() == hash
+	}
 }

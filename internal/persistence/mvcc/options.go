@@ -138,9 +138,10 @@ type History struct {
 	// DiskShare is how many percent of the disk may be history, as long as that leaves three
 	// times as much free. 0 = none beyond the other bounds.
 	DiskShare int
-	// KeyMemory bounds the memory that a compaction needs for the versions of one key, in bytes. It
-	// has precedence over the other fields: a key that reaches half of it shortens the history of
-	// all keys. The default is an eighth of Go's memory limit, from 64 to 512 MiB.
+	// KeyMemory is the memory that a compaction may need for the versions of one key, in bytes. It
+	// has precedence over the other fields: a key keeps between half of it and all of it, and
+	// shortens the history of all keys. If the floor is late, it may reach half as much again. The
+	// default is an eighth of Go's memory limit, from 64 to 512 MiB.
 	KeyMemory int64
 }
 

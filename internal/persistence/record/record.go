@@ -52,6 +52,25 @@ func (c *Check) SameDefinition(other *Check) bool {
 	return proto.Equal(a, b)
 }
 
+// Continues reports whether c keeps the status and the output of old when it replaces that check.
+// old may be nil.
+func (c *Check) Continues(old *Check) bool {
+	return old != nil && c.Id == old.Id && c.Kind == old.Kind && c.Target == old.Target && slices.Equal(c.Args, old.Args)
+}
+
+// SameDefinition reports whether two instances differ at most in indexes and in the results of
+// their checks. other may be nil.
+func (s *Service) SameDefinition(other *Service) bool {
+	if other == nil {
+		return false
+	}
+	a, b := s.Definition(), other.Definition()
+	for _, check := range slices.Concat(a.Checks, b.Checks) {
+		check.Status = 0
+	}
+	return proto.Equal(a, b)
+}
+
 // Definition returns a copy of the instance for a command: without indexes and outputs.
 func (s *Service) Definition() *Service {
 	s = proto.CloneOf(s)

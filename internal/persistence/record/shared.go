@@ -18,6 +18,10 @@ const (
 // NodeExists is the id of a check that only sessions have. It passes while the node is registered.
 const NodeExists = "konsul:node-exists"
 
+// BuiltInCheck reports whether an id stands for the node itself. No client registers such a check
+// with an agent.
+func BuiltInCheck(id string) bool { return id == SerfHealth || id == NodeExists }
+
 const sharedUUID = "6b6f6e73-756c-4000-8000-636c75737472"
 
 // Shared returns the record of SharedNode, without indexes. It has no address: each of its

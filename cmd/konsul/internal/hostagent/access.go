@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"net/http"
 	"sync"
 	"time"
 
@@ -28,9 +29,9 @@ const (
 
 // identities is a cache of the rules of tokens, by the hash of their secrets.
 type identities struct {
-	asking singleflight.Group
-	mu     sync.Mutex
-	known  map[[sha256.Size]byte]identity
+	inFlight singleflight.Group
+	mu       sync.Mutex
+	known    map[[sha256.Size]byte]identity
 }
 
 type identity struct {
@@ -39,6 +40,7 @@ type identity struct {
 }
 
 // Identify implements service.HostStore. While no server responds, a known token keeps its rules.
+// An agent that has no token and has never needed one then allows everything.
 func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl.Identity, error) {
 	tokens, ids := a.tokens.Load(), &a.identities
 	secret = cmp.Or(secret, tokens.Default)
@@ -52,7 +54,7 @@ func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl
 	}
 	if !unreachable(err) {
 		var who any
-		who, err, _ = ids.asking.Do(string(key[:]), func() (any, error) { return a.askServers(context.WithoutCancel(ctx), secret, key) })
+		who, err, _ = ids.inFlight.Do(string(key[:]), func() (any, error) { return a.askServers(context.WithoutCancel(ctx), secret, key) })
 		if err == nil {
 			return who.(*acl.Identity), nil
 		}
@@ -60,9 +62,9 @@ func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl
 	switch {
 	case denied(err):
 		return nil, service.Errorf("unauthenticated", "%v", acl.ErrUnknown)
-	case known:
+	case known && (unreachable(err) || !current):
 		return have.Identity, nil
-	case *tokens == Tokens{}: // the cluster probably needs none, and its servers check each instance again
+	case unreachable(err) && *tokens == Tokens{} && !a.store.file.needsTokens.Load():
 		all, _ := acl.BuiltIn(acl.Management)
 		return &acl.Identity{Permissions: acl.Combine(all)}, nil
 	}
@@ -71,7 +73,8 @@ func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl
 
 // unreachable reports whether no server has responded, or none that works.
 func unreachable(err error) bool {
-	return errors.Is(err, client.ErrUnreachable) || errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrOutcomeUnknown)
+	failed, ok := errors.AsType[*client.Error](err)
+	return ok && (failed.Status == 0 || failed.Status == http.StatusServiceUnavailable || failed.Status == http.StatusGatewayTimeout)
 }
 
 // askServers requests the rules for a secret, and updates the cache.
@@ -83,11 +86,13 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 	ids.mu.Lock()
 	defer ids.mu.Unlock()
 	if denied(err) {
+		a.store.file.needsTokens.Store(true)
 		delete(ids.known, key)
 	}
 	if err != nil {
 		return nil, err
 	}
+	a.store.file.needsTokens.Store(access.Enabled)
 	who, err := identityOf(access, a.store.node.Name)
 	if err != nil {
 		return nil, err

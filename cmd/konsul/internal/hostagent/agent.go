@@ -70,6 +70,9 @@ type Tokens struct {
 const (
 	// serverTimeout bounds one request of the agent itself to one server, and the retries after it.
 	serverTimeout = 3 * time.Second
+	// requestMemory is the budget for requests and responses. Half of it must hold the largest
+	// decoded registration.
+	requestMemory = 16 << 20
 	// settlePause lets a burst of changes finish before all checks are visited again.
 	settlePause = 50 * time.Millisecond
 )
@@ -97,7 +100,8 @@ type Agent struct {
 func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	a := &Agent{log: cfg.Logger, failed: make(chan error, 2)}
 	a.identities.known = map[[32]byte]identity{}
-	node := &record.Node{Id: cfg.Name, Name: cfg.Name, Address: cfg.Address, Meta: record.PairsOf(cfg.Meta), CreateIndex: 1, ModifyIndex: 1}
+	// A node without a create index would count as not registered.
+	node := &record.Node{Id: cfg.Name, Name: cfg.Name, Address: cfg.Address, Meta: record.PairsOf(cfg.Meta), CreateIndex: 1}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, cfg.HTTP.Close(), a.Close(context.Background()))
@@ -117,7 +121,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.syncer = &syncer{
-		store: a.store, servers: a.servers, tokens: &a.tokens, log: a.log, refused: map[ref]copied{}, ended: make(chan struct{}),
+		store: a.store, servers: a.servers, tokens: &a.tokens, log: a.log, refused: map[ref]refusal{}, ended: make(chan struct{}),
 		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}
 	if a.runner, err = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics); err != nil {
@@ -147,12 +151,13 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 func (a *Agent) serve(cfg Config) {
 	svc := service.ForHost(service.Config{Logger: a.log}, cfg.Name, a)
 	others := forward.Route(forward.Config{Client: a.servers, HostID: a.store.node.Uuid, DefaultToken: func() string { return a.tokens.Load().Default }})
-	v1 := consul.HostSurface(svc, consul.Config{Version: cfg.Version, Revision: cfg.Revision, DNSDomain: "consul", Gatherer: cfg.Metrics},
+	v1 := consul.HostSurface(svc, consul.Config{Version: cfg.Version, Revision: cfg.Revision, Gatherer: cfg.Metrics},
 		func() string { return *a.store.file.datacenter.Load() })
 	root := native.HostSurface()
 	v1.Fallback, root.Fallback = &others, &others
 	// All callers have the same address, so they need no shares.
-	cfg.API.MaxMemory, cfg.API.ClientShare, cfg.API.Registerer = 16<<20, 100, cfg.Metrics
+	cfg.API.ClientShare = 100
+	cfg.API.MaxMemory, cfg.API.Registerer = requestMemory, cfg.Metrics
 	a.api = api.New(cfg.API, svc, root, v1)
 	a.http = a.api.HTTPServer()
 	listener := a.api.Limit(cfg.HTTP)
@@ -242,7 +247,7 @@ func (a *Agent) Close(ctx context.Context) (err error) {
 func (a *Agent) State() *registry.State { return a.store.state.Load() }
 
 // Apply implements service.HostStore.
-func (a *Agent) Apply(ctx context.Context, m proto.Message, secret string) (*command.Result, error) {
+func (a *Agent) Apply(ctx context.Context, m proto.Message, secret *string) (*command.Result, error) {
 	res, urgent := &command.Result{Succeeded: true}, true
 	var err error
 	if u, ok := m.(*command.CheckUpdate); ok {

@@ -26,7 +26,7 @@ func (s *store) update(u *command.CheckUpdate) (code command.Result_Code, urgent
 		return command.Result_CHECK_NOT_FOUND, false
 	}
 	if check.Status != record.Status_CRITICAL {
-		s.since[period{u.Instance, u.Id, check.ModifyIndex}] = time.Now()
+		s.since[checkKey{u.Instance, u.Id, check.ModifyIndex}] = time.Now()
 	}
 	if check.Status != u.Status || check.Output != u.Output {
 		s.setResult(u, check)
@@ -50,11 +50,11 @@ func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
 }
 
 // expire makes TTL checks critical, deregisters instances that have been critical for too long, and
-// saves new statuses. It returns when it must run again, unless the state changes before.
+// saves new statuses. It returns when it must run again: within saveAfter.
 func (s *store) expire(now time.Time) (next time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next, still := now.Add(saveAfter), map[period]time.Time{}
+	next, kept := now.Add(saveAfter), map[checkKey]time.Time{}
 	due := func(at time.Time) bool {
 		if at.After(now) && at.Before(next) {
 			next = at
@@ -63,12 +63,12 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 	}
 	var overdue []ref
 	s.eachCheck(s.state.Load(), func(u *command.CheckUpdate, c *record.Check) {
-		key := period{u.Instance, u.Id, c.ModifyIndex}
+		key := checkKey{u.Instance, u.Id, c.ModifyIndex}
 		since, known := s.since[key]
 		if !known {
 			since = now
 		}
-		still[key] = since
+		kept[key] = since
 		switch critical := c.Status == record.Status_CRITICAL; {
 		case !critical && c.Ttl > 0 && due(since.Add(time.Duration(c.Ttl))):
 			u.Status, u.Output = record.Status_CRITICAL, "TTL expired"
@@ -77,24 +77,19 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 			overdue = append(overdue, ref{id: u.Instance})
 		}
 	})
-	s.since = still
+	s.since = kept
 	if len(overdue) > 0 || !s.unsaved.IsZero() && due(s.unsaved.Add(saveAfter)) {
-		err = s.removeAndSave(overdue)
+		err = s.register(func(c *change) error {
+			for _, of := range overdue {
+				c.remove(of)
+			}
+			return nil
+		})
 	}
 	if err == nil { // otherwise the next start must not trust the statuses in the file
 		s.file.touch()
 	}
 	return next, err
-}
-
-// removeAndSave removes records, and writes the file. The caller holds mu.
-func (s *store) removeAndSave(all []ref) error {
-	return s.register(func(c *change) error {
-		for _, of := range all {
-			c.remove(of)
-		}
-		return nil
-	})
 }
 
 // eachCheck visits the checks of a state, each with an update that names it.

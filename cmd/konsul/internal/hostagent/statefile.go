@@ -34,9 +34,11 @@ const (
 type saved struct {
 	// Seed is random. The id of the node derives from it and the name, so that a renamed copy of a
 	// machine has another id.
-	Seed       uuid.UUID     `json:"seed"`
-	Datacenter string        `json:"datacenter"`
-	Records    []savedRecord `json:"records"`
+	Seed       uuid.UUID `json:"seed"`
+	Datacenter string    `json:"datacenter"`
+	// NeedsTokens is set if the servers required tokens when they were last asked.
+	NeedsTokens bool          `json:"needs_tokens"`
+	Records     []savedRecord `json:"records"`
 }
 
 // savedRecord has an instance or a check in protobuf.
@@ -49,11 +51,12 @@ type savedRecord struct {
 // stateFile is the file host.json in a locked directory. Its modification time is the last time
 // at which the agent ran.
 type stateFile struct {
-	path       string
-	lock       *os.File
-	found      bool // the file existed at the start
-	seed       uuid.UUID
-	datacenter atomic.Pointer[string]
+	path        string
+	lock        *os.File
+	found       bool // the file existed at the start
+	seed        uuid.UUID
+	datacenter  atomic.Pointer[string]
+	needsTokens atomic.Bool
 }
 
 // openStore loads the store of a node from a directory, and sets the UUID of the node.
@@ -76,10 +79,12 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 	}
 	f.seed = content.Seed
 	f.datacenter.Store(&content.Datacenter)
+	f.needsTokens.Store(content.NeedsTokens)
 	node.Uuid = uuid.NewSHA1(f.seed, []byte(keys.Fold(node.Name))).String()
 
-	s := &store{node: node, file: f, sources: map[ref]source{}, since: map[period]time.Time{}}
-	c := &change{registry.Empty().Next(), node, s.sources}
+	s := &store{node: node, file: f, since: map[checkKey]time.Time{}}
+	c := &change{registry.Empty().Next(), node, map[ref]source{}}
+	s.sources.Store(&c.sources)
 	c.SetNode(node)
 	for _, r := range content.Records {
 		if err := c.load(r); err != nil {
@@ -88,7 +93,8 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 	}
 	if info, err := os.Stat(f.path); err == nil && time.Since(info.ModTime()).Abs() > maxDowntime {
 		s.unsaved = time.Now().Add(-saveAfter)
-		s.eachCheck(c.Next().State, func(u *command.CheckUpdate, check *record.Check) {
+		loaded := c.Next().State // a copy, because the loop changes c
+		s.eachCheck(loaded, func(u *command.CheckUpdate, check *record.Check) {
 			if u.Status = record.Status_CRITICAL; check.Kind != record.Check_PASSIVE {
 				c.setResult(u)
 			}
@@ -120,7 +126,7 @@ func (c *change) load(r savedRecord) error {
 
 // save replaces the file. It refuses records beyond the limits of a host.
 func (f *stateFile) save(records map[ref]proto.Message, sources map[ref]source) error {
-	content, size := saved{Seed: f.seed, Datacenter: *f.datacenter.Load()}, 0
+	content, size := saved{Seed: f.seed, Datacenter: *f.datacenter.Load(), NeedsTokens: f.needsTokens.Load()}, 0
 	for of, m := range records {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -148,5 +154,5 @@ func (f *stateFile) touch() { _ = os.Chtimes(f.path, time.Time{}, time.Now()) }
 func (s *store) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(s.removeAndSave(nil), s.file.lock.Close())
+	return errors.Join(s.register(func(*change) error { return nil }), s.file.lock.Close())
 }

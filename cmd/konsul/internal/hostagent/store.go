@@ -3,6 +3,7 @@ package hostagent
 import (
 	"cmp"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -30,24 +31,27 @@ type source struct {
 	Token string `json:"token,omitempty"`
 	// File is set for a record of a definition file.
 	File bool `json:"file,omitempty"`
+	// Checks has the ids of the instance's checks in that file. Requests have added the others.
+	Checks []string `json:"checks,omitempty"`
 }
 
 // store has the instances and checks of the host. It is safe for concurrent use.
 type store struct {
-	node  *record.Node
-	file  *stateFile
-	state atomic.Pointer[registry.State]
+	node *record.Node
+	file *stateFile
+	// Readers take no lock, so the lease does not wait for the disk.
+	state   atomic.Pointer[registry.State]
+	sources atomic.Pointer[map[ref]source]
 
-	mu      sync.Mutex // held during a change
-	sources map[ref]source
+	mu sync.Mutex // held during a change
 	// unsaved is the time of the first change of a status that the file does not have.
 	unsaved time.Time
 	// since has the time from which the TTL, or the time to deregistration, of a check counts.
-	since map[period]time.Time
+	since map[checkKey]time.Time
 }
 
-// period identifies a check while its status stays the same.
-type period struct {
+// checkKey identifies a check while its status stays the same.
+type checkKey struct {
 	instance, check string
 	modifyIndex     uint64
 }
@@ -64,11 +68,7 @@ func (s *store) records(state *registry.State) map[ref]proto.Message {
 	return all
 }
 
-func (s *store) token(of ref) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.sources[of].Token
-}
+func (s *store) token(of ref) string { return (*s.sources.Load())[of].Token }
 
 // change is the next state of the store.
 type change struct {
@@ -80,14 +80,15 @@ type change struct {
 // register makes a change of the definitions, which is durable on return. After an error nothing
 // has changed. The caller holds mu.
 func (s *store) register(edit func(*change) error) error {
-	c := &change{s.state.Load().Next(), s.node, maps.Clone(s.sources)}
+	c := &change{s.state.Load().Next(), s.node, maps.Clone(*s.sources.Load())}
 	if err := edit(c); err != nil {
 		return err
 	}
 	if err := s.file.save(s.records(c.State), c.sources); err != nil {
 		return err
 	}
-	s.sources, s.unsaved = c.sources, time.Time{}
+	s.unsaved = time.Time{}
+	s.sources.Store(&c.sources)
 	s.publish(c.Draft)
 	return nil
 }
@@ -97,8 +98,8 @@ func (s *store) publish(d *registry.Draft) {
 	d.Notify()
 }
 
-// apply applies a batch of package service, which the token with secret has sent.
-func (s *store) apply(b *command.Batch, secret string) (command.Result_Code, error) {
+// apply applies a batch of package service. secret, if not nil, becomes the token of its instance.
+func (s *store) apply(b *command.Batch, secret *string) (command.Result_Code, error) {
 	if err := validate(b); err != nil {
 		return 0, err
 	}
@@ -118,15 +119,21 @@ func (s *store) apply(b *command.Batch, secret string) (command.Result_Code, err
 			return command.Result_CAS_CONFLICT, nil
 		}
 	}
+	var first *command.Part
+	if i := slices.IndexFunc(b.Parts, func(p *command.Part) bool { return p.ServiceSet != nil }); i >= 0 {
+		first = b.Parts[i]
+	}
 	return command.Result_OK, s.register(func(c *change) error {
 		for _, p := range b.Parts {
 			switch {
 			case p.ServiceSet != nil:
 				c.setInstance(p.ServiceSet)
-				of := ref{id: p.ServiceSet.Id}
-				// The old token must not authorize the change of another caller. An instance of a
-				// file stays one if it moves to another service: it may have a script check.
-				c.sources[of] = source{Token: secret, File: s.sources[of].File}
+				// Another instance in the batch has only lost a check to the registered one.
+				if of := (ref{id: p.ServiceSet.Id}); secret != nil && p == first {
+					from := c.sources[of]
+					from.Token = *secret
+					c.sources[of] = from
+				}
 			case p.ServiceDelete != nil:
 				c.remove(ref{id: p.ServiceDelete.Id})
 			case p.CheckSet != nil:
@@ -147,38 +154,48 @@ func validate(b *command.Batch) error {
 	b = proto.CloneOf(b)
 	for _, p := range b.Parts {
 		if s := p.ServiceSet; s != nil {
-			s.Checks = slices.DeleteFunc(s.Checks, func(c *record.Check) bool { return c.Kind == record.Check_SCRIPT })
+			s.Checks = slices.DeleteFunc(s.Checks, isScript)
 		}
-		if id := p.CheckSet.GetCheck().GetId(); reserved(id) {
+		if id := p.CheckSet.GetCheck().GetId(); record.BuiltInCheck(id) {
 			return service.BadRequest("the check id %s is reserved: choose another", id)
 		}
 	}
 	return command.Validate(command.Type_TYPE_BATCH, b)
 }
 
-func reserved(check string) bool { return check == registry.SerfHealth || check == registry.NodeExists }
+func isScript(c *record.Check) bool { return c.Kind == record.Check_SCRIPT }
 
-// define replaces the records of the definition files. An instance stays in maintenance. If the
-// definitions are the stored ones, a failed write is no error, so the agent starts on a full disk.
+// define replaces the records of the definition files. An instance keeps the checks that requests
+// have added, including its maintenance. Only the files can have scripts. If the definitions are
+// the stored ones, a failed write is no error, so the agent starts on a full disk.
 func (s *store) define(files *consul.Definitions) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unchanged := false
 	err := s.register(func(c *change) error {
 		gone := maps.Clone(c.sources)
+		for in := range s.state.Load().InstancesOn(c.node.Id) {
+			if !gone[ref{id: in.Id}].File && slices.ContainsFunc(in.Checks, isScript) {
+				without := proto.CloneOf(in.Service)
+				without.Checks = slices.DeleteFunc(without.Checks, isScript)
+				c.setInstance(without)
+			}
+		}
 		for _, d := range files.Instances {
-			in := proto.CloneOf(d.Service)
-			if old := c.LocalInstance(c.node.Id, in.Id).Service; old != nil {
-				in.Checks = append(in.Checks, slices.DeleteFunc(slices.Clone(old.Checks), func(c *record.Check) bool { return !registry.IsMaintenance(c) })...)
+			in, of, from := proto.CloneOf(d.Service), ref{id: d.Id}, source{Token: d.Token, File: true}
+			for _, check := range in.Checks {
+				from.Checks = append(from.Checks, check.Id)
+			}
+			for _, check := range c.LocalInstance(c.node.Id, in.Id).GetChecks() {
+				if !slices.Contains(from.Checks, check.Id) && !slices.Contains(gone[of].Checks, check.Id) {
+					in.Checks = append(in.Checks, check)
+				}
 			}
 			c.setInstance(in)
-			c.sources[ref{id: in.Id}] = source{Token: d.Token, File: true}
-			delete(gone, ref{id: in.Id})
+			c.sources[of] = from
+			delete(gone, of)
 		}
 		for _, check := range files.NodeChecks {
-			if reserved(check.Id) {
-				return service.BadRequest("the check id %s is reserved: choose another", check.Id)
-			}
 			c.setCheck(check)
 			c.sources[ref{true, check.Id}] = source{File: true}
 			delete(gone, ref{true, check.Id})
@@ -188,7 +205,7 @@ func (s *store) define(files *consul.Definitions) error {
 				c.remove(of)
 			}
 		}
-		unchanged = maps.Equal(s.sources, c.sources) && maps.EqualFunc(s.records(s.state.Load()), s.records(c.State), sameDefinition)
+		unchanged = reflect.DeepEqual(*s.sources.Load(), c.sources) && maps.EqualFunc(s.records(s.state.Load()), s.records(c.State), sameDefinition)
 		return nil
 	})
 	if unchanged && s.file.found {
@@ -197,10 +214,10 @@ func (s *store) define(files *consul.Definitions) error {
 	return err
 }
 
-// sameDefinition compares two instances or two checks, without their indexes and outputs.
+// sameDefinition compares two instances or two checks, without their indexes and results.
 func sameDefinition(a, b proto.Message) bool {
 	if in, ok := a.(*record.Service); ok {
-		return proto.Equal(in.Definition(), b.(*record.Service).Definition())
+		return in.SameDefinition(b.(*record.Service))
 	}
 	return a.(*record.Check).SameDefinition(b.(*record.Check))
 }
@@ -247,7 +264,7 @@ func (c *change) freeCheckID(owner ref, id string) {
 // continueCheck gives a check the state of old, if that tests the same. old may be nil.
 func (c *change) continueCheck(check, old *record.Check) {
 	check.CreateIndex, check.ModifyIndex = c.Index(), c.Index()
-	if old != nil && old.Kind == check.Kind && old.Target == check.Target && slices.Equal(old.Args, check.Args) {
+	if check.Continues(old) {
 		check.Status, check.Output, check.CreateIndex, check.ModifyIndex = old.Status, old.Output, old.CreateIndex, old.ModifyIndex
 	}
 }

@@ -49,24 +49,30 @@ type syncer struct {
 	renewAt  time.Time
 	alive    bool
 	catalog  map[ref]copied
-	refused  map[ref]copied
+	refused  map[ref]refusal
 	conflict time.Time // since when the servers refuse the name
 
 	mu sync.Mutex
-	// done is the index of the state of the last round, and err its error. ended is closed by the
-	// end of the next round.
+	// done is the index of the state of the last round, and err its error. The next round
+	// closes ended.
 	done  uint64
 	err   error
 	ended chan struct{}
-	// behind is the number of records that the servers have refused.
-	behind int
+	// refusals is the size of refused.
+	refusals int
 }
 
 // copied is a record as it was sent to the servers, or found there.
 type copied struct {
 	fingerprint string
-	of          proto.Message // the record in the store; nil if it is not known
+	record      proto.Message // the record in the store; nil if it is not known
 	at          time.Time
+}
+
+// refusal says until when a record with a fingerprint is not sent again.
+type refusal struct {
+	fingerprint string
+	until       time.Time
 }
 
 // run returns nil when ctx ends, and an error if the name of the host stays in use.
@@ -109,7 +115,7 @@ func (s *syncer) report(index uint64, err error) {
 	case err == nil && (s.err != nil || s.done == 0):
 		s.log.Info("the host is in the catalog", "node", s.store.node.Name, "address", s.store.node.Address)
 	}
-	s.done, s.err, s.behind = index, err, len(s.refused)
+	s.done, s.err, s.refusals = index, err, len(s.refused)
 	close(s.ended)
 	s.ended = make(chan struct{})
 }
@@ -118,7 +124,7 @@ func (s *syncer) report(index uint64, err error) {
 func (s *syncer) status() (refused int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.behind, s.err
+	return s.refusals, s.err
 }
 
 // flushTimeout bounds the wait of a request for the catalog.
@@ -205,13 +211,16 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	}
 	known := s.catalog
 	s.catalog = map[ref]copied{}
-	for check, all := range map[bool]map[string]string{false: state.Records.Instances, true: state.Records.Checks} {
-		for id, fingerprint := range all {
-			of := ref{check, id}
-			if s.catalog[of] = known[of]; known[of].fingerprint != fingerprint {
-				s.catalog[of] = copied{fingerprint: fingerprint, at: begin}
-			}
+	add := func(of ref, fingerprint string) {
+		if s.catalog[of] = known[of]; known[of].fingerprint != fingerprint {
+			s.catalog[of] = copied{fingerprint: fingerprint, at: begin}
 		}
+	}
+	for id, fingerprint := range state.Records.Instances {
+		add(ref{id: id}, fingerprint)
+	}
+	for id, fingerprint := range state.Records.Checks {
+		add(ref{true, id}, fingerprint)
 	}
 	return nil
 }
@@ -220,24 +229,29 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 // servers refuse is no error, because it must not hold up the others.
 func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 	have, exists := s.catalog[of]
-	if last, refused := s.refused[of]; m != nil && have.of == m || refused && last.of == m && time.Since(last.at) < refusedEvery {
+	if m != nil && have.record == m {
 		return nil
 	}
 	change, fingerprint := s.describe(of, m)
 	if exists && have.fingerprint == fingerprint && time.Since(have.at) < outputEvery {
+		delete(s.refused, of)
+		return nil
+	}
+	if last := s.refused[of]; last.fingerprint == fingerprint && time.Now().Before(last.until) {
 		return nil
 	}
 	if err := s.renewIfDue(ctx); err != nil {
 		return err
 	}
 	err := s.send(ctx, of, change)
-	if m != nil && exists && (denied(err) || refusal(err) && critical(m)) { // the outdated record must not keep its status
+	if m != nil && exists && (denied(err) || rejected(err) && critical(m)) { // the outdated record must not keep its status
 		removal, _ := s.describe(of, nil)
 		if s.send(ctx, of, removal) == nil {
 			delete(s.catalog, of)
 			err = s.send(ctx, of, change) // the id may have belonged to another service
 		}
 	}
+	failed, _ := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil && m == nil:
 		delete(s.catalog, of)
@@ -246,9 +260,9 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 	case errors.Is(err, client.ErrHostConflict): // the catalog has lost the host
 		s.renewAt = time.Time{}
 		return err
-	case refusal(err):
+	case failed != nil && !unreachable(err):
 		s.log.Error("the servers refuse a service or a check of this host; retrying", "id", of.id, "error", err)
-		s.refused[of] = copied{of: m, at: time.Now()}
+		s.refused[of] = refusal{fingerprint, time.Now().Add(cmp.Or(failed.RetryAfter, refusedEvery))}
 		return nil
 	default: // the change may have been applied
 		s.catalog[of] = copied{}
@@ -258,8 +272,8 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 	return nil
 }
 
-// refusal reports whether the servers work, but do not accept a record.
-func refusal(err error) bool {
+// rejected reports whether the servers work, but do not accept a record.
+func rejected(err error) bool {
 	failed, _ := errors.AsType[*client.Error](err)
 	return failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrDiskFull)
 }
