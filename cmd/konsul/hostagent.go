@@ -60,7 +60,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.Servers.Addresses, "servers", nil, "API addresses of the servers: host, host:port or a URL")
 	flags.StringVar(&f.Name, "node-name", "", "name of this host in the catalog (default: the host name)")
-	flags.StringVar(&f.Address, "advertise-addr", "", "address of this host in the catalog (default: the one from which it reaches the servers)")
+	flags.StringVar(&f.Address, "advertise-addr", "", "address of this host in the catalog, without a port (default: the one from which it reaches the servers)")
 	flags.StringToStringVar(&f.Meta, "node-meta", nil, "metadata of this host, as KEY=VALUE,...")
 	flags.StringVar(&f.DataDir, "data-dir", "", "directory for the registrations and their tokens (default: ./host-NAME)")
 	flags.StringVar(&f.configDir, "config-dir", "", "directory with Consul's service definitions, in JSON or HCL")
@@ -70,7 +70,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	flags.StringSliceVar(&f.API.AllowedHosts, "http-allowed-hosts", nil, "further host names that requests may use")
 	flags.StringVar(&f.DNS.Addr, "dns-addr", "127.0.0.1:8600", "address for DNS queries; empty = no DNS")
 	flags.StringVar(&f.tokenFile, "token-file", "", "file with the agent's token, which needs hosts: {NAME: write}")
-	flags.StringVar(&f.defaultTokenFile, "default-token-file", "", "file with the token for requests that have none")
+	flags.StringVar(&f.defaultTokenFile, "default-token-file", "", "file with the token for requests and definitions that have none")
 	f.secure.Register(flags)
 	flags.StringVar(&f.log.Level, "log-level", "info", "trace, debug, info, warn or error")
 	flags.StringVar(&f.log.Format, "log-format", "text", "text or json")
@@ -90,7 +90,7 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 		}
 	}
 	if f.HTTP, err = net.Listen("tcp", f.httpAddr); err != nil {
-		return fmt.Errorf("listening for the API: %w: choose another address with --http-addr", err)
+		return fmt.Errorf("listening for the API: %w: stop the agent that uses the port, or choose another HOST:PORT with --http-addr; the machine of a server needs no host agent", err)
 	}
 	limitHeap(f.Logger)
 	f.Metrics = prometheus.NewRegistry()
