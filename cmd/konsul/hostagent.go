@@ -86,7 +86,10 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	}
 	if f.Address == "" {
 		if f.Address, err = addressTowards(f.Servers); err != nil {
-			return fmt.Errorf("finding the address of this host: %w: set --advertise-addr", err)
+			return fmt.Errorf("finding the address of this host: %w: correct --servers, or set --advertise-addr", err)
+		}
+		if net.ParseIP(f.Address).IsLoopback() {
+			f.Logger.Warn("the services of this host get a loopback address, which other hosts cannot reach: set --advertise-addr", "address", f.Address)
 		}
 	}
 	if f.HTTP, err = net.Listen("tcp", f.httpAddr); err != nil {
@@ -147,8 +150,15 @@ func (f *hostFlags) complete() (err error) {
 		return errors.New("--remove-after is negative")
 	case hclog.LevelFromString(f.log.Level) == hclog.NoLevel, f.log.Format != "text" && f.log.Format != "json":
 		return errors.New("--log-level or --log-format is unknown: see --help")
-	case net.ParseIP(f.Address).IsUnspecified():
-		return errors.New("--advertise-addr must be an address that other hosts can reach")
+	case net.ParseIP(f.Address).IsUnspecified(), net.ParseIP(f.Address) == nil && strings.ContainsAny(f.Address, ":/ "):
+		return errors.New("--advertise-addr must be an IP address or a name that other hosts can reach, without a port")
+	case strings.ContainsAny(f.Name, "/ "):
+		return errors.New("--node-name has a slash or a space")
+	}
+	for _, addr := range []string{f.httpAddr, cmp.Or(f.DNS.Addr, f.httpAddr)} {
+		if _, _, err := net.SplitHostPort(addr); err != nil {
+			return fmt.Errorf("--http-addr and --dns-addr have the form HOST:PORT: %w", err)
+		}
 	}
 	if f.Servers.TLS, err = f.secure.Config(); err != nil {
 		return err

@@ -96,8 +96,8 @@ func advice(err error) string {
 			text = "it may or may not have been applied: read before you try again; " + text
 		}
 		return text
-	case e != nil && secureAdvice(err, e.Address) != "":
-		return secureAdvice(err, e.Address)
+	case e != nil && SecureAdvice(err, e.Address) != "":
+		return SecureAdvice(err, e.Address)
 	case errors.Is(err, client.ErrNotKonsul):
 		return ""
 	case hungUp(err) && client.IsUnknownOutcome(err):

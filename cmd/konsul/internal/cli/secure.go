@@ -80,8 +80,8 @@ func (s *Secure) load() (*tls.Config, error) {
 	return cfg, nil
 }
 
-// secureAdvice says what to do about an error of a TLS connection; "" for any other error.
-func secureAdvice(err error, address string) string {
+// SecureAdvice says what to do about an error of a TLS connection; "" for any other error.
+func SecureAdvice(err error, address string) string {
 	var (
 		unknown x509.UnknownAuthorityError
 		name    x509.HostnameError

@@ -115,7 +115,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	if a.store, err = openStore(cfg.DataDir, node); err != nil {
-		return nil, fmt.Errorf("opening the data directory (--data-dir): %w", err)
+		return nil, fmt.Errorf("opening the data directory, which each agent needs for itself (--data-dir): %w", err)
 	}
 	if err := a.Reload(settings); err != nil {
 		return nil, err

@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -111,13 +112,29 @@ func (s *syncer) report(index uint64, err error) {
 	defer s.mu.Unlock()
 	switch {
 	case err != nil && (s.err == nil || err.Error() != s.err.Error()):
-		s.log.Error("the catalog does not get the changes of this host; retrying", "error", err)
+		s.log.Error("the catalog does not get the changes of this host; retrying", "error", err, "advice", advice(err))
 	case err == nil && (s.err != nil || s.done == 0):
 		s.log.Info("the host is in the catalog", "node", s.store.node.Name, "address", s.store.node.Address)
 	}
 	s.done, s.err, s.refusals = index, err, len(s.refused)
 	close(s.ended)
 	s.ended = make(chan struct{})
+}
+
+// advice returns the usual remedy for an error of the lease.
+func advice(err error) string {
+	failed, ok := errors.AsType[*client.Error](err)
+	switch {
+	case !ok:
+		return ""
+	case errors.Is(err, client.ErrHostConflict):
+		return "see the section Names in docs/host-agent.md"
+	case denied(err):
+		return "give the agent a token with write access to its host (--token-file)"
+	case client.IsUnreachable(err):
+		return cmp.Or(cli.SecureAdvice(err, failed.Address), "check --servers, and that the servers listen on an address that this host reaches (http.host)")
+	}
+	return "see `konsul cluster status`"
 }
 
 // status returns the error of the last round, and the number of refused records.
@@ -261,6 +278,9 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 		s.renewAt = time.Time{}
 		return err
 	case failed != nil && !unreachable(err):
+		if denied(err) && change.Instance != nil {
+			err = fmt.Errorf("%w: an instance needs a token for its service, from its request, its definition or --default-token-file", err)
+		}
 		s.log.Error("the servers refuse a service or a check of this host; retrying", "id", of.id, "error", err)
 		s.refused[of] = refusal{fingerprint, time.Now().Add(cmp.Or(failed.RetryAfter, refusedEvery))}
 		return nil
