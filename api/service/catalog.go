@@ -37,7 +37,8 @@ type CatalogCheck struct {
 func (r *Registry) RegisterInCatalog(ctx context.Context, c *Caller, reg CatalogRegistration) error {
 	return r.edit(ctx, c, func(e *edit) error {
 		n := e.node(reg.Node.Name).now
-		if n == nil || !reg.KeepNode {
+		// With another address or id, a host could not renew its lease.
+		if n == nil || !reg.KeepNode && e.state.HostLease(n.Id) == nil {
 			n = e.setNode(reg.Node)
 		}
 		if reg.Instance != nil {
