@@ -75,6 +75,14 @@ func (p *Process) Running() bool {
 // PID returns the process id.
 func (p *Process) PID() int { return p.pid }
 
+// ExitCode waits for the process to end. It returns -1 after a signal, or if it keeps running.
+func (p *Process) ExitCode() int {
+	if p.wait(testkit.Timeout) != nil {
+		return -1
+	}
+	return p.state.ExitCode()
+}
+
 // wait waits for the process to end, at most d.
 func (p *Process) wait(d time.Duration) error {
 	select {

@@ -29,8 +29,9 @@ func TestTheTokenOfAHostIsLimitedToIt(t *testing.T) {
 		a.Put("/v1/agent/maintenance?enable=true", "", as(web)...).Want(403)
 		a.Get("/acl/self").Want(401) // the agent lends its token to nobody
 		assert.NotContains(t, a.get("/v1/agent/services"), "web")
-		a.put("check/register", `{"Name":"disk","TTL":"1h","Status":"passing"}`, own...)
-		assert.Equal(t, "passing", f.check("a", "disk").Status)
+		a.put("maintenance?enable=true", "", own...)
+		assert.Equal(t, "b/web", f.passing("web"))
+		a.put("maintenance?enable=false", "", own...)
 
 		// The servers do not rely on the agent.
 		ids := map[string]string{}
@@ -131,7 +132,7 @@ func TestTokensWhileTheServersAreDown(t *testing.T) {
 		h.register("web", as(seen)...)
 		h.Put(register, definition("db", 80), as(seen)...).Want(403)
 		h.Put(register, definition("web", 81), as(unseen)...).Want(500)
-		open.register("web")
+		open.register("web", as("unknown")...)
 
 		f.startServers()
 		time.Sleep(6 * time.Second)

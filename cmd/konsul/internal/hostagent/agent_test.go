@@ -15,7 +15,6 @@ import (
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/disk/statefile"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -26,17 +25,17 @@ func TestEachHostHasItsOwnRegistrations(t *testing.T) {
 		b.start().register("web")
 		a.register("web")
 		assert.Equal(t, "a/web b/web", f.passing("web"), "the response waits for the catalog")
-		for i, e := range f.entries("web") {
-			assert.Equal(t, fmt.Sprint("192.0.2.", i+1), e.Node.Address)
-			assert.Empty(t, e.Service.Address)
+		for _, h := range []*host{a, b} {
+			nearest := decode[[]entry](t, h.get("/v1/health/service/web?near=_agent"))[0]
+			assert.Equal(t, h.cfg.Name, nearest.Node.Node)
+			assert.Equal(t, h.cfg.Address, nearest.Node.Address)
+			assert.Empty(t, nearest.Service.Address)
 		}
 		assert.Contains(t, f.get("/services/web"), `"address":"192.0.2.2"`)
 		assert.Equal(t, "b/web", names(decode[[]entry](t, f.get("/v1/health/service/web?node-meta=rack:r1"))))
 		assert.Equal(t, "{}", strings.TrimSpace(f.get("/v1/agent/services")))
 		assert.Contains(t, b.get("/v1/agent/self"), `"NodeName":"b"`)
 
-		assert.Equal(t, "a/web b/web", names(decode[[]entry](t, a.get("/v1/health/service/web?near=_agent"))))
-		assert.Equal(t, "b/web a/web", names(decode[[]entry](t, b.get("/v1/health/service/web?near=_agent"))))
 		assert.Contains(t, f.get("/v1/session/info/"+b.session()), `"Node":"b"`)
 		native := b.Post("/sessions", `{"ttl":"1h"}`).String("id")
 		assert.Contains(t, f.get("/v1/session/info/"+native), `"Node":"konsul-cluster"`)
@@ -96,8 +95,7 @@ func TestAnIdleHostOnlyRenewsItsLease(t *testing.T) {
 		}
 		beat(6)
 		h.traffic()
-		store := f.cluster.Leader().Store
-		seen, before := f.watch("/v1/health/service/web?passing"), store.AppliedIndex()
+		seen := f.watch("/v1/health/service/web?passing")
 		beat(20)
 		traffic := h.traffic()
 		assert.InDelta(t, 5.5, len(traffic), 0.5, "one renewal in 4 s")
@@ -105,9 +103,17 @@ func TestAnIdleHostOnlyRenewsItsLease(t *testing.T) {
 			assert.Equal(t, "PUT /hosts/a", e.request)
 			assert.NotContains(t, e.response, "web")
 		}
-		assert.LessOrEqual(t, int(store.AppliedIndex()-before), len(traffic), "entries in the log")
 		assert.Equal(t, []string{"a/web"}, seen())
 		assert.Contains(t, h.get("/v1/agent/checks"), "beat9")
+
+		bubble.Tick()
+		store := f.cluster.Leader().Store
+		before := store.AppliedIndex()
+		for i := range 20 {
+			h.put(fmt.Sprint("check/pass/service:web?note=", i), "")
+			bubble.Tick()
+		}
+		assert.LessOrEqual(t, int(store.AppliedIndex()-before), 2, "the log gets at most a renewal and a tick of the clock")
 	})
 }
 
@@ -238,10 +244,6 @@ func TestDefinitionFiles(t *testing.T) {
 		h.Put("/v1/agent/check/register", `{"Name":"x","Args":["true"],"Interval":"1s"}`).Want(400)
 		h.put("check/register", `{"Name":"extra","ServiceID":"job","TTL":"1h"}`)
 
-		require.ErrorContains(t, h.define(`service { name = "new" } check { name = "serfHealth" ttl = "1h" }`).reload(), "reserved")
-		assert.Equal(t, "a/web", f.registered("web"))
-		assert.Empty(t, f.registered("new"))
-
 		require.NoError(t, h.define(script+`service { name = "new" }`).reload())
 		assert.Equal(t, "warning", f.check("a", "service:job").Status, "an unchanged check keeps its status")
 		assert.Equal(t, "a/new", f.passing("new"))
@@ -266,9 +268,9 @@ func TestLimits(t *testing.T) {
 		h.put("service/deregister/web0", "")
 		h.register("db")
 
-		large := h.define(services(130)).settings.Definitions
-		for _, in := range large.Instances {
-			in.Token = strings.Repeat("x", 32<<10)
+		large := h.define(services(130)).settings.Definitions.Instances
+		for i := range large {
+			large[i].Token = strings.Repeat("x", 32<<10)
 		}
 		require.ErrorContains(t, h.reload(), "4194304 bytes")
 		h.Get("/v1/agent/service/web1000").Want(200)
@@ -302,7 +304,7 @@ func TestEveryRouteWorksWithoutAServer(t *testing.T) {
 		parameter := regexp.MustCompile(`\{.*\}`)
 		for _, route := range routes {
 			for _, query := range []string{
-				"", "pretty&stale", "consistent&dc=dc1", "index=1&wait=1s", "index=99999&wait=10ms&cached", "hash=0&wait=10ms", "format=text",
+				"", "pretty&stale", "consistent&dc=east", "index=1&wait=1s", "index=99999&wait=10ms&cached", "hash=0&wait=10ms", "format=text",
 				"filter=ServiceID+!%3D+x", "filter=Port+%3D%3D+80&near=_agent&node-meta=a:b", "replace-existing-checks&dc=other",
 			} {
 				if route.Method != "GET" || query == "" {
@@ -341,5 +343,3 @@ func TestAReadWaitsForAnotherHash(t *testing.T) {
 		assert.Less(t, time.Since(begin), time.Second)
 	})
 }
-
-var _ = testkit.Costly

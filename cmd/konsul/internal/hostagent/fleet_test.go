@@ -26,6 +26,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/clustertest"
@@ -85,7 +86,8 @@ func (f *fleet) startServers() {
 		reconcilers := catalog.Start(n.Store, catalog.Config{Name: fmt.Sprint("server", i)}, hclog.NewNullLogger())
 		s := apitest.Start(f.t, apitest.Config{
 			Service:  service.Config{ACL: f.acl, RegistrationWait: time.Minute, Data: service.DataConfig{SpoolDir: f.t.TempDir()}},
-			Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) }},
+			Native:   native.Config{Datacenter: "east"},
+			Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{Datacenter: "east"}) }},
 		}, service.NodeOf(n.Store), n.Manager)
 		stop := sync.OnceFunc(func() {
 			_ = s.HTTP.Config.Close()
@@ -119,7 +121,13 @@ func (f *fleet) get(target string) string {
 	return string(f.do("GET", target, "").Want(200).Body)
 }
 
-func as(secret string) []string { return []string{"X-Consul-Token", secret} }
+// as returns the header for a token; "" = none.
+func as(secret string) []string {
+	if secret == "" {
+		return nil
+	}
+	return []string{"Authorization", "Bearer " + secret}
+}
 
 func decode[T any](t *testing.T, body string) (v T) {
 	t.Helper()
@@ -143,6 +151,7 @@ func names(entries []entry) string {
 	for _, e := range entries {
 		all = append(all, e.Node.Node+"/"+e.Service.ID)
 	}
+	slices.Sort(all)
 	return strings.Join(all, " ")
 }
 
@@ -303,7 +312,11 @@ func (h *host) kill() {
 	require.NoError(h.f.t, err)
 	h.stop()
 	require.NoError(h.f.t, os.WriteFile(h.file(), content, 0o600))
-	require.NoError(h.f.t, os.Chtimes(h.file(), time.Time{}, info.ModTime()))
+	modified := info.ModTime()
+	if modified.After(time.Now()) { // the kernel has set the real time
+		modified = time.Now()
+	}
+	require.NoError(h.f.t, os.Chtimes(h.file(), time.Time{}, modified))
 }
 
 // RoundTrip sends the requests of the agent.

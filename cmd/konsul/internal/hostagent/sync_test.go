@@ -223,8 +223,9 @@ func TestANameInUseIsRefused(t *testing.T) {
 		const living = `a living host at 192.0.2.1 has the name`
 		refused := map[*host]string{
 			f.startHost("A"): living, clone.start(): living, sameAddress.start(): living,
-			f.startHost("server0"): "belongs to a server", f.startHost("konsul-cluster"): "belongs to a server",
+			f.startHost("server0"): "belongs to a server",
 		}
+		assert.ErrorContains(t, f.newHost("konsul-cluster").tryStart(), "shared node")
 		for h, reason := range refused {
 			h.register("db")
 			assert.Contains(t, h.logged(), reason)
