@@ -121,9 +121,11 @@ func TestANewOutputReachesTheCatalogLater(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")
 		h.register("web")
+		h.put("check/pass/service:web?note=first", "")
+		bubble.Tick()
 		h.put("check/pass/service:web?note=new", "")
 		time.Sleep(4 * time.Minute)
-		assert.Empty(t, f.check("a", "service:web").Output)
+		assert.Equal(t, "first", f.check("a", "service:web").Output)
 		time.Sleep(time.Minute)
 		assert.Equal(t, "new", f.check("a", "service:web").Output)
 	})

@@ -33,7 +33,8 @@ const (
 	// may be this host before it lost its data directory or changed its address.
 	conflictTimeout = service.HostTTL + 3*time.Second
 	// outputEvery is the least time between two writes of a record in which only outputs differ.
-	outputEvery = 5 * time.Minute
+	// The write waits for the next renewal.
+	outputEvery = 5*time.Minute - renewEvery
 	// refusedEvery is the pause before a record that the servers have refused is sent again.
 	refusedEvery = 30 * time.Second
 )
