@@ -233,7 +233,7 @@ func TestTheDataDirectory(t *testing.T) {
 }
 
 func TestDefinitionFiles(t *testing.T) {
-	run(t, options{}, func(t *testing.T, f *fleet) {
+	run(t, options{scripts: true}, func(t *testing.T, f *fleet) {
 		const script = `service { name = "job" check { args = ["sh", "-c", "echo low; exit 1"] interval = "2s" } }`
 		h := f.newHost("a").define(script + `service { name = "web" } check { name = "disk" ttl = "1h" }`).start()
 		h.register("db")

@@ -54,6 +54,8 @@ type options struct {
 	servers int // default 1
 	acl     bool
 	quota   uint64 // of the registry
+	// scripts runs the test alone: until its exec, a child holds the file locks of all tests.
+	scripts bool
 }
 
 type server struct {
@@ -64,7 +66,10 @@ type server struct {
 // run runs a test with a new fleet.
 func run(t *testing.T, o options, test func(*testing.T, *fleet)) {
 	t.Helper()
-	bubble.Test(t, func(t *testing.T) {
+	if !o.scripts {
+		t.Parallel()
+	}
+	bubble.Serial(t, func(t *testing.T) {
 		f := &fleet{t: t, options: o, servers: make([]atomic.Pointer[server], max(o.servers, 1))}
 		f.cluster = clustertest.Started(t, clustertest.Options{Nodes: len(f.servers), Store: func(cfg *raftstore.Config) { cfg.RegistryQuota = o.quota }})
 		if o.acl {
