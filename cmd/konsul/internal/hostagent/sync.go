@@ -71,10 +71,16 @@ type copied struct {
 	at          time.Time
 }
 
-// refusal says until when a record with a fingerprint is not sent again.
+// attempt has the parts of a request that can change whether the servers accept a record.
+type attempt struct {
+	fingerprint, token string
+	tokens             Tokens
+}
+
+// refusal says until when an attempt is not repeated.
 type refusal struct {
-	fingerprint string
-	until       time.Time
+	attempt
+	until time.Time
 }
 
 // run returns nil when ctx ends, and an error if the name of the host stays in use.
@@ -255,7 +261,8 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 		delete(s.refused, of)
 		return nil
 	}
-	if last := s.refused[of]; last.fingerprint == fingerprint && time.Now().Before(last.until) {
+	try := attempt{fingerprint, s.store.token(of), *s.tokens.Load()}
+	if last := s.refused[of]; last.attempt == try && time.Now().Before(last.until) {
 		return nil
 	}
 	if err := s.renewIfDue(ctx); err != nil {
@@ -283,7 +290,7 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 			err = fmt.Errorf("%w: an instance needs a token for its service, from its request, its definition or --default-token-file", err)
 		}
 		s.log.Error("the servers refuse a service or a check of this host; retrying", "id", of.id, "error", err)
-		s.refused[of] = refusal{fingerprint, time.Now().Add(cmp.Or(failed.RetryAfter, refusedEvery))}
+		s.refused[of] = refusal{try, time.Now().Add(cmp.Or(failed.RetryAfter, refusedEvery))}
 		return nil
 	default: // the change may have been applied
 		s.catalog[of] = copied{}
