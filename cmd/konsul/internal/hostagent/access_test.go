@@ -132,7 +132,7 @@ func TestTokensWhileTheServersAreDown(t *testing.T) {
 		h.register("web", as(seen)...)
 		h.Put(register, definition("db", 80), as(seen)...).Want(403)
 		h.Put(register, definition("web", 81), as(unseen)...).Want(500)
-		open.register("web", as("unknown")...)
+		open.Put(register, definition("web", 80), as(unseen)...).Want(500) // it knows that tokens are needed
 
 		f.startServers()
 		time.Sleep(6 * time.Second)

@@ -220,7 +220,7 @@ func TestANameInUseIsRefused(t *testing.T) {
 		clone, sameAddress := f.newHost("a"), f.newHost("a")
 		require.NoError(t, os.CopyFS(clone.cfg.DataDir, os.DirFS(first.cfg.DataDir)))
 		sameAddress.cfg.Address = first.cfg.Address
-		const living = `a living host at 192.0.2.1 has the name`
+		const living = `the host at 192.0.2.1 has the name`
 		refused := map[*host]string{
 			f.startHost("A"): living, clone.start(): living, sameAddress.start(): living,
 			f.startHost("server0"): "belongs to a server",
