@@ -62,7 +62,7 @@ func (p agentProcess) exits(code int, reason string) {
 	assert.Contains(p.t, p.log(), reason)
 }
 
-// The tests of package hostagent cover the agent's behaviour over time. This one covers its process.
+// Package hostagent tests the agent's behaviour over time. This test covers its process.
 func TestHostAgent(t *testing.T) {
 	harness.Parallel(t)
 	dir, ca, management := t.TempDir(), certstest.New(t), rand.Text()+rand.Text()
