@@ -123,6 +123,11 @@ func (r *Request) Begin(status int, t ContentType) {
 		h[policyHeader] = sandbox
 	}
 	r.status = status
+	// After an interrupted read, net/http cancels the context of every request on the connection.
+	// A host agent or a proxy would use that connection for other clients.
+	if r.r.ProtoMajor < 2 && r.r.Context().Err() != nil {
+		h["Connection"] = closeConnection
+	}
 	if r.bodyPending() { // otherwise the response would wait for the body, and hold its memory
 		_ = http.NewResponseController(r.w).EnableFullDuplex()
 	}
