@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -23,6 +24,8 @@ const (
 	HostTTL = 12 * time.Second
 	// MaxHostRecords bounds the instances of a host agent, and the checks of its node.
 	MaxHostRecords = 1024
+	// renewalStep is the interval at which a server proposes the renewals of idle hosts.
+	renewalStep = 50 * time.Millisecond
 )
 
 func onHost(name string) Permission { return OnNamed(acl.Hosts, acl.Write).For([]byte(name)) }
@@ -40,6 +43,11 @@ func (c *Caller) actForHost(name string) error {
 func (r *Registry) RenewHost(ctx context.Context, c *Caller, name string, in wire.HostRenewal) (wire.HostState, error) {
 	if err := c.actForHost(name); err != nil {
 		return wire.HostState{}, err
+	}
+	if in.Version != 0 {
+		// Renewals arrive one by one, and a round of Raft costs far more than an entry. Those that
+		// wait for the same instant share a round. If ctx ends, the next step reports that.
+		_ = sleep.For(ctx, time.Until(time.Now().Truncate(renewalStep).Add(renewalStep)))
 	}
 	// Most renewals find nothing changed, so this node's own state is tried first.
 	if state, err := r.newest(ctx); err == nil && in.Version != 0 {
