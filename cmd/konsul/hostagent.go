@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -30,6 +31,10 @@ import (
 
 // hostStopTimeout bounds the wait for open requests when a host agent stops.
 const hostStopTimeout = 5 * time.Second
+
+// hostProcessors bounds the processors of a host agent. The runtime keeps memory for each: 32 of
+// them add 3 MB.
+const hostProcessors = 2
 
 // hostFlags are the options of `konsul host-agent`.
 type hostFlags struct {
@@ -96,6 +101,9 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 		return fmt.Errorf("listening for the API: %w: stop the agent that uses the port, or choose another HOST:PORT with --http-addr; the machine of a server needs no host agent", err)
 	}
 	limitHeap(f.Logger)
+	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) > hostProcessors {
+		runtime.GOMAXPROCS(hostProcessors)
+	}
 	f.Metrics = prometheus.NewRegistry()
 	f.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	f.Version, f.Revision, f.API.MaxConnections = programVersion(), revision(), min(maxConnections(), defaultConnections)
