@@ -61,6 +61,7 @@ func TestNoRouteStopsANode(t *testing.T) {
 			})
 			v.checkRunning(t)
 		}
+		t.Run("host agent", func(t *testing.T) { v.floodAgent(t, weak, slices.Concat(plans...)) })
 	}
 	v.floodConnections(t)
 	v.must(t, walkRequest{method: "GET", target: "/ui/access", header: weak}) // the token and its login have lasted
@@ -68,6 +69,29 @@ func TestNoRouteStopsANode(t *testing.T) {
 		t.Error("a handler has panicked")
 	}
 	t.Logf("the node has used %s of CPU time", v.CPU())
+}
+
+// floodAgent sends the floods to a host agent of the node. The agent serves the routes of /v1/agent
+// itself, and forwards the others.
+func (v *victim) floodAgent(t *testing.T, weak http.Header, plans []plan) {
+	t.Helper()
+	agent := &victim{Node: v.startAgent(), plain: true, admin: v.admin, prober: v.bystander, bystander: v.bystander}
+	for i := range 32 { // for large responses
+		tags := slices.Repeat([]string{strings.Repeat("<", 2000)}, 28)
+		agent.must(t, v.asAdmin("PUT", "/v1/agent/service/register", object{"Name": "seed", "ID": fmt.Sprint("seed", i), "Tags": tags}))
+	}
+	agent.floodAll(t, plans, load{refused: 2, served: 30})
+	index := v.must(t, v.asAdmin("GET", "/v1/kv/seed", "")).header.Get("X-Consul-Index")
+	waiting := make([]*hostile, 5000) // more than the agent's connections
+	for i := range waiting {
+		waiting[i] = &hostile{walkRequest: walkRequest{method: "GET", target: "/v1/kv/seed?wait=10m&index=" + index, header: weak}, streams: 1}
+	}
+	agent.flood(t, attack{name: "blocking"}, waiting)
+	agent.must(t, walkRequest{method: "GET", target: "/v1/agent/self", header: weak})
+	if strings.Contains(agent.Log(math.MaxInt), "panic") {
+		t.Error("a handler of the agent has panicked")
+	}
+	t.Logf("the agent had at most %d MiB resident", agent.StatusBytes("VmHWM")>>20)
 }
 
 // route is a route of a surface.
@@ -95,8 +119,12 @@ func allRoutes(t *testing.T) (all []route) {
 // victim is the node under attack. It speaks HTTPS, because HTTP/2 needs that.
 type victim struct {
 	*harness.Node
-	admin http.Header
-	names []string // for the parameters of paths
+	// plain is set for a host agent, which has neither TLS nor HTTP/2.
+	plain bool
+	// startAgent starts a host agent of the node, with the same limit of memory.
+	startAgent func() *harness.Node
+	admin      http.Header
+	names      []string // for the parameters of paths
 	// prober has the address of the attack. bystander has another one, and a new connection for
 	// each request.
 	prober, bystander *http.Transport
@@ -104,19 +132,24 @@ type victim struct {
 
 func startVictim(t *testing.T) *victim {
 	t.Helper()
-	cert, secret, dir := certstest.New(t).Node("localhost"), rand.Text()+rand.Text(), t.TempDir()
+	ca := certstest.New(t)
+	cert, secret, dir := ca.Node("localhost"), rand.Text()+rand.Text(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "token"), []byte(secret), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := harness.New(t, harness.Options{
+	c := harness.New(t, harness.Options{
 		Prefix: func(int) []string { return []string{"sh", "-c", `ulimit -d 1048576 && exec "$@"`, "sh"} },
 		Env: settings("KONSUL_NODE_NAME", "seed", "KONSUL_TLS_CERT_FILE", cert.Cert, "KONSUL_TLS_KEY_FILE", cert.Key,
 			"KONSUL_TLS_CLUSTER_KEY_FILE", harness.ClusterSecret(t), "KONSUL_AUDIT_FILE", filepath.Join(dir, "audit"),
 			"KONSUL_ACL_ENABLED", "true", "KONSUL_ACL_BOOTSTRAP_TOKEN_FILE", filepath.Join(dir, "token")),
-	}).Nodes[0]
+	})
+	n := c.Nodes[0]
 	n.Start()
 	v := &victim{Node: n, admin: http.Header{"Authorization": {"Bearer " + secret}}, prober: newTransport(http2), bystander: newTransport(http1)}
 	v.bystander.DialContext, v.bystander.DisableKeepAlives = dialFrom("127.0.0.2"), true
+	v.startAgent = func() *harness.Node {
+		return c.StartHostAgent("app", "--cacert", ca.File, "--tls-server-name", "localhost", "--token-file", filepath.Join(dir, "token"))
+	}
 	t.Cleanup(v.prober.CloseIdleConnections)
 	v.must(t, v.asAdmin("GET", "/acl/self", ""))
 	return v

@@ -57,7 +57,11 @@ func (v *victim) floodAll(t *testing.T, plans []plan, l load) {
 			if a.unread && p.size >= largeResponse || !a.unread && p.limit > 0 {
 				n = max(l.served, (len(requests)+1)/2)
 			}
-			for i := range 2 * n {
+			clients := 2 * n // half of them for each protocol
+			if v.plain {
+				n = clients
+			}
+			for i := range clients {
 				h := &hostile{walkRequest: requests[i%len(requests)], protocol: protocol(i / n), streams: 1}
 				if h.protocol == http2 && (a.unfinished || a.unread) {
 					h.streams = l.streams
@@ -151,7 +155,7 @@ type hostile struct {
 	conn   *http.ClientConn
 }
 
-func (h *hostile) connect(ctx context.Context, addr string, unread bool) error {
+func (h *hostile) connect(ctx context.Context, v *victim, unread bool) error {
 	tr := newTransport(h.protocol)
 	var d net.Dialer
 	if unread {
@@ -171,7 +175,7 @@ func (h *hostile) connect(ctx context.Context, addr string, unread bool) error {
 		return h.socket, err
 	}
 	return testkit.Poll(testkit.Timeout, func() (err error) {
-		if h.conn, err = tr.NewClientConn(ctx, "https", addr); errors.Is(err, syscall.ECONNREFUSED) {
+		if h.conn, err = tr.NewClientConn(ctx, v.scheme(), v.HTTP); errors.Is(err, syscall.ECONNREFUSED) {
 			return testkit.Permanent(err)
 		}
 		return err
@@ -208,7 +212,7 @@ func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
 				continue
 			}
 		}
-		g.Go(func() error { return h.connect(ctx, v.HTTP, a.unread) })
+		g.Go(func() error { return h.connect(ctx, v, a.unread) })
 	}
 	if err := g.Wait(); err != nil {
 		t.Fatalf("%s: connecting: %v", a.name, err)
@@ -241,7 +245,7 @@ func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
 			running.Go(func() {
 				defer isSettled()
 				defer isSent()
-				resp, err := h.conn.RoundTrip(r.build(ctx, v.HTTP)) //nolint:bodyclose // it ends with the connection
+				resp, err := h.conn.RoundTrip(r.build(ctx, v)) //nolint:bodyclose // it ends with the connection
 				if err != nil {
 					return
 				}
@@ -333,6 +337,13 @@ func (v *victim) serveBystander(t *testing.T, attack string) (took []time.Durati
 	return took
 }
 
+func (v *victim) scheme() string {
+	if v.plain {
+		return "http"
+	}
+	return "https"
+}
+
 type protocol int
 
 const (
@@ -378,10 +389,10 @@ func (h hook) Read([]byte) (int, error) {
 	return 0, cmp.Or(h(), io.EOF)
 }
 
-func (r walkRequest) build(ctx context.Context, addr string) *http.Request {
+func (r walkRequest) build(ctx context.Context, v *victim) *http.Request {
 	path, query, _ := strings.Cut(r.target, "?")
 	req := &http.Request{
-		Method: r.method, URL: &url.URL{Scheme: "https", Host: addr, Path: path, RawQuery: query},
+		Method: r.method, URL: &url.URL{Scheme: v.scheme(), Host: v.HTTP, Path: path, RawQuery: query},
 		Header: http.Header{"X-Konsul-Form": {fmt.Sprint(time.Now().UnixNano())}},
 	}
 	maps.Copy(req.Header, r.header)
@@ -437,7 +448,7 @@ func (a response) success() error {
 func (v *victim) do(ctx context.Context, through *http.Transport, r walkRequest) (response, error) {
 	ctx, cancel := context.WithTimeout(ctx, testkit.Timeout)
 	defer cancel()
-	resp, err := through.RoundTrip(r.build(ctx, v.HTTP))
+	resp, err := through.RoundTrip(r.build(ctx, v))
 	if err != nil {
 		return response{}, err
 	}

@@ -76,6 +76,24 @@ func (c *Cluster) AddNode() *Node {
 	return n
 }
 
+// StartHostAgent starts a host agent of the cluster, and waits until it forwards requests. The
+// agent has the Prefix of the first node, and is not one of Nodes.
+func (c *Cluster) StartHostAgent(name string, flags ...string) *Node {
+	c.t.Helper()
+	n := &Node{
+		Name: name, HTTP: "127.0.0.1:" + testkit.Port(c.t), DNS: "127.0.0.1:" + testkit.Port(c.t), Dir: c.t.TempDir(),
+		t: c.t, binary: Binary(c.t, c.o.Variant), prefix: c.Nodes[0].prefix,
+	}
+	n.Client, n.DataDir, n.LogFile = NewClient(n.HTTP), filepath.Join(n.Dir, "data"), filepath.Join(n.Dir, "log")
+	n.args = append([]string{
+		"host-agent", "--servers", c.Addresses(), "--node-name", name, "--data-dir", n.DataDir, "--http-addr", n.HTTP, "--dns-addr", n.DNS,
+	}, flags...)
+	c.t.Cleanup(n.cleanup)
+	n.Start()
+	n.WaitReady(testkit.Timeout)
+	return n
+}
+
 // add creates node i.
 func (c *Cluster) add(i int) *Node {
 	c.t.Helper()

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,6 +30,7 @@ type Node struct {
 	t      testing.TB
 	binary string
 	prefix []string // put before the binary: "ip netns exec NAME"
+	args   []string // put after it
 	env    map[string]string
 	proc   *Process
 	down   downtime
@@ -47,7 +49,7 @@ func (n *Node) TryStart() error {
 	if n.proc != nil && n.proc.Running() {
 		return fmt.Errorf("already running with pid %d", n.proc.pid)
 	}
-	p, err := StartProcess(append(append([]string{}, n.prefix...), n.binary), n.environ(), n.Dir, n.LogFile)
+	p, err := StartProcess(slices.Concat(n.prefix, []string{n.binary}, n.args), n.environ(), n.Dir, n.LogFile)
 	if err != nil {
 		return err
 	}

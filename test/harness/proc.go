@@ -15,28 +15,33 @@ import (
 )
 
 // Memory is ProcessMemory of the node's process.
-func (n *Node) Memory() int64 {
-	size, err := ProcessMemory(n.PID())
+func (n *Node) Memory() int64 { return n.StatusBytes("RssAnon") }
+
+// ProcessMemory returns a process's anonymous resident memory in bytes. Pages of mapped files, as
+// the engine uses them, do not count, because the kernel can drop them.
+func ProcessMemory(pid int) (int64, error) { return statusBytes(pid, "RssAnon") }
+
+// StatusBytes returns a size from the process's status file, such as VmRSS; see proc(5).
+func (n *Node) StatusBytes(field string) int64 {
+	size, err := statusBytes(n.PID(), field)
 	if err != nil {
 		n.t.Fatalf("%s: %v", n.Name, err)
 	}
 	return size
 }
 
-// ProcessMemory returns a process's anonymous resident memory in bytes. Pages of mapped files, as
-// the engine uses them, do not count, because the kernel can drop them.
-func ProcessMemory(pid int) (int64, error) {
+func statusBytes(pid int, field string) (int64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, fmt.Errorf("reading memory use: %w", err)
 	}
 	for line := range strings.Lines(string(b)) {
-		if rest, ok := strings.CutPrefix(line, "RssAnon:"); ok {
+		if rest, ok := strings.CutPrefix(line, field+":"); ok {
 			kb, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
 			return kb << 10, err
 		}
 	}
-	return 0, fmt.Errorf("/proc/%d/status has no RssAnon", pid)
+	return 0, fmt.Errorf("/proc/%d/status has no %s", pid, field)
 }
 
 // FDs returns the number of open file descriptors of the process.
