@@ -54,6 +54,7 @@ type options struct {
 	servers int // default 1
 	acl     bool
 	quota   uint64 // of the registry
+	minFree *int64 // raftstore.Config.MinFreeSpace at each start of a server
 	// scripts runs the test alone: until its exec, a child holds the file locks of all tests.
 	scripts bool
 }
@@ -71,7 +72,12 @@ func run(t *testing.T, o options, test func(*testing.T, *fleet)) {
 	}
 	bubble.Serial(t, func(t *testing.T) {
 		f := &fleet{t: t, options: o, servers: make([]atomic.Pointer[server], max(o.servers, 1))}
-		f.cluster = clustertest.Started(t, clustertest.Options{Nodes: len(f.servers), Store: func(cfg *raftstore.Config) { cfg.RegistryQuota = o.quota }})
+		f.cluster = clustertest.Started(t, clustertest.Options{Nodes: len(f.servers), Store: func(cfg *raftstore.Config) {
+			cfg.RegistryQuota = o.quota
+			if o.minFree != nil {
+				cfg.MinFreeSpace = *o.minFree
+			}
+		}})
 		if o.acl {
 			f.admin, _ = f.tokenWith(acl.Management, 0)
 		}
