@@ -59,6 +59,8 @@ var routeCases = map[string]routeCase{
 	"GET /acl/tokens/{id}": {"acl", "read", "", ""}, "DELETE /acl/tokens/{id}": {"acl", "write", "", ""}, "POST /acl/tokens/{id}/rotate": {"acl", "write", "", ""},
 	"GET /health": {"cluster", "read", "", ""}, "GET /metrics": {"cluster", "read", "", ""},
 	"GET /": {}, "GET /openapi.json": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {}, "POST /dns-query": {},
+	"GET /acl/rules": {}, "PUT /hosts/{name}": {"hosts", "write", "", `{}`},
+	"POST /hosts/{name}/changes": {"hosts", "write", "", `{"id":"a","remove_check":"a"}`},
 }
 
 var lower = map[string]string{"list": "deny", "read": "list", "write": "read"}
@@ -66,12 +68,12 @@ var lower = map[string]string{"list": "deny", "read": "list", "write": "read"}
 // rules returns the rules for what the route needs, with the others at another level.
 func (rc routeCase) rules(level, others string) string {
 	var all []string
-	for _, r := range []string{"keys", "services", "sessions", "checks", "cluster", "data", "acl"} {
+	for _, r := range []string{"keys", "services", "hosts", "sessions", "checks", "cluster", "data", "acl"} {
 		l := others
 		if r == rc.resource {
 			l = level
 		}
-		if r == "keys" || r == "services" {
+		if r == "keys" || r == "services" || r == "hosts" {
 			all = append(all, fmt.Sprintf(`%q:{"":%q}`, r, l))
 		} else {
 			all = append(all, fmt.Sprintf(`%q:%q`, r, l))

@@ -42,7 +42,7 @@ func TestACL(t *testing.T) {
 		"set from YAML": {args: "acl policy set --yes app " + file, asked: "PUT /acl/policies/app", response: "200 " + policy, body: `{"rules":{"keys":{"":"read","app/":"write"},"sessions":"write"}}`, out: "app is set\n"},
 		"set from JSON": {args: "acl policy set --yes app - --description shop", stdin: `{"keys":{"app/":"write"}}`, asked: "PUT /acl/policies/app", response: "200 " + policy,
 			body: `{"description":"shop","rules":{"keys":{"app/":"write"}}}`, out: "app is set\n"},
-		"keys without names":  {args: "acl policy set app -", stdin: "keys: read", code: 2, says: "keys has the wrong form: keys and services take {NAME: LEVEL}"},
+		"keys without names":  {args: "acl policy set app -", stdin: "keys: read", code: 2, says: "keys has the wrong form: keys, services and hosts take {NAME: LEVEL}"},
 		"a misspelt resource": {args: "acl policy set app -", stdin: "key: {app/: write}", code: 2, says: `unknown field "key"`},
 		"no rules":            {args: "acl policy set app -", stdin: "", code: 2, says: "no rules"},
 		"get a policy":        {args: "acl policy get app", asked: "GET /acl/policies/app", response: "200 " + policy, out: "keys:\n    \"\": read\n    app/: write\n    key:true: deny\nacl: deny\n"},
