@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -40,6 +41,9 @@ type mixture struct {
 	pids   []int // only the test may end these processes
 	// busErrors counts the processes that ended because of a full disk.
 	busErrors int
+	token     string // the secret of the management token
+	// exists maps the name of a record to its acknowledged state; see records.
+	exists sync.Map
 }
 
 // Ordinary clients run while others send the heaviest requests that the API allows and nodes
@@ -65,6 +69,10 @@ func newMixture(t *testing.T) *mixture {
 	t.Logf("choices: -args -mixture-seed=%d", seed)
 	m := &mixture{t: t, net: harness.NewNetwork(t, 3), rand: rand.New(rand.NewPCG(seed, 0)), errors: harness.NewLedger("")}
 	o := m.net.Options()
+	m.token = strings.TrimSpace(harness.NewSecret())
+	tokenFile := filepath.Join(t.TempDir(), "admin.token")
+	must(t, os.WriteFile(tokenFile, []byte(m.token), 0o600))
+	o.Env["KONSUL_ACL_ENABLED"], o.Env["KONSUL_ACL_BOOTSTRAP_TOKEN_FILE"] = "true", tokenFile
 	inside := o.Prefix
 	o.Prefix = func(i int) []string { return append(inside(i), limitMemory(t, m.net.Name(i), nodeMemory)...) }
 	o.DataDir = func(i int) string {
@@ -76,7 +84,7 @@ func newMixture(t *testing.T) *mixture {
 	}
 	m.Cluster = harness.Start(t, o)
 	for _, n := range m.Nodes {
-		m.pids = append(m.pids, n.PID())
+		m.pids, n.Token = append(m.pids, n.PID()), m.token
 	}
 	return m
 }
@@ -140,20 +148,13 @@ func (m *mixture) round(number int, d time.Duration) {
 	clients.NoWrongErrors(m.t)
 	m.errors.NoWrongErrors(m.t)
 	m.Verify(m.t, clients.Ledger)
+	m.verifyRecords()
 	m.clear()
 }
 
 // clear deletes all keys, so that the data of an hour fits on the disk.
 func (m *mixture) clear() {
-	testkit.Eventually(m.t, "the deletion of all keys", func() error {
-		ctx, cancel := context.WithTimeout(m.t.Context(), 30*time.Second)
-		defer cancel()
-		a, err := m.Nodes[0].Do(ctx, "DELETE", "/kv?all=true", nil)
-		if err != nil {
-			return err
-		}
-		return a.Want(200)
-	})
+	m.insist(m.Nodes[0], "DELETE /kv?all=true", "")
 }
 
 // history records the times of workloads and faults, for the log of the test.

@@ -28,6 +28,10 @@ var workloads = []named[func(ctx context.Context, m *mixture, r *rand.Rand)]{
 	{"answers", answers},
 	{"backups", backups},
 	{"transfers", transfers},
+	{"registry", records("registry")},
+	{"v1-registry", records("v1-registry")},
+	{"v1-kv", records("v1-kv")},
+	{"tokens", records("tokens")},
 	{"snapshots", func(ctx context.Context, m *mixture, r *rand.Rand) {
 		m.ask(ctx, r, "POST", "/cluster/snapshot", nil)
 		m.ask(ctx, r, "POST", "/admin/compact", nil)
@@ -144,7 +148,7 @@ func silent(ctx context.Context, m *mixture, r *rand.Rand, connections, body int
 			defer context.AfterFunc(ctx, func() { c.Close() })()
 			defer c.Close()
 			if body > 0 {
-				fmt.Fprintf(c, "POST /txn HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n", body)
+				fmt.Fprintf(c, "POST /txn HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n", n.HTTP, m.token, body)
 				piece := bytes.Repeat([]byte(" "), 64<<10)
 				for sent := len(piece); sent < body && err == nil; sent += len(piece) {
 					_, err = c.Write(piece)
