@@ -120,6 +120,10 @@ metrics:
 # all nodes with it would leave no cluster behind.                      [KONSUL_LEAVE_ON_TERMINATE]
 leave_on_terminate: false
 
+# After SIGTERM the node is not ready but still serves for this time, so that load balancers
+# notice. Give the supervisor this time plus 30 s to stop the node.     [KONSUL_DRAIN_DELAY]
+drain_delay: 0s
+
 # Scheduled backups. If you set a destination, remove schedule and increment_interval: they are then
 # 24h and 10s. For S3 set AWS_ENDPOINT_URL, AWS_REGION and credentials in the environment.
 backup:

@@ -138,7 +138,7 @@ func (a *Admin) Ready(ctx context.Context) error {
 }
 
 func (a *Admin) ready(ctx context.Context) error {
-	if a.s.Draining() {
+	if a.s.withdrawn.Load() || a.s.Draining() {
 		return ErrDraining
 	}
 	if err := a.s.cluster.Fault(); err != nil {

@@ -104,6 +104,8 @@ type Service struct {
 	// stopping ends with Drain.
 	stopping context.Context
 	drain    context.CancelFunc
+	// withdrawn is set by Withdraw.
+	withdrawn atomic.Bool
 }
 
 // New returns the operations of a node. It starts no goroutine.
@@ -124,6 +126,10 @@ func (s *Service) Config() *Config { return &s.cfg }
 
 // NodeID returns the id of this node.
 func (s *Service) NodeID() string { return s.node.NodeID() }
+
+// Withdraw makes the node not ready, so that load balancers choose other nodes. All requests
+// continue to work.
+func (s *Service) Withdraw() { s.withdrawn.Store(true) }
 
 // Drain ends watches, blocking reads and jobs, and makes the node not ready.
 func (s *Service) Drain() { s.drain() }

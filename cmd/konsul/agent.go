@@ -23,8 +23,8 @@ const (
 	gracefulTimeout = 15 * time.Second
 	// transferTimeout bounds the transfer of leadership, which takes milliseconds if it works.
 	transferTimeout = 2 * time.Second
-	// stopTimeout is the time after which the process exits even if the stop hangs, for example
-	// because of a dead disk. The systemd unit and docker-compose.yml kill it after 30 s.
+	// stopTimeout is the time after drain_delay at which the process exits even if the stop hangs,
+	// for example because of a dead disk. The systemd unit and docker-compose.yml kill it after 30 s.
 	stopTimeout = 25 * time.Second
 	// sameSignal: a second signal within this time is ignored. timeout(1) and shells send a signal
 	// to the process and again to its group.
@@ -66,9 +66,10 @@ func (a *agent) run(ctx context.Context) error {
 	askedToStop := false
 	var firstSignal time.Time
 	var overdue <-chan time.Time
+	limit := a.cfg.DrainDelay + stopTimeout
 	stop := func() {
 		if !askedToStop {
-			askedToStop, overdue = true, time.After(stopTimeout)
+			askedToStop, overdue = true, time.After(limit)
 			close(asked)
 		}
 	}
@@ -80,7 +81,7 @@ func (a *agent) run(ctx context.Context) error {
 		case err := <-a.fatal:
 			return fmt.Errorf("fatal: this node cannot continue: %w", err)
 		case <-overdue:
-			return fmt.Errorf("the node did not stop within %v; exiting anyway", stopTimeout)
+			return fmt.Errorf("the node did not stop within %v; exiting anyway", limit)
 		case <-done:
 			done = nil
 			stop()

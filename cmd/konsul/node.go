@@ -46,6 +46,7 @@ type node struct {
 	certs    *certs.Files // creds.api; nil without HTTPS
 	store    *raftstore.Store
 	cluster  *cluster.Manager
+	service  *service.Service
 	api      *api.Server
 	console  *ui.Console
 	http     *http.Server
@@ -115,6 +116,7 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	n.cluster = cluster.New(n.clusterConfig(), n.store)
 	metrics.MustRegister(n.cluster)
 	svc := service.New(n.serviceConfig(), service.NodeOf(n.store), n.cluster)
+	n.service = svc
 	if err := n.startDNS(svc, metrics); err != nil {
 		return n, err
 	}
@@ -160,10 +162,20 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	return n, nil
 }
 
-// wait returns when asked is closed, or with the error of a failed part.
+// wait returns drain_delay after asked is closed, or with the error of a failed part. During the
+// delay the node is not ready but serves, because load balancers notice the change late.
 func (n *node) wait(asked <-chan struct{}) error {
 	select {
 	case <-asked:
+	case err := <-n.broken:
+		return err
+	}
+	n.service.Withdraw()
+	if n.cfg.DrainDelay > 0 {
+		n.log.Info("not ready; serving until the delay is over", "drain_delay", n.cfg.DrainDelay)
+	}
+	select {
+	case <-time.After(n.cfg.DrainDelay):
 		return nil
 	case err := <-n.broken:
 		return err

@@ -43,6 +43,7 @@ func (r *Result) check(p *problems) {
 	if r.Audit.Required && r.Audit.File == "" {
 		report("audit.required", "needs audit.file")
 	}
+	within(report, "drain_delay", r.DrainDelay, 0, 5*time.Minute)
 	oneOf(report, "log.level", r.Log.Level, "trace", "debug", "info", "warn", "error")
 	oneOf(report, "log.format", r.Log.Format, "text", "json")
 }

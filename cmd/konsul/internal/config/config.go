@@ -18,16 +18,17 @@ import (
 // Tags: koanf is the YAML key inside its section, env the environment variable, alias an
 // optional short flag name besides the derived one, doc the help text.
 type Config struct {
-	HTTP             HTTP        `koanf:"http"`
-	Persistence      Persistence `koanf:"persistence"`
-	Raft             Raft        `koanf:"raft"`
-	LeaveOnTerminate bool        `koanf:"leave_on_terminate" env:"KONSUL_LEAVE_ON_TERMINATE" doc:"on SIGTERM also leave the cluster, not only stop"`
-	TLS              TLS         `koanf:"tls"`
-	ACL              ACL         `koanf:"acl"`
-	Metrics          Metrics     `koanf:"metrics"`
-	Log              Log         `koanf:"log"`
-	Backup           Backup      `koanf:"backup"`
-	Audit            Audit       `koanf:"audit"`
+	HTTP             HTTP          `koanf:"http"`
+	Persistence      Persistence   `koanf:"persistence"`
+	Raft             Raft          `koanf:"raft"`
+	LeaveOnTerminate bool          `koanf:"leave_on_terminate" env:"KONSUL_LEAVE_ON_TERMINATE" doc:"on SIGTERM also leave the cluster, not only stop"`
+	DrainDelay       time.Duration `koanf:"drain_delay" env:"KONSUL_DRAIN_DELAY" doc:"after SIGTERM, how long the node is not ready but still serves, so that load balancers notice; at most 5m"`
+	TLS              TLS           `koanf:"tls"`
+	ACL              ACL           `koanf:"acl"`
+	Metrics          Metrics       `koanf:"metrics"`
+	Log              Log           `koanf:"log"`
+	Backup           Backup        `koanf:"backup"`
+	Audit            Audit         `koanf:"audit"`
 
 	Datacenter    string        `koanf:"datacenter" env:"KONSUL_DATACENTER" doc:"name of the datacenter for programs written for Consul"`
 	Node          Node          `koanf:"node"`
