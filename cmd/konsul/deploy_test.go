@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // An alert for a metric that does not exist never fires.
@@ -37,6 +39,7 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (\S+)`).FindAllStringSubmatch(string(text), -1) {
 		exists[m[1]] = true
 	}
+	require.True(t, exists["hashicorp_raft_commitTime"], "the metrics of the Raft library are missing")
 	texts := documents(t)
 	for _, file := range []string{"../../deploy/grafana.json", "../../deploy/prometheus.rules.yml"} {
 		text, err := os.ReadFile(file)
@@ -54,6 +57,15 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 			require.True(t, exists[family], "%s names %s, which no node has", file, name)
 		}
 	}
+}
+
+// `go install` sets no build tag. With two metrics libraries in the program, Raft would report to
+// one of them and the node would serve the other.
+func TestABuildWithoutTagsHasOneMetricsLibrary(t *testing.T) {
+	testkit.Costly(t)
+	out, err := exec.Command("go", "list", "-tags=", "-deps", ".").Output()
+	require.NoError(t, err)
+	require.Len(t, regexp.MustCompile(`(?m)/go-metrics$`).FindAll(out, -1), 1)
 }
 
 // The unit does not restart after the exit status for a wrong configuration. A panic must have

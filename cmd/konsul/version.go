@@ -6,13 +6,11 @@ import "runtime/debug"
 var version string
 
 // programVersion returns the version that the linker has set, or else the one of the build
-// information (go install module@version, go build in a checkout).
+// information: the version of `go install module@version`, the tag of a checkout, or a
+// pseudo-version with the commit of an untagged checkout.
 func programVersion() string {
 	if version != "" {
 		return version
-	}
-	if commit := revision(); commit != "" {
-		return "dev-" + commit
 	}
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
 		return info.Main.Version
