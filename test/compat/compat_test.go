@@ -1,0 +1,163 @@
+// Package compat tests that the program reads the files of every released version. Each directory
+// of testdata has the files that one version wrote. They never change after its release.
+package compat
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// management is the secret of the first token in all fixtures.
+const management = "the-management-token-of-the-fixtures"
+
+// fixture is a directory with data.tar.gz, full.snap, increment.snap, app.token and host.json. An
+// encrypted one also has encryption.key.
+type fixture string
+
+func (f fixture) path(name string) string { return filepath.Join(string(f), name) }
+
+// keyFile returns "" for an unencrypted fixture.
+func (f fixture) keyFile() string {
+	if filepath.Base(string(f)) != "encrypted" {
+		return ""
+	}
+	return f.path("encryption.key")
+}
+
+// cluster returns a stopped cluster of one with the fixture's settings.
+func (f fixture) cluster(t *testing.T) (*harness.Cluster, *harness.Node) {
+	c := harness.New(t, harness.Options{Env: map[string]string{
+		"KONSUL_RAFT_NODE_ID": "n1", "KONSUL_NODE_NAME": "n1",
+		"KONSUL_ACL_ENABLED": "true", "KONSUL_TLS_CLUSTER_KEY_FILE": harness.ClusterSecret(t),
+	}})
+	n := c.Nodes[0]
+	n.SetEnv("KONSUL_ENCRYPTION_KEY_FILE", f.keyFile())
+	n.Token = management
+	return c, n
+}
+
+// konsul runs a command with the fixture's key and the management token.
+func (f fixture) konsul(t *testing.T, n *harness.Node, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(testkit.Context(t), n.Binary(), args...)
+	cmd.Env = []string{"KONSUL_HTTP_ADDR=" + n.HTTP, "KONSUL_TOKEN=" + management, "KONSUL_ENCRYPTION_KEY_FILE=" + f.keyFile()}
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	require.NoError(t, err, "%v: %s", args, &stderr)
+	return strings.TrimSpace(string(out))
+}
+
+// startHost starts the agent of the host app1 on a data directory.
+func startHost(t *testing.T, c *harness.Cluster, dir string) *harness.Node {
+	host := c.StartHostAgent("app1", "--data-dir", dir, "--token-file", secretFile(t), "--advertise-addr", "192.0.2.7")
+	host.Token = management
+	return host
+}
+
+func secretFile(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(path, []byte(management), 0o600))
+	return path
+}
+
+func forEachFixture(t *testing.T, test func(*testing.T, fixture)) {
+	t.Parallel()
+	dirs, err := filepath.Glob(filepath.Join(harness.Root(), "test/compat/testdata/*/*"))
+	require.NoError(t, err)
+	require.NotEmpty(t, dirs)
+	for _, dir := range dirs {
+		t.Run(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir), func(t *testing.T) {
+			t.Parallel()
+			test(t, fixture(dir))
+		})
+	}
+}
+
+// get checks the status of a read and parts of its body. It waits through an election.
+func get(t *testing.T, c *harness.Client, target string, status int, parts ...string) {
+	t.Helper()
+	var response *harness.Response
+	testkit.Eventually(t, target, func() (err error) {
+		if response, err = c.Get(testkit.Context(t), target); err == nil && response.Status >= 500 {
+			return response.Err()
+		}
+		return err
+	})
+	assert.NoError(t, response.Want(status))
+	for _, part := range parts {
+		assert.Contains(t, string(response.Body), part, target)
+	}
+}
+
+// checkState compares a node with the writes of TestWriteFixtures.
+func (f fixture) checkState(t *testing.T, n *harness.Node) {
+	get(t, n.Client, "/kv", 200, `["app/binary","app/color","app/lock","app/ttl","other"]`)
+	get(t, n.Client, "/kv/app/color", 200, `"value":"green"`, `"flags":42`)
+	get(t, n.Client, "/kv/app/binary?raw=true", 200, "\x00\xff\x01")
+	get(t, n.Client, "/kv/app/ttl", 200, `"expires_in"`)
+	lock, err := n.Read(testkit.Context(t), "app/lock", "")
+	require.NoError(t, err)
+	require.NotEmpty(t, lock.Session)
+	get(t, n.Client, "/sessions/"+lock.Session, 200, `"name":"holder"`, `"behavior":"delete"`)
+	get(t, n.Client, "/services/web", 200, `"192.0.2.1"`, `8080`, `"primary"`, `"zone":"a"`)
+	get(t, n.Client, "/services/web/checks", 200, `"warning"`, `"slow"`)
+	get(t, n.Client, "/v1/health/service/db", 200, `"Node":"app1"`, `"192.0.2.7"`, `"Port":5432`, `"serfHealth"`)
+
+	secret, err := os.ReadFile(f.path("app.token"))
+	require.NoError(t, err)
+	app := n.As(strings.TrimSpace(string(secret)))
+	defer app.CloseIdle()
+	get(t, app, "/acl/self", 200, `"id":"app"`, `"expires_in"`)
+	get(t, app, "/kv", 200, `["app/binary","app/color","app/lock","app/ttl"]`)
+
+	written, err := harness.AcrossElections(func(ctx context.Context) (harness.Written, error) {
+		return n.Put(ctx, "new", nil, "")
+	})
+	require.NoError(t, err)
+	assert.Greater(t, written.ModifyIndex, lock.ModifyIndex)
+}
+
+func TestDataDirectoriesOpen(t *testing.T) {
+	forEachFixture(t, func(t *testing.T, f fixture) {
+		c, n := f.cluster(t)
+		require.NoError(t, harness.Shell("tar -xzof %q -C %q", f.path("data.tar.gz"), n.Dir))
+		n.Start()
+		n.WaitReady(testkit.Timeout)
+		f.checkState(t, n)
+		get(t, n.Client, "/kv/app/color?history=true", 200, `"blue"`, `"green"`)
+		get(t, n.Client, "/kv/app/deleted?history=true", 200, `"gone"`)
+
+		dir := t.TempDir()
+		require.NoError(t, harness.Shell("cp %q %q", f.path("host.json"), dir))
+		host := startHost(t, c, dir)
+		get(t, host.Client, "/v1/agent/services", 200, `"Service":"db"`, `"Port":5432`)
+		get(t, host.Client, "/v1/agent/checks", 200, `"CheckID":"service:db"`, `"Type":"ttl"`)
+		// While the old lease is valid, the servers accept only an agent with the same id.
+		testkit.Until(t, "the host's lease", func() bool {
+			return strings.Contains(host.Log(1<<16), "the host is in the catalog")
+		})
+	})
+}
+
+func TestBackupsAreRestored(t *testing.T) {
+	forEachFixture(t, func(t *testing.T, f fixture) {
+		_, n := f.cluster(t)
+		f.konsul(t, n, "backup", "restore", f.path("full.snap"), f.path("increment.snap"), "--data-dir", n.DataDir, "--node-id", "n1")
+		n.Start()
+		n.WaitReady(testkit.Timeout)
+		f.checkState(t, n)
+	})
+}

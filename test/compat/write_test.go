@@ -1,0 +1,82 @@
+package compat
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/test/harness"
+)
+
+var version = flag.String("write", "", "write the fixtures of this version, such as v0.2.0; needs GNU tar and cp")
+
+// TestWriteFixtures is the generator. It does not replace the fixtures of a version.
+func TestWriteFixtures(t *testing.T) {
+	if *version == "" {
+		t.Skip("runs only with -write")
+	}
+	dir := filepath.Join(harness.Root(), "test/compat/testdata", *version)
+	require.NoDirExists(t, dir)
+	for _, kind := range []string{"plain", "encrypted"} {
+		fixture(filepath.Join(dir, kind)).write(t)
+	}
+}
+
+func (f fixture) write(t *testing.T) {
+	require.NoError(t, os.MkdirAll(string(f), 0o755))
+	c, n := f.cluster(t)
+	konsul := func(args ...string) string { return f.konsul(t, n, args...) }
+	put := func(c *harness.Client, target, body string) {
+		response, err := c.Do(testkit.Context(t), "PUT", target, []byte(body))
+		require.NoError(t, err)
+		require.NoError(t, response.Want(200))
+	}
+	if f.keyFile() != "" {
+		konsul("keygen", f.keyFile())
+	}
+	n.SetEnv("KONSUL_ACL_BOOTSTRAP_TOKEN_FILE", secretFile(t))
+	n.Start()
+	n.WaitReady(testkit.Timeout)
+
+	// TTLs count in cluster time, so they do not expire in the fixtures.
+	konsul("kv", "put", "app/color", "blue")
+	konsul("kv", "put", "app/deleted", "gone")
+	konsul("kv", "put", "app/ttl", "v", "--ttl", "24h")
+	put(n.Client, "/kv/app/binary", "\x00\xff\x01")
+	session := konsul("session", "create", "--name", "holder", "--ttl", "24h", "--behavior", "delete")
+	konsul("kv", "put", "app/lock", "held", "--acquire", session)
+	konsul("service", "register", "web", "--address", "192.0.2.1", "--port", "8080", "--tag", "primary", "--meta", "zone=a", "--check-ttl", "24h")
+	put(n.Client, "/acl/policies/app", `{"rules":{"keys":{"app/":"read"}}}`)
+	konsul("acl", "token", "create", "--id", "app", "--policy", "app", "--expires-in", "720h", "--out", f.path("app.token"))
+
+	hostDir := t.TempDir()
+	host := startHost(t, c, hostDir)
+	put(host.Client, "/v1/agent/service/register", `{"Name":"db","Port":5432,"Check":{"TTL":"24h"}}`)
+	testkit.Eventually(t, "the host's instance", func() error {
+		response, err := n.Get(t.Context(), "/services/db")
+		require.NoError(t, err)
+		return response.Want(200)
+	})
+	host.Stop()
+
+	// The later writes are in the increment, and in the log after the Raft snapshot.
+	index := regexp.MustCompile(`index (\d+)`).FindStringSubmatch(konsul("backup", "save", f.path("full.snap")))
+	require.NotNil(t, index)
+	konsul("cluster", "snapshot")
+	konsul("kv", "put", "app/color", "green", "--flags", "42")
+	konsul("kv", "put", "other", "v")
+	konsul("kv", "delete", "app/deleted")
+	konsul("service", "check", "web", "ttl", "--status", "warning", "--output", "slow")
+	konsul("backup", "save", f.path("increment.snap"), "--since", index[1])
+	n.Stop()
+
+	// The preallocated files become sparse, which keeps the archive small.
+	require.NoError(t, harness.Shell(`cp -r --sparse=always %[1]q %[2]q && cp %[2]q/host.json %[3]q &&
+		tar --sparse --sort=name --owner=0 --group=0 --numeric-owner -czf %[3]q/data.tar.gz -C %[2]q data`,
+		n.DataDir, hostDir, string(f)))
+}
