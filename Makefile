@@ -3,10 +3,12 @@ SHELL       := /bin/bash
 GO          ?= go
 VERSION     ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS     := -s -w -X main.version=$(VERSION)
-# raft's own metrics reach the Prometheus registry only with this tag.
+# The tag selects HashiCorp's metrics library instead of its predecessor. Both give all metrics.
 TAGS        := hashicorpmetrics
 FUZZTIME    ?= 30s
 LINT        := v2.15.0
+GORELEASER  := v2.17.0
+GOVULNCHECK := v1.11.0
 SOURCES     := $(shell find . -name '*.go' -not -path '*/.*') $(wildcard api/ui/pages/* api/ui/assets/* api/native/*.yaml) go.mod go.sum
 PROTOS       = $(shell find fsm internal -name '*.proto')
 
@@ -26,6 +28,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-engine test-perf test-consul
 .PHONY: test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
+.PHONY: test-package dist completions check-vulns
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -86,6 +89,24 @@ test-browser: build ## the console in a real browser; needs chromium
 
 test-compose: ## docker-compose.yml as users get it, and the recovery drill; needs a Docker engine
 	deploy/test-compose.sh
+
+test-package: export ONLY_ARCH = $(shell $(GO) env GOARCH)
+test-package: dist ## the Debian package in a throw-away root: install, run, upgrade, purge; needs root, dpkg and systemd
+	deploy/test-package.sh bin/dist
+
+RELEASEFLAGS = --snapshot
+dist: completions $(if $(shell goreleaser --version 2>/dev/null | grep -F '$(GORELEASER:v%=%)'),,bin/goreleaser) ## archives, Debian packages and checksums in bin/dist; publishes nothing
+	PATH="$(CURDIR)/bin:$$PATH" goreleaser release --clean $(RELEASEFLAGS)
+
+completions: build
+	mkdir -p bin/completions
+	for shell in bash zsh fish; do bin/konsul completion $$shell > bin/completions/konsul.$$shell || exit; done
+
+bin/goreleaser:
+	GOBIN="$(CURDIR)/bin" $(GO) install github.com/goreleaser/goreleaser/v2@$(GORELEASER)
+
+check-vulns: ## govulncheck, pinned; it downloads Go's vulnerability database
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK) -tags $(TAGS) ./cmd/konsul ./client/...
 
 fuzz: ## every fuzz target for FUZZTIME each
 	@status=0; for pkg in $$($(GO) list -tags $(TAGS) ./...); do \

@@ -1,0 +1,62 @@
+# Publishes a version when its tag is pushed. The Makefile pins GoReleaser and govulncheck.
+name: release
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
+permissions:
+  contents: read
+env:
+  IMAGE: ghcr.io/neogan74/konsul
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        # The newest patch release has the security fixes of the standard library.
+        with: {go-version: "1.26", check-latest: true, cache: false}
+      - run: make check-vulns
+      - run: make test
+      - run: sudo -E env "PATH=$PATH" make test-package
+
+  # Each architecture builds on its own kind of machine, so the Dockerfile needs no emulator.
+  image:
+    needs: check
+    strategy:
+      matrix:
+        include:
+          - {arch: amd64, runner: ubuntu-24.04}
+          - {arch: arm64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    permissions: {contents: read, packages: write}
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with: {persist-credentials: false}
+      - env: {TOKEN: "${{ github.token }}", ARCH: "${{ matrix.arch }}"}
+        run: |
+          image=$IMAGE:${GITHUB_REF_NAME#v}-$ARCH
+          docker build --pull -f deploy/Dockerfile --build-arg "VERSION=$GITHUB_REF_NAME" \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" -t "$image" .
+          docker run --rm "$image" version | grep -F "$GITHUB_REF_NAME"
+          docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          docker push "$image"
+
+  publish:
+    needs: image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    permissions: {contents: write, packages: write}
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with: {fetch-depth: 0, persist-credentials: false}
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with: {go-version: "1.26", check-latest: true, cache: false}
+      - env: {GITHUB_TOKEN: "${{ github.token }}"}
+        run: |
+          image=$IMAGE:${GITHUB_REF_NAME#v}
+          docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin <<<"$GITHUB_TOKEN"
+          docker buildx imagetools create -t "$image" "$image-amd64" "$image-arm64"
+          make dist RELEASEFLAGS=
