@@ -24,7 +24,7 @@ func documents(t *testing.T) map[string]string {
 	require.NoError(t, err)
 	require.NotEmpty(t, paths)
 	texts := make(map[string]string)
-	for _, path := range append(paths, "../../README.md", "../../CONTRIBUTING.md", "../../SECURITY.md", "../../bench/README.md") {
+	for _, path := range append(paths, "../../README.md", "../../CONTRIBUTING.md", "../../SECURITY.md", "../../CHANGELOG.md", "../../bench/README.md") {
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
 		texts[path] = string(text)
