@@ -26,7 +26,7 @@ PACKAGES    := ./raftstore ./cluster ./internal/persistence/mvcc ./cmd/konsul ./
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)
 
 .DEFAULT_GOAL := help
-.PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-engine test-perf test-consul
+.PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
 .PHONY: test-package dist completions check-vulns
 
@@ -83,6 +83,15 @@ test-programs: build bin/consul-template ## programs written for Consul, through
 
 bin/consul-template:
 	GOBIN="$(CURDIR)/bin" $(GO) install github.com/hashicorp/consul-template@v0.41.1
+
+# The module is checked here and not in check-sources, because it needs Kubernetes' types.
+test-helm: build $(if $(shell helm version --short 2>/dev/null | grep '^v4\.'),,bin/helm) ## the Helm chart, and real nodes with its settings; needs root
+	$(GO) -C test/helm mod tidy -diff
+	$(GO) -C test/helm vet ./...
+	PATH="$(CURDIR)/bin:$$PATH" $(GOTEST) -C test/helm $(TESTFLAGS)
+
+bin/helm:
+	GOBIN="$(CURDIR)/bin" $(GO) install helm.sh/helm/v4/cmd/helm@v4.3.2
 
 test-browser: build ## the console in a real browser; needs chromium
 	$(GOTEST) -tags browser $(TESTFLAGS) ./test/browser

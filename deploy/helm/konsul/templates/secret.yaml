@@ -1,0 +1,19 @@
+{{- if not .Values.existingSecret -}}
+{{- $name := include "konsul.name" . -}}
+{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data -}}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "konsul.labels" . | nindent 4 }}
+  annotations:
+    # The volumes outlive the release, and their data needs this Secret.
+    helm.sh/resource-policy: keep
+# `helm template` cannot read the existing Secret and generates other keys. Kubernetes refuses them.
+immutable: true
+data:
+  {{- range list "cluster.key" "admin.token" "encryption.key" }}
+  {{ . }}: {{ get ($data | default dict) . | default (randBytes 32 | b64enc) | quote }}
+  {{- end }}
+{{- end }}

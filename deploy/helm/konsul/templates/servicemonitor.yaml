@@ -1,0 +1,23 @@
+{{- if .Values.serviceMonitor.enabled -}}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "konsul.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- merge (include "konsul.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
+spec:
+  # The alerts of deploy/prometheus.rules.yml expect the job "konsul".
+  jobLabel: app.kubernetes.io/name
+  # Only the headless Service, so that each pod is scraped once.
+  selector:
+    matchLabels: {{- include "konsul.selector" . | nindent 6 }}
+      app.kubernetes.io/component: nodes
+  endpoints:
+    - port: api
+      {{- with .Values.httpsSecret }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ include "konsul.name" $ }}-0.{{ include "konsul.domain" $ }}
+        ca: {secret: {name: {{ quote . }}, key: ca.crt}}
+      {{- end }}
+{{- end }}

@@ -1,0 +1,137 @@
+{{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.httpsSecret) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "konsul.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "konsul.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ include "konsul.name" . }}-nodes
+  # No pod is ready before a majority runs, so the pods must start together. Updates still replace
+  # one pod at a time.
+  podManagementPolicy: Parallel
+  # A new pod enters the Service before the next one stops.
+  minReadySeconds: 5
+  selector:
+    matchLabels: {{- include "konsul.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "konsul.selector" . | nindent 8 }}
+    spec:
+      # The links of a Service named konsul would be KONSUL_PORT and other KONSUL_ variables.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      # A node stops within its drain delay and 25 s.
+      terminationGracePeriodSeconds: 60
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "konsul.selector" . | nindent 18 }}
+          {{- end }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels: {{- include "konsul.selector" $ | nindent 20 }}
+            {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      containers:
+        - name: konsul
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          args: [agent, "--dns-addr={{ if .Values.dns }}0.0.0.0:8600{{ end }}"]
+          workingDir: /backups
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- range $name, $value := mergeOverwrite (include "konsul.env" . | fromYaml) .Values.env }}
+            - {name: {{ quote $name }}, value: {{ quote $value }}}
+            {{- end }}
+          {{- with .Values.backup.existingSecret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
+          ports:
+            - {name: api, containerPort: 8500}
+            - {name: raft, containerPort: 7000}
+            {{- if .Values.dns }}
+            - {name: dns-tcp, containerPort: 8600}
+            - {name: dns-udp, containerPort: 8600, protocol: UDP}
+            {{- end }}
+          # A node that rebuilds a large engine has half an hour.
+          startupProbe:
+            httpGet: {path: /health/live, port: api, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 900
+          # Liveness does not depend on a leader, because a restart does not bring one back.
+          livenessProbe:
+            httpGet: {path: /health/live, port: api, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # An election is shorter than three periods, so it does not empty the Service.
+          readinessProbe:
+            httpGet: {path: /health/ready, port: api, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: scratch, mountPath: /backups}
+            - {name: secret, mountPath: /secret, readOnly: true}
+            {{- if .Values.httpsSecret }}
+            - {name: https, mountPath: /https, readOnly: true}
+            {{- end }}
+      # A node refuses a secret that all users may read. 288 is mode 0440.
+      volumes:
+        - {name: scratch, emptyDir: {}}
+        - name: secret
+          secret: {secretName: {{ include "konsul.secret" . | quote }}, defaultMode: 288}
+        {{- with .Values.httpsSecret }}
+        - name: https
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
+  # Kubernetes refuses any change of this template, so it has no label with a version.
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}
