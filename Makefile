@@ -125,8 +125,11 @@ fuzz: ## every fuzz target for FUZZTIME each
 	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg || status=1; \
 	  done; done; exit $$status
 
-bench: build bin/bench ## compare with etcd (Debian's etcd-server), if it is installed; ARGS has options
-	bin/bench $(ARGS)
+bench: build bin/bench bin/etcd ## compare with a current etcd, which it builds; ARGS has options
+	PATH="$(CURDIR)/bin:$$PATH" bin/bench $(ARGS)
+
+bin/etcd: bench/etcdserver/go.mod
+	$(GO) -C bench/etcdserver build -o "$(CURDIR)/$@" go.etcd.io/etcd/server/v3
 
 # The benchmark with etcd's client is a separate module, so that Konsul does not depend on gRPC.
 bin/bench: $(SOURCES) bench/etcdload/go.mod
@@ -147,6 +150,7 @@ check-sources: ## the modules are tidy, and the files that the linter does not l
 	! gofmt -l . | grep .
 
 check-bench: ## the module with etcd's client passes vet; it compiles gRPC, so only `.ci/run all` runs it
+	$(GO) -C bench/etcdserver mod tidy -diff
 	$(GO) -C bench/etcdload vet -tags $(TAGS) ./...
 
 check-platforms: ## everything compiles for macOS, and the command line for Windows

@@ -3,6 +3,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -13,21 +14,26 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // config has the options of a run.
 type config struct {
-	binary, before, dir, jsonFile, markdownFile string
-	clients                                     []int
-	workloads                                   []string
-	duration, warmup                            time.Duration
-	repetitions                                 int
-	keys                                        uint64
-	valueSize                                   int
-	etcdClient                                  EtcdClient
-	etcdConnections                             int
-	systems                                     []string
+	binary, before, dir, jsonFile, markdownFile, plotFile string
+	clients                                               []int
+	workloads                                             []string
+	duration, warmup, idle                                time.Duration
+	repetitions, members                                  int
+	keys                                                  uint64
+	valueSize                                             int
+	etcdClient                                            EtcdClient
+	etcdConnections                                       int
+	systems                                               []string
 }
+
+// size returns the number of nodes of a cluster.
+func (c *config) size() int { return cmp.Or(c.members, members) }
 
 func parse(args []string) (*config, error) {
 	c := &config{}
@@ -38,15 +44,18 @@ func parse(args []string) (*config, error) {
 	f.StringVar(&c.dir, "dir", "", "directory for all data, on the disk to measure (default: a temporary one here)")
 	f.StringVar(&c.jsonFile, "json", "", "also write every measurement to this file")
 	f.StringVar(&c.markdownFile, "markdown", "", "also write the table to this file")
+	f.StringVar(&c.plotFile, "plot", "", "also draw the ratios of konsul to etcd into this SVG file")
+	f.DurationVar(&c.idle, "idle", 0, "after the load, wait this long and report the memory again")
 	f.StringVar(&clients, "clients", clients, "numbers of clients")
 	f.StringVar(&workloads, "workloads", workloads, "workloads to run")
 	f.StringVar(&systems, "systems", systems, "systems to compare; also konsul-before and konsul-v1 (Consul's API); the suffix -secure adds TLS and authentication")
 	f.DurationVar(&c.duration, "duration", 5*time.Second, "duration of one measurement")
 	f.DurationVar(&c.warmup, "warmup", time.Second, "duration of the load before each measurement")
 	f.IntVar(&c.repetitions, "repetitions", 3, "measurements of each kind; the medians are printed")
+	f.IntVar(&c.members, "members", members, "nodes of each cluster")
 	f.Uint64Var(&c.keys, "keys", 10_000, "number of different keys")
 	f.IntVar(&c.valueSize, "value-size", 256, "size of a value in bytes")
-	f.IntVar(&c.etcdConnections, "etcd-connections", 0, "share this many connections between etcd's clients (0 = one each, as Konsul's have)")
+	f.IntVar(&c.etcdConnections, "etcd-connections", 12, "share this many connections between etcd's clients (0 = one each, as Konsul's have)")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
@@ -55,8 +64,8 @@ func parse(args []string) (*config, error) {
 		return nil, fmt.Errorf("clients: %w", err)
 	}
 	c.workloads, c.systems = strings.Split(workloads, ","), strings.Split(systems, ",")
-	if c.repetitions < 1 || c.keys < 1 {
-		return nil, errors.New("repetitions and keys must be above 0")
+	if c.repetitions < 1 || c.members < 1 || c.keys < 1 {
+		return nil, errors.New("repetitions, members and keys must be above 0")
 	}
 	return c, nil
 }
@@ -119,5 +128,9 @@ func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
 	if err != nil {
 		return err
 	}
-	return report(cfg, systems, all)
+	loaded := memoryOf(systems)
+	if err := sleep.For(ctx, cfg.idle); err != nil {
+		return err
+	}
+	return report(cfg, systems, all, loaded, memoryOf(systems))
 }

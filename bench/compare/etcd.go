@@ -42,11 +42,11 @@ type etcd struct {
 	connections int
 }
 
-// startEtcd starts three members. secure: with TLS for clients and between members, and with
+// startEtcd starts the members. secure: with TLS for clients and between members, and with
 // authentication.
 func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (system, error) {
 	e := &etcd{about: output("etcd", "--version"), client: cfg.etcdClient, connections: cfg.etcdConnections}
-	hosts := hostsOf(2, secure)
+	hosts := hostsOf(2, cfg.size(), secure)
 	var settings []string
 	if secure {
 		a, err := newAccess(dir, hosts)

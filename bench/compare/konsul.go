@@ -27,7 +27,7 @@ type konsul struct {
 // binary, and with continuous backup.
 var konsuls = map[string]int{"konsul": 1, "konsul-v1": 5, "konsul-before": 6, withBackup: 9}
 
-// startKonsul starts three nodes. secure: with HTTPS, tokens, and TLS between them. extra
+// startKonsul starts the nodes. secure: with HTTPS, tokens, and TLS between them. extra
 // is added to their environment.
 func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool, extra ...string) (*konsul, error) {
 	binary := cfg.binary
@@ -39,8 +39,8 @@ func startKonsul(ctx context.Context, cfg *config, dir, kind string, secure bool
 		return nil, err
 	}
 	k := &konsul{about: output(binary, "version"), kind: kind}
-	hosts := hostsOf(konsuls[kind], secure)
-	env := []string{"KONSUL_JOIN=" + strings.Join(hosts, ":8500,") + ":8500", fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", members), "KONSUL_SYNC_WRITES=true"}
+	hosts := hostsOf(konsuls[kind], cfg.size(), secure)
+	env := []string{"KONSUL_JOIN=" + strings.Join(hosts, ":8500,") + ":8500", fmt.Sprint("KONSUL_BOOTSTRAP_EXPECT=", len(hosts)), "KONSUL_SYNC_WRITES=true"}
 	env = append(env, extra...)
 	if secure {
 		settings, err := k.secure(dir, hosts)

@@ -163,3 +163,22 @@ func ownCPU() time.Duration {
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
+
+// memory is in bytes. The resident memory includes pages of mapped files, which the kernel can
+// drop.
+type memory struct{ resident, anonymous int64 }
+
+// memoryOf returns the memory of the largest member of each system.
+func memoryOf(systems []system) map[string]memory {
+	all := map[string]memory{}
+	for _, s := range systems {
+		for _, pid := range s.pids() {
+			resident, _ := harness.ProcessResident(pid) // a failed member shows as failed operations
+			anonymous, _ := harness.ProcessMemory(pid)
+			if resident > all[s.name()].resident {
+				all[s.name()] = memory{resident, anonymous}
+			}
+		}
+	}
+	return all
+}

@@ -87,9 +87,19 @@ func middle[T cmp.Ordered](values []T) T {
 }
 
 // report prints the table and writes the requested files.
-func report(cfg *config, systems []system, all []measurement) error {
+func report(cfg *config, systems []system, all []measurement, loaded, idle map[string]memory) error {
 	var b bytes.Buffer
 	table(&b, cfg, systems, all)
+	fmt.Fprintf(&b, "\n| largest member, MB | resident after the load | of that anonymous | resident after %s more | of that anonymous |\n|---|--:|--:|--:|--:|\n", cfg.idle)
+	for _, s := range systems {
+		l, i := loaded[s.name()], idle[s.name()]
+		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d |\n", s.name(), l.resident/1e6, l.anonymous/1e6, i.resident/1e6, i.anonymous/1e6)
+	}
+	if cfg.plotFile != "" {
+		if err := os.WriteFile(cfg.plotFile, plot(bars(cfg, all, idle)), 0o644); err != nil {
+			return err
+		}
+	}
 	if _, err := os.Stdout.Write(b.Bytes()); err != nil {
 		return err
 	}
@@ -115,7 +125,7 @@ func report(cfg *config, systems []system, all []measurement) error {
 
 func table(w io.Writer, cfg *config, systems []system, all []measurement) {
 	for _, s := range systems {
-		fmt.Fprintf(w, "%s: %s, %d members\n", s.name(), s.version(), members)
+		fmt.Fprintf(w, "%s: %s, %d members\n", s.name(), s.version(), cfg.size())
 	}
 	fmt.Fprintf(w, "\n%d processors for the servers and the load; values of %d bytes, %d keys; medians of %d x %s; the ratio is the median of the pairs, with their middle half.\n\n", runtime.NumCPU(), cfg.valueSize, cfg.keys, cfg.repetitions, cfg.duration)
 	fmt.Fprintln(w, "| workload | clients | system | ops/s | ratio to | servers' CPU, us/op | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | failed |")

@@ -52,3 +52,15 @@ func TestBadFlagsAreErrors(t *testing.T) {
 		}
 	}
 }
+
+// A row that Konsul loses points to the other side.
+func TestThePlotShowsLosses(t *testing.T) {
+	cfg := &config{workloads: []string{"put"}, clients: []int{1}}
+	all := []measurement{{System: "konsul", Workload: "put", Clients: 1, OpsPerSec: 200}, {System: "etcd", Workload: "put", Clients: 1, OpsPerSec: 100}}
+	svg := string(plot(bars(cfg, all, map[string]memory{"konsul": {resident: 2}, "etcd": {resident: 1}})))
+	for _, want := range []string{`>2.00</text><rect x="420" y="50" width="90"`, `>0.50</text><rect x="330" y="72" width="90"`} {
+		if !strings.Contains(svg, want) {
+			t.Errorf("the plot lacks %s:\n%s", want, svg)
+		}
+	}
+}

@@ -15,7 +15,7 @@ import (
 	"github.com/neogan74/konsul/test/harness"
 )
 
-// system is a running cluster of three members.
+// system is a running cluster.
 type system interface {
 	name() string
 	version() string
@@ -27,6 +27,7 @@ type system interface {
 	stop()
 }
 
+// members is the size of a cluster, unless the flag -members sets another.
 const members = 3
 
 // keyPrefix precedes all keys of the load.
@@ -36,7 +37,7 @@ const keyPrefix = "bench/"
 const secureSuffix = "-secure"
 
 // hostsOf returns the addresses of the members of a system.
-func hostsOf(number int, secure bool) (hosts []string) {
+func hostsOf(number, members int, secure bool) (hosts []string) {
 	if secure {
 		number += 2
 	}
@@ -113,7 +114,7 @@ func startAll(ctx context.Context, cfg *config) (all []system, err error) {
 				continue
 			}
 			if _, missing := exec.LookPath("etcd"); missing != nil {
-				fmt.Fprintf(os.Stderr, "skipping %s: etcd is not on the PATH; on Debian, install etcd-server\n", name)
+				fmt.Fprintf(os.Stderr, "skipping %s: etcd is not on the PATH; use `make bench`\n", name)
 				continue
 			}
 			s, err = startEtcd(ctx, cfg, filepath.Join(dir, name), secure)

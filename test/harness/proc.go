@@ -21,6 +21,9 @@ func (n *Node) Memory() int64 { return n.StatusBytes("RssAnon") }
 // the engine uses them, do not count, because the kernel can drop them.
 func ProcessMemory(pid int) (int64, error) { return statusBytes(pid, "RssAnon") }
 
+// ProcessResident is ProcessMemory with the pages of mapped files.
+func ProcessResident(pid int) (int64, error) { return statusBytes(pid, "VmRSS") }
+
 // StatusBytes returns a size from the process's status file, such as VmRSS; see proc(5).
 func (n *Node) StatusBytes(field string) int64 {
 	size, err := statusBytes(n.PID(), field)
