@@ -63,6 +63,9 @@ func (a *agent) run(ctx context.Context) error {
 	ended := make(chan error, 1)
 	go func() { ended <- a.serve(asked) }()
 	limitHeap(a.log)
+	running, stopped := context.WithCancel(ctx)
+	defer stopped()
+	go releaseWhenQuiet(running, quietAfter)
 	askedToStop := false
 	var firstSignal time.Time
 	var overdue <-chan time.Time

@@ -3,11 +3,17 @@
 package main
 
 import (
+	"context"
 	"math"
+	"runtime/debug"
+	"runtime/metrics"
 	"syscall"
+	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // Above these shares of a limit Go collects garbage more often, with up to half of the CPU time.
@@ -24,6 +30,26 @@ const (
 func limitHeap(log hclog.Logger) {
 	if _, err := memlimit.Set(memlimit.WithRatio(1), memlimit.WithProvider(heapLimit)); err != nil {
 		log.Warn("the memory limit of this process is unknown: set GOMEMLIMIT to 80 % of it", "error", err)
+	}
+}
+
+// quietAfter is the time without a garbage collection after which a process counts as quiet.
+const quietAfter = 10 * time.Second
+
+// releaseWhenQuiet returns free memory to the kernel after each period of load, until ctx ends. Go
+// would keep twice the largest live heap for minutes. It adds at most one collection to each of
+// Go's own.
+func releaseWhenQuiet(ctx context.Context, every time.Duration) {
+	sample := []metrics.Sample{{Name: "/gc/cycles/automatic:gc-cycles"}}
+	var last, released uint64
+	for sleep.For(ctx, every) == nil {
+		metrics.Read(sample)
+		cycles := sample[0].Value.Uint64()
+		if cycles == last && cycles != released {
+			debug.FreeOSMemory()
+			released = cycles
+		}
+		last = cycles
 	}
 }
 

@@ -1,12 +1,17 @@
 package main
 
 import (
+	"bytes"
 	"runtime/debug"
+	"runtime/metrics"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // The memory limit also respects ulimit -d.
@@ -22,4 +27,19 @@ func TestTheHeapIsLimited(t *testing.T) {
 	defer func() { require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_DATA, &data)) }()
 	limitHeap(hclog.NewNullLogger())
 	require.LessOrEqual(t, debug.SetMemoryLimit(-1), int64(4<<30))
+}
+
+func TestAQuietProcessReleasesMemory(t *testing.T) {
+	count := func(name string) uint64 {
+		sample := []metrics.Sample{{Name: name}}
+		metrics.Read(sample)
+		return sample[0].Value.Uint64()
+	}
+	const automatic, forced = "/gc/cycles/automatic:gc-cycles", "/gc/cycles/forced:gc-cycles"
+	for count(automatic) == 0 {
+		_ = bytes.Repeat([]byte{1}, 1<<20)
+	}
+	before := count(forced)
+	go releaseWhenQuiet(t.Context(), time.Millisecond)
+	testkit.Until(t, "a collection that releases memory", func() bool { return count(forced) > before })
 }

@@ -21,10 +21,10 @@ const (
 // allocators in turn, and each grows to the largest table that it had: with values of 512 KiB,
 // which take three times their size there, to 56 MiB. So the pool kept 450 MB while tables were
 // built. Badger has no option for that and no access to the pool, so it is found by its field name.
-// bdb must stay open meanwhile.
-func TrimBuilders(bdb *badger.DB) {
+// An idle engine keeps none. bdb must stay open meanwhile.
+func TrimBuilders(bdb *badger.DB, idle bool) {
 	if p := builderPool(bdb); p != nil {
-		trim(p)
+		trim(p, idle)
 	}
 }
 
@@ -37,8 +37,8 @@ func builderPool(bdb *badger.DB) *z.AllocatorPool {
 	return (*z.AllocatorPool)(f.UnsafePointer())
 }
 
-// trim keeps the smallest idle allocators and releases the others.
-func trim(p *z.AllocatorPool) {
+// trim keeps the smallest unused allocators, unless all is set, and releases the others.
+func trim(p *z.AllocatorPool, all bool) {
 	const fresh = 512 // bytes: the pool was empty
 	var idle []*z.Allocator
 	for {
@@ -51,7 +51,7 @@ func trim(p *z.AllocatorPool) {
 	}
 	slices.SortFunc(idle, func(a, b *z.Allocator) int { return cmp.Compare(a.Allocated(), b.Allocated()) })
 	for i, a := range idle {
-		if i < spareBuilders && a.Allocated() <= maxSpare {
+		if !all && i < spareBuilders && a.Allocated() <= maxSpare {
 			p.Return(a)
 			continue
 		}

@@ -16,7 +16,7 @@ func TestSpareBuildersAreReleased(t *testing.T) {
 	for i := range 8 {
 		p.Return(z.NewAllocator((i+1)<<20, "test"))
 	}
-	trim(p)
+	trim(p, false)
 	kept := 0
 	for {
 		a := p.Get(1024, "test")
@@ -32,13 +32,15 @@ func TestSpareBuildersAreReleased(t *testing.T) {
 	}
 }
 
-func TestALargeBuilderIsReleased(t *testing.T) {
+func TestLargeBuildersAndThoseOfAnIdleEngineAreReleased(t *testing.T) {
 	p := builderPool(openWatched(t).DB)
-	p.Return(z.NewAllocator(2*maxSpare, "test"))
-	trim(p)
-	a := p.Get(1024, "test")
-	defer a.Release()
-	if a.Allocated() > maxSpare {
-		t.Errorf("the pool keeps an allocator of %d bytes", a.Allocated())
+	for size, idle := range map[int]bool{2 * maxSpare: false, 1 << 20: true} {
+		p.Return(z.NewAllocator(size, "test"))
+		trim(p, idle)
+		a := p.Get(1024, "test")
+		if a.Allocated() > 1024 {
+			t.Errorf("idle %v: the pool keeps an allocator of %d bytes", idle, a.Allocated())
+		}
+		a.Release()
 	}
 }

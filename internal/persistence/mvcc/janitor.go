@@ -47,7 +47,8 @@ func (db *DB) reserveAhead() {
 		return
 	}
 	defer eng.release()
-	badgerfiles.TrimBuilders(eng.bdb)
+	before, _ := db.ages.before(time.Now(), ageStep)
+	badgerfiles.TrimBuilders(eng.bdb, db.written.bytes.Load()-before.bytes < quietRate)
 	if db.space.low(eng, db.opts.Badger) {
 		db.space.reserve(eng, db.opts.Badger)
 		eng.stateMu.Lock()
