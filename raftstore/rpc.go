@@ -53,6 +53,7 @@ func (s *Store) registerMethods() {
 // handleApplies proposes commands that another node sent together. It never forwards: the
 // caller looks for the leader again.
 func (s *Store) handleApplies(requests []*peer.Request) {
+	s.forwarded.Set(time.Now())
 	if !s.servesAtOnce(requests[0].From()) {
 		for _, r := range requests {
 			r.Handle(s.handleApply)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -50,9 +51,12 @@ type Store struct {
 	syncLock  *os.File
 	syncIndex uint64 // where syncDir continues
 
-	files     *startup.Files
-	server    *peer.Server
-	running   running
+	files   *startup.Files
+	server  *peer.Server
+	running running
+	// forwarded is when a follower last sent a command.
+	forwarded mono.Instant
+
 	closeOnce sync.Once
 	shutErr   error
 }
