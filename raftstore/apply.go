@@ -120,7 +120,9 @@ func (s *Store) applyAnywhere(ctx context.Context, data []byte) (*command.Result
 		if err == nil || !again(err) || !time.Now().Before(deadline) {
 			return res, err
 		}
+		begin := time.Now()
 		s.leadership.pause(ctx, changed, attempt)
+		timingOf(ctx).add(Timing{stageElection: time.Since(begin)})
 		if ctx.Err() != nil {
 			return nil, err
 		}
@@ -150,7 +152,10 @@ func (s *Store) forward(ctx context.Context, id, addr string, data []byte) (*com
 	defer cancel()
 	stop := s.leadership.afterChange(addr, cancel)
 	defer stop()
+	begin := time.Now()
 	b, err := s.client.Call(ctx, id, addr, methodApply, data)
+	stages, b := cutTiming(b, time.Since(begin))
+	timingOf(ctx).add(stages)
 	if err != nil {
 		return nil, s.remoteApply(addr, err)
 	}
@@ -185,7 +190,7 @@ func (s *Store) propose(ctx context.Context, data []byte) (*command.Result, erro
 	}
 	p.done = make(chan struct{})
 	s.queue.put(p)
-	return p.wait(ctx)
+	return s.queue.wait(ctx, p)
 }
 
 // newProposal admits a command to the proposal queue, on the leader.

@@ -62,7 +62,7 @@ func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snaps
 func (s *Store) BackupPosition(ctx context.Context) (backup.Position, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.catchUp(ctx, nil); err != nil {
 		return backup.Position{}, err
 	}
 	marks, err := s.db.Backups()

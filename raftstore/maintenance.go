@@ -112,7 +112,7 @@ func (s *Store) Compact(ctx context.Context) (mvcc.Maintained, error) {
 // no open view needs, the log before the new snapshot, and older snapshots.
 func (s *Store) DropHistory(ctx context.Context) (mvcc.Maintained, error) {
 	// A follower may not have applied the deletion yet. Without a leader it drops its own history.
-	_ = s.catchUp(ctx)
+	_ = s.catchUp(ctx, nil)
 	// The deletion of a prefix pins the history until it is swept.
 	if err := s.db.WaitSwept(ctx); err != nil {
 		return mvcc.Maintained{}, fmt.Errorf("%w: %w", ErrNotReady, err)

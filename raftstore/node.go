@@ -29,6 +29,7 @@ type node struct {
 	metrics *metrics
 	disk    *diskWatch
 	latency diskLatency
+	work    workClocks
 	logs    *raftlog.Log
 	snaps   *snapstore.Store
 	db      *mvcc.DB
@@ -51,6 +52,7 @@ type node struct {
 
 func newNode(cfg Config) *node {
 	n := &node{cfg: cfg, log: cfg.Logger.Named("raftstore"), acks: transport.NewAcks(), up: make(chan struct{})}
+	n.work.start = time.Now()
 	n.closing, n.startClosing = context.WithCancel(context.Background())
 	n.stopping, n.startStopping = context.WithCancel(context.Background())
 	return n

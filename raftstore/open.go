@@ -84,6 +84,7 @@ func (s *Store) open() (err error) {
 		Observe: func(entries, bytes int, took time.Duration) {
 			s.metrics.appended(entries, bytes, took)
 			s.latency.observe(bytes, took)
+			s.work.appended.Add(int64(took))
 		},
 	}
 	s.continueFrom(from)

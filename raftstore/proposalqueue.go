@@ -43,6 +43,9 @@ type proposal struct {
 	err    error
 	result *command.Result
 	remote *peer.Request
+	// For timingAt. sent is set before step is proposalTaken, and ended before done is closed.
+	queued      time.Duration
+	sent, ended reading
 }
 
 const (
@@ -109,6 +112,10 @@ func (q *proposalQueue) release(size int64) {
 
 // put queues proposals that were admitted. It does not block.
 func (q *proposalQueue) put(ps ...*proposal) {
+	now := time.Since(q.work.start)
+	for _, p := range ps {
+		p.queued = now
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, ps...)
@@ -119,12 +126,14 @@ func (q *proposalQueue) put(ps ...*proposal) {
 
 // wait returns a proposal's result. If ctx ends before the proposal queue has taken it, it
 // never reaches raft.
-func (p *proposal) wait(ctx context.Context) (*command.Result, error) {
+func (q *proposalQueue) wait(ctx context.Context, p *proposal) (*command.Result, error) {
 	select {
 	case <-p.done:
+		timingOf(ctx).add(p.timingAt(p.ended))
 		return p.result, p.err
 	case <-ctx.Done():
 	}
+	timingOf(ctx).add(p.timingAt(q.readClocks()))
 	if p.step.CompareAndSwap(proposalWaiting, proposalAbandoned) {
 		return nil, fmt.Errorf("%w: %w", errQueueFull, ctx.Err())
 	}
@@ -142,8 +151,9 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 	for len(q.waiting) > 0 {
 		n := min(len(q.waiting), q.limit)
 		batch := make([]*proposal, 0, n)
-		now, last := time.Now(), q.raft.LastIndex()
+		now, last, clocks := time.Now(), q.raft.LastIndex(), q.readClocks()
 		for _, p := range q.waiting[:n] {
+			p.sent = clocks
 			if q.submit(p, now) {
 				batch = append(batch, p)
 			}
@@ -202,7 +212,7 @@ func (q *proposalQueue) submit(p *proposal, now time.Time) bool {
 		p.future = q.raft.ApplyLog(raft.Log{Data: p.data}, 0)
 	}
 	if refused(p.future) {
-		q.end(p)
+		q.end(p, p.sent)
 		q.flush([]*proposal{p})
 		return false
 	}
@@ -228,18 +238,23 @@ func (p *proposal) late(now time.Time) bool {
 func refused(f raft.ApplyFuture) bool { return reflect.TypeOf(f).Kind() == reflect.Struct }
 
 // end waits for raft's result of a proposal and passes it on.
-func (q *proposalQueue) end(p *proposal) {
+func (q *proposalQueue) end(p *proposal, at reading) {
+	p.ended = at
 	p.result, p.err = resultOf(p.future)
 	if p.remote == nil {
 		q.release(int64(len(p.data)))
 		close(p.done)
 		return
 	}
+	t := p.timingAt(at)
+	if took := t.total(); took >= SlowRequest { // the other node may have stopped waiting
+		q.log.Warn("slow forwarded write", append([]any{"request_id", p.remote.RequestID(), "from", p.remote.From()}, t.Fields(took)...)...)
+	}
 	if p.err != nil {
 		q.respondFailed(p.remote, p.err)
 		return
 	}
-	p.remote.Respond(proto.Marshal(p.result))
+	p.remote.Respond(proto.MarshalOptions{}.MarshalAppend(t.responsePrefix(), p.result))
 }
 
 func (q *proposalQueue) run() {
@@ -248,9 +263,10 @@ func (q *proposalQueue) run() {
 		case batch := <-q.sent:
 			// The last future nearly always ends last, so this wakes up once.
 			_ = batch[len(batch)-1].future.Error()
+			clocks := q.readClocks()
 			q.next(len(batch))
 			for _, p := range batch {
-				q.end(p)
+				q.end(p, clocks)
 			}
 			q.flush(batch)
 		case <-q.stopping.Done():

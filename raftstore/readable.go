@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 var errNoState = fmt.Errorf("%w: it does not have the cluster's data until it has caught up with a leader: use another node", ErrNotReady)
@@ -26,12 +27,15 @@ func (s *Store) Readable() error {
 }
 
 // catchUp waits until this node has applied every write that was acknowledged before the call.
-func (s *Store) catchUp(ctx context.Context) error {
+func (s *Store) catchUp(ctx context.Context, t *Timing) error {
+	begin := time.Now()
 	index, err := s.ReadIndex(ctx)
-	if err != nil {
-		return err
+	confirmed := time.Since(begin)
+	if err == nil {
+		err = s.waitApplied(ctx, index)
 	}
-	if err := s.waitApplied(ctx, index); err != nil {
+	t.add(Timing{stageReadIndex: confirmed, stageApply: time.Since(begin) - confirmed})
+	if err != nil {
 		return err
 	}
 	if !s.caughtUp.Load() { // a store on every read would contend for the cache line
@@ -55,7 +59,7 @@ func (s *Store) becomeReadable() {
 			return
 		}
 		changed := s.LeaderChanges()
-		if _, _, known := s.Leader(); !known || s.catchUp(s.closing) != nil {
+		if _, _, known := s.Leader(); !known || s.catchUp(s.closing, nil) != nil {
 			s.leadership.pause(s.closing, changed, attempt)
 		}
 	}

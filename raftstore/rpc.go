@@ -17,7 +17,7 @@ import (
 // The methods of this package on internal/peer. Package restore has 5 and 9, other packages' ids
 // start at 100.
 const (
-	methodApply     uint16 = 1  // an encoded command -> command.Result; leader
+	methodApply     uint16 = 1  // an encoded command -> command.Result, see timingTag; leader
 	methodReadIndex uint16 = 2  // nothing -> indexResponse; leader
 	methodMember    uint16 = 3  // nothing -> the leader's id, or ErrNotMember; any node
 	methodDisk      uint16 = 6  // nothing -> diskReport; any node
@@ -161,7 +161,7 @@ func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte
 // the call. Raft adopts the configuration of a snapshot only after the state is published, and
 // raises its commit index after that.
 func (s *Store) hasCurrentMembers(ctx context.Context) bool {
-	return s.catchUp(ctx) == nil && s.db.Published() <= s.raft.CommitIndex()
+	return s.catchUp(ctx, nil) == nil && s.db.Published() <= s.raft.CommitIndex()
 }
 
 // serves returns nil if this node serves another one as its leader. It returns ErrNotMember

@@ -34,6 +34,8 @@ type ReadOptions struct {
 	At uint64
 	// MinIndex is the index that the version must have reached; the read waits for it.
 	MinIndex uint64
+	// Timing, if not nil, gets the time that a linearizable read waits.
+	Timing *Timing
 }
 
 // ReadInfo describes the version that was read.
@@ -60,7 +62,7 @@ func (s *Store) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, 
 		}
 	}
 	if o.Consistency == Linearizable {
-		if err := s.catchUp(ctx); err != nil {
+		if err := s.catchUp(ctx, o.Timing); err != nil {
 			return nil, info, err
 		}
 	}

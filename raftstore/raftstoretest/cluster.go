@@ -174,6 +174,9 @@ func (n *Node) Vanish() { n.wire.setSwallow(true) }
 // Appear undoes Vanish.
 func (n *Node) Appear() { n.wire.setSwallow(false) }
 
+// Slow makes each message from the node take d longer.
+func (n *Node) Slow(d time.Duration) { n.wire.slow.Store(int64(d)) }
+
 // Delay makes each message take a random time of up to d. Without it a request in a bubble takes no
 // time, so a fault meets no request in progress.
 func (c *Cluster) Delay(d time.Duration) {

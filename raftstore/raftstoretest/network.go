@@ -17,6 +17,7 @@ var errCut = errors.New("raftstoretest: the network is cut")
 // once, or drop everything without an error.
 type wire struct {
 	delay atomic.Int64 // the longest time that a write takes
+	slow  atomic.Int64 // the time that each write takes in addition
 
 	mu      sync.Mutex
 	cut     bool
@@ -94,7 +95,7 @@ func (c *wireConn) Read(b []byte) (int, error) {
 
 // Write reports success while the network swallows.
 func (c *wireConn) Write(b []byte) (int, error) {
-	time.Sleep(time.Duration(rand.N(1 + c.w.delay.Load())))
+	time.Sleep(time.Duration(c.w.slow.Load() + rand.N(1+c.w.delay.Load())))
 	if c.w.hole() != nil {
 		return len(b), nil
 	}
