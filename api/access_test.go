@@ -50,6 +50,8 @@ var routeCases = map[string]routeCase{
 	"GET /snapshot": {"data", "read", "", ""}, "PUT /snapshot": {"data", "write", "", "x"},
 	"POST /admin/config": {"cluster", "write", "", `{"persistence":{"enabled":true}}`}, "POST /admin/sync": {"cluster", "write", "", ""},
 	"POST /admin/gc": {"cluster", "write", "", ""}, "POST /admin/compact": {"cluster", "write", "", ""},
+	"GET /debug/pprof/{name}": {"cluster", "write", "/debug/pprof/goroutine", ""}, "GET /debug/config": {"cluster", "write", "", ""},
+	"GET /debug/log-level": {"cluster", "write", "", ""}, "PUT /debug/log-level": {"cluster", "write", "", `{"level":"info"}`},
 	"GET /cluster/status": {"cluster", "read", "", ""}, "GET /cluster/leader": {"cluster", "read", "", ""}, "GET /cluster/peers": {"cluster", "read", "", ""},
 	"GET /cluster/digest": {"cluster", "read", "", ""}, "POST /cluster/join": {"cluster", "write", "", `{"node_id":"a"}`}, "POST /cluster/bootstrap": {"cluster", "write", "", `{}`},
 	"DELETE /cluster/leave/{id}": {"cluster", "write", "", ""}, "POST /cluster/transfer": {"cluster", "write", "", `{}`}, "POST /cluster/snapshot": {"cluster", "write", "", `{}`},

@@ -68,6 +68,7 @@ func (r *Request) CheckEncoding() error {
 
 // receive reads the body. Memory is allocated as the body arrives, not by its announced length.
 func (r *Request) receive(subject string, limit int) error {
+	defer r.countTransfer(time.Now())
 	most := limit + 1
 	if r.r.ContentLength >= 0 {
 		most = int(r.r.ContentLength) + 1

@@ -113,7 +113,9 @@ func (r *Request) write(b []byte) (int, error) {
 	if r.sent == nil {
 		r.sent = r.caller.Sending(r.conn)
 	}
-	_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(r.s.cfg.SendTimeout))
+	begin := time.Now()
+	defer r.countTransfer(begin)
+	_ = http.NewResponseController(r.w).SetWriteDeadline(begin.Add(r.s.cfg.SendTimeout))
 	n, err := r.w.Write(b)
 	if err != nil {
 		r.broken = true

@@ -46,6 +46,8 @@ type Request struct {
 	invalid bool          // the error is a mistake of the client
 	status  int           // sent; 0 = nothing yet
 	waited  time.Duration // not spent on work
+	// transferred is the time for reading the body and for writing a large response.
+	transferred time.Duration
 
 	counted limit.Counted
 	waiting func() // ends the count for MaxWaiting; nil = it does not count
@@ -216,6 +218,7 @@ func (r *Request) finish(begin time.Time) {
 	}
 	r.route.metrics.observe(status, took)
 	r.s.metrics.traffic.observe(&r.route.action, took)
+	r.logIfSlow(took)
 	r.audit(begin)
 	incomplete = incomplete || !r.flushKept()
 	r.recycle()

@@ -89,9 +89,11 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 		limits:  limit.New(limit.Config{MaxInFlight: cfg.MaxInFlight, MaxWaiting: cfg.MaxWaiting, ClientShare: cfg.ClientShare, ClientRate: cfg.ClientRate}),
 		// Each backup and each transfer pins the history, and takes some megabytes.
 		slots: map[service.Job]*limit.Slots{
-			service.BackupJob:   limit.NewSlots(4, stallTimeout, "too many backups at the same time on this node"),
-			service.RestoreJob:  limit.NewSlots(1, stallTimeout, "another restore is in progress on this node"),
-			service.TransferJob: limit.NewSlots(4, stallTimeout, "too many exports, imports and rollbacks at the same time"),
+			service.BackupJob:    limit.NewSlots(4, stallTimeout, "too many backups at the same time on this node"),
+			service.RestoreJob:   limit.NewSlots(1, stallTimeout, "another restore is in progress on this node"),
+			service.TransferJob:  limit.NewSlots(4, stallTimeout, "too many exports, imports and rollbacks at the same time"),
+			service.RecordingJob: limit.NewSlots(1, stallTimeout, "another CPU profile or trace is in progress on this node"),
+			service.ProfileJob:   limit.NewSlots(2, stallTimeout, "too many profiles at the same time on this node"),
 		},
 		turns: make(chan struct{}, max(minTurns, runtime.GOMAXPROCS(0))),
 	}

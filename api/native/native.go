@@ -49,6 +49,7 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 		tokens{svc.Tokens}.routes(),
 		backups{svc.Admin}.routes(),
 		engine{svc.Admin}.routes(),
+		diagnosis{svc.Admin}.routes(),
 		members{svc.Admin}.routes(),
 		cfg.DNS.routes(),
 		newMonitoring(svc, cfg).routes(),

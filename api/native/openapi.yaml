@@ -1204,6 +1204,72 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/CompactRequest"}}}
       responses: *maintenanceResponses
 
+  /debug/pprof/{name}:
+    get:
+      operationId: getProfile
+      tags: [maintenance]
+      summary: Take a profile of this node
+      x-permission: "cluster: write"
+      parameters:
+        - name: name
+          in: path
+          required: true
+          description: The kind of profile; `profile` is the CPU.
+          schema: {type: string, enum: [profile, trace, heap, allocs, goroutine]}
+        - name: seconds
+          in: query
+          description: The duration of `profile` (default 30) or `trace` (default 1). 0 means the default.
+          schema: {type: integer, minimum: 0, maximum: 60}
+        - name: debug
+          in: query
+          description: With 1, `heap`, `allocs` and `goroutine` are text.
+          schema: {type: integer, minimum: 0, maximum: 1}
+      responses:
+        "200":
+          description: The profile for `go tool pprof`, or the trace for `go tool trace`.
+          headers: *plainHeaders
+          content:
+            application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
+            text/plain: {schema: {type: string}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /debug/config:
+    get:
+      operationId: getNodeConfig
+      tags: [maintenance]
+      summary: Read the options with which this node has started
+      x-permission: "cluster: write"
+      responses:
+        "200":
+          description: The options as YAML, with the source of each value.
+          headers: *plainHeaders
+          content: {text/plain: {schema: {type: string}}}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /debug/log-level:
+    get:
+      operationId: getLogLevel
+      tags: [maintenance]
+      summary: Read the level of this node's log
+      x-permission: "cluster: write"
+      responses: &logLevelResponses
+        "200":
+          description: The current level.
+          headers: *plainHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/LogLevel"}}}
+        default: {$ref: "#/components/responses/Failure"}
+    put:
+      operationId: setLogLevel
+      tags: [maintenance]
+      summary: Set the level of this node's log until a restart or SIGHUP
+      x-permission: "cluster: write"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/LogLevel"}}}
+      responses: *logLevelResponses
+
   /admin/config:
     post:
       operationId: enablePersistence
@@ -2580,6 +2646,12 @@ components:
         raft: {type: integer, format: int64}
         snapshots: {type: integer, format: int64}
         backups: {type: integer, format: int64}
+    LogLevel:
+      type: object
+      additionalProperties: false
+      required: [level]
+      properties:
+        level: {type: string, enum: [trace, debug, info, warn, error]}
     CompactRequest:
       type: object
       additionalProperties: false

@@ -3,12 +3,14 @@ package native_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -33,7 +35,8 @@ func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 		backups := t.TempDir()
 		dir, err := backup.New(backups)
 		require.NoError(t, err)
-		cfg := service.Config{ACL: true, Data: service.DataConfig{Dir: dir, SpoolDir: t.TempDir()}}
+		cfg := service.Config{ACL: true, Data: service.DataConfig{Dir: dir, SpoolDir: t.TempDir()},
+			Options: "datacenter: dc1", Logger: hclog.New(&hclog.LoggerOptions{Output: io.Discard})}
 		c := newCheckedClient(t, serveNode(t, cfg, nodes.Nodes[0]))
 		c.secret = c.do(201, "POST /acl/bootstrap", "").String("secret")
 
@@ -258,6 +261,11 @@ func (slowNode) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 }
 
 func callMaintenance(c *checkedClient, n *clustertest.Node) {
+	c.do(200, "GET /debug/pprof/heap?seconds=0", "")
+	c.do(200, "GET /debug/pprof/goroutine?debug=1", "")
+	c.do(200, "GET /debug/config", "")
+	c.do(200, "GET /debug/log-level", "")
+	c.do(200, "PUT /debug/log-level", `{"level":"warn"}`)
 	c.do(200, "POST /admin/gc", "")
 	c.do(200, "POST /admin/compact", `{"drop_history":true}`)
 	c.do(200, "POST /admin/sync", "")

@@ -76,6 +76,8 @@ type Caller struct {
 	now        int64 // see Now
 	nowKnown   bool
 
+	timing raftstore.Timing
+
 	source source // see Sending
 	// registers is set by RegisterLocal. A host agent keeps the token of such a request.
 	registers bool
@@ -89,6 +91,12 @@ type Caller struct {
 func (c *Caller) Reset(s *Service, a *Action, o Origin) {
 	*c = Caller{s: s, action: a, origin: o, subjects: subjects{json: c.subjects.json[:0]}}
 }
+
+// SlowRequest is the duration from which a request is logged with its TimingFields.
+const SlowRequest = raftstore.SlowRequest
+
+// TimingFields returns the fields of a log line that say where the time of the request went.
+func (c *Caller) TimingFields(took time.Duration) []any { return c.timing.Fields(took) }
 
 // Position says which state a request has read or written.
 type Position struct {
@@ -246,11 +254,13 @@ func (c *Caller) isLocalSetup() bool {
 }
 
 // mayMonitor reports whether the request reads this node's status, health, metrics or list of
-// backups, and this node's own tokens allow that. These responses show why a node serves no data.
+// backups, or needs Diagnosis, and this node's own tokens allow that. These responses show why a
+// node serves no data.
 func (c *Caller) mayMonitor() bool {
 	p := &c.action.Permission
 	own := p.About(acl.Cluster) || c.action.Local
-	return own && p.level == acl.Read && c.authenticate(c.origin.Secret()) == nil && p.metBy(c.who)
+	diagnoses := p.About(acl.Cluster) && c.action.Local
+	return (own && p.level == acl.Read || diagnoses) && c.authenticate(c.origin.Secret()) == nil && p.metBy(c.who)
 }
 
 // identify finds the token with a secret. A token that this node does not have may be new, so the

@@ -7,9 +7,11 @@ type Job int
 
 // The kinds of jobs.
 const (
-	BackupJob   Job = iota // a backup or a download
-	RestoreJob             // a restore
-	TransferJob            // an export, an import or a rollback
+	BackupJob    Job = iota // a backup or a download
+	RestoreJob              // a restore
+	TransferJob             // an export, an import or a rollback
+	RecordingJob            // a CPU profile or a trace
+	ProfileJob              // any other profile
 )
 
 // takeSlot counts the request as a job until leave is called.

@@ -107,7 +107,7 @@ func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []
 			return nil, false, err
 		}
 	}
-	opts := raftstore.ReadOptions{At: o.At}
+	opts := raftstore.ReadOptions{At: o.At, Timing: &c.timing}
 	if o.Stale {
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}

@@ -43,6 +43,8 @@ type Config struct {
 
 	// Version is the program's.
 	Version string
+	// Options is the node's configuration as YAML, for Admin.Options. It must have no secret.
+	Options string
 	// PersistenceType is "badger" or "memory"; default "badger".
 	PersistenceType string
 	// RaftDir, SnapshotDir and BackupDir are the directories whose sizes the health report has;

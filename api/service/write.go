@@ -37,7 +37,8 @@ func (c *Caller) admit(m proto.Message) error {
 
 // propose is apply for a command that is admitted.
 func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
-	ctx, cancel := context.WithTimeout(raftstore.WithRequestID(ctx, c.RequestID), c.s.cfg.WriteTimeout)
+	ctx = raftstore.WithTiming(raftstore.WithRequestID(ctx, c.RequestID), &c.timing)
+	ctx, cancel := context.WithTimeout(ctx, c.s.cfg.WriteTimeout)
 	idem := c.idempotencyKey()
 	if idem != "" {
 		ctx = raftstore.ForClient(ctx, c.client())

@@ -46,3 +46,12 @@ type SyncResult struct {
 	NumServices uint64 `json:"num_services"`
 	DurationMS  int64  `json:"duration_ms"`
 }
+
+// LogLevel is the body of PUT /debug/log-level, and the response to PUT and GET.
+type LogLevel struct {
+	// Level is one of LogLevels.
+	Level string `json:"level"`
+}
+
+// LogLevels are the levels of a node's log, from the most detailed one.
+var LogLevels = []string{"trace", "debug", "info", "warn", "error"}

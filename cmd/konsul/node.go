@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -356,10 +357,12 @@ func (n *node) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.S
 }
 
 func (n *node) serviceConfig() service.Config {
+	var options strings.Builder
+	_ = n.cfg.Print(&options) // a Builder does not fail
 	cfg := service.Config{
 		ACL: n.cfg.ACL.Enabled, MetricsPublic: n.cfg.Metrics.Public, Audit: n.audit, Version: programVersion(), PersistenceType: config.TypeMemory,
 		Data: n.dataConfig(), Warnings: n.warnings, Trouble: n.trouble, Logger: n.log,
-		RegistrationWait: 10 * time.Second,
+		RegistrationWait: 10 * time.Second, Options: options.String(),
 	}
 	if !n.cfg.InMemory() {
 		dir := n.cfg.Persistence.DataDir

@@ -35,7 +35,7 @@ const (
 func Commands(version string) []*cobra.Command {
 	return []*cobra.Command{
 		kvCommand(), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(), importCommand(),
-		clusterCommand(), benchCommand(),
+		clusterCommand(), debugCommand(), benchCommand(),
 		keygenCommand(), tlsCommand(), versionCommand(version), completionCommand(),
 	}
 }

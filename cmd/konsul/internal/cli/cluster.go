@@ -18,7 +18,7 @@ func clusterCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("cluster", "Show and change the cluster's nodes",
 		"Show and change the cluster's nodes.",
-		clusterStatus(f), clusterPeers(f), clusterJoin(f), clusterLeave(f), clusterTransfer(f), clusterSnapshot(f), clusterCompact(f))
+		clusterStatus(f), clusterPeers(f), clusterJoin(f), clusterLeave(f), clusterTransfer(f), clusterSnapshot(f), clusterCompact(f), clusterLogLevel(f))
 	f.register(cmd, adminTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd

@@ -56,7 +56,11 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.Status, o client.CompactOptions) error {
 	var failures []string
 	for _, p := range s.Peers {
-		result, err := compactMember(cmd.Context(), c, s.ClusterID, p, o)
+		var result client.CompactResult
+		node, err := findMember(cmd.Context(), c, s.ClusterID, p)
+		if err == nil {
+			result, err = node.Compact(cmd.Context(), o)
+		}
 		if err != nil {
 			failures = append(failures, p.ID+": "+Reason(err))
 			continue
@@ -80,19 +84,19 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 	return nil
 }
 
-// compactMember finds a member at its advertised address or at one of the client's. Outside
+// findMember finds a member at its advertised address or at one of the client's. Outside
 // the cluster's network the advertised address may be unreachable, or belong to another node.
-func compactMember(ctx context.Context, c *client.Client, clusterID string, p client.Peer, o client.CompactOptions) (_ client.CompactResult, err error) {
+func findMember(ctx context.Context, c *client.Client, clusterID string, p client.Peer) (_ *client.Client, err error) {
 	for _, address := range append([]string{p.APIAddress}, c.Addresses()...) {
 		node, failed := memberAt(ctx, c, address, clusterID, p.ID)
 		if failed == nil {
-			return node.Compact(ctx, o)
+			return node, nil
 		}
 		if err == nil {
 			err = failed
 		}
 	}
-	return client.CompactResult{}, err
+	return nil, err
 }
 
 // memberAt returns a client for address if the member with these ids responds there.

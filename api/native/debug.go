@@ -1,0 +1,64 @@
+package native
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// diagnosis serves the routes below /debug. They work without a leader, and the reads also on an
+// overloaded node.
+type diagnosis struct{ admin *service.Admin }
+
+func (h diagnosis) routes() []api.Route {
+	p := service.Diagnosis
+	return []api.Route{
+		{Method: http.MethodGet, Pattern: "/debug/pprof/{name}", Serve: h.profile, Permission: p, Local: true, Exempt: true, NoHead: true},
+		{Method: http.MethodGet, Pattern: "/debug/config", Serve: h.options, Permission: p, Local: true, Exempt: true},
+		{Method: http.MethodGet, Pattern: "/debug/log-level", Serve: h.logLevel, Permission: p, Local: true, Exempt: true},
+		{Method: http.MethodPut, Pattern: "/debug/log-level", Serve: h.setLogLevel, Permission: p, Local: true},
+	}
+}
+
+func (h diagnosis) profile(r *api.Request) error {
+	name, nameErr := pathParam(r, "name")
+	seconds, _, secondsErr := r.Query.Number("seconds")
+	debug, _, debugErr := r.Query.Number("debug")
+	if err := cmp.Or(nameErr, secondsErr, debugErr, r.Query.Done()); err != nil {
+		return err
+	}
+	if debug > 1 {
+		return service.BadRequest("parameter debug must be 0 or 1: a dump with the arguments of functions could reveal secrets")
+	}
+	o := service.ProfileOptions{Name: name, Seconds: seconds, Text: debug == 1}
+	return h.admin.Profile(r.Context(), r.Caller(), o, func(profile []byte) error {
+		if o.Text {
+			return r.Send(http.StatusOK, api.Text, profile)
+		}
+		return r.Send(http.StatusOK, api.Bytes, profile)
+	})
+}
+
+func (h diagnosis) options(r *api.Request) error {
+	text, err := h.admin.Options(r.Caller())
+	if err := cmp.Or(err, r.Query.Done()); err != nil {
+		return err
+	}
+	return r.Send(http.StatusOK, api.Text, []byte(text))
+}
+
+func (h diagnosis) logLevel(r *api.Request) error {
+	level, err := h.admin.LogLevel(r.Caller())
+	return respond(r, level, cmp.Or(err, r.Query.Done()))
+}
+
+func (h diagnosis) setLogLevel(r *api.Request) error {
+	var in wire.LogLevel
+	if err := readAdmin(r, &in); err != nil {
+		return err
+	}
+	return respond(r, in, h.admin.SetLogLevel(r.Caller(), in))
+}

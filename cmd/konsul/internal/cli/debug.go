@@ -1,0 +1,247 @@
+package cli
+
+import (
+	"archive/tar"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// debugOptions are the flags of konsul debug.
+type debugOptions struct {
+	kvFlags
+	seconds int
+	trace   bool
+}
+
+func debugCommand() *cobra.Command {
+	o := &debugOptions{}
+	cmd := &cobra.Command{
+		Use:   "debug [FILE]",
+		Short: "Save profiles, metrics, status and configuration of all nodes",
+		Long: "Write one archive (tar.gz) with profiles, metrics, status and configuration of all nodes. It has\n" +
+			"no secrets, keys or values. It needs no leader, and lists the nodes that fail in errors.txt.",
+		Example: "  konsul debug\n  konsul debug --seconds 30 --trace slow.tar.gz",
+		Args:    args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if o.seconds < 1 || o.seconds > 60 {
+				return usage(cmd, "--seconds %d: it must be from 1 to 60", o.seconds)
+			}
+			path := "konsul-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
+			if len(args) == 1 {
+				path = args[0]
+			}
+			return o.stream(cmd, "debug", func(c *client.Client) error { return o.save(cmd, c, path) })
+		},
+	}
+	o.register(cmd, defaultTimeout)
+	cmd.Flags().BoolVar(&o.json, "json", false, "print JSON")
+	cmd.Flags().IntVar(&o.seconds, "seconds", 10, "duration of the CPU profile, from 1 to 60")
+	cmd.Flags().BoolVar(&o.trace, "trace", false, "also record an execution trace of one second")
+	return cmd
+}
+
+// save writes the archive. The failure of a node is no error, because the rest is still useful.
+func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) error {
+	nodes, err := allNodes(cmd.Context(), c)
+	if err != nil {
+		return err
+	}
+	a, err := createArchive(path)
+	if err != nil {
+		return err
+	}
+	if !o.json {
+		fmt.Fprintf(cmd.ErrOrStderr(), "profiling for %d s\n", o.seconds)
+	}
+	byNode := make([][]string, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() { byNode[i] = o.collect(cmd.Context(), c, n, a) })
+	}
+	wg.Wait()
+	failures := slices.Concat(byNode...)
+	if len(failures) > 0 {
+		text := strings.Join(failures, "\n") + "\n"
+		a.add("errors.txt", []byte(text))
+		if !o.json {
+			fmt.Fprint(cmd.ErrOrStderr(), "the archive is incomplete:\n", text)
+		}
+	}
+	if err := a.close(); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return o.done(cmd, map[string]any{"path": path, "errors": append([]string{}, failures...)}, "wrote "+path)
+}
+
+// collect adds the files of one node, and returns a line for each failure.
+func (o *debugOptions) collect(ctx context.Context, c *client.Client, n clusterNode, a *archive) (failures []string) {
+	node, err := findMember(ctx, c, n.clusterID, n.Peer)
+	if err != nil {
+		return []string{n.ID + ": " + Reason(err)}
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.timeout+time.Duration(o.seconds)*time.Second)
+	defer cancel()
+	add := func(name string) func([]byte, error) {
+		return func(data []byte, err error) {
+			if err != nil {
+				failures = append(failures, n.ID+": "+name+": "+Reason(err))
+				return
+			}
+			a.add("node-"+url.PathEscape(n.ID)+"/"+name, data) // an id must not lead out of the directory
+		}
+	}
+	add("status.json")(indented(node.Status(ctx)))
+	add("health.json")(indented(node.Health(ctx)))
+	add("config.yaml")(node.NodeConfig(ctx))
+	add("goroutine.pprof")(node.Profile(ctx, "goroutine", 0))
+	add("heap.pprof")(node.Profile(ctx, "heap", 0))
+	add("metrics-before.txt")(node.Metrics(ctx))
+	add("cpu.pprof")(node.Profile(ctx, "profile", o.seconds))
+	add("metrics-after.txt")(node.Metrics(ctx))
+	if o.trace {
+		add("trace.out")(node.Profile(ctx, "trace", 1))
+	}
+	return failures
+}
+
+func indented(v any, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
+	}
+	return json.MarshalIndent(v, "", "  ")
+}
+
+// clusterNode is a node with the id of its cluster; "" = it is in none.
+type clusterNode struct {
+	client.Peer
+	clusterID string
+}
+
+// allNodes returns the nodes that respond at the client's addresses and their members, sorted by
+// id. It needs no leader.
+func allNodes(ctx context.Context, c *client.Client) (nodes []clusterNode, err error) {
+	first, err := c.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var members []clusterNode
+	for _, s := range survey(ctx, c, first) {
+		nodes = append(nodes, clusterNode{client.Peer{ID: s.NodeID, APIAddress: s.APIAddress}, s.ClusterID})
+		for _, p := range s.Peers {
+			members = append(members, clusterNode{p, s.ClusterID})
+		}
+	}
+	nodes = append(nodes, members...) // a node's own status takes precedence
+	slices.SortStableFunc(nodes, func(a, b clusterNode) int { return strings.Compare(a.ID, b.ID) })
+	return slices.CompactFunc(nodes, func(a, b clusterNode) bool { return a.ID == b.ID }), nil
+}
+
+// archive is a new tar.gz file. add is safe for concurrent use, and close returns its first error.
+type archive struct {
+	mu   sync.Mutex
+	file *os.File
+	gzip *gzip.Writer
+	tar  *tar.Writer
+	err  error
+}
+
+func createArchive(path string) (*archive, error) {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	z := gzip.NewWriter(file)
+	return &archive{file: file, gzip: z, tar: tar.NewWriter(z)}, nil
+}
+
+func (a *archive) add(name string, data []byte) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.err == nil {
+		a.err = a.tar.WriteHeader(&tar.Header{Name: "konsul-debug/" + name, Mode: 0o600, Size: int64(len(data)), ModTime: time.Now()})
+	}
+	if a.err == nil {
+		_, a.err = a.tar.Write(data)
+	}
+}
+
+func (a *archive) close() error {
+	return cmp.Or(a.err, a.tar.Close(), a.gzip.Close(), a.file.Close())
+}
+
+func clusterLogLevel(f *kvFlags) *cobra.Command {
+	var only string
+	cmd := &cobra.Command{
+		Use:   "log-level [LEVEL]",
+		Short: "Show or set the log level of all nodes",
+		Long: "Show the log level of all nodes, or set it to trace, debug, info, warn or error. A node returns\n" +
+			"to log.level when it restarts or gets SIGHUP.",
+		Example:   "  konsul cluster log-level\n  konsul cluster log-level debug --node node2",
+		Args:      args(0, 1),
+		ValidArgs: wire.LogLevels,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 && !slices.Contains(wire.LogLevels, args[0]) {
+				return usage(cmd, "unknown level %q; the levels are %s", args[0], strings.Join(wire.LogLevels, ", "))
+			}
+			return f.run(cmd, "cluster log-level", func(c *client.Client) error {
+				nodes, err := allNodes(cmd.Context(), c)
+				if err != nil {
+					return err
+				}
+				if nodes = slices.DeleteFunc(nodes, func(n clusterNode) bool { return only != "" && n.ID != only }); len(nodes) == 0 {
+					return fmt.Errorf("member %w; see `konsul cluster status`", client.ErrNotFound)
+				}
+				return f.logLevels(cmd, c, nodes, strings.Join(args, ""))
+			})
+		},
+	}
+	cmd.Flags().StringVar(&only, "node", "", "only the node with this id")
+	return cmd
+}
+
+// logLevels sets the level unless it is "", and prints a line for each node. A node that fails does
+// not stop the others.
+func (f *kvFlags) logLevels(cmd *cobra.Command, c *client.Client, nodes []clusterNode, level string) error {
+	levels, errs := make([]string, len(nodes)), make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() {
+			switch node, err := findMember(cmd.Context(), c, n.clusterID, n.Peer); {
+			case err != nil:
+				errs[i] = err
+			case level == "":
+				levels[i], errs[i] = node.LogLevel(cmd.Context())
+			default:
+				levels[i], errs[i] = level, node.SetLogLevel(cmd.Context(), level)
+			}
+		})
+	}
+	wg.Wait()
+	var failures []string
+	for i, n := range nodes {
+		if errs[i] != nil {
+			failures = append(failures, n.ID+": "+Reason(errs[i]))
+		} else if err := f.done(cmd, map[string]any{"node_id": n.ID, "level": levels[i]}, n.ID+": "+levels[i]); err != nil {
+			return err
+		}
+	}
+	if len(failures) > 0 {
+		return errors.New(strings.Join(failures, "; "))
+	}
+	return nil
+}
