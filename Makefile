@@ -78,7 +78,7 @@ test-perf: build ## bounds on latency, CPU time and memory, one test at a time; 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
 
-test-programs: build bin/consul-template ## programs written for Consul, through kills; needs root, curl, dig, HAProxy, RabbitMQ, Patroni and PostgreSQL
+test-programs: build bin/consul-template ## programs written for Consul and the examples, through kills; needs root, curl, dig, Node.js, HAProxy, RabbitMQ, Patroni and PostgreSQL
 	$(GOTEST) -tags programs -p 1 $(TESTFLAGS) ./test/programs/...
 
 bin/consul-template:

@@ -1,8 +1,8 @@
 //go:build programs
 
-// Package programs runs programs that were written for Consul against three nodes: `make
-// test-programs`. It needs Debian's curl, bind9-dnsutils, haproxy and python3-consul2; make
-// builds consul-template.
+// Package programs runs programs that were written for Consul, and those of docs/examples, against
+// three nodes: `make test-programs`. It needs Debian's curl, bind9-dnsutils, haproxy, nodejs and
+// python3-consul2; make builds consul-template.
 package programs
 
 import (
@@ -69,8 +69,14 @@ func TestProgramsFollowThroughKills(t *testing.T) {
 // start runs a program that uses node n until the test ends.
 func start(t *testing.T, n *harness.Node, argv ...string) {
 	t.Helper()
-	log := filepath.Join(t.TempDir(), "log")
-	p, err := harness.StartProcess(argv, []string{"PATH=" + os.Getenv("PATH"), "CONSUL_HTTP_ADDR=" + n.HTTP, "DNS=" + n.DNS}, ".", log)
+	startWith(t, []string{"PATH=" + os.Getenv("PATH"), "CONSUL_HTTP_ADDR=" + n.HTTP, "DNS=" + n.DNS}, argv...)
+}
+
+// startWith runs a program until the test ends, and returns the file that has its output.
+func startWith(t *testing.T, env []string, argv ...string) (log string) {
+	t.Helper()
+	log = filepath.Join(t.TempDir(), "log")
+	p, err := harness.StartProcess(argv, env, ".", log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,6 +87,7 @@ func start(t *testing.T, n *harness.Node, argv ...string) {
 			t.Logf("output of %v:\n%s", argv, text[max(0, len(text)-4096):])
 		}
 	})
+	return log
 }
 
 // put repeats a write until it succeeds.
