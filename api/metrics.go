@@ -11,7 +11,7 @@ import (
 // metrics are the metrics of this package. Those of the engine are in internal/persistence.
 type metrics struct {
 	seconds *prometheus.HistogramVec
-	traffic traffic
+	traffic Traffic
 }
 
 func newMetrics(cfg Config, s *Server) *metrics {
@@ -24,6 +24,7 @@ func newMetrics(cfg Config, s *Server) *metrics {
 			Help:    "Time to serve a request, without the time that blocking reads and watches wait.",
 			Buckets: prometheus.ExponentialBuckets(50e-6, 2.5, 14), // 50 us to 7.5 s
 		}, []string{"method", "route", "status"}),
+		traffic: newTraffic(),
 	}
 	cfg.Registerer.MustRegister(m.seconds,
 		gauge("konsul_http_requests_in_flight", "Requests in progress.", func() float64 { return float64(s.limits.InFlight()) }),

@@ -1,36 +1,32 @@
 package api
 
 import (
-	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// Traffic counts the requests for keys, services, checks and sessions that a node has served.
-type Traffic struct {
-	Reads, Writes int64
-	// Took is the sum of their durations, without the time that they waited for changes.
-	Took time.Duration
+// Traffic has the durations in seconds of the requests for keys, services, checks and sessions
+// that a node has served, without the time that they waited for changes.
+type Traffic struct{ Reads, Writes prometheus.Histogram }
+
+func newTraffic() Traffic {
+	opts := prometheus.HistogramOpts{Buckets: prometheus.ExponentialBuckets(20e-6, 1.25, 64)} // 20 us to 25 s
+	return Traffic{prometheus.NewHistogram(opts), prometheus.NewHistogram(opts)}
 }
 
-type traffic struct{ reads, writes, took atomic.Int64 }
+// Traffic returns histograms that count from the start. They are not part of /metrics.
+func (s *Server) Traffic() Traffic { return s.metrics.traffic }
 
-// Traffic returns the counts since the start.
-func (s *Server) Traffic() Traffic {
-	t := &s.metrics.traffic
-	return Traffic{t.reads.Load(), t.writes.Load(), time.Duration(t.took.Load())}
-}
-
-func (t *traffic) observe(a *service.Action, took time.Duration) {
+func (t Traffic) observe(a *service.Action, took time.Duration) {
 	switch p := &a.Permission; {
 	case !p.About(acl.Keys) && !p.About(acl.Services) && !p.About(acl.Checks) && !p.About(acl.Sessions):
-		return
 	case a.Writes:
-		t.writes.Add(1)
+		t.Writes.Observe(took.Seconds())
 	default:
-		t.reads.Add(1)
+		t.Reads.Observe(took.Seconds())
 	}
-	t.took.Add(int64(took))
 }

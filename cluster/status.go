@@ -102,7 +102,7 @@ func (m *Manager) Peers(ctx context.Context) []Peer {
 			peers[i].LastContactMS, peers[i].AppliedIndex = info.LastContactMS, info.Applied
 			peers[i].LastLogTerm, peers[i].LastLogIndex = info.LastLogTerm, info.LastLogIndex
 			inTouch := info.LastContactMS >= 0 && info.LastContactMS < m.time.unhealthyAfter.Milliseconds()
-			peers[i].Diverged = info.Diverged
+			peers[i].Diverged, peers[i].DiskFreeBytes = info.Diverged, info.DiskFree
 			peers[i].Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
 		}
 	}

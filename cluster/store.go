@@ -33,6 +33,8 @@ type (
 		Diverged() error
 		// CheckFreeSpace returns an error if this node's disk is too full for new data.
 		CheckFreeSpace() error
+		// FreeSpace returns the free bytes of that disk; 0 if they are not measured.
+		FreeSpace() int64
 		MarkRemoved() error
 	}
 	// raftView is this node's view of the cluster.

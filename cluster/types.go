@@ -87,6 +87,7 @@ type nodeInfo struct {
 	Format        uint32 `json:"format"` // the newest log format that the node reads
 	Diverged      bool   `json:"diverged,omitempty"`
 	DiskFull      bool   `json:"disk_full,omitempty"`
+	DiskFree      int64  `json:"disk_free,omitempty"`
 	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970
 
 	// offset is Clock minus this node's clock in the middle of the call; the caller sets it.

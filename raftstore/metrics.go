@@ -112,6 +112,9 @@ func (m *metrics) round(readers int, took time.Duration, err error) {
 	m.roundTime.Observe(took.Seconds())
 }
 
+// AppendTimes returns the durations in seconds of the appends to the log, fsync included.
+func (s *Store) AppendTimes() prometheus.Histogram { return s.metrics.appendTime }
+
 func (m *metrics) appended(entries, bytes int, took time.Duration) {
 	m.appendTime.Observe(took.Seconds())
 	m.appendEntries.Add(float64(entries))

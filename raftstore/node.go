@@ -183,6 +183,10 @@ func (n *node) CheckFreeSpace() error {
 	return nil
 }
 
+// FreeSpace returns the free bytes of the data directory's disk. It is 0 for a node in memory and
+// for one without Config.MinFreeSpace, which do not measure it.
+func (n *node) FreeSpace() int64 { return n.disk.free.Load() }
+
 // usable returns why this node accepts no requests, or nil.
 func (n *node) usable() error {
 	if n.closing.Err() != nil {

@@ -2356,6 +2356,7 @@ components:
         last_log_term: {$ref: "#/components/schemas/Term"}
         last_log_index: {$ref: "#/components/schemas/Index"}
         disk_full: {type: boolean}
+        disk_free_bytes: {type: integer, format: int64, description: Missing if the member does not measure it.}
         clock_offset_ms: {type: integer, format: int64, description: How far the member's clock is ahead of this node's.}
         unreachable: {type: boolean, description: The member did not respond within a second.}
     PeerList:

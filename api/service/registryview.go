@@ -274,6 +274,9 @@ func (v *Catalog) Node(id string) *record.Node { return v.state.Node(id) }
 // NodeNamed returns the node with a name or a UUID; nil if there is none.
 func (v *Catalog) NodeNamed(name string) *record.Node { return v.state.NodeNamed(name) }
 
+// HasHostAgent reports whether a host agent has registered a node.
+func (v *Catalog) HasHostAgent(id string) bool { return v.state.HostLease(id) != nil }
+
 // NodeStatus returns the status that a node passes on to the instances which depend on it.
 func (v *Catalog) NodeStatus(id string) record.Status { return v.state.NodeStatus(id) }
 

@@ -82,8 +82,9 @@ type checkResult struct {
 	ShownTarget, ShownOutput string
 	// Hidden is set if the check has an output that the token may not read.
 	Hidden bool
-	// Maintenance is set for the check of a maintenance, and Lost for that of a lost member.
-	Maintenance, Lost bool
+	// Maintenance is set for the check of a maintenance, Lost for that of a lost member, and Lease
+	// for that of a host agent.
+	Maintenance, Lost, Lease bool
 	// OfNode is set if the check belongs to a node.
 	OfNode  bool
 	TTL     time.Duration
@@ -95,6 +96,7 @@ func (p *catalogPage) result(name string, check *record.Check) checkResult {
 	output := p.c.Caller().CheckOutput(name, check)
 	return checkResult{
 		Check: check, ShownTarget: service.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
+		Lease:       name == "" && check.Id == registry.SerfHealth && check.Kind == record.Check_TTL,
 		Maintenance: registry.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: p.v.AppliedAt(check.ModifyIndex),
 	}
 }

@@ -193,3 +193,11 @@ func TestARowHasABoundedReason(t *testing.T) {
 	require.Regexp(t, "^a critical h n Check 3 is critical.* do not pass: 2$", row)
 	require.Contains(t, string(s.Get("/ui/services/instance?name=web&id=a").Body), in.Checks[0].Output)
 }
+
+func TestTheNodesPageExplainsTheLeaseOfAHost(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	l.Apply0(&record.Node{Id: "app1", Name: "app1", Address: "10.0.0.1"}, command.Type_TYPE_NODE_SET)
+	lease := &record.Check{Id: registry.SerfHealth, Kind: record.Check_TTL, Ttl: int64(time.Hour), NodeScoped: true, Status: critical}
+	require.Zero(t, l.Apply0(&command.CheckSet{Node: "app1", Check: lease}, command.Type_TYPE_CHECK_SET).Code)
+	require.Contains(t, rows(string(s.Get("/ui/nodes").Want(200).Body))[0], "app1 host agent critical 10.0.0.1 0 The host agent is down")
+}

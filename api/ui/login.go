@@ -121,7 +121,7 @@ func signIn(c *call) error {
 		return err
 	}
 	c.replaceLogin(c.ui.logins.add(id, secret), 0)
-	return c.done(nil, "/ui/", "You are signed in.")
+	return c.done(nil, c.ui.home(c.Caller()), "You are signed in.")
 }
 
 func signOut(c *call) error {

@@ -18,6 +18,7 @@ type node struct {
 	Reasons        reasons
 	Instances      int
 	Shared, Former bool
+	HostAgent      bool
 }
 
 func nodesPage(c *call) error {
@@ -65,6 +66,7 @@ func (p *catalogPage) storedChecks(n *record.Node) iter.Seq[*record.Check] {
 
 func (p *catalogPage) node(n *record.Node) node {
 	out := node{Node: n, Status: p.nodeStatus(n), Instances: p.v.CountOn(n.Id), Shared: n.Id == record.SharedNode, Former: registry.Former(n)}
+	out.HostAgent = p.v.HasHostAgent(n.Id)
 	if out.Status != record.Status_PASSING {
 		out.Reasons = p.nodeReasons(n, p.v.FailingNodeChecks(n.Id))
 	}

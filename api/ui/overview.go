@@ -1,7 +1,10 @@
 package ui
 
 import (
+	"cmp"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/neogan74/konsul/client/wire"
 
@@ -11,8 +14,10 @@ import (
 
 type member struct {
 	wire.Peer
-	Lag uint64
-	URL string
+	Name, URL string
+	Lag       uint64
+	// DownSince is when this node applied the record of the member's loss; zero if that is unknown.
+	DownSince time.Time
 }
 
 // problem is something that is wrong, and a command that helps.
@@ -35,25 +40,28 @@ func overviewPage(c *call) error {
 	for _, p := range s.Peers {
 		newest = max(newest, p.AppliedIndex)
 	}
+	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Leader": s.LeaderID, "Charts": c.ui.samples.charts()}
 	for i, p := range s.Peers {
-		members[i] = member{p, newest - p.AppliedIndex, urlOf(p)}
+		members[i] = member{Peer: p, Name: p.ID, Lag: newest - p.AppliedIndex, URL: urlOf(p)}
 	}
-	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Problems": problems(s, h), "Charts": c.ui.samples.charts()}
-	if t, err := failingInstances(c); err == nil { // the page must also work on a node that cannot read its data
-		d["Failing"] = t
+	// The page must also work without a leader, and on a node that cannot read its data.
+	if v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true}); err == nil {
+		defer v.Close()
+		d["Failing"] = countFailing(v.NotPassing(""))
+		for i := range members {
+			m := &members[i]
+			n := v.Node(m.ID)
+			if m.Name = quote(cmp.Or(n.Name, m.ID)); m.ID == s.LeaderID {
+				d["Leader"] = m.Name
+			}
+			if n.Lost {
+				m.DownSince = v.AppliedAt(n.ModifyIndex).UTC()
+			}
+		}
 	}
+	slices.SortStableFunc(members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
+	d["Problems"] = problems(s, h, members)
 	return c.page("overview", "Overview", d)
-}
-
-// failingInstances counts the instances that do not pass and that the token may read. It does not
-// wait for the leader.
-func failingInstances(c *call) (tally, error) {
-	v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true})
-	if err != nil {
-		return tally{}, err
-	}
-	defer v.Close()
-	return countFailing(v.NotPassing("")), nil
 }
 
 func urlOf(p wire.Peer) string {
@@ -63,24 +71,24 @@ func urlOf(p wire.Peer) string {
 	return "http://" + p.APIAddress
 }
 
-func problems(s wire.Status, h wire.Health) (all []problem) {
+func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 	if s.LeaderID == "" {
 		all = append(all, problem{"There is no leader, so writes fail. Start a majority of the nodes. Only if they are lost for good, see:", "konsul cluster recover --help"})
 	} else if h.Reason != "" && !strings.HasPrefix(h.Reason, cluster.ErrVotersUnavailable.Error()) { // the loop names each voter
 		all = append(all, problem{Text: "This node is not healthy: " + h.Reason})
 	}
-	for _, p := range s.Peers {
+	for _, p := range members {
 		switch {
 		case p.Unreachable && s.LeaderID == "": // it cannot be removed now
-			all = append(all, problem{Text: "Node " + p.ID + " is unreachable. Start it, or check its network."})
+			all = append(all, problem{Text: "Node " + p.Name + " is unreachable. Start it, or check its network."})
 		case p.Unreachable:
-			all = append(all, problem{"Node " + p.ID + " is unreachable. Writes go on while a majority runs. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
+			all = append(all, problem{"Node " + p.Name + " is unreachable. Writes go on while a majority runs. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
 		case p.Diverged:
-			all = append(all, problem{"The data of node " + p.ID + " differs from the majority's. Stop the node and reset it:", "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES"})
+			all = append(all, problem{"The data of node " + p.Name + " differs from the majority's. Stop the node and reset it:", "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES"})
 		case p.DiskFull:
-			all = append(all, problem{"The disk of node " + p.ID + " is full. Add space, or delete keys and compact:", "konsul cluster compact " + p.ID})
+			all = append(all, problem{"The disk of node " + p.Name + " is full. Add space, or delete keys and compact:", "konsul cluster compact " + p.ID})
 		case !p.Healthy && s.LeaderID != "":
-			all = append(all, problem{"Node " + p.ID + " has no contact with a leader. Check its network, and what it sees:", "konsul cluster status --http-addr " + p.APIAddress})
+			all = append(all, problem{"Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:", "konsul cluster status --http-addr " + p.APIAddress})
 		}
 	}
 	for _, w := range h.Warnings {

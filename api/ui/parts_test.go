@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/client"
 )
 
@@ -49,14 +49,35 @@ func TestOneTokenCannotEndTheLoginsOfOthers(t *testing.T) {
 }
 
 func TestChartsCoverFifteenMinutes(t *testing.T) {
+	opts := prometheus.HistogramOpts{Buckets: []float64{0.001, 0.01, 0.1, 0.2}}
+	writes, reads, fsyncs := prometheus.NewHistogram(opts), prometheus.NewHistogram(opts), prometheus.NewHistogram(opts)
 	var s samples
 	for i := range int64(400) {
-		s.add(sample{api.Traffic{Writes: 10 * i, Reads: 40 * i, Took: time.Duration(i) * time.Second}, time.Unix(5*i, 0), uint64(i/150 + 1)})
+		for range 98 {
+			writes.Observe(0.002)
+		}
+		writes.Observe(0.102)
+		writes.Observe(0.102)
+		if i == 399-90 || i == 399-45 {
+			fsyncs.Observe(5)
+		}
+		s.add(counters{time.Unix(5*i, 0), totals(writes), totals(reads), totals(fsyncs), uint64(i/150 + 1)})
 	}
-	for i, c := range s.charts() {
-		require.Equal(t, []float64{2, 8, 20, 1}[i], c.Value, c.Title)
-		require.Equal(t, 15*time.Minute, c.Span)
+	charts := s.charts()
+	var got []string
+	for _, c := range charts {
+		require.Equal(t, []string{"−15 min", "−10", "−5", "now"}, c.X)
+		text := fmt.Sprint(c.Title, c.Y)
+		for _, curve := range c.Curves {
+			text += " " + curve.Value
+		}
+		got = append(got, text)
 	}
+	require.Equal(t, []string{
+		"Writes a second[20 10 0] 20", "Reads a second[1 0.5 0] 0", "Leader changes[2 1 0] 1",
+		"Write latency, ms[200 100 0] 150 4", "Read latency, ms[0.1 0.05 0] – –", "Fsync of the log, ms[6000 3000 0] 5000 5000",
+	}, got)
+	require.Equal(t, "M50.0,16.7L50.0,16.7M75.0,16.7L75.0,16.7", charts[5].Curves[1].Path, "an idle interval is a gap")
 }
 
 func TestAnIncrementIsRestoredWithItsBase(t *testing.T) {

@@ -27,7 +27,7 @@ type data = map[string]any
 
 func parsePages() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
-		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented, "lower": strings.ToLower,
+		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented,
 		"fields": strings.Fields, "hasSuffix": strings.HasSuffix, "trimPrefix": strings.TrimPrefix, "crumbs": crumbs, "base": path.Base,
 		"expiry": expiry, "excerpt": excerpt, "pieces": pieces,
 	}).ParseFS(files, "pages/*.html"))
@@ -87,7 +87,7 @@ func (w pageWriter) Write(b []byte) (int, error) {
 
 func (u *Console) execute(w io.Writer, req *api.Request, name string, d data) error {
 	r := req.HTTP()
-	d["ACL"] = u.svc.Config().ACL
+	d["ACL"], d["Tabs"] = u.svc.Config().ACL, u.tabs(req.Caller())
 	d["Section"], _, _ = strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
 	d["Who"], d["Path"] = u.logins.of(r).tokenID, r.URL.Path
 	return u.pages.ExecuteTemplate(w, name, d)
@@ -107,6 +107,11 @@ func (u *Console) sendError(r *api.Request, f api.Failure) (int, api.ContentType
 		protect(r.Header())
 		r.Out = jsonbody.AppendError(r.Out, f.Error, "")
 		return f.Status, api.JSON
+	}
+	if home := u.home(r.Caller()); r.HTTP().URL.Path == "/ui/" && home != "/ui/" && f.Status == http.StatusForbidden {
+		protect(r.Header())
+		r.Header().Set("Location", home)
+		return http.StatusFound, api.Text
 	}
 	r.Out = append(r.Out, u.failPage(r, f)...)
 	return f.Status, api.HTML

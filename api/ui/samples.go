@@ -3,32 +3,49 @@ package ui
 import (
 	"fmt"
 	"math"
+	"strconv"
 	"sync"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"github.com/neogan74/konsul/api"
 )
 
 const (
 	sampleEvery = 5 * time.Second
-	maxSamples  = 180 // 15 minutes; also the width of a chart
-	chartHeight = 48
+	maxSamples  = 180 // 15 minutes
+	// axisStep is the number of samples by which the time axis grows. Its thirds are whole minutes.
+	axisStep = 36
 )
 
-// sample has the counters of a node at one time.
+// counters are the totals of a node at one time.
+type counters struct {
+	at                    time.Time
+	writes, reads, fsyncs *dto.Histogram
+	term                  uint64 // the last one that had a leader
+}
+
+// timing describes the operations of one interval. The durations are in milliseconds, and NaN if
+// there was no operation.
+type timing struct{ perSecond, mean, p99 float64 }
+
+// sample describes the interval between two readings of the counters.
 type sample struct {
-	api.Traffic
-	at   time.Time
-	term uint64 // the last one that had a leader
+	writes, reads, fsyncs timing
+	leaderChanges         float64
 }
 
 type samples struct {
-	mu  sync.Mutex
-	all []sample
+	mu   sync.Mutex
+	last counters
+	all  []sample
 }
 
-// Start takes samples for the charts until Close.
-func (u *Console) Start(traffic func() api.Traffic) {
+// Start takes samples for the charts until Close. fsyncs has the durations of the appends to the
+// Raft log, in seconds.
+func (u *Console) Start(traffic api.Traffic, fsyncs prometheus.Histogram) {
 	quit, ticker := make(chan struct{}), time.NewTicker(sampleEvery)
 	var running sync.WaitGroup
 	u.stop = sync.OnceFunc(func() { close(quit); running.Wait() })
@@ -37,7 +54,7 @@ func (u *Console) Start(traffic func() api.Traffic) {
 			if leader := u.svc.Leader(); leader.Known {
 				term = leader.Term
 			}
-			u.samples.add(sample{traffic(), time.Now(), term})
+			u.samples.add(counters{time.Now(), totals(traffic.Writes), totals(traffic.Reads), totals(fsyncs), term})
 			select {
 			case <-ticker.C:
 			case <-quit:
@@ -50,48 +67,132 @@ func (u *Console) Start(traffic func() api.Traffic) {
 // Close ends what Start has begun.
 func (u *Console) Close() { u.stop() }
 
-func (s *samples) add(one sample) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all = append(s.all[max(len(s.all)-maxSamples, 0):], one)
+func totals(h prometheus.Histogram) *dto.Histogram {
+	var m dto.Metric
+	_ = h.Write(&m) // a histogram returns no error
+	return m.Histogram
 }
 
+func (s *samples) add(now counters) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	was := s.last
+	if s.last = now; was.at.IsZero() {
+		return
+	}
+	d := now.at.Sub(was.at)
+	one := sample{writes: between(was.writes, now.writes, d), reads: between(was.reads, now.reads, d), fsyncs: between(was.fsyncs, now.fsyncs, d)}
+	if was.term > 0 && now.term != was.term {
+		one.leaderChanges = 1
+	}
+	s.all = append(s.all[max(len(s.all)-maxSamples+1, 0):], one)
+}
+
+// between compares two readings of a histogram. It interpolates the percentile within its bucket,
+// as Prometheus does.
+func between(a, b *dto.Histogram, d time.Duration) timing {
+	n := float64(b.GetSampleCount() - a.GetSampleCount())
+	if n == 0 {
+		return timing{0, math.NaN(), math.NaN()}
+	}
+	t := timing{perSecond: n / d.Seconds(), mean: 1000 * (b.GetSampleSum() - a.GetSampleSum()) / n}
+	var lower, below float64
+	for i, bucket := range b.Bucket {
+		upper, count := 1000*bucket.GetUpperBound(), float64(bucket.GetCumulativeCount()-a.Bucket[i].GetCumulativeCount())
+		if count >= 0.99*n {
+			t.p99 = lower + (upper-lower)*(0.99*n-below)/(count-below)
+			return t
+		}
+		lower, below = upper, count
+	}
+	t.p99 = max(lower, t.mean) // beyond the last bucket
+	return t
+}
+
+// chart has curves in a square of 100 by 100, and the labels of its axes from the top and the left.
 type chart struct {
-	Title, Points    string
-	Value, Peak, sum float64
-	Span             time.Duration
+	Title  string
+	Curves []curve
+	X, Y   []string
+}
+
+type curve struct {
+	Name, Path string
+	Value      string // the newest one
+	of         func(sample) float64
 }
 
 func (s *samples) charts() []chart {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	leaders := s.chart("Leader changes", func(a, b sample) float64 {
-		if a.term > 0 && b.term != a.term {
-			return 1
-		}
-		return 0
-	})
-	leaders.Value = leaders.sum
+	latency := func(title string, of func(sample) timing) chart {
+		return s.chart(title, 0.1,
+			curve{Name: "99th percentile", of: func(one sample) float64 { return of(one).p99 }},
+			curve{Name: "mean", of: func(one sample) float64 { return of(one).mean }})
+	}
+	leaders, changes := s.chart("Leader changes", 2, curve{of: func(one sample) float64 { return one.leaderChanges }}), 0.0
+	for _, one := range s.all {
+		changes += one.leaderChanges
+	}
+	leaders.Curves[0].Value = number(changes)
 	return []chart{
-		s.chart("Writes a second", func(a, b sample) float64 { return float64(b.Writes-a.Writes) / b.at.Sub(a.at).Seconds() }),
-		s.chart("Reads a second", func(a, b sample) float64 { return float64(b.Reads-a.Reads) / b.at.Sub(a.at).Seconds() }),
-		s.chart("Mean latency, ms", func(a, b sample) float64 {
-			return (b.Took - a.Took).Seconds() * 1000 / float64(max(b.Reads+b.Writes-a.Reads-a.Writes, 1))
-		}),
+		s.chart("Writes a second", 1, curve{of: func(one sample) float64 { return one.writes.perSecond }}),
+		s.chart("Reads a second", 1, curve{of: func(one sample) float64 { return one.reads.perSecond }}),
 		leaders,
+		latency("Write latency, ms", func(one sample) timing { return one.writes }),
+		latency("Read latency, ms", func(one sample) timing { return one.reads }),
+		latency("Fsync of the log, ms", func(one sample) timing { return one.fsyncs }),
 	}
 }
 
-// chart draws a value of each interval between two samples.
-func (s *samples) chart(title string, between func(a, b sample) float64) chart {
-	c := chart{Title: title}
-	var values []float64
-	for i := 1; i < len(s.all); i++ {
-		c.Value = math.Round(between(s.all[i-1], s.all[i])*10) / 10
-		values, c.Peak, c.sum, c.Span = append(values, c.Value), max(c.Peak, c.Value), c.sum+c.Value, c.Span+sampleEvery
+// chart draws the curves on an axis that reaches at least top. A NaN leaves a gap.
+func (s *samples) chart(title string, top float64, curves ...curve) chart {
+	for _, c := range curves {
+		for _, one := range s.all {
+			if v := c.of(one); v > top {
+				top = v
+			}
+		}
 	}
-	for i, v := range values {
-		c.Points += fmt.Sprintf("%d,%.1f ", i*maxSamples/max(len(values)-1, 1), chartHeight*(1-v/max(c.Peak, 1)))
+	top = roundUp(top)
+	steps := max((len(s.all)+axisStep-1)/axisStep, 1)
+	for i := range curves {
+		c, gap := &curves[i], true
+		c.Value = "–"
+		for j, one := range s.all {
+			v := c.of(one)
+			if math.IsNaN(v) {
+				gap = true
+				continue
+			}
+			point := fmt.Sprintf("%.1f,%.1f", 100-100*float64(len(s.all)-1-j)/float64(steps*axisStep), 100-100*v/top)
+			if gap {
+				c.Path += "M" + point // the line to the same point makes a single value visible
+			}
+			c.Path, c.Value, gap = c.Path+"L"+point, number(v), false
+		}
 	}
-	return c
+	return chart{
+		Title: title, Curves: curves, Y: []string{number(top), number(top / 2), "0"},
+		X: []string{fmt.Sprintf("−%d min", 3*steps), fmt.Sprint("−", 2*steps), fmt.Sprint("−", steps), "now"},
+	}
+}
+
+// roundUp returns the next number that is 1, 2, 4 or 6 times a power of ten.
+func roundUp(v float64) float64 {
+	unit := math.Pow(10, math.Floor(math.Log10(v)))
+	for _, n := range []float64{1, 2, 4, 6} {
+		if v <= n*unit {
+			return n * unit
+		}
+	}
+	return 10 * unit
+}
+
+// number rounds to a whole number, or below 10 to two digits.
+func number(v float64) string {
+	if v >= 10 {
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(v, 'g', 2, 64)
 }

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"io"
@@ -67,8 +68,37 @@ func TestEveryRouteNeedsATokenThatAllowsIt(t *testing.T) {
 		a := s.Do(e.Method, target, "", formHeader, "page")
 		require.Equal(t, 401, a.Status, e.Pattern)
 		require.Contains(t, a.Header.Get("Content-Security-Policy"), "default-src 'none'")
-		if e.Pattern != "/access" {
+		if e.Pattern != "/access" && e.Pattern != "/" { // see TestATokenLandsOnItsFirstPage
 			require.Equal(t, 403, s.Do(e.Method, target, "", formHeader, "page", "Cookie", cookie).Status, e.Pattern)
+		}
+	}
+}
+
+func TestATokenLandsOnItsFirstPage(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	for rules, want := range map[string]string{
+		`{"cluster":"read"}`:          "/ui/",
+		`{"keys":{"app/":"list"}}`:    "/ui/keys",
+		`{"keys":{"app/":"write"}}`:   "/ui/keys",
+		`{"services":{"web":"read"}}`: "/ui/services",
+		`{"checks":"read"}`:           "/ui/nodes",
+		`{"sessions":"read"}`:         "/ui/sessions",
+		`{"services":{"web":"list"}}`: "/ui/access",
+		`{}`:                          "/ui/access",
+	} {
+		secret, _ := l.Token(t, rules, 0)
+		require.Equal(t, want, post(s, "/sign-in", "secret="+url.QueryEscape(secret)).Header.Get("X-Konsul-Next"), rules)
+		cookie := cookieFor(t, s, secret)
+		res, err := s.HTTP.Client().Do(s.Request(http.MethodGet, "/ui/", nil, "Cookie", cookie))
+		require.NoError(t, err)
+		require.NoError(t, res.Body.Close())
+		require.Equal(t, want, cmp.Or(res.Header.Get("Location"), res.Request.URL.Path), rules)
+
+		page := string(s.Get(want, "Cookie", cookie).Want(200).Body)
+		header, _, _ := strings.Cut(page, "</header>")
+		for _, tab := range allTabs[1:] {
+			allowed := s.Get("/ui/"+tab.Section, "Cookie", cookie).Status != http.StatusForbidden
+			require.Equal(t, allowed, strings.Contains(header, `href="/ui/`+tab.Section+`"`), "%s with %s", tab.Title, rules)
 		}
 	}
 }

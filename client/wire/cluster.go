@@ -60,6 +60,8 @@ type Peer struct {
 	LastLogIndex uint64 `json:"last_log_index"`
 	// DiskFull is set if the member's disk is too full for new data.
 	DiskFull bool `json:"disk_full"`
+	// DiskFreeBytes is the free space of that disk; 0 if the member does not measure it.
+	DiskFreeBytes int64 `json:"disk_free_bytes,omitempty"`
 	// ClockOffsetMS is how far the member's clock is ahead of the responding node's, in
 	// milliseconds. Its error is at most the duration of a request.
 	ClockOffsetMS int64 `json:"clock_offset_ms"`

@@ -124,7 +124,7 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	// 7. Serve the API before forming or joining a cluster, because nodes find each other through
 	// it.
 	n.api = n.newAPI(svc, metrics)
-	n.console.Start(n.api.Traffic)
+	n.console.Start(n.api.Traffic(), n.store.AppendTimes())
 	n.http = n.api.HTTPServer()
 	limited := n.api.Limit(n.listener)
 	go func() {

@@ -44,6 +44,7 @@ func start(t *testing.T, secret string) *console {
 	cluster := harness.New(t, harness.Options{Nodes: 3, Env: env})
 	for _, n := range cluster.Nodes {
 		n.SetEnv("KONSUL_RAFT_NODE_ID", n.Name)
+		n.SetEnv("KONSUL_NODE_NAME", "host-"+n.Name)
 		n.Start()
 	}
 	c := &console{T: t, tab: newTab(t), cluster: cluster, node: cluster.Nodes[0]}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/url"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -140,6 +141,9 @@ func killedLeader(c *console) {
 	c.submit("Save", "The key is saved")
 	c.has("edit", "second")
 	c.open("", "konsul cluster leave "+leader.Name)
+	if !testing.Short() { // a member counts as lost after 10 s
+		c.open("", "down since")
+	}
 	c.cluster.Other(c.node).Kill9()
 	c.see("There is no leader")
 	require.NotContains(c, c.js(`return $('main').innerText`), c.node.Name+" is unreachable")

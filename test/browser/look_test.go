@@ -58,7 +58,9 @@ func emptyPages(c *console) {
 
 func overview(c *console) {
 	c.open("", "The cluster is healthy")
-	c.js(`if (all('td a').length != 3 || all('figure small')[0].innerText.match(/peak (.*)/)[1] == 0) throw 'no writes in the chart'`)
+	require.Equal(c, "host-node1,host-node2,host-node3", c.js(`return all('td a').map(a => a.innerText)`))
+	require.Equal(c, "3", c.js(`return all('td').filter(td => /iB free/.test(td.innerText)).length`))
+	c.js(`if (!all('figure strong').every(e => e.innerText >= 0)) throw 'a chart has no value'`)
 	c.look("overview")
 	testkit.Eventually(c, "a load within 300 ms", func() error {
 		c.open("", "leader")
