@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 )
 
 // addressFile, in the data directory, has the address on which the node's API listens, and with
@@ -89,6 +90,9 @@ func healthAddr(flag string) (addr string, own *tls.Config) {
 		}
 	}
 	host, port := os.Getenv("KONSUL_HOST"), os.Getenv("KONSUL_PORT")
+	if config.Injected("KONSUL_PORT", port) {
+		port = ""
+	}
 	own = ownTLS(os.Getenv("KONSUL_TLS_CERT_FILE"), os.Getenv("KONSUL_TLS_KEY_FILE"))
 	if host == "" && port == "" && own == nil {
 		return client.DefaultAddress, nil

@@ -311,6 +311,11 @@ func TestHealthCommandGoesByTheNodesEnvironment(t *testing.T) {
 		addr, _ = healthAddr("flag:1")
 		require.Equal(t, "flag:1", addr)
 	}
+	t.Setenv("KONSUL_HTTP_ADDR", "")
+	t.Setenv("KONSUL_HOST", "0.0.0.0")
+	t.Setenv("KONSUL_PORT", "tcp://10.0.0.1:80")
+	addr, _ := healthAddr("")
+	require.Equal(t, "http://127.0.0.1:8500", addr, "beside a Kubernetes Service named konsul")
 }
 
 func TestPortsInUseNameTheOption(t *testing.T) {

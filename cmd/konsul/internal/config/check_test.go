@@ -3,6 +3,7 @@ package config_test
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -98,9 +99,24 @@ func TestWhatIsRefused(t *testing.T) {
 	}
 }
 
-func TestKubernetesPortVariableIsExplained(t *testing.T) {
-	_, err := load(t, "", []string{"KONSUL_PORT=tcp://10.0.0.1:8500"})
-	require.ErrorContains(t, err, "enableServiceLinks")
+func TestVariablesOfKubernetesServicesAreIgnored(t *testing.T) {
+	var env []string
+	for _, service := range []string{"KONSUL", "KONSUL_UI", "KONSUL_HTTP", "KONSUL_0_DNS"} {
+		for _, variable := range []string{
+			"SERVICE_HOST=10.0.0.1", "SERVICE_PORT=80", "SERVICE_PORT_DNS_UDP=53", "PORT=tcp://10.0.0.1:80", "PORT=udp://[fd00::1]:53",
+			"PORT_80_TCP=tcp://10.0.0.1:80", "PORT_80_TCP_PROTO=tcp", "PORT_53_UDP_PORT=53", "PORT_9_SCTP_ADDR=10.0.0.1",
+		} {
+			env = append(env, service+"_"+variable)
+		}
+	}
+	r, err := load(t, "http: {port: 8510}", env)
+	require.NoError(t, err)
+	require.Equal(t, 8510, r.HTTP.Port)
+	for _, wrong := range []string{"KONSUL_HTTP_PORT=8500", "KONSUL_PROT=8500", "KONSUL_PORT=http://a:1", "KONSUL_SERVICE_HOSTS=a"} {
+		_, err := load(t, "", append(env, wrong))
+		name, _, _ := strings.Cut(wrong, "=")
+		require.ErrorContains(t, err, name)
+	}
 }
 
 func TestWhatIsTaken(t *testing.T) {

@@ -22,9 +22,14 @@ var otherEnv = map[string]bool{
 	"KONSUL_LOCK_SESSION":    true,
 }
 
-// kubernetesEnv matches the variables that Kubernetes sets in every container for a Service
-// named konsul.
-var kubernetesEnv = regexp.MustCompile(`^KONSUL_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_PROTO|_PORT|_ADDR)?)$`)
+// serviceEnv matches the variables that Kubernetes sets in every container for each Service of the
+// namespace, as NAME=value. Only its value distinguishes the KONSUL_PORT of a Service named konsul
+// from the option.
+var serviceEnv = regexp.MustCompile(
+	`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT=(tcp|udp|sctp)://|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=)`)
+
+// Injected reports whether Kubernetes has set this variable for a Service. It is then not an option.
+func Injected(name, value string) bool { return serviceEnv.MatchString(name + "=" + value) }
 
 // envLayer reads the options from the environment. An empty variable counts as not set, because
 // templates produce empty values (`KONSUL_JOIN=${JOIN:-}`). An unknown KONSUL_ variable is a
@@ -43,12 +48,10 @@ func envLayer(environ []string, problems *problems) layer {
 		source := "environment " + name
 		o, isOption := known[name]
 		switch {
-		case isOption && value == "":
-		case name == "KONSUL_PORT" && strings.HasPrefix(value, "tcp://"):
-			problems.add(source, o.Key, "%q was set by Kubernetes for a Service named konsul: set enableServiceLinks: false in the pod", value)
+		case isOption && value == "", Injected(name, value):
 		case isOption:
 			l.values[o.Key], l.names[o.Key] = value, source
-		case strings.HasPrefix(name, "KONSUL_") && !otherEnv[name] && !strings.HasPrefix(name, "KONSUL_TEST_") && !kubernetesEnv.MatchString(name):
+		case strings.HasPrefix(name, "KONSUL_") && !otherEnv[name] && !strings.HasPrefix(name, "KONSUL_TEST_"):
 			problems.add(source, name, "unknown variable%s", didYouMean(name, names))
 		case strings.HasPrefix(name, "BADGER_"):
 			if hint := didYouMean(name, names); hint != "" {
