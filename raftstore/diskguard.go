@@ -37,8 +37,8 @@ var errHotKey = fmt.Errorf("%w: a record is overwritten faster than this node ca
 type diskGuard struct {
 	*node
 	leader *leadership
-	// majorityFull is set if this node leads, and fewer than a majority have free space on their
-	// disks.
+	// majorityFull is set if fewer than a majority have free space on their disks. Only the leader
+	// and nodes below their minimum free space measure it.
 	majorityFull atomic.Bool
 	// resigned is when this node last transferred its leadership because of a slow disk.
 	resigned mono.Instant
@@ -60,6 +60,16 @@ func (g *diskGuard) admit(data []byte) error {
 		return nil
 	}
 	return fmt.Errorf("%w on too many members: delete keys, or free disk space on them", ErrDiskFull)
+}
+
+// ready returns an error if clients should use other nodes because of this node's disk. If the
+// cluster refuses new data anyway, a node with space for deletions is as good as any other. Equal
+// disks fill together, and without a ready node no client behind a load balancer could delete.
+func (g *diskGuard) ready() error {
+	if g.majorityFull.Load() {
+		return g.disk.refusal()
+	}
+	return g.CheckFreeSpace()
 }
 
 // spaceLevel says which commands a member's disk has space for. The numbers are part of the
@@ -126,7 +136,7 @@ func (g *diskGuard) watch() {
 	var offered time.Time
 	g.every(askEvery, func() {
 		if g.raft.State() != raft.Leader {
-			g.majorityFull.Store(false)
+			g.majorityFull.Store(g.disk.belowMinimum() && majorityFull(g.askVoters(g.stopping)))
 			return
 		}
 		commit := g.raft.CommitIndex()

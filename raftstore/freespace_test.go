@@ -48,6 +48,29 @@ func TestDeletionsGoOnWhenDisksAreShort(t *testing.T) {
 	})
 }
 
+func TestShortDisksMakeANodeUnreadyOnlyIfOthersTakeWrites(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		short := c.Followers()[0]
+		unready := func() bool { return errors.Is(short.Store.Ready(t.Context()), raftstore.ErrDiskFull) }
+		short.Store.SetDiskShort(true)
+		time.Sleep(3 * time.Second) // several rounds of asking the voters
+		if !unready() {
+			t.Error("the only node that is short of space is ready")
+		}
+		for _, n := range c.Nodes {
+			n.Store.SetDiskShort(true)
+		}
+		for _, n := range c.Nodes {
+			testkit.Eventually(t, n.ID+" to be ready", func() error { return n.Store.Ready(t.Context()) })
+		}
+		short.Store.SetDiskFull(true)
+		if !unready() {
+			t.Error("a node without space for deletions is ready")
+		}
+	})
+}
+
 // A majority with little space stops writes, and only that: else it would stop deletions, too.
 func TestAMajorityOfShortDisksStopsWrites(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

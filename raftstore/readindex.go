@@ -44,7 +44,7 @@ func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
 // committed when it was asked. That includes the first token of the configuration.
 // It waits for that as long as ctx allows. A node that joined as a voter also needs its vote.
 func (s *Store) Ready(ctx context.Context) error {
-	if err := s.CheckFreeSpace(); err != nil {
+	if err := s.guard.ready(); err != nil {
 		return err
 	}
 	select {

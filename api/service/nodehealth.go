@@ -73,7 +73,7 @@ func (a *Admin) diagnose(h wire.Health, ready error, peers []wire.Peer) (status,
 	if a.s.cfg.Trouble != nil {
 		trouble = a.s.cfg.Trouble()
 	}
-	if err := cmp.Or(ready, degraded, trouble, cluster.CheckVoters(peers)); err != nil {
+	if err := cmp.Or(ready, degraded, a.s.node.CheckFreeSpace(), trouble, cluster.CheckVoters(peers)); err != nil {
 		return wire.NodeDegraded, err.Error()
 	}
 	return wire.NodeHealthy, ""
