@@ -1,15 +1,12 @@
 package main
 
 import (
-	"errors"
 	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -68,35 +65,11 @@ func TestABuildWithoutTagsHasOneMetricsLibrary(t *testing.T) {
 	require.Len(t, regexp.MustCompile(`(?m)/go-metrics$`).FindAll(out, -1), 1)
 }
 
-// The unit does not restart after the exit status for a wrong configuration. A panic must have
-// another status in the unit's environment, and must not write the data to a core dump.
-func TestTheUnitRestartsWhatPanics(t *testing.T) {
-	if os.Getenv(inChild) != "" {
-		go func() { panic("a bug") }() // in a new goroutine, where the test does not recover it
-		select {}
-	}
+// The unit restarts a node after a crash, but not after the exit status for a wrong configuration.
+func TestTheUnitRestartsAfterACrash(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/konsul.service")
 	require.NoError(t, err)
-	unit := strings.Split(string(text), "\n")
-	for _, line := range []string{"Restart=on-failure", "RestartPreventExitStatus=2", "LimitCORE=0"} {
-		require.Contains(t, unit, line)
-	}
-	env := slices.DeleteFunc(os.Environ(), func(pair string) bool { return strings.HasPrefix(pair, "GOTRACEBACK=") })
-	for _, line := range unit {
-		if pair, ok := strings.CutPrefix(line, "Environment="); ok {
-			env = append(env, pair)
-		}
-	}
-	// The shell sets the limit, so that the test leaves no core dump.
-	child := exec.Command("sh", "-c", `ulimit -c 0; exec "$0" -test.run='^TestTheUnitRestartsWhatPanics$'`, os.Args[0])
-	child.Env = append(env, inChild+"=1")
-	out, err := child.CombinedOutput()
-	var exit *exec.ExitError
-	require.True(t, errors.As(err, &exit), "%v\n%s", err, out)
-	require.Contains(t, string(out), "a bug")
-	status, _ := exit.Sys().(syscall.WaitStatus)
-	require.True(t, status.Signaled(), "%v", err)
-	require.Equal(t, syscall.SIGABRT, status.Signal())
+	require.Subset(t, strings.Split(string(text), "\n"), []string{"Restart=on-failure", "RestartPreventExitStatus=2"})
 }
 
 // A new version must cause a new build, so that the binary reports the right version.

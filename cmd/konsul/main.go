@@ -33,7 +33,10 @@ func main() {
 	signals := make(chan os.Signal, 4)
 	os.Exit(run(context.Background(), os.Args[1:], program{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, env: os.Environ(), signals: signals,
-	}, func() { signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) }))
+	}, func() {
+		prepareCrash()
+		signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	}))
 }
 
 // run runs the program and returns the exit status. The agent calls notify when it is ready for

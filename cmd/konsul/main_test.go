@@ -25,6 +25,9 @@ const inChild = "KONSUL_TEST_IN_CHILD"
 
 // Tests that start a process are serial: until its exec a child has the file locks of other tests.
 func TestMain(m *testing.M) {
+	if os.Getenv(inChild) == "main" {
+		main()
+	}
 	if os.Getenv(inChild) != "" {
 		os.Exit(m.Run())
 	}

@@ -26,3 +26,6 @@ func rootCommand(program, func()) *cobra.Command {
 	root.AddCommand(cli.Commands(version)...)
 	return root
 }
+
+// prepareCrash is for nodes and host agents, which do not run on Windows.
+func prepareCrash() {}

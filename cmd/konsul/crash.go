@@ -1,0 +1,47 @@
+//go:build !windows
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"os/signal"
+	"runtime/debug"
+	"syscall"
+)
+
+// prepareCrash makes a crash of a node or host agent end with SIGABRT and without a core dump. By
+// default Go's runtime exits with 2, which tells a supervisor that the configuration is wrong. A
+// core dump would contain values, tokens and keys in plain text.
+func prepareCrash() {
+	_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &syscall.Rlimit{}) // lowering a limit cannot fail
+	// Linux ignores the limit if it pipes dumps to a program. This leaves the memory out of them.
+	_ = os.WriteFile("/proc/self/coredump_filter", []byte("0"), 0)
+	debug.SetTraceback("crash")
+	if os.Getpid() == 1 {
+		runAsChild()
+	}
+}
+
+// runAsChild runs this program again, passes signals on, and exits with the child's status, or with
+// 128 plus the signal that ended it. Process 1 of a container cannot end itself with a signal, so
+// its crash would exit with 2. runAsChild returns only if the child cannot start.
+func runAsChild() {
+	signals := make(chan os.Signal, 4)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
+	defer signal.Stop(signals)
+	child := &exec.Cmd{Path: "/proc/self/exe", Args: os.Args, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
+	if child.Start() != nil {
+		return
+	}
+	go func() {
+		for sig := range signals {
+			_ = child.Process.Signal(sig)
+		}
+	}()
+	_ = child.Wait()
+	if status, ok := child.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		os.Exit(128 + int(status.Signal()))
+	}
+	os.Exit(child.ProcessState.ExitCode())
+}

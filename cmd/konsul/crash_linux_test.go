@@ -1,0 +1,53 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit"
+)
+
+// startProcess runs a node as a process of its own, without GOTRACEBACK.
+func startProcess(t *testing.T, attr *syscall.SysProcAttr) *exec.Cmd {
+	t.Helper()
+	cmd := exec.CommandContext(testkit.Context(t), os.Args[0], "--port=0", "--dns-addr=", "--persistence-enabled=false", "--raft-bind-addr="+testkit.Addr(t))
+	var log syncBuffer
+	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), []string{inChild + "=main"}, &log, attr
+	err := cmd.Start()
+	if err != nil && attr != nil {
+		t.Skipf("this user cannot make namespaces: %v", err)
+	}
+	require.NoError(t, err)
+	testkit.Until(t, "the node to serve", func() bool { return strings.Contains(log.String(), "serving") })
+	return cmd
+}
+
+func TestACrashHasItsOwnStatusAndDumpsNoData(t *testing.T) {
+	cmd := startProcess(t, nil)
+	for file, want := range map[string]string{"limits": `Max core file size +0 +0 `, "coredump_filter": `^0+\n`} {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", cmd.Process.Pid, file))
+		require.NoError(t, err)
+		require.Regexp(t, want, string(text))
+	}
+	require.NoError(t, cmd.Process.Signal(syscall.SIGBUS))
+	require.ErrorContains(t, cmd.Wait(), "signal: aborted")
+}
+
+func TestExitStatusOfProcess1(t *testing.T) {
+	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 0, syscall.SIGQUIT: 128 + int(syscall.SIGABRT)} {
+		cmd := startProcess(t, &syscall.SysProcAttr{
+			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWPID,
+			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
+			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+		})
+		require.NoError(t, cmd.Process.Signal(sig))
+		_ = cmd.Wait()
+		require.Equal(t, want, cmd.ProcessState.ExitCode(), sig)
+	}
+}
