@@ -96,6 +96,13 @@ type timing struct {
 	unhealthyAfter time.Duration // a node is unhealthy if its last contact with the leader is older
 }
 
+// allow raises the limits that depend on the speed of the network to at least least.
+func (t *timing) allow(least time.Duration) {
+	for _, d := range []*time.Duration{&t.probe, &t.ask, &t.turn, &t.lost, &t.unhealthyAfter} {
+		*d = max(*d, least)
+	}
+}
+
 func defaultTiming() timing {
 	return timing{
 		probe: 2 * time.Second, joinCall: 12 * time.Second, ask: time.Second,

@@ -69,6 +69,7 @@ func (m chanMutex) Unlock() { <-m }
 // cluster-state.json is invalid, Run returns the error.
 func New(cfg Config, store *raftstore.Store) *Manager {
 	m := newManager(cfg, store, store.PeerClient())
+	m.time.allow(store.MinTimeout())
 	m.register(store.PeerServer())
 	m.forming, m.bindsIDs = store.PeerClient(), store.BindsIDs()
 	m.registerForming(store.PeerServer())

@@ -175,6 +175,11 @@ func (n *node) HasState() bool {
 	return n.raft.LastIndex() > 0 || n.raft.CurrentTerm() > 0
 }
 
+// MinTimeout is the shortest time limit that an exchange with another node should have: the
+// heartbeat timeout, up to 10 s. Operators raise that timeout on a slow network, where the first
+// request on a connection takes four round trips.
+func (n *node) MinTimeout() time.Duration { return min(n.cfg.Heartbeat, 10*time.Second) }
+
 // CheckFreeSpace returns ErrDiskFull if the data directory's disk is below its minimum free space.
 func (n *node) CheckFreeSpace() error {
 	if n.disk.belowMinimum() {

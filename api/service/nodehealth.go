@@ -32,16 +32,16 @@ func (a *Admin) Monitoring() Permission {
 	return On(acl.Cluster, acl.Read)
 }
 
-// Health returns this node's health within a second. An unhealthy node is not an error. It needs
-// the permission of Monitoring, and no leader.
+// Health returns this node's health within HealthTimeout. An unhealthy node is not an error. It
+// needs the permission of Monitoring, and no leader.
 func (a *Admin) Health(ctx context.Context, c *Caller) (wire.Health, error) {
 	if err := c.require(a.Monitoring()); err != nil {
 		return wire.Health{}, err
 	}
-	peersCtx, cancel := context.WithTimeout(ctx, healthTimeout)
+	peersCtx, cancel := context.WithTimeout(ctx, a.s.cfg.HealthTimeout)
 	defer cancel()
 	asked := make(chan []wire.Peer, 1)
-	go func() { asked <- a.s.cluster.Peers(peersCtx) }() // this and ready may each take healthTimeout
+	go func() { asked <- a.s.cluster.Peers(peersCtx) }() // this and ready may each take HealthTimeout
 	h := wire.Health{Persistence: a.persistenceHealth(), Raft: a.raftHealth()}
 	if a.s.cfg.Warnings != nil {
 		h.Warnings = a.s.cfg.Warnings()
@@ -150,7 +150,7 @@ func (a *Admin) ready(ctx context.Context) error {
 		}
 		return raftstore.ErrNoLeader
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	ctx, cancel := context.WithTimeout(ctx, a.s.cfg.HealthTimeout)
 	defer cancel()
 	return a.s.node.Ready(ctx)
 }

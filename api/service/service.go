@@ -36,6 +36,8 @@ type Config struct {
 	ReadTimeout time.Duration
 	// AdminTimeout bounds joining, leaving, transfers, snapshots and digests. Default 60 s.
 	AdminTimeout time.Duration
+	// HealthTimeout bounds the checks of readiness and health. It is at least healthTimeout.
+	HealthTimeout time.Duration
 
 	// RegistrationWait is how long after the start requests to the catalog wait for this node's
 	// record. Clients expect a node that responds to be in the catalog. 0 = they do not wait.
@@ -75,6 +77,7 @@ type DataConfig struct {
 }
 
 func (c Config) withDefaults() Config {
+	c.HealthTimeout = max(c.HealthTimeout, healthTimeout)
 	c.WriteTimeout = cmp.Or(c.WriteTimeout, 10*time.Second)
 	c.ReadTimeout = cmp.Or(c.ReadTimeout, 10*time.Second)
 	c.AdminTimeout = cmp.Or(c.AdminTimeout, time.Minute)

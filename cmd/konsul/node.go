@@ -262,7 +262,7 @@ func (n *node) handOver(ctx context.Context) {
 		return
 	}
 	// Short, because no node responds if the complete cluster is stopped at once.
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(transferTimeout, n.store.MinTimeout()))
 	defer cancel()
 	if err := n.store.Transfer(ctx, ""); err != nil {
 		n.log.Warn("transferring leadership failed; stopping anyway", "error", err)
@@ -362,7 +362,7 @@ func (n *node) serviceConfig() service.Config {
 	cfg := service.Config{
 		ACL: n.cfg.ACL.Enabled, MetricsPublic: n.cfg.Metrics.Public, Audit: n.audit, Version: programVersion(), PersistenceType: config.TypeMemory,
 		Data: n.dataConfig(), Warnings: n.warnings, Trouble: n.trouble, Logger: n.log,
-		RegistrationWait: 10 * time.Second, Options: options.String(),
+		RegistrationWait: 10 * time.Second, Options: options.String(), HealthTimeout: n.store.MinTimeout(),
 	}
 	if !n.cfg.InMemory() {
 		dir := n.cfg.Persistence.DataDir

@@ -165,7 +165,7 @@ func (l *link) usable() bool {
 }
 
 func (l *link) dial(d *Dialer, done chan struct{}) {
-	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), max(dialTimeout, d.MinTimeout))
 	defer cancel()
 	raw, err := d.DialNode(ctx, l.id, l.addr, KindRPC)
 	l.mu.Lock()

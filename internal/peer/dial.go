@@ -43,6 +43,8 @@ type Dialer struct {
 	TLS *nodetls.Credentials
 	// Network is nil for TCP.
 	Network Network
+	// MinTimeout raises shorter limits for the duration of a dial, for slow networks.
+	MinTimeout time.Duration
 	// Wrap is for tests of network faults; nil for none.
 	Wrap WrapFunc
 }

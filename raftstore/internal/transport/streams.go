@@ -51,7 +51,7 @@ func (s *streams) Accept() (net.Conn, error) {
 
 // Dial implements raft.StreamLayer.
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, dialTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, max(dialTimeout, s.dialer.MinTimeout)))
 	defer cancel()
 	id, addr, _ := strings.Cut(string(address), "\x00") // see peerAt
 	conn, err := s.dialer.DialNode(ctx, id, addr, peer.KindRaft)

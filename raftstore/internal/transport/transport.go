@@ -157,7 +157,7 @@ func (t *Transport) Unmute() { t.muted.Store(false) }
 // SameNodeAt is peer.Listener.SameNodeAt: it reports whether another process with this node's id
 // responds at addr.
 func (t *Transport) SameNodeAt(addr raft.ServerAddress) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), max(dialTimeout, t.Dialer.MinTimeout))
 	defer cancel()
 	return t.Listener.SameNodeAt(ctx, t.Dialer, string(addr))
 }
