@@ -1,5 +1,6 @@
 # Three symmetric nodes: `docker compose up --build -d` (or `make up`, which knows docker-compose, too), then http://127.0.0.1:8501 (or 8502, 8503).
-# They differ in nothing but their own names. Any of them can be stopped, and comes back by itself.
+# DNS is on the ports 8601 to 8603: `dig @127.0.0.1 -p 8601 web.service.consul`.
+# The nodes differ in nothing but their own names. Any of them can be stopped, and comes back by itself.
 # "Compose" in docs/operations.md adds tokens, encryption and backups to a bucket.
 x-image: &image
   image: konsul:local
@@ -27,10 +28,13 @@ x-node: &node
 
 x-environment: &environment
   KONSUL_RAFT_BIND_ADDR: 0.0.0.0:7000
+  KONSUL_DNS_ADDR: 0.0.0.0:8600
   KONSUL_TLS_CLUSTER_KEY_FILE: /secret/cluster.key
   # The same list everywhere; it may include the node's own address.
   KONSUL_JOIN: konsul1:8500,konsul2:8500,konsul3:8500
   KONSUL_BOOTSTRAP_EXPECT: "3"
+  # The console links to the published ports, because the host does not know the names above.
+  KONSUL_HTTP_CONSOLE_LINKS: konsul1=http://127.0.0.1:8501,konsul2=http://127.0.0.1:8502,konsul3=http://127.0.0.1:8503,konsul4=http://127.0.0.1:8504
   # Clients may use IP addresses, localhost and the names of these services. Add any other name:
   # KONSUL_HTTP_ALLOWED_HOSTS: konsul.example.com
 
@@ -51,7 +55,7 @@ services:
       KONSUL_RAFT_NODE_ID: konsul1
       KONSUL_RAFT_ADVERTISE_ADDR: konsul1:7000
       KONSUL_HTTP_ADVERTISE_ADDR: konsul1:8500
-    ports: ["127.0.0.1:8501:8500"]
+    ports: ["127.0.0.1:8501:8500", "127.0.0.1:8601:8600/udp", "127.0.0.1:8601:8600/tcp"]
     volumes: ["data1:/data", "backups1:/backups", "secret:/secret:ro"]
 
   konsul2:
@@ -62,7 +66,7 @@ services:
       KONSUL_RAFT_NODE_ID: konsul2
       KONSUL_RAFT_ADVERTISE_ADDR: konsul2:7000
       KONSUL_HTTP_ADVERTISE_ADDR: konsul2:8500
-    ports: ["127.0.0.1:8502:8500"]
+    ports: ["127.0.0.1:8502:8500", "127.0.0.1:8602:8600/udp", "127.0.0.1:8602:8600/tcp"]
     volumes: ["data2:/data", "backups2:/backups", "secret:/secret:ro"]
 
   konsul3:
@@ -73,7 +77,7 @@ services:
       KONSUL_RAFT_NODE_ID: konsul3
       KONSUL_RAFT_ADVERTISE_ADDR: konsul3:7000
       KONSUL_HTTP_ADVERTISE_ADDR: konsul3:8500
-    ports: ["127.0.0.1:8503:8500"]
+    ports: ["127.0.0.1:8503:8500", "127.0.0.1:8603:8600/udp", "127.0.0.1:8603:8600/tcp"]
     volumes: ["data3:/data", "backups3:/backups", "secret:/secret:ro"]
 
   # Starts only when it is named, and joins the others: `docker compose up -d konsul4`.
@@ -87,7 +91,7 @@ services:
       KONSUL_RAFT_NODE_ID: konsul4
       KONSUL_RAFT_ADVERTISE_ADDR: konsul4:7000
       KONSUL_HTTP_ADVERTISE_ADDR: konsul4:8500
-    ports: ["127.0.0.1:8504:8500"]
+    ports: ["127.0.0.1:8504:8500", "127.0.0.1:8604:8600/udp", "127.0.0.1:8604:8600/tcp"]
     volumes: ["data4:/data", "backups4:/backups", "secret:/secret:ro"]
 
 volumes:

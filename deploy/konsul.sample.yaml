@@ -12,6 +12,9 @@ http:
   # Further host names that requests without TLS may use, such as that of a load balancer.
   # "*.example.com" is every name in a domain.                          [KONSUL_HTTP_ALLOWED_HOSTS]
   allowed_hosts: []
+  # NODE-ID=URL: where the console links to for nodes whose advertised address a browser cannot
+  # reach, such as "konsul1=http://127.0.0.1:8501".                     [KONSUL_HTTP_CONSOLE_LINKS]
+  console_links: []
   # A proxy on this machine forwards requests: treat all callers as remote, so that their
   # registrations and sessions belong to the cluster, not to this node. [KONSUL_HTTP_LOCAL_PROXY]
   local_proxy: false

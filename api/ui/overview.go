@@ -42,7 +42,7 @@ func overviewPage(c *call) error {
 	}
 	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Leader": s.LeaderID, "Charts": c.ui.samples.charts()}
 	for i, p := range s.Peers {
-		members[i] = member{Peer: p, Name: p.ID, Lag: newest - p.AppliedIndex, URL: urlOf(p)}
+		members[i] = member{Peer: p, Name: p.ID, Lag: newest - p.AppliedIndex, URL: c.ui.urlOf(p)}
 	}
 	// The page must also work without a leader, and on a node that cannot read its data.
 	if v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true}); err == nil {
@@ -64,7 +64,10 @@ func overviewPage(c *call) error {
 	return c.page("overview", "Overview", d)
 }
 
-func urlOf(p wire.Peer) string {
+func (u *Console) urlOf(p wire.Peer) string {
+	if link, ok := u.Links[p.ID]; ok {
+		return link
+	}
 	if strings.HasPrefix(p.APIAddress, "https://") {
 		return p.APIAddress
 	}

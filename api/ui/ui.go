@@ -13,6 +13,10 @@ import (
 
 // Console is the console of one node.
 type Console struct {
+	// Links replaces the advertised addresses of nodes in links. It has URLs without a path, by
+	// node id. Set it before the first request.
+	Links map[string]string
+
 	svc     *service.Service
 	pages   *template.Template
 	logins  logins

@@ -102,3 +102,19 @@ func TestMakeBuildsAnewForAnotherVersion(t *testing.T) {
 	require.Equal(t, 2, calls("v2"))
 	require.Equal(t, 2, calls("v2"), "nothing has changed")
 }
+
+// A browser on the host cannot resolve the names of containers.
+func TestConsoleLinksOfComposeUsePublishedPorts(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../docker-compose.yml")
+	require.NoError(t, err)
+	links := regexp.MustCompile(`KONSUL_HTTP_CONSOLE_LINKS: (\S+)`).FindStringSubmatch(string(text))
+	require.NotNil(t, links)
+	nodes := regexp.MustCompile(`(?s)NODE_ID: (\w+).*?ports: \["([\d.:]+):8500"`).FindAllStringSubmatch(string(text), -1)
+	require.Len(t, nodes, 4)
+	for _, node := range nodes {
+		require.Contains(t, strings.Split(links[1], ","), node[1]+"=http://"+node[2])
+	}
+	n := start(t, quickElection, "--persistence-enabled=false", "--node-id=konsul2", "--http-console-links="+links[1])
+	require.Contains(t, n.body("/ui/"), `href="http://127.0.0.1:8502/ui/"`)
+}

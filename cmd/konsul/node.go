@@ -345,6 +345,7 @@ func (n *node) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.S
 		cfg.Nodes = n.store.TakePeer
 	}
 	n.console = ui.New(svc)
+	n.console.Links = n.cfg.HTTP.Links()
 	return api.New(cfg, svc,
 		native.Surface(svc, native.Config{
 			Datacenter: n.cfg.Datacenter, DNS: dns.NewResolver(n.dnsConfig(metrics), svc.Discovery()), Registerer: metrics, Gatherer: metrics,

@@ -50,6 +50,8 @@ func (r *Result) check(p *problems) {
 
 var hostName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,253}$`)
 
+var consoleLink = regexp.MustCompile(`^[^=]+=https?://[^/?#@\s]+$`)
+
 type sayFunc func(key, msg string, args ...any)
 
 func (r *Result) checkHTTP(report sayFunc) {
@@ -64,6 +66,11 @@ func (r *Result) checkHTTP(report sayFunc) {
 	}
 	if r.HTTP.ClientRate < 0 {
 		report("http.client_rate", "must not be negative; 0 means no limit")
+	}
+	for _, link := range r.HTTP.ConsoleLinks {
+		if !consoleLink.MatchString(link) {
+			report("http.console_links", "%q is not NODE-ID=http://HOST:PORT, or the same with https", link)
+		}
 	}
 	for _, name := range r.HTTP.AllowedHosts {
 		if name != "*" && !hostName.MatchString(strings.TrimPrefix(name, "*.")) {

@@ -40,6 +40,7 @@ func TestWhatIsRefused(t *testing.T) {
 		{"metadata that the node sets", "", []string{"--node-meta=consul-version=2"}, []string{"node.meta", "set by the node itself"}},
 		{"metadata twice", "", []string{"--node-meta=a=1,a=2"}, []string{"node.meta", "twice"}},
 		{"a long drain", "", []string{"--drain-delay=1h"}, []string{"drain_delay", "5m"}},
+		{"a link without a node", "", []string{"--http-console-links=http://a:1"}, []string{"http.console_links", "NODE-ID="}},
 		{"a short least TTL", "", []string{"--session-ttl-min=1ms"}, []string{"session_ttl_min", "less than the minimum of 1s"}},
 		{"a DNS address without a port", "", []string{"--dns-addr=127.0.0.1"}, []string{"dns.addr", "not host:port"}},
 		{"a DNS domain with a space", "dns: {domain: 'a b'}", nil, []string{"dns.domain", "not a domain"}},

@@ -67,9 +67,14 @@ type Node struct {
 }
 
 // MetaPairs returns the node's metadata as a map.
-func (n Node) MetaPairs() map[string]string {
-	pairs := make(map[string]string, len(n.Meta))
-	for _, text := range n.Meta {
+func (n Node) MetaPairs() map[string]string { return pairsOf(n.Meta) }
+
+// Links returns the URLs of ConsoleLinks by node id.
+func (h HTTP) Links() map[string]string { return pairsOf(h.ConsoleLinks) }
+
+func pairsOf(list []string) map[string]string {
+	pairs := make(map[string]string, len(list))
+	for _, text := range list {
 		key, value, _ := strings.Cut(text, "=")
 		pairs[key] = value
 	}
@@ -83,6 +88,7 @@ type HTTP struct {
 	AdvertiseAddr string `koanf:"advertise_addr" env:"KONSUL_HTTP_ADVERTISE_ADDR" doc:"host:port under which others reach this API (default: from host and port)"`
 	// AllowedHosts are names besides those in Host, AdvertiseAddr and Raft.Join.
 	AllowedHosts []string `koanf:"allowed_hosts" env:"KONSUL_HTTP_ALLOWED_HOSTS" doc:"additional host names that requests without TLS may use, such as that of a load balancer"`
+	ConsoleLinks []string `koanf:"console_links" env:"KONSUL_HTTP_CONSOLE_LINKS" doc:"NODE-ID=URL, comma separated: where the console links to for nodes whose advertised address a browser cannot reach"`
 	LocalProxy   bool     `koanf:"local_proxy" env:"KONSUL_HTTP_LOCAL_PROXY" doc:"a proxy on this machine forwards requests: treat all callers as remote, so that their registrations and sessions belong to the cluster and not to this node"`
 	ClientShare  int      `koanf:"client_share" env:"KONSUL_HTTP_CLIENT_SHARE" doc:"percent of the node's requests in progress, and of its watches, that one client address or one token may use"`
 	ClientRate   int      `koanf:"client_rate" env:"KONSUL_HTTP_CLIENT_RATE" doc:"requests per second that one client address or one token may send; 0 means no limit"`

@@ -220,6 +220,7 @@ func TestContractNames(t *testing.T) {
 		"KONSUL_RAFT_MAX_APPEND_ENTRIES":   "raft.max_append_entries",
 		"KONSUL_RAFT_SNAPSHOT_RETENTION":   "raft.snapshot_retention",
 		"KONSUL_DRAIN_DELAY":               "drain_delay",
+		"KONSUL_HTTP_CONSOLE_LINKS":        "http.console_links",
 		"KONSUL_LEAVE_ON_TERMINATE":        "leave_on_terminate",
 		"KONSUL_ACL_ENABLED":               "acl.enabled",
 		"KONSUL_ACL_BOOTSTRAP_TOKEN_FILE":  "acl.bootstrap_token_file",
