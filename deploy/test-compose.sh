@@ -52,7 +52,7 @@ say "a write on node 1 is read on all three"
 
 curl -fsS -m 5 http://127.0.0.1:8501/ui/ | grep 'href="http://127.0.0.1:8502/ui/"' >/dev/null || fail "the console does not link to the published port of node 2"
 if command -v dig >/dev/null; then
-  resolves() { [[ $(dig @127.0.0.1 -p "860$1" "$2" consul.service.consul) == *"status: NOERROR"* ]]; }
+  resolves() { [[ $(dig @127.0.0.1 -p "860$1" "$2" konsul1.node.consul) == *"status: NOERROR"* ]]; }
   for n in 1 2 3; do
     for protocol in +notcp +tcp; do until_true 30 "the DNS of node $n does not answer the host ($protocol)" resolves "$n" "$protocol"; done
   done
