@@ -89,6 +89,8 @@ func sample(o config.Option) string {
 		return "127.0.0.1:7778"
 	case "dns.recursors":
 		return "192.0.2.1"
+	case "http.console_links":
+		return "n1=http://host.example:7777"
 	case "node.meta":
 		return "rack=r1"
 	case "raft.bind_addr":
