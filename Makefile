@@ -27,7 +27,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-engine test-perf test-consul test-helm
-.PHONY: test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
+.PHONY: test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
 .PHONY: test-package dist completions check-vulns
 
 help: ## this list
@@ -69,6 +69,9 @@ test-fault: build ## power cuts, full disks, broken networks; needs root
 
 test-engine: ## the engine's tests with failpoints: kills, power cuts, full disks; needs root
 	$(GOTEST) -tags $(TAGS),failpoints $(TESTFLAGS) ./internal/persistence/mvcc
+
+test-mutations: build ## breaks the program on purpose, and shows which test detects each defect; needs root
+	$(GOTEST) -tags mutations -v -count=1 -timeout 60m -run 'AreDetected/($(RUN))' ./test/mutations
 
 test-perf: FILES = $(shell grep -rl --include='*_test.go' 'testkit\.Perf' .)
 test-perf: RUN = ^($(shell awk -f test/perf.awk $(FILES)))$$

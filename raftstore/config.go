@@ -100,9 +100,6 @@ type Config struct {
 
 	// Only tests set the remaining fields.
 
-	// trustVerifyLeader makes reads rely on raft.VerifyLeader alone. A test shows that
-	// this fails.
-	trustVerifyLeader bool
 	// largeEngine is the size of the tables from which only bytes, not entries, trigger snapshots;
 	// 0 = the default of snapstore.
 	largeEngine int64

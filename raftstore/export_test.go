@@ -10,9 +10,6 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// TrustVerifyLeader makes reads rely on raft.VerifyLeader alone.
-func (c *Config) TrustVerifyLeader() { c.trustVerifyLeader = true }
-
 // SetLargeEngine sets the size of the tables from which an engine is large.
 func (c *Config) SetLargeEngine(bytes int64) { c.largeEngine = bytes }
 

@@ -14,11 +14,11 @@ import (
 
 // A paused leader resumes: acknowledgements of heartbeats sent before the pause are in its
 // sockets, and the others have elected another leader, which has accepted a write. Such an
-// acknowledgement must not confirm a read that begins now. raft.VerifyLeader accepts it: the
-// second test shows that this situation really occurs here.
+// acknowledgement must not confirm a read that begins now. raft.VerifyLeader accepts it: a
+// mutation in test/mutations shows that this situation occurs here.
 func TestOldAcknowledgementsDoNotConfirmARead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		value, err := readAfterPause(t, false)
+		value, err := readAfterPause(t)
 		if err == nil {
 			t.Fatalf("a deposed leader answered a linearizable read with %q", value)
 		}
@@ -28,26 +28,14 @@ func TestOldAcknowledgementsDoNotConfirmARead(t *testing.T) {
 	})
 }
 
-func TestVerifyLeaderAloneIsFooled(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		value, err := readAfterPause(t, true)
-		if err != nil || value != "old" {
-			t.Fatalf("the situation was not brought about: value %q, error %v", value, err)
-		}
-	})
-}
-
 // readAfterPause returns what the paused leader reads of a key that was "old"
 // before the pause and is "new" at the other nodes.
-func readAfterPause(t *testing.T, trustVerifyLeader bool) (string, error) {
+func readAfterPause(t *testing.T) (string, error) {
 	t.Helper()
 	c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
 		if i == 0 { // it does not look at the clock during the "pause"
 			cfg.Heartbeat, cfg.Election, cfg.LeaderLease = 20*time.Second, 20*time.Second, 20*time.Second
 			cfg.ElectionWait = time.Millisecond
-			if trustVerifyLeader {
-				cfg.TrustVerifyLeader()
-			}
 		}
 	})
 	old := c.Nodes[0]

@@ -156,9 +156,6 @@ func (s *Store) confirmLeadership(ctx context.Context, term uint64) error {
 	if err := s.raft.VerifyLeader().Error(); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	}
-	if s.cfg.trustVerifyLeader {
-		return nil
-	}
 	limit := time.NewTimer(s.cfg.LeaderLease + s.cfg.Heartbeat)
 	defer limit.Stop()
 	for {

@@ -4,7 +4,7 @@
 // wait, or skip a step. In an ordinary build every call is an empty function; `-tags
 // failpoints` compiles them in and the environment variable KONSUL_FAILPOINTS selects the
 // actions, for example
-// "persist.after-stream=kill;engine.skip-fsync=on;apply.before-commit=sleep(50ms)".
+// "persist.after-stream=kill;floor.no-history=on;apply.before-commit=sleep(50ms)".
 package failpoint
 
 // Hit is called between two steps.

@@ -211,3 +211,25 @@ func flipBit(path string, r *rand.Rand) (at int, err error) {
 	}
 	return at, os.WriteFile(path, b, 0o600)
 }
+
+// A cluster is lost, and a new one restores its backup. Clients still have the indexes of the
+// writes after the backup, as fencing tokens and for compare-and-set.
+func TestARestoreReusesNoIndex(t *testing.T) {
+	harness.Parallel(t)
+	lost := harness.Start(t, harness.Options{}).Nodes[0]
+	mustPut(t, lost, "k", "in the backup")
+	backup := eventuallyOK(t, lost, "GET", "/v1/snapshot", "").Body
+	var last uint64
+	for range 50 {
+		last = mustPut(t, lost, "k", "after the backup")
+	}
+	lost.Kill9()
+	n := harness.Start(t, harness.Options{}).Nodes[0]
+	eventuallyOK(t, n, "PUT", "/v1/snapshot", string(backup))
+	if err := wantValue(n, "k", "in the backup", 0); err != nil {
+		t.Fatal(err)
+	}
+	if index := mustPut(t, n, "k", "after the restore"); index <= last {
+		t.Fatalf("index %d is used again: the lost cluster had reached %d", index, last)
+	}
+}

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -156,59 +154,24 @@ func TestPowerCutOnASingleNodeCluster(t *testing.T) {
 	}
 }
 
-// Without the log's fsync the same test must fail. That proves that the power cuts lose data
-// and that the checks detect it.
-func TestPowerCutWithoutFsyncIsNoticed(t *testing.T) {
+// Before the first snapshot only the log has the writes. A node that has lost a part of its log
+// then starts without an error, so only the ledger detects the loss.
+func TestPowerCutBeforeTheFirstSnapshot(t *testing.T) {
 	harness.Parallel(t)
-	const tries = 5
-	for try := range tries {
-		noticed := false
-		t.Run(fmt.Sprint("try ", try+1), func(t *testing.T) {
-			p := newPowered(t, 3, "xfs", harness.Options{Variant: harness.Failpoints,
-				Env: map[string]string{"KONSUL_FAILPOINTS": "raftlog.skip-fsync=on"}})
-			// Only few writes, so that no node has flushed its engine. A node whose engine is
-			// ahead of its log refuses to start: that also detects the loss, but not through
-			// the checks.
-			load := p.StartWriters("nofsync", 4, 256)
-			load.Run(t, 500*time.Millisecond)
-			for _, d := range p.disks { // the kernel does this every half minute; without it no cluster would be left to check
-				must(t, d.flush())
-			}
-			load.Run(t, 300*time.Millisecond)
-			p.cut(frozen, 0, 1, 2)
-			for _, n := range p.Nodes {
-				if err := n.TryReady(testkit.Timeout); err != nil {
-					t.Logf("%v", err)
-				}
-			}
-			// Check waits for the last acknowledged index, which new writes reach sooner than its
-			// timeout.
-			if !slices.ContainsFunc(p.Nodes, func(n *harness.Node) bool { return !n.Running() }) {
-				for before := load.Acked(); load.Acked() < 2*before; {
-					load.Run(t, 0)
-				}
-			}
-			load.Stop()
-			noticed = lost(t, p.Check(load.Ledger))
-		})
-		if noticed {
-			return
-		}
+	p := newPowered(t, 3, "xfs", harness.Options{})
+	load := p.StartWriters("early", 4, 256)
+	load.Run(t, 500*time.Millisecond)
+	for _, d := range p.disks { // as the kernel does every half minute
+		must(t, d.flush())
 	}
-	t.Errorf("%d power cuts on all nodes without fsync lost nothing: the test does not test", tries)
-}
-
-// lost reports whether the checks found a lost write: an acknowledged one is missing, or a
-// state ends before the last acknowledged index.
-func lost(t *testing.T, bad []string) bool {
-	t.Helper()
-	if len(bad) > 0 {
-		t.Logf("%d contradictions, the first: %s", len(bad), bad[0])
+	load.Run(t, 300*time.Millisecond)
+	p.cut(frozen, 0, 1, 2)
+	p.WaitReady(testkit.Timeout)
+	// Verify waits for the highest acknowledged index. After a loss only new writes reach it.
+	for before := load.Acked(); load.Acked() < 2*before; {
+		load.Run(t, 0)
 	}
-	for _, b := range bad {
-		if strings.Contains(b, ": lost ") || strings.Contains(b, "acknowledged at") || strings.Contains(b, "applied ") {
-			return true
-		}
-	}
-	return false
+	load.Stop()
+	load.NoWrongErrors(t)
+	p.Verify(t, load.Ledger)
 }

@@ -22,7 +22,8 @@ func (c *Cluster) Verify(t testing.TB, l *Ledger) {
 
 // Check compares each running node's own state (stale reads at one version that includes every
 // acknowledged index) with the ledger: acknowledged writes exist with their value and index,
-// refused ones do not exist, unknown ones have their value or do not exist.
+// refused ones do not exist, unknown ones have their value or do not exist. No write
+// is applied twice.
 func (c *Cluster) Check(l *Ledger) (bad []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -108,6 +109,9 @@ func (l *Ledger) compare(node string, have map[string]Entry) (bad []string) {
 	for key, e := range have {
 		if l.refused[key] {
 			bad = append(bad, fmt.Sprintf("%s: %s was refused as not applied, but is there at index %d", node, key, e.ModifyIndex))
+		}
+		if _, unknown := l.unknown[key]; (unknown || l.acked[key].Index != 0) && e.CreateIndex != e.ModifyIndex {
+			bad = append(bad, fmt.Sprintf("%s: %s was applied twice, at %d and %d", node, key, e.CreateIndex, e.ModifyIndex))
 		}
 		if v, ok := l.unknown[key]; ok && v != e.Value {
 			bad = append(bad, fmt.Sprintf("%s: %s has a value that no client wrote", node, key))

@@ -55,8 +55,5 @@ func (db *DB) MakeDurable(ctx context.Context, index uint64) (err error) {
 
 // syncFiles makes everything durable that was written to Badger before the call.
 func (eng *engineDir) syncFiles(ctx context.Context) error {
-	if failpoint.On("engine.skip-fsync") {
-		return nil
-	}
 	return eng.logs.Sync(ctx)
 }

@@ -82,9 +82,9 @@ func TestChildApplies(t *testing.T) {
 // startApplying runs TestChildApplies in dir until it has printed a few durable
 // indexes. It returns the running child and a function that, once the child is
 // dead, returns the last durable index it printed.
-func startApplying(t *testing.T, dir string, rounds int, env ...string) (cmd *exec.Cmd, lastDurable func() uint64) {
+func startApplying(t *testing.T, dir string, rounds int) (cmd *exec.Cmd, lastDurable func() uint64) {
 	t.Helper()
-	cmd = child(t, "TestChildApplies", dir, env...)
+	cmd = child(t, "TestChildApplies", dir)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

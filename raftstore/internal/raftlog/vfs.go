@@ -12,13 +12,11 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
-	"github.com/neogan74/konsul/internal/failpoint"
 )
 
 // walFS is the file system under the log. It differs from raft-wal's own in four ways:
-// fsync can be left out (SyncWrites=false, or the failpoint "raftlog.skip-fsync" for
-// tests); it uses fdatasync; a sync counts only if the file can be read afterwards
-// (inService); and a file whose space cannot be reserved is removed.
+// fsync can be left out (SyncWrites=false); it uses fdatasync; a sync counts only if the file
+// can be read afterwards (inService); and a file whose space cannot be reserved is removed.
 type walFS struct {
 	sync  bool
 	flush *Flusher
@@ -176,7 +174,7 @@ func (f *walFile) WriteAt(b []byte, off int64) (int, error) {
 
 // Sync makes the written data durable, or only starts to if the flusher allows it.
 func (f *walFile) Sync() error {
-	if !f.fs.sync || failpoint.On("raftlog.skip-fsync") {
+	if !f.fs.sync {
 		return nil
 	}
 	if f.metadataSynced.Load() {
