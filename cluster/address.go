@@ -17,12 +17,15 @@ import (
 //
 // If the node at the address is new, the data directory of the member was cleared, and the member
 // is removed. If the node is a member too (moved), machines have exchanged addresses: the other
-// member is kept and will announce its new address.
+// member is kept and will announce its new address. The same holds for a member that this node has
+// found at another address.
 func (m *Manager) freeAddress(ctx context.Context, other raftstore.Server, servers []raftstore.Server, moved bool) error {
 	if other.ID == m.cfg.NodeID {
 		return fmt.Errorf("%s is the address of node %s, the leader: %w", other.Address, other.ID, ErrAddressInUse)
 	}
-	if err := m.checkReplaced(ctx, other); err != nil {
+	if _, found := m.moved.Get(other.ID); found {
+		moved = true
+	} else if err := m.checkReplaced(ctx, other); err != nil {
 		return err
 	}
 	if moved {

@@ -26,6 +26,7 @@ func (m *Manager) announceLoop(ctx context.Context) {
 			m.logRemoved()
 			wait = m.time.idle
 		case led:
+			m.dropRedirects()
 			if m.announce(ctx) {
 				wait = m.time.idle
 			}
@@ -77,9 +78,12 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 
 // announceOverHTTP sends the announcement to the HTTP API of other nodes while no leader reaches
 // this one: the leader cannot find a node whose Raft address has changed, and does not contact a
-// removed one. A node that knows the leader forwards it.
+// removed one. A node that knows the leader forwards it. There may be no leader because a majority
+// has moved, so it also looks for the members among the nodes that respond.
 func (m *Manager) announceOverHTTP(ctx context.Context) {
-	for _, s := range m.discoverQuietly(ctx, m.knownAPIs()).nodes {
+	nodes := m.discoverQuietly(ctx, m.knownAPIs()).nodes
+	defer m.findMoved(ctx, nodes) // last, because it waits for old addresses
+	for _, s := range nodes {
 		if !s.status.HasState || s.status.LeaderID == "" {
 			continue
 		}

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"crypto/tls"
+	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -22,7 +24,8 @@ type Config struct {
 	DataDir string
 	// BootstrapExpect is how many nodes form a new cluster; 0 = only join.
 	BootstrapExpect int
-	// Join has API addresses of nodes. This node's own address may be among them.
+	// Join has API addresses of nodes. This node's own address may be among them. A host name
+	// stands for all its IP addresses.
 	Join []string
 	// Secure makes https:// the default scheme of the addresses in Join and from operators.
 	// Otherwise it is http://.
@@ -34,7 +37,11 @@ type Config struct {
 	// TLS says whether nodes authenticate each other. If so, they form a cluster over the Raft
 	// port. With Permissive, they also use the API for nodes without TLS.
 	TLS, Permissive bool
-	// HTTP carries discovery and joins; nil = a transport that trusts the system's authorities.
+	// Network carries discovery and joins; nil = the system's resolver and TCP.
+	Network Network
+	// ClientTLS returns the configuration for a request over HTTPS; nil = the system's authorities.
+	ClientTLS func() *tls.Config
+	// HTTP, for simulations, replaces Network and ClientTLS. Names are then not resolved.
 	HTTP   http.RoundTripper
 	Logger hclog.Logger
 	// Audit, if set, is called on the leader with each change of membership. certain is false if
@@ -54,6 +61,9 @@ func (c Config) withDefaults(store identity) Config {
 	}
 	if c.NewestFormat == 0 {
 		c.NewestFormat = logformat.Newest
+	}
+	if c.Network == nil {
+		c.Network = systemNetwork{net.DefaultResolver, new(net.Dialer)}
 	}
 	if c.Clock == nil {
 		c.Clock = time.Now

@@ -1,10 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,16 +26,15 @@ type formingCaller interface {
 
 // foundNode is one node found through an address.
 type foundNode struct {
-	base   string
+	endpoint
 	status Status
 }
 
 // discovery is the result of querying the join addresses.
 type discovery struct {
 	nodes []foundNode // distinct nodes, without this one
-	// silent has the addresses that did not respond.
+	// silent has an address once for each node that may be there and did not respond.
 	silent []string
-	self   bool // set if one of the addresses is this node's own
 }
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
@@ -49,52 +51,97 @@ func (m *Manager) discoverQuietly(ctx context.Context, addrs []string) discovery
 func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(addr string, err error)) discovery {
 	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
-	found := make([]*foundNode, len(addrs))
+	probes := make([]probed, len(addrs))
 	var wg sync.WaitGroup
 	for i, a := range addrs {
-		wg.Go(func() { found[i] = m.probe(ctx, a, silent) })
+		wg.Go(func() { probes[i] = m.probe(ctx, a) })
 	}
 	wg.Wait()
 	var v discovery
 	ids := map[string]bool{keys.Fold(m.cfg.NodeID): true}
-	for i, s := range found {
-		switch {
-		case s == nil:
-			v.silent = append(v.silent, addrs[i])
-		case s.status.NodeID == m.cfg.NodeID:
-			v.self = true
-		case !ids[keys.Fold(s.status.NodeID)]:
-			ids[keys.Fold(s.status.NodeID)] = true
-			v.nodes = append(v.nodes, *s)
+	for i, p := range probes {
+		if p.missing > 0 && !errors.Is(ctx.Err(), context.Canceled) {
+			silent(addrs[i], p.err)
+		}
+		v.silent = append(v.silent, slices.Repeat(addrs[i:i+1], p.missing)...)
+		for _, s := range p.nodes {
+			if !ids[keys.Fold(s.status.NodeID)] {
+				ids[keys.Fold(s.status.NodeID)] = true
+				v.nodes = append(v.nodes, s)
+			}
 		}
 	}
 	return v
 }
 
-// probe asks one address for its status; nil if no node responds.
-func (m *Manager) probe(ctx context.Context, addr string, silent func(addr string, err error)) *foundNode {
-	s, err := m.askStatus(ctx, addr)
-	if err != nil {
-		if ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			silent(addr, err)
-		}
-		return nil
-	}
-	return s
+// maxRecords bounds the IP addresses of one name that are asked.
+const maxRecords = 256
+
+// probed is the result of asking all IP addresses of one API address.
+type probed struct {
+	nodes   []foundNode // the responses; this node may be among them
+	missing int         // the number of nodes that may be there and did not respond
+	err     error       // one of the failures; not nil if missing > 0
 }
 
-func (m *Manager) askStatus(ctx context.Context, addr string) (*foundNode, error) {
+// probe asks every IP address of addr for its status, in parallel.
+func (m *Manager) probe(ctx context.Context, addr string) probed {
 	base, err := baseURL(addr)
 	if err != nil {
-		return nil, err
+		return probed{missing: 1, err: err}
 	}
-	s := &foundNode{base: base}
-	conn, err := m.http.status(ctx, base, &s.status)
+	ips, err := m.http.resolve(ctx, base)
+	if err != nil {
+		return probed{missing: 1, err: err}
+	}
+	ips = ips[:min(len(ips), maxRecords)]
+	found, errs := make([]*foundNode, len(ips)), make([]error, len(ips))
+	var wg sync.WaitGroup
+	for i, ip := range ips {
+		wg.Go(func() { found[i], errs[i] = m.askStatus(ctx, endpoint{base, ip}) })
+	}
+	wg.Wait()
+	p := probed{err: cmp.Or(errs...)}
+	for _, s := range found {
+		if s != nil {
+			p.nodes = append(p.nodes, *s)
+		}
+	}
+	if p.err != nil {
+		p.missing = missingNodes(base, ips, p.nodes)
+	}
+	return p
+}
+
+// missingNodes returns the number of nodes that may be at the IP addresses of base besides the
+// found ones. A node need not listen on all addresses of its machine, and counting those could make
+// a majority impossible. So the IPv4 and IPv6 addresses count as the same nodes, and a name that a
+// node advertises counts as that node.
+func missingNodes(base string, ips []string, found []foundNode) int {
+	ids := map[string]bool{}
+	for _, s := range found {
+		if own, _ := baseURL(s.status.APIAddress); own == base {
+			return 0
+		}
+		ids[s.status.NodeID] = true
+	}
+	v6 := 0
+	for _, ip := range ips {
+		if strings.Contains(ip, ":") {
+			v6++
+		}
+	}
+	return max(0, max(v6, len(ips)-v6)-len(ids))
+}
+
+func (m *Manager) askStatus(ctx context.Context, e endpoint) (*foundNode, error) {
+	s, base := &foundNode{endpoint: e}, e.base
+	conn, err := m.http.status(ctx, e, &s.status)
 	if conn != nil {
 		err = exchange(ctx, m.over(conn), base, methodStatus, none{}, &s.status)
 	}
 	if errors.Is(err, peer.ErrSameNode) { // this node refuses calls to itself
-		s.status.NodeID, err = m.cfg.NodeID, nil
+		s.status.NodeID, s.status.APIAddress, err = m.cfg.NodeID, m.cfg.APIAddr, nil
 	}
 	if err != nil {
 		return nil, err
@@ -139,7 +186,7 @@ func (m *Manager) over(conn net.Conn) func(context.Context, string, uint16, []by
 // about TLS only in permissive mode. Without TLS the request goes to the node's API.
 func (m *Manager) askOutside(ctx context.Context, s foundNode, path string, method uint16, req, resp any) error {
 	if !m.cfg.TLS || m.cfg.Permissive && !s.status.TLS {
-		return m.http.post(ctx, s.base, path, req, resp)
+		return m.http.post(ctx, s.endpoint, path, req, resp)
 	}
 	return exchange(ctx, m.forming.CallForming, s.status.Address, method, req, resp)
 }

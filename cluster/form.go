@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
@@ -91,9 +92,9 @@ func (m *Manager) adopt(resp JoinResponse) error {
 // unless they have another data directory than the one that voted. announceLoop repeats it while
 // there is no leader.
 func (m *Manager) notifyMembers(ctx context.Context, value *BootstrapValue) {
-	var addrs []string
+	addrs := slices.Clone(m.cfg.Join) // a certificate may have only the join name
 	for _, v := range value.Members {
-		if _, err := baseURL(v.APIAddress); err == nil && v.ID != m.cfg.NodeID {
+		if _, err := baseURL(v.APIAddress); err == nil && v.ID != m.cfg.NodeID && !slices.Contains(addrs, v.APIAddress) {
 			addrs = append(addrs, v.APIAddress)
 		}
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,23 +25,64 @@ const maxBody = 1 << 20
 // httpClient calls the HTTP API of other nodes. It is used before this node shares a cluster id
 // with them, which internal/peer requires.
 type httpClient struct {
-	c *http.Client
+	network Network
+	tls     func() *tls.Config
+	rt      http.RoundTripper
 }
 
-// newHTTPClient returns a client on rt; nil = one that trusts the system's authorities. Requests
-// are rare, so connections are not kept.
-func newHTTPClient(rt http.RoundTripper) *httpClient {
-	if rt == nil {
-		// HTTP/2 cannot upgrade a connection; see status.
-		protocols := new(http.Protocols)
-		protocols.SetHTTP1(true)
-		rt = &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute, Protocols: protocols}
+// Network resolves host names and opens connections, like net.Resolver and net.Dialer.
+type Network interface {
+	LookupHost(ctx context.Context, host string) ([]string, error)
+	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+type systemNetwork struct {
+	*net.Resolver
+	*net.Dialer
+}
+
+// endpoint is the API of one node.
+type endpoint struct {
+	base string // see baseURL
+	ip   string // one of the addresses of the host in base; "" = any
+}
+
+// resolve returns the IP addresses of the host in base. It keeps no result, because the records of
+// a name change when nodes move.
+func (h *httpClient) resolve(ctx context.Context, base string) ([]string, error) {
+	u, err := url.Parse(base)
+	if err != nil || h.rt != nil {
+		return []string{""}, err
 	}
-	return &httpClient{c: &http.Client{
-		Transport: rt,
-		// A redirect could send a join to an address that was not configured.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	ips, err := h.network.LookupHost(ctx, u.Hostname())
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	slices.Sort(ips)
+	return slices.Compact(ips), nil
+}
+
+// do sends req to ip. The URL keeps the host name, so the Host header has it and the certificate is
+// checked for it. Requests are rare, so connections are not kept.
+func (h *httpClient) do(req *http.Request, ip string) (*http.Response, error) {
+	// A redirect could send a join to an address that was not configured.
+	c := http.Client{Transport: h.rt, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	if h.rt == nil {
+		t := &http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: time.Minute, ResponseHeaderTimeout: time.Minute, Protocols: new(http.Protocols)}
+		t.Protocols.SetHTTP1(true) // HTTP/2 cannot upgrade a connection; see status
+		t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if _, port, err := net.SplitHostPort(addr); err == nil && ip != "" {
+				addr = net.JoinHostPort(ip, port)
+			}
+			return h.network.DialContext(ctx, network, addr)
+		}
+		if h.tls != nil {
+			t.TLSClientConfig = h.tls()
+		}
+		defer t.CloseIdleConnections() // also ends a dial that has outlived the request
+		c.Transport = t
+	}
+	return c.Do(req)
 }
 
 // baseURL returns the address with a scheme and without a trailing slash.
@@ -62,18 +105,18 @@ func baseURL(addr string) (string, error) {
 // hands the connection over to the port for nodes, where the node authenticates itself.
 const NodeProtocol = "konsul-node"
 
-// status asks the API at base for the node's status. If conn is not nil, there is no response yet:
+// status asks the API at e for the node's status. If conn is not nil, there is no response yet:
 // the API has handed the connection over.
-func (h *httpClient) status(ctx context.Context, base string, out *Status) (conn net.Conn, err error) {
+func (h *httpClient) status(ctx context.Context, e endpoint, out *Status) (conn net.Conn, err error) {
 	var raw net.Conn
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { raw = got.Conn }}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, base+"/cluster/status", nil)
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, e.base+"/cluster/status", nil)
 	if err != nil {
-		return nil, fmt.Errorf("asking %s: %w", base, err)
+		return nil, fmt.Errorf("asking %s: %w", e.base, err)
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", NodeProtocol)
-	resp, err := h.c.Do(req)
+	resp, err := h.do(req, e.ip)
 	if err != nil {
 		return nil, err // includes method and URL
 	}
@@ -94,17 +137,17 @@ func (h *handedOver) Read(b []byte) (int, error)  { return h.stream.Read(b) }
 func (h *handedOver) Write(b []byte) (int, error) { return h.stream.Write(b) }
 func (h *handedOver) Close() error                { return h.stream.Close() }
 
-func (h *httpClient) post(ctx context.Context, base, path string, in, out any) error {
+func (h *httpClient) post(ctx context.Context, e endpoint, path string, in, out any) error {
 	b, err := json.Marshal(in)
 	if err != nil {
 		return fmt.Errorf("encoding request: %w", err)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+path, bytes.NewReader(b))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.base+path, bytes.NewReader(b))
 	if err != nil {
-		return fmt.Errorf("asking %s: %w", base, err)
+		return fmt.Errorf("asking %s: %w", e.base, err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := h.c.Do(req)
+	resp, err := h.do(req, e.ip)
 	if err != nil {
 		return err // includes method and URL
 	}

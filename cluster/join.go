@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -136,14 +137,18 @@ func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, erro
 	}
 }
 
-// reach returns the node at an address from an operator. The error is ErrUnreachable, unless a node
-// responded with an error of its own.
+// reach returns the node at an address from an operator; of several, one whose cluster this node
+// can join. The error is ErrUnreachable, unless a node responded with an error of its own.
 func (m *Manager) reach(ctx context.Context, addr string) (*foundNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
-	s, err := m.askStatus(ctx, addr)
-	if err == nil || Code(err) != "" {
-		return s, err
+	p := m.probe(ctx, addr)
+	if len(p.nodes) > 0 {
+		return &p.nodes[max(0, slices.IndexFunc(p.nodes, func(s foundNode) bool { return m.checkTarget(&s) == nil }))], nil
+	}
+	err := p.err
+	if Code(err) != "" {
+		return nil, err
 	}
 	if errors.Is(err, logformat.ErrTooOld) {
 		return nil, &InvalidError{Field: "join", Why: err.Error()}

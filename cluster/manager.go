@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -27,6 +28,8 @@ type Manager struct {
 	http    *httpClient
 	votes   *votes
 	notices *notices
+	// moved has the members that respond at another address than that of the configuration.
+	moved *peer.Redirects
 	// bindsIDs is set if each node can use only the id of its certificate. Then a node joins only
 	// after an operator has admitted it.
 	bindsIDs bool
@@ -71,7 +74,7 @@ func New(cfg Config, store *raftstore.Store) *Manager {
 	m := newManager(cfg, store, store.PeerClient())
 	m.time.allow(store.MinTimeout())
 	m.register(store.PeerServer())
-	m.forming, m.bindsIDs = store.PeerClient(), store.BindsIDs()
+	m.forming, m.moved, m.bindsIDs = store.PeerClient(), store.PeerClient().Redirects(), store.BindsIDs()
 	m.registerForming(store.PeerServer())
 	return m
 }
@@ -79,8 +82,8 @@ func New(cfg Config, store *raftstore.Store) *Manager {
 func newManager(cfg Config, store Store, peers caller) *Manager {
 	cfg = cfg.withDefaults(store)
 	m := &Manager{
-		cfg: cfg, log: cfg.Logger.Named("cluster"), time: defaultTiming(), store: store, peers: peers,
-		http: newHTTPClient(cfg.HTTP), made: time.Now(), changeMu: make(chanMutex, 1), changed: make(chan struct{}, 1),
+		cfg: cfg, log: cfg.Logger.Named("cluster"), time: defaultTiming(), store: store, peers: peers, moved: new(peer.Redirects),
+		http: &httpClient{network: cfg.Network, tls: cfg.ClientTLS, rt: cfg.HTTP}, made: time.Now(), changeMu: make(chanMutex, 1), changed: make(chan struct{}, 1),
 	}
 	m.notices = newNotices(m.log, m.time.repeat)
 	m.members = func() (map[string]*record.Member, error) { return memberRecords(store) }

@@ -94,7 +94,7 @@ func TestStrangersAtAJoinAddress(t *testing.T) {
 		s.Start()
 		m := newManager(Config{NodeID: "a"}, &simStore{id: "a"}, nil)
 		m.time.probe = testkit.Timeout
-		if got, err := m.askStatus(context.Background(), s.URL); err == nil {
+		if got, err := m.askStatus(context.Background(), endpoint{base: s.URL}); err == nil {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if _, err := m.SendJoin(context.Background(), s.URL); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "it must be a node's API address") {

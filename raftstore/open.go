@@ -141,7 +141,7 @@ func (n *node) tableBytes() int64 {
 
 // connect binds the port and makes raft's transport.
 func (s *Store) connect() (raft.Transport, error) {
-	dialer := &peer.Dialer{Identity: peerIdentity{s.id}, TLS: s.cfg.TLS, Network: s.cfg.Network, Wrap: s.cfg.Wrap}
+	dialer := &peer.Dialer{Identity: peerIdentity{s.id}, TLS: s.cfg.TLS, Network: s.cfg.Network, Wrap: s.cfg.Wrap, Redirects: new(peer.Redirects)}
 	dialer.MinTimeout = s.MinTimeout()
 	s.client = peer.NewClient(dialer)
 	s.registerMethods()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -27,6 +28,8 @@ type Options struct {
 	// Store and Cluster change a node's configuration before each start.
 	Store   func(*raftstore.Config)
 	Cluster func(*cluster.Config)
+	// Server changes the server of a node's API. With a TLSConfig it serves HTTPS.
+	Server func(*http.Server)
 	// Log is the lowest level at which the nodes log (off).
 	Log hclog.Level
 }

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -57,7 +58,7 @@ func (n *Node) Start() {
 	cc := cluster.Config{
 		NodeID: store.NodeID(), RaftAddr: n.Raft, APIAddr: n.API, DataDir: n.Dir,
 		BootstrapExpect: n.Expect, Join: n.Join, Logger: log,
-		HTTP: &http.Transport{DialContext: bubble.Network{}.DialContext, DisableKeepAlives: true},
+		Network: bubble.Network{},
 	}
 	if n.opts.Cluster != nil {
 		n.opts.Cluster(&cc)
@@ -75,6 +76,12 @@ func (n *Node) serve() {
 	ln, err := bubble.Network{}.Listen("tcp", n.API)
 	if err != nil {
 		n.t.Fatal(err) // Stop, a cleanup, closes the store
+	}
+	if n.opts.Server != nil {
+		n.opts.Server(n.http)
+	}
+	if n.http.TLSConfig != nil {
+		ln = tls.NewListener(ln, n.http.TLSConfig)
 	}
 	go func(s *http.Server) { _ = s.Serve(ln) }(n.http)
 }

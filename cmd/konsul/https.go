@@ -3,12 +3,8 @@
 package main
 
 import (
-	"context"
-	"crypto/tls"
 	"fmt"
 	"net"
-	"net/http"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -66,19 +62,6 @@ func (n *node) scheme() string {
 		return ""
 	}
 	return secure
-}
-
-// nodeTransport returns the transport for requests to other nodes' APIs; nil = the default. Each
-// request has a new connection, with the current certificates.
-func (n *node) nodeTransport() http.RoundTripper {
-	if n.certs == nil {
-		return nil
-	}
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		d := tls.Dialer{Config: n.certs.Client()}
-		return d.DialContext(ctx, network, addr)
-	}
-	return &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute, DialTLSContext: dial}
 }
 
 // trouble returns a problem that does not keep the node from serving.

@@ -324,12 +324,16 @@ func (n *node) clusterConfig() cluster.Config {
 	if n.cfg.InMemory() {
 		dataDir = ""
 	}
-	return cluster.Config{
+	cfg := cluster.Config{
 		NodeID: n.store.NodeID(), RaftAddr: n.store.Addr(), APIAddr: n.advertisedAPI(), DataDir: dataDir,
-		BootstrapExpect: n.cfg.Raft.BootstrapExpect, Join: n.cfg.Raft.Join, Secure: n.certs != nil, HTTP: n.nodeTransport(),
+		BootstrapExpect: n.cfg.Raft.BootstrapExpect, Join: n.cfg.Raft.Join, Secure: n.certs != nil,
 		TLS: n.creds.peers != nil, Permissive: n.cfg.TLS.Peer.Mode == config.PeerPermissive,
 		Version: programVersion(), Logger: n.log, Audit: n.audit.Member,
 	}
+	if n.certs != nil {
+		cfg.ClientTLS = n.certs.Client
+	}
+	return cfg
 }
 
 // newAPI returns the HTTP server with the native API, the console and Consul's API.

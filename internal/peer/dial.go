@@ -47,6 +47,8 @@ type Dialer struct {
 	MinTimeout time.Duration
 	// Wrap is for tests of network faults; nil for none.
 	Wrap WrapFunc
+	// Redirects is nil for none.
+	Redirects *Redirects
 }
 
 // Dial connects to addr for kind and returns the other node's id. The host
@@ -62,6 +64,18 @@ func (d *Dialer) Dial(ctx context.Context, addr string, kind Kind) (net.Conn, st
 // DialNode is Dial for node id. It returns ErrWrongNode if addr leads to another node, as an
 // outdated DNS record can. Use it for every connection that is kept.
 func (d *Dialer) DialNode(ctx context.Context, id, addr string, kind Kind) (net.Conn, error) {
+	to, ok := d.Redirects.Get(id)
+	if !ok {
+		return d.dialNode(ctx, id, addr, kind)
+	}
+	conn, err := d.dialNode(ctx, id, to, kind)
+	if err != nil {
+		d.Redirects.to.CompareAndDelete(id, to)
+	}
+	return conn, err
+}
+
+func (d *Dialer) dialNode(ctx context.Context, id, addr string, kind Kind) (net.Conn, error) {
 	conn, found, err := d.Dial(ctx, addr, kind)
 	if err != nil {
 		return nil, err

@@ -228,3 +228,11 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	c.out.update(func() { c.out.writer.deadline = t })
 	return nil
 }
+
+// LookupHost is the method of net.Resolver. In a bubble every host is its own address.
+func (Network) LookupHost(ctx context.Context, host string) ([]string, error) {
+	if !Inside() {
+		return net.DefaultResolver.LookupHost(ctx, host)
+	}
+	return []string{host}, nil
+}
