@@ -24,7 +24,8 @@ const (
 	// transferTimeout bounds the transfer of leadership, which takes milliseconds if it works.
 	transferTimeout = 2 * time.Second
 	// stopTimeout is the time after drain_delay at which the process exits even if the stop hangs,
-	// for example because of a dead disk. The systemd unit and docker-compose.yml kill it after 30 s.
+	// for example because of a dead disk. The systemd unit and docker-compose.yml kill it after 30
+	// s.
 	stopTimeout = 25 * time.Second
 	// sameSignal: a second signal within this time is ignored. timeout(1) and shells send a signal
 	// to the process and again to its group.

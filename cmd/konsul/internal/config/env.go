@@ -28,7 +28,8 @@ var otherEnv = map[string]bool{
 var serviceEnv = regexp.MustCompile(
 	`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT=(tcp|udp|sctp)://|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=)`)
 
-// Injected reports whether Kubernetes has set this variable for a Service. It is then not an option.
+// Injected reports whether Kubernetes has set this variable for a Service. It is then not an
+// option.
 func Injected(name, value string) bool { return serviceEnv.MatchString(name + "=" + value) }
 
 // envLayer reads the options from the environment. An empty variable counts as not set, because
