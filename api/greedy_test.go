@@ -185,7 +185,7 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 		s.Put("/kv/small", "x").Want(200)
 		s.Put("/kv/other", large).Want(200)
 		// Further requests on its connection would have a cancelled context.
-		if resp, err := http.ReadResponse(bufio.NewReader(unfinished[0]), nil); err != nil || resp.StatusCode != 429 || !resp.Close {
+		if resp, err := http.ReadResponse(bufio.NewReader(unfinished[0]), nil); err != nil || resp.StatusCode != http.StatusTooManyRequests || !resp.Close {
 			t.Errorf("the slowest client got %v, %v; want 429 and the end of the connection", resp, err)
 		}
 		for _, conn := range unfinished {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
-	"log"
 	"net"
 	"net/http"
 	"slices"
@@ -13,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/cluster"
@@ -52,6 +51,7 @@ func place(c *clustertest.Cluster, network int, port string) (ips []string) {
 
 // behindOneName returns stopped nodes whose only join address has the name set.test.
 func behindOneName(t *testing.T, z *zone, o clustertest.Options) (c *clustertest.Cluster, port string, ips []string) {
+	t.Helper()
 	more := o.Cluster
 	o.Cluster = func(cc *cluster.Config) {
 		if cc.Network = z; more != nil {
@@ -82,7 +82,7 @@ func TestOneJoinNameStandsForAllItsAddresses(t *testing.T) {
 			Cluster: func(cc *cluster.Config) { cc.Secure, cc.ClientTLS = true, trust.Clone },
 			Server: func(s *http.Server) {
 				s.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
-				s.ErrorLog = log.New(io.Discard, "", 0) // the old API addresses have no name
+				s.ErrorLog = hclog.NewNullLogger().StandardLogger(nil) // the old API addresses have no name
 				mux := http.NewServeMux()
 				mux.Handle("set.test/", s.Handler)
 				s.Handler = mux

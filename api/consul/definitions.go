@@ -15,7 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/conffile"
 	"github.com/neogan74/konsul/api/internal/convert"
-	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -47,7 +47,7 @@ type DefinedInstance struct {
 
 // LoadDefinitions reads the files *.json and *.hcl of a directory in lexical order. It follows
 // symbolic links and skips subdirectories. A script check is an error unless scripts is set. Apart
-// from script checks, all records pass command.Validate.
+// from script checks, all records pass the validation of package service.
 //
 // An error in a file has the form "FILE:LINE: problem". An error about a whole file, such as its
 // size, has no line.
@@ -271,8 +271,8 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 		return errors.New("a check with args may not have ttl, http, tcp or grpc")
 	case c.Interval <= 0:
 		return errors.New("a check with args needs an interval")
-	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > command.MaxExtraBytes:
-		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", command.MaxExtraBytes)
+	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > service.MaxCheckDetails:
+		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", service.MaxCheckDetails)
 	}
 	c.Args, c.ScriptArgs, c.TCP, c.TCPUseTLS = nil, nil, "localhost:1", false
 	c.Timeout = cmp.Or(c.Timeout, duration(defaultScriptTimeout))
@@ -288,7 +288,7 @@ func (l *loader) add(s *record.Service, c *definedCheck, id string) error {
 	if err != nil {
 		return c.at.Errorf("%w", err)
 	}
-	if err := command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "host", Check: check}); err != nil {
+	if err := service.ValidateCheck(check); err != nil {
 		return c.at.Errorf("invalid check: %w", err)
 	}
 	if err := l.claim(c.at, "check", id); err != nil {
@@ -306,7 +306,7 @@ func (l *loader) add(s *record.Service, c *definedCheck, id string) error {
 }
 
 func validateInstance(at conffile.Place, s *record.Service) error {
-	if err := command.Validate(command.Type_TYPE_SERVICE_SET, s); err != nil {
+	if err := service.ValidateInstance(s); err != nil {
 		return at.Errorf("invalid service: %w", err)
 	}
 	return nil

@@ -14,7 +14,19 @@ const (
 	MinCheckInterval = command.MinCheckInterval
 	MinCheckTimeout  = command.MinCheckTimeout
 	MaxCheckTimeout  = command.MaxCheckTimeout
+	// MaxCheckDetails bounds its notes and its request, in bytes.
+	MaxCheckDetails = command.MaxExtraBytes
 )
+
+// ValidateCheck returns the error that the registration of a check would have.
+func ValidateCheck(c *record.Check) error {
+	return command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "any", Check: c})
+}
+
+// ValidateInstance is ValidateCheck for an instance.
+func ValidateInstance(s *record.Service) error {
+	return command.Validate(command.Type_TYPE_SERVICE_SET, s)
+}
 
 // CheckRef names a check of an instance, or of a node if Service is empty.
 type CheckRef struct {

@@ -38,6 +38,7 @@ func (f fixture) keyFile() string {
 
 // cluster returns a stopped cluster of one with the fixture's settings.
 func (f fixture) cluster(t *testing.T) (*harness.Cluster, *harness.Node) {
+	t.Helper()
 	c := harness.New(t, harness.Options{Env: map[string]string{
 		"KONSUL_RAFT_NODE_ID": "n1", "KONSUL_NODE_NAME": "n1",
 		"KONSUL_ACL_ENABLED": "true", "KONSUL_TLS_CLUSTER_KEY_FILE": harness.ClusterSecret(t),
@@ -62,18 +63,21 @@ func (f fixture) konsul(t *testing.T, n *harness.Node, args ...string) string {
 
 // startHost starts the agent of the host app1 on a data directory.
 func startHost(t *testing.T, c *harness.Cluster, dir string) *harness.Node {
+	t.Helper()
 	host := c.StartHostAgent("app1", "--data-dir", dir, "--token-file", secretFile(t), "--advertise-addr", "192.0.2.7")
 	host.Token = management
 	return host
 }
 
 func secretFile(t *testing.T) string {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(path, []byte(management), 0o600))
 	return path
 }
 
 func forEachFixture(t *testing.T, test func(*testing.T, fixture)) {
+	t.Helper()
 	t.Parallel()
 	dirs, err := filepath.Glob(filepath.Join(harness.Root(), "test/compat/testdata/*/*"))
 	require.NoError(t, err)
@@ -104,6 +108,7 @@ func get(t *testing.T, c *harness.Client, target string, status int, parts ...st
 
 // checkState compares a node with the writes of TestWriteFixtures.
 func (f fixture) checkState(t *testing.T, n *harness.Node) {
+	t.Helper()
 	get(t, n.Client, "/kv", 200, `["app/binary","app/color","app/lock","app/ttl","other"]`)
 	get(t, n.Client, "/kv/app/color", 200, `"value":"green"`, `"flags":42`)
 	get(t, n.Client, "/kv/app/binary?raw=true", 200, "\x00\xff\x01")

@@ -28,6 +28,7 @@ func TestWriteFixtures(t *testing.T) {
 }
 
 func (f fixture) write(t *testing.T) {
+	t.Helper()
 	require.NoError(t, os.MkdirAll(string(f), 0o755))
 	c, n := f.cluster(t)
 	konsul := func(args ...string) string { return f.konsul(t, n, args...) }

@@ -134,6 +134,7 @@ type link struct {
 }
 
 func newLink(t *testing.T, nodes ...*harness.Node) *link {
+	t.Helper()
 	l := new(link)
 	for _, n := range nodes {
 		proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.HTTP})

@@ -3,6 +3,7 @@ package hostagent_test
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"regexp"
 	"strings"
@@ -309,7 +310,7 @@ func TestEveryRouteWorksWithoutAServer(t *testing.T) {
 				"", "pretty&stale", "consistent&dc=east", "index=1&wait=1s", "index=99999&wait=10ms&cached", "hash=0&wait=10ms", "format=text",
 				"filter=ServiceID+!%3D+x", "filter=Port+%3D%3D+80&near=_agent&node-meta=a:b", "replace-existing-checks&dc=other",
 			} {
-				if route.Method != "GET" || query == "" {
+				if route.Method != http.MethodGet || query == "" {
 					h.put("service/register", `{"Name":"web","Check":{"CheckID":"web","TTL":"1h","Status":"passing"}}`)
 					h.put("maintenance?enable=false", "")
 					h.put("service/maintenance/web?enable=false", "")
