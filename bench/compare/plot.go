@@ -21,7 +21,7 @@ func bars(cfg *config, all []measurement, memories map[string]memory) (list []ba
 		}
 	}
 	if k, e := memories["konsul"].resident, memories["etcd"].resident; k > 0 && e > 0 {
-		list = append(list, bar{"resident memory (inverse)", float64(e) / float64(k)})
+		list = append(list, bar{"idle memory (inverse)", float64(e) / float64(k)})
 	}
 	return list
 }
