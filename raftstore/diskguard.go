@@ -219,7 +219,7 @@ func fasterVoter(voters diskReports, self raft.ServerID, took time.Duration, com
 
 // askVoters returns the report of each voter.
 func (g *diskGuard) askVoters(ctx context.Context) diskReports {
-	ctx, cancel := context.WithTimeout(ctx, askEvery)
+	ctx, cancel := context.WithTimeout(ctx, max(askEvery, g.MinTimeout()))
 	defer cancel()
 	var (
 		mu     sync.Mutex

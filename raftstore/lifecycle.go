@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // loop is a goroutine that starts with a Store. Shutdown waits for its end.
@@ -139,9 +141,10 @@ func (s *Store) drain(ctx context.Context) {
 	}
 }
 
+// getsCommands is false while this node still leads: its heartbeats would delay the election.
 func (s *Store) getsCommands() bool {
 	since, ever := s.forwarded.Since()
-	return ever && since < s.cfg.Heartbeat/2
+	return ever && s.raft.State() != raft.Leader && since < s.cfg.Heartbeat/2
 }
 
 func (s *Store) disconnect() error {

@@ -14,9 +14,9 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// An alert for a metric that does not exist never fires.
+// An alert for a metric that does not exist never fires. The test is serial, because the
+// newest node in a process gets the metrics of the Raft library.
 func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
-	t.Parallel()
 	n := start(t, nil, "--data-dir="+t.TempDir(), "--persistence-backup-dir="+t.TempDir(), "--backup-schedule=24h", "--audit-file="+t.TempDir()+"/audit.log")
 	defer n.stop()
 	n.put("a", "b")

@@ -67,6 +67,9 @@ func agentCommand(p program, notify func(), use string) *cobra.Command {
 		load := func() (*config.Result, error) {
 			return config.Load(config.Input{File: file, Env: p.env, Flags: flags})
 		}
+		if !printOnly {
+			notify() // first, because it may run the program again, which then reads the configuration
+		}
 		cfg, err := load()
 		if err != nil {
 			return &cli.ExitError{Code: exitUsage, Err: err}
@@ -74,7 +77,6 @@ func agentCommand(p program, notify func(), use string) *cobra.Command {
 		if printOnly {
 			return cfg.Print(cmd.OutOrStdout())
 		}
-		notify()
 		return failed(newAgent(cfg, load, p).run(cmd.Context()))
 	}
 	return cmd
