@@ -25,25 +25,10 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// nodeLog is the output of a logger.
-type nodeLog struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (l *nodeLog) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.Write(b)
-}
-
-// take returns the lines since the last call, in a bubble.
-func (l *nodeLog) take() string {
+// takeLog returns the lines since the last call, in a bubble.
+func takeLog(l *testkit.Log) string {
 	synctest.Wait() // a request is logged after its response
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	defer l.buf.Reset()
-	return l.buf.String()
+	return l.Take()
 }
 
 // delayedConn delays each write.
@@ -64,7 +49,7 @@ func TestASlowRequestIsLogged(t *testing.T) {
 			c.Heartbeat, c.Election, c.LeaderLease = 2*time.Second, 2*time.Second, 2*time.Second
 			c.Wrap = func(conn net.Conn, _ string) (net.Conn, error) { return delayedConn{conn, &delay}, nil }
 		}})
-		log, follower := &nodeLog{}, c.Followers()[0]
+		log, follower := &testkit.Log{}, c.Followers()[0]
 		cfg := apitest.Config{Service: service.Config{Logger: loglimit.New(hclog.LoggerOptions{Output: log})}}
 		s := apitest.Start(t, cfg, service.NodeOf(follower.Store), follower.Manager)
 
@@ -79,22 +64,22 @@ func TestASlowRequestIsLogged(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, resp.Body.Close())
 		require.Equal(t, http.StatusOK, resp.StatusCode)
-		require.Empty(t, log.take(), "waiting for a change or for the client is not slow")
+		require.Empty(t, takeLog(log), "waiting for a change or for the client is not slow")
 
 		delay.Store(int64(200 * time.Millisecond))
 		s.Put("/kv/private", "2", "X-Request-Id", "r1").Want(200)
-		line := log.take()
+		line := takeLog(log)
 		require.Regexp(t, `slow request: request_id=r1 method=PUT route=\S+ status=200 took=\S+ .*replication=\S+ .*forward=`, line)
 		require.NotContains(t, line, "private")
 		s.Get("/kv/private").Want(200)
-		require.Regexp(t, `slow request: .* method=GET .* read_index=`, log.take())
+		require.Regexp(t, `slow request: .* method=GET .* read_index=`, takeLog(log))
 
 		var wg sync.WaitGroup
 		for range 30 {
 			wg.Go(func() { s.Get("/kv/private") })
 		}
 		wg.Wait()
-		require.Equal(t, 18, strings.Count(log.take(), "slow request"), "the log allows 20 lines a minute")
+		require.Equal(t, 18, strings.Count(takeLog(log), "slow request"), "the log allows 20 lines a minute")
 		delay.Store(0)
 	})
 }

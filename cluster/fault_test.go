@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -55,34 +54,6 @@ func TestWhoIsTheMemberItSaysItIs(t *testing.T) {
 	}
 }
 
-// lines collects log lines.
-type lines struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *lines) count(words ...string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := 0
-next:
-	for line := range strings.Lines(l.text.String()) {
-		for _, w := range words {
-			if !strings.Contains(line, w) {
-				continue next
-			}
-		}
-		n++
-	}
-	return n
-}
-
 // answers is a network where every host gives the same answer.
 type answers func(*http.Request) (*http.Response, error)
 
@@ -90,7 +61,7 @@ func (a answers) RoundTrip(r *http.Request) (*http.Response, error) { return a(r
 
 func TestAWaitingNodeNamesTheAddressesWhereNobodyAnswers(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
-		var log lines
+		var log testkit.Log
 		silence := answers(func(*http.Request) (*http.Response, error) { return nil, errLost })
 		n := &simNode{store: &simStore{id: "a"}, config: Config{
 			NodeID: "a", RaftAddr: "a:1", Join: []string{"b:1", "c:1"}, HTTP: silence, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}
@@ -98,7 +69,7 @@ func TestAWaitingNodeNamesTheAddressesWhereNobodyAnswers(t *testing.T) {
 		_ = sleep.For(t.Context(), 35*time.Second)
 		n.kill()
 		for _, a := range n.config.Join {
-			if got := log.count("[WARN]", "address="+a, "error", errLost.Error()); got < 3 || got > 4 {
+			if got := len(log.Lines("[WARN]", "address="+a, "error", errLost.Error())); got < 3 || got > 4 {
 				t.Errorf("%s: %d warnings in 35 s", a, got)
 			}
 		}
@@ -107,7 +78,7 @@ func TestAWaitingNodeNamesTheAddressesWhereNobodyAnswers(t *testing.T) {
 
 func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
-		var log lines
+		var log testkit.Log
 		there := answers(func(*http.Request) (*http.Response, error) {
 			rec := httptest.NewRecorder()
 			fmt.Fprintf(rec, `{"node_id":"b","cluster_id":"theirs","has_state":true,"newest_format":%d}`, logformat.First)
@@ -121,7 +92,7 @@ func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
 			t.Errorf("trouble %v", err)
 		}
 		n.kill()
-		if got := log.count("[ERROR]", "ours", "theirs", "clear its data directory"); got < 2 || got > 3 {
+		if got := len(log.Lines("[ERROR]", "ours", "theirs", "clear its data directory")); got < 2 || got > 3 {
 			t.Errorf("said %d times in 65 s:\n%s", got, log.text.String())
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -23,7 +24,7 @@ import (
 func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const apply = 1 // the method's number
-		log := &journal{}
+		log := &testkit.Log{}
 		c := raftstoretest.New(t, 2, func(_ int, cfg *raftstore.Config) {
 			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Debug})
 		})
@@ -56,7 +57,7 @@ func TestTheLeaderLogsNothingThatCannotBeApplied(t *testing.T) {
 			if after := leader.Store.CommitIndex(); after != before {
 				t.Errorf("%s: the log grew from %d to %d", name, before, after)
 			}
-			if !log.has("request_id=" + id) {
+			if len(log.Lines("request_id="+id)) == 0 {
 				t.Errorf("%s: the leader's log has no line with the id of the request", name)
 			}
 		}

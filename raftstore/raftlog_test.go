@@ -1,10 +1,8 @@
 package raftstore_test
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,51 +14,24 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// lines is a log.
-type lines struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.Write(b)
-}
-
-// with returns the lines that have one of the texts.
-func (l *lines) with(texts ...string) (found []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for line := range strings.Lines(l.buf.String()) {
-		for _, text := range texts {
-			if strings.Contains(line, text) {
-				found = append(found, line)
-				break
-			}
-		}
-	}
-	return found
-}
-
 // The first start of a cluster warns of nothing. A member that is down is one line with its name,
 // and its return another. A stop logs no error.
 func TestTheLogNamesAMemberThatIsDown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		log := &lines{}
+		log := &testkit.Log{}
 		c := raftstoretest.New(t, 3, func(_ int, c *raftstore.Config) {
 			c.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
 		})
 		shows := func(text string) {
 			t.Helper()
 			testkit.Eventually(t, "a log line", func() error {
-				if len(log.with(text)) == 0 {
+				if len(log.Lines(text)) == 0 {
 					return fmt.Errorf("no line has %q", text)
 				}
 				return nil
 			})
 		}
-		bad := func() []string { return log.with("[WARN]  raftstore", "[ERROR] raftstore") }
+		bad := func() []string { return append(log.Lines("[WARN]  raftstore"), log.Lines("[ERROR] raftstore")...) }
 		if found := bad(); len(found) > 0 {
 			t.Errorf("first start: %q", found)
 		}
@@ -76,7 +47,7 @@ func TestTheLogNamesAMemberThatIsDown(t *testing.T) {
 		for _, n := range c.Nodes {
 			n.Stop()
 		}
-		for _, line := range log.with("[ERROR]") {
+		for _, line := range log.Lines("[ERROR]") {
 			if !strings.Contains(line, "no majority") { // the last one to stop may wait for the others
 				t.Errorf("after the stop: %s", line)
 			}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,31 +15,13 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// journal keeps what a node logs.
-type journal struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (j *journal) Write(b []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.Write(b)
-}
-
-func (j *journal) has(text string) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return strings.Contains(j.text.String(), text)
-}
-
 // A follower refuses a snapshot whose records no state machine can continue from, keeps its
 // state, and accepts the next one.
 func TestAFollowerRefusesASnapshotOfNonsense(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		logs := map[string]*journal{}
+		logs := map[string]*testkit.Log{}
 		c := raftstoretest.New(t, 3, func(i int, cfg *raftstore.Config) {
-			j := &journal{}
+			j := &testkit.Log{}
 			logs[fmt.Sprint("n", i+1)] = j
 			cfg.TrailingLogs = 2
 			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: j, Level: hclog.Info})
@@ -87,7 +68,7 @@ func TestAFollowerRefusesASnapshotOfNonsense(t *testing.T) {
 		}
 		out.Rejoin()
 		testkit.Eventually(t, "the refusal", func() error {
-			if !logs[out.ID].has("this node keeps its state") {
+			if len(logs[out.ID].Lines("this node keeps its state")) == 0 {
 				return fmt.Errorf("%s has refused nothing; it applied %d", out.ID, out.Store.AppliedIndex())
 			}
 			return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -70,7 +71,7 @@ func TestTimingNamesTheSlowStage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const slow, link, enough = 600 * time.Millisecond, 100 * time.Millisecond, time.Minute
 		var slowApply atomic.Value // the id of a node
-		log := &lines{}
+		log := &testkit.Log{}
 		c := raftstoretest.New(t, 3, func(_ int, c *raftstore.Config) {
 			id := c.NodeID
 			c.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
@@ -84,12 +85,12 @@ func TestTimingNamesTheSlowStage(t *testing.T) {
 		follower := followers[0]
 		leader.MustPut("k", "v")
 		timedWrite(t, follower, enough).slowIn(t, link)
-		require.Empty(t, log.with("slow"))
+		require.Empty(t, log.Lines("slow"))
 
 		setFsync(leader, slow)
 		timedWrite(t, leader, enough).slowIn(t, slow, "fsync")
 		timedWrite(t, follower, enough).slowIn(t, slow, "fsync")
-		require.Len(t, log.with("slow forwarded write: request_id=r1 from="+follower.ID), 1)
+		require.Len(t, log.Lines("slow forwarded write: request_id=r1 from="+follower.ID), 1)
 		timedWrite(t, leader, slow/2).slowIn(t, slow/2, "fsync") // it times out
 		synctest.Wait()
 		timedWrite(t, leader, enough).slowIn(t, slow/2, "queue", "fsync")

@@ -238,7 +238,7 @@ func newTestAgent(t *testing.T, started func(string)) *agent {
 	require.NoError(t, err)
 	cfg.Persistence.Enabled = false
 	cfg.HTTP.Port, cfg.Raft.BindAddr, cfg.DNS.Addr = 0, "127.0.0.1:0", ""
-	return newAgent(cfg, nil, program{stderr: &syncBuffer{}, started: started})
+	return newAgent(cfg, nil, program{stderr: &testkit.Log{}, started: started})
 }
 
 func TestFatalErrorOfTheStateMachineEndsTheProgram(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 func startProcess(t *testing.T, attr *syscall.SysProcAttr) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(testkit.Context(t), os.Args[0], "--port=0", "--dns-addr=", "--persistence-enabled=false", "--raft-bind-addr="+testkit.Addr(t))
-	var log syncBuffer
+	var log testkit.Log
 	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), []string{inChild + "=main"}, &log, attr
 	err := cmd.Start()
 	if err != nil && attr != nil {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -50,7 +49,7 @@ type testNode struct {
 	url     string
 	signals chan os.Signal
 	exit    chan int
-	stderr  *syncBuffer
+	stderr  *testkit.Log
 	cancel  context.CancelFunc
 }
 
@@ -63,7 +62,7 @@ func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan strin
 			args = append([]string{option + value}, args...)
 		}
 	}
-	n := &testNode{t: t, signals: make(chan os.Signal, 4), exit: make(chan int, 1), stderr: &syncBuffer{}}
+	n := &testNode{t: t, signals: make(chan os.Signal, 4), exit: make(chan int, 1), stderr: &testkit.Log{}}
 	started := make(chan string, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
@@ -157,24 +156,6 @@ func (n *testNode) stop() {
 	n.t.Helper()
 	n.signals <- syscall.SIGTERM
 	require.Equal(n.t, 0, n.wait(), "exit status after SIGTERM:\n%s", n.stderr)
-}
-
-// syncBuffer is a buffer that the node writes while the test reads.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
 }
 
 // command runs a command that ends by itself.

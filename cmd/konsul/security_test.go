@@ -32,7 +32,7 @@ func TestTheClustersSecretIsShownNowhere(t *testing.T) {
 	file, data := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "data")
 	require.NoError(t, os.WriteFile(file, []byte(line), 0o600))
 
-	var printed syncBuffer
+	var printed testkit.Log
 	p := program{stdin: strings.NewReader(""), stdout: &printed, stderr: &printed}
 	require.Equal(t, 0, run(context.Background(), []string{"--tls-cluster-key-file=" + file, "--print-config"}, p, func() {}))
 	require.Contains(t, printed.String(), file)

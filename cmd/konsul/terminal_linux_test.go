@@ -53,7 +53,7 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 	defer others.Close()
 	keyboard, tty := terminal(t)
 	const timeout = 5 * time.Second
-	out, ended := &syncBuffer{}, make(chan int, 1)
+	out, ended := &testkit.Log{}, make(chan int, 1)
 	args := []string{"cluster", "reset", "--data-dir=" + dir, "--http-addr=" + others.URL, "--timeout=" + timeout.String()}
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
 	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Continue?") })
@@ -76,7 +76,7 @@ func TestResetCanBeThoughtAbout(t *testing.T) {
 func responding(t *testing.T, response string, args ...string) (code int, output string) {
 	t.Helper()
 	keyboard, tty := terminal(t)
-	out, ended := &syncBuffer{}, make(chan int, 1)
+	out, ended := &testkit.Log{}, make(chan int, 1)
 	go func() { ended <- run(t.Context(), args, program{stdin: tty, stdout: out, stderr: out}, func() {}) }()
 	testkit.Until(t, "the prompt", func() bool { return strings.Contains(out.String(), "Continue?") })
 	fmt.Fprintln(keyboard, response)
@@ -167,7 +167,7 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 
 	// A write during the question is kept.
 	keyboard, tty := terminal(t)
-	screen, ended := &syncBuffer{}, make(chan int, 1)
+	screen, ended := &testkit.Log{}, make(chan int, 1)
 	go func() {
 		ended <- run(t.Context(), strings.Fields(undo), program{stdin: tty, stdout: screen, stderr: screen}, func() {})
 	}()

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// patience bounds every wait.
-	patience = 2 * time.Minute
+	// waitTimeout bounds every wait.
+	waitTimeout = 2 * time.Minute
 	// endpointLag is how long the Service sends new connections to a pod after its SIGTERM.
 	endpointLag = 2 * time.Second
 )
@@ -220,7 +220,7 @@ func (c *cluster) probe(p *pod, probe *core.Probe) bool {
 // awaitReady waits for the three probes of a pod, and adds the pod to the client Service.
 func (c *cluster) awaitReady(i int) {
 	p, container := c.pods[i], c.container()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	for _, probe := range []*core.Probe{container.StartupProbe, container.LivenessProbe, container.ReadinessProbe} {
 		for !c.probe(p, probe) {
 			select {

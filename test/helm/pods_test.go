@@ -42,7 +42,7 @@ func request(transport *http.Transport, method, url, token string) error {
 	if token != "" {
 		r.Header.Set("X-Konsul-Token", token)
 	}
-	response, err := (&http.Client{Transport: transport, Timeout: patience}).Do(r)
+	response, err := (&http.Client{Transport: transport, Timeout: waitTimeout}).Do(r)
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func TestPodsWithHTTPSEncryptionDNSAndMetrics(t *testing.T) {
 	transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(c.secrets[scrape.TLSConfig.CA.Secret.Name][scrape.TLSConfig.CA.Secret.Key])
 	assert.NoError(t, request(transport, "GET", fmt.Sprintf("%s://%s:%d/metrics", scrape.Scheme, c.pods[0].ip, r.port(t, scrape.Port)), ""))
 
-	dns, err := net.DialTimeout("tcp", fmt.Sprint(c.pods[0].ip, ":", r.port(t, "dns-tcp")), patience)
+	dns, err := net.DialTimeout("tcp", fmt.Sprint(c.pods[0].ip, ":", r.port(t, "dns-tcp")), waitTimeout)
 	require.NoError(t, err)
 	dns.Close()
 }

@@ -24,8 +24,8 @@ import (
 
 func TestMain(m *testing.M) { harness.MainInNamespaces(m) }
 
-// patience ends a test that hangs. The programs have timers of up to a minute.
-const patience = 4 * testkit.Timeout
+// waitTimeout ends a test that hangs. The programs have timers of up to a minute.
+const waitTimeout = 4 * testkit.Timeout
 
 // fleet is three servers and three hosts, each in a network namespace of its own.
 type fleet struct {
@@ -170,7 +170,7 @@ func output(ctx context.Context, argv ...string) (string, error) {
 func await(t *testing.T, event string, fn func() error) {
 	t.Helper()
 	begin := time.Now()
-	require.NoError(t, testkit.Poll(patience, func() error {
+	require.NoError(t, testkit.Poll(waitTimeout, func() error {
 		err := fn()
 		if err != nil {
 			harness.Hold(t.Context(), time.Second)
