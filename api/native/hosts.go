@@ -31,7 +31,7 @@ func (h hosts) routes() []api.Route {
 
 func (h hosts) renew(r *api.Request) error {
 	var in wire.HostRenewal
-	name, err := hostInPath(r)
+	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
 		return err
 	}
@@ -40,19 +40,11 @@ func (h hosts) renew(r *api.Request) error {
 	return respond(r, state, err)
 }
 
-func hostInPath(r *api.Request) (string, error) {
-	name, err := r.Param("name")
-	if err != nil {
-		return "", service.BadRequest("malformed host name: %v", err)
-	}
-	return name, nil
-}
-
 var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * service.MaxRegistrationBody, Elements: service.ListLimit("tags")}
 
 func (h hosts) change(r *api.Request) error {
 	var in wire.HostChange
-	name, err := hostInPath(r)
+	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readBody(r, hostChangeLimits, &in)); err != nil {
 		return err
 	}

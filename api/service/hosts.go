@@ -44,20 +44,8 @@ func (r *Registry) RenewHost(ctx context.Context, c *Caller, name string, in wir
 	if err := c.actForHost(name); err != nil {
 		return wire.HostState{}, err
 	}
-	if in.Version != 0 {
-		// Renewals arrive one by one, and a round of Raft costs far more than an entry. Those that
-		// wait for the same instant share a round. If ctx ends, the next step reports that.
-		_ = sleep.For(ctx, time.Until(time.Now().Truncate(renewalStep).Add(renewalStep)))
-	}
-	// Most renewals find nothing changed, so this node's own state is tried first.
-	if state, err := r.newest(ctx); err == nil && in.Version != 0 {
-		n, err := hostNode(state, name, in.ID)
-		if err == nil && state.Version(registry.Scope{NodeID: n.Id}).Index == in.Version && alive(state, n) {
-			if renewed, err := c.renewLease(ctx, state, n); renewed || err != nil {
-				c.unaudited = c.unaudited || renewed // thousands of idle hosts would fill the audit log
-				return wire.HostState{Alive: true, Version: in.Version}, err
-			}
-		}
+	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
+		return wire.HostState{Alive: true, Version: in.Version}, err
 	}
 	if err := r.edit(ctx, c, func(e *edit) error { return e.claimHost(name, in) }); err != nil {
 		return wire.HostState{}, err
@@ -76,6 +64,28 @@ func (r *Registry) RenewHost(ctx context.Context, c *Caller, name string, in wir
 	}
 	out.Records = hostRecords(state, n.Id)
 	return out, err
+}
+
+// renewUnchanged renews the lease if this node's own state has the version that the agent knows.
+// Most renewals end here.
+func (r *Registry) renewUnchanged(ctx context.Context, c *Caller, name string, in wire.HostRenewal) (bool, error) {
+	if in.Version == 0 {
+		return false, nil
+	}
+	// Renewals arrive one by one, and a round of Raft costs far more than an entry. Those that wait
+	// for the same instant share a round. If ctx ends, the next step reports that.
+	_ = sleep.For(ctx, time.Until(time.Now().Truncate(renewalStep).Add(renewalStep)))
+	state, err := r.newest(ctx)
+	var n *record.Node
+	if err == nil {
+		n, err = hostNode(state, name, in.ID)
+	}
+	if current := err == nil && state.Version(registry.Scope{NodeID: n.Id}).Index == in.Version; !current || !alive(state, n) {
+		return false, nil
+	}
+	renewed, err := c.renewLease(ctx, state, n)
+	c.unaudited = c.unaudited || renewed // thousands of idle hosts would fill the audit log
+	return renewed, err
 }
 
 func hostConflict(format string, args ...any) error { return Errorf("host_conflict", format, args...) }
@@ -187,11 +197,13 @@ func (r *Registry) ChangeHost(ctx context.Context, c *Caller, name string, in Ho
 	if id := in.Check.GetId() + in.RemoveCheck; record.BuiltInCheck(id) {
 		return BadRequest("the check id %s is reserved: choose another", id)
 	}
-	authorize := func() error { return c.actForHost(name) }
+	var err error
 	if service := onService(in.Instance.GetName(), acl.Write); in.Instance != nil && c.Allows(service) {
-		authorize = func() error { return c.require(service) }
+		err = c.require(service)
+	} else {
+		err = c.actForHost(name)
 	}
-	if err := authorize(); err != nil {
+	if err != nil {
 		return err
 	}
 	return r.edit(ctx, c, func(e *edit) error {
