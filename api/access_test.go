@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/backup"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -332,6 +333,55 @@ func TestWithoutALeaderOnlyStaleReadsGoOn(t *testing.T) {
 		s.Do(http.MethodPut, "/kv/a?consistency=stale", "z", "X-Konsul-Token", secret).Want(503, "no_leader")
 		connect(true)
 		s.Get("/kv/a", "X-Konsul-Token", secret).Want(200)
+	})
+}
+
+// A client must not take the silence of a node without a leader for the absence of changes.
+func TestWaitingReadsEndWithoutALeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		node, connect := cutOff(apitest.NewLocal(t))
+		s := apitest.Start(t, apitest.Config{}, node, nil)
+		watch := s.Watch("/watch?key=a")
+		time.Sleep(time.Second)
+		connect(false)
+		time.Sleep(7 * time.Second) // an election
+		connect(true)
+		index := s.Put("/kv/a", "x").Want(200).Header.Get("X-Konsul-Index")
+		if f := watch.Next(); f.Event != "put" {
+			t.Fatalf("after an election: %+v", f)
+		}
+
+		blocking := "/kv/a?wait=20s&index=" + index
+		time.Sleep(time.Second)
+		connect(false)
+		begin := time.Now()
+		s.Get(blocking).Want(503, "no_leader")
+		if code := endOf(watch); code != "no_leader" || time.Since(begin) > 11*time.Second {
+			t.Errorf("the watch ended with %q after %s", code, time.Since(begin))
+		}
+		s.Get(blocking + "&consistency=stale").Want(200)
+	})
+}
+
+// A read index takes a round trip to the leader, and one from the leader to a majority.
+func TestADistantLeaderEndsNoWatch(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := apitest.NewLocal(t)
+		node := &apitest.Node{Node: l}
+		node.ViewFunc = func(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+			if err := sleep.For(ctx, 1200*time.Millisecond); err != nil {
+				return nil, raftstore.ReadInfo{}, err
+			}
+			return l.View(ctx, o)
+		}
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, node, nil)
+		secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+		watch := s.Watch("/watch?key=a", "X-Konsul-Token", secret)
+		time.Sleep(20 * time.Second)
+		s.Put("/kv/a", "x", "X-Konsul-Token", secret).Want(200)
+		if f := watch.Next(); f.Event != "put" {
+			t.Errorf("%+v", f)
+		}
 	})
 }
 

@@ -166,6 +166,18 @@ func TestWatchMovesToAnotherNodeAndWaitsForTheCluster(t *testing.T) {
 	})
 }
 
+func TestWatchLeavesANodeWithoutALeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cutOff := newDouble(t, stream("4", put(5, "a", "1"), errorEvent("no_leader")))
+		other := newDouble(t, stream("9", put(5, "a", "1"), put(6, "a", "2")))
+		got, err := collect(testkit.Context(t), to(t, cutOff, other), client.WatchOptions{}, 2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sameLines(t, got, "5 put a=1", "6 put a=2")
+	})
+}
+
 func TestWatchEndsWithAnError(t *testing.T) {
 	for name, tc := range map[string]struct {
 		streams []respondFunc

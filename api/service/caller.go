@@ -81,6 +81,8 @@ type Caller struct {
 	source source // see Sending
 	// registers is set by RegisterLocal. A host agent keeps the token of such a request.
 	registers bool
+	// waitsForChange is set for a watch or a blocking read, which a node without a leader must end.
+	waitsForChange bool
 
 	subjects  subjects
 	unaudited bool
@@ -285,13 +287,13 @@ func (c *Caller) authenticate(secret string) (err error) {
 }
 
 const (
-	// maxTokenAge is how old this node's tokens and policies may be.
-	maxTokenAge = 10 * time.Second
+	// maxStateAge is how old this node's state may be for tokens, policies and waiting reads.
+	maxStateAge = 10 * time.Second
 	// askTimeout bounds the wait for the leader if a request can continue without its response.
 	askTimeout = 500 * time.Millisecond
 )
 
-// confirmTokens makes sure that this node's tokens and policies are not older than maxTokenAge.
+// confirmTokens makes sure that this node's tokens and policies are not older than maxStateAge.
 // Without a leader only the requests of readsOwnState are served.
 //
 // A change of the cluster or of this node's files is no command, so the log cannot refuse it. For
@@ -299,7 +301,7 @@ const (
 func (c *Caller) confirmTokens(ctx context.Context) error {
 	a := c.action
 	administers := a.Writes && (a.Local || a.Permission.About(acl.Cluster))
-	if !administers && c.s.tokenAge() < maxTokenAge {
+	if !administers && c.s.stateAge() < maxStateAge {
 		return nil
 	}
 	if !c.readsOwnState() {
@@ -313,7 +315,7 @@ func (c *Caller) confirmTokens(ctx context.Context) error {
 
 // requireCurrentToken is for a request to a local route that must not rely on old tokens.
 func (c *Caller) requireCurrentToken(ctx context.Context) error {
-	if c.tokens != nil && c.s.tokenAge() >= maxTokenAge {
+	if c.tokens != nil && c.s.stateAge() >= maxStateAge {
 		if err := c.s.askLeader(ctx, c.s.cfg.ReadTimeout); err != nil {
 			return err
 		}
@@ -331,12 +333,12 @@ func (c *Caller) readsOwnState() bool {
 	return a.Permission.level <= acl.Read && !a.Writes && (a.Permission.About(acl.Cluster) || c.origin.Stale())
 }
 
-// tokenAge returns for how long the leader has not confirmed this node's tokens and policies.
-func (s *Service) tokenAge() time.Duration {
+// stateAge returns for how long the leader has not confirmed this node's state.
+func (s *Service) stateAge() time.Duration {
 	if age, ok := s.confirmed.Since(); ok {
 		return age
 	}
-	return maxTokenAge
+	return maxStateAge
 }
 
 // askLeader waits until this node has every write that was acknowledged before the call.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // reviewEvery is how often long requests are reviewed although no token or policy has changed:
@@ -12,27 +14,28 @@ import (
 const reviewEvery = 500 * time.Millisecond
 
 // longRequests ends watches, waiting reads and long streams whose tokens do not allow them any
-// more, and all reads when the node stops being readable. One goroutine does it, and runs only
-// while there are any.
+// more, and reads when the node stops being readable or loses the leader. Its two goroutines run
+// only while there are such requests.
 type longRequests struct {
 	s    *Service
 	mu   sync.Mutex
 	open map[*longRequest]struct{}
-	stop context.CancelFunc // ends the goroutine
+	stop context.CancelFunc // ends the goroutines
 }
 
 // longRequest has its own copy of the access, because the request changes its own.
 type longRequest struct {
 	access
-	ownState bool
-	writes   bool
-	end      context.CancelCauseFunc
+	// needsLeader is set if the request relies on current tokens, or waits for changes.
+	needsLeader bool
+	writes      bool
+	end         context.CancelCauseFunc
 	// response is set for a request that is sending; see Caller.Sending.
 	response *longResponse
 }
 
 var errNoContact = &Error{Code: "no_leader", RetryAfter: retrySoon,
-	Text: "this node has had no contact with a leader for 10 s, so the token may have been deleted"}
+	Text: "no leader confirms that this node's data and tokens are current: send the request to another node"}
 
 // enter adds a request that end ends. Call leave, once or more, before the request is done.
 func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func()) {
@@ -48,7 +51,8 @@ func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func
 }
 
 func newLongRequest(c *Caller, end context.CancelCauseFunc) *longRequest {
-	return &longRequest{access: c.access, ownState: c.readsOwnState(), writes: c.action.Writes, end: end}
+	needsLeader := (c.tokens != nil || c.waitsForChange) && !c.readsOwnState()
+	return &longRequest{access: c.access, needsLeader: needsLeader, writes: c.action.Writes, end: end}
 }
 
 // The callers of add and remove hold mu.
@@ -57,6 +61,7 @@ func (l *longRequests) add(r *longRequest) {
 		var ctx context.Context
 		ctx, l.stop = context.WithCancel(context.Background())
 		go l.run(ctx)
+		go l.checkContact(ctx)
 	}
 	l.open[r] = struct{}{}
 }
@@ -73,10 +78,12 @@ func (l *longRequests) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		_, changed := l.s.node.ACL() // before the review, which may see a later state
 		if err := l.s.node.Readable(); err != nil {
-			l.endReads(&Error{Code: "not_ready", Text: err.Error(), RetryAfter: retrySoon})
+			// A response that has begun has its data.
+			reads := func(r *longRequest) bool { return !r.writes && r.response == nil }
+			l.endIf(reads, &Error{Code: "not_ready", Text: err.Error(), RetryAfter: retrySoon})
 		}
 		if l.s.cfg.ACL {
-			l.review(ctx)
+			l.reviewTokens()
 		}
 		l.reviewResponses()
 		select {
@@ -87,22 +94,30 @@ func (l *longRequests) run(ctx context.Context) {
 	}
 }
 
-// endReads ends all requests that do not write. A response that has begun has its data.
-func (l *longRequests) endReads(cause error) {
+// checkContact ends the requests that need a leader once this node's state is older than
+// maxStateAge. It has its own goroutine, because a distant leader must not delay the review.
+func (l *longRequests) checkContact(ctx context.Context) {
+	for sleep.For(ctx, reviewEvery) == nil {
+		if l.s.stateAge() <= maxStateAge/2 || l.s.askLeader(ctx, maxStateAge/2) == nil {
+			continue
+		}
+		if ctx.Err() == nil && l.s.stateAge() >= maxStateAge {
+			l.endIf(func(r *longRequest) bool { return r.needsLeader }, errNoContact)
+		}
+	}
+}
+
+func (l *longRequests) endIf(matches func(*longRequest) bool, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for r := range l.open {
-		if !r.writes && r.response == nil {
+		if matches(r) {
 			r.end(cause)
 		}
 	}
 }
 
-func (l *longRequests) review(ctx context.Context) {
-	if l.s.tokenAge() > maxTokenAge/2 {
-		_ = l.s.askLeader(ctx, askTimeout) // tokenAge says whether it worked
-	}
-	outdated := l.s.tokenAge() >= maxTokenAge
+func (l *longRequests) reviewTokens() {
 	tokens, _ := l.s.node.ACL()
 	now := l.s.node.ClusterTime()
 	l.mu.Lock()
@@ -111,9 +126,7 @@ func (l *longRequests) review(ctx context.Context) {
 		if r.tokens == nil { // the request needs no token
 			continue
 		}
-		if outdated && !r.ownState {
-			r.end(errNoContact)
-		} else if err := r.renew(tokens, now); err != nil {
+		if err := r.renew(tokens, now); err != nil {
 			r.end(err)
 		}
 	}

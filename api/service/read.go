@@ -135,6 +135,7 @@ func (c *Caller) wait(ctx context.Context, limit time.Duration, await func(conte
 	if err := c.s.node.Readable(); err != nil {
 		return false, err
 	}
+	c.waitsForChange = true
 	return c.block(ctx, limit, func(ctx context.Context) error {
 		if err := await(ctx); !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, fsm.ErrReset) {
 			return err

@@ -102,7 +102,7 @@ type Service struct {
 	cluster Cluster   // nil on a host agent
 	host    HostStore // nil on a server
 
-	// confirmed is when this node last had all of the cluster's tokens and policies for certain.
+	// confirmed is when this node last had all acknowledged writes for certain.
 	confirmed mono.Instant
 	long      longRequests
 	watches   atomic.Int64 // open ones

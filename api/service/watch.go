@@ -79,6 +79,7 @@ func (s *Service) Watch(ctx context.Context, c *Caller, o WatchOptions) (_ *Watc
 		return nil, err
 	}
 	var cancel context.CancelFunc
+	c.waitsForChange = true
 	w.ctx, cancel = c.longContext(ctx)
 	w.end = func() { cancel(); leave() }
 	s.watches.Add(1)

@@ -49,7 +49,6 @@ async function* follow(prefix) {
         [config, index] = await load(prefix);
         yield config;
       }
-      let confirmed = performance.now();
       for await (const {id, event, data} of watch(prefix, index)) {
         if (event === 'error') {
           throw refused(['compacted', 'reset'].includes(JSON.parse(data).code) ? 410 : 503, data);
@@ -58,11 +57,6 @@ async function* follow(prefix) {
           // One write may have many events: read its result.
           if (event) yield (await load(prefix, Number(id)))[0];
           index = Number(id);
-        }
-        if (performance.now() - confirmed > 10_000) {
-          // A node that is cut off from the others keeps a watch open, but fails a read.
-          await (await get('/kv', {prefix, limit: 1})).text();
-          confirmed = performance.now();
         }
       }
       throw new Error('the watch has ended');

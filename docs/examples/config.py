@@ -47,7 +47,6 @@ def follow(prefix):
             if index is None:
                 config, index = load(prefix)
                 yield config
-            confirmed = time.monotonic()
             for fields in watch(prefix, index):
                 if fields.get("event") == "error":
                     gone = json.loads(fields["data"])["code"] in ("compacted", "reset")
@@ -56,10 +55,6 @@ def follow(prefix):
                     if "event" in fields:  # one write may have many events: read its result
                         yield load(prefix, int(fields["id"]))[0]
                     index = int(fields["id"])
-                if time.monotonic() - confirmed > 10:
-                    # A node that is cut off from the others keeps a watch open, but fails a read.
-                    request("GET", "/kv?" + urlencode({"prefix": prefix, "limit": 1})).close()
-                    confirmed = time.monotonic()
             raise ConnectionError("the watch has ended")
         except FAILURES as error:
             if isinstance(error, Refused) and error.status in (400, 410):
