@@ -19,7 +19,10 @@ export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 
 # Results are never cached, because Go does not see that a test depends on bin/konsul. `make lint` runs vet.
 GOTEST      := KONSUL_TEST_BINARY="$(CURDIR)/bin/konsul" $(GO) test
-TESTFLAGS    = -count=1 -vet=off $(if $(SHORT),-short -timeout 15m,-timeout 180m) $(if $(RUN),-run '$(RUN)')
+TESTFLAGS    = -count=1 -vet=off $(if $(SHORT),-short -timeout 15m,-timeout 180m) $(if $(RUN),-run '$(RUN)') $(if $(NOPERF),-skip '$(PERF)')
+# The files and the names of the tests of `make test-perf`.
+PERFFILES    = $(shell grep -rl --include='*_test.go' 'testkit\.Perf' .)
+PERF         = ^($(shell awk -f test/perf.awk $(PERFFILES)))$$
 # Go starts packages in this order. The slowest come first, so that none runs alone at the end.
 PACKAGES    := ./raftstore ./cluster ./internal/persistence/mvcc ./cmd/konsul ./cmd/konsul/internal/cli ./...
 # The cluster tests of `make test`: forming, reading everywhere, losing all nodes, membership.
@@ -32,7 +35,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-	@echo; echo '  SHORT=1 selects the short form of a suite, and RUN=REGEXP some of its tests.'
+	@echo; echo '  SHORT=1 selects the short form of a suite, and RUN=REGEXP some of its tests. NOPERF=1 skips those of test-perf.'
 
 build: bin/konsul ## one static binary: bin/konsul
 
@@ -73,10 +76,9 @@ test-engine: ## the engine's tests with failpoints: kills, power cuts, full disk
 test-mutations: build ## breaks the program on purpose, and shows which test detects each defect; needs root
 	$(GOTEST) -tags mutations -v -count=1 -timeout 60m -run 'AreDetected/($(RUN))' ./test/mutations
 
-test-perf: FILES = $(shell grep -rl --include='*_test.go' 'testkit\.Perf' .)
-test-perf: RUN = ^($(shell awk -f test/perf.awk $(FILES)))$$
+test-perf: RUN = $(PERF)
 test-perf: build ## bounds on latency, CPU time and memory, one test at a time; needs an idle machine, root and chromium
-	KONSUL_TEST_PERF=1 $(GOTEST) -tags $(TAGS),cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(sort $(dir $(FILES)))
+	KONSUL_TEST_PERF=1 $(GOTEST) -tags $(TAGS),cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(sort $(dir $(PERFFILES)))
 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
