@@ -58,6 +58,13 @@ func (m *Manager) proposeInTurn(ctx context.Context, v discovery) error {
 		m.logWaiting(f)
 		return nil
 	}
+	// The nodes at the join addresses do not count this node, so it must not outvote a silent one,
+	// which may have a cluster.
+	if !v.self && len(v.silent) > 0 && !again {
+		m.loseTurn()
+		m.notices.log(hclog.Info, "bootstrap", "waiting for all join addresses, because none of them leads to this node", "silent", v.silent)
+		return nil
+	}
 	if m.turnSince.IsZero() {
 		m.turnSince = time.Now()
 	}

@@ -35,6 +35,8 @@ type discovery struct {
 	nodes []foundNode // distinct nodes, without this one
 	// silent has an address once for each node that may be there and did not respond.
 	silent []string
+	// self is set if an address leads to this node.
+	self bool
 }
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
@@ -65,6 +67,7 @@ func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(
 		}
 		v.silent = append(v.silent, slices.Repeat(addrs[i:i+1], p.missing)...)
 		for _, s := range p.nodes {
+			v.self = v.self || s.status.NodeID == m.cfg.NodeID
 			if !ids[keys.Fold(s.status.NodeID)] {
 				ids[keys.Fold(s.status.NodeID)] = true
 				v.nodes = append(v.nodes, s)

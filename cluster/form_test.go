@@ -96,6 +96,34 @@ func TestRestartOfAllWithTheSameConfiguration(t *testing.T) {
 	})
 }
 
+// The Helm chart grows from one node to five in this way.
+func TestFurtherNodesDoNotOutvoteASilentNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, clustertest.Options{Nodes: 5, Expect: 3})
+		for _, n := range c.Nodes {
+			n.Join = c.APIs()[:3]
+		}
+		old, fresh := c.Nodes[0], c.Nodes[1:]
+		old.Expect, old.Join = 1, nil
+		old.Start()
+		c.WaitVoters(1, old)
+		old.MustPut("a", "old")
+		old.Stop()
+		startAll(fresh...)
+		time.Sleep(20 * time.Second)
+		for _, n := range fresh {
+			if n.Store.HasState() {
+				t.Fatalf("%s has formed a second cluster", n.ID())
+			}
+		}
+		old.Start()
+		c.WaitVoters(5, c.Nodes...)
+		if v, err := c.Nodes[4].Value("a"); v != "old" || err != nil {
+			t.Errorf("read %q, %v", v, err)
+		}
+	})
+}
+
 // Two fresh nodes and one with state must not roll the old one back
 // (hashicorp/raft#122): they join it.
 func TestNoBootstrapWhereANodeHasState(t *testing.T) {
