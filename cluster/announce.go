@@ -117,12 +117,13 @@ func (m *Manager) announceTo(ctx context.Context, s foundNode) bool {
 	return err == nil
 }
 
-// knownAPIs returns the API addresses at which other members may be: the join addresses, those of
-// the last known members, and those of the initial members.
+// knownAPIs returns the API addresses at which other members may be: the join addresses, and those
+// of the last known members, or else of the initial members. An address that a member has left may
+// belong to a copy of the cluster by now.
 func (m *Manager) knownAPIs() []string {
 	kept := m.votes.current()
 	more := slices.Clone(kept.Others)
-	if kept.Decided {
+	if kept.Decided && len(more) == 0 {
 		for _, v := range kept.Value.Members {
 			more = append(more, v.APIAddress)
 		}

@@ -93,7 +93,7 @@ func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
 		}
 		n.kill()
 		if got := len(log.Lines("[ERROR]", "ours", "theirs", "clear its data directory")); got < 2 || got > 3 {
-			t.Errorf("said %d times in 65 s:\n%s", got, log.text.String())
+			t.Errorf("said %d times in 65 s:\n%s", got, log.String())
 		}
 	})
 }

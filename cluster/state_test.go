@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -122,4 +124,15 @@ func TestErrorsKeepTheirMeaningOnTheWire(t *testing.T) {
 	if err := fromCode("", "", "something"); err.Error() != "something" || errors.Is(err, raftstore.ErrNoLeader) {
 		t.Errorf("became %v", err)
 	}
+}
+
+// A clone of a cluster must not look for its members at the addresses of the original.
+func TestTheFirstAddressesOfMembersAreNotKept(t *testing.T) {
+	v, err := openVotes(t.TempDir())
+	require.NoError(t, err)
+	require.NoError(t, v.decide(&BootstrapValue{ClusterID: "c", Members: []BootstrapMember{{ID: "n2", APIAddress: "first:8500"}}}))
+	m := &Manager{votes: v}
+	require.Equal(t, []string{"first:8500"}, m.knownAPIs())
+	require.NoError(t, v.remember([]string{"now:8500"}))
+	require.Equal(t, []string{"now:8500"}, m.knownAPIs())
 }
