@@ -40,9 +40,12 @@ func runAsChild() {
 			_ = child.Process.Signal(sig)
 		}
 	}()
-	_ = child.Wait()
-	if status, ok := child.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+	var status syscall.WaitStatus
+	for pid := 0; pid != child.Process.Pid; { // process 1 also inherits the orphans of script checks
+		pid, _ = syscall.Wait4(-1, &status, 0, nil) // while the child exists, the only error is EINTR
+	}
+	if status.Signaled() {
 		os.Exit(128 + int(status.Signal()))
 	}
-	os.Exit(child.ProcessState.ExitCode())
+	os.Exit(status.ExitStatus())
 }

@@ -39,13 +39,29 @@ func TestACrashHasItsOwnStatusAndDumpsNoData(t *testing.T) {
 	require.ErrorContains(t, cmd.Wait(), "signal: aborted")
 }
 
+func asProcess1() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{
+		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWPID,
+		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
+		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+	}
+}
+
+func TestProcess1ReapsOrphans(t *testing.T) {
+	cmd := startProcess(t, asProcess1())
+	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	// kill -0 succeeds for a zombie.
+	const script = `orphan=$(sh -c 'sleep 0.1 & echo $!'); while kill -0 $orphan; do sleep 0.01; done`
+	enter := exec.CommandContext(testkit.Context(t), "nsenter", "-t", fmt.Sprint(cmd.Process.Pid), "-U", "-p", "--preserve-credentials", "sh", "-c", script)
+	if enter.Err != nil {
+		t.Skip(enter.Err)
+	}
+	require.NoError(t, enter.Run())
+}
+
 func TestExitStatusOfProcess1(t *testing.T) {
 	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 0, syscall.SIGQUIT: 128 + int(syscall.SIGABRT)} {
-		cmd := startProcess(t, &syscall.SysProcAttr{
-			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWPID,
-			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		})
+		cmd := startProcess(t, asProcess1())
 		require.NoError(t, cmd.Process.Signal(sig))
 		_ = cmd.Wait()
 		require.Equal(t, want, cmd.ProcessState.ExitCode(), sig)
