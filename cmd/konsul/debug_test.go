@@ -25,7 +25,7 @@ import (
 )
 
 // unpack returns the files of an archive of konsul debug. It also decompresses the profiles.
-func unpack(t *testing.T, path string) map[string]string {
+func unpack(t *testing.T, packed []byte) map[string]string {
 	t.Helper()
 	gunzip := func(b []byte) []byte {
 		z, err := gzip.NewReader(bytes.NewReader(b))
@@ -34,8 +34,6 @@ func unpack(t *testing.T, path string) map[string]string {
 		require.NoError(t, err)
 		return b
 	}
-	packed, err := os.ReadFile(path)
-	require.NoError(t, err)
 	files := map[string]string{}
 	for r := tar.NewReader(bytes.NewReader(gunzip(packed))); ; {
 		h, err := r.Next()
@@ -91,7 +89,9 @@ func TestDebugAndLogLevel(t *testing.T) {
 
 	path := filepath.Join(t.TempDir(), "all.tar.gz")
 	konsul(0, "debug", path, "--seconds=1")
-	files := unpack(t, path)
+	packed, err := os.ReadFile(path)
+	require.NoError(t, err)
+	files := unpack(t, packed)
 	for _, id := range []string{"n0", "n1", "n2"} {
 		for file, text := range map[string]string{
 			"status.json": `"node_id": "` + id, "health.json": `"node_id": "` + id, "config.yaml": `node_id: "` + id,
@@ -114,9 +114,10 @@ func TestDebugAndLogLevel(t *testing.T) {
 	})
 	require.Contains(t, konsul(1, "cluster", "log-level", "debug"), "n0: debug\n")
 	nodes[0].logs("[DEBUG] konsul.raftstore")
-	path = filepath.Join(t.TempDir(), "one.tar.gz")
-	require.Contains(t, konsul(0, "debug", path, "--seconds=1", "--trace"), "incomplete")
-	alone := unpack(t, path)
+	code, stdout, stderr := command(t, nil, "debug", "-", "--seconds=1", "--trace", "--http-addr", nodes[0].url, "--token-file", tokenFile, "--timeout=1m")
+	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "incomplete")
+	alone := unpack(t, []byte(stdout))
 	require.Regexp(t, "^n1: .*\nn2: .*\n$", alone["errors.txt"])
 	require.Contains(t, alone["node-n0/cpu.pprof"], "nanoseconds")
 	require.Contains(t, alone["node-n0/trace.out"], "go 1.")

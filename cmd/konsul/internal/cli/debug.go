@@ -8,11 +8,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,7 +37,8 @@ func debugCommand() *cobra.Command {
 		Use:   "debug [FILE]",
 		Short: "Save profiles, metrics, status and configuration of all nodes",
 		Long: "Write one archive (tar.gz) with profiles, metrics, status and configuration of all nodes. It has\n" +
-			"no secrets, keys or values. It needs no leader, and lists the nodes that fail in errors.txt.",
+			"no secrets, keys or values. It needs no leader, and lists the nodes that fail in errors.txt.\n" +
+			"FILE - is standard output.",
 		Example: "  konsul debug\n  konsul debug --seconds 30 --trace slow.tar.gz",
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -55,35 +59,40 @@ func debugCommand() *cobra.Command {
 	return cmd
 }
 
-// save writes the archive. The failure of a node is no error, because the rest is still useful.
+// save writes the archive. The failure of a node is no error, because the rest is still useful. For
+// the same reason an interrupt only ends the collection.
 func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) error {
-	nodes, err := allNodes(cmd.Context(), c)
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && path != "-" {
+		return fmt.Errorf("%s exists: choose another name", path)
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	nodes, err := allNodes(ctx, c)
 	if err != nil {
 		return err
 	}
-	a, err := createArchive(path)
-	if err != nil {
-		return err
-	}
-	if !o.json {
-		fmt.Fprintf(cmd.ErrOrStderr(), "profiling for %d s\n", o.seconds)
-	}
-	byNode := make([][]string, len(nodes))
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() { byNode[i] = o.collect(cmd.Context(), c, n, a) })
-	}
-	wg.Wait()
-	failures := slices.Concat(byNode...)
-	if len(failures) > 0 {
-		text := strings.Join(failures, "\n") + "\n"
-		a.add("errors.txt", []byte(text))
+	var failures []string
+	_, err = writeTo(cmd, path, func(w io.Writer) (int64, error) {
 		if !o.json {
-			fmt.Fprint(cmd.ErrOrStderr(), "the archive is incomplete:\n", text)
+			fmt.Fprintf(cmd.ErrOrStderr(), "profiling for %d s\n", o.seconds)
 		}
-	}
-	if err := a.close(); err != nil {
-		return errors.Join(err, os.Remove(path))
+		a, byNode := newArchive(w), make([][]string, len(nodes))
+		var wg sync.WaitGroup
+		for i, n := range nodes {
+			wg.Go(func() { byNode[i] = o.collect(ctx, c, n, a) })
+		}
+		wg.Wait()
+		if failures = slices.Concat(byNode...); len(failures) > 0 {
+			text := strings.Join(failures, "\n") + "\n"
+			a.add("errors.txt", []byte(text))
+			if !o.json {
+				fmt.Fprint(cmd.ErrOrStderr(), "the archive is incomplete:\n", text)
+			}
+		}
+		return 0, a.close()
+	})
+	if err != nil || path == "-" {
+		return err
 	}
 	return o.done(cmd, map[string]any{"path": path, "errors": append([]string{}, failures...)}, "wrote "+path)
 }
@@ -151,22 +160,17 @@ func allNodes(ctx context.Context, c *client.Client) (nodes []clusterNode, err e
 	return slices.CompactFunc(nodes, func(a, b clusterNode) bool { return a.ID == b.ID }), nil
 }
 
-// archive is a new tar.gz file. add is safe for concurrent use, and close returns its first error.
+// archive writes tar.gz. add is safe for concurrent use, and close returns its first error.
 type archive struct {
 	mu   sync.Mutex
-	file *os.File
 	gzip *gzip.Writer
 	tar  *tar.Writer
 	err  error
 }
 
-func createArchive(path string) (*archive, error) {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	z := gzip.NewWriter(file)
-	return &archive{file: file, gzip: z, tar: tar.NewWriter(z)}, nil
+func newArchive(w io.Writer) *archive {
+	z := gzip.NewWriter(w)
+	return &archive{gzip: z, tar: tar.NewWriter(z)}
 }
 
 func (a *archive) add(name string, data []byte) {
@@ -181,7 +185,7 @@ func (a *archive) add(name string, data []byte) {
 }
 
 func (a *archive) close() error {
-	return cmp.Or(a.err, a.tar.Close(), a.gzip.Close(), a.file.Close())
+	return cmp.Or(a.err, a.tar.Close(), a.gzip.Close())
 }
 
 func clusterLogLevel(f *kvFlags) *cobra.Command {
