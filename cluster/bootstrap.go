@@ -52,15 +52,14 @@ func (m *Manager) proposeInTurn(ctx context.Context, v discovery) error {
 	have := 1 + len(f.candidates)
 	enough := have >= m.cfg.BootstrapExpect
 	// An earlier vote may have decided already. A majority is enough to find that out.
-	again := m.votes.current().Value != nil
-	if have < f.majority || !enough && !again {
+	hasVoted := m.votes.current().Value != nil
+	if have < f.majority || !enough && !hasVoted {
 		m.loseTurn()
 		m.logWaiting(f)
 		return nil
 	}
-	// The nodes at the join addresses do not count this node, so it must not outvote a silent one,
-	// which may have a cluster.
-	if !v.self && len(v.silent) > 0 && !again {
+	// The nodes at the join addresses do not count this node, and a silent one may have a cluster.
+	if !v.includesSelf && len(v.silent) > 0 && !hasVoted {
 		m.loseTurn()
 		m.notices.log(hclog.Info, "bootstrap", "waiting for all join addresses, because none of them leads to this node", "silent", v.silent)
 		return nil

@@ -35,8 +35,8 @@ type discovery struct {
 	nodes []foundNode // distinct nodes, without this one
 	// silent has an address once for each node that may be there and did not respond.
 	silent []string
-	// self is set if an address leads to this node.
-	self bool
+	// includesSelf is set if an address leads to this node, or is its advertised one.
+	includesSelf bool
 }
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
@@ -65,9 +65,10 @@ func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(
 		if p.missing > 0 && !errors.Is(ctx.Err(), context.Canceled) {
 			silent(addrs[i], p.err)
 		}
+		v.includesSelf = v.includesSelf || m.advertises(addrs[i]) // behind NAT it may not respond
 		v.silent = append(v.silent, slices.Repeat(addrs[i:i+1], p.missing)...)
 		for _, s := range p.nodes {
-			v.self = v.self || s.status.NodeID == m.cfg.NodeID
+			v.includesSelf = v.includesSelf || s.status.NodeID == m.cfg.NodeID
 			if !ids[keys.Fold(s.status.NodeID)] {
 				ids[keys.Fold(s.status.NodeID)] = true
 				v.nodes = append(v.nodes, s)
@@ -75,6 +76,13 @@ func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(
 		}
 	}
 	return v
+}
+
+// advertises reports whether addr is this node's API address.
+func (m *Manager) advertises(addr string) bool {
+	own, _ := baseURL(m.cfg.APIAddr)
+	base, err := baseURL(addr)
+	return err == nil && base == own
 }
 
 // maxRecords bounds the IP addresses of one name that are asked.

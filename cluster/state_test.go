@@ -127,7 +127,7 @@ func TestErrorsKeepTheirMeaningOnTheWire(t *testing.T) {
 }
 
 // A clone of a cluster must not look for its members at the addresses of the original.
-func TestTheFirstAddressesOfMembersAreNotKept(t *testing.T) {
+func TestKnownAPIsPreferTheLastKnownMembers(t *testing.T) {
 	v, err := openVotes(t.TempDir())
 	require.NoError(t, err)
 	require.NoError(t, v.decide(&BootstrapValue{ClusterID: "c", Members: []BootstrapMember{{ID: "n2", APIAddress: "first:8500"}}}))
