@@ -76,11 +76,11 @@ func (r *Registry) renewUnchanged(ctx context.Context, c *Caller, name string, i
 	// for the same instant share a round. If ctx ends, the next step reports that.
 	_ = sleep.For(ctx, time.Until(time.Now().Truncate(renewalStep).Add(renewalStep)))
 	state, err := r.newest(ctx)
-	var n *record.Node
-	if err == nil {
-		n, err = hostNode(state, name, in.ID)
+	if err != nil {
+		return false, nil //nolint:nilerr // the full renewal waits for the state
 	}
-	if current := err == nil && state.Version(registry.Scope{NodeID: n.Id}).Index == in.Version; !current || !alive(state, n) {
+	n, _ := hostNode(state, name, in.ID)
+	if n == nil || state.Version(registry.Scope{NodeID: n.Id}).Index != in.Version || !alive(state, n) {
 		return false, nil
 	}
 	renewed, err := c.renewLease(ctx, state, n)

@@ -67,6 +67,7 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process
 	nodes, err := allNodes(ctx, c)
 	if err != nil {
 		return err
@@ -85,7 +86,7 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 		if failures = slices.Concat(byNode...); len(failures) > 0 {
 			text := strings.Join(failures, "\n") + "\n"
 			a.add("errors.txt", []byte(text))
-			if !o.json {
+			if !o.json || path == "-" {
 				fmt.Fprint(cmd.ErrOrStderr(), "the archive is incomplete:\n", text)
 			}
 		}
