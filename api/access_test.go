@@ -342,9 +342,9 @@ func TestWaitingReadsEndWithoutALeader(t *testing.T) {
 		node, connect := cutOff(apitest.NewLocal(t))
 		s := apitest.Start(t, apitest.Config{}, node, nil)
 		watch := s.Watch("/watch?key=a")
-		time.Sleep(time.Second)
+		time.Sleep(4 * time.Second)
 		connect(false)
-		time.Sleep(7 * time.Second) // an election
+		time.Sleep(8 * time.Second) // a long election
 		connect(true)
 		index := s.Put("/kv/a", "x").Want(200).Header.Get("X-Konsul-Index")
 		if f := watch.Next(); f.Event != "put" {
@@ -352,13 +352,14 @@ func TestWaitingReadsEndWithoutALeader(t *testing.T) {
 		}
 
 		blocking := "/kv/a?wait=20s&index=" + index
-		time.Sleep(time.Second)
+		time.Sleep(2 * time.Second)
 		connect(false)
 		begin := time.Now()
 		s.Get(blocking).Want(503, "no_leader")
 		if code := endOf(watch); code != "no_leader" || time.Since(begin) > 11*time.Second {
 			t.Errorf("the watch ended with %q after %s", code, time.Since(begin))
 		}
+		s.Get("/watch?key=a&from="+index).Want(503, "no_leader")
 		s.Get(blocking + "&consistency=stale").Want(200)
 	})
 }

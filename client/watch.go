@@ -147,7 +147,7 @@ func (w *watcher) connection(ctx context.Context, resumed bool) error {
 	}
 	defer resp.Body.Close()
 	err = w.consume(ctx, cancel, resp)
-	if errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) { // the node would accept the watch again
+	if errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) {
 		w.client.leave(node)
 	}
 	return err

@@ -81,7 +81,7 @@ type Caller struct {
 	source source // see Sending
 	// registers is set by RegisterLocal. A host agent keeps the token of such a request.
 	registers bool
-	// waitsForChange is set for a watch or a blocking read, which a node without a leader must end.
+	// waitsForChange is set by beginWait.
 	waitsForChange bool
 
 	subjects  subjects
@@ -287,7 +287,7 @@ func (c *Caller) authenticate(secret string) (err error) {
 }
 
 const (
-	// maxStateAge is how old this node's state may be for tokens, policies and waiting reads.
+	// maxStateAge bounds the age of the state that authorizes requests and serves waiting reads.
 	maxStateAge = 10 * time.Second
 	// askTimeout bounds the wait for the leader if a request can continue without its response.
 	askTimeout = 500 * time.Millisecond
@@ -354,7 +354,7 @@ func (s *Service) askLeader(ctx context.Context, timeout time.Duration) error {
 		if !errors.Is(err, raftstore.ErrNoLeader) {
 			err = fmt.Errorf("%w: %w", raftstore.ErrNoLeader, err)
 		}
-		return fmt.Errorf("this node's tokens and policies may be out of date: %w", err)
+		return fmt.Errorf("this node's state may be out of date: %w", err)
 	}
 	v.Close()
 	s.confirmed.Set(begin)

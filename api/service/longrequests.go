@@ -9,9 +9,15 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
-// reviewEvery is how often long requests are reviewed although no token or policy has changed:
-// tokens expire, and a node may lose the leader.
-const reviewEvery = 500 * time.Millisecond
+const (
+	// reviewEvery is how often long requests are reviewed although no token or policy has changed:
+	// tokens expire, and a node may lose its state.
+	reviewEvery = 500 * time.Millisecond
+	// contactEvery is how often a node with long requests asks the leader for a read index.
+	contactEvery = time.Second
+	// minContactTimeout is enough for the response of a distant leader.
+	minContactTimeout = 2 * time.Second
+)
 
 // longRequests ends watches, waiting reads and long streams whose tokens do not allow them any
 // more, and reads when the node stops being readable or loses the leader. Its two goroutines run
@@ -51,7 +57,7 @@ func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func
 }
 
 func newLongRequest(c *Caller, end context.CancelCauseFunc) *longRequest {
-	needsLeader := (c.tokens != nil || c.waitsForChange) && !c.readsOwnState()
+	needsLeader := c.waitsForChange || c.tokens != nil && !c.readsOwnState()
 	return &longRequest{access: c.access, needsLeader: needsLeader, writes: c.action.Writes, end: end}
 }
 
@@ -97,11 +103,9 @@ func (l *longRequests) run(ctx context.Context) {
 // checkContact ends the requests that need a leader once this node's state is older than
 // maxStateAge. It has its own goroutine, because a distant leader must not delay the review.
 func (l *longRequests) checkContact(ctx context.Context) {
-	for sleep.For(ctx, reviewEvery) == nil {
-		if l.s.stateAge() <= maxStateAge/2 || l.s.askLeader(ctx, maxStateAge/2) == nil {
-			continue
-		}
-		if ctx.Err() == nil && l.s.stateAge() >= maxStateAge {
+	for sleep.For(ctx, contactEvery) == nil {
+		err := l.s.askLeader(ctx, max(maxStateAge-l.s.stateAge(), minContactTimeout))
+		if err != nil && ctx.Err() == nil && l.s.stateAge() >= maxStateAge {
 			l.endIf(func(r *longRequest) bool { return r.needsLeader }, errNoContact)
 		}
 	}
@@ -132,8 +136,19 @@ func (l *longRequests) reviewTokens() {
 	}
 }
 
+// beginWait prepares a watch or a blocking read. A node without a leader refuses it, and ends it
+// later, because the client would take its silence for the absence of changes.
+func (c *Caller) beginWait(ctx context.Context) error {
+	c.waitsForChange = true
+	if c.s.stateAge() < maxStateAge {
+		return nil
+	}
+	return c.s.askLeader(ctx, c.s.cfg.ReadTimeout)
+}
+
 // longContext returns a context for a request that waits or streams. It also ends when the node
-// drains or stops being readable, and when the token no longer allows the request.
+// drains, stops being readable or loses a leader that the request needs, and when the token no
+// longer allows the request.
 func (c *Caller) longContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := c.s.untilDrained(ctx)
 	leave := c.s.long.enter(c, cancel)

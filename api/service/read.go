@@ -135,7 +135,12 @@ func (c *Caller) wait(ctx context.Context, limit time.Duration, await func(conte
 	if err := c.s.node.Readable(); err != nil {
 		return false, err
 	}
-	c.waitsForChange = true
+	if !c.readsOwnState() {
+		defer func() { c.waitsForChange = false }() // the response needs no leader
+		if err := c.beginWait(ctx); err != nil {
+			return false, err
+		}
+	}
 	return c.block(ctx, limit, func(ctx context.Context) error {
 		if err := await(ctx); !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, fsm.ErrReset) {
 			return err
@@ -145,7 +150,7 @@ func (c *Caller) wait(ctx context.Context, limit time.Duration, await func(conte
 }
 
 // block counts the request as waiting while await runs, and reports whether await has returned nil.
-// The context of await ends after limit, which is no error, and as that of longContext does.
+// The context of await ends after limit, which is no error. It derives from longContext.
 func (c *Caller) block(parent context.Context, limit time.Duration, await func(context.Context) error) (done bool, err error) {
 	leave, err := c.origin.EnterWaiting()
 	if err != nil {

@@ -79,7 +79,6 @@ func (s *Service) Watch(ctx context.Context, c *Caller, o WatchOptions) (_ *Watc
 		return nil, err
 	}
 	var cancel context.CancelFunc
-	c.waitsForChange = true
 	w.ctx, cancel = c.longContext(ctx)
 	w.end = func() { cancel(); leave() }
 	s.watches.Add(1)
@@ -92,6 +91,9 @@ func (s *Service) OpenWatches() int64 { return s.watches.Load() }
 // watchStart returns the index after which a watch starts. An index from the client may be ahead of
 // this node, but not of the cluster.
 func (c *Caller) watchStart(ctx context.Context, o WatchOptions) (uint64, error) {
+	if err := c.beginWait(ctx); err != nil {
+		return 0, err
+	}
 	node := c.s.node
 	if !o.Resume || o.From > node.Published() {
 		ctx, cancel := context.WithTimeout(ctx, c.s.cfg.ReadTimeout)
