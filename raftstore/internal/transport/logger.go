@@ -80,13 +80,12 @@ func (l *logger) filter(level hclog.Level, msg string, args []any) {
 	l.Logger.Log(level, msg, args...)
 }
 
-// quietErrors are the errors of lost connections, also after a change of the cluster's secret, and
-// of messages that this node deliberately did not send.
+// quietErrors are the errors of lost connections, also after a change of the cluster's secret, of
+// messages that this node deliberately did not send, and of entries that a snapshot has replaced.
 var quietErrors = []error{errMuted, errNotCandidate, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, nodetls.ErrWithdrawn,
-	raft.ErrTransportShutdown, raft.ErrRaftShutdown}
+	raft.ErrTransportShutdown, raft.ErrRaftShutdown, raft.ErrLogNotFound}
 
-// quiet reports whether a line is about a member that cannot be reached or has closed a connection,
-// or about a message that was deliberately not sent.
+// quiet reports whether a line has a network error, or one of quietErrors.
 func quiet(args []any) bool {
 	for _, a := range args {
 		err, ok := a.(error)
