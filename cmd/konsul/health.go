@@ -93,15 +93,9 @@ func healthAddr(flag string) (addr string, own *tls.Config) {
 	if config.Injected("KONSUL_PORT", port) {
 		port = ""
 	}
+	// The address has no scheme, so the client uses HTTPS if it has TLS settings.
 	own = ownTLS(os.Getenv("KONSUL_TLS_CERT_FILE"), os.Getenv("KONSUL_TLS_KEY_FILE"))
-	if host == "" && port == "" && own == nil {
-		return client.DefaultAddress, nil
-	}
-	addr = reachable(cmp.Or(host, "127.0.0.1"), cmp.Or(port, client.DefaultPort))
-	if own != nil {
-		return "https://" + addr, own
-	}
-	return "http://" + addr, nil
+	return reachable(cmp.Or(host, "127.0.0.1"), cmp.Or(port, client.DefaultPort)), own
 }
 
 // ownTLS returns the TLS settings for the node on this machine. They do not verify the node's

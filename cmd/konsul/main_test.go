@@ -278,13 +278,13 @@ func TestHealthOfANodeWithoutALeader(t *testing.T) {
 // In a container the health check only has the environment of the node.
 func TestHealthCommandGoesByTheNodesEnvironment(t *testing.T) {
 	for _, c := range []struct{ addr, host, port, want string }{
-		{"", "", "", "http://127.0.0.1:8500"},
-		{"", "", "8600", "http://127.0.0.1:8600"},
-		{"", "10.0.0.1", "", "http://10.0.0.1:8500"},
-		{"", "0.0.0.0", "8600", "http://127.0.0.1:8600"},
-		{"", "::", "8600", "http://127.0.0.1:8600"},
-		{"", "fd00::1", "8600", "http://[fd00::1]:8600"},
-		{"", "node1.example", "8600", "http://node1.example:8600"},
+		{"", "", "", "127.0.0.1:8500"},
+		{"", "", "8600", "127.0.0.1:8600"},
+		{"", "10.0.0.1", "", "10.0.0.1:8500"},
+		{"", "0.0.0.0", "8600", "127.0.0.1:8600"},
+		{"", "::", "8600", "127.0.0.1:8600"},
+		{"", "fd00::1", "8600", "[fd00::1]:8600"},
+		{"", "node1.example", "8600", "node1.example:8600"},
 		{"http://a:1", "10.0.0.1", "8600", "http://a:1"},
 	} {
 		t.Setenv("KONSUL_HTTP_ADDR", c.addr)
@@ -299,7 +299,7 @@ func TestHealthCommandGoesByTheNodesEnvironment(t *testing.T) {
 	t.Setenv("KONSUL_HOST", "0.0.0.0")
 	t.Setenv("KONSUL_PORT", "tcp://10.0.0.1:80")
 	addr, _ := healthAddr("")
-	require.Equal(t, "http://127.0.0.1:8500", addr, "beside a Kubernetes Service named konsul")
+	require.Equal(t, "127.0.0.1:8500", addr, "beside a Kubernetes Service named konsul")
 }
 
 func TestPortsInUseNameTheOption(t *testing.T) {
