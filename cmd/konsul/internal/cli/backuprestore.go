@@ -235,7 +235,10 @@ func restoreOffline(cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNod
 			"access": dir.Access, "index": chain.Header.Index, "backup": describe("", chain.Header, snapshot.Footer{}).BackupInfo})
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "restored into %s, as the new cluster %s: start the node on it; other nodes join with empty data directories\n", dataDir, dir.ClusterID)
-	fmt.Fprintf(cmd.OutOrStdout(), "Node id: %s. Encrypted: %s. If the node's configuration differs, repeat the command with --config FILE.\n", dir.NodeID, yesNo(dir.Encrypted))
+	fmt.Fprintf(cmd.OutOrStdout(), "Node id: %s. Encrypted: %s.\n", dir.NodeID, yesNo(dir.Encrypted))
+	if k.configFile == "" {
+		fmt.Fprintln(cmd.OutOrStdout(), "If the node's configuration differs, repeat the command with --config FILE.")
+	}
 	if dir.Access != "" {
 		fmt.Fprintln(cmd.OutOrStdout(), dir.Access)
 	}
