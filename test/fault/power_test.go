@@ -155,7 +155,7 @@ func TestPowerCutOnASingleNodeCluster(t *testing.T) {
 }
 
 // Before the first snapshot only the log has the writes. A node that has lost a part of its log
-// then starts without an error, so only the ledger detects the loss.
+// then starts without an error, so the ledger must detect the loss.
 func TestPowerCutBeforeTheFirstSnapshot(t *testing.T) {
 	harness.Parallel(t)
 	p := newPowered(t, 3, "xfs", harness.Options{})

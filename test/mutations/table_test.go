@@ -31,7 +31,8 @@ var mutations = []mutation{
 		name: "no fsync of the log", file: "raftstore/internal/raftlog/vfs.go",
 		old: "fdatasync(f.File), ", new: "",
 		pkg: "test/fault", tag: "fault", test: "TestPowerCutBeforeTheFirstSnapshot",
-		message: `lost \S+, acknowledged at index \d+`,
+		// A node that has kept more of its log than the others reports the loss before the ledger.
+		message: `lost \S+, acknowledged at index \d+|log entry \d+ differs from that of node`,
 	},
 	{
 		name: "no fsync of the engine", file: "internal/persistence/mvcc/durable.go",
