@@ -70,7 +70,7 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 	}
 	resp, err := m.Join(ctx, m.announcement(true))
 	if err == nil && !resp.Removed {
-		m.log.Info("announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
+		m.notices.log(hclog.Info, "announced", "announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
 	}
 	m.handleResponse(ctx, resp, err)
 	return false
