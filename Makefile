@@ -77,6 +77,7 @@ test-mutations: build ## breaks the program on purpose, and shows which test det
 	$(GOTEST) -tags mutations -v -count=1 -timeout 60m -run 'AreDetected/($(RUN))' ./test/mutations
 
 test-perf: RUN = $(PERF)
+test-perf: NOPERF =
 test-perf: build ## bounds on latency, CPU time and memory, one test at a time; needs an idle machine, root and chromium
 	KONSUL_TEST_PERF=1 $(GOTEST) -tags $(TAGS),cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(sort $(dir $(PERFFILES)))
 
