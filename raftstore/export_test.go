@@ -150,3 +150,13 @@ func (s *Store) AskOthers() { s.removal.askOthers(time.Second) }
 
 // Votes reports whether this node has the committed vote that Ready requires.
 func (s *Store) Votes() bool { return s.removal.votes.Load() }
+
+// DelayFastForwards delays the last entry of each fast-forward, and sends its result to done.
+func (s *Store) DelayFastForwards(d time.Duration, done chan<- error) {
+	s.restorer.FirstEntry = func() error {
+		time.Sleep(d)
+		err := s.firstEntry()
+		done <- err
+		return err
+	}
+}

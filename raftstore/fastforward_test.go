@@ -115,3 +115,16 @@ func TestAnOlderSnapshotDoesNotUndoTheJump(t *testing.T) {
 		c.CheckEqual()
 	})
 }
+
+func TestAStopWaitsForAFastForward(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1).Nodes[0]
+		n.MustPut("a", "1")
+		done := make(chan error, 1)
+		n.Store.DelayFastForwards(2*n.Config.Heartbeat, done)
+		restore(t, n, raftstoretest.Save(t, n, 0))
+		require.Empty(t, done, "the restore has waited for the entry")
+		require.NoError(t, n.Store.Close())
+		require.NoError(t, <-done)
+	})
+}

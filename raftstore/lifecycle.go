@@ -123,16 +123,16 @@ func (s *Store) shutdown(ctx context.Context) error {
 	return errors.Join(err, s.files.Close(err == nil))
 }
 
-// drain waits for proposals and read rounds in progress. They end when they are applied, or when
-// leadership is lost because no majority responds. It also waits until the followers forward no
-// more commands: one that does not know the next leader yet must get a refusal, because a closed
-// connection means an unknown outcome.
+// drain waits for proposals, read rounds and a fast-forward in progress. They end when they are
+// applied, or when leadership is lost because no majority responds. It also waits until the
+// followers forward no more commands: one that does not know the next leader yet must get a
+// refusal, because a closed connection means an unknown outcome.
 func (s *Store) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 4*(s.cfg.LeaderLease+s.cfg.Heartbeat))
 	defer cancel()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for s.queue.count.Load() > 0 || s.indexes.busy() || s.getsCommands() {
+	for s.queue.count.Load() > 0 || s.indexes.busy() || s.restorer.FastForwarding() || s.getsCommands() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -59,12 +59,21 @@ func (r *Restorer) Run(ctx context.Context) {
 	}
 }
 
+// FastForwarding reports whether raft must keep running for a fast-forward. A raft that stops never
+// completes the entries in its queue.
+func (r *Restorer) FastForwarding() bool { return r.fastForwarding.Load() }
+
 // fastForward gives raft the state as of the restore's index as a snapshot. This leaves a gap in
 // the log. Every replica has that state already, and entries before the index have no effect. So
 // a crash between the steps, which may leave the fast-forward on some replicas and undo it on
 // others, leaves all of them with the same state, and the next leader repeats it. With the backup
 // itself as the snapshot their states would diverge; see DESIGN.md.
 func (r *Restorer) fastForward(ctx context.Context) error {
+	r.fastForwarding.Store(true)
+	defer r.fastForwarding.Store(false)
+	if err := r.Usable(); err != nil { // after the flag, so that a stop either prevents this or waits
+		return err
+	}
 	index := r.FSM.RestoreIndex()
 	r.Snapshots.Replacing()
 	f, err := r.Snapshots.TempFile()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -76,6 +77,8 @@ type Apply func(context.Context, command.Type, proto.Message) (*command.Result, 
 // Restorer restores backups on one node. Run does the leader's part.
 type Restorer struct {
 	Options
+
+	fastForwarding atomic.Bool
 
 	mu    sync.Mutex
 	id    string // of the restore that this node carries out; "" = none
