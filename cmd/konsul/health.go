@@ -16,7 +16,6 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 )
 
 // addressFile, in the data directory, has the address on which the node's API listens, and with
@@ -90,7 +89,7 @@ func healthAddr(flag string) (addr string, own *tls.Config) {
 		}
 	}
 	host, port := os.Getenv("KONSUL_HOST"), os.Getenv("KONSUL_PORT")
-	if config.Injected("KONSUL_PORT", port) {
+	if strings.Contains(port, "://") { // Kubernetes has set it for a Service named konsul
 		port = ""
 	}
 	// The address has no scheme, so the client uses HTTPS if it has TLS settings.

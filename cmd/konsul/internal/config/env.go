@@ -28,9 +28,9 @@ var otherEnv = map[string]bool{
 var serviceEnv = regexp.MustCompile(
 	`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT=(tcp|udp|sctp)://|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=)`)
 
-// Injected reports whether Kubernetes has set this variable for a Service. It is then not an
+// injected reports whether Kubernetes has set this variable for a Service. It is then not an
 // option.
-func Injected(name, value string) bool { return serviceEnv.MatchString(name + "=" + value) }
+func injected(name, value string) bool { return serviceEnv.MatchString(name + "=" + value) }
 
 // envLayer reads the options from the environment. An empty variable counts as not set, because
 // templates produce empty values (`KONSUL_JOIN=${JOIN:-}`). An unknown KONSUL_ variable is a
@@ -49,7 +49,7 @@ func envLayer(environ []string, problems *problems) layer {
 		source := "environment " + name
 		o, isOption := known[name]
 		switch {
-		case isOption && value == "", Injected(name, value):
+		case isOption && value == "", injected(name, value):
 		case isOption:
 			l.values[o.Key], l.names[o.Key] = value, source
 		case strings.HasPrefix(name, "KONSUL_") && !otherEnv[name] && !strings.HasPrefix(name, "KONSUL_TEST_"):
