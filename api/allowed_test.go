@@ -239,7 +239,7 @@ func FuzzDeniedKeys(f *testing.F) {
 	for _, path := range []string{
 		"/kv/secret/x", "/kv/secret%2fx", "/kv/%73ecret/x", "/kv//secret/x", "/kv/a/../secret/x", "/kv/./secret/x", "/kv/", "/kv", "/kv/secret", "/kv/secret/", "/kv%2fsecret/x",
 		"//kv/secret/x", "/KV/secret/x", "/kv/secret/x/", "/kv/secret/x%00", "/kv/SECRET/x", "/kv/a/%2e%2e/secret/x", "/kv/secret;/x", "/kv/" + strings.Repeat("s", 4096),
-		"/kv/secret/" + strings.Repeat("%41", 4089), "/watch", "/export", "/services/secret",
+		"/kv/secret/" + strings.Repeat("%41", 4089), "/watch", "/export", "/services/secret", "*",
 	} {
 		for method := range uint8(4) {
 			f.Add(method, path)

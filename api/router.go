@@ -45,6 +45,9 @@ func (s *Server) mount(sf Surface) {
 		other.Method = anyMethod
 	}
 	m.mux.NotFound(s.handler(m, other).ServeHTTP)
+	if sf.Prefix == "" {
+		s.mux.NotFound(m.mux.NotFoundHandler()) // for the target "*", which is below no prefix
+	}
 	for _, rt := range sf.Routes {
 		h, methods := s.handler(m, rt), []string{rt.Method}
 		if rt.Method == http.MethodGet && !rt.NoHead {
