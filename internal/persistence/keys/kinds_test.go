@@ -108,6 +108,7 @@ func FuzzReadKV(f *testing.F) {
 		f.Add(b)
 	}
 	f.Add([]byte("\x01\x32\x01\xff"))
+	f.Add([]byte("\x01\x32\x01\xff\x32\x010")) // a later session replaces the invalid one
 	f.Add([]byte("\x01\x0b\x0c"))
 	f.Add([]byte("\x01\x8a\x8a\x8a\x8a\x30\x00")) // a field's number that is too large
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -64,6 +64,9 @@ func ReadKV(b []byte) (f KVFields, err error) {
 				head -= tag + n
 			case kvSessionField:
 				f.Session = v
+				if !utf8.Valid(v) {
+					return KVFields{}, fmt.Errorf("decoding record: %w: the session is not UTF-8", errRecord)
+				}
 			}
 		default:
 			n = protowire.ConsumeFieldValue(num, typ, b)
@@ -72,9 +75,6 @@ func ReadKV(b []byte) (f KVFields, err error) {
 			return KVFields{}, badWire(n)
 		}
 		b = b[n:]
-	}
-	if !utf8.Valid(f.Session) {
-		return KVFields{}, fmt.Errorf("decoding record: %w: the session is not UTF-8", errRecord)
 	}
 	f.Headless = f.Headless || head > MaxHead
 	return f, nil
