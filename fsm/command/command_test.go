@@ -253,13 +253,15 @@ func FuzzDecode(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	messages := messages()
+	for typ := range command.Type_name {
+		f.Add([]byte{command.FormatV1, byte(typ), 0})
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := command.Decode(b)
 		if err != nil {
 			return
 		}
-		m := messages[e.Type].ProtoReflect().New().Interface()
+		m := command.New(e.Type)
 		if err := command.Unmarshal(e.Payload, m); err != nil {
 			return
 		}
