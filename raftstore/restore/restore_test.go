@@ -31,7 +31,8 @@ func TestNoFastForwardOnAFullDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Restorer{Options: Options{FSM: f, DB: db, Snapshots: snaps, Logger: log, CheckFreeSpace: func() error { return datadir.ErrDiskFull }}}
+	r := &Restorer{Options: Options{FSM: f, DB: db, Snapshots: snaps, Logger: log,
+		Usable: func() error { return nil }, CheckFreeSpace: func() error { return datadir.ErrDiskFull }}}
 	if err := r.fastForward(t.Context()); !errors.Is(err, datadir.ErrDiskFull) {
 		t.Errorf("fast-forwarded: %v", err)
 	}
