@@ -48,7 +48,9 @@ func TestNothingGrows(t *testing.T) {
 	testkit.Eventually(t, "goroutines and descriptors to go back to where they were", func() error {
 		for i, now := range measure(t, c) {
 			was := before[i]
-			if now.goroutines > was.goroutines+10 || now.fds > was.fds+10 || now.disk > was.disk+64<<20 {
+			// Raft's connection pools may still grow. Each connection has three goroutines.
+			pooled := 3 * max(now.fds-was.fds, 0)
+			if now.goroutines > was.goroutines+pooled+10 || now.fds > was.fds+10 || now.disk > was.disk+64<<20 {
 				return fmt.Errorf("%s: before %+v, now %+v", c.Nodes[i].Name, was, now)
 			}
 		}
