@@ -11,11 +11,9 @@ import (
 	"io"
 	"net/url"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -65,10 +63,8 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && path != "-" {
 		return fmt.Errorf("%s exists: choose another name", path)
 	}
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process
-	nodes, err := allNodes(ctx, c)
+	defer interruptible(cmd)()
+	nodes, err := allNodes(cmd.Context(), c)
 	if err != nil {
 		return err
 	}
@@ -80,7 +76,7 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 		a, byNode := newArchive(w), make([][]string, len(nodes))
 		var wg sync.WaitGroup
 		for i, n := range nodes {
-			wg.Go(func() { byNode[i] = o.collect(ctx, c, n, a) })
+			wg.Go(func() { byNode[i] = o.collect(cmd.Context(), c, n, a) })
 		}
 		wg.Wait()
 		if failures = slices.Concat(byNode...); len(failures) > 0 {
