@@ -216,8 +216,10 @@ func TestUnmarshalRefusesNewerFields(t *testing.T) {
 // messages returns an empty message for every kind of entry.
 func messages() map[command.Type]proto.Message {
 	all := map[command.Type]proto.Message{}
-	for _, g := range golden {
-		all[g.typ] = g.msg.ProtoReflect().New().Interface()
+	for typ := range command.Type_name {
+		if m := command.New(command.Type(typ)); m != nil {
+			all[command.Type(typ)] = m
+		}
 	}
 	return all
 }
