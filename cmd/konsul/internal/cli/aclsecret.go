@@ -34,7 +34,7 @@ func (f *kvFlags) issue(cmd *cobra.Command, out string, create func() (client.To
 	}
 	defer interruptible(cmd)()
 	var token client.Token
-	_, err := writeTo(cmd, out, func(w io.Writer) (n int64, err error) {
+	_, err := writeTo(cmd, out, true, func(w io.Writer) (n int64, err error) {
 		if token, err = create(); err != nil {
 			return 0, err
 		}

@@ -177,13 +177,18 @@ func backupSave(f *kvFlags, keys *keyFile) *cobra.Command {
 	return cmd
 }
 
-// interruptible makes an interrupt end the context of cmd instead of the process, so that no
-// temporary file is left. A second interrupt ends the process. stop restores the default.
-func interruptible(cmd *cobra.Command) (stop func()) {
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+// interruptible makes an interrupt end the context of cmd instead of the process, so that the
+// command can remove its temporary files and report its progress. A second interrupt ends the
+// process. restore restores the context and the default handling of the signals.
+func interruptible(cmd *cobra.Command) (restore func()) {
+	parent := cmd.Context()
+	ctx, stop := signal.NotifyContext(parent, os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	cmd.SetContext(ctx)
-	return stop
+	return func() {
+		stop()
+		cmd.SetContext(parent)
+	}
 }
 
 // onNode is run for an operation on a node's own disk. The node only responds when it is done, so

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strings"
 	"time"
 
@@ -82,8 +80,8 @@ func (f *benchFlags) bench(cmd *cobra.Command) error {
 		}
 	}
 	// An interrupt ends the measurement early; the results so far are printed.
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt)
-	defer stop()
+	defer interruptible(cmd)()
+	ctx := cmd.Context()
 	f.cfg.Progress = func(p loadgen.Progress) { progress.bench(p) }
 	result, err := loadgen.Run(ctx, f.cfg)
 	progress.clear()

@@ -9,8 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -60,16 +60,13 @@ func debugCommand() *cobra.Command {
 // save writes the archive. The failure of a node is no error, because the rest is still useful. For
 // the same reason an interrupt only ends the collection.
 func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) error {
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && path != "-" {
-		return fmt.Errorf("%s exists: choose another name", path)
-	}
 	defer interruptible(cmd)()
 	nodes, err := allNodes(cmd.Context(), c)
 	if err != nil {
 		return err
 	}
 	var failures []string
-	_, err = writeTo(cmd, path, func(w io.Writer) (int64, error) {
+	_, err = writeTo(cmd, path, false, func(w io.Writer) (int64, error) {
 		if !o.json {
 			fmt.Fprintf(cmd.ErrOrStderr(), "profiling for %d s\n", o.seconds)
 		}
@@ -88,6 +85,9 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 		}
 		return 0, a.close()
 	})
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s exists: choose another name", path)
+	}
 	if err != nil || path == "-" {
 		return err
 	}

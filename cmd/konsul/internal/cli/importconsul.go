@@ -7,9 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -87,10 +85,7 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 	if err != nil {
 		return err
 	}
-	// The first interrupt ends the import after the current transaction, the second at once.
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	context.AfterFunc(ctx, stop)
+	defer interruptible(cmd)() // the current transaction completes
 	return f.stream(cmd, "import from "+from.Address.Host, func(c *client.Client) error {
 		line := newProgressLine(cmd.ErrOrStderr())
 		o.Delete = i.delete
@@ -100,7 +95,7 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 		}
 		o.Catalog = catalog
 		o.Progress = func(done, all uint64) { line.show("copying: %d of %d keys", done, all) }
-		report, err := i.copy(ctx, cmd, from, c, o)
+		report, err := i.copy(cmd, from, c, o)
 		line.clear()
 		if errors.Is(err, context.Canceled) {
 			err = errors.New("interrupted; import again to continue")
@@ -130,11 +125,11 @@ func (c *connection) catalog(to *client.Client) (*consulcopy.Source, error) {
 }
 
 // copy copies with the file of --state, if there is one.
-func (i *consulImport) copy(ctx context.Context, cmd *cobra.Command, from *consulcopy.Source, to *client.Client, o consulcopy.Options) (report consulcopy.Report, err error) {
+func (i *consulImport) copy(cmd *cobra.Command, from *consulcopy.Source, to *client.Client, o consulcopy.Options) (report consulcopy.Report, err error) {
 	if i.state == "" {
-		return consulcopy.Copy(ctx, from, to, o)
+		return consulcopy.Copy(cmd.Context(), from, to, o)
 	}
-	status, err := to.Status(ctx)
+	status, err := to.Status(cmd.Context())
 	if err != nil {
 		return report, fmt.Errorf("asking for the id of the cluster, for --state: %w", err)
 	}
@@ -148,13 +143,13 @@ func (i *consulImport) copy(ctx context.Context, cmd *cobra.Command, from *consu
 		return report, err
 	}
 	if o.DryRun {
-		report, err = consulcopy.Copy(ctx, from, to, o)
+		report, err = consulcopy.Copy(cmd.Context(), from, to, o)
 		return report, i.aboutState(err)
 	}
 	var failed error
-	_, err = writeTo(cmd, i.state, func(w io.Writer) (int64, error) {
+	_, err = writeTo(cmd, i.state, true, func(w io.Writer) (int64, error) {
 		o.State = w
-		report, failed = consulcopy.Copy(ctx, from, to, o)
+		report, failed = consulcopy.Copy(cmd.Context(), from, to, o)
 		if errors.Is(failed, consulcopy.ErrState) {
 			return 0, failed // the file stays as it is
 		}

@@ -4,10 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -71,12 +68,11 @@ func confirmRollback(cmd *cobra.Command, c *client.Client, o client.RollbackOpti
 
 // rollback calls the node. Its errors say how to continue, even after an interrupt.
 func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (client.RollbackResult, error) {
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	defer interruptible(cmd)()
 	line := newProgressLine(cmd.ErrOrStderr())
 	line.show("comparing with index %d ...", o.To)
 	defer line.clear()
-	result, err := c.Rollback(ctx, o)
+	result, err := c.Rollback(cmd.Context(), o)
 	var text string
 	switch failed, ok := errors.AsType[*client.Error](err); {
 	case ok && client.IsCompacted(err):

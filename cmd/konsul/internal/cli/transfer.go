@@ -6,9 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -39,14 +37,12 @@ func exportCommand() *cobra.Command {
 			}
 			var meta client.Meta
 			options := append(keyReadOptions(cmd, stale, at), client.WithMeta(&meta))
-			// An interrupt must not leave a temporary file.
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-			defer stop()
+			defer interruptible(cmd)()
 			return f.stream(cmd, "export", func(c *client.Client) error {
-				n, err := writeTo(cmd, file, func(w io.Writer) (int64, error) {
+				n, err := writeTo(cmd, file, true, func(w io.Writer) (int64, error) {
 					m := newGauge(cmd.ErrOrStderr(), "exported", 0)
 					defer m.done()
-					return c.Export(ctx, io.MultiWriter(w, m), o, options...)
+					return c.Export(cmd.Context(), io.MultiWriter(w, m), o, options...)
 				})
 				if err != nil || file == "-" {
 					return err
@@ -166,15 +162,19 @@ func openInput(cmd *cobra.Command, name string) (in io.ReadCloser, total int64, 
 
 // writeTo calls write with the file name, or with standard output for "-". A file gets its name
 // when it is complete and on disk, readable by its owner only; if write fails, an existing file is
-// not changed. Pipes and devices are written directly.
-func writeTo(cmd *cobra.Command, name string, write func(io.Writer) (int64, error)) (n int64, err error) {
+// not changed. Without replace an existing file is fs.ErrExist. Pipes and devices are written
+// directly.
+func writeTo(cmd *cobra.Command, name string, replace bool, write func(io.Writer) (int64, error)) (n int64, err error) {
 	if name == "-" {
 		return write(cmd.OutOrStdout())
 	}
-	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
-		if info.IsDir() {
-			return 0, fmt.Errorf("%s is a directory", name)
-		}
+	switch info, err := os.Stat(name); {
+	case err != nil: // the creation of the file reports the error
+	case info.IsDir():
+		return 0, fmt.Errorf("%s is a directory", name)
+	case info.Mode().IsRegular() && !replace:
+		return 0, fs.ErrExist
+	case !info.Mode().IsRegular():
 		file, err := os.OpenFile(name, os.O_WRONLY, 0)
 		if err != nil {
 			return 0, err
@@ -188,7 +188,7 @@ func writeTo(cmd *cobra.Command, name string, write func(io.Writer) (int64, erro
 	}
 	defer root.Close()
 	_, _ = atomicfile.Sweep(root) // left by killed processes; an error does no harm
-	return writeAtomically(root, filepath.Base(name), 0o600, true, write)
+	return writeAtomically(root, filepath.Base(name), 0o600, replace, write)
 }
 
 // writeAtomically writes a file that gets its name when it is complete and on disk. Without replace
