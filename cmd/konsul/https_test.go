@@ -211,6 +211,11 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	code, _, stderr := command(t, nil, "kv", "put", "a", "x", "--http-addr=http://"+addr+","+n.url, "--cacert="+ca.File)
 	require.Equal(t, 0, code, stderr)
 
+	// With --cacert, the health check uses HTTPS at the address of the node's variables.
+	t.Setenv("KONSUL_PORT", strings.TrimPrefix(addr, "127.0.0.1:"))
+	code, _, stderr = command(t, nil, "health", "--timeout=1m", "--cacert="+ca.File)
+	require.Equal(t, 0, code, stderr)
+
 	// A container's health check only has the data directory.
 	t.Setenv("KONSUL_DATA_DIR", dir)
 	code, _, stderr = command(t, nil, "health", "--timeout=1m")
