@@ -89,7 +89,7 @@ func (h backups) upload(r *api.Request) error {
 func restored(path any, res wire.RestoreResult) any {
 	message := "Restore completed successfully"
 	if n := res.ACL; !n.Restored && n.Tokens+n.Policies > 0 {
-		message += fmt.Sprintf(", without the backup's %d tokens and %d policies: with_acl (--with-acl) restores them", n.Tokens, n.Policies)
+		message += fmt.Sprintf(", without the backup's tokens (%d) and policies (%d): with_acl (--with-acl) restores them", n.Tokens, n.Policies)
 	}
 	return struct {
 		Message string `json:"message"`

@@ -61,7 +61,7 @@ func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapsh
 // not add the token of acl.bootstrap_token_file to the backup's tokens: it may have been deleted on
 // purpose.
 func describeAccess(cfg *config.Result, dir string, acl *backup.ACLCounter) string {
-	restored := fmt.Sprintf("The backup's %d tokens and %d policies are restored. ", acl.Tokens, acl.Policies)
+	restored := fmt.Sprintf("The backup's tokens (%d) and policies (%d) are restored. ", acl.Tokens, acl.Policies)
 	switch {
 	case acl.Tokens > 0 && cfg.ACL.Enabled:
 		return restored + "Only these tokens are valid; acl.bootstrap_token_file adds none.\n" +

@@ -35,8 +35,8 @@ func TestBackupCommandsWithTokensAndEncryption(t *testing.T) {
 	require.NotContains(t, konsul(0, "backup", "save", sealed, config), "warning")
 	require.Regexp(t, `tokens +1\npolicies +0\nencrypted +no\n`, konsul(0, "backup", "inspect", plain, config))
 	require.Regexp(t, `encrypted +yes\n`, konsul(0, "backup", "inspect", sealed, config))
-	require.Regexp(t, "1 tokens .* not restored.* --with-acl", konsul(0, "backup", "restore", "--yes", plain))
-	require.Contains(t, konsul(0, "backup", "restore", "--yes", "--with-acl", plain), "1 tokens and 0 policies replace the cluster's")
+	require.Regexp(t, `tokens \(1\) .* not restored.* --with-acl`, konsul(0, "backup", "restore", "--yes", plain))
+	require.Contains(t, konsul(0, "backup", "restore", "--yes", "--with-acl", plain), "tokens (1) and policies (0) replace the cluster's")
 	require.Regexp(t, "not a directory\n$", konsul(1, "backup", "save", "--on-node"), "the outcome of a file error is known")
 	n.stop()
 

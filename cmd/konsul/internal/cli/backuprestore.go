@@ -104,9 +104,9 @@ func (f *kvFlags) restored(cmd *cobra.Command, r client.RestoreResult) error {
 		describeState(r.Backup.Index, r.Backup.ClusterID, r.Backup.CreatedAt), r.Index)
 	switch acl := r.ACL; {
 	case acl.Restored:
-		fmt.Fprintf(cmd.OutOrStdout(), "The backup's %d tokens and %d policies replace the cluster's. Other tokens are invalid now.\n", acl.Tokens, acl.Policies)
+		fmt.Fprintf(cmd.OutOrStdout(), "The backup's tokens (%d) and policies (%d) replace the cluster's. Other tokens are invalid now.\n", acl.Tokens, acl.Policies)
 	case acl.Tokens+acl.Policies > 0:
-		fmt.Fprintf(cmd.OutOrStdout(), "The backup's %d tokens and %d policies were not restored; the cluster keeps its own. To replace them, repeat the command with --with-acl.\n",
+		fmt.Fprintf(cmd.OutOrStdout(), "The backup's tokens (%d) and policies (%d) were not restored; the cluster keeps its own. To replace them, repeat the command with --with-acl.\n",
 			acl.Tokens, acl.Policies)
 	}
 	return nil
