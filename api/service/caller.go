@@ -91,7 +91,11 @@ type Caller struct {
 // Reset prepares c for a request, so that callers can be pooled. Until Authorize has succeeded, an
 // operation with c panics.
 func (c *Caller) Reset(s *Service, a *Action, o Origin) {
-	*c = Caller{s: s, action: a, origin: o, subjects: subjects{json: c.subjects.json[:0]}}
+	// A composite literal would stay in the stack frame of each waiting request, and double the
+	// stack of a blocking list.
+	buffer := c.subjects.json[:0]
+	*c = Caller{}
+	c.s, c.action, c.origin, c.subjects.json = s, a, o, buffer
 }
 
 // SlowRequest is the duration from which a request is logged with its TimingFields.
