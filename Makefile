@@ -123,12 +123,13 @@ bin/goreleaser:
 check-vulns: ## govulncheck, pinned; it downloads Go's vulnerability database
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK) -tags $(TAGS) ./cmd/konsul ./client/...
 
+# An interrupt ends each target, because -fuzztime can fail at its deadline (go.dev/issue/75804).
 fuzz: ## every fuzz target for FUZZTIME each
 	@status=0; for pkg in $$($(GO) list -tags $(TAGS) ./...); do \
 	  list=$$($(GO) test -tags $(TAGS) -list '^Fuzz' $$pkg) || status=1; \
 	  for target in $$(grep '^Fuzz' <<<"$$list"); do \
 	    echo "fuzzing $$pkg $$target for $(FUZZTIME)"; \
-	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg || status=1; \
+	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -exec 'timeout --foreground --preserve-status -s INT $(FUZZTIME)' $$pkg || status=1; \
 	  done; done; exit $$status
 
 bench: build bin/bench bin/etcd ## compare with a current etcd, which it builds; ARGS has options
