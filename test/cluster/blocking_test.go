@@ -156,8 +156,7 @@ func TestIdleBlockingQueriesCostLittle(t *testing.T) {
 	harness.Hold(t.Context(), period)
 	percent, grown := 100*(n.CPU()-used).Seconds()/period.Seconds(), n.Memory()-before
 	t.Logf("%d idle queries: %.1f %% of a core, %d MB", queries, percent, grown/1e6)
-	// The timing of garbage collections changes the result by some MB, more so on a busy machine.
-	if limit := testkit.Size[int64](130e6, 100e6); percent >= 5 || grown >= limit {
-		t.Errorf("want less than 5 %% and %d MB", limit/1e6)
-	}
+	testkit.AtMost(t, "percent of a core", percent, 5)
+	// A query takes the buffers of net/http and a stack of 8 KiB, or of 16 KiB for a service.
+	testkit.AtMost(t, "additional bytes of memory", grown, queries*30_000)
 }
