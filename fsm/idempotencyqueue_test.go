@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func from(client string, at time.Duration, c Command) Command {
@@ -34,6 +35,7 @@ func largeAnswer(m *Machine) []*command.Op {
 // The keys of one client cannot evict another's answers: when its share is full, new keys are
 // refused until its answers are 10 minutes old.
 func TestAnswersStayWhateverOthersDo(t *testing.T) {
+	testkit.Costly(t)
 	m := New(t)
 	gets := largeAnswer(m)
 	paid := from("shop", time.Minute, once("payment", Set("order", "paid")))

@@ -13,6 +13,7 @@ import (
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // checkedBackup returns a backup whose records are consistent.
@@ -83,6 +84,7 @@ func TestARestoreKeepsLockDelays(t *testing.T) {
 
 // The backup's cluster time is an hour ahead. A second restore keeps the rest of the delays.
 func TestLockDelaysSurviveAJumpOfClusterTime(t *testing.T) {
+	testkit.Costly(t)
 	old := New(t)
 	session(old, time.Hour, &command.SessionCreate{Id: "next", Ttl: int64(time.Hour)})
 	file := checkedBackup(t, old)
