@@ -217,6 +217,7 @@ func TestErrorsOfHTTPSSayWhatToDo(t *testing.T) {
 	require.Equal(t, 0, code, stderr)
 
 	// A container's health check only has the data directory.
+	t.Setenv("KONSUL_PORT", "")
 	t.Setenv("KONSUL_DATA_DIR", dir)
 	code, _, stderr = command(t, nil, "health", "--timeout=1m")
 	require.Equal(t, 0, code, stderr)
