@@ -71,10 +71,10 @@ var raceDetector bool
 func Race() bool { return raceDetector }
 
 // Costly leaves a test that takes about a second of CPU time out of `make test`. The gate still
-// runs it, under the race detector, and so does the long form.
+// runs it, under the race detector, and so do the long form and the performance suite.
 func Costly(t testing.TB) {
 	t.Helper()
-	if testing.Short() && !Race() {
+	if testing.Short() && !Race() && !Measuring() {
 		t.Skip("costly: make test-race and the long form run it")
 	}
 }
