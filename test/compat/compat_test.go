@@ -85,9 +85,25 @@ func forEachFixture(t *testing.T, test func(*testing.T, fixture)) {
 	for _, dir := range dirs {
 		t.Run(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir), func(t *testing.T) {
 			t.Parallel()
-			test(t, fixture(dir))
+			test(t, privateCopy(t, dir))
 		})
 	}
+}
+
+// privateCopy copies a fixture into files with mode 0600. The modes of checked-out files depend on
+// the umask, and the program refuses a key that other users can write.
+func privateCopy(t *testing.T, dir string) fixture {
+	t.Helper()
+	f := fixture(filepath.Join(t.TempDir(), filepath.Base(dir)))
+	require.NoError(t, os.Mkdir(string(f), 0o700))
+	files, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	for _, file := range files {
+		content, err := os.ReadFile(filepath.Join(dir, file.Name()))
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(f.path(file.Name()), content, 0o600))
+	}
+	return f
 }
 
 // get checks the status of a read and parts of its body. It waits through an election.

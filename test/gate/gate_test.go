@@ -21,7 +21,7 @@ import (
 
 // runSteps returns the summary that .ci/steps prints, without durations and alignment.
 func runSteps(commands ...string) (string, error) {
-	out, err := exec.Command("../../.ci/steps", commands...).CombinedOutput()
+	out, err := exec.Command("bash", append([]string{"../../.ci/steps"}, commands...)...).CombinedOutput()
 	_, summary, _ := strings.Cut(string(out), "summary\n")
 	return regexp.MustCompile(` +(\d+ s +)?`).ReplaceAllString(summary, " "), err
 }
