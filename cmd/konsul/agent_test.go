@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -150,12 +151,10 @@ func TestConnectionsAreBounded(t *testing.T) {
 	n := start(t, quickElection, "--data-dir="+t.TempDir())
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was))
 	addr := strings.TrimPrefix(n.url, "http://")
-	var silent []net.Conn
 	for range 400 {
 		conn, err := net.Dial("tcp", addr)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
-		silent = append(silent, conn)
 	}
 	for _, path := range []string{"/health/live", "/health/ready", "/services"} {
 		resp, err := httpClient.Get(n.url + path)
@@ -163,12 +162,11 @@ func TestConnectionsAreBounded(t *testing.T) {
 		_ = resp.Body.Close()
 		require.Equal(t, http.StatusOK, resp.StatusCode, path)
 	}
-	for _, conn := range silent[:50] { // 300 may be open, and a few more for health checks
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(testkit.Timeout)))
-		_, err := conn.Read(make([]byte, 1))
-		require.Error(t, err)
-		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "more than half of the files are taken by connections")
-	}
+	_, value, _ := strings.Cut(n.body("/metrics"), "\nkonsul_http_connections ")
+	var open int
+	_, err := fmt.Sscan(value, &open)
+	require.NoError(t, err)
+	require.LessOrEqual(t, open, 300+22, "half of the files, and a few more for health checks")
 }
 
 func TestJSONLogIsJSON(t *testing.T) {
