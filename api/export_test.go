@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/enginetest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -43,6 +44,7 @@ func state(t *testing.T, s *apitest.Server) string {
 }
 
 func TestExportAndImportKeepEveryByte(t *testing.T) {
+	testkit.Bulky(t)
 	s, _ := apitest.StartLocal(t)
 	keys := enginetest.OddKeys()
 	for i, key := range keys {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -54,6 +55,7 @@ func parse(t *testing.T, text []byte, into any) {
 }
 
 func TestLargeValuesComeWhole(t *testing.T) {
+	testkit.Bulky(t)
 	for name, value := range largeValues() {
 		t.Run(name, func(t *testing.T) {
 			s, _ := apitest.StartLocal(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // liveBytes returns the size of the reachable objects.
@@ -44,6 +45,7 @@ func (p *heapProbe) Write(b []byte) (int, error) {
 }
 
 func TestADryRunDoesNotKeepItsRecords(t *testing.T) {
+	testkit.Bulky(t)
 	s, _ := apitest.StartLocal(t)
 	for _, c := range []struct{ begin, record, end string }{
 		{`{"nodes":{`, `"%0100d":{"address":"h"},`, `"last":{}}}`},

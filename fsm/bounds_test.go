@@ -145,8 +145,8 @@ var heavy = map[command.Type][]struct {
 
 // The largest entries of each kind stay within the bounds of the table.
 func TestEntriesKeepTheirBounds(t *testing.T) {
+	testkit.Bulky(t)
 	testkit.Perf(t)
-	testkit.Costly(t)
 	for ct, bound := range fsm.AllBounds() {
 		if len(heavy[ct]) == 0 {
 			t.Errorf("%v: this test has no entry of this kind", ct)

@@ -84,7 +84,7 @@ func TestARestoreKeepsLockDelays(t *testing.T) {
 
 // The backup's cluster time is an hour ahead. A second restore keeps the rest of the delays.
 func TestLockDelaysSurviveAJumpOfClusterTime(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Bulky(t)
 	old := New(t)
 	session(old, time.Hour, &command.SessionCreate{Id: "next", Ttl: int64(time.Hour)})
 	file := checkedBackup(t, old)

@@ -11,6 +11,7 @@ import (
 
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // holders counts the keys that a session holds, and checks that no value was lost.
@@ -32,6 +33,7 @@ func holders(t *testing.T, m *Machine, session string, keys int) (held int) {
 // bytes. Until the last one its remaining keys are locked, and it can neither be renewed nor
 // acquire.
 func TestSessionEndsInSteps(t *testing.T) {
+	testkit.Bulky(t)
 	const keys = 40
 	m := New(t)
 	holdLarge(m, &command.SessionCreate{Id: "a", LockDelay: int64(time.Hour)}, keys)
@@ -91,6 +93,7 @@ func TestSessionOfManyKeysExpiresInSteps(t *testing.T) {
 // A transaction compares and rewrites a bounded number of stored bytes. Operations that need no
 // value do not count.
 func TestTransactionOverManyLargeValues(t *testing.T) {
+	testkit.Bulky(t)
 	const keys = command.MaxStoredBytes/command.MaxValueLen + 1
 	m := New(t)
 	holdLarge(m, &command.SessionCreate{Id: "a"}, keys)

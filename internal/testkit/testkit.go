@@ -79,6 +79,16 @@ func Costly(t testing.TB) {
 	}
 }
 
+// Bulky is Costly for a test whose subject is a large amount of data, and not concurrency. The race
+// detector makes such a test about ten times slower, so the gate runs it in `make test-bulky`
+// instead. Call Bulky in the Test function itself, because the Makefile finds it there.
+func Bulky(t testing.TB) {
+	t.Helper()
+	if testing.Short() && !Measuring() && os.Getenv("KONSUL_TEST_BULKY") != "1" {
+		t.Skip("bulky: make test-bulky and the long form run it")
+	}
+}
+
 // Size returns the size or duration of a test for the form that runs: short with -short,
 // otherwise long.
 func Size[T any](short, long T) T {

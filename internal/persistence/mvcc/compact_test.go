@@ -136,6 +136,7 @@ func TestCompactAfterACompactionInTheBackground(t *testing.T) {
 
 // What was deleted is removed from the disk, and does not exist again.
 func TestCompactForgetsWhatWasDeleted(t *testing.T) {
+	testkit.Bulky(t)
 	t.Parallel()
 	dir := t.TempDir()
 	db, index := overwrittenDB(t, Options{Dir: dir, History: noHistoryAtAll}, 5000, 2, 1000)
@@ -271,7 +272,7 @@ func TestOneCompactionAtATime(t *testing.T) {
 
 // The schedule compacts a quiet engine that is mostly garbage, once.
 func TestScheduledCompaction(t *testing.T) {
-	testkit.Costly(t)
+	testkit.Bulky(t)
 	t.Parallel()
 	db, _ := overwrittenDB(t, Options{Dir: t.TempDir(), History: noHistoryAtAll}, 10000, testkit.Size(5, 12), 1000)
 	eng := db.engine.Load()

@@ -9,12 +9,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // A memtable's log can be read whatever the size of memtables was when it was written:
 // after a crash a node may start with other settings or other defaults. Badger would end
 // the process at one that does not fit.
 func TestLogsOfLargerMemtables(t *testing.T) {
+	testkit.Bulky(t)
 	t.Parallel()
 	const entries, each = 90, 1000
 	live := t.TempDir()

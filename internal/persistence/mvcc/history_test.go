@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // The history is kept for increments since the newest full backup, until it exceeds its
@@ -91,6 +92,7 @@ func TestTheHistoryOfAChainMayExceedItsLimitForAWhile(t *testing.T) {
 
 // Older samples are dropped more, so that the history of a week is covered.
 func TestAgesThinOut(t *testing.T) {
+	testkit.Bulky(t)
 	var a ages
 	const n = 200_000
 	for i := range n {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/testkit"
 )
 
 func TestEntriesOfOneUpdateSeeEachOther(t *testing.T) {
@@ -85,6 +86,7 @@ func TestUpdateRefusesWhatCannotBeApplied(t *testing.T) {
 // TestLargeUpdate: more than one Badger batch can have is written nevertheless,
 // and deleted again.
 func TestLargeUpdate(t *testing.T) {
+	testkit.Bulky(t)
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
 	u := db.NewUpdate(1)
