@@ -19,17 +19,26 @@ export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 
 # Results are never cached, because Go does not see that a test depends on bin/konsul. `make lint` runs vet.
 GOTEST      := KONSUL_TEST_BINARY="$(CURDIR)/bin/konsul" $(GO) test
-TESTFLAGS    = -count=1 -vet=off $(if $(SHORT),-short -timeout 15m,-timeout 180m) $(if $(RUN),-run '$(RUN)') $(if $(NOPERF),-skip '$(PERF)')
-# The files and the names of the tests of `make test-perf`.
-PERFFILES    = $(shell grep -rl --include='*_test.go' 'testkit\.Perf' .)
-PERF         = ^($(shell awk -f test/perf.awk $(PERFFILES)))$$
+TIMEOUT      = $(if $(SHORT),15m,180m)
+TESTFLAGS    = -count=1 -vet=off $(if $(SHORT),-short) -timeout $(TIMEOUT) $(if $(RUN),-run '$(RUN)') $(if $(NOPERF),-skip '$(PERF)')
+# The files, the packages and the names of the tests that call the function $(1) of testkit.
+files-with    = $(shell grep -rlE --include='*_test.go' 'testkit[.]$(1)\b' .)
+packages-with = $(sort $(dir $(call files-with,$(1))))
+tests-with    = ^($(shell awk -v callee='$(1)' -f test/callers.awk $(call files-with,$(1))))$$
+PERF         = $(call tests-with,Perf(Only)?)
 # Go starts packages in this order. The slowest come first, so that none runs alone at the end.
-PACKAGES    := ./raftstore ./cluster ./internal/persistence/mvcc ./cmd/konsul ./cmd/konsul/internal/cli ./...
+# They alternate between packages that mostly wait and packages that keep a processor busy.
+PACKAGES    := ./cmd/konsul ./raftstore ./raftstore/engine ./internal/persistence/mvcc ./cmd/konsul/internal/cli ./api ./client ./cluster ./bench/loadgen ./fsm ./...
+# The unit tests open and close many engines, so file operations and page faults take much
+# of their time. The short form keeps its files in memory, if /dev/shm has 4 GB free and may hold
+# programs, unless TMPDIR is set. With madvdontneed=0, Go reuses freed memory without page faults.
+MEMORYDIR    = $(shell grep -qs ' /dev/shm .*noexec' /proc/mounts || df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 && $$4 > 4000000 { print "/dev/shm" }')
+UNITENV      = $(if $(SHORT),TMPDIR="$(or $(TMPDIR),$(MEMORYDIR))" GODEBUG=madvdontneed=0)
 # The cluster tests of `make test`: forming, reading everywhere, losing all nodes, membership.
 QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledAtOnce|JoinTransferAndLeave|TheSameIdempotencyKey)
 
 .DEFAULT_GOAL := help
-.PHONY: FORCE help build run test test-all test-unit test-quick-cluster test-race test-cluster test-fault test-engine test-perf test-consul test-helm
+.PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
 .PHONY: test-package dist completions check-vulns
 
@@ -52,17 +61,32 @@ run: build ## a durable single node in ./data on 127.0.0.1:8500
 test: ## the short form of the unit tests, and a few real clusters; needs only Go and make
 	@$(MAKE) --no-print-directory --keep-going -j2 SHORT=1 test-unit test-quick-cluster
 
-test-all: ## every check, and every suite in its long form: hours; as root it installs its tools
+test-all: ## every check and every suite, except the soak tests; as root it installs its tools
 	.ci/run all
 
+test-soak: ## the long forms that test-all leaves out, and more fuzzing: hours; needs an idle machine and root
+	.ci/run soak
+
 test-unit: build ## the tests next to the code
-	$(GOTEST) -tags $(TAGS) -p 4 $(TESTFLAGS) $(PACKAGES)
+	$(UNITENV) $(GOTEST) -tags $(TAGS) -p $(if $(SHORT),6,4) $(TESTFLAGS) $(PACKAGES)
 
 test-quick-cluster: RUN = $(QUICK)
 test-quick-cluster: test-cluster
 
+# The cluster tests that `make test-all` runs in the long form: every crash point, and the tests
+# without a short form.
+test-long-cluster: RUN = ^TestACrashAtAnyPoint|$(call tests-with,Long)
+test-long-cluster: test-cluster
+
+# By default every process sleeps for a second before it exits, to let goroutines report a race.
+# The tests leave no goroutines behind.
 test-race: build ## the same tests, and the costly ones, under the race detector; needs a C compiler
-	CGO_ENABLED=1 $(GOTEST) -tags $(TAGS) -race -parallel 4 $(TESTFLAGS) $(PACKAGES)
+	$(UNITENV) GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 $(GOTEST) -tags $(TAGS) -race $(if $(SHORT),-p 3) -parallel 4 $(TESTFLAGS) $(PACKAGES)
+
+test-bulky: SHORT = 1
+test-bulky: RUN = $(call tests-with,Bulky)
+test-bulky: build ## the tests with much data, which the short forms of test-unit and test-race skip
+	$(UNITENV) KONSUL_TEST_BULKY=1 $(GOTEST) -tags $(TAGS) $(TESTFLAGS) $(call packages-with,Bulky)
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
 	$(GOTEST) -tags $(TAGS),cluster -parallel 6 $(TESTFLAGS) ./test/cluster
@@ -78,8 +102,9 @@ test-mutations: build ## breaks the program on purpose, and shows which test det
 
 test-perf: RUN = $(PERF)
 test-perf: NOPERF =
-test-perf: build ## bounds on latency, CPU time and memory, one test at a time; needs an idle machine, root and chromium
-	KONSUL_TEST_PERF=1 $(GOTEST) -tags $(TAGS),cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(sort $(dir $(PERFFILES)))
+test-perf: TIMEOUT = $(if $(SHORT),45m,180m)
+test-perf: build ## bounds on latency, CPU time, memory and disk use, one test at a time; needs an idle machine, root and chromium
+	KONSUL_TEST_PERF=1 $(GOTEST) -tags $(TAGS),cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(call packages-with,Perf(Only)?)
 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
@@ -125,9 +150,9 @@ check-vulns: ## govulncheck, pinned; it downloads Go's vulnerability database
 
 # An interrupt ends each target, because -fuzztime can fail at its deadline (go.dev/issue/75804).
 fuzz: ## every fuzz target for FUZZTIME each
-	@status=0; for pkg in $$($(GO) list -tags $(TAGS) ./...); do \
-	  list=$$($(GO) test -tags $(TAGS) -list '^Fuzz' $$pkg) || status=1; \
-	  for target in $$(grep '^Fuzz' <<<"$$list"); do \
+	@status=0; for file in $$(grep -rl --include='*_test.go' '^func Fuzz' .); do \
+	  pkg=$$(dirname $$file); \
+	  for target in $$(grep -o '^func Fuzz[[:alnum:]_]*' $$file | cut -d' ' -f2); do \
 	    echo "fuzzing $$pkg $$target for $(FUZZTIME)"; \
 	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -exec 'timeout --foreground --preserve-status -s INT $(FUZZTIME)' $$pkg || status=1; \
 	  done; done; exit $$status

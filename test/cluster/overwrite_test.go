@@ -109,9 +109,9 @@ func (f *filler) set(node *harness.Node, items map[string]string) error {
 // data, plus the allowed history, without manual maintenance. This test uses the minimum
 // history, a fifth of the tables.
 func TestOverwriteIsBounded(t *testing.T) {
-	testkit.Long(t)
+	testkit.PerfOnly(t)
 	f := &filler{keys: 1_000_000, size: 256}
-	const writes = 20_000_000
+	writes := testkit.Size(4_000_000, 20_000_000) // both exceed the limit if nothing is removed
 	limit := 3 * f.live()
 	env := settings("KONSUL_HISTORY_SHARE", "0")
 	c := harness.Start(t, harness.Options{Nodes: 1, Env: env})

@@ -41,22 +41,28 @@ steps: 1 passed, 2 failed, 1 skipped
 	assert.NoError(t, err)
 }
 
-// A test that calls testkit.Perf through a helper would have bounds that no suite checks.
-func TestThePerformanceSuiteHasEveryTestWithABound(t *testing.T) {
+// The Makefile selects the tests of two suites by the functions that they call. It would miss a
+// test that calls the function through a helper.
+func TestTheSuitesHaveAllMarkedTests(t *testing.T) {
 	t.Setenv("MAKEFLAGS", "") // of the make that runs this test
-	command, err := exec.Command("make", "-C", "../..", "--dry-run", "test-perf").Output()
-	require.NoError(t, err)
-	list := regexp.MustCompile(`-run '\^\((.*)\)\$'`).FindSubmatch(command)
-	require.NotNil(t, list, "%s", command)
+	for target, marks := range map[string][]string{
+		"test-perf":  {"testkit.Perf", "testkit.PerfOnly"},
+		"test-bulky": {"testkit.Bulky"},
+	} {
+		command, err := exec.Command("make", "-C", "../..", "--dry-run", target).Output()
+		require.NoError(t, err)
+		list := regexp.MustCompile(`-run '\^\((.*)\)\$'`).FindSubmatch(command)
+		require.NotNil(t, list, "%s", command)
 
-	var want []string
-	forEachFunc(t, func(_ string, fn *ast.FuncDecl) {
-		if uses(fn, "testkit.Perf", "testkit.PerfOnly") {
-			assert.Regexp(t, "^Test", fn.Name.Name, "call testkit.Perf in the Test function itself")
-			want = append(want, fn.Name.Name)
-		}
-	})
-	assert.ElementsMatch(t, want, strings.Split(string(list[1]), "|"))
+		var want []string
+		forEachFunc(t, func(_ string, fn *ast.FuncDecl) {
+			if uses(fn, marks...) {
+				assert.Regexp(t, "^Test", fn.Name.Name, "call %s in the Test function itself", marks[0])
+				want = append(want, fn.Name.Name)
+			}
+		})
+		assert.ElementsMatch(t, want, strings.Split(string(list[1]), "|"), target)
+	}
 }
 
 func TestPackagesWithGoroutinesCheckForLeaks(t *testing.T) {
@@ -112,13 +118,19 @@ func forEachFile(t *testing.T, visit func(file string)) {
 	}
 }
 
+// parsed caches the syntax of the files, because parsing takes most of the time of these tests.
+var parsed = map[string]*ast.File{}
+
 // forEachFunc visits the functions of all Go files in the repository.
 func forEachFunc(t *testing.T, visit func(file string, fn *ast.FuncDecl)) {
 	t.Helper()
 	forEachFile(t, func(file string) {
-		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
-		require.NoError(t, err)
-		for _, decl := range parsed.Decls {
+		if parsed[file] == nil {
+			syntax, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
+			require.NoError(t, err)
+			parsed[file] = syntax
+		}
+		for _, decl := range parsed[file].Decls {
 			if fn, ok := decl.(*ast.FuncDecl); ok {
 				visit(file, fn)
 			}
