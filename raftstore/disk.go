@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -77,6 +78,17 @@ func (d *diskWatch) belowMinimum() bool { return d.low.Load() }
 
 // belowReserve reports whether this node must not accept any command.
 func (d *diskWatch) belowReserve() bool { return d.out.Load() }
+
+// spare returns the free bytes above the minimum; no limit if they are not measured.
+func (d *diskWatch) spare() int64 {
+	switch {
+	case d.belowMinimum():
+		return 0
+	case d.free.Load() == 0:
+		return math.MaxInt64
+	}
+	return d.free.Load() - d.minFree
+}
 
 // refusal returns why this node must not accept any command, or nil.
 func (d *diskWatch) refusal() error {

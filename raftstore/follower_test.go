@@ -123,15 +123,17 @@ func TestAPartOfAMessageProvesNoFreshness(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, _, send := follower(t)
 		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 2, 10)
-		// The first of 1000 entries: a part commits at most its own entries.
-		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 3}, 3, 10)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 4}, 3, 10)
 		if err := s.db.WaitPublished(t.Context(), 3); err != nil {
 			t.Fatal(err)
 		}
 		if age := s.staleness(); age >= 0 {
-			t.Errorf("stale by %s, with 3 of 1000 entries", age)
+			t.Errorf("stale by %s, with 3 of 4 entries", age)
 		}
-		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 3}, 3, 10)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 4}, 4, 10)
+		if err := s.db.WaitPublished(t.Context(), 4); err != nil {
+			t.Fatal(err)
+		}
 		if age := s.staleness(); age < 0 {
 			t.Error("not up to date with all entries")
 		}

@@ -114,9 +114,10 @@ func (s *Store) open() (err error) {
 func (s *Store) continueFrom(from startup.Origin) {
 	s.schedule = snapstore.NewSchedule(snapstore.ScheduleOptions{
 		Snapshots: s.snaps, Log: s.logs, Newest: s.fsm.SnapshotIndex, Needed: s.db.NeededSnapshot,
-		TableBytes: s.tableBytes, DiskFull: s.disk.belowMinimum,
+		TableBytes: s.tableBytes, DiskFull: s.disk.belowMinimum, SpareBytes: s.disk.spare, Followers: s.followerNeeds,
 		Threshold: s.cfg.SnapshotThreshold, Interval: s.cfg.SnapshotInterval, Trailing: s.cfg.TrailingLogs, LargeEngine: s.cfg.largeEngine, Logger: s.log,
 	})
+	s.logs.Keep = s.schedule.Keep
 	s.machine.FSM, s.machine.schedule, s.machine.checkpoints = s.fsm, s.schedule, newCheckpoints(s.node, from.Base)
 	s.repair.corrupt = from.Corrupt
 	if !from.Restore {
@@ -137,6 +138,14 @@ func (n *node) tableBytes() int64 {
 		return 0
 	}
 	return u.SST
+}
+
+// followerNeeds returns the followers that catch up, each with the oldest entry that it needs.
+func (n *node) followerNeeds() map[raft.ServerID]uint64 {
+	if n.trans == nil {
+		return nil
+	}
+	return n.trans.Needs()
 }
 
 // connect binds the port and makes raft's transport.

@@ -220,6 +220,16 @@ func (s *Store) staleness() time.Duration {
 	return s.reported.age()
 }
 
+// KeptUpWithin reports whether this node leads, or has applied all entries that the leader reported
+// as committed at some time within limit. Like the staleness, this is information, not a bound.
+func (s *Store) KeptUpWithin(limit time.Duration) bool {
+	if s.raft.State() == raft.Leader {
+		return true
+	}
+	recent := func(age time.Duration) bool { return age >= 0 && age <= limit }
+	return recent(s.reported.age()) || recent(s.confirmed.age())
+}
+
 // freshWithin reports whether this node's version was certainly the newest at some time within
 // limit. A follower uses its own read index requests; the leader uses the send time of the newest
 // acknowledged heartbeats.

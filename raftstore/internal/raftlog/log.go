@@ -41,6 +41,9 @@ type Hooks struct {
 	DiskFull func() bool
 	// Applied returns the newest index that the state machine has applied.
 	Applied func() uint64
+	// Keep returns the oldest entry that must stay in the log, at most wanted. The log begins at
+	// first, and raft wants it to begin at wanted.
+	Keep func(first, wanted uint64) uint64
 	// Observe is called for each batch that is on disk.
 	Observe func(entries, bytes int, took time.Duration)
 }
@@ -60,6 +63,10 @@ type Log struct {
 	firstEntry []byte // see logOptions
 	// installed: a snapshot has just replaced the state; raft removes the log next.
 	installed atomic.Bool
+	// compactTo is where raft wants the log to begin; 0 if it does. See Compact.
+	compactTo atomic.Uint64
+	// sentLink is the entry before the log's first one, without data. See SendingSnapshot.
+	sentLink atomic.Pointer[raft.Log]
 	// fatal ends the process; see StoreLogs and DeleteRange.
 	fatal func(error)
 
@@ -112,6 +119,7 @@ type Options struct {
 func Open(o Options) (*Log, error) {
 	s := &Log{Logger: o.Logger.Named("log"), Cache: newLogCache(), sealer: newEntrySealer(o.Keys), firstEntry: o.FirstEntry, fatal: o.Fatal,
 		Hooks: Hooks{DiskFull: func() bool { return false }, Applied: func() uint64 { return 0 }, Covered: func() uint64 { return 0 },
+			Keep:    func(_, wanted uint64) uint64 { return wanted },
 			Damaged: func(uint64, error) {}, SnapshotTerm: func(uint64) uint64 { return 0 }, Observe: func(int, int, time.Duration) {}}}
 	if o.DataDir == "" {
 		s.inner = raft.NewInmemStore()

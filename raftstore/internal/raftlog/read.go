@@ -73,7 +73,14 @@ func (s *Log) GetLog(index uint64, into *raft.Log) error {
 // its term, to compare it with the leader's. It never sends this entry: that would need the
 // entry before it, which is gone too.
 func (s *Log) link(index uint64, into *raft.Log) bool {
-	if first, err := s.FirstIndex(); err != nil || index < 2 || first != index+1 || s.Covered() != index {
+	if first, err := s.FirstIndex(); err != nil || index < 2 || first != index+1 {
+		return false
+	}
+	if sent := s.sentLink.Load(); sent != nil && sent.Index == index {
+		*into = *sent
+		return true
+	}
+	if s.Covered() != index {
 		return false
 	}
 	*into = raft.Log{Index: index, Term: s.SnapshotTerm(index), Type: raft.LogNoop}

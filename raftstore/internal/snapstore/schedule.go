@@ -57,6 +57,10 @@ type ScheduleOptions struct {
 	TableBytes func() int64
 	// DiskFull reports whether the disk is full: if so, the size of the log triggers no snapshot.
 	DiskFull func() bool
+	// SpareBytes is the free space of the disk above its minimum.
+	SpareBytes func() int64
+	// Followers returns the followers that catch up, each with the oldest entry that it needs.
+	Followers func() map[raft.ServerID]uint64
 	// Threshold is after how many entries a snapshot is due, checked every Interval to twice that.
 	// Trailing entries below a snapshot stay in the log.
 	Threshold uint64
@@ -111,6 +115,9 @@ func (s *Schedule) Run(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		case <-bytes.C:
+			if err := s.Log.Compact(); err != nil {
+				s.Logger.Warn("cannot remove the log entries that a follower no longer needs", "error", err)
+			}
 			due = s.dueByBytes(r)
 		case <-entries.C:
 			due = s.dueByEntries(r.LastIndex())
@@ -188,7 +195,11 @@ func (s *Schedule) dueByEntries(last uint64) bool {
 		return false
 	}
 	tables := s.TableBytes()
-	return tables < s.LargeEngine || filesys.Usage(s.Log.Dir) >= share(tables, logShare, s.LargeEngine)
+	if tables < s.LargeEngine {
+		return true
+	}
+	// Another snapshot does not shorten a log that is retained for a follower.
+	return !s.Log.Retains() && filesys.Usage(s.Log.Dir) >= share(tables, logShare, s.LargeEngine)
 }
 
 // share is a 1/part of tables, but not less than least.

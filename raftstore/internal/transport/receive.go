@@ -81,15 +81,12 @@ func (t *Transport) Announce(m *raft.AppendEntriesRequest) bool {
 }
 
 // noteCommit reports the commit index of the leader of this node's term. It is valid even if raft
-// cannot use the message. In a part of a larger message it is cut to the part's entries (split),
-// and is not the leader's commit index.
+// cannot use the message.
 func (t *Transport) noteCommit(m *raft.AppendEntriesRequest) {
 	if m.LeaderCommitIndex == 0 || !t.follows(m.Term) {
 		return
 	}
-	if n := len(m.Entries); n == 0 || m.LeaderCommitIndex != m.Entries[n-1].Index {
-		t.node.Load().onCommit(m.LeaderCommitIndex, time.Now())
-	}
+	t.node.Load().onCommit(m.LeaderCommitIndex, time.Now())
 }
 
 // SetHeartbeatHandler implements raft.Transport.

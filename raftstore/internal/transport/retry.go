@@ -26,7 +26,10 @@ func (t *Transport) sendWhenUp(id raft.ServerID, target raft.ServerAddress, args
 	if err == nil || !t.waitUp(id, args.Term, start) {
 		return err
 	}
-	if again := t.exchange(id, target, args, resp); again != nil {
+	// The commit index is old by now. A follower that has reached it would count as up to date.
+	late := *args
+	late.LeaderCommitIndex = 0
+	if again := t.exchange(id, target, &late, resp); again != nil {
 		return errors.Join(err, again)
 	}
 	return nil

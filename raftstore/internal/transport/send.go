@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"io"
+	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,6 +12,7 @@ import (
 var (
 	errMuted        = errors.New("not sent: this node has given up its leadership")
 	errNotCandidate = errors.New("not sent: this node does not campaign")
+	errLogGone      = errors.New("not sent: the log no longer continues after this snapshot")
 )
 
 // AppendEntries implements raft.Transport. Heartbeats come this way, too; their responses confirm
@@ -34,6 +36,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 	if resp.Success && resp.Term == args.Term {
 		t.Acks.received(id, args.Term, sent)
+		t.needs.responded(id)
 	}
 	return nil
 }
@@ -47,13 +50,20 @@ func (t *Transport) exchange(id raft.ServerID, target raft.ServerAddress, args *
 // stored is called when a follower has acknowledged a message. It returns when this node, too, has
 // the entries on disk: only then may raft see the response, see raftlog.Flusher.
 func (t *Transport) stored(id raft.ServerID, args *raft.AppendEntriesRequest) error {
+	last := args.PrevLogEntry + uint64(len(args.Entries))
+	t.Acks.appended(id, args.Term, last)
+	t.noteStored(id, last, args.LeaderCommitIndex)
 	if len(args.Entries) == 0 {
-		t.Acks.appended(id, args.Term, args.PrevLogEntry)
 		return nil
 	}
-	last := args.Entries[len(args.Entries)-1].Index
-	t.Acks.appended(id, args.Term, last)
 	return t.Log.Flush.Wait(last)
+}
+
+// noteStored records that a follower has the log up to index; see needs.stored.
+func (t *Transport) noteStored(id raft.ServerID, index, commit uint64) {
+	if last, err := t.Log.LastIndex(); err == nil { // it fails only if the log is closed
+		t.needs.stored(id, index, commit, last)
+	}
 }
 
 // repeated repeats a call that fails at once. Raft keeps connections, and all those to a restarted
@@ -98,21 +108,39 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if t.muted.Load() {
 		return errMuted
 	}
-	leads := func() bool { return t.leads(args.Term, id) }
-	err := t.NetworkTransport.InstallSnapshot(id, peerAt(id, target), args, resp, &whileLeading{data, leads})
-	return t.checkResponse(id, args.Term, resp.Term, err)
+	t.Log.SendingSnapshot(args.LastLogIndex, args.LastLogTerm)
+	t.needs.sending(id, args.LastLogIndex)
+	err := t.NetworkTransport.InstallSnapshot(id, snapshotPeerAt(id, target), args, resp, &sentSnapshot{data, t, id, args})
+	err = t.checkResponse(id, args.Term, resp.Term, err)
+	if err != nil || !resp.Success {
+		t.needs.forget(id) // the next attempt sends the newest snapshot
+		return err
+	}
+	t.noteStored(id, args.LastLogIndex, math.MaxUint64)
+	return nil
 }
 
-// whileLeading ends a snapshot when its sender no longer leads. Raft would send it to the end,
-// and the follower can do nothing else meanwhile.
-type whileLeading struct {
-	io.Reader
-	leads func() bool
+// sentSnapshot is the data of a snapshot on its way to a follower. It ends with an error when the
+// snapshot has become useless: its sender no longer leads, or no longer has the log after it. Raft
+// would send it to the end, and the follower can do nothing else meanwhile.
+type sentSnapshot struct {
+	data io.Reader
+	t    *Transport
+	to   raft.ServerID
+	args *raft.InstallSnapshotRequest
 }
 
-func (w *whileLeading) Read(b []byte) (int, error) {
-	if !w.leads() {
+func (s *sentSnapshot) Read(b []byte) (int, error) {
+	if !s.t.leads(s.args.Term, s.to) {
 		return 0, errMuted
 	}
-	return w.Reader.Read(b)
+	first, err := s.t.Log.FirstIndex()
+	if err != nil {
+		return 0, err
+	}
+	if first > s.args.LastLogIndex+1 {
+		return 0, errLogGone
+	}
+	s.t.needs.sending(s.to, s.args.LastLogIndex)
+	return s.data.Read(b)
 }

@@ -20,14 +20,15 @@ const (
 )
 
 // split cuts a message into parts of at most maxMessage. Each is one that raft could have sent
-// after the part before it. A part is in memory only until the next one is wanted.
+// after the part before it. A part is in memory only until the next one is wanted. Each part has the
+// leader's commit index, which the receiver lowers to the part's last entry (commitCompared).
 func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.AppendEntriesRequest, error] {
 	return func(yield func(*raft.AppendEntriesRequest, error) bool) {
 		if len(m.Entries) == 0 {
 			yield(m, nil)
 			return
 		}
-		prev, term, left := m.PrevLogEntry, m.PrevLogTerm, len(m.Entries)
+		prev, term := m.PrevLogEntry, m.PrevLogTerm
 		for run, err := range log.Loaded(m.Entries, maxMessage) {
 			if err != nil {
 				yield(nil, err)
@@ -35,10 +36,6 @@ func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.Appen
 			}
 			part, last := *m, run[len(run)-1]
 			part.Entries, part.PrevLogEntry, part.PrevLogTerm = run, prev, term
-			if left -= len(run); left > 0 {
-				// Raft would also commit any later entries that the follower has.
-				part.LeaderCommitIndex = min(m.LeaderCommitIndex, last.Index)
-			}
 			if !yield(&part, nil) {
 				return
 			}

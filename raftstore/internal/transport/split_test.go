@@ -41,8 +41,8 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 					t.Errorf("part %d comes after entry %d of term %d, not %d", i, part.PrevLogEntry, part.PrevLogTerm, before)
 				}
 				all = append(all, part.Entries...)
-				if len(all) < len(sizes) && part.LeaderCommitIndex > uint64(20+len(all)) {
-					t.Errorf("part %d ends at %d and commits %d", i, 20+len(all), part.LeaderCommitIndex)
+				if part.LeaderCommitIndex != m.LeaderCommitIndex {
+					t.Errorf("part %d reports the commit index %d", i, part.LeaderCommitIndex)
 				}
 			}
 			if !slices.Equal(all, m.Entries) {

@@ -2,7 +2,9 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -22,6 +24,12 @@ const (
 	// slowest is the lowest rate of a link, in bytes a second, that is supported: each
 	// exchange gets ioTimeout plus the time that its bytes need at this rate.
 	slowest = 64 << 10
+	// installTimeout is how much longer the leader waits for the response to a snapshot if the
+	// follower responds to heartbeats. A snapshot is compressed, so its size does not tell how long
+	// the follower needs to install it.
+	installTimeout = 10 * time.Minute
+	// snapshotMark ends the address of a connection for a snapshot; see snapshotPeerAt.
+	snapshotMark = "\x00snapshot"
 )
 
 // streams is raft's stream layer on the port shared with internal/peer. It records the
@@ -31,6 +39,8 @@ type streams struct {
 	*peer.Listener
 	dialer *peer.Dialer
 	done   chan struct{} // closed by Close
+	// responds reports whether a follower responds to heartbeats.
+	responds func(raft.ServerID) bool
 
 	mu     sync.Mutex
 	conns  map[net.Conn]struct{}
@@ -53,7 +63,8 @@ func (s *streams) Accept() (net.Conn, error) {
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, max(dialTimeout, s.dialer.MinTimeout)))
 	defer cancel()
-	id, addr, _ := strings.Cut(string(address), "\x00") // see peerAt
+	target, snapshot := strings.CutSuffix(string(address), snapshotMark)
+	id, addr, _ := strings.Cut(target, "\x00") // see peerAt
 	conn, err := s.dialer.DialNode(ctx, id, addr, peer.KindRaft)
 	if err != nil {
 		return nil, err
@@ -66,6 +77,9 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 		return nil, net.ErrClosed
 	}
 	s.conns[d] = struct{}{}
+	if snapshot {
+		return &installing{Conn: d, responds: func() bool { return s.responds(raft.ServerID(id)) }}, nil
+	}
 	return d, nil
 }
 
@@ -74,6 +88,11 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 // this node itself).
 func peerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + "\x00" + addr
+}
+
+// snapshotPeerAt is peerAt for a snapshot, which gets a new connection with a longer timeout.
+func snapshotPeerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
+	return peerAt(id, addr) + snapshotMark
 }
 
 // Close implements net.Listener. Idempotent.
@@ -135,4 +154,26 @@ func (d *dialled) Close() error {
 	delete(d.s.conns, d)
 	d.s.mu.Unlock()
 	return d.Conn.Close()
+}
+
+// installing is the connection of a snapshot. The follower responds only when it has installed the
+// snapshot, and after a timeout raft would send it again, forever.
+type installing struct {
+	net.Conn
+	responds func() bool
+	extended time.Duration
+}
+
+// Read extends the deadline while the follower responds to heartbeats, by at most installTimeout.
+func (c *installing) Read(b []byte) (int, error) {
+	for {
+		n, err := c.Conn.Read(b)
+		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || c.extended >= installTimeout || !c.responds() {
+			return n, err
+		}
+		c.extended += ioTimeout
+		if err := c.SetReadDeadline(time.Now().Add(ioTimeout)); err != nil {
+			return 0, err
+		}
+	}
 }

@@ -65,6 +65,7 @@ type Transport struct {
 	Options
 	streams  *streams
 	contacts *contacts
+	needs    *needs
 	log      hclog.Logger // without repetitions
 
 	// node is nil until Start, which closes started.
@@ -105,10 +106,11 @@ var (
 // after an error of raft.NewRaft.
 func New(o Options) *Transport {
 	t := &Transport{
-		Options: o, streams: newStreams(o.Listener, o.Dialer), contacts: newContacts(o.Logger),
+		Options: o, streams: newStreams(o.Listener, o.Dialer), contacts: newContacts(o.Logger), needs: newNeeds(),
 		log: NewLogger(o.Logger.Named("transport")), started: make(chan struct{}),
 		rpcs: make(chan raft.RPC), stop: make(chan struct{}),
 	}
+	t.streams.responds = t.responds
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: t.streams, MaxPool: maxPool, Timeout: ioTimeout, Logger: t.log,
 		MaxRPCsInFlight: 1, // no pipelines, see DESIGN.md
@@ -143,6 +145,12 @@ func (t *Transport) leads(term uint64, id raft.ServerID) bool {
 		}
 	}
 	return false
+}
+
+// responds reports whether a follower has acknowledged a recent heartbeat.
+func (t *Transport) responds(id raft.ServerID) bool {
+	at, ok := t.Acks.Last(id)
+	return ok && time.Since(at) < ioTimeout
 }
 
 // Mute stops this leader's messages, so that the others elect another one.

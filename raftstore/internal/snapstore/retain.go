@@ -1,0 +1,50 @@
+package snapstore
+
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/internal/disk/filesys"
+)
+
+// retainedTimes: the log is retained for followers until it is this many times as large as the
+// engine's tables. A follower whose link is faster than the writes misses less than the size of a
+// snapshot while it receives one. The rest allows for the installation, and for the compression of
+// the tables.
+const retainedTimes = 2
+
+// Keep implements raftlog.Hooks.Keep: it retains the entries that followers need to catch up. If
+// the log is too large for that, it gives up the follower that is furthest behind.
+func (s *Schedule) Keep(first, wanted uint64) uint64 {
+	followers := s.Followers()
+	id, keep := furthestBehind(followers, first, wanted)
+	if keep == wanted {
+		return wanted
+	}
+	size, limit := filesys.Usage(s.Log.Dir), s.retainedLimit()
+	if size <= limit {
+		return keep
+	}
+	s.Logger.Warn("the log is too large to keep it for a follower that catches up, so the follower needs a new snapshot; "+
+		"if this repeats, check its network and disk, and the free space of this node", "node", id, "log_bytes", size, "limit", limit)
+	delete(followers, id)
+	_, keep = furthestBehind(followers, first, wanted)
+	return keep
+}
+
+// retainedLimit is the size on disk up to which the log is retained for followers.
+func (s *Schedule) retainedLimit() int64 {
+	return min(max(retainedTimes*s.TableBytes(), s.LargeEngine), s.SpareBytes())
+}
+
+// furthestBehind returns the follower that needs the oldest entry below wanted, and that entry;
+// wanted if there is none. It ignores a follower that the log, which begins at first, cannot serve.
+func furthestBehind(followers map[raft.ServerID]uint64, first, wanted uint64) (raft.ServerID, uint64) {
+	var furthest raft.ServerID
+	oldest := wanted
+	for id, index := range followers {
+		if index+1 >= first && index < oldest {
+			furthest, oldest = id, index
+		}
+	}
+	return furthest, oldest
+}
