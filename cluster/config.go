@@ -104,11 +104,12 @@ type timing struct {
 	silent         time.Duration // the same for an address that does not respond; the first line comes after a fifth of this interval
 	joinCheck      time.Duration // interval between checks whether the join addresses lead to this node's cluster
 	unhealthyAfter time.Duration // a node is unhealthy if its last contact with the leader is older
+	behindAfter    time.Duration // a node is far behind if it has not kept up with the leader for this long
 }
 
 // allow raises the limits that depend on the speed of the network to at least least.
 func (t *timing) allow(least time.Duration) {
-	for _, d := range []*time.Duration{&t.probe, &t.ask, &t.turn, &t.lost, &t.unhealthyAfter} {
+	for _, d := range []*time.Duration{&t.probe, &t.ask, &t.turn, &t.lost, &t.unhealthyAfter, &t.behindAfter} {
 		*d = max(*d, least)
 	}
 }
@@ -120,6 +121,6 @@ func defaultTiming() timing {
 		turn: 2 * time.Second, reconcile: 100 * time.Millisecond,
 		announce: 250 * time.Millisecond, idle: time.Second, lost: 3 * time.Second, forward: 10 * time.Second,
 		repeat: time.Minute, alarm: 30 * time.Second, silent: 10 * time.Second, joinCheck: 5 * time.Second,
-		unhealthyAfter: 3 * time.Second,
+		unhealthyAfter: 3 * time.Second, behindAfter: 5 * time.Second,
 	}
 }

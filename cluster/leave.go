@@ -113,6 +113,9 @@ func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, ser
 		if rest[i].ID != m.cfg.NodeID && (info == nil || info.Removed || info.Diverged) {
 			unavailable = append(unavailable, rest[i].ID)
 		}
+		if info != nil && info.behind {
+			unavailable = append(unavailable, rest[i].ID+" (or wait until it has caught up)")
+		}
 	}
 	if len(rest)-len(unavailable) <= len(rest)/2 {
 		return fmt.Errorf("removing node %s: %w: first start or remove %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(unavailable, ", "))

@@ -10,7 +10,7 @@ var (
 	toleranceDesc = prometheus.NewDesc("konsul_cluster_failure_tolerance",
 		"How many more voters may fail before the cluster refuses writes, as this node sees it.", nil, nil)
 	availableDesc = prometheus.NewDesc("konsul_cluster_voter_available",
-		"1 if a voter responds to this node, is healthy and has free space.", []string{"voter"}, nil)
+		"1 if a voter responds to this node, is healthy, is not far behind and has free space.", []string{"voter"}, nil)
 )
 
 // Describe implements prometheus.Collector.

@@ -119,7 +119,7 @@ func (m *Manager) info() nodeInfo {
 		ID: m.cfg.NodeID, Address: m.cfg.RaftAddr, APIAddress: m.cfg.APIAddr,
 		Applied: m.store.AppliedIndex(), Leader: m.store.IsLeader(), Removed: m.store.Removed(), LastContactMS: -1,
 		Incarnation: m.store.Incarnation(), Version: m.cfg.Version, Format: m.cfg.NewestFormat,
-		Diverged: m.store.Diverged() != nil, DiskFree: m.store.FreeSpace(),
+		Diverged: m.store.Diverged() != nil, DiskFree: m.store.FreeSpace(), Stale: !m.store.KeptUpWithin(m.time.behindAfter),
 		DiskFull: m.store.CheckFreeSpace() != nil, Clock: m.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
 	}
 	if !i.Removed && !i.Diverged { // a recovery must not choose such a node
@@ -166,6 +166,7 @@ func (m *Manager) askServers(ctx context.Context, servers []raftstore.Server) []
 		})
 	}
 	wg.Wait()
+	markBehind(out)
 	return out
 }
 

@@ -103,6 +103,7 @@ func (m *Manager) Peers(ctx context.Context) []Peer {
 			peers[i].LastLogTerm, peers[i].LastLogIndex = info.LastLogTerm, info.LastLogIndex
 			inTouch := info.LastContactMS >= 0 && info.LastContactMS < m.time.unhealthyAfter.Milliseconds()
 			peers[i].Diverged, peers[i].DiskFreeBytes = info.Diverged, info.DiskFree
+			peers[i].Behind = info.behind
 			peers[i].Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
 		}
 	}

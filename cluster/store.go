@@ -50,6 +50,7 @@ type (
 		Format() uint32
 		LeaderChanges() <-chan struct{}
 		LastContact() time.Duration
+		KeptUpWithin(limit time.Duration) bool
 		Servers() ([]raftstore.Server, error)
 		ReadIndex(ctx context.Context) (uint64, error)
 	}

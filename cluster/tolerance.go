@@ -37,6 +37,8 @@ func CheckVoters(peers []Peer) error {
 			faults = append(faults, p.ID+" has a full disk: free space on it")
 		case p.Unreachable:
 			faults = append(faults, fmt.Sprintf("%s is unreachable: start it, or remove it with `konsul cluster leave %[1]s`", p.ID))
+		case p.Healthy && p.Behind:
+			faults = append(faults, p.ID+" is far behind the leader: wait until it has caught up, or check its network and disk")
 		default:
 			faults = append(faults, fmt.Sprintf("%s does not follow the leader: see `konsul cluster status --http-addr %s`", p.ID, p.APIAddress))
 		}
@@ -45,4 +47,23 @@ func CheckVoters(peers []Peer) error {
 		return nil
 	}
 	return fmt.Errorf("%w, and the failure tolerance is %d; %s", ErrVotersUnavailable, FailureTolerance(peers), strings.Join(faults, "; "))
+}
+
+// markBehind marks the members that are far behind: they have not kept up with the leader for
+// several seconds, and their log lacks entries that another member has applied. Such a member
+// acknowledges no new write before it has received those entries. The number of missing entries is
+// no measure: under load a healthy follower lacks thousands, and a few large ones take minutes on a
+// slow link. infos has nil for members that did not respond.
+func markBehind(infos []*nodeInfo) {
+	var serving []*nodeInfo
+	var applied uint64
+	for _, info := range infos {
+		if info != nil && !info.Removed && !info.Diverged {
+			serving = append(serving, info)
+			applied = max(applied, info.Applied)
+		}
+	}
+	for _, info := range serving {
+		info.behind = info.Stale && info.LastLogIndex < applied
+	}
 }

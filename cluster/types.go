@@ -86,10 +86,13 @@ type nodeInfo struct {
 	Version       string `json:"version"`
 	Format        uint32 `json:"format"` // the newest log format that the node reads
 	Diverged      bool   `json:"diverged,omitempty"`
+	Stale         bool   `json:"stale,omitempty"` // the node has not kept up with the leader for timing.behindAfter
 	DiskFull      bool   `json:"disk_full,omitempty"`
 	DiskFree      int64  `json:"disk_free,omitempty"`
 	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970
 
 	// offset is Clock minus this node's clock in the middle of the call; the caller sets it.
 	offset time.Duration
+	// behind is set by the caller, too; see markBehind.
+	behind bool
 }

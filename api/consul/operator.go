@@ -123,8 +123,9 @@ func (c *call) autopilotHealth() error {
 	}{true, 0, []serverHealth{}}
 	peers := make([]cluster.Peer, 0, len(members))
 	for _, m := range members {
-		report.Servers = append(report.Servers, c.healthOf(m))
-		report.Healthy = report.Healthy && m.Healthy
+		health := c.healthOf(m)
+		report.Servers = append(report.Servers, health)
+		report.Healthy = report.Healthy && health.Healthy
 		peers = append(peers, m.Peer)
 	}
 	report.FailureTolerance = cluster.FailureTolerance(peers)
@@ -139,7 +140,7 @@ func (c *call) healthOf(m server) serverHealth {
 	h := serverHealth{
 		ID: m.id(), Name: m.node.Name, Address: m.Address, SerfStatus: "alive", Version: m.Version, Leader: m.Leader,
 		LastContact: (time.Duration(max(m.LastContactMS, 0)) * time.Millisecond).String(), LastTerm: c.surface.svc.Leader().Term, LastIndex: m.AppliedIndex,
-		Healthy: m.Healthy, Voter: m.Voter,
+		Healthy: m.Healthy && !m.Behind, Voter: m.Voter,
 	}
 	if !m.Healthy {
 		h.SerfStatus = "failed"

@@ -122,6 +122,10 @@ func TestAutopilotHealth(t *testing.T) {
 	if h := read(200); !h.Healthy || h.FailureTolerance != 1 {
 		t.Errorf("%+v", h)
 	}
+	cl.PeersFunc()[2].Behind = true
+	if h := read(429); h.FailureTolerance != 0 || h.Servers[2].Healthy || h.Servers[2].SerfStatus != "alive" {
+		t.Errorf("%+v", h)
+	}
 }
 
 func TestSnapshots(t *testing.T) {

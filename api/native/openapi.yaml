@@ -2336,7 +2336,7 @@ components:
       type: object
       additionalProperties: false
       required: [
-        id, address, api_address, voter, leader, last_contact_ms, applied_index, healthy, version, format, diverged,
+        id, address, api_address, voter, leader, last_contact_ms, applied_index, healthy, behind, version, format, diverged,
         last_log_term, last_log_index, disk_full, clock_offset_ms, unreachable]
       properties:
         id: {type: string}
@@ -2350,6 +2350,7 @@ components:
           description: The time since the member's last contact with the leader; -1 if it does not respond.
         applied_index: {$ref: "#/components/schemas/Index"}
         healthy: {type: boolean}
+        behind: {type: boolean, description: The member lacks committed entries and has not kept up with the leader for 5 s.}
         version: {type: string}
         format: {type: integer, description: The newest log format that the member reads.}
         diverged: {type: boolean}

@@ -92,6 +92,8 @@ func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 			all = append(all, problem{"The disk of node " + p.Name + " is full. Add space, or delete keys and compact:", "konsul cluster compact " + p.ID})
 		case !p.Healthy && s.LeaderID != "":
 			all = append(all, problem{"Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:", "konsul cluster status --http-addr " + p.APIAddress})
+		case p.Healthy && p.Behind:
+			all = append(all, problem{Text: "Node " + p.Name + " is far behind the leader. Wait until it has caught up, or check its network and disk."})
 		}
 	}
 	for _, w := range h.Warnings {

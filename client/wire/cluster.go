@@ -50,6 +50,9 @@ type Peer struct {
 	AppliedIndex  uint64 `json:"applied_index"`
 	// Healthy is set if the member responded, and is the leader or has contact with it.
 	Healthy bool `json:"healthy"`
+	// Behind is set if the member lacks committed entries, and has not kept up with the leader for
+	// several seconds. It acknowledges no new write until it has caught up.
+	Behind bool `json:"behind"`
 	// Version and Format are the member's version and the newest log format that it reads.
 	Version string `json:"version"`
 	Format  uint32 `json:"format"`
@@ -71,7 +74,7 @@ type Peer struct {
 }
 
 // Available reports whether the member can acknowledge new data.
-func (p Peer) Available() bool { return p.Healthy && !p.DiskFull }
+func (p Peer) Available() bool { return p.Healthy && !p.Behind && !p.DiskFull }
 
 // PeerList is the response to GET /cluster/peers.
 type PeerList struct {

@@ -113,6 +113,9 @@ func printTroubles(out io.Writer, s client.Status) error {
 		if p.Voter && p.Unreachable && s.LeaderID != "" {
 			found = append(found, fmt.Sprintf("%s: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave %[1]s`", p.ID))
 		}
+		if p.Healthy && p.Behind {
+			found = append(found, p.ID+": far behind the leader; wait until it has caught up, or check its network and disk")
+		}
 		if p.DiskFull {
 			found = append(found, p.ID+": the disk is full; the node accepts no new data")
 		}
