@@ -146,14 +146,14 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (10.0.0.1:7000)\nterm           3\ncommit index   121\napplied index  120\nlast log       term 3, index 122\nlog format     1 (2 when every member reads it)\n\n" + peersTable +
 				"\nfailure tolerance: 1 (how many more voters may fail)\n"},
 		"status with troubles": {args: "cluster status", response: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"cluster_id":"c-1","node_id":"n1","state":"leader","has_state":true,"leader_id":"n1","leader_addr":"a:1",
-			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"clock_offset_ms":3600},{"id":"n3","clock_offset_ms":-3600000}]}`},
+			"peers":[{"id":"n1","voter":true,"unreachable":true,"clock_offset_ms":-3400},{"id":"n2","disk_full":true,"clock_offset_ms":3600},{"id":"n3","healthy":true,"behind":true,"clock_offset_ms":-3600000}]}`},
 			out: "cluster        c-1\nnode           n1 (leader)\nleader         n1 (a:1)\nterm           0\ncommit index   0\napplied index  0\nlast log       term 0, index 0\nlog format     0\n\n" +
 				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  LAST CONTACT  VERSION  FORMAT\n" +
 				"n1                               voter      no       -        0 ms          -        -\n" +
 				"n2                               non-voter  no       0        0 ms          -        -\n" +
-				"n3                               non-voter  no       0        0 ms          -        -\n" +
+				"n3                               non-voter  yes      0        0 ms          -        -\n" +
 				"\nfailure tolerance: 0 (how many more voters may fail)\n" +
-				"\nn1: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave n1`\nn2: the disk is full; the node accepts no new data\nn2: the clock is 4s ahead of that of n1; synchronise the clocks (NTP)\nn3: the clock is 1h0m0s behind that of n1; synchronise the clocks (NTP)\n"},
+				"\nn1: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave n1`\nn2: the disk is full; the node accepts no new data\nn2: the clock is 4s ahead of that of n1; synchronise the clocks (NTP)\nn3: far behind the leader; wait until it has caught up, or check its network and disk\nn3: the clock is 1h0m0s behind that of n1; synchronise the clocks (NTP)\n"},
 		"join": {args: "cluster join h:8500", response: map[string]string{"POST /cluster/join": `200 {"cluster_id":"c-1","node_id":"n4","leader_id":"n1","voter":false}`}, body: `{"join":["h:8500"]}`, out: "n4 has joined the cluster c-1\n"},
 		"status without a cluster": {args: "cluster status", response: map[string]string{"GET /health/ready": "200 {}", "GET /cluster/status": `200 {"node_id":"n1","state":"follower","api_address":"h:1"}`},
 			out: "cluster        \nnode           n1 (follower)\nleader         none\nterm           0\ncommit index   0\napplied index  0\nlast log       term 0, index 0\nlog format     0\n\nnot in a cluster yet: it joins when a node in raft.join accepts it, or with `konsul cluster join ADDR --http-addr h:1`\n"},
