@@ -44,8 +44,10 @@ type FSM struct {
 	changed uint64
 
 	// restoreIndex is the index of the state that the last restore installed. Entries
-	// up to it have no effect; skipped is the newest of these that was seen.
-	restoreIndex, skipped atomic.Uint64
+	// up to it have no effect. gapEnd is the same index if it is above that of the COMMIT, else 0.
+	restoreIndex, gapEnd atomic.Uint64
+	// committed is the newest index that is known to be a committed entry; see LogCommitted.
+	committed atomic.Uint64
 
 	format    atomic.Uint32
 	clock     clock
@@ -156,6 +158,7 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	start := time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.noteCommitted(logs[len(logs)-1].Index)
 	f.split(logs, results, func(logs []*raft.Log, results []any) { f.applyPart(logs, results, start) })
 	return results
 }

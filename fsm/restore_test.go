@@ -100,6 +100,35 @@ func TestABlockingReadAfterARestoreAndARestart(t *testing.T) {
 	}
 }
 
+// A restore publishes an index above its COMMIT. The entries between the two are not committed: a
+// new leader may replace them, and that is no divergence.
+func TestARestoreCommitsNoLaterEntry(t *testing.T) {
+	m := New(t)
+	m.Txn(Set("k", "v"))
+	var b bytes.Buffer
+	if _, _, err := m.Backup(t.Context(), &b, 0, nil); err != nil {
+		t.Fatal(err)
+	}
+	const index = 1 << 20
+	during := make(chan uint64, 1)
+	go func() {
+		_ = m.DB.WaitPublished(t.Context(), index) // the new engine is in place before the COMMIT ends
+		during <- m.LogCommitted()
+	}()
+	for _, s := range restoreSteps("r", b.Bytes()) {
+		if s.Step == command.Restore_COMMIT {
+			s.Index = index
+		}
+		m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: s})
+	}
+	commit := m.Log[len(m.Log)-1].Index
+	for _, got := range []uint64{<-during, m.LogCommitted()} {
+		if got != commit {
+			t.Errorf("entries up to %d count as committed, but the log ends at %d", got, commit)
+		}
+	}
+}
+
 // A node that stops while it installs a snapshot ends in order. Its next start restores the
 // snapshot.
 func TestARestoreEndsWithTheNode(t *testing.T) {

@@ -23,9 +23,8 @@ import (
 
 // restoreGap is the minimum distance from a COMMIT to a restored state that is ahead of the log.
 // raftstore then fast-forwards the log to the state's index. Entries before it have no effect, so
-// it does not matter which of them a replica has applied, and replicas agree even if a crash undid
-// the fast-forward on some. The gap is larger than the number of entries that can be appended
-// before the fast-forward is done. It is a constant of the format.
+// it does not matter which of them a replica has applied. The gap is larger than the number of
+// entries that can be appended before the fast-forward is done. It is a constant of the format.
 const restoreGap = 1 << 16
 
 // isRestoreCommit reports whether an entry is a COMMIT. It does not decode
@@ -60,7 +59,7 @@ func (f *FSM) split(logs []*raft.Log, results []any, apply func([]*raft.Log, []a
 			for n < len(logs) && logs[n].Index <= f.restoreIndex.Load() {
 				n++
 			}
-			f.skip(logs[:n], results[:n])
+			skip(logs[:n], results[:n])
 		case isRestoreCommit(logs[0]):
 			n = 1
 			results[0] = f.commitRestore(logs[0])
@@ -76,13 +75,12 @@ func (f *FSM) split(logs []*raft.Log, results []any, apply func([]*raft.Log, []a
 
 // skip sets the results of entries that have no effect because a restore has replaced the state
 // after them.
-func (f *FSM) skip(logs []*raft.Log, results []any) {
+func skip(logs []*raft.Log, results []any) {
 	for i, l := range logs {
 		if l.Type == raft.LogCommand {
 			results[i] = &command.Result{Code: command.Result_RESTORING, Index: l.Index}
 		}
 	}
-	f.skipped.Store(logs[len(logs)-1].Index)
 }
 
 // commitRestore applies a COMMIT, which builds a new engine. As with every entry, the
@@ -324,8 +322,7 @@ func (f *FSM) replaceBy(src snapshot.Source, entry uint64) error {
 		return err
 	}
 	f.applied = at
-	f.skipped.Store(entry)
-	f.restoreIndex.Store(at)
+	f.setRestore(entry, at)
 	if err := errors.Join(f.acl.load(), f.startClock()); err != nil {
 		return err
 	}
@@ -346,23 +343,46 @@ func (f *FSM) loadRestoreIndex() error {
 	if err != nil {
 		return err
 	}
-	f.restoreIndex.Store(last.Index)
-	f.skipped.Store(last.Entry) // the newest one that was certainly applied
+	f.setRestore(last.Entry, last.Index)
+	if published := f.db.Published(); published != last.Index {
+		f.noteCommitted(published)
+	} else {
+		f.noteCommitted(last.Entry)
+	}
 	return nil
+}
+
+// setRestore records that the COMMIT at entry has installed a state at index. entry is 0 if the
+// state was installed without a log, as by a recovery.
+func (f *FSM) setRestore(entry, index uint64) {
+	f.restoreIndex.Store(index)
+	if entry > 0 && entry < index {
+		f.gapEnd.Store(index)
+	} else {
+		f.gapEnd.Store(0)
+	}
 }
 
 // RestoreIndex returns the index of the state that the last restore installed; 0 =
 // there was none. Entries up to it have no effect.
 func (f *FSM) RestoreIndex() uint64 { return f.restoreIndex.Load() }
 
-// LogApplied returns the newest index of the log that was applied, or a lower bound of it. It is
-// the published index, except while the log is still below RestoreIndex.
-func (f *FSM) LogApplied() uint64 {
-	if published := f.db.Published(); published != f.restoreIndex.Load() {
-		return published
+// FastForwardedTo returns RestoreIndex if that restore needed a fast-forward of the log and this
+// node has it: a snapshot at that index or later. Otherwise it returns 0.
+func (f *FSM) FastForwardedTo() uint64 {
+	if end := f.gapEnd.Load(); end <= f.SnapshotIndex() {
+		return end
 	}
-	return f.skipped.Load()
+	return 0
 }
+
+// LogCommitted returns the index of the newest entry that this node has applied or is applying.
+// All entries up to it are committed. The published index does not prove that: a restore publishes
+// an index that the log has not reached.
+func (f *FSM) LogCommitted() uint64 { return f.committed.Load() }
+
+// noteCommitted raises LogCommitted to index. Only one goroutine calls it at a time.
+func (f *FSM) noteCommitted(index uint64) { f.committed.Store(max(index, f.committed.Load())) }
 
 // isCurrent reports whether a snapshot has exactly the state that this node has since a
 // restore. That is so when raftstore fast-forwards the log (see restoreGap), and then

@@ -51,7 +51,7 @@ func (m *logMatch) begin() {
 }
 
 // applied returns the newest entry that this node has applied, also before a crash.
-func (m *logMatch) applied() uint64 { return max(m.fsm.LogApplied(), m.appliedBefore) }
+func (m *logMatch) applied() uint64 { return max(m.fsm.LogCommitted(), m.appliedBefore) }
 
 // admit returns an error for a message that Raft must not get.
 func (m *logMatch) admit(from raft.ServerID, cmd any) error {
