@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/raftstore/restore"
 )
 
 // mayCampaign reports whether this node may ask for votes. A node that cannot store entries may
@@ -50,6 +52,9 @@ func (l *leadership) beforeAppend(entries []*raft.Log) error {
 	if entries[0].Type == raft.LogNoop && l.raft.State() == raft.Leader && l.id.Joining() && len(l.voters()) == 1 {
 		l.scaleTimeouts(joinerSlowdown)
 		return errOldConfiguration
+	}
+	if err := restore.CheckAppend(l.fsm, entries[0].Index); err != nil {
+		return err
 	}
 	return l.clock.stamp(entries)
 }

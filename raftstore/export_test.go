@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"io"
 	"sync"
 	"time"
 
@@ -151,12 +152,10 @@ func (s *Store) AskOthers() { s.removal.askOthers(time.Second) }
 // Votes reports whether this node has the committed vote that Ready requires.
 func (s *Store) Votes() bool { return s.removal.votes.Load() }
 
-// DelayFastForwards delays the last entry of each fast-forward, and sends its result to done.
-func (s *Store) DelayFastForwards(d time.Duration, done chan<- error) {
-	s.restorer.FirstEntry = func() error {
-		time.Sleep(d)
-		err := s.firstEntry()
-		done <- err
-		return err
+// AroundFastForwards calls fn in place of raft.Restore. install is that call, with the snapshot
+// read from state.
+func (s *Store) AroundFastForwards(fn func(state io.Reader, install func(io.Reader) error) error) {
+	s.restorer.Install = func(meta *raft.SnapshotMeta, state io.Reader, timeout time.Duration) error {
+		return fn(state, func(r io.Reader) error { return s.raft.Restore(meta, r, timeout) })
 	}
 }

@@ -1,6 +1,8 @@
 package raftstore_test
 
 import (
+	"errors"
+	"io"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -74,56 +76,168 @@ func (discardSink) Cancel() error               { return nil }
 func TestAnOlderSnapshotDoesNotUndoTheJump(t *testing.T) {
 	testkit.Long(t)
 	bubble.Test(t, func(t *testing.T) {
-		var old atomic.Pointer[raftstoretest.Node]
-		var jumped atomic.Bool
-		resume := make(chan struct{})
-		release := sync.OnceFunc(func() { close(resume) })
-		defer release()
-		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
-			cfg.Logger = afterRestore(func() {
-				if !jumped.Swap(true) {
-					old.Load().Isolate()
-				}
-			})
-			cfg.BeforeApply(func() {
-				if jumped.Load() {
-					<-resume // the next leader is not ready, so it does not fast-forward
-				}
-			})
-		})
-		leader := c.Leader()
-		old.Store(leader)
-		leader.MustPut("k", "restored")
-		saved := raftstoretest.Save(t, leader, 0)
-		leader.MustPut("k", "replaced")
+		c := raftstoretest.New(t, 3)
+		c.Leader().MustPut("k", "old")
 		for _, n := range c.Nodes {
 			_, err := n.Store.DropHistory(t.Context())
 			require.NoError(t, err)
 		}
-		_, err := leader.Store.Restore(within(t, 3*time.Second), raftstoretest.Source(t, saved), raftstore.RestoreOptions{})
-		require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
-
-		leader.Rejoin()
+		alone, _, resume := fastForwardAlone(t, c)
+		alone.Rejoin()
 		time.Sleep(2 * time.Second)
-		wantStale(t, leader, "restored", nil)
-		release()
-		testkit.Eventually(t, "a write", func() error {
-			_, err := leader.Put("later", "v")
-			return err
-		})
-		require.Equal(t, "restored", leader.MustGet("k"))
-		c.CheckEqual()
+		wantStale(t, alone, "restored", nil)
+		resume()
+		wantRestored(t, c)
 	})
 }
 
+// atEnd returns a reader of state that calls fn at the end. Raft's main goroutine reads it, so fn
+// runs when the fast-forward is decided and not yet stored.
+func atEnd(state io.Reader, fn func()) io.Reader { return io.MultiReader(state, endReader(fn)) }
+
+type endReader func()
+
+func (fn endReader) Read([]byte) (int, error) {
+	fn()
+	return 0, io.EOF
+}
+
+// beginRestore commits the restore of a backup in which k is "restored", and does not wait for the
+// fast-forward.
+func beginRestore(t *testing.T, leader *raftstoretest.Node) {
+	t.Helper()
+	leader.MustPut("k", "restored")
+	saved := raftstoretest.Save(t, leader, 0)
+	leader.MustPut("k", "replaced")
+	_, err := leader.Store.Restore(within(t, 200*time.Millisecond), raftstoretest.Source(t, saved), raftstore.RestoreOptions{})
+	require.ErrorIs(t, err, raftstore.ErrOutcomeUnknown)
+	require.NotZero(t, leader.Store.FSM().RestoreIndex())
+}
+
+// fastForwardAlone commits a restore, and isolates the leader when only it has fast-forwarded. It
+// returns that node and the next leader. The other nodes do not fast-forward before resume is called
+// or they restart.
+func fastForwardAlone(t *testing.T, c *raftstoretest.Cluster) (alone, next *raftstoretest.Node, resume func()) {
+	t.Helper()
+	alone = c.Leader()
+	var resumed atomic.Bool
+	for _, n := range c.Followers() {
+		n.Store.AroundFastForwards(func(state io.Reader, install func(io.Reader) error) error {
+			if !resumed.Load() {
+				return errors.New("held by the test")
+			}
+			return install(state)
+		})
+	}
+	ended := make(chan struct{})
+	end := sync.OnceFunc(func() { close(ended) })
+	alone.Store.AroundFastForwards(func(state io.Reader, install func(io.Reader) error) error {
+		defer end()
+		return install(atEnd(state, func() {
+			alone.Isolate()
+			time.Sleep(2 * alone.Config.LeaderLease) // it usually appends no entry after the snapshot
+		}))
+	})
+	beginRestore(t, alone)
+	<-ended
+	require.NotZero(t, alone.Store.FSM().FastForwardedTo())
+	return alone, c.Leader(alone), func() { resumed.Store(true) }
+}
+
+// wantRestored waits until the cluster accepts a write, and all running nodes have the backup.
+func wantRestored(t *testing.T, c *raftstoretest.Cluster) {
+	t.Helper()
+	testkit.Eventually(t, "a write", func() error {
+		_, err := c.Up()[0].Put("later", "v")
+		return err
+	})
+	c.CheckEqual()
+	require.Equal(t, "restored", c.Up()[0].MustGet("k"))
+}
+
+// A leader pauses just before raft.Restore. The next leader completes the restore and accepts a
+// write, and the first one leads again when it continues.
+func TestALateFastForwardKeepsAcknowledgedWrites(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		slow, next := c.Leader(), c.Followers()[0]
+		resume, done := make(chan struct{}), make(chan error, 1)
+		slow.Store.AroundFastForwards(func(state io.Reader, install func(io.Reader) error) error {
+			select {
+			case <-resume:
+			case <-t.Context().Done():
+			}
+			err := install(state)
+			done <- err
+			return err
+		})
+		beginRestore(t, slow)
+		err := slow.Store.AddNonvoter(t.Context(), "n4", "127.0.0.1:1")
+		require.ErrorIs(t, err, raftstore.ErrNotReady, "a change of members before the fast-forward")
+		c.MoveTo(next)
+		wantRestored(t, c)
+		c.MoveTo(slow)
+		close(resume)
+		<-done
+		for _, n := range c.Nodes {
+			require.Equal(t, "v", n.MustGet("later"), "%s has lost an acknowledged write", n.ID)
+		}
+	})
+}
+
+// Two leaders fast-forward to the same index, each in its term.
+func TestANodeFollowsTheFastForwardOfALaterLeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		alone, _, resume := fastForwardAlone(t, c)
+		resume()
+		alone.Rejoin()
+		wantRestored(t, c)
+	})
+}
+
+// The majority is a node that has fast-forwarded, and one with a later term in its log that has
+// not. Only the second can be elected, and the first cannot store its entries.
+func TestAMajorityCompletesAFastForwardOfOneNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		alone, next, _ := fastForwardAlone(t, c)
+		for _, n := range c.Nodes {
+			n.Stop() // a node that starts does not know which of its entries are committed
+		}
+		alone.Rejoin()
+		alone.Start()
+		next.Start()
+		wantRestored(t, c)
+	})
+}
+
+// A node with an empty log would accept a leader's entries from index 1 on.
+func TestNoEntryIsStoredBelowAFastForward(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		alone, _, _ := fastForwardAlone(t, c)
+		alone.Stop()
+		alone.Rejoin()
+		alone.Start()
+		time.Sleep(5 * time.Second)
+		if first := alone.Store.FirstLogIndex(); first != 0 {
+			require.Greater(t, first, alone.Store.FSM().RestoreIndex(), "it has acknowledged entries below its snapshot")
+		}
+	})
+}
+
+// Raft panics if it stops while it installs the snapshot.
 func TestAStopWaitsForAFastForward(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.New(t, 1).Nodes[0]
-		n.MustPut("a", "1")
 		done := make(chan error, 1)
-		n.Store.DelayFastForwards(2*n.Config.Heartbeat, done)
-		restore(t, n, raftstoretest.Save(t, n, 0))
-		require.Empty(t, done, "the restore has waited for the entry")
+		n.Store.AroundFastForwards(func(state io.Reader, install func(io.Reader) error) error {
+			err := install(atEnd(state, func() { time.Sleep(5 * time.Second) }))
+			done <- err
+			return err
+		})
+		beginRestore(t, n)
 		require.NoError(t, n.Store.Close())
 		require.NoError(t, <-done)
 	})

@@ -109,7 +109,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 	s.drain(ctx)     // 3. raft drops queued futures when it stops
 	errs := []error{s.syncAtStop()}
 	s.fsm.StopSnapshots() // 4. raft would wait for a snapshot that is being written
-	errs = append(errs, s.disconnect(), s.stopRaft())
+	errs = append(errs, s.disconnect(), s.restorer.Stop(raftStopTimeout+2*s.cfg.LeaderLease), s.stopRaft())
 	s.startStopping()
 	errs = append(errs, s.running.wait(raftStopTimeout))
 	if !s.cfg.InMemory && errors.Join(errs...) == nil {
@@ -123,7 +123,7 @@ func (s *Store) shutdown(ctx context.Context) error {
 	return errors.Join(err, s.files.Close(err == nil))
 }
 
-// drain waits for proposals, read rounds and a fast-forward in progress. They end when they are
+// drain waits for proposals and read rounds in progress. They end when they are
 // applied, or when leadership is lost because no majority responds. It also waits until the
 // followers forward no more commands: one that does not know the next leader yet must get a
 // refusal, because a closed connection means an unknown outcome.
@@ -132,7 +132,7 @@ func (s *Store) drain(ctx context.Context) {
 	defer cancel()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for s.queue.count.Load() > 0 || s.indexes.busy() || s.restorer.FastForwarding() || s.getsCommands() {
+	for s.queue.count.Load() > 0 || s.indexes.busy() || s.getsCommands() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

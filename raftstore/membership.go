@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/raftstore/restore"
 )
 
 // Server is a member in raft's configuration.
@@ -90,6 +92,9 @@ func (s *Store) changeMembers(ctx context.Context, what string, do func(time.Dur
 	defer cancel()
 	if s.raft.State() != raft.Leader {
 		return ErrNotLeader
+	}
+	if restore.Pending(s.fsm, s.raft) { // raft does not fast-forward while a change is not committed
+		return fmt.Errorf("%s: %w: a restore is being completed", what, ErrNotReady)
 	}
 	if err := outcome(await(ctx, do(enqueueTime(ctx)))); err != nil {
 		return fmt.Errorf("%s: %w", what, err)

@@ -170,7 +170,7 @@ func (s *Store) connect() (raft.Transport, error) {
 	s.trans = transport.New(transport.Options{
 		Listener: ln, Dialer: dialer, StallTimeout: s.cfg.StallTimeout, Log: s.logs, Acks: s.acks,
 		MayCampaign: s.mayCampaign, Joining: s.id.Joining, Stranger: s.removal.stranger,
-		Admit: s.logMatch.admit, CheckSnapshot: s.checkReceived, Logger: s.log,
+		Admit: s.logMatch.admit, CheckSnapshot: s.checkReceived, Continues: s.continuesRestore, Logger: s.log,
 		Refused: func(reason string) { s.metrics.refused.WithLabelValues(reason).Inc() },
 	})
 	return s.trans, nil
@@ -277,7 +277,7 @@ func outcome(err error) error {
 		return err
 	case errors.Is(err, raft.ErrNotLeader):
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
-	case errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrAbortedByRestore):
+	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return fmt.Errorf("%w: %w", errQueueFull, err)
 	case errors.Is(err, ErrDiskFull):
 		return err

@@ -24,7 +24,7 @@ func TestOutcomes(t *testing.T) {
 	}{
 		{raft.ErrNotLeader, ErrNotLeader},
 		{raft.ErrEnqueueTimeout, ErrOverloaded},
-		{raft.ErrAbortedByRestore, ErrOverloaded},
+		{raft.ErrAbortedByRestore, ErrOutcomeUnknown},
 		{ErrDiskFull, ErrDiskFull},
 		{raft.ErrLeadershipLost, ErrOutcomeUnknown},
 		{raft.ErrRaftShutdown, ErrOutcomeUnknown},

@@ -22,9 +22,22 @@ func (s *Store) newRestorer() *restore.Restorer {
 		Apply: func(ctx context.Context, t command.Type, m proto.Message) (*command.Result, error) {
 			return s.Apply(ctx, t, m, "")
 		},
-		FirstEntry: s.firstEntry, IsLeader: s.IsLeader, Usable: s.usable, CheckFreeSpace: s.CheckFreeSpace,
+		Install: s.raft.Restore, Commit: s.commitOwn, IsLeader: s.IsLeader, Usable: s.usable, CheckFreeSpace: s.CheckFreeSpace,
 		RequestTimeout: s.cfg.RequestTimeout, Logger: s.log,
 	})
+}
+
+// commitOwn is restore.Options.Commit. Raft ignores the message if its term has changed.
+func (s *Store) commitOwn(term, index uint64) {
+	c := committed{indexResponse: indexResponse{index: index, entryTerm: s.logs.TermOf(index), term: term}}
+	if c.entryTerm != 0 {
+		s.trans.Announce(c.message())
+	}
+}
+
+// continuesRestore is transport.Options.Continues.
+func (s *Store) continuesRestore(index, term uint64) bool {
+	return restore.Continues(s.fsm, s.snaps, index, term)
 }
 
 // ErrAccessChanged means that Restore has changed nothing, because the caller's token or one of its
@@ -58,6 +71,7 @@ func (s *Store) CheckFreeSpaceFor(bytes uint64) error { return s.restorer.Disk.F
 // checkReceived checks a snapshot that a leader sends, while it arrives.
 func (s *Store) checkReceived(req *raft.InstallSnapshotRequest, r io.Reader) error {
 	// Raft would take the state back before the restore, and keep the log that continues after it.
+	// Raft's main goroutine waits for this check, so no fast-forward can follow it.
 	if reset := s.fsm.RestoreIndex(); req.LastLogIndex < reset && reset <= s.fsm.SnapshotIndex() {
 		return fmt.Errorf("refusing the leader's snapshot at index %d: this node continues from a restore at index %d, "+
 			"and waits for a snapshot from there on", req.LastLogIndex, reset)

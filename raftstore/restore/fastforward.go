@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/raftstore/internal/snapstore"
+	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
 const (
@@ -32,13 +35,29 @@ func Pending(f *fsm.FSM, r *raft.Raft) bool {
 	return index > 0 && index > r.LastIndex()
 }
 
+// CheckAppend returns an error if the log must not store an entry with this index, because this
+// node has fast-forwarded beyond it. The node votes by its snapshot, so such an entry would count
+// toward a majority, but would not keep a candidate without it from being elected.
+func CheckAppend(f *fsm.FSM, index uint64) error {
+	if end := f.FastForwardedTo(); index <= end {
+		return fmt.Errorf("refusing entry %d: this node continues from a restore at index %d, and waits until the leader does", index, end)
+	}
+	return nil
+}
+
+// Continues reports whether this node's snapshot is a fast-forward that equals the leader's, which
+// has this index and term. The terms differ if two leaders have fast-forwarded. One of an earlier
+// term than the leader's may lack a change of members, so it is not equal.
+func Continues(f *fsm.FSM, snapshots *snapstore.Store, index, term uint64) bool {
+	return index > 0 && index == f.FastForwardedTo() && snapshots.TermAt(index) >= term
+}
+
 // Run fast-forwards the log if necessary, and removes the leftovers of unfinished restores, until
 // ctx ends.
 func (r *Restorer) Run(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var seen progress
-	var again time.Time
 	looked := time.Now()
 	for {
 		select {
@@ -46,35 +65,73 @@ func (r *Restorer) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if Pending(r.FSM, r.Raft) && r.IsLeader() && !time.Now().Before(again) {
-			if err := r.fastForward(ctx); err != nil {
-				again = time.Now().Add(fastForwardPause)
-				r.Logger.Warn("fast-forwarding the log to the index of a restore failed; retrying", "index", r.FSM.RestoreIndex(), "error", err)
-			}
-		}
+		r.startFastForward(ctx)
 		if now := time.Now(); now.Sub(looked) >= leftoversEvery {
 			looked = now
+			r.fetchCommitIndex(ctx)
 			r.removeLeftovers(ctx, &seen, now)
 		}
 	}
 }
 
-// FastForwarding reports whether raft must keep running for a fast-forward. A raft that stops never
-// completes the entries in its queue.
-func (r *Restorer) FastForwarding() bool { return r.fastForwarding.Load() }
-
-// fastForward gives raft the state as of the restore's index as a snapshot. This leaves a gap in
-// the log. Every replica has that state already, and entries before the index have no effect. So
-// a crash between the steps, which may leave the fast-forward on some replicas and undo it on
-// others, leaves all of them with the same state, and the next leader repeats it. With the backup
-// itself as the snapshot their states would diverge; see DESIGN.md.
-func (r *Restorer) fastForward(ctx context.Context) error {
-	r.fastForwarding.Store(true)
-	defer r.fastForwarding.Store(false)
-	if err := r.Usable(); err != nil { // after the flag, so that a stop either prevents this or waits
-		return err
-	}
+// startFastForward starts an attempt if one is due. The attempt has its own goroutine, because
+// raft.Restore takes no context: it returns when a majority has the snapshot, or when this node
+// loses its leadership.
+//
+// The leader need not have committed an entry of its term. It cannot do so if its majority needs a
+// member that has fast-forwarded.
+func (r *Restorer) startFastForward(ctx context.Context) {
 	index := r.FSM.RestoreIndex()
+	if r.mayFastForward(index) != nil {
+		return
+	}
+	if since, failed := r.failedAt.Since(); failed && since < fastForwardPause {
+		return
+	}
+	select {
+	case r.attempt <- struct{}{}:
+	default:
+		return
+	}
+	go func() {
+		defer func() { <-r.attempt }()
+		err := r.fastForward(ctx, index)
+		if err != nil && Pending(r.FSM, r.Raft) {
+			r.failedAt.Set(time.Now())
+			r.Logger.Warn("fast-forwarding the log to the index of a restore failed; retrying", "index", index, "error", err)
+		}
+	}()
+}
+
+// Stop waits at most limit for a fast-forward in progress, and prevents further ones. Call it once,
+// after the transport has closed and before raft stops: raft panics if it stops while it installs
+// the snapshot, and never completes an entry that is still in its queue.
+func (r *Restorer) Stop(limit time.Duration) error {
+	select {
+	case r.attempt <- struct{}{}:
+		return nil
+	case <-time.After(limit):
+		return fmt.Errorf("stopping the fast-forward of a restore: timed out after %s", limit)
+	}
+}
+
+var errNotDue = errors.New("the log needs no fast-forward to this index")
+
+// mayFastForward returns nil if this node leads, has the restore at index, and its log ends before
+// that index.
+func (r *Restorer) mayFastForward(index uint64) error {
+	if r.Raft.LastIndex() >= index || r.FSM.RestoreIndex() != index {
+		return errNotDue
+	}
+	if r.Raft.State() != raft.Leader {
+		return status.ErrNotLeader
+	}
+	return r.Usable()
+}
+
+// fastForward gives raft the state of the restore at index as a snapshot at that index. This leaves
+// a gap in the log. DESIGN.md says why that is safe.
+func (r *Restorer) fastForward(ctx context.Context, index uint64) error {
 	r.Snapshots.Replacing()
 	f, err := r.Snapshots.TempFile()
 	if err != nil {
@@ -92,20 +149,47 @@ func (r *Restorer) fastForward(ctx context.Context) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
+	// guardedState decides. This check only spares the entries that raft.Restore would abort.
+	if err := r.mayFastForward(index); err != nil {
+		return err
+	}
 	failpoint.Hit("restore.before-jump")
-	// raft.Restore uses the larger of this and its last index, plus one. The gap that the
-	// state machine leaves makes this the larger one.
+	// raft.Restore uses the larger of this index and its last index, plus one.
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index - 1, Size: footer.Size}
-	if err := r.Raft.Restore(meta, f, 0); err != nil {
-		return err
+	state := &guardedState{file: f, check: func() error { return r.mayFastForward(index) }}
+	err = r.Install(meta, state, r.RequestTimeout)
+	if err == nil {
+		failpoint.Hit("restore.after-jump")
+		r.Logger.Info("fast-forwarded the log to the index of the restore", "index", index)
 	}
-	failpoint.Hit("restore.after-jump")
-	// State machines do not see the no-op that raft.Restore appends.
-	if err := r.FirstEntry(); err != nil {
-		return err
+	return errors.Join(err, r.applyEmpty(ctx))
+}
+
+// applyEmpty applies a command that changes nothing. It follows every call of raft.Restore: state
+// machines do not see the no-op that a successful call appends, and after a refused call the leader
+// applies the aborted entries only together with a later one.
+func (r *Restorer) applyEmpty(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, r.RequestTimeout)
+	defer cancel()
+	_, err := r.Apply(ctx, command.Type_TYPE_TXN, &command.Txn{})
+	return err
+}
+
+// guardedState is the snapshot for raft.Restore. Raft reads it on its main goroutine, after it has
+// chosen the snapshot's index and term and before it stores the snapshot. Only that goroutine
+// appends entries and changes a leader's role, so the result of check holds until the fast-forward
+// is complete. After an error raft discards the snapshot.
+type guardedState struct {
+	file  io.Reader
+	check func() error
+}
+
+// Read implements io.Reader.
+func (s *guardedState) Read(b []byte) (int, error) {
+	if err := s.check(); err != nil {
+		return 0, err
 	}
-	r.Logger.Info("fast-forwarded the log to the index of the restore", "index", index)
-	return nil
+	return s.file.Read(b)
 }
 
 // progress is the last observed progress of a restore.

@@ -24,6 +24,8 @@ import (
 const (
 	methodApplied uint16 = 5 // an index -> whether it is applied, after a wait
 	methodSpace   uint16 = 9 // a state's records and bytes -> nothing, or ErrDiskFull
+
+	methodCommitted uint16 = 21 // a leader's term and last index -> an index that is committed, or 0
 )
 
 // callTime bounds the work for another node.
@@ -32,6 +34,7 @@ const callTime = time.Minute
 func (r *Restorer) register() {
 	r.Server.Handle(methodApplied, peer.Small(callTime), r.handleApplied)
 	r.Server.Handle(methodSpace, peer.Small(callTime), r.handleSpace)
+	r.Server.Handle(methodCommitted, peer.Small(callTime), r.handleCommitted)
 }
 
 // Disk is the disk of an engine. A new state is built there beside the present one.
@@ -149,4 +152,50 @@ func (r *Restorer) handleApplied(ctx context.Context, _ string, body []byte) ([]
 		return []byte{0}, nil
 	}
 	return []byte{1}, nil
+}
+
+// fetchCommitIndex helps a leader that cannot commit an entry, because its majority needs a member
+// that has fast-forwarded. The leader has the COMMIT of the restore in its log, but must apply it
+// before it can fast-forward, too. So it gets the commit index from that member.
+func (r *Restorer) fetchCommitIndex(ctx context.Context) {
+	term := r.Raft.CurrentTerm()
+	if r.Raft.State() != raft.Leader || r.Raft.CurrentTerm() != term || r.IsLeader() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, leftoversEvery)
+	defer cancel()
+	body := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, term), r.Raft.LastIndex())
+	r.eachOther(func(srv raft.Server) {
+		b, err := r.Client.Call(ctx, string(srv.ID), string(srv.Address), methodCommitted, body)
+		if err != nil || len(b) != 8 {
+			return
+		}
+		if index := binary.BigEndian.Uint64(b); index > r.Raft.CommitIndex() {
+			r.Logger.Info("a member has completed a restore that this leader has not applied; applying it", "node", srv.ID, "entry", index)
+			r.Commit(term, index)
+			cancel()
+		}
+	})
+}
+
+// handleCommitted responds with an index up to which the log of the calling leader is committed, if
+// this node has fast-forwarded beyond the end of that log. Otherwise it responds with 0.
+func (r *Restorer) handleCommitted(_ context.Context, _ string, body []byte) ([]byte, error) {
+	if len(body) != 16 {
+		return nil, &peer.Error{Code: peer.CodeUnknownMethod, Text: "malformed request"}
+	}
+	if err := r.Usable(); err != nil {
+		return nil, status.Encode(err)
+	}
+	term, last := binary.BigEndian.Uint64(body), binary.BigEndian.Uint64(body[8:])
+	index := r.FSM.LogCommitted()
+	// The configuration of a snapshot is committed. Raft fast-forwards only when it knows that.
+	if list, err := r.Snapshots.List(); err == nil && len(list) > 0 {
+		index = max(index, list[0].ConfigurationIndex)
+	}
+	// The term is read last. A leader of this term or a later one has the entries up to index.
+	if r.FSM.FastForwardedTo() <= last || r.Raft.CurrentTerm() > term {
+		index = 0
+	}
+	return binary.BigEndian.AppendUint64(nil, index), nil
 }

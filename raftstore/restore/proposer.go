@@ -124,10 +124,6 @@ func (p *proposer) step(m *command.Restore) error {
 	if err == nil {
 		err = stepError(res)
 	}
-	// These steps have no visible effect.
-	if errors.Is(err, status.ErrOutcomeUnknown) {
-		err = fmt.Errorf("%w: %s", status.ErrNotReady, err.Error())
-	}
 	if err != nil {
 		return fmt.Errorf("preparing the restore: %w", err)
 	}

@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/statecheck"
+	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -58,8 +59,11 @@ type Options struct {
 	Disk      Disk
 	// Apply proposes a command on any node and returns when it is applied.
 	Apply Apply
-	// FirstEntry returns when the leader has applied an entry of its term.
-	FirstEntry func() error
+	// Install is Raft.Restore. Tests delay it.
+	Install func(*raft.SnapshotMeta, io.Reader, time.Duration) error
+	// Commit tells raft, which leads in term, that its entries up to index are committed. Raft
+	// applies them and becomes a follower.
+	Commit func(term, index uint64)
 	// IsLeader reports whether this node leads and has applied all entries that earlier leaders
 	// committed.
 	IsLeader func() bool
@@ -78,7 +82,8 @@ type Apply func(context.Context, command.Type, proto.Message) (*command.Result, 
 type Restorer struct {
 	Options
 
-	fastForwarding atomic.Bool
+	attempt  chan struct{} // has a token during a fast-forward, and after Stop
+	failedAt mono.Instant  // of the last fast-forward that failed
 
 	mu    sync.Mutex
 	id    string // of the restore that this node carries out; "" = none
@@ -87,7 +92,7 @@ type Restorer struct {
 
 // New returns the Restorer of a node whose raft runs.
 func New(o Options) *Restorer {
-	r := &Restorer{Options: o, state: done}
+	r := &Restorer{Options: o, state: done, attempt: make(chan struct{}, 1)}
 	r.register()
 	return r
 }
@@ -161,7 +166,7 @@ func (r *Restorer) applyStep(ctx context.Context, m *command.Restore) (*command.
 // writable returns when the cluster accepts writes again: the log is fast-forwarded.
 func (r *Restorer) writable(ctx context.Context) error {
 	if _, err := r.retry(ctx, command.Type_TYPE_TXN, &command.Txn{}, false); err != nil {
-		return fmt.Errorf("%w: the backup is restored, but the cluster accepts no writes yet: %w", status.ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: the backup is restored, but the cluster accepts no writes yet: %s", status.ErrOutcomeUnknown, err.Error())
 	}
 	return nil
 }
@@ -184,6 +189,9 @@ func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, l
 		}
 		unknown = unknown || errors.Is(err, status.ErrOutcomeUnknown)
 		switch {
+		case err == nil && unknown && res.Code != command.Result_OK:
+			// For example, the first COMMIT took effect, and another restore followed it.
+			return nil, withUnknown(stepError(res), unknown)
 		case err == nil:
 			return res, nil
 		case !repeatable(err), time.Now().After(end):
@@ -205,10 +213,11 @@ func repeatable(err error) bool {
 	return errors.Is(err, status.ErrOutcomeUnknown) || status.NotApplied(err)
 }
 
-// withUnknown makes err ErrOutcomeUnknown if an earlier attempt's outcome was unknown.
+// withUnknown makes err ErrOutcomeUnknown if an earlier attempt's outcome was unknown. The result
+// has only the text of err, so that no caller takes it for a refusal.
 func withUnknown(err error, unknown bool) error {
 	if unknown && !errors.Is(err, status.ErrOutcomeUnknown) {
-		return fmt.Errorf("%w: %w", status.ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: %s", status.ErrOutcomeUnknown, err.Error())
 	}
 	return err
 }

@@ -1,14 +1,18 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -32,8 +36,8 @@ func TestNoFastForwardOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &Restorer{Options: Options{FSM: f, DB: db, Snapshots: snaps, Logger: log,
-		Usable: func() error { return nil }, CheckFreeSpace: func() error { return datadir.ErrDiskFull }}}
-	if err := r.fastForward(t.Context()); !errors.Is(err, datadir.ErrDiskFull) {
+		CheckFreeSpace: func() error { return datadir.ErrDiskFull }}}
+	if err := r.fastForward(t.Context(), 1); !errors.Is(err, datadir.ErrDiskFull) {
 		t.Errorf("fast-forwarded: %v", err)
 	}
 }
@@ -51,5 +55,33 @@ func TestOneRestoreAtATime(t *testing.T) {
 	r.enter(done)
 	if err := r.begin("b"); err != nil || r.carriesOut("a") {
 		t.Errorf("the next one: %v", err)
+	}
+}
+
+// A COMMIT with an unknown outcome may have taken effect, whatever its repetition returns.
+func TestAnUnknownOutcomeStaysUnknown(t *testing.T) {
+	for name, second := range map[string]struct {
+		code command.Result_Code
+		err  error
+	}{
+		"another restore followed": {code: command.Result_RESTORE_LOST},
+		"the token has changed":    {code: command.Result_ACCESS_CHANGED},
+		"the node stops":           {err: status.ErrShuttingDown},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			attempts := 0
+			apply := func(context.Context, command.Type, proto.Message) (*command.Result, error) {
+				attempts++
+				if attempts == 1 {
+					return nil, status.ErrOutcomeUnknown
+				}
+				return &command.Result{Code: second.code}, second.err
+			}
+			r := &Restorer{Options: Options{Apply: apply}}
+			_, err := r.applyStep(t.Context(), &command.Restore{Step: command.Restore_COMMIT})
+			if !errors.Is(err, status.ErrOutcomeUnknown) || errors.Is(err, status.ErrShuttingDown) {
+				t.Errorf("an unknown outcome became a refusal: %v", err)
+			}
+		})
 	}
 }

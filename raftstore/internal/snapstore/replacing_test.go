@@ -51,3 +51,29 @@ func TestASnapshotOfAReplacedState(t *testing.T) {
 	complete.Release()
 	s.Replacing() // does not wait
 }
+
+// Raft's store would list such a snapshot as the older one, and a start would not find the log that
+// continues from the other.
+func TestALaterSnapshotOfAnEarlierTermIsRefused(t *testing.T) {
+	s, err := Open(Options{DataDir: t.TempDir(), Retain: 1, Logger: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	persist := func(index, term uint64) error {
+		_, trans := raft.NewInmemTransport("here")
+		sink, err := s.Create(1, index, term, raft.Configuration{}, 1, trans)
+		if err != nil {
+			return err
+		}
+		return sink.Close()
+	}
+	if err := persist(10, 3); err != nil {
+		t.Fatal(err)
+	}
+	if err := persist(11, 2); err == nil {
+		t.Error("a snapshot of an earlier term was accepted")
+	}
+	if err := persist(12, 3); err != nil {
+		t.Error(err)
+	}
+}

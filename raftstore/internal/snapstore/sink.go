@@ -35,6 +35,9 @@ type sink struct {
 
 // Create implements raft.SnapshotStore.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+	if err := s.checkOrder(index, term); err != nil {
+		return nil, err
+	}
 	// Raft names a snapshot by term, index and millisecond. A second one with that name would fail.
 	if since, ok := s.created.Since(); ok {
 		time.Sleep(time.Millisecond - since)
@@ -60,6 +63,21 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 		}
 	}
 	return k, nil
+}
+
+// checkOrder refuses a snapshot that raft's store, which sorts by term first, would list behind
+// one with the same or a lower index. This is possible after two leaders have fast-forwarded, until
+// an entry of a later term is applied.
+func (s *Store) checkOrder(index, term uint64) error {
+	list, err := s.SnapshotStore.List()
+	if err != nil {
+		return fmt.Errorf("listing snapshots: %w", err)
+	}
+	if len(list) > 0 && list[0].Index <= index && list[0].Term > term {
+		return fmt.Errorf("refusing a snapshot at index %d of term %d: the one at index %d has the later term %d",
+			index, term, list[0].Index, list[0].Term)
+	}
+	return nil
 }
 
 // Write implements io.Writer.

@@ -41,6 +41,9 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 	case *raft.AppendEntriesRequest:
 		t.noteCommit(m)
 		commitCompared(m)
+		if t.Continues != nil && t.Continues(m.PrevLogEntry, m.PrevLogTerm) {
+			m.PrevLogEntry, m.PrevLogTerm = 0, 0 // raft then compares no previous entry
+		}
 	case *raft.InstallSnapshotRequest:
 		rpc.Reader = &checkedStream{from: rpc.Reader, check: func(r io.Reader) error { return t.CheckSnapshot(m, r) }}
 	}

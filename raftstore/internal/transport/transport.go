@@ -39,6 +39,9 @@ type Options struct {
 	Admit func(from raft.ServerID, cmd any) error
 	// CheckSnapshot reads a snapshot that arrives, and refuses it by an error.
 	CheckSnapshot func(*raft.InstallSnapshotRequest, io.Reader) error
+	// Continues, if not nil, reports whether this node's snapshot replaces the leader's entry with
+	// this index and term, although raft may have another term for it.
+	Continues func(index, term uint64) bool
 	// Refused counts a message that was refused because of its sender or its term.
 	Refused func(reason string)
 	Logger  hclog.Logger
