@@ -53,7 +53,7 @@ func (s *Service) Export(ctx context.Context, c *Caller, o ReadOptions, prefix [
 	if err := write(x); err != nil {
 		return err
 	}
-	// An iterator of the engine ends without an error at data that it cannot read.
+	// A block may change on disk while a slow export reads it.
 	return v.VerifyTables(job, read)
 }
 

@@ -29,9 +29,7 @@ type blockReader struct {
 
 // block verifies block i and returns how many entries it has.
 func (r *blockReader) block(i int) (entries uint32, err error) {
-	var o fb.BlockOffset
-	r.index.Offsets(&o, i)
-	from, size := int64(o.Offset()), int64(o.Len())
+	from, size := extent(r.index, i)
 	if size < 8 || size > maxTableBlock || from+size > r.g.size {
 		return 0, fmt.Errorf("block %d has an invalid length of %d bytes at offset %d", i, size, from)
 	}
@@ -50,13 +48,14 @@ func (r *blockReader) raw(i int, from, size int64) ([]byte, error) {
 	if from < r.at || from+size > r.at+r.have {
 		want := size
 		if i < r.last {
-			want = max(size, min(verifyChunk, r.g.size-from))
+			offset, length := extent(r.index, r.last)
+			want = max(size, min(verifyChunk, offset+length-from))
 		}
 		if int64(len(r.work.read)) < want {
 			r.work.read = make([]byte, want)
 		}
 		r.at, r.have = from, 0
-		if _, err := r.g.f.ReadAt(r.work.read[:want], from); err != nil {
+		if _, err := r.g.source.ReadAt(r.work.read[:want], from); err != nil {
 			return nil, err
 		}
 		r.have = want

@@ -1,172 +1,245 @@
 package badgerfiles
 
 import (
+	"bytes"
+	"context"
 	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/options"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
 )
 
-// Guard lets an engine be used before all of its tables are verified, without ever returning
-// damaged data. At the start it verifies the index and the last block of each table, which Badger
-// reads when it opens the table. A read first verifies the blocks that it can touch, once each
-// (Cover). The others are verified in the background, at a bounded rate (Run). So a start takes as
-// long as reading the indexes, about 2 % of the data.
+// Guard turns damage in the tables of an open engine into errors. Badger treats a block that it
+// cannot read as the end of its table, and it verifies an index only when it opens the table.
 //
-// Badger treats a block that it cannot read as empty, in a get, in an iterator, and in a
-// compaction, which would make the loss permanent and invisible. So no compaction ends before all
-// tables that existed at the start are verified (awaitVerified).
+//   - Reads use Get and Iterate, which return the errors that Badger discards.
+//   - Indexes and bloom filters are verified copies in memory (secureIndexes).
+//   - A compaction verifies its tables before it replaces them (verifyCompaction).
+//   - Scrub finds damage in the tables that nothing reads.
 type Guard struct {
-	tables []*tableReader
-	total  int64        // bytes
-	left   atomic.Int64 // bytes that are not verified yet
-	// urgent is closed when a compaction waits: the rate is then ignored.
-	urgent     chan struct{}
-	urgentOnce sync.Once
-	done       atomic.Bool
-	damaged    func(error)
-	closing    <-chan struct{}
-	// Until quietUntil compactions wait for Run, and leave the processor to the start.
-	quietUntil time.Time
+	dir string // empty in memory
+	key []byte
+	// noted records damage durably.
+	noted  func(error)
+	damage atomic.Pointer[error]
+
+	// tree is nil until Badger is open.
+	tree atomic.Pointer[tree]
+	// cached is true if Badger has a block cache.
+	cached bool
+
+	// secured has, for each level, the list of tables that secureIndexes saw last. It changes while
+	// securing is locked.
+	secured  []atomic.Pointer[[]*table.Table]
+	securing sync.Mutex
+
+	// sums has the checksums of the whole files that running compactions have verified, by id.
+	sums      map[uint64]uint32
+	verifying sync.Mutex
 }
 
-const (
-	// DefaultVerifyRate is how many bytes a second Run verifies: a GB in 10 s, for about a fifth of
-	// a processor.
-	DefaultVerifyRate = 100 << 20
-	// verifyDelay is the delay before Run begins.
-	verifyDelay = 2 * time.Second
-	// quietStart is how long after the start a compaction waits for Run before it verifies the
-	// tables itself. Writes continue meanwhile: level zero can take ten more tables.
-	quietStart = 5 * time.Second
-)
-
-var errClosing = errors.New("the engine is closing")
-
-// NewGuard opens all tables of dir that the MANIFEST names; nil if there are none. It calls damaged
-// for damage that is found later. closing is closed when the engine closes.
-func NewGuard(dir string, key []byte, closing <-chan struct{}, damaged func(error)) (*Guard, error) {
-	files, err := manifestTables(dir)
-	if err != nil || len(files) == 0 {
-		return nil, err
-	}
-	registry, err := openKeyRegistry(dir, key)
-	if err != nil {
-		return nil, err
-	}
-	gd := &Guard{tables: make([]*tableReader, len(files)), urgent: make(chan struct{}), damaged: damaged, closing: closing, quietUntil: time.Now().Add(quietStart)}
-	errs := make([]error, len(files))
-	var group errgroup.Group
-	group.SetLimit(parallelTables)
-	for i, t := range files {
-		group.Go(func() error {
-			if gd.tables[i], errs[i] = openTable(t, registry); errs[i] != nil {
-				errs[i] = readError(t.path, errs[i])
-			}
-			return nil
-		})
-	}
-	_ = group.Wait() // errs has all errors
-	if err := errors.Join(errs...); err != nil {
-		gd.Close()
-		return nil, err
-	}
-	for _, t := range gd.tables {
-		gd.total += t.size
-	}
-	gd.left.Store(gd.total)
-	return gd, nil
+// NewGuard returns the Guard of the engine in dir, which is empty for an engine in memory. key is
+// the engine's encryption key. Each goroutine that finds damage calls noted with the first damage.
+// When noted returns, the damage must be recorded.
+func NewGuard(dir string, key []byte, noted func(error)) *Guard {
+	return &Guard{dir: dir, key: key, noted: noted, sums: map[uint64]uint32{}}
 }
 
-// Close closes the files that are still open. Nothing may use the guard afterwards.
-func (gd *Guard) Close() {
-	for _, t := range gd.tables {
-		if t != nil && !t.done.Load() {
-			_ = t.f.Close() // only read
-		}
+// Opened is called when Badger is open, before the first read.
+func (gd *Guard) Opened(bdb *badger.DB) error {
+	tr := newTree(bdb)
+	gd.cached = bdb.Opts().BlockCacheSize > 0
+	gd.secured = make([]atomic.Pointer[[]*table.Table], len(tr.levels))
+	for i := range gd.secured {
+		gd.secured[i].Store(new([]*table.Table))
 	}
+	gd.tree.Store(tr)
+	return gd.secureIndexes()
 }
 
-// Size returns how many bytes the tables have.
-func (gd *Guard) Size() int64 { return gd.total }
+// Closed is called when Badger is closed, if it is opened again later.
+func (gd *Guard) Closed() { gd.tree.Store(nil) }
 
-// Left returns how many bytes are not verified yet.
-func (gd *Guard) Left() int64 { return gd.left.Load() }
-
-// Cover verifies the blocks that can have a version newer than since of the keys in from..to. A nil
-// to means all keys after from. These blocks also cover the keys below end; a nil end means all
-// keys. An error is ErrCorrupt, and Cover has called damaged with it.
-func (gd *Guard) Cover(from, to []byte, since uint64) (end []byte, err error) {
-	if gd.done.Load() {
-		return nil, nil
+// Err returns the first damage that was reported; nil if there is none.
+func (gd *Guard) Err() error {
+	if err := gd.damage.Load(); err != nil {
+		return *err
 	}
-	for _, t := range gd.tables {
-		if t.done.Load() || t.maxVersion <= since {
-			continue
-		}
-		next, err := t.cover(from, to)
-		if err != nil {
-			gd.damaged(err)
-			return nil, err
-		}
-		if next != nil && (end == nil || string(next) < string(end)) {
-			end = next
-		}
-	}
-	return end, nil
-}
-
-// Run verifies all tables, rate bytes a second unless a compaction waits for it. It returns an
-// error if the engine closes, or after it has called damaged.
-func (gd *Guard) Run(rate int64) error {
-	select {
-	case <-gd.closing:
-		return errClosing
-	case <-gd.urgent:
-	case <-time.After(verifyDelay):
-	}
-	return gd.verify(func(n int64) error {
-		gd.left.Add(-n)
-		select {
-		case <-gd.closing:
-			return errClosing
-		case <-gd.urgent:
-		case <-time.After(time.Duration(float64(n) / float64(rate) * float64(time.Second))):
-		}
-		return nil
-	})
-}
-
-func (gd *Guard) verify(throttle func(int64) error) error {
-	for _, t := range gd.tables {
-		if err := t.verifyAll(throttle); err != nil {
-			if !errors.Is(err, errClosing) {
-				gd.damaged(err)
-			}
-			return err
-		}
-	}
-	gd.done.Store(true)
-	gd.left.Store(0)
 	return nil
 }
 
-// awaitVerified returns when all tables are verified, and helps with it. Each part of a compaction
-// calls it before its tables replace others. It also returns after damage: the engine is then
-// marked corrupt, and its files are not used any more.
-func (gd *Guard) awaitVerified() {
-	if gd.done.Load() {
+// Report marks the engine as damaged if err is ErrCorrupt: all later reads fail. It returns err.
+func (gd *Guard) Report(err error) error {
+	if errors.Is(err, ErrCorrupt) {
+		first := err // only this copy escapes to the heap
+		gd.damage.CompareAndSwap(nil, &first)
+		gd.noted(gd.Err())
+	}
+	return err
+}
+
+// recoverDamage converts a panic to an error. Badger parses a block before it verifies the
+// checksum, so a damaged length causes a panic.
+func (gd *Guard) recoverDamage(err *error) {
+	switch p := recover(); p {
+	case nil:
+	case badger.ErrDiscardedTxn, badger.ErrDBClosed:
+		*err = p.(error)
+	default:
+		*err = gd.Report(corrupt(gd.dir, fmt.Errorf("unreadable: %v", p)))
+	}
+}
+
+// isPlain reports whether Badger reads the blocks of t in place. Such a block must not enter the
+// block cache: the cache would point into the file, and a cached block is not verified again.
+func isPlain(t *table.Table) bool { return t.CompressionType() == options.None && t.KeyID() == 0 }
+
+// secureIndexes protects the indexes of all tables that are new since the last call. Badger reads an
+// index from the memory map of the file, where one changed bit of the bloom filter hides a key.
+func (gd *Guard) secureIndexes() error {
+	if gd.dir == "" {
+		return nil
+	}
+	for i, level := range gd.tree.Load().levels {
+		level.mu.RLock()
+		now := *level.value
+		level.mu.RUnlock()
+		// Badger changes a level by appending to its list, or by allocating a new one.
+		before := *gd.secured[i].Load()
+		if len(now) == len(before) && (len(now) == 0 || &now[0] == &before[0]) {
+			continue
+		}
+		if err := gd.secureLevel(level, &gd.secured[i]); err != nil {
+			return gd.Report(err)
+		}
+	}
+	return nil
+}
+
+func (gd *Guard) secureLevel(level locked[[]*table.Table], secured *atomic.Pointer[[]*table.Table]) error {
+	gd.securing.Lock()
+	defer gd.securing.Unlock()
+	known := map[*table.Table]bool{}
+	for _, t := range *secured.Load() {
+		known[t] = true
+	}
+	level.mu.RLock() // keeps the tables open
+	defer level.mu.RUnlock()
+	tables := *level.value
+	for _, t := range tables {
+		if known[t] {
+			continue
+		}
+		if err := secureIndex(t); err != nil {
+			return readError(t.Filename(), err)
+		}
+	}
+	secured.Store(&tables)
+	return nil
+}
+
+// maxFooter bounds the bytes after the index of a table: its checksum and two lengths.
+const maxFooter = 32
+
+// secureIndex replaces the index in the memory map of t by a copy, and verifies the copy.
+func secureIndex(t *table.Table) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer recoverError(&err)
+	if err := makePrivate(t.Fd, t.Data, max(len(t.Data)-t.IndexSize()-maxFooter, 0)); err != nil {
+		return err
+	}
+	_, err = readerOf(t, bytes.NewReader(t.Data)).storedIndex()
+	return err
+}
+
+// verifyCompaction verifies the tables of the running compactions. Each part of a compaction calls
+// it after it has read its keys, and before the new tables replace the old ones. A compaction
+// cannot be cancelled, so it also ends after damage; but then nothing uses the engine again.
+func (gd *Guard) verifyCompaction() {
+	if gd.Err() != nil {
+		gd.noted(gd.Err()) // the goroutine that has found it may still be recording it
 		return
 	}
-	t := time.NewTimer(time.Until(gd.quietUntil))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-gd.urgent:
-	case <-gd.closing:
+	var err error
+	if tr := gd.tree.Load(); tr != nil {
+		_ = gd.secureIndexes() // for readers that still use the old tables; it reports damage itself
+		err = gd.verifyInputs(tr)
+	} else {
+		// Badger is still opening, and may need this compaction to finish.
+		err = VerifyTables(context.Background(), gd.dir, gd.key, true, nil)
 	}
-	gd.urgentOnce.Do(func() { close(gd.urgent) })
-	_ = gd.verify(func(int64) error { return nil }) // damaged was called
+	if err != nil && !errors.Is(err, ErrCorrupt) {
+		err = corrupt(gd.dir, fmt.Errorf("a compaction has replaced tables that it could not verify: %w", err))
+	}
+	_ = gd.Report(err)
+}
+
+func (gd *Guard) verifyInputs(tr *tree) error {
+	gd.verifying.Lock()
+	defer gd.verifying.Unlock()
+	ids := tr.compactionInputs()
+	maps.DeleteFunc(gd.sums, func(id uint64, _ uint32) bool { return !slices.Contains(ids, id) })
+	tables := tr.acquire(ids...)
+	defer release(tables)
+	for _, t := range tables {
+		if err := gd.verifyInput(t); err != nil {
+			return corrupt(t.Filename(), err)
+		}
+	}
+	return nil
+}
+
+// verifyInput verifies t as Badger sees it. A compaction has up to five parts, and Badger does not
+// tell which one ends last. So the first part verifies each block, and the others only check that
+// the bytes are still the same, which is much faster.
+func (gd *Guard) verifyInput(t *table.Table) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer recoverError(&err)
+	sum := crc32.Checksum(t.Data, y.CastagnoliCrcTable)
+	if before, verified := gd.sums[t.ID()]; verified && before == sum {
+		return nil
+	}
+	if err := readerOf(t, bytes.NewReader(t.Data)).verifyAll(func(int64) error { return nil }); err != nil {
+		return err
+	}
+	gd.sums[t.ID()] = sum
+	return nil
+}
+
+// Scrub verifies the file of one table, unless a compaction has replaced it. It calls throttle
+// after each chunk with the bytes that it has read, and stops at its error. Badger must stay open
+// meanwhile.
+func (gd *Guard) Scrub(id uint64, throttle func(n int64) error) error {
+	tables := gd.tree.Load().acquire(id)
+	defer release(tables)
+	if len(tables) == 0 {
+		return nil
+	}
+	var stopped error
+	err := readerOf(tables[0], tables[0].Fd).verifyAll(func(n int64) error {
+		stopped = throttle(n)
+		return stopped
+	})
+	if err == nil || stopped != nil {
+		return err
+	}
+	return gd.Report(readError(tables[0].Filename(), err))
+}
+
+// readerOf returns a reader of an open table, whose bytes it reads from source.
+func readerOf(t *table.Table, source io.ReaderAt) *tableReader {
+	return &tableReader{
+		source: source, size: t.Size(),
+		compression: t.CompressionType(), dataKey: (*tableOptions.of(t)).DataKey.GetData(),
+	}
 }

@@ -29,6 +29,7 @@ func openWatched(t *testing.T) *watched {
 	w.Watcher = Watcher{
 		Logger:      Logger{hclog.NewNullLogger()},
 		Compactions: NewCompactions(dir, func(err error) { t.Error(err) }),
+		Guard:       NewGuard(dir, nil, func(err error) { t.Error(err) }),
 		Throttle:    NewThrottle(&w.published, make(chan struct{}), 3),
 	}
 	if err := w.Compactions.Open(); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -11,15 +12,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/neogan74/konsul/internal/disk/ioerr"
-	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // Badger must not be the first to read a damaged table. It reads tables in goroutines of its own,
 // where a flipped bit causes a nil dereference (table.VerifyChecksum uses the block that it could
 // not read, for its message), a short file a log.Fatal (readNoFail), and a bad index makes Badger
-// ignore the table with a line in its log (levels.go, "Ignoring table"). Its iterators end without
-// an error at an unreadable block. So all tables are verified here: before Badger opens an engine,
-// or later with a Guard, and after each read that must be complete.
+// ignore the table with a line in its log (levels.go, "Ignoring table"). So at least the index and the
+// last block of each table are verified here before Badger opens an engine. From then on a Guard
+// protects it.
 
 // parallelTables is the number of tables that are read at a time.
 const parallelTables = 2
@@ -32,7 +32,26 @@ func VerifyTables(ctx context.Context, dir string, key []byte, live bool, prefix
 	if err != nil {
 		return err
 	}
-	return verifyTables(ctx, dir, tables, key, live, prefix)
+	check := everyBlock(ctx)
+	if len(prefix) > 0 {
+		check = func(g *tableReader) error { return g.verifyPrefix(prefix) }
+	}
+	return verifyTables(ctx, dir, tables, key, live, check)
+}
+
+// VerifyIndexes is like VerifyTables for a closed engine, but it verifies only the parts that Badger
+// reads when it opens the tables, about 2 % of the data.
+func VerifyIndexes(dir string, key []byte) error {
+	tables, err := manifestTables(dir)
+	if err != nil {
+		return err
+	}
+	return verifyTables(context.Background(), dir, tables, key, false, (*tableReader).verifyEnd)
+}
+
+// everyBlock returns the check of a whole table, which ends with ctx.
+func everyBlock(ctx context.Context) func(*tableReader) error {
+	return func(g *tableReader) error { return g.verifyAll(func(int64) error { return ctx.Err() }) }
 }
 
 // VerifyTablesExcept is like VerifyTables for an open engine, but it does not open or verify the
@@ -47,10 +66,13 @@ func VerifyTablesExcept(ctx context.Context, dir string, key []byte, skipped []b
 		skip[t.ID] = true
 	}
 	tables = slices.DeleteFunc(tables, func(t tableFile) bool { return skip[t.id] })
-	return verifyTables(ctx, dir, tables, key, true, nil)
+	return verifyTables(ctx, dir, tables, key, true, everyBlock(ctx))
 }
 
-func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byte, live bool, prefix []byte) error {
+func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byte, live bool, check func(*tableReader) error) error {
+	if len(tables) == 0 {
+		return nil
+	}
 	registry, err := openKeyRegistry(dir, key) // after the MANIFEST, so that it has the keys of all tables
 	if err != nil {
 		return err
@@ -63,7 +85,7 @@ func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byt
 			break
 		}
 		group.Go(func() error {
-			switch err := t.verify(ctx, registry, prefix); {
+			switch err := t.verify(registry, check); {
 			case err == nil, live && t.removed(dir):
 			case ctx.Err() != nil && errors.Is(err, ctx.Err()):
 				errs[i] = err // cancellation is not damage
@@ -77,22 +99,31 @@ func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byt
 	return errors.Join(errs...)
 }
 
-// verify verifies the checksum of every block of the table, and its number of keys; or, with
-// prefix, only the blocks that can have such keys. The file is read, not mapped: Badger truncates a
-// table before it removes it, and reading a mapped page beyond the end is a SIGBUS.
-func (t tableFile) verify(ctx context.Context, registry *badger.KeyRegistry, prefix []byte) error {
-	g, err := openTable(t, registry)
+// verify opens the table and calls check. The file is read, not mapped: Badger truncates a table
+// before it removes it, and reading a mapped page beyond the end is a SIGBUS.
+func (t tableFile) verify(registry *badger.KeyRegistry, check func(*tableReader) error) error {
+	g := &tableReader{compression: t.compression}
+	if t.keyID != 0 {
+		if registry == nil {
+			return errors.New("the table is encrypted, but the engine has no encryption key")
+		}
+		key, err := registry.DataKey(t.keyID)
+		if err != nil {
+			return err
+		}
+		g.dataKey = key.Data
+	}
+	f, err := os.Open(t.path)
 	if err != nil {
 		return err
 	}
-	if len(prefix) > 0 {
-		_, err := g.cover(prefix, keys.PrefixEnd(prefix))
-		return errors.Join(err, g.f.Close())
+	defer f.Close() // only read
+	info, err := f.Stat()
+	if err != nil {
+		return err
 	}
-	if err := g.verifyAll(func(int64) error { return ctx.Err() }); err != nil {
-		return errors.Join(err, g.f.Close())
-	}
-	return nil
+	g.source, g.size = f, info.Size()
+	return check(g)
 }
 
 // openKeyRegistry opens the data keys of an engine, which are encrypted with the engine's own key.
@@ -114,5 +145,7 @@ func readError(path string, err error) error {
 	if ioerr.Fixable(err) {
 		return fmt.Errorf("reading %s: %w", path, err)
 	}
-	return fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)
+	return corrupt(path, err)
 }
+
+func corrupt(path string, err error) error { return fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err) }

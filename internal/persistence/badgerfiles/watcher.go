@@ -28,7 +28,7 @@ type Watcher struct {
 	badger.Logger
 	Compactions *Compactions
 	Throttle    *Throttle
-	Guard       *Guard // nil if all tables are verified
+	Guard       *Guard
 }
 
 // Debugf implements badger.Logger.
@@ -42,9 +42,7 @@ func (w Watcher) Debugf(format string, args ...any) {
 		took, _ := args[3].(time.Duration)
 		w.Throttle.beforeTable(compactor, took)
 	case lineRead:
-		if w.Guard != nil {
-			w.Guard.awaitVerified()
-		}
+		w.Guard.verifyCompaction()
 	case lineDone:
 		compactor, _ := args[0].(int)
 		w.Compactions.end(compactor)

@@ -68,6 +68,13 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
+// reportCPU reports the processor time per operation until the call of end.
+func reportCPU(b *testing.B) (end func()) {
+	b.Helper()
+	before := cpuTime(b)
+	return func() { b.ReportMetric(float64((cpuTime(b)-before).Nanoseconds())/float64(b.N), "cpu-ns/op") }
+}
+
 // peakHeap returns the most memory that Go ever had from the system, in MiB. It does not include
 // the mapped pages of tables and logs, which the kernel manages.
 func peakHeap() float64 {
@@ -96,6 +103,7 @@ func BenchmarkViewGet(b *testing.B) {
 	db := benchDB(b, 100_000)
 	b.ReportAllocs()
 	b.ResetTimer()
+	defer reportCPU(b)()
 	for i := range b.N {
 		v, err := db.View()
 		if err != nil {
@@ -115,6 +123,7 @@ func BenchmarkScan1000(b *testing.B) {
 			db.opts.Badger.PrefetchSize = prefetch
 			b.ReportAllocs()
 			b.ResetTimer()
+			defer reportCPU(b)()
 			for range b.N {
 				v, err := db.View()
 				if err != nil {

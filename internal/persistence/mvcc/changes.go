@@ -183,14 +183,14 @@ func (b *Backlog) page(ctx context.Context, v *historyView, upTo uint64, limit i
 func (v *historyView) valueAt(key []byte, index uint64) ([]byte, error) {
 	txn := v.engine.bdb.NewTransactionAt(index, false)
 	defer txn.Discard()
-	item, err := v.engine.item(txn, key)
-	if err == nil && item.Version() != index {
+	value, version, err := v.engine.read(txn, key)
+	if err == nil && version != index {
 		err = badger.ErrKeyNotFound
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the value of index %d: %w", index, err)
 	}
-	return item.ValueCopy(nil)
+	return value, nil
 }
 
 // enterHistory waits for one of the few slots for scans of the history, which read every table that
@@ -348,9 +348,8 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 	}
 	if exact {
 		ranges := v.engine.ranges.Load() // load before the read; sweep.go says why
-		item, err := v.engine.verifiedItem(v.txn, prefix)
+		_, version, err := v.engine.guard.Get(v.txn, prefix)
 		if err == nil {
-			version := item.Version()
 			return version > after || ranges.hides(prefix, version, v.index) && !ranges.hides(prefix, version, after), nil
 		}
 		if !errors.Is(err, badger.ErrKeyNotFound) {

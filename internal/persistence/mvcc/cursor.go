@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -10,40 +9,35 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
-// cursor is a Badger iterator that returns an error at a damaged table, where Badger's ends without
-// one. The caller checks Err at the end. Tables that are not verified yet are verified as they are
-// read, block by block; see badgerfiles.Guard.
+// cursor is an iterator that ends with an error at a damaged table. The caller checks Err at the
+// end.
 //
 // Unless it reads all versions, it returns the newest version of each key that exists. It respects
 // range tombstones and skips gaps.
 type cursor struct {
-	it     *badger.Iterator
+	it     *badgerfiles.Iterator
 	engine *engineDir
-	guard  *badgerfiles.Guard
 	opts   badger.IteratorOptions
 	live   *live // nil: all versions
-	// clear is the first key whose blocks may not be verified yet; nil if all are.
-	clear []byte
-	err   error
 }
 
 // iterate opens a cursor in a view of eng.
 func (eng *engineDir) iterate(view *badger.Txn, o badger.IteratorOptions) *cursor {
-	c := &cursor{engine: eng, guard: eng.guard.Load(), opts: o}
+	c := &cursor{engine: eng, opts: o}
 	if !o.AllVersions {
 		// Load the range tombstones before opening the iterator; sweep.go says why.
 		c.live = &live{ranges: eng.ranges.Load(), at: view.ReadTs()}
 		o.AllVersions = true
 	}
-	c.it = view.NewIterator(o)
+	c.it = eng.guard.Iterate(view, o)
 	return c
 }
 
 // iterateKey opens a cursor over the versions of one key.
 func (eng *engineDir) iterateKey(view *badger.Txn, key []byte, o badger.IteratorOptions) *cursor {
-	it := view.NewKeyIterator(key, o)
+	it := eng.guard.IterateKey(view, key, o)
 	o.Prefix = key
-	return &cursor{it: it, engine: eng, guard: eng.guard.Load(), opts: o}
+	return &cursor{it: it, engine: eng, opts: o}
 }
 
 // Rewind goes to the first key.
@@ -51,7 +45,7 @@ func (c *cursor) Rewind() { c.Seek(c.opts.Prefix) }
 
 // Seek goes to the first key that is not below key.
 func (c *cursor) Seek(key []byte) {
-	c.seek(key)
+	c.it.Seek(key)
 	if c.live != nil {
 		c.live.begin()
 		c.skipHidden()
@@ -60,70 +54,22 @@ func (c *cursor) Seek(key []byte) {
 
 // Next goes to the next key, or version.
 func (c *cursor) Next() {
-	c.next()
+	c.it.Next()
 	if c.live != nil {
 		c.skipHidden()
 	}
 }
 
-func (c *cursor) seek(key []byte) {
-	if c.err = c.engine.damageErr(); c.err != nil {
-		return
-	}
-	if c.guard != nil {
-		if bytes.Compare(key, c.opts.Prefix) < 0 {
-			key = c.opts.Prefix
-		}
-		c.clear = append([]byte{}, key...)
-		if !c.verifyUpTo(key) {
-			return
-		}
-	}
-	c.move(func() { c.it.Seek(key) })
-}
-
-func (c *cursor) next() { c.move(c.it.Next) }
-
-// move moves Badger's iterator and then verifies the blocks that it has passed.
-func (c *cursor) move(step func()) {
-	defer func() {
-		// Badger parses a block before it verifies the checksum.
-		if p := recover(); p != nil {
-			c.err = fmt.Errorf("%w: %s: %v", ErrCorrupt, c.engine.dir, p)
-			c.engine.damaged(c.err)
-		}
-	}()
-	step()
-	if c.guard == nil {
-		return
-	}
-	if c.it.Valid() {
-		c.verifyUpTo(c.it.Item().Key())
-		return
-	}
-	c.verifyUpTo(keys.PrefixEnd(c.opts.Prefix)) // nil without a prefix: up to the end
-}
-
-// verifyUpTo verifies the blocks of all keys up to key; nil means to the end.
-func (c *cursor) verifyUpTo(key []byte) bool {
-	if c.clear == nil || (key != nil && bytes.Compare(key, c.clear) < 0) {
-		return true
-	}
-	clear, err := c.guard.Cover(c.clear, key, c.opts.SinceTs)
-	c.clear, c.err = clear, err
-	return err == nil
-}
-
 // Valid reports whether there is an item.
 func (c *cursor) Valid() bool {
-	return c.err == nil && (c.live == nil || !c.live.spent) && c.it.Valid()
+	return (c.live == nil || !c.live.spent) && c.it.Valid()
 }
 
 // Item returns the item at the cursor.
 func (c *cursor) Item() *badger.Item { return c.it.Item() }
 
 // Err returns the error that ended the cursor early: ErrCorrupt.
-func (c *cursor) Err() error { return c.err }
+func (c *cursor) Err() error { return c.it.Err() }
 
 // Close closes the iterator.
 func (c *cursor) Close() { c.it.Close() }
@@ -180,7 +126,7 @@ func (c *cursor) skipHidden() {
 		}
 		c.passDead(key)
 	}
-	if c.err == nil && !l.spent && l.dead > 0 {
+	if c.Err() == nil && !l.spent && l.dead > 0 {
 		c.endRow(keys.PrefixEnd(c.opts.Prefix))
 	}
 }
@@ -197,7 +143,7 @@ func (c *cursor) passVersion() {
 	default:
 		l.eager = eagerKeys
 	}
-	c.seek(append(l.last, 0)) // the next possible key
+	c.it.Seek(append(l.last, 0)) // the next possible key
 }
 
 // passDead skips a key that does not exist, or the gap that it is in.
@@ -209,7 +155,7 @@ func (c *cursor) passDead(key []byte) {
 	l.dead++
 	if l.dead&(l.dead-1) == 0 { // not each time: a lookup costs more than a step
 		if to := c.engine.gaps.at(key, l.at); to != nil {
-			c.seek(to)
+			c.it.Seek(to)
 			return
 		}
 	}
@@ -228,7 +174,7 @@ func (c *cursor) pass() {
 			return
 		}
 	}
-	c.next()
+	c.it.Next()
 }
 
 // endRow ends a row of deleted keys before to, and records it as a gap if it is long enough.

@@ -1,70 +1,107 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
 
-// verifyOrGuard verifies all tables of eng, or, with inBackground, sets a guard that verifies them
-// later.
-func (db *DB) verifyOrGuard(eng *engineDir, inBackground bool) error {
-	if !inBackground {
-		return badgerfiles.VerifyTables(context.Background(), eng.dir, db.opts.EncryptionKey, false, nil)
+const (
+	// firstScrubDelay leaves the processor to the start. firstScrubRate is how many bytes a second
+	// are verified after it: a GB in 10 s, for about a fifth of a processor.
+	firstScrubDelay = 2 * time.Second
+	firstScrubRate  = 100 << 20
+	// scrubPause is the time between two passes, and scrubRate the bytes a second of each later
+	// one: a GB in 8 minutes.
+	scrubPause = time.Minute
+	scrubRate  = 2 << 20
+)
+
+var errSuperseded = errors.New("the engine was replaced")
+
+// verifyAtOpen verifies the tables of eng before Badger opens them: completely, or, with
+// inBackground, only as far as Badger reads them then.
+func (db *DB) verifyAtOpen(eng *engineDir, inBackground bool) error {
+	if inBackground {
+		return badgerfiles.VerifyIndexes(eng.dir, db.opts.EncryptionKey)
 	}
-	gd, err := badgerfiles.NewGuard(eng.dir, db.opts.EncryptionKey, db.closing.Done(), eng.damaged)
-	eng.guard.Store(gd)
-	return err
+	return badgerfiles.VerifyTables(context.Background(), eng.dir, db.opts.EncryptionKey, false, nil)
 }
 
-// verifyInBackground verifies in the background the tables that were not verified at the start.
-func (db *DB) verifyInBackground() {
-	eng, err := db.acquire()
-	if err != nil {
+// startScrubber verifies all tables again and again until the engine closes. Reads do not depend on
+// it. It finds damage in data that is not read, while the node can still rebuild its engine.
+func (db *DB) startScrubber() {
+	if db.opts.InMemory {
 		return
 	}
-	gd := eng.guard.Load()
-	if gd == nil {
-		eng.release()
-		return
-	}
-	rate := db.opts.VerifyRate
-	if rate <= 0 {
-		rate = badgerfiles.DefaultVerifyRate
+	if db.opts.VerifyInBackground {
+		for _, t := range db.engine.Load().bdb.Tables() {
+			db.unverified.Add(int64(t.OnDiskSize))
+		}
 	}
 	db.wg.Go(func() {
-		defer eng.release()
-		begin := time.Now()
-		if err := gd.Run(rate); err != nil {
-			return // the engine is closing, or damaged was called
+		db.firstScrub()
+		for sleep.For(db.closing, scrubPause) == nil {
+			_ = db.scrub(scrubRate) // the guard reports damage; after other errors the next pass tries again
 		}
-		eng.guard.Store(nil)
-		db.log.Info("verified all tables", "bytes", gd.Size(), "took", time.Since(begin))
 	})
 }
 
-// Unverified returns how many bytes of tables are not verified yet.
-func (db *DB) Unverified() int64 {
-	eng, err := db.acquire()
-	if err != nil {
-		return 0
-	}
-	defer eng.release()
-	if gd := eng.guard.Load(); gd != nil {
-		return gd.Left()
-	}
-	return 0
-}
-
-// damaged marks eng corrupt: nothing is read from it any more, and no later start opens it.
-func (db *DB) damaged(eng *engineDir, err error) {
-	if !eng.broken.CompareAndSwap(nil, &err) {
+// firstScrub verifies the tables that the start did not read.
+func (db *DB) firstScrub() {
+	size := db.Unverified()
+	if size == 0 || sleep.For(db.closing, firstScrubDelay) != nil {
 		return
 	}
+	defer db.unverified.Store(0)
+	begin := time.Now()
+	if db.scrub(cmp.Or(db.opts.VerifyRate, firstScrubRate)) == nil {
+		db.log.Info("verified all tables", "bytes", size, "took", time.Since(begin))
+	}
+}
+
+// scrub verifies each table of the live engine directory once, rate bytes a second.
+func (db *DB) scrub(rate int64) error {
+	eng, err := db.acquire()
+	if err != nil {
+		return err
+	}
+	defer eng.release()
+	throttle := func(n int64) error {
+		if left := db.unverified.Load(); left > 0 {
+			db.unverified.Store(max(left-n, 1)) // 0 means that the first pass has ended
+		}
+		if eng.superseded.Load() {
+			return errSuperseded
+		}
+		return sleep.For(db.closing, time.Duration(n)*time.Second/time.Duration(rate))
+	}
+	for _, t := range eng.bdb.Tables() {
+		if err := eng.guard.Scrub(t.ID, throttle); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Unverified returns about how many bytes of tables were not verified since the start.
+func (db *DB) Unverified() int64 { return db.unverified.Load() }
+
+// newGuard returns the guard of eng, whose dir is set.
+func (db *DB) newGuard(eng *engineDir) *badgerfiles.Guard {
+	return badgerfiles.NewGuard(eng.dir, db.opts.EncryptionKey, func(err error) {
+		eng.damageNoted.Do(func() { db.noteDamage(eng, err) })
+	})
+}
+
+// noteDamage records that eng is damaged, so that no later start opens it.
+func (db *DB) noteDamage(eng *engineDir, err error) {
 	db.log.Error("the engine is damaged", "error", err)
 	eng.stateMu.Lock()
 	werr := eng.writeState()
@@ -78,39 +115,15 @@ func (db *DB) damaged(eng *engineDir, err error) {
 }
 
 // damageErr returns the damage that was found in eng, if any.
-func (eng *engineDir) damageErr() error {
-	if err := eng.broken.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
+func (eng *engineDir) damageErr() error { return eng.guard.Err() }
 
-// item is Badger's Get, without the keys that a range tombstone hides.
-func (eng *engineDir) item(view *badger.Txn, key []byte) (*badger.Item, error) {
+// read returns the value and the version of a key, unless a range tombstone hides it. The error is
+// badger.ErrKeyNotFound if the key does not exist.
+func (eng *engineDir) read(view *badger.Txn, key []byte) (value []byte, version uint64, err error) {
 	ranges := eng.ranges.Load() // load before the read; sweep.go says why
-	item, err := eng.verifiedItem(view, key)
-	if err == nil && ranges.hides(key, item.Version(), view.ReadTs()) {
-		return nil, badger.ErrKeyNotFound
+	value, version, err = eng.guard.Get(view, key)
+	if err == nil && ranges.hides(key, version, view.ReadTs()) {
+		return nil, 0, badger.ErrKeyNotFound
 	}
-	return item, err
-}
-
-// verifiedItem is Badger's Get, after the blocks that it reads were verified.
-func (eng *engineDir) verifiedItem(view *badger.Txn, key []byte) (item *badger.Item, err error) {
-	if err := eng.damageErr(); err != nil {
-		return nil, err
-	}
-	defer func() {
-		// Badger parses a block before it verifies the checksum.
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %s: %v", ErrCorrupt, eng.dir, p)
-			eng.damaged(err)
-		}
-	}()
-	if gd := eng.guard.Load(); gd != nil {
-		if _, err := gd.Cover(key, key, 0); err != nil {
-			return nil, err
-		}
-	}
-	return view.Get(key)
+	return value, version, err
 }

@@ -56,6 +56,8 @@ type DB struct {
 	scans chan struct{}
 	// sweep has a token when there may be a range tombstone to sweep.
 	sweep chan struct{}
+	// unverified is the result of Unverified. After Open only the scrubber changes it.
+	unverified atomic.Int64
 
 	space        space
 	closing      context.Context // ends with Close
@@ -95,7 +97,7 @@ func Open(o Options, log hclog.Logger) (*DB, error) {
 	if !o.withoutSweeper {
 		db.wg.Go(db.sweeper)
 	}
-	db.verifyInBackground()
+	db.startScrubber()
 	return db, nil
 }
 

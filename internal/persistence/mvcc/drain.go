@@ -23,7 +23,7 @@ func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) err
 		}
 		err := eng.bdb.Close()
 		eng.unwatch()
-		eng.guard.Store(nil)
+		eng.guard.Closed()
 		if err != nil {
 			return fmt.Errorf("flushing the logs in %s to tables: %w", eng.dir, err)
 		}
@@ -33,7 +33,7 @@ func (eng *engineDir) drainLogs(db *DB, st *state, known, inBackground bool) err
 		if err := eng.prepareLogs(st); err != nil {
 			return err
 		}
-		if err := db.verifyOrGuard(eng, inBackground); err != nil {
+		if err := db.verifyAtOpen(eng, inBackground); err != nil {
 			return err
 		}
 	}

@@ -80,14 +80,12 @@ func TestDamageFoundInADrainStays(t *testing.T) {
 	if err := eng.prepareLogs(&st); err != nil {
 		t.Fatal(err)
 	}
-	other.damaged(eng, fmt.Errorf("%w: found by the gate of a compaction", ErrCorrupt))
+	eng.guard = other.newGuard(eng)
+	eng.guard.Report(fmt.Errorf("%w: found by a compaction", ErrCorrupt))
 	if _, _, err := readState(eng.dir); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("not noted: %v", err)
 	}
 	err = eng.drainLogs(other, &st, known, true)
-	if gd := eng.guard.Load(); gd != nil {
-		gd.Close()
-	}
 	if _, _, serr := readState(eng.dir); err == nil || !errors.Is(serr, ErrCorrupt) {
 		t.Errorf("drained: %v; noted: %v", err, serr)
 	}

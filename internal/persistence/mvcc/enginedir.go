@@ -64,14 +64,12 @@ type engineDir struct {
 	// versions; see updateDiscardVersion.
 	newestWrite, newestAtSweep atomic.Uint64
 
-	// guard verifies tables before they are read; nil when all were verified.
-	guard atomic.Pointer[badgerfiles.Guard]
+	// guard reads from Badger, and knows the damage that was found. damageNoted records it once.
+	guard       *badgerfiles.Guard
+	damageNoted sync.Once
 	// compactions and throttle are nil in memory.
 	compactions *badgerfiles.Compactions
 	throttle    *badgerfiles.Throttle
-	// damaged is called with damage that is found. broken is the first damage; later reads fail.
-	damaged func(error)
-	broken  atomic.Pointer[error]
 
 	rangeMu sync.Mutex             // held while ranges changes
 	rangeID uint64                 // the last id that was assigned
@@ -87,12 +85,14 @@ type engineDir struct {
 func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) {
 	eng := &engineDir{name: name, done: make(chan struct{}), pins: map[uint64]int{}}
 	eng.refs.Store(1)
-	eng.damaged = func(err error) { db.damaged(eng, err) }
+	if !db.opts.InMemory {
+		eng.dir = filepath.Join(db.root, name)
+	}
+	eng.guard = db.newGuard(eng)
 	var st state
 	known := false
 	eng.logs = badgerfiles.NewLogs("", nil, st.LogState)
 	if !db.opts.InMemory {
-		eng.dir = filepath.Join(db.root, name)
 		var err error
 		if st, known, err = readState(eng.dir); err != nil {
 			return nil, err
@@ -111,7 +111,7 @@ func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) 
 		if err := eng.prepareLogs(&st); err != nil {
 			return nil, err
 		}
-		if err := db.verifyOrGuard(eng, inBackground); err != nil {
+		if err := db.verifyAtOpen(eng, inBackground); err != nil {
 			return nil, err
 		}
 		err = checkSpaceToOpen(eng.dir, db.opts.Badger)
@@ -160,7 +160,7 @@ func (eng *engineDir) prepareLogs(st *state) error {
 }
 
 // openBadger opens Badger. Whatever Badger does with damaged files, panics included, becomes
-// ErrCorrupt. After an error the guard is closed.
+// ErrCorrupt.
 func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -172,10 +172,12 @@ func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 	}()
 	opts := db.opts.badgerOptions(eng.dir, db.log.Named("badger")).WithMemTableSize(memTableSize)
 	if db.opts.InMemory {
-		eng.bdb, err = badger.OpenManaged(opts)
-		return err
+		if eng.bdb, err = badger.OpenManaged(opts); err != nil {
+			return err
+		}
+		return eng.guard.Opened(eng.bdb)
 	}
-	eng.compactions = badgerfiles.NewCompactions(eng.dir, eng.damaged)
+	eng.compactions = badgerfiles.NewCompactions(eng.dir, func(err error) { _ = eng.guard.Report(err) })
 	if err := eng.compactions.Open(); err != nil {
 		return err
 	}
@@ -184,22 +186,19 @@ func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 		_, free, _, err := filesys.Space(eng.dir)
 		return err == nil && free < db.opts.Badger.spaceFloor(0)
 	}
-	opts.Logger = badgerfiles.Watcher{Logger: opts.Logger, Compactions: eng.compactions, Throttle: eng.throttle, Guard: eng.guard.Load()}
+	opts.Logger = badgerfiles.Watcher{Logger: opts.Logger, Compactions: eng.compactions, Throttle: eng.throttle, Guard: eng.guard}
 	if eng.bdb, err = badger.OpenManaged(opts); err != nil {
 		return classifyOpen(eng.dir, err)
 	}
 	eng.throttle.Opened(eng.bdb)
-	if err := eng.compactions.Open(); err != nil {
+	if err := errors.Join(eng.guard.Opened(eng.bdb), eng.compactions.Open()); err != nil {
 		return errors.Join(err, eng.bdb.Close())
 	}
 	return nil
 }
 
-// unwatch closes the files of guard and compactions. It may be called again.
+// unwatch closes the file of compactions. It may be called again.
 func (eng *engineDir) unwatch() {
-	if gd := eng.guard.Load(); gd != nil {
-		gd.Close()
-	}
 	if eng.compactions != nil {
 		eng.compactions.Close()
 	}

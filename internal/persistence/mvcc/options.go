@@ -28,8 +28,8 @@ type Options struct {
 	// The key of an engine cannot change.
 	EncryptionKey []byte
 	// VerifyInBackground opens the engine without reading all of its tables. They are read
-	// afterwards, VerifyRate bytes a second (0 = a default), and unverified data is
-	// never returned. Damaged, which may be nil, is called once, from a goroutine of
+	// afterwards, VerifyRate bytes a second (0 = a default). Reads never return damaged
+	// data either way. Damaged, which may be nil, is called once, from a goroutine of
 	// its own, when damage is found in an open engine: all reads and writes fail with
 	// ErrCorrupt from then on, and so does the next Open.
 	VerifyInBackground bool
@@ -185,8 +185,8 @@ func (o Options) badgerOptions(dir string, log hclog.Logger) badger.Options {
 		WithCompactL0OnClose(false).
 		WithValueThreshold(keys.ValueThreshold).
 		WithValueLogFileSize(t.ValueLogFileSize).
-		// Badger verifies each block when it reads it. At the start badgerfiles verifies
-		// whole tables, and returns an error where Badger would crash.
+		// Badger verifies each block when it reads it. badgerfiles.Guard returns the errors,
+		// which Badger discards.
 		WithChecksumVerificationMode(options.OnBlockRead).
 		WithVerifyValueChecksum(true).
 		WithMetricsEnabled(false). // process-wide expvars; ours are in metrics.go

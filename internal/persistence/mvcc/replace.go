@@ -54,6 +54,7 @@ func (db *DB) build(ctx context.Context, sr snapshot.Source) (*engineDir, error)
 	failpoint.Hit("replace.after-fill")
 	index := sr.Header().Index
 	seed := &engineDir{dir: dir}
+	seed.guard = db.newGuard(seed)
 	seed.logs = badgerfiles.NewLogs(dir, nil, badgerfiles.LogState{})
 	seed.durable.Store(index)
 	seed.floor.Store(index)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 
@@ -96,9 +95,10 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 }
 
 // VerifyTables verifies the blocks of the engine's tables that can have stored keys with prefix. It
-// is called after a scan that must be complete: ErrCorrupt means that the scan may have ended too
-// early without an error. Without a prefix it takes about a second for each GB of the engine. With
-// one it reads only those blocks, and the indexes of all tables, which are about 2 % of the engine.
+// is called after a long scan: an iterator verifies a block when it enters it, and the block may
+// change on disk before the iterator leaves it. Without a prefix it takes about a second for each GB
+// of the engine. With one it reads only those blocks, and the indexes of all tables, which are about
+// 2 % of the engine.
 func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
 	return v.verify(func(dir string, key []byte) error { return badgerfiles.VerifyTables(ctx, dir, key, true, prefix) })
 }
@@ -114,11 +114,7 @@ func (v *View) verify(check func(dir string, key []byte) error) error {
 	if err := v.engine.damageErr(); err != nil {
 		return err
 	}
-	err := check(v.engine.dir, v.db.opts.EncryptionKey)
-	if errors.Is(err, ErrCorrupt) {
-		v.engine.damaged(err)
-	}
-	return err
+	return v.engine.guard.Report(check(v.engine.dir, v.db.opts.EncryptionKey))
 }
 
 // Digest is SHA-256 over the state at index: for each record, in key order,

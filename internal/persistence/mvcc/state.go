@@ -59,8 +59,8 @@ func (eng *engineDir) writeState() error {
 	if eng.writtenSince != nil {
 		st.HistoryBytes, st.HistoryVersions = eng.writtenSince(st.Floor)
 	}
-	if err := eng.broken.Load(); err != nil {
-		st.Damaged = (*err).Error()
+	if err := eng.damageErr(); err != nil {
+		st.Damaged = err.Error()
 	}
 	return st.write(eng.dir)
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
@@ -370,14 +369,10 @@ func (u *Update) changes() []Change {
 
 // get reads one key of a Badger view. The caller may keep the value.
 func (eng *engineDir) get(view *badger.Txn, key []byte) ([]byte, bool, error) {
-	item, err := eng.item(view, key)
+	value, _, err := eng.read(view, key)
 	if errors.Is(err, badger.ErrKeyNotFound) {
 		return nil, false, nil
 	}
-	if err != nil {
-		return nil, false, fmt.Errorf("reading %q: %w", key, err)
-	}
-	value, err := badgerfiles.TakeValue(item)
 	if err != nil {
 		return nil, false, fmt.Errorf("reading %q: %w", key, err)
 	}

@@ -66,9 +66,8 @@ func TestACancelledCheckIsNoDamage(t *testing.T) {
 	}
 }
 
-// Damage in a table that was intact when it was first read: a scan of the damaged part ends there
-// without an error, and VerifyTables reports it afterwards. VerifyTables for another prefix does
-// not read that part.
+// Damage in a table that was intact when it was first read: VerifyTables reports it for its prefix.
+// VerifyTables for another prefix does not read that part.
 func TestDamageWithinAPrefix(t *testing.T) {
 	t.Parallel()
 	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})

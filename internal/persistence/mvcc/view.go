@@ -162,11 +162,11 @@ func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	if v.engine == nil {
 		return 0, ErrClosed
 	}
-	item, err := v.txn.Get(storedKey)
+	_, version, err := v.engine.guard.Get(v.txn, storedKey)
 	if err != nil {
 		return 0, fmt.Errorf("reading the version of %q: %w", storedKey, err)
 	}
-	return item.Version(), nil
+	return version, nil
 }
 
 // DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history

@@ -1,0 +1,122 @@
+package badgerfiles
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
+)
+
+// Badger detects a damaged block, but keeps the error in an unexported field of the table's
+// iterator. This file has all access to such fields. If a new version of Badger renames one or
+// changes its type, the program and every test panic at their start.
+
+// field is the offset of an unexported field of type F in the struct S.
+type field[S, F any] uintptr
+
+// findField returns the field at path, for example "left.iter".
+func findField[S, F any](path string) field[S, F] {
+	typ, offset := reflect.TypeFor[S](), uintptr(0)
+	for name := range strings.SplitSeq(path, ".") {
+		f, found := typ.FieldByName(name)
+		if !found {
+			panic(fmt.Sprintf("Badger's %v has no field %s", reflect.TypeFor[S](), path))
+		}
+		typ, offset = f.Type, offset+f.Offset
+	}
+	if typ != reflect.TypeFor[F]() {
+		panic(fmt.Sprintf("the field %s of Badger's %v is a %v", path, reflect.TypeFor[S](), typ))
+	}
+	return field[S, F](offset)
+}
+
+// of returns the address of the field in s.
+func (f field[S, F]) of(s *S) *F { return (*F)(unsafe.Add(unsafe.Pointer(s), uintptr(f))) }
+
+var (
+	openIterators  = findField[badger.Txn, atomic.Int32]("numIterators")
+	iteratorSource = findField[badger.Iterator, y.Iterator]("iitr")
+	mergeLeft      = findField[table.MergeIterator, y.Iterator]("left.iter")
+	mergeRight     = findField[table.MergeIterator, y.Iterator]("right.iter")
+
+	concatTables    = findField[table.ConcatIterator, []*table.Table]("tables")
+	concatIterators = findField[table.ConcatIterator, []*table.Iterator]("iters")
+	concatPosition  = findField[table.ConcatIterator, int]("idx")
+	concatOptions   = findField[table.ConcatIterator, int]("options")
+
+	tableIteratorTable   = findField[table.Iterator, *table.Table]("t")
+	tableIteratorError   = findField[table.Iterator, error]("err")
+	tableIteratorOptions = findField[table.Iterator, int]("opt")
+
+	tableOptions = findField[table.Table, *table.Options]("opt")
+)
+
+// locked is a field of Badger with the mutex that guards it.
+type locked[T any] struct {
+	mu    *sync.RWMutex
+	value *T
+}
+
+// findLocked returns a field of the struct s, whose type is not exported.
+func findLocked[T any](s reflect.Value, name string) locked[T] {
+	return locked[T]{addressOf[sync.RWMutex](s.FieldByName("RWMutex")), addressOf[T](s.FieldByName(name))}
+}
+
+func addressOf[T any](v reflect.Value) *T {
+	return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Interface().(*T)
+}
+
+// tree gives access to the tables of an open Badger. If its fields change, every Open fails.
+type tree struct {
+	levels []locked[[]*table.Table]
+	// compacting has the ids of the tables that the running compactions read.
+	compacting locked[map[uint64]struct{}]
+}
+
+func newTree(bdb *badger.DB) *tree {
+	controller := reflect.ValueOf(bdb).Elem().FieldByName("lc").Elem()
+	tr := &tree{compacting: findLocked[map[uint64]struct{}](controller.FieldByName("cstatus"), "tables")}
+	for _, level := range controller.FieldByName("levels").Seq2() {
+		tr.levels = append(tr.levels, findLocked[[]*table.Table](level.Elem(), "tables"))
+	}
+	return tr
+}
+
+// acquire returns those of the tables with the given ids that still exist. They stay open until the
+// caller passes them to release.
+func (tr *tree) acquire(ids ...uint64) (tables []*table.Table) {
+	for _, level := range tr.levels {
+		level.mu.RLock()
+		for _, t := range *level.value {
+			if slices.Contains(ids, t.ID()) {
+				t.IncrRef()
+				tables = append(tables, t)
+			}
+		}
+		level.mu.RUnlock()
+	}
+	return tables
+}
+
+func release(tables []*table.Table) {
+	for _, t := range tables {
+		_ = t.DecrRef() // the next start removes a replaced table that cannot be removed now
+	}
+}
+
+// compactionInputs returns the ids of the tables that the running compactions read.
+func (tr *tree) compactionInputs() (ids []uint64) {
+	tr.compacting.mu.RLock()
+	defer tr.compacting.mu.RUnlock()
+	for id := range *tr.compacting.value {
+		ids = append(ids, id)
+	}
+	return ids
+}

@@ -1,0 +1,179 @@
+package badgerfiles
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"runtime/debug"
+	"slices"
+	"sort"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
+)
+
+// Iterator is a forward iterator of Badger that stops with an error at a damaged block. Badger's
+// own skips the rest of that table, and continues with older versions from other tables.
+type Iterator struct {
+	guard *Guard
+	it    *badger.Iterator // nil if it could not be opened
+	// tables are the iterators of the tables of level zero, and levels those of the lower levels.
+	tables []*table.Iterator
+	levels []levelIterator
+	err    error
+}
+
+// levelIterator reads the tables of one level in their order.
+type levelIterator struct {
+	*table.ConcatIterator
+	// from is the position of the table in which the next step begins.
+	from int
+}
+
+// Iterate opens an iterator in txn.
+func (gd *Guard) Iterate(txn *badger.Txn, o badger.IteratorOptions) *Iterator {
+	it := &Iterator{guard: gd}
+	it.open(txn, func() *badger.Iterator { return txn.NewIterator(o) })
+	return it
+}
+
+// IterateKey opens an iterator over the versions of one key.
+func (gd *Guard) IterateKey(txn *badger.Txn, key []byte, o badger.IteratorOptions) *Iterator {
+	it := &Iterator{guard: gd}
+	it.open(txn, func() *badger.Iterator { return txn.NewKeyIterator(key, o) })
+	return it
+}
+
+// tombstone is the bit of a deletion in the metadata of a version (bitDelete in Badger).
+const tombstone = 1 << 0
+
+// Get returns a copy of the value of key, and its version. The error is badger.ErrKeyNotFound if
+// the key does not exist. It replaces Txn.Get, which discards the errors of its table iterators. It
+// reads the same blocks. The value log is not read, because the engine never writes to it.
+func (gd *Guard) Get(txn *badger.Txn, key []byte) (value []byte, version uint64, err error) {
+	it := Iterator{guard: gd}
+	it.open(txn, func() *badger.Iterator { return txn.NewKeyIterator(key, badger.IteratorOptions{}) })
+	defer it.Close()
+	found := false
+	it.step(func() {
+		// Badger's Seek would read two more versions ahead, so its source is used directly.
+		source, wanted := *iteratorSource.of(it.it), y.KeyWithTs(key, txn.ReadTs())
+		source.Seek(wanted)
+		if !source.Valid() || !y.SameKey(source.Key(), wanted) {
+			return
+		}
+		stored := source.Value()
+		found = stored.Meta&tombstone == 0
+		value, version = bytes.Clone(stored.Value), y.ParseTs(source.Key())
+	})
+	switch {
+	case it.err != nil:
+		return nil, 0, it.err
+	case !found:
+		return nil, 0, badger.ErrKeyNotFound
+	}
+	return value, version, nil
+}
+
+// open creates Badger's iterator, which selects its tables. The indexes are secured afterwards,
+// because a table may be added at any time.
+func (it *Iterator) open(txn *badger.Txn, create func() *badger.Iterator) {
+	it.step(func() { it.it = create() })
+	if errors.Is(it.err, ErrCorrupt) {
+		openIterators.of(txn).Add(-1) // Badger has counted it, and Txn.Discard would panic
+	}
+	if it.err != nil {
+		return
+	}
+	it.collect(*iteratorSource.of(it.it))
+	it.err = it.guard.secureIndexes()
+	if it.err == nil {
+		// A compaction that has dropped a damaged block reports it before its tables appear.
+		it.err = it.guard.Err()
+	}
+}
+
+// collect finds the iterators of tables in Badger's tree of merging iterators.
+func (it *Iterator) collect(source y.Iterator) {
+	switch s := source.(type) {
+	case *table.MergeIterator:
+		it.collect(*mergeLeft.of(s))
+		it.collect(*mergeRight.of(s))
+	case *table.Iterator:
+		it.tables = append(it.tables, s)
+		if it.guard.cached && isPlain(*tableIteratorTable.of(s)) {
+			*tableIteratorOptions.of(s) |= table.NOCACHE
+		}
+	case *table.ConcatIterator:
+		it.levels = append(it.levels, levelIterator{ConcatIterator: s})
+		if it.guard.cached && slices.ContainsFunc(*concatTables.of(s), isPlain) {
+			*concatOptions.of(s) |= table.NOCACHE
+		}
+	}
+}
+
+// Seek goes to the first key that is not below key.
+func (it *Iterator) Seek(key []byte) {
+	for i, level := range it.levels {
+		tables := *concatTables.of(level.ConcatIterator)
+		it.levels[i].from = sort.Search(len(tables), func(t int) bool { return bytes.Compare(y.ParseKey(tables[t].Biggest()), key) >= 0 })
+	}
+	it.step(func() { it.it.Seek(key) })
+}
+
+// Next goes to the next item.
+func (it *Iterator) Next() { it.step(func() { it.it.Next() }) }
+
+// Valid reports whether there is an item.
+func (it *Iterator) Valid() bool { return it.err == nil && it.it.Valid() }
+
+// Item returns the current item.
+func (it *Iterator) Item() *badger.Item { return it.it.Item() }
+
+// Err returns the error that has stopped the iterator.
+func (it *Iterator) Err() error { return it.err }
+
+// Close closes the iterator.
+func (it *Iterator) Close() {
+	if it.it != nil {
+		it.it.Close()
+	}
+}
+
+// step calls Badger, and then checks the iterators of all tables that Badger may have read.
+func (it *Iterator) step(call func()) {
+	if it.err != nil {
+		return
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a disk error in a memory map
+	defer it.guard.recoverDamage(&it.err)
+	call()
+	for _, t := range it.tables {
+		it.check(t)
+	}
+	for i := range it.levels {
+		it.checkLevel(&it.levels[i])
+	}
+}
+
+// checkLevel checks the tables that the last step has read in one level.
+func (it *Iterator) checkLevel(level *levelIterator) {
+	tables := *concatIterators.of(level.ConcatIterator)
+	last := *concatPosition.of(level.ConcatIterator)
+	if last < 0 { // after the last table
+		last = len(tables) - 1
+	}
+	for i := level.from; i <= last; i++ {
+		if tables[i] != nil {
+			it.check(tables[i])
+		}
+	}
+	level.from = last
+}
+
+func (it *Iterator) check(t *table.Iterator) {
+	if err := *tableIteratorError.of(t); err != nil && !errors.Is(err, io.EOF) {
+		it.err = it.guard.Report(corrupt((*tableIteratorTable.of(t)).Filename(), err))
+	}
+}

@@ -1,0 +1,28 @@
+//go:build unix
+
+package badgerfiles
+
+import (
+	"os"
+	"sync/atomic"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// makePrivate replaces the pages of data, a memory map of f, by private copies, from the page with
+// offset on. Later changes of the file do not reach them. Other goroutines may read data meanwhile,
+// and the copies end with the map.
+func makePrivate(f *os.File, data []byte, offset int) error {
+	page := os.Getpagesize()
+	offset -= offset % page
+	_, err := unix.MmapPtr(int(f.Fd()), int64(offset), unsafe.Pointer(&data[offset]), uintptr(len(data)-offset),
+		unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_FIXED)
+	if err != nil {
+		return os.NewSyscallError("mmap", err)
+	}
+	for ; offset < len(data); offset += page {
+		atomic.AddUint32((*uint32)(unsafe.Pointer(&data[offset])), 0) // the kernel copies a page at the first write
+	}
+	return nil
+}
