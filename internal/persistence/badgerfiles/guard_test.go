@@ -155,6 +155,7 @@ func TestDamageInAnOpenEngine(t *testing.T) {
 			}
 			tables := newTree(db).acquire(ids...)
 			defer release(tables)
+			readIntact(t, db)
 			failed := 0
 			for _, tbl := range tables {
 				for _, at := range placesToDamage(t, tbl, c.step) {
@@ -164,6 +165,17 @@ func TestDamageInAnOpenEngine(t *testing.T) {
 			require.NotZero(t, failed, "no read has met the damage")
 		})
 	}
+}
+
+// readIntact reads all keys, which also fills the block cache. No read may fail.
+func readIntact(t *testing.T, db *badger.DB) {
+	t.Helper()
+	gd := NewGuard(db.Opts().Dir, nil, func(error) {})
+	require.NoError(t, gd.Opened(db))
+	txn := db.NewTransactionAt(math.MaxUint64, false)
+	defer txn.Discard()
+	require.NoError(t, getLayered(t, gd, txn, "no damage"))
+	require.NoError(t, scanLayered(t, gd, txn, "no damage"))
 }
 
 // readDamaged inverts one byte of a table, reads all keys and repairs the byte. It returns how many

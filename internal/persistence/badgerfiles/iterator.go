@@ -161,7 +161,7 @@ func (it *Iterator) step(call func()) {
 func (it *Iterator) checkLevel(level *levelIterator) {
 	tables := *concatIterators.of(level.ConcatIterator)
 	last := *concatPosition.of(level.ConcatIterator)
-	if last < 0 { // after the last table
+	if last < 0 || last == len(tables) { // after the last table
 		last = len(tables) - 1
 	}
 	for i := level.from; i <= last; i++ {
