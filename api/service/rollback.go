@@ -9,7 +9,6 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -98,10 +97,6 @@ func (r *rollback) run() (err error) {
 		return err
 	}
 	defer r.to.Close()
-	// A key in a damaged table must not count as missing.
-	if err := r.to.VerifyTables(r.ctx, keys.KVKey(r.options.Prefix)); err != nil {
-		return err
-	}
 	defer func() {
 		if r.index > 0 {
 			r.node.KeepHistory(to, rollbackGrace)
