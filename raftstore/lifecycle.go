@@ -31,6 +31,7 @@ func (s *Store) loops(ticks *ticker) []loop {
 		{"checkpoints", func() { s.every(checkpointPoll, s.machine.checkpoints.check) }},
 		{"snapshots", func() { s.schedule.Run(s.stopping, s.raft) }},
 		{"repair", s.repair.run},
+		{"snapshot check", s.repair.scrub},
 		{"log conflicts", func() { s.every(leadershipPoll, func() { s.logMatch.resolve(s.IsLeader()) }) }},
 		{"comparison", func() { s.every(comparePoll, s.comparison.step) }},
 		{"restores", func() { s.restorer.Run(s.stopping) }},

@@ -124,7 +124,6 @@ func (s *Store) continueFrom(from startup.Origin) {
 		if from.Newest != nil {
 			s.fsm.SetSnapshotIndex(from.Newest.Index, from.MadeAt())
 		}
-		s.repair.newest = from.Newest
 		s.snaps.StartFrom(from.Base)
 	}
 	s.machine.noteRole()

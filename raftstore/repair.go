@@ -1,34 +1,32 @@
 package raftstore
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 const (
 	// snapVerifyRate is how fast the newest snapshot is read after a start, in bytes a second.
 	snapVerifyRate = 50 << 20
+	// snapScrubPause is the time between two later checks, and snapScrubRate their bytes a second.
+	snapScrubPause = time.Minute
+	snapScrubRate  = 2 << 20
 	// snapRetry is the pause before another attempt to replace a damaged snapshot.
 	snapRetry = 2 * time.Second
 )
 
 // repair replaces damaged snapshots and log entries of a running node by a new snapshot.
 //
-// After the start it verifies the snapshot that the start did not read. A damaged one does no harm
-// while the engine is intact, but this node could not use it to rebuild its engine or to help a
-// follower. So a new one is taken at once, and the damaged one is quarantined when that is on disk.
+// A damaged snapshot does no harm while the engine is intact, but this node could not use it to
+// rebuild its engine or to help a follower. So a new one is taken at once, and the damaged one is
+// quarantined when that is on disk.
 type repair struct {
 	*node
-	// newest is the snapshot to verify, nil for none; corrupt lists those that are known to be
-	// damaged.
-	newest  *raft.SnapshotMeta
+	// corrupt lists the snapshots that the start has found damaged.
 	corrupt []string
 	why     atomic.Pointer[error]
 	// replacingEntry: a snapshot that replaces a damaged log entry is in progress.
@@ -43,28 +41,40 @@ func (c *repair) Degraded() error {
 	return nil
 }
 
+// run replaces the snapshots that are reported as damaged, for example when raft opens one for a
+// follower.
 func (c *repair) run() {
-	if len(c.corrupt) == 0 && c.newest != nil && c.cfg.dir() != "" {
-		if !c.afterTables() {
+	if len(c.corrupt) > 0 {
+		c.replace(c.corrupt...)
+	}
+	// Raft never opens a snapshot whose metadata it cannot read, and scrub may be busy for an hour.
+	tick := time.NewTicker(snapScrubPause)
+	defer tick.Stop()
+	for {
+		select {
+		case <-c.stopping.Done():
 			return
-		}
-		damage, err := c.snaps.VerifySlowly(c.stopping, c.newest.ID, snapVerifyRate)
-		switch {
-		case damage != nil:
-			c.log.Error("the newest snapshot is damaged", "id", c.newest.ID, "error", damage)
-			c.corrupt = append(c.corrupt, c.newest.ID)
-		case c.stopping.Err() != nil:
-			return
-		case errors.Is(err, fs.ErrNotExist) && c.fsm.SnapshotIndex() > c.newest.Index:
-			c.log.Info("the snapshot of the start was replaced before it was verified", "id", c.newest.ID)
-		case err != nil:
-			c.log.Warn("the newest snapshot was not verified", "id", c.newest.ID, "error", err)
-		default:
-			c.log.Info("the newest snapshot is intact", "id", c.newest.ID)
+		case <-tick.C:
+			c.snaps.CheckMetadata()
+		case damage := <-c.snaps.Damaged():
+			exists, _ := c.snaps.Has(damage.ID) // it may have been replaced since the report
+			if exists {
+				c.log.Error("the newest snapshot is damaged", "id", damage.ID, "error", damage.Err)
+				c.replace(damage.ID)
+			}
 		}
 	}
-	if len(c.corrupt) > 0 {
-		c.replace()
+}
+
+// scrub verifies the newest snapshot after the start, which did not read it, and then again and
+// again at a low rate.
+func (c *repair) scrub() {
+	if !c.afterTables() {
+		return
+	}
+	c.snaps.Scrub(c.stopping, snapVerifyRate)
+	for sleep.For(c.stopping, snapScrubPause) == nil {
+		c.snaps.Scrub(c.stopping, snapScrubRate)
 	}
 }
 
@@ -86,8 +96,8 @@ func (c *repair) afterTables() bool {
 }
 
 // replace takes a new snapshot, with retries, and quarantines the damaged ones.
-func (c *repair) replace() {
-	why := fmt.Errorf("snapshot %s is damaged; a new one is being taken", c.corrupt[0])
+func (c *repair) replace(ids ...string) {
+	why := fmt.Errorf("snapshot %s is damaged; a new one is being taken", ids[0])
 	c.why.Store(&why)
 	t := time.NewTimer(0)
 	defer t.Stop()
@@ -105,7 +115,7 @@ func (c *repair) replace() {
 		c.log.Warn("cannot take a snapshot to replace the damaged one yet", "newest", before, "error", err)
 		t.Reset(snapRetry)
 	}
-	for _, id := range c.corrupt {
+	for _, id := range ids {
 		if err := c.snaps.Quarantine(id); err != nil {
 			c.log.Warn("cannot quarantine a damaged snapshot", "id", id, "error", err)
 		}

@@ -123,26 +123,16 @@ func (s *Store) Unlisted(list []*raft.SnapshotMeta) (ids []string, newest uint64
 	return ids, newest, nil
 }
 
-// VerifySlowly reads a snapshot's file against its checksum, at most rate bytes a second, until ctx
-// ends. damage describes a damaged file; err means that the check did not finish.
-func (s *Store) VerifySlowly(ctx context.Context, id string, rate int64) (damage, err error) {
-	b, err := os.ReadFile(filepath.Join(s.dir, id, metaFile))
+// verifySlowly reads a snapshot's file against the checksum in meta, at most rate bytes a second.
+// It returns nil if it stops early, because ctx has ended or the snapshot was removed.
+func (s *Store) verifySlowly(ctx context.Context, meta fileMeta, rate int64) error {
+	f, err := os.Open(filepath.Join(s.dir, meta.ID, dataFile))
 	if err != nil {
-		return nil, err
-	}
-	var meta struct {
-		CRC []byte // crc64 (ECMA) of the data's file
-	}
-	if err := json.Unmarshal(b, &meta); err != nil {
-		return fmt.Errorf("%s: %w", metaFile, err), nil
-	}
-	f, err := os.Open(filepath.Join(s.dir, id, dataFile))
-	if err != nil {
-		return nil, err
+		return err
 	}
 	defer f.Close() // only read
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
-	buf := make([]byte, 1<<20)
+	buf := make([]byte, min(max(meta.Size, 1), 1<<20))
 	for {
 		n, err := f.Read(buf)
 		sum.Write(buf[:n])
@@ -150,14 +140,16 @@ func (s *Store) VerifySlowly(ctx context.Context, id string, rate int64) (damage
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("reading %s: %w", dataFile, err), nil
+			return fmt.Errorf("reading %s: %w", dataFile, err)
 		}
-		if err := sleep.For(ctx, time.Duration(float64(n)/float64(rate)*float64(time.Second))); err != nil {
-			return nil, err
+		running := sleep.For(ctx, time.Duration(n)*time.Second/time.Duration(rate)) == nil
+		exists, _ := s.Has(meta.ID) // an open file would keep its disk space
+		if !running || !exists {
+			return nil
 		}
 	}
 	if !bytes.Equal(sum.Sum(nil), meta.CRC) {
-		return fmt.Errorf("%s does not match its checksum", dataFile), nil
+		return fmt.Errorf("%s does not match its checksum", dataFile)
 	}
-	return nil, nil
+	return nil
 }

@@ -55,11 +55,12 @@ type Store struct {
 	removing sync.Mutex // one RemoveUnusable at a time
 	// created is when the last snapshot got its name.
 	created mono.Instant
+	damaged chan Damage
 }
 
 // Open opens the snapshots of a data directory.
 func Open(o Options) (*Store, error) {
-	s := &Store{diskFull: o.DiskFull, log: o.Logger.Named("snapshots")}
+	s := &Store{diskFull: o.DiskFull, log: o.Logger.Named("snapshots"), damaged: make(chan Damage, 1)}
 	if o.DataDir == "" {
 		s.SnapshotStore = raft.NewInmemSnapshotStore()
 		return s, nil
@@ -131,8 +132,12 @@ func (s *Store) Has(id string) (bool, error) {
 
 // Open implements raft.SnapshotStore; fsm.Restore finds the index through raft's wrappers.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, rc, err := s.SnapshotStore.Open(id)
+	if err := s.refuseContradiction(id); err != nil {
+		return nil, nil, err
+	}
+	meta, rc, err := s.SnapshotStore.Open(id) // verifies the checksum of the data
 	if err != nil {
+		s.report(id, err)
 		return nil, nil, err
 	}
 	r := io.Reader(rc)

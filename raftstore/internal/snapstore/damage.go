@@ -1,0 +1,115 @@
+package snapstore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/internal/disk/ioerr"
+)
+
+// Damage describes a damaged snapshot.
+type Damage struct {
+	ID  string
+	Err error
+}
+
+// Damaged returns the channel on which Open, CheckMetadata and Scrub report damage in the newest
+// snapshot. Only that one is sent to followers, and rebuilds the engine. The same damage may be
+// reported again until the snapshot is quarantined.
+func (s *Store) Damaged() <-chan Damage { return s.damaged }
+
+// report reports that the snapshot with this id cannot be read, unless the cause is outside of its
+// files. An older snapshot does not count, because it may just be being removed.
+func (s *Store) report(id string, err error) {
+	if err == nil || ioerr.Fixable(err) || id != s.newestID() {
+		return
+	}
+	select {
+	case s.damaged <- Damage{id, err}:
+	default:
+	}
+}
+
+// newestID returns the id of the newest complete snapshot on disk; "" if there is none. It uses the
+// names of the directories, because raft does not list a snapshot with unreadable metadata.
+func (s *Store) newestID() (id string) {
+	if s.dir == "" {
+		return ""
+	}
+	entries, _ := os.ReadDir(s.dir) // the next check tries again
+	var newest []uint64
+	for _, e := range entries {
+		var term, index, created uint64
+		_, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &term, &index, &created) // as raft names them
+		order := []uint64{term, index, created}
+		if err == nil && filepath.Ext(e.Name()) != tmpSuffix && slices.Compare(order, newest) > 0 {
+			id, newest = e.Name(), order
+		}
+	}
+	return id
+}
+
+// CheckMetadata verifies the metadata of the newest snapshot, which is cheap.
+func (s *Store) CheckMetadata() {
+	if id := s.newestID(); id != "" {
+		_, err := s.readMeta(id)
+		s.report(id, err)
+	}
+}
+
+// Scrub verifies all of the newest snapshot, at most rate bytes a second, until ctx ends.
+func (s *Store) Scrub(ctx context.Context, rate int64) {
+	id := s.newestID()
+	if id == "" {
+		return
+	}
+	meta, err := s.readMeta(id)
+	if err == nil {
+		err = s.verifySlowly(ctx, meta, rate)
+	}
+	s.report(id, err)
+}
+
+// refuseContradiction returns an error if raft's metadata of a snapshot contradict its record. A
+// follower would install their term and configuration, which have no other checksum.
+func (s *Store) refuseContradiction(id string) error {
+	if s.dir == "" {
+		return nil
+	}
+	_, err := s.readMeta(id)
+	if !errors.Is(err, errContradiction) {
+		return nil // the data is usable without its record, and raft's store finds other damage
+	}
+	s.report(id, err)
+	return err
+}
+
+// fileMeta is the content of raft's metaFile.
+type fileMeta struct {
+	raft.SnapshotMeta
+	CRC []byte // crc64 (ECMA) of the data's file
+}
+
+// readMeta returns the verified metadata of a snapshot.
+func (s *Store) readMeta(id string) (meta fileMeta, err error) {
+	b, err := os.ReadFile(filepath.Join(s.dir, id, metaFile))
+	if err != nil {
+		return meta, err
+	}
+	if err := json.Unmarshal(b, &meta); err != nil {
+		return meta, fmt.Errorf("%w: %s: %w", ErrMetadata, metaFile, err)
+	}
+	if meta.ID != id || meta.Version != raft.SnapshotVersionMax {
+		return meta, errContradiction
+	}
+	meta.Size = s.plainSize(meta.Size)
+	_, err = s.QuickCheck(&meta.SnapshotMeta)
+	return meta, err
+}

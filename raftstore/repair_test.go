@@ -1,0 +1,78 @@
+package raftstore_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/raftstoretest"
+)
+
+// snapshotDamage is a change of one file of a snapshot.
+type snapshotDamage struct {
+	file   string
+	change func([]byte) []byte
+}
+
+var (
+	flippedData    = snapshotDamage{"state.bin", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }}
+	unreadableMeta = snapshotDamage{"meta.json", func(b []byte) []byte { return b[1:] }}
+	otherAddress   = snapshotDamage{"meta.json", func(b []byte) []byte {
+		return bytes.Replace(b, []byte(`"Address":"`), []byte(`"Address":"9`), 1)
+	}}
+)
+
+// apply damages the only snapshot of a running node, after the check that follows its start.
+func (d snapshotDamage) apply(t *testing.T, n *raftstoretest.Node) {
+	t.Helper()
+	time.Sleep(3 * time.Second)
+	paths := glob(t, n.Config.DataDir, filepath.Join("snapshots", "*", d.file))
+	require.Len(t, paths, 1)
+	b, err := os.ReadFile(paths[0])
+	require.NoError(t, err)
+	write(t, paths[0], string(d.change(b)))
+}
+
+func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
+	t.Parallel()
+	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": unreadableMeta} {
+		bubble.Run(t, name, func(t *testing.T) {
+			n := raftstoretest.Filled(t, true)
+			damage.apply(t, n)
+			time.Sleep(65 * time.Second)
+			require.Len(t, glob(t, n.Config.DataDir, "damaged-snapshot-*"), 1, "the damaged snapshot was not replaced")
+			require.NoError(t, n.Store.Degraded())
+			require.NoError(t, restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "engine")) }))
+			raftstoretest.CheckFilled(t, n)
+		})
+	}
+}
+
+// The follower does not wait for the periodic check.
+func TestALeaderReplacesADamagedSnapshotForAFollower(t *testing.T) {
+	t.Parallel()
+	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": otherAddress} {
+		bubble.Run(t, name, func(t *testing.T) {
+			c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 })
+			leader, away := c.Leader(), c.Followers()[0]
+			away.Stop()
+			for i := range 10 {
+				leader.MustPut(fmt.Sprint("k", i), "v")
+			}
+			require.NoError(t, leader.Store.TakeSnapshot(t.Context()))
+			damage.apply(t, leader)
+			away.Start()
+			time.Sleep(15 * time.Second)
+			require.Len(t, glob(t, leader.Config.DataDir, "damaged-snapshot-*"), 1, "the damaged snapshot was not replaced")
+			require.Equal(t, "v", away.MustGet("k9"))
+			c.CheckEqual()
+		})
+	}
+}
