@@ -10,37 +10,33 @@ import (
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"github.com/neogan74/konsul/internal/failpoint"
 )
 
 const (
 	// maxChangeBytes bounds the size of one page of a Backlog, beyond a single index.
 	maxChangeBytes = 1 << 20
-	// maxRemembered and maxRememberedBytes bound the changes that a Backlog caches. Each scan reads
-	// everything newer than its start, so a larger cache means fewer scans.
+	// maxRemembered and maxRememberedBytes bound the changes that one scan remembers. Each scan
+	// reads everything newer than its start, so a larger bound means fewer scans.
 	maxRemembered      = 64 << 10
 	maxRememberedBytes = 4 << 20
 )
 
 // Backlog reads the changes of the stored keys with a prefix, a page at a time, for one reader that
-// continues from index to index. One goroutine may use it. It keeps nothing open in the engine, and
-// its memory is bounded however long the history is.
+// continues from index to index. One goroutine at a time may use it. It keeps only its position
+// between calls. Readers of the same prefix share their scans through the engine's scanCache.
 type Backlog struct {
-	// BeforeValues, if not nil, is called before Next reads values. It may wait for memory; Next
-	// returns its error.
-	BeforeValues func(ctx context.Context) error
-	// OnePage: a scan remembers only as many changes as Next may return.
-	OnePage bool
+	// Reserve, if not nil, is called once before Next allocates memory for changes. It may wait for
+	// that memory; Next returns its error.
+	Reserve func(ctx context.Context) error
 
 	db     *DB
 	prefix []byte
-	// next has the changes of engine after index after and up to complete, without their values.
-	next            []Change
-	after, complete uint64
-	engine          *engineDir
 	// remembers is maxRemembered, except in tests.
 	remembers int
-	// big, if not 0, is after+1, an index with more changes than may be remembered, which is read
-	// in pieces; from is the stored key where the next piece begins.
+	// big, if not 0, is an index with more changes than may be remembered, which is being read in
+	// pieces; from is the stored key where the next piece begins.
 	big  uint64
 	from []byte
 }
@@ -58,66 +54,97 @@ func (db *DB) Backlog(prefix []byte) *Backlog {
 // does not reach back to after.
 func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (changes []Change, complete uint64, err error) {
 	defer b.db.metrics.time(opChanges)(&err)
+	if after+1 != b.big {
+		b.big, b.from = 0, nil
+	}
+	if err := b.prepare(ctx, after, upTo); err != nil {
+		return nil, after, err
+	}
 	v, err := b.db.historyView(after, upTo)
 	if err != nil || v == nil {
 		return nil, after, err
 	}
 	defer v.Close()
 	limit = max(limit, 1)
-	if b.engine != v.engine || b.after != after || b.complete <= after && b.big == 0 {
-		if err := b.findChanges(ctx, v, after, limit); err != nil {
-			return nil, after, err
-		}
-	}
-	if b.BeforeValues != nil {
-		if err := b.BeforeValues(ctx); err != nil {
-			return nil, after, err
-		}
-	}
-	if b.big > 0 && b.big <= v.upTo {
+	if b.big > 0 {
 		return b.piece(ctx, v, limit)
 	}
-	return b.page(ctx, v, upTo, limit)
+	found, err := b.findChanges(ctx, v, after, limit)
+	if err != nil {
+		return nil, after, err
+	}
+	next := found.since(after)
+	if len(next) == 0 && found.bigNext && found.complete < v.upTo {
+		b.big = found.complete + 1
+		return b.piece(ctx, v, limit)
+	}
+	return v.page(ctx, next, min(found.complete, v.upTo), limit)
 }
 
-// findChanges finds the changes after index after. An index with more changes than may be
-// remembered is left to piece.
-func (b *Backlog) findChanges(ctx context.Context, v *historyView, after uint64, limit int) error {
+// prepare does the waiting that may take long, while the reader holds no view. It waits for the
+// sweeper before it reserves memory, so that readers of other prefixes can use that memory meanwhile.
+func (b *Backlog) prepare(ctx context.Context, after, upTo uint64) error {
+	eng := b.db.engine.Load()
+	if b.big == 0 && eng.scanned.find(b.prefix, after) == nil {
+		if err := b.db.waitSwept(ctx, eng, b.prefix, after, upTo); err != nil {
+			return err
+		}
+	}
+	if b.Reserve == nil {
+		return nil
+	}
+	return b.Reserve(ctx)
+}
+
+// findChanges returns a scan with the changes after index after, from the cache if possible.
+func (b *Backlog) findChanges(ctx context.Context, v *historyView, after uint64, limit int) (*historyScan, error) {
+	cache := &v.engine.scanned
+	if found := cache.find(b.prefix, after); found != nil {
+		return found, nil
+	}
 	if err := b.db.waitSwept(ctx, v.engine, b.prefix, after, v.upTo); err != nil {
-		return err
+		return nil, err
 	}
 	leave, err := b.db.enterHistory(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer leave()
-	b.next, b.engine, b.after, b.complete, b.big, b.from = nil, v.engine, after, after, 0, nil
-	w := window{limit: max(b.remembers, limit)}
-	if b.OnePage {
-		w.limit = limit
+	// The reader that had the slot before may have scanned the same changes.
+	if found := cache.find(b.prefix, after); found != nil {
+		return found, nil
 	}
-	if err := v.history(ctx, b.prefix, nil, after, w.add); err != nil {
-		return err
+	found, err := v.scan(ctx, b.prefix, after, max(b.remembers, limit))
+	if err != nil {
+		return nil, err
 	}
-	b.next, b.complete = w.whole(), v.upTo
-	if !w.cut {
-		return nil
+	cache.add(found)
+	return found, nil
+}
+
+// scan finds the first changes after index after: at most limit, and only complete indexes.
+func (v *historyView) scan(ctx context.Context, prefix []byte, after uint64, limit int) (*historyScan, error) {
+	failpoint.Hit("history.before-scan")
+	w := window{limit: limit}
+	if err := v.history(ctx, prefix, nil, after, w.add); err != nil {
+		return nil, err
 	}
-	b.complete = w.cutAt - 1
-	if len(b.next) == 0 {
-		b.big, b.after = w.cutAt, b.complete
+	found := &historyScan{prefix: prefix, after: after, complete: v.upTo, changes: w.whole(), bytes: w.bytes}
+	if w.cut {
+		found.complete = w.cutAt - 1
+		found.bigNext = len(found.changes) == 0
 	}
-	return nil
+	return found, nil
 }
 
 // piece reads the next changes of the one index that is too large to be remembered.
 func (b *Backlog) piece(ctx context.Context, v *historyView, limit int) (piece []Change, complete uint64, err error) {
-	b.after = b.big - 1
-	only := historyView{View: v.View, upTo: b.big}
-	only.txn = v.engine.bdb.NewTransactionAt(b.big, false)
+	index := b.big
+	only := historyView{View: v.View, upTo: index}
+	only.txn = v.engine.bdb.NewTransactionAt(index, false)
 	defer only.txn.Discard()
 	bytes := 0
-	err = only.history(ctx, b.prefix, b.from, b.big-1, func(item *badger.Item) error {
+	err = only.history(ctx, b.prefix, b.from, index-1, func(item *badger.Item) error {
 		if len(piece) == limit || bytes > maxChangeBytes {
 			b.from = item.KeyCopy(nil)
 			return ErrStop
@@ -133,27 +160,27 @@ func (b *Backlog) piece(ctx context.Context, v *historyView, limit int) (piece [
 		return nil
 	})
 	if errors.Is(err, ErrStop) {
-		return piece, b.after, nil
+		return piece, index - 1, nil
 	}
 	if err != nil {
-		return nil, b.after, err
+		return nil, index - 1, err
 	}
-	b.after, b.complete, b.big, b.from = b.big, b.big, 0, nil
-	return piece, b.after, nil
+	b.big, b.from = 0, nil
+	return piece, index, nil
 }
 
-// page reads the values of the next complete indexes.
-func (b *Backlog) page(ctx context.Context, v *historyView, upTo uint64, limit int) (page []Change, complete uint64, err error) {
+// page reads the values of the first complete indexes of next, which has all changes up to upTo.
+func (v *historyView) page(ctx context.Context, next []Change, upTo uint64, limit int) (page []Change, complete uint64, err error) {
 	bytes, n := 0, 0 // the first n changes of the page are complete indexes
-	for i, c := range b.next {
-		if i > 0 && c.Index != b.next[i-1].Index {
+	for i, c := range next {
+		if i > 0 && c.Index != next[i-1].Index {
 			n = i
 		}
 		if c.Index > upTo || n > 0 && (i >= limit || bytes > maxChangeBytes) {
 			break
 		}
 		if i%scanCheckEvery == 0 {
-			if err := b.db.interrupted(ctx); err != nil {
+			if err := v.db.interrupted(ctx); err != nil {
 				return nil, 0, err
 			}
 		}
@@ -165,18 +192,10 @@ func (b *Backlog) page(ctx context.Context, v *historyView, upTo uint64, limit i
 		page = append(page, c)
 		bytes += changeSize(c)
 	}
-	complete = min(b.complete, upTo)
-	if len(page) < len(b.next) {
-		if b.next[len(page)].Index <= upTo {
-			page = page[:n]
-		}
-		complete = min(complete, b.next[len(page)].Index-1)
+	if len(page) == len(next) || next[len(page)].Index > upTo {
+		return page, upTo, nil
 	}
-	b.next, b.after = b.next[len(page):], complete
-	if len(b.next) == 0 {
-		b.next = nil
-	}
-	return page, complete, nil
+	return page[:n], next[n].Index - 1, nil
 }
 
 // valueAt returns the value that was written to a key at index.
@@ -304,10 +323,11 @@ func (w *window) drop() {
 	}
 }
 
-// whole returns the changes in order.
+// whole returns the changes in order, without the memory of the dropped ones.
 func (w *window) whole() []Change {
-	slices.SortFunc(w.changes, compareChanges)
-	return w.changes
+	changes := append([]Change(nil), w.changes...)
+	slices.SortFunc(changes, compareChanges)
+	return changes
 }
 
 func changeSize(c Change) int { return len(c.Key) + len(c.Value) + 64 }

@@ -5,9 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // TestChangesAreWholeIndexes: an index with more changes than the limit is
@@ -37,8 +41,8 @@ func TestChangesAreWholeIndexes(t *testing.T) {
 }
 
 // A scan reads everything newer than its start. A lagging reader does not do that for every
-// page.
-func TestABacklogIsReadInFewScans(t *testing.T) {
+// page, and other readers of the same changes do not repeat it.
+func TestReadersOfTheHistoryShareAScan(t *testing.T) {
 	db := filled(t, Options{InMemory: true, Badger: small}, 5000)
 	b := db.Backlog(nil)
 	page, complete, err := b.Next(t.Context(), 0, 5000, 100)
@@ -62,6 +66,57 @@ func TestABacklogIsReadInFewScans(t *testing.T) {
 	}
 	if read != 5000 {
 		t.Errorf("%d of 5000 changes", read)
+	}
+	page, complete, err = db.Backlog(nil).Next(ctx, 1234, 1240, 100)
+	if err != nil || len(page) != 6 || page[0].Index != 1235 || complete != 1240 {
+		t.Errorf("another reader got %d changes up to %d: %v", len(page), complete, err)
+	}
+}
+
+// Readers that wait for a slot at the same time use the scan of the first one. Its memory is
+// released when they are done.
+func TestWaitingReadersShareAScan(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := filled(t, Options{InMemory: true, Badger: small}, 100)
+		for range cap(db.scans) {
+			db.scans <- struct{}{}
+		}
+		var readers sync.WaitGroup
+		for range 20 {
+			readers.Go(func() {
+				if page, _, err := db.Backlog(nil).Next(t.Context(), 0, 100, 100); err != nil || len(page) != 100 {
+					t.Errorf("%d changes: %v", len(page), err)
+				}
+			})
+		}
+		synctest.Wait()
+		<-db.scans
+		readers.Wait()
+		scans := func() int {
+			cache := &db.engine.Load().scanned
+			cache.mu.Lock()
+			defer cache.mu.Unlock()
+			return len(cache.scans)
+		}
+		if scans() != 1 {
+			t.Errorf("20 readers needed %d scans", scans())
+		}
+		time.Sleep(scanLifetime + 2*ageStep)
+		if scans() != 0 {
+			t.Errorf("%d unused scans stay in memory", scans())
+		}
+	})
+}
+
+func TestTheScanCacheIsBounded(t *testing.T) {
+	for _, size := range []int{0, maxRememberedBytes} {
+		var c scanCache
+		for i := range uint64(2 * maxCachedScans) {
+			c.add(&historyScan{after: i, complete: i + 1, bytes: size})
+			if c.find(nil, i) == nil || len(c.scans) > maxCachedScans || c.bytes() > maxCachedBytes {
+				t.Fatalf("after scan %d the cache has %d scans with %d bytes", i, len(c.scans), c.bytes())
+			}
+		}
 	}
 }
 

@@ -33,6 +33,8 @@ type engineDir struct {
 	gaps   gaps
 	hot    hotKeys
 
+	scanned scanCache
+
 	refs       atomic.Int64 // one reference of the DB, and one of each reader
 	superseded atomic.Bool
 	done       chan struct{} // closed when Badger is closed

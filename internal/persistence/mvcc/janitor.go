@@ -20,6 +20,7 @@ func (db *DB) janitor() {
 			return
 		case now := <-age.C:
 			db.noteAge(now, db.Published())
+			db.engine.Load().scanned.expire(now)
 			db.trimHistory()
 		case <-reserveTick.C:
 			db.reserveAhead()

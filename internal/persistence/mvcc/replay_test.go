@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -263,8 +264,8 @@ func (m *machine) checkPages(index uint64) {
 			m.t.Fatalf("%d changes of several indexes, limit %d", len(page), limit)
 		}
 		got, after = append(got, page...), complete
-		if m.r.IntN(10) == 0 && after > index && !partial { // a reader that does not continue where it was
-			b.after = 0
+		if m.r.IntN(10) == 0 {
+			m.db.engine.Load().scanned.expire(time.Now().Add(scanLifetime))
 		}
 	}
 	checkChanges(m.t, "Changes", got, m.model.between(prefix, index, m.applied))
