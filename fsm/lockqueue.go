@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -237,10 +236,6 @@ func (q *LockQueue) waitChange(ctx context.Context, key []byte, after uint64, li
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := q.fsm.WaitChange(ctx, after, Filter{Key: key})
-	if err == nil && q.fsm.db.Published() == after {
-		// The state is being replaced. Until then WaitChange returns at once.
-		err = sleep.For(ctx, 50*time.Millisecond)
-	}
 	if ctx.Err() != nil {
 		return nil // the caller reads again
 	}

@@ -23,7 +23,8 @@ type Indexed interface{ SnapshotIndex() uint64 }
 // Restore replaces the complete state by a snapshot. The engine writes it to a
 // new directory, verifies it and switches over, so a crash leaves the old state
 // or the new one. A failure ends the process, because Raft would apply later
-// entries to the wrong state, unless the node stops anyway. All subscriptions end with ErrReset.
+// entries to the wrong state, unless the node stops anyway.
+// Subscriptions from before the snapshot end with ErrGap, or with ErrReset if they miss a restore.
 func (f *FSM) Restore(rc io.ReadCloser) error {
 	start := time.Now()
 	header, err := f.replace(rc)
@@ -72,6 +73,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.acl.load(), f.startClock()); err != nil {
 		return header, err
 	}
+	f.hub.Reset(f.RestoreIndex())
 	f.hub.Resume(at)
 	f.SetSnapshotIndex(at, time.Unix(0, header.CreatedAt)) // Raft has made the snapshot durable already
 	return header, nil

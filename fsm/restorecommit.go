@@ -317,6 +317,7 @@ const noSpacePause = 5 * time.Second
 func (f *FSM) replaceBy(src snapshot.Source, entry uint64) error {
 	at := src.Header().Index
 	f.hub.Suspend()
+	f.hub.Reset(at)
 	f.acl.expect(at)
 	if err := f.registry.Replace(func() error { return f.db.ReplaceFrom(context.Background(), src) }); err != nil {
 		return err

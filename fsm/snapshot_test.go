@@ -11,7 +11,6 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -173,8 +172,7 @@ type wrapper struct{ io.ReadCloser }
 
 func (w wrapper) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
 
-// A backup restored into a running cluster gets a new index. Watches from an older index have seen
-// another state and must end.
+// Raft's index of a snapshot may be above the one in its header. Watches cannot start before it.
 func TestRestoreAtAHigherIndex(t *testing.T) {
 	m := New(t)
 	m.Txn(Set("a", "1"))
@@ -187,8 +185,7 @@ func TestRestoreAtAHigherIndex(t *testing.T) {
 	if got := m.DB.Published(); got != 9 {
 		t.Errorf("published %d, want 9", got)
 	}
-	var c *mvcc.CompactedError
-	if _, err := m.Subscribe(fsm.Filter{}, 3); !errors.As(err, &c) || c.Oldest != 9 {
+	if _, err := m.Subscribe(fsm.Filter{}, 3); !errors.Is(err, fsm.ErrGap) {
 		t.Errorf("subscribing from before: %v", err)
 	}
 	if err := m.WaitChange(t.Context(), 3, fsm.Filter{}); err != nil {

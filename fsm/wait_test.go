@@ -82,14 +82,4 @@ func TestWaitingEnds(t *testing.T) {
 	if err := m.WaitChange(t.Context(), 0, fsm.Filter{Key: []byte("k")}); err != nil {
 		t.Errorf("got %v", err)
 	}
-	sink := persist(t, m)
-	done := make(chan error, 1)
-	go func() { done <- m.WaitChange(t.Context(), 1, fsm.Filter{}) }()
-	testkit.Until(t, "the waiter", func() bool { return m.Watchers() > 0 })
-	if err := m.Restore(sink.Reader()); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-done; err != nil {
-		t.Errorf("after a restore: %v", err)
-	}
 }

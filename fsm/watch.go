@@ -18,8 +18,15 @@ type (
 // EventOverhead is the memory of an Event besides its key and value, in bytes.
 const EventOverhead = watch.EventOverhead
 
-// ErrReset ends a subscription when a snapshot replaces the state.
-var ErrReset = watch.ErrReset
+var (
+	// ErrReset ends a subscription whose position is before a restore.
+	ErrReset = watch.ErrReset
+	// ErrGap ends or refuses a subscription whose position is before a snapshot from which this node
+	// has caught up.
+	ErrGap = watch.ErrGap
+	// ErrUnsearched means that WaitChange has ended before it knew whether there was a change.
+	ErrUnsearched = watch.ErrUnsearched
+)
 
 // Subscribe starts a subscription after index from; see [watch.Hub.Subscribe].
 func (f *FSM) Subscribe(filter Filter, from uint64) (*Subscription, error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"runtime"
 	"strings"
@@ -260,32 +259,6 @@ func TestAnEntryLargerThanTheRing(t *testing.T) {
 	idle(t, sub)
 }
 
-func TestRestoreEndsSubscriptions(t *testing.T) {
-	m := fsmtest.New(t)
-	m.Txn(fsmtest.Set("k", "1"))
-	sink := persist(t, m)
-	busy, waiting := subscribe(t, m, fsm.Filter{}, 0), subscribe(t, m, fsm.Filter{}, 1)
-	done := make(chan error, 1)
-	go func() {
-		_, _, err := waiting.Next(t.Context())
-		done <- err
-	}()
-	if err := m.Restore(sink.Reader()); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-done; !errors.Is(err, fsm.ErrReset) {
-		t.Errorf("waiting: %v", err)
-	}
-	if _, _, err := busy.Next(t.Context()); !errors.Is(err, fsm.ErrReset) {
-		t.Errorf("busy: %v", err)
-	}
-	again := subscribe(t, m, fsm.Filter{}, 1)
-	m.Txn(fsmtest.Set("k", "2"))
-	if events, _ := next(t, again); len(events) != 1 || events[0].Index != 2 {
-		t.Errorf("got %v", events)
-	}
-}
-
 func TestClosing(t *testing.T) {
 	m := fsmtest.New(t)
 	sub := subscribe(t, m, fsm.Filter{}, 0)
@@ -322,38 +295,4 @@ func TestSubscribingAheadOfThisNode(t *testing.T) {
 	if len(events) != 2 || events[0].Index != 4 || complete != 5 {
 		t.Errorf("got %v up to %d", events, complete)
 	}
-}
-
-// during runs a function when the snapshot is first read.
-type during struct {
-	io.ReadCloser
-	once sync.Once
-	fn   func()
-}
-
-func (d *during) Read(b []byte) (int, error) {
-	d.once.Do(d.fn)
-	return d.ReadCloser.Read(b)
-}
-
-// A watch cannot start while the state is being replaced: its events could be of either state.
-func TestSubscribingFailsDuringARestore(t *testing.T) {
-	m := fsmtest.New(t)
-	m.Txn(fsmtest.Set("k", "1"))
-	sub := subscribe(t, m, fsm.Filter{}, 0)
-	err := m.Restore(&during{ReadCloser: persist(t, m).Reader(), fn: func() {
-		if _, err := m.Subscribe(fsm.Filter{}, 0); !errors.Is(err, fsm.ErrReset) {
-			t.Errorf("subscribing: %v", err)
-		}
-		if _, _, err := sub.Next(t.Context()); !errors.Is(err, fsm.ErrReset) {
-			t.Errorf("subscribed: %v", err)
-		}
-		if err := m.WaitChange(t.Context(), 1, fsm.Filter{}); err != nil {
-			t.Errorf("waiting: %v", err)
-		}
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	subscribe(t, m, fsm.Filter{}, 1)
 }

@@ -130,6 +130,7 @@ var sentinels = []struct {
 	{cluster.ErrNotFormed, "not_formed", retrySoon},
 
 	{fsm.ErrReset, "reset", 0},
+	{fsm.ErrGap, "not_ready", retrySoon},
 	{ErrClientGone, "client_gone", 0},
 
 	{syscall.ENOSPC, "disk_full", 5},

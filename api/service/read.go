@@ -130,7 +130,7 @@ func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []
 }
 
 // wait runs the wait of a blocking read, and ends it after limit. await returns nil after a change.
-// An index older than the history counts as a change, because the changes since then are unknown.
+// It counts as a change if the changes since the index are unknown.
 func (c *Caller) wait(ctx context.Context, limit time.Duration, await func(context.Context) error) (changed bool, err error) {
 	if err := c.s.node.Readable(); err != nil {
 		return false, err
@@ -142,11 +142,19 @@ func (c *Caller) wait(ctx context.Context, limit time.Duration, await func(conte
 		}
 	}
 	return c.block(ctx, limit, func(ctx context.Context) error {
-		if err := await(ctx); !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, fsm.ErrReset) {
+		if err := await(ctx); !changesUnknown(err) {
 			return err
 		}
 		return nil
 	})
+}
+
+// changesUnknown reports whether a wait has ended because this node lacks the history, or had no
+// time to search it. After the response "unchanged" the client would repeat the request with the
+// same index, and get the same result.
+func changesUnknown(err error) bool {
+	return errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, fsm.ErrReset) || errors.Is(err, fsm.ErrGap) ||
+		errors.Is(err, fsm.ErrUnsearched)
 }
 
 // block counts the request as waiting while await runs, and reports whether await has returned nil.

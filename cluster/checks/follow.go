@@ -48,7 +48,7 @@ func (r *Runner) follow() {
 		if errors.Is(err, raftstore.ErrDiverged) {
 			return
 		}
-		if errors.Is(err, fsm.ErrReset) || errors.Is(err, mvcc.ErrCompacted) {
+		if errors.Is(err, fsm.ErrReset) || errors.Is(err, fsm.ErrGap) || errors.Is(err, mvcc.ErrCompacted) {
 			_ = sleep.For(r.ctx, resetPause) // then read the state again
 			continue
 		}

@@ -2,11 +2,10 @@ package watch
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
-
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 // Subscriptions share the events of the ring, but each one that reads the history has copies of its
@@ -18,9 +17,6 @@ const (
 	pageBytes = 12 << 20
 	// EventOverhead is the memory of an event besides its key and value, in bytes.
 	EventOverhead = 256
-	// maxReadAhead is the number of subscriptions that may keep changes beyond their page, a few MB
-	// each. The others scan more often.
-	maxReadAhead = 16
 )
 
 // share is the part of a limit that one subscription holds. Any goroutine may call shrink(0).
@@ -36,24 +32,86 @@ func (s *share) shrink(n int64) {
 	}
 }
 
-// readPage reads the next changes from the engine, up to index upTo. It waits for memory, which the
-// subscription holds until the next call of Next.
-func (s *Subscription) readPage(ctx context.Context, upTo uint64) ([]mvcc.Change, uint64, error) {
+// pageRead is one read of the history. It runs in its own goroutine and continues when the context
+// of Next ends. A watch calls Next with the interval of its keepalive as the deadline, so a read
+// that ended with that context would never complete if it took longer.
+type pageRead struct {
+	done chan struct{}
+	// The result is valid when done is closed.
+	events   []Event
+	complete uint64
+	err      error
+}
+
+// startRead starts to read the next events from the engine, up to index upTo. The read ends early
+// only if the watcher fails. The caller holds the hub's lock and has checked the watcher's error.
+func (s *Subscription) startRead(upTo uint64) {
 	if s.backlog == nil {
 		s.backlog = s.hub.db.Backlog(s.w.stored)
-		s.backlog.BeforeValues = s.reservePage
+		s.backlog.Reserve = s.reservePage
 	}
-	if s.readAhead.held.Load() == 0 && s.readAhead.of.TryAcquire(1) {
-		s.readAhead.held.Store(1)
-	}
-	s.backlog.OnePage = s.readAhead.held.Load() == 0
-	changes, complete, err := s.backlog.Next(ctx, s.w.cursor, upTo, historyMaxRead)
+	ctx, cancel := context.WithCancel(context.Background())
+	read := &pageRead{done: make(chan struct{})}
+	s.read, s.w.cancelRead = read, cancel
+	after := s.w.cursor
+	s.reading.Go(func() {
+		defer close(read.done)
+		defer cancel()
+		read.events, read.complete, read.err = s.readPage(ctx, after, upTo)
+	})
+}
+
+// readPage returns the next events of the history. It waits for memory, which the subscription
+// holds until the call of Next after the one that returns these events.
+func (s *Subscription) readPage(ctx context.Context, after, upTo uint64) ([]Event, uint64, error) {
+	changes, complete, err := s.backlog.Next(ctx, after, upTo, historyMaxRead)
 	size := 0
 	for _, c := range changes {
 		size += len(c.Key) + len(c.Value) + EventOverhead
 	}
 	s.page.shrink(int64(size))
-	return changes, complete, err
+	if err != nil {
+		return nil, 0, err
+	}
+	if complete <= after && len(changes) == 0 {
+		return nil, 0, fmt.Errorf("the engine returned no changes after index %d", after)
+	}
+	var events []Event
+	for i := range changes {
+		if !s.w.matches(changes[i].Key) {
+			continue
+		}
+		ev, err := newEvent(&changes[i])
+		if err != nil {
+			return nil, 0, err
+		}
+		events = append(events, *ev)
+	}
+	return events, complete, nil
+}
+
+// awaitRead returns the result of the read in progress and moves the cursor. If ctx ends first,
+// the next call continues to wait for the same read.
+func (s *Subscription) awaitRead(ctx context.Context) ([]Event, uint64, error) {
+	read := s.read
+	select {
+	case <-read.done:
+	case <-ctx.Done():
+		return nil, 0, ctx.Err()
+	}
+	s.read = nil
+	s.hub.mu.RLock()
+	defer s.hub.mu.RUnlock()
+	switch {
+	case s.w.err != nil:
+		return nil, 0, s.w.err
+	case s.hub.suspended:
+		return nil, 0, nil // the result may be of either state, and Resume ends this watcher
+	case read.err != nil:
+		return nil, 0, fmt.Errorf("reading history: %w", read.err)
+	}
+	s.w.cursor = read.complete
+	return read.events, read.complete, nil
 }
 
 func (s *Subscription) reservePage(ctx context.Context) error {
@@ -62,10 +120,4 @@ func (s *Subscription) reservePage(ctx context.Context) error {
 		s.page.held.Store(pageBytes)
 	}
 	return err
-}
-
-// release returns the subscription's shares.
-func (s *Subscription) release() {
-	s.page.shrink(0)
-	s.readAhead.shrink(0)
 }

@@ -3,42 +3,50 @@
 package watch
 
 import (
-	"errors"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
+// gapTime is how long after a snapshot a subscription from before it gets ErrGap, so that its client
+// tries another node. Later it gets a CompactedError, because the client may know no other node.
+const gapTime = 10 * time.Second
+
 // Hub has the ring of recent changes and the watchers that wait for more. The applying goroutine
-// calls Publish, Suspend and Resume, which take the lock for writing. Watchers take it for reading,
-// for a bounded number of slots at a time.
+// calls Publish, Suspend, Reset and Resume, which take the lock for writing. Watchers take it for
+// reading, for a bounded number of slots at a time.
 type Hub struct {
 	db *mvcc.DB
-	// pages and readAhead limit the subscriptions that read the history; see catchup.go.
-	pages, readAhead *semaphore.Weighted
+	// pages limits the subscriptions that read the history; see catchup.go.
+	pages *semaphore.Weighted
 
-	mu     sync.RWMutex
-	ring   ring
-	index  watchIndex
-	closed error // not nil: no new watchers
-	// oldest is the index at which the state was last replaced. Watchers cannot
-	// start before it, even if the new state's history goes back further: its older
-	// versions never existed in this cluster.
-	oldest uint64
+	mu        sync.RWMutex
+	ring      ring
+	index     watchIndex
+	closed    error // not nil: no new watchers
+	suspended bool  // the state is being replaced
+	// oldest is the index at which the state was last replaced, and replacedAt the time. Watchers
+	// cannot start before it, even if the new state's history goes back further: its older
+	// versions may never have existed in this cluster.
+	oldest     uint64
+	replacedAt time.Time
+	// restored is the index of the last restore, or 0.
+	restored uint64
 }
 
 // NewHub returns a hub with an empty ring at the engine's published index. Watchers cannot start
-// before oldest, which is the index of the last restore, or 0.
-func NewHub(db *mvcc.DB, oldest uint64) *Hub {
+// before restored, which is the index of the last restore, or 0.
+func NewHub(db *mvcc.DB, restored uint64) *Hub {
 	return &Hub{
-		db:        db,
-		pages:     semaphore.NewWeighted(maxPagesBytes),
-		readAhead: semaphore.NewWeighted(maxReadAhead),
-		ring:      newRing(db.Published()),
-		index:     newWatchIndex(),
-		oldest:    oldest,
+		db:       db,
+		pages:    semaphore.NewWeighted(maxPagesBytes),
+		ring:     newRing(db.Published()),
+		index:    newWatchIndex(),
+		oldest:   restored,
+		restored: restored,
 	}
 }
 
@@ -70,27 +78,46 @@ func (h *Hub) Publish(changes []mvcc.Change, last uint64) int {
 	return n
 }
 
-// Suspend ends every watcher with ErrReset before the state is replaced. It refuses new watchers
-// until Resume, because they could receive events of both states.
+// Suspend pauses all subscriptions, also new ones, before the state is replaced. Otherwise they
+// could receive events of both states. Only the new state shows whether it follows a restore, so
+// Reset and Resume decide which watchers end.
 func (h *Hub) Suspend() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.index.failAll(ErrReset)
-	if h.closed == nil {
-		h.closed = ErrReset
+	h.suspended = true
+}
+
+// Reset records the index of the new state's last restore, 0 for none, and ends the watchers before
+// it with ErrReset. Call it between Suspend and Resume, as soon as the index is known.
+func (h *Hub) Reset(restored uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.restored = restored
+	for _, w := range h.index.all() {
+		if h.position(w) < restored {
+			h.end(w, ErrReset)
+		}
 	}
 }
 
-// Resume starts again with an empty ring at an index of the new state.
+// Resume starts again with an empty ring at an index of the new state. Watchers that are complete
+// up to that index continue. The others end, because the new state has no history before it.
 func (h *Hub) Resume(at uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	for _, w := range h.index.all() {
+		w.cursor = h.position(w)
+		switch {
+		case w.cursor < h.restored: // it has started after Reset
+			h.end(w, ErrReset)
+		case w.cursor < at || w.pending:
+			h.end(w, ErrGap)
+		}
+	}
 	fresh := newRing(at)
 	fresh.maxEvents, fresh.maxBytes = h.ring.maxEvents, h.ring.maxBytes
-	h.ring, h.oldest = fresh, at
-	if errors.Is(h.closed, ErrReset) {
-		h.closed = nil
-	}
+	h.ring, h.oldest, h.replacedAt = fresh, at, time.Now()
+	h.suspended = false
 }
 
 // Close ends all open and future subscriptions and calls of WaitChange with err.
@@ -98,32 +125,55 @@ func (h *Hub) Close(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = err
-	h.index.failAll(err)
+	for _, w := range h.index.all() {
+		h.end(w, err)
+	}
 }
 
-// watch registers a watcher that has seen everything up to from. It starts as
+// position returns the index up to which a watcher is complete. The caller holds mu.
+func (h *Hub) position(w *watcher) uint64 {
+	if w.pending || w.err != nil {
+		return w.cursor
+	}
+	return max(w.cursor, h.ring.last)
+}
+
+// checkHistory returns an error if a subscription cannot start after index from. The caller holds
+// mu.
+func (h *Hub) checkHistory(from uint64) error {
+	floor := h.db.Floor()
+	switch {
+	case h.closed != nil:
+		return h.closed
+	case h.suspended:
+		return nil // the floor may be of either state, so Resume decides
+	case from < h.oldest && from >= h.restored && time.Since(h.replacedAt) < gapTime:
+		return ErrGap
+	case from < h.oldest, from < floor && from < h.ring.base:
+		return &mvcc.CompactedError{Oldest: max(h.oldest, floor)}
+	}
+	return nil
+}
+
+// register adds a watcher that has seen everything up to from. It starts as
 // pending if there are later changes. wake has a capacity of 1; the watchers of one
-// goroutine may share it.
-func (h *Hub) watch(t target, from uint64, wake chan struct{}) (*watcher, error) {
-	w := &watcher{target: t, cursor: from, wake: wake}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.closed != nil {
-		return nil, h.closed
-	}
-	if from < h.oldest {
-		return nil, &mvcc.CompactedError{Oldest: h.oldest}
-	}
-	w.pending = from < h.ring.last
+// goroutine may share it. The caller holds mu.
+func (h *Hub) register(t target, from uint64, wake chan struct{}) *watcher {
+	w := &watcher{target: t, cursor: from, wake: wake, pending: from < h.ring.last}
 	h.index.add(w)
-	return w, nil
+	return w
+}
+
+// end removes a watcher and wakes it with an error. The caller holds mu.
+func (h *Hub) end(w *watcher, err error) {
+	h.index.remove(w)
+	w.fail(err)
 }
 
 func (h *Hub) unwatch(w *watcher, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.index.remove(w)
-	w.fail(err)
+	h.end(w, err)
 }
 
 // Watchers returns the number of open subscriptions and of filters that blocking reads wait for.

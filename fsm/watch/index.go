@@ -113,15 +113,13 @@ func (b *bucket) notify(index uint64) {
 	}
 }
 
-// failAll ends every watcher with an error.
-func (x *watchIndex) failAll(err error) {
+// all returns a list of the watchers, so that the caller can remove some of them.
+func (x *watchIndex) all() []*watcher {
+	list := make([]*watcher, 0, x.count)
 	for _, m := range []map[string]*bucket{x.exact, x.prefixes} {
 		for _, b := range m {
-			for _, w := range b.watchers {
-				w.bucket = nil
-				w.fail(err)
-			}
+			list = append(list, b.watchers...)
 		}
 	}
-	*x = newWatchIndex()
+	return list
 }

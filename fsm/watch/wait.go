@@ -8,10 +8,14 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
+// ErrUnsearched is a part of the error of WaitChange if its context ends before it has searched the
+// history. A record may have changed in that case.
+var ErrUnsearched = errors.New("the search of the history did not complete")
+
 // WaitChange waits until a record that matches one of the filters changes at an index above after.
 // Blocking reads use it. It also returns nil if the state was replaced, if the history no longer
 // reaches back to after, or if the deletion of a prefix covers a watched key that did not exist. So
-// the caller must read again in any case.
+// the caller must read again in any case. While the state is being replaced, it continues to wait.
 //
 // It returns the errors of ctx and of the engine, and the error passed to Hub.Close.
 func (h *Hub) WaitChange(ctx context.Context, after uint64, filters ...Filter) error {
@@ -20,8 +24,8 @@ func (h *Hub) WaitChange(ctx context.Context, after uint64, filters ...Filter) e
 		// Register before searching, so that a change in between is found twice and
 		// never missed.
 		w, err := h.watch(filter.target(), after, wake)
-		if errors.Is(err, ErrReset) || errors.Is(err, mvcc.ErrCompacted) {
-			return nil // the state is being replaced, or was replaced after that index
+		if errors.Is(err, mvcc.ErrCompacted) {
+			return nil // the state was replaced after that index
 		}
 		if err != nil {
 			return err
@@ -40,6 +44,20 @@ func (h *Hub) WaitChange(ctx context.Context, after uint64, filters ...Filter) e
 	}
 }
 
+// watch registers the watcher of a blocking read. Unlike a subscription, it may start below the
+// floor, because the version of a key can show that it has not changed.
+func (h *Hub) watch(t target, after uint64, wake chan struct{}) (*watcher, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closed != nil {
+		return nil, h.closed
+	}
+	if after < h.oldest {
+		return nil, &mvcc.CompactedError{Oldest: h.oldest}
+	}
+	return h.register(t, after, wake), nil
+}
+
 // changedSince reports whether the watcher's target has changed since index
 // after. It searches the ring if that reaches back far enough, else the engine.
 // Later changes wake the watcher.
@@ -54,6 +72,8 @@ func (h *Hub) changedSince(ctx context.Context, w *watcher, after uint64) (bool,
 		return true, nil // the history is gone, so the caller reads again
 	case errors.Is(err, mvcc.ErrFutureIndex):
 		return false, nil // this node has not applied it yet
+	case err != nil && errors.Is(err, ctx.Err()):
+		return false, fmt.Errorf("%w: %w", ErrUnsearched, err)
 	case err != nil:
 		return false, fmt.Errorf("searching the history: %w", err)
 	}
@@ -81,13 +101,10 @@ func (h *Hub) arm(w *watcher) (known, changed bool) {
 	return known, false
 }
 
-// waitErr returns the error passed to Close. After a change or a reset it
+// waitErr returns the error passed to Close. After a change or a replacement of the state it
 // returns nil, and the caller reads again.
 func (h *Hub) waitErr() error {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	if errors.Is(h.closed, ErrReset) {
-		return nil
-	}
 	return h.closed
 }

@@ -16,6 +16,8 @@ type watcher struct {
 	err error
 	// wake holds a token after pending or err was set.
 	wake chan struct{}
+	// cancelRead ends the last read of the history; nil if there was none.
+	cancelRead func()
 
 	bucket *bucket
 	pos    int // in bucket.watchers
@@ -35,6 +37,9 @@ func (w *watcher) notify(index uint64) {
 func (w *watcher) fail(err error) {
 	if w.err == nil {
 		w.err = err
+	}
+	if w.cancelRead != nil {
+		w.cancelRead()
 	}
 	w.signal()
 }

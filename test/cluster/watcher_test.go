@@ -96,7 +96,7 @@ func (w *watcher) connection(ctx context.Context, n *harness.Node) {
 			return
 		}
 		if e.Type == "error" {
-			if !strings.Contains(e.Data, "shutting_down") && !strings.Contains(e.Data, "reset") {
+			if !strings.Contains(e.Data, "shutting_down") && !strings.Contains(e.Data, "caught up from a snapshot") {
 				w.fail(fmt.Errorf("%s: after %d: error event %s", n.Name, last, e.Data))
 			}
 			return
