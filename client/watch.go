@@ -60,9 +60,9 @@ type Event struct {
 // Watch yields changes in the order of their indexes, and of the keys within one index, each
 // exactly once, until the context ends or the loop breaks. After the loss of a connection it
 // resumes without a gap, if necessary at the next address, and tries to until the context ends.
-// These errors end it: ErrCompacted if the history no longer reaches back (also for a consumer that
-// is too slow), ErrReset if the data was replaced, an error of the first connection, and that of
-// the context.
+// These errors end it: ErrCompacted if the history no longer reaches back at any address (also for
+// a consumer that is too slow), ErrReset if a restore replaced the data, an error of the first
+// connection, and that of the context.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := &watcher{client: c, options: o, complete: o.From, known: o.From > 0, yield: yield}
@@ -85,6 +85,8 @@ type watcher struct {
 	yield    func(Event, error) bool
 	stopped  bool // the consumer has left the loop
 	failures int  // connections in a row without a frame
+	// compacted counts the responses ErrCompacted since complete last changed.
+	compacted int
 }
 
 func (w *watcher) run(ctx context.Context) error {
@@ -95,6 +97,13 @@ func (w *watcher) run(ctx context.Context) error {
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
+		}
+		if errors.Is(err, ErrCompacted) {
+			// Each node has its own history, so the next address may still have the changes.
+			w.compacted++
+			if w.compacted < len(w.client.addresses) {
+				continue
+			}
 		}
 		var lost *streamLost
 		if !errors.As(err, &lost) {
@@ -142,12 +151,11 @@ func (w *watcher) connection(ctx context.Context, resumed bool) error {
 		resp, node = opened, address
 		return failed
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		defer resp.Body.Close()
+		err = w.consume(ctx, cancel, resp)
 	}
-	defer resp.Body.Close()
-	err = w.consume(ctx, cancel, resp)
-	if errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) {
+	if errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrCompacted) {
 		w.client.leave(node)
 	}
 	return err
@@ -270,6 +278,7 @@ func (w *watcher) frame(fr *frame) error {
 func (w *watcher) progress(index uint64) {
 	if index > w.complete || !w.known {
 		w.complete, w.known = index, true
+		w.compacted = 0
 	}
 }
 

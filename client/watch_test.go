@@ -178,6 +178,30 @@ func TestWatchLeavesANodeWithoutALeader(t *testing.T) {
 	})
 }
 
+// A node lacks a part of the history after it has caught up from a snapshot.
+func TestWatchResumesAtANodeWithTheHistory(t *testing.T) {
+	for name, streams := range map[string][]respondFunc{
+		"not ready":               {stream("4", put(5, "a", "1"), errorEvent("not_ready"))},
+		"compacted in the stream": {stream("4", put(5, "a", "1"), errorEvent("compacted"))},
+		"compacted when resumed":  {stream("4", put(5, "a", "1")), failure(410, "compacted")},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			other := newDouble(t, stream("9", put(5, "a", "1"), put(6, "a", "2")))
+			got, err := collect(testkit.Context(t), to(t, newDouble(t, script(streams...)), other), client.WatchOptions{}, 2)
+			if err != nil {
+				t.Fatal(err)
+			}
+			sameLines(t, got, "5 put a=1", "6 put a=2")
+		})
+	}
+	bubble.Run(t, "compacted everywhere", func(t *testing.T) {
+		c := to(t, newDouble(t, failure(410, "compacted")), newDouble(t, stream("4", "id: 4\n\n", errorEvent("compacted"))))
+		if _, err := collect(testkit.Context(t), c, client.WatchOptions{From: 4}, 1); !client.IsCompacted(err) {
+			t.Errorf("error %v", err)
+		}
+	})
+}
+
 func TestWatchEndsWithAnError(t *testing.T) {
 	for name, tc := range map[string]struct {
 		streams []respondFunc
