@@ -179,7 +179,13 @@ func TestAWatchResumesElsewhereAfterASnapshot(t *testing.T) {
 		leader.Post("/cluster/snapshot", "").Want(200)
 		c.heal()
 
-		require.Contains(t, watch.Next().Data, `"code":"not_ready"`)
+		f := watch.Next()
+		for f.Event == "put" { // the leader may repeat a request with entries from before the snapshot
+			require.Equal(t, missed[0], f.ID)
+			resume, missed = "/watch?key=k&from="+f.ID, missed[1:]
+			f = watch.Next()
+		}
+		require.Contains(t, f.Data, `"code":"not_ready"`)
 		follower.Get(resume).Want(503, "not_ready")
 		watch = leader.Watch(resume)
 		for _, index := range missed {
