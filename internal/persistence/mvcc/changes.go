@@ -85,6 +85,9 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 // sweeper before it reserves memory, so that readers of other prefixes can use that memory meanwhile.
 func (b *Backlog) prepare(ctx context.Context, after, upTo uint64) error {
 	eng := b.db.engine.Load()
+	if floor := eng.floor.Load(); after < floor {
+		return &CompactedError{Oldest: floor}
+	}
 	if b.big == 0 && eng.scanned.find(b.prefix, after) == nil {
 		if err := b.db.waitSwept(ctx, eng, b.prefix, after, upTo); err != nil {
 			return err
