@@ -160,7 +160,7 @@ func (l *leadership) beginTerm() {
 // the newest index would differ between nodes. Snapshots would fail, and digests wait, until
 // the next write.
 func (l *leadership) firstEntry() error {
-	return l.raft.Apply(command.Empty(), l.cfg.Election).Error()
+	return await(l.stopping, l.raft.Apply(command.Empty(), l.cfg.Election))
 }
 
 // afterChange calls the function then when the leader's address has differed from addr for an

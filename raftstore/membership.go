@@ -26,7 +26,7 @@ func (s *Store) Bootstrap(clusterID string, servers []Server) error {
 	if err := s.id.SetClusterID(clusterID); err != nil {
 		return err
 	}
-	if err := s.raft.BootstrapCluster(Configuration(servers)).Error(); err != nil {
+	if err := await(s.stopping, s.raft.BootstrapCluster(Configuration(servers))); err != nil {
 		return fmt.Errorf("bootstrapping cluster: %w", err)
 	}
 	return nil

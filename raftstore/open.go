@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -235,7 +234,7 @@ func (s *Store) begin() {
 // abandon undoes a start that failed half way.
 func (s *Store) abandon() {
 	if s.raft != nil {
-		_ = s.raft.Shutdown().Error()
+		_ = s.stopRaft()
 	}
 	if s.trans != nil {
 		_ = s.trans.Close()
@@ -251,19 +250,6 @@ func (s *Store) abandon() {
 	}
 	if s.files != nil {
 		_ = s.files.Close(false)
-	}
-}
-
-// await waits for a raft future as long as ctx allows. For rare operations: it
-// takes a goroutine, which ends with the future.
-func await(ctx context.Context, f raft.Future) error {
-	done := make(chan error, 1)
-	go func() { done <- f.Error() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
 	}
 }
 

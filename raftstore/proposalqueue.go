@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -78,6 +77,8 @@ type proposalQueue struct {
 	late      *time.Timer // ends the wait for more proposals
 
 	sent chan []*proposal // has capacity for the batch in flight
+	// stopped is closed when the context stopping ends: raft has stopped, and completes no future.
+	stopped chan struct{}
 }
 
 // ownEntries is how many entries the store itself may have in flight beside a batch: ticks and
@@ -87,6 +88,8 @@ const ownEntries = 4
 func newProposalQueue(n *node) *proposalQueue {
 	q := &proposalQueue{node: n, limit: max(n.cfg.MaxAppendEntries-ownEntries, 1), sent: make(chan []*proposal, 1)}
 	q.maxBytes = min(max(debug.SetMemoryLimit(-1)/inflightShare, minInflightBytes), maxInflightBytes)
+	q.stopped = make(chan struct{})
+	context.AfterFunc(n.stopping, func() { close(q.stopped) })
 	q.late = time.AfterFunc(time.Hour, q.timedOut)
 	q.late.Stop()
 	return q
@@ -233,14 +236,10 @@ func (p *proposal) late(now time.Time) bool {
 	return p.remote != nil && !p.remote.Deadline.IsZero() && !now.Before(p.remote.Deadline)
 }
 
-// refused reports whether raft did not accept a proposal: its future is then a struct with the
-// error, not a pointer.
-func refused(f raft.ApplyFuture) bool { return reflect.TypeOf(f).Kind() == reflect.Struct }
-
 // end waits for raft's result of a proposal and passes it on.
 func (q *proposalQueue) end(p *proposal, at reading) {
 	p.ended = at
-	p.result, p.err = resultOf(p.future)
+	p.result, p.err = q.resultOf(p.future)
 	if p.remote == nil {
 		q.release(int64(len(p.data)))
 		close(p.done)
@@ -262,7 +261,7 @@ func (q *proposalQueue) run() {
 		select {
 		case batch := <-q.sent:
 			// The last future nearly always ends last, so this wakes up once.
-			_ = batch[len(batch)-1].future.Error()
+			_ = awaitUntil(q.stopped, batch[len(batch)-1].future)
 			clocks := q.readClocks()
 			q.next(len(batch))
 			for _, p := range batch {
@@ -313,8 +312,8 @@ func (q *proposalQueue) timedOut() {
 }
 
 // resultOf waits for a proposal and returns its outcome.
-func resultOf(f raft.ApplyFuture) (*command.Result, error) {
-	err := f.Error()
+func (q *proposalQueue) resultOf(f raft.ApplyFuture) (*command.Result, error) {
+	err := awaitUntil(q.stopped, f)
 	if errors.Is(err, raft.ErrRaftShutdown) && f.Index() == 0 {
 		return nil, ErrShuttingDown // the proposal never got an index
 	}

@@ -145,33 +145,30 @@ func (s *Store) confirmedIndex(ctx context.Context) (uint64, error) {
 // confirmLeadership returns nil if this node led in term at some moment after the
 // call: a majority of voters has acknowledged a message sent after it. See transport.Acks.
 func (s *Store) confirmLeadership(ctx context.Context, term uint64) error {
-	voters := s.voters()
 	self := raft.ServerID(s.id.NodeID())
 	number := s.acks.Begin()
-	if ok, _ := s.acks.Confirmed(self, voters, term, number); ok {
+	if ok, _ := s.acks.Confirmed(self, s.voters(), term, number); ok {
 		return nil // the only voter
 	}
-	// VerifyLeader makes raft send heartbeats at once, and detects lost leadership. Its
-	// success alone is no proof; see transport.Acks.
-	if err := s.raft.VerifyLeader().Error(); err != nil {
-		return fmt.Errorf("%w: %w", ErrNotLeader, err)
-	}
+	s.trans.Probe(term)
 	limit := time.NewTimer(s.cfg.LeaderLease + s.cfg.Heartbeat)
 	defer limit.Stop()
 	for {
-		ok, next := s.acks.Confirmed(self, voters, term, number)
+		changed := s.LeaderChanges()
+		if !s.leads(term) {
+			return ErrNotLeader
+		}
+		ok, next := s.acks.Confirmed(self, s.voters(), term, number)
 		if ok {
 			return nil
 		}
 		select {
 		case <-next:
+		case <-changed:
 		case <-limit.C:
 			return fmt.Errorf("%w: no majority confirmed the leader in time", ErrNotReady)
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", ErrNotReady, ctx.Err())
-		}
-		if !s.leads(term) {
-			return ErrNotLeader
 		}
 	}
 }

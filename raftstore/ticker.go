@@ -180,7 +180,7 @@ func (t *ticker) tick(term uint64, due int64) (more bool, err error) {
 		return false, err
 	}
 	f := t.raft.Apply(tickEntry, t.cfg.Election)
-	if err := f.Error(); err != nil {
+	if err := await(t.stopping, f); err != nil {
 		if !errors.Is(err, raft.ErrNotLeader) && !errors.Is(err, raft.ErrLeadershipLost) {
 			t.log.Debug("a tick failed and is tried again", "error", err)
 		}

@@ -48,7 +48,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a read that trusts VerifyLeader", file: "raftstore/readindex.go",
-		old: "ok, next := s.acks.Confirmed(self, voters, term, number)", new: "ok, next := true, ctx.Done()",
+		old: "ok, next := s.acks.Confirmed(self, s.voters(), term, number)", new: "ok, next := true, ctx.Done()",
 		pkg: "raftstore", test: "TestOldAcknowledgementsDoNotConfirmARead",
 		message: `a deposed leader answered a linearizable read with "old"`,
 	},

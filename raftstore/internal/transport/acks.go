@@ -16,7 +16,7 @@ import (
 // leader's term at some moment after every confirmation up to that number began. A majority of such
 // voters cannot have elected a later leader before the confirmation began.
 //
-// raft.VerifyLeader alone does not prove this: it counts the response to a message that was sent
+// raft.VerifyLeader does not prove this: it counts the response to a message that was sent
 // before the call. Such a response may have been in the socket buffer of a paused leader while
 // another leader was elected.
 type Acks struct {

@@ -69,6 +69,7 @@ type Transport struct {
 	streams  *streams
 	contacts *contacts
 	needs    *needs
+	probes   probes
 	log      hclog.Logger // without repetitions
 
 	// node is nil until Start, which closes started.
@@ -111,7 +112,7 @@ func New(o Options) *Transport {
 	t := &Transport{
 		Options: o, streams: newStreams(o.Listener, o.Dialer), contacts: newContacts(o.Logger), needs: newNeeds(),
 		log: NewLogger(o.Logger.Named("transport")), started: make(chan struct{}),
-		rpcs: make(chan raft.RPC), stop: make(chan struct{}),
+		rpcs: make(chan raft.RPC), stop: make(chan struct{}), probes: probes{next: map[raft.ServerID]*probe{}},
 	}
 	t.streams.responds = t.responds
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -156,6 +157,11 @@ func (t *Transport) responds(id raft.ServerID) bool {
 	return ok && time.Since(at) < ioTimeout
 }
 
+// servers are the members by the latest configuration. Raft must run.
+func (t *Transport) servers() []raft.Server {
+	return t.node.Load().raft.GetConfiguration().Configuration().Servers
+}
+
 // Mute stops this leader's messages, so that the others elect another one.
 func (t *Transport) Mute() {
 	t.muted.Store(true)
@@ -175,7 +181,9 @@ func (t *Transport) SameNodeAt(addr raft.ServerAddress) bool {
 
 // Close implements raft.WithClose. Idempotent.
 func (t *Transport) Close() error {
+	t.probes.mu.Lock() // Probe starts no goroutine after this
 	t.once.Do(func() { close(t.stop) })
+	t.probes.mu.Unlock()
 	err := errors.Join(t.NetworkTransport.Close(), t.streams.Close())
 	t.CloseStreams() // the connections that were returned to the pool before
 	t.wg.Wait()
