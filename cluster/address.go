@@ -36,7 +36,7 @@ func (m *Manager) freeAddress(ctx context.Context, other raftstore.Server, serve
 		}
 		return nil
 	}
-	if err := m.checkQuorum(ctx, other, servers); err != nil {
+	if err := m.mayLoseVote(ctx, other, servers); err != nil {
 		return fmt.Errorf("a different node responds at address %s of member %s, which cannot be removed: %w", other.Address, other.ID, err)
 	}
 	m.log.Warn("a new node has the address of a member; removing that member", "member", other.ID, "address", other.Address)

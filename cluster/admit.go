@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
@@ -22,8 +23,8 @@ import (
 // Repeating the call changes nothing.
 //
 // Errors: raftstore.ErrWrongCluster; ErrNotFormed; ErrMemberExists; ErrNotAdmitted;
-// ErrAddressInUse; ErrLastVoter (voter false for the only voter); *InvalidError; and those of
-// raftstore.Store.Apply.
+// ErrAddressInUse; *InvalidError; those of raftstore.Store.Apply; and with voter false for a voter
+// those of Leave.
 func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if err := checkJoin(req); err != nil {
 		return JoinResponse{}, err
@@ -129,8 +130,17 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 }
 
 // confirmRemoved responds that a node was removed, but only after confirming that this node still
-// leads: a former leader may have missed that the node was added.
+// leads: a former leader may have missed that the node was added. It also waits until the removal is
+// committed, because the next leader may undo it otherwise.
 func (m *Manager) confirmRemoved(ctx context.Context, id string) (JoinResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.time.forward)
+	defer cancel()
+	_, last := m.store.LastLog()
+	for m.store.IsLeader() && m.store.CommitIndex() < last {
+		if err := sleep.For(ctx, m.time.reconcile); err != nil {
+			return JoinResponse{}, fmt.Errorf("%w: waiting for the commit of entry %d: %w", raftstore.ErrNotReady, last, err)
+		}
+	}
 	if _, err := m.store.ReadIndex(ctx); err != nil {
 		return JoinResponse{}, fmt.Errorf("confirming leadership: %w", err)
 	}
@@ -144,9 +154,13 @@ func (m *Manager) confirmRemoved(ctx context.Context, id string) (JoinResponse, 
 // because only the record says whether the node should get a vote.
 func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member) error {
 	want := wantVoter(req, have)
-	demote := self != nil && self.Voter && !want
-	if demote && voters(servers) == 1 {
-		return ErrLastVoter
+	// An announcement demotes no node: the record may be that of a demotion that failed, and a
+	// refusal would keep the cluster from getting the node's new address.
+	demote := self != nil && self.Voter && req.Voter != nil && !want
+	if demote {
+		if err := m.mayLoseVote(ctx, *self, servers); err != nil {
+			return err
+		}
 	}
 	rec := &command.MemberSet{Id: req.NodeID, RaftAddress: req.Address, ApiAddress: req.APIAddress, WantVoter: want, Incarnation: req.Incarnation}
 	if rec.Incarnation == "" && self != nil { // a new member does not inherit the directory of a former one

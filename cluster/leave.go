@@ -55,16 +55,8 @@ func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
 	if server == nil {
 		return none{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
 	}
-	if server.Voter {
-		if err := m.checkQuorum(ctx, *server, servers); err != nil {
-			return none{}, err
-		}
-	}
-	if server.ID == m.cfg.NodeID {
-		if _, err := m.handOver(ctx, ""); err != nil {
-			return none{}, err
-		}
-		return none{}, fmt.Errorf("leadership was transferred: %w", raftstore.ErrNotLeader) // the new leader removes this node
+	if err := m.mayLoseVote(ctx, *server, servers); err != nil {
+		return none{}, err
 	}
 	if err := m.remove(ctx, "leave", *server); err != nil {
 		return none{}, err
@@ -72,6 +64,24 @@ func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
 	m.log.Info("node removed", "node", server.ID, "address", server.Address)
 	m.notifyRemoved(ctx, *server)
 	return none{}, nil
+}
+
+// mayLoseVote returns nil if this leader may remove or demote a member now.
+//
+// A leader never takes its own vote away: if it stopped before the entry is replicated, it would
+// have the newest log and could not campaign. It transfers leadership and returns ErrNotLeader, so
+// that the caller repeats the request at the next leader.
+func (m *Manager) mayLoseVote(ctx context.Context, member raftstore.Server, servers []raftstore.Server) error {
+	if err := m.checkQuorum(ctx, member, servers); err != nil {
+		return err
+	}
+	if member.ID != m.cfg.NodeID {
+		return nil
+	}
+	if _, err := m.handOver(ctx, ""); err != nil {
+		return err
+	}
+	return fmt.Errorf("leadership was transferred: %w", raftstore.ErrNotLeader)
 }
 
 // remove removes a member from the configuration, and its record. If the latter fails,
@@ -118,7 +128,7 @@ func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, ser
 		}
 	}
 	if len(rest)-len(unavailable) <= len(rest)/2 {
-		return fmt.Errorf("removing node %s: %w: first start or remove %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(unavailable, ", "))
+		return fmt.Errorf("node %s must keep its vote: %w: first start or remove %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(unavailable, ", "))
 	}
 	return nil
 }

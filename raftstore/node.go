@@ -142,6 +142,15 @@ func (n *node) LastLog() (term, index uint64) {
 	return term, index
 }
 
+// behind reports whether a log that ends with this entry is newer than this node's. A log that ends
+// before this node's snapshot is not, whatever its term: it is that of a node that a recovery has
+// left out.
+func (n *node) behind(term, index uint64) bool {
+	ownTerm, ownIndex := n.LastLog()
+	newer := term > ownTerm || term == ownTerm && index > ownIndex
+	return newer && index >= n.fsm.SnapshotIndex()
+}
+
 // Format is the log format as of the newest entry that this node has applied. It decides which
 // commands may be proposed and their effect. See package logformat.
 func (n *node) Format() uint32 { return n.fsm.Format() }

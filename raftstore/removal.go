@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -22,8 +23,44 @@ type removal struct {
 
 	// votes is set if this node is a voter in the configuration of its published state.
 	votes atomic.Bool
-	// named is the leader that a member has named in the current round of watch, or nil.
-	named atomic.Pointer[string]
+	// named has the ids of the leaders and possible candidates that members have named in the
+	// current round of watch.
+	named sync.Map
+}
+
+// memberResponse is a member's response to methodMember.
+type memberResponse struct {
+	// Leader is the id of its leader; "" = none.
+	Leader string `json:"leader,omitempty"`
+	// Without a leader, Voters are the voters of its configuration, and its log ends at LastTerm and
+	// LastIndex.
+	Voters    []raft.ServerID `json:"voters,omitempty"`
+	LastTerm  uint64          `json:"last_term,omitempty"`
+	LastIndex uint64          `json:"last_index,omitempty"`
+}
+
+// describe returns this node's response to a member.
+func (r *removal) describe() memberResponse {
+	if leader, _, ok := r.Leader(); ok {
+		return memberResponse{Leader: leader}
+	}
+	var resp memberResponse
+	resp.LastTerm, resp.LastIndex = r.LastLog()
+	resp.Voters = r.voters()
+	return resp
+}
+
+// noteNamed records the nodes that a member has named. The voters of an older log do not count:
+// they may have been removed since.
+func (r *removal) noteNamed(resp memberResponse) {
+	if resp.Leader != "" {
+		r.named.Store(resp.Leader, nil)
+	}
+	if r.behind(resp.LastTerm, resp.LastIndex) {
+		for _, id := range resp.Voters {
+			r.named.Store(string(id), nil)
+		}
+	}
 }
 
 // setRole records this node's role in a committed configuration.
@@ -80,7 +117,7 @@ func (r *removal) mark(removed bool) {
 func (r *removal) watch() {
 	interval := 4 * max(r.cfg.Election, r.cfg.Heartbeat)
 	check := func() {
-		r.named.Store(nil)
+		r.named.Clear()
 		if leader, _, ok := r.Leader(); (!ok || leader == r.NodeID()) && !r.id.Removed() {
 			r.askOthers(interval)
 		}
@@ -104,9 +141,10 @@ func (r *removal) askOthers(timeout time.Duration) {
 
 // ask asks a member for its leader, and whether this node was removed.
 func (r *removal) ask(ctx context.Context, id, addr string) {
-	leader, err := r.client.Call(ctx, id, addr, methodMember, nil)
-	if len(leader) > 0 {
-		r.named.Store(new(string(leader)))
+	body, err := r.client.Call(ctx, id, addr, methodMember, nil)
+	var resp memberResponse
+	if err == nil && json.Unmarshal(body, &resp) == nil {
+		r.noteNamed(resp)
 	}
 	var remote *peer.Error
 	if errors.As(err, &remote) && errors.Is(status.Decode(remote), ErrNotMember) {

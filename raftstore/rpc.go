@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -19,7 +20,7 @@ import (
 const (
 	methodApply     uint16 = 1  // an encoded command -> command.Result, see timingTag; leader
 	methodReadIndex uint16 = 2  // nothing -> indexResponse; leader
-	methodMember    uint16 = 3  // nothing -> the leader's id, or ErrNotMember; any node
+	methodMember    uint16 = 3  // nothing -> memberResponse in JSON, or ErrNotMember; any node
 	methodDisk      uint16 = 6  // nothing -> diskReport; any node
 	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
 
@@ -46,7 +47,9 @@ func (s *Store) registerMethods() {
 	s.server.Handle(methodReadIndex, manyCallers, s.handleReadIndex)
 	s.server.Handle(methodAwaitLock, lockWaiters, s.handleAwaitLock)
 	s.server.Handle(methodCompare, peer.Small(longestCall), s.handleCompare)
-	s.server.Handle(methodMember, manyCallers, s.handleMember)
+	unguarded := peer.Small(longestCall)
+	unguarded.Unguarded = true
+	s.server.Handle(methodMember, unguarded, s.handleMember)
 	s.server.Handle(methodDisk, peer.Small(longestCall), s.guard.handleDisk)
 }
 
@@ -143,15 +146,14 @@ func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]b
 	return s.indexResponseFor(index).encode(), nil
 }
 
-// handleMember returns the id of this node's leader to a member, and ErrNotMember to another node.
+// handleMember returns a memberResponse to a member, and ErrNotMember to another node.
 // A follower responds, too: the caller may not have the address of the leader.
 func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte, error) {
 	err := s.serves(ctx, from)
 	if err == nil || errors.Is(err, ErrNotLeader) && s.isMember(from) {
-		leader, _, _ := s.Leader()
-		return []byte(leader), nil
+		return json.Marshal(s.removal.describe())
 	}
-	if errors.Is(err, ErrNotLeader) && s.hasCurrentMembers(ctx) && !s.isMember(from) {
+	if errors.Is(err, ErrNotLeader) && s.hasCurrentMembers(ctx) && s.removalCommitted(ctx, from) {
 		err = fmt.Errorf("%w: %s", ErrNotMember, from)
 	}
 	return nil, status.Encode(err)
@@ -162,6 +164,21 @@ func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte
 // raises its commit index after that.
 func (s *Store) hasCurrentMembers(ctx context.Context) bool {
 	return s.catchUp(ctx, nil) == nil && s.db.Published() <= s.raft.CommitIndex()
+}
+
+// removalCommitted reports whether this node's configuration lacks a node and is committed. It waits
+// briefly for the commit. The next leader may undo a removal that is not committed, and a node
+// that has stopped because of it would be missing for the majority.
+func (n *node) removalCommitted(ctx context.Context, id string) bool {
+	if n.isMember(id) {
+		return false
+	}
+	last, err := n.logs.LastIndex() // a configuration is in the log before raft adopts it
+	if err != nil {
+		return false
+	}
+	committed := poll(ctx, n.cfg.Heartbeat, func() bool { return n.raft.CommitIndex() >= last })
+	return committed && !n.isMember(id)
 }
 
 // serves returns nil if this node serves another one as its leader. It returns ErrNotMember
@@ -187,7 +204,7 @@ func (s *Store) serves(ctx context.Context, from string) error {
 	if _, err := s.indexes.wait(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	if s.raft.State() == raft.Leader && !s.isMember(from) {
+	if s.removalCommitted(ctx, from) && s.raft.State() == raft.Leader {
 		return fmt.Errorf("%w: %s", ErrNotMember, from)
 	}
 	return ErrNotReady

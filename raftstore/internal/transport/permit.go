@@ -28,11 +28,19 @@ func (t *Transport) checkStranger(from raft.ServerID) error {
 	case <-t.stop:
 		return raft.ErrTransportShutdown
 	}
-	if t.Stranger(string(from)) {
-		return t.refuse(refusedSender, from, notMember(from))
+	if !t.Stranger(string(from)) {
+		return nil
 	}
-	return nil
+	err := notMember(from)
+	if _, leader := t.node.Load().raft.LeaderWithID(); leader == "" {
+		err = fmt.Errorf("%w; %s", err, missedAdmission)
+	}
+	return t.refuse(refusedSender, from, err)
 }
+
+// missedAdmission is the advice of a node that has no leader and refuses a Stranger.
+const missedAdmission = "if it was admitted while this node was down, start a member that both nodes know; " +
+	"if all such members are lost and the cluster has no leader, run `konsul cluster recover` on the node with the newest log"
 
 func notMember(id raft.ServerID) error {
 	return fmt.Errorf("refused: node %s is not a member, by this node's configuration", id)
@@ -65,7 +73,8 @@ func (t *Transport) refuse(reason string, from raft.ServerID, err error) error {
 // the new leader. A deposed leader loses its followers within an election timeout, and so a node
 // that has a leader can wait that long: it only accepts messages of members. Without a leader it
 // accepts messages of any node that has passed checkStranger. Requests for votes always pass: raft
-// denies them to nodes that are not members, without a change of its own state.
+// denies them to nodes that are not members, without a change of its own state, unless
+// acceptCandidate applies.
 //
 // The only member of a cluster has missed no change of members. Another leader is one of the nodes
 // that a recovery has left out, and would overwrite the recovered state. This does not hold for a
@@ -85,8 +94,7 @@ func (t *Transport) checkSender(r Raft, from raft.ServerID, cmd any) error {
 		return nil
 	case *raft.TimeoutNowRequest: // of a leader that this node follows
 	default:
-		alone := len(servers) == 1 && string(servers[0].ID) == t.Dialer.Identity.NodeID() && !t.Joining()
-		if leader == "" && !alone {
+		if leader == "" && !t.alone(servers) {
 			return nil
 		}
 	}
@@ -94,6 +102,11 @@ func (t *Transport) checkSender(r Raft, from raft.ServerID, cmd any) error {
 		return notMember(from)
 	}
 	return nil
+}
+
+// alone reports whether this node is the only member of its cluster; see checkSender.
+func (t *Transport) alone(servers []raft.Server) bool {
+	return len(servers) == 1 && string(servers[0].ID) == t.Dialer.Identity.NodeID() && !t.Joining()
 }
 
 // checkTerm refuses terms that raft must not store. current is this node's term.

@@ -44,6 +44,10 @@ func (t *Transport) prepare(from raft.ServerID, rpc *raft.RPC) error {
 		if t.Continues != nil && t.Continues(m.PrevLogEntry, m.PrevLogTerm) {
 			m.PrevLogEntry, m.PrevLogTerm = 0, 0 // raft then compares no previous entry
 		}
+	case *raft.RequestPreVoteRequest:
+		t.acceptCandidate(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
+	case *raft.RequestVoteRequest:
+		t.acceptCandidate(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
 	case *raft.InstallSnapshotRequest:
 		rpc.Reader = &checkedStream{from: rpc.Reader, check: func(r io.Reader) error { return t.CheckSnapshot(m, r) }}
 	}

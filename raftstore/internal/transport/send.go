@@ -22,6 +22,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return errMuted
 	}
 	if !isHeartbeat(args) {
+		if err := t.awaitCommit(id, args); err != nil {
+			return err
+		}
 		return t.sendParts(id, target, args, resp)
 	}
 	sent := t.Acks.sending()

@@ -35,6 +35,8 @@ type Options struct {
 	Joining func() bool
 	// Stranger reports whether all messages of a node are refused.
 	Stranger func(id string) bool
+	// Behind reports whether a log that ends with this entry is newer than this node's.
+	Behind func(term, index uint64) bool
 	// Admit refuses a message of a permitted sender by an error.
 	Admit func(from raft.ServerID, cmd any) error
 	// CheckSnapshot reads a snapshot that arrives, and refuses it by an error.
@@ -51,6 +53,7 @@ type Options struct {
 type Raft interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
+	CommitIndex() uint64
 	LeaderWithID() (raft.ServerAddress, raft.ServerID)
 	GetConfiguration() raft.ConfigurationFuture
 }

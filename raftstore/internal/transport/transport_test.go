@@ -24,11 +24,13 @@ func (member) ClusterID() string { return "c" }
 // fakeRaft is a node of a cluster of n1 and n2, in term 1.
 type fakeRaft struct {
 	raft.ConfigurationFuture
-	state atomic.Uint32
+	state  atomic.Uint32
+	commit atomic.Uint64
 }
 
 func (r *fakeRaft) State() raft.RaftState                             { return raft.RaftState(r.state.Load()) }
 func (r *fakeRaft) CurrentTerm() uint64                               { return 1 }
+func (r *fakeRaft) CommitIndex() uint64                               { return r.commit.Load() }
 func (r *fakeRaft) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "", "" }
 func (r *fakeRaft) GetConfiguration() raft.ConfigurationFuture        { return r }
 func (r *fakeRaft) Configuration() raft.Configuration {
