@@ -26,6 +26,7 @@ func (s *Store) loops(ticks *ticker) []loop {
 		{"removal", s.removal.watch},
 		{"proposal queue", s.queue.run},
 		{"commit index", s.commits.run},
+		{"staleness", func() { s.every(leadershipPoll, func() { s.noteLeading(time.Now()) }) }},
 		{"first catch-up", s.becomeReadable},
 		{"ticker", ticks.run},
 		{"checkpoints", func() { s.every(checkpointPoll, s.machine.checkpoints.check) }},

@@ -105,7 +105,7 @@ func (s *Store) fetchIndex(ctx context.Context) (uint64, error) {
 	if err := s.logMatch.mayRead(resp.index); err != nil {
 		return 0, err
 	}
-	s.confirmed.note(resp.index, begun)
+	s.confirmed.note(mark{at: begun, commit: resp.index})
 	s.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
 	return resp.index, nil
 }

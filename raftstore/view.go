@@ -137,8 +137,8 @@ func (s *Store) waitVisible(ctx context.Context, index uint64) error {
 	}
 }
 
-// stalenessTracker records when the leader reported which commit index, so that a follower can
-// report since when its version may be stale.
+// stalenessTracker records the commit index at several times, so that a node can report since when
+// its version may be stale.
 type stalenessTracker struct {
 	*node
 	mu       sync.Mutex
@@ -149,6 +149,9 @@ type stalenessTracker struct {
 type mark struct {
 	at     time.Time
 	commit uint64
+	// term, if not 0, is that of the leader that reported commit. The mark counts only if the entry
+	// is of that term: a new leader does not know yet what the earlier ones have committed.
+	term uint64
 }
 
 const (
@@ -159,23 +162,23 @@ const (
 // leaderReported is called with the leader's commit index for each message from it.
 func (s *Store) leaderReported(commit uint64, at time.Time) {
 	s.leadership.abstains.Clear()
-	s.reported.note(commit, at)
+	s.reported.note(mark{at: at, commit: commit, term: s.raft.CurrentTerm()})
 }
 
-// note records that at this time nothing above commit was committed.
-func (f *stalenessTracker) note(commit uint64, at time.Time) {
+// note records that at m.at nothing above m.commit was committed.
+func (f *stalenessTracker) note(m mark) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.recentLocked(at) {
+	if f.recentLocked(m.at) {
 		return
 	}
 	if len(f.marks) == maxMarks {
 		f.advanceLocked()
-		if len(f.marks) == maxMarks || f.recentLocked(at) {
+		if len(f.marks) == maxMarks || f.recentLocked(m.at) {
 			return
 		}
 	}
-	f.marks = append(f.marks, mark{at: at, commit: commit})
+	f.marks = append(f.marks, m)
 }
 
 func (f *stalenessTracker) recentLocked(at time.Time) bool {
@@ -185,18 +188,22 @@ func (f *stalenessTracker) recentLocked(at time.Time) bool {
 
 // advanceLocked drops the marks whose commit index is visible here.
 func (f *stalenessTracker) advanceLocked() {
-	for len(f.marks) > 0 {
-		commit := f.marks[0].commit
-		if commit > f.raft.CommitIndex() {
-			return // the entries here may not be the committed ones
+	for len(f.marks) > 0 && f.visible(f.marks[0].commit) {
+		m := f.marks[0]
+		if m.at.After(f.newestAt) && (m.term == 0 || m.term == f.logs.TermOf(m.commit)) {
+			f.newestAt = m.at
 		}
-		index, err := f.logs.LastApplicable(commit, f.db.Published)
-		if err != nil || index > f.db.Published() {
-			return
-		}
-		f.newestAt = f.marks[0].at
 		f.marks = append(f.marks[:0], f.marks[1:]...)
 	}
+}
+
+// visible reports whether readers on this node see all entries up to commit.
+func (n *node) visible(commit uint64) bool {
+	if commit > n.raft.CommitIndex() {
+		return false // the entries here may not be the committed ones
+	}
+	index, err := n.logs.LastApplicable(commit, n.db.Published)
+	return err == nil && index <= n.db.Published()
 }
 
 // age is how long ago this node's version was the newest; -1 = not known.
@@ -214,8 +221,8 @@ func (f *stalenessTracker) age() time.Duration {
 // = there was none. A message may have been delayed, above all if this node was paused, so
 // this is information, not a bound.
 func (s *Store) staleness() time.Duration {
-	if s.raft.State() == raft.Leader {
-		return s.leaderStaleness()
+	if s.IsLeader() {
+		return s.provenStaleness()
 	}
 	return s.reported.age()
 }
@@ -231,37 +238,58 @@ func (s *Store) KeptUpWithin(limit time.Duration) bool {
 }
 
 // freshWithin reports whether this node's version was certainly the newest at some time within
-// limit. A follower uses its own read index requests; the leader uses the send time of the newest
-// acknowledged heartbeats.
+// limit.
 func (s *Store) freshWithin(limit time.Duration) bool {
-	var age time.Duration
-	if s.raft.State() == raft.Leader {
-		age = s.leaderStaleness()
-	} else {
-		age = s.confirmed.age()
-	}
+	age := s.provenStaleness()
 	return age >= 0 && age <= limit
 }
 
-// leaderStaleness is the time since a majority certainly accepted this node as leader.
-func (s *Store) leaderStaleness() time.Duration {
-	voters := s.voters()
-	if len(voters) == 1 {
-		return 0
+// provenStaleness is the time since this node's version was certainly the newest; -1 = not known. A
+// follower has its proofs from its own read index requests. A leader may be stale, too: it may not
+// have applied what it has committed, while a follower has.
+func (s *Store) provenStaleness() time.Duration {
+	now := time.Now()
+	if m, ok := s.noteLeading(now); ok && s.visible(m.commit) {
+		return now.Sub(m.at)
 	}
-	var ages []time.Duration
+	return s.confirmed.age()
+}
+
+// noteLeading records and returns the commit index of a leader. It returns false on other nodes,
+// and on a new leader, whose commit index may be below that of earlier leaders.
+func (s *Store) noteLeading(now time.Time) (mark, bool) {
+	if !s.IsLeader() {
+		return mark{}, false
+	}
+	at, ok := s.acceptedAt(now)
+	if !ok {
+		return mark{}, false
+	}
+	m := mark{at: at, commit: s.raft.CommitIndex()}
+	s.confirmed.note(m)
+	return m, true
+}
+
+// acceptedAt returns the last time at which a majority certainly accepted this node as leader: the
+// send time of the heartbeats that it has acknowledged.
+func (s *Store) acceptedAt(now time.Time) (time.Time, bool) {
+	voters := s.voters()
+	var times []time.Time
 	for _, id := range voters {
 		if string(id) == s.id.NodeID() {
-			continue
-		}
-		if at, ok := s.acks.Last(id); ok {
-			ages = append(ages, time.Since(at))
+			times = append(times, now)
+		} else if at, ok := s.acks.Last(id); ok {
+			times = append(times, at)
 		}
 	}
-	need := len(voters) / 2 // besides this node
-	if len(ages) < need {
-		return -1
+	majority := len(voters)/2 + 1
+	if len(times) < majority {
+		return time.Time{}, false
 	}
-	slices.Sort(ages)
-	return ages[need-1]
+	slices.SortFunc(times, time.Time.Compare)
+	at := times[len(times)-majority]
+	if at.After(now) {
+		return now, true
+	}
+	return at, true
 }

@@ -90,10 +90,9 @@ func (t *Transport) Announce(m *raft.AppendEntriesRequest) bool {
 // noteCommit reports the commit index of the leader of this node's term. It is valid even if raft
 // cannot use the message.
 func (t *Transport) noteCommit(m *raft.AppendEntriesRequest) {
-	if m.LeaderCommitIndex == 0 || !t.follows(m.Term) {
-		return
+	if m.LeaderCommitIndex > 0 && t.follows(m.Term) {
+		t.node.Load().onCommit(m.LeaderCommitIndex, time.Now())
 	}
-	t.node.Load().onCommit(m.LeaderCommitIndex, time.Now())
 }
 
 // SetHeartbeatHandler implements raft.Transport.

@@ -22,17 +22,25 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 // may be sent late or twice: it only repeats entries of this leader's log.
 func (t *Transport) sendWhenUp(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	start := time.Now()
-	err := t.exchange(id, target, args, resp)
+	err := t.exchange(id, target, t.withCommit(args), resp)
 	if err == nil || !t.waitUp(id, args.Term, start) {
 		return err
 	}
-	// The commit index is old by now. A follower that has reached it would count as up to date.
-	late := *args
-	late.LeaderCommitIndex = 0
-	if again := t.exchange(id, target, &late, resp); again != nil {
+	if again := t.exchange(id, target, t.withCommit(args), resp); again != nil {
 		return errors.Join(err, again)
 	}
 	return nil
+}
+
+// withCommit returns m with the current commit index. A follower that has applied that index
+// reports itself as up to date, and m may have waited for that follower for hours.
+func (t *Transport) withCommit(m *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	r, current := t.node.Load().raft, *m
+	commit := r.CommitIndex()
+	if r.CurrentTerm() == m.Term { // the commit index of a later term may be about other entries
+		current.LeaderCommitIndex = commit
+	}
+	return &current
 }
 
 // waitUp returns true when a heartbeat sent after since has succeeded, and false if this node no
