@@ -49,12 +49,17 @@ func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 	brief.retryTimeout = min(c.retryTimeout, forwardRetries)
 	req := &request{read: f.Read, harmless: f.Harmless, idempotencyKey: f.Header.Get("Idempotency-Key")}
 	var resp *http.Response
+	var last, unknown *Error // of the last attempt, and of the last one that may have been applied
 	err := brief.retry(ctx, req, func(address *url.URL) (failed *Error) {
 		if resp != nil {
 			resp.Body.Close()
 		}
 		begin := time.Now()
 		resp, failed = c.forward(ctx, address, req, &f)
+		last = failed
+		if failed != nil && errors.Is(failed, ErrOutcomeUnknown) {
+			unknown = failed
+		}
 		// A sender with a short timeout gives up before a probe ends, and before a node that is
 		// cut off says so. Its next request must not go to the same node.
 		slow := failed != nil && !f.Waits && time.Since(begin) >= slowFailure
@@ -66,9 +71,9 @@ func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 	if resp == nil {
 		return nil, err
 	}
-	if errors.Is(err, ErrOutcomeUnknown) && retryAfter(resp.Header) > 0 {
+	if unknown != nil && unknown != last && !hasResult(resp.StatusCode) {
 		resp.Body.Close() // it denies that anything was applied, but an earlier attempt may have been
-		return nil, err
+		return nil, unknown
 	}
 	return resp, nil
 }

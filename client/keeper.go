@@ -103,12 +103,18 @@ func (k *keeper) destroy(ctx context.Context) error {
 	return err
 }
 
-// retryUnknown repeats an idempotent operation while its outcome is unknown.
+// retryUnknown repeats an idempotent operation while its outcome is unknown. If a later attempt is
+// not applied, the outcome stays unknown.
 func retryUnknown(ctx context.Context, do func() error) error {
+	var unknown error
 	for failures := 0; ; failures++ {
 		err := do()
+		if unknown != nil && errors.Is(err, ErrNotApplied) {
+			return unknown
+		}
 		if !errors.Is(err, ErrOutcomeUnknown) || !sleep(ctx, backoff(failures)) {
 			return err
 		}
+		unknown = err
 	}
 }

@@ -5,6 +5,7 @@ import (
 	cryptorand "crypto/rand"
 	"errors"
 	"math/rand/v2"
+	"net/http"
 	"net/url"
 	"time"
 )
@@ -139,13 +140,24 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 }
 
 // result returns the error for the caller. If an earlier attempt may have been applied, the outcome
-// is unknown, whatever the last attempt returned.
+// is unknown, unless the last attempt has a result of the write itself.
 func (a *attempts) result(failed *Error) error {
-	if a.unknown && errors.Is(failed, ErrNotApplied) {
+	if a.unknown && !errors.Is(failed, ErrOutcomeUnknown) && !hasResult(failed.Status) {
 		return &Error{Code: codeOutcomeUnknown, Message: "an earlier attempt had no response",
 			Op: -1, Address: failed.Address, cause: failed.withoutKind(), write: true}
 	}
 	return failed
+}
+
+// hasResult reports whether a response with this status is the result of a write, such as a failed
+// condition, which a repeated write shares with its earlier attempts. A node refuses with the other
+// statuses without looking at those attempts: the first one may have deleted the caller's token.
+func hasResult(status int) bool {
+	switch status {
+	case http.StatusNotFound, http.StatusConflict, http.StatusGone:
+		return true
+	}
+	return status > 0 && status < http.StatusBadRequest
 }
 
 // withoutKind returns an error with the text and the cause of e that matches no sentinel: an

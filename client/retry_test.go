@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -134,20 +135,39 @@ func TestAutomaticKeys(t *testing.T) {
 	})
 }
 
-// TestUnknownStaysUnknown checks that the outcome stays unknown if a later attempt was not applied.
+// TestUnknownStaysUnknown checks that the outcome stays unknown if a later attempt is refused.
 func TestUnknownStaysUnknown(t *testing.T) {
+	for code, status := range map[string]int{"no_leader": 503, "unauthenticated": 401, "too_large": 413} {
+		bubble.Run(t, code, func(t *testing.T) {
+			d := newDouble(t, script(hangUp, failure(status, code)))
+			c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: 300 * time.Millisecond})
+			_, err := c.Put(testkit.Context(t), "k", nil, client.IdempotencyKey("once"))
+			if len(d.requests()) < 2 {
+				t.Fatalf("sent %d times", len(d.requests()))
+			}
+			if !client.IsUnknownOutcome(err) || client.IsNotApplied(err) {
+				t.Errorf("a refusal hides the unknown outcome: %v", err)
+			}
+			if !strings.Contains(err.Error(), "it is "+code) {
+				t.Errorf("%q does not say what came last", err)
+			}
+		})
+	}
+}
+
+// A host agent must not pass on the refusal of a later attempt.
+func TestAForwardedUnknownStaysUnknown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		d := newDouble(t, script(hangUp, failure(503, "no_leader")))
-		c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: 300 * time.Millisecond})
-		_, err := c.Put(testkit.Context(t), "k", nil, client.IdempotencyKey("once"))
-		if len(d.requests()) < 2 {
-			t.Fatalf("sent %d times", len(d.requests()))
+		d := newDouble(t, script(hangUp, failure(429, "overloaded")))
+		c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: time.Second})
+		write := client.Forwarded{Method: http.MethodPut, URL: &url.URL{Path: "/kv/k"}, Header: http.Header{"Idempotency-Key": {"once"}}}
+		resp, err := c.Forward(testkit.Context(t), write)
+		if err == nil {
+			resp.Body.Close()
+			t.Fatalf("a refusal hides the unknown outcome: %s", resp.Status)
 		}
-		if !client.IsUnknownOutcome(err) || client.IsNotApplied(err) {
-			t.Errorf("error %v", err)
-		}
-		if !strings.Contains(err.Error(), "it is no_leader") {
-			t.Errorf("%q does not say what came last", err)
+		if len(d.requests()) < 2 || !client.IsUnknownOutcome(err) {
+			t.Errorf("sent %d times: %v", len(d.requests()), err)
 		}
 	})
 }

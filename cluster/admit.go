@@ -129,25 +129,36 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: req.NodeID, LeaderID: m.cfg.NodeID, Voter: voter, Skipped: m.store.Skipped()}, nil
 }
 
-// confirmRemoved responds that a node was removed, but only after confirming that this node still
-// leads: a former leader may have missed that the node was added. It also waits until the removal is
-// committed, because the next leader may undo it otherwise.
+// confirmRemoved responds that a node was removed, if that is certain.
 func (m *Manager) confirmRemoved(ctx context.Context, id string) (JoinResponse, error) {
+	if err := m.confirmMembers(ctx); err != nil {
+		return JoinResponse{}, err
+	}
+	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: id, LeaderID: m.cfg.NodeID, Removed: true}, nil
+}
+
+// confirmMembers returns nil if this node still leads and its configuration is committed. A former
+// leader may have missed that a node was added, and the next leader may undo an uncommitted removal.
+func (m *Manager) confirmMembers(ctx context.Context) error {
+	if !m.store.IsLeader() {
+		return raftstore.ErrNotLeader
+	}
 	ctx, cancel := context.WithTimeout(ctx, m.time.forward)
 	defer cancel()
+	term := m.store.Term()
 	_, last := m.store.LastLog()
 	for m.store.IsLeader() && m.store.CommitIndex() < last {
 		if err := sleep.For(ctx, m.time.reconcile); err != nil {
-			return JoinResponse{}, fmt.Errorf("%w: waiting for the commit of entry %d: %w", raftstore.ErrNotReady, last, err)
+			return fmt.Errorf("%w: waiting for the commit of entry %d: %w", raftstore.ErrNotReady, last, err)
 		}
 	}
 	if _, err := m.store.ReadIndex(ctx); err != nil {
-		return JoinResponse{}, fmt.Errorf("confirming leadership: %w", err)
+		return fmt.Errorf("confirming leadership: %w", err)
 	}
-	if !m.store.IsLeader() { // the index is the next leader's
-		return JoinResponse{}, raftstore.ErrNotLeader
+	if !m.store.IsLeader() || m.store.Term() != term { // the index is the next leader's
+		return raftstore.ErrNotLeader
 	}
-	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: id, LeaderID: m.cfg.NodeID, Removed: true}, nil
+	return nil
 }
 
 // admit updates the member record and the configuration as req asks. The record comes first,

@@ -10,13 +10,21 @@ import (
 )
 
 // deposed is the store of a former leader, which gets a read index from the next one.
-type deposed struct{ *simStore }
+type deposed struct {
+	*simStore
+	noticed bool
+}
 
-func (deposed) ReadIndex(context.Context) (uint64, error) { return 1, nil }
+func (d *deposed) IsLeader() bool { return !d.noticed }
+
+func (d *deposed) ReadIndex(context.Context) (uint64, error) {
+	d.noticed = true
+	return 1, nil
+}
 
 // A leader that was paused has a configuration without the nodes that joined meanwhile.
 func TestADeposedLeaderConfirmsNoRemoval(t *testing.T) {
-	m := &Manager{store: deposed{&simStore{id: "n1"}}}
+	m := &Manager{store: &deposed{simStore: &simStore{id: "n1"}}}
 	_, err := m.confirmRemoved(t.Context(), "n4")
 	require.ErrorIs(t, err, raftstore.ErrNotLeader)
 }

@@ -43,17 +43,17 @@ type InvalidError struct {
 func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %s", e.Field, e.Why) }
 
 // codes maps errors to their names in responses to other nodes, over internal/peer and HTTP. The
-// first match wins.
+// first match wins, so an unknown outcome comes before all refusals.
 var codes = []struct {
 	code string
 	err  error
 }{
+	{"outcome_unknown", raftstore.ErrOutcomeUnknown},
 	{"wrong_cluster", raftstore.ErrWrongCluster},
 	{"removed", raftstore.ErrRemoved},
 	{"not_leader", raftstore.ErrNotLeader},
 	{"no_leader", raftstore.ErrNoLeader},
 	{"shutting_down", raftstore.ErrShuttingDown},
-	{"outcome_unknown", raftstore.ErrOutcomeUnknown},
 	{"overloaded", raftstore.ErrOverloaded},
 	{"disk_full", raftstore.ErrDiskFull},
 	{"member_not_found", ErrUnknownMember},
@@ -71,14 +71,13 @@ var codes = []struct {
 // Code returns the stable name of an error of this package or of raftstore, as in the HTTP API; ""
 // if it has none.
 func Code(err error) string {
-	var invalid *InvalidError
-	if errors.As(err, &invalid) {
-		return "bad_request"
-	}
 	for _, c := range codes {
 		if errors.Is(err, c.err) {
 			return c.code
 		}
+	}
+	if errors.As(err, new(*InvalidError)) {
+		return "bad_request"
 	}
 	return ""
 }

@@ -25,7 +25,8 @@ func leading[Req, Resp any](m *Manager, fn func(context.Context, Req) (Resp, err
 // onLeader runs an operation on the leader: here, or over internal/peer. It waits for a leader for
 // at most timing.forward.
 //
-// again says that the operation may be repeated even if an earlier attempt may have taken effect.
+// It repeats the operation also after an attempt that may have taken effect, if again is true. The
+// outcome of every later error is then unknown.
 func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req, again bool,
 	here func(context.Context, Req) (Resp, error)) (Resp, error) {
 	var nothing Resp
@@ -37,15 +38,21 @@ func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req
 	}
 	giveUpAt := time.Now().Add(m.time.forward)
 	b := newBackoff(20*time.Millisecond, 250*time.Millisecond)
+	unknown := false
 	for {
 		changed := m.store.LeaderChanges()
 		resp, err := tryLeader(ctx, m, method, req, here)
-		if err == nil || !repeatable(err, again) {
-			return resp, err
+		if err == nil {
+			return resp, nil
 		}
-		if time.Now().After(giveUpAt) || pauseOr(ctx, b.NextBackOff(), changed, nil) != nil {
-			return nothing, err
+		unknown = unknown || errors.Is(err, raftstore.ErrOutcomeUnknown)
+		if repeatable(err, again) && !time.Now().After(giveUpAt) && pauseOr(ctx, b.NextBackOff(), changed, nil) == nil {
+			continue
 		}
+		if unknown {
+			err = raftstore.Unknown(err)
+		}
+		return nothing, err
 	}
 }
 
@@ -69,7 +76,7 @@ func tryLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, re
 func outcome(err error) error {
 	switch {
 	case errors.Is(err, peer.ErrInterrupted):
-		return fmt.Errorf("%w: %w", raftstore.ErrOutcomeUnknown, err)
+		return raftstore.Unknown(err)
 	case errors.Is(err, peer.ErrNotSent):
 		return fmt.Errorf("%w: %w", raftstore.ErrNoLeader, err)
 	}

@@ -19,16 +19,24 @@ func (m *Manager) Leave(ctx context.Context, id string) error {
 	if id == "" {
 		return &InvalidError{Field: "id", Why: "is empty"}
 	}
-	// An attempt with an unknown outcome may have succeeded; then the next one does not find the
-	// member.
 	_, err := onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
+	if !errors.Is(err, raftstore.ErrOutcomeUnknown) {
+		return err
+	}
+	// The attempt may have succeeded; then the next one does not find the member.
 	for tries := 0; tries < 3 && errors.Is(err, raftstore.ErrOutcomeUnknown); tries++ {
 		_, err = onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
-		if errors.Is(err, ErrUnknownMember) {
-			return nil
-		}
 	}
-	return err
+	if err == nil || m.showsRemoval(id, err) {
+		return nil
+	}
+	return raftstore.Unknown(err)
+}
+
+// showsRemoval reports whether the error of a request to remove the node id says that it is not a
+// member.
+func (m *Manager) showsRemoval(id string, err error) bool {
+	return errors.Is(err, ErrUnknownMember) || id == m.cfg.NodeID && errors.Is(err, raftstore.ErrRemoved)
 }
 
 // LeaveSelf removes this node before its process ends permanently. It returns ErrLastVoter for a
@@ -38,7 +46,7 @@ func (m *Manager) LeaveSelf(ctx context.Context) error {
 		return nil
 	}
 	err := m.Leave(ctx, m.cfg.NodeID)
-	if err != nil && !errors.Is(err, ErrUnknownMember) && !errors.Is(err, raftstore.ErrRemoved) {
+	if err != nil && !m.showsRemoval(m.cfg.NodeID, err) {
 		return err
 	}
 	return m.markRemoved()
@@ -53,6 +61,9 @@ func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
 	}
 	server, _ := find(servers, req.ID, "")
 	if server == nil {
+		if err := m.confirmMembers(ctx); err != nil { // an earlier attempt may have left an uncommitted removal
+			return none{}, err
+		}
 		return none{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
 	}
 	if err := m.mayLoseVote(ctx, *server, servers); err != nil {
@@ -90,7 +101,10 @@ func (m *Manager) remove(ctx context.Context, event string, s raftstore.Server) 
 	if err := m.audit(event, s.ID, s.Address, m.store.RemoveServer(ctx, s.ID)); err != nil {
 		return fmt.Errorf("removing node %s: %w", s.ID, err)
 	}
-	return m.dropMember(ctx, s.ID)
+	if err := m.dropMember(ctx, s.ID); err != nil { // the caller must not take the removal as refused
+		m.log.Debug("the record of a removed node stays for now", "node", s.ID, "error", err)
+	}
+	return nil
 }
 
 // notifyRemoved notifies a removed node. If that fails, the response to the node's next

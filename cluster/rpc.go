@@ -77,10 +77,10 @@ func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 // refuse responds to a request of a node that is not a member. A node that does not lead may not
 // know all members, so it only says that it does not lead, and the caller looks for the leader
 // again.
-func (m *Manager) refuse(_ context.Context, from string, _ []byte) ([]byte, error) {
-	err := fmt.Errorf("%s: %w", from, ErrUnknownMember)
-	if !m.store.IsLeader() {
-		err = raftstore.ErrNotLeader
+func (m *Manager) refuse(ctx context.Context, from string, _ []byte) ([]byte, error) {
+	err := m.confirmMembers(ctx)
+	if err == nil {
+		err = fmt.Errorf("%s: %w", from, ErrUnknownMember)
 	}
 	return json.Marshal(envelope{Error: toWire(err)})
 }

@@ -52,7 +52,7 @@ func (s *Store) Apply(ctx context.Context, t command.Type, m proto.Message, idem
 	}
 	if txn, ok := m.(*command.Txn); ok && err == nil {
 		if err := s.fsm.CountDeleted(ctx, txn, res); err != nil {
-			return nil, fmt.Errorf("%w: entry %d took effect, but the number of keys that it deleted cannot be read on this node: %w", ErrOutcomeUnknown, res.Index, err)
+			return nil, Unknown(fmt.Errorf("entry %d took effect, but the number of keys that it deleted cannot be read on this node: %w", res.Index, err))
 		}
 	}
 	return res, err
@@ -85,7 +85,7 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 	total := proto.CloneOf(first)
 	for pause := time.Duration(0); total.More; {
 		if err := sleep.For(ctx, pause); err != nil {
-			return nil, fmt.Errorf("%w: the command was applied in part: %w", ErrOutcomeUnknown, err)
+			return nil, Unknown(fmt.Errorf("the command was applied in part: %w", err))
 		}
 		begin := time.Now()
 		res, err := s.applyAnywhere(ctx, data)
@@ -95,7 +95,7 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 			pause = maxPause
 			continue
 		case err != nil:
-			return nil, fmt.Errorf("%w: the command was applied in part: %v", ErrOutcomeUnknown, err) //nolint:errorlint // the part that failed was not applied, the command was
+			return nil, Unknown(fmt.Errorf("the command was applied in part: %w", err))
 		case res.Code != command.Result_OK && total.Count == 0 && t == command.Type_TYPE_SERVICE_DELETE:
 			return res, nil // all instances had expired
 		}
@@ -161,7 +161,7 @@ func (s *Store) forward(ctx context.Context, id, addr string, data []byte) (*com
 	}
 	res := new(command.Result)
 	if err := proto.Unmarshal(b, res); err != nil {
-		return nil, fmt.Errorf("%w: decoding the leader's response: %w", ErrOutcomeUnknown, err)
+		return nil, Unknown(fmt.Errorf("decoding the leader's response: %w", err))
 	}
 	return res, nil
 }
@@ -178,7 +178,7 @@ func (s *Store) remoteApply(addr string, err error) error {
 	case errors.Is(err, peer.ErrNotSent):
 		return fmt.Errorf("%w: asking %s: %w", ErrNoLeader, addr, err)
 	}
-	return fmt.Errorf("%w: asking %s: %w", ErrOutcomeUnknown, addr, err)
+	return Unknown(fmt.Errorf("asking %s: %w", addr, err))
 }
 
 // propose hands a command to raft, on the leader, and waits for its result.

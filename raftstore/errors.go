@@ -45,3 +45,7 @@ var (
 // NotApplied reports whether err says that the command was not applied and
 // never will be, so that repeating it is safe.
 func NotApplied(err error) bool { return status.NotApplied(err) }
+
+// Unknown returns ErrOutcomeUnknown with the text of cause. It matches no refusal that cause wraps.
+// Use it for an error that follows a step or an attempt that may have taken effect.
+func Unknown(cause error) error { return status.Unknown(cause) }

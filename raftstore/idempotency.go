@@ -74,7 +74,7 @@ func (s *Store) readAgain(ctx context.Context, m proto.Message, res *command.Res
 	case errors.As(err, &compacted):
 		return fmt.Errorf("the command was applied at index %d and is not applied again; the values that it returned are not in this node's history any more, read the keys instead: %w", res.Index, err)
 	}
-	return fmt.Errorf("%w: the command was applied at index %d, but the values that it returned cannot be read now: %w", ErrOutcomeUnknown, res.Index, err)
+	return Unknown(fmt.Errorf("the command was applied at index %d, but the values that it returned cannot be read now: %w", res.Index, err))
 }
 
 // readValues reads the values that the GETs of an applied transaction returned. Each comes from an

@@ -267,6 +267,6 @@ func outcome(err error) error {
 	case errors.Is(err, ErrDiskFull):
 		return err
 	default:
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+		return Unknown(err)
 	}
 }

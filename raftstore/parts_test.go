@@ -17,6 +17,18 @@ import (
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
+func TestUnknownWinsOverEveryRefusal(t *testing.T) {
+	for _, refusal := range []error{ErrNoLeader, ErrNotLeader, ErrNotReady, ErrOverloaded, ErrShuttingDown, ErrDiskFull, ErrRemoved} {
+		if err := Unknown(refusal); errors.Is(err, refusal) || !errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("%v matches the refusal", err)
+		}
+		var wire *peer.Error
+		if !errors.As(status.Encode(errors.Join(refusal, ErrOutcomeUnknown)), &wire) || NotApplied(status.Decode(wire)) {
+			t.Errorf("an unknown outcome reaches the other node as %q", refusal)
+		}
+	}
+}
+
 func TestOutcomes(t *testing.T) {
 	for _, test := range []struct {
 		raft error

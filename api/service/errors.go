@@ -88,7 +88,7 @@ func notReady(err error) *Error {
 }
 
 // sentinels maps the errors of the packages below. The first match wins, so an unknown outcome
-// comes before all others.
+// comes before all others, and before typedError, too.
 var sentinels = []struct {
 	is         error
 	code       string
@@ -179,6 +179,8 @@ func typedError(err error) *Error {
 		future    *mvcc.FutureIndexError
 	)
 	switch {
+	case errors.Is(err, raftstore.ErrOutcomeUnknown): // whatever else it wraps; see sentinels
+		return nil
 	case errors.As(err, &own):
 		return own
 	case errors.As(err, &limit):

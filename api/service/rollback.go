@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 const (
@@ -55,7 +56,11 @@ func (k *KV) Rollback(ctx context.Context, c *Caller, o RollbackOptions) (wire.R
 	}
 	defer end()
 	r := rollback{chunkWriter: chunkWriter{c: c, ctx: job, request: ctx}, options: o, node: k.s.node}
-	if err := r.run(); err != nil {
+	err = r.run()
+	if errors.Is(err, raftstore.ErrOutcomeUnknown) {
+		return wire.RolledBack{}, err
+	}
+	if err != nil {
 		return wire.RolledBack{}, cmp.Or(Ended(job), err)
 	}
 	return r.result, nil

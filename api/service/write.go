@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -155,7 +154,7 @@ func (c *Caller) idempotencyKey() string {
 func outcome(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		if !raftstore.NotApplied(err) && !errors.Is(err, raftstore.ErrOutcomeUnknown) {
-			return fmt.Errorf("%w: %w", raftstore.ErrOutcomeUnknown, err)
+			return raftstore.Unknown(err)
 		}
 	}
 	return err

@@ -3,6 +3,7 @@
 package status
 
 import (
+	"context"
 	"errors"
 
 	"github.com/neogan74/konsul/internal/peer"
@@ -22,22 +23,46 @@ var (
 )
 
 // codes are the errors that keep their meaning between nodes. Codes are part of the protocol:
-// never change or reuse one.
+// never change or reuse one. The first match wins, so an unknown outcome comes before all refusals.
 var codes = []struct {
 	code uint16
 	err  error
 }{
+	{peer.CodeUser + 6, ErrOutcomeUnknown},
 	{peer.CodeUser + 0, ErrNoLeader},
 	{peer.CodeUser + 1, ErrNotLeader},
 	{peer.CodeUser + 2, ErrNotReady},
 	{peer.CodeUser + 3, ErrOverloaded},
 	{peer.CodeUser + 4, ErrShuttingDown},
 	{peer.CodeUser + 5, datadir.ErrDiskFull},
-	{peer.CodeUser + 6, ErrOutcomeUnknown},
 	{peer.CodeUser + 7, datadir.ErrWrongCluster},
 	{peer.CodeUser + 8, ErrRemoved},
 	{peer.CodeUser + 9, ErrNotMember},
 }
+
+// Unknown returns ErrOutcomeUnknown with the text of cause. It does not wrap cause, which may be the
+// refusal of a later step or attempt, so no caller can take it for one. It only keeps the error of
+// a context.
+func Unknown(cause error) error {
+	e := &unknownError{text: cause.Error(), is: []error{ErrOutcomeUnknown}}
+	if !errors.Is(cause, ErrOutcomeUnknown) {
+		e.text = ErrOutcomeUnknown.Error() + ": " + e.text
+	}
+	for _, ended := range []error{context.Canceled, context.DeadlineExceeded} {
+		if errors.Is(cause, ended) {
+			e.is = append(e.is, ended)
+		}
+	}
+	return e
+}
+
+type unknownError struct {
+	text string
+	is   []error
+}
+
+func (e *unknownError) Error() string   { return e.text }
+func (e *unknownError) Unwrap() []error { return e.is }
 
 // NotApplied reports whether err says that the command was not applied and never will be, so
 // that repeating it is safe.
