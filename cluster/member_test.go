@@ -184,6 +184,31 @@ func TestLeaveThatWouldLoseTheQuorumIsRefused(t *testing.T) {
 	})
 }
 
+func TestTakingAVoteAwayHasTheChecksOfARemoval(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.Started(t, clustertest.Options{})
+		leader, down, up := c.Leader(), c.Followers()[0], c.Followers()[1]
+		demote := func(n *clustertest.Node) error {
+			req := cluster.JoinRequest{NodeID: n.ID(), Address: n.Raft, APIAddress: n.API, Voter: new(false)}
+			_, err := up.Manager.Join(testkit.Context(t), req)
+			return err
+		}
+		down.Stop()
+		if err := demote(up); !errors.Is(err, cluster.ErrWouldLoseQuorum) {
+			t.Fatalf("demoting one of two live voters: %v", err)
+		}
+		down.Start()
+		c.WaitVoters(3, c.Nodes...)
+		if err := demote(leader); err != nil {
+			t.Fatalf("demoting the leader: %v", err)
+		}
+		if id, _, ok := leader.Store.Leader(); !ok || id == leader.ID() {
+			t.Errorf("the leader has demoted itself without a transfer; it sees the leader %q", id)
+		}
+		up.MustPut("k", "v")
+	})
+}
+
 func TestTransfer(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.Started(t, clustertest.Options{})
