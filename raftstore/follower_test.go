@@ -123,15 +123,15 @@ func TestAPartOfAMessageProvesNoFreshness(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, _, send := follower(t)
 		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 1, PrevLogTerm: 1}, 2, 10)
-		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 4}, 3, 10)
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 2, PrevLogTerm: 10, LeaderCommitIndex: 5}, 3, 10)
 		if err := s.db.WaitPublished(t.Context(), 3); err != nil {
 			t.Fatal(err)
 		}
 		if age := s.staleness(); age >= 0 {
-			t.Errorf("stale by %s, with 3 of 4 entries", age)
+			t.Errorf("stale by %s, with 3 of 5 entries", age)
 		}
-		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 4}, 4, 10)
-		if err := s.db.WaitPublished(t.Context(), 4); err != nil {
+		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 5}, 5, 10)
+		if err := s.db.WaitPublished(t.Context(), 5); err != nil {
 			t.Fatal(err)
 		}
 		if age := s.staleness(); age < 0 {

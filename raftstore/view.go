@@ -190,11 +190,21 @@ func (f *stalenessTracker) recentLocked(at time.Time) bool {
 func (f *stalenessTracker) advanceLocked() {
 	for len(f.marks) > 0 && f.visible(f.marks[0].commit) {
 		m := f.marks[0]
-		if m.at.After(f.newestAt) && (m.term == 0 || m.term == f.logs.TermOf(m.commit)) {
+		if m.at.After(f.newestAt) && f.counts(m) {
 			f.newestAt = m.at
 		}
 		f.marks = append(f.marks[:0], f.marks[1:]...)
 	}
+}
+
+// counts reports whether the entry of a mark is of the mark's term. After a snapshot from the leader
+// the log may lack the entry; the mark counts then, or an idle follower would never be up to date.
+func (f *stalenessTracker) counts(m mark) bool {
+	if m.term == 0 {
+		return true
+	}
+	term := f.logs.TermOf(m.commit)
+	return term == m.term || term == 0
 }
 
 // visible reports whether readers on this node see all entries up to commit.
