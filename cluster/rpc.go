@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/peer"
-	"github.com/neogan74/konsul/raftstore"
 )
 
 // The methods of this package on internal/peer. Bodies are JSON: requests as in types.go, responses
