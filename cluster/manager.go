@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
@@ -47,7 +48,7 @@ type Manager struct {
 	changed chan struct{}
 
 	// formMu serializes setting the cluster id.
-	formMu sync.Mutex
+	formMu failpoint.Mutex
 
 	// Only enter uses these: the time since which this node could propose a cluster, and the
 	// highest round of another proposer.

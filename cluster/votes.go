@@ -3,7 +3,8 @@ package cluster
 import (
 	"fmt"
 	"slices"
-	"sync"
+
+	"github.com/neogan74/konsul/internal/failpoint"
 )
 
 // votes is the acceptor of a single-decree Paxos, in which the nodes agree on the cluster to form.
@@ -11,7 +12,7 @@ import (
 type votes struct {
 	dir string
 
-	mu    sync.Mutex
+	mu    failpoint.Mutex
 	state stateFile
 }
 

@@ -6,7 +6,6 @@ package fsm
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/watch"
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -34,7 +34,7 @@ type FSM struct {
 
 	// mu serializes writes to the engine and the ring. Raft calls from one
 	// goroutine, but others call Advance.
-	mu sync.Mutex
+	mu failpoint.Mutex
 	// applied is the newest index that was applied by this process; the counts
 	// depend on it.
 	applied uint64
@@ -156,6 +156,10 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 		return results
 	}
 	start := time.Now()
+	failpoint.Hit("apply.before-batch")
+	for _, l := range logs {
+		failpoint.Applying(failpoint.Entry{Index: l.Index, Data: l.Data, Configuration: l.Type == raft.LogConfiguration, Stamp: l.Extensions})
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.noteCommitted(logs[len(logs)-1].Index)

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,7 +30,7 @@ const (
 type checkpoints struct {
 	*node
 	// mu keeps conf consistent with the applied entries.
-	mu        sync.Mutex
+	mu        failpoint.Mutex
 	conf      raft.Configuration
 	confIndex uint64
 	bytes     int64 // applied since the last checkpoint

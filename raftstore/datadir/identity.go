@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
@@ -38,7 +38,7 @@ type Identity struct {
 	dir                 string // "" = in memory
 	nodeID, directoryID string
 
-	mu  sync.RWMutex
+	mu  failpoint.RWMutex
 	rec clusterRecord
 }
 

@@ -127,7 +127,6 @@ func (b *Backlog) findChanges(ctx context.Context, v *historyView, after uint64,
 
 // scan finds the first changes after index after: at most limit, and only complete indexes.
 func (v *historyView) scan(ctx context.Context, prefix []byte, after uint64, limit int) (*historyScan, error) {
-	failpoint.Hit("history.before-scan")
 	w := window{limit: limit}
 	if err := v.history(ctx, prefix, nil, after, w.add); err != nil {
 		return nil, err
@@ -263,6 +262,7 @@ func (v *historyView) history(ctx context.Context, prefix, from []byte, after ui
 	// SinceTs skips whole tables without newer versions.
 	it := v.engine.iterate(v.txn, badger.IteratorOptions{Prefix: prefix, AllVersions: true, SinceTs: after})
 	defer it.Close()
+	failpoint.Hit("history.scan")
 	n := 0
 	for it.Seek([]byte(max(string(prefix), string(from)))); it.Valid(); it.Next() {
 		if n%scanCheckEvery == 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/failpoint"
 )
 
 // DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an
@@ -35,7 +36,7 @@ type DB struct {
 	recent recent
 
 	// floorMu is held while the floor and Badger's discard version move.
-	floorMu sync.Mutex
+	floorMu failpoint.Mutex
 	ages    ages
 	written written
 	// newestSnapshot is the newest index that AdvanceFloor was called with. The janitor uses it to

@@ -50,9 +50,9 @@ type engineDir struct {
 	// tombstoneMu is held while tombstones with old versions are written, and by MakeDurable: all
 	// that a log has up to an index must be on disk when that index is recorded. It is taken before
 	// stateMu, which must not wait for Badger's writes.
-	tombstoneMu sync.Mutex
+	tombstoneMu failpoint.Mutex
 	// stateMu guards durable, logs, and the writing of state.json.
-	stateMu sync.Mutex
+	stateMu failpoint.Mutex
 	durable atomic.Uint64
 	logs    *badgerfiles.Logs
 	// memTableSize is the one in state.json; see drainLogs.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -130,6 +131,7 @@ func (db *DB) Digest(ctx context.Context, index uint64) (sum [32]byte, records u
 		return sum, 0, err
 	}
 	defer v.Close()
+	failpoint.Hit("digest.scan")
 	h := sha256.New()
 	var buf []byte
 	err = v.each(ctx, func(key, value []byte, version uint64) error {

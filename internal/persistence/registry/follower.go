@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
+	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -18,7 +18,7 @@ type Follower struct {
 
 	states atomic.Pointer[states]
 	// replacing is held while the engine is replaced and its state is loaded.
-	replacing sync.Mutex
+	replacing failpoint.Mutex
 	// loading has a token while a reader has a large State of the past, which may take as much
 	// memory as the present one.
 	loading chan struct{}

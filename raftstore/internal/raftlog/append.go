@@ -42,6 +42,7 @@ func (s *Log) StoreLogs(logs []*raft.Log) error {
 	}
 	s.batch = newBatch(logs)
 	s.Appending.Set(s.batch.start)
+	failpoint.Hit("raftlog.before-append")
 	may := s.asyncSync.Load()
 	s.Flush.async, s.Flush.pending = may != nil && !cut && (*may)(logs), false
 	err := s.store(logs)

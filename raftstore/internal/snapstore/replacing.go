@@ -2,10 +2,11 @@ package snapstore
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/internal/failpoint"
 )
 
 var errReplaced = errors.New("a restore has replaced the state")
@@ -14,7 +15,7 @@ var errReplaced = errors.New("a restore has replaced the state")
 type replacements struct {
 	count atomic.Uint64 // how often the state was replaced
 	// ending is locked while a snapshot becomes raft's newest.
-	ending sync.Mutex
+	ending failpoint.Mutex
 }
 
 // Replacing is called before another state replaces this one, which raft records as a snapshot. A
