@@ -37,7 +37,7 @@ type Change struct {
 // version. Tests compare the real one with it.
 type Model struct {
 	Index       uint64
-	States      []map[string]KV // States[i] is the state after entry i
+	States      []map[string]KV // States[i] is the state after entry i, if the model got every entry
 	Changes     []Change        // in (index, key) order
 	Cluster     string
 	Members     map[string]*command.MemberSet
@@ -56,6 +56,8 @@ type Model struct {
 	// unheld is how many keys of a session were deleted by prefix and are still counted in its
 	// record.
 	unheld map[string]uint64
+	// restored is the index of the last restore; 0 = there was none.
+	restored uint64
 }
 
 // DumpEvery is how many entries apart the model remembers a dump.
@@ -77,7 +79,7 @@ func NewModel() *Model {
 }
 
 // Keys is the newest state.
-func (m *Model) Keys() map[string]KV { return m.States[m.Index] }
+func (m *Model) Keys() map[string]KV { return m.States[len(m.States)-1] }
 
 // Skip is an entry without effect.
 func (m *Model) Skip() {
@@ -87,7 +89,7 @@ func (m *Model) Skip() {
 
 func (m *Model) begin() {
 	m.Index++
-	m.States = append(m.States, m.States[m.Index-1])
+	m.States = append(m.States, m.Keys())
 }
 
 func (m *Model) end() {
@@ -104,6 +106,9 @@ func (m *Model) Apply(c Command) *command.Result {
 	m.stamp = c.Stamp
 	request, _ := proto.MarshalOptions{Deterministic: true}.Marshal(c.Message)
 	request = append(request, byte(c.Type))
+	if len(c.Request) > 0 {
+		request = c.Request
+	}
 	if first, ok := m.results[c.Key]; c.Key != "" && ok {
 		if !bytes.Equal(first.request, request) {
 			return &command.Result{Code: command.Result_KEY_REUSED, Index: m.Index}
@@ -145,7 +150,7 @@ func (m *Model) apply(c Command) *command.Result {
 }
 
 func (m *Model) txn(txn *command.Txn) *command.Result {
-	before := m.States[m.Index-1]
+	before := m.Keys()
 	state := maps.Clone(before)
 	res := &command.Result{Index: m.Index, Succeeded: true}
 	for _, c := range txn.Compare {
@@ -168,7 +173,7 @@ func (m *Model) txn(txn *command.Txn) *command.Result {
 		}
 		res.Results = append(res.Results, out)
 	}
-	m.States[m.Index] = state
+	m.States[len(m.States)-1] = state
 	m.note(before, state)
 	return res
 }
@@ -216,6 +221,11 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 			}
 			kv.LockCount++
 			kv.Session, kv.Lock = op.Session, m.Index
+		} else if kv.Lock <= m.restored { // the writes that the restore undid may have had a later holder
+			if refusal := m.checkDelay(key); refusal != nil {
+				return refusal
+			}
+			kv.Lock = m.Index
 		}
 		put()
 		store()
@@ -258,8 +268,8 @@ func (m *Model) checkAcquire(state map[string]KV, key, session string) *command.
 	if holder := state[key].Session; holder != "" {
 		return &command.Result{Code: command.Result_LOCK_HELD, Session: holder}
 	}
-	if wait := m.Registry.Leases["sys:delay:"+key].Deadline - max(m.Registry.Now, m.stamp); wait > 0 {
-		return &command.Result{Code: command.Result_LOCK_DELAY, Wait: wait}
+	if refusal := m.checkDelay(key); refusal != nil {
+		return refusal
 	}
 	held := 0
 	for _, kv := range state {
@@ -269,6 +279,13 @@ func (m *Model) checkAcquire(state map[string]KV, key, session string) *command.
 	}
 	if held >= command.MaxSessionKeys {
 		return &command.Result{Code: command.Result_LIMIT, Limit: command.MaxSessionKeys}
+	}
+	return nil
+}
+
+func (m *Model) checkDelay(key string) *command.Result {
+	if wait := m.Registry.Leases["sys:delay:"+key].Deadline - max(m.Registry.Now, m.stamp); wait > 0 {
+		return &command.Result{Code: command.Result_LOCK_DELAY, Wait: wait}
 	}
 	return nil
 }

@@ -136,10 +136,10 @@ func (m *Model) registry(c Command) *command.Result {
 
 // change changes keys outside of a transaction.
 func (m *Model) change(fn func(state map[string]KV)) {
-	before := m.States[m.Index-1]
+	before := m.Keys()
 	state := maps.Clone(before)
 	fn(state)
-	m.States[m.Index] = state
+	m.States[len(m.States)-1] = state
 	m.note(before, state)
 }
 
@@ -425,7 +425,8 @@ func (m *Model) endSession(state map[string]KV, id string) {
 			state[key] = kv
 		}
 		if s.LockDelay > 0 {
-			m.lease("sys:delay:"+key, s.LockDelay)
+			subject := "sys:delay:" + key // a restore may have set a longer delay
+			m.leaseUntil(subject, max(m.after(s.LockDelay), m.Registry.Leases[subject].Deadline))
 		}
 	}
 	delete(m.Registry.Sessions, id)
