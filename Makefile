@@ -6,6 +6,8 @@ LDFLAGS     := -s -w -X main.version=$(VERSION)
 # The tag selects HashiCorp's metrics library instead of its predecessor. Both give all metrics.
 TAGS        := hashicorpmetrics
 FUZZTIME    ?= 30s
+FOR         ?= 2m
+SEED        ?= 0
 LINT        := v2.15.0
 GORELEASER  := v2.17.0
 GOVULNCHECK := v1.11.0
@@ -40,7 +42,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
-.PHONY: test-package dist completions check-vulns
+.PHONY: simulate test-package dist completions check-vulns
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -87,6 +89,9 @@ test-bulky: SHORT = 1
 test-bulky: RUN = $(call tests-with,Bulky)
 test-bulky: build ## the tests with much data, which the short forms of test-unit and test-race skip
 	$(UNITENV) KONSUL_TEST_BULKY=1 $(GOTEST) -tags $(TAGS) $(TESTFLAGS) $(call packages-with,Bulky)
+
+simulate: ## whole nodes under random faults, with new seeds for the time FOR; SEED=N repeats a seed, FAULTS=a,b selects faults
+	$(GO) test -tags $(TAGS),failpoints -count=1 -vet=off -timeout 0 -v -run '^TestSimulation$$' ./test/sim -args -for $(FOR) -seed $(SEED) -faults '$(FAULTS)'
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
 	$(GOTEST) -tags $(TAGS),cluster -parallel 6 $(TESTFLAGS) ./test/cluster
@@ -178,7 +183,7 @@ check-sources: ## the modules are tidy, and the files that the linter does not l
 	$(GO) -C bench/etcdload mod tidy -diff
 	$(GO) -C test/consul mod tidy -diff
 	$(GO) -C test/consul vet ./...
-	$(GO) vet -tags $(TAGS),failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc
+	$(GO) vet -tags $(TAGS),failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc ./test/sim
 	! gofmt -l . | grep .
 
 check-bench: ## the module with etcd's client passes vet; it compiles gRPC, so only `.ci/run all` runs it

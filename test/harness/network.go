@@ -101,6 +101,12 @@ func (w *Network) Deafen(a, b int) {
 	w.run("nsenter --net=/run/netns/%s iptables -w -A INPUT -s %s -j DROP", w.Name(a), w.IP(b))
 }
 
+// Undeafen undoes one call of Deafen.
+func (w *Network) Undeafen(a, b int) {
+	w.t.Helper()
+	w.run("nsenter --net=/run/netns/%s iptables -w -D INPUT -s %s -j DROP", w.Name(a), w.IP(b))
+}
+
 // Isolate disconnects a from all other nodes in both directions.
 func (w *Network) Isolate(a int) {
 	w.t.Helper()

@@ -113,6 +113,12 @@ func (n *Node) Stop() {
 	}
 }
 
+// Terminate sends SIGTERM, and does not wait for the process to end.
+func (n *Node) Terminate() {
+	n.down.begin()
+	_ = n.proc.signal(syscall.SIGTERM)
+}
+
 // Pause stops the process with SIGSTOP.
 func (n *Node) Pause() {
 	n.down.begin()

@@ -1,0 +1,219 @@
+//go:build failpoints
+
+package sim
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/raftstore/datadir"
+)
+
+// bubbleWorld is a World of whole nodes in a testing/synctest bubble. It intercepts the failpoints,
+// so a process can have only one at a time.
+type bubbleWorld struct {
+	t     *testing.T
+	seed  uint64
+	begin time.Time
+	// dir has the data directories.
+	dir string
+	// timeline gets long sleeps, and detail the logs of the nodes.
+	timeline, detail func(line string)
+	logLevel         hclog.Level
+
+	net     *network
+	clients *sockets
+	nodes   []*node
+	running sync.WaitGroup
+	stalls  chan Node
+	sleeps  atomic.Bool
+
+	mu        sync.Mutex
+	processes map[string]*process
+	journal   []Applied
+}
+
+func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *bubbleWorld {
+	t.Helper()
+	latency := pick(rand.New(rand.NewPCG(seed, 1)), time.Millisecond, 5*time.Millisecond, 20*time.Millisecond)
+	w := &bubbleWorld{
+		t: t, seed: seed, begin: time.Now(), dir: t.TempDir(), timeline: timeline, detail: detail, logLevel: hclog.Info,
+		net: &network{latency: latency, healed: make(chan struct{})}, stalls: make(chan Node), processes: map[string]*process{},
+	}
+	w.clients = w.net.newSockets(clientIP)
+	failpoint.Intercept(w)
+	t.Cleanup(w.running.Wait)
+	return w
+}
+
+func (w *bubbleWorld) NewNode(s Settings, founding int) Node {
+	n := &node{Settings: s, world: w, ip: fmt.Sprint("127.0.1.", len(w.nodes)+1), dir: w.newDataDir()}
+	if len(w.nodes) < founding {
+		n.expect = founding
+	}
+	w.nodes = append(w.nodes, n)
+	return n
+}
+
+// newDataDir returns a path that does not exist yet. Its last part is always the same, because the
+// names of some failpoints have it.
+func (w *bubbleWorld) newDataDir() string {
+	parent, err := os.MkdirTemp(w.dir, "")
+	require.NoError(w.t, err)
+	return filepath.Join(parent, "data")
+}
+
+func (w *bubbleWorld) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	return w.clients.DialContext(ctx, network, addr)
+}
+
+func (w *bubbleWorld) Network() Network     { return w.net }
+func (w *bubbleWorld) Stalls() <-chan Node  { return w.stalls }
+func (w *bubbleWorld) RandomSleeps(on bool) { w.sleeps.Store(on) }
+
+func (w *bubbleWorld) Journal() ([]Applied, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clip(w.journal), nil
+}
+
+// addresses returns the API addresses of all nodes.
+func (w *bubbleWorld) addresses() (all []string) {
+	for _, n := range w.nodes {
+		api, _ := n.Addrs()
+		all = append(all, api)
+	}
+	return all
+}
+
+// register gives a process its name, such as "n2.5" for the fifth process of the run.
+func (w *bubbleWorld) register(p *process) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.name = fmt.Sprint(p.node.ID(), ".", len(w.processes)+1)
+	w.processes[p.name] = p
+}
+
+// processLabel is the pprof label with the name of a goroutine's process. With the setting
+// tracebacklabels, the first line of a stack trace has it.
+const processLabel = "process"
+
+var processInTrace = regexp.MustCompile(processLabel + `"?: "?(n\d+\.\d+)`)
+
+// caller returns the process of the calling goroutine, or nil if it was killed.
+func (w *bubbleWorld) caller() *process {
+	trace := make([]byte, 200)
+	trace = trace[:runtime.Stack(trace, false)]
+	match := processInTrace.FindSubmatch(trace)
+	if match == nil {
+		panic(fmt.Sprintf("a goroutine at a failpoint has no label: %s", trace))
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p := w.processes[string(match[1])]
+	if isClosed(p.killed) {
+		return nil
+	}
+	return p
+}
+
+// Applying implements failpoint.Handler.
+func (w *bubbleWorld) Applying(e failpoint.Entry) {
+	p := w.caller()
+	if p == nil {
+		return
+	}
+	e.Data = bytes.Clone(e.Data)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.journal = append(w.journal, Applied{e, p.node.ID()})
+}
+
+// Hit implements failpoint.Handler.
+func (w *bubbleWorld) Hit(name string) {
+	p := w.caller()
+	if p == nil {
+		return
+	}
+	d := w.delay(name)
+	if d >= time.Second {
+		w.timeline(Line(time.Since(w.begin), "%s sleeps %.1f s at %s", p.node.ID(), d.Seconds(), name))
+		select {
+		case w.stalls <- p.node:
+		default:
+		}
+	}
+	if d > 0 {
+		_ = sleep.For(p.hurry, d)
+	}
+	if resumed := p.paused.Load(); resumed != nil {
+		select {
+		case <-*resumed:
+		case <-p.hurry.Done():
+		}
+	}
+}
+
+// slowness describes the sleeps at a failpoint.
+type slowness struct {
+	chance            float64
+	shortest, longest time.Duration
+	// lasts keeps the sleeps outside the time of faults: the step is expensive, as with much data.
+	lasts bool
+}
+
+// The seed chooses one item of these lists for each failpoint.
+var (
+	// Every write passes a frequent failpoint.
+	frequentSteps = []slowness{
+		{}, {}, {chance: 0.3, longest: 20 * time.Millisecond}, {chance: 0.01, longest: time.Second}, {chance: 0.003, longest: 8 * time.Second},
+	}
+	// The time of an expensive step depends on the size of the data.
+	expensiveSteps = []slowness{
+		{}, {}, {chance: 1, longest: 200 * time.Millisecond, lasts: true}, {chance: 1, shortest: 2 * time.Second, longest: 4 * time.Second, lasts: true},
+		{chance: 0.5, longest: 15 * time.Second},
+	}
+	otherSteps = []slowness{
+		{}, {}, {}, {}, {}, {}, {}, {}, {chance: 1, longest: 50 * time.Millisecond}, {chance: 1, longest: 50 * time.Millisecond},
+		{chance: 0.2, longest: 2 * time.Second}, {chance: 0.1, longest: 12 * time.Second},
+	}
+)
+
+// delay returns how long a node sleeps at a failpoint this time. A new failpoint needs no entry here.
+func (w *bubbleWorld) delay(name string) time.Duration {
+	choices := otherSteps
+	switch {
+	case strings.HasSuffix(name, "/"+datadir.LogStateFile):
+		return 0 // raft-wal holds a sync.Mutex meanwhile
+	case name == "apply.before-batch" || name == "raftlog.before-append":
+		choices = frequentSteps
+	case strings.HasSuffix(name, ".scan") || slices.Contains([]string{"snapshot.after-stream", "replace.after-fill", "restore.before-jump"}, name):
+		choices = expensiveSteps
+	}
+	hash := fnv.New64()
+	_, _ = hash.Write([]byte(name))
+	s := pick(rand.New(rand.NewPCG(w.seed, hash.Sum64())), choices...)
+	if rand.Float64() >= s.chance || (!s.lasts && !w.sleeps.Load()) {
+		return 0
+	}
+	return s.shortest + rand.N(s.longest-s.shortest)
+}

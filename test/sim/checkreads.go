@@ -1,0 +1,161 @@
+package sim
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/snapshot"
+)
+
+func (c *checker) checkRead(r *read) {
+	if r.status != http.StatusOK && r.failure.Code != "key_not_found" {
+		return
+	}
+	switch {
+	case r.at != 0 && r.index != r.at:
+		c.report(r.call, "a read of the past names index %d", r.index)
+	case r.at == 0 && (!r.stale || r.maxStale > 0):
+		c.checkFresh(r.call, r.maxStale)
+	}
+	got, err := r.entries()
+	if err != nil {
+		c.report(r.call, "decoding the response: %v", err)
+		return
+	}
+	var want []entry
+	state := c.at(r.index).keys
+	for _, key := range slices.Sorted(maps.Keys(state)) {
+		if key == r.key || ((r.list || r.backup) && strings.HasPrefix(key, r.key)) {
+			want = append(want, entryOf(key, state[key]))
+		}
+	}
+	if !slices.Equal(got, want) {
+		c.report(r.call, "a read differs from the model at index %d: %s", r.index, firstDifference(got, want))
+	}
+}
+
+// checkFresh checks that a read has every version that a client had seen at least maxStale before
+// the read began.
+func (c *checker) checkFresh(read *call, maxStale time.Duration) {
+	if seen := c.seenBefore(read.sent - maxStale); read.index < seen.index {
+		c.report(read, "a read is stale: it has index %d, but began %v after a client had seen index %d\n\t%v",
+			read.index, read.sent-seen.at, seen.index, seen.call)
+	}
+}
+
+// entries returns the keys in the response.
+func (r *read) entries() ([]entry, error) {
+	switch {
+	case r.status != http.StatusOK:
+		return nil, nil
+	case r.backup:
+		return entriesOfBackup(r.body)
+	case r.list:
+		var page struct{ Entries []entry }
+		err := json.Unmarshal(r.body, &page)
+		return page.Entries, err
+	}
+	var e entry
+	err := json.Unmarshal(r.body, &e)
+	return []entry{e}, err
+}
+
+func entriesOfBackup(file []byte) (entries []entry, err error) {
+	reader, err := snapshot.NewReader(bytes.NewReader(file))
+	if err != nil {
+		return nil, err
+	}
+	for {
+		r, err := reader.Next()
+		if errors.Is(err, io.EOF) {
+			return entries, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		key, isKV := keys.UserKey(r.Key)
+		if !isKV {
+			continue
+		}
+		kv := new(record.KV)
+		if err := keys.DecodeRecord(r.Value, kv); err != nil {
+			return nil, err
+		}
+		entries = append(entries, entry{
+			Key: string(key), Value: string(kv.Value), Flags: kv.Flags,
+			CreateIndex: kv.CreateIndex, ModifyIndex: kv.ModifyIndex, LockIndex: kv.LockIndex, Session: kv.Session,
+		})
+	}
+}
+
+func entryOf(key string, kv fsmtest.KV) entry {
+	return entry{Key: key, Value: kv.Value, Flags: kv.Flags, CreateIndex: kv.Create, ModifyIndex: kv.Modify, LockIndex: kv.Lock, Session: kv.Session}
+}
+
+// firstDifference describes the first item in which two lists differ.
+func firstDifference[T comparable](got, want []T) string {
+	for len(got) > 0 && len(want) > 0 && got[0] == want[0] {
+		got, want = got[1:], want[1:]
+	}
+	first := func(list []T) string {
+		if len(list) == 0 {
+			return "nothing"
+		}
+		return fmt.Sprintf("%.300s", fmt.Sprintf("%+v", list[0]))
+	}
+	return fmt.Sprintf("it has %s where the model has %s", first(got), first(want))
+}
+
+// checkStream checks that a watch has sent exactly the changes of its prefix, in order.
+func (c *checker) checkStream(s *stream) {
+	last := s.complete
+	var got []event
+	for _, e := range s.events {
+		e.received, last = 0, max(last, e.index)
+		got = append(got, e)
+	}
+	var want []event
+	for _, v := range c.versions[c.after(s.from):c.after(last)] {
+		if v.restored {
+			c.report(s.call, "a watch has continued across the restore at index %d", v.index)
+			return
+		}
+		want = append(want, v.events(s.prefix)...)
+	}
+	// The connection may have broken within the last index.
+	for len(want) > len(got) && want[len(want)-1].index > s.complete {
+		want = want[:len(want)-1]
+	}
+	if !slices.Equal(got, want) {
+		c.report(s.call, "a watch differs from the model: %s", firstDifference(got, want))
+	}
+	wasRestored := slices.ContainsFunc(c.versions[c.after(s.complete):], func(v version) bool { return v.restored })
+	if s.ending == "reset" && !wasRestored {
+		c.report(s.call, "a watch has ended with reset, but there is no restore after index %d", s.complete)
+	}
+}
+
+func (v *version) events(prefix string) (events []event) {
+	for _, change := range v.changes {
+		if !strings.HasPrefix(change.Key, prefix) {
+			continue
+		}
+		e := event{index: v.index, deleted: change.Deleted, entry: entryOf(change.Key, v.keys[change.Key])}
+		if change.Deleted {
+			e.entry.ModifyIndex = v.index
+		}
+		events = append(events, e)
+	}
+	return events
+}

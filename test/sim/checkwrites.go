@@ -1,0 +1,165 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/neogan74/konsul/fsm/command"
+)
+
+// checkWrites checks the responses to writes, and that the log has no other writes than those that
+// clients must reckon with.
+func (c *checker) checkWrites(writes []*write) {
+	byIdentity := map[string][]*write{}
+	for _, w := range writes {
+		byIdentity[w.identity] = append(byIdentity[w.identity], w)
+		for _, attempt := range w.attempts {
+			c.checkAttempt(w, attempt)
+		}
+	}
+	for identity, outcomes := range c.outcomes {
+		c.checkEffects(identity, outcomes, byIdentity[identity])
+	}
+}
+
+// checkEffects compares how often a command has had an effect with the requests for it. An attempt
+// that was refused allows no effect, and every other attempt allows one. The model itself ensures
+// that an idempotency key has one.
+func (c *checker) checkEffects(identity string, outcomes []outcome, writes []*write) {
+	var entries []uint64
+	for _, o := range outcomes {
+		if o.hadEffect() {
+			entries = append(entries, o.entry)
+		}
+	}
+	if len(writes) == 0 {
+		c.problems = append(c.problems, problem{text: fmt.Sprintf("no client has sent entry %d: %.200q", outcomes[0].entry, identity)})
+		return
+	}
+	allowed := 0
+	for _, w := range writes {
+		for _, attempt := range w.attempts {
+			if !attempt.refused() {
+				allowed++
+			}
+		}
+	}
+	switch first := writes[0].attempts[0]; {
+	case len(entries) <= allowed:
+	case allowed == 0:
+		c.report(first, "a write that was refused is applied at index %v", entries)
+	default:
+		c.report(first, "a write is applied more often than it was sent: at the indexes %v", entries)
+	}
+}
+
+func (c *checker) checkAttempt(w *write, attempt *call) {
+	index := attempt.index
+	isSuccess := attempt.status >= 200 && attempt.status < 300
+	if attempt.request.target == "/snapshot" && isSuccess {
+		var restored struct{ Index uint64 }
+		_ = json.Unmarshal(attempt.body, &restored)
+		index = restored.Index
+	}
+	isFailedCondition := attempt.status == http.StatusConflict || attempt.status == http.StatusNotFound
+	if !isSuccess && (!isFailedCondition || index == 0) {
+		return
+	}
+	// A repeated request gets the result of the first attempt that was applied.
+	seen := c.seenBefore(w.attempts[0].sent)
+	outcomes := c.outcomes[w.identity]
+	i := slices.IndexFunc(outcomes, func(o outcome) bool { return o.result.Index == index })
+	switch {
+	case i < 0 && !isSuccess && isAcquisition(w.txn):
+		c.checkRefusedAcquisition(w.txn.Then[0], attempt)
+	case i < 0:
+		c.report(attempt, "an acknowledged write is not in the log at index %d", index)
+	case index <= seen.index:
+		c.report(attempt, "a write has index %d, but began after a client had seen index %d\n\t%v", index, seen.index, seen.call)
+	default:
+		c.checkResult(w.txn, outcomes[i], attempt)
+	}
+}
+
+func isAcquisition(txn *command.Txn) bool {
+	return len(txn.GetThen()) == 1 && txn.Then[0].Kind == command.Op_ACQUIRE
+}
+
+// checkRefusedAcquisition checks a refusal that a node derives from a linearizable read, without an
+// entry.
+func (c *checker) checkRefusedAcquisition(op *command.Op, attempt *call) {
+	c.checkFresh(attempt, 0)
+	v := c.at(attempt.index)
+	holder := v.keys[string(op.Key)].Session
+	_, hasSession := v.leases["ses:"+op.Session]
+	_, hasDelay := v.leases["sys:delay:"+string(op.Key)]
+	isTrue := map[string]bool{
+		"session_not_found": !hasSession,
+		"lock_held":         holder != "" && holder != op.Session && holder == attempt.failure.Session,
+		"lock_delay":        hasDelay,
+	}
+	if !isTrue[attempt.failure.Code] {
+		c.report(attempt, "the refusal is wrong: at index %d the model has holder %q, session exists: %t, lock delay: %t",
+			attempt.index, holder, hasSession, hasDelay)
+	}
+}
+
+// errorCodes has the codes with which the API may report a result.
+var errorCodes = map[command.Result_Code][]string{
+	command.Result_OK:                {""},
+	command.Result_CAS_CONFLICT:      {"cas_conflict", "exists"},
+	command.Result_LOCK_HELD:         {"lock_held"},
+	command.Result_LOCK_DELAY:        {"lock_delay"},
+	command.Result_NOT_HOLDER:        {"not_holder"},
+	command.Result_SESSION_NOT_FOUND: {"session_not_found"},
+}
+
+// checkResult compares a response with the model's result. txn is nil for other commands.
+func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
+	if !slices.Contains(errorCodes[o.result.Code], attempt.failure.Code) {
+		c.report(attempt, "the result differs from the model, which has %v at index %d", o.result.Code, o.result.Index)
+		return
+	}
+	if txn == nil || attempt.status != http.StatusOK {
+		return
+	}
+	got := struct {
+		Succeeded bool
+		Results   []entry
+	}{true, make([]entry, 1)}
+	var into any = &got
+	if attempt.request.target != "/txn" {
+		into = &got.Results[0]
+	}
+	err := json.Unmarshal(attempt.body, into)
+	for i := range got.Results {
+		got.Results[i].Key = ""
+	}
+	want := expectedResults(txn, o)
+	if err != nil || got.Succeeded != o.result.Succeeded || !slices.Equal(got.Results, want) {
+		c.report(attempt, "the result differs from the model, which has succeeded: %t, %.600s", o.result.Succeeded, fmt.Sprintf("%+v", want))
+	}
+}
+
+// expectedResults returns the results of the operations as the API shows them, without the keys.
+func expectedResults(txn *command.Txn, o outcome) []entry {
+	ops := txn.Then
+	if !o.result.Succeeded {
+		ops = txn.Else
+	}
+	var results []entry
+	deleted := o.deleted
+	for i, r := range o.result.Results {
+		e := entry{Value: string(r.Value), Flags: r.Flags, CreateIndex: r.CreateIndex, ModifyIndex: r.ModifyIndex, LockIndex: r.LockIndex, Session: r.Session}
+		switch ops[i].Kind {
+		case command.Op_DELETE:
+			e.Deleted = r.Found
+		case command.Op_DELETE_PREFIX:
+			e.Deleted, deleted = float64(deleted[0]), deleted[1:]
+		}
+		results = append(results, e)
+	}
+	return results
+}

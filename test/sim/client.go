@@ -1,0 +1,256 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+)
+
+// There are few keys, so that requests meet.
+var (
+	someKeys     = []string{"a/1", "a/2", "a/3", "a/4", "b/1", "b/2", "b/3", "locks/1"}
+	somePrefixes = []string{"a/", "b/", "locks/", ""}
+)
+
+// client sends one request at a time, each to a random node.
+type client struct {
+	run  *run
+	rand *rand.Rand
+	// name and count make values unique.
+	name  string
+	count int
+	// indexes has indexes from earlier responses, and modified the modify index that each key had
+	// in the last read.
+	indexes  []uint64
+	modified map[string]uint64
+	session  string
+}
+
+func (r *run) newClient() *client {
+	rnd := r.newRand()
+	return &client{run: r, rand: rnd, name: fmt.Sprintf("%06x", rnd.IntN(1<<24)), indexes: []uint64{0}, modified: map[string]uint64{}}
+}
+
+// startClients starts the workload, which lasts until the end of the run.
+func (r *run) startClients() {
+	pause := pick(r.rand, 200*time.Millisecond, 500*time.Millisecond, 2*time.Second)
+	for _, step := range []func(*client){
+		(*client).writeKeys, (*client).writeKeys, (*client).writeKeys,
+		(*client).readKeys, (*client).readKeys, (*client).readKeys, (*client).readKeys,
+		(*client).useLocks, (*client).useLocks,
+	} {
+		c := r.newClient()
+		r.wg.Go(func() {
+			for sleep.For(r.ctx, upTo(c.rand, pause)) == nil {
+				step(c)
+			}
+		})
+	}
+	for _, prefix := range []string{"", "", "a/", "locks/"} {
+		w := &watcher{client: r.newClient(), prefix: prefix}
+		r.watchers = append(r.watchers, w)
+		r.wg.Go(w.watch)
+	}
+}
+
+func (c *client) anyNode() *member { return c.run.anyMember(c.rand) }
+
+// unique returns a text that no other request has.
+func (c *client) unique() string {
+	c.count++
+	return fmt.Sprint(c.name, "-", c.count)
+}
+
+// value returns a unique value. Some are large, because the log handles large entries differently.
+func (c *client) value() []byte {
+	if c.rand.IntN(30) == 0 {
+		return []byte(c.unique() + strings.Repeat(".", c.rand.IntN(8<<10)))
+	}
+	return []byte(c.unique())
+}
+
+// ttl returns a TTL for one write in five, and 0 for the others.
+func (c *client) ttl() time.Duration {
+	if c.rand.IntN(5) > 0 || c.run.noTTLs.Load() {
+		return 0
+	}
+	return pick(c.rand, 100*time.Millisecond, time.Second, 4*time.Second)
+}
+
+// timeout returns a short timeout for one request in ten, so that clients leave in the middle.
+func (c *client) timeout() time.Duration {
+	if c.rand.IntN(10) == 0 {
+		return upTo(c.rand, pick(c.rand, 20*time.Millisecond, time.Second))
+	}
+	return 0
+}
+
+// write sends a change, and returns its last attempt. With retry it has an idempotency key, and is
+// repeated through other nodes until it has a result, and sometimes also after that.
+func (c *client) write(m *member, ch change, retry bool) *call {
+	if retry {
+		ch.request.idempotencyKey = c.unique()
+	}
+	w := &write{identity: identityOf(ch.command, ch.request.idempotencyKey)}
+	w.txn, _ = ch.command.(*command.Txn)
+	defer c.run.history.addWrite(w)
+	for {
+		ch.request.timeout = c.timeout()
+		attempt := c.run.send(m, ch.request)
+		w.attempts = append(w.attempts, attempt)
+		isSettled := attempt.index != 0 && c.rand.IntN(4) > 0
+		if !retry || isSettled || len(w.attempts) == 6 {
+			return attempt
+		}
+		if sleep.For(c.run.ctx, upTo(c.rand, 300*time.Millisecond)) != nil {
+			return attempt
+		}
+		m = c.anyNode()
+	}
+}
+
+func (c *client) read(m *member, r *read) *call {
+	req := r.request()
+	req.timeout = c.timeout()
+	r.call = c.run.send(m, req)
+	c.run.history.addRead(r)
+	if r.index != 0 {
+		c.indexes = append(c.indexes, r.index)
+	}
+	var e entry
+	if !r.list && json.Unmarshal(r.body, &e) == nil {
+		c.modified[r.key] = e.ModifyIndex
+	}
+	return r.call
+}
+
+func (c *client) writeKeys() {
+	key := pick(c.rand, someKeys...)
+	var cas *uint64
+	if c.rand.IntN(4) == 0 {
+		c.read(c.anyNode(), &read{key: key})
+		cas = new(c.modified[key])
+	}
+	var ch change
+	switch n := c.rand.IntN(200); {
+	case n < 100:
+		ch = c.put(key, cas, c.ttl())
+	case n < 120:
+		ch = single(&command.Op{Kind: command.Op_DELETE, Key: []byte(key), Cas: cas})
+	case n < 128:
+		ch = deletePrefix(pick(c.rand, somePrefixes[:3]...))
+	case n < 199:
+		ch = transaction(c.randomTxn())
+	default:
+		c.write(c.anyNode(), transaction(c.manyKeys()), false)
+		ch = deletePrefix("a/")
+	}
+	c.write(c.anyNode(), ch, c.rand.IntN(3) == 0)
+}
+
+func (c *client) put(key string, cas *uint64, ttl time.Duration) change {
+	return single(&command.Op{Kind: command.Op_SET, Key: []byte(key), Value: c.value(), Flags: c.rand.Uint64N(3), Cas: cas, Ttl: int64(ttl)})
+}
+
+func (c *client) randomTxn() *command.Txn {
+	key := pick(c.rand, someKeys...)
+	compare := &command.Compare{Key: []byte(key), Target: command.Compare_EXISTS, Operator: command.Compare_EQUAL, Exists: true}
+	if c.rand.IntN(2) == 0 {
+		compare = &command.Compare{Key: []byte(key), Target: command.Compare_MODIFY_INDEX, Operator: command.Compare_GREATER, Number: c.modified[key]}
+	}
+	return &command.Txn{Compare: []*command.Compare{compare}, Then: c.randomOps(), Else: c.randomOps()}
+}
+
+// randomOps returns the operations of a branch. One of them writes a unique value.
+func (c *client) randomOps() []*command.Op {
+	anyKey := func() []byte { return []byte(pick(c.rand, someKeys...)) }
+	ops := []*command.Op{{Kind: command.Op_SET, Key: anyKey(), Value: c.value(), Ttl: int64(c.ttl())}}
+	for range c.rand.IntN(4) {
+		op := &command.Op{Kind: pick(c.rand, command.Op_GET, command.Op_GET, command.Op_DELETE), Key: anyKey()}
+		if c.rand.IntN(12) == 0 {
+			op = &command.Op{Kind: command.Op_DELETE_PREFIX, Key: []byte(pick(c.rand, "a/", "b/"))}
+		}
+		ops = append(ops, op)
+	}
+	return shuffled(c.rand, ops)
+}
+
+// manyKeys sets so many keys that the engine deletes their prefix with a range tombstone.
+func (c *client) manyKeys() *command.Txn {
+	txn := new(command.Txn)
+	for i := range 300 {
+		txn.Then = append(txn.Then, &command.Op{Kind: command.Op_SET, Key: fmt.Append(nil, "a/many/", i), Value: []byte(c.unique())})
+	}
+	return txn
+}
+
+func (c *client) readKeys() {
+	r := &read{key: pick(c.rand, someKeys...)}
+	if c.rand.IntN(3) == 0 {
+		r = &read{key: pick(c.rand, somePrefixes...), list: true}
+	}
+	recent := c.indexes[max(0, len(c.indexes)-pick(c.rand, 1, 10, 100)):]
+	switch c.rand.IntN(8) {
+	case 0:
+		r.stale = true
+	case 1, 2:
+		r.stale, r.maxStale = true, pick(c.rand, 100*time.Millisecond, 500*time.Millisecond, 2*time.Second)
+	case 3:
+		r.at = pick(c.rand, recent...)
+	case 4:
+		r.after = pick(c.rand, recent...)
+	}
+	c.read(c.anyNode(), r)
+}
+
+// useLocks takes one step in the life of a session. Some sessions are left to expire.
+func (c *client) useLocks() {
+	if c.run.noTTLs.Load() {
+		return
+	}
+	if c.session == "" {
+		c.createSession()
+		return
+	}
+	key, retry := []byte(pick(c.rand, "locks/1", "locks/2")), c.rand.IntN(4) == 0
+	var ch change
+	switch n := c.rand.IntN(20); {
+	case n < 7:
+		ch = single(&command.Op{Kind: command.Op_ACQUIRE, Key: key, Value: []byte(c.unique()), Session: c.session})
+		if !retry && c.rand.IntN(2) == 0 {
+			ch.request.target += "&wait=1s"
+		}
+	case n < 10:
+		ch = single(&command.Op{Kind: command.Op_RELEASE, Key: key, Value: []byte(c.unique()), HasValue: true, Session: c.session})
+	case n < 18:
+		ch = change{&command.SessionRenew{Id: c.session}, request{method: http.MethodPut, target: "/sessions/" + c.session + "/renew"}}
+	case n < 19:
+		ch = change{&command.SessionDestroy{Id: c.session}, request{method: http.MethodDelete, target: "/sessions/" + c.session}}
+	default:
+		c.session = ""
+		return
+	}
+	if c.write(c.anyNode(), ch, retry).failure.Code == "session_not_found" {
+		c.session = ""
+	}
+}
+
+func (c *client) createSession() {
+	ttl, delay := pick(c.rand, time.Second, 4*time.Second), pick(c.rand, 0, 500*time.Millisecond, 2*time.Second)
+	create := &command.SessionCreate{Name: c.unique(), Ttl: int64(ttl), LockDelay: int64(delay)}
+	spec := wire.SessionSpec{Name: create.Name, TTL: wire.Duration(ttl), LockDelay: new(wire.Duration(delay))}
+	if c.rand.IntN(2) == 0 {
+		create.Behavior, spec.Behavior = command.SessionCreate_DELETE, new(wire.DeleteKeys)
+	}
+	attempt := c.write(c.anyNode(), change{create, post("/sessions", spec)}, c.rand.IntN(2) == 0)
+	var created wire.SessionCreated
+	_ = json.Unmarshal(attempt.body, &created) // an error leaves the id empty
+	c.session = created.ID
+}

@@ -1,0 +1,247 @@
+//go:build failpoints
+
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime/pprof"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sys/unix"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/cluster/catalog"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// node is a Node in a bubble.
+type node struct {
+	Settings
+	world *bubbleWorld
+	ip    string
+	// expect is the node's bootstrap_expect.
+	expect int
+	// dir is the data directory. Each kill moves it.
+	dir     string
+	process *process // nil after Kill
+	resume  func()
+}
+
+// process is one run of a node, from its start to its end.
+type process struct {
+	node    *node
+	name    string
+	sockets *sockets
+	// terminated and killed are closed by the signal, and ended when the last part has stopped.
+	terminated, killed, ended chan struct{}
+	// hurry is closed when the failpoints must stop sleeping, so that a stop ends in time.
+	hurry   context.Context
+	hurryUp func()
+	// paused is not nil during a pause, and is closed at its end.
+	paused atomic.Pointer[chan struct{}]
+}
+
+func (n *node) ID() string                { return n.Settings.ID }
+func (n *node) Addrs() (api, raft string) { return n.ip + ":8500", n.ip + ":7000" }
+
+func (n *node) Start() {
+	p := &process{
+		node: n, sockets: n.world.net.newSockets(n.ip),
+		terminated: make(chan struct{}), killed: make(chan struct{}), ended: make(chan struct{}),
+	}
+	p.hurry, p.hurryUp = context.WithCancel(context.Background())
+	n.process = p
+	n.world.register(p)
+	dir, join := n.dir, n.world.addresses()
+	n.world.running.Go(func() {
+		// All goroutines of the node inherit the label, from which a failpoint knows its process.
+		pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels(processLabel, p.name)))
+		err := p.run(dir, join)
+		if isClosed(p.killed) {
+			_ = os.RemoveAll(dir)
+		} else if err != nil {
+			n.world.t.Errorf("%s has ended with an error: %v", n.ID(), err)
+		}
+		p.sockets.closeAll()
+		close(p.ended)
+	})
+}
+
+func (n *node) Terminate() {
+	close(n.process.terminated)
+	time.AfterFunc(5*time.Second, n.process.hurryUp)
+}
+
+// Kill cannot end goroutines. So it copies the data directory while all of them are blocked, which
+// gives the files that kill -9 leaves at this moment. The old process loses its sockets, and then
+// stops on the original files, where it affects nothing.
+func (n *node) Kill() {
+	p := n.process
+	if p == nil {
+		return
+	}
+	n.process = nil
+	synctest.Wait()
+	if isClosed(p.ended) {
+		return
+	}
+	original := n.dir
+	n.dir = n.world.newDataDir()
+	if err := copyDir(original, n.dir); err != nil {
+		n.world.t.Fatalf("copying the data directory of %s: %v", n.ID(), err)
+	}
+	p.sockets.closeAll()
+	close(p.killed)
+	p.hurryUp()
+}
+
+// Pause holds back all data from and to the node, and stops each of its goroutines at the next
+// failpoint. Unlike SIGSTOP, it cannot stop the node's timers.
+func (n *node) Pause() {
+	p, resumed := n.process, make(chan struct{})
+	p.paused.Store(&resumed)
+	healFrom := n.world.net.add(&linkFault{from: n.ip, cut: true})
+	healTo := n.world.net.add(&linkFault{to: n.ip, cut: true})
+	n.resume = func() {
+		p.paused.Store(nil)
+		close(resumed)
+		healFrom()
+		healTo()
+	}
+}
+
+func (n *node) Resume() { n.resume() }
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// run starts the parts of a node in the order of cmd/konsul, and stops them after a signal.
+func (p *process) run(dir string, join []string) error {
+	n := p.node
+	log := hclog.New(&hclog.LoggerOptions{Name: n.ID(), Level: n.world.logLevel, Output: processLog{p}, DisableTime: true})
+	apiAddr, raftAddr := n.Addrs()
+	metrics := prometheus.NewRegistry()
+	store, err := raftstore.Open(raftstore.Config{
+		NodeID: n.ID(), DataDir: dir, BindAddr: raftAddr, Network: p.sockets, SyncWrites: true,
+		Heartbeat: n.Timeout, Election: n.Timeout, LeaderLease: n.Timeout,
+		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
+		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries,
+		SegmentSize: 1 << 20, Badger: mvcc.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
+		Fatal: func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },
+	})
+	if err != nil {
+		return err
+	}
+	listener, err := p.sockets.Listen("tcp", apiAddr)
+	if err != nil {
+		return errors.Join(err, store.Close())
+	}
+	manager := cluster.New(cluster.Config{
+		RaftAddr: raftAddr, APIAddr: apiAddr, DataDir: dir, BootstrapExpect: n.expect, Join: join, Network: p.sockets, Logger: log,
+	}, store)
+	svc := service.New(service.Config{
+		Data: service.DataConfig{SpoolDir: filepath.Dir(dir)}, HealthTimeout: store.MinTimeout(), Logger: log,
+	}, service.NodeOf(store), manager)
+	server := api.New(api.Config{Registerer: metrics}, svc, native.Surface(svc, native.Config{Registerer: metrics, Gatherer: metrics}))
+	http := server.HTTPServer()
+	go func() { _ = http.Serve(server.Limit(listener)) }()
+	ctx, leave := context.WithCancel(context.Background())
+	managed := make(chan error, 1)
+	go func() { managed <- manager.Run(ctx) }()
+	nodes := catalog.Start(store, catalog.Config{Name: n.ID()}, log)
+
+	graceful := 15 * time.Second
+	select {
+	case <-p.terminated:
+	case <-p.killed:
+		graceful = 0
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), graceful)
+	defer cancel()
+	server.Drain()
+	server.Settle(ctx)
+	if store.IsLeader() {
+		_ = store.Transfer(ctx, "") // if it fails, the others elect a leader
+	}
+	_ = http.Shutdown(ctx)
+	_ = http.Close()
+	nodes.Close()
+	leave()
+	return errors.Join(<-managed, store.Shutdown(ctx))
+}
+
+// processLog writes the log of a process until it is killed.
+type processLog struct{ p *process }
+
+func (l processLog) Write(line []byte) (int, error) {
+	if !isClosed(l.p.killed) {
+		w := l.p.node.world
+		w.detail(Line(time.Since(w.begin), "%s", line[:len(line)-1]))
+	}
+	return len(line), nil
+}
+
+// copyDir copies a directory that does not change meanwhile.
+func copyDir(from, to string) error {
+	return fs.WalkDir(os.DirFS(from), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case name == "." && errors.Is(err, fs.ErrNotExist): // the node has not created it yet
+			return nil
+		case err != nil:
+			return err
+		case d.IsDir():
+			return os.Mkdir(filepath.Join(to, name), 0o700)
+		}
+		return copySparse(filepath.Join(from, name), filepath.Join(to, name))
+	})
+}
+
+// copySparse copies a file without its holes. Most bytes of Badger's files are in holes.
+func copySparse(from, to string) error {
+	src, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	dst, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer dst.Close()
+	for end := int64(0); ; {
+		start, err := src.Seek(end, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) { // no data follows
+			size, err := src.Seek(0, io.SeekEnd)
+			return errors.Join(err, dst.Truncate(size))
+		}
+		if err == nil {
+			end, err = src.Seek(start, unix.SEEK_HOLE)
+		}
+		if err == nil {
+			_, err = io.Copy(io.NewOffsetWriter(dst, start), io.NewSectionReader(src, start, end-start))
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

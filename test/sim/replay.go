@@ -1,0 +1,230 @@
+package sim
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/snapshot"
+)
+
+// version is the model's state after an entry.
+type version struct {
+	index uint64
+	// stamp is the cluster time of the entry.
+	stamp  time.Duration
+	keys   map[string]fsmtest.KV
+	leases map[string]fsmtest.Lease
+	// changes are the events of the entry.
+	changes []fsmtest.Change
+	// restored is set if the entry has replaced the state by a backup.
+	restored bool
+}
+
+// outcome is the model's result of an entry that a client has caused.
+type outcome struct {
+	// entry is the index of the entry. The result has an earlier one for a repeated idempotency key,
+	// and a later one for a restore.
+	entry  uint64
+	result *command.Result
+	// deleted has the number of keys for each deletion of a prefix.
+	deleted []uint64
+}
+
+// hadEffect reports whether the entry has changed the state as its client asked.
+func (o outcome) hadEffect() bool {
+	return o.result.Code == command.Result_OK && o.result.Index >= o.entry
+}
+
+// truth is what the cluster's log means according to the model.
+type truth struct {
+	versions []version // in order of index
+	// outcomes has the entries of each identity.
+	outcomes map[string][]outcome
+}
+
+// at returns the state at an index.
+func (t *truth) at(index uint64) *version { return &t.versions[t.after(index)-1] }
+
+// after returns the position of the first version above an index.
+func (t *truth) after(index uint64) int {
+	return sort.Search(len(t.versions), func(i int) bool { return t.versions[i].index > index })
+}
+
+// logEntry is a decoded command.
+type logEntry struct {
+	fsmtest.Command
+	index uint64
+}
+
+// mergeJournal returns the commands that the nodes have applied, in order and each once.
+func mergeJournal(journal []Applied) ([]logEntry, error) {
+	journal = slices.Clone(journal)
+	slices.SortStableFunc(journal, func(a, b Applied) int { return cmp.Compare(a.Index, b.Index) })
+	var log []logEntry
+	for i, e := range journal {
+		if i > 0 && journal[i-1].Index == e.Index {
+			if other := journal[i-1]; !bytes.Equal(other.Data, e.Data) || !bytes.Equal(other.Stamp, e.Stamp) {
+				return nil, fmt.Errorf("%s and %s have applied different entries at index %d: %.80q and %.80q", other.Node, e.Node, e.Index, other.Data, e.Data)
+			}
+			continue
+		}
+		if e.Configuration {
+			continue
+		}
+		c, err := decodeCommand(e.Data, e.Stamp)
+		if err != nil {
+			return nil, fmt.Errorf("decoding entry %d of %s: %w", e.Index, e.Node, err)
+		}
+		log = append(log, logEntry{c, e.Index})
+	}
+	return log, nil
+}
+
+func decodeCommand(data, stamp []byte) (fsmtest.Command, error) {
+	e, err := command.Decode(data)
+	if err != nil {
+		return fsmtest.Command{}, err
+	}
+	c := fsmtest.Command{
+		Type: e.Type, Message: command.New(e.Type),
+		Key: e.Header.GetIdempotencyKey(), Client: e.Header.GetClient(), Request: e.Header.GetRequest(),
+	}
+	if c.Stamp, err = command.DecodeStamp(stamp); err != nil {
+		return c, err
+	}
+	return c, proto.Unmarshal(e.Payload, c.Message)
+}
+
+// replayer applies a log to the model.
+type replayer struct {
+	truth
+	model *fsmtest.Model
+	// backups has the model's state at the index of each backup that is restored; nil until the
+	// replay has passed the index.
+	backups map[uint64]*fsmtest.Backup
+	upload  upload
+}
+
+// upload is the restore whose pieces the state has.
+type upload struct {
+	id     string
+	pieces uint64
+	// backupIndex is from the header in the first piece.
+	backupIndex uint64
+}
+
+// replay applies the entries that the nodes have applied to the model.
+func replay(journal []Applied) (*truth, error) {
+	log, err := mergeJournal(journal)
+	if err != nil {
+		return nil, err
+	}
+	r := &replayer{model: fsmtest.NewModel(), backups: map[uint64]*fsmtest.Backup{}}
+	r.versions, r.outcomes = []version{{}}, map[string][]outcome{}
+	for _, e := range log {
+		if index, ok := backupIndexOf(e.Message); ok {
+			r.backups[index] = nil
+		}
+	}
+	for _, e := range log {
+		if e.index > r.model.Index { // entries up to the index of a restore have no effect
+			r.saveBackups(e.index)
+			r.apply(e)
+		}
+	}
+	return &r.truth, nil
+}
+
+// backupIndexOf returns the index of the backup, if m is the first piece of a restore.
+func backupIndexOf(m proto.Message) (uint64, bool) {
+	step, ok := m.(*command.Restore)
+	if !ok || step.Step != command.Restore_CHUNK || step.Seq > 0 {
+		return 0, false
+	}
+	header, err := snapshot.PeekHeader(bufio.NewReaderSize(bytes.NewReader(step.Data), snapshot.MaxHeaderBytes))
+	return header.Index, err == nil
+}
+
+// saveBackups saves the present state for the backups whose index is before the next entry.
+func (r *replayer) saveBackups(next uint64) {
+	for index, backup := range r.backups {
+		if backup == nil && index < next {
+			r.backups[index] = r.model.Backup()
+		}
+	}
+}
+
+func (r *replayer) apply(e logEntry) {
+	switch m := e.Message.(type) {
+	case *command.Restore:
+		r.restoreStep(e, m)
+	case *command.Txn, *command.SessionCreate, *command.SessionRenew, *command.SessionDestroy, *command.Tick:
+		r.model.Index, r.model.Changes = e.index-1, nil
+		result := r.model.Apply(e.Command)
+		r.addVersion(e, false)
+		// Nodes propose ticks and empty transactions by themselves.
+		if proto.Size(m) > 0 && e.Type != command.Type_TYPE_TICK {
+			r.addOutcome(identityOf(m, e.Key), outcome{e.index, result, r.model.Deleted[result.Index]})
+		}
+	}
+	// The other commands concern members and backups, and change no key and no session.
+}
+
+// restoreGap is the constant of package fsm.
+const restoreGap = 1 << 16
+
+// restoreStep applies a step of a restore. A step may be repeated, or come after another restore has
+// begun; it then has no effect.
+func (r *replayer) restoreStep(e logEntry, step *command.Restore) {
+	if step.Id != r.upload.id {
+		if step.Step == command.Restore_BEGIN {
+			r.upload = upload{id: step.Id}
+		}
+		return
+	}
+	switch {
+	case step.Step == command.Restore_CHUNK && step.Seq == r.upload.pieces:
+		r.upload.pieces++
+		if index, ok := backupIndexOf(step); ok {
+			r.upload.backupIndex = index
+		}
+	case step.Step == command.Restore_COMMIT && step.Chunks == r.upload.pieces:
+		r.restore(e, step.Index, r.upload.backupIndex)
+		r.upload = upload{}
+	case step.Step == command.Restore_ABORT:
+		r.upload = upload{}
+	}
+}
+
+// restore applies a COMMIT. wanted is the index that its proposer has derived from the clock.
+func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
+	index := e.index
+	if max(wanted, backupIndex) >= e.index {
+		index = max(wanted, max(e.index, backupIndex)+restoreGap)
+	}
+	r.model.Changes = nil
+	r.model.Restore(r.backups[backupIndex], index, e.Stamp)
+	r.addVersion(e, true)
+	r.addOutcome(restoreIdentity(backupIndex), outcome{entry: e.index, result: &command.Result{Index: index}})
+}
+
+func (r *replayer) addVersion(e logEntry, restored bool) {
+	m := r.model
+	r.versions = append(r.versions, version{
+		index: m.Index, stamp: time.Duration(e.Stamp), keys: m.Keys(), leases: maps.Clone(m.Registry.Leases), changes: m.Changes, restored: restored,
+	})
+}
+
+func (r *replayer) addOutcome(identity string, o outcome) {
+	r.outcomes[identity] = append(r.outcomes[identity], o)
+}

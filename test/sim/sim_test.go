@@ -1,0 +1,152 @@
+//go:build failpoints
+
+package sim
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+var (
+	runFor    = flag.Duration("for", 10*time.Second, "how long TestSimulation starts new runs")
+	seed      = flag.Uint64("seed", 0, "the seed of every run; 0 = a new one each time")
+	faults    = flag.String("faults", "", "the kinds of faults, separated by commas; empty = the seed chooses")
+	workers   = flag.Int("workers", runtime.NumCPU(), "how many runs TestSimulation has at a time")
+	failures  = flag.Int("failures", 1, "the number of failed runs after which TestSimulation ends")
+	keep      = flag.String("keep", os.TempDir(), "the directory for the logs of failed runs")
+	detailLog = flag.String("log", "", "the file for the log of TestOneRun; TestSimulation sets it")
+)
+
+// TestSimulation starts runs until the time is over. Each has a process of its own, because
+// failpoints are global, and so that a panic or a hang also has a seed and a timeline.
+func TestSimulation(t *testing.T) {
+	end := time.Now().Add(*runFor)
+	var passed, failed atomic.Int64
+	var wg sync.WaitGroup
+	for range *workers {
+		wg.Go(func() {
+			for time.Now().Before(end) && failed.Load() < int64(*failures) {
+				if runProcess(t) {
+					passed.Add(1)
+				} else {
+					failed.Add(1)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	t.Logf("%d runs have passed, and %d have failed", passed.Load(), failed.Load())
+}
+
+func runProcess(t *testing.T) (passed bool) {
+	t.Helper()
+	seed := *seed
+	if seed == 0 {
+		seed = 1 + rand.Uint64N(1e12)
+	}
+	scratch, err := os.MkdirTemp(scratchRoot(), "konsul-sim-")
+	if err != nil {
+		t.Error(err)
+		return false
+	}
+	defer os.RemoveAll(scratch)
+	log := filepath.Join(scratch, "log")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestOneRun$", "-test.timeout=3m",
+		fmt.Sprint("-seed=", seed), "-faults="+*faults, "-log="+log)
+	cmd.Env = append(os.Environ(), "TMPDIR="+scratch, "GOTMPDIR="+scratch, "GOMAXPROCS=1", "GODEBUG=tracebacklabels=1")
+	output, err := cmd.CombinedOutput()
+	if err == nil {
+		return true
+	}
+	details, _ := os.ReadFile(log)
+	kept := filepath.Join(*keep, fmt.Sprintf("konsul-sim-%d.log", seed))
+	if err := os.WriteFile(kept, append(details, output...), 0o600); err != nil {
+		t.Error(err)
+	}
+	t.Errorf("seed %d has failed (%v). Its timeline:\n%.60000s\nAll requests and the logs of the nodes are in %s.\nTo try the seed again: make simulate SEED=%[1]d",
+		seed, err, output, kept)
+	return false
+}
+
+// scratchRoot prefers a file system in memory, because nodes sync their files all the time. A killed
+// process loses no written data, so the syncs show nothing here; test/fault cuts the power.
+func scratchRoot() string {
+	const memory = "/dev/shm"
+	_, free, _, err := filesys.Space(memory)
+	if err == nil && free > 4<<30 {
+		return memory
+	}
+	return os.TempDir()
+}
+
+// TestOneRun is the process of one run. It prints the timeline as it goes.
+func TestOneRun(t *testing.T) {
+	if *detailLog == "" {
+		t.Skip("TestSimulation starts it")
+	}
+	file, err := os.Create(*detailLog)
+	require.NoError(t, err)
+	defer file.Close()
+	var lines atomic.Int64
+	detail := func(line string) {
+		lines.Add(1)
+		_, _ = file.WriteString(line + "\n")
+	}
+	go reportStoppedClock(&lines)
+	timeline := func(line string) {
+		fmt.Println(line)
+		detail(line)
+	}
+	o := Options{Seed: *seed, Duration: time.Minute, Timeline: timeline, Requests: detail}
+	if *faults != "" {
+		o.Faults = strings.Split(*faults, ",")
+	}
+	bubble.Serial(t, func(t *testing.T) {
+		timeline(Run(t, newBubbleWorld(t, *seed, timeline, detail), o))
+	})
+}
+
+// reportStoppedClock ends the process if the log has stopped because goroutines wait for a
+// sync.Mutex. It runs outside the bubble, in real time.
+func reportStoppedClock(lines *atomic.Int64) {
+	for before := int64(-1); ; before = lines.Load() {
+		time.Sleep(time.Second)
+		if lines.Load() != before {
+			continue
+		}
+		dump := make([]byte, 16<<20)
+		dump = dump[:runtime.Stack(dump, true)]
+		var waiting []string
+		isBusy := false
+		for stack := range strings.SplitSeq(string(dump), "\n\n") {
+			state, _, _ := strings.Cut(stack, "\n")
+			switch {
+			case !strings.Contains(state, "synctest bubble") || strings.Contains(state, "(durable)"):
+			case strings.Contains(state, "Mutex."):
+				waiting = append(waiting, stack)
+			default:
+				isBusy = true
+			}
+		}
+		if !isBusy && len(waiting) > 0 {
+			fmt.Println("The clock stands still, because goroutines wait for a lock. That is a deadlock, or the holder sleeps",
+				"at a failpoint and the lock must be a failpoint.Mutex.\n\n"+strings.Join(waiting, "\n\n"))
+			os.Exit(1)
+		}
+	}
+}

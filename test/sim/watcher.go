@@ -1,0 +1,109 @@
+package sim
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+)
+
+// deadAfter is the silence after which a client gives a watch up, as docs/http-api.md advises.
+const deadAfter = 5 * time.Second
+
+// watcher follows a prefix by the rules of docs/http-api.md. It leaves a node only if the node ends
+// the stream or is silent, so it stays behind on a node that sends nothing but comments.
+type watcher struct {
+	*client
+	prefix string
+	// position is the index up to which the watcher has all changes.
+	position atomic.Uint64
+}
+
+func (w *watcher) watch() {
+	hasState := false
+	for sleep.For(w.run.ctx, upTo(w.rand, 300*time.Millisecond)) == nil {
+		if hasState {
+			ending := w.stream(w.anyNode())
+			hasState = ending != "reset" && (ending != "compacted" || w.rand.IntN(2) == 0) // another node may have the history
+			continue
+		}
+		if list := w.read(w.anyNode(), &read{key: w.prefix, list: true}); list.status == http.StatusOK {
+			w.position.Store(list.index)
+			hasState = true
+		}
+	}
+}
+
+// stream resumes the watch at a node. It returns the code of the error that has ended it, if any.
+func (w *watcher) stream(m *member) string {
+	ctx, cancel := context.WithCancel(w.run.ctx)
+	defer cancel()
+	silence := time.AfterFunc(deadAfter, cancel)
+	defer silence.Stop()
+
+	from := w.position.Load()
+	target := fmt.Sprintf("/watch?prefix=%s&from=%d", w.prefix, from)
+	c, body := w.run.open(ctx, m, request{method: http.MethodGet, target: target})
+	s := &stream{call: c, prefix: w.prefix, from: from, complete: from}
+	if body != nil {
+		defer body.Close()
+		if c.status == http.StatusOK {
+			w.readEvents(s, body, silence)
+		} else {
+			c.readBody(body)
+			s.ending = c.failure.Code
+		}
+	}
+	w.run.finish(c)
+	w.run.history.addStream(s)
+	return s.ending
+}
+
+// readEvents reads server-sent events until the stream ends.
+func (w *watcher) readEvents(s *stream, body io.Reader, silence *time.Timer) {
+	fields := map[string]string{}
+	for lines := bufio.NewScanner(body); lines.Scan(); {
+		silence.Reset(deadAfter)
+		if name, value, found := strings.Cut(lines.Text(), ": "); found {
+			fields[name] = value
+		}
+		if lines.Text() == "" {
+			s.receive(fields, w.run.now())
+			w.position.Store(s.complete)
+			clear(fields)
+		}
+	}
+}
+
+// receive takes the fields of one event or comment.
+func (s *stream) receive(fields map[string]string, now time.Duration) {
+	id, _ := strconv.ParseUint(fields["id"], 10, 64)
+	data := []byte(fields["data"])
+	switch kind := fields["event"]; kind {
+	case "put", "delete":
+		e := event{index: id, deleted: kind == "delete", received: now}
+		_ = json.Unmarshal(data, &e.entry) // the checker reports an empty entry
+		s.events = append(s.events, e)
+		s.complete = max(s.complete, id-1) // this index may have further events
+	case "error":
+		var failure wire.Error
+		_ = json.Unmarshal(data, &failure)
+		s.ending = failure.Code
+	default:
+		// A comment has no id if the last id is still the one to resume from.
+		s.complete = max(s.complete, cmp.Or(id, s.lastID))
+	}
+	if id != 0 {
+		s.lastID = id
+	}
+}

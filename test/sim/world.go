@@ -1,0 +1,73 @@
+// Package sim finds the faults where two mechanisms meet. A seed chooses the nodes' settings, the
+// requests of clients, and faults that overlap. Afterwards every response is compared with a model.
+//
+// The same workload and checker run on two kinds of World: whole nodes in a testing/synctest bubble
+// (`make simulate`), and real processes (test/cluster and test/fault). DESIGN.md explains the
+// checks, and how to read a failure.
+package sim
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/neogan74/konsul/internal/failpoint"
+)
+
+// World runs the nodes. Only Dial is called concurrently.
+type World interface {
+	// NewNode returns a node that is not running. The first `founding` nodes form the cluster, and
+	// later ones join it.
+	NewNode(s Settings, founding int) Node
+	// Dial connects a client to a node.
+	Dial(ctx context.Context, network, addr string) (net.Conn, error)
+	// Network is nil if the world cannot disturb the links between nodes.
+	Network() Network
+	// Journal returns the entries that the nodes have applied so far, in any order.
+	Journal() ([]Applied, error)
+	// Stalls receives a node that has begun a long sleep at a failpoint. It may be nil.
+	Stalls() <-chan Node
+	// RandomSleeps turns the occasional sleeps at failpoints on or off. Steps that are always
+	// expensive stay so.
+	RandomSleeps(on bool)
+}
+
+// Node is a node with its addresses and its data directory. No method waits for the node.
+type Node interface {
+	ID() string
+	// Addrs returns the addresses of the HTTP API and of Raft, as host:port.
+	Addrs() (api, raft string)
+	Start()
+	// Terminate begins a clean stop, like SIGTERM.
+	Terminate()
+	// Kill ends the node at once, like SIGKILL. It does nothing if a clean stop has ended.
+	Kill()
+	Pause()
+	Resume()
+}
+
+// Network disturbs the packets from one node to another. Each method returns the function that ends
+// the fault. Faults of one link add up.
+type Network interface {
+	// Cut lets no packet through, without an error at either end.
+	Cut(from, to Node) (heal func())
+	// Slow adds a latency, and limits the bytes per second.
+	Slow(from, to Node, latency time.Duration, rate int) (heal func())
+}
+
+// Applied is a log entry that a node has applied.
+type Applied struct {
+	failpoint.Entry
+	Node string
+}
+
+// Settings are the options in which the nodes of a cluster differ.
+type Settings struct {
+	ID string
+	// Timeout is the heartbeat timeout, the election timeout and the leader's lease.
+	Timeout           time.Duration
+	SnapshotInterval  time.Duration
+	SnapshotThreshold uint64
+	TrailingLogs      uint64
+	MaxAppendEntries  int
+}
