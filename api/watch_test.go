@@ -112,6 +112,17 @@ func TestWatchRefuses(t *testing.T) {
 	}
 }
 
+// After a restore, the state is ahead of the log until the log is fast-forwarded.
+func TestAWatchBeginsAtTheIndexOfTheState(t *testing.T) {
+	l := apitest.NewLocal(t)
+	logIndex := func(context.Context) (uint64, error) { return 0, nil }
+	s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ReadIndexFunc: logIndex}, nil)
+	index := s.Put("/kv/a", "v").Want(200).Index()
+	if got := s.Get("/watch?key=a&from=1000000").Want(400, "bad_request").Uint("newest_index"); got != index {
+		t.Errorf("the newest index is %d, want %d", got, index)
+	}
+}
+
 // scripted is a subscription that returns the events of a list.
 type scripted struct {
 	responses []func(context.Context) ([]fsm.Event, uint64, error)

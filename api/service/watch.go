@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // WatchSubject is the kind of data that a watch follows.
@@ -96,9 +97,7 @@ func (c *Caller) watchStart(ctx context.Context, o WatchOptions) (uint64, error)
 	}
 	node := c.s.node
 	if !o.Resume || o.From > node.Published() {
-		ctx, cancel := context.WithTimeout(ctx, c.s.cfg.ReadTimeout)
-		newest, err := node.ReadIndex(ctx)
-		cancel()
+		newest, err := c.s.newestIndex(ctx)
 		switch {
 		case err != nil:
 			return 0, err
@@ -113,6 +112,19 @@ func (c *Caller) watchStart(ctx context.Context, o WatchOptions) (uint64, error)
 	leader, _, _ := node.Leader()
 	c.setPosition(Position{Index: o.From, Leader: leader})
 	return o.From, nil
+}
+
+// newestIndex returns the index of a linearizable read. The read index of the log is not enough:
+// after a restore, the state has a higher index until the log is fast-forwarded.
+func (s *Service) newestIndex(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.ReadTimeout)
+	defer cancel()
+	v, info, err := s.node.View(ctx, raftstore.ReadOptions{})
+	if err != nil {
+		return 0, err
+	}
+	v.Close()
+	return info.Index, nil
 }
 
 // Next returns the next events in order, or none after timeout. They belong to complete indexes, or
