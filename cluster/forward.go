@@ -74,7 +74,12 @@ func tryLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, re
 // outcome converts an error without a response to one that says whether the operation may have
 // taken effect.
 func outcome(err error) error {
+	remote, isRemote := errors.AsType[*peer.Error](err)
 	switch {
+	case isRemote && (remote.Code == peer.CodeUnknownMethod || remote.Code == peer.CodeBusy):
+		// A node that has just started takes part in Raft before its Manager has registered the
+		// methods. It has not begun the operation, and neither has a busy node.
+		return fmt.Errorf("%w: %w", raftstore.ErrNoLeader, err)
 	case errors.Is(err, peer.ErrInterrupted):
 		return raftstore.Unknown(err)
 	case errors.Is(err, peer.ErrNotSent):

@@ -3,11 +3,13 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -40,4 +42,12 @@ func TestARefusalDoesNotHideAnEarlierAttempt(t *testing.T) {
 		require.Equal(t, "outcome_unknown", Code(err))
 		require.NotErrorIs(t, err, raftstore.ErrNotLeader)
 	})
+}
+
+// A node can lead before its Manager has registered the methods.
+func TestALeaderThatHasNotBegunAnOperationIsAskedAgain(t *testing.T) {
+	for _, code := range []uint16{peer.CodeUnknownMethod, peer.CodeBusy} {
+		err := outcome(fmt.Errorf("asking the leader: %w", &peer.Error{Code: code}))
+		require.True(t, repeatable(err, false), "the error with code %d is %q", code, Code(err))
+	}
 }
