@@ -41,7 +41,7 @@ func TestARemovedNodeChangesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			if answer.Result.Removed {
-				return "removed"
+				return "you were removed"
 			}
 			return answer.Error.Code + answer.Error.Field
 		}
@@ -53,13 +53,13 @@ func TestARemovedNodeChangesNothing(t *testing.T) {
 			request string
 			want    string
 		}{
-			{"the removal of a member", leader, 102, of, "member_not_found"},
+			{"the removal of a member", leader, 102, of, "removed"},
 			{"the same, of a follower", victim, 102, of, "not_leader"},
-			{"a transfer", leader, 103, of, "member_not_found"},
-			{"a snapshot", leader, 104, `{}`, "member_not_found"},
+			{"a transfer", leader, 103, of, "removed"},
+			{"a snapshot", leader, 104, `{}`, "removed"},
 			{"telling a member that it was removed", victim, 105, of, "not_leader"},
-			{"joining for another node", leader, 101, `{"node_id":"other","address":"127.0.0.1:1"}`, "bad_requestnode_id"},
-			{"whether it was removed", leader, 101, `{"node_id":"removed","address":"127.0.0.1:1","rejoin":true,"incarnation":"1","format":1000}`, "removed"},
+			{"joining for another node", leader, 101, `{"node_id":"other","address":"127.0.0.1:1"}`, "removed"},
+			{"whether it was removed", leader, 101, `{"node_id":"removed","address":"127.0.0.1:1","rejoin":true,"incarnation":"1","format":1000}`, "you were removed"},
 		} {
 			if got := ask(test.node, test.method, test.request); got != test.want {
 				t.Errorf("%s: %q, want %q", test.what, got, test.want)

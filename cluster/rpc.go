@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // The methods of this package on internal/peer. Bodies are JSON: requests as in types.go, responses
@@ -54,8 +55,7 @@ func (m *Manager) register(s *peer.Server) {
 	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) { return m.info(), nil }))
 	checked := peer.Small(longestCall)
 	checked.Unguarded = true // ofMembers checks the caller
-	join := forItself(byNode(leading(m, m.joinHere)), func(r JoinRequest) string { return r.NodeID })
-	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.joinHere)), join))
+	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.joinHere)), m.joinOfOutsider))
 	s.Handle(methodLeave, checked, m.ofMembers(handler(leading(m, m.leaveHere)), m.refuse))
 	s.Handle(methodTransfer, checked, m.ofMembers(handler(leading(m, m.transferHere)), m.refuse))
 	s.Handle(methodSnapshot, checked, m.ofMembers(handler(leading(m, m.snapshotHere)), m.refuse))
@@ -76,12 +76,26 @@ func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 // refuse responds to a request of a node that is not a member. A node that does not lead may not
 // know all members, so it only says that it does not lead, and the caller looks for the leader
 // again.
+//
+// The error is not ErrUnknownMember, which is about the node that a request names. A removed node
+// that forwards the removal of another node would take it for a success.
 func (m *Manager) refuse(ctx context.Context, from string, _ []byte) ([]byte, error) {
 	err := m.confirmMembers(ctx)
 	if err == nil {
-		err = fmt.Errorf("%s: %w", from, ErrUnknownMember)
+		err = fmt.Errorf("%s cannot forward requests, so use another node: %w", from, raftstore.ErrRemoved)
 	}
 	return json.Marshal(envelope{Error: toWire(err)})
+}
+
+// joinOfOutsider lets a node that is not a member join for itself. It refuses a join for another
+// node, which a removed node forwards for an operator until it notices its removal.
+func (m *Manager) joinOfOutsider(ctx context.Context, from string, body []byte) ([]byte, error) {
+	var req JoinRequest
+	err := json.Unmarshal(body, &req)
+	if err == nil && req.NodeID != from {
+		return m.refuse(ctx, from, body)
+	}
+	return handler(byNode(leading(m, m.joinHere)))(ctx, from, body)
 }
 
 // registerForming registers the methods that nodes call before they share a cluster. A node may
