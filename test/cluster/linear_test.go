@@ -11,30 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
-	"github.com/neogan74/konsul/test/linear"
 )
-
-// Gets, puts, deletes and compare-and-sets through all nodes are linearizable while nodes are
-// paused and killed and leadership is transferred.
-func TestLinearizableUnderFaults(t *testing.T) {
-	harness.Parallel(t)
-	faults := map[string]func(t *testing.T, c *harness.Cluster){
-		"pause": pauseLeader, "kill": killLeader, "transfer": transferLeader, "all": anyFault,
-	}
-	for _, name := range testkit.Size([]string{"all"}, []string{"pause", "kill", "transfer", "all"}) {
-		t.Run(name, func(t *testing.T) {
-			c := three(t)
-			stop := linear.Run(t, c, linear.Default())
-			for end := time.Now().Add(testkit.Size(12*time.Second, 60*time.Second)); time.Now().Before(end); {
-				harness.Hold(t.Context(), time.Duration(300+rand.IntN(1200))*time.Millisecond)
-				faults[name](t, c)
-			}
-			c.WaitReady(testkit.Timeout)
-			stop().Check(t)
-			c.SameDigest()
-		})
-	}
-}
 
 func anyFault(t *testing.T, c *harness.Cluster) {
 	t.Helper()

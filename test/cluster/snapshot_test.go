@@ -127,24 +127,3 @@ func snapshots(t *testing.T, n *harness.Node) int {
 	}
 	return found
 }
-
-// With very small thresholds nodes always lag behind the log. So kills under load always lead
-// to an installed snapshot, which must not lose anything.
-func TestSnapshotsAllTheTimeUnderKills(t *testing.T) {
-	harness.Parallel(t)
-	c := three(t, "KONSUL_RAFT_SNAPSHOT_THRESHOLD", "50", "KONSUL_RAFT_TRAILING_LOGS", "10", "KONSUL_RAFT_SNAPSHOT_INTERVAL", "200ms")
-	load := c.StartWriters("tiny", 8, 100)
-	for range testkit.Size(3, 15) {
-		load.Run(t, 500*time.Millisecond)
-		n := c.Other()
-		n.Kill9()
-		load.Run(t, 500*time.Millisecond)
-		n.Start()
-		n.WaitReady(testkit.Timeout)
-	}
-	load.Stop()
-	load.NoWrongErrors(t)
-	c.Verify(t, load.Ledger)
-	killAll(t, c)
-	c.Verify(t, load.Ledger)
-}

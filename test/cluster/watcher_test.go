@@ -172,16 +172,3 @@ func ordered(list []change) error {
 	}
 	return nil
 }
-
-// sameEvents compares the events of two watchers.
-func sameEvents(a, b []change) error {
-	for i := range min(len(a), len(b)) {
-		if a[i] != b[i] {
-			return fmt.Errorf("event %d: %s here, %s there", i, a[i], b[i])
-		}
-	}
-	if len(a) != len(b) {
-		return fmt.Errorf("%d events here, %d there", len(a), len(b))
-	}
-	return nil
-}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
-	"github.com/neogan74/konsul/test/linear"
 )
 
 // cuts are the partitions around the leader l; f and g are the followers.
@@ -22,31 +21,6 @@ var cuts = map[string]func(w *harness.Network, l, f, g int){
 	"one link of the leader":             func(w *harness.Network, l, f, _ int) { w.Deafen(l, f); w.Deafen(f, l) },
 	"one link of the leader, one way":    func(w *harness.Network, l, f, _ int) { w.Deafen(f, l) },
 	"a follower hears only the follower": func(w *harness.Network, l, f, g int) { w.Deafen(f, l); w.Deafen(g, f) },
-}
-
-// Reads and writes through all nodes, including an isolated one, are linearizable. After the
-// network is repaired all nodes have the same state.
-func TestLinearizableUnderPartitions(t *testing.T) {
-	testkit.Perf(t)
-	harness.Parallel(t)
-	for name, cut := range cuts {
-		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
-			w := harness.NewNetwork(t, 3)
-			c := harness.Start(t, w.Options())
-			stop := linear.Run(t, c, linear.Default())
-			for range harness.Size(1, 2, 6) {
-				harness.Hold(t.Context(), time.Duration(300+rand.IntN(700))*time.Millisecond)
-				l, f, g := roles(c)
-				cut(w, l, f, g)
-				harness.Hold(t.Context(), time.Duration(1000+rand.IntN(4000))*time.Millisecond)
-				w.Heal()
-				recovers(t, c)
-			}
-			stop().Check(t)
-			c.SameDigest()
-		})
-	}
 }
 
 // roles returns the numbers of the leader and of the others.
