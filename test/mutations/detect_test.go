@@ -9,8 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -18,34 +18,58 @@ import (
 // attempts bounds the runs against one mutant. Faults occur at random times, so a run can miss it.
 const attempts = 3
 
+// The simulation ends at its first failure, or after these times.
+const (
+	simulateIntact = 20 * time.Second
+	simulateMutant = 3 * time.Minute
+)
+
 // Each test passes without its mutation, and fails with it for the expected reason.
 func TestMutationsAreDetected(t *testing.T) {
 	intact := os.Getenv("KONSUL_TEST_BINARY")
 	require.NotEmpty(t, intact, "KONSUL_TEST_BINARY is not set: use make test-mutations")
+	passes := map[string]bool{} // the tests that have passed without a mutation
 	for _, m := range mutations {
+		if m.faults != "" {
+			m.pkg, m.tag, m.test = "test/sim", "failpoints", "TestSimulation"
+		}
 		t.Run(m.name, func(t *testing.T) {
+			if !passes[m.test] {
+				out, err := m.run(t, m.buildTests(t), intact, simulateIntact)
+				require.NoError(t, err, "%s fails without the mutation:\n%s", m.test, out)
+				require.Contains(t, out, "--- PASS: "+m.test+" ", "the test did not run")
+				passes[m.test] = true
+			}
 			overlay := m.overlay(t)
-			tests := m.build(t, "test", "-c", "-vet=off", "./"+m.pkg)
-			out, err := m.run(t, tests, intact)
-			require.NoError(t, err, "%s fails without the mutation:\n%s", m.test, out)
-			require.Contains(t, out, "--- PASS: "+m.test+" ", "the test did not run")
-
-			program := intact
-			if strings.HasPrefix(m.pkg, "test/") {
-				program = m.build(t, "build", "-overlay", overlay, "./cmd/konsul")
+			if m.pkg == "test/cluster" || m.pkg == "test/fault" {
+				m.detect(t, m.buildTests(t), m.build(t, "build", "-overlay", overlay, "./cmd/konsul"))
 			} else {
-				tests = m.build(t, "test", "-c", "-vet=off", "-overlay", overlay, "./"+m.pkg)
+				m.detect(t, m.buildTests(t, "-overlay", overlay), intact)
 			}
-			for attempt := 1; attempt <= attempts; attempt++ {
-				out, err = m.run(t, tests, program)
-				if found := regexp.MustCompile(m.message).FindString(out); err != nil && found != "" {
-					t.Logf("detected by %s in %s, run %d: %.120s", m.test, m.pkg, attempt, found)
-					return
-				}
-			}
-			t.Fatalf("the mutation survives: %s did not fail with %q in %d runs. The last one:\n%s", m.test, m.message, attempts, out)
 		})
 	}
+}
+
+// detect runs the test until it fails with the mutation's message.
+func (m mutation) detect(t *testing.T, tests, program string) {
+	t.Helper()
+	var out string
+	for attempt := 1; attempt <= attempts; attempt++ {
+		var err error
+		out, err = m.run(t, tests, program, simulateMutant)
+		found := regexp.MustCompile(m.message).FindString(out)
+		if err != nil && found != "" {
+			t.Logf("detected by %s in %s, run %d: %.120s", m.test, m.pkg, attempt, found)
+			return
+		}
+	}
+	t.Fatalf("the mutation survives: %s did not fail with %q in %d runs. The last one:\n%s", m.test, m.message, attempts, out)
+}
+
+// buildTests returns the path of the test binary.
+func (m mutation) buildTests(t *testing.T, flags ...string) string {
+	t.Helper()
+	return m.build(t, "test", append(flags, "-c", "-vet=off", "./"+m.pkg)...)
 }
 
 // overlay writes the mutated file, and returns the argument of the flag -overlay.
@@ -72,10 +96,14 @@ func (m mutation) build(t *testing.T, verb string, args ...string) string {
 	return binary
 }
 
-// run runs the short form of the test against a program, and returns its output.
-func (m mutation) run(t *testing.T, tests, program string) (string, error) {
+// run runs the short form of the test against a program, and returns its output. A simulation takes
+// at most about the given time.
+func (m mutation) run(t *testing.T, tests, program string, simulate time.Duration) (string, error) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), tests, "-test.v", "-test.short", "-test.timeout=10m", fmt.Sprintf("-test.run=^%s$", m.test))
+	if m.faults != "" {
+		cmd.Args = append(cmd.Args, "-faults="+m.faults, "-for="+simulate.String(), "-keep="+t.TempDir())
+	}
 	cmd.Dir = filepath.Join(root, m.pkg)
 	cmd.Env = append(os.Environ(), "KONSUL_TEST_BINARY="+program, "KONSUL_TEST_KEEP="+t.TempDir())
 	out, err := cmd.CombinedOutput()

@@ -19,9 +19,11 @@ type mutation struct {
 	name string
 	// The defect replaces old, which occurs once in file, by new.
 	file, old, new string
-	// test is in the directory pkg and needs the build tag tag, if any. Tests below test/ run
-	// against a mutated program. The others are mutated themselves.
+	// test is in the directory pkg and needs the build tag tag, if any. The tests of test/cluster and
+	// test/fault run against a mutated program. The others are mutated themselves.
 	pkg, tag, test string
+	// faults, if not empty, makes the simulation the test, with these kinds of faults.
+	faults string
 	// message matches a failure that is about the broken property. No other failure counts.
 	message string
 }
@@ -61,8 +63,7 @@ var mutations = []mutation{
 	{
 		name: "a dropped watch event", file: "api/service/watch.go",
 		old: "if len(events) > 0 {", new: "if len(events) > 0 && events[0].Index%50 != 0 {",
-		pkg: "test/cluster", tag: "cluster", test: "TestWatchersMissAndRepeatNothing",
-		message: `\d+ acknowledged writes are no events`,
+		faults: "crash", message: `a watch differs from the model.*`,
 	},
 	{
 		name: "an early TTL", file: "fsm/entry.go",
@@ -73,8 +74,7 @@ var mutations = []mutation{
 	{
 		name: "an unchecked CAS", file: "fsm/kv.go",
 		old: "cas == nil || *cas == kv.GetModifyIndex()", new: "true",
-		pkg: "test/cluster", tag: "cluster", test: "TestLinearizableUnderFaults",
-		message: `not linearizable \(Illegal\)`,
+		faults: "crash", message: `the result differs from the model, which has CAS_CONFLICT`,
 	},
 	{
 		name: "a repeated forward", file: "raftstore/apply.go",
@@ -101,6 +101,71 @@ var mutations = []mutation{
 		old: "(s.version == other.version || s.index >= other.index)", new: "true",
 		pkg: "test/cluster", tag: "cluster", test: "TestBlockingQueriesMissNothing",
 		message: `the client has ".*", the cluster "`,
+	},
+	{
+		name: "a late fast-forward", file: "raftstore/restore/fastforward.go",
+		old: "s.check(); err != nil", new: "s.check(); false",
+		faults: "restore,transfer", message: `a read differs from the model.*|an acknowledged write is not in the log.*`,
+	},
+	{
+		name: "a keepalive that cancels the scan", file: "fsm/watch/catchup.go",
+		old: "case <-ctx.Done():", new: "case <-ctx.Done(): s.w.cancelRead(); <-read.done; s.read = nil;",
+		faults: "crash", message: `the watch of \S+ is at index \d+, and does not reach`,
+	},
+	{
+		name: "a reset without a restore", file: "fsm/restore.go",
+		old: "f.hub.Reset(f.RestoreIndex())", new: "f.hub.Reset(at)",
+		faults: "isolate,snapshot", message: `a watch has ended with reset, but there is no restore`,
+	},
+	{
+		name: "a watch that begins at the index of the log", file: "api/service/watch.go",
+		old: "c.s.newestIndex(ctx)", new: "node.ReadIndex(ctx)",
+		faults: "restore", message: `400 bad_request \(index \d+ is newer than the newest`,
+	},
+	{
+		name: "a leader that is never stale", file: "raftstore/view.go",
+		old: "ok && s.visible(m.commit) {", new: "ok {",
+		faults: "transfer,restore", message: `a read is stale.*`,
+	},
+	{
+		name: "an unknown outcome as compacted", file: "raftstore/apply.go",
+		old: `Unknown(fmt.Errorf("entry %d took effect`, new: `(fmt.Errorf("entry %d took effect`,
+		faults: "restore,drop-history", message: `a write that was refused is applied|a write is applied more often than it was sent`,
+	},
+	{
+		name: "an unknown restore as a refusal", file: "raftstore/restore/restore.go",
+		old: "err == nil && unknown &&", new: "false &&",
+		pkg: "raftstore/restore", test: "TestAnUnknownOutcomeStaysUnknown", message: `became a refusal`,
+	},
+	{
+		name: "a restore that commits later entries", file: "fsm/restorecommit.go",
+		old: "return f.committed.Load()", new: "return f.db.Published()",
+		pkg: "fsm", test: "TestARestoreCommitsNoLaterEntry", message: `count as committed`,
+	},
+	{
+		name: "a damaged block as a missing key", file: "internal/persistence/badgerfiles/iterator.go",
+		old: "err != nil && !errors.Is(err, io.EOF)", new: "err != nil && !errors.Is(err, io.EOF) && false",
+		pkg: "internal/persistence/mvcc", test: "TestDamageInARunningEngine", message: `a get of a damaged block returns the error <nil>`,
+	},
+	{
+		name: "a read that waits for VerifyLeader", file: "raftstore/readindex.go",
+		old: "s.trans.Probe(term)", new: "_ = s.raft.VerifyLeader().Error()",
+		pkg: "raftstore", test: "TestReadsContinueAfterTheRemovalOfAMemberThatTheyWaitFor", message: `a running majority does not serve`,
+	},
+	{
+		name: "a demotion without the quorum check", file: "cluster/admit.go",
+		old: "m.mayLoseVote(ctx, *self, servers)", new: "ctx.Err()",
+		pkg: "cluster", test: "TestTakingAVoteAwayHasTheChecksOfARemoval", message: `demoting one of two live voters`,
+	},
+	{
+		name: "no vote for an unknown member", file: "raftstore/internal/transport/election.go",
+		old: "!t.Behind(term, index)", new: "true",
+		pkg: "raftstore", test: "TestAVoterElectsANodeThatItDoesNotKnowAsAVoter", message: `a running majority does not serve`,
+	},
+	{
+		name: "a log that is truncated during a snapshot", file: "raftstore/open.go",
+		old: "s.logs.Keep = s.schedule.Keep", new: "s.logs.Keep = func(_, wanted uint64) uint64 { return wanted }",
+		pkg: "raftstore", test: "TestASlowFollowerCatchesUpWithOneSnapshot", message: `the follower has not caught up after`,
 	},
 }
 
