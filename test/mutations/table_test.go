@@ -78,7 +78,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a repeated forward", file: "raftstore/apply.go",
-		old: "ErrOutcomeUnknown, addr, err)", new: "ErrNoLeader, addr, err)",
+		old: `Unknown(fmt.Errorf("asking %s: %w", addr, err))`, new: `fmt.Errorf("%w: asking %s: %w", ErrNoLeader, addr, err)`,
 		pkg: "test/cluster", tag: "cluster", test: "TestLeaderKilledFiveTimesUnderLoad",
 		message: `\S+ was applied twice.*`,
 	},

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -107,7 +109,7 @@ func TestOneRun(t *testing.T) {
 		lines.Add(1)
 		_, _ = file.WriteString(line + "\n")
 	}
-	go reportStoppedClock(&lines)
+	go reportStoppedClock(t.Context(), &lines)
 	timeline := func(line string) {
 		fmt.Println(line)
 		detail(line)
@@ -123,9 +125,11 @@ func TestOneRun(t *testing.T) {
 
 // reportStoppedClock ends the process if the log has stopped because goroutines wait for a
 // sync.Mutex. It runs outside the bubble, in real time.
-func reportStoppedClock(lines *atomic.Int64) {
+func reportStoppedClock(ctx context.Context, lines *atomic.Int64) {
 	for before := int64(-1); ; before = lines.Load() {
-		time.Sleep(time.Second)
+		if sleep.For(ctx, time.Second) != nil {
+			return
+		}
 		if lines.Load() != before {
 			continue
 		}
