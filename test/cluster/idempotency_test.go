@@ -5,7 +5,6 @@ package cluster
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
