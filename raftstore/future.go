@@ -11,8 +11,8 @@ import (
 )
 
 // await returns the error of a future of raft, or ErrOutcomeUnknown when ctx ends. Every wait for
-// an entry uses it or awaitUntil, because raft never completes the futures that it has queued when
-// it stops.
+// an entry uses it or awaitUntil, because a raft that stops does not complete the futures in its
+// queue.
 func await(ctx context.Context, f raft.Future) error {
 	ended := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() { close(ended) })

@@ -130,7 +130,7 @@ func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []
 }
 
 // wait runs the wait of a blocking read, and ends it after limit. await returns nil after a change.
-// It counts as a change if the changes since the index are unknown.
+// If the changes since the index are unknown, wait also reports a change.
 func (c *Caller) wait(ctx context.Context, limit time.Duration, await func(context.Context) error) (changed bool, err error) {
 	if err := c.s.node.Readable(); err != nil {
 		return false, err

@@ -63,7 +63,8 @@ type Log struct {
 	firstEntry []byte // see logOptions
 	// installed: a snapshot has just replaced the state; raft removes the log next.
 	installed atomic.Bool
-	// compactTo is where raft wants the log to begin; 0 if it does. See Compact.
+	// compactTo is the index at which raft wants the log to begin; 0 if no removal is postponed.
+	// See Compact.
 	compactTo atomic.Uint64
 	// sentLink is the entry before the log's first one, without data. See SendingSnapshot.
 	sentLink atomic.Pointer[raft.Log]

@@ -26,7 +26,7 @@ type Damage struct {
 func (s *Store) Damaged() <-chan Damage { return s.damaged }
 
 // report reports that the snapshot with this id cannot be read, unless the cause is outside of its
-// files. An older snapshot does not count, because it may just be being removed.
+// files. It ignores an older snapshot, because raft may be removing that one.
 func (s *Store) report(id string, err error) {
 	if err == nil || ioerr.Fixable(err) || id != s.newestID() {
 		return

@@ -41,8 +41,8 @@ var codes = []struct {
 }
 
 // Unknown returns ErrOutcomeUnknown with the text of cause. It does not wrap cause, which may be the
-// refusal of a later step or attempt, so no caller can take it for one. It only keeps the error of
-// a context.
+// refusal of a later step or attempt, so that no caller concludes that nothing was applied.
+// The result still matches context.Canceled or context.DeadlineExceeded if cause does.
 func Unknown(cause error) error {
 	e := &unknownError{text: cause.Error(), is: []error{ErrOutcomeUnknown}}
 	if !errors.Is(cause, ErrOutcomeUnknown) {

@@ -32,9 +32,9 @@ func (t *Transport) acceptCandidate(header *raft.RPCHeader, term, index uint64) 
 	}
 }
 
-// awaitCommit delays a message to a node without a vote until its configurations and first entries
-// of a term are committed. Such a node does not campaign. With an entry that no voter has, it would
-// also refuse its vote to all nodes that still count it as a voter.
+// awaitCommit delays a message to a node without a vote, if the message has a configuration or the
+// first entry of a term, until that entry is committed. Such a node does not campaign. If it had an
+// entry that no voter has, it would also refuse its vote to all nodes that still count it as a voter.
 func (t *Transport) awaitCommit(id raft.ServerID, m *raft.AppendEntriesRequest) error {
 	r, index := t.node.Load().raft, t.withheld(id, m)
 	for r.CommitIndex() < index {

@@ -11,7 +11,7 @@ import (
 // the exchange of one part on the slowest link, and than a restart.
 const needsFor = time.Minute
 
-// needs records from which entry on each follower that catches up needs the leader's log. A
+// needs records the oldest entry of the leader's log that each lagging follower needs. A
 // follower that is up to date has no record, so the log is not retained for it when it stops.
 type needs struct {
 	mu        sync.Mutex
