@@ -119,7 +119,7 @@ const processLabel = "process"
 
 var processInTrace = regexp.MustCompile(processLabel + `"?: "?(n\d+\.\d+)`)
 
-// caller returns the process of the calling goroutine, or nil if it was killed.
+// caller returns the process of the calling goroutine, or nil if that process was killed.
 func (w *bubbleWorld) caller() *process {
 	trace := make([]byte, 200)
 	trace = trace[:runtime.Stack(trace, false)]
@@ -177,7 +177,7 @@ func (w *bubbleWorld) Hit(name string) {
 type slowness struct {
 	chance            float64
 	shortest, longest time.Duration
-	// lasts keeps the sleeps outside the time of faults: the step is expensive, as with much data.
+	// lasts makes the sleeps continue while RandomSleeps is off. They imitate a step with much data.
 	lasts bool
 }
 

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// checker compares a history with the truth.
+// checker compares a history with the model's states and results.
 type checker struct {
 	*truth
 	// seen has each response that was the first to show a newer version, in order of time.
@@ -112,10 +112,13 @@ func (c *checker) checkClock(writes []*write) {
 			base = call
 		}
 		passed := c.at(call.index).stamp - c.at(base.index).stamp
-		if passed > call.received-base.sent {
-			c.report(call, "cluster time has advanced by %v in at most %v of real time, so TTLs end early\n\t%v", passed, call.received-base.sent, base)
+		realTime := call.received - base.sent
+		isTooFast := passed > realTime
+		if isTooFast {
+			c.report(call, "cluster time has advanced by %v in at most %v of real time, so TTLs end early\n\t%v", passed, realTime, base)
 		}
-		if passed < call.sent-base.sent || passed > call.received-base.sent {
+		hasFallenBehind := passed < call.sent-base.sent
+		if hasFallenBehind || isTooFast {
 			base = call
 		}
 	}

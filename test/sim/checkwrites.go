@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// checkWrites checks the responses to writes, and that the log has no other writes than those that
-// clients must reckon with.
+// checkWrites checks the responses to writes, and that every write in the log belongs to a request
+// that was not refused.
 func (c *checker) checkWrites(writes []*write) {
 	byIdentity := map[string][]*write{}
 	for _, w := range writes {
@@ -26,7 +26,7 @@ func (c *checker) checkWrites(writes []*write) {
 
 // checkEffects compares how often a command has had an effect with the requests for it. An attempt
 // that was refused allows no effect, and every other attempt allows one. The model itself ensures
-// that an idempotency key has one.
+// that all attempts with one idempotency key have a single effect.
 func (c *checker) checkEffects(identity string, outcomes []outcome, writes []*write) {
 	var entries []uint64
 	for _, o := range outcomes {
@@ -125,6 +125,7 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 	if txn == nil || attempt.status != http.StatusOK {
 		return
 	}
+	// The endpoints of one key or prefix respond with a single result, and only after a success.
 	got := struct {
 		Succeeded bool
 		Results   []entry

@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
-// There are few keys, so that requests meet.
+// There are few keys, so that requests often conflict.
 var (
 	someKeys     = []string{"a/1", "a/2", "a/3", "a/4", "b/1", "b/2", "b/3", "locks/1"}
 	somePrefixes = []string{"a/", "b/", "locks/", ""}
@@ -84,7 +84,7 @@ func (c *client) ttl() time.Duration {
 	return pick(c.rand, 100*time.Millisecond, time.Second, 4*time.Second)
 }
 
-// timeout returns a short timeout for one request in ten, so that clients leave in the middle.
+// timeout returns a short timeout for one request in ten, so that some requests are cancelled.
 func (c *client) timeout() time.Duration {
 	if c.rand.IntN(10) == 0 {
 		return upTo(c.rand, pick(c.rand, 20*time.Millisecond, time.Second))
@@ -116,6 +116,7 @@ func (c *client) write(m *member, ch change, retry bool) *call {
 	}
 }
 
+// read sends a read, and keeps the indexes in its response for later requests.
 func (c *client) read(m *member, r *read) *call {
 	req := r.request()
 	req.timeout = c.timeout()

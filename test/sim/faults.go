@@ -111,8 +111,8 @@ func (r *run) target() *member {
 	return r.anyMember(r.rand)
 }
 
-// faultTime returns when a fault that begins now ends: before an election timeout, after some
-// elections, or after the log that a node needs was truncated.
+// faultTime returns the time at which a fault that begins now ends. Some faults are shorter than an
+// election timeout, and some last until the log that the node needs has been truncated.
 func (r *run) faultTime() time.Duration {
 	return r.now() + upTo(r.rand, pick(r.rand, r.Duration/100, r.Duration/20, r.Duration/10, r.Duration/3))
 }
@@ -166,7 +166,7 @@ func (r *run) stop(m *member) {
 
 func (r *run) pause(m *member) { r.disturbProcess(m, "is paused", m.Pause, m.Resume) }
 
-// link is the way of the packets from one node to another.
+// link is one direction of the network between two nodes.
 type link struct{ from, to *member }
 
 func linksTo(m *member, from []*member) (links []link) {

@@ -56,7 +56,7 @@ func (h *history) summary() string {
 // write is a change that a client has requested. It has several attempts only with an idempotency
 // key.
 type write struct {
-	// identity is that of the log entries that the request may cause.
+	// identity matches the request with the log entries that it may cause; see identityOf.
 	identity string
 	// txn is the command of a write to keys, and nil for other writes.
 	txn      *command.Txn

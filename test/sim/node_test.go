@@ -48,7 +48,7 @@ type process struct {
 	sockets *sockets
 	// terminated and killed are closed by the signal, and ended when the last part has stopped.
 	terminated, killed, ended chan struct{}
-	// hurry is closed when the failpoints must stop sleeping, so that a stop ends in time.
+	// hurry ends when the failpoints must stop sleeping, so that a stop ends in time.
 	hurry   context.Context
 	hurryUp func()
 	// paused is not nil during a pause, and is closed at its end.

@@ -26,7 +26,7 @@ const (
 	voter
 )
 
-// member is a node of the run.
+// member is a node of the run. It need not be in Raft's configuration; see roles.isMember.
 type member struct {
 	Node
 	// disturbed is set while the node is killed, stopped or paused.
@@ -70,8 +70,13 @@ func (r *run) others(m *member) []*member {
 // roles has the roles that each node has now or may still get.
 type roles map[*member][]role
 
-func (rs roles) mayVote(m *member) bool  { return slices.Contains(rs[m], voter) }
-func (rs roles) votes(m *member) bool    { return slices.Min(rs[m]) == voter }
+// mayVote reports whether m is a voter or may become one.
+func (rs roles) mayVote(m *member) bool { return slices.Contains(rs[m], voter) }
+
+// votes reports whether m is a voter and certainly stays one.
+func (rs roles) votes(m *member) bool { return slices.Min(rs[m]) == voter }
+
+// isMember reports whether m is in the configuration and certainly stays there.
 func (rs roles) isMember(m *member) bool { return slices.Min(rs[m]) > outside }
 
 func (rs roles) count(match func(*member) bool) (n int) {
@@ -166,7 +171,7 @@ func (r *run) leave(m *member) {
 	}
 }
 
-// changeVote takes the vote from a voter, and gives it to another member.
+// changeVote takes the vote from m if it is a voter, and otherwise gives it one.
 func (r *run) changeVote(m *member) {
 	rs := r.roles()
 	to, what := voter, "give a vote to "

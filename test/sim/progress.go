@@ -42,6 +42,8 @@ func (r *run) healMajority() error {
 // that are in progress end.
 func (r *run) chooseMajority(rs roles) []*member {
 	var healed []*member
+	// present counts the certain voters that are not left out, and absent the possible voters that
+	// are. A node is left out if present still exceeds absent without it.
 	present, absent := rs.count(rs.votes), 0
 	for _, m := range shuffled(r.rand, r.members) {
 		withoutPresent, withoutAbsent := present, absent
@@ -60,8 +62,8 @@ func (r *run) chooseMajority(rs roles) []*member {
 	return healed
 }
 
-// abandon gives a node outside the majority a fault that lasts. If it has sound links, it sometimes
-// gets none, so that the majority cannot rely on silence.
+// abandon gives a node outside the majority a fault that lasts until healAll. A node without faults
+// sometimes stays intact, so that the majority must also work while that node sends messages.
 //
 // A node never keeps only some of its links. As the leader, it could then have another majority,
 // and a healed node that cannot reach it would rightly serve nothing.
@@ -129,10 +131,12 @@ func (r *run) awaitService(members []*member) error {
 	c := r.newClient()
 	for _, m := range members {
 		err := r.await(func() error {
-			if put := c.write(m, c.put("probe", nil, 0), false); put.status != http.StatusOK {
+			put := c.write(m, c.put("probe", nil, 0), false)
+			if put.status != http.StatusOK {
 				return fmt.Errorf("%s serves no write: %v", m.ID(), put)
 			}
-			if list := c.read(m, &read{list: true}); list.status != http.StatusOK {
+			list := c.read(m, &read{list: true})
+			if list.status != http.StatusOK {
 				return fmt.Errorf("%s serves no read: %v", m.ID(), list)
 			}
 			return nil

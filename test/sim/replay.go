@@ -99,7 +99,8 @@ func decodeCommand(data, stamp []byte) (fsmtest.Command, error) {
 		Type: e.Type, Message: command.New(e.Type),
 		Key: e.Header.GetIdempotencyKey(), Client: e.Header.GetClient(), Request: e.Header.GetRequest(),
 	}
-	if c.Stamp, err = command.DecodeStamp(stamp); err != nil {
+	c.Stamp, err = command.DecodeStamp(stamp)
+	if err != nil {
 		return c, err
 	}
 	return c, proto.Unmarshal(e.Payload, c.Message)
@@ -180,7 +181,7 @@ func (r *replayer) apply(e logEntry) {
 	// The other commands concern members and backups, and change no key and no session.
 }
 
-// restoreGap is the constant of package fsm.
+// restoreGap must equal the unexported constant of package fsm, which is part of the log's format.
 const restoreGap = 1 << 16
 
 // restoreStep applies a step of a restore. A step may be repeated, or come after another restore has

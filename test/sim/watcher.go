@@ -34,10 +34,16 @@ func (w *watcher) watch() {
 	for sleep.For(w.run.ctx, upTo(w.rand, 300*time.Millisecond)) == nil {
 		if hasState {
 			ending := w.stream(w.anyNode())
-			hasState = ending != "reset" && (ending != "compacted" || w.rand.IntN(2) == 0) // another node may have the history
+			switch ending {
+			case "reset":
+				hasState = false
+			case "compacted":
+				hasState = w.rand.IntN(2) == 0 // another node may have the history
+			}
 			continue
 		}
-		if list := w.read(w.anyNode(), &read{key: w.prefix, list: true}); list.status == http.StatusOK {
+		list := w.read(w.anyNode(), &read{key: w.prefix, list: true})
+		if list.status == http.StatusOK {
 			w.position.Store(list.index)
 			hasState = true
 		}

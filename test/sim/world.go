@@ -1,4 +1,4 @@
-// Package sim finds the faults where two mechanisms meet. A seed chooses the nodes' settings, the
+// Package sim finds the defects where two mechanisms meet. A seed chooses the nodes' settings, the
 // requests of clients, and faults that overlap. Afterwards every response is compared with a model.
 //
 // The same workload and checker run on two kinds of World: whole nodes in a testing/synctest bubble
@@ -27,8 +27,8 @@ type World interface {
 	Journal() ([]Applied, error)
 	// Stalls receives a node that has begun a long sleep at a failpoint. It may be nil.
 	Stalls() <-chan Node
-	// RandomSleeps turns the occasional sleeps at failpoints on or off. Steps that are always
-	// expensive stay so.
+	// RandomSleeps turns the occasional sleeps at failpoints on or off. Sleeps that imitate
+	// a step with much data continue in both cases.
 	RandomSleeps(on bool)
 }
 
