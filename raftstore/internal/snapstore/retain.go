@@ -1,6 +1,8 @@
 package snapstore
 
 import (
+	"maps"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
@@ -13,7 +15,7 @@ import (
 const retainedTimes = 2
 
 // Keep implements raftlog.Hooks.Keep: it retains the entries that followers need to catch up. If
-// the log is too large for that, it gives up the follower that is furthest behind.
+// the log is too large for that, it gives up the followers that are furthest behind.
 func (s *Schedule) Keep(first, wanted uint64) uint64 {
 	followers := s.Followers()
 	id, keep := furthestBehind(followers, first, wanted)
@@ -26,7 +28,8 @@ func (s *Schedule) Keep(first, wanted uint64) uint64 {
 	}
 	s.Logger.Warn("the log is too large to keep it for a follower that catches up, so the follower needs a new snapshot; "+
 		"if this repeats, check its network and disk, and the free space of this node", "node", id, "log_bytes", size, "limit", limit)
-	delete(followers, id)
+	// The log must begin after keep+1, or the next call would retain it for the same follower again.
+	maps.DeleteFunc(followers, func(_ raft.ServerID, index uint64) bool { return index <= keep+1 })
 	_, keep = furthestBehind(followers, first, wanted)
 	return keep
 }

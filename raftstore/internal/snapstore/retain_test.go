@@ -35,3 +35,16 @@ func TestTheRetainedLogIsBoundedInBytes(t *testing.T) {
 		require.Equal(t, c.want, s.Keep(c.first, 100), name)
 	}
 }
+
+// For example, two followers receive the same snapshot. Neither may keep the log for the other.
+func TestAFullDiskEndsTheRetentionForFollowersAtTheSameEntry(t *testing.T) {
+	log := &raftlog.Log{Dir: t.TempDir()}
+	require.NoError(t, os.WriteFile(filepath.Join(log.Dir, "segment"), make([]byte, 1<<10), 0o600))
+	s := NewSchedule(ScheduleOptions{
+		Log: log, LargeEngine: 1, Logger: hclog.NewNullLogger(),
+		TableBytes: func() int64 { return 0 },
+		SpareBytes: func() int64 { return 0 },
+		Followers:  func() map[raft.ServerID]uint64 { return map[raft.ServerID]uint64{"n2": 20, "n3": 20, "n4": 21} },
+	})
+	require.EqualValues(t, 100, s.Keep(20, 100), "the log stays although the disk is full")
+}
