@@ -35,9 +35,20 @@ func (s *Store) commitOwn(term, index uint64) {
 	}
 }
 
-// continuesRestore is transport.Options.Continues.
-func (s *Store) continuesRestore(index, term uint64) bool {
-	return restore.Continues(s.fsm, s.snaps, index, term)
+// continuesSnapshot is transport.Options.Continues.
+func (s *Store) continuesSnapshot(index, term uint64) bool {
+	return s.endsWithSnapshot(index, term) || restore.Continues(s.fsm, s.snaps, index, term)
+}
+
+// endsWithSnapshot reports whether this node has an empty log, and a snapshot with this index and
+// term. If the removed log ended at that index in another term, raft still compares with that term.
+// It would refuse the next entry, and get the same snapshot again and again.
+func (s *Store) endsWithSnapshot(index, term uint64) bool {
+	if index == 0 || index != s.fsm.SnapshotIndex() {
+		return false
+	}
+	last, err := s.logs.LastIndex()
+	return err == nil && last == 0 && s.snaps.TermAt(index) == term
 }
 
 // ErrAccessChanged means that Restore has changed nothing, because the caller's token or one of its

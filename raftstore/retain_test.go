@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
@@ -151,5 +152,30 @@ func TestAFollowerThatReturnsHasNotKeptUp(t *testing.T) {
 		slow.Start()
 		time.Sleep(2 * time.Second)
 		require.False(t, slow.Store.KeptUpWithin(5*time.Second))
+	})
+}
+
+// Raft keeps the term of its last entry in memory, also when a snapshot has replaced that entry.
+func TestASnapshotReplacesTheLastEntryOfADeposedLeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		deposed := c.Leader()
+		deposed.Isolate()
+		for range 10 {
+			deposed.Store.Raft().Apply(command.Empty(), 0)
+		}
+		leader := c.Leader(deposed)
+		last := deposed.Store.Raft().LastIndex()
+		for leader.MustPut("k", "before") < last {
+		}
+		_, err := leader.Store.DropHistory(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, last, leader.Store.SnapshotIndex())
+
+		after := leader.MustPut("k", "after")
+		c.Delay(10 * time.Millisecond) // bounds the number of snapshots if the test fails
+		deposed.Rejoin()
+		time.Sleep(3 * time.Second)
+		require.GreaterOrEqual(t, deposed.Store.AppliedIndex(), after, "it accepts no entry after the snapshot")
 	})
 }
