@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -314,9 +313,6 @@ func (q *proposalQueue) timedOut() {
 // resultOf waits for a proposal and returns its outcome.
 func (q *proposalQueue) resultOf(f raft.ApplyFuture) (*command.Result, error) {
 	err := awaitUntil(q.stopped, f)
-	if errors.Is(err, raft.ErrRaftShutdown) && f.Index() == 0 {
-		return nil, ErrShuttingDown // the proposal never got an index
-	}
 	if err != nil {
 		return nil, outcome(err)
 	}
