@@ -36,7 +36,7 @@ func (m *Manager) Leave(ctx context.Context, id string) error {
 // showsRemoval reports whether the error of a request to remove the node id says that it is not a
 // member.
 func (m *Manager) showsRemoval(id string, err error) bool {
-	return errors.Is(err, ErrUnknownMember) || id == m.cfg.NodeID && errors.Is(err, raftstore.ErrRemoved)
+	return errors.Is(err, ErrUnknownMember) || (id == m.cfg.NodeID && errors.Is(err, raftstore.ErrRemoved))
 }
 
 // LeaveSelf removes this node before its process ends permanently. It returns ErrLastVoter for a

@@ -142,12 +142,12 @@ func (n *node) LastLog() (term, index uint64) {
 	return term, index
 }
 
-// behind reports whether this node's log is older than one that ends at term and index. A log that
+// hasOlderLog reports whether this node's log is older than one that ends at term and index. A log that
 // ends before this node's snapshot never counts as newer, whatever its term: it belongs to a node
 // that a recovery has left out.
-func (n *node) behind(term, index uint64) bool {
+func (n *node) hasOlderLog(term, index uint64) bool {
 	ownTerm, ownIndex := n.LastLog()
-	newer := term > ownTerm || term == ownTerm && index > ownIndex
+	newer := term > ownTerm || (term == ownTerm && index > ownIndex)
 	return newer && index >= n.fsm.SnapshotIndex()
 }
 

@@ -56,7 +56,7 @@ func (r *removal) noteNamed(resp memberResponse) {
 	if resp.Leader != "" {
 		r.named.Store(resp.Leader, nil)
 	}
-	if r.behind(resp.LastTerm, resp.LastIndex) {
+	if r.hasOlderLog(resp.LastTerm, resp.LastIndex) {
 		for _, id := range resp.Voters {
 			r.named.Store(string(id), nil)
 		}

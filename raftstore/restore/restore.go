@@ -166,7 +166,7 @@ func (r *Restorer) applyStep(ctx context.Context, m *command.Restore) (*command.
 // writable returns when the cluster accepts writes again: the log is fast-forwarded.
 func (r *Restorer) writable(ctx context.Context) error {
 	if _, err := r.retry(ctx, command.Type_TYPE_TXN, &command.Txn{}, false); err != nil {
-		return fmt.Errorf("%w: the backup is restored, but the cluster accepts no writes yet: %s", status.ErrOutcomeUnknown, err.Error())
+		return status.Unknown(fmt.Errorf("the backup is restored, but the cluster accepts no writes yet: %w", err))
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, l
 		switch {
 		case err == nil && unknown && res.Code != command.Result_OK:
 			// For example, the first COMMIT took effect, and another restore followed it.
-			return nil, withUnknown(stepError(res), unknown)
+			return nil, status.Unknown(stepError(res))
 		case err == nil:
 			return res, nil
 		case !repeatable(err), time.Now().After(end):
@@ -213,11 +213,10 @@ func repeatable(err error) bool {
 	return errors.Is(err, status.ErrOutcomeUnknown) || status.NotApplied(err)
 }
 
-// withUnknown makes err ErrOutcomeUnknown if an earlier attempt's outcome was unknown. The result
-// has only the text of err, so that no caller takes it for a refusal.
+// withUnknown makes err ErrOutcomeUnknown if an earlier attempt's outcome was unknown.
 func withUnknown(err error, unknown bool) error {
-	if unknown && !errors.Is(err, status.ErrOutcomeUnknown) {
-		return fmt.Errorf("%w: %s", status.ErrOutcomeUnknown, err.Error())
+	if unknown {
+		return status.Unknown(err)
 	}
 	return err
 }

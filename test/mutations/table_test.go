@@ -159,7 +159,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "no vote for an unknown member", file: "raftstore/internal/transport/election.go",
-		old: "!t.Behind(term, index)", new: "true",
+		old: "!t.HasOlderLog(term, index)", new: "true",
 		pkg: "raftstore", test: "TestAVoterElectsANodeThatItDoesNotKnowAsAVoter", message: `a running majority does not serve`,
 	},
 	{

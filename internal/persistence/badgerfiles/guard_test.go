@@ -77,7 +77,7 @@ func getLayered(t *testing.T, gd *Guard, txn *badger.Txn, what string) error {
 			return err
 		}
 		version, exists := layeredVersion(i)
-		if exists != (err == nil) || exists && !bytes.Equal(value, layeredValue(i, version)) {
+		if exists != (err == nil) || (exists && !bytes.Equal(value, layeredValue(i, version))) {
 			t.Fatalf("%s: a get of key %d has a wrong result: %d bytes, error %v", what, i, len(value), err)
 		}
 	}

@@ -81,7 +81,8 @@ func (g *tableReader) readIndex() (*fb.TableIndex, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b, err = g.decrypt(b); err != nil {
+	b, err = g.decrypt(b)
+	if err != nil {
 		return nil, fmt.Errorf("index: %w", err)
 	}
 	index := fb.GetRootAsTableIndex(b, 0)

@@ -174,7 +174,8 @@ func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 	}()
 	opts := db.opts.badgerOptions(eng.dir, db.log.Named("badger")).WithMemTableSize(memTableSize)
 	if db.opts.InMemory {
-		if eng.bdb, err = badger.OpenManaged(opts); err != nil {
+		eng.bdb, err = badger.OpenManaged(opts)
+		if err != nil {
 			return err
 		}
 		return eng.guard.Opened(eng.bdb)

@@ -69,7 +69,7 @@ func (c *scanCache) find(prefix []byte, after uint64) *historyScan {
 func (c *scanCache) add(s *historyScan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.scans) >= maxCachedScans || len(c.scans) > 0 && c.bytes()+s.bytes > maxCachedBytes {
+	for len(c.scans) >= maxCachedScans || (len(c.scans) > 0 && c.bytes()+s.bytes > maxCachedBytes) {
 		i := rand.IntN(len(c.scans))
 		c.scans = slices.Delete(c.scans, i, i+1)
 	}

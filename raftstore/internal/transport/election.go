@@ -24,7 +24,7 @@ func (t *Transport) acceptCandidate(header *raft.RPCHeader, term, index uint64) 
 		return
 	}
 	servers := t.servers()
-	if hasVote(servers, raft.ServerID(header.ID)) || t.alone(servers) || !t.Behind(term, index) {
+	if hasVote(servers, raft.ServerID(header.ID)) || t.alone(servers) || !t.HasOlderLog(term, index) {
 		return
 	}
 	if i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.Suffrage == raft.Voter }); i >= 0 {

@@ -35,8 +35,8 @@ type Options struct {
 	Joining func() bool
 	// Stranger reports whether all messages of a node are refused.
 	Stranger func(id string) bool
-	// Behind reports whether this node's log is older than one that ends at term and index.
-	Behind func(term, index uint64) bool
+	// HasOlderLog reports whether this node's log is older than one that ends at term and index.
+	HasOlderLog func(term, index uint64) bool
 	// Admit refuses a message of a permitted sender by an error.
 	Admit func(from raft.ServerID, cmd any) error
 	// CheckSnapshot reads a snapshot that arrives, and refuses it by an error.
