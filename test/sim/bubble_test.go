@@ -177,7 +177,8 @@ func (w *bubbleWorld) Hit(name string) {
 type slowness struct {
 	chance            float64
 	shortest, longest time.Duration
-	// lasts makes the sleeps continue while RandomSleeps is off. They imitate a step with much data.
+	// lasts makes the sleeps continue while RandomSleeps is off. They imitate a step with much
+	// data.
 	lasts bool
 }
 
@@ -198,7 +199,8 @@ var (
 	}
 )
 
-// delay returns how long a node sleeps at a failpoint this time. A new failpoint needs no entry here.
+// delay returns how long a node sleeps at a failpoint this time. A new failpoint needs no entry
+// here.
 func (w *bubbleWorld) delay(name string) time.Duration {
 	choices := otherSteps
 	switch {

@@ -40,7 +40,8 @@ func (r *run) newClient() *client {
 
 // startClients starts the workload, which lasts until the end of the run.
 func (r *run) startClients() {
-	pause := pick(r.rand, 200*time.Millisecond, 500*time.Millisecond, 2*time.Second)
+	// A client pauses for up to this time, so a short run has as many requests as a long one.
+	pause := r.Duration / pick[time.Duration](r.rand, 30, 120, 120, 300, 300, 800)
 	for _, step := range []func(*client){
 		(*client).writeKeys, (*client).writeKeys, (*client).writeKeys,
 		(*client).readKeys, (*client).readKeys, (*client).readKeys, (*client).readKeys,

@@ -45,6 +45,11 @@ type activeFault struct {
 // kinds repeats them, and so reaches states that a run with all kinds would hardly ever reach
 // (Groce et al., "Swarm Testing", 2012).
 func (r *run) chooseFaults() []faultKind {
+	for _, name := range r.Faults {
+		if !slices.ContainsFunc(faultKinds, func(kind faultKind) bool { return kind.name == name }) {
+			r.t.Fatalf("there is no fault %q: test/sim/DESIGN.md has the names", name)
+		}
+	}
 	var chosen []faultKind
 	var names []string
 	count := pick(r.rand, 2, 3, 4, 6, len(faultKinds))

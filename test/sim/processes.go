@@ -31,6 +31,13 @@ type processWorld struct {
 
 // Processes returns a World of real processes on loopback addresses. It cannot disturb links.
 func Processes(t testing.TB) World {
+	t.Helper()
+	return newProcessWorld(t)
+}
+
+func newProcessWorld(t testing.TB) *processWorld {
+	t.Helper()
+	harness.Binary(t, harness.Failpoints) // so that the build is not a part of the timeline
 	return &processWorld{t: t, journals: map[string]string{}}
 }
 
@@ -39,8 +46,9 @@ func Processes(t testing.TB) World {
 // package must use harness.MainInNamespaces.
 func ProcessesInNamespaces(t testing.TB, nodes int) World {
 	t.Helper()
-	network := harness.NewNetwork(t, nodes+maxJoins)
-	return &processWorld{t: t, options: network.Options(), network: namespaces{t, network}, journals: map[string]string{}}
+	w, network := newProcessWorld(t), harness.NewNetwork(t, nodes+maxJoins)
+	w.options, w.network = network.Options(), namespaces{t, network}
+	return w
 }
 
 func (w *processWorld) NewNode(s Settings, founding int) Node {

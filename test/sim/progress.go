@@ -85,8 +85,8 @@ func (r *run) abandon(m *member) {
 	}
 }
 
-// healAll heals the remaining nodes. Every member must serve, and have the same state as the others.
-// Everything with a TTL must expire.
+// healAll heals the remaining nodes. Every member must serve, and have the same state as the
+// others. Everything with a TTL must expire.
 func (r *run) healAll() error {
 	r.logf("healing all nodes")
 	r.noTTLs.Store(true)

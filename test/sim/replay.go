@@ -32,8 +32,8 @@ type version struct {
 
 // outcome is the model's result of an entry that a client has caused.
 type outcome struct {
-	// entry is the index of the entry. The result has an earlier one for a repeated idempotency key,
-	// and a later one for a restore.
+	// entry is the index of the entry. The result has an earlier one for a repeated idempotency
+	// key, and a later one for a restore.
 	entry  uint64
 	result *command.Result
 	// deleted has the number of keys for each deletion of a prefix.
@@ -184,8 +184,8 @@ func (r *replayer) apply(e logEntry) {
 // restoreGap must equal the unexported constant of package fsm, which is part of the log's format.
 const restoreGap = 1 << 16
 
-// restoreStep applies a step of a restore. A step may be repeated, or come after another restore has
-// begun; it then has no effect.
+// restoreStep applies a step of a restore. A step may be repeated, or come after another restore
+// has begun; it then has no effect.
 func (r *replayer) restoreStep(e logEntry, step *command.Restore) {
 	if step.Id != r.upload.id {
 		if step.Step == command.Restore_BEGIN {

@@ -80,13 +80,13 @@ func runProcess(t *testing.T) (passed bool) {
 	if err := os.WriteFile(kept, append(details, output...), 0o600); err != nil {
 		t.Error(err)
 	}
-	t.Errorf("seed %d has failed (%v). Its timeline:\n%.60000s\nAll requests and the logs of the nodes are in %s.\nTo try the seed again: make simulate SEED=%[1]d",
-		seed, err, output, kept)
+	t.Errorf("seed %d has failed (%v). Its timeline:\n%.60000s\nAll requests and the logs of the nodes are in %s.\nTo try the seed again: make simulate SEED=%[1]d FAULTS=%[5]s",
+		seed, err, output, kept, *faults)
 	return false
 }
 
-// scratchRoot prefers a file system in memory, because nodes sync their files all the time. A killed
-// process loses no written data, so the syncs show nothing here; test/fault cuts the power.
+// scratchRoot prefers a file system in memory, because nodes sync their files all the time. A
+// killed process loses no written data, so the syncs show nothing here; test/fault cuts the power.
 func scratchRoot() string {
 	const memory = "/dev/shm"
 	_, free, _, err := filesys.Space(memory)
