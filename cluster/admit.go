@@ -138,7 +138,8 @@ func (m *Manager) confirmRemoved(ctx context.Context, id string) (JoinResponse, 
 }
 
 // confirmMembers returns nil if this node still leads and its configuration is committed. A former
-// leader may have missed that a node was added, and the next leader may undo an uncommitted removal.
+// leader may have missed that a node was added, and the next leader may undo an uncommitted
+// removal.
 func (m *Manager) confirmMembers(ctx context.Context) error {
 	if !m.store.IsLeader() {
 		return raftstore.ErrNotLeader

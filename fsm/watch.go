@@ -21,8 +21,8 @@ const EventOverhead = watch.EventOverhead
 var (
 	// ErrReset ends a subscription whose position is before a restore.
 	ErrReset = watch.ErrReset
-	// ErrGap ends or refuses a subscription whose position is before a snapshot from which this node
-	// has caught up.
+	// ErrGap ends or refuses a subscription whose position is before a snapshot from which this
+	// node has caught up.
 	ErrGap = watch.ErrGap
 	// ErrUnsearched means that WaitChange has ended before it knew whether there was a change.
 	ErrUnsearched = watch.ErrUnsearched

@@ -115,8 +115,8 @@ func beginRestore(t *testing.T, leader *raftstoretest.Node) {
 }
 
 // fastForwardAlone commits a restore, and isolates the leader when only it has fast-forwarded. It
-// returns that node and the next leader. The other nodes do not fast-forward before resume is called
-// or they restart.
+// returns that node and the next leader. The other nodes do not fast-forward before resume is
+// called or they restart.
 func fastForwardAlone(t *testing.T, c *raftstoretest.Cluster) (alone, next *raftstoretest.Node, resume func()) {
 	t.Helper()
 	alone = c.Leader()

@@ -142,9 +142,9 @@ func (n *node) LastLog() (term, index uint64) {
 	return term, index
 }
 
-// hasOlderLog reports whether this node's log is older than one that ends at term and index. A log that
-// ends before this node's snapshot never counts as newer, whatever its term: it belongs to a node
-// that a recovery has left out.
+// hasOlderLog reports whether this node's log is older than one that ends at term and index. A log
+// that ends before this node's snapshot never counts as newer, whatever its term: it belongs to a
+// node that a recovery has left out.
 func (n *node) hasOlderLog(term, index uint64) bool {
 	ownTerm, ownIndex := n.LastLog()
 	newer := term > ownTerm || (term == ownTerm && index > ownIndex)

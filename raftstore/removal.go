@@ -32,8 +32,8 @@ type removal struct {
 type memberResponse struct {
 	// Leader is the id of its leader; "" = none.
 	Leader string `json:"leader,omitempty"`
-	// Without a leader, Voters are the voters of its configuration, and its log ends at LastTerm and
-	// LastIndex.
+	// Without a leader, Voters are the voters of its configuration, and its log ends at LastTerm
+	// and LastIndex.
 	Voters    []raft.ServerID `json:"voters,omitempty"`
 	LastTerm  uint64          `json:"last_term,omitempty"`
 	LastIndex uint64          `json:"last_index,omitempty"`

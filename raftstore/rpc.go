@@ -166,9 +166,9 @@ func (s *Store) hasCurrentMembers(ctx context.Context) bool {
 	return s.catchUp(ctx, nil) == nil && s.db.Published() <= s.raft.CommitIndex()
 }
 
-// removalCommitted reports whether this node's configuration lacks a node and is committed. It waits
-// briefly for the commit. The next leader may undo a removal that is not committed, and a node
-// that has stopped because of it would be missing for the majority.
+// removalCommitted reports whether this node's configuration lacks a node and is committed. It
+// waits briefly for the commit. The next leader may undo a removal that is not committed, and a
+// node that has stopped because of it would be missing for the majority.
 func (n *node) removalCommitted(ctx context.Context, id string) bool {
 	if n.isMember(id) {
 		return false

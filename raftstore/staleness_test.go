@@ -28,8 +28,8 @@ func slowToApply(t *testing.T) (c *raftstoretest.Cluster, hold func()) {
 	return c, func() { held.Store(true) }
 }
 
-// wantBehind fails if a node that has lacked a write for at least age reports less, or serves a read
-// with a lower bound.
+// wantBehind fails if a node that has lacked a write for at least age reports less, or serves a
+// read with a lower bound.
 func wantBehind(t *testing.T, n *raftstoretest.Node, age time.Duration) {
 	t.Helper()
 	if got := n.Store.Staleness(); got >= 0 && got < age {

@@ -197,8 +197,9 @@ func (f *stalenessTracker) advanceLocked() {
 	}
 }
 
-// counts reports whether the entry of a mark is of the mark's term. After a snapshot from the leader
-// the log may lack the entry; the mark counts then, or an idle follower would never be up to date.
+// counts reports whether the entry of a mark is of the mark's term. After a snapshot from the
+// leader the log may lack the entry; the mark counts then, or an idle follower would never be up to
+// date.
 func (f *stalenessTracker) counts(m mark) bool {
 	if m.term == 0 {
 		return true

@@ -11,8 +11,9 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// gapTime is how long after a snapshot a subscription from before it gets ErrGap, so that its client
-// tries another node. Later it gets a CompactedError, because the client may know no other node.
+// gapTime is how long after a snapshot a subscription from before it gets ErrGap, so that its
+// client tries another node. Later it gets a CompactedError, because the client may know no other
+// node.
 const gapTime = 10 * time.Second
 
 // Hub has the ring of recent changes and the watchers that wait for more. The applying goroutine

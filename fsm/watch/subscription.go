@@ -12,8 +12,9 @@ var (
 	// ErrReset ends a subscription whose position is before a restore. The caller reads again and
 	// subscribes from the index of that read.
 	ErrReset = errors.New("a restore has replaced the data")
-	// ErrGap ends or refuses a subscription whose position is before a snapshot from which this node
-	// has caught up. The position is still valid, and other nodes may have the changes after it.
+	// ErrGap ends or refuses a subscription whose position is before a snapshot from which this
+	// node has caught up. The position is still valid, and other nodes may have the changes after
+	// it.
 	ErrGap = errors.New("this node has caught up from a snapshot and does not have the changes before it: resume the watch at another node")
 	// ErrUnsubscribed is returned by Next after Close.
 	ErrUnsubscribed = errors.New("subscription closed")

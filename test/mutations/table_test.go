@@ -19,8 +19,8 @@ type mutation struct {
 	name string
 	// The defect replaces old, which occurs once in file, by new.
 	file, old, new string
-	// test is in the directory pkg and needs the build tag tag, if any. The tests of test/cluster and
-	// test/fault run against a mutated program. The others are mutated themselves.
+	// test is in the directory pkg and needs the build tag tag, if any. The tests of test/cluster
+	// and test/fault run against a mutated program. The others are mutated themselves.
 	pkg, tag, test string
 	// faults, if not empty, makes the simulation the test, with these kinds of faults.
 	faults string

@@ -104,8 +104,8 @@ func (gd *Guard) recoverDamage(err *error) {
 // block cache: the cache would point into the file, and a cached block is not verified again.
 func isPlain(t *table.Table) bool { return t.CompressionType() == options.None && t.KeyID() == 0 }
 
-// secureIndexes protects the indexes of all tables that are new since the last call. Badger reads an
-// index from the memory map of the file, where one changed bit of the bloom filter hides a key.
+// secureIndexes protects the indexes of all tables that are new since the last call. Badger reads
+// an index from the memory map of the file, where one changed bit of the bloom filter hides a key.
 func (gd *Guard) secureIndexes() error {
 	if gd.dir == "" {
 		return nil

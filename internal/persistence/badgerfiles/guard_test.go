@@ -31,9 +31,9 @@ func layeredVersion(i int) (version uint64, exists bool) {
 	return 2, true
 }
 
-// openLayered opens a Badger with all keys in several tables of the lowest level. One table of level
-// zero overwrites or deletes every second key. The tables are written with the options o, and read
-// with a block cache of cache bytes.
+// openLayered opens a Badger with all keys in several tables of the lowest level. One table of
+// level zero overwrites or deletes every second key. The tables are written with the options o, and
+// read with a block cache of cache bytes.
 func openLayered(t *testing.T, o badger.Options, cache int64) *badger.DB {
 	t.Helper()
 	dir := t.TempDir()

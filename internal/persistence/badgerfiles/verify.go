@@ -17,9 +17,9 @@ import (
 // Badger must not be the first to read a damaged table. It reads tables in goroutines of its own,
 // where a flipped bit causes a nil dereference (table.VerifyChecksum uses the block that it could
 // not read, for its message), a short file a log.Fatal (readNoFail), and a bad index makes Badger
-// ignore the table with a line in its log (levels.go, "Ignoring table"). So at least the index and the
-// last block of each table are verified here before Badger opens an engine. From then on a Guard
-// protects it.
+// ignore the table with a line in its log (levels.go, "Ignoring table"). So at least the index and
+// the last block of each table are verified here before Badger opens an engine. From then on a
+// Guard protects it.
 
 // parallelTables is the number of tables that are read at a time.
 const parallelTables = 2
@@ -39,8 +39,8 @@ func VerifyTables(ctx context.Context, dir string, key []byte, live bool, prefix
 	return verifyTables(ctx, dir, tables, key, live, check)
 }
 
-// VerifyIndexes is like VerifyTables for a closed engine, but it verifies only the parts that Badger
-// reads when it opens the tables, about 2 % of the data.
+// VerifyIndexes is like VerifyTables for a closed engine, but it verifies only the parts that
+// Badger reads when it opens the tables, about 2 % of the data.
 func VerifyIndexes(dir string, key []byte) error {
 	tables, err := manifestTables(dir)
 	if err != nil {

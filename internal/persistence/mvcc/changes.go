@@ -82,7 +82,8 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 }
 
 // prepare does the waiting that may take long, while the reader holds no view. It waits for the
-// sweeper before it reserves memory, so that readers of other prefixes can use that memory meanwhile.
+// sweeper before it reserves memory, so that readers of other prefixes can use that memory
+// meanwhile.
 func (b *Backlog) prepare(ctx context.Context, after, upTo uint64) error {
 	eng := b.db.engine.Load()
 	if floor := eng.floor.Load(); after < floor {

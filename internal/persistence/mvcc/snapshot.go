@@ -97,9 +97,9 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 
 // VerifyTables verifies the blocks of the engine's tables that can have stored keys with prefix. It
 // is called after a long scan: an iterator verifies a block when it enters it, and the block may
-// change on disk before the iterator leaves it. Without a prefix it takes about a second for each GB
-// of the engine. With one it reads only those blocks, and the indexes of all tables, which are about
-// 2 % of the engine.
+// change on disk before the iterator leaves it. Without a prefix it takes about a second for each
+// GB of the engine. With one it reads only those blocks, and the indexes of all tables, which are
+// about 2 % of the engine.
 func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
 	return v.verify(func(dir string, key []byte) error { return badgerfiles.VerifyTables(ctx, dir, key, true, prefix) })
 }

@@ -40,8 +40,8 @@ var codes = []struct {
 	{peer.CodeUser + 9, ErrNotMember},
 }
 
-// Unknown returns ErrOutcomeUnknown with the text of cause. It does not wrap cause, which may be the
-// refusal of a later step or attempt, so that no caller concludes that nothing was applied.
+// Unknown returns ErrOutcomeUnknown with the text of cause. It does not wrap cause, which may be
+// the refusal of a later step or attempt, so that no caller concludes that nothing was applied.
 // The result still matches context.Canceled or context.DeadlineExceeded if cause does.
 func Unknown(cause error) error {
 	e := &unknownError{text: cause.Error(), is: []error{ErrOutcomeUnknown}}

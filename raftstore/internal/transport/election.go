@@ -18,7 +18,8 @@ const commitPoll = 5 * time.Millisecond
 // candidate's log, which ends at term and index, is newer: that log may have the promotion.
 //
 // Raft uses the id in the header only to look for the candidate among the voters, so the id of any
-// voter replaces it. Raft stores the vote under the candidate's address, and makes all other checks.
+// voter replaces it. Raft stores the vote under the candidate's address, and makes all other
+// checks.
 func (t *Transport) acceptCandidate(header *raft.RPCHeader, term, index uint64) {
 	if _, leader := t.node.Load().raft.LeaderWithID(); leader != "" {
 		return
@@ -34,7 +35,8 @@ func (t *Transport) acceptCandidate(header *raft.RPCHeader, term, index uint64) 
 
 // awaitCommit delays a message to a node without a vote, if the message has a configuration or the
 // first entry of a term, until that entry is committed. Such a node does not campaign. If it had an
-// entry that no voter has, it would also refuse its vote to all nodes that still count it as a voter.
+// entry that no voter has, it would also refuse its vote to all nodes that still count it as a
+// voter.
 func (t *Transport) awaitCommit(id raft.ServerID, m *raft.AppendEntriesRequest) error {
 	r, index := t.node.Load().raft, t.withheld(id, m)
 	for r.CommitIndex() < index {

@@ -20,8 +20,8 @@ const (
 )
 
 // split cuts a message into parts of at most maxMessage. Each is one that raft could have sent
-// after the part before it. A part is in memory only until the next one is wanted. Each part has the
-// leader's commit index, which the receiver lowers to the part's last entry (commitCompared).
+// after the part before it. A part is in memory only until the next one is wanted. Each part has
+// the leader's commit index, which the receiver lowers to the part's last entry (commitCompared).
 func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.AppendEntriesRequest, error] {
 	return func(yield func(*raft.AppendEntriesRequest, error) bool) {
 		if len(m.Entries) == 0 {
