@@ -121,7 +121,7 @@ func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadC
 	if req.idempotencyKey != "" {
 		// With the usual spelling, net/http would repeat the request by itself after a broken
 		// connection, and hide that the outcome of the first attempt is unknown.
-		hr.Header["idempotency-key"] = []string{req.idempotencyKey} //nolint:staticcheck // see above
+		hr.Header["idempotency-key"] = []string{req.idempotencyKey}
 	}
 	resp, err := r.http.Do(hr)
 	if err != nil {
