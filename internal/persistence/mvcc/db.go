@@ -37,8 +37,11 @@ type DB struct {
 
 	// floorMu is held while the floor and Badger's discard version move.
 	floorMu failpoint.Mutex
-	ages    ages
-	written written
+	// replaced has the done channel of each superseded engine directory that may still have views.
+	// floorMu guards it.
+	replaced []chan struct{}
+	ages     ages
+	written  written
 	// newestSnapshot is the newest index that AdvanceFloor was called with. The janitor uses it to
 	// advance the floor between snapshots.
 	newestSnapshot atomic.Uint64
@@ -149,17 +152,37 @@ func (db *DB) Close() error {
 	db.metrics.unregister()
 	eng := db.engine.Load()
 	eng.release()
-	var err error
-	select {
-	case <-eng.done:
-		err = eng.closeErr
-	case <-time.After(closeTimeout):
-		err = fmt.Errorf("closing engine: %d views are still open", eng.refs.Load())
-	}
+	err := db.awaitClosed(eng)
 	if db.lock != nil {
 		err = errors.Join(err, db.lock.Close())
 	}
 	return err
+}
+
+// awaitClosed waits up to closeTimeout until the live engine directory and the superseded ones are
+// closed. Each closes with its last view.
+func (db *DB) awaitClosed(live *engineDir) error {
+	db.floorMu.Lock()
+	all := append([]chan struct{}{live.done}, db.replaced...)
+	db.floorMu.Unlock()
+	timeout := time.After(closeTimeout)
+	for _, done := range all {
+		select {
+		case <-done:
+		case <-timeout:
+			return fmt.Errorf("closing engine: views are still open after %v", closeTimeout)
+		}
+	}
+	return live.closeErr
+}
+
+func isDone(done chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
 }
 
 // Closed reports whether Close was called.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -215,6 +216,7 @@ func (db *DB) switchTo(eng *engineDir) error {
 	old.superseded.Store(true)
 	old.changeRanges(func(list []rangeTombstone) []rangeTombstone { return list }) // wakes calls that wait for the sweeper
 	old.release()
+	db.replaced = slices.DeleteFunc(append(db.replaced, old.done), isDone)
 	failpoint.Hit("replace.after-swap")
 	return nil
 }

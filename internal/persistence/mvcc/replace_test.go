@@ -9,9 +9,13 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/iotest"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // engineFiles lists the files in the engine's root.
@@ -246,4 +250,20 @@ func TestWaitingForSpaceEndsWithTheEngine(t *testing.T) {
 		t.Error("the disk counts as full for ever")
 	}
 	testkit.Until(t, "the removal of the old engine", func() bool { _, err := os.Stat(eng.dir); return errors.Is(err, os.ErrNotExist) })
+}
+
+// Close unlocks the directory, so no engine in it may still be open then.
+func TestCloseWaitsForAViewOfAReplacedEngine(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := openTest(t, Options{Dir: t.TempDir()})
+		put(t, db, 1, "kv:a", "1")
+		old := db.engine.Load()
+		view, err := db.View()
+		require.NoError(t, err)
+		_, err = db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, db, 1, snapshot.Header{})))
+		require.NoError(t, err)
+		time.AfterFunc(time.Second, view.Close)
+		require.NoError(t, db.Close())
+		require.True(t, isDone(old.done), "Close has returned while the replaced engine is open")
+	})
 }
