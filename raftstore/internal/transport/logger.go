@@ -82,7 +82,7 @@ func (l *logger) filter(level hclog.Level, msg string, args []any) {
 
 // quietErrors are the errors of lost connections, also after a change of the cluster's secret, of
 // messages that this node deliberately did not send, and of entries that a snapshot has replaced.
-var quietErrors = []error{errMuted, errNotCandidate, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, nodetls.ErrWithdrawn,
+var quietErrors = []error{errMuted, errMoved, errNotCandidate, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, nodetls.ErrWithdrawn,
 	raft.ErrTransportShutdown, raft.ErrRaftShutdown, raft.ErrLogNotFound}
 
 // quiet reports whether a line has a network error, or one of quietErrors.

@@ -12,6 +12,7 @@ import (
 var (
 	errMuted        = errors.New("not sent: this node has given up its leadership")
 	errNotCandidate = errors.New("not sent: this node does not campaign")
+	errMoved        = errors.New("the member has a new address")
 	errLogGone      = errors.New("not sent: the log no longer continues after this snapshot")
 )
 
@@ -25,7 +26,10 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		if err := t.awaitCommit(id, args); err != nil {
 			return err
 		}
-		return t.sendParts(id, target, args, resp)
+		if err := t.sendParts(id, target, args, resp); err != nil {
+			return err
+		}
+		return t.checkAddress(id, target)
 	}
 	sent := t.Acks.sending()
 	if err := t.contacts.call(id, target, func() error { return t.exchange(id, target, args, resp) }); err != nil {
@@ -40,6 +44,18 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if resp.Success && resp.Term == args.Term {
 		t.Acks.received(id, args.Term, sent)
 		t.needs.responded(id)
+	}
+	return nil
+}
+
+// checkAddress fails an exchange if the member has got another address meanwhile, so that raft
+// repeats it. After a success, raft reads the member's record without its lock, while its main
+// goroutine stores the new address there (updateLastAppended in v1.7.3).
+func (t *Transport) checkAddress(id raft.ServerID, target raft.ServerAddress) error {
+	for _, s := range t.servers() {
+		if s.ID == id && s.Address != target {
+			return errMoved
+		}
 	}
 	return nil
 }

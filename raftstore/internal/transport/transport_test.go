@@ -26,6 +26,7 @@ type fakeRaft struct {
 	raft.ConfigurationFuture
 	state  atomic.Uint32
 	commit atomic.Uint64
+	n2Addr raft.ServerAddress
 }
 
 func (r *fakeRaft) State() raft.RaftState                             { return raft.RaftState(r.state.Load()) }
@@ -34,7 +35,7 @@ func (r *fakeRaft) CommitIndex() uint64                               { return r
 func (r *fakeRaft) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "", "" }
 func (r *fakeRaft) GetConfiguration() raft.ConfigurationFuture        { return r }
 func (r *fakeRaft) Configuration() raft.Configuration {
-	return raft.Configuration{Servers: []raft.Server{{ID: "n1"}, {ID: "n2"}}}
+	return raft.Configuration{Servers: []raft.Server{{ID: "n1"}, {ID: "n2", Address: r.n2Addr}}}
 }
 
 // pair returns the transport of n1, which leads, and that of n2, whose raft answers as it likes.
@@ -67,6 +68,7 @@ func pair(t *testing.T, answer func(raft.RPC)) (*Transport, *fakeRaft, *Transpor
 		return tr
 	}
 	n1, n2, r := open("n1"), open("n2"), &fakeRaft{}
+	r.n2Addr = n2.LocalAddr()
 	r.state.Store(uint32(raft.Leader))
 	n1.Start(r, func(uint64, time.Time) {})
 	n2.Start(new(fakeRaft), func(uint64, time.Time) {})
@@ -102,6 +104,17 @@ func TestADeposedLeaderSendsNoSnapshot(t *testing.T) {
 		})
 		m := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 1, Size: 1 << 30}
 		if err := n1.InstallSnapshot("n2", n2.LocalAddr(), m, &raft.InstallSnapshotResponse{}, deposing{r}); !errors.Is(err, errMuted) {
+			t.Errorf("it ended with %v", err)
+		}
+	})
+}
+
+func TestAnExchangeWithTheFormerAddressOfAMemberFails(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n1, r, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil) })
+		r.n2Addr = "127.0.0.1:1"
+		m := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
+		if err := n1.AppendEntries("n2", n2.LocalAddr(), m, &raft.AppendEntriesResponse{}); !errors.Is(err, errMoved) {
 			t.Errorf("it ended with %v", err)
 		}
 	})
