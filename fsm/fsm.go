@@ -38,7 +38,9 @@ type FSM struct {
 	// applied is the newest index that was applied by this process; the counts
 	// depend on it.
 	applied uint64
-	tx      entryTx // of the entry being applied
+	// startIndex is the index that the engine had published at the start.
+	startIndex uint64
+	tx         entryTx // of the entry being applied
 
 	// changed is an index after which no data has changed; see LastChange.
 	changed uint64
@@ -89,7 +91,7 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 		table: newTable(),
 		fatal: func(error) {},
 	}
-	f.changed = db.Published()
+	f.changed, f.startIndex = db.Published(), db.Published()
 	f.acl.init(db)
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	for _, opt := range opts {

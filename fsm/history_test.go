@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -8,10 +9,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -189,5 +192,27 @@ func TestAdvance(t *testing.T) {
 	m.StoreConfiguration(5, raft.Configuration{})
 	if got := m.DB.Published(); got != 5 {
 		t.Errorf("published %d", got)
+	}
+}
+
+// While the log is replayed, a backup has the engine's newer state, and the counts of that state.
+func TestABackupDuringAReplayHasTheCountsOfItsIndex(t *testing.T) {
+	const durable = 200
+	h := newHistory(t, 37, durable)
+	o := mvcc.Options{Dir: t.TempDir()}
+	m := Open(t, o)
+	m.ApplyIn(h.logs, h.sizes(1, 16))
+	require.NoError(t, m.DB.MakeDurable(t.Context(), durable))
+	m.Stop()
+
+	m = Open(t, o)
+	for _, entry := range h.logs[:40] {
+		m.ApplyBatch([]*raft.Log{entry})
+		var file bytes.Buffer
+		_, _, err := m.FSM.Backup(t.Context(), &file, 0, nil)
+		require.NoError(t, err)
+		header, _, err := snapshot.Verify(&file)
+		require.NoError(t, err)
+		require.Len(t, h.model.Keys(), int(header.Keys), "the header's count after the replay of entry %d", entry.Index)
 	}
 }

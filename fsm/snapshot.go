@@ -28,6 +28,11 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("pinning index %d: %w", index, err)
 	}
+	// After a crash the engine may be ahead of the point from which the log is replayed, and the
+	// counts belong to the replay. A restore refuses a backup whose header has wrong counts.
+	if f.applied <= f.startIndex {
+		view.Recount()
+	}
 	counts := f.db.Counts()
 	return &pinned{fsm: f, view: view, header: snapshot.Header{
 		ClusterID: id,

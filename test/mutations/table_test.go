@@ -133,6 +133,11 @@ var mutations = []mutation{
 		faults: "restore,drop-history", message: `a write that was refused is applied|a write is applied more often than it was sent`,
 	},
 	{
+		name: "a backup with the counts of a replay", file: "fsm/snapshot.go",
+		old: "view.Recount()", new: "",
+		pkg: "fsm", test: "TestABackupDuringAReplayHasTheCountsOfItsIndex", message: `the header's count after the replay`,
+	},
+	{
 		name: "an unknown restore as a refusal", file: "raftstore/restore/restore.go",
 		old: "err == nil && unknown &&", new: "false &&",
 		pkg: "raftstore/restore", test: "TestAnUnknownOutcomeStaysUnknown", message: `became a refusal`,

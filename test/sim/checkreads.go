@@ -79,6 +79,9 @@ func entriesOfBackup(file []byte) (entries []entry, err error) {
 	for {
 		r, err := reader.Next()
 		if errors.Is(err, io.EOF) {
+			if count := reader.Header().Keys; count != uint64(len(entries)) { // a restore would refuse it
+				return nil, fmt.Errorf("the backup has %d keys, and its header says %d", len(entries), count)
+			}
 			return entries, nil
 		}
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 // SnapshotView is the state at one index, kept for streaming.
 type SnapshotView struct {
 	v *View
-	// uncounted: the counts of this index may include keys that were deleted.
+	// uncounted: the engine's counts may not be those of this index.
 	uncounted bool
 }
 
@@ -33,6 +33,9 @@ func (db *DB) Snapshot(index uint64) (*SnapshotView, error) {
 
 // Index returns the pinned index.
 func (s *SnapshotView) Index() uint64 { return s.v.Index() }
+
+// Recount makes WriteTo count the keys and services by a scan, instead of trusting the header.
+func (s *SnapshotView) Recount() { s.uncounted = true }
 
 // Close releases the state. It may be called more than once.
 func (s *SnapshotView) Close() { s.v.Close() }
