@@ -136,13 +136,16 @@ func TestACertificateIsNotMembership(t *testing.T) {
 		client := peer.NewClient(&peer.Dialer{Network: bubble.Network{}, Identity: outsider{n.Store.ClusterID()}, TLS: ca.Peer("removed")})
 		defer client.Close()
 		const self = `{"node_id":"removed","address":"127.0.0.1:1","format":1000`
-		for request, want := range map[string]string{self + `,"incarnation":"1"}`: "not_admitted", self + `}`: "bad_request"} {
-			b, err := client.Call(testkit.Context(t), n.ID(), n.Raft, 101, []byte(request))
+		for _, c := range []struct{ request, join, enter string }{
+			{self + `,"incarnation":"1"}`, "not_admitted", "not_admitted"},
+			{self + `}`, "removed", "bad_request"}, // the request of an operator
+		} {
+			b, err := client.Call(testkit.Context(t), n.ID(), n.Raft, 101, []byte(c.request))
 			require.NoError(t, err)
-			require.Contains(t, string(b), want)
-			b, err = client.CallForming(testkit.Context(t), n.Raft, 107, []byte(request))
+			require.Contains(t, string(b), `"code":"`+c.join)
+			b, err = client.CallForming(testkit.Context(t), n.Raft, 107, []byte(c.request))
 			require.NoError(t, err)
-			require.Contains(t, string(b), want)
+			require.Contains(t, string(b), `"code":"`+c.enter)
 		}
 		for method := uint16(100); method < 200; method++ {
 			b, err := client.Call(testkit.Context(t), n.ID(), n.Raft, method, []byte(`{}`))

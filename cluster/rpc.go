@@ -87,15 +87,16 @@ func (m *Manager) refuse(ctx context.Context, from string, _ []byte) ([]byte, er
 	return json.Marshal(envelope{Error: toWire(err)})
 }
 
-// joinOfOutsider lets a node that is not a member join for itself. It refuses a join for another
-// node, which a removed node forwards for an operator until it notices its removal.
+// joinOfOutsider lets a node that is not a member join for itself. It refuses the request of an
+// operator, which names another node or has no directory id. A removed node forwards such requests
+// until it notices its removal.
 func (m *Manager) joinOfOutsider(ctx context.Context, from string, body []byte) ([]byte, error) {
 	var req JoinRequest
 	err := json.Unmarshal(body, &req)
-	if err == nil && req.NodeID != from {
+	if err == nil && (req.NodeID != from || req.Incarnation == "") {
 		return m.refuse(ctx, from, body)
 	}
-	return handler(byNode(leading(m, m.joinHere)))(ctx, from, body)
+	return handler(leading(m, m.joinHere))(ctx, from, body)
 }
 
 // registerForming registers the methods that nodes call before they share a cluster. A node may
