@@ -54,7 +54,11 @@ func TestAFollowerCatchesUpThroughASnapshot(t *testing.T) {
 // that, and the start of the history, for a read, a wait and a watch of an older index.
 func olderIsCompacted(t *testing.T, n *harness.Node, older uint64) {
 	t.Helper()
-	_, werr := n.Watch(testkit.Context(t), fmt.Sprintf("prefix=many/&from=%d", older), 0)
+	var werr error
+	testkit.Until(t, "the node to stop sending watches to other nodes", func() bool {
+		_, werr = n.Watch(testkit.Context(t), fmt.Sprintf("prefix=many/&from=%d", older), 0)
+		return status(werr) != 503 // for 10 s after the snapshot
+	})
 	_, rerr := n.Read(testkit.Context(t), "before", fmt.Sprintf("at=%d&consistency=stale", older))
 	for what, err := range map[string]error{"a watch": werr, "a read": rerr} {
 		e := (*harness.APIError)(nil)
