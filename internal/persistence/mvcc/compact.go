@@ -139,6 +139,7 @@ func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error)
 	db.floorMu.Lock()
 	discarding := eng.discardVersion >= floor
 	db.floorMu.Unlock()
+	lower := eng.lowerTables()
 	if floor > 0 {
 		done, err := db.rewriteTables(ctx, eng, floor)
 		if err != nil {
@@ -152,9 +153,12 @@ func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error)
 	db.floorMu.Lock()
 	all = eng.updateDiscardVersion(flushed)
 	db.floorMu.Unlock()
-	// If level zero is full or empty, the flush may have started a compaction in the background
-	// with the old discard version. It leaves nothing that makes Flatten rewrite the tables again.
-	if n := eng.bdb.Levels()[0].NumTables; !discarding && (n == 0 || n >= db.opts.Badger.NumLevelZeroTables) {
+	// A flush may have started a compaction in the background with the old discard version. It
+	// leaves nothing that makes Flatten rewrite its tables again. Level zero is full while it runs,
+	// and the lower levels have other tables after it.
+	n := eng.bdb.Levels()[0].NumTables
+	compacted := n == 0 || n >= db.opts.Badger.NumLevelZeroTables || !slices.Equal(lower, eng.lowerTables())
+	if compacted && !discarding {
 		all = false
 	}
 	if eng.superseded.Load() {
@@ -165,6 +169,16 @@ func (db *DB) flatten(ctx context.Context, eng *engineDir) (all bool, err error)
 	}
 	failpoint.Hit("compact.after-flatten")
 	return all, nil
+}
+
+// lowerTables returns the ids of the tables below level zero.
+func (eng *engineDir) lowerTables() (ids []uint64) {
+	for _, t := range eng.bdb.Tables() {
+		if t.Level > 0 {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
 }
 
 // checkSpaceToCompact returns an error if the disk may be too full: tables are written through
