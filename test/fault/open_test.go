@@ -4,8 +4,8 @@ package fault
 
 import (
 	"context"
+	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -34,15 +34,22 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 	binary := dir + "-binary"
 	t.Cleanup(func() { _ = os.Remove(binary) })
 	must(t, sh("cp %s %s && chown -R %s %s %s", n.Binary(), binary, nobody, dir, binary))
-	out := refused(t, "setpriv --reuid "+nobody+" --clear-groups "+binary, dir)
-	if !strings.Contains(out, filepath.Join(dir, "raft")) || !strings.Contains(out, "permission denied") {
+	out, serves := tryStart(t, "exec setpriv --reuid "+nobody+" --clear-groups "+binary, dir)
+	if serves || !strings.Contains(out, filepath.Join(dir, "raft")) || !strings.Contains(out, "permission denied") {
 		t.Errorf("without permissions: %s", out)
 	}
 
-	for _, files := range []string{"12", "16", "20"} {
-		out := refused(t, "ulimit -n "+files+" && exec "+n.Binary(), n.DataDir)
-		if !strings.Contains(out, "too many open files") || !strings.Contains(out, "ulimit -n") || strings.Contains(out, "corrupt") || strings.Contains(out, "reset") {
-			t.Errorf("with %s files: %s", files, out)
+	// Each limit lets another step of the start fail, until the limit is high enough.
+	for files := 10; !serves && !t.Failed(); files++ {
+		out, serves = tryStart(t, fmt.Sprintf("ulimit -n %d && exec %s", files, n.Binary()), n.DataDir)
+		switch {
+		case strings.Contains(out, "corrupt") || strings.Contains(out, "cluster reset"):
+			t.Errorf("with %d files, the node takes the limit for damage: %s", files, out)
+		case !serves && !strings.Contains(out, "too many open files"):
+			t.Errorf("with %d files, the node does not name the cause: %s", files, out)
+		// At one step Badger ends the process itself, so the node cannot add the remedy there.
+		case strings.Contains(out, "konsul: opening node") && !strings.Contains(out, "ulimit -n"):
+			t.Errorf("with %d files, the node does not name the remedy: %s", files, out)
 		}
 	}
 	n.Start()
@@ -52,17 +59,26 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 	}
 }
 
-// refused starts a node that must end by itself with an error, and returns its output.
-func refused(t *testing.T, command, dir string) string {
+// tryStart starts a node, and returns its output. The node must end by itself with an error, or
+// begin to serve. In that case tryStart kills it.
+func tryStart(t *testing.T, command, dir string) (output string, serves bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "sh", "-c", command)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=/", "KONSUL_DATA_DIR=" + dir, "KONSUL_BACKUP_DIR=" + dir + "-backups",
+	log := filepath.Join(t.TempDir(), "log")
+	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=/", "KONSUL_DATA_DIR=" + dir, "KONSUL_BACKUP_DIR=" + dir + "-backups",
 		"KONSUL_HOST=127.0.0.1", "KONSUL_PORT=" + testkit.Port(t), "KONSUL_RAFT_BIND_ADDR=" + testkit.Addr(t)}
-	out, err := cmd.CombinedOutput()
-	if err == nil || ctx.Err() != nil || strings.Contains(string(out), "panic") {
-		t.Errorf("%s: %v, %v\n%s", command, err, ctx.Err(), out)
+	node, err := harness.StartProcess([]string{"sh", "-c", command}, env, "/", log)
+	must(t, err)
+	defer func() { _ = node.Kill() }()
+	testkit.Until(t, "the node serves or ends", func() bool {
+		ended := !node.Running()
+		text, err := os.ReadFile(log)
+		must(t, err)
+		output = string(text)
+		serves = strings.Contains(output, "serving: api=")
+		return ended || serves
+	})
+	if !serves && node.ExitCode() == 0 || strings.Contains(output, "panic") {
+		t.Errorf("%s: the node has not ended with an error:\n%s", command, output)
 	}
-	return string(out)
+	return output, serves
 }

@@ -41,12 +41,15 @@ func remedy(err error) string {
 		return ""
 	}
 	for _, r := range remedies {
-		if slices.ContainsFunc(r.is, func(e syscall.Errno) bool {
-			// Badger's errors contain only the text of the errors they wrap.
-			return errors.Is(err, e) || strings.HasSuffix(err.Error(), ": "+e.Error())
-		}) {
+		if slices.ContainsFunc(r.is, func(cause syscall.Errno) bool { return hasCause(err, cause) }) {
 			return r.how
 		}
 	}
 	return ""
+}
+
+// hasCause is errors.Is for errors that may come from Badger, which keeps only the text of the
+// errors that it wraps. The cause ends a line of that text, but not always the last line.
+func hasCause(err error, cause syscall.Errno) bool {
+	return errors.Is(err, cause) || strings.Contains(err.Error()+"\n", ": "+cause.Error()+"\n")
 }
