@@ -37,9 +37,11 @@ func (t *Transport) acceptCandidate(header *raft.RPCHeader, term, index uint64) 
 // first entry of a term, until that entry is committed. Such a node does not campaign. If it had an
 // entry that no voter has, it would also refuse its vote to all nodes that still count it as a
 // voter.
+//
+// The wait also ends when the node gets a vote, because the commit may need that node from then on.
 func (t *Transport) awaitCommit(id raft.ServerID, m *raft.AppendEntriesRequest) error {
-	r, index := t.node.Load().raft, t.withheld(id, m)
-	for r.CommitIndex() < index {
+	r := t.node.Load().raft
+	for r.CommitIndex() < t.withheld(id, m) {
 		if r.State() != raft.Leader || r.CurrentTerm() != m.Term {
 			return errMuted
 		}

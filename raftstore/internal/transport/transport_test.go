@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -27,6 +28,7 @@ type fakeRaft struct {
 	state  atomic.Uint32
 	commit atomic.Uint64
 	n2Addr raft.ServerAddress
+	n2Vote atomic.Int32 // a raft.ServerSuffrage
 }
 
 func (r *fakeRaft) State() raft.RaftState                             { return raft.RaftState(r.state.Load()) }
@@ -35,7 +37,8 @@ func (r *fakeRaft) CommitIndex() uint64                               { return r
 func (r *fakeRaft) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "", "" }
 func (r *fakeRaft) GetConfiguration() raft.ConfigurationFuture        { return r }
 func (r *fakeRaft) Configuration() raft.Configuration {
-	return raft.Configuration{Servers: []raft.Server{{ID: "n1"}, {ID: "n2", Address: r.n2Addr}}}
+	n2 := raft.Server{ID: "n2", Address: r.n2Addr, Suffrage: raft.ServerSuffrage(r.n2Vote.Load())}
+	return raft.Configuration{Servers: []raft.Server{{ID: "n1"}, n2}}
 }
 
 // pair returns the transport of n1, which leads, and that of n2, whose raft answers as it likes.
@@ -117,6 +120,24 @@ func TestAnExchangeWithTheFormerAddressOfAMemberFails(t *testing.T) {
 		if err := n1.AppendEntries("n2", n2.LocalAddr(), m, &raft.AppendEntriesResponse{}); !errors.Is(err, errMoved) {
 			t.Errorf("it ended with %v", err)
 		}
+	})
+}
+
+// After a fast-forward, raft may promote a node before it has committed the entry that follows the
+// snapshot. That commit may then need the node.
+func TestAPromotionEndsTheWaitForACommit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n1, r, _ := pair(t, func(raft.RPC) {})
+		r.n2Vote.Store(int32(raft.Nonvoter))
+		m := &raft.AppendEntriesRequest{Term: 1, Entries: []*raft.Log{{Index: 1, Term: 1, Type: raft.LogNoop}}}
+		done := make(chan error, 1)
+		go func() { done <- n1.awaitCommit("n2", m) }()
+		time.Sleep(time.Second)
+		require.Empty(t, done, "a node without a vote has got the entry before its commit")
+		r.n2Vote.Store(int32(raft.Voter))
+		time.Sleep(time.Second)
+		require.Len(t, done, 1, "the entry is withheld from a voter")
+		require.NoError(t, <-done)
 	})
 }
 
