@@ -8,8 +8,8 @@ import (
 )
 
 // The errors of membership operations. Errors of raftstore (ErrNotLeader, ErrNoLeader, ErrNotReady,
-// ErrWrongCluster, ErrRemoved, ErrShuttingDown) are returned as they are. An operation that returns
-// one of these has changed nothing.
+// ErrWrongCluster, ErrRemoved, ErrNotMember, ErrShuttingDown) are returned as they are. An
+// operation that returns one of these has changed nothing.
 var (
 	// ErrUnknownMember: no node with that id belongs to the cluster.
 	ErrUnknownMember = errors.New("no such member")
@@ -52,6 +52,7 @@ var codes = []struct {
 	{"wrong_cluster", raftstore.ErrWrongCluster},
 	{"removed", raftstore.ErrRemoved},
 	{"not_leader", raftstore.ErrNotLeader},
+	{"not_member", raftstore.ErrNotMember},
 	{"no_leader", raftstore.ErrNoLeader},
 	{"shutting_down", raftstore.ErrShuttingDown},
 	{"overloaded", raftstore.ErrOverloaded},

@@ -93,6 +93,8 @@ func repeatable(err error, again bool) bool {
 	switch Code(err) {
 	case "no_leader", "not_leader":
 		return true
+	case "not_member": // the leader was deposed and removed during the operation
+		return true
 	case "outcome_unknown", "shutting_down":
 		return again
 	}

@@ -181,7 +181,7 @@ func (m *Manager) checkTarget(s *foundNode) error {
 // temporary reports whether another attempt may succeed.
 func temporary(err error) bool {
 	switch Code(err) {
-	case "no_leader", "not_leader", "not_ready", "shutting_down", "overloaded", "outcome_unknown":
+	case "no_leader", "not_leader", "not_member", "not_ready", "shutting_down", "overloaded", "outcome_unknown":
 		return true
 	case "":
 		return errors.Is(err, context.DeadlineExceeded)

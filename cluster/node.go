@@ -95,14 +95,19 @@ func (m *Manager) audit(event, id, addr string, err error) error {
 
 // setMember writes a member record if it differs from have. Leader only.
 func (m *Manager) setMember(ctx context.Context, have *record.Member, want *command.MemberSet) error {
-	if have != nil && have.RaftAddress == want.RaftAddress && have.ApiAddress == want.ApiAddress && have.WantVoter == want.WantVoter &&
-		have.Incarnation == want.Incarnation {
+	if sameMember(have, want) {
 		return nil
 	}
 	if _, err := m.store.Apply(ctx, command.Type_TYPE_MEMBER_SET, want, ""); err != nil {
 		return fmt.Errorf("recording member %s: %w", want.Id, err)
 	}
 	return nil
+}
+
+// sameMember reports whether a member record, which may be nil, has all that want would write.
+func sameMember(have *record.Member, want *command.MemberSet) bool {
+	return have != nil && have.RaftAddress == want.RaftAddress && have.ApiAddress == want.ApiAddress &&
+		have.WantVoter == want.WantVoter && have.Incarnation == want.Incarnation
 }
 
 // dropMember removes a member record. Leader only.

@@ -7,9 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -50,4 +54,36 @@ func TestALeaderThatHasNotBegunAnOperationIsAskedAgain(t *testing.T) {
 		err := outcome(fmt.Errorf("asking the leader: %w", &peer.Error{Code: code}))
 		require.True(t, repeatable(err, false), "the error with code %d is %q", code, Code(err))
 	}
+}
+
+// An error without a code would reach the client of another node as a 500.
+func TestEveryRefusalOfTheStoreCrossesNodes(t *testing.T) {
+	for _, refusal := range []error{
+		raftstore.ErrNoLeader, raftstore.ErrNotLeader, raftstore.ErrNotReady, raftstore.ErrOverloaded, raftstore.ErrShuttingDown,
+		raftstore.ErrDiskFull, raftstore.ErrWrongCluster, raftstore.ErrRemoved, raftstore.ErrNotMember,
+	} {
+		wire := toWire(refusal)
+		require.True(t, raftstore.NotApplied(fromCode(wire.Code, wire.Field, wire.Text)), "%q", refusal)
+	}
+}
+
+// restoring is the store of a leader that writes a member record, and then begins a restore.
+type restoring struct{ Store }
+
+func (restoring) Apply(context.Context, command.Type, proto.Message, string) (*command.Result, error) {
+	return &command.Result{}, nil
+}
+
+func (restoring) AddNonvoter(context.Context, string, string) error { return raftstore.ErrNotReady }
+
+// The record alone makes the leader promote the node.
+func TestAJoinThatHasChangedAMemberIsNotRefused(t *testing.T) {
+	m := &Manager{store: restoring{}, log: hclog.NewNullLogger()}
+	req := JoinRequest{NodeID: "n2", Address: "new:7000", Voter: new(true)}
+	have := &record.Member{RaftAddress: "old:7000", Incarnation: "first"}
+	err := m.admit(t.Context(), req, &raftstore.Server{ID: "n2", Address: "old:7000"}, nil, have)
+	require.Equal(t, "outcome_unknown", Code(err))
+
+	err = m.admit(t.Context(), req, nil, nil, nil)
+	require.Equal(t, "not_ready", Code(err), "the join of a new node")
 }
