@@ -27,6 +27,10 @@ var (
 	otherAddress   = snapshotDamage{"meta.json", func(b []byte) []byte {
 		return bytes.Replace(b, []byte(`"Address":"`), []byte(`"Address":"9`), 1)
 	}}
+	// Raft sorts snapshots by term, so this one would stay ahead of its replacement.
+	laterTerm = snapshotDamage{"meta.json", func(b []byte) []byte {
+		return bytes.Replace(b, []byte(`"Term":`), []byte(`"Term":9`), 1)
+	}}
 )
 
 // apply damages the only snapshot of a running node, after the check that follows its start.
@@ -42,7 +46,7 @@ func (d snapshotDamage) apply(t *testing.T, n *raftstoretest.Node) {
 
 func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": unreadableMeta} {
+	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": unreadableMeta, "term": laterTerm} {
 		bubble.Run(t, name, func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
 			damage.apply(t, n)
@@ -58,7 +62,7 @@ func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
 // The follower does not wait for the periodic check.
 func TestALeaderReplacesADamagedSnapshotForAFollower(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": otherAddress} {
+	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": otherAddress, "term": laterTerm} {
 		bubble.Run(t, name, func(t *testing.T) {
 			c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 })
 			leader, away := c.Leader(), c.Followers()[0]

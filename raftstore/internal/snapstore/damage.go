@@ -21,14 +21,17 @@ type Damage struct {
 }
 
 // Damaged returns the channel on which Open, CheckMetadata and Scrub report damage in the newest
-// snapshot. Only that one is sent to followers, and rebuilds the engine. The same damage may be
-// reported again until the snapshot is quarantined.
+// snapshot. Followers get that one, and a rebuild of the engine tries it first. The same damage may
+// be reported again until the snapshot is quarantined.
 func (s *Store) Damaged() <-chan Damage { return s.damaged }
 
 // report reports that the snapshot with this id cannot be read, unless the cause is outside of its
-// files. It ignores an older snapshot, because raft may be removing that one.
+// files. Raft may be removing an older snapshot, so there only a contradiction counts as damage.
 func (s *Store) report(id string, err error) {
-	if err == nil || ioerr.Fixable(err) || id != s.newestID() {
+	if err == nil || ioerr.Fixable(err) {
+		return
+	}
+	if id != s.newestID() && !errors.Is(err, errContradiction) {
 		return
 	}
 	select {
@@ -89,6 +92,22 @@ func (s *Store) refuseContradiction(id string) error {
 	}
 	s.report(id, err)
 	return err
+}
+
+// listTrusted returns raft's list of snapshots, and makes sure that the first has no contradictory
+// metadata. Raft sorts by the term and index in the metadata, so it could take a damaged snapshot
+// for newer than its replacement, and delete the replacement. Renaming the metadata hides the
+// damaged snapshot from raft until it is quarantined.
+func (s *Store) listTrusted() ([]*raft.SnapshotMeta, error) {
+	list, err := s.SnapshotStore.List()
+	if err != nil || len(list) == 0 || s.refuseContradiction(list[0].ID) == nil {
+		return list, err
+	}
+	path := filepath.Join(s.dir, list[0].ID, metaFile)
+	if err := os.Rename(path, path+".damaged"); err != nil {
+		return nil, err
+	}
+	return s.listTrusted()
 }
 
 // fileMeta is the content of raft's metaFile.

@@ -35,7 +35,8 @@ type sink struct {
 
 // Create implements raft.SnapshotStore.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
-	if err := s.checkOrder(index, term); err != nil {
+	term, err := s.orderedTerm(index, term)
+	if err != nil {
 		return nil, err
 	}
 	// Raft names a snapshot by term, index and millisecond. A second one with that name would fail.
@@ -65,19 +66,23 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 	return k, nil
 }
 
-// checkOrder refuses a snapshot that raft's store, which sorts by term first, would list behind
-// one with the same or a lower index. This is possible after two leaders have fast-forwarded, until
-// an entry of a later term is applied.
-func (s *Store) checkOrder(index, term uint64) error {
-	list, err := s.SnapshotStore.List()
+// orderedTerm returns the term under which to store a new snapshot, so that raft's store, which
+// sorts by term first, lists it as the newest. That is the given term, except after two leaders
+// have fast-forwarded and until an entry of a later term is applied: a snapshot at the same index
+// then takes the later term, and one at a higher index is refused.
+func (s *Store) orderedTerm(index, term uint64) (uint64, error) {
+	list, err := s.listTrusted()
 	if err != nil {
-		return fmt.Errorf("listing snapshots: %w", err)
+		return 0, fmt.Errorf("listing snapshots: %w", err)
 	}
-	if len(list) > 0 && list[0].Index <= index && list[0].Term > term {
-		return fmt.Errorf("refusing a snapshot at index %d of term %d: the one at index %d has the later term %d",
-			index, term, list[0].Index, list[0].Term)
+	if len(list) == 0 || list[0].Term <= term || list[0].Index > index {
+		return term, nil
 	}
-	return nil
+	if list[0].Index == index {
+		return list[0].Term, nil
+	}
+	return 0, fmt.Errorf("refusing a snapshot at index %d of term %d: the one at index %d has the later term %d",
+		index, term, list[0].Index, list[0].Term)
 }
 
 // Write implements io.Writer.
