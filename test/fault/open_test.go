@@ -24,6 +24,11 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 	defer cancel()
 	_, err := n.Put(ctx, "kept", []byte("x"), "")
 	must(t, err)
+	snapshot, err := n.Do(ctx, "POST", "/cluster/snapshot", nil)
+	must(t, err)
+	if snapshot.Status != 200 {
+		t.Fatalf("taking a snapshot: %v", snapshot)
+	}
 	n.Stop()
 
 	const nobody = "65534"
@@ -37,6 +42,12 @@ func TestAStartThatCannotOpenFiles(t *testing.T) {
 	out, serves := tryStart(t, "exec setpriv --reuid "+nobody+" --clear-groups "+binary, dir)
 	if serves || !strings.Contains(out, filepath.Join(dir, "raft")) || !strings.Contains(out, "permission denied") {
 		t.Errorf("without permissions: %s", out)
+	}
+
+	must(t, sh("rm -r %[2]s && cp -a %[1]s %[2]s && chown -R %[3]s %[2]s && chmod 0 %[2]s/snapshots/*/meta.json", n.DataDir, dir, nobody))
+	out, serves = tryStart(t, "exec setpriv --reuid "+nobody+" --clear-groups "+binary, dir)
+	if serves || !strings.Contains(out, "make it the owner") || strings.Contains(out, "corrupt") {
+		t.Errorf("without the permission for a snapshot: %s", out)
 	}
 
 	// Each limit lets another step of the start fail, until the limit is high enough.

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
@@ -96,8 +97,9 @@ func (s *Store) Verify(meta *raft.SnapshotMeta) (snapshot.Header, error) {
 	return r.Header(), nil
 }
 
-// Unlisted returns the snapshots that raft does not list because it cannot read their metadata,
-// and the newest index among them, as far as known.
+// Unlisted returns the snapshots that raft does not list because their metadata is damaged, and
+// the newest index of all that it does not list, as far as known. Raft also omits snapshots that
+// it may not read, which is an error here, and intact ones beyond the retention.
 func (s *Store) Unlisted(list []*raft.SnapshotMeta) (ids []string, newest uint64, err error) {
 	if s.dir == "" {
 		return nil, 0, nil
@@ -114,7 +116,13 @@ func (s *Store) Unlisted(list []*raft.SnapshotMeta) (ids []string, newest uint64
 		if !e.IsDir() || listed[e.Name()] || filepath.Ext(e.Name()) == tmpSuffix {
 			continue
 		}
-		ids = append(ids, e.Name())
+		_, damage := s.readMeta(e.Name())
+		if ioerr.Fixable(damage) {
+			return nil, 0, fmt.Errorf("snapshot %s: %w", e.Name(), damage)
+		}
+		if damage != nil {
+			ids = append(ids, e.Name())
+		}
 		var term, index uint64
 		if _, err := fmt.Sscanf(e.Name(), "%d-%d-", &term, &index); err == nil { // as raft names them
 			newest = max(newest, index)

@@ -6,6 +6,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/snapshot"
 )
 
 // state is a snapshot of one byte.
@@ -73,7 +76,29 @@ func TestALaterSnapshotOfAnEarlierTermIsRefused(t *testing.T) {
 	if err := persist(11, 2); err == nil {
 		t.Error("a snapshot of an earlier term was accepted")
 	}
+	// A leader sends its fast-forward until the follower accepts it.
+	if err := persist(10, 2); err != nil || s.TermAt(10) != 3 {
+		t.Errorf("a snapshot at the same index has term %d: %v", s.TermAt(10), err)
+	}
 	if err := persist(12, 3); err != nil {
 		t.Error(err)
 	}
+}
+
+// Raft lists only as many snapshots as it retains, and an operator may have lowered that number.
+func TestASnapshotBeyondTheRetentionIsNotDamaged(t *testing.T) {
+	s, err := Open(Options{DataDir: t.TempDir(), Retain: 1, Logger: hclog.NewNullLogger()})
+	require.NoError(t, err)
+	_, trans := raft.NewInmemTransport("here")
+	sink, err := s.Create(1, 10, 1, raft.Configuration{}, 1, trans)
+	require.NoError(t, err)
+	w, err := snapshot.NewWriter(sink, snapshot.Header{ClusterID: "test", Index: 10})
+	require.NoError(t, err)
+	_, err = w.Close()
+	require.NoError(t, err)
+	require.NoError(t, sink.Close())
+
+	damaged, _, err := s.Unlisted(nil)
+	require.NoError(t, err)
+	require.Empty(t, damaged)
 }
