@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -105,6 +107,11 @@ func (db *DB) noteDamage(eng *engineDir, err error) {
 	db.log.Error("the engine is damaged", "error", err)
 	eng.stateMu.Lock()
 	werr := eng.writeState()
+	if werr != nil {
+		// A removal needs no descriptor, inode or space, whose lack may have caused the damage. No
+		// start opens an engine that has data and no state.
+		werr = os.Remove(filepath.Join(eng.dir, stateFile))
+	}
 	eng.stateMu.Unlock()
 	if werr != nil {
 		db.log.Error("cannot record the damage", "error", werr)

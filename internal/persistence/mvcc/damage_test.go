@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -249,4 +250,23 @@ func flipBit(t *testing.T, path string, r *rand.Rand) (what string) {
 		t.Fatal(err)
 	}
 	return fmt.Sprintf("%s: byte %d of %d", filepath.Base(path), at, used)
+}
+
+// A compaction loses a table when files or inodes run out. The engine cannot write its state then.
+func TestDamageThatCannotBeRecordedIsNotForgotten(t *testing.T) {
+	dir := t.TempDir()
+	db := openTest(t, Options{Dir: dir, Badger: small})
+	put(t, db, 1, "kv:a", "x")
+	eng := db.engine.Load()
+	obstacle := filepath.Join(eng.dir, stateFile+".tmp")
+	require.NoError(t, os.Mkdir(obstacle, 0o700))
+	_ = eng.guard.Report(fmt.Errorf("%w: a table is lost", ErrCorrupt))
+	closeDB(t, db)
+	require.NoError(t, os.Remove(obstacle))
+
+	db, err := Open(Options{Dir: dir, Badger: small}, nil)
+	if err == nil {
+		closeDB(t, db)
+	}
+	require.ErrorIs(t, err, ErrCorrupt)
 }
