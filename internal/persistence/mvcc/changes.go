@@ -50,8 +50,8 @@ func (db *DB) Backlog(prefix []byte) *Backlog {
 // lower), in order of index, then key: as many complete indexes as make at most limit changes, or
 // one index if that alone has more. complete is the index up to which no change is missing;
 // continue after it. It may grow without a change. An index with very many changes comes in pieces:
-// until the last, complete is the index before it. The error is a CompactedError if the history
-// does not reach back to after.
+// they begin when after is the index before it, and until the last, complete stays there. The error
+// is a CompactedError if the history does not reach back to after.
 func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (changes []Change, complete uint64, err error) {
 	defer b.db.metrics.time(opChanges)(&err)
 	if after+1 != b.big {
@@ -73,12 +73,11 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 	if err != nil {
 		return nil, after, err
 	}
-	next := found.since(after)
-	if len(next) == 0 && found.bigNext && found.complete < v.upTo {
-		b.big = found.complete + 1
+	if found.bigNext && after == found.complete {
+		b.big = after + 1
 		return b.piece(ctx, v, limit)
 	}
-	return v.page(ctx, next, min(found.complete, v.upTo), limit)
+	return v.page(ctx, found.since(after), min(found.complete, v.upTo), limit)
 }
 
 // prepare does the waiting that may take long, while the reader holds no view. It waits for the

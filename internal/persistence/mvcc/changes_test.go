@@ -40,6 +40,27 @@ func TestChangesAreWholeIndexes(t *testing.T) {
 	}
 }
 
+// A watch chooses between the history and its memory by its position. If the first piece of a large
+// index moved the position, the watch could get that index again from its memory.
+func TestTheFirstPieceOfAnIndexDoesNotMoveThePosition(t *testing.T) {
+	db := openTest(t, Options{InMemory: true, Badger: small})
+	put(t, db, 5, "kv:a", "x", "kv:b", "x", "kv:c", "x")
+	b := db.Backlog(nil)
+	b.remembers = 2
+	var steps []string
+	for after := uint64(0); after < 5; {
+		page, complete, err := b.Next(t.Context(), after, 5, 2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		steps = append(steps, fmt.Sprintf("%d up to %d", len(page), complete))
+		after = complete
+	}
+	if got, want := strings.Join(steps, ", "), "0 up to 4, 2 up to 4, 1 up to 5"; got != want {
+		t.Errorf("the changes came as %s, want %s", got, want)
+	}
+}
+
 // A scan reads everything newer than its start. A lagging reader does not do that for every
 // page, and other readers of the same changes do not repeat it.
 func TestReadersOfTheHistoryShareAScan(t *testing.T) {
