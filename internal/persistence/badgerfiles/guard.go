@@ -164,7 +164,8 @@ func secureIndex(t *table.Table) (err error) {
 
 // verifyCompaction verifies the tables of the running compactions. Each part of a compaction calls
 // it after it has read its keys, and before the new tables replace the old ones. A compaction
-// cannot be cancelled, so it also ends after damage; but then nothing uses the engine again.
+// cannot be cancelled, so it replaces its tables even after damage. The damage is recorded first,
+// so that nothing reads the result.
 func (gd *Guard) verifyCompaction() {
 	if gd.Err() != nil {
 		gd.noted(gd.Err()) // the goroutine that has found it may still be recording it

@@ -25,9 +25,9 @@ type tableFile struct {
 
 // removed reports whether the MANIFEST no longer names the table: Badger removes it there
 // first, then truncates the file, then removes the file.
-func (t tableFile) removed(dir string) bool {
+func (t tableFile) removed(dir string) (bool, error) {
 	tables, err := manifestTables(dir)
-	return err == nil && !slices.Contains(tables, t)
+	return !slices.Contains(tables, t), err
 }
 
 // CheckManifest finds a lost MANIFEST. Without it Badger starts with an empty engine, and removes

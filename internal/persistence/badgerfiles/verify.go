@@ -25,8 +25,9 @@ import (
 const parallelTables = 2
 
 // VerifyTables verifies every table in dir that the MANIFEST names, or the blocks that can have
-// keys with prefix. live means that the engine is open and may remove tables meanwhile. Errors are
-// ErrCorrupt with the path, or ctx's. key is the engine's encryption key, nil for none.
+// keys with prefix. live means that the engine is open and may remove tables meanwhile. key is the
+// engine's encryption key, nil for none. The error is ErrCorrupt with the path, that of ctx, or one
+// of the file system that is no damage, such as too many open files.
 func VerifyTables(ctx context.Context, dir string, key []byte, live bool, prefix []byte) error {
 	tables, err := manifestTables(dir)
 	if err != nil {
@@ -85,18 +86,27 @@ func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byt
 			break
 		}
 		group.Go(func() error {
-			switch err := t.verify(registry, check); {
-			case err == nil, live && t.removed(dir):
-			case ctx.Err() != nil && errors.Is(err, ctx.Err()):
-				errs[i] = err // cancellation is not damage
-			default:
-				errs[i] = readError(t.path, err)
-			}
+			errs[i] = t.classify(ctx, dir, live, t.verify(registry, check))
 			return nil
 		})
 	}
 	_ = group.Wait() // errs has all errors
 	return errors.Join(errs...)
+}
+
+// classify decides whether the error of verifying the table means damage. An open engine may have
+// removed the table meanwhile, which is no error.
+func (t tableFile) classify(ctx context.Context, dir string, live bool, err error) error {
+	if err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return err
+	}
+	if live {
+		removed, manifestErr := t.removed(dir)
+		if removed || manifestErr != nil {
+			return manifestErr
+		}
+	}
+	return readError(t.path, err)
 }
 
 // verify opens the table and calls check. The file is read, not mapped: Badger truncates a table
