@@ -102,7 +102,8 @@ func (h *Hub) Reset(restored uint64) {
 }
 
 // Resume starts again with an empty ring at an index of the new state. Watchers that are complete
-// up to that index continue. The others end, because the new state has no history before it.
+// up to that index continue. The others end, because this node cannot tell them what changed
+// before that index.
 func (h *Hub) Resume(at uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
