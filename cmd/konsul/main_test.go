@@ -30,6 +30,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(inChild) != "" {
 		os.Exit(m.Run())
 	}
+	testkit.MostlyWaiting()
 	testkit.Main(m)
 }
 

@@ -14,10 +14,6 @@ import (
 	"go.uber.org/goleak"
 )
 
-// parallel is the default of -parallel. Go's default is the number of processors, which is too low
-// for tests that mostly wait.
-const parallel = "8"
-
 // leakTimeout is the time that goroutines have to end after the last test. goleak itself waits less
 // than a second, which is not enough on a busy machine.
 const leakTimeout = 10 * time.Second
@@ -25,9 +21,6 @@ const leakTimeout = 10 * time.Second
 // Main runs the tests of a package and exits. The package fails if its tests leave a goroutine
 // behind. Call it from TestMain.
 func Main(m goleak.TestingM, ignore ...goleak.Option) {
-	if err := flag.Set("test.parallel", parallel); err != nil { // m.Run parses the command line later
-		panic(err)
-	}
 	clearSettings()
 	if code := m.Run(); code != 0 {
 		os.Exit(code)
@@ -37,6 +30,15 @@ func Main(m goleak.TestingM, ignore ...goleak.Option) {
 		os.Exit(1)
 	}
 	os.Exit(0)
+}
+
+// MostlyWaiting raises the default of -parallel for a package whose tests mostly wait, such as for
+// processes. Call it before Main. Other packages keep Go's default, the number of processors: each
+// open engine holds tens of megabytes, and more of them at once only cost page faults.
+func MostlyWaiting() {
+	if err := flag.Set("test.parallel", "8"); err != nil { // m.Run parses the command line later
+		panic(err)
+	}
 }
 
 // clearSettings removes the user's settings of Konsul from the environment. An address or a token

@@ -101,7 +101,10 @@ func Root() string {
 }
 
 // Main is testkit.Main for a package that starts nodes. It also removes the binaries that it built.
-func Main(m goleak.TestingM) { testkit.Main(suite{m}) }
+func Main(m goleak.TestingM) {
+	testkit.MostlyWaiting()
+	testkit.Main(suite{m})
+}
 
 type suite struct{ m goleak.TestingM }
 
