@@ -37,10 +37,14 @@ func TestRealCluster(t *testing.T) {
 	t.Run("checks of nodes", func(t *testing.T) { nodeChecks(testkit.Context(t), t, c) })
 	t.Run("sessions and locks", func(t *testing.T) { sessionsAndLocks(testkit.Context(t), t, c) })
 	t.Run("a lock on a key in use", func(t *testing.T) { lockKeepsTheRest(testkit.Context(t), t, c) })
-	t.Run("planned restarts", func(t *testing.T) { plannedRestarts(testkit.Context(t), t, c, cluster) })
+	t.Run("planned restarts", func(t *testing.T) {
+		testkit.Costly(t)
+		plannedRestarts(testkit.Context(t), t, c, cluster)
+	})
 }
 
 func TestRealClusterWithFailures(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	testkit.Perf(t)
 	cluster, c := startCluster(t, nil)

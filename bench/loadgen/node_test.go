@@ -244,6 +244,7 @@ func refusal(code string) string {
 // TestWatchAcrossAKill: when a node dies, its watchers and writers continue with another one,
 // and no watcher misses an acknowledged write.
 func TestWatchAcrossAKill(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	cluster := harness.Start(t, harness.Options{Nodes: 3})
 	var addresses []string

@@ -11,12 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 // A backup with valid checksums and invalid records is refused by every API and command, with the
 // reason, and the node keeps its data.
 func TestForgedBackupsAreRefusedEverywhere(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	dir := t.TempDir()
 	m := fsmtest.New(t)

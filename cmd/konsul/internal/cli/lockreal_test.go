@@ -140,6 +140,7 @@ const lockTTL = 5 * time.Second
 // TestLockCommand tests konsul lock with real nodes. Each test has its own, and counts its
 // sessions.
 func TestLockCommand(t *testing.T) {
+	testkit.Costly(t)
 	t.Parallel()
 	testkit.Perf(t)
 	for name, test := range map[string]func(*lockTest){
