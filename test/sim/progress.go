@@ -35,6 +35,8 @@ func (r *run) healMajority() error {
 	if err := r.awaitService(serving); err != nil {
 		return err
 	}
+	r.serving.Store(&serving)
+	defer r.serving.Store(nil)
 	return r.awaitWatchers()
 }
 

@@ -47,6 +47,8 @@ type run struct {
 	leader atomic.Value
 	// noTTLs makes the clients stop setting deadlines.
 	noTTLs atomic.Bool
+	// serving has the healed members while the run waits for the watchers, and is nil otherwise.
+	serving atomic.Pointer[[]*member]
 
 	mu      sync.Mutex // guards the next two fields, and member.requested
 	members []*member

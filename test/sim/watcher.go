@@ -33,7 +33,7 @@ func (w *watcher) watch() {
 	hasState := false
 	for sleep.For(w.run.ctx, upTo(w.rand, 300*time.Millisecond)) == nil {
 		if hasState {
-			ending := w.stream(w.anyNode())
+			ending := w.stream(w.nextNode())
 			switch ending {
 			case "reset":
 				hasState = false
@@ -42,12 +42,21 @@ func (w *watcher) watch() {
 			}
 			continue
 		}
-		list := w.read(w.anyNode(), &read{key: w.prefix, list: true})
+		list := w.read(w.nextNode(), &read{key: w.prefix, list: true})
 		if list.status == http.StatusOK {
 			w.position.Store(list.index)
 			hasState = true
 		}
 	}
+}
+
+// nextNode returns a random node. While the run waits for the watchers it returns a healed one,
+// because a watcher could otherwise choose silent nodes until the time is over.
+func (w *watcher) nextNode() *member {
+	if serving := w.run.serving.Load(); serving != nil {
+		return pick(w.rand, *serving...)
+	}
+	return w.anyNode()
 }
 
 // stream resumes the watch at a node. It returns the code of the error that has ended it, if any.
