@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -13,22 +14,46 @@ import (
 // stamp and the time in the state matter.
 type clock struct {
 	mu    sync.Mutex
-	stamp int64     // the newest stamp of the applied entries and the state
-	seen  time.Time // when this node saw it
+	state int64     // the time in the state
+	stamp int64     // the time of the last applied entry
+	seen  time.Time // when stamp last changed
 }
 
-func (c *clock) advance(stamp int64, now time.Time) {
+// applied records the stamp of the last applied entry, and the state's time if an entry has read
+// it. Each is 0 if it is not known.
+func (c *clock) applied(stamp, state int64, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if stamp > c.stamp || c.seen.IsZero() {
-		c.stamp, c.seen = max(c.stamp, stamp), now
+	c.state = max(c.state, state)
+	c.setLocked(cmp.Or(stamp, c.stamp), now)
+}
+
+// loaded records the time of a state that has replaced the previous one.
+func (c *clock) loaded(state int64, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.state = state
+	c.setLocked(c.stamp, now)
+}
+
+func (c *clock) setLocked(stamp int64, now time.Time) {
+	stamp = max(stamp, c.state)
+	if stamp != c.stamp || c.seen.IsZero() {
+		c.stamp, c.seen = stamp, now
 	}
 }
 
-// Clock is the newest cluster time that any entry applied here was stamped with, in
-// nanoseconds since the cluster began, and when this node saw it. A new leader
-// continues from there. It never goes back while the node runs, not even when an
-// older state is restored, because entries have been stamped with it.
+// StateTime returns the cluster time that is stored in the state, in nanoseconds. It is behind
+// Clock after entries that do not use the time, such as plain writes.
+func (f *FSM) StateTime() int64 {
+	f.clock.mu.Lock()
+	defer f.clock.mu.Unlock()
+	return f.clock.state
+}
+
+// Clock returns the cluster time of the last entry that was applied here, in nanoseconds since the
+// cluster began, and when this node saw it. It is never before StateTime. It goes back if a leader
+// had no stamp in its log and continued from StateTime, but not when an older state is restored.
 func (f *FSM) Clock() (stamp int64, seen time.Time) {
 	f.clock.mu.Lock()
 	defer f.clock.mu.Unlock()
@@ -58,7 +83,7 @@ func (f *FSM) startClock() error {
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
 	}
-	f.clock.advance(t, time.Now())
+	f.clock.loaded(t, time.Now())
 	f.deadlines.restart(swept)
 	return nil
 }

@@ -206,6 +206,12 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	if now := m.ClusterTime(); now < int64(40*time.Second) || now > int64(41*time.Second) {
 		t.Fatalf("cluster time is %d", now)
 	}
+	// A leader with only a snapshot continues from the state's time. Deadlines count from its
+	// stamps, so no node may keep the later time.
+	txnAt(m, 31*time.Second, Set("plain", "2"))
+	if stamp, _ := m.Clock(); stamp != int64(31*time.Second) || m.StateTime() != int64(30*time.Second) {
+		t.Fatalf("the clock says %d, and the state %d", stamp, m.StateTime())
+	}
 }
 
 // Nothing ends before its deadline, and nothing is left of records that have ended.

@@ -204,8 +204,8 @@ type run struct {
 // their results.
 func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run, err error) {
 	var update *mvcc.Update
-	var newest int64  // stamp
-	var access uint64 // the first entry that may have changed policies or tokens
+	var stamp, stateTime int64 // of the last command, and of the last one that has read the time
+	var access uint64          // the first entry that may have changed policies or tokens
 	tokens := f.acl.before(logs[0].Index)
 	tx := &f.tx
 	for i, l := range logs {
@@ -219,11 +219,10 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 		if update == nil {
 			update = f.db.NewUpdate(l.Index)
 		}
-		stamp, err := command.DecodeStamp(l.Extensions)
+		stamp, err = command.DecodeStamp(l.Extensions)
 		if err != nil {
 			return r, abort(update, l.Index, err)
 		}
-		newest = max(newest, stamp)
 		tx.begin(update.At(l.Index), stamp)
 		res, err := f.table.applyEntry(tx, l.Data, tokens)
 		if err == nil {
@@ -234,6 +233,9 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 		}
 		results[i] = res
 		r.commands++
+		if tx.time != nil {
+			stateTime = tx.time.Now
+		}
 		if tx.raised > f.Format() {
 			f.format.Store(tx.raised)
 		}
@@ -242,7 +244,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 		}
 	}
 	// The clock moves first. With an earlier time, a reader would see lifetimes above their TTL.
-	f.clock.advance(newest, start)
+	f.clock.applied(stamp, stateTime, start)
 	last := logs[r.entries-1].Index
 	if update == nil {
 		f.db.Publish(last)

@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 )
 
-// clusterClock measures cluster time while this node leads: the newest stamp in its log when its
+// clusterClock measures cluster time while this node leads: the last stamp in its log when its
 // term began, plus the time on its monotonic clock since then. Wall clocks are not used.
 //
 // A clock is valid for one term only. A node that leads again must not continue its earlier clock:
@@ -89,14 +89,14 @@ func (c *clusterClock) stamp(entries []*raft.Log) error {
 }
 
 // termStart returns cluster time for the entries that start with first. The first entry of a
-// term starts the clock, at the newest stamp in the log before it. Every log with that entry
+// term starts the clock, at the last stamp in the log before it. Every log with that entry
 // has the same entries before it. Without a stamp on a leader's first entries, their TTLs
 // would count from the last stamp in the log, which may be old.
 func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 	if now, ok := c.at(first.Term); ok {
 		return now, nil
 	}
-	base, err := c.newestStamp(first.Index - 1)
+	base, err := c.lastStamp(first.Index - 1)
 	if err != nil {
 		return 0, fmt.Errorf("determining the cluster time: %w", err)
 	}
@@ -104,15 +104,18 @@ func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 	return base, nil
 }
 
-// newestStamp is the newest cluster time in the log up to last.
-func (c *clusterClock) newestStamp(last uint64) (int64, error) {
-	published := c.db.Published()
-	newest, _ := c.fsm.Clock() // at least the time of the applied entries
-	for i := last; i > published; i-- {
+// lastStamp returns the stamp of the last command in the log up to last.
+//
+// It reads the log even if that command is applied: the state does not have the time of a plain
+// write, so a node that has restarted since then would continue from an earlier time. It ignores
+// the stamps before that command, which may be later than the time from which the newest deadlines
+// count.
+func (c *clusterClock) lastStamp(last uint64) (int64, error) {
+	for i := last; i > 0; i-- {
 		var l raft.Log
 		err := c.logs.GetLog(i, &l)
-		if errors.Is(err, raft.ErrLogNotFound) {
-			return newest, nil // the entry is in a snapshot, so it was applied
+		if errors.Is(err, raft.ErrLogNotFound) || err != nil && i <= c.db.Published() {
+			break // the entry is in a snapshot or damaged, but it was applied
 		}
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", i, err)
@@ -124,9 +127,10 @@ func (c *clusterClock) newestStamp(last uint64) (int64, error) {
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", i, err)
 		}
-		return max(newest, stamp), nil // earlier entries are not newer
+		return stamp, nil
 	}
-	return newest, nil
+	applied, _ := c.fsm.Clock()
+	return applied, nil
 }
 
 // ClusterTime is approximately the current cluster time, in nanoseconds since the cluster began. It
@@ -145,7 +149,7 @@ func (c *clusterClock) ClusterTime() int64 {
 // time.
 func (c *clusterClock) restored() {
 	for {
-		base, _ := c.fsm.Clock() // read first: later stamps come from this clock
+		base := c.fsm.StateTime() // read first: later stamps come from this clock
 		o := c.termClock.Load()
 		if o == nil || !c.leads(o.term) {
 			return

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -173,5 +175,36 @@ func TestTimeGoesOnFromTheBackups(t *testing.T) {
 		if took := time.Since(begin); took > 2*time.Second {
 			t.Errorf("a TTL of 200 ms took %v", took)
 		}
+	})
+}
+
+// Plain writes do not store their time in the state, so a node that has just started finds that
+// time only in its log. If it led with an earlier time, a later leader that has seen the writes
+// could end all TTLs that were set meanwhile.
+func TestALeaderThatHasJustStartedContinuesFromTheLastStamp(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		steady := c.Leader()
+		var last uint64
+		for range 30 {
+			time.Sleep(time.Second)
+			last = steady.MustPut("plain", "v")
+		}
+		c.CheckEqual()
+		steady.Isolate() // a transfer would write an entry
+		for _, n := range c.Nodes {
+			if n != steady {
+				n.Stop()
+				n.Start()
+			}
+		}
+		res, err := c.Leader(steady).Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("lease", 20*time.Second), "")
+		require.NoError(t, err)
+
+		steady.Rejoin()
+		c.MoveTo(steady)
+		time.Sleep(3 * time.Second)
+		require.Contains(t, raftstoretest.Contents(t, steady), "lease", "a TTL of 20 s has ended early")
+		require.GreaterOrEqual(t, stampOf(t, steady, res.Index), stampOf(t, steady, last), "cluster time has gone back")
 	})
 }
