@@ -138,6 +138,21 @@ var mutations = []mutation{
 		pkg: "fsm", test: "TestABackupDuringAReplayHasTheCountsOfItsIndex", message: `the header's count after the replay`,
 	},
 	{
+		name: "an entry that is withheld from a new voter", file: "raftstore/internal/transport/election.go",
+		old: "for r.CommitIndex() < t.withheld(id, m) {", new: "for index := t.withheld(id, m); r.CommitIndex() < index; {",
+		pkg: "raftstore/internal/transport", test: "TestAPromotionEndsTheWaitForACommit", message: `the entry is withheld from a voter`,
+	},
+	{
+		name: "a clock that forgets applied stamps", file: "raftstore/clock.go",
+		old: "for i := last; i > 0; i-- {", new: "for i := last; i > c.db.Published(); i-- {",
+		pkg: "raftstore", test: "TestALeaderThatHasJustStartedContinuesFromTheLastStamp", message: `cluster time has gone back`,
+	},
+	{
+		name: "a refusal without a code", file: "cluster/errors.go",
+		old: `{"not_member", raftstore.ErrNotMember},`, new: "",
+		pkg: "cluster", test: "TestEveryRefusalOfTheStoreCrossesNodes", message: `node is not a member of the cluster`,
+	},
+	{
 		name: "an unknown restore as a refusal", file: "raftstore/restore/restore.go",
 		old: "err == nil && unknown &&", new: "false &&",
 		pkg: "raftstore/restore", test: "TestAnUnknownOutcomeStaysUnknown", message: `became a refusal`,
