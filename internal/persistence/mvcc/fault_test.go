@@ -85,9 +85,9 @@ func TestKilledWhileMakingDurable(t *testing.T) {
 		"sweep.after-step", "sweep.after-sync", "sweep.after-state"} {
 		dir := t.TempDir()
 		for range 2 { // the second run begins with the marks of the first
-			err := child(t, "TestChildApplies", dir, "KONSUL_FAILPOINTS="+point+"=kill").Run()
+			out, err := child(t, "TestChildApplies", dir, "KONSUL_FAILPOINTS="+point+"=kill").CombinedOutput()
 			if err == nil || !strings.Contains(err.Error(), "killed") {
-				t.Fatalf("%s: the child was not killed: %v", point, err)
+				t.Fatalf("%s: the child was not killed: %v\n%s", point, err, out)
 			}
 		}
 		judge(t, dir, 0)

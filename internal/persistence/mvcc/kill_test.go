@@ -59,7 +59,11 @@ func TestChildApplies(t *testing.T) {
 	o.Dir = dir
 	db := openTest(t, o)
 	next := fixedEntries()
-	for first := uint64(1); first <= killLogLen; first++ {
+	floor := db.Floor() // an earlier child may have raised it, and no node replays entries below it
+	for range floor {
+		next()
+	}
+	for first := floor + 1; first <= killLogLen; first++ {
 		u := db.NewUpdate(first)
 		last := first
 		for next().run(u.At(last)); last%killBatch != 0 && !u.Full(); next().run(u.At(last)) {
