@@ -320,12 +320,24 @@ func twoHeldLogs(t *testing.T, dir string) (db *DB, eng *engineDir, ids []uint64
 	}
 	fill()
 	fill()
-	all := eng.bdb.NewTransactionAt(index, false)
-	defer all.Discard()
-	it := all.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: []byte("kv:key")})
-	defer it.Close()
-	if it.Rewind(); it.Valid() {
-		t.Fatalf("version %d is still there", it.Item().Version())
+	hasVersion := func() bool {
+		all := eng.bdb.NewTransactionAt(index, false)
+		defer all.Discard()
+		it := all.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: []byte("kv:key")})
+		defer it.Close()
+		it.Rewind()
+		return it.Valid()
+	}
+	// Badger keeps a deletion while a lower level overlaps its table, which depends on the
+	// compactions in the background. A later compaction drops it.
+	for passes := 0; hasVersion(); passes++ {
+		if passes == 5 {
+			t.Fatal("no compaction drops the deletion")
+		}
+		t.Log("compacting again")
+		if _, err := db.Compact(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
 	logs, err := badgerfiles.LogFiles(eng.dir)
 	if err != nil {
