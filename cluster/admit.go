@@ -123,19 +123,10 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 		}
 	}
 	if err := m.admit(ctx, req, self, servers, records[req.NodeID]); err != nil {
-		return JoinResponse{}, afterChange(other != nil, err)
+		return JoinResponse{}, raftstore.UnknownIf(other != nil, err)
 	}
 	voter := self != nil && self.Voter && (req.Voter == nil || *req.Voter)
 	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: req.NodeID, LeaderID: m.cfg.NodeID, Voter: voter, Skipped: m.store.Skipped()}, nil
-}
-
-// afterChange returns the error of a step of an operation. If an earlier step has changed
-// something, the error must not say that nothing was applied.
-func afterChange(changed bool, err error) error {
-	if changed {
-		return raftstore.Unknown(err)
-	}
-	return err
 }
 
 // confirmRemoved responds that a node was removed, if that is certain.
@@ -187,14 +178,14 @@ func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Se
 	if rec.Incarnation == "" && self != nil { // a new member does not inherit the directory of a former one
 		rec.Incarnation = m.directoryOf(req.NodeID, have)
 	}
-	err := m.setMember(ctx, have, rec)
+	wrote, err := m.setMember(ctx, have, rec)
 	if self != nil && req.Incarnation != "" && m.directoryOf(req.NodeID, have) == "" { // it was admitted in advance
 		err = m.audit("join", req.NodeID, req.Address, err)
 	}
 	if err != nil {
 		return err
 	}
-	changed := self != nil && !sameMember(have, rec) // the record of a node that is no member has no effect
+	changed := wrote && self != nil // the record of a node that is no member has no effect
 	if self == nil || self.Address != req.Address {
 		event := "join"
 		if self != nil { // only the address changes; a voter keeps its vote
@@ -203,14 +194,14 @@ func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Se
 			event = "admit"
 		}
 		if err := m.audit(event, req.NodeID, req.Address, m.store.AddNonvoter(ctx, req.NodeID, req.Address)); err != nil {
-			return afterChange(changed, fmt.Errorf("adding node %s: %w", req.NodeID, err))
+			return raftstore.UnknownIf(changed, fmt.Errorf("adding node %s: %w", req.NodeID, err))
 		}
 		changed = true
 		m.log.Info("node admitted", "node", req.NodeID, "address", req.Address, "new", self == nil, "voter", want)
 	}
 	if demote {
 		if err := m.audit("demote", req.NodeID, req.Address, m.store.Demote(ctx, req.NodeID)); err != nil {
-			return afterChange(changed, fmt.Errorf("removing the vote of node %s: %w", req.NodeID, err))
+			return raftstore.UnknownIf(changed, fmt.Errorf("removing the vote of node %s: %w", req.NodeID, err))
 		}
 	}
 	return nil

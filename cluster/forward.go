@@ -49,10 +49,7 @@ func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req
 		if repeatable(err, again) && !time.Now().After(giveUpAt) && pauseOr(ctx, b.NextBackOff(), changed, nil) == nil {
 			continue
 		}
-		if unknown {
-			err = raftstore.Unknown(err)
-		}
-		return nothing, err
+		return nothing, raftstore.UnknownIf(unknown, err)
 	}
 }
 

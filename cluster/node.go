@@ -93,15 +93,16 @@ func (m *Manager) audit(event, id, addr string, err error) error {
 	return err
 }
 
-// setMember writes a member record if it differs from have. Leader only.
-func (m *Manager) setMember(ctx context.Context, have *record.Member, want *command.MemberSet) error {
+// setMember writes a member record if it differs from have, and reports whether it did. Only
+// the leader may call it.
+func (m *Manager) setMember(ctx context.Context, have *record.Member, want *command.MemberSet) (bool, error) {
 	if sameMember(have, want) {
-		return nil
+		return false, nil
 	}
 	if _, err := m.store.Apply(ctx, command.Type_TYPE_MEMBER_SET, want, ""); err != nil {
-		return fmt.Errorf("recording member %s: %w", want.Id, err)
+		return false, fmt.Errorf("recording member %s: %w", want.Id, err)
 	}
-	return nil
+	return true, nil
 }
 
 // sameMember reports whether a member record, which may be nil, has all that want would write.

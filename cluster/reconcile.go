@@ -108,7 +108,8 @@ func (m *Manager) fixRecords(ctx context.Context, servers []raftstore.Server, re
 		} else {
 			continue // the node announces its addresses later
 		}
-		if err := m.setMember(ctx, records[s.ID], want); err != nil {
+		_, err := m.setMember(ctx, records[s.ID], want)
+		if err != nil {
 			return err
 		}
 	}

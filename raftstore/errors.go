@@ -49,3 +49,7 @@ func NotApplied(err error) bool { return status.NotApplied(err) }
 // Unknown returns ErrOutcomeUnknown with the text of cause. It matches no refusal that cause wraps.
 // Use it for an error that follows a step or an attempt that may have taken effect.
 func Unknown(cause error) error { return status.Unknown(cause) }
+
+// UnknownIf returns Unknown(err) if an earlier step or attempt may have changed something, and
+// otherwise err.
+func UnknownIf(changed bool, err error) error { return status.UnknownIf(changed, err) }

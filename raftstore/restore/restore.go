@@ -195,10 +195,10 @@ func (r *Restorer) retry(ctx context.Context, t command.Type, m proto.Message, l
 		case err == nil:
 			return res, nil
 		case !repeatable(err), time.Now().After(end):
-			return nil, withUnknown(err, unknown)
+			return nil, status.UnknownIf(unknown, err)
 		}
 		if err := sleep.For(ctx, retryPause); err != nil {
-			return nil, withUnknown(fmt.Errorf("%w: %w", status.ErrNotReady, err), unknown)
+			return nil, status.UnknownIf(unknown, fmt.Errorf("%w: %w", status.ErrNotReady, err))
 		}
 	}
 }
@@ -211,12 +211,4 @@ func repeatable(err error) bool {
 		}
 	}
 	return errors.Is(err, status.ErrOutcomeUnknown) || status.NotApplied(err)
-}
-
-// withUnknown makes err ErrOutcomeUnknown if an earlier attempt's outcome was unknown.
-func withUnknown(err error, unknown bool) error {
-	if unknown {
-		return status.Unknown(err)
-	}
-	return err
 }

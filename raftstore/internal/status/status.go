@@ -56,6 +56,15 @@ func Unknown(cause error) error {
 	return e
 }
 
+// UnknownIf returns Unknown(err) if an earlier step or attempt may have changed something, and
+// otherwise err.
+func UnknownIf(changed bool, err error) error {
+	if changed {
+		return Unknown(err)
+	}
+	return err
+}
+
 type unknownError struct {
 	text string
 	is   []error
