@@ -88,10 +88,11 @@ func (c *clusterClock) stamp(entries []*raft.Log) error {
 	return nil
 }
 
-// termStart returns cluster time for the entries that start with first. The first entry of a
-// term starts the clock, at the last stamp in the log before it. Every log with that entry
-// has the same entries before it. Without a stamp on a leader's first entries, their TTLs
-// would count from the last stamp in the log, which may be old.
+// termStart returns cluster time for the entries that start with first. If they are the first of
+// their term, it starts the clock at the stamp of the last command before them.
+//
+// The clock starts here, and not when this node learns that it leads, because Raft can append a
+// command before that. The command would have no stamp, so its TTL would count from an old time.
 func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 	if now, ok := c.at(first.Term); ok {
 		return now, nil
