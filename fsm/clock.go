@@ -19,6 +19,11 @@ type clock struct {
 	seen  time.Time // when stamp last changed
 }
 
+// unknownStamp lets the clock continue from the time in the state. A node that has missed entries
+// must not keep its own last stamp: a leader may have continued from an earlier time since then,
+// and returning to the later one would end the TTLs that were set meanwhile.
+const unknownStamp = 0
+
 // applied records the stamp of the last applied entry, and the state's time if an entry has read
 // it. Each is 0 if it is not known.
 func (c *clock) applied(stamp, state int64, now time.Time) {
@@ -28,12 +33,12 @@ func (c *clock) applied(stamp, state int64, now time.Time) {
 	c.setLocked(cmp.Or(stamp, c.stamp), now)
 }
 
-// loaded records the time of a state that has replaced the previous one.
-func (c *clock) loaded(state int64, now time.Time) {
+// loaded is like applied for a state that has replaced the previous one.
+func (c *clock) loaded(stamp, state int64, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.state = state
-	c.setLocked(c.stamp, now)
+	c.setLocked(stamp, now)
 }
 
 func (c *clock) setLocked(stamp int64, now time.Time) {
@@ -52,8 +57,9 @@ func (f *FSM) StateTime() int64 {
 }
 
 // Clock returns the cluster time of the last entry that was applied here, in nanoseconds since the
-// cluster began, and when this node saw it. It is never before StateTime. It goes back if a leader
-// had no stamp in its log and continued from StateTime, but not when an older state is restored.
+// cluster began, and when this node saw it. It is never before StateTime. It goes back to StateTime
+// when this node installs a snapshot, which has no stamps, and it follows a leader that continued
+// from there. It does not go back when an older backup is restored.
 func (f *FSM) Clock() (stamp int64, seen time.Time) {
 	f.clock.mu.Lock()
 	defer f.clock.mu.Unlock()
@@ -67,9 +73,9 @@ func (f *FSM) ClusterTime() int64 {
 	return stamp + int64(max(time.Since(seen), 0))
 }
 
-// startClock sets the clock from the engine's state, at the start and after the
-// state was replaced.
-func (f *FSM) startClock() error {
+// startClock sets the clock from the engine's state, at the start and after the state was replaced.
+// stamp is that of the last entry in this state, or unknownStamp.
+func (f *FSM) startClock(stamp int64) error {
 	view, err := f.db.View()
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
@@ -83,7 +89,7 @@ func (f *FSM) startClock() error {
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
 	}
-	f.clock.loaded(t, time.Now())
+	f.clock.loaded(stamp, t, time.Now())
 	f.deadlines.restart(swept)
 	return nil
 }

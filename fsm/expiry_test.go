@@ -380,13 +380,10 @@ func TestRestoreOfAnOlderBackup(t *testing.T) {
 	txnAt(m, time.Second, setTTL("short", "1", 10*time.Second), setTTL("long", "1", time.Hour))
 	m.At(time.Second, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s", Ttl: int64(10 * time.Second)})
 	txnAt(m, time.Second, acquire("lock", "s"))
-	backup := snapshotOf(t, m)
+	backup := checkedBackup(t, m)
 	txnAt(m, 5*time.Minute, setTTL("later", "1", time.Second))
 	m.Tick(6 * time.Minute)
-	if err := m.Restore(backup.Reader()); err != nil {
-		t.Fatal(err)
-	}
-	m.Log = m.Log[:3] // the indexes go on from the backup's here, unlike in a cluster
+	restoreAt(t, m, 6*time.Minute, backup)
 	if stamp, _ := m.Clock(); stamp != int64(6*time.Minute) {
 		t.Fatalf("the clock went back to %d", stamp)
 	}
@@ -405,12 +402,24 @@ func TestRestoreOfAnOlderBackup(t *testing.T) {
 	// In another cluster, whose time is before the backup's, time goes on from the backup.
 	other := New(t)
 	txnAt(other, time.Millisecond, Set("x", "1"))
-	late := snapshotOf(t, m)
-	if err := other.Restore(late.Reader()); err != nil {
-		t.Fatal(err)
-	}
+	restoreAt(t, other, time.Millisecond, checkedBackup(t, m))
 	if stamp, _ := other.Clock(); stamp != int64(6*time.Minute) {
 		t.Fatalf("the clock says %d", stamp)
+	}
+}
+
+// A node misses that a leader has continued from an earlier time, and gets that leader's snapshot.
+// If it kept its later time and led next, the TTLs in the snapshot would end at once.
+func TestASnapshotReplacesTheTimeOfTheLastEntry(t *testing.T) {
+	behind, leader := New(t), New(t)
+	txnAt(behind, time.Hour, Set("plain", "1"))
+	txnAt(leader, time.Hour, Set("plain", "1"))
+	txnAt(leader, time.Second, setTTL("lease", "1", time.Minute))
+	if err := behind.Restore(snapshotOf(t, leader).Reader()); err != nil {
+		t.Fatal(err)
+	}
+	if stamp, _ := behind.Clock(); stamp != int64(time.Second) {
+		t.Fatalf("the node would continue from %s, after the deadline of the lease", time.Duration(stamp))
 	}
 }
 

@@ -70,7 +70,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 		at = index
 		f.db.Publish(at)
 	}
-	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.acl.load(), f.startClock()); err != nil {
+	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.acl.load(), f.startClock(unknownStamp)); err != nil {
 		return header, err
 	}
 	f.hub.Reset(f.RestoreIndex())

@@ -324,7 +324,8 @@ func (f *FSM) replaceBy(src snapshot.Source, entry uint64) error {
 	}
 	f.applied = at
 	f.setRestore(entry, at)
-	if err := errors.Join(f.acl.load(), f.startClock()); err != nil {
+	stamp, _ := f.Clock()
+	if err := errors.Join(f.acl.load(), f.startClock(stamp)); err != nil {
 		return err
 	}
 	f.hub.Resume(at)

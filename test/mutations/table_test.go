@@ -148,6 +148,11 @@ var mutations = []mutation{
 		pkg: "raftstore", test: "TestALeaderThatHasJustStartedContinuesFromTheLastStamp", message: `cluster time has gone back`,
 	},
 	{
+		name: "a clock that outlives a snapshot", file: "fsm/clock.go",
+		old: "c.setLocked(stamp, now)", new: "c.setLocked(max(stamp, c.stamp), now)",
+		pkg: "fsm", test: "TestASnapshotReplacesTheTimeOfTheLastEntry", message: `after the deadline of the lease`,
+	},
+	{
 		name: "a refusal without a code", file: "cluster/errors.go",
 		old: `{"not_member", raftstore.ErrNotMember},`, new: "",
 		pkg: "cluster", test: "TestEveryRefusalOfTheStoreCrossesNodes", message: `node is not a member of the cluster`,
