@@ -58,7 +58,10 @@ func (s *Store) RefusedAtOnce() bool {
 func (s *Store) Heard(commit uint64) { s.leaderReported(commit, time.Now()) }
 
 // Staleness is what a stale read would return.
-func (s *Store) Staleness() time.Duration { return s.staleness() }
+func (s *Store) Staleness() time.Duration {
+	estimate, _ := s.staleness()
+	return estimate
+}
 
 // GateSync calls fn before each sync of this node's log.
 func (s *Store) GateSync(fn func()) { s.logs.Flush.Gate.Store(&fn) }

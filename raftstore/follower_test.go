@@ -127,14 +127,14 @@ func TestAPartOfAMessageProvesNoFreshness(t *testing.T) {
 		if err := s.db.WaitPublished(t.Context(), 3); err != nil {
 			t.Fatal(err)
 		}
-		if age := s.staleness(); age >= 0 {
+		if age := s.Staleness(); age >= 0 {
 			t.Errorf("stale by %s, with 3 of 5 entries", age)
 		}
 		send(&raft.AppendEntriesRequest{Term: 10, PrevLogEntry: 3, PrevLogTerm: 10, LeaderCommitIndex: 5}, 5, 10)
 		if err := s.db.WaitPublished(t.Context(), 5); err != nil {
 			t.Fatal(err)
 		}
-		if age := s.staleness(); age < 0 {
+		if age := s.Staleness(); age < 0 {
 			t.Error("not up to date with all entries")
 		}
 	})

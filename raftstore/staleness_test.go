@@ -105,3 +105,22 @@ func TestTheCommitIndexOfAnEarlierTermIsNotFresh(t *testing.T) {
 		require.GreaterOrEqual(t, n.Store.Staleness(), time.Second)
 	})
 }
+
+// A former leader has had no message from a leader since it was a follower, which may be days ago.
+func TestAFormerLeaderCountsFromItsLastMajority(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 3)
+		n := c.Followers()[0]
+		c.MoveTo(n)
+		time.Sleep(10 * time.Second)
+		n.Isolate()
+		testkit.Until(t, "the leader to step down", func() bool { return !n.Store.IsLeader() })
+
+		const bound = 5 * time.Second
+		v, info, err := n.Store.View(t.Context(), raftstore.ReadOptions{Consistency: raftstore.Stale, MaxStale: bound})
+		require.NoError(t, err)
+		v.Close()
+		require.Positive(t, info.Staleness)
+		require.LessOrEqual(t, info.Staleness, bound, "the response contradicts the bound of its request")
+	})
+}

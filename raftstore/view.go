@@ -56,8 +56,9 @@ func (s *Store) View(ctx context.Context, o ReadOptions) (*mvcc.View, ReadInfo, 
 	var info ReadInfo
 	info.Leader, _, _ = s.Leader()
 	if o.Consistency == Stale {
-		info.Staleness = s.staleness()
-		if o.MaxStale > 0 && !s.freshWithin(o.MaxStale) {
+		var proven time.Duration
+		info.Staleness, proven = s.staleness()
+		if o.MaxStale > 0 && !isWithin(proven, o.MaxStale) {
 			o.Consistency, info.Staleness = Linearizable, 0
 		}
 	}
@@ -228,15 +229,24 @@ func (f *stalenessTracker) age() time.Duration {
 	return time.Since(f.newestAt)
 }
 
-// staleness is the time since this node's version was the newest, by the leader's messages; -1
-// = there was none. A message may have been delayed, above all if this node was paused, so
-// this is information, not a bound.
-func (s *Store) staleness() time.Duration {
+// staleness returns the time since this node's version was the newest; -1 = not known.
+//
+// Only proven is a bound. On a follower, the estimate is lower if a more recent message of the
+// leader says so; but that message may have been delayed, above all if this node was paused.
+func (s *Store) staleness() (estimate, proven time.Duration) {
+	proven = s.provenStaleness()
 	if s.IsLeader() {
-		return s.provenStaleness()
+		return proven, proven
 	}
-	return s.reported.age()
+	reported := s.reported.age()
+	if reported < 0 || isWithin(proven, reported) {
+		return proven, proven
+	}
+	return reported, proven
 }
+
+// isWithin reports whether a staleness is known and at most limit.
+func isWithin(staleness, limit time.Duration) bool { return staleness >= 0 && staleness <= limit }
 
 // KeptUpWithin reports whether this node leads, or has applied all entries that the leader reported
 // as committed at some time within limit. Like the staleness, this is information, not a bound.
@@ -244,15 +254,8 @@ func (s *Store) KeptUpWithin(limit time.Duration) bool {
 	if s.raft.State() == raft.Leader {
 		return true
 	}
-	recent := func(age time.Duration) bool { return age >= 0 && age <= limit }
-	return recent(s.reported.age()) || recent(s.confirmed.age())
-}
-
-// freshWithin reports whether this node's version was certainly the newest at some time within
-// limit.
-func (s *Store) freshWithin(limit time.Duration) bool {
-	age := s.provenStaleness()
-	return age >= 0 && age <= limit
+	estimate, _ := s.staleness()
+	return isWithin(estimate, limit)
 }
 
 // provenStaleness is the time since this node's version was certainly the newest; -1 = not known. A

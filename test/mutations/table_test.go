@@ -148,6 +148,11 @@ var mutations = []mutation{
 		pkg: "raftstore", test: "TestALeaderThatHasJustStartedContinuesFromTheLastStamp", message: `cluster time has gone back`,
 	},
 	{
+		name: "a staleness from before the leadership", file: "raftstore/view.go",
+		old: "reported < 0 || isWithin(proven, reported)", new: "reported < 0",
+		pkg: "raftstore", test: "TestAFormerLeaderCountsFromItsLastMajority", message: `contradicts the bound`,
+	},
+	{
 		name: "a clock that outlives a snapshot", file: "fsm/clock.go",
 		old: "c.setLocked(stamp, now)", new: "c.setLocked(max(stamp, c.stamp), now)",
 		pkg: "fsm", test: "TestASnapshotReplacesTheTimeOfTheLastEntry", message: `after the deadline of the lease`,

@@ -46,6 +46,8 @@ type call struct {
 	body   []byte
 	// index is the header X-Konsul-Index; 0 if it is missing.
 	index uint64
+	// stalenessMS is the header X-Konsul-Staleness-Ms; 0 if it is missing.
+	stalenessMS int64
 	// failure is the body of a response with an error status.
 	failure wire.Error
 }
@@ -130,6 +132,7 @@ func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadC
 	}
 	c.status = resp.StatusCode
 	c.index, _ = strconv.ParseUint(resp.Header.Get("X-Konsul-Index"), 10, 64)
+	c.stalenessMS, _ = strconv.ParseInt(resp.Header.Get("X-Konsul-Staleness-Ms"), 10, 64)
 	if leader := resp.Header.Get("X-Konsul-Leader"); leader != "" {
 		r.leader.Store(leader)
 	}

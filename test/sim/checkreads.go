@@ -28,6 +28,9 @@ func (c *checker) checkRead(r *read) {
 	case r.at == 0 && (!r.stale || r.maxStale > 0):
 		c.checkFresh(r.call, r.maxStale)
 	}
+	if r.maxStale > 0 && r.stalenessMS > r.maxStale.Milliseconds() {
+		c.report(r.call, "a read reports a staleness of %d ms, which is above its max_stale", r.stalenessMS)
+	}
 	got, err := r.entries()
 	if err != nil {
 		c.report(r.call, "decoding the response: %v", err)
