@@ -44,7 +44,9 @@ steps: 1 passed, 2 failed, 1 skipped
 // The Makefile selects the tests of two suites by the functions that they call. It would miss a
 // test that calls the function through a helper.
 func TestTheSuitesHaveAllMarkedTests(t *testing.T) {
-	t.Setenv("MAKEFLAGS", "") // of the make that runs this test
+	// The make that runs this test passes its arguments on, also as variables of the environment.
+	t.Setenv("MAKEFLAGS", "")
+	t.Setenv("NOPERF", "")
 	for target, marks := range map[string][]string{
 		"test-perf":  {"testkit.Perf", "testkit.PerfOnly"},
 		"test-bulky": {"testkit.Bulky"},
