@@ -66,6 +66,9 @@ var (
 )
 
 func checkAddress(name, addr string) error {
+	if addr == "" {
+		return &InvalidError{Field: name, Why: "is required"}
+	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return &InvalidError{Field: name, Why: err.Error()}

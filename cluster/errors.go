@@ -16,8 +16,8 @@ var (
 	// ErrLastVoter: the node is the only voter. To end the cluster, stop the node and clear its
 	// data directory.
 	ErrLastVoter = errors.New("the last voter cannot leave")
-	// ErrWouldLoseQuorum: too few of the remaining voters respond to form a majority.
-	ErrWouldLoseQuorum = errors.New("too few of the remaining voters respond")
+	// ErrWouldLoseQuorum: too few of the remaining voters are available to form a majority.
+	ErrWouldLoseQuorum = errors.New("the remaining voters would have no majority")
 	// ErrNotVoter: leadership can only be transferred to a voter.
 	ErrNotVoter = errors.New("the node is not a voter")
 	// ErrTransferFailed: the leader could not transfer leadership and still leads.

@@ -118,7 +118,7 @@ func (m *Manager) notifyRemoved(ctx context.Context, s raftstore.Server) {
 }
 
 // checkQuorum returns an error if the cluster would have no majority without a member: no voter
-// would remain, or too few of them respond.
+// would remain, or too few of them are available.
 func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
 	var rest []raftstore.Server
 	for _, s := range servers {
@@ -132,17 +132,18 @@ func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, ser
 	if len(rest) == 0 {
 		return ErrLastVoter
 	}
-	var unavailable []string
+	var remedies []string // one for each voter that is not available
 	for i, info := range m.askServers(ctx, rest) {
-		if rest[i].ID != m.cfg.NodeID && (info == nil || info.Removed || info.Diverged) {
-			unavailable = append(unavailable, rest[i].ID)
-		}
-		if info != nil && info.behind {
-			unavailable = append(unavailable, rest[i].ID+" (or wait until it has caught up)")
+		id := rest[i].ID
+		switch {
+		case id != m.cfg.NodeID && (info == nil || info.Removed || info.Diverged):
+			remedies = append(remedies, "start or remove "+id)
+		case info != nil && info.behind:
+			remedies = append(remedies, "wait until "+id+" has caught up")
 		}
 	}
-	if len(rest)-len(unavailable) <= len(rest)/2 {
-		return fmt.Errorf("node %s must keep its vote: %w: first start or remove %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(unavailable, ", "))
+	if len(rest)-len(remedies) <= len(rest)/2 {
+		return fmt.Errorf("without node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, ", or "))
 	}
 	return nil
 }
