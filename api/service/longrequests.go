@@ -41,7 +41,7 @@ type longRequest struct {
 }
 
 var errNoContact = &Error{Code: "no_leader", RetryAfter: retrySoon,
-	Text: "no leader confirms that this node's data and tokens are current: send the request to another node"}
+	Text: "this node has no contact with a leader, so it may be out of date: send the request to another node"}
 
 // enter adds a request that end ends. Call leave, once or more, before the request is done.
 func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func()) {

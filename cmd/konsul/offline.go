@@ -315,7 +315,7 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 	defer cancel()
 	// This needs a leader. The list of members above may be old.
 	if err := c.Leave(ctx, id); err != nil && !notAMember(err) {
-		return cli.Explain(fmt.Sprintf("removing node %s from its cluster, nothing was changed here", id), err)
+		return explainLeave(id, err)
 	}
 	failpoint.Hit("reset.after-leave")
 	to, err := datadir.Quarantine(o.dataDir)
@@ -350,6 +350,16 @@ func mayRemove(asked client.Status, id, clusterID string) error {
 		return fmt.Errorf("--http-addr leads to node %s itself: name other nodes of its cluster", id)
 	}
 	return nil
+}
+
+// explainLeave returns the error of a reset whose node could not leave its cluster. A reset may be
+// repeated, so the usual advice for an unknown outcome does not apply.
+func explainLeave(id string, err error) error {
+	what := fmt.Sprintf("removing node %s from its cluster, nothing was changed here", id)
+	if client.IsUnknownOutcome(err) || errors.Is(err, client.ErrNoLeader) {
+		return fmt.Errorf("%s: %s; the other nodes need a leader: start those that are down, and repeat the command", what, cli.Reason(err))
+	}
+	return cli.Explain(what, err)
 }
 
 // notAMember reports whether the node has left already, as after an interrupted reset.

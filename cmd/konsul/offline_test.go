@@ -104,6 +104,7 @@ func TestResetAsksTheNodesOwnCluster(t *testing.T) {
 	code, text = reset("n2", n1, "--timeout=2s")
 	require.Equal(t, 1, code, text)
 	require.Contains(t, text, "nothing was changed here")
+	require.Contains(t, text, "the other nodes need a leader")
 	require.FileExists(t, filepath.Join(dir("n2"), "node-id"))
 	for _, n := range []*testNode{n1, other, fresh} {
 		n.cancel()

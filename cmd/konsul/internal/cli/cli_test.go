@@ -151,7 +151,7 @@ n3        10.0.0.3:7000                 non-voter  no       -        -          
 				"NODE  RAFT ADDRESS  API ADDRESS  ROLE       HEALTHY  APPLIED  LAST CONTACT  VERSION  FORMAT\n" +
 				"n1                               voter      no       -        0 ms          -        -\n" +
 				"n2                               non-voter  no       0        0 ms          -        -\n" +
-				"n3                               non-voter  yes      0        0 ms          -        -\n" +
+				"n3                               non-voter  behind   0        0 ms          -        -\n" +
 				"\nfailure tolerance: 0 (how many more voters may fail)\n" +
 				"\nn1: unreachable; start it, or, if its data is lost, remove it with `konsul cluster leave n1`\nn2: the disk is full; the node accepts no new data\nn2: the clock is 4s ahead of that of n1; synchronise the clocks (NTP)\nn3: far behind the leader; wait until it has caught up, or check its network and disk\nn3: the clock is 1h0m0s behind that of n1; synchronise the clocks (NTP)\n"},
 		"join": {args: "cluster join h:8500", response: map[string]string{"POST /cluster/join": `200 {"cluster_id":"c-1","node_id":"n4","leader_id":"n1","voter":false}`}, body: `{"join":["h:8500"]}`, out: "n4 has joined the cluster c-1\n"},

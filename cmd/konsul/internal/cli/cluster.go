@@ -187,9 +187,17 @@ func printPeers(out io.Writer, peers []client.Peer) error {
 		if p.Format == 0 {
 			format = "-"
 		}
-		rows = append(rows, []string{p.ID, p.Address, p.APIAddress, role(p), yesNo(p.Healthy), applied, contact, version, format})
+		rows = append(rows, []string{p.ID, p.Address, p.APIAddress, role(p), healthy(p), applied, contact, version, format})
 	}
 	return table(out, rows)
+}
+
+// healthy returns a member's cell in the column HEALTHY.
+func healthy(p client.Peer) string {
+	if p.Healthy && p.Behind {
+		return "behind"
+	}
+	return yesNo(p.Healthy)
 }
 
 func role(p client.Peer) string {

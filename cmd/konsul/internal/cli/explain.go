@@ -123,7 +123,7 @@ func advice(err error) string {
 	case e != nil && registryAdvice[e.Code] != "":
 		return registryAdvice[e.Code]
 	case client.IsCompacted(err):
-		return fmt.Sprintf("the history begins at index %d: start there, or read the current state", e.OldestIndex)
+		return fmt.Sprintf("the history of this node begins at index %d: try another node, or start again from the current state", e.OldestIndex)
 	case client.IsReset(err):
 		return "read everything again, then watch from there"
 	case errors.Is(err, client.ErrNotReady) && strings.Contains(err.Error(), "removed from the cluster"):
