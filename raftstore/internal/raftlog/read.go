@@ -3,11 +3,12 @@ package raftlog
 import (
 	"errors"
 	"fmt"
-	"io"
+	"io/fs"
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
+	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
@@ -105,7 +106,7 @@ func (s *Log) Stored(index uint64, into *raft.Log) (err error) {
 	}
 	err = s.raw().GetLog(index, into)
 	switch {
-	case errors.Is(err, wal.ErrCorrupt), errors.Is(err, io.ErrShortBuffer), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	case isDamage(err):
 		return fmt.Errorf("%w: log entry %d: %w", datadir.ErrDamaged, index, err)
 	case err != nil || s.Dir == "":
 		return err
@@ -114,6 +115,17 @@ func (s *Log) Stored(index uint64, into *raft.Log) (err error) {
 		return err
 	}
 	return s.sealer.open(into)
+}
+
+// isDamage reports whether an error of reading an entry is caused by the log's files. It names the
+// exceptions, because raft-wal decodes an entry before its checksum is verified, and so damaged
+// bytes can cause any error.
+func isDamage(err error) bool {
+	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
+		return false
+	}
+	isClosed := errors.Is(err, wal.ErrClosed) || errors.Is(err, fs.ErrClosed)
+	return !isClosed && !ioerr.Fixable(err)
 }
 
 // TermOf returns the term of an entry, 0 if the log does not have it.
