@@ -47,7 +47,7 @@ func (c *repair) run() {
 	if len(c.corrupt) > 0 {
 		c.replace(c.corrupt...)
 	}
-	// Raft never opens a snapshot whose metadata it cannot read, and scrub may be busy for an hour.
+	// An idle node never lists its snapshots, and scrub may be busy for an hour.
 	tick := time.NewTicker(snapScrubPause)
 	defer tick.Stop()
 	for {
@@ -57,8 +57,7 @@ func (c *repair) run() {
 		case <-tick.C:
 			c.snaps.CheckMetadata()
 		case damage := <-c.snaps.Damaged():
-			exists, _ := c.snaps.Has(damage.ID) // it may have been replaced since the report
-			if exists {
+			if !c.snaps.Replaced(damage.ID) {
 				c.log.Error("the newest snapshot is damaged", "id", damage.ID, "error", damage.Err)
 				c.replace(damage.ID)
 			}

@@ -15,13 +15,14 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// snapshotDamage is a change of one file of a snapshot.
+// snapshotDamage is a change of one file of a snapshot. Without a change, the file is deleted.
 type snapshotDamage struct {
 	file   string
 	change func([]byte) []byte
 }
 
 var (
+	deleted        = snapshotDamage{file: "."}
 	flippedData    = snapshotDamage{"state.bin", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }}
 	unreadableMeta = snapshotDamage{"meta.json", func(b []byte) []byte { return b[1:] }}
 	otherAddress   = snapshotDamage{"meta.json", func(b []byte) []byte {
@@ -39,19 +40,32 @@ func (d snapshotDamage) apply(t *testing.T, n *raftstoretest.Node) {
 	time.Sleep(3 * time.Second)
 	paths := glob(t, n.Config.DataDir, filepath.Join("snapshots", "*", d.file))
 	require.Len(t, paths, 1)
+	if d.change == nil {
+		remove(t, paths[0])
+		return
+	}
 	b, err := os.ReadFile(paths[0])
 	require.NoError(t, err)
 	write(t, paths[0], string(d.change(b)))
 }
 
+// wantQuarantined checks that the node has kept what is left of the damaged snapshot.
+func (d snapshotDamage) wantQuarantined(t *testing.T, n *raftstoretest.Node) {
+	t.Helper()
+	if d.change != nil {
+		require.Len(t, glob(t, n.Config.DataDir, "damaged-snapshot-*"), 1, "the damaged snapshot was not replaced")
+	}
+}
+
 func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": unreadableMeta, "term": laterTerm} {
+	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": unreadableMeta, "term": laterTerm, "deleted": deleted} {
 		bubble.Run(t, name, func(t *testing.T) {
 			n := raftstoretest.Filled(t, true)
 			damage.apply(t, n)
 			time.Sleep(65 * time.Second)
-			require.Len(t, glob(t, n.Config.DataDir, "damaged-snapshot-*"), 1, "the damaged snapshot was not replaced")
+			damage.wantQuarantined(t, n)
+			require.Len(t, glob(t, n.Config.DataDir, "snapshots/*"), 1)
 			require.NoError(t, n.Store.Degraded())
 			require.NoError(t, restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "engine")) }))
 			raftstoretest.CheckFilled(t, n)
@@ -62,7 +76,9 @@ func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
 // The follower does not wait for the periodic check.
 func TestALeaderReplacesADamagedSnapshotForAFollower(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]snapshotDamage{"data": flippedData, "metadata": otherAddress, "term": laterTerm} {
+	for name, damage := range map[string]snapshotDamage{
+		"data": flippedData, "address": otherAddress, "metadata": unreadableMeta, "term": laterTerm, "deleted": deleted,
+	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 })
 			leader, away := c.Leader(), c.Followers()[0]
@@ -74,7 +90,7 @@ func TestALeaderReplacesADamagedSnapshotForAFollower(t *testing.T) {
 			damage.apply(t, leader)
 			away.Start()
 			time.Sleep(15 * time.Second)
-			require.Len(t, glob(t, leader.Config.DataDir, "damaged-snapshot-*"), 1, "the damaged snapshot was not replaced")
+			damage.wantQuarantined(t, leader)
 			require.Equal(t, "v", away.MustGet("k9"))
 			c.CheckEqual()
 		})

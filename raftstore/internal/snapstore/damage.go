@@ -20,10 +20,17 @@ type Damage struct {
 	Err error
 }
 
-// Damaged returns the channel on which Open, CheckMetadata and Scrub report damage in the newest
-// snapshot. Followers get that one, and a rebuild of the engine tries it first. The same damage may
-// be reported again until the snapshot is quarantined.
+// Damaged returns the channel on which List, Open, CheckMetadata and Scrub report that the newest
+// snapshot is damaged or gone. Followers get that one, and a rebuild of the engine tries it first.
+// The same damage may be reported again until the snapshot is quarantined.
 func (s *Store) Damaged() <-chan Damage { return s.damaged }
+
+// Replaced reports whether a snapshot is gone and no longer the newest, so that a report of its
+// damage is out of date.
+func (s *Store) Replaced(id string) bool {
+	exists, _ := s.Has(id)
+	return !exists && id != s.newestID()
+}
 
 // report reports that the snapshot with this id cannot be read, unless the cause is outside of its
 // files. Raft may be removing an older snapshot, so there only a contradiction counts as damage.
@@ -40,23 +47,49 @@ func (s *Store) report(id string, err error) {
 	}
 }
 
-// newestID returns the id of the newest complete snapshot on disk; "" if there is none. It uses the
-// names of the directories, because raft does not list a snapshot with unreadable metadata.
-func (s *Store) newestID() (id string) {
+// newestID returns the id of the newest complete snapshot; "" if there is none. A snapshot that
+// someone has deleted stays the newest until it is replaced, so that the checks notice the loss.
+func (s *Store) newestID() string {
+	s.noteNewest()
+	s.newestMu.Lock()
+	defer s.newestMu.Unlock()
+	return s.newest
+}
+
+// noteNewest looks for a newer snapshot on disk. It uses the names of the directories, because raft
+// does not list a snapshot with unreadable metadata.
+func (s *Store) noteNewest() {
 	if s.dir == "" {
-		return ""
+		return
 	}
+	s.newestMu.Lock()
+	defer s.newestMu.Unlock()
 	entries, _ := os.ReadDir(s.dir) // the next check tries again
-	var newest []uint64
 	for _, e := range entries {
-		var term, index, created uint64
-		_, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &term, &index, &created) // as raft names them
-		order := []uint64{term, index, created}
-		if err == nil && filepath.Ext(e.Name()) != tmpSuffix && slices.Compare(order, newest) > 0 {
-			id, newest = e.Name(), order
+		if slices.Compare(orderOf(e.Name()), orderOf(s.newest)) > 0 {
+			s.newest = e.Name()
 		}
 	}
-	return id
+}
+
+// forget ends the checks of a snapshot that was quarantined.
+func (s *Store) forget(id string) {
+	s.newestMu.Lock()
+	defer s.newestMu.Unlock()
+	if s.newest == id {
+		s.newest = ""
+	}
+}
+
+// orderOf returns the numbers by which raft sorts the snapshot with this directory name; nil if it
+// is not the name of a complete snapshot.
+func orderOf(name string) []uint64 {
+	var term, index, created uint64
+	_, err := fmt.Sscanf(name, "%d-%d-%d", &term, &index, &created)
+	if err != nil || filepath.Ext(name) == tmpSuffix {
+		return nil
+	}
+	return []uint64{term, index, created}
 }
 
 // CheckMetadata verifies the metadata of the newest snapshot, which is cheap.

@@ -131,6 +131,7 @@ func (k *sink) Close() error {
 		k.remove()
 		return err
 	}
+	k.store.noteNewest()
 	return nil
 }
 

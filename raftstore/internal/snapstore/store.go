@@ -56,6 +56,9 @@ type Store struct {
 	// created is when the last snapshot got its name.
 	created mono.Instant
 	damaged chan Damage
+
+	newestMu sync.Mutex
+	newest   string // see newestID
 }
 
 // Open opens the snapshots of a data directory.
@@ -92,6 +95,9 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	if start := s.start.Load(); start != nil {
 		return []*raft.SnapshotMeta{start}, nil
 	}
+	// Raft lists the snapshots when a follower needs one. The list silently lacks a snapshot that
+	// is gone or has unreadable metadata, and the follower would wait for the periodic check.
+	s.CheckMetadata()
 	list, err := s.SnapshotStore.List()
 	for _, meta := range list {
 		meta.Size = s.plainSize(meta.Size)
@@ -193,10 +199,11 @@ func (s *Store) sweep() error {
 
 // Quarantine moves a damaged snapshot to where raft does not list it.
 func (s *Store) Quarantine(id string) error {
+	defer s.forget(id)
 	to := filepath.Join(filepath.Dir(s.dir), "damaged-snapshot-"+id)
 	err := os.Rename(filepath.Join(s.dir, id), to)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // damaged metadata may have another id than their directory
+		return nil // it was deleted, or its damaged metadata have another id than their directory
 	}
 	if err != nil {
 		return fmt.Errorf("quarantining a damaged snapshot: %w", err)
