@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -178,6 +180,31 @@ func TestCutOffLog(t *testing.T) {
 	})
 }
 
+// A rebuild of the engine must not hide that the log has lost acknowledged entries: this node could
+// help to elect a leader that lacks them.
+func TestACutOffLogBesideALostEngine(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Filled(t, true)
+		n.MustPut("last", "marked")
+		err := restart(t, n, func(dir string) {
+			path := glob(t, dir, "raft/*.wal")[0]
+			require.NoError(t, os.Truncate(path, offsetOf(t, path, "marked")))
+			remove(t, filepath.Join(dir, "engine"))
+		})
+		require.ErrorIs(t, err, raftstore.ErrDamaged, "the node has started without an acknowledged write")
+	})
+}
+
+// offsetOf returns where a file has text.
+func offsetOf(t *testing.T, path, text string) int64 {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	require.NoError(t, err)
+	at := bytes.Index(b, []byte(text))
+	require.GreaterOrEqual(t, at, 0, "%s lacks %q", path, text)
+	return int64(at)
+}
+
 func flip(t *testing.T, path string, r *rand.Rand) (what string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -204,19 +231,11 @@ func TestSnapshotStandsInForADamagedEntry(t *testing.T) {
 			leader.MustPut(fmt.Sprintf("k%d", i), "marked-"+fmt.Sprint(i))
 		}
 		path := glob(t, leader.Config.DataDir, "raft/*.wal")[0]
-		b, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		at := bytes.Index(b, []byte("marked-7"))
-		if at < 0 {
-			t.Fatal("no such entry")
-		}
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.WriteAt([]byte("M"), int64(at)); err != nil {
+		if _, err := f.WriteAt([]byte("M"), offsetOf(t, path, "marked-7")); err != nil {
 			t.Fatal(err)
 		}
 		if err := f.Close(); err != nil {

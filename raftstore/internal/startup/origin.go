@@ -83,6 +83,11 @@ func (d *decision) run() (Origin, error) {
 	if cp != nil {
 		out.Checkpoint = cp.Index
 	}
+	if end := max(d.last, snapIndex); d.SyncWrites && out.Checkpoint > end {
+		// The engine would show this, too, but it may be damaged or lost as well.
+		return out, fmt.Errorf("%w: this node has applied entries up to %d, but the raft log and the snapshots end at %d: put %s back, or %s",
+			datadir.ErrDamaged, out.Checkpoint, end, d.log.Dir, datadir.RecoverySteps(d.DataDir))
+	}
 	var fresh bool
 	if d.db, fresh, err = d.engine(snapIndex); err != nil {
 		return out, err
