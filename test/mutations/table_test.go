@@ -153,6 +153,16 @@ var mutations = []mutation{
 		pkg: "raftstore", test: "TestAFormerLeaderCountsFromItsLastMajority", message: `contradicts the bound`,
 	},
 	{
+		name: "an undecodable entry that is no damage", file: "raftstore/internal/raftlog/read.go",
+		old: "return !isClosed && !ioerr.Fixable(err)", new: "return !isClosed && !ioerr.Fixable(err) && errors.Is(err, wal.ErrCorrupt)",
+		pkg: "raftstore/internal/raftlog", test: "TestEveryFlippedBitOfAnEntryIsDamageOrHarmless", message: `byte \d+, bit \d`,
+	},
+	{
+		name: "a start that ignores a checkpoint after the log", file: "raftstore/internal/startup/origin.go",
+		old: "d.SyncWrites && out.Checkpoint > end", new: "false",
+		pkg: "raftstore", test: "TestACutOffLogBesideALostEngine", message: `without an acknowledged write`,
+	},
+	{
 		name: "a clock that outlives a snapshot", file: "fsm/clock.go",
 		old: "c.setLocked(stamp, now)", new: "c.setLocked(max(stamp, c.stamp), now)",
 		pkg: "fsm", test: "TestASnapshotReplacesTheTimeOfTheLastEntry", message: `after the deadline of the lease`,
