@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/offline"
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
@@ -192,6 +193,12 @@ func TestACutOffLogBesideALostEngine(t *testing.T) {
 			remove(t, filepath.Join(dir, "engine"))
 		})
 		require.ErrorIs(t, err, raftstore.ErrDamaged, "the node has started without an acknowledged write")
+
+		// The last node of a cluster can still be recovered with the entries that it has.
+		_, err = offline.Recover(t.Context(), n.Config, nil, func(offline.Recovery) error { return nil })
+		require.NoError(t, err)
+		n.Start()
+		raftstoretest.CheckFilled(t, n)
 	})
 }
 

@@ -118,7 +118,7 @@ func (s *Store) continueFrom(from startup.Origin) {
 	})
 	s.logs.Keep = s.schedule.Keep
 	s.machine.FSM, s.machine.schedule, s.machine.checkpoints = s.fsm, s.schedule, newCheckpoints(s.node, from.Base)
-	s.repair.corrupt = from.Corrupt
+	s.repair.corrupt, s.repair.snapshotGone = from.Corrupt, from.SnapshotGone
 	if !from.Restore {
 		if from.Newest != nil {
 			s.fsm.SetSnapshotIndex(from.Newest.Index, from.MadeAt())

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -28,7 +29,10 @@ type repair struct {
 	*node
 	// corrupt lists the snapshots that the start has found damaged.
 	corrupt []string
-	why     atomic.Pointer[error]
+	// snapshotGone: the start has found no snapshot from which the log continues.
+	snapshotGone bool
+
+	why atomic.Pointer[error]
 	// replacingEntry: a snapshot that replaces a damaged log entry is in progress.
 	replacingEntry atomic.Bool
 }
@@ -44,10 +48,11 @@ func (c *repair) Degraded() error {
 // run replaces the snapshots that are reported as damaged, for example when raft opens one for a
 // follower.
 func (c *repair) run() {
-	if len(c.corrupt) > 0 {
+	if len(c.corrupt) > 0 || c.snapshotGone {
+		c.log.Error("the newest snapshot is damaged", "ids", c.corrupt, "gone", c.snapshotGone)
 		c.replace(c.corrupt...)
 	}
-	// An idle node never lists its snapshots, and scrub may be busy for an hour.
+	// An idle node does not use its snapshot, and scrub may be busy for an hour.
 	tick := time.NewTicker(snapScrubPause)
 	defer tick.Stop()
 	for {
@@ -96,7 +101,7 @@ func (c *repair) afterTables() bool {
 
 // replace takes a new snapshot, with retries, and quarantines the damaged ones.
 func (c *repair) replace(ids ...string) {
-	why := fmt.Errorf("snapshot %s is damaged; a new one is being taken", ids[0])
+	why := errors.New("the newest snapshot is damaged; a new one is being taken")
 	c.why.Store(&why)
 	t := time.NewTimer(0)
 	defer t.Stop()

@@ -23,6 +23,7 @@ type snapshotDamage struct {
 
 var (
 	deleted        = snapshotDamage{file: "."}
+	allDeleted     = snapshotDamage{file: ".."}
 	flippedData    = snapshotDamage{"state.bin", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }}
 	unreadableMeta = snapshotDamage{"meta.json", func(b []byte) []byte { return b[1:] }}
 	otherAddress   = snapshotDamage{"meta.json", func(b []byte) []byte {
@@ -38,15 +39,16 @@ var (
 func (d snapshotDamage) apply(t *testing.T, n *raftstoretest.Node) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
-	paths := glob(t, n.Config.DataDir, filepath.Join("snapshots", "*", d.file))
-	require.Len(t, paths, 1)
+	dirs := glob(t, n.Config.DataDir, "snapshots/*")
+	require.Len(t, dirs, 1)
+	path := filepath.Join(dirs[0], d.file)
 	if d.change == nil {
-		remove(t, paths[0])
+		remove(t, path)
 		return
 	}
-	b, err := os.ReadFile(paths[0])
+	b, err := os.ReadFile(path)
 	require.NoError(t, err)
-	write(t, paths[0], string(d.change(b)))
+	write(t, path, string(d.change(b)))
 }
 
 // wantQuarantined checks that the node has kept what is left of the damaged snapshot.
@@ -73,11 +75,28 @@ func TestAnIdleNodeReplacesADamagedSnapshot(t *testing.T) {
 	}
 }
 
+func TestAStartReplacesADeletedSnapshot(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 }).Nodes[0]
+		for i := range 10 {
+			n.MustPut(fmt.Sprint("k", i), "v")
+		}
+		require.NoError(t, n.Store.TakeSnapshot(t.Context()))
+		n.MustPut("after", "v")
+		require.NoError(t, restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "snapshots")) }))
+		time.Sleep(5 * time.Second)
+
+		require.NoError(t, restart(t, n, func(dir string) { remove(t, filepath.Join(dir, "engine")) }))
+		require.Equal(t, "v", n.MustGet("k0"))
+	})
+}
+
 // The follower does not wait for the periodic check.
 func TestALeaderReplacesADamagedSnapshotForAFollower(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]snapshotDamage{
-		"data": flippedData, "address": otherAddress, "metadata": unreadableMeta, "term": laterTerm, "deleted": deleted,
+		"data": flippedData, "address": otherAddress, "metadata": unreadableMeta, "term": laterTerm,
+		"deleted": deleted, "all deleted": allDeleted,
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) { cfg.TrailingLogs = 2 })

@@ -159,7 +159,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a start that ignores a checkpoint after the log", file: "raftstore/internal/startup/origin.go",
-		old: "d.SyncWrites && out.Checkpoint > end", new: "false",
+		old: "checkpoint <= end ||", new: "true ||",
 		pkg: "raftstore", test: "TestACutOffLogBesideALostEngine", message: `without an acknowledged write`,
 	},
 	{

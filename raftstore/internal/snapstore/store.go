@@ -69,7 +69,7 @@ func Open(o Options) (*Store, error) {
 		return s, nil
 	}
 	s.dir = datadir.SnapshotDir(o.DataDir)
-	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+	if err := s.makeDir(); err != nil {
 		return nil, fmt.Errorf("opening snapshots: %w", err)
 	}
 	if err := s.sweep(); err != nil {
@@ -84,6 +84,17 @@ func Open(o Options) (*Store, error) {
 	}
 	s.SnapshotStore = inner
 	return s, nil
+}
+
+// makeDir creates the directory of the snapshots if it is missing. Durable on return.
+func (s *Store) makeDir() error {
+	if s.dir == "" {
+		return nil
+	}
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+	return filesys.Sync(filepath.Dir(s.dir))
 }
 
 // StartFrom makes List return only meta, which may be a checkpoint, while raft starts; nil = all

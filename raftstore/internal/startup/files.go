@@ -54,7 +54,8 @@ type Files struct {
 	lock *os.File
 }
 
-// Open opens a node's files. forRecovery opens a node on which Recover was interrupted, too.
+// Open opens a node's files. forRecovery also opens a node on which Recover was interrupted, and
+// one whose log ends before its checkpoint.
 // Errors: ErrLocked, ErrDamaged, ErrBadConfig.
 func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	f = &Files{dir: o.DataDir}
@@ -89,7 +90,7 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if err := f.Stable.ForgetHalfBootstrap(f.Log, f.Snapshots); err != nil {
 		return f, from, err
 	}
-	d := decision{Options: o, keys: keys, log: f.Log, term: f.Stable.Term(), snapshots: f.Snapshots, clean: f.WasClean}
+	d := decision{Options: o, keys: keys, log: f.Log, term: f.Stable.Term(), snapshots: f.Snapshots, clean: f.WasClean, forRecovery: forRecovery}
 	from, err = d.run()
 	f.DB = d.db
 	if err != nil {

@@ -29,6 +29,8 @@ type Origin struct {
 	Restore bool
 	// Corrupt are the corrupt snapshots, which a new one must replace.
 	Corrupt []string
+	// SnapshotGone: the log does not continue from any intact snapshot, so a new one is needed.
+	SnapshotGone bool
 	// Checkpoint is the index of the last checkpoint, also if the engine has lost it; 0 = none.
 	Checkpoint uint64
 
@@ -46,11 +48,12 @@ func (o Origin) MadeAt() time.Time {
 // decision finds the origin and opens the engine, which is kept if it can be trusted.
 type decision struct {
 	Options
-	keys      *encryption.Directory
-	log       *raftlog.Log
-	term      uint64 // of Raft
-	snapshots *snapstore.Store
-	clean     bool // the last run ended with a clean shutdown
+	keys        *encryption.Directory
+	log         *raftlog.Log
+	term        uint64 // of Raft
+	snapshots   *snapstore.Store
+	clean       bool // the last run ended with a clean shutdown
+	forRecovery bool // the operator accepts that entries may be lost
 
 	db          *mvcc.DB
 	first, last uint64 // of the log; 0 = empty
@@ -83,10 +86,8 @@ func (d *decision) run() (Origin, error) {
 	if cp != nil {
 		out.Checkpoint = cp.Index
 	}
-	if end := max(d.last, snapIndex); d.SyncWrites && out.Checkpoint > end {
-		// The engine would show this, too, but it may be damaged or lost as well.
-		return out, fmt.Errorf("%w: this node has applied entries up to %d, but the raft log and the snapshots end at %d: put %s back, or %s",
-			datadir.ErrDamaged, out.Checkpoint, end, d.log.Dir, datadir.RecoverySteps(d.DataDir))
+	if err := d.checkEnd(out.Checkpoint, max(d.last, snapIndex)); err != nil {
+		return out, err
 	}
 	var fresh bool
 	if d.db, fresh, err = d.engine(snapIndex); err != nil {
@@ -105,6 +106,17 @@ func (d *decision) run() (Origin, error) {
 	out.Newest, out.Header = found.meta, found.header
 	out.Base, out.Restore, out.clusterID = found.meta, found.meta != nil, found.header.ClusterID
 	return out, d.checkLog(out.Base)
+}
+
+// checkEnd refuses a log that has lost acknowledged entries at its end: this node could help to
+// elect a leader that lacks them. An engine that is ahead of the log reveals such a loss, but the
+// engine may be damaged as well, so this compares the checkpoint.
+func (d *decision) checkEnd(checkpoint, end uint64) error {
+	if checkpoint <= end || !d.SyncWrites || d.forRecovery {
+		return nil
+	}
+	return fmt.Errorf("%w: this node has applied entries up to %d, but the raft log and the snapshots end at %d: put %s back, or %s",
+		datadir.ErrDamaged, checkpoint, end, d.log.Dir, datadir.RecoverySteps(d.DataDir))
 }
 
 // trustEngine reports whether the engine has everything up to a point from which raft can continue:
@@ -127,6 +139,7 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 		return false, nil
 	}
 	out.Newest, out.Header, out.Corrupt = found.meta, found.header, found.corrupt
+	out.SnapshotGone = d.first > found.intactIndex()+1
 	d.db.Publish(out.Base.Index)
 	return true, d.checkLog(out.Base)
 }
