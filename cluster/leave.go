@@ -143,7 +143,7 @@ func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, ser
 		}
 	}
 	if len(rest)-len(remedies) <= len(rest)/2 {
-		return fmt.Errorf("without node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, ", or "))
+		return fmt.Errorf("without the vote of node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, "; "))
 	}
 	return nil
 }

@@ -57,9 +57,9 @@ func (f *FSM) StateTime() int64 {
 }
 
 // Clock returns the cluster time of the last entry that was applied here, in nanoseconds since the
-// cluster began, and when this node saw it. It is never before StateTime. It goes back to StateTime
-// when this node installs a snapshot, which has no stamps, and it follows a leader that continued
-// from there. It does not go back when an older backup is restored.
+// cluster began, and when this node saw it. It is never before StateTime. A snapshot has no stamps,
+// so the time goes back to StateTime when this node installs one, or when a leader that has only a
+// snapshot stamps its first entry. It does not go back when an older backup is restored.
 func (f *FSM) Clock() (stamp int64, seen time.Time) {
 	f.clock.mu.Lock()
 	defer f.clock.mu.Unlock()

@@ -42,8 +42,8 @@ type ReadOptions struct {
 type ReadInfo struct {
 	// Index is the version read.
 	Index uint64
-	// Staleness is the time since the version was certainly the newest; 0 for a linearizable
-	// read, -1 if unknown.
+	// Staleness is the time since the version was last known to be the newest; 0 for a
+	// linearizable read, -1 if unknown.
 	Staleness time.Duration
 	// Leader is the leader's id, as Raft on this node has it.
 	Leader string

@@ -117,9 +117,9 @@ func (s *Log) Stored(index uint64, into *raft.Log) (err error) {
 	return s.sealer.open(into)
 }
 
-// isDamage reports whether an error of reading an entry is caused by the log's files. It names the
-// exceptions, because raft-wal decodes an entry before its checksum is verified, and so damaged
-// bytes can cause any error.
+// isDamage reports whether an error of reading an entry means that the entry is lost. Any error
+// counts, also an I/O error, unless it has a known other cause: raft-wal decodes an entry before
+// its checksum is verified, so damaged bytes can cause any error.
 func isDamage(err error) bool {
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 		return false
