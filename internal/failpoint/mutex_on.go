@@ -27,6 +27,15 @@ func (m *Mutex) Lock() {
 	m.held = true
 }
 
+// TryLock takes the lock if it is free, and reports whether it did.
+func (m *Mutex) TryLock() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	wasFree := !m.held
+	m.held = true
+	return wasFree
+}
+
 // Unlock releases the lock.
 func (m *Mutex) Unlock() {
 	m.mu.Lock()
