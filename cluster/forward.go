@@ -65,7 +65,25 @@ func tryLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, re
 		return nothing, raftstore.ErrNoLeader
 	}
 	resp, err := call[Resp](ctx, m, id, addr, method, req)
-	return resp, outcome(err)
+	if err != nil {
+		return nothing, outcome(err)
+	}
+	m.catchUp(ctx)
+	return resp, nil
+}
+
+// catchUp waits until this node knows the current leader and has applied what is committed, so that
+// its status shows an operation that it has forwarded. The operation has succeeded in any case, so
+// a node that is cut off or far behind gives up after timing.ask.
+func (m *Manager) catchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, m.time.ask)
+	defer cancel()
+	view, _, err := m.store.View(ctx, raftstore.ReadOptions{Consistency: raftstore.Linearizable})
+	if err != nil {
+		m.log.Debug("this node does not show a forwarded operation yet", "error", err)
+		return
+	}
+	view.Close()
 }
 
 // outcome converts an error without a response to one that says whether the operation may have

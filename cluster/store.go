@@ -68,6 +68,7 @@ type (
 		Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
 		FSM() *fsm.FSM
 		DB() *mvcc.DB
+		View(ctx context.Context, o raftstore.ReadOptions) (*mvcc.View, raftstore.ReadInfo, error)
 		TakeSnapshot(ctx context.Context) error
 		SetDuplicateID(duplicate bool)
 	}

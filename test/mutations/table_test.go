@@ -153,6 +153,11 @@ var mutations = []mutation{
 		pkg: "raftstore", test: "TestAFormerLeaderCountsFromItsLastMajority", message: `contradicts the bound`,
 	},
 	{
+		name: "a follower that responds before it shows the change", file: "cluster/forward.go",
+		old: "\tm.catchUp(ctx)\n", new: "",
+		pkg: "cluster", test: "TestAFollowerShowsTheJoinAndTheRemovalThatItForwarded", message: `does not contain`,
+	},
+	{
 		name: "an undecodable entry that is no damage", file: "raftstore/internal/raftlog/read.go",
 		old: "return !isClosed && !ioerr.Fixable(err)", new: "return !isClosed && !ioerr.Fixable(err) && errors.Is(err, wal.ErrCorrupt)",
 		pkg: "raftstore/internal/raftlog", test: "TestEveryFlippedBitOfAnEntryIsDamageOrHarmless", message: `byte \d+, bit \d`,
