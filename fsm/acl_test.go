@@ -2,21 +2,26 @@ package fsm_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/fsm/statecheck"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // access applies a change of policies and tokens at a cluster time.
@@ -73,6 +78,52 @@ func TestTheTokensAreNotOlderThanThePublishedIndex(t *testing.T) {
 	if err := <-checked; err != nil {
 		t.Error(err)
 	}
+}
+
+// readerFunc is a function as an io.Reader.
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+// mustHaveTokens fails if a request would have to wait for the tokens.
+func mustHaveTokens(t *testing.T, m *Machine, when string) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() {
+		m.ACL()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(time.Second):
+		t.Errorf("requests wait for the tokens %s", when)
+	}
+}
+
+// A leader sends a snapshot again if the follower's response was lost. The installation may take
+// minutes, and the follower's tokens are current meanwhile.
+func TestTokensAreAvailableWhileAKnownSnapshotIsInstalled(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := New(t)
+		m.Txn(Set("k", strings.Repeat("v", 2*snapshot.MaxHeaderBytes)))
+		snap := snapshotOf(t, m).Reader()
+		require.NoError(t, m.Restore(io.NopCloser(readerFunc(func(p []byte) (int, error) {
+			mustHaveTokens(t, m, "during the installation")
+			return snap.Read(p)
+		}))))
+	})
+}
+
+// A node that stops cancels the installation. Its last requests must end.
+func TestTokensAreAvailableAfterACancelledInstallation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		leader, follower := New(t), Open(t, mvcc.Options{Dir: t.TempDir()})
+		leader.Txn(Set("k", "v"))
+		follower.StopSnapshots()
+		require.ErrorIs(t, follower.Restore(snapshotOf(t, leader).Reader()), context.Canceled)
+		follower.DB.Publish(leader.DB.Published()) // as for a change of members from the log
+		mustHaveTokens(t, follower, "after the installation has failed")
+	})
 }
 
 // Permissions follow each change at once, and a change wakes who waits for it.

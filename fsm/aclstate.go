@@ -54,13 +54,16 @@ func (a *aclState) before(index uint64) *acl.State {
 
 // expect records that the engine is about to publish a change at an index; 0 = there is none. set
 // or keep must follow.
+//
+// A replay or a repeated snapshot has an index that is published already. state has that change, so
+// readers wait only once the engine publishes a later index.
 func (a *aclState) expect(index uint64) {
 	if index == 0 {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.behind = index
+	a.behind = max(index, a.db.Published()+1)
 }
 
 func (a *aclState) set(s *acl.State) {

@@ -52,11 +52,8 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 		return header, nil
 	}
 	f.hub.Suspend()
-	if header, err := snapshot.PeekHeader(in); err == nil { // Replace returns the error
-		f.acl.expect(header.Index)
-	}
-	var header snapshot.Header
-	err := f.registry.Replace(func() (err error) {
+	header, _ := snapshot.PeekHeader(in) // Replace returns the error
+	err := f.replaceEngine(header.Index, func() (err error) {
 		header, err = f.db.Replace(f.ctx, in)
 		return err
 	})
@@ -70,13 +67,21 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 		at = index
 		f.db.Publish(at)
 	}
-	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.acl.load(), f.startClock(unknownStamp)); err != nil {
+	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.startClock(unknownStamp)); err != nil {
 		return header, err
 	}
 	f.hub.Reset(f.RestoreIndex())
 	f.hub.Resume(at)
 	f.SetSnapshotIndex(at, time.Unix(0, header.CreatedAt)) // Raft has made the snapshot durable already
 	return header, nil
+}
+
+// replaceEngine calls replace, which replaces the engine's state by that at index. The registry and
+// the tokens in memory follow the engine, whether replace succeeds or not.
+func (f *FSM) replaceEngine(index uint64, replace func() error) error {
+	f.acl.expect(index)
+	err := f.registry.Replace(replace)
+	return errors.Join(err, f.acl.load())
 }
 
 // snapshotIndex looks for Indexed behind the wrappers that Raft puts around the

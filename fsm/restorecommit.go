@@ -318,14 +318,14 @@ func (f *FSM) replaceBy(src snapshot.Source, entry uint64) error {
 	at := src.Header().Index
 	f.hub.Suspend()
 	f.hub.Reset(at)
-	f.acl.expect(at)
-	if err := f.registry.Replace(func() error { return f.db.ReplaceFrom(context.Background(), src) }); err != nil {
+	err := f.replaceEngine(at, func() error { return f.db.ReplaceFrom(context.Background(), src) })
+	if err != nil {
 		return err
 	}
 	f.applied = at
 	f.setRestore(entry, at)
 	stamp, _ := f.Clock()
-	if err := errors.Join(f.acl.load(), f.startClock(stamp)); err != nil {
+	if err := f.startClock(stamp); err != nil {
 		return err
 	}
 	f.hub.Resume(at)

@@ -158,6 +158,11 @@ var mutations = []mutation{
 		pkg: "cluster", test: "TestAFollowerShowsTheJoinAndTheRemovalThatItForwarded", message: `does not contain`,
 	},
 	{
+		name: "tokens that wait for a repeated snapshot", file: "fsm/aclstate.go",
+		old: "max(index, a.db.Published()+1)", new: "index",
+		pkg: "fsm", test: "TestTokensAreAvailableWhileAKnownSnapshotIsInstalled", message: `requests wait for the tokens`,
+	},
+	{
 		name: "an undecodable entry that is no damage", file: "raftstore/internal/raftlog/read.go",
 		old: "return !isClosed && !ioerr.Fixable(err)", new: "return !isClosed && !ioerr.Fixable(err) && errors.Is(err, wal.ErrCorrupt)",
 		pkg: "raftstore/internal/raftlog", test: "TestEveryFlippedBitOfAnEntryIsDamageOrHarmless", message: `byte \d+, bit \d`,
