@@ -47,6 +47,7 @@ func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapsh
 	id, err := offline.Restore(ctx, raftstore.Config{
 		DataDir: to.DataDir, NodeID: cmp.Or(to.NodeID, cfg.Raft.NodeID), Encryption: to.Keys,
 		BindAddr: cfg.Raft.BindAddr, AdvertiseAddr: cfg.Raft.AdvertiseAddr,
+		Badger: cfg.Persistence.Badger.EngineOptions(), MinFreeSpace: int64(cfg.Persistence.MinFreeSpace),
 		SyncWrites: true, Logger: hclog.New(&hclog.LoggerOptions{Name: "konsul", Level: hclog.Warn}),
 	}, counted)
 	if err != nil {

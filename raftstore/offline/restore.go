@@ -30,7 +30,8 @@ import (
 // The directory may be absent or empty, hold an earlier Restore on which no node has started, or
 // belong to a node that was never in a cluster. After an error or a crash while it is written, no
 // node starts on it until Restore is repeated. Errors: raftstore.ErrBadConfig if it has other
-// files, raftstore.ErrLocked if a node or another Restore uses it.
+// files, raftstore.ErrLocked if a node or another Restore uses it, raftstore.ErrDiskFull if the
+// disk has too little space for the node to start and keep cfg.MinFreeSpace free.
 func Restore(ctx context.Context, cfg raftstore.Config, src snapshot.Source) (clusterID string, err error) {
 	if cfg.NodeID != "" && !datadir.ValidNodeID(cfg.NodeID) {
 		return "", fmt.Errorf("%w: the node id %q must be 1 to 128 of A-Z a-z 0-9 . _ -", raftstore.ErrBadConfig, cfg.NodeID)
@@ -102,10 +103,48 @@ func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source)
 	}
 	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(id.NodeID()), Address: raft.ServerAddress(cfg.Address())}}}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Term: 1, Configuration: conf, ConfigurationIndex: index}
+	counted := &sizeCounter{Source: state}
 	err = startup.Create(cfg.Files(), keys, meta, func(w io.Writer) error {
-		return mvcc.WriteContinued(startup.UntilDone(ctx, w), state, index)
+		return mvcc.WriteContinued(startup.UntilDone(ctx, w), counted, index)
 	})
-	return clusterID, errors.Join(err, filesys.Sync(cfg.DataDir))
+	if err != nil {
+		return "", err
+	}
+	if err := checkSpaceToStart(cfg, counted); err != nil {
+		return "", err
+	}
+	return clusterID, filesys.Sync(cfg.DataDir)
+}
+
+// checkSpaceToStart returns raftstore.ErrDiskFull unless the first start can build its engine and
+// then accept writes. The snapshot is compressed, so the engine can be many times larger.
+func checkSpaceToStart(cfg raftstore.Config, state *sizeCounter) error {
+	total, free, _, err := filesys.Space(cfg.DataDir)
+	if err != nil || total == 0 {
+		return nil //nolint:nilerr // not every file system can tell
+	}
+	engine := mvcc.ReplaceBytes(state.records, state.bytes) + cfg.Badger.LogSpace()
+	if need := engine + cfg.MinFreeSpace; free < need {
+		return fmt.Errorf("%w: %d MiB are free, but the node needs %d MiB to start (%d for its engine, and %d for persistence.min_free_space): "+
+			"free some space or use a larger disk, and repeat the restore", raftstore.ErrDiskFull, free>>20, need>>20, engine>>20, cfg.MinFreeSpace>>20)
+	}
+	return nil
+}
+
+// sizeCounter counts the records that are read from Source, and the bytes of their keys and values.
+type sizeCounter struct {
+	snapshot.Source
+	records, bytes uint64
+}
+
+// Next implements snapshot.Source.
+func (c *sizeCounter) Next() (snapshot.Record, error) {
+	r, err := c.Source.Next()
+	if err == nil {
+		c.records++
+		c.bytes += uint64(len(r.Key) + len(r.Value))
+	}
+	return r, err
 }
 
 // newClusterState is the state of src in a cluster of its own.

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -47,6 +48,31 @@ func TestABackupLargerThanADisk(t *testing.T) {
 	}
 	c.WaitReady(testkit.Timeout)
 	c.SameDigest()
+}
+
+// An offline restore writes only a compressed snapshot. It must not succeed if the node then cannot
+// build its engine and accept writes.
+func TestAnOfflineRestoreNeedsSpaceForTheNode(t *testing.T) {
+	small := newDisk(t, "xfs", 600)
+	c := harness.New(t, harness.Options{DataDir: func(int) string { return filepath.Join(small.mount, "data") }})
+	restore := func(keys int) (string, error) {
+		cmd := exec.Command(harness.Binary(t, harness.Plain), "backup", "restore", "-", "--data-dir", c.Nodes[0].DataDir)
+		cmd.Stdin = bytes.NewReader(largeBackup(t, keys))
+		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+	out, err := restore(600)
+	if err == nil || !strings.Contains(out, "MiB to start") {
+		t.Fatalf("a restore of 300 MiB: %v: %s", err, out)
+	}
+	out, err = restore(200)
+	if err != nil {
+		t.Fatalf("a restore of 100 MiB: %v: %s", err, out)
+	}
+	c.Nodes[0].Start()
+	c.WaitReady(testkit.Timeout)
+	_, err = c.Nodes[0].Put(testkit.Context(t), "new", []byte("value"), "")
+	must(t, err)
 }
 
 // largeBackup returns a backup of n keys with the largest values, which compress to almost

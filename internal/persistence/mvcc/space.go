@@ -45,6 +45,10 @@ const (
 // size accounts for.
 func logBytes(o BadgerOptions) int64 { return o.MemTableSize + o.MemTableSize/4 }
 
+// LogSpace returns how much disk, in bytes, an engine allocates for the logs of its memtables
+// before it has any data.
+func (o BadgerOptions) LogSpace() int64 { return 2 * logBytes(o.withDefaults()) }
+
 // Headroom returns how much free disk, in bytes, the engine needs to finish work in progress
 // without new writes: the flush of every full memtable and a compaction. A node should stop
 // accepting writes before less is left; at spaceFloor applying waits.
