@@ -40,6 +40,13 @@ func (k *Keys) Files() *FileKeys {
 	return f
 }
 
+func (k *FileKeys) ids() (ids []string) {
+	for _, key := range k.list {
+		ids = append(ids, key.id)
+	}
+	return ids
+}
+
 // Encrypted reports whether a file that begins with head, of HeadSize bytes or more, is
 // encrypted.
 func Encrypted(head []byte) bool { return bytes.HasPrefix(head, []byte(fileMagic)) }
@@ -159,7 +166,7 @@ func (i *identity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 			i.foreign = ""
 			return fileKey, nil
 		}
-		i.foreign = fmt.Sprintf("it needs the key with the id %q", printable(s.Args[0]))
+		i.foreign = fmt.Sprintf("it needs the key with the id %q, the key file has %q", printable(s.Args[0]), i.keys.ids())
 	}
 	return nil, age.ErrIncorrectIdentity
 }
@@ -170,4 +177,21 @@ func printable(id string) string {
 		return "?"
 	}
 	return id
+}
+
+// keyIDPrefix precedes the id of the key in the header of a file.
+const keyIDPrefix = fileMagic + "-> " + stanzaType + " "
+
+// KeyIDSize is the number of bytes that KeyIDOf needs.
+const KeyIDSize = len(keyIDPrefix) + 2*sha256.Size + 1
+
+// KeyIDOf returns the id of the key that decrypts a file that begins with head; "" if Konsul has
+// not encrypted the file. It needs no key, so the result is not authenticated.
+func KeyIDOf(head []byte) string {
+	rest, found := bytes.CutPrefix(head, []byte(keyIDPrefix))
+	if !found {
+		return ""
+	}
+	id, _, _ := bytes.Cut(rest, []byte("\n"))
+	return printable(string(id))
 }
