@@ -12,6 +12,8 @@ import (
 type (
 	// Status is the cluster as one node sees it.
 	Status = wire.Status
+	// BackupStatus is the state of the scheduled backups in a Status.
+	BackupStatus = wire.BackupStatus
 	// Peer is a member of the cluster.
 	Peer = wire.Peer
 	// Leader is the current leader.

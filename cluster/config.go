@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/logformat"
 )
 
@@ -49,6 +50,9 @@ type Config struct {
 	Audit func(event, id, addr string, certain bool)
 	// Clock is the wall clock that this node reports to the others; nil = time.Now.
 	Clock func() time.Time
+	// Backup, if set, describes this node's schedule of backups, or returns nil if there is none.
+	// Node is the configured id, or "" for the leader. It must not block.
+	Backup func() *wire.BackupStatus
 }
 
 // withDefaults returns the configuration with its defaults, and clean join addresses.

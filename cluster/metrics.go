@@ -11,17 +11,23 @@ var (
 		"How many more voters may fail before the cluster refuses writes, as this node sees it.", nil, nil)
 	availableDesc = prometheus.NewDesc("konsul_cluster_voter_available",
 		"1 if a voter responds to this node, is healthy, is not far behind and has free space.", []string{"voter"}, nil)
+	// Prometheus compares this with its own clock, which also works for a single node, and if all
+	// members have the same wrong time.
+	clockDesc = prometheus.NewDesc("konsul_clock_timestamp_seconds",
+		"The wall clock of this node. It sets the times of backups, and the first index after a restore.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (*Manager) Describe(ch chan<- *prometheus.Desc) {
 	ch <- toleranceDesc
 	ch <- availableDesc
+	ch <- clockDesc
 }
 
 // Collect implements prometheus.Collector. It asks the members, for at most a second. A node that
-// is not a member has no samples.
+// is not a member reports only its clock.
 func (m *Manager) Collect(ch chan<- prometheus.Metric) {
+	ch <- prometheus.MustNewConstMetric(clockDesc, prometheus.GaugeValue, float64(m.cfg.Clock().UnixMilli())/1000) //nolint:forbidigo // a date
 	if !m.Joined() {
 		return
 	}

@@ -128,6 +128,9 @@ func (m *Manager) info() nodeInfo {
 		Diverged: m.store.Diverged() != nil, DiskFree: m.store.FreeSpace(), Stale: !m.store.KeptUpWithin(m.time.behindAfter),
 		DiskFull: m.store.CheckFreeSpace() != nil, Clock: m.cfg.Clock().UnixMilli(), //nolint:forbidigo // a date
 	}
+	if m.cfg.Backup != nil {
+		i.Backup = m.cfg.Backup()
+	}
 	if !i.Removed && !i.Diverged { // a recovery must not choose such a node
 		i.LastLogTerm, i.LastLogIndex = m.store.LastLog()
 	}

@@ -13,7 +13,9 @@ import (
 // takes at most about a second.
 func (m *Manager) Status(ctx context.Context) Status {
 	s := m.ownStatus()
-	s.Peers = m.Peers(ctx)
+	peers, infos := m.askPeers(ctx)
+	s.Peers = peers
+	s.Backup = backupStatus(peers, infos)
 	s.FailureTolerance = FailureTolerance(s.Peers)
 	return s
 }
@@ -80,9 +82,15 @@ func (m *Manager) Addresses() (all []string) {
 // that does not respond within a second is not healthy. The result is empty if this node belongs to
 // no cluster.
 func (m *Manager) Peers(ctx context.Context) []Peer {
+	peers, _ := m.askPeers(ctx)
+	return peers
+}
+
+// askPeers is Peers. It also returns the response of each member, or nil, in the same order.
+func (m *Manager) askPeers(ctx context.Context) ([]Peer, []*nodeInfo) {
 	servers, err := m.store.Servers()
 	if err != nil || !m.store.HasState() {
-		return []Peer{}
+		return []Peer{}, nil
 	}
 	records, err := m.members()
 	if err != nil {
@@ -107,5 +115,5 @@ func (m *Manager) Peers(ctx context.Context) []Peer {
 			peers[i].Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
 		}
 	}
-	return peers
+	return peers, infos
 }

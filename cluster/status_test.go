@@ -3,10 +3,14 @@ package cluster_test
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -63,5 +67,40 @@ func TestARemovedNodeSaysSo(t *testing.T) {
 			}
 			return nil
 		})
+	})
+}
+
+func TestEveryNodeShowsTheStateOfTheBackups(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var schedules sync.Map // from a data directory to the status of that node
+		c := clustertest.Started(t, clustertest.Options{Cluster: func(m *cluster.Config) {
+			dir := m.DataDir
+			m.Backup = func() *wire.BackupStatus {
+				value, _ := schedules.Load(dir)
+				status, _ := value.(*wire.BackupStatus)
+				return status
+			}
+		}})
+		leader, asked, other := c.Leader(), c.Followers()[0], c.Followers()[1]
+		status := func() *wire.BackupStatus { return asked.Manager.Status(t.Context()).Backup }
+		configure := func(node string) {
+			for _, n := range c.Nodes {
+				schedules.Store(n.Dir, &wire.BackupStatus{Node: node})
+			}
+		}
+		require.Nil(t, status())
+
+		point := time.Now().UTC()
+		configure("")
+		schedules.Store(leader.Dir, &wire.BackupStatus{RecoveryPoint: point, Error: "down"})
+		require.Equal(t, &wire.BackupStatus{Node: leader.ID(), RecoveryPoint: point, Error: "down"}, status())
+		schedules.Delete(leader.Dir)
+		require.Contains(t, status().Error, "configuration differs")
+		configure("typo")
+		require.Contains(t, status().Error, `"typo", which is not a member`)
+		configure(other.ID())
+		require.Equal(t, &wire.BackupStatus{Node: other.ID()}, status())
+		other.Stop()
+		require.Contains(t, status().Error, "does not respond")
 	})
 }

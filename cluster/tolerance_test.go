@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
@@ -49,9 +50,10 @@ func TestAFollowerReportsAStoppedVoter(t *testing.T) {
 			require.Equal(t, tolerance, m.Status(t.Context()).FailureTolerance)
 			families, err := reg.Gather()
 			require.NoError(t, err)
-			require.EqualValues(t, tolerance, families[0].Metric[0].Gauge.GetValue())
+			require.InDelta(t, time.Now().Unix(), families[0].Metric[0].Gauge.GetValue(), 2, "the clock")
+			require.EqualValues(t, tolerance, families[1].Metric[0].Gauge.GetValue())
 			var unavailable []string
-			for _, voter := range families[1].Metric {
+			for _, voter := range families[2].Metric {
 				if voter.Gauge.GetValue() == 0 {
 					unavailable = append(unavailable, voter.Label[0].GetValue())
 				}

@@ -91,6 +91,8 @@ type nodeInfo struct {
 	DiskFree      int64  `json:"disk_free,omitempty"`
 	Clock         int64  `json:"clock,omitempty"` // the wall clock, in milliseconds since 1970
 
+	Backup *wire.BackupStatus `json:"backup,omitempty"` // the result of Config.Backup
+
 	// offset is Clock minus this node's clock in the middle of the call; the caller sets it.
 	offset time.Duration
 	// behind is set by the caller, too; see markBehind.

@@ -2175,6 +2175,7 @@ components:
       required: [cluster_id, from, to, from_index, to_index, increments, size_bytes]
       properties:
         cluster_id: {type: string}
+        timeline: {type: string, description: "Tells copies of the cluster apart, if several have saved backups."}
         from: {type: string, format: date-time}
         to: {type: string, format: date-time}
         from_index: {$ref: "#/components/schemas/Index"}
@@ -2332,6 +2333,15 @@ components:
         version: {type: string}
         format: {type: integer, description: The format of the cluster's log.}
         newest_format: {type: integer, description: The newest format that this node reads.}
+        backup: {$ref: "#/components/schemas/BackupStatus"}
+    BackupStatus:
+      type: object
+      description: The state of the scheduled backups. It is absent if no member that responds has a schedule.
+      additionalProperties: false
+      properties:
+        node: {type: string, description: The id of the node that should save them.}
+        recovery_point: {type: string, format: date-time, description: The destination has all writes up to this time.}
+        error: {type: string, description: "Why backups fail, are late, or have no node that saves them."}
     Peer:
       type: object
       additionalProperties: false

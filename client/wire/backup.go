@@ -56,7 +56,9 @@ type BackupDestination struct {
 // BackupRange is a full backup and the increments after it. A restore can reach each of their
 // states.
 type BackupRange struct {
-	ClusterID  string    `json:"cluster_id"`
+	ClusterID string `json:"cluster_id"`
+	// Timeline is set if copies of the cluster have saved backups, too. It tells them apart.
+	Timeline   string    `json:"timeline,omitzero"`
 	From       time.Time `json:"from"`
 	To         time.Time `json:"to"`
 	FromIndex  uint64    `json:"from_index"`
@@ -65,6 +67,17 @@ type BackupRange struct {
 	SizeBytes  int64     `json:"size_bytes"`
 	// Broken marks increments that cannot be restored, because a backup before them is missing.
 	Broken bool `json:"broken,omitzero"`
+}
+
+// BackupStatus is the state of a cluster's scheduled backups.
+type BackupStatus struct {
+	// Node is the id of the node that should save them; "" if that is the leader and there is none.
+	Node string `json:"node,omitzero"`
+	// RecoveryPoint is the time up to which the destination has all writes, by the clock of the
+	// node that saved them. It is zero if no member that responds knows of a backup.
+	RecoveryPoint time.Time `json:"recovery_point,omitzero"`
+	// Error says why backups fail, are late, or have no node that saves them.
+	Error string `json:"error,omitzero"`
 }
 
 // BackupRequest is the body of POST /backup.

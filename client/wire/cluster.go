@@ -13,6 +13,8 @@ type Status struct {
 	Peers        []Peer `json:"peers"`
 	// FailureTolerance is how many more voters may fail before the cluster refuses writes.
 	FailureTolerance int `json:"failure_tolerance"`
+	// Backup is nil if no member that responds has a schedule of backups.
+	Backup *BackupStatus `json:"backup,omitzero"`
 	// LastLogTerm and LastLogIndex identify the last entry in the node's log, committed or not. The
 	// newer of two logs has the higher term, or the same term and the higher index.
 	LastLogTerm  uint64 `json:"last_log_term"`
