@@ -135,6 +135,8 @@ backup:
   increment_interval: 0s             # [KONSUL_BACKUP_INCREMENT_INTERVAL] how often the changes; 0s is never
   keep: 7                            # [KONSUL_BACKUP_KEEP] full backups kept, with their increments; 0 keeps all
   node: leader                       # [KONSUL_BACKUP_NODE] a node's id, or leader for the current leader
+  server_side_encryption: ""         # [KONSUL_BACKUP_SERVER_SIDE_ENCRYPTION] AES256 or aws:kms; "" is the bucket's default
+  kms_key_id: ""                     # [KONSUL_BACKUP_KMS_KEY_ID] the key for aws:kms; "" is the server's default
 
 # A JSON line for every write and every refused request: who, from where, what, and the result. No values.
 audit:

@@ -15,9 +15,9 @@ import (
 )
 
 // Backup streams the state as of the last applied index to w: all of it or, if since is not 0, the
-// changes after that index, deletions included. Writes continue. Errors: mvcc.CompactedError and
-// FutureIndexError for since, before anything is written. begin, if not nil, is called with the
-// header before the first write. Nothing is durable on return.
+// changes after that index, deletions included. Writes continue. Errors: those of CheckSince,
+// before anything is written. begin, if not nil, is called with the header before the first write.
+// Nothing is durable on return.
 func (f *FSM) Backup(ctx context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) (snapshot.Header, snapshot.Footer, error) {
 	s, err := f.Snapshot()
 	if err != nil {
@@ -25,26 +25,71 @@ func (f *FSM) Backup(ctx context.Context, w io.Writer, since uint64, begin func(
 	}
 	defer s.Release()
 	p := s.(*pinned)
-	h := p.header
-	h.Since = since
-	if err := f.checkSince(since, h.Index); err != nil {
+	h, err := f.backupHeader(p.header, since)
+	if err != nil {
 		return h, snapshot.Footer{}, err
 	}
 	if begin != nil {
 		begin(h)
 	}
+	footer, err := f.stream(ctx, w, p.view, h)
+	return h, footer, err
+}
+
+// backupHeader adds the fields of a backup to the header of a pinned state.
+func (f *FSM) backupHeader(h snapshot.Header, since uint64) (snapshot.Header, error) {
+	if err := f.CheckSince(since, h.Index); err != nil {
+		return h, err
+	}
+	var err error
+	h.Mark, h.Timeline, err = f.MarkAt(h.Index)
+	if err != nil || since == 0 {
+		return h, err
+	}
+	h.Since = since
+	h.SinceMark, _, err = f.MarkAt(since)
+	return h, err
+}
+
+// MarkAt returns the backup mark and the timeline of the state at an index. Errors:
+// mvcc.CompactedError, mvcc.FutureIndexError.
+func (f *FSM) MarkAt(index uint64) (mark snapshot.Mark, timeline uint32, err error) {
+	view, err := f.db.ViewAt(index)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer view.Close()
+	var rec record.Backups
+	_, err = keys.Read(view, keys.BackupsKey(), &rec)
+	return snapshot.Mark(rec.Mark), rec.Timeline, err
+}
+
+// BackupAt is Backup for the earlier state that h describes. The file gets that header. Errors:
+// mvcc.CompactedError, before anything is written.
+func (f *FSM) BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) error {
+	view, err := f.db.Snapshot(h.Index)
+	if err != nil {
+		return fmt.Errorf("backing up index %d: %w", h.Index, err)
+	}
+	defer view.Close()
+	view.Recount() // the engine has only the counts of its newest state
+	_, err = f.stream(ctx, w, view, h)
+	return err
+}
+
+func (f *FSM) stream(ctx context.Context, w io.Writer, view *mvcc.SnapshotView, h snapshot.Header) (snapshot.Footer, error) {
 	// The stream ends when ctx ends or the state machine closes.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(f.ctx, cancel)()
-	footer, err := p.view.WriteTo(ctx, w, h)
+	footer, err := view.WriteTo(ctx, w, h)
 	if err != nil {
 		if f.ctx.Err() != nil {
 			err = ErrClosed
 		}
-		return h, footer, fmt.Errorf("backing up index %d: %w", h.Index, err)
+		return footer, fmt.Errorf("backing up index %d: %w", h.Index, err)
 	}
-	return h, footer, nil
+	return footer, nil
 }
 
 // LastChange returns an index after which only ticks and marks of backups have changed the state:
@@ -66,9 +111,9 @@ func (f *FSM) noteChanges(changes []mvcc.Change) {
 	}
 }
 
-// checkSince returns an error if the history does not reach back to since. The
-// stream checks it too, but then the HTTP status has been sent.
-func (f *FSM) checkSince(since, index uint64) error {
+// CheckSince returns mvcc.CompactedError or mvcc.FutureIndexError if no increment can lead from
+// since to index. The stream checks that too, but then the HTTP status has been sent.
+func (f *FSM) CheckSince(since, index uint64) error {
 	switch floor := f.db.Floor(); {
 	case since == 0:
 	case since > index:
@@ -84,18 +129,23 @@ func (f *FSM) checkSince(since, index uint64) error {
 // Continuous backups have their own indexes, so they and other backups do not affect each other.
 func applyBackupMark(tx *entryTx, m *command.BackupMark) (*command.Result, error) {
 	res := resultOf(tx, command.Result_OK)
-	if m.Index >= tx.Index() {
+	if max(m.Index, m.Since) >= tx.Index() {
 		return res, nil // a backup of another cluster or of a state before a restore
 	}
 	var rec record.Backups
 	if _, err := tx.read(keys.BackupsKey(), &rec); err != nil {
 		return nil, err
 	}
+	if !m.Done {
+		rec.Mark = uint64(snapshot.Mark(rec.Mark).Next(m.Random))
+		rec.Timeline = cmp.Or(m.Timeline, rec.Timeline)
+	}
 	switch {
+	case m.Timeline != 0: // no backup begins
 	case m.Continuous:
-		rec.ChainBase, rec.ChainTip = cmp.Or(m.Since, rec.ChainBase), m.Index
+		rec.ChainBase, rec.ChainTip = cmp.Or(m.Since, rec.ChainBase), tx.Index()
 	case !m.Done:
-		rec.Begun = max(rec.Begun, m.Index)
+		rec.Begun = tx.Index()
 	case m.Since == 0 && m.Index > rec.Full:
 		rec.Full, rec.Increment = m.Index, 0
 	case m.Since > 0 && m.Index > rec.Full:

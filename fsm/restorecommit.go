@@ -297,7 +297,7 @@ func ownRecords(view *mvcc.View, withACL bool) ([]snapshot.Record, error) {
 		own = append(own, snapshot.Record{Key: keys.DueKey(t.Deadline, key), Version: version, Value: keys.EmptyRecord()})
 		return nil
 	}
-	prefixes := [][]byte{keys.ClusterKey(), keys.FormatKey(), keys.MemberPrefix()}
+	prefixes := [][]byte{keys.ClusterKey(), keys.FormatKey(), keys.BackupsKey(), keys.MemberPrefix()}
 	if withACL {
 		prefixes = append(prefixes, keys.ACLKey())
 	}

@@ -2,7 +2,9 @@ package raftstore
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"math/rand/v2"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -12,17 +14,7 @@ import (
 )
 
 // BackupOptions select the content of a backup.
-type BackupOptions struct {
-	// Since, if not 0, makes an increment: the changes after that index.
-	Since uint64
-	// Stale takes this node's state, without asking a leader. Use it when there is no leader.
-	Stale bool
-	// Continuous marks a backup of a chain in which each increment starts from the last one saved.
-	// Members keep the history since the end of that chain, and not since its full backup.
-	Continuous bool
-	// Begin, if not nil, is called with the header before anything is written.
-	Begin func(snapshot.Header)
-}
+type BackupOptions = backup.Options
 
 // Backup streams this node's state to w, in the format of package snapshot. It holds exactly
 // the entries up to the index in its header, among them every write that was acknowledged
@@ -30,49 +22,100 @@ type BackupOptions struct {
 // favor. Errors: those of View; mvcc.CompactedError if the history does not reach back
 // to Since. These are returned before anything is written to w.
 func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snapshot.Header, snapshot.Footer, error) {
-	if err := s.usable(); err != nil {
-		return snapshot.Header{}, snapshot.Footer{}, err
-	}
-	if !o.Stale {
-		if _, err := s.BackupPosition(ctx); err != nil {
-			return snapshot.Header{}, snapshot.Footer{}, err
-		}
-	}
-	if err := s.Readable(); err != nil {
+	if err := s.beginBackup(ctx, o); err != nil {
 		return snapshot.Header{}, snapshot.Footer{}, err
 	}
 	if o.Since == 0 { // an increment is short, and each pause adds to the writes that can be lost
 		w = &pacer{ctx: ctx, w: w, applied: s.db.Published}
 	}
-	h, footer, err := s.fsm.Backup(ctx, w, o.Since, func(h snapshot.Header) {
-		s.markBackup(ctx, &command.BackupMark{Index: h.Index, Since: h.Since, Continuous: o.Continuous})
-		if o.Begin != nil {
-			o.Begin(h)
-		}
-	})
+	h, footer, err := s.fsm.Backup(ctx, w, o.Since, o.Begin)
 	if err == nil && !o.Continuous {
 		s.markBackup(ctx, &command.BackupMark{Index: h.Index, Since: h.Since, Done: true})
 	}
 	return h, footer, err
 }
 
-// BackupPosition waits until this node has every write that was acknowledged before the call, and
-// returns the indexes that decide whether an increment is needed and possible. Errors: those of
-// View.
-func (s *Store) BackupPosition(ctx context.Context) (backup.Position, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
-	defer cancel()
-	if err := s.catchUp(ctx, nil); err != nil {
+// beginBackup checks that a backup is possible, and gives the state a new mark.
+func (s *Store) beginBackup(ctx context.Context, o BackupOptions) error {
+	at, err := s.BackupPosition(ctx, o.Stale)
+	if err != nil {
+		return err
+	}
+	if err := s.fsm.CheckSince(o.Since, at.Index); err != nil {
+		return err
+	}
+	if o.Stale { // it must not wait for a leader, so it keeps the mark that the state has
+		return nil
+	}
+	s.markBackup(ctx, &command.BackupMark{Since: o.Since, Continuous: o.Continuous, Random: rand.Uint32()})
+	_, err = s.BackupPosition(ctx, false) // a follower may not have applied the mark yet
+	return err
+}
+
+// BackupAt implements backup.Node.
+func (s *Store) BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) error {
+	if err := s.Readable(); err != nil {
+		return err
+	}
+	return s.fsm.BackupAt(ctx, &pacer{ctx: ctx, w: w, applied: s.db.Published}, h)
+}
+
+// BackupPosition implements backup.Node. Errors: those of View.
+func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position, error) {
+	if err := s.usable(); err != nil {
 		return backup.Position{}, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	if !stale {
+		if err := s.catchUp(ctx, nil); err != nil {
+			return backup.Position{}, err
+		}
+	}
+	if err := s.Readable(); err != nil {
+		return backup.Position{}, err
+	}
+	if err := s.recordClusterID(ctx); err != nil {
+		return backup.Position{}, err
+	}
+	// The mark is read last, so that it is not older than any state up to the index.
+	changed, index := s.fsm.LastChange(), s.db.Published()
 	marks, err := s.db.Backups()
 	if err != nil {
 		return backup.Position{}, err
 	}
 	return backup.Position{
-		Changed: s.fsm.LastChange(), Oldest: s.db.Floor(), Index: s.db.Published(),
-		Marked: []uint64{marks.ChainBase, marks.ChainTip, marks.Full},
+		Cluster: s.fsm.ClusterID(), Timeline: marks.Timeline, Mark: snapshot.Mark(marks.Mark),
+		Changed: changed, Oldest: s.db.Floor(), Index: index,
 	}, nil
+}
+
+// recordClusterID makes sure that the state has the id of the cluster, which every backup must
+// name. The first leader records the id soon after its election, but a backup can come sooner.
+func (s *Store) recordClusterID(ctx context.Context) error {
+	if s.fsm.ClusterID() != "" {
+		return nil
+	}
+	_, err := s.Apply(ctx, command.Type_TYPE_CLUSTER_INIT, &command.ClusterInit{ClusterId: s.ClusterID()}, "")
+	if err != nil {
+		return fmt.Errorf("%w: the new cluster has not recorded its id yet (%s); try again", ErrNotReady, err.Error())
+	}
+	return s.catchUp(ctx, nil)
+}
+
+// BackupMarkAt implements backup.Node.
+func (s *Store) BackupMarkAt(index uint64) (snapshot.Mark, error) {
+	mark, _, err := s.fsm.MarkAt(index)
+	return mark, err
+}
+
+// BeginTimeline implements backup.Node. Errors: those of Apply.
+func (s *Store) BeginTimeline(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	mark := &command.BackupMark{Random: rand.Uint32(), Timeline: max(rand.Uint32(), 1)}
+	_, err := s.Apply(ctx, command.Type_TYPE_BACKUP_MARK, mark, "")
+	return err
 }
 
 // markTime bounds the wait for a leader that accepts the mark.
@@ -87,7 +130,7 @@ func (s *Store) markBackup(ctx context.Context, m *command.BackupMark) {
 	ctx, cancel := context.WithTimeout(ctx, markTime)
 	defer cancel()
 	if _, err := s.Apply(ctx, command.Type_TYPE_BACKUP_MARK, m, ""); err != nil {
-		s.log.Warn("the history may not be kept for increments since this backup", "index", m.Index, "error", err)
+		s.log.Warn("cannot record a backup in the log, so the history for its next increment may not be kept", "error", err)
 	}
 }
 

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -78,11 +80,8 @@ func TestAChainIsHeldFromItsEnd(t *testing.T) {
 		tip := save(c.Leader(), 0, true)
 		wantFloor("after the full backup", tip)
 		tip = save(c.Nodes[1], tip, true)
-		lost := save(c.Nodes[2], tip, true) // its upload fails
+		save(c.Nodes[2], tip, true) // its upload fails
 		wantFloor("after a lost increment", tip)
-		if at, err := c.Followers()[0].Store.BackupPosition(t.Context()); !slices.Contains(at.Marked, tip) || !slices.Contains(at.Marked, lost) {
-			t.Fatalf("the marked backups are %v, want %d and %d: %v", at.Marked, tip, lost, err)
-		}
 
 		manual := save(c.Leader(), 0, false)
 		save(c.Leader(), 0, true)
@@ -92,5 +91,24 @@ func TestAChainIsHeldFromItsEnd(t *testing.T) {
 		wantFloor("after other full backups and a restart", tip)
 		save(restarted, save(restarted, tip, true), true)
 		wantFloor("after the chain has passed a manual backup", manual)
+	})
+}
+
+// Two clusters with the same id and the same indexes stand for a cluster and its copy.
+func TestAnIncrementOfACopyIsRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var fulls, increments [2]snapshot.Header
+		for i := range 2 {
+			n := raftstoretest.New(t, 1).Leader()
+			var err error
+			fulls[i], _, err = n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{})
+			require.NoError(t, err)
+			require.Equal(t, raftstoretest.ClusterID, fulls[i].ClusterID, "a backup before the leader has recorded the id")
+			increments[i], _, err = n.Store.Backup(t.Context(), io.Discard, raftstore.BackupOptions{Since: fulls[i].Index})
+			require.NoError(t, err)
+		}
+		names := []string{"full", "increment"}
+		require.NoError(t, snapshot.CheckChain([]snapshot.Header{fulls[0], increments[0]}, names))
+		require.ErrorContains(t, snapshot.CheckChain([]snapshot.Header{fulls[0], increments[1]}, names), "different copies")
 	})
 }

@@ -155,7 +155,7 @@ func (c *continuousRun) awaitChain(ctx context.Context) (chain backup.Catalog, e
 	if err := c.saving.request(ctx, http.MethodPut, c.saving.leader+"/kv/last", map[string]string{"value": "1"}, &put); err != nil {
 		return nil, err
 	}
-	store, err := backup.NewStore(destination, nil)
+	store, err := backup.NewStore(destination, backup.StoreOptions{})
 	if err != nil {
 		return nil, err
 	}

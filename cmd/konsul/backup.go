@@ -6,22 +6,25 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"path/filepath"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/encryption"
-	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 )
 
 // spoolDir, in the data directory, holds uploaded backups until they are verified.
 const spoolDir = "spool"
+
+// bucketRetry is how long a node repeats a request to the bucket before it reports a failure. The
+// schedule then tries the whole backup again.
+const bucketRetry = 10 * time.Second
 
 // openBackups prepares the backup directory and removes incomplete files of crashed processes. It
 // keeps files that another process is writing, because nodes may share the directory.
@@ -35,7 +38,10 @@ func (n *node) openBackups(keys *encryption.Keys) error {
 	dir.SetSpaceCheck(checkSpace)
 	dir.Sweep(n.log)
 	n.backups = dir
-	if n.backupTo, err = backup.NewStore(cmp.Or(n.cfg.Backup.Destination, n.cfg.Persistence.BackupDir), checkSpace); err != nil {
+	n.backupTo, err = backup.NewStore(cmp.Or(n.cfg.Backup.Destination, n.cfg.Persistence.BackupDir), backup.StoreOptions{
+		CheckSpace: checkSpace, RetryFor: bucketRetry, Encryption: n.cfg.Backup.ServerSideEncryption, KMSKeyID: n.cfg.Backup.KMSKeyID,
+	})
+	if err != nil {
 		return fmt.Errorf("%w: backup.destination: %w", config.ErrInvalid, err)
 	}
 	return nil
@@ -78,23 +84,50 @@ func (n *node) planBackups(reg prometheus.Registerer) {
 		}
 		return 0
 	})
+	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "konsul_backup_broken_chains_total", Help: "Chains that this node has replaced because a file was missing, damaged or had another key.",
+	}, func() float64 { return float64(s.Status().BrokenChains) }))
 }
 
 func (n *node) newSchedule() *backup.Schedule {
 	cfg := n.cfg.Backup
 	return &backup.Schedule{
-		Store: n.backupTo, Keys: n.backups.Keys(), Log: n.log.Named("backup"),
+		Node: n.store, Store: n.backupTo, Keys: n.backups.Keys(), Log: n.log.Named("backup"),
 		Every: cfg.Schedule, Increment: cfg.IncrementInterval, Keep: cfg.Keep,
-		Cluster: n.store.ClusterID, Position: n.store.BackupPosition,
 		Mine: func() bool {
 			if cfg.Node == config.BackupByLeader {
 				return n.store.IsLeader()
 			}
-			return cfg.Node == n.store.NodeID()
+			return cfg.Node == n.store.NodeID() && n.store.ClusterID() != ""
 		},
-		Save: func(ctx context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) error {
-			_, _, err := n.store.Backup(ctx, w, raftstore.BackupOptions{Since: since, Continuous: cfg.IncrementInterval > 0, Begin: begin})
-			return err
-		},
+	}
+}
+
+// backupStatus describes this node's schedule to the members; nil if it has none.
+func (n *node) backupStatus() *wire.BackupStatus {
+	if n.schedule.Every == 0 {
+		return nil
+	}
+	status := n.schedule.Status()
+	own := &wire.BackupStatus{RecoveryPoint: status.RecoveryPoint.UTC().Truncate(time.Millisecond)}
+	if n.cfg.Backup.Node != config.BackupByLeader {
+		own.Node = n.cfg.Backup.Node
+	}
+	if status.Err != nil {
+		own.Error = status.Err.Error()
+	}
+	return own
+}
+
+// saveLastBackup saves the writes since the last increment, if this node may save backups. It has
+// its own timeout, because slow requests may have used up that of the stop.
+func (n *node) saveLastBackup() {
+	saver := n.cfg.Backup.Node
+	maySave := saver == config.BackupByLeader || saver == n.store.NodeID()
+	if !maySave || n.store.Readable() != nil {
+		return
+	}
+	if err := n.schedule.SaveLast(context.Background()); err != nil {
+		n.log.Error("saving a last backup failed, so the destination may lack the newest writes: keep this data directory, unless other members continue", "error", err)
 	}
 }

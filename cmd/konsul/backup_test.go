@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -110,7 +111,7 @@ func TestAScheduleInTheDirectoryOfALostCluster(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.MkdirAll(dir+"/backups/scheduled", 0o700))
 	now := time.Now()
-	old := dir + "/backups/scheduled/konsul-lost-" + now.UTC().Format("20060102T150405.000Z") + "-104211-full.snap"
+	old := dir + "/backups/scheduled/konsul-lost-" + now.UTC().Format("20060102T150405.000Z") + "-104211-0-full.snap"
 	f, err := os.Create(old)
 	require.NoError(t, err)
 	w, err := snapshot.NewWriter(f, snapshot.Header{ClusterID: "lost", Index: 104211, CreatedAt: now.UnixNano()})
@@ -152,11 +153,56 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 	shows("/health", `"status":"degraded"`, "scheduled backup")
 	shows("/metrics", "konsul_backup_interval_seconds 10", "konsul_backup_last_success_timestamp_seconds 0\n", "konsul_backup_failing 1")
 	shows("/ui/backups", "Scheduled backups in", "scheduled backups fail")
+	for _, format := range []string{"--json=false", "--json"} {
+		code, out, errs := command(t, nil, "cluster", "status", format, "--http-addr", n.url)
+		require.Equal(t, 1, code)
+		require.Contains(t, out, "leader")
+		require.Contains(t, errs, "scheduled backups fail")
+	}
 	require.NoError(t, os.Remove(dir+"/backups/scheduled"))
 	shows("/health", `"status":"healthy"`)
 	shows("/metrics", "konsul_backup_last_success_timestamp_seconds 1.", "konsul_backup_recovery_point_timestamp_seconds 1.", "konsul_backup_failing 0")
+	code, out, errs := command(t, nil, "cluster", "status", "--http-addr", n.url)
+	require.Zero(t, code, errs)
+	require.Regexp(t, `recovery point +20.* ago`, out)
 	require.NoError(t, os.WriteFile(dir+"/backups/torn.snap", nil, 0o600))
 	shows("/ui/backups", "<td>complete", "Cannot read", "torn.snap")
+}
+
+// The chain has two keys, and its last file is from the stop of the node.
+func TestVerifyReadsTheChainLikeARestore(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	source, keyFile := dir+"/backups", dir+"/key"
+	env := append([]string{"KONSUL_BACKUP_DESTINATION=" + source, "KONSUL_BACKUP_INCREMENT_INTERVAL=1h", "KONSUL_ENCRYPTION_KEY_FILE=" + keyFile}, quickElection...)
+	var lines string
+	var ids []string
+	for _, key := range []string{"a", "b"} {
+		lines = encryption.NewKeyLine() + lines
+		require.NoError(t, os.WriteFile(keyFile, []byte(lines), 0o600))
+		keys, err := encryption.ReadKeyFile(keyFile)
+		require.NoError(t, err)
+		ids = append(ids, keys.ID())
+		n := start(t, env, "--data-dir="+dir+"/data")
+		testkit.Until(t, "a backup", func() bool { return strings.Contains(n.body("/cluster/status"), "recovery_point") })
+		n.put(key, "value")
+		n.stop()
+	}
+	verify := func(status int, args ...string) string {
+		t.Helper()
+		code, out, errs := command(t, nil, append([]string{"backup", "verify", source}, args...)...)
+		require.Equal(t, status, code, errs)
+		return out + errs
+	}
+	needed := strings.Join(ids, ", ")
+	require.Regexp(t, `time +20.*\nindex +\d+\nkeys +2\n.*\nencryption keys +`+needed, verify(0, "--key-file", keyFile))
+	require.Contains(t, verify(1), needed)
+
+	files, err := filepath.Glob(source + "/scheduled/*.snap")
+	require.NoError(t, err)
+	last := files[len(files)-1]
+	require.NoError(t, os.Truncate(last, 300))
+	require.Regexp(t, filepath.Base(last)+".*--until", verify(1, "--key-file", keyFile))
 }
 
 // found returns all files except the node's data.

@@ -228,14 +228,16 @@ func (n *node) stop(ctx context.Context) error {
 	if n.leaveCluster != nil {
 		n.leaveCluster()
 		<-n.managed
-		if n.scheduled != nil {
-			select {
-			case <-n.scheduled:
-			case <-ctx.Done(): // a write to a network file system cannot be cancelled
-			}
-		}
 	}
-	// 6. Stop Raft, the engine and the log, and then unlock the data directory.
+	// 6. End the schedule of backups, and save the writes since its last increment.
+	if n.scheduled != nil {
+		select {
+		case <-n.scheduled:
+		case <-ctx.Done(): // a write to a network file system cannot be cancelled
+		}
+		n.saveLastBackup()
+	}
+	// 7. Stop Raft, the engine and the log, and then unlock the data directory.
 	if n.store != nil {
 		errs = append(errs, wrap("closing the node", n.store.Shutdown(ctx)))
 	}
@@ -328,7 +330,7 @@ func (n *node) clusterConfig() cluster.Config {
 		NodeID: n.store.NodeID(), RaftAddr: n.store.Addr(), APIAddr: n.advertisedAPI(), DataDir: dataDir,
 		BootstrapExpect: n.cfg.Raft.BootstrapExpect, Join: n.cfg.Raft.Join, Secure: n.certs != nil,
 		TLS: n.creds.peers != nil, Permissive: n.cfg.TLS.Peer.Mode == config.PeerPermissive,
-		Version: programVersion(), Logger: n.log, Audit: n.audit.Member,
+		Version: programVersion(), Logger: n.log, Audit: n.audit.Member, Backup: n.backupStatus,
 	}
 	if n.certs != nil {
 		cfg.ClientTLS = n.certs.Client

@@ -2087,17 +2087,22 @@ func (x *UserEvent) GetTagFilter() string {
 	return ""
 }
 
-// BackupMark records that a backup has begun or is complete, so that every member keeps
-// the history that later increments need.
+// BackupMark records that a backup begins or is complete, so that every member keeps the history
+// that later increments need. A beginning also gives the state a new mark (snapshot.Mark).
 type BackupMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// index is the backup's index; since is the index that an increment starts from, 0 = a
-	// full backup.
+	// index is the index of a complete backup. A backup that begins has none yet: it will save the
+	// state of this entry, or a later one.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// since is the index that an increment starts from; 0 = a full backup.
 	Since uint64 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
 	Done  bool   `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
-	// continuous: the next increment starts from index or, if this backup is lost, from since.
-	Continuous    bool `protobuf:"varint,4,opt,name=continuous,proto3" json:"continuous,omitempty"`
+	// continuous: the next increment starts from this backup or, if it is lost, from since.
+	Continuous bool `protobuf:"varint,4,opt,name=continuous,proto3" json:"continuous,omitempty"`
+	// random is the random part of the new mark.
+	Random uint32 `protobuf:"varint,5,opt,name=random,proto3" json:"random,omitempty"`
+	// timeline, if not 0, begins that timeline instead of a backup.
+	Timeline      uint32 `protobuf:"varint,6,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2158,6 +2163,20 @@ func (x *BackupMark) GetContinuous() bool {
 		return x.Continuous
 	}
 	return false
+}
+
+func (x *BackupMark) GetRandom() uint32 {
+	if x != nil {
+		return x.Random
+	}
+	return 0
+}
+
+func (x *BackupMark) GetTimeline() uint32 {
+	if x != nil {
+		return x.Timeline
+	}
+	return 0
 }
 
 // Acl changes the policies and tokens that say who may do what.
@@ -2877,7 +2896,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"nodeFilter\x12%\n" +
 	"\x0eservice_filter\x18\x05 \x01(\tR\rserviceFilter\x12\x1d\n" +
 	"\n" +
-	"tag_filter\x18\x06 \x01(\tR\ttagFilter\"l\n" +
+	"tag_filter\x18\x06 \x01(\tR\ttagFilter\"\xa0\x01\n" +
 	"\n" +
 	"BackupMark\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
@@ -2885,7 +2904,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x04done\x18\x03 \x01(\bR\x04done\x12\x1e\n" +
 	"\n" +
 	"continuous\x18\x04 \x01(\bR\n" +
-	"continuous\"\xd6\x02\n" +
+	"continuous\x12\x16\n" +
+	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
+	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xd6\x02\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +

@@ -52,6 +52,10 @@ func (g *Generator) next(model *Model) Command {
 		mark := &command.BackupMark{Index: 1 + r.Uint64N(model.Index+1), Done: r.IntN(2) == 0}
 		mark.Since = r.Uint64N(mark.Index) * r.Uint64N(2)
 		mark.Continuous = !mark.Done && mark.Index%2 == 0
+		mark.Random = uint32(mark.Index)
+		if !mark.Done && mark.Index%5 == 0 {
+			mark.Timeline = mark.Random
+		}
 		return Command{Type: command.Type_TYPE_BACKUP_MARK, Message: mark}
 	}
 	if r.IntN(6) == 0 {

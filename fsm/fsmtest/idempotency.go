@@ -60,17 +60,27 @@ func (m *Model) forgetResults(now int64) {
 
 func (m *Model) markBackup(mark *command.BackupMark) {
 	b := &m.backups
-	if mark.Index >= m.Index {
+	if mark.Index >= m.Index || mark.Since >= m.Index {
+		return
+	}
+	if !mark.Done {
+		b.Mark = (b.Mark>>32+1)<<32 + uint64(mark.Random)
+		if mark.Timeline != 0 {
+			b.Timeline = mark.Timeline
+		}
+	}
+	if mark.Timeline != 0 {
 		return
 	}
 	if mark.Continuous {
-		if b.ChainTip = mark.Index; mark.Since > 0 {
+		b.ChainTip = m.Index
+		if mark.Since > 0 {
 			b.ChainBase = mark.Since
 		}
 		return
 	}
 	if !mark.Done {
-		b.Begun = max(b.Begun, mark.Index)
+		b.Begun = m.Index
 		return
 	}
 	if b.Begun <= mark.Index {
@@ -87,7 +97,7 @@ func (m *Model) markBackup(mark *command.BackupMark) {
 }
 
 func (m *Model) dumpResults() (lines []string) {
-	if b := &m.backups; b.Full+b.Increment+b.Begun+b.ChainTip > 0 {
+	if b := &m.backups; b.Full+b.Increment+b.Begun+b.ChainTip+b.Mark > 0 {
 		lines = append(lines, dumpMessage("sys:backups", b))
 	}
 	if m.resultQueue.due != 0 {

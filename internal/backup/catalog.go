@@ -2,35 +2,52 @@ package backup
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Catalog is a list of backups, ordered by cluster and then from the oldest state to the newest.
-// Indexes define the order, because the clocks of leaders differ.
+// origin is the cluster that saved a backup. A copy of a cluster has the same id, and gets its own
+// timeline when it finds the backups of the original.
+type origin struct {
+	cluster  string
+	timeline uint32
+}
+
+// String returns ID/TIMELINE, the value of --cluster that selects exactly this origin.
+func (o origin) String() string { return fmt.Sprintf("%s/%x", o.cluster, o.timeline) }
+
+// state identifies the data that a restore produces. Several backups can lead to the same state,
+// such as an increment and the full backup that was made from it.
+type state struct {
+	origin
+	index uint64
+	mark  snapshot.Mark
+}
+
+func (i Info) origin() origin { return origin{i.Header.ClusterID, i.Header.Timeline} }
+func (i Info) state() state   { return state{i.origin(), i.Header.Index, i.Header.Mark} }
+
+// base returns the state that an increment continues.
+func (i Info) base() state { return state{i.origin(), i.Header.Since, i.Header.SinceMark} }
+
+// Catalog is a list of backups, ordered by origin and then from the oldest state to the newest.
+// Indexes define the order, because the clocks of leaders differ. A full backup follows the
+// increments to the same state.
 type Catalog []Info
 
 // newCatalog sorts all in place, and drops the backups that cover no index.
 func newCatalog(all []Info) Catalog {
 	all = slices.DeleteFunc(all, func(i Info) bool { return i.Header.Since >= i.Header.Index })
-	slices.SortFunc(all, func(a, b Info) int {
-		return cmp.Or(strings.Compare(a.Header.ClusterID, b.Header.ClusterID), compareStates(a, b),
-			cmp.Compare(b.Header.Since, a.Header.Since), cmp.Compare(a.Header.CreatedAt, b.Header.CreatedAt))
+	slices.SortFunc(all, func(x, y Info) int {
+		a, b := x.Header, y.Header
+		return cmp.Or(strings.Compare(a.ClusterID, b.ClusterID), cmp.Compare(a.Timeline, b.Timeline),
+			cmp.Compare(a.Index, b.Index), cmp.Compare(b.Since, a.Since), cmp.Compare(a.CreatedAt, b.CreatedAt))
 	})
 	return all
-}
-
-// compareStates orders two backups of one cluster by timeline, and then by index.
-func compareStates(a, b Info) int {
-	return cmp.Or(cmp.Compare(a.timeline, b.timeline), cmp.Compare(a.Header.Index, b.Header.Index))
-}
-
-// follows reports whether i has all changes after a backup that precedes it in a Catalog.
-func (i Info) follows(before Info) bool {
-	return i.Header.ClusterID == before.Header.ClusterID && i.timeline == before.timeline && i.Header.Since <= before.Header.Index
 }
 
 // Last returns the last backup; the zero Info if there is none.
@@ -53,8 +70,8 @@ func (c Catalog) where(keep func(Info) bool) Catalog {
 	return slices.DeleteFunc(slices.Clone(c), func(i Info) bool { return !keep(i) })
 }
 
-func (c Catalog) of(cluster string) Catalog {
-	return c.where(func(i Info) bool { return i.Header.ClusterID == cluster })
+func (c Catalog) of(o origin) Catalog {
+	return c.where(func(i Info) bool { return i.origin() == o })
 }
 
 // until returns the backups that are not after t; all if t is zero.
@@ -62,57 +79,54 @@ func (c Catalog) until(t time.Time) Catalog {
 	return c.where(func(i Info) bool { return t.IsZero() || !i.Time().After(t) })
 }
 
-// restorable returns the backups that are the end of a complete chain.
-func (c Catalog) restorable() (ok Catalog) {
+// reachable returns the states that a complete chain leads to, each with the last backup of that
+// chain. It prefers a full backup.
+func (c Catalog) reachable() map[state]Info {
+	reached := make(map[state]Info, len(c))
 	for _, i := range c {
-		if i.full() || i.follows(ok.Last()) {
-			ok = append(ok, i)
+		_, continues := reached[i.base()]
+		if i.full() || continues {
+			reached[i.state()] = i
 		}
 	}
-	return ok
+	return reached
 }
 
-// chain returns a full backup and the increments that lead from it to target; nil if there is no
-// such chain. It prefers the newest full backup and skips increments that a later one covers.
-func (c Catalog) chain(target Info) Catalog {
-	c = c.restorable()
-	at := slices.Index(c, target)
-	if at < 0 {
+// chain returns a full backup and the increments that lead from it to a state; nil if there is no
+// such chain.
+func (c Catalog) chain(to state) Catalog {
+	reached := c.reachable()
+	last, found := reached[to]
+	if !found {
 		return nil
 	}
-	chain := Catalog{target}
-	for !c[at].full() {
-		for at > 0 && !c[at].full() && chain.Last().follows(c[at-1]) {
-			at--
-		}
-		chain = append(chain, c[at])
+	chain := Catalog{last}
+	for !chain.Last().full() {
+		chain = append(chain, reached[chain.Last().base()])
 	}
 	slices.Reverse(chain)
 	return chain
 }
 
-// expired returns the backups of one cluster that retention removes: all before the oldest full
-// backup that stays. keep full backups stay, or all if keep is 0. Further ones stay until the
-// oldest is as old as keep backups at the regular interval would be, so that extra full backups do
-// not shorten the retention.
-func (c Catalog) expired(keep int, every time.Duration) Catalog {
-	fulls := 0
-	for at, i := range slices.Backward(c) {
-		if !i.full() || keep == 0 {
+// forked returns the backups of one origin from the first sign that two copies of the cluster have
+// saved them; nil if one cluster can have saved them all.
+func (c Catalog) forked() Catalog {
+	for at := 1; at < len(c); at++ {
+		mark := c[at].Header.Mark
+		if c[at-1].Header.Mark.MayPrecede(mark) {
 			continue
 		}
-		fulls++
-		// The age of a backup from the future is unknown.
-		if age := time.Since(i.Time()); fulls >= keep && (int64(age/every) >= int64(keep-1) || age < -maxSkew) {
-			return c[:at]
-		}
+		first := slices.IndexFunc(c, func(i Info) bool { return !i.Header.Mark.MayPrecede(mark) })
+		return c[first:]
 	}
 	return nil
 }
 
 // Range is a full backup and the increments after it. A restore can reach each of their states.
 type Range struct {
-	ClusterID  string    `json:"cluster_id"`
+	ClusterID string `json:"cluster_id"`
+	// Timeline is set if copies of the cluster have saved backups, too. It tells them apart.
+	Timeline   string    `json:"timeline,omitempty"`
 	From       time.Time `json:"from"`
 	To         time.Time `json:"to"`
 	FromIndex  uint64    `json:"from_index"`
@@ -125,16 +139,24 @@ type Range struct {
 
 // Ranges summarizes the backups, the oldest first.
 func (c Catalog) Ranges() []Range {
-	ranges, ok := []Range{}, c.restorable()
-	r := new(Range)
+	copied := map[string]bool{}
 	for _, i := range c {
-		broken := len(ok) == 0 || ok[0] != i
-		if !broken {
-			ok = ok[1:]
+		if i.Header.Timeline != 0 {
+			copied[i.Header.ClusterID] = true
 		}
-		if i.full() || broken != r.Broken || i.Header.ClusterID != r.ClusterID {
+	}
+	reached := c.reachable()
+	ranges := []Range{}
+	var r *Range
+	for at, i := range c {
+		_, continues := reached[i.base()]
+		broken := !i.full() && !continues
+		if at == 0 || i.full() || broken != r.Broken || i.origin() != c[at-1].origin() {
 			ranges = append(ranges, Range{ClusterID: i.Header.ClusterID, From: i.Time(), FromIndex: i.Header.Index, Broken: broken})
 			r = &ranges[len(ranges)-1]
+			if copied[r.ClusterID] {
+				r.Timeline = fmt.Sprintf("%x", i.Header.Timeline)
+			}
 		}
 		r.To, r.ToIndex, r.SizeBytes = i.Time(), i.Header.Index, r.SizeBytes+i.Size
 		if !i.full() {
@@ -143,73 +165,4 @@ func (c Catalog) Ranges() []Range {
 	}
 	slices.SortStableFunc(ranges, func(a, b Range) int { return a.From.Compare(b.From) })
 	return ranges
-}
-
-// ErrSeveralClusters means that the operator must choose the cluster to restore.
-var ErrSeveralClusters = errors.New("the source has backups of several clusters: choose one with --cluster ID")
-
-// Plan returns the chain to the newest state of a cluster that is not after until. A zero until is
-// no limit. cluster may be empty if the choice is clear. If a backup is missing, Plan does not
-// return a shorter chain: the error names the time that a restore can reach. It also fails if
-// indexes and times disagree about the newest state. Errors: ErrNotFound, ErrSeveralClusters.
-func (c Catalog) Plan(cluster string, until time.Time) (Catalog, error) {
-	if cluster != "" {
-		c = c.of(cluster)
-	}
-	candidates := c.until(until)
-	switch {
-	case len(c) == 0 && cluster != "":
-		return nil, fmt.Errorf("%w: the source has none of cluster %q", ErrNotFound, cluster)
-	case len(c) == 0:
-		return nil, fmt.Errorf("%w: the source has none; compare it with backup.destination", ErrNotFound)
-	case len(candidates) == 0:
-		return nil, fmt.Errorf("%w: the oldest backup is from %s; give a later --until", ErrNotFound, c.Ranges()[0].From.Format(TimeLayout))
-	}
-	highest := slices.MaxFunc(candidates, func(a, b Info) int { return cmp.Compare(a.Header.Index, b.Header.Index) })
-	own := c.of(highest.Header.ClusterID)
-	target := own.until(until).Last()
-	if !c.unambiguous(target, own.Last(), until) {
-		return nil, ErrSeveralClusters
-	}
-	if later := own.until(until).outranked(target); later.Name != "" {
-		return nil, fmt.Errorf("%s has the highest index, but %s is newer: a copy of the cluster has used this destination, or a clock was wrong. "+
-			"--until %s restores the first; to restore the second, move the files with higher indexes away",
-			target.Name, later.Name, target.Time().Format(TimeLayout))
-	}
-	chain, upTo := own.chain(target), slices.Index(own, target)+1
-	// The time of a missing backup right after the target is unknown: it may be before until.
-	gap := upTo < len(own) && !own[upTo].full() && !own[upTo].follows(target) && until.After(target.Time())
-	if chain == nil || gap {
-		return nil, fmt.Errorf("%w: a file of the chain is missing; %s", ErrNotFound, own[:upTo].advice(own[:upTo]))
-	}
-	return chain, nil
-}
-
-// outranked returns the last scheduled backup that was made after target although it has an older
-// state; the zero Info if there is none.
-func (c Catalog) outranked(target Info) Info {
-	return c.where(func(i Info) bool { return i.Time().Sub(target.Time()) > maxSkew && i.parseName() }).Last()
-}
-
-// unambiguous reports whether every other cluster ended before a restore created the state of
-// target, or began after both until and last, the last backup of target's cluster. A restore sets
-// the index to the time in microseconds. The index of a cluster that began empty is a time in
-// 1970, so such a cluster is never preferred to an earlier one.
-func (c Catalog) unambiguous(target, last Info, until time.Time) bool {
-	restored := time.UnixMicro(int64(target.Header.Index))
-	return !slices.ContainsFunc(c, func(i Info) bool {
-		earlier := i.Time().Before(restored) && i.Time().Before(target.Time())
-		later := !until.IsZero() && i.Time().After(until) && i.Time().After(last.Time())
-		return i.Header.ClusterID != target.Header.ClusterID && !earlier && !later
-	})
-}
-
-// advice names the latest --until for which Plan on c selects a complete chain of intact backups.
-func (c Catalog) advice(intact Catalog) string {
-	for _, i := range slices.Backward(intact.restorable()) {
-		if c.until(i.Time()).Last() == i {
-			return fmt.Sprintf("--until %s restores index %d, the last state before it", i.Time().Format(TimeLayout), i.Header.Index)
-		}
-	}
-	return "no earlier state can be restored"
 }

@@ -59,7 +59,8 @@ func TestPlan(t *testing.T) {
 	}{
 		{all: "10 10-20 20-30", want: "10 10-20 20-30"},
 		{all: "10 10-20 20-30", until: 29, want: "10 10-20"},
-		{all: "10 10-20 25 20-30 30-40", want: "25 20-30 30-40"},
+		{all: "10 10-20 20 20-30 30-40", want: "20 20-30 30-40"},
+		{all: "10 10-20 25 20-30", want: "10 10-20 20-30"},
 		{all: "10 10-20 10-25 20-30 10-40", want: "10 10-40"},
 		{all: "10 10-20 30-40 50", want: "50"},
 		{all: "10 10-20 30-40", until: 20, want: "10 10-20"},
@@ -79,35 +80,49 @@ func TestPlan(t *testing.T) {
 
 func TestRanges(t *testing.T) {
 	var got []string
-	for _, r := range parse("10 10-20 30-40 40-45 50 45-55").Ranges() {
+	for _, r := range parse("10 10-20 30-40 40-45 50 50-55").Ranges() {
 		got = append(got, fmt.Sprint(r.FromIndex, r.ToIndex, r.Increments, r.Broken))
 	}
 	require.Equal(t, []string{"10 20 1 false", "40 45 2 true", "50 55 1 false"}, got)
 }
 
 func TestPlanDoesNotGuessTheCluster(t *testing.T) {
-	lost, empty := entry("lost", 0, 20, second(10)), entry("empty", 0, 30, second(20))
+	lost := entry("lost", 0, 20, second(10))
 	next, err := snapshot.NextIndex(lost.Header, second(30), nil)
 	require.NoError(t, err)
-	restored := entry("restored", 0, next, second(40))
-	for name, c := range map[string]struct {
-		all           []Info
-		until         uint64
-		cluster, want string
-	}{
-		"an empty successor":        {all: []Info{lost, empty}},
-		"by id":                     {all: []Info{lost, empty}, cluster: "lost", want: "lost"},
-		"before the successor":      {all: []Info{lost, empty, restored}, until: 15, want: "lost"},
-		"after a restore":           {all: []Info{lost, empty, restored}, want: "restored"},
-		"empty again":               {all: []Info{lost, restored, entry("again", 0, 5, second(50))}},
-		"a copy of a live cluster":  {all: []Info{lost, restored, entry("lost", 20, 25, second(35))}},
-		"two clusters side by side": {all: []Info{lost, empty, entry("lost", 20, 25, second(35))}, until: 15},
-	} {
-		chain, err := newCatalog(c.all).Plan(c.cluster, second(c.until))
-		require.Equal(t, c.want, chain.Last().Header.ClusterID, name)
-		if c.want == "" {
-			require.ErrorIs(t, err, ErrSeveralClusters, name)
+	trial := entry("trial", 0, next, second(40))
+	copied := trial
+	copied.Header.Timeline = 0xab
+	all := newCatalog([]Info{lost, trial, copied})
+	for cluster, want := range map[string]Info{"": {}, "lost": lost, "trial": {}, "trial/0": trial, "trial/ab": copied} {
+		chain, err := all.Plan(cluster, time.Time{})
+		require.Equal(t, want, chain.Last(), cluster)
+		if want.Name == "" {
+			require.ErrorIs(t, err, ErrSeveralClusters, cluster)
 		}
+	}
+	for _, until := range []uint64{0, 15} {
+		_, err = all[:2].Plan("", second(until))
+		require.ErrorIs(t, err, ErrSeveralClusters)
+	}
+	ranges := all.Ranges()
+	require.Equal(t, []string{"", "0", "ab"}, []string{ranges[0].Timeline, ranges[1].Timeline, ranges[2].Timeline})
+}
+
+func TestASourceIsOneDirectory(t *testing.T) {
+	_, s3 := bucket(t)
+	for _, store := range []Store{dirStore{open(t)}, s3} {
+		for index, dir := range []string{"", "", "staging/", "scheduled/", "scheduled/konsul-c/"} {
+			i := entry("c", 0, uint64(index+1), second(1))
+			if index == 0 {
+				i.Name = "mine.snap"
+			}
+			var file bytes.Buffer
+			require.NoError(t, errors.Join(writeModel(&file, i.Header), store.Put(t.Context(), dir+i.Name, &file)))
+		}
+		all, _, err := Scan(t.Context(), store, nil)
+		require.NoError(t, err)
+		require.Equal(t, "1 2", brief(all), store.String())
 	}
 }
 
@@ -127,7 +142,7 @@ func TestFetchMergesALongChain(t *testing.T) {
 
 func TestFetchOfDamagedFiles(t *testing.T) {
 	t.Parallel()
-	s, all := newSite(t), parse("10 10-20 25 20-30 30-40 40-50")
+	s, all := newSite(t), parse("10 10-20 20 20-30 30-40 40-50")
 	all[0].Name = "saved by hand"
 	for _, i := range all {
 		s.add(i)
@@ -153,29 +168,27 @@ func TestFetchOfDamagedFiles(t *testing.T) {
 
 	found, unreadable, err := s.Store.(dirStore).dir.List(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, "10 25", brief(found), "a node does not list scheduled increments")
+	require.Equal(t, "10 20", brief(found), "a node does not list scheduled increments")
 	require.Empty(t, unreadable)
 }
 
 // A recovered copy of a cluster has the same id and higher indexes.
 func TestPlanDoesNotPreferAnOutdatedCopy(t *testing.T) {
-	copied := entry("c", 0, 1<<50, second(25))
-	all := newCatalog(append(parse("10 10-20 20-30 30-100"), copied))
+	all := append(parse("10 20 30"), entry("c", 0, 1<<50, second(25)))
+	for at, count := range []snapshot.Mark{1, 2, 3, 2} {
+		all[at].Header.Mark = count<<32 + snapshot.Mark(at)
+	}
 	_, err := all.Plan("", time.Time{})
-	require.ErrorContains(t, err, "--until 2026-01-01T00:00:25.000Z restores the first")
-	chain, err := all.Plan("", second(25))
-	require.NoError(t, err)
-	require.Equal(t, Catalog{copied}, chain)
-
-	stale := entry("c", 0, 15, second(200))
-	stale.Name = "saved by hand on a node that lags"
-	chain, err = newCatalog(append(parse("10 10-20"), stale)).Plan("", time.Time{})
-	require.NoError(t, err)
-	require.Equal(t, "15 10-20", brief(chain))
+	require.ErrorContains(t, err, "--until 2026-01-01T00:00:25.000Z (index 1125899906842624) or --until 2026-01-01T00:00:30.000Z (index 30)")
+	for until, want := range map[uint64]Info{15: all[0], 25: all[3], 30: all[2]} {
+		chain, err := all.Plan("", second(until))
+		require.NoError(t, err)
+		require.Equal(t, Catalog{want}, chain)
+	}
 }
 
 func TestFetchOfForgedFiles(t *testing.T) {
-	_, s3 := bucket(t, testkit.Timeout)
+	_, s3 := bucket(t)
 	for _, store := range []Store{dirStore{open(t)}, s3} {
 		s, all := newSite(t), parse("10 10-20 20-30")
 		s.Store, s.keys = store, fileKeys(t)

@@ -51,7 +51,7 @@ func NewChain(ctx context.Context, keys *encryption.FileKeys, files []File, name
 		return nil, err
 	}
 	c.Header = headers[len(headers)-1]
-	c.Header.Since = 0
+	c.Header.Since, c.Header.SinceMark = 0, 0
 	return c, nil
 }
 

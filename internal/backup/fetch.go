@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -35,28 +38,75 @@ type Fetcher struct {
 	Progress io.Writer
 	// Skipped receives the error of each unusable file that other backups replace.
 	Skipped func(error)
+
+	keyIDs sync.Map // from the name of each file that was opened to the id of its key
 }
 
 // Fetch verifies a chain of all.Plan and returns the full backup and, if there are increments, one
 // increment with all their changes. The caller must close the files. If a file is damaged, Fetch
-// uses another chain to the same state. If there is none, the error names the time that a restore
-// can reach.
-func (f *Fetcher) Fetch(ctx context.Context, all, chain Catalog) ([]*os.File, error) {
+// uses another chain to the same state, and returns it as used. If there is none, the error names
+// the time that a restore can reach.
+func (f *Fetcher) Fetch(ctx context.Context, all, chain Catalog) (files []*os.File, used Catalog, err error) {
 	target := chain.Last()
-	all = all[:slices.Index(all, target)+1].of(target.Header.ClusterID)
+	all = all[:slices.Index(all, target)+1].of(target.origin())
 	for intact := all; ; {
 		groups := []Catalog{chain[:1], chain[1:]}
 		files, err := f.each(ctx, groups[:min(len(chain), 2)], 1)
 		var bad *fileError
 		if !errors.As(err, &bad) || !damaged(err) {
-			return files, err
+			return files, chain, err
 		}
 		intact = intact.where(func(i Info) bool { return i.Name != bad.name })
-		if chain = intact.chain(target); chain == nil {
-			return nil, fmt.Errorf("%w; %s", err, all.advice(intact))
+		chain = intact.chain(target.state())
+		if chain == nil {
+			return nil, nil, fmt.Errorf("%w; %s", err, all.advice(intact))
 		}
 		f.Skipped(err)
 	}
+}
+
+// KeyIDs returns the ids of the keys that encrypt the files of a chain, in the order of their first
+// use. It needs none of these keys. It opens only the files that Fetch has not opened.
+func (f *Fetcher) KeyIDs(ctx context.Context, chain Catalog) ([]string, error) {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(downloads)
+	for _, i := range chain {
+		if _, known := f.keyIDs.Load(i.Name); known {
+			continue
+		}
+		group.Go(func() error {
+			opened, err := f.Store.Open(ctx, i.Name)
+			if err != nil {
+				return &fileError{i.Name, err}
+			}
+			defer opened.Close()
+			_, err = f.noteKeyID(i.Name, opened)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	ids := []string{}
+	for _, i := range chain {
+		value, _ := f.keyIDs.Load(i.Name)
+		id := value.(string)
+		if id != "" && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
+// noteKeyID records the key of a file for KeyIDs, and returns the complete content of r.
+func (f *Fetcher) noteKeyID(name string, r io.Reader) (io.Reader, error) {
+	b := bufio.NewReader(r)
+	head, err := b.Peek(encryption.KeyIDSize)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	f.keyIDs.Store(name, encryption.KeyIDOf(head))
+	return b, nil
 }
 
 // fileError is the failure to read one file.
@@ -139,8 +189,8 @@ func (f *Fetcher) download(ctx context.Context, i Info) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	var r io.Reader = opened
-	if f.Keys != nil && !f.AllowUnencrypted {
+	r, err := f.noteKeyID(i.Name, opened)
+	if err == nil && f.Keys != nil && !f.AllowUnencrypted {
 		r, err = requireSealed(r) // before Spool, which encrypts
 	}
 	file, local := opened.(*os.File)
@@ -164,7 +214,16 @@ func (f *Fetcher) verify(ctx context.Context, file *os.File, i Info) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	clear, err := Unseal(&ctxReader{ctx, file}, f.Keys)
+	if err := verifyContent(ctx, file, f.Keys, i); err != nil {
+		return err
+	}
+	_, err := file.Seek(0, io.SeekStart)
+	return err
+}
+
+// verifyContent reads a backup to its end, and checks that it is the one that i describes.
+func verifyContent(ctx context.Context, r io.Reader, keys *encryption.FileKeys, i Info) error {
+	clear, err := Unseal(&ctxReader{ctx, r}, keys)
 	if err != nil {
 		return err
 	}
@@ -172,11 +231,11 @@ func (f *Fetcher) verify(ctx context.Context, file *os.File, i Info) error {
 	if err != nil {
 		return err
 	}
-	if want := i.Header; h.ClusterID != want.ClusterID || h.Index != want.Index || h.Since != want.Since || !i.Time().Equal(Info{Header: h}.Time()) {
+	content := Info{Header: h, atStop: i.atStop}
+	if content.scheduledName() != i.scheduledName() {
 		return fmt.Errorf("%w: the name does not match the content", snapshot.ErrCorrupt)
 	}
-	_, err = file.Seek(0, io.SeekStart)
-	return err
+	return nil
 }
 
 func closeFiles(files []*os.File) {

@@ -22,11 +22,14 @@ type Info struct {
 	// Name is below the directory or prefix, with slashes.
 	Name string
 	Size int64
-	// Header has only ClusterID, Index, Since and CreatedAt if it was taken from the name.
+	// Header lacks the counts and the format if it was taken from the name.
 	Header snapshot.Header
-	// timeline counts how often the indexes of the cluster went back before this backup. That
-	// happens when all its disks are reset to an earlier state.
-	timeline uint64
+	// revision changes when the file is overwritten: it is an ETag or a modification time.
+	revision string
+	// atStop is set for a backup of SaveLast. It has no mark of its own, because a cluster that
+	// stops cannot write one. So a copy of the cluster could take it for one of its own states, and
+	// no increment may continue it.
+	atStop bool
 }
 
 // TimeLayout formats the time of a backup without loss.
@@ -39,23 +42,32 @@ func (i Info) Time() time.Time {
 
 func (i Info) full() bool { return i.Header.Since == 0 }
 
+func (i Info) continuable() bool { return !i.atStop }
+
 const scheduledTime = "20060102T150405.000Z"
 
-var scheduledPattern = regexp.MustCompile(`^konsul-(.+)-(\d{8}T\d{6}\.\d{3}Z)-(\d+)-(?:full|since-(\d+))(?:-timeline-(\d+))?\.snap$`)
+// scheduledPattern matches konsul-CLUSTER-TIME-INDEX-MARK-full.snap. An increment has
+// since-INDEX-MARK in place of full.
+var scheduledPattern = regexp.MustCompile(
+	`^konsul-(.+)-(\d{8}T\d{6}\.\d{3}Z)-(\d+)-([0-9a-f]+)-(?:full|since-(\d+)-([0-9a-f]+))(?:-timeline-([0-9a-f]+))?(-stop)?\.snap$`)
 
 // clusterPrefix begins the names of a cluster's scheduled backups.
 func clusterPrefix(cluster string) string { return scheduledPrefix + url.PathEscape(cluster) + "-" }
 
 // scheduledName returns a name from which a listing can build chains.
 func (i Info) scheduledName() string {
+	h := i.Header
 	kind := "full"
 	if !i.full() {
-		kind = fmt.Sprintf("since-%d", i.Header.Since)
+		kind = fmt.Sprintf("since-%d-%x", h.Since, h.SinceMark)
 	}
-	if i.timeline > 0 {
-		kind += fmt.Sprintf("-timeline-%d", i.timeline)
+	if h.Timeline != 0 {
+		kind += fmt.Sprintf("-timeline-%x", h.Timeline)
 	}
-	return fmt.Sprintf("%s%s-%d-%s%s", clusterPrefix(i.Header.ClusterID), i.Time().Format(scheduledTime), i.Header.Index, kind, extension)
+	if i.atStop {
+		kind += "-stop"
+	}
+	return fmt.Sprintf("%s%s-%d-%x-%s%s", clusterPrefix(h.ClusterID), i.Time().Format(scheduledTime), h.Index, h.Mark, kind, extension)
 }
 
 // parseName fills in i from a name of scheduledName. It returns false for other names.
@@ -67,13 +79,18 @@ func (i *Info) parseName() bool {
 	cluster, err1 := url.PathUnescape(m[1])
 	at, err2 := time.Parse(scheduledTime, m[2])
 	index, err3 := strconv.ParseUint(m[3], 10, 64)
-	since, err4 := strconv.ParseUint(cmp.Or(m[4], "0"), 10, 64)
-	timeline, err5 := strconv.ParseUint(cmp.Or(m[5], "0"), 10, 64)
-	if cmp.Or(err1, err2, err3, err4, err5) != nil {
+	mark, err4 := strconv.ParseUint(m[4], 16, 64)
+	since, err5 := strconv.ParseUint(cmp.Or(m[5], "0"), 10, 64)
+	sinceMark, err6 := strconv.ParseUint(cmp.Or(m[6], "0"), 16, 64)
+	timeline, err7 := strconv.ParseUint(cmp.Or(m[7], "0"), 16, 32)
+	if cmp.Or(err1, err2, err3, err4, err5, err6, err7) != nil {
 		return false
 	}
-	i.Header = snapshot.Header{ClusterID: cluster, Index: index, Since: since, CreatedAt: at.UnixNano()} //nolint:forbidigo // a date
-	i.timeline = timeline
+	i.Header = snapshot.Header{
+		ClusterID: cluster, Timeline: uint32(timeline), CreatedAt: at.UnixNano(), //nolint:forbidigo // a date
+		Index: index, Mark: snapshot.Mark(mark), Since: since, SinceMark: snapshot.Mark(sinceMark),
+	}
+	i.atStop = m[8] != ""
 	return true
 }
 
@@ -86,7 +103,7 @@ type Unreadable struct {
 // List describes the backups in the directory from their headers, the oldest first. It leaves out
 // scheduled increments, of which there are thousands: Catalog.Ranges summarizes them.
 func (d *Dir) List(ctx context.Context) ([]Info, []Unreadable, error) {
-	files, err := dirStore{d}.List(ctx, "")
+	files, err := dirStore{d}.walk(ctx, "", true)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -96,11 +113,18 @@ func (d *Dir) List(ctx context.Context) ([]Info, []Unreadable, error) {
 	return found, unreadable, ctx.Err()
 }
 
-// Scan finds all backups in a store. It opens only the files that no schedule has named.
+// Scan finds the backups of a source: the files in its directory, and those that a schedule has
+// saved for it. Other directories below it may belong to other clusters, so Scan ignores them. It
+// opens only the files that no schedule has named.
 func Scan(ctx context.Context, s Store, keys *encryption.FileKeys) (Catalog, []Unreadable, error) {
-	scheduled, others, err := listNames(ctx, s, "")
-	if err != nil {
-		return nil, nil, err
+	var scheduled, others []Info
+	for _, prefix := range []string{"", scheduledPrefix} {
+		named, unnamed, err := listNames(ctx, s, prefix)
+		if err != nil {
+			return nil, nil, err
+		}
+		scheduled = append(scheduled, named...)
+		others = append(others, unnamed...)
 	}
 	found, unreadable := readHeaders(ctx, s, keys, others)
 	return newCatalog(append(scheduled, found...)), unreadable, ctx.Err()

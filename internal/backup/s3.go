@@ -1,14 +1,10 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/md5"
-	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -19,29 +15,31 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 const (
-	// stallTimeout ends a request during which no byte is sent or received.
-	stallTimeout = 15 * time.Second
-	// requestTimeout bounds a listing, a removal and the upload of one part.
+	// requestTimeout bounds a listing and a removal.
 	requestTimeout = 10 * time.Minute
-	// abortTimeout bounds the removal of a failed upload, which delays a shutdown.
-	abortTimeout = time.Second
 	// abandonedAfter is the age at which Sweep removes an unfinished upload.
 	abandonedAfter = 24 * time.Hour
-	// An upload holds one part in memory. S3 accepts 10,000 parts, so their size doubles after
-	// every partsPerSize of them: an object can have 484 GiB.
-	partSize     = 8 << 20
-	partsPerSize = 2000
+)
+
+// The kinds of server-side encryption, by their names in S3.
+const (
+	EncryptionS3  = "AES256"
+	EncryptionKMS = "aws:kms"
 )
 
 // s3Store is a prefix in an S3 bucket as a Store. It lists only names that end in ".snap".
 type s3Store struct {
-	core   *minio.Core
-	bucket string
-	prefix string // empty, or ends with a slash
+	core       *minio.Core
+	transport  *stallTransport
+	bucket     string
+	prefix     string             // empty, or ends with a slash
+	encryption encrypt.ServerSide // nil for the bucket's default
+	retryFor   time.Duration
 }
 
 // ParseS3 splits s3://bucket/prefix. The prefix is empty or ends with a slash. The error does not
@@ -58,8 +56,9 @@ func ParseS3(location string) (bucket, prefix string, err error) {
 	return bucket, prefix, nil
 }
 
-// newS3 takes endpoint, region and credentials from the environment, like the AWS tools.
-func newS3(location string, stall time.Duration) (Store, error) {
+// newS3 takes endpoint, region and credentials from the environment, like the AWS tools. dial is
+// nil except in tests.
+func newS3(location string, o StoreOptions, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (Store, error) {
 	bucket, prefix, err := ParseS3(location)
 	if err != nil {
 		return nil, err
@@ -73,153 +72,93 @@ func newS3(location string, stall time.Duration) (Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making the S3 client: %w", err)
 	}
-	transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Timeout: stall}).DialContext(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		return stallConn{conn, stall}, nil
+	transport.ResponseHeaderTimeout = 0 // stallTransport has the timeouts
+	if dial != nil {
+		transport.DialContext = dial
 	}
-	core, err := minio.NewCore(endpoint.Host, &minio.Options{
+	s := &s3Store{transport: &stallTransport{next: transport}, bucket: bucket, prefix: prefix, retryFor: o.RetryFor}
+	s.encryption, err = serverSideEncryption(o)
+	if err != nil {
+		return nil, err
+	}
+	s.core, err = minio.NewCore(endpoint.Host, &minio.Options{
 		Creds: credentials.NewChainCredentials([]credentials.Provider{
 			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
 		}),
 		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		Secure: secure, Transport: transport, MaxRetries: 3,
+		Secure: secure, Transport: s.transport,
+		MaxRetries: 2, // the library needs a second try to find the region; s3Store.retry does the rest
 	})
 	if err != nil {
 		return nil, fmt.Errorf("making the S3 client: %w", err)
 	}
-	return &s3Store{core, bucket, prefix}, nil
+	return s, nil
 }
 
-// stallConn fails after a timeout without progress in either direction.
-type stallConn struct {
-	net.Conn
-	timeout time.Duration
-}
-
-func (c stallConn) Read(b []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.timeout)) // if it fails, so does Read
-	return c.Conn.Read(b)
-}
-
-func (c stallConn) Write(b []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.timeout)) // if it fails, so does Write
-	return c.Conn.Write(b)
+func serverSideEncryption(o StoreOptions) (encrypt.ServerSide, error) {
+	switch o.Encryption {
+	case "":
+		return nil, nil
+	case EncryptionS3:
+		return encrypt.NewSSE(), nil
+	case EncryptionKMS:
+		return encrypt.NewSSEKMS(o.KMSKeyID, nil)
+	}
+	return nil, fmt.Errorf("%q is no server-side encryption: use %s or %s", o.Encryption, EncryptionS3, EncryptionKMS)
 }
 
 func (s *s3Store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
-func (s *s3Store) List(ctx context.Context, prefix string) (found []Info, err error) {
+func (s *s3Store) List(ctx context.Context, prefix string) ([]Info, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	first := ""
-	for o := range s.core.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}) {
-		if err = o.Err; err != nil {
-			break
-		}
-		if o.Key == first { // the listing would grow until the timeout
-			err = errors.New("the server repeats the first page: it must support the continuation tokens of ListObjectsV2")
-			break
-		}
-		if first = cmp.Or(first, o.Key); strings.HasSuffix(o.Key, extension) {
-			found = append(found, Info{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size})
-		}
-	}
+	var found []Info
+	err := s.retry(ctx, func() error {
+		more, err := s.listAfter(ctx, prefix, Catalog(found).Last().Name)
+		found = append(found, more...)
+		return err
+	})
 	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden {
 		err = fmt.Errorf("%w (check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the permission s3:ListBucket)", err)
 	}
-	// The iterator ends without an error when ctx ends.
-	if err := cmp.Or(err, ctx.Err()); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("listing %s at %s: %w", s, s.core.EndpointURL(), err)
 	}
 	return found, nil
 }
 
-func (s *s3Store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	r, _, _, err := s.core.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		return nil, ErrNotFound
-	}
-	return r, err
-}
+var errRepeatedPage = errors.New("the server repeats the first page: it must support the continuation tokens of ListObjectsV2")
 
-func (s *s3Store) Put(ctx context.Context, name string, r io.Reader) error {
-	u := &upload{s3Store: s, key: s.prefix + name}
-	for {
-		done, err := u.next(ctx, r)
-		if err != nil {
-			u.abort(ctx)
-			return fmt.Errorf("uploading to %s: %w", s, err)
-		}
-		if done {
-			return nil
-		}
+// listAfter lists the files after a name, or all for "". With an error it returns those so far.
+func (s *s3Store) listAfter(ctx context.Context, prefix, after string) (found []Info, err error) {
+	opts := minio.ListObjectsOptions{Prefix: s.prefix + prefix, FetchOwner: new(false)}
+	if after != "" {
+		opts.StartAfter = s.prefix + after
 	}
-}
-
-// upload stores an object of unknown size. minio's PutObject would allocate a complete part and
-// send three requests for the smallest increment.
-type upload struct {
-	*s3Store
-	key   string
-	id    string // of the multipart upload, once it has begun
-	parts []minio.CompletePart
-	buf   bytes.Buffer
-}
-
-// next sends the next part of r, and completes the object after the last one.
-func (u *upload) next(ctx context.Context, r io.Reader) (last bool, err error) {
-	limit := int64(partSize) << (len(u.parts) / partsPerSize)
-	u.buf.Reset()
-	size, err := u.buf.ReadFrom(io.LimitReader(r, limit))
-	if err != nil {
-		return false, err
-	}
-	last = size < limit
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	// Every S3 server verifies Content-MD5, and a bucket with Object Lock requires it.
-	digest := md5.Sum(u.buf.Bytes())
-	body, sum := bytes.NewReader(u.buf.Bytes()), base64.StdEncoding.EncodeToString(digest[:])
-	opts := minio.PutObjectOptions{DisableContentSha256: true}
-	if u.id == "" {
-		if last {
-			_, err = u.core.PutObject(ctx, u.bucket, u.key, body, size, sum, "", opts)
-			return true, err
+	first := ""
+	for o := range s.core.ListObjectsIter(ctx, s.bucket, opts) {
+		if o.Err != nil {
+			return found, o.Err
 		}
-		if u.id, err = u.core.NewMultipartUpload(ctx, u.bucket, u.key, opts); err != nil {
-			return false, err
+		if o.Key == first { // the listing would grow until the timeout
+			return found, errRepeatedPage
+		}
+		first = cmp.Or(first, o.Key)
+		// Not every server implements the delimiter.
+		isBelow := strings.Contains(strings.TrimPrefix(o.Key, opts.Prefix), "/")
+		if !isBelow && o.Key > opts.StartAfter && strings.HasSuffix(o.Key, extension) {
+			found = append(found, Info{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size, revision: o.ETag})
 		}
 	}
-	if size > 0 {
-		part, err := u.core.PutObjectPart(ctx, u.bucket, u.key, u.id, len(u.parts)+1, body, size,
-			minio.PutObjectPartOptions{Md5Base64: sum, DisableContentSha256: true})
-		if err != nil {
-			return false, err
-		}
-		u.parts = append(u.parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag})
-	}
-	if last {
-		_, err = u.core.CompleteMultipartUpload(ctx, u.bucket, u.key, u.id, u.parts, opts)
-	}
-	return last, err
-}
-
-func (u *upload) abort(ctx context.Context) {
-	if u.id == "" {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-	defer cancel()
-	_ = u.core.AbortMultipartUpload(ctx, u.bucket, u.key, u.id) // Sweep repeats it
+	return found, ctx.Err() // the iterator ends without an error when ctx ends
 }
 
 func (s *s3Store) Remove(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return s.core.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	return s.retry(ctx, func() error {
+		return s.core.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	})
 }
 
 func (s *s3Store) Sweep(ctx context.Context, log hclog.Logger) {

@@ -5,11 +5,11 @@ import (
 	"context"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"testing/iotest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,21 +17,26 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-func bucket(t *testing.T, stall time.Duration) (*s3test.Server, Store) {
+func bucket(t *testing.T) (*s3test.Server, Store) {
 	t.Helper()
 	server := s3test.Start()
+	return server, storeOf(t, server, StoreOptions{}, nil)
+}
+
+func storeOf(t *testing.T, server *s3test.Server, o StoreOptions, dial func(context.Context, string, string) (net.Conn, error)) Store {
+	t.Helper()
 	t.Cleanup(server.Close)
 	for _, e := range server.Env() {
 		name, value, _ := strings.Cut(e, "=")
 		t.Setenv(name, value)
 	}
-	s, err := newS3("s3://"+s3test.Bucket+"/a/b/", stall)
+	s, err := newS3("s3://"+s3test.Bucket+"/a/b/", o, dial)
 	require.NoError(t, err)
-	return server, s
+	return s
 }
 
 func TestStores(t *testing.T) {
-	_, s3 := bucket(t, testkit.Timeout)
+	_, s3 := bucket(t)
 	ctx, data := t.Context(), make([]byte, partSize+1)
 	rand.NewChaCha8([32]byte{}).Read(data)
 	const name = scheduledPrefix + "a.snap"
@@ -46,7 +51,8 @@ func TestStores(t *testing.T) {
 			require.NoError(t, s.Put(ctx, name, bytes.NewReader(data[:size])))
 			list, err := s.List(ctx, scheduledPrefix)
 			require.NoError(t, err)
-			require.Equal(t, []Info{{Name: name, Size: int64(size)}}, list)
+			require.NotEmpty(t, list[0].revision)
+			require.Equal(t, []Info{{Name: name, Size: int64(size), revision: list[0].revision}}, list)
 			r, err := s.Open(ctx, name)
 			require.NoError(t, err)
 			got, err := io.ReadAll(r)
@@ -66,17 +72,28 @@ func TestStores(t *testing.T) {
 	require.Empty(t, left.Uploads)
 }
 
-func TestAnUploadThatStallsEnds(t *testing.T) {
-	server, s := bucket(t, 20*time.Millisecond)
-	server.Inject(s3test.Hang)
-	ctx := testkit.Context(t)
-	err := s.Put(ctx, "a.snap", strings.NewReader("x"))
-	require.Error(t, err)
-	require.NoError(t, ctx.Err())
+func TestServerSideEncryption(t *testing.T) {
+	const header = "X-Amz-Server-Side-Encryption"
+	for size, o := range map[int]StoreOptions{1: {Encryption: EncryptionS3}, partSize: {Encryption: EncryptionKMS, KMSKeyID: "key-1"}} {
+		server := s3test.Start()
+		server.Inject(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			got := StoreOptions{Encryption: r.Header.Get(header), KMSKeyID: r.Header.Get(header + "-Aws-Kms-Key-Id")}
+			want := o
+			if r.URL.Query().Has("uploadId") { // S3 refuses the headers after an upload has begun
+				want = StoreOptions{}
+			}
+			if got.Encryption != want.Encryption || got.KMSKeyID != want.KMSKeyID {
+				w.WriteHeader(http.StatusForbidden)
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+		require.NoError(t, storeOf(t, server, o, nil).Put(t.Context(), "a.snap", bytes.NewReader(make([]byte, size))))
+	}
 }
 
 func TestAListingThatRepeatsItselfEnds(t *testing.T) {
-	server, s := bucket(t, testkit.Timeout)
+	server, s := bucket(t)
 	for _, name := range []string{"a.snap", "b.snap"} {
 		require.NoError(t, s.Put(t.Context(), name, strings.NewReader("x")))
 	}
@@ -91,7 +108,7 @@ func TestAListingThatRepeatsItselfEnds(t *testing.T) {
 func TestErrorsOfLocationsHaveNoSecret(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", "https://id:hunter2@example.com")
 	for _, location := range []string{"s3://id:hunter2@bucket/a", "s3://bucket/a?key=hunter2", "s3://bucket"} {
-		_, err := NewStore(location, nil)
+		_, err := NewStore(location, StoreOptions{})
 		require.Error(t, err)
 		require.NotContains(t, err.Error(), "hunter2")
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"sync"
 	"time"
 
@@ -14,25 +13,12 @@ import (
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/security/encryption"
-	"github.com/neogan74/konsul/internal/snapshot"
 )
 
-// Position describes the state of a node that has applied every acknowledged write.
-type Position struct {
-	// Index is the applied index.
-	Index uint64
-	// Changed is an index after which no data has changed.
-	Changed uint64
-	// Oldest is the lowest index that an increment can start from.
-	Oldest uint64
-	// Marked has the indexes that the state records for the last backups. A backup is marked before
-	// it is stored.
-	Marked []uint64
-}
-
-// Schedule saves full backups and increments in a store, on the node for which Mine is true, and
-// removes old ones. Its methods are safe for concurrent use.
+// Schedule saves full backups and increments in a store, on the node for which Mine is true. It
+// verifies them and removes old ones. Its methods are safe for concurrent use.
 type Schedule struct {
+	Node  Node
 	Store Store
 	// Keys encrypt the backups; nil for none.
 	Keys *encryption.FileKeys
@@ -44,22 +30,19 @@ type Schedule struct {
 	Keep int
 	Log  hclog.Logger
 
-	// Cluster returns the id of the cluster, "" while there is none.
-	Cluster func() string
 	// Mine reports whether this node saves the backups at the moment.
 	Mine func() bool
-	// Position and Save are linearizable reads. Save streams a backup to w, an increment if since
-	// is not 0. It calls begin before the first write.
-	Position func(context.Context) (Position, error)
-	Save     func(ctx context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) error
 
 	listing singleflight.Group
 	extra   *rate.Limiter // limits the full backups that start a new chain
+	// verified has the result of reading each file. Only the check of the current turn uses it.
+	verified map[Info]verification
 
 	mu     sync.Mutex
 	status Status       // without Err
 	began  time.Time    // of the current turn; zero between turns
 	errs   [tasks]error // of the last try of each task in the current turn
+	broken error        // why the newest chain cannot be restored, until a new one has begun
 }
 
 // Status is the state of the schedule on one node. The times are zero until the node saves the
@@ -70,6 +53,8 @@ type Status struct {
 	// RecoveryPoint is the time up to which the store has all writes. With increments it also
 	// advances while no data changes.
 	RecoveryPoint time.Time
+	// BrokenChains counts the chains that this node has replaced because a restore would fail.
+	BrokenChains int
 	// Err is not nil while the backups of this node fail or are late.
 	Err error
 }
@@ -82,10 +67,13 @@ func (s *Schedule) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status := s.status
+	if s.began.IsZero() {
+		return status
+	}
 	age := min(time.Since(s.began), time.Since(status.RecoveryPoint))
-	if err := cmp.Or(s.errs[:]...); err != nil {
+	if err := cmp.Or(cmp.Or(s.errs[:]...), s.broken); err != nil {
 		status.Err = fmt.Errorf("scheduled backups fail: %w", err)
-	} else if s.Increment > 0 && !s.began.IsZero() && age > max(3*s.Increment, minLate) {
+	} else if s.Increment > 0 && age > max(3*s.Increment, minLate) {
 		status.Err = fmt.Errorf("scheduled backups are late: none has reached %s for %v", s.Store, age.Round(time.Second))
 	}
 	return status
@@ -115,28 +103,25 @@ func (s *Schedule) Ranges(ctx context.Context) ([]Range, error) {
 const mineInterval = 250 * time.Millisecond
 
 // extraBurst is how many full backups may start a new chain in quick succession. After them the
-// limit is one an hour.
+// limit is one an hour, or the regular interval if that is shorter.
 const extraBurst = 8
 
 // Run works until ctx ends. Call it once.
 func (s *Schedule) Run(ctx context.Context) {
-	s.extra = rate.NewLimiter(rate.Every(time.Hour), extraBurst)
+	s.extra = rate.NewLimiter(rate.Every(min(time.Hour, s.Every)), extraBurst)
 	for s.Every > 0 && sleep.For(ctx, mineInterval) == nil {
-		if !s.Mine() {
-			continue
-		}
-		if cluster := s.Cluster(); cluster != "" {
-			s.takeTurn(ctx, cluster)
+		if s.Mine() {
+			s.takeTurn(ctx)
 		}
 	}
 }
 
 // takeTurn starts a turn and saves backups until Mine is false or the turn ends itself.
-func (s *Schedule) takeTurn(ctx context.Context, cluster string) {
+func (s *Schedule) takeTurn(ctx context.Context) {
 	ctx, end := context.WithCancel(ctx)
-	s.locked(func() { s.began = time.Now() })
+	s.locked(func() { s.began, s.broken = time.Now(), nil })
 	var wg sync.WaitGroup
-	wg.Go(func() { newTurn(s, cluster, end).run(ctx) })
+	wg.Go(func() { newTurn(s, end).run(ctx) })
 	for sleep.For(ctx, mineInterval) == nil {
 		if !s.Mine() {
 			end()

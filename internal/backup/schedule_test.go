@@ -1,14 +1,15 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
+	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -42,19 +43,105 @@ func writeModel(w io.Writer, h snapshot.Header) error {
 	return err
 }
 
-// site is a cluster with the history of writeModel, and its directory as a Store with faults.
-type site struct {
-	Store
-	t             *testing.T
-	keys          *encryption.FileKeys
+// model is a Node with the history of writeModel. Unlike a real node, it needs no entry for a mark.
+type model struct {
 	index, oldest atomic.Uint64
-	base, tip     atomic.Uint64 // the marks of backups
-	lists         atomic.Int64
-	fault         atomic.Value // a fault
-	skipped       []error
+	timeline      atomic.Uint32
+	noLeader      atomic.Bool
+
+	mu    sync.Mutex
+	marks []snapshot.Header // with Index and Mark
 }
 
-// fault runs in place of an operation of the store: "list", "put NAME" or "remove".
+// clone returns a cluster that starts on a copy of the disks from an index.
+func (m *model) clone(index uint64) *model {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := &model{marks: slices.DeleteFunc(slices.Clone(m.marks), func(h snapshot.Header) bool { return h.Index > index })}
+	c.index.Store(index)
+	return c
+}
+
+func (m *model) markAt(index uint64) snapshot.Mark {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, h := range slices.Backward(m.marks) {
+		if h.Index <= index {
+			return h.Mark
+		}
+	}
+	return 0
+}
+
+func (m *model) mark(index uint64) {
+	next := m.markAt(index).Next(mathrand.Uint32())
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.marks) == 0 || m.marks[len(m.marks)-1].Index < index {
+		m.marks = append(m.marks, snapshot.Header{Index: index, Mark: next})
+	}
+}
+
+func (m *model) BackupMarkAt(index uint64) (snapshot.Mark, error) { return m.markAt(index), nil }
+
+func (m *model) BackupPosition(ctx context.Context, stale bool) (Position, error) {
+	if m.noLeader.Load() && !stale {
+		return Position{}, sleep.For(ctx, time.Hour)
+	}
+	index := m.index.Load()
+	return Position{Cluster: "c", Timeline: m.timeline.Load(), Mark: m.markAt(index), Index: index, Changed: index, Oldest: m.oldest.Load()}, nil
+}
+
+func (m *model) Backup(_ context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error) {
+	h := snapshot.Header{ClusterID: "c", Timeline: m.timeline.Load(), Index: m.index.Load(), Since: o.Since, CreatedAt: time.Now().UnixNano()}
+	if !o.Stale {
+		m.mark(h.Index)
+	}
+	h.Mark, h.SinceMark = m.markAt(h.Index), m.markAt(h.Since)
+	o.Begin(h)
+	return h, snapshot.Footer{}, writeModel(w, h)
+}
+
+func (m *model) BackupAt(_ context.Context, w io.Writer, h snapshot.Header) error {
+	return writeModel(w, h)
+}
+
+func (m *model) BeginTimeline(context.Context) error {
+	m.timeline.Store(max(mathrand.Uint32(), 1))
+	return nil
+}
+
+// streaming is a Node whose backups are the output of write.
+type streaming struct {
+	Node
+	write func(io.Writer) error
+}
+
+func (n streaming) Backup(_ context.Context, w io.Writer, _ Options) (snapshot.Header, snapshot.Footer, error) {
+	return snapshot.Header{}, snapshot.Footer{}, n.write(w)
+}
+
+// site is a cluster, and its directory as a Store with faults.
+type site struct {
+	*model
+	Store
+	t            *testing.T
+	keys         *encryption.FileKeys
+	lists, opens atomic.Int64
+	fault        atomic.Value // a fault
+	skipped      []error
+}
+
+// copy returns a site with a clone of the cluster, and the same directory.
+func (s *site) copy(index uint64) *site {
+	c := &site{model: s.clone(index), Store: s.Store, t: s.t, keys: s.keys}
+	c.inject(noFault)
+	return c
+}
+
+func (s *site) origin() origin { return origin{"c", s.timeline.Load()} }
+
+// fault runs in place of an operation of the store: "list", "open", "put NAME" or "remove NAME".
 type fault func(ctx context.Context, op string, do func() error) error
 
 func noFault(_ context.Context, _ string, do func() error) error { return do() }
@@ -63,7 +150,7 @@ var errDown = errors.New("the store is down")
 
 func newSite(t *testing.T) *site {
 	t.Helper()
-	s := &site{Store: dirStore{open(t)}, t: t}
+	s := &site{model: new(model), Store: dirStore{open(t)}, t: t}
 	s.index.Store(100)
 	s.inject(noFault)
 	return s
@@ -77,12 +164,18 @@ func (s *site) List(ctx context.Context, prefix string) (all []Info, err error) 
 	return all, err
 }
 
+func (s *site) Open(ctx context.Context, name string) (r io.ReadCloser, err error) {
+	s.opens.Add(1)
+	err = s.fault.Load().(fault)(ctx, "open", func() error { r, err = s.Store.Open(ctx, name); return err })
+	return r, err
+}
+
 func (s *site) Put(ctx context.Context, name string, r io.Reader) error {
 	return s.fault.Load().(fault)(ctx, "put "+name, func() error { return s.Store.Put(ctx, name, r) })
 }
 
 func (s *site) Remove(ctx context.Context, name string) error {
-	return s.fault.Load().(fault)(ctx, "remove", func() error { return s.Store.Remove(ctx, name) })
+	return s.fault.Load().(fault)(ctx, "remove "+name, func() error { return s.Store.Remove(ctx, name) })
 }
 
 // lead runs the schedule of a new leader until its first backup is saved.
@@ -90,17 +183,7 @@ func (s *site) lead(every time.Duration, change ...func(*Schedule)) (_ *Schedule
 	var deposed atomic.Bool
 	schedule := &Schedule{
 		Store: s, Keys: s.keys, Every: every, Increment: 10 * time.Second, Keep: 2, Log: hclog.NewNullLogger(),
-		Cluster: func() string { return "c" }, Mine: func() bool { return !deposed.Load() },
-		Position: func(context.Context) (Position, error) {
-			return Position{Index: s.index.Load(), Changed: s.index.Load(), Oldest: s.oldest.Load(), Marked: []uint64{s.base.Load(), s.tip.Load()}}, nil
-		},
-		Save: func(_ context.Context, w io.Writer, since uint64, begin func(snapshot.Header)) error {
-			h := snapshot.Header{ClusterID: "c", Index: s.index.Load(), Since: since, CreatedAt: time.Now().UnixNano()}
-			s.base.Store(cmp.Or(since, s.base.Load()))
-			s.tip.Store(h.Index)
-			begin(h)
-			return writeModel(w, h)
-		},
+		Node: s.model, Mine: func() bool { return !deposed.Load() },
 	}
 	for _, f := range change {
 		f(schedule)
@@ -144,13 +227,13 @@ func (s *site) add(i Info) {
 // restore compares the state of cluster c at a time with the model, and returns its index.
 func (s *site) restore(until time.Time) (uint64, error) {
 	t, ctx, all, dir := s.t, s.t.Context(), s.catalog(), s.t.TempDir()
-	plan, err := all.Plan("c", until)
+	plan, err := all.Plan(s.origin().String(), until)
 	if err != nil {
 		return 0, err
 	}
 	f := Fetcher{Store: s.Store, Keys: s.keys, Progress: io.Discard, Skipped: func(err error) { s.skipped = append(s.skipped, err) },
 		Spool: func(r io.Reader) (*os.File, error) { return Spool(dir, s.keys, r, ctx.Err) }}
-	files, err := f.Fetch(ctx, all, plan)
+	files, _, err := f.Fetch(ctx, all, plan)
 	if err != nil {
 		return 0, err
 	}
@@ -173,7 +256,7 @@ func (s *site) restore(until time.Time) (uint64, error) {
 // has checks the backups of cluster c, and that a restore reaches the newest entry.
 func (s *site) has(want string) {
 	s.t.Helper()
-	require.Equal(s.t, want, brief(s.catalog().of("c")))
+	require.Equal(s.t, want, brief(s.catalog().of(s.origin())))
 	index, err := s.restore(time.Time{})
 	require.NoError(s.t, err)
 	require.Equal(s.t, s.index.Load(), index)
@@ -190,6 +273,7 @@ func TestAnIdleClusterSavesNothingAndIsNotLate(t *testing.T) {
 		require.NoError(t, schedule.Status().Err)
 		require.Less(t, time.Since(schedule.Status().RecoveryPoint), schedule.Increment)
 		require.EqualValues(t, 5, s.lists.Load())
+		require.EqualValues(t, 3, s.opens.Load(), "each file is verified once")
 
 		s.inject(func(context.Context, string, func() error) error { return errDown })
 		pass(time.Minute)
@@ -245,6 +329,10 @@ func TestIncrementsContinueDuringAFullBackup(t *testing.T) {
 		s.has("100 100-110 110-120 120-130")
 		s.write(1)
 		s.has("100 100-110 110 110-120 120-130 130-140")
+
+		require.NoError(t, os.Truncate(s.path(s.catalog()[2]), 60))
+		s.has("100 100-110 110 110-120 120-130 130-140")
+		require.Len(t, s.skipped, 1, "the older full backup replaces the newer one")
 	})
 }
 
@@ -275,59 +363,21 @@ func TestAFileSystemThatHangsHoldsNoStream(t *testing.T) {
 		})
 		var streams atomic.Int64
 		endless := func(schedule *Schedule) {
-			schedule.Save = func(_ context.Context, w io.Writer, _ uint64, _ func(snapshot.Header)) error {
+			schedule.Node = streaming{s.model, func(w io.Writer) error {
 				streams.Add(1)
 				defer streams.Add(-1)
 				_, err := io.Copy(w, rand.Reader)
 				return err
-			}
+			}}
 		}
 		_, depose := s.lead(time.Hour, endless)
 		s.lead(time.Hour, endless)
 		require.EqualValues(t, 2, streams.Load())
 		depose()
 		require.EqualValues(t, 1, streams.Load())
-		pass(requestTimeout)
+		pass(streamTimeout)
 		require.Zero(t, streams.Load())
 	})
-}
-
-func TestABrokenChainIsReplaced(t *testing.T) {
-	for name, c := range map[string]struct {
-		event func(s *site, depose func())
-		want  string
-	}{
-		"history dropped": {func(s *site, _ func()) { s.oldest.Store(125); s.write(1) }, "100 100-110 110-120 130 130-140"},
-		"store emptied":   {func(s *site, _ func()) { os.RemoveAll(s.String()); pass(time.Minute) }, "120 120-130"},
-		"increment lost":  {func(s *site, _ func()) { os.Remove(s.path(s.catalog()[1])); pass(listInterval) }, "100 110-120 100-120 120-130"},
-		"disks reset":     {func(s *site, depose func()) { depose(); s.index.Store(105); s.lead(time.Hour) }, "100 100-110 110-120 105 105-115"},
-		"reset and passed": {func(s *site, depose func()) {
-			depose()
-			s.base.Store(100)
-			s.tip.Store(110)
-			s.index.Store(125)
-			s.lead(time.Hour)
-		}, "100 100-110 110-120 125 125-135"},
-		"a copy is ahead": {func(s *site, _ func()) { s.add(entry("c", 0, 999, time.Now())); pass(listInterval) }, "100 100-110 110-120 999 120 120-130"},
-		"key added": {func(s *site, depose func()) {
-			depose()
-			for _, i := range s.catalog() {
-				s.add(i) // unencrypted
-			}
-			s.lead(time.Hour)
-		}, "100 100-110 110-120 120 120-130"},
-		"key retired": {func(s *site, depose func()) { depose(); s.keys = fileKeys(s.t); s.lead(time.Hour) }, "100 100-110 110-120 120 120-130"},
-	} {
-		bubble.Run(t, name, func(t *testing.T) {
-			s := newSite(t)
-			s.keys = fileKeys(t)
-			_, depose := s.lead(24 * time.Hour)
-			s.write(2)
-			c.event(s, depose)
-			s.write(1)
-			s.has(c.want)
-		})
-	}
 }
 
 func TestExtraFullBackupsAreLimitedAndRemoveNothing(t *testing.T) {
@@ -353,27 +403,6 @@ func TestAStoreThatKeepsNothingIsAnError(t *testing.T) {
 	})
 }
 
-func TestRetentionLeavesChainsAtEveryStep(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		lost, manual := entry("c-lost", 0, 7, time.Now().Add(-time.Hour)), entry("c", 0, 8, time.Now().Add(-time.Hour))
-		manual.Name = "mine.snap"
-		s.add(lost)
-		s.add(manual)
-		s.add(entry("c", 0, 9, time.Now().Add(time.Hour))) // the clock was ahead
-		s.inject(func(_ context.Context, _ string, do func() error) error {
-			if all := s.catalog(); len(all.restorable()) != len(all) {
-				t.Errorf("a chain is broken: %s", brief(all))
-			}
-			return do()
-		})
-		s.lead(24 * time.Second)
-		s.write(8)
-		s.has("8 150 150-160 160-170 170-180 180")
-		require.FileExists(t, s.path(lost))
-	})
-}
-
 func TestABackupThatFailsLateBacksOff(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSite(t)
@@ -381,11 +410,11 @@ func TestABackupThatFailsLateBacksOff(t *testing.T) {
 		block := make([]byte, costlyBytes+1)
 		s.lead(time.Hour, func(schedule *Schedule) {
 			schedule.Store = fullDisk{s}
-			schedule.Save = func(_ context.Context, w io.Writer, _ uint64, _ func(snapshot.Header)) error {
+			schedule.Node = streaming{s.model, func(w io.Writer) error {
 				tries.Add(1)
 				_, err := w.Write(block)
 				return err
-			}
+			}}
 		})
 		pass(2 * time.Minute)
 		require.EqualValues(t, 7, tries.Load()) // at 0, 1, 3, 7, 15, 31 and 63 s

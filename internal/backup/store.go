@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -21,7 +22,8 @@ import (
 type Store interface {
 	// String returns the location as it was configured.
 	String() string
-	// List returns the Name and Size of all files whose names begin with prefix.
+	// List returns the files whose names begin with prefix and have no further slash, without
+	// their headers.
 	List(ctx context.Context, prefix string) ([]Info, error)
 	// Open opens a file. The error is ErrNotFound if it does not exist.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
@@ -36,17 +38,28 @@ type Store interface {
 // IsURL reports whether a location is a URL and not a path.
 func IsURL(location string) bool { return strings.Contains(location, "://") }
 
+// StoreOptions configure a Store. The zero value is valid.
+type StoreOptions struct {
+	// CheckSpace is for a directory; see Dir.SetSpaceCheck.
+	CheckSpace func(dir string) error
+	// RetryFor is how long a request to a bucket is repeated after a temporary failure.
+	RetryFor time.Duration
+	// Encryption asks a bucket to encrypt the files that it stores: "", EncryptionS3 or
+	// EncryptionKMS. KMSKeyID selects the key for the latter; "" is the server's default.
+	Encryption, KMSKeyID string
+}
+
 // NewStore returns the store at a location: a directory or s3://bucket/prefix. It does not access
-// the location. checkSpace is for a directory, see Dir.SetSpaceCheck; it may be nil.
-func NewStore(location string, checkSpace func(dir string) error) (Store, error) {
+// the location.
+func NewStore(location string, o StoreOptions) (Store, error) {
 	if IsURL(location) {
-		return newS3(location, stallTimeout)
+		return newS3(location, o, nil)
 	}
 	d, err := New(location)
 	if err != nil {
 		return nil, err
 	}
-	d.SetSpaceCheck(checkSpace)
+	d.SetSpaceCheck(o.CheckSpace)
 	return dirStore{d}, nil
 }
 
@@ -56,6 +69,11 @@ type dirStore struct{ dir *Dir }
 func (s dirStore) String() string { return s.dir.path }
 
 func (s dirStore) List(ctx context.Context, prefix string) ([]Info, error) {
+	return s.walk(ctx, prefix, false)
+}
+
+// walk is List. With recursive it includes the directories below.
+func (s dirStore) walk(ctx context.Context, prefix string, recursive bool) ([]Info, error) {
 	root, err := s.dir.root(false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -65,11 +83,15 @@ func (s dirStore) List(ctx context.Context, prefix string) ([]Info, error) {
 	}
 	defer root.Close()
 	var found []Info
-	err = fs.WalkDir(root.FS(), path.Dir(prefix), func(name string, entry fs.DirEntry, err error) error {
+	top := path.Dir(prefix)
+	err = fs.WalkDir(root.FS(), top, func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && name != top && !recursive {
+			return fs.SkipDir
+		}
 		if err == nil && entry.Type().IsRegular() && strings.HasPrefix(name, prefix) && !atomicfile.Hidden(entry.Name()) {
 			var stat fs.FileInfo
 			if stat, err = entry.Info(); err == nil {
-				found = append(found, Info{Name: name, Size: stat.Size()})
+				found = append(found, Info{Name: name, Size: stat.Size(), revision: stat.ModTime().String()})
 			}
 		}
 		// Other directories, such as lost+found, need not be readable.

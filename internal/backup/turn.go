@@ -1,20 +1,14 @@
 package backup
 
 import (
-	"bufio"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"slices"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/neogan74/konsul/internal/clock/sleep"
-	"github.com/neogan74/konsul/internal/logformat"
-	"github.com/neogan74/konsul/internal/security/encryption"
-	"github.com/neogan74/konsul/internal/snapshot"
 )
 
 // The tasks of a turn run concurrently, so that neither a full backup nor retention delays
@@ -29,35 +23,32 @@ const (
 const (
 	// maxSkew is how far the time of a backup may be in the future and still count.
 	maxSkew = time.Minute
-	// listInterval is the interval of complete listings.
-	listInterval = time.Hour
 	// maxPause bounds the pause after a failure, and maxCostlyPause that after a costlyError.
 	maxPause       = 10 * time.Second
 	maxCostlyPause = time.Hour
-	costlyBytes    = 2 * partSize
 )
-
-// costlyError is the failure of a backup after more than costlyBytes. The usual cause is a full
-// disk, which each try fills again.
-type costlyError struct{ error }
 
 // turn is a period in which this node saves the backups. It loads its state from the store.
 type turn struct {
 	*Schedule
-	cluster  string
-	timeline uint64
-	end      func()
-	wake     [tasks]chan struct{}
-	listed   time.Time // when check last listed the store
-	pruned   Info      // the newest full backup at that time
+	origin origin
+	end    func()
+	wake   [tasks]chan struct{}
+	// extending is held while an increment is saved, so that only one continues each tip.
+	extending *semaphore.Weighted
+
+	// Only the check uses these.
+	checked   Info      // the newest full backup at the last complete check
+	nextCheck time.Time // when the next complete check is due
+	nextPrune time.Time
 
 	// Schedule.mu guards these.
 	full Info // the newest full backup
-	tip  Info // the backup that the next increment starts from; zero if a full one is needed
+	tip  Info // the backup that the next increment continues; zero if a new chain must begin
 }
 
-func newTurn(s *Schedule, cluster string, end func()) *turn {
-	t := &turn{Schedule: s, cluster: cluster, end: end}
+func newTurn(s *Schedule, end func()) *turn {
+	t := &turn{Schedule: s, end: end, extending: semaphore.NewWeighted(1)}
 	for task := range t.wake {
 		t.wake[task] = make(chan struct{}, 1)
 	}
@@ -68,15 +59,23 @@ func (t *turn) run(ctx context.Context) {
 	if !t.retry(ctx, checkTask, t.load) {
 		return
 	}
-	interval := min(t.Every/10, time.Minute)
 	var wg sync.WaitGroup
 	if t.Increment > 0 {
-		interval = min(interval, 6*t.Increment)
-		wg.Go(func() { t.repeat(ctx, incrementTask, t.Increment, t.saveIncrement) })
+		wg.Go(func() { t.repeat(ctx, incrementTask, t.Increment, t.saveChanges) })
 	}
-	wg.Go(func() { t.repeat(ctx, fullTask, interval, t.saveFull) })
-	t.repeat(ctx, checkTask, interval, t.check)
+	wg.Go(func() { t.repeat(ctx, fullTask, t.checkInterval(), t.saveFull) })
+	t.repeat(ctx, checkTask, t.checkInterval(), t.check)
 	wg.Wait()
+}
+
+// checkInterval is how often a turn checks the store, and whether a full backup is due. It is a
+// minute with the default options.
+func (t *turn) checkInterval() time.Duration {
+	interval := min(t.Every/10, time.Minute)
+	if t.Increment > 0 {
+		return min(interval, 6*t.Increment)
+	}
+	return interval
 }
 
 // repeat runs a task at once, after each interval, and when it is triggered.
@@ -127,95 +126,103 @@ func (t *turn) retry(ctx context.Context, task int, step func(context.Context) e
 	}
 }
 
-// list returns the backups of the cluster, and then its position: no backup of this cluster's
-// history is newer than that.
-func (t *turn) list(ctx context.Context) (Catalog, Position, error) {
-	all, _, err := listNames(ctx, t.Store, clusterPrefix(t.cluster))
-	if err != nil {
-		return nil, Position{}, err
-	}
-	at, err := t.Position(ctx)
-	return newCatalog(all).of(t.cluster), at, err
-}
-
 func (t *turn) newest() (full, tip Info) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.full, t.tip
 }
 
+// list returns the backups of the cluster's timeline. shared reports that a copy of the cluster has
+// saved some of them.
+func (t *turn) list(ctx context.Context) (all Catalog, shared bool, err error) {
+	files, _, err := listNames(ctx, t.Store, clusterPrefix(t.origin.cluster))
+	if err != nil {
+		return nil, false, err
+	}
+	all = newCatalog(files).of(t.origin)
+	if len(all) == 0 {
+		return nil, false, nil
+	}
+	// The position is read after the listing, so none of this cluster's backups is ahead of it.
+	at, err := t.Node.BackupPosition(ctx, false)
+	if err != nil {
+		return nil, false, err
+	}
+	foreign, err := t.isForeign(all.Last(), at)
+	return all, foreign || all.forked() != nil, err
+}
+
+// isForeign reports whether a backup with this cluster's id has a state that the cluster has never
+// had. Then a copy of the cluster has saved it, or the disks were rolled back since.
+func (s *Schedule) isForeign(i Info, at Position) (bool, error) {
+	h := i.Header
+	if h.Index > at.Index || !h.Mark.MayPrecede(at.Mark) {
+		return true, nil
+	}
+	if h.Index < at.Oldest { // the state is gone, so no increment can continue the backup anyway
+		return false, nil
+	}
+	mark, err := s.Node.BackupMarkAt(h.Index)
+	return mark != h.Mark, err
+}
+
 // load finds the chain to continue. If there is none, tip stays zero.
 func (t *turn) load(ctx context.Context) error {
-	all, at, err := t.list(ctx)
+	at, err := t.Node.BackupPosition(ctx, false)
 	if err != nil {
 		return err
 	}
-	last := all.Last()
-	t.timeline = last.timeline
-	all = all.where(func(i Info) bool { return i.timeline == t.timeline }).restorable()
+	t.origin = at.origin()
+	all, shared, err := t.list(ctx)
+	all = all.where(Info.continuable)
 	switch {
-	case last.Header.Index > at.Index:
-		t.Log.Warn("the cluster is behind its newest backup, so its disks were reset or a copy of it uses the same destination: a new chain begins",
-			"backup", last.Name, "index", at.Index)
-		all, t.timeline = nil, t.timeline+1
-	case len(all) > 0 && t.Increment > 0 && !slices.Contains(at.Marked, last.Header.Index):
-		// After a reset of its disks the cluster may have passed that index with other writes.
-		t.Log.Info("the newest backup in the destination is not the last one of this cluster: a new chain begins", "backup", last.Name)
-		all = nil
-	}
-	if len(all) == 0 {
-		t.locked(func() { t.status = Status{} })
+	case err != nil:
+		return err
+	case shared:
+		return t.leaveTimeline(ctx)
+	case len(all) == 0:
+		t.locked(func() { t.status.LastFull, t.status.RecoveryPoint = time.Time{}, time.Time{} })
 		return nil
 	}
-	full, tip := all.where(Info.full).Last(), all.Last()
-	for _, i := range []Info{full, tip} {
-		err := t.usable(ctx, i.Name)
-		if damaged(err) || errors.Is(err, encryption.ErrNoKey) || errors.Is(err, encryption.ErrWrongKey) ||
-			errors.Is(err, snapshot.ErrTooNew) || errors.Is(err, logformat.ErrTooOld) {
-			t.Log.Warn("this node cannot use a backup of the newest chain: a new chain begins", "backup", i.Name, "error", err)
-			return nil
-		}
-		if err != nil {
-			return &fileError{i.Name, err}
-		}
+	chain := all.chain(all.Last().state())
+	if chain == nil {
+		t.abandonChain(errMissing)
+		return nil
 	}
 	t.locked(func() {
-		t.full, t.tip = full, tip
-		t.status = Status{LastFull: full.Time(), RecoveryPoint: tip.Time()}
+		t.full, t.tip = chain[0], chain.Last()
+		t.status.LastFull, t.status.RecoveryPoint = t.full.Time(), t.tip.Time()
 	})
 	return nil
 }
 
-// usable returns the error that a restore with this node's keys would get from a file's header.
-func (t *turn) usable(ctx context.Context, name string) error {
-	f, err := t.Store.Open(ctx, name)
-	if err != nil {
+// leaveTimeline separates the next backups from those of a copy of the cluster, and ends the turn.
+// The next turn begins a chain in the new timeline.
+func (t *turn) leaveTimeline(ctx context.Context) error {
+	if err := t.Node.BeginTimeline(ctx); err != nil {
 		return err
 	}
-	defer f.Close()
-	var r io.Reader = f
-	if t.Keys != nil {
-		if r, err = requireSealed(r); err != nil {
-			return err
-		}
-	}
-	_, err = newReader(ctx, r, t.Keys)
-	return err
+	t.Log.Warn("the destination has backups with this cluster's id but other data, from a copy of the cluster or from before a rollback of its disks: "+
+		"they stay, and a new timeline begins; give each copy its own backup.destination", "destination", t.Store.String())
+	t.end()
+	return nil
 }
 
-// saveFull saves a full backup if one is due, or if increments have no backup to start from.
+// saveFull saves a full backup if one is due, or if increments have no backup to continue.
 func (t *turn) saveFull(ctx context.Context) error {
 	full, tip := t.newest()
 	age := time.Since(full.Time())
 	due := full.Name != "" && (age >= t.Every || age < -maxSkew)
 	switch {
+	case due && tip.Name != "" && t.Increment > 0:
+		return t.saveFullInChain(ctx)
 	case due:
 	case tip.Name != "":
 		return nil
 	case t.extra.Tokens() < 1:
 		return errors.New("the chain breaks repeatedly, so a new one begins only once an hour: check the free space, persistence.history_share, and that the destination keeps its files")
 	}
-	saved, err := t.save(ctx, 0)
+	saved, err := t.saveNewest(ctx, Options{})
 	if err != nil {
 		return err
 	}
@@ -223,121 +230,81 @@ func (t *turn) saveFull(ctx context.Context) error {
 		t.extra.Allow()
 	}
 	t.locked(func() {
-		t.full, t.status.LastFull = saved, saved.Time()
-		// Otherwise the increments continue without a gap, so that the previous full backup can
-		// replace this one in a restore.
-		if t.tip.Name == "" || t.Increment == 0 {
-			t.tip, t.status.RecoveryPoint = saved, saved.Time()
-		}
+		t.full, t.tip, t.broken = saved, saved, nil
+		t.status.RecoveryPoint = saved.Time()
 	})
-	t.Log.Info("scheduled backup saved", "destination", t.Store.String(), "name", saved.Name, "index", saved.Header.Index, "bytes", saved.Size, "took", time.Since(saved.Time()))
-	t.trigger(checkTask)
+	t.fullSaved(saved)
 	return nil
 }
 
-// saveIncrement saves the changes since the tip, if there are any.
-func (t *turn) saveIncrement(ctx context.Context) error {
-	full, tip := t.newest()
-	if tip.Name == "" {
-		return nil
+// saveFullInChain saves an increment, and then a full backup of the same state. Later increments
+// continue both. So they do not wait for the long upload, and if the full backup is ever damaged,
+// the previous one leads to the same states.
+func (t *turn) saveFullInChain(ctx context.Context) error {
+	tip, err := t.saveIncrement(ctx, true)
+	if err != nil || tip.Name == "" {
+		return err
 	}
-	now := time.Now()
-	at, err := t.Position(ctx)
+	saved, err := t.saveAsFull(ctx, tip)
 	if err != nil {
 		return err
 	}
-	if tip.Header.Index < at.Oldest {
-		tip = full
+	t.locked(func() { t.full = saved })
+	t.fullSaved(saved)
+	return nil
+}
+
+// fullSaved reports a full backup, and has it verified.
+func (t *turn) fullSaved(saved Info) {
+	t.locked(func() { t.status.LastFull = saved.Time() })
+	t.Log.Info("scheduled backup saved", "destination", t.Store.String(), "name", saved.Name, "index", saved.Header.Index, "bytes", saved.Size, "took", time.Since(saved.Time()))
+	t.trigger(checkTask)
+}
+
+// saveChanges saves an increment if data has changed.
+func (t *turn) saveChanges(ctx context.Context) error {
+	_, err := t.saveIncrement(ctx, false)
+	return err
+}
+
+// saveIncrement saves the changes since the tip, and returns the new tip. It returns the zero Info
+// if a new chain must begin. Unless always is set, it saves nothing while no data has changed.
+func (t *turn) saveIncrement(ctx context.Context, always bool) (Info, error) {
+	if err := t.extending.Acquire(ctx, 1); err != nil {
+		return Info{}, err
 	}
+	defer t.extending.Release(1)
+	_, tip := t.newest()
+	if tip.Name == "" {
+		return Info{}, nil
+	}
+	now := time.Now()
+	at, err := t.Node.BackupPosition(ctx, false)
+	if err != nil {
+		return Info{}, err
+	}
+	next := tip
 	switch {
+	case at.origin() != t.origin: // another member has begun a timeline
+		t.end()
+		return Info{}, nil
 	case tip.Header.Index < at.Oldest:
 		t.Log.Info("the history does not reach back to the newest backup: a new chain begins", "oldest_index", at.Oldest)
 		t.locked(func() { t.tip = Info{} })
 		t.trigger(fullTask)
-		return nil
-	case tip.Header.Index < at.Changed:
-		if tip, err = t.save(ctx, tip.Header.Index); err != nil {
-			return err
+		return Info{}, nil
+	case always || tip.Header.Index < at.Changed:
+		next, err = t.saveNewest(ctx, Options{Since: tip.Header.Index})
+		if err != nil {
+			return Info{}, err
 		}
-		t.Log.Debug("scheduled increment saved", "name", tip.Name, "bytes", tip.Size)
+		t.Log.Debug("scheduled increment saved", "name", next.Name, "bytes", next.Size)
 	}
-	t.locked(func() { t.tip, t.status.RecoveryPoint = tip, now })
-	return nil
-}
-
-var errStalled = fmt.Errorf("the backup made no progress for %v", requestTimeout)
-
-// save streams one backup into the store. The stream pins the history, and a write to a file system
-// that hangs cannot be cancelled. So the stream ends without Put if ctx ends or nothing is read.
-func (t *turn) save(ctx context.Context, since uint64) (Info, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	stalled := time.AfterFunc(requestTimeout, func() { cancel(errStalled) })
-	defer stalled.Stop()
-	saved := Info{timeline: t.timeline}
-	stream, stop := pipe(func(w io.Writer) error {
-		sealed := Seal(w, t.Keys)
-		if err := t.Save(ctx, sealed, since, func(h snapshot.Header) { saved.Header = h }); err != nil {
-			return err
-		}
-		return sealed.Close()
-	})
-	defer stop()
-	defer context.AfterFunc(ctx, stop)()
-	r := bufio.NewReader(&countingReader{r: stream, n: &saved.Size, progress: func(int64) { stalled.Reset(requestTimeout) }})
-	_, err := r.Peek(1) // the header is set before the first byte
-	if err == nil {
-		saved.Name = saved.scheduledName()
-		err = t.Store.Put(ctx, saved.Name, r)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.tip != tip { // the check has abandoned the chain meanwhile
+		return Info{}, nil
 	}
-	if err == nil {
-		return saved, nil
-	}
-	if err = cmp.Or(context.Cause(ctx), err); saved.Size > costlyBytes {
-		err = costlyError{err}
-	}
-	return Info{}, err
-}
-
-// check ends the turn if the store has lost a part of the newest chain, or has a backup that a
-// restore would prefer to it; the next turn repairs that. Usually check looks only for the full
-// backup. After a new one, and every listInterval, it lists all backups and applies the retention.
-func (t *turn) check(ctx context.Context) error {
-	full, tip := t.newest()
-	if full.Name == "" {
-		return nil
-	}
-	if full == t.pruned && time.Since(t.listed) < listInterval {
-		if found, err := t.Store.List(ctx, full.Name); err != nil || len(found) > 0 {
-			return err
-		}
-	}
-	all, at, err := t.list(ctx)
-	switch last := all.Last(); {
-	case err != nil:
-		return err
-	case last.timeline > t.timeline || last.timeline == t.timeline && last.Header.Index > at.Index:
-		t.Log.Warn("the destination has a backup with this cluster's id that is ahead of the cluster: give copies of the cluster another backup.destination",
-			"destination", t.Store.String(), "backup", last.Name)
-		t.end()
-	case !slices.ContainsFunc(all, func(i Info) bool { return i.Name == full.Name }) || compareStates(all.restorable().Last(), tip) < 0:
-		t.Log.Warn("backups of the newest chain are missing from the destination: their data is saved again", "destination", t.Store.String())
-		t.end()
-	default:
-		t.listed, t.pruned = time.Now(), full
-		t.prune(ctx, all)
-	}
-	return nil
-}
-
-// prune removes expired backups, the newest first: after an interruption the others still form
-// chains.
-func (t *turn) prune(ctx context.Context, all Catalog) {
-	t.Store.Sweep(ctx, t.Log)
-	for _, old := range slices.Backward(all.expired(t.Keep, t.Every)) {
-		if err := t.Store.Remove(ctx, old.Name); err != nil {
-			t.Log.Warn("removing an old scheduled backup failed; retrying later", "name", old.Name, "error", err)
-			return
-		}
-	}
+	t.tip, t.status.RecoveryPoint = next, now
+	return next, nil
 }

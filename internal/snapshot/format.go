@@ -58,6 +58,10 @@ type Header struct {
 	// Since, if not 0, makes the file an increment: the records that changed
 	// after Since, deletions included.
 	Since uint64
+	// Mark and SinceMark belong to the states at Index and at Since. Only backups need them.
+	Mark, SinceMark Mark
+	// Timeline is 0 until the cluster finds backups of a copy of itself, and random afterwards.
+	Timeline uint32
 	// CreatedAt is in nanoseconds since 1970, by the writer's own clock.
 	CreatedAt int64
 	// Keys and Services count user keys and services at Index.

@@ -21,8 +21,8 @@ type Source interface {
 // files and the reason.
 var ErrChain = errors.New("these backups do not fit together")
 
-// CheckChain checks that headers, in order, are a full state and increments that each start
-// where the previous one ends, or start earlier and end later. names are for the error's text.
+// CheckChain checks that headers, in order, are a full state and increments that each continue
+// exactly the state of the previous file. names are for the error's text.
 func CheckChain(headers []Header, names []string) error {
 	if len(headers) == 0 {
 		return fmt.Errorf("%w: no backup was given", ErrChain)
@@ -37,8 +37,10 @@ func CheckChain(headers []Header, names []string) error {
 			return fmt.Errorf("%w: %s belongs to cluster %q, but %s to cluster %q", ErrChain, name, h.ClusterID, names[i], before.ClusterID)
 		case h.Since == 0:
 			return fmt.Errorf("%w: %s is a full backup: only the first may be one", ErrChain, name)
-		case h.Since > before.Index, h.Since < before.Index && h.Index <= before.Index:
+		case h.Since != before.Index:
 			return fmt.Errorf("%w: %s begins after index %d, but %s ends at %d", ErrChain, name, h.Since, names[i], before.Index)
+		case h.SinceMark != before.Mark:
+			return fmt.Errorf("%w: %s does not continue %s: they are from different copies of cluster %q", ErrChain, name, names[i], h.ClusterID)
 		}
 	}
 	return nil
@@ -68,13 +70,12 @@ func NewMerge(sources []Source) *Merge {
 		m.heads[i].taken = true
 	}
 	m.header = sources[len(sources)-1].Header()
-	for _, s := range sources {
-		m.header.Since = min(m.header.Since, s.Header().Since)
-	}
+	first := sources[0].Header()
+	m.header.Since, m.header.SinceMark = first.Since, first.SinceMark
 	return m
 }
 
-// Header implements Source: it is the last source's header, with the lowest Since.
+// Header implements Source: it is the last source's header, with the start of the first one.
 func (m *Merge) Header() Header { return m.header }
 
 // Next implements Source.

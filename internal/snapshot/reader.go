@@ -105,6 +105,7 @@ func (sr *Reader) decodeHeader(msg []byte) error {
 	}
 	sr.header = Header{
 		ClusterID: h.ClusterId, Index: h.Index, Since: h.Since,
+		Mark: Mark(h.Mark), SinceMark: Mark(h.SinceMark), Timeline: h.Timeline,
 		CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services, Format: sr.header.Format,
 	}
 	return nil

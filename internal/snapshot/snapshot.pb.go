@@ -32,9 +32,14 @@ type HeaderProto struct {
 	// since, if not 0, makes the file an increment: only what changed after it.
 	Since uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
 	// created_at is in nanoseconds since 1970, by the writer's own clock.
-	CreatedAt     int64  `protobuf:"varint,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	Keys          uint64 `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
-	Services      uint64 `protobuf:"varint,6,opt,name=services,proto3" json:"services,omitempty"`
+	CreatedAt int64  `protobuf:"varint,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	Keys      uint64 `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
+	Services  uint64 `protobuf:"varint,6,opt,name=services,proto3" json:"services,omitempty"`
+	// mark and since_mark are the backup marks of the states at index and at since.
+	Mark      uint64 `protobuf:"varint,7,opt,name=mark,proto3" json:"mark,omitempty"`
+	SinceMark uint64 `protobuf:"varint,8,opt,name=since_mark,json=sinceMark,proto3" json:"since_mark,omitempty"`
+	// timeline tells copies of one cluster apart.
+	Timeline      uint32 `protobuf:"varint,9,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,11 +116,32 @@ func (x *HeaderProto) GetServices() uint64 {
 	return 0
 }
 
+func (x *HeaderProto) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
+func (x *HeaderProto) GetSinceMark() uint64 {
+	if x != nil {
+		return x.SinceMark
+	}
+	return 0
+}
+
+func (x *HeaderProto) GetTimeline() uint32 {
+	if x != nil {
+		return x.Timeline
+	}
+	return 0
+}
+
 var File_internal_snapshot_snapshot_proto protoreflect.FileDescriptor
 
 const file_internal_snapshot_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" internal/snapshot/snapshot.proto\x12\x12konsul.snapshot.v1\"\xa7\x01\n" +
+	" internal/snapshot/snapshot.proto\x12\x12konsul.snapshot.v1\"\xf6\x01\n" +
 	"\vHeaderProto\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -124,7 +150,11 @@ const file_internal_snapshot_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\x04 \x01(\x03R\tcreatedAt\x12\x12\n" +
 	"\x04keys\x18\x05 \x01(\x04R\x04keys\x12\x1a\n" +
-	"\bservices\x18\x06 \x01(\x04R\bservicesB.Z,github.com/neogan74/konsul/internal/snapshotb\x06proto3"
+	"\bservices\x18\x06 \x01(\x04R\bservices\x12\x12\n" +
+	"\x04mark\x18\a \x01(\x04R\x04mark\x12\x1d\n" +
+	"\n" +
+	"since_mark\x18\b \x01(\x04R\tsinceMark\x12\x1a\n" +
+	"\btimeline\x18\t \x01(\rR\btimelineB.Z,github.com/neogan74/konsul/internal/snapshotb\x06proto3"
 
 var (
 	file_internal_snapshot_snapshot_proto_rawDescOnce sync.Once

@@ -43,12 +43,11 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 			return c.Leader().MustMetric("konsul_backup_recovery_point_timestamp_seconds") > now
 		})
 	}
-	lose := func(c *harness.Cluster) {
+	idOf := func(n *harness.Node) string {
 		t.Helper()
-		saved(c)
-		for _, n := range c.Nodes {
-			n.Kill9()
-		}
+		status, err := n.Status(testkit.Context(t))
+		require.NoError(t, err)
+		return status.ClusterID
 	}
 
 	c := harness.Start(t, harness.Options{Nodes: 3, Env: env})
@@ -61,10 +60,16 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 	server.Inject(nil)
 	server.CloseClientConnections()
 	leader.Start()
+	lost := idOf(c.Other(leader))
 	load.Run(t, time.Second)
+	// All nodes stop at once, during writes. They save what the last increment lacks.
+	for _, n := range c.Nodes {
+		n.Terminate()
+	}
+	for _, n := range c.Nodes {
+		n.WaitExit(t)
+	}
 	load.Stop()
-	lose(c)
-	lost := time.Now().Format(time.RFC3339Nano)
 	require.Equal(t, 1, strings.Count(konsul(0, "backup", "list", bucket), "complete"), "the new leader continues the chain")
 	require.Contains(t, konsul(1, "backup", "restore", bucket, "--data-dir", t.TempDir()), "--key-file")
 
@@ -73,15 +78,17 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 	saved(c)
 	restore := []string{"backup", "restore", bucket, "--key-file", key, "--yes", "--http-addr", c.Addresses()}
 	require.Contains(t, konsul(1, restore...), "--cluster")
-	konsul(0, append(restore, "--until", lost)...)
+	konsul(0, append(restore, "--cluster", lost)...)
 	c.Verify(t, load.Ledger)
 	later := c.StartWriters("b/", 4, 64)
 	later.Run(t, time.Second)
 	later.Stop()
-	lose(c)
+	saved(c)
+	lost = idOf(c.Nodes[0])
+	c.Nodes[0].Kill9()
 
 	c = harness.New(t, harness.Options{Env: env})
-	require.Contains(t, konsul(0, "backup", "restore", bucket, "--key-file", key, "--data-dir", c.Nodes[0].DataDir), "found index")
+	require.Contains(t, konsul(0, "backup", "restore", bucket, "--cluster", lost, "--key-file", key, "--data-dir", c.Nodes[0].DataDir), "found index")
 	c.Nodes[0].Start()
 	c.WaitReady(testkit.Timeout)
 	c.Verify(t, load.Ledger)

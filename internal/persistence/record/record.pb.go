@@ -1603,12 +1603,17 @@ type Backups struct {
 	// full is the index of the newest full backup, increment of the newest increment after it.
 	Full      uint64 `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
 	Increment uint64 `protobuf:"varint,2,opt,name=increment,proto3" json:"increment,omitempty"`
-	// begun is the index of the newest backup that was begun and not finished.
+	// begun is the index at which the newest unfinished backup began.
 	Begun uint64 `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"`
-	// Continuous backups set only these. chain_tip is the index of the last one that began; it may
+	// Continuous backups set only these. chain_tip is the index at which the last one began; it may
 	// not reach the destination. chain_base is the index that the last increment started from.
-	ChainBase     uint64 `protobuf:"varint,4,opt,name=chain_base,json=chainBase,proto3" json:"chain_base,omitempty"`
-	ChainTip      uint64 `protobuf:"varint,5,opt,name=chain_tip,json=chainTip,proto3" json:"chain_tip,omitempty"`
+	ChainBase uint64 `protobuf:"varint,4,opt,name=chain_base,json=chainBase,proto3" json:"chain_base,omitempty"`
+	ChainTip  uint64 `protobuf:"varint,5,opt,name=chain_tip,json=chainTip,proto3" json:"chain_tip,omitempty"`
+	// mark changes at the beginning of each backup, and so identifies the state that it saves
+	// (snapshot.Mark).
+	Mark uint64 `protobuf:"varint,6,opt,name=mark,proto3" json:"mark,omitempty"`
+	// timeline changes when the cluster finds backups of a copy of itself in its destination.
+	Timeline      uint32 `protobuf:"varint,7,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1674,6 +1679,20 @@ func (x *Backups) GetChainBase() uint64 {
 func (x *Backups) GetChainTip() uint64 {
 	if x != nil {
 		return x.ChainTip
+	}
+	return 0
+}
+
+func (x *Backups) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
+func (x *Backups) GetTimeline() uint32 {
+	if x != nil {
+		return x.Timeline
 	}
 	return 0
 }
@@ -2462,14 +2481,16 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\" \n" +
 	"\x06Format\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\rR\x06format\"\x8d\x01\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\"\xbd\x01\n" +
 	"\aBackups\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\x04R\x04full\x12\x1c\n" +
 	"\tincrement\x18\x02 \x01(\x04R\tincrement\x12\x14\n" +
 	"\x05begun\x18\x03 \x01(\x04R\x05begun\x12\x1d\n" +
 	"\n" +
 	"chain_base\x18\x04 \x01(\x04R\tchainBase\x12\x1b\n" +
-	"\tchain_tip\x18\x05 \x01(\x04R\bchainTip\"^\n" +
+	"\tchain_tip\x18\x05 \x01(\x04R\bchainTip\x12\x12\n" +
+	"\x04mark\x18\x06 \x01(\x04R\x04mark\x12\x1a\n" +
+	"\btimeline\x18\a \x01(\rR\btimeline\"^\n" +
 	"\vIdempotency\x12!\n" +
 	"\frequest_hash\x18\x01 \x01(\fR\vrequestHash\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\fR\x06result\x12\x14\n" +

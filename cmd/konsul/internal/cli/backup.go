@@ -95,7 +95,7 @@ func BackupCommand(node LocalNode, check func(src snapshot.Source) snapshot.Sour
 	cmd := group("backup", "Save, inspect and restore backups",
 		"Save, inspect and restore backups. A backup holds all keys, services,\n"+
 			"sessions, tokens and policies as of one index, is compressed, and has a checksum over all of it.",
-		backupSave(f, keys), backupInspect(f, keys, check), backupRestore(f, keys, node), backupList(f, keys))
+		backupSave(f, keys), backupInspect(f, keys, check), backupRestore(f, keys, node), backupList(f, keys), backupVerify(f, keys, check))
 	f.register(cmd, adminTimeout)
 	cmd.PersistentFlags().StringVar(&keys.path, "key-file", "",
 		"file with the key of encrypted backups; save encrypts with it ["+envKeyFile+"]")

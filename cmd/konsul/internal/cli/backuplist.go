@@ -17,7 +17,8 @@ func backupList(f *kvFlags, keys *keyFile) *cobra.Command {
 		Short: "List the backups of a node, a directory or a bucket",
 		Long: "List the files in the node's backup directory, and the times that a restore from its\n" +
 			"backup.destination can reach. With SOURCE, a directory or s3://BUCKET/PREFIX, list these times\n" +
-			"without a node. Each range of times is a full backup and its increments.",
+			"without a node. Each range of times is a full backup and its increments. The list shows missing\n" +
+			"files, but not damaged ones: `konsul backup verify` reads their contents.",
 		Example: "  konsul backup list\n  konsul backup list s3://backups/konsul\n  konsul backup list --http-addr 127.0.0.1:8502 --json",
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -92,7 +93,11 @@ func printRanges(out io.Writer, ranges []client.BackupRange) error {
 		if r.Broken {
 			state = "broken: an earlier file is missing"
 		}
-		rows = append(rows, []string{readable([]byte(r.ClusterID)), r.From.Format(backup.TimeLayout), r.To.Format(backup.TimeLayout),
+		cluster := r.ClusterID
+		if r.Timeline != "" {
+			cluster += "/" + r.Timeline
+		}
+		rows = append(rows, []string{readable([]byte(cluster)), r.From.Format(backup.TimeLayout), r.To.Format(backup.TimeLayout),
 			number(r.ToIndex), fmt.Sprint(r.Increments), size(r.SizeBytes), state})
 	}
 	return table(out, rows)

@@ -83,9 +83,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			})
 		},
 	}
-	cmd.Flags().StringVar(&in.until, "until", "", "restore the newest state in SOURCE up to this time, such as 2026-03-01T14:30:00Z")
-	cmd.Flags().StringVar(&in.cluster, "cluster", "", "id of the cluster to restore, if SOURCE has backups of several")
-	cmd.Flags().BoolVar(&in.allowUnencrypted, "allow-unencrypted", false, "accept unencrypted files in SOURCE although there is a key")
+	in.register(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "replace the cluster's data without asking")
 	cmd.Flags().BoolVar(&o.WithACL, "with-acl", false, "also replace tokens and policies by those in the backup")
 	cmd.Flags().BoolVar(&onNode, "on-node", false, "FILEs are names in the node's backup directory")

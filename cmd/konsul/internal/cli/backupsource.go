@@ -22,6 +22,19 @@ type restoreInput struct {
 
 	store      backup.Store // nil for files
 	all, chain backup.Catalog
+	fetcher    *backup.Fetcher // set by open
+	skipped    []string        // the errors of damaged files that other backups have replaced
+}
+
+// bucketRetry is how long a command repeats a request to a bucket. It is long, because a restore
+// that gives up has to download everything again.
+const bucketRetry = 2 * time.Minute
+
+// register adds the flags that select a chain.
+func (in *restoreInput) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&in.until, "until", "", "use the newest state in SOURCE up to this time, such as 2026-03-01T14:30:00Z")
+	cmd.Flags().StringVar(&in.cluster, "cluster", "", "the cluster as 'backup list' shows it, if SOURCE has backups of several")
+	cmd.Flags().BoolVar(&in.allowUnencrypted, "allow-unencrypted", false, "accept unencrypted files in SOURCE although there is a key")
 }
 
 // isSource reports whether an argument names a directory or a bucket, and not a file.
@@ -39,7 +52,7 @@ func scanSource(cmd *cobra.Command, k *keyFile, location string) (backup.Store, 
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	store, err := backup.NewStore(location, nil)
+	store, err := backup.NewStore(location, backup.StoreOptions{RetryFor: bucketRetry})
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -69,14 +82,14 @@ func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err e
 		}
 	}
 	if in.store, in.all, _, err = scanSource(cmd, k, in.paths[0]); err != nil {
-		return explain("backup restore", err)
+		return explain("backup "+cmd.Name(), err)
 	}
 	in.chain, err = in.all.Plan(in.cluster, until)
 	if errors.Is(err, backup.ErrSeveralClusters) {
 		err = errors.Join(err, printRanges(cmd.ErrOrStderr(), rangesOf(in.all)))
 	}
 	if err != nil {
-		return explain("backup restore", err)
+		return explain("backup "+cmd.Name(), err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "found %s (files: %d, %s)\n", in, len(in.chain), size(in.chain.Size()))
 	return nil
@@ -115,15 +128,17 @@ func (in *restoreInput) open(cmd *cobra.Command, keys *encryption.Keys) (files [
 func (in *restoreInput) fetch(cmd *cobra.Command, keys *encryption.Keys) ([]*os.File, error) {
 	meter := newGauge(cmd.ErrOrStderr(), "downloading", in.chain.Size())
 	defer meter.done()
-	f := backup.Fetcher{
+	in.fetcher = &backup.Fetcher{
 		Store: in.store, Keys: keys.Files(), AllowUnencrypted: in.allowUnencrypted, Progress: meter,
 		Spool: func(r io.Reader) (*os.File, error) { return spool(cmd, keys, r) },
 		Skipped: func(err error) {
+			in.skipped = append(in.skipped, err.Error())
 			meter.done()
 			fmt.Fprintf(cmd.ErrOrStderr(), "konsul: warning: %v; other backups lead to the same state\n", err)
 		},
 	}
-	files, err := f.Fetch(cmd.Context(), in.all, in.chain)
+	files, used, err := in.fetcher.Fetch(cmd.Context(), in.all, in.chain)
+	in.chain = used
 	if errors.Is(err, backup.ErrUnencrypted) {
 		err = fmt.Errorf("%w; if you trust the source, add --allow-unencrypted", err)
 	}

@@ -29,7 +29,8 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 		Use:   "status",
 		Short: "Show how a node sees the cluster",
 		Long: "Show how a node sees the cluster. Without a majority, compare the logs of all nodes that\n" +
-			"respond, and name the node to recover from.",
+			"respond, and name the node to recover from. With scheduled backups, show their recovery point;\n" +
+			"the exit status is 1 while they fail or no node saves them.",
 		Example: "  konsul cluster status\n  konsul cluster status --http-addr 127.0.0.1:8502",
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -43,19 +44,41 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 					left = compareLogs(survey(cmd.Context(), c, status))
 				}
 				if f.json {
-					return printJSON(cmd.OutOrStdout(), struct {
+					err := printJSON(cmd.OutOrStdout(), struct {
 						client.Status
 						RecoverFrom string `json:"recover_from,omitempty"`
 					}{status, left.recoverFrom()})
+					return errors.Join(err, backupFailure(status))
 				}
 				var why string
 				if err := c.Ready(cmd.Context()); errors.Is(err, client.ErrNotReady) {
 					why = Reason(err)
 				}
-				return errors.Join(printStatus(cmd.OutOrStdout(), status, why), left.print(cmd.OutOrStdout()))
+				return errors.Join(printStatus(cmd.OutOrStdout(), status, why), left.print(cmd.OutOrStdout()), backupFailure(status))
 			})
 		},
 	}
+}
+
+// backupFailure returns an error while the scheduled backups do not work.
+func backupFailure(s client.Status) error {
+	if s.Backup == nil || s.Backup.Error == "" {
+		return nil
+	}
+	return errors.New(readable([]byte(s.Backup.Error)))
+}
+
+// backupRows describes the scheduled backups.
+func backupRows(b *client.BackupStatus) [][]string {
+	state := "saved by " + b.Node
+	if b.Error != "" {
+		state = "failing"
+	}
+	point := "unknown"
+	if !b.RecoveryPoint.IsZero() {
+		point = fmt.Sprintf("%s (%v ago)", b.RecoveryPoint.UTC().Format(time.RFC3339), time.Since(b.RecoveryPoint).Round(time.Second))
+	}
+	return [][]string{{"backups", state}, {"recovery point", point}}
 }
 
 // stateRemoved is the state of a removed node.
@@ -76,6 +99,9 @@ func printStatus(out io.Writer, s client.Status, why string) error {
 		{"applied index", number(s.AppliedIndex)},
 		{"last log", fmt.Sprintf("term %d, index %d", s.LastLogTerm, s.LastLogIndex)},
 		{"log format", logFormat(s)},
+	}
+	if s.Backup != nil {
+		rows = append(rows, backupRows(s.Backup)...)
 	}
 	err := table(out, rows)
 	switch {

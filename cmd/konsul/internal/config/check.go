@@ -179,6 +179,16 @@ func (r *Result) checkBackup(report sayFunc) {
 	} else if _, _, err := backup.ParseS3(to); err != nil {
 		report("backup.destination", "%v", err)
 	}
+	switch kind := r.Backup.ServerSideEncryption; {
+	case kind == "":
+	case kind != backup.EncryptionS3 && kind != backup.EncryptionKMS:
+		report("backup.server_side_encryption", "%q is unknown; use %s or %s", kind, backup.EncryptionS3, backup.EncryptionKMS)
+	case !backup.IsURL(r.Backup.Destination):
+		report("backup.server_side_encryption", "needs a bucket as backup.destination; persistence.encryption.key_file encrypts backups in a directory")
+	}
+	if r.Backup.KMSKeyID != "" && r.Backup.ServerSideEncryption != backup.EncryptionKMS {
+		report("backup.kms_key_id", "needs backup.server_side_encryption %s", backup.EncryptionKMS)
+	}
 	if r.Backup.Keep < 0 {
 		report("backup.keep", "must not be negative; 0 keeps all")
 	}

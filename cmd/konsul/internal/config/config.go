@@ -189,6 +189,9 @@ type Backup struct {
 	IncrementInterval time.Duration `koanf:"increment_interval" env:"KONSUL_BACKUP_INCREMENT_INTERVAL" doc:"how often changes are saved between full backups; 0 means never; 10s with a destination"`
 	Keep              int           `koanf:"keep" env:"KONSUL_BACKUP_KEEP" doc:"scheduled full backups kept, with their increments; 0 keeps all"`
 	Node              string        `koanf:"node" env:"KONSUL_BACKUP_NODE" doc:"id of the node that saves them; leader selects the current leader"`
+
+	ServerSideEncryption string `koanf:"server_side_encryption" env:"KONSUL_BACKUP_SERVER_SIDE_ENCRYPTION" doc:"asks the bucket to encrypt each backup: AES256 or aws:kms; empty uses the bucket's default"`
+	KMSKeyID             string `koanf:"kms_key_id" env:"KONSUL_BACKUP_KMS_KEY_ID" doc:"id or ARN of the key for aws:kms; empty uses the server's default key"`
 }
 
 // Audit configures the log of writes and refusals.

@@ -99,6 +99,8 @@ func sample(o config.Option) string {
 		return "permissive"
 	case "tls.client_auth":
 		return "optional"
+	case "backup.server_side_encryption":
+		return "AES256"
 	case "log.level":
 		return "debug"
 	case "log.format":
@@ -134,6 +136,9 @@ var needed = map[string][]string{
 	"acl.enabled":              {"KONSUL_TLS_CLUSTER_KEY_FILE=s"},
 	"acl.bootstrap_token_file": {"KONSUL_ACL_ENABLED=true", "KONSUL_TLS_CLUSTER_KEY_FILE=s"},
 	"audit.required":           {"KONSUL_AUDIT_FILE=a"},
+
+	"backup.server_side_encryption": {"KONSUL_BACKUP_DESTINATION=s3://backups"},
+	"backup.kms_key_id":             {"KONSUL_BACKUP_DESTINATION=s3://backups", "KONSUL_BACKUP_SERVER_SIDE_ENCRYPTION=aws:kms"},
 }
 
 // nested converts a dotted key to YAML sections.

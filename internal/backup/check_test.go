@@ -1,0 +1,172 @@
+package backup
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// flip changes the last bit of a file, and moves its modification time by shift.
+func (s *site) flip(i Info, shift time.Duration) {
+	stat, err := os.Stat(s.path(i))
+	require.NoError(s.t, err)
+	data, err := os.ReadFile(s.path(i))
+	require.NoError(s.t, err)
+	data[len(data)-1] ^= 1
+	require.NoError(s.t, os.WriteFile(s.path(i), data, 0o600))
+	require.NoError(s.t, os.Chtimes(s.path(i), time.Time{}, stat.ModTime().Add(shift)))
+}
+
+func TestABrokenChainIsReplaced(t *testing.T) {
+	const replaced = "100 100-110 110-120 120 120-130"
+	for name, c := range map[string]struct {
+		event   func(s *site)
+		restart bool
+		want    string
+	}{
+		"store emptied":         {event: func(s *site) { os.RemoveAll(s.String()) }, want: "120 120-130"},
+		"increment lost":        {event: func(s *site) { os.Remove(s.path(s.catalog()[1])) }, want: "100 110-120 120 120-130"},
+		"lost before a restart": {event: func(s *site) { os.Remove(s.path(s.catalog()[1])) }, restart: true, want: "100 110-120 120 120-130"},
+		"last increment lost":   {event: func(s *site) { os.Remove(s.path(s.catalog()[2])) }, want: "100 100-110 120 120-130"},
+		"increment emptied":     {event: func(s *site) { os.Truncate(s.path(s.catalog()[1]), 0) }, want: replaced},
+		"full overwritten":      {event: func(s *site) { s.flip(s.catalog()[0], time.Second) }, want: replaced},
+		"bit flipped silently":  {event: func(s *site) { s.flip(s.catalog()[1], 0) }, restart: true, want: replaced},
+		"unencrypted increment": {event: func(s *site) { s.add(s.catalog()[1]) }, want: replaced},
+		"key retired":           {event: func(s *site) { s.keys = fileKeys(s.t) }, restart: true, want: replaced},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			s := newSite(t)
+			s.keys = fileKeys(t)
+			schedule, depose := s.lead(24 * time.Hour)
+			s.write(2)
+			pass(time.Minute) // all files are verified
+			c.event(s)
+			if c.restart {
+				depose()
+				schedule, _ = s.lead(24 * time.Hour)
+			}
+			pass(time.Minute)
+			s.write(1)
+			s.has(c.want)
+			require.Equal(t, 1, schedule.Status().BrokenChains)
+			require.NoError(t, schedule.Status().Err)
+		})
+	}
+}
+
+func TestABrokenChainIsReportedUntilItIsReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule, _ := s.lead(time.Hour)
+		s.write(2)
+		s.inject(func(ctx context.Context, op string, do func() error) error {
+			if strings.HasPrefix(op, "put") {
+				sleep.For(ctx, time.Minute)
+			}
+			return do()
+		})
+		victim := s.catalog()[1]
+		s.flip(victim, 0)
+		pass(time.Minute)
+		require.ErrorContains(t, schedule.Status().Err, victim.Name)
+		require.Zero(t, schedule.Status().RecoveryPoint)
+		pass(time.Minute)
+		require.NoError(t, schedule.Status().Err)
+	})
+}
+
+func TestAFailedReadOrALostHistoryIsNoDamage(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.inject(func(_ context.Context, op string, do func() error) error {
+			if op == "open" {
+				return errDown
+			}
+			return do()
+		})
+		schedule, _ := s.lead(time.Hour)
+		s.write(1)
+		require.ErrorIs(t, schedule.Status().Err, errDown)
+		s.oldest.Store(115)
+		s.write(2)
+		s.has("100 100-110 120 120-130")
+		require.Zero(t, schedule.Status().BrokenChains)
+	})
+}
+
+func TestACopyOfTheClusterBeginsATimeline(t *testing.T) {
+	// The disks are from index 110, and the original continues to 120.
+	for name, reached := range map[string]uint64{"behind": 115, "at the same index": 120, "ahead": 125} {
+		bubble.Run(t, name, func(t *testing.T) {
+			s := newSite(t)
+			s.lead(time.Hour)
+			s.write(2)
+			c := s.copy(110)
+			c.mark(112) // a backup elsewhere, so that both have the same number of marks
+			c.index.Store(reached)
+			c.lead(time.Minute, func(schedule *Schedule) { schedule.Keep = 1 })
+			c.write(7)
+			s.write(1)
+			s.has("100 100-110 110-120 120-130")
+			index, err := c.restore(time.Time{})
+			require.NoError(t, err)
+			require.Equal(t, reached+70, index)
+			_, err = s.catalog().Plan("c", time.Time{})
+			require.ErrorIs(t, err, ErrSeveralClusters)
+		})
+	}
+}
+
+// The copy has a higher index and more marks, so only its state at the index of the backup differs.
+func TestACopyThatHasPassedTheOriginalIsNoticed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.lead(time.Hour)
+		s.write(1)
+		c := s.copy(100)
+		c.mark(105)
+		c.mark(112)
+		c.index.Store(115)
+		c.lead(time.Hour)
+		require.NotZero(t, c.timeline.Load(), "a new timeline")
+		c.has("115")
+		s.has("100 100-110")
+	})
+}
+
+func TestTwoCopiesThatContinueOneChainAreNotMixed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.lead(time.Hour)
+		c := s.copy(100)
+		c.lead(time.Hour)
+		for range 3 { // both save increments with the same indexes
+			c.index.Add(10)
+			s.write(1)
+		}
+		all := s.catalog()
+		_, err := all.Plan("", time.Time{})
+		require.ErrorContains(t, err, "two copies")
+		for _, site := range []*site{s, c} {
+			end := all.where(func(i Info) bool { return i.Header.Mark == site.markAt(130) }).Last()
+			require.ErrorContains(t, err, "--until "+end.Time().Format(TimeLayout))
+			chain, err := all.Plan("", end.Time())
+			require.NoError(t, err)
+			require.Len(t, chain, 4)
+			for _, i := range chain {
+				require.Equal(t, site.markAt(i.Header.Index), i.Header.Mark)
+			}
+		}
+		pass(time.Minute)
+		require.NotEqual(t, s.origin(), c.origin())
+		s.has("130")
+		c.has("130")
+	})
+}
