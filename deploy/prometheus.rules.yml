@@ -145,6 +145,24 @@ groups:
           summary: The backup destination of the Konsul cluster does not receive new writes.
           action: "`GET /health` and the log of the node that saves the backups (the leader, or backup.node) say why."
 
+      - alert: KonsulBackupDamaged
+        # The second condition is for a node that finds the damage at its start, before the first scrape.
+        expr: >
+          increase(konsul_backup_broken_chains_total[1h]) > 0
+          or (konsul_backup_broken_chains_total > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found a chain of backups that cannot be restored, and begins a new one."
+          action: "The node's log has the cause. Find out what changes the destination, and run `konsul backup verify`."
+
+      - alert: KonsulClockWrong
+        expr: abs(konsul_clock_timestamp_seconds - timestamp(konsul_clock_timestamp_seconds)) > 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from that of Prometheus by {{ $value | humanizeDuration }}."
+          action: "Synchronise the clocks (NTP). Backups get wrong times, so a restore with --until selects a wrong state."
+
       - alert: KonsulCertificateExpires
         expr: konsul_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 15m

@@ -157,6 +157,37 @@ tests:
           summary: 'The newest scheduled backup of the Konsul cluster is overdue, or there is none.',
           action: '`GET /health` and the log of the node that saves them (the leader, or backup.node) say why.'}}]
 
+  - name: a chain is damaged, while one node runs and when another starts
+    interval: 1m
+    input_series:
+      - {series: 'konsul_backup_broken_chains_total{job="konsul", instance="n1"}', values: '0x10 1x90'}
+      - {series: 'konsul_backup_broken_chains_total{job="konsul", instance="n2"}', values: '_x11 1x90'}
+      - {series: 'process_start_time_seconds{job="konsul", instance="n2"}', values: '_x11 650x90'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: KonsulBackupDamaged}
+      - eval_time: 15m
+        alertname: KonsulBackupDamaged
+        exp_alerts:
+          - {exp_labels: {severity: warning, job: konsul, instance: n1}, exp_annotations: {
+            summary: 'n1 has found a chain of backups that cannot be restored, and begins a new one.',
+            action: "The node's log has the cause. Find out what changes the destination, and run `konsul backup verify`."}}
+          - {exp_labels: {severity: warning, job: konsul, instance: n2}, exp_annotations: {
+            summary: 'n2 has found a chain of backups that cannot be restored, and begins a new one.',
+            action: "The node's log has the cause. Find out what changes the destination, and run `konsul backup verify`."}}
+      - {eval_time: 80m, alertname: KonsulBackupDamaged}
+
+  - name: one clock is behind
+    interval: 1m
+    input_series:
+      - {series: 'konsul_clock_timestamp_seconds{job="konsul", instance="n1"}', values: '1+60x20'}
+      - {series: 'konsul_clock_timestamp_seconds{job="konsul", instance="n2"}', values: '-90+60x20'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: KonsulClockWrong
+        exp_alerts: [{exp_labels: {severity: warning, job: konsul, instance: n2}, exp_annotations: {
+          summary: 'The clock of n2 differs from that of Prometheus by 1m 30s.',
+          action: 'Synchronise the clocks (NTP). Backups get wrong times, so a restore with --until selects a wrong state.'}}]
+
   - name: the registry fills up
     interval: 1m
     input_series:
