@@ -133,6 +133,26 @@ var mutations = []mutation{
 		faults: "restore,drop-history", message: `a write that was refused is applied|a write is applied more often than it was sent`,
 	},
 	{
+		name: "an increment that continues the backup of a copy", file: "internal/backup/turn.go",
+		old: "return mark != h.Mark, err", new: "return mark == 0, err",
+		pkg: "internal/backup", test: "TestACopyThatHasPassedTheOriginalIsNoticed", message: `a new timeline`,
+	},
+	{
+		name: "a chain that is never read again", file: "internal/backup/check.go",
+		old: "err := t.read(ctx, i)", new: "var err error",
+		pkg: "internal/backup", test: "TestABrokenChainIsReplaced", message: `Not equal`,
+	},
+	{
+		name: "a restore that forgets the mark of the backups", file: "fsm/restorecommit.go",
+		old: "keys.BackupsKey(), ", new: "",
+		faults: "restore", message: `a restore from the bucket fails`,
+	},
+	{
+		name: "a stop without a last backup", file: "internal/backup/stop.go",
+		old: "s.Every == 0 || s.Increment == 0", new: "s.Every > 0",
+		faults: "bucket", message: `but a write was acknowledged at`,
+	},
+	{
 		name: "a backup with the counts of a replay", file: "fsm/snapshot.go",
 		old: "view.Recount()", new: "",
 		pkg: "fsm", test: "TestABackupDuringAReplayHasTheCountsOfItsIndex", message: `the header's count after the replay`,

@@ -42,6 +42,7 @@ type bubbleWorld struct {
 
 	net     *network
 	clients *sockets
+	bucket  *Bucket
 	nodes   []*node
 	running sync.WaitGroup
 	stalls  chan Node
@@ -60,6 +61,10 @@ func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *b
 		net: &network{latency: latency, healed: make(chan struct{})}, stalls: make(chan Node), processes: map[string]*process{},
 	}
 	w.clients = w.net.newSockets(clientIP)
+	// Backups hold back the history and add entries, which could hide other defects.
+	if seed%3 != 0 {
+		w.bucket = &Bucket{files: map[string][]byte{}}
+	}
 	failpoint.Intercept(w)
 	t.Cleanup(w.running.Wait)
 	return w
@@ -87,6 +92,7 @@ func (w *bubbleWorld) Dial(ctx context.Context, network, addr string) (net.Conn,
 }
 
 func (w *bubbleWorld) Network() Network     { return w.net }
+func (w *bubbleWorld) Bucket() *Bucket      { return w.bucket }
 func (w *bubbleWorld) Stalls() <-chan Node  { return w.stalls }
 func (w *bubbleWorld) RandomSleeps(on bool) { w.sleeps.Store(on) }
 

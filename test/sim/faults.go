@@ -30,6 +30,7 @@ var faultKinds = []faultKind{
 	{name: "snapshot", cause: (*run).snapshot},
 	{name: "drop-history", cause: (*run).dropHistory},
 	{name: "restore", cause: (*run).backupOrRestore},
+	{name: "bucket", cause: (*run).disturbBucket},
 }
 
 // activeFault is a fault that lasts until it is healed.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/pprof"
+	"sync"
 	"sync/atomic"
 	"testing/synctest"
 	"time"
@@ -24,6 +25,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/catalog"
+	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -169,6 +171,7 @@ func (p *process) run(dir string, join []string) error {
 	managed := make(chan error, 1)
 	go func() { managed <- manager.Run(ctx) }()
 	nodes := catalog.Start(store, catalog.Config{Name: n.ID()}, log)
+	stopBackups := p.startBackups(store, log)
 
 	graceful := 15 * time.Second
 	select {
@@ -187,7 +190,35 @@ func (p *process) run(dir string, join []string) error {
 	_ = http.Close()
 	nodes.Close()
 	leave()
+	stopBackups()
 	return errors.Join(<-managed, store.Shutdown(ctx))
+}
+
+// startBackups runs the schedule of backups, if the world has a bucket.
+func (p *process) startBackups(store *raftstore.Store, log hclog.Logger) (stop func()) {
+	w := p.node.world
+	if w.bucket == nil {
+		return func() {}
+	}
+	schedule := &backup.Schedule{
+		Node: store, Store: w.bucket, Mine: store.IsLeader, Every: 20 * time.Second, Increment: 2 * time.Second, Keep: 2, Log: log.Named("backup"),
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { schedule.Run(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+		if schedule.Status().BrokenChains > 0 && w.bucket.damaged.Load() == 0 {
+			w.t.Errorf("seed %d: %s has reported a broken chain, but no file was damaged", w.seed, p.name)
+		}
+		if isClosed(p.killed) {
+			return
+		}
+		if err := schedule.SaveLast(context.Background()); err != nil {
+			log.Error("saving a last backup failed", "error", err)
+		}
+	}
 }
 
 // processLog writes the log of a process until it is killed.

@@ -76,6 +76,7 @@ func (w *processWorld) Dial(ctx context.Context, network, addr string) (net.Conn
 }
 
 func (w *processWorld) Network() Network    { return w.network }
+func (w *processWorld) Bucket() *Bucket     { return nil }
 func (w *processWorld) Stalls() <-chan Node { return nil }
 
 // RandomSleeps does nothing: the sleeps of a process are too short to stop its progress.

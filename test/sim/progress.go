@@ -109,7 +109,10 @@ func (r *run) healAll() error {
 			return fmt.Errorf("%s calls itself diverged", m.ID())
 		}
 	}
-	return nil
+	if r.world.Bucket() == nil {
+		return nil
+	}
+	return r.checkBackups(members)
 }
 
 // await repeats try until it succeeds. After progressTimeout it returns the last error, and the

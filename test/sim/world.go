@@ -23,6 +23,8 @@ type World interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 	// Network is nil if the world cannot disturb the links between nodes.
 	Network() Network
+	// Bucket is nil if the nodes save no continuous backups.
+	Bucket() *Bucket
 	// Journal returns the entries that the nodes have applied so far, in any order.
 	Journal() ([]Applied, error)
 	// Stalls receives a node that has begun a long sleep at a failpoint. It may be nil.
