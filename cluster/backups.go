@@ -16,6 +16,7 @@ import (
 func backupStatus(peers []Peer, infos []*nodeInfo) *wire.BackupStatus {
 	var status *wire.BackupStatus
 	var newest time.Time
+	var anyFailure bool
 	for _, info := range infos {
 		if info == nil || info.Backup == nil {
 			continue
@@ -23,13 +24,14 @@ func backupStatus(peers []Peer, infos []*nodeInfo) *wire.BackupStatus {
 		if status == nil || status.Error == "" {
 			status = statusOfSaver(info.Backup.Node, peers, infos)
 		}
+		anyFailure = anyFailure || info.Backup.Error != ""
 		if info.Backup.RecoveryPoint.After(newest) {
 			newest = info.Backup.RecoveryPoint
 		}
 	}
 	// A new leader knows no recovery point until it has listed the destination, but a former one
-	// does.
-	if status != nil && status.RecoveryPoint.IsZero() {
+	// does. That point is void if a member reports a failure, which may be damage of older files.
+	if status != nil && status.RecoveryPoint.IsZero() && !anyFailure {
 		status.RecoveryPoint = newest
 	}
 	return status

@@ -94,6 +94,11 @@ func TestEveryNodeShowsTheStateOfTheBackups(t *testing.T) {
 		configure("")
 		schedules.Store(leader.Dir, &wire.BackupStatus{RecoveryPoint: point, Error: "down"})
 		require.Equal(t, &wire.BackupStatus{Node: leader.ID(), RecoveryPoint: point, Error: "down"}, status())
+		schedules.Store(other.Dir, &wire.BackupStatus{RecoveryPoint: point}) // a former leader
+		schedules.Store(leader.Dir, &wire.BackupStatus{})
+		require.Equal(t, point, status().RecoveryPoint)
+		schedules.Store(leader.Dir, &wire.BackupStatus{Error: "damaged"})
+		require.Zero(t, status().RecoveryPoint)
 		schedules.Delete(leader.Dir)
 		require.Contains(t, status().Error, "configuration differs")
 		configure("typo")

@@ -131,7 +131,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The newest scheduled backup of the Konsul cluster is overdue, or there is none.
-          action: "`GET /health` and the log of the node that saves them (the leader, or backup.node) say why."
+          action: "`konsul cluster status` on any node says why."
 
       - alert: KonsulBackupFailing
         # The second condition also holds if no node saves the backups.
@@ -143,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The backup destination of the Konsul cluster does not receive new writes.
-          action: "`GET /health` and the log of the node that saves the backups (the leader, or backup.node) say why."
+          action: "`konsul cluster status` on any node says why."
 
       - alert: KonsulBackupDamaged
         # The second condition is for a node that finds the damage at its start, before the first scrape.

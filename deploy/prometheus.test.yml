@@ -139,10 +139,10 @@ tests:
         exp_alerts:
           - {exp_labels: {severity: warning, job: stops}, exp_annotations: {
             summary: The backup destination of the Konsul cluster does not receive new writes.,
-            action: '`GET /health` and the log of the node that saves the backups (the leader, or backup.node) say why.'}}
+            action: '`konsul cluster status` on any node says why.'}}
           - {exp_labels: {severity: warning, job: fails}, exp_annotations: {
             summary: The backup destination of the Konsul cluster does not receive new writes.,
-            action: '`GET /health` and the log of the node that saves the backups (the leader, or backup.node) say why.'}}
+            action: '`konsul cluster status` on any node says why.'}}
 
   - name: scheduled backups fail after the first
     interval: 1m
@@ -155,7 +155,7 @@ tests:
         alertname: KonsulBackupOverdue
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
           summary: 'The newest scheduled backup of the Konsul cluster is overdue, or there is none.',
-          action: '`GET /health` and the log of the node that saves them (the leader, or backup.node) say why.'}}]
+          action: '`konsul cluster status` on any node says why.'}}]
 
   - name: a chain is damaged, while one node runs and when another starts
     interval: 1m

@@ -121,8 +121,9 @@ func (s *Store) BeginTimeline(ctx context.Context) error {
 // markTime bounds the wait for a leader that accepts the mark.
 const markTime = 2 * time.Second
 
-// markBackup makes every member keep the history since a backup. If it fails the backup is
-// still good, but the next increment may have to be a full one.
+// markBackup records the beginning or the end of a backup in the log. If it fails the backup is
+// still good, but it has the previous mark, and members may drop the history that its next
+// increment needs.
 func (s *Store) markBackup(ctx context.Context, m *command.BackupMark) {
 	if _, _, known := s.Leader(); !known {
 		return

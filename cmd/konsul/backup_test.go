@@ -205,6 +205,33 @@ func TestVerifyReadsTheChainLikeARestore(t *testing.T) {
 	require.Regexp(t, filepath.Base(last)+".*--until", verify(1, "--key-file", keyFile))
 }
 
+func TestVerifyFailsForBadRecordsAndReplacedFiles(t *testing.T) {
+	t.Parallel()
+	write := func(path string, h snapshot.Header) {
+		f, err := os.Create(path)
+		require.NoError(t, err)
+		defer f.Close()
+		w, err := snapshot.NewWriter(f, h)
+		require.NoError(t, err)
+		_, err = w.Close()
+		require.NoError(t, err)
+	}
+	dir := t.TempDir()
+	write(dir+"/old.snap", snapshot.Header{Index: 10})
+	write(dir+"/increment.snap", snapshot.Header{Since: 10, Index: 20})
+	write(dir+"/new.snap", snapshot.Header{Index: 20})
+	require.NoError(t, os.Truncate(dir+"/new.snap", 30))
+	code, out, errs := command(t, nil, "backup", "verify", dir)
+	require.Equal(t, 1, code)
+	require.Regexp(t, `index +20`, out)
+	require.Contains(t, errs, "only with older backups")
+
+	write(dir+"/new.snap", snapshot.Header{Index: 20, Keys: 1})
+	code, _, errs = command(t, nil, "backup", "verify", dir)
+	require.Equal(t, 1, code)
+	require.Contains(t, errs, "header")
+}
+
 // found returns all files except the node's data.
 func found(t *testing.T) (all []string) {
 	t.Helper()

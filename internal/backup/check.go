@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/neogan74/konsul/internal/logformat"
@@ -33,20 +34,19 @@ type verification struct {
 // would. Otherwise a new chain begins.
 //
 // A week of increments takes 60 requests to list. So a complete check is followed by one short
-// check for each page of its listing. A short check only looks for the newest full backup, which
-// also detects an outage while the cluster is idle.
+// check for each page of its listing.
 func (t *turn) check(ctx context.Context) error {
 	full, tip := t.newest()
 	if tip.Name == "" {
 		return nil
 	}
 	if full == t.checked && time.Now().Before(t.nextCheck) {
-		found, err := t.Store.List(ctx, full.Name)
-		if err != nil || len(found) > 0 {
+		fine, err := t.checkBriefly(ctx, full)
+		if err != nil || fine {
 			return err
 		}
 	}
-	all, shared, err := t.list(ctx)
+	all, shared, err := t.list(ctx, "")
 	switch {
 	case err != nil:
 		return err
@@ -58,6 +58,9 @@ func (t *turn) check(ctx context.Context) error {
 	}
 	t.forgetRemoved(all)
 	err = t.verifyNewest(ctx, all, full, tip)
+	if current, _ := t.newest(); current != full { // the new full backup triggers another check
+		return nil
+	}
 	if unusable(err) {
 		t.abandonChain(err)
 		return nil
@@ -67,18 +70,29 @@ func (t *turn) check(ctx context.Context) error {
 	}
 	if full != t.checked || time.Now().After(t.nextPrune) {
 		t.nextPrune = time.Now().Add(pruneInterval)
-		t.prune(ctx, all)
+		t.prune(ctx, all, full)
 	}
-	pages := time.Duration(len(all) / filesPerPage)
+	pages := len(all) / filesPerPage
 	t.checked = full
-	t.nextCheck = time.Now().Add(min(pages*t.checkInterval(), maxCheckInterval))
+	t.nextCheck = time.Now().Add(min(time.Duration(pages)*t.checkInterval(), maxCheckInterval))
 	return nil
+}
+
+// checkBriefly reports whether the newest full backup exists, and no copy of the cluster has saved
+// a backup in this hour. It also detects an outage while the cluster is idle.
+func (t *turn) checkBriefly(ctx context.Context, full Info) (fine bool, err error) {
+	found, err := t.Store.List(ctx, full.Name)
+	if err != nil || len(found) == 0 {
+		return false, err
+	}
+	_, shared, err := t.list(ctx, time.Now().UTC().Format(scheduledHour))
+	return !shared, err
 }
 
 // verifyNewest verifies the chain that this turn continues, and the one that a restore would
 // choose. They differ if another member has saved an increment.
 func (t *turn) verifyNewest(ctx context.Context, all Catalog, full, tip Info) error {
-	if len(all.chain(full.state())) != 1 { // older backups may still lead to its state
+	if !slices.ContainsFunc(all, func(i Info) bool { return i.Name == full.Name }) {
 		return &fileError{full.Name, ErrNotFound}
 	}
 	for _, end := range []Info{tip, all.Last()} {

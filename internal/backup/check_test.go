@@ -2,12 +2,15 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/time/rate"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -168,5 +171,32 @@ func TestTwoCopiesThatContinueOneChainAreNotMixed(t *testing.T) {
 		require.NotEqual(t, s.origin(), c.origin())
 		s.has("130")
 		c.has("130")
+	})
+}
+
+func TestSilentDamageIsFoundWithinADay(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule := &Schedule{Node: s.model, Store: s, Every: 7 * 24 * time.Hour, Log: hclog.NewNullLogger(), extra: rate.NewLimiter(1, 1)}
+		turn := newTurn(schedule, func() {})
+		require.NoError(t, errors.Join(turn.load(t.Context()), turn.saveFull(t.Context()), turn.check(t.Context())))
+		s.flip(s.catalog()[0], 0)
+		pass(verifyInterval + time.Second)
+		require.NoError(t, turn.check(t.Context()))
+		require.Equal(t, 1, schedule.Status().BrokenChains)
+	})
+}
+
+// With many files, most checks are short ones. They too must find a copy that continues the chain.
+func TestAShortCheckFindsACopy(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		schedule := &Schedule{Node: s.model, Store: s, Every: time.Hour, Log: hclog.NewNullLogger(), extra: rate.NewLimiter(1, 1)}
+		turn := newTurn(schedule, func() {})
+		require.NoError(t, errors.Join(turn.load(t.Context()), turn.saveFull(t.Context()), turn.check(t.Context())))
+		turn.nextCheck = time.Now().Add(time.Hour)
+		s.copy(105).lead(time.Hour)
+		require.NoError(t, turn.check(t.Context()))
+		require.NotZero(t, s.timeline.Load())
 	})
 }

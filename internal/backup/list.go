@@ -44,7 +44,12 @@ func (i Info) full() bool { return i.Header.Since == 0 }
 
 func (i Info) continuable() bool { return !i.atStop }
 
-const scheduledTime = "20060102T150405.000Z"
+// The time in the name of a scheduled backup, and the prefixes that select a day and an hour.
+const (
+	scheduledDay  = "20060102"
+	scheduledHour = scheduledDay + "T15"
+	scheduledTime = scheduledHour + "0405.000Z"
+)
 
 // scheduledPattern matches konsul-CLUSTER-TIME-INDEX-MARK-full.snap. An increment has
 // since-INDEX-MARK in place of full.

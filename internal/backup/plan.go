@@ -30,7 +30,8 @@ func (c Catalog) Plan(cluster string, until time.Time) (Catalog, error) {
 	// The time of a missing backup right after the target is unknown: it may be before until.
 	gap := next < len(c) && c[next].Header.Since > target.Header.Index && until.After(target.Time())
 	if chain == nil || gap {
-		return nil, fmt.Errorf("%w: a file of the chain is missing; %s", ErrNotFound, c[:next].advice(c[:next]))
+		upToTarget := c[:next] // none of them is known to be damaged
+		return nil, fmt.Errorf("%w; %s", errMissing, upToTarget.advice(upToTarget))
 	}
 	return chain, nil
 }

@@ -15,14 +15,11 @@ const (
 	maxRefusals = 10
 )
 
-// prune removes the expired backups of the cluster's timeline. The caller has verified the newest
-// chain. A failure loses no data, so prune only logs it.
-func (t *turn) prune(ctx context.Context, all Catalog) {
+// prune removes the expired backups of the cluster's timeline. newest begins the chain that the
+// caller has verified. A failure loses no data, so prune only logs it.
+func (t *turn) prune(ctx context.Context, all Catalog, newest Info) {
 	t.Store.Sweep(ctx, t.Log)
-	expired, err := t.expired(ctx, all)
-	if err == nil {
-		err = t.remove(ctx, expired)
-	}
+	err := t.remove(ctx, t.expired(ctx, all, newest))
 	if err != nil && ctx.Err() == nil {
 		t.Log.Warn("removing old scheduled backups failed; retrying later", "destination", t.Store.String(), "error", err)
 	}
@@ -31,33 +28,39 @@ func (t *turn) prune(ctx context.Context, all Catalog) {
 // expired returns the backups before the oldest full backup that stays. Only a full backup that
 // this node has verified counts towards Keep: anyone who can write to the store can add a file with
 // the name of one.
-func (t *turn) expired(ctx context.Context, all Catalog) (Catalog, error) {
-	fulls := all.where(Info.full)
-	for {
+func (t *turn) expired(ctx context.Context, all Catalog, newest Info) Catalog {
+	// A full backup of a stop or of a former leader does not replace the files before it, because
+	// the increments after it still continue these.
+	fulls := all.where(func(i Info) bool { return i.full() && i.continuable() && i.Header.Index <= newest.Header.Index })
+	for ctx.Err() == nil {
 		kept := t.kept(fulls)
 		if len(kept) == 0 || kept[0] == all[0] {
-			return nil, nil
+			return nil
 		}
-		allGood := true
-		for _, full := range kept {
-			err := t.verify(ctx, full)
-			if unusable(err) {
-				t.Log.Warn("a full backup cannot be restored, so it does not count towards backup.keep", "error", err)
-				fulls = fulls.where(func(i Info) bool { return i != full })
-				allGood = false
-			} else if err != nil {
-				return nil, err
-			}
+		bad := t.firstUnverified(ctx, kept)
+		if bad.Name == "" {
+			return all[:slices.Index(all, kept[0])]
 		}
-		if allGood {
-			return all[:slices.Index(all, kept[0])], nil
+		fulls = fulls.where(func(i Info) bool { return i != bad })
+	}
+	return nil
+}
+
+// firstUnverified returns the first backup that is damaged or cannot be read, or the zero Info.
+func (t *turn) firstUnverified(ctx context.Context, fulls Catalog) Info {
+	for _, full := range fulls {
+		if err := t.verify(ctx, full); err != nil {
+			t.Log.Warn("verifying a full backup failed, so it does not count towards backup.keep", "error", err)
+			return full
 		}
 	}
+	return Info{}
 }
 
 // kept returns the newest full backups that are enough for the retention; nil if all backups must
-// stay. Keep of them stay. Further ones stay until the oldest is as old as it would be at the
-// regular interval, so that extra full backups do not shorten the retention.
+// stay. At least Keep of them stay, and extra full backups must not shorten the period that they
+// cover. For example, seven daily backups reach back six days, so more than seven stay until the
+// oldest has that age.
 func (t *turn) kept(fulls Catalog) Catalog {
 	if t.Keep == 0 {
 		return nil

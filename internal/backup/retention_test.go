@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -93,5 +94,19 @@ func TestRetentionContinuesAfterARefusal(t *testing.T) {
 		s.inject(noFault)
 		pass(pruneInterval + time.Minute)
 		s.has("100")
+	})
+}
+
+func TestRetentionKeepsTheChainThatIncrementsContinue(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.lead(24*time.Hour, func(schedule *Schedule) { schedule.Keep = 1 })
+		s.write(1)
+		follower := &Schedule{Node: s.clone(115), Store: s, Every: time.Hour, Increment: time.Second, Log: hclog.NewNullLogger()}
+		follower.Node.(*model).oldest.Store(115) // it has just installed a snapshot
+		require.NoError(t, follower.SaveLast(t.Context()))
+		s.write(1)
+		pass(pruneInterval + time.Minute)
+		s.has("100 100-110 115 110-120")
 	})
 }

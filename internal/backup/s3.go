@@ -113,11 +113,18 @@ func (s *s3Store) List(ctx context.Context, prefix string) ([]Info, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var found []Info
-	err := s.retry(ctx, func() error {
-		more, err := s.listAfter(ctx, prefix, Catalog(found).Last().Name)
-		found = append(found, more...)
-		return err
-	})
+	var err error
+	for done := false; !done && err == nil; {
+		err = s.retry(ctx, func() error {
+			more, err := s.listAfter(ctx, prefix, Catalog(found).Last().Name)
+			found = append(found, more...)
+			done = err == nil
+			if len(more) > 0 && s.isTemporary(err) {
+				return nil // progress renews the time for retries
+			}
+			return err
+		})
+	}
 	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden {
 		err = fmt.Errorf("%w (check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the permission s3:ListBucket)", err)
 	}

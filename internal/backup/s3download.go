@@ -43,8 +43,8 @@ func (d *download) request() error {
 		d.size = info.Size
 	}
 	// A proxy may ignore the range, and send the whole object.
-	isWhole := header.Get("Content-Range") == "" && info.Size == d.size
-	if isWhole {
+	isRest := header.Get("Content-Range") != "" || info.Size == d.size-d.offset
+	if !isRest {
 		if _, err := io.CopyN(io.Discard, body, d.offset); err != nil {
 			_ = body.Close() // it was only read
 			return err
@@ -78,7 +78,7 @@ func (d *download) readOnce(p []byte) (int, error) {
 	n, err := d.body.Read(p)
 	d.offset += int64(n)
 	switch {
-	case errors.Is(err, io.EOF):
+	case errors.Is(err, io.EOF) && d.offset >= d.size:
 		d.err = io.EOF
 	case err != nil:
 		_ = d.Close() // it was only read

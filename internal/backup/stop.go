@@ -51,14 +51,12 @@ func (s *Schedule) saveLast(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var broken bool
-	s.locked(func() { broken = s.broken != nil })
-	if recent.Last().Header.Index >= at.Changed && !broken {
+	if recent.Last().Header.Index >= at.Changed {
 		return nil
 	}
 	o := Options{Stale: true}
 	base := recent.where(Info.continuable).Last()
-	if base.Name != "" && !broken { // otherwise only a full backup helps
+	if base.Name != "" { // otherwise only a full backup helps
 		o.Since, err = s.startOfIncrement(base, at)
 		if err != nil {
 			return err
@@ -90,10 +88,9 @@ func (s *Schedule) startOfIncrement(base Info, at Position) (uint64, error) {
 // continue. A listing of all backups can take longer than a stop. Their names begin with their
 // times, so listRecent first tries this hour, the previous hour and this day.
 func (s *Schedule) listRecent(ctx context.Context, o origin) (Catalog, error) {
-	const hour, day = "20060102T15", "20060102"
 	now := time.Now().UTC()
 	var recent Catalog
-	for _, period := range []string{now.Format(hour), now.Add(-time.Hour).Format(hour), now.Format(day), ""} {
+	for _, period := range []string{now.Format(scheduledHour), now.Add(-time.Hour).Format(scheduledHour), now.Format(scheduledDay), ""} {
 		files, _, err := listNames(ctx, s.Store, clusterPrefix(o.cluster)+period)
 		if err != nil {
 			return nil, err

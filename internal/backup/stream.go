@@ -13,7 +13,7 @@ import (
 
 const (
 	// streamTimeout ends a backup of which the store reads nothing more. A bucket reads one part at
-	// a time, so an upload must reach 14 KB/s.
+	// a time, which takes less than half of this at minDrainRate.
 	streamTimeout = 10 * time.Minute
 	costlyBytes   = 2 * partSize
 )

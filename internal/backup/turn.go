@@ -132,10 +132,10 @@ func (t *turn) newest() (full, tip Info) {
 	return t.full, t.tip
 }
 
-// list returns the backups of the cluster's timeline. shared reports that a copy of the cluster has
-// saved some of them.
-func (t *turn) list(ctx context.Context) (all Catalog, shared bool, err error) {
-	files, _, err := listNames(ctx, t.Store, clusterPrefix(t.origin.cluster))
+// list returns the backups of the cluster's timeline whose times begin with period. shared reports
+// that a copy of the cluster has saved some of them.
+func (t *turn) list(ctx context.Context, period string) (all Catalog, shared bool, err error) {
+	files, _, err := listNames(ctx, t.Store, clusterPrefix(t.origin.cluster)+period)
 	if err != nil {
 		return nil, false, err
 	}
@@ -173,14 +173,15 @@ func (t *turn) load(ctx context.Context) error {
 		return err
 	}
 	t.origin = at.origin()
-	all, shared, err := t.list(ctx)
-	all = all.where(Info.continuable)
-	switch {
-	case err != nil:
+	all, shared, err := t.list(ctx, "")
+	if err != nil {
 		return err
-	case shared:
+	}
+	if shared {
 		return t.leaveTimeline(ctx)
-	case len(all) == 0:
+	}
+	all = all.where(Info.continuable)
+	if len(all) == 0 {
 		t.locked(func() { t.status.LastFull, t.status.RecoveryPoint = time.Time{}, time.Time{} })
 		return nil
 	}
@@ -216,7 +217,7 @@ func (t *turn) saveFull(ctx context.Context) error {
 	switch {
 	case due && tip.Name != "" && t.Increment > 0:
 		return t.saveFullInChain(ctx)
-	case due:
+	case due: // it begins a chain, and the limit on extra backups does not apply
 	case tip.Name != "":
 		return nil
 	case t.extra.Tokens() < 1:

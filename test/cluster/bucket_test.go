@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"net/http"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -36,6 +37,14 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 		name, value, _ := strings.Cut(e, "=")
 		env[name] = value
 	}
+	env["KONSUL_BACKUP_SERVER_SIDE_ENCRYPTION"] = "AES256"
+	server.Inject(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if r.Method == http.MethodPut && r.Header.Get("X-Amz-Server-Side-Encryption") != "AES256" {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 	saved := func(c *harness.Cluster) {
 		t.Helper()
 		now := float64(time.Now().Unix())

@@ -20,7 +20,7 @@ import (
 //	sys:acl-token:<id>             a token            record.AclToken
 //	sys:cluster                    the cluster        record.Cluster
 //	sys:format                     the log's format   record.Format
-//	sys:backups                    which backups the next increments start from record.Backups
+//	sys:backups                    the backup mark, and where increments start  record.Backups
 //	sys:member:<node id>           a member           record.Member
 //	sys:idem:<idempotency key>     an idempotency result record.Idempotency
 //	sys:idem-queue:<index, 8 B BE> the results by age: the idempotency key
