@@ -230,6 +230,24 @@ func TestCriticalInstancesAreDeregistered(t *testing.T) {
 	})
 }
 
+func TestARestoreRestartsTheTimerOfACriticalInstance(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const limit = 4 * time.Second
+		n := raftstoretest.New(t, 1).Leader()
+		run(t, n, Config{Name: "host"})
+		apply(t, n, command.Type_TYPE_SERVICE_SET, &record.Service{Name: "web", Id: "a", Checks: []*record.Check{
+			{Id: "c", Kind: record.Check_PASSIVE, Status: record.Status_CRITICAL, DeregisterAfter: int64(limit)},
+		}})
+		saved := raftstoretest.Save(t, n, 0)
+		time.Sleep(limit / 2)
+		begin := time.Now()
+		_, err := n.Store.Restore(t.Context(), raftstoretest.Source(t, saved), raftstore.RestoreOptions{})
+		require.NoError(t, err)
+		testkit.Until(t, "the deregistration", func() bool { return len(slices.Collect(stateOf(t, n).Instances("web"))) == 0 })
+		require.GreaterOrEqual(t, time.Since(begin), limit, "deregistered too early")
+	})
+}
+
 func TestSessionsEndAlthoughTheirChecksHaveRecovered(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.New(t, 1).Leader()

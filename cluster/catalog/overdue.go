@@ -13,12 +13,14 @@ import (
 )
 
 // overdue is the leader's reconciler that deregisters instances with a check that has been critical
-// for its deregister_after, and hosts whose lease has. A new leader restarts the timer, so a record
-// may stay longer, and is never removed early.
+// for its deregister_after, and hosts whose lease has. A new leader and a restore restart the
+// timer, so a record may stay longer, and is never removed early.
 type overdue struct {
 	log hclog.Logger
 	// since has the time at which this leader first saw each check critical.
 	since map[string]*mono.Instant
+	// restored is the index of the last restore that plan has seen.
+	restored uint64
 }
 
 func newOverdue(log hclog.Logger) *overdue {
@@ -30,6 +32,14 @@ func (o *overdue) reconciler() reconciler {
 }
 
 func (o *overdue) plan(v view) (todo []proposal, next trigger, err error) {
+	reset, err := v.engine.LastReset()
+	if err != nil {
+		return nil, next, err
+	}
+	if reset.Index != o.restored {
+		o.restored = reset.Index
+		clear(o.since)
+	}
 	next.changes = []fsm.Filter{{Services: true}, {NodeChecks: true}}
 	still := map[string]*mono.Instant{}
 	due := func(owner, id string, checks ...*record.Check) bool {
