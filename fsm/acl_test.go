@@ -273,7 +273,7 @@ func TestRestoreAndTokens(t *testing.T) {
 		m := New(t)
 		access(m, time.Minute, policyOf("cluster", `{"keys":{"":"read"}}`))
 		access(m, time.Minute, tokenOf("short", 2*time.Hour, "cluster"))
-		access(m, time.Minute, tokenOf("expired", time.Minute, "cluster")) // before the backup's time
+		access(m, time.Minute, tokenOf("expired", time.Minute, "cluster"))
 		access(m, time.Minute, tokenOf("forever", 0, "cluster"))
 		_, before := m.ACL()
 		steps := restoreSteps("r", file)
@@ -288,7 +288,7 @@ func TestRestoreAndTokens(t *testing.T) {
 		default:
 			t.Error("the restore is no change")
 		}
-		now := 90 * time.Minute
+		now := 30 * time.Minute
 		mustAllow(t, m, now, "in-the-backup", "k", acl.Read, withACL)
 		mustAllow(t, m, now, "short", "k", acl.Read, !withACL)
 		mustAllow(t, m, now, "forever", "k", acl.Read, !withACL)

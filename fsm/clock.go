@@ -19,11 +19,6 @@ type clock struct {
 	seen  time.Time // when stamp last changed
 }
 
-// unknownStamp lets the clock continue from the time in the state. A node that has missed entries
-// must not keep its own last stamp: a leader may have continued from an earlier time since then,
-// and returning to the later one would end the TTLs that were set meanwhile.
-const unknownStamp = 0
-
 // applied records the stamp of the last applied entry, and the state's time if an entry has read
 // it. Each is 0 if it is not known.
 func (c *clock) applied(stamp, state int64, now time.Time) {
@@ -33,12 +28,14 @@ func (c *clock) applied(stamp, state int64, now time.Time) {
 	c.setLocked(cmp.Or(stamp, c.stamp), now)
 }
 
-// loaded is like applied for a state that has replaced the previous one.
-func (c *clock) loaded(stamp, state int64, now time.Time) {
+// loaded continues from the time of a state that has replaced the previous one. A node that has
+// missed entries must not keep its own last stamp: a leader may have continued from an earlier time
+// since then, and returning to the later one would end the TTLs that were set meanwhile.
+func (c *clock) loaded(state int64, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.state = state
-	c.setLocked(stamp, now)
+	c.setLocked(state, now)
 }
 
 func (c *clock) setLocked(stamp int64, now time.Time) {
@@ -59,7 +56,7 @@ func (f *FSM) StateTime() int64 {
 // Clock returns the cluster time of the last entry that was applied here, in nanoseconds since the
 // cluster began, and when this node saw it. It is never before StateTime. A snapshot has no stamps,
 // so the time goes back to StateTime when this node installs one, or when a leader that has only a
-// snapshot stamps its first entry. It does not go back when an older backup is restored.
+// snapshot stamps its first entry. The time of a restored backup does not affect it.
 func (f *FSM) Clock() (stamp int64, seen time.Time) {
 	f.clock.mu.Lock()
 	defer f.clock.mu.Unlock()
@@ -74,8 +71,7 @@ func (f *FSM) ClusterTime() int64 {
 }
 
 // startClock sets the clock from the engine's state, at the start and after the state was replaced.
-// stamp is that of the last entry in this state, or unknownStamp.
-func (f *FSM) startClock(stamp int64) error {
+func (f *FSM) startClock() error {
 	view, err := f.db.View()
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
@@ -89,7 +85,7 @@ func (f *FSM) startClock(stamp int64) error {
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
 	}
-	f.clock.loaded(stamp, t, time.Now())
+	f.clock.loaded(t, time.Now())
 	f.deadlines.restart(swept)
 	return nil
 }

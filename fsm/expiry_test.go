@@ -373,41 +373,6 @@ func earliest(t *testing.T, m *Machine) (at int64, found bool) {
 	return at, found
 }
 
-// An older backup replaces a state whose time is later: what has become due since ends once, and
-// time does not go back.
-func TestRestoreOfAnOlderBackup(t *testing.T) {
-	m := New(t)
-	txnAt(m, time.Second, setTTL("short", "1", 10*time.Second), setTTL("long", "1", time.Hour))
-	m.At(time.Second, command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: "s", Ttl: int64(10 * time.Second)})
-	txnAt(m, time.Second, acquire("lock", "s"))
-	backup := checkedBackup(t, m)
-	txnAt(m, 5*time.Minute, setTTL("later", "1", time.Second))
-	m.Tick(6 * time.Minute)
-	restoreAt(t, m, 6*time.Minute, backup)
-	if stamp, _ := m.Clock(); stamp != int64(6*time.Minute) {
-		t.Fatalf("the clock went back to %d", stamp)
-	}
-	if at, ok := nextDeadline(t, m); !ok || at != int64(11*time.Second) {
-		t.Fatalf("the next deadline is %d, %v", at, ok)
-	}
-	if n := m.Tick(6 * time.Minute); n != 2 {
-		t.Fatalf("%d ended", n)
-	}
-	if kv, found := readKey(t, m, "lock"); !found || kv.Session != "" {
-		t.Fatalf("%v, %v", kv, found)
-	}
-	if _, found := readKey(t, m, "long"); !found {
-		t.Fatal("early")
-	}
-	// In another cluster, whose time is before the backup's, time goes on from the backup.
-	other := New(t)
-	txnAt(other, time.Millisecond, Set("x", "1"))
-	restoreAt(t, other, time.Millisecond, checkedBackup(t, m))
-	if stamp, _ := other.Clock(); stamp != int64(6*time.Minute) {
-		t.Fatalf("the clock says %d", stamp)
-	}
-}
-
 // A node misses that a leader has continued from an earlier time, and gets that leader's snapshot.
 // If it kept its later time and led next, the TTLs in the snapshot would end at once.
 func TestASnapshotReplacesTheTimeOfTheLastEntry(t *testing.T) {

@@ -114,7 +114,7 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	if f.registry, err = registry.Follow(db); err != nil {
 		return nil, err
 	}
-	if err := f.startClock(unknownStamp); err != nil {
+	if err := f.startClock(); err != nil {
 		return nil, err
 	}
 	// After a restore the counts of the newest snapshot may be those of the

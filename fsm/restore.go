@@ -67,7 +67,7 @@ func (f *FSM) replace(rc io.ReadCloser) (snapshot.Header, error) {
 		at = index
 		f.db.Publish(at)
 	}
-	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.startClock(unknownStamp)); err != nil {
+	if err := errors.Join(f.loadRestoreIndex(), f.loadFormat(), f.startClock()); err != nil {
 		return header, err
 	}
 	f.hub.Reset(f.RestoreIndex())

@@ -152,8 +152,9 @@ type restoreCommit struct {
 	by     *command.Header // has the identity that authorized the restore
 	entry  uint64          // the index of the entry
 	stamp  int64
-	format uint32     // the format of the log at the entry
-	view   *mvcc.View // the state before the entry
+	format uint32      // the format of the log at the entry
+	view   *mvcc.View  // the state before the entry
+	times  backupTimes // set by check
 }
 
 // now returns the time of the entry.
@@ -186,7 +187,10 @@ func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
 	}
 	sum := sha256.New()
 	file := io.TeeReader(&pieces{view: c.view, n: c.Chunks}, sum)
-	h, footer, err := snapshot.Verify(file)
+	h, footer, err := snapshot.VerifyWith(file, func(backup snapshot.Source) snapshot.Source {
+		c.times.Source = backup
+		return &c.times
+	})
 	switch {
 	case refusable(err), err == nil && (h.Format > c.format || h.Since != 0 || footer.Records == 0 && h.Index == 0):
 	case err != nil:
@@ -234,14 +238,18 @@ func (p *pieces) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// newState returns the state after a COMMIT: the backup's data with this cluster's
-// own records (id, format, members, and normally policies and tokens), its lock delays, and a
-// cluster time that is not before that of either.
-func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
+// backup returns the records of the backup, with its deadlines shifted for a restore at now.
+func (c *restoreCommit) backup(now int64) (snapshot.Source, error) {
 	r, err := snapshot.NewReader(&pieces{view: c.view, n: c.Chunks})
 	if err != nil {
 		return nil, err
 	}
+	return &shifted{Source: r, offset: c.times.offsetTo(now), present: c.view}, nil
+}
+
+// newState returns the state after a COMMIT: the backup's data with this cluster's own records (id,
+// format, members, and normally policies and tokens), its lock delays and its time.
+func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	own, err := ownRecords(c.view, !c.WithAcl)
 	if err != nil {
 		return nil, err
@@ -254,7 +262,7 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	delays, err := readLockDelays(c.view, now, &pieces{view: c.view, n: c.Chunks})
+	delays, err := c.lockDelays(now)
 	if err != nil {
 		return nil, fmt.Errorf("reading lock delays: %w", err)
 	}
@@ -270,13 +278,23 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 		return nil, err
 	}
 	own = append(own, snapshot.Record{Key: keys.ResetKey(), Version: at, Value: reset})
+	// Swept starts at 0 again: the new engine has no tombstones that a tick would have to skip.
+	clusterTime, err := keys.EncodeRecord(&record.Time{Now: now})
+	if err != nil {
+		return nil, err
+	}
+	own = append(own, snapshot.Record{Key: keys.TimeKey(), Version: at, Value: clusterTime})
+	backup, err := c.backup(now)
+	if err != nil {
+		return nil, err
+	}
 	id, err := clusterID(c.view)
 	if err != nil {
 		return nil, err
 	}
-	return mvcc.NewRestored(r, snapshot.Header{
+	return mvcc.NewRestored(backup, snapshot.Header{
 		ClusterID: id, Index: at, CreatedAt: h.CreatedAt, Keys: h.Keys, Services: h.Services, Format: c.format,
-	}, append(own, markers...), !c.WithAcl, delays.now), nil
+	}, append(own, markers...), !c.WithAcl), nil
 }
 
 // ownRecords returns the records that belong to the cluster, not to its data: its id, the format of
@@ -323,11 +341,11 @@ func (f *FSM) replaceBy(src snapshot.Source, entry uint64) error {
 		return err
 	}
 	f.applied = at
-	f.setRestore(entry, at)
-	stamp, _ := f.Clock()
-	if err := f.startClock(stamp); err != nil {
+	// The clock is first: a leader that sees the restore's index continues from StateTime.
+	if err := f.startClock(); err != nil {
 		return err
 	}
+	f.setRestore(entry, at)
 	f.hub.Resume(at)
 	failpoint.Hit("restore.after-replace")
 	return nil

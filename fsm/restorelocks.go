@@ -18,18 +18,17 @@ const (
 	delayOverhead = 128
 )
 
-// lockDelays are the lock delays that a restore carries into the new state. They are durations in
-// nanoseconds, because cluster time may jump at the restore.
+// lockDelays are the lock delays that a restore carries into the new state.
 type lockDelays struct {
 	view  *mvcc.View // the state before the restore
-	now   int64      // cluster time after the restore
+	now   int64      // the cluster time of the restore
 	byKey map[string]*lockDelay
 	bytes int
 	// others is the longest delay of the keys beyond maxDelayBytes. It applies to all keys.
 	others lockDelay
 }
 
-// lockDelay is the delay of one key.
+// lockDelay is the delay of one key, in nanoseconds.
 type lockDelay struct {
 	running int64 // the rest of a delay that began before the restore
 	lost    int64 // the lock delay of a holder that loses the key
@@ -37,17 +36,18 @@ type lockDelay struct {
 	deadline, indexed int64
 }
 
-// readLockDelays returns the delays for a restore of the backup in file over view, at the cluster
-// time now. It reads the file only if there is a delay.
-func readLockDelays(view *mvcc.View, now int64, file io.Reader) (*lockDelays, error) {
-	d := &lockDelays{view: view, now: now, byKey: map[string]*lockDelay{}}
+// lockDelays returns the delays for a restore at the cluster time now. It reads the backup only if
+// a key has a delay.
+func (c *restoreCommit) lockDelays(now int64) (*lockDelays, error) {
+	d := &lockDelays{view: c.view, now: now, byKey: map[string]*lockDelay{}}
+	d.others.running = c.times.locksDelayedUntil - c.times.now
 	if err := errors.Join(d.addRunning(), d.addHeld()); err != nil {
 		return nil, err
 	}
-	if len(d.byKey) == 0 && d.allUntil() == 0 {
+	if len(d.byKey) == 0 {
 		return d, nil
 	}
-	backup, err := snapshot.NewReader(file)
+	backup, err := c.backup(now)
 	for err == nil {
 		var r snapshot.Record
 		if r, err = backup.Next(); err == nil {
@@ -83,7 +83,7 @@ func (d *lockDelays) addRunning() error {
 	if err != nil {
 		return err
 	}
-	d.others.running = last.LocksDelayedUntil - d.now
+	d.others.running = max(d.others.running, last.LocksDelayedUntil-d.now)
 	prefix := keys.DelayKey(nil)
 	return d.view.Scan(prefix, nil, func(stored, value []byte) error {
 		var l record.Lease
@@ -114,10 +114,6 @@ func (d *lockDelays) addHeld() error {
 func (d *lockDelays) compare(r snapshot.Record) (err error) {
 	kind, key := keys.KindOf(r.Key)
 	switch delay := d.byKey[string(key)]; {
-	case kind == keys.KindTime:
-		var t record.Time
-		err = keys.DecodeAt(r.Key, r.Value, &t)
-		d.now = max(d.now, t.Now)
 	case kind == keys.KindDelay && delay != nil:
 		var l record.Lease
 		err = keys.DecodeAt(r.Key, r.Value, &l)
@@ -131,8 +127,8 @@ func (d *lockDelays) compare(r snapshot.Record) (err error) {
 	return err
 }
 
-// sameLock reports whether a key of the backup has the present lock. The deadline counts, too: the
-// expiry of a key ends its lock without a delay.
+// sameLock reports whether a key of the backup has the present lock. The key must not expire sooner
+// than it does now, because the expiry of a key ends its lock without a delay.
 func (d *lockDelays) sameLock(r snapshot.Record) (bool, error) {
 	value, found, err := d.view.Get(r.Key)
 	if err != nil || !found {
@@ -143,7 +139,8 @@ func (d *lockDelays) sameLock(r snapshot.Record) (bool, error) {
 		return false, err
 	}
 	saved, err := keys.ReadKV(r.Value)
-	return bytes.Equal(saved.Session, present.Session) && saved.LockIndex == present.LockIndex && saved.Deadline == present.Deadline, err
+	expiresSooner := saved.Deadline != 0 && (present.Deadline == 0 || saved.Deadline < present.Deadline)
+	return bytes.Equal(saved.Session, present.Session) && saved.LockIndex == present.LockIndex && !expiresSooner, err
 }
 
 // allUntil returns the cluster time until which no key can be acquired, or 0.

@@ -82,8 +82,9 @@ func TestARestoreKeepsLockDelays(t *testing.T) {
 	}
 }
 
-// The backup's cluster time is an hour ahead. A second restore keeps the rest of the delays.
-func TestLockDelaysSurviveAJumpOfClusterTime(t *testing.T) {
+// The backup's cluster time is an hour ahead. A second restore keeps the rest of the delays, and
+// so does a restore of the result into another cluster.
+func TestLockDelaysSurviveFurtherRestores(t *testing.T) {
 	testkit.Bulky(t)
 	old := New(t)
 	session(old, time.Hour, &command.SessionCreate{Id: "next", Ttl: int64(time.Hour)})
@@ -100,11 +101,15 @@ func TestLockDelaysSurviveAJumpOfClusterTime(t *testing.T) {
 				m.Txn(acquire(key(i), "holder"))
 			}
 			restoreAt(t, m, time.Second, file)
-			now := time.Hour + time.Second
+			now := 2 * time.Second
 			restoreAt(t, m, now, file)
-			wantDelay(t, m, now, key(c.locks-1), "next", 59*time.Second)
-			wantDelay(t, m, now, "unused", "next", c.unused)
-			wantDelay(t, m, time.Hour+time.Minute, key(c.locks-1), "next", 0)
+			other := New(t)
+			restoreAt(t, other, now, checkedBackup(t, m))
+			for _, m := range []*Machine{m, other} {
+				wantDelay(t, m, now, key(c.locks-1), "next", 59*time.Second)
+				wantDelay(t, m, now, "unused", "next", c.unused)
+				wantDelay(t, m, time.Second+time.Minute, key(c.locks-1), "next", 0)
+			}
 		})
 	}
 }

@@ -21,6 +21,9 @@ import (
 // Of the time between two readings, at most maxGap counts. While anything has a deadline the ticker
 // reads the clock every second. A longer gap means that this process was paused, and clients could
 // not renew their leases.
+//
+// Clients cannot renew during a restore either. So the clock returns to the time of the COMMIT, and
+// stands still until the first entry after the restore is committed.
 type clusterClock struct {
 	*node
 	termClock atomic.Pointer[termClock]
@@ -34,11 +37,25 @@ type termClock struct {
 	base  int64 // cluster time at since
 	since time.Time
 	read  atomic.Int64 // time from since to about the last reading of the clock
+	// stopped is set if the time stays at base until a restore is complete.
+	stopped bool
 }
 
-// begin starts the clock for a term at base.
-func (c *clusterClock) begin(term uint64, base int64) {
-	c.termClock.Store(&termClock{term: term, base: base, since: c.cfg.now()})
+// begin sets the clock for a term to base.
+func (c *clusterClock) begin(term uint64, base int64, stopped bool) {
+	c.termClock.Store(&termClock{term: term, base: base, since: c.cfg.now(), stopped: stopped})
+}
+
+// restoring reports whether this node has a restored state, and no committed entry after it.
+func (c *clusterClock) restoring() bool {
+	index := c.fsm.RestoreIndex()
+	return index > 0 && c.fsm.LogCommitted() <= index
+}
+
+// followsRestore reports whether no entry between the last restore and index has an effect.
+func (c *clusterClock) followsRestore(index uint64) bool {
+	restored := c.fsm.RestoreIndex()
+	return restored > 0 && index <= restored+1
 }
 
 // at returns cluster time if the clock runs for term.
@@ -49,6 +66,13 @@ func (c *clusterClock) at(term uint64) (int64, bool) {
 			return 0, false
 		}
 		now := c.cfg.now()
+		if o.stopped {
+			if c.restoring() {
+				return o.base, true
+			}
+			c.termClock.CompareAndSwap(o, &termClock{term: term, base: o.base, since: now})
+			continue
+		}
 		elapsed, read := int64(max(now.Sub(o.since), 0)), o.read.Load()
 		if elapsed <= read+int64(maxGap) {
 			if elapsed > read {
@@ -94,6 +118,10 @@ func (c *clusterClock) stamp(entries []*raft.Log) error {
 // The clock starts here, and not when this node learns that it leads, because Raft can append a
 // command before that. The command would have no stamp, so its TTL would count from an old time.
 func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
+	if c.followsRestore(first.Index) {
+		// No deadline counts from a stamp after the COMMIT, so the clock may go back.
+		c.begin(first.Term, c.fsm.StateTime(), true)
+	}
 	if now, ok := c.at(first.Term); ok {
 		return now, nil
 	}
@@ -101,7 +129,7 @@ func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("determining the cluster time: %w", err)
 	}
-	c.begin(first.Term, base)
+	c.begin(first.Term, base, c.restoring())
 	return base, nil
 }
 
@@ -112,7 +140,8 @@ func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
 // the stamps before that command, which may be later than the time from which the newest deadlines
 // count.
 func (c *clusterClock) lastStamp(last uint64) (int64, error) {
-	for i := last; i > 0; i-- {
+	// The stamps between a COMMIT and the index of its restore do not count.
+	for i := last; i > c.fsm.RestoreIndex(); i-- {
 		var l raft.Log
 		err := c.logs.GetLog(i, &l)
 		if errors.Is(err, raft.ErrLogNotFound) || err != nil && i <= c.db.Published() {
@@ -144,22 +173,4 @@ func (c *clusterClock) ClusterTime() int64 {
 		return max(now, applied)
 	}
 	return c.fsm.ClusterTime()
-}
-
-// restored moves the leader's clock forward if a state that replaced another brings a later
-// time.
-func (c *clusterClock) restored() {
-	for {
-		base := c.fsm.StateTime() // read first: later stamps come from this clock
-		o := c.termClock.Load()
-		if o == nil || !c.leads(o.term) {
-			return
-		}
-		if now, ok := c.at(o.term); !ok || base <= now {
-			return
-		}
-		if c.termClock.CompareAndSwap(o, &termClock{term: o.term, base: base, since: c.cfg.now()}) {
-			return
-		}
-	}
 }

@@ -11,7 +11,7 @@ func TestClusterClock(t *testing.T) {
 	if _, ok := c.at(3); ok {
 		t.Fatal("a time before any office")
 	}
-	c.begin(3, 1000)
+	c.begin(3, 1000, false)
 	now = now.Add(50)
 	if at, ok := c.at(3); !ok || at != 1050 {
 		t.Fatalf("%d, %v", at, ok)
@@ -25,7 +25,7 @@ func TestClusterClock(t *testing.T) {
 	if at, _ := c.at(3); at != 1000 {
 		t.Errorf("the clock went back to %d", at)
 	}
-	c.begin(7, 2000)
+	c.begin(7, 2000, false)
 	if at, ok := c.at(7); !ok || at != 2000 {
 		t.Errorf("%d, %v", at, ok)
 	}
@@ -35,7 +35,7 @@ func TestClusterClock(t *testing.T) {
 func TestAPauseHardlyCounts(t *testing.T) {
 	now := time.Now()
 	c := &clusterClock{node: &node{cfg: Config{now: func() time.Time { return now }}}}
-	c.begin(1, 0)
+	c.begin(1, 0, false)
 	for range 10 {
 		now = now.Add(tickEvery)
 		c.at(1)

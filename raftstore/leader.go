@@ -149,7 +149,6 @@ func (l *leadership) beginTerm() {
 		return
 	}
 	l.readyTerm.Store(term)
-	l.clock.restored() // a restore applied before may have brought a later cluster time
 	l.signal()
 	l.log.Info("this node leads", "term", term, "took", time.Since(start))
 }

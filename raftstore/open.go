@@ -55,7 +55,7 @@ func newStore(cfg Config) *Store {
 	s.repair = &repair{node: n}
 	s.logMatch = &logMatch{node: n}
 	s.comparison = &comparison{node: n, leader: s.leadership}
-	s.machine = &stateMachine{node: n, clock: s.clusterClock, removal: s.removal}
+	s.machine = &stateMachine{node: n, removal: s.removal}
 	return s
 }
 

@@ -22,7 +22,6 @@ import (
 type stateMachine struct {
 	*fsm.FSM
 	node        *node
-	clock       *clusterClock
 	removal     *removal
 	checkpoints *checkpoints
 	schedule    *snapstore.Schedule
@@ -58,15 +57,11 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 	m.checkpoints.mu.Lock()
 	m.checkpoints.applied(logs)
 	m.noteRole()
-	before := m.RestoreIndex()
 	out := m.FSM.ApplyBatch(logs)
 	m.noteFormat() // before a checkpoint or a snapshot covers the entry that raised it
 	m.checkpoints.mu.Unlock()
 	m.schedule.Applied(logs)
 	if t := m.ticker.Load(); t != nil {
-		if m.RestoreIndex() != before {
-			m.clock.restored()
-		}
 		t.applied()
 	}
 	for _, l := range logs {
@@ -109,8 +104,7 @@ func (n *node) cannotApply(err error) {
 	n.cfg.Fatal(err)
 }
 
-// Restore implements raft.FSM. A restored backup brings its own cluster time, from which the
-// leader's clock continues.
+// Restore implements raft.FSM.
 func (m *stateMachine) Restore(r io.ReadCloser) error {
 	m.node.snaps.Replacing()
 	m.checkpoints.mu.Lock()
@@ -130,7 +124,6 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 	}
 	if t := m.ticker.Load(); t != nil {
 		m.node.logs.SnapshotInstalled()
-		m.clock.restored()
 		t.applied()
 		m.removal.received(conf) // sent by a leader; the configuration that a start restores may be old
 	}

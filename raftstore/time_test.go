@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -148,9 +150,8 @@ func TestTimeGoesOnAfterASnapshot(t *testing.T) {
 	})
 }
 
-// A backup of an older cluster that has written less brings a time that is ahead: the leader's
-// clock continues from there, or nothing would expire before it gets there.
-func TestTimeGoesOnFromTheBackups(t *testing.T) {
+// The time of a backup from an older cluster is ahead. TTLs do not wait until it is reached.
+func TestTimeGoesOnAfterARestore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := raftstoretest.New(t, 1).Nodes[0]
 		time.Sleep(4 * time.Second) // how far it is ahead
@@ -176,6 +177,57 @@ func TestTimeGoesOnFromTheBackups(t *testing.T) {
 			t.Errorf("a TTL of 200 ms took %v", took)
 		}
 	})
+}
+
+// Clients cannot renew a TTL during a restore, so that time does not count, whichever node
+// completes the restore.
+func TestTimeStandsStillDuringARestore(t *testing.T) {
+	const ttl = 3 * time.Second
+	for name, disturb := range map[string]func(*raftstoretest.Cluster){
+		"one leader":  func(*raftstoretest.Cluster) {},
+		"an election": func(c *raftstoretest.Cluster) { c.Leader().Stop() },
+		"a restart": func(c *raftstoretest.Cluster) {
+			for _, n := range c.Nodes {
+				n.Stop()
+			}
+			for _, n := range c.Nodes {
+				n.Start()
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "one leader" {
+				testkit.Costly(t)
+			}
+			bubble.Test(t, func(t *testing.T) {
+				c := raftstoretest.New(t, 3)
+				var resumed atomic.Bool
+				for _, n := range c.Nodes {
+					n.Store.AroundFastForwards(func(state io.Reader, install func(io.Reader) error) error {
+						if !resumed.Load() {
+							return errors.New("held by the test")
+						}
+						return install(state)
+					})
+				}
+				_, err := c.Leader().Store.Apply(t.Context(), command.Type_TYPE_TXN, setTTL("lease", ttl), "")
+				require.NoError(t, err)
+				beginRestore(t, c.Leader())
+				time.Sleep(ttl)
+				disturb(c)
+				resumed.Store(true)
+				testkit.Eventually(t, "a write", func() error {
+					_, err := c.Leader().Put("after", "v")
+					return err
+				})
+
+				time.Sleep(ttl - time.Second)
+				require.Contains(t, raftstoretest.Contents(t, c.Leader()), "lease", "the restore has used up its TTL")
+				time.Sleep(ttl)
+				require.NotContains(t, raftstoretest.Contents(t, c.Leader()), "lease")
+			})
+		})
+	}
 }
 
 // Plain writes do not store their time in the state, so a node that has just started finds that

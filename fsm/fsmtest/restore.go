@@ -48,21 +48,48 @@ func cloneRecords[M proto.Message](records map[string]M) map[string]M {
 }
 
 // Restore replaces the data by that of a backup, as the COMMIT of a restore with this stamp does.
-// The restored state has the given index.
+// The restored state has the given index. The backup must be an earlier state of this model.
 func (m *Model) Restore(backup *Backup, index uint64, stamp int64) {
 	b := backup.clone()
 	now := max(m.Registry.Now, stamp)
+	b.shiftTo(now)
+	for subject, l := range b.registry.Leases {
+		l.Deadline = max(l.Deadline, m.Registry.Leases[subject].Deadline)
+		b.registry.Leases[subject] = l
+	}
 	delays := m.delaysAfterRestore(b, now)
 	m.Index, m.restored = index, index
 	m.States = append(m.States, b.keys)
 	m.Registry, m.results, m.resultQueue, m.unheld = b.registry, b.results, b.resultQueue, b.unheld
-	m.Registry.Now = max(m.Registry.Now, now)
 	for subject, delay := range delays {
 		if delay > 0 {
 			m.leaseUntil(subject, max(m.Registry.Now+delay, m.Registry.Leases[subject].Deadline))
 		}
 	}
 	m.end()
+}
+
+// shiftTo moves the time of the backup to now, and all deadlines with it.
+func (b *Backup) shiftTo(now int64) {
+	offset := now - b.registry.Now
+	b.registry.Now = now
+	b.keys = maps.Clone(b.keys)
+	for key, kv := range b.keys {
+		if kv.Deadline != 0 {
+			kv.Deadline += offset
+			b.keys[key] = kv
+		}
+	}
+	for subject, l := range b.registry.Leases {
+		b.registry.Leases[subject] = Lease{l.Deadline + offset, l.Indexed + offset, l.Output}
+	}
+	for key, result := range b.results {
+		result.deadline += offset
+		b.results[key] = result
+	}
+	if b.resultQueue.due != 0 {
+		b.resultQueue.due += offset
+	}
 }
 
 // delaysAfterRestore returns the lock delays in nanoseconds, by subject, that protect the present
@@ -76,7 +103,8 @@ func (m *Model) delaysAfterRestore(b *Backup, now int64) map[string]int64 {
 	}
 	for key, kv := range m.Keys() {
 		saved := b.keys[key]
-		isKept := saved.Session == kv.Session && saved.Lock == kv.Lock && saved.Deadline == kv.Deadline
+		expiresSooner := saved.Deadline != 0 && (kv.Deadline == 0 || saved.Deadline < kv.Deadline)
+		isKept := saved.Session == kv.Session && saved.Lock == kv.Lock && !expiresSooner
 		if kv.Session != "" && !isKept {
 			subject := "sys:delay:" + key
 			delays[subject] = max(delays[subject], m.Registry.Sessions[kv.Session].LockDelay)

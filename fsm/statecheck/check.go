@@ -123,6 +123,19 @@ type deadlines struct {
 	latest   int64
 }
 
+// maxOverdue is far more than the time for which a deadline can be due without a tick.
+const maxOverdue = 365 * 24 * time.Hour
+
+// limit returns the latest valid deadline at the cluster time now. It counts from the earliest
+// deadline if that is overdue, because a restore may add the overdue time to all deadlines, and the
+// restored state must be valid, too.
+func (d *deadlines) limit(now int64) int64 {
+	if d.earliest != 0 {
+		now = min(now, d.earliest)
+	}
+	return now + int64(keys.MaxTTL+maxOverdue)
+}
+
 // idempotency has the sums of the idempotency results.
 type idempotency struct {
 	balance        // idempotency results, and their entries in the queue
@@ -200,7 +213,7 @@ func (c *checker) end() error {
 		{c.idempotency.balance != balance{}, true, "the idempotency results do not match their queue"},
 		{c.restore.read != c.restore.want, true, "the number of pieces of the restore in progress does not match its record"},
 		{c.acl.Policies != 0 || c.acl.Tokens != 0, false, "the number of policies or tokens does not match their record"},
-		{c.deadlines.latest > c.time.Now+int64(keys.MaxTTL), true, "a deadline is later than any TTL allows"},
+		{c.deadlines.latest > c.deadlines.limit(c.time.Now), true, "a deadline is later than any TTL allows"},
 		{c.deadlines.earliest != 0 && c.deadlines.earliest <= c.time.Swept, false, "a deadline is before the time up to which everything has expired"},
 		{c.locks.balance != balance{}, false, "the locked keys do not match the keys that the sessions hold"},
 		{c.locks.held > c.locks.counted, false, "the sessions hold more keys than their records count"},

@@ -75,7 +75,7 @@ func (s *standalone) Restore(path string) error {
 		return fmt.Errorf("restoring %s: %w", path, err)
 	}
 	h.ClusterID, h.Index = "", max(next, s.next)
-	if err := s.db.ReplaceFrom(ctx, mvcc.NewRestored(readable{src}, h, nil, false, s.now())); err != nil {
+	if err := s.db.ReplaceFrom(ctx, mvcc.NewRestored(readable{src}, h, nil, false)); err != nil {
 		return fmt.Errorf("restoring %s: %w", path, err)
 	}
 	s.next = h.Index + 1

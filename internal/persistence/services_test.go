@@ -3,6 +3,7 @@ package persistence
 import (
 	"bytes"
 	"errors"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,6 +32,22 @@ func openWithClock(t *testing.T, dir string, at time.Duration) (*BadgerEngine, *
 	e.elapsed = c.elapsed
 	e.mu.Unlock()
 	return e, c
+}
+
+func TestARestoredServiceHasItsTimeLeft(t *testing.T) {
+	e, now := openWithClock(t, t.TempDir(), 0)
+	path := filepath.Join(t.TempDir(), "backup")
+	if err := errors.Join(e.SetService("web", []byte("x"), 10*time.Second), e.Backup(path)); err != nil {
+		t.Fatal(err)
+	}
+	now.at.Store(int64(8 * time.Second))
+	if err := e.Restore(path); err != nil {
+		t.Fatal(err)
+	}
+	now.at.Store(int64(9 * time.Second)) // since the restore
+	if _, err := e.GetService("web"); err != nil {
+		t.Fatalf("early: %v", err)
+	}
 }
 
 // The time of an engine without a cluster continues where it was, however long the engine was

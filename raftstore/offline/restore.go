@@ -161,5 +161,5 @@ func newClusterState(src snapshot.Source, clusterID string, index uint64) (snaps
 	h := src.Header()
 	h.ClusterID, h.Index, h.Format = clusterID, index, logformat.Newest
 	own := []snapshot.Record{{Key: keys.ClusterKey(), Version: index, Value: b}, {Key: keys.FormatKey(), Version: index, Value: f}}
-	return mvcc.NewRestored(src, h, own, false, 0), nil
+	return mvcc.NewRestored(src, h, own, false), nil
 }

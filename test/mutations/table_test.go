@@ -108,6 +108,21 @@ var mutations = []mutation{
 		faults: "restore,transfer", message: `a read differs from the model.*|an acknowledged write is not in the log.*`,
 	},
 	{
+		name: "a restore that shifts no deadline", file: "fsm/restoredeadlines.go",
+		old: "return max(now-b.now, 1-b.earliest)", new: "return 0",
+		faults: "restore", message: `differs from the model.*|the refusal is wrong.*`,
+	},
+	{
+		name: "a restore that forgets a renewal", file: "fsm/restoredeadlines.go",
+		old: "max(s.shift(l.Deadline), present.Deadline)", new: "s.shift(l.Deadline)",
+		pkg: "fsm", test: "TestARestoreKeepsARenewal", message: `want LOCK_HELD`,
+	},
+	{
+		name: "a clock that runs during a restore", file: "raftstore/clock.go",
+		old: "if c.followsRestore(first.Index) {", new: "if false {",
+		pkg: "raftstore", test: "TestTimeStandsStillDuringARestore", message: `the restore has used up`,
+	},
+	{
 		name: "a keepalive that cancels the scan", file: "fsm/watch/catchup.go",
 		old: "case <-ctx.Done():", new: "case <-ctx.Done(): s.w.cancelRead(); <-read.done; s.read = nil;",
 		faults: "crash", message: `the watch of \S+ is at index \d+, and does not reach`,
@@ -164,7 +179,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a clock that forgets applied stamps", file: "raftstore/clock.go",
-		old: "for i := last; i > 0; i-- {", new: "for i := last; i > c.db.Published(); i-- {",
+		old: "for i := last; i > c.fsm.RestoreIndex(); i-- {", new: "for i := last; i > c.db.Published(); i-- {",
 		pkg: "raftstore", test: "TestALeaderThatHasJustStartedContinuesFromTheLastStamp", message: `cluster time has gone back`,
 	},
 	{
@@ -194,7 +209,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a clock that outlives a snapshot", file: "fsm/clock.go",
-		old: "c.setLocked(stamp, now)", new: "c.setLocked(max(stamp, c.stamp), now)",
+		old: "c.setLocked(state, now)", new: "c.setLocked(c.stamp, now)",
 		pkg: "fsm", test: "TestASnapshotReplacesTheTimeOfTheLastEntry", message: `after the deadline of the lease`,
 	},
 	{
