@@ -45,6 +45,8 @@ func check(journal []Applied, h *history) []problem {
 	}
 	c.checkWrites(h.writes)
 	c.checkClock(h.writes)
+	c.checkRestores()
+	c.checkRestoreClocks(journal)
 	for _, r := range h.reads {
 		c.checkRead(r)
 	}

@@ -21,13 +21,18 @@ import (
 type version struct {
 	index uint64
 	// stamp is the cluster time of the entry.
-	stamp  time.Duration
+	stamp time.Duration
+	// now is the cluster time in the state, in nanoseconds.
+	now    int64
 	keys   map[string]fsmtest.KV
 	leases map[string]fsmtest.Lease
 	// changes are the events of the entry.
 	changes []fsmtest.Change
-	// restored is set if the entry has replaced the state by a backup.
-	restored bool
+	// restored is set if the entry has replaced the state by the backup with backupIndex.
+	restored    bool
+	backupIndex uint64
+	// fastForwarded is set if the index of that restore is above the index of its entry.
+	fastForwarded bool
 }
 
 // outcome is the model's result of an entry that a client has caused.
@@ -172,7 +177,7 @@ func (r *replayer) apply(e logEntry) {
 	case *command.Txn, *command.SessionCreate, *command.SessionRenew, *command.SessionDestroy, *command.Tick:
 		r.model.Index, r.model.Changes = e.index-1, nil
 		result := r.model.Apply(e.Command)
-		r.addVersion(e, false)
+		r.addVersion(e)
 		// Nodes propose ticks and empty transactions by themselves.
 		if proto.Size(m) > 0 && e.Type != command.Type_TYPE_TICK {
 			r.addOutcome(identityOf(m, e.Key), outcome{e.index, result, r.model.Deleted[result.Index]})
@@ -215,15 +220,17 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 	}
 	r.model.Changes = nil
 	r.model.Restore(r.backups[backupIndex], index, e.Stamp)
-	r.addVersion(e, true)
+	v := r.addVersion(e)
+	v.restored, v.backupIndex, v.fastForwarded = true, backupIndex, index > e.index
 	r.addOutcome(restoreIdentity(backupIndex), outcome{entry: e.index, result: &command.Result{Index: index}})
 }
 
-func (r *replayer) addVersion(e logEntry, restored bool) {
+func (r *replayer) addVersion(e logEntry) *version {
 	m := r.model
 	r.versions = append(r.versions, version{
-		index: m.Index, stamp: time.Duration(e.Stamp), keys: m.Keys(), leases: maps.Clone(m.Registry.Leases), changes: m.Changes, restored: restored,
+		index: m.Index, stamp: time.Duration(e.Stamp), now: m.Registry.Now, keys: m.Keys(), leases: maps.Clone(m.Registry.Leases), changes: m.Changes,
 	})
+	return &r.versions[len(r.versions)-1]
 }
 
 func (r *replayer) addOutcome(identity string, o outcome) {
