@@ -162,6 +162,35 @@ func (c *clients) requireWrites(node int, before time.Time) (oldestMissing time.
 	return oldestMissing
 }
 
+// requireKeys checks that keys has every write that was acknowledged before the given time.
+func (c *clients) requireKeys(keys []string, before time.Time) {
+	c.t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key, at := range c.writes {
+		if at.Before(before) {
+			require.Contains(c.t, keys, key)
+		}
+	}
+}
+
+// waitForBackup waits until the bucket has all writes up to the given time, and returns the
+// recovery point.
+func (c *clients) waitForBackup(upTo time.Time) (recoveryPoint time.Time) {
+	c.t.Helper()
+	testkit.Until(c.t, "a backup in the bucket", func() bool {
+		for _, node := range c.nodes {
+			seconds, err := node.Metric(testkit.Context(c.t), "konsul_backup_recovery_point_timestamp_seconds")
+			recoveryPoint = time.UnixMilli(int64(seconds * 1000))
+			if err == nil && recoveryPoint.After(upTo) {
+				return true
+			}
+		}
+		return false
+	})
+	return recoveryPoint
+}
+
 // forget removes the writes of a period from later checks, because a disaster may have lost them.
 func (c *clients) forget(from, to time.Time) {
 	c.mu.Lock()

@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/internal/backup/s3test"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
+	"github.com/neogan74/konsul/test/living"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -32,12 +33,32 @@ const maxLoss = 15 * time.Second
 func TestDrill(t *testing.T) {
 	p := newProject(t)
 	p.mustRun(p.block("mkdir"))
-	c := startClients(t, strings.TrimSpace(p.mustRun("cat secrets/admin.token")))
+	token := strings.TrimSpace(p.mustRun("cat secrets/admin.token"))
+	c := startClients(t, token)
 	c.waitForVoters(1, 2, 3)
+	p.mustRun("docker cp $(docker compose ps -q konsul1):/usr/local/bin/konsul .")
+	programs := living.Start(t, filepath.Join(p.dir, "konsul"), []string{"127.0.0.1:8501", "127.0.0.1:8502"}, token)
+	started := time.Now()
 
 	p.mustRun(p.block("up -d konsul4"))
 	c.waitForVoters(1, 2, 3, 4)
 	p.mustRun(p.block("cluster leave"))
+	c.waitForVoters(1, 2, 4)
+
+	recoveryPoint := c.waitForBackup(started)
+	until := time.Now()
+	require.Contains(t, p.mustRun(p.block("backup verify")), "verified")
+	c.requireKeys(p.trialRestore(), started)
+
+	// The backup must be older than the TTLs of the programs, or any restore would keep them.
+	harness.Hold(t.Context(), time.Until(recoveryPoint.Add(living.TTL)))
+	restoring := time.Now()
+	p.mustRun("UNTIL=" + until.Format(time.RFC3339Nano) + "; " + p.block("--until"))
+	restored := time.Now()
+	programs.Check()
+	programs.Stop()
+	require.True(t, c.requireWrites(2, started).Before(restoring), "the restore has undone no write")
+	c.forget(started, restored)
 	c.waitForVoters(1, 2, 4)
 
 	// The read makes konsul1 catch up, so it has every write that was acknowledged before.
@@ -159,6 +180,27 @@ func (p *project) mustRun(commands string) string {
 	out, err := p.run(commands)
 	require.NoError(p.t, err, out)
 	return out
+}
+
+// trialRestore starts a separate node from the bucket, and returns the words of the output that
+// lists its keys.
+func (p *project) trialRestore() []string {
+	p.t.Helper()
+	// The drill must not remove an operator's trial on this machine.
+	const name = projectName + "-trial"
+	rename := strings.NewReplacer("konsul-trial", name).Replace
+	defer func() {
+		if p.t.Failed() {
+			out, _ := p.run(rename("set +e; docker logs konsul-trial; docker rm --force konsul-trial; docker compose -p konsul-trial down --volumes"))
+			p.t.Log(out)
+		}
+	}()
+	p.mustRun(rename(p.block("konsul-trial run")))
+	testkit.Eventually(p.t, "the trial to be ready", func() error {
+		_, err := p.run("docker exec " + name + " konsul health")
+		return err
+	})
+	return strings.Fields(p.mustRun(rename(p.block("kv list"))))
 }
 
 // loseVolumes kills nodes and deletes their data.

@@ -12,8 +12,8 @@ import (
 )
 
 // Metric returns the sum of all samples of one metric on /metrics.
-func (n *Node) Metric(ctx context.Context, name string) (float64, error) {
-	a, err := n.Get(ctx, "/metrics")
+func (c *Client) Metric(ctx context.Context, name string) (float64, error) {
+	a, err := c.Get(ctx, "/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -31,7 +31,7 @@ func (n *Node) Metric(ctx context.Context, name string) (float64, error) {
 		sum, found = sum+v, true
 	}
 	if !found {
-		return 0, fmt.Errorf("%s: no metric %s", n.Name, name)
+		return 0, fmt.Errorf("no metric %s", name)
 	}
 	return sum, nil
 }
@@ -43,7 +43,7 @@ func (n *Node) MustMetric(name string) float64 {
 	defer cancel()
 	v, err := n.Metric(ctx, name)
 	if err != nil {
-		n.t.Fatal(err)
+		n.t.Fatalf("%s: %v", n.Name, err)
 	}
 	return v
 }
