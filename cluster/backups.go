@@ -55,7 +55,8 @@ func statusOfSaver(id string, peers []Peer, infos []*nodeInfo) *wire.BackupStatu
 	case info.Backup == nil || !isNamed(saver, info.Backup.Node):
 		status.Error = fmt.Sprintf("%s should save the backups, but its configuration differs: give all nodes the same backup options", saver.ID)
 	default:
-		status.RecoveryPoint, status.Error = info.Backup.RecoveryPoint, info.Backup.Error
+		*status = *info.Backup
+		status.Node = saver.ID
 	}
 	return status
 }

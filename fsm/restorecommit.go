@@ -298,8 +298,8 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 }
 
 // ownRecords returns the records that belong to the cluster, not to its data: its id, the format of
-// its log and its members; with acl also its policies and tokens, and the tokens' entries in the
-// index of deadlines.
+// its log, the marks of its backups and its members; with acl also its policies and tokens, and the
+// tokens' entries in the index of deadlines.
 func ownRecords(view *mvcc.View, withACL bool) ([]snapshot.Record, error) {
 	var own []snapshot.Record
 	keep := func(key, value []byte) error {

@@ -115,7 +115,10 @@ func (s *Store) BeginTimeline(ctx context.Context) error {
 	defer cancel()
 	mark := &command.BackupMark{Random: rand.Uint32(), Timeline: max(rand.Uint32(), 1)}
 	_, err := s.Apply(ctx, command.Type_TYPE_BACKUP_MARK, mark, "")
-	return err
+	if err != nil {
+		return err
+	}
+	return s.catchUp(ctx, nil)
 }
 
 // markTime bounds the wait for a leader that accepts the mark.

@@ -2341,6 +2341,7 @@ components:
       properties:
         node: {type: string, description: The id of the node that should save them.}
         recovery_point: {type: string, format: date-time, description: The destination has all writes up to this time.}
+        timeline: {type: string, description: "The timeline of the backups, unless it is the first one."}
         error: {type: string, description: "Why backups fail, are late, or have no node that saves them."}
     Peer:
       type: object

@@ -76,6 +76,8 @@ type BackupStatus struct {
 	// RecoveryPoint is the time up to which the destination has all writes, by the clock of the
 	// node that saved them. It is zero if no member that responds knows of a backup.
 	RecoveryPoint time.Time `json:"recovery_point,omitzero"`
+	// Timeline is as in BackupRange, once the cluster has left its first timeline.
+	Timeline string `json:"timeline,omitzero"`
 	// Error says why backups fail, are late, or have no node that saves them.
 	Error string `json:"error,omitzero"`
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -113,21 +114,27 @@ func (n *node) backupStatus() *wire.BackupStatus {
 	if n.cfg.Backup.Node != config.BackupByLeader {
 		own.Node = n.cfg.Backup.Node
 	}
+	if status.Timeline != 0 {
+		own.Timeline = fmt.Sprintf("%x", status.Timeline)
+	}
 	if status.Err != nil {
 		own.Error = status.Err.Error()
 	}
 	return own
 }
 
-// saveLastBackup saves the writes since the last increment, if this node may save backups. It has
-// its own timeout, because slow requests may have used up that of the stop.
+// saveLastBackup saves the writes since the last increment. It has its own timeout, because slow
+// requests may have used up that of the stop.
 func (n *node) saveLastBackup() {
 	saver := n.cfg.Backup.Node
-	maySave := saver == config.BackupByLeader || saver == n.store.NodeID()
-	if !maySave || n.store.Readable() != nil {
+	takesTurns := saver == config.BackupByLeader || saver == n.store.NodeID()
+	// A copy or a trial names no member, so that it writes nothing to the destination.
+	members, _ := n.store.Servers()
+	namesMember := slices.ContainsFunc(members, func(s raftstore.Server) bool { return s.ID == saver })
+	if (!takesTurns && !namesMember) || n.store.Readable() != nil {
 		return
 	}
-	if err := n.schedule.SaveLast(context.Background()); err != nil {
+	if err := n.schedule.SaveLast(context.Background(), takesTurns); err != nil {
 		n.log.Error("saving a last backup failed, so the destination may lack the newest writes: keep this data directory, unless other members continue", "error", err)
 	}
 }

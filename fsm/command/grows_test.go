@@ -25,6 +25,7 @@ func TestGrows(t *testing.T) {
 		{"deletions", Type_TYPE_TXN, &Txn{Then: []*Op{get, del, all}, Else: []*Op{del}}, false},
 		{"nothing", Type_TYPE_TXN, &Txn{}, false},
 		{"tick", Type_TYPE_TICK, &Tick{}, false},
+		{"a backup begins", Type_TYPE_BACKUP_MARK, &BackupMark{}, false},
 		{"a member has moved", Type_TYPE_MEMBER_SET, &MemberSet{Id: "n", RaftAddress: "a:1"}, false},
 		{"session ends", Type_TYPE_SESSION_DESTROY, &SessionDestroy{Id: "s"}, false},
 		{"session is renewed", Type_TYPE_SESSION_RENEW, &SessionRenew{Id: "s"}, false},

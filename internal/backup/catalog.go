@@ -70,6 +70,10 @@ func (c Catalog) where(keep func(Info) bool) Catalog {
 	return slices.DeleteFunc(slices.Clone(c), func(i Info) bool { return !keep(i) })
 }
 
+func (c Catalog) has(file Info) bool {
+	return slices.ContainsFunc(c, func(i Info) bool { return i.Name == file.Name })
+}
+
 func (c Catalog) of(o origin) Catalog {
 	return c.where(func(i Info) bool { return i.origin() == o })
 }
@@ -106,6 +110,21 @@ func (c Catalog) chain(to state) Catalog {
 	}
 	slices.Reverse(chain)
 	return chain
+}
+
+// unneededBefore returns the backups before a full one that no later backup needs. Usually these
+// are all of them, but two leaders may each have begun a chain.
+func (c Catalog) unneededBefore(full Info) Catalog {
+	end := slices.Index(c, full)
+	reached := c.reachable()
+	needed := map[Info]bool{}
+	for at, i := range slices.Backward(c) {
+		stays := at >= end || needed[i]
+		if stays && !i.full() {
+			needed[reached[i.base()]] = true
+		}
+	}
+	return c[:end].where(func(i Info) bool { return !needed[i] })
 }
 
 // forked returns the backups of one origin from the first sign that two copies of the cluster have

@@ -78,6 +78,13 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestALaterBackupKeepsItsChain(t *testing.T) {
+	for text, want := range map[string]string{"5 10 10-20 20 20-30": "5 10 10-20", "5 10 10-15 20 15-30": "5"} {
+		all := parse(text)
+		require.Equal(t, want, brief(all.unneededBefore(all[3])), text)
+	}
+}
+
 func TestRanges(t *testing.T) {
 	var got []string
 	for _, r := range parse("10 10-20 30-40 40-45 50 50-55").Ranges() {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
+	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -16,6 +16,8 @@ import (
 const (
 	// filesPerPage is the number of files that a bucket lists in one response.
 	filesPerPage = 1000
+	// listingLag is how long a new file may be absent from listings before it counts as missing.
+	listingLag = 5 * time.Second
 	// maxCheckInterval bounds the time between two complete checks.
 	maxCheckInterval = time.Hour
 	// verifyInterval is the time after which an unchanged file of the newest chain is read again.
@@ -47,6 +49,10 @@ func (t *turn) check(ctx context.Context) error {
 		}
 	}
 	all, shared, err := t.list(ctx, "")
+	if err == nil && (!all.has(full) || all.chain(tip.state()) == nil) {
+		_ = sleep.For(ctx, listingLag) // if ctx ends, the listing fails
+		all, shared, err = t.list(ctx, "")
+	}
 	switch {
 	case err != nil:
 		return err
@@ -58,7 +64,9 @@ func (t *turn) check(ctx context.Context) error {
 	}
 	t.forgetRemoved(all)
 	err = t.verifyNewest(ctx, all, full, tip)
-	if current, _ := t.newest(); current != full { // the new full backup triggers another check
+	// The result is outdated if a full backup was saved meanwhile, or another node has taken over.
+	current, _ := t.newest()
+	if current != full || !t.Mine() {
 		return nil
 	}
 	if unusable(err) {
@@ -92,7 +100,7 @@ func (t *turn) checkBriefly(ctx context.Context, full Info) (fine bool, err erro
 // verifyNewest verifies the chain that this turn continues, and the one that a restore would
 // choose. They differ if another member has saved an increment.
 func (t *turn) verifyNewest(ctx context.Context, all Catalog, full, tip Info) error {
-	if !slices.ContainsFunc(all, func(i Info) bool { return i.Name == full.Name }) {
+	if !all.has(full) {
 		return &fileError{full.Name, ErrNotFound}
 	}
 	for _, end := range []Info{tip, all.Last()} {

@@ -174,16 +174,25 @@ func TestTwoCopiesThatContinueOneChainAreNotMixed(t *testing.T) {
 	})
 }
 
+// manualTurn returns a turn that has saved and checked a full backup. The test runs its next steps.
+func (s *site) manualTurn() *turn {
+	turn := newTurn(&Schedule{
+		Node: s.model, Store: s, Every: 7 * 24 * time.Hour, Mine: func() bool { return true },
+		Log: hclog.NewNullLogger(), extra: rate.NewLimiter(1, 1),
+	}, func() {})
+	ctx := s.t.Context()
+	require.NoError(s.t, errors.Join(turn.load(ctx), turn.saveFull(ctx), turn.check(ctx)))
+	return turn
+}
+
 func TestSilentDamageIsFoundWithinADay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		schedule := &Schedule{Node: s.model, Store: s, Every: 7 * 24 * time.Hour, Log: hclog.NewNullLogger(), extra: rate.NewLimiter(1, 1)}
-		turn := newTurn(schedule, func() {})
-		require.NoError(t, errors.Join(turn.load(t.Context()), turn.saveFull(t.Context()), turn.check(t.Context())))
+		turn := s.manualTurn()
 		s.flip(s.catalog()[0], 0)
 		pass(verifyInterval + time.Second)
 		require.NoError(t, turn.check(t.Context()))
-		require.Equal(t, 1, schedule.Status().BrokenChains)
+		require.Equal(t, 1, turn.Status().BrokenChains)
 	})
 }
 
@@ -191,12 +200,27 @@ func TestSilentDamageIsFoundWithinADay(t *testing.T) {
 func TestAShortCheckFindsACopy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		schedule := &Schedule{Node: s.model, Store: s, Every: time.Hour, Log: hclog.NewNullLogger(), extra: rate.NewLimiter(1, 1)}
-		turn := newTurn(schedule, func() {})
-		require.NoError(t, errors.Join(turn.load(t.Context()), turn.saveFull(t.Context()), turn.check(t.Context())))
+		turn := s.manualTurn()
 		turn.nextCheck = time.Now().Add(time.Hour)
 		s.copy(105).lead(time.Hour)
 		require.NoError(t, turn.check(t.Context()))
 		require.NotZero(t, s.timeline.Load())
+	})
+}
+
+// lagging is a Store that lists a file only two seconds after its time.
+type lagging struct{ Store }
+
+func (l lagging) List(ctx context.Context, prefix string) ([]Info, error) {
+	files, err := l.Store.List(ctx, prefix)
+	return Catalog(files).where(func(i Info) bool { return i.parseName() && time.Since(i.Time()) > 2*time.Second }), err
+}
+
+func TestAListingThatLagsIsNoDamage(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.lead(time.Hour, func(schedule *Schedule) { schedule.Store = lagging{s} })
+		s.write(1)
+		s.has("100 100-110")
 	})
 }

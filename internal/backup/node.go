@@ -20,7 +20,8 @@ type Node interface {
 	// BackupAt streams the earlier state that h describes to w, with that header. It fails if the
 	// history no longer has the state.
 	BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) error
-	// BeginTimeline gives the cluster a new, random timeline. The change is committed on return.
+	// BeginTimeline gives the cluster a new, random timeline. The change is committed, and applied
+	// on this node, on return.
 	BeginTimeline(ctx context.Context) error
 }
 

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 )
 
@@ -39,7 +38,7 @@ func (t *turn) expired(ctx context.Context, all Catalog, newest Info) Catalog {
 		}
 		bad := t.firstUnverified(ctx, kept)
 		if bad.Name == "" {
-			return all[:slices.Index(all, kept[0])]
+			return all.unneededBefore(kept[0])
 		}
 		fulls = fulls.where(func(i Info) bool { return i != bad })
 	}

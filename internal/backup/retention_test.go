@@ -104,7 +104,7 @@ func TestRetentionKeepsTheChainThatIncrementsContinue(t *testing.T) {
 		s.write(1)
 		follower := &Schedule{Node: s.clone(115), Store: s, Every: time.Hour, Increment: time.Second, Log: hclog.NewNullLogger()}
 		follower.Node.(*model).oldest.Store(115) // it has just installed a snapshot
-		require.NoError(t, follower.SaveLast(t.Context()))
+		require.NoError(t, follower.SaveLast(t.Context(), true))
 		s.write(1)
 		pass(pruneInterval + time.Minute)
 		s.has("100 100-110 115 110-120")

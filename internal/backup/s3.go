@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -22,6 +24,8 @@ import (
 const (
 	// requestTimeout bounds a listing and a removal.
 	requestTimeout = 10 * time.Minute
+	// maxPageBytes bounds one response of a listing, which has at most 1,000 names of 1 KiB.
+	maxPageBytes = 16 << 20
 	// abandonedAfter is the age at which Sweep removes an unfinished upload.
 	abandonedAfter = 24 * time.Hour
 )
@@ -86,7 +90,7 @@ func newS3(location string, o StoreOptions, dial func(ctx context.Context, netwo
 			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
 		}),
 		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		Secure: secure, Transport: s.transport,
+		Secure: secure, Transport: listingCheck{s.transport},
 		MaxRetries: 2, // the library needs a second try to find the region; s3Store.retry does the rest
 	})
 	if err != nil {
@@ -134,7 +138,7 @@ func (s *s3Store) List(ctx context.Context, prefix string) ([]Info, error) {
 	return found, nil
 }
 
-var errRepeatedPage = errors.New("the server repeats the first page: it must support the continuation tokens of ListObjectsV2")
+var errRepeatedPage = errors.New("the server repeats a page: it must support the continuation tokens of ListObjectsV2")
 
 // listAfter lists the files after a name, or all for "". With an error it returns those so far.
 func (s *s3Store) listAfter(ctx context.Context, prefix, after string) (found []Info, err error) {
@@ -142,15 +146,15 @@ func (s *s3Store) listAfter(ctx context.Context, prefix, after string) (found []
 	if after != "" {
 		opts.StartAfter = s.prefix + after
 	}
-	first := ""
+	seen := map[string]bool{}
 	for o := range s.core.ListObjectsIter(ctx, s.bucket, opts) {
 		if o.Err != nil {
 			return found, o.Err
 		}
-		if o.Key == first { // the listing would grow until the timeout
+		if seen[o.Key] { // the listing would grow until the timeout
 			return found, errRepeatedPage
 		}
-		first = cmp.Or(first, o.Key)
+		seen[o.Key] = !strings.HasSuffix(o.Key, "/") // some servers list a directory on several pages
 		// Not every server implements the delimiter.
 		isBelow := strings.Contains(strings.TrimPrefix(o.Key, opts.Prefix), "/")
 		if !isBelow && o.Key > opts.StartAfter && strings.HasSuffix(o.Key, extension) {
@@ -158,6 +162,30 @@ func (s *s3Store) listAfter(ctx context.Context, prefix, after string) (found []
 		}
 	}
 	return found, ctx.Err() // the iterator ends without an error when ctx ends
+}
+
+// listingCheck fails a request for a listing if its response is something else, such as a proxy's
+// error page with the status 200. The library would take that for an empty last page, and a restore
+// would then miss the newest backups.
+type listingCheck struct{ next http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (c listingCheck) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := c.next.RoundTrip(req)
+	if err != nil || resp.StatusCode != http.StatusOK || !req.URL.Query().Has("list-type") {
+		return resp, err
+	}
+	defer resp.Body.Close()
+	page, err := io.ReadAll(io.LimitReader(resp.Body, maxPageBytes))
+	if err != nil {
+		return nil, err
+	}
+	// Servers name the root element ListBucketResult or ListObjectsV2Result.
+	if !bytes.Contains(page, []byte("<List")) {
+		return nil, errors.New("the response is not a listing of a bucket: check AWS_ENDPOINT_URL and proxies")
+	}
+	resp.Body = io.NopCloser(bytes.NewReader(page))
+	return resp, nil
 }
 
 func (s *s3Store) Remove(ctx context.Context, name string) error {

@@ -92,7 +92,7 @@ func TestServerSideEncryption(t *testing.T) {
 	}
 }
 
-func TestAListingThatRepeatsItselfEnds(t *testing.T) {
+func TestAWrongListingIsAnError(t *testing.T) {
 	server, s := bucket(t)
 	for _, name := range []string{"a.snap", "b.snap"} {
 		require.NoError(t, s.Put(t.Context(), name, strings.NewReader("x")))
@@ -103,6 +103,10 @@ func TestAListingThatRepeatsItselfEnds(t *testing.T) {
 	})
 	_, err := s.List(testkit.Context(t), "")
 	require.ErrorContains(t, err, "repeats")
+
+	server.Inject(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { io.WriteString(w, "<html>Sorry</html>") })
+	_, err = s.List(testkit.Context(t), "")
+	require.ErrorContains(t, err, "not a listing")
 }
 
 func TestErrorsOfLocationsHaveNoSecret(t *testing.T) {

@@ -53,6 +53,8 @@ type Status struct {
 	// RecoveryPoint is the time up to which the store has all writes. With increments it also
 	// advances while no data changes.
 	RecoveryPoint time.Time
+	// Timeline is the timeline of the last turn.
+	Timeline uint32
 	// BrokenChains counts the chains that this node has replaced because a restore would fail.
 	BrokenChains int
 	// Err is not nil while the backups of this node fail or are late.

@@ -398,7 +398,7 @@ func TestAStoreThatKeepsNothingIsAnError(t *testing.T) {
 		s := newSite(t)
 		s.inject(func(context.Context, string, func() error) error { return nil })
 		schedule, _ := s.lead(time.Hour)
-		pass(5 * time.Second)
+		pass(time.Minute)
 		require.ErrorContains(t, schedule.Status().Err, "keeps its files")
 	})
 }

@@ -18,16 +18,17 @@ const (
 // Call it after Run has returned and the node has responded to its last request. It returns within
 // five seconds, and does nothing if the schedule has no increments.
 //
-// Every node that may save backups calls it, whether it leads or not: when all nodes stop, the
-// leadership moves or ends, and no node knows whether it is the last one.
-func (s *Schedule) SaveLast(ctx context.Context) error {
+// Every node calls it, whether it saves the backups or not: when all nodes stop, none knows whether
+// it is the last one. mayBegin allows the first backup in the store. Leave it false on a node that
+// never takes a turn, because its directory may be a local one that no retention cleans.
+func (s *Schedule) SaveLast(ctx context.Context, mayBegin bool) error {
 	if s.Every == 0 || s.Increment == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastTimeout)
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- s.saveLast(ctx) }()
+	go func() { done <- s.saveLast(ctx, mayBegin) }()
 	select {
 	case err := <-done:
 		return err
@@ -36,33 +37,20 @@ func (s *Schedule) SaveLast(ctx context.Context) error {
 	}
 }
 
-func (s *Schedule) saveLast(ctx context.Context) error {
-	// Without a majority the node saves the entries that it has applied. They are all committed.
-	withLeader, cancel := context.WithTimeout(ctx, leaderTimeout)
-	defer cancel()
-	at, err := s.Node.BackupPosition(withLeader, false)
-	if err != nil {
-		at, err = s.Node.BackupPosition(ctx, true)
-	}
+func (s *Schedule) saveLast(ctx context.Context, mayBegin bool) error {
+	at, err := s.Node.BackupPosition(ctx, true)
 	if err != nil {
 		return err
 	}
 	recent, err := s.listRecent(ctx, at.origin())
-	if err != nil {
+	if err != nil || (len(recent) == 0 && !mayBegin) {
 		return err
 	}
-	if recent.Last().Header.Index >= at.Changed {
-		return nil
+	since, needed, err := s.planLast(ctx, recent)
+	if err != nil || !needed {
+		return err
 	}
-	o := Options{Stale: true}
-	base := recent.where(Info.continuable).Last()
-	if base.Name != "" { // otherwise only a full backup helps
-		o.Since, err = s.startOfIncrement(base, at)
-		if err != nil {
-			return err
-		}
-	}
-	saved, err := s.saveNewest(ctx, o)
+	saved, err := s.saveNewest(ctx, Options{Since: since, Stale: true})
 	if err != nil {
 		return err
 	}
@@ -70,18 +58,36 @@ func (s *Schedule) saveLast(ctx context.Context) error {
 	return nil
 }
 
-// startOfIncrement returns the index of base, or 0 if the history does not reach back to it.
-func (s *Schedule) startOfIncrement(base Info, at Position) (uint64, error) {
-	foreign, err := s.isForeign(base, at)
-	switch {
-	case err != nil:
-		return 0, err
-	case foreign:
-		return 0, fmt.Errorf("a copy of this cluster has saved %s: give each copy its own backup.destination", base.Name)
-	case base.Header.Index < at.Oldest:
-		return 0, nil
+// planLast decides whether the node has writes that the recent backups lack. since is the start of
+// the increment, or 0 if only a full backup can save them.
+func (s *Schedule) planLast(ctx context.Context, recent Catalog) (since uint64, needed bool, err error) {
+	// Without a majority the node saves the entries that it has applied. They are all committed.
+	withLeader, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	at, err := s.Node.BackupPosition(withLeader, false)
+	mayLag := err != nil
+	if mayLag {
+		at, err = s.Node.BackupPosition(ctx, true)
 	}
-	return base.Header.Index, nil
+	last := recent.Last()
+	if err != nil || (mayLag && last.Header.Index > at.Index) {
+		return 0, false, err
+	}
+	if last.origin() != at.origin() { // there is none, or a timeline has just begun
+		return 0, true, nil
+	}
+	foreign, err := s.isForeign(last, at)
+	if err != nil {
+		return 0, false, err
+	}
+	if foreign {
+		return 0, true, s.beginTimeline(ctx)
+	}
+	base := recent.where(Info.continuable).Last()
+	if base.Header.Index >= at.Oldest {
+		since = base.Header.Index
+	}
+	return since, last.Header.Index < at.Changed, nil
 }
 
 // listRecent returns the newest backups of an origin, at least back to one that an increment may

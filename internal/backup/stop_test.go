@@ -15,10 +15,11 @@ func TestAStopSavesTheLastWrites(t *testing.T) {
 		event func(*site)
 		want  string
 	}{
-		"with a leader":       {func(*site) {}, "100 100-110 110-115"},
-		"without a leader":    {func(s *site) { s.noLeader.Store(true) }, "100 100-110 110-115"},
-		"an hour later":       {func(*site) { pass(time.Hour) }, "100 100-110 110-115"},
-		"without the history": {func(s *site) { s.oldest.Store(112) }, "100 100-110 115"},
+		"with a leader":                        {func(*site) {}, "100 100-110 110-115"},
+		"without a leader":                     {func(s *site) { s.noLeader.Store(true) }, "100 100-110 110-115"},
+		"an hour later":                        {func(*site) { pass(time.Hour) }, "100 100-110 110-115"},
+		"without the history":                  {func(s *site) { s.oldest.Store(112) }, "100 100-110 115"},
+		"after a copy has continued the chain": {func(s *site) { s.copy(200).lead(time.Hour) }, "115"},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			s := newSite(t)
@@ -28,7 +29,7 @@ func TestAStopSavesTheLastWrites(t *testing.T) {
 			s.index.Add(5)
 			c.event(s)
 			for range 2 { // the second node that stops has nothing to add
-				require.NoError(t, schedule.SaveLast(t.Context()))
+				require.NoError(t, schedule.SaveLast(t.Context(), true))
 				pass(time.Second)
 			}
 			s.has(c.want)
@@ -43,7 +44,7 @@ func TestTheBackupOfAStopIsNotContinued(t *testing.T) {
 		schedule, depose := s.lead(time.Hour)
 		depose()
 		s.index.Add(5)
-		require.NoError(t, schedule.SaveLast(t.Context()))
+		require.NoError(t, schedule.SaveLast(t.Context(), true))
 		c := s.copy(100)
 		c.index.Store(107)
 		c.lead(time.Hour)
@@ -59,7 +60,7 @@ func TestAStopDoesNotWaitForAStoreThatHangs(t *testing.T) {
 		depose()
 		s.inject(func(context.Context, string, func() error) error { <-thaw; return errDown })
 		begin := time.Now()
-		require.ErrorContains(t, schedule.SaveLast(t.Context()), "within 5s")
+		require.ErrorContains(t, schedule.SaveLast(t.Context(), true), "within 5s")
 		require.Equal(t, lastTimeout, time.Since(begin))
 	})
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -173,6 +174,7 @@ func (t *turn) load(ctx context.Context) error {
 		return err
 	}
 	t.origin = at.origin()
+	t.locked(func() { t.status.Timeline = at.Timeline })
 	all, shared, err := t.list(ctx, "")
 	if err != nil {
 		return err
@@ -197,15 +199,22 @@ func (t *turn) load(ctx context.Context) error {
 	return nil
 }
 
-// leaveTimeline separates the next backups from those of a copy of the cluster, and ends the turn.
-// The next turn begins a chain in the new timeline.
+// leaveTimeline ends the turn, so that the next one begins a chain in a new timeline.
 func (t *turn) leaveTimeline(ctx context.Context) error {
-	if err := t.Node.BeginTimeline(ctx); err != nil {
-		return err
+	err := t.beginTimeline(ctx)
+	if err == nil {
+		t.end()
 	}
-	t.Log.Warn("the destination has backups with this cluster's id but other data, from a copy of the cluster or from before a rollback of its disks: "+
-		"they stay, and a new timeline begins; give each copy its own backup.destination", "destination", t.Store.String())
-	t.end()
+	return err
+}
+
+// beginTimeline separates the next backups from those of a copy of the cluster.
+func (s *Schedule) beginTimeline(ctx context.Context) error {
+	if err := s.Node.BeginTimeline(ctx); err != nil {
+		return fmt.Errorf("beginning a timeline, because %s has backups of a copy of this cluster: %w", s.Store, err)
+	}
+	s.Log.Warn("the destination has backups with this cluster's id but other data, from a copy of the cluster or from before a rollback of its disks: "+
+		"they stay, and a new timeline begins; give each copy its own backup.destination", "destination", s.Store.String())
 	return nil
 }
 

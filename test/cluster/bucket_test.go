@@ -103,3 +103,26 @@ func TestAClusterReturnsFromTheBucket(t *testing.T) {
 	c.Verify(t, load.Ledger)
 	c.Verify(t, later.Ledger)
 }
+
+func TestTheOthersSaveTheLastWritesAfterTheBackupNodeHasStopped(t *testing.T) {
+	harness.Parallel(t)
+	destination := t.TempDir()
+	c := harness.New(t, harness.Options{Nodes: 3, Env: map[string]string{"KONSUL_BACKUP_DESTINATION": destination, "KONSUL_BACKUP_NODE": "saver"}})
+	saver := c.Nodes[0]
+	saver.SetEnv("KONSUL_RAFT_NODE_ID", "saver")
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitReady(testkit.Timeout)
+	testkit.Until(t, "a backup", func() bool { return saver.MustMetric("konsul_backup_recovery_point_timestamp_seconds") > 0 })
+	saver.Stop()
+	testkit.Eventually(t, "a write", func() error {
+		_, err := c.Nodes[1].Put(testkit.Context(t), "late", []byte("value"), "")
+		return err
+	})
+	c.Nodes[1].Stop()
+	c.Nodes[2].Stop()
+	out, err := exec.Command(harness.Binary(t, harness.Plain), "backup", "verify", destination).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Regexp(t, `\nkeys +1\n`, string(out))
+}

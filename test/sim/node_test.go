@@ -215,7 +215,7 @@ func (p *process) startBackups(store *raftstore.Store, log hclog.Logger) (stop f
 		if isClosed(p.killed) {
 			return
 		}
-		if err := schedule.SaveLast(context.Background()); err != nil {
+		if err := schedule.SaveLast(context.Background(), true); err != nil {
 			log.Error("saving a last backup failed", "error", err)
 		}
 	}

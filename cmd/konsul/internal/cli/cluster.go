@@ -74,6 +74,9 @@ func backupRows(b *client.BackupStatus) [][]string {
 	if b.Error != "" {
 		state = "failing"
 	}
+	if b.Timeline != "" {
+		state += ", in timeline " + b.Timeline
+	}
 	point := "unknown"
 	if !b.RecoveryPoint.IsZero() {
 		point = fmt.Sprintf("%s (%v ago)", b.RecoveryPoint.UTC().Format(time.RFC3339), time.Since(b.RecoveryPoint).Round(time.Second))
