@@ -126,12 +126,16 @@ func (n *node) backupStatus() *wire.BackupStatus {
 // saveLastBackup saves the writes since the last increment. It has its own timeout, because slow
 // requests may have used up that of the stop.
 func (n *node) saveLastBackup() {
+	if n.schedule.Increment == 0 || n.store.Readable() != nil {
+		return
+	}
 	saver := n.cfg.Backup.Node
 	takesTurns := saver == config.BackupByLeader || saver == n.store.NodeID()
 	// A copy or a trial names no member, so that it writes nothing to the destination.
 	members, _ := n.store.Servers()
 	namesMember := slices.ContainsFunc(members, func(s raftstore.Server) bool { return s.ID == saver })
-	if (!takesTurns && !namesMember) || n.store.Readable() != nil {
+	if !takesTurns && !namesMember {
+		n.log.Warn("no last backup is saved, because backup.node names no member: the destination may lack the newest writes", "backup.node", saver)
 		return
 	}
 	if err := n.schedule.SaveLast(context.Background(), takesTurns); err != nil {

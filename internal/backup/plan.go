@@ -9,7 +9,7 @@ import (
 )
 
 // ErrSeveralClusters means that the operator must choose the cluster to restore.
-var ErrSeveralClusters = errors.New("the source has backups of several clusters: choose one from the column CLUSTER with --cluster")
+var ErrSeveralClusters = errors.New("the source has backups of several clusters: choose one from the column CLUSTER with --cluster; the newest may be only a trial restore or a copy")
 
 // Plan returns the chain to the newest state of a cluster that is not after until. A zero until is
 // no limit. cluster is an id or ID/TIMELINE, and may be empty if c has only one cluster.

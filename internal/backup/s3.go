@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -131,6 +132,9 @@ func (s *s3Store) List(ctx context.Context, prefix string) ([]Info, error) {
 	}
 	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden {
 		err = fmt.Errorf("%w (check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the permission s3:ListBucket)", err)
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		err = fmt.Errorf("%w (set SSL_CERT_FILE to a readable file with the certificate authority of the bucket)", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listing %s at %s: %w", s, s.core.EndpointURL(), err)

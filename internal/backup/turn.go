@@ -288,7 +288,7 @@ func (t *turn) saveIncrement(ctx context.Context, always bool) (Info, error) {
 	if tip.Name == "" {
 		return Info{}, nil
 	}
-	now := time.Now()
+	point := time.Now()
 	at, err := t.Node.BackupPosition(ctx, false)
 	if err != nil {
 		return Info{}, err
@@ -308,6 +308,7 @@ func (t *turn) saveIncrement(ctx context.Context, always bool) (Info, error) {
 		if err != nil {
 			return Info{}, err
 		}
+		point = next.Time() // so that a restore until the recovery point includes this file
 		t.Log.Debug("scheduled increment saved", "name", next.Name, "bytes", next.Size)
 	}
 	t.mu.Lock()
@@ -315,6 +316,6 @@ func (t *turn) saveIncrement(ctx context.Context, always bool) (Info, error) {
 	if t.tip != tip { // the check has abandoned the chain meanwhile
 		return Info{}, nil
 	}
-	t.tip, t.status.RecoveryPoint = next, now
+	t.tip, t.status.RecoveryPoint = next, point
 	return next, nil
 }

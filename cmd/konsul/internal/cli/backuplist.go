@@ -50,6 +50,9 @@ func (f *kvFlags) listSource(cmd *cobra.Command, keys *keyFile, location string)
 			Unreadable []backup.Unreadable `json:"unreadable,omitempty"`
 		}{all.Ranges(), unreadable})
 	}
+	if len(all) == 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "konsul: warning: the source has no backups; compare it with backup.destination")
+	}
 	return printRanges(cmd.OutOrStdout(), rangesOf(all))
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/backup"
 )
 
 func clusterCommand() *cobra.Command {
@@ -79,7 +80,7 @@ func backupRows(b *client.BackupStatus) [][]string {
 	}
 	point := "unknown"
 	if !b.RecoveryPoint.IsZero() {
-		point = fmt.Sprintf("%s (%v ago)", b.RecoveryPoint.UTC().Format(time.RFC3339), time.Since(b.RecoveryPoint).Round(time.Second))
+		point = fmt.Sprintf("%s (%v ago)", b.RecoveryPoint.UTC().Format(backup.TimeLayout), time.Since(b.RecoveryPoint).Round(time.Second))
 	}
 	return [][]string{{"backups", state}, {"recovery point", point}}
 }
