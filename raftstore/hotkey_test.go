@@ -16,9 +16,9 @@ import (
 func TestTheHistoryOfOneKeyIsBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const versions = 10 // of the value below, in the bound
-		value := strings.Repeat("v", 10_000)
+		value := strings.Repeat("v", 4000)
 		n := raftstoretest.New(t, 1, func(_ int, cfg *raftstore.Config) {
-			cfg.History.KeyMemory = versions * 3 * int64(len(value))
+			cfg.History.KeyMemory = versions * int64(len(value))
 		}).Leader()
 		db := n.Store.DB()
 
@@ -36,6 +36,10 @@ func TestTheHistoryOfOneKeyIsBounded(t *testing.T) {
 				require.InDelta(t, versions*3/4, last-db.Floor(), versions/2)
 			}
 		}
+
+		history, err := db.History()
+		require.NoError(t, err)
+		require.Equal(t, "kv:hot", string(history.HotKey))
 
 		// An open view prevents that. Then only the hot key is refused.
 		view, err := db.View()

@@ -83,6 +83,18 @@ var mutations = []mutation{
 		message: `\S+ was applied twice.*`,
 	},
 	{
+		name: "large versions under one key", file: "internal/persistence/mvcc/blobs.go",
+		old: "return size > maxInline &&", new: "return size > keys.MaxRecordLen &&",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestALargeHotRecordLeavesTheHistoryAlone",
+		message: `the history was cut`,
+	},
+	{
+		name: "the sweeper leaves blobs", file: "internal/persistence/mvcc/sweep.go",
+		old: "s.delete(blobKey(b.stored, item.Version()))", new: "_ = item",
+		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestEngineBehavesLikeAMap",
+		message: `the blobs at \d+ are not those of the large records`,
+	},
+	{
 		name: "a torn snapshot", file: "internal/persistence/mvcc/snapshot.go",
 		old: "return sw.Write(snapshot.Record{Key: key, Value: value, Version: version})",
 		new: "if version > h.Index-50 && len(value) > 1000 { return nil }; " + // valid checksums, missing keys

@@ -1,9 +1,11 @@
 package badgerfiles
 
 import (
+	"bytes"
 	"cmp"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/ristretto/v2/z"
@@ -56,5 +58,21 @@ func trim(p *z.AllocatorPool, all bool) {
 			continue
 		}
 		a.Release()
+	}
+}
+
+// PreventMerges keeps Badger from merging the tables of level zero that begin with prefix into one
+// table of level zero. Badger does that when the next level is busy, and builds the result in
+// memory: 768 MiB for a dozen tables of large values. Without the merge, writes wait once level
+// zero is full. Badger has no option for this, but it merges only tables that are 10 s old. So the
+// tables are dated into the future, and the caller must repeat the call within that time.
+func (gd *Guard) PreventMerges(prefix []byte) {
+	zero := gd.tree.Load().levels[0]
+	zero.mu.Lock()
+	defer zero.mu.Unlock()
+	for _, t := range *zero.value {
+		if bytes.HasPrefix(t.Smallest(), prefix) {
+			t.CreatedAt = time.Now().Add(time.Hour)
+		}
 	}
 }

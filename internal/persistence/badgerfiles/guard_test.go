@@ -72,7 +72,8 @@ func openLayered(t *testing.T, o badger.Options, cache int64) *badger.DB {
 func getLayered(t *testing.T, gd *Guard, txn *badger.Txn, what string) error {
 	t.Helper()
 	for i := range layeredKeys {
-		value, _, err := gd.Get(txn, layeredKey(i))
+		item, err := gd.Get(txn, layeredKey(i))
+		value := item.Value
 		if err != nil && !errors.Is(err, badger.ErrKeyNotFound) {
 			return err
 		}

@@ -48,10 +48,17 @@ func (gd *Guard) IterateKey(txn *badger.Txn, key []byte, o badger.IteratorOption
 // tombstone is the bit of a deletion in the metadata of a version (bitDelete in Badger).
 const tombstone = 1 << 0
 
-// Get returns a copy of the value of key, and its version. The error is badger.ErrKeyNotFound if
+// Item is one version of a key.
+type Item struct {
+	Value    []byte
+	Version  uint64
+	UserMeta byte
+}
+
+// Get returns a copy of the version of key that txn sees. The error is badger.ErrKeyNotFound if
 // the key does not exist. It replaces Txn.Get, which discards the errors of its table iterators. It
 // reads the same blocks. The value log is not read, because the engine never writes to it.
-func (gd *Guard) Get(txn *badger.Txn, key []byte) (value []byte, version uint64, err error) {
+func (gd *Guard) Get(txn *badger.Txn, key []byte) (item Item, err error) {
 	it := Iterator{guard: gd}
 	it.open(txn, func() *badger.Iterator { return txn.NewKeyIterator(key, badger.IteratorOptions{}) })
 	defer it.Close()
@@ -65,15 +72,15 @@ func (gd *Guard) Get(txn *badger.Txn, key []byte) (value []byte, version uint64,
 		}
 		stored := source.Value()
 		found = stored.Meta&tombstone == 0
-		value, version = bytes.Clone(stored.Value), y.ParseTs(source.Key())
+		item = Item{Value: bytes.Clone(stored.Value), Version: y.ParseTs(source.Key()), UserMeta: stored.UserMeta}
 	})
 	switch {
 	case it.err != nil:
-		return nil, 0, it.err
+		return Item{}, it.err
 	case !found:
-		return nil, 0, badger.ErrKeyNotFound
+		return Item{}, badger.ErrKeyNotFound
 	}
-	return value, version, nil
+	return item, nil
 }
 
 // open creates Badger's iterator, which selects its tables. The indexes are secured afterwards,

@@ -79,6 +79,18 @@ const (
 // BadgerPrefix is the prefix of Badger's own keys.
 const BadgerPrefix = "!badger!"
 
+// BlobPrefix is the prefix under which package mvcc stores large records. It sorts before all
+// stored keys. No reader of the engine sees such a key.
+const BlobPrefix = "\x00"
+
+// IsIndexEntry reports whether a stored key belongs to the index of deadlines, of held keys or of
+// idempotency results. The value of such a key is always small.
+func IsIndexEntry(stored []byte) bool {
+	return bytes.HasPrefix(stored, []byte(DuePrefix)) ||
+		bytes.HasPrefix(stored, []byte(HeldPrefix)) ||
+		bytes.HasPrefix(stored, []byte(idemQueuePrefix))
+}
+
 func join(prefix string, rest []byte) []byte {
 	b := make([]byte, 0, len(prefix)+len(rest))
 	return append(append(b, prefix...), rest...)

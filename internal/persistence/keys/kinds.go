@@ -104,9 +104,33 @@ func (k Kind) Record() proto.Message {
 	return kinds[k].record()
 }
 
+// Describe names the record of a stored key for operators, such as `key "app/x"`. A lease has the
+// name of its subject. The ids of sessions and idempotency keys are secrets, so internal records
+// are named only by their prefix.
+func Describe(stored []byte) string {
+	kind, rest := KindOf(stored)
+	switch kind {
+	case KindKV:
+		return fmt.Sprintf("key %q", rest)
+	case KindService:
+		return fmt.Sprintf("instance %q", idOf(string(rest)))
+	case KindCheck:
+		return fmt.Sprintf("check %q", idOf(string(rest)))
+	case KindNode:
+		return fmt.Sprintf("node %q", rest)
+	case KindSession:
+		return "a session"
+	case KindLease:
+		return Describe(rest)
+	default:
+		return fmt.Sprintf("internal record %q", kinds[kind].prefix)
+	}
+}
+
 // CheckSize returns an error if the engine cannot store r.
 func CheckSize(r snapshot.Record) error {
-	if len(r.Key) > MaxStoredKeyLen || len(r.Value) > MaxRecordLen || bytes.HasPrefix(r.Key, []byte(BadgerPrefix)) {
+	reserved := bytes.HasPrefix(r.Key, []byte(BadgerPrefix)) || bytes.HasPrefix(r.Key, []byte(BlobPrefix))
+	if len(r.Key) > MaxStoredKeyLen || len(r.Value) > MaxRecordLen || reserved {
 		return fmt.Errorf("%w: record of %d and %d bytes", snapshot.ErrCorrupt, len(r.Key), len(r.Value))
 	}
 	return nil

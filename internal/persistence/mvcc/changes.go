@@ -153,7 +153,11 @@ func (b *Backlog) piece(ctx context.Context, v *historyView, limit int) (piece [
 		}
 		c := changeOf(item)
 		if !c.Deleted {
-			if c.Value, err = item.ValueCopy(nil); err != nil {
+			err := v.engine.withRecord(item, func(record []byte) error {
+				c.Value = slices.Clone(record)
+				return nil
+			})
+			if err != nil {
 				return err
 			}
 		}
@@ -204,14 +208,14 @@ func (v *historyView) page(ctx context.Context, next []Change, upTo uint64, limi
 func (v *historyView) valueAt(key []byte, index uint64) ([]byte, error) {
 	txn := v.engine.bdb.NewTransactionAt(index, false)
 	defer txn.Discard()
-	value, version, err := v.engine.read(txn, key)
-	if err == nil && version != index {
+	item, err := v.engine.read(txn, key)
+	if err == nil && item.Version != index {
 		err = badger.ErrKeyNotFound
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the value of index %d: %w", index, err)
 	}
-	return value, nil
+	return item.Value, nil
 }
 
 // enterHistory waits for one of the few slots for scans of the history, which read every table that
@@ -371,8 +375,9 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 	}
 	if exact {
 		ranges := v.engine.ranges.Load() // load before the read; sweep.go says why
-		_, version, err := v.engine.guard.Get(v.txn, prefix)
+		item, err := v.engine.guard.Get(v.txn, prefix)
 		if err == nil {
+			version := item.Version
 			return version > after || ranges.hides(prefix, version, v.index) && !ranges.hides(prefix, version, after), nil
 		}
 		if !errors.Is(err, badger.ErrKeyNotFound) {

@@ -125,7 +125,7 @@ func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 	if err := eng.damageErr(); err != nil {
 		return fmt.Errorf("compacting: %w", err)
 	}
-	_, versions := eng.stored()
+	_, versions := eng.storedInline()
 	counts := db.Counts()
 	kept := int64(counts.Keys+counts.Services) + db.historyVersions(eng) + db.written.versions.Load() - before
 	db.others.Store(max(versions-kept, 0))
@@ -221,17 +221,39 @@ const (
 	quietRate    = 1 << 20
 )
 
+// isQuiet reports whether so little was written recently that a compaction can finish.
+func (db *DB) isQuiet(now time.Time) bool {
+	before, known := db.ages.before(now, quietTime)
+	return known && float64(db.written.bytes.Load()-before.bytes) <= quietRate*now.Sub(before.at).Seconds()
+}
+
 // worthCompacting reports whether a scheduled compaction should run now.
 func (db *DB) worthCompacting(eng *engineDir, now time.Time) bool {
-	before, known := db.ages.before(now, quietTime)
-	if !known || float64(db.written.bytes.Load()-before.bytes) > quietRate*now.Sub(before.at).Seconds() {
+	if !db.isQuiet(now) {
 		return false
 	}
-	stored, versions := eng.stored()
+	stored, versions := eng.storedInline()
 	counts := db.Counts()
 	alive := int64(counts.Keys+counts.Services) + db.others.Load() + db.historyVersions(eng)
 	garbage := versions - alive
-	return garbage > alive/4 && stored/max(versions, 1)*garbage > garbageBytes
+	if garbage > alive/4 && stored/max(versions, 1)*garbage > garbageBytes {
+		return true
+	}
+	return db.hasBlobGarbage(eng)
+}
+
+// hasBlobGarbage reports whether old blobs alone are worth a compaction. They are counted in bytes,
+// because a thousand of them can be larger than a million other versions.
+func (db *DB) hasBlobGarbage(eng *engineDir) bool {
+	stored, _ := eng.stored()
+	blobs, _ := sumTables(eng.blobTables())
+	worth := func(garbage int64) bool { return garbage > (stored-garbage)/4 && garbage > garbageBytes }
+	if !worth(blobs) {
+		return false // saves the scan
+	}
+	// An error means that the engine is closing, or has damage that the guard has reported.
+	needed, err := db.neededBlobBytes(db.closing, eng)
+	return err == nil && worth(blobs-needed)
 }
 
 // maintenance collects garbage and compacts on schedule, until Close.
@@ -260,7 +282,13 @@ func (db *DB) maintainOnce(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	worth := db.worthCompacting(eng, time.Now())
+	now := time.Now()
+	worth := db.worthCompacting(eng, now)
+	if !db.isQuiet(now) && db.hasBlobGarbage(eng) {
+		if err := db.rewriteBlobTables(ctx, eng); err != nil && ctx.Err() == nil {
+			db.log.Warn("removing old versions of large records", "error", err)
+		}
+	}
 	eng.release()
 	if !worth {
 		return

@@ -21,21 +21,23 @@ type content struct {
 	value []byte
 	// omitted is the number of bytes of the record that are not in value.
 	omitted int
+	// blob is the version of the record's blob; 0 if it has none, or its entry is not finished.
+	blob uint64
 }
 
 func (s content) size() int { return len(s.value) + s.omitted }
 
-// withoutLargeValue returns a record without the part that is too large to retain.
-func withoutLargeValue(key, value []byte) content {
-	if len(value) <= keys.MaxHead {
-		return content{value: value}
+// withoutLargeValue returns s without the part that is too large to retain.
+func (s content) withoutLargeValue(key []byte) content {
+	if s.omitted > 0 || len(s.value) <= keys.MaxHead {
+		return s
 	}
 	if bytes.HasPrefix(key, []byte(keys.KVPrefix)) {
-		if head, field := keys.CutValue(value); len(field) > 0 {
-			return content{value: head, omitted: len(field)}
+		if head, field := keys.CutValue(s.value); len(field) > 0 {
+			return content{value: head, omitted: len(field), blob: s.blob}
 		}
 	}
-	return content{omitted: len(value)}
+	return content{omitted: len(s.value), blob: s.blob}
 }
 
 // complete returns the complete record of key, of which s may have only a part.
@@ -52,9 +54,9 @@ func (u *Update) complete(key []byte, s content) ([]byte, error) {
 		return nil, err
 	}
 	if s.value == nil {
-		return stored, nil
+		return stored.Value, nil
 	}
-	_, field := keys.CutValue(stored)
+	_, field := keys.CutValue(stored.Value)
 	return keys.JoinValue(s.value, field), nil
 }
 

@@ -43,8 +43,11 @@ func (eng *engineDir) iterateKey(view *badger.Txn, key []byte, o badger.Iterator
 // Rewind goes to the first key.
 func (c *cursor) Rewind() { c.Seek(c.opts.Prefix) }
 
-// Seek goes to the first key that is not below key.
+// Seek goes to the first key that is not below key. It skips the blobs, which come first.
 func (c *cursor) Seek(key []byte) {
+	if bytes.Compare(key, afterBlobs) < 0 {
+		key = afterBlobs
+	}
 	c.it.Seek(key)
 	if c.live != nil {
 		c.live.begin()

@@ -124,13 +124,19 @@ func (db *DB) noteDamage(eng *engineDir, err error) {
 // damageErr returns the damage that was found in eng, if any.
 func (eng *engineDir) damageErr() error { return eng.guard.Err() }
 
-// read returns the value and the version of a key, unless a range tombstone hides it. The error is
+// read returns the record and the version of a key, unless a range tombstone hides it. The error is
 // badger.ErrKeyNotFound if the key does not exist.
-func (eng *engineDir) read(view *badger.Txn, key []byte) (value []byte, version uint64, err error) {
+func (eng *engineDir) read(view *badger.Txn, key []byte) (badgerfiles.Item, error) {
 	ranges := eng.ranges.Load() // load before the read; sweep.go says why
-	value, version, err = eng.guard.Get(view, key)
-	if err == nil && ranges.hides(key, version, view.ReadTs()) {
-		return nil, 0, badger.ErrKeyNotFound
+	item, err := eng.guard.Get(view, key)
+	if err != nil {
+		return item, err
 	}
-	return value, version, err
+	if ranges.hides(key, item.Version, view.ReadTs()) {
+		return badgerfiles.Item{}, badger.ErrKeyNotFound
+	}
+	if item.UserMeta == stubMeta {
+		item.Value, err = eng.readBlob(key, item.Version)
+	}
+	return item, err
 }

@@ -1,7 +1,10 @@
 package mvcc
 
 import (
+	"slices"
 	"time"
+
+	"github.com/dgraph-io/badger/v4"
 
 	"github.com/neogan74/konsul/internal/failpoint"
 )
@@ -104,19 +107,26 @@ func (db *DB) keepFrom(eng *engineDir) uint64 {
 	if h.MinAge >= ageStep { // an age below the time between two samples counts as 0
 		keep = min(keep, db.ages.indexAt(time.Now().Add(-h.MinAge)))
 	}
-	hot := eng.hot.trim.Load()
-	oldest := max(hot, db.ages.indexWithin(db.written.bytes.Load(), db.historyLimit(eng)))
+	oldest := db.ages.indexWithin(db.written.bytes.Load(), db.historyLimit(eng))
 	keep = max(keep, back(published, h.MaxIndexes), oldest)
 	keep = db.keepBackups(eng, keep, oldest)
 	if k := db.kept.Load(); k != nil && time.Now().Before(k.until) {
 		keep = min(keep, k.index)
 	}
-	return min(max(keep, hot, db.dropBefore.Load()), published)
+	keep = max(keep, db.dropBefore.Load())
+	return min(db.limitByHotKey(eng, keep), published)
 }
 
 // stored returns how many bytes and versions the tables have, uncompressed.
-func (eng *engineDir) stored() (bytes, versions int64) {
-	for _, t := range eng.bdb.Tables() {
+func (eng *engineDir) stored() (bytes, versions int64) { return sumTables(eng.bdb.Tables()) }
+
+// storedInline is stored without the tables of blobs.
+func (eng *engineDir) storedInline() (bytes, versions int64) {
+	return sumTables(slices.DeleteFunc(eng.bdb.Tables(), hasOnlyBlobs))
+}
+
+func sumTables(tables []badger.TableInfo) (bytes, versions int64) {
+	for _, t := range tables {
 		bytes += int64(t.UncompressedSize)
 		versions += int64(t.KeyCount)
 	}

@@ -24,6 +24,9 @@ type HistoryReport struct {
 	// FullBackup is the index of the newest full backup that is not continuous; 0 = none is known.
 	// Increments since it are possible while it is not below Oldest.
 	FullBackup uint64
+	// HotKey is the stored key that makes the history shorter than its rule, because it has reached
+	// History.KeyMemory; nil if there is none. It may contain a secret: show keys.Describe of it.
+	HotKey []byte
 }
 
 // History reports on the history. Any goroutine may call it.
@@ -41,6 +44,9 @@ func (db *DB) History() (HistoryReport, error) {
 	r.Bytes, _ = db.writtenSince(r.Oldest)
 	if s, known := db.ages.since(r.Oldest); known {
 		r.Age = time.Since(s.at)
+	}
+	if hot := eng.hot.limiting.Load(); hot != nil {
+		r.HotKey = hot.key
 	}
 	return r, nil
 }
@@ -66,7 +72,7 @@ func (db *DB) HistoryBytes(ctx context.Context) (size int64, err error) {
 		if item := it.Item(); !bytes.Equal(item.Key(), last) {
 			last = item.KeyCopy(last)
 		} else if !item.IsDeletedOrExpired() {
-			size += item.EstimatedSize()
+			size += recordSize(item)
 		}
 	}
 	return size, it.Err()
@@ -124,11 +130,11 @@ func (eng *engineDir) backups() (*record.Backups, error) {
 	rec := new(record.Backups)
 	txn := eng.bdb.NewTransactionAt(eng.published.Load(), false)
 	defer txn.Discard()
-	value, found, err := eng.get(txn, keys.BackupsKey())
+	item, found, err := eng.get(txn, keys.BackupsKey())
 	if err != nil || !found {
 		return rec, err
 	}
-	return rec, keys.DecodeRecord(value, rec)
+	return rec, keys.DecodeRecord(item.Value, rec)
 }
 
 // keepBackups lowers keep to the oldest backup that increments may start from, but not below
@@ -154,8 +160,8 @@ func (db *DB) keepBackups(eng *engineDir, keep, oldest uint64) uint64 {
 		case index >= oldest:
 			keep = min(keep, index)
 		case db.lostBackup.Swap(index) != index:
-			db.log.Warn("dropping the history for increments since this backup, because it exceeds its limit: take a full backup next, take backups more often, or raise persistence.history_share (for a hot key: the node's memory)",
-				"backup_index", index, "limit_bytes", db.historyLimit(eng), "hot_key", index < eng.hot.trim.Load())
+			db.log.Warn("dropping the history for increments since this backup, because it exceeds its limit: take a full backup next, take backups more often, or raise persistence.history_share",
+				"backup_index", index, "limit_bytes", db.historyLimit(eng))
 		}
 	}
 	return keep

@@ -81,15 +81,19 @@ func (in *increment) add(item *badger.Item) error {
 	case r.Deleted:
 		return in.out.Write(r)
 	}
-	return item.Value(func(value []byte) error {
+	return in.view.engine.withRecord(item, func(value []byte) error {
 		r.Value = value
 		return in.out.Write(r)
 	})
 }
 
 // reads reports whether scan opens a table. Badger also opens a table whose newest version equals
-// since, and damage there can end the scan of a complete level.
+// since, and damage there can end the scan of a complete level. Tables of blobs do not count; see
+// View.VerifyTables.
 func (in *increment) reads(t badger.TableInfo) bool {
+	if hasOnlyBlobs(t) {
+		return false
+	}
 	first, last := y.ParseKey(t.Left), y.ParseKey(t.Right)
 	return t.MaxVersion >= in.since || slices.ContainsFunc(in.unswept, func(prefix string) bool {
 		return string(first[:min(len(first), len(prefix))]) <= prefix && prefix <= string(last)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 // reserveEvery is how often space is reserved in advance.
@@ -40,8 +41,8 @@ func (db *DB) trimHistory() {
 	}
 }
 
-// reserveAhead allocates disk before the state machine needs it, and releases memory that Badger
-// does not use.
+// reserveAhead allocates disk before the state machine needs it, and limits the memory of Badger's
+// table builders.
 func (db *DB) reserveAhead() {
 	eng, err := db.acquire()
 	if err != nil {
@@ -50,6 +51,7 @@ func (db *DB) reserveAhead() {
 	defer eng.release()
 	before, _ := db.ages.before(time.Now(), ageStep)
 	badgerfiles.TrimBuilders(eng.bdb, db.written.bytes.Load()-before.bytes < quietRate)
+	eng.guard.PreventMerges([]byte(keys.BlobPrefix))
 	if db.space.low(eng, db.opts.Badger) {
 		db.space.reserve(eng, db.opts.Badger)
 		eng.stateMu.Lock()

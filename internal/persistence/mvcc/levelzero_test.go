@@ -64,6 +64,30 @@ func deletionOutlivesMerge(t *testing.T, low bool) {
 	t.Fatal("the compactor that merges was always first")
 }
 
+// A merge of level zero builds one table in memory, and blobs take three times their size there.
+func TestTablesWithBlobsAreNotMergedOnLevelZero(t *testing.T) {
+	t.Parallel()
+	testkit.Long(t)
+	for range 20 { // either of two compactors may be first
+		db, _ := firstCompaction(t, false)
+		if db == nil {
+			continue
+		}
+		for i := range uint64(45) {
+			put(t, db, db.Published()+1, "kv:hot", string(randomBytes(i, 1_000_000)))
+		}
+		time.Sleep(15 * time.Second) // Badger merges tables that are 10 s old
+		merged := func(t badger.TableInfo) bool {
+			return t.OnDiskSize > 3*minMemTableSize && bytes.Compare(t.Left, afterBlobs) < 0
+		}
+		if hasTable(db.engine.Load(), merged) {
+			t.Error("tables with blobs were merged")
+		}
+		return
+	}
+	t.Fatal("the compactor that merges was always first")
+}
+
 // firstCompaction returns an engine whose first compaction, which has kv:key, is blocked
 // until stop is called; nil if the compactor ran it that merges tables of level zero.
 func firstCompaction(t *testing.T, low bool) (*DB, func()) {
@@ -139,11 +163,17 @@ func replaceByItself(t *testing.T, db *DB) {
 	}
 }
 
+// fillMemtable writes 9 MB, without blobs.
 func fillMemtable(t *testing.T, db *DB, index uint64) uint64 {
 	t.Helper()
 	for range 9 {
 		index++
-		put(t, db, index, fmt.Sprint("kv:fill", index), string(randomBytes(index, 1_000_000)))
+		value := string(randomBytes(index, 4000))
+		var pairs []string
+		for i := range 250 {
+			pairs = append(pairs, fmt.Sprint("kv:fill", index, "/", i), value)
+		}
+		put(t, db, index, pairs...)
 	}
 	return index
 }

@@ -141,7 +141,8 @@ type History struct {
 	// KeyMemory is the memory that a compaction may need for the versions of one key, in bytes. It
 	// has precedence over the other fields: a key keeps between half of it and all of it, and
 	// shortens the history of all keys. If the floor is late, it may reach half as much again. The
-	// default is an eighth of Go's memory limit, from 64 to 512 MiB.
+	// default is an eighth of Go's memory limit, from 64 to 512 MiB. Records above 4 KiB count only
+	// with their key.
 	KeyMemory int64
 }
 

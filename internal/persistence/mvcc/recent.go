@@ -48,9 +48,7 @@ func (r *recent) get(key []byte) (content, bool) {
 
 // put caches a record; if it is large, only the head, if it has one.
 func (r *recent) put(key []byte, s content) {
-	if s.omitted == 0 {
-		s = withoutLargeValue(key, s.value)
-	}
+	s = s.withoutLargeValue(key)
 	if s.value == nil {
 		r.drop(key)
 		return

@@ -186,6 +186,26 @@ func (m *machine) check(index uint64) {
 	if int(n) != len(m.model.at(index)) || sum != m.model.digest(index) {
 		m.diff(index)
 	}
+	m.checkBlobs(index)
+}
+
+// checkBlobs checks that each large record at index has its blob, and that there is no other: it
+// would never be deleted.
+func (m *machine) checkBlobs(index uint64) {
+	m.t.Helper()
+	if m.db.engine.Load().ranges.Load() != nil {
+		return // the sweeper has yet to delete some
+	}
+	var want []string
+	for _, c := range m.model.at(index) {
+		if len(c.Value) > maxInline {
+			want = append(want, string(blobKey(c.Key, c.Index)))
+		}
+	}
+	slices.Sort(want)
+	if got := blobsAt(m.t, m.db, index); !slices.Equal(got, want) {
+		m.t.Fatalf("the blobs at %d are not those of the large records: %q, want %q", index, got, want)
+	}
 }
 
 func (m *machine) diff(index uint64) {

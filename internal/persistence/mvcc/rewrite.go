@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -50,6 +51,32 @@ func (db *DB) rewriteTables(ctx context.Context, eng *engineDir, floor uint64) (
 		}
 	}
 	return eng.awaitFlush(ctx, db, mark, flushTimeout)
+}
+
+// rewriteBlobTables is for an engine that is too busy for Compact. Its compactions do not reach the
+// blobs of a record that is no longer written, which may be as large as the whole history. So it
+// writes a deletion above each table of blobs. Later writes push the deletions down through the
+// levels, and Badger rewrites the tables on their way.
+func (db *DB) rewriteBlobTables(ctx context.Context, eng *engineDir) error {
+	tables := eng.blobTables()
+	if eng.dir != "" {
+		free, err := freeBytes(eng.dir)
+		if err != nil {
+			return err
+		}
+		size, _ := sumTables(tables) // one compaction may rewrite all of them
+		if need := db.opts.Badger.Headroom() + size; free < need {
+			return fmt.Errorf("%w: %s has %d bytes left, a compaction needs %d", ErrNoSpace, eng.dir, free, need)
+		}
+	}
+	w := tableRewriter{db: db, eng: eng, floor: eng.floor.Load()}
+	if w.floor == 0 {
+		return nil // nothing may be dropped yet
+	}
+	for _, t := range tables {
+		w.firstKeys = append(w.firstKeys, badgerfiles.TableKey(t.Left))
+	}
+	return w.write(ctx, len(w.firstKeys), nil)
 }
 
 // firstKeys returns keys at which writes overlap with every table: the first of each table below

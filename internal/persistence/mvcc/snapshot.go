@@ -90,7 +90,7 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 			}
 		}
 		n++
-		return item.Value(func(value []byte) error { return fn(item.Key(), value, item.Version()) })
+		return v.engine.withRecord(item, func(value []byte) error { return fn(item.Key(), value, item.Version()) })
 	})
 	if err != nil {
 		return err
@@ -102,9 +102,15 @@ func (v *View) each(ctx context.Context, fn func(key, value []byte, version uint
 // is called after a long scan: an iterator verifies a block when it enters it, and the block may
 // change on disk before the iterator leaves it. Without a prefix it takes about a second for each
 // GB of the engine. With one it reads only those blocks, and the indexes of all tables, which are
-// about 2 % of the engine.
+// about 2 % of the engine. Tables of blobs are left out: a read copies a blob right after verifying
+// it, and most of them may be history.
 func (v *View) VerifyTables(ctx context.Context, prefix []byte) error {
-	return v.verify(func(dir string, key []byte) error { return badgerfiles.VerifyTables(ctx, dir, key, true, prefix) })
+	return v.verify(func(dir string, key []byte) error {
+		if len(prefix) == 0 {
+			return badgerfiles.VerifyTablesExcept(ctx, dir, key, v.engine.blobTables())
+		}
+		return badgerfiles.VerifyTables(ctx, dir, key, true, prefix)
+	})
 }
 
 // verify runs a check of the engine's files, and marks the engine corrupt if it finds damage.

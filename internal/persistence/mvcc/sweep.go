@@ -137,8 +137,8 @@ type sweepStep struct {
 }
 
 // read finds the keys for the next tombstones. It reads the state before the entry, even for a key
-// that has its tombstone already: the tombstones of its deadline and its session's hold may be
-// missing after a crash.
+// that has its tombstone already: the tombstones of its blob, its deadline and its session's hold
+// may be missing after a crash.
 func (s *sweepStep) read(eng *engineDir) error {
 	view := eng.bdb.NewTransactionAt(s.of.Index, false)
 	defer view.Discard()
@@ -181,7 +181,7 @@ func (s *sweepStep) read(eng *engineDir) error {
 // new record of it.
 func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, own bool) error {
 	var b keyRefs
-	err := item.Value(func(value []byte) (err error) {
+	err := eng.withRecord(item, func(value []byte) (err error) {
 		b, err = refsOf(item.KeyCopy(nil), value)
 		return err
 	})
@@ -191,6 +191,9 @@ func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, own
 	s.alive++
 	if !own {
 		s.delete(b.stored)
+	}
+	if isStub(item) {
+		s.delete(blobKey(b.stored, item.Version()))
 	}
 	for _, stored := range b.others() {
 		version, exists, err := eng.newestVersion(view, stored)

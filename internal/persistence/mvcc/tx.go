@@ -108,7 +108,9 @@ func (t *Tx) finish() {
 
 func (u *Update) recordWrite(index uint64, c *cell) {
 	count := u.counter(c.key)
-	if !c.known && (!c.exists || count != nil) {
+	// The old record decides whether a deletion is a change, whether a count changes, and whether
+	// there is a blob to delete. None of that matters for writing an entry of an index.
+	if !c.known && (!c.exists || !keys.IsIndexEntry(c.key)) {
 		if _, err := u.load(c); err != nil {
 			return
 		}
@@ -122,9 +124,13 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 	case count != nil && !c.exists:
 		*count--
 	}
+	oldBlob := c.blob
+	if u.db.needsBlob(c.key, c.next.size()) {
+		c.next.blob = index
+	}
 	c.content, c.found, c.known, c.written = c.next, c.exists, true, true
 	c.next = content{}
-	w := write{index: index, key: c.key, content: c.content, del: !c.found}
+	w := write{index: index, key: c.key, content: c.content, del: !c.found, oldBlob: oldBlob}
 	u.bytes += w.size()
 	u.writes = append(u.writes, w)
 }
@@ -151,7 +157,7 @@ func (t *Tx) Scan(prefix []byte, fn func(key, value []byte) error) error {
 		}
 		return fn(c.key, value)
 	}, func(item *badger.Item) error {
-		return item.Value(func(v []byte) error { return fn(item.Key(), v) })
+		return t.u.engine.withRecord(item, func(v []byte) error { return fn(item.Key(), v) })
 	})
 }
 

@@ -178,14 +178,14 @@ func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 	for it.Seek(prefix); it.Valid(); it.Next() {
 		item := it.Item()
 		steps++
-		size += item.EstimatedSize()
+		size += recordSize(item)
 		if steps > most || size > rangeAfterBytes {
 			return nil, false, nil
 		}
 		if c := t.u.cell(item.Key()); c != nil && (c.written || c.tx == t.number) || t.hides(item.Key()) {
 			continue
 		}
-		err := item.Value(func(value []byte) error {
+		err := t.u.engine.withRecord(item, func(value []byte) error {
 			b, err := refsOf(item.KeyCopy(nil), value)
 			few = append(few, b)
 			return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
@@ -71,9 +72,28 @@ type write struct {
 	key   []byte
 	content
 	del bool
+	// oldBlob is the version of the blob of the record that is replaced or deleted; 0 = none.
+	oldBlob uint64
 }
 
 func (w *write) size() int64 { return int64(len(w.key) + w.content.size()) }
+
+// inlineSize is size without a record that is written as a blob.
+func (w *write) inlineSize() int64 {
+	if w.blob != 0 {
+		return int64(len(w.key))
+	}
+	return w.size()
+}
+
+// logSize returns the most that w adds to the log of a memtable, in bytes.
+func (w *write) logSize() int64 {
+	size := w.size() + perWrite
+	if w.blob != 0 || w.oldBlob != 0 {
+		size += 2 * (int64(len(w.key)) + perWrite) // the keys of the two blobs
+	}
+	return size
+}
 
 // maxReusedCells bounds the cells that a large Update leaves allocated for the next one.
 const maxReusedCells = 4096
@@ -181,16 +201,21 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 	if u.err != nil {
 		return nil, u.err
 	}
-	var found bool
-	if c.content, found = u.db.recent.get(c.key); !found {
-		if record, found, err = u.engine.get(u.view, c.key); err != nil {
-			u.Fail(err)
-			return nil, err
-		}
-		c.content = withoutLargeValue(c.key, record)
+	if cached, found := u.db.recent.get(c.key); found {
+		c.content, c.found, c.known = cached, true, true
+		return nil, nil
 	}
-	c.found, c.known = found, true
-	return record, nil
+	item, found, err := u.engine.get(u.view, c.key)
+	if err != nil {
+		u.Fail(err)
+		return nil, err
+	}
+	stored := content{value: item.Value}
+	if item.UserMeta == stubMeta {
+		stored.blob = item.Version
+	}
+	c.content, c.found, c.known = stored.withoutLargeValue(c.key), found, true
+	return item.Value, nil
 }
 
 // Commit writes the entries' changes and publishes last, which must not be below the last entry's
@@ -227,7 +252,7 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 	u.db.wrote(u.bytes, len(u.writes), last)
 	for i := range u.writes {
 		w := &u.writes[i]
-		u.engine.hot.add(w.key, w.index, w.size())
+		u.engine.hot.add(w.key, w.index, w.inlineSize())
 	}
 	u.engine.keys.Add(u.keys)
 	u.engine.services.Add(u.svcs)
@@ -282,7 +307,7 @@ func (u *Update) write() error {
 	for writes := u.writes; len(writes) > 0; {
 		n, size := 0, int64(0)
 		for ; n < len(writes) && size < writeBytes; n++ {
-			size += writes[n].size() + perWrite
+			size += writes[n].logSize()
 		}
 		if err := u.db.space.wait(u.db, u.engine, size); err != nil {
 			return err
@@ -303,6 +328,11 @@ func (u *Update) writeSome(writes []write, kept *int) error {
 	entries := make([]badger.Entry, len(writes))
 	for i := range writes {
 		w, e := &writes[i], &entries[i]
+		if w.oldBlob != 0 {
+			if err := batch.DeleteAt(blobKey(w.key, w.oldBlob), w.index); err != nil {
+				return err
+			}
+		}
 		// Badger copies key and value into its log and memtable before Flush returns.
 		if w.del {
 			if err := batch.DeleteAt(w.key, w.index); err != nil {
@@ -316,9 +346,15 @@ func (u *Update) writeSome(writes []write, kept *int) error {
 		}
 		if w.omitted > 0 && *kept+len(value) <= keptBytes {
 			*kept += len(value)
-			w.content = content{value: value}
+			w.value, w.omitted = value, 0
 		}
 		e.Key, e.Value = w.key, value
+		if w.blob != 0 {
+			if err := batch.SetEntryAt(badger.NewEntry(blobKey(w.key, w.blob), value), w.index); err != nil {
+				return err
+			}
+			e = newStub(w.key, value)
+		}
 		if err := batch.SetEntryAt(e, w.index); err != nil {
 			return err
 		}
@@ -368,15 +404,15 @@ func (u *Update) changes() []Change {
 }
 
 // get reads one key of a Badger view. The caller may keep the value.
-func (eng *engineDir) get(view *badger.Txn, key []byte) ([]byte, bool, error) {
-	value, _, err := eng.read(view, key)
+func (eng *engineDir) get(view *badger.Txn, key []byte) (badgerfiles.Item, bool, error) {
+	item, err := eng.read(view, key)
 	if errors.Is(err, badger.ErrKeyNotFound) {
-		return nil, false, nil
+		return item, false, nil
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("reading %q: %w", key, err)
+		return item, false, fmt.Errorf("reading %q: %w", key, err)
 	}
-	return value, true, nil
+	return item, true, nil
 }
 
 func sortCells(cells []*cell) {

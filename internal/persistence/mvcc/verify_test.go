@@ -74,8 +74,8 @@ func TestDamageWithinAPrefix(t *testing.T) {
 	for i := uint64(1); i <= testkit.Size[uint64](35, 120); i++ {
 		put(t, db, i, fmt.Sprintf("kv:%c/%d", 'a'+i%3, i), string(randomBytes(i, 300_000)))
 	}
-	awaitTable(t, db)
-	if _, err := db.Compact(t.Context()); err != nil { // afterwards none starts by itself
+	// A snapshot is loaded without blobs, which VerifyTables leaves out.
+	if _, err := db.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, db, db.Published(), snapshot.Header{}))); err != nil {
 		t.Fatal(err)
 	}
 	v, err := db.View()

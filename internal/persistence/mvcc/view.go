@@ -76,7 +76,8 @@ func (v *View) Get(storedKey []byte) (value []byte, found bool, err error) {
 		return nil, false, ErrClosed
 	}
 	defer v.db.metrics.time(opGet)(&err)
-	return v.engine.get(v.txn, storedKey)
+	item, found, err := v.engine.get(v.txn, storedKey)
+	return item.Value, found, err
 }
 
 // KV reads a user's key; ErrKeyNotFound if it is absent.
@@ -101,7 +102,7 @@ func (v *View) KV(key []byte) (*record.KV, error) {
 // without an error.
 func (v *View) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
 	return v.scan(prefix, start, true, func(item *badger.Item) error {
-		return item.Value(func(value []byte) error { return fn(item.Key(), value) })
+		return v.engine.withRecord(item, func(value []byte) error { return fn(item.Key(), value) })
 	})
 }
 
@@ -162,11 +163,11 @@ func (v *View) VersionOf(storedKey []byte) (uint64, error) {
 	if v.engine == nil {
 		return 0, ErrClosed
 	}
-	_, version, err := v.engine.guard.Get(v.txn, storedKey)
+	item, err := v.engine.guard.Get(v.txn, storedKey)
 	if err != nil {
 		return 0, fmt.Errorf("reading the version of %q: %w", storedKey, err)
 	}
-	return version, nil
+	return item.Version, nil
 }
 
 // DeletedAt returns the index at which a user's key was deleted; 0 if it exists, or if the history

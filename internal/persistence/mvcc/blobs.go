@@ -1,0 +1,134 @@
+package mvcc
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+// Badger puts all versions of a key into one table, and builds that table in memory. So each
+// version of a large record is stored under a key of its own, as a blob, and the record's key has
+// only a stub. The entry that replaces or deletes the record also deletes its blob:
+//
+//	index  kv:a       blobKey(kv:a, 5)  blobKey(kv:a, 8)
+//	5      stub       record
+//	8      stub       tombstone         record
+//	9      tombstone                    tombstone
+//
+// Badger then drops a blob under the same condition as its stub. See "Large records" in DESIGN.md.
+const (
+	// maxInline is the largest record that is written under its own key, in bytes. It must not
+	// depend on the node's options or load: if a replay decided otherwise, it would overwrite a
+	// stub, and nothing would delete the blob.
+	maxInline = 4 << 10
+	// stubMeta is Badger's user metadata of a stub. A stub's value is the record's length (4, BE).
+	stubMeta = 1
+)
+
+// afterBlobs is the lowest key that is not a blob's.
+var afterBlobs = keys.PrefixEnd([]byte(keys.BlobPrefix))
+
+// blobKey returns the key of the blob for one version of a record. Blobs are in the order of their
+// records, so that scans read them sequentially. The versions of one record are scattered: Badger
+// drops garbage only from tables that new writes overlap with, and ascending keys would never
+// return to the old tables.
+func blobKey(key []byte, version uint64) []byte {
+	const scatter = 0x9e3779b97f4a7c15 // odd, so different versions have different products
+	b := make([]byte, 0, len(keys.BlobPrefix)+len(key)+8)
+	b = append(b, keys.BlobPrefix...)
+	b = append(b, key...)
+	return binary.BigEndian.AppendUint64(b, version*scatter)
+}
+
+// needsBlob reports whether a record of size bytes is written as a blob. A standalone engine writes
+// none: it keeps no history, and the additional keys might not fit into its one transaction.
+func (db *DB) needsBlob(key []byte, size int) bool {
+	return size > maxInline && !keys.IsIndexEntry(key) && !db.opts.Standalone
+}
+
+// newStub returns the stub of a record.
+func newStub(key, record []byte) *badger.Entry {
+	return &badger.Entry{Key: key, Value: binary.BigEndian.AppendUint32(nil, uint32(len(record))), UserMeta: stubMeta}
+}
+
+func isStub(item *badger.Item) bool { return item.UserMeta() == stubMeta }
+
+// hasOnlyBlobs reports whether all keys of a table are those of blobs.
+func hasOnlyBlobs(t badger.TableInfo) bool { return bytes.HasPrefix(t.Right, []byte(keys.BlobPrefix)) }
+
+// readBlob returns a copy of the record that a stub stands for. The stub must be visible at an
+// index at or above the floor.
+func (eng *engineDir) readBlob(key []byte, version uint64) ([]byte, error) {
+	view := eng.bdb.NewTransactionAt(version, false)
+	defer view.Discard()
+	blob, err := eng.guard.Get(view, blobKey(key, version))
+	if errors.Is(err, badger.ErrKeyNotFound) {
+		return nil, eng.guard.Report(fmt.Errorf("%w: %s: a large record of index %d is missing", ErrCorrupt, eng.dir, version))
+	}
+	return blob.Value, err
+}
+
+// withRecord calls fn with the record of an item, which is valid during the call. Use it instead of
+// item.Value, which may return a stub.
+func (eng *engineDir) withRecord(item *badger.Item, fn func(record []byte) error) error {
+	if !isStub(item) {
+		return item.Value(fn)
+	}
+	record, err := eng.readBlob(item.Key(), item.Version())
+	if err != nil {
+		return err
+	}
+	return fn(record)
+}
+
+// recordSize returns the bytes of an item's key and record, without reading a blob.
+func recordSize(item *badger.Item) int64 {
+	size := item.EstimatedSize()
+	if isStub(item) {
+		// Value can fail only for the value log, which is empty.
+		_ = item.Value(func(stub []byte) error {
+			size = item.KeySize() + int64(binary.BigEndian.Uint32(stub))
+			return nil
+		})
+	}
+	return size
+}
+
+// blobTables returns the tables that have only blobs.
+func (eng *engineDir) blobTables() []badger.TableInfo {
+	return slices.DeleteFunc(eng.bdb.Tables(), func(t badger.TableInfo) bool { return !hasOnlyBlobs(t) })
+}
+
+// neededBlobBytes returns the size of the blobs that the state and the history need. It reads all
+// versions of all keys, but no blob.
+func (db *DB) neededBlobBytes(ctx context.Context, eng *engineDir) (size int64, err error) {
+	floor := eng.floor.Load()
+	view := eng.bdb.NewTransactionAt(eng.published.Load(), false)
+	defer view.Discard()
+	it := eng.iterate(view, badger.IteratorOptions{AllVersions: true})
+	defer it.Close()
+	var finished []byte // the key whose remaining versions are garbage
+	for it.Rewind(); it.Valid(); it.Next() {
+		if err := db.interrupted(ctx); err != nil {
+			return 0, err
+		}
+		item := it.Item()
+		if bytes.Equal(item.Key(), finished) {
+			continue
+		}
+		if isStub(item) {
+			size += recordSize(item) + item.KeySize() // the blob and its tombstone
+		}
+		if item.Version() <= floor {
+			finished = item.KeyCopy(finished)
+		}
+	}
+	return size, it.Err()
+}

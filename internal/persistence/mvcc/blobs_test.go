@@ -1,0 +1,186 @@
+package mvcc
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// blobsAt lists the keys of the blobs that exist at index.
+func blobsAt(t *testing.T, db *DB, index uint64) (list []string) {
+	t.Helper()
+	eng := db.engine.Load()
+	view := eng.bdb.NewTransactionAt(index, false)
+	defer view.Discard()
+	it := eng.guard.Iterate(view, badger.IteratorOptions{Prefix: []byte(keys.BlobPrefix)})
+	defer it.Close()
+	for it.Seek(nil); it.Valid(); it.Next() {
+		list = append(list, string(it.Item().Key()))
+	}
+	require.NoError(t, it.Err())
+	return list
+}
+
+func largeRecord(seed uint64) string { return string(asKV(randomBytes(seed, 3*maxInline))) }
+
+// advanceFloor does what a Raft snapshot at the published index does.
+func advanceFloor(t *testing.T, db *DB) {
+	t.Helper()
+	require.NoError(t, db.MakeDurable(t.Context(), db.Published()))
+	db.AdvanceFloor(db.Published())
+}
+
+func TestALargeHotRecordLeavesTheHistoryAlone(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{InMemory: true, Badger: small, History: History{KeyMemory: 64 << 10}})
+	const writes = 30
+	for index := uint64(1); index <= writes; index++ {
+		put(t, db, index, "kv:hot", largeRecord(index), "svc:hot/1", largeRecord(index))
+	}
+	refuses := db.OverHistory() != nil
+	advanceFloor(t, db)
+	require.Zero(t, db.Floor(), "the history was cut")
+	require.False(t, refuses)
+	changes, _, err := changesPage(t.Context(), db, nil, 0, writes, 1000)
+	require.NoError(t, err)
+	require.Len(t, changes, 2*writes)
+	for _, c := range changes {
+		require.Equal(t, largeRecord(c.Index), string(c.Value))
+	}
+	size, err := db.HistoryBytes(t.Context())
+	require.NoError(t, err)
+	require.InEpsilon(t, (writes-1)*len(largeRecord(1)), size, 0.01)
+}
+
+func TestAKeyThatShortensTheHistoryIsNamed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		o := Options{InMemory: true, Badger: small, History: History{KeyMemory: 8 << 10}}
+		db, err := Open(o, hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true}))
+		require.NoError(t, err)
+		hotKey := func() string {
+			advanceFloor(t, db)
+			h, err := db.History()
+			require.NoError(t, err)
+			return string(h.HotKey)
+		}
+		for index := uint64(1); index <= 10; index++ {
+			put(t, db, index, "kv:hot", strings.Repeat("v", 1000))
+		}
+		require.Equal(t, "kv:hot", hotKey())
+		require.Equal(t, "kv:hot", hotKey())
+		db.DropHistory()
+		require.Empty(t, hotKey(), "the history would be as short without the key")
+		require.NoError(t, db.Close())
+		require.Equal(t, 1, strings.Count(log.String(), `key \"hot\"`), log.String())
+	})
+}
+
+// An engine that has loaded a snapshot has its large records inline. That must make no difference.
+func TestSnapshotsAndIncrementsHaveWholeRecords(t *testing.T) {
+	t.Parallel()
+	source := openTest(t, Options{InMemory: true, Badger: small})
+	put(t, source, 1, "kv:a", largeRecord(1), "kv:b", largeRecord(2), "kv:c", largeRecord(3))
+	replica := openTest(t, Options{InMemory: true, Badger: small})
+	_, err := replica.Replace(t.Context(), bytes.NewReader(takeSnapshot(t, source, 1, snapshot.Header{})))
+	require.NoError(t, err)
+	for _, db := range []*DB{source, replica} {
+		put(t, db, 2, "kv:a", largeRecord(4), "kv:b", "")
+		list, err := incrementOf(t, db, 1)
+		require.NoError(t, err)
+		require.Equal(t, []string{"+kv:a", "-kv:b"}, list)
+		file, err := snapshot.NewReader(bytes.NewReader(takeSnapshot(t, db, 2, snapshot.Header{Since: 1})))
+		require.NoError(t, err)
+		first, err := file.Next()
+		require.NoError(t, err)
+		require.Equal(t, largeRecord(4), string(first.Value))
+	}
+	require.Equal(t, mustDigest(t, source, 2), mustDigest(t, replica, 2))
+	require.ErrorIs(t, keys.CheckSize(snapshot.Record{Key: blobKey([]byte("kv:a"), 2)}), snapshot.ErrCorrupt)
+}
+
+func TestAMissingBlobIsDamage(t *testing.T) {
+	t.Parallel()
+	db := openTest(t, Options{Dir: t.TempDir(), Badger: small})
+	put(t, db, 1, "kv:a", largeRecord(1))
+	require.NoError(t, db.engine.Load().writeDeletions([][]byte{blobKey([]byte("kv:a"), 1)}, 1))
+	_, _, err := db.mustView(t).Get([]byte("kv:a"))
+	require.ErrorIs(t, err, ErrCorrupt)
+	_, err = db.View()
+	require.ErrorIs(t, err, ErrCorrupt)
+}
+
+// overwriteLarge writes so many MB to a key, 5 MB a second, and lets the floor follow.
+func overwriteLarge(t *testing.T, db *DB, key string, megabytes int) {
+	t.Helper()
+	value := string(asKV(randomBytes(1, 500_000)))
+	for i := range 2 * megabytes {
+		put(t, db, db.Published()+1, key, value, "sys:time", "now")
+		time.Sleep(100 * time.Millisecond)
+		if i%20 == 0 {
+			advanceFloor(t, db)
+		}
+	}
+}
+
+// The schedule must notice a few old blobs among many small keys, and only after the history.
+func TestAQuietEngineDropsOldBlobs(t *testing.T) {
+	testkit.Bulky(t)
+	bubble.Test(t, func(t *testing.T) {
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MaxBytes: 1 << 30}})
+		var pairs []string
+		for i := range 5000 {
+			pairs = append(pairs, fmt.Sprint("kv:", i), "v")
+		}
+		put(t, db, 1, pairs...)
+		overwriteLarge(t, db, "kv:hot", 80)
+		time.Sleep(2 * quietTime)
+		eng := db.engine.Load()
+		for _, table := range eng.bdb.Tables() {
+			if table.Level > 0 {
+				require.Less(t, int(table.UncompressedSize), 2*tableSize, "a compaction has a whole table in memory")
+			}
+		}
+		require.False(t, db.worthCompacting(eng, time.Now()))
+
+		db.DropHistory()
+		advanceFloor(t, db)
+		before := mustDigest(t, db, db.Published())
+		db.maintainOnce(t.Context())
+		stored, _ := eng.stored()
+		require.Less(t, stored, int64(2<<20))
+		require.Equal(t, before, mustDigest(t, db, db.Published()))
+	})
+}
+
+func TestABusyEngineDropsOldBlobs(t *testing.T) {
+	testkit.Long(t)
+	bubble.Test(t, func(t *testing.T) {
+		const history = 150 << 20
+		db := openTest(t, Options{Dir: t.TempDir(), Badger: small, History: History{MaxBytes: history}})
+		bounded := func(what string) {
+			stored, _ := db.engine.Load().stored()
+			t.Logf("%s: %d MiB", what, stored>>20)
+			require.Less(t, stored, int64(2*history), what)
+		}
+		overwriteLarge(t, db, "kv:a", 500)
+		bounded("a key that is being written")
+
+		overwriteLarge(t, db, "kv:b", 200)
+		overwriteLarge(t, db, "kv:c", 200)
+		db.maintainOnce(t.Context())
+		overwriteLarge(t, db, "kv:c", 150)
+		bounded("keys that are no longer written")
+	})
+}
