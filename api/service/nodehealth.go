@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -49,11 +50,28 @@ func (a *Admin) Health(ctx context.Context, c *Caller) (wire.Health, error) {
 	if used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes; quota > 0 && used > command.AlmostFull(quota) {
 		h.Warnings = append(slices.Clip(h.Warnings), fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s", used, quota, quotaAdvice))
 	}
+	if history, err := a.s.node.History(); err == nil && history.HotKey != nil {
+		h.Warnings = append(slices.Clip(h.Warnings), c.hotKeyWarning(history.HotKey))
+	}
 	ready := a.ready(ctx)
 	peers := <-asked
 	h.Raft.FailureTolerance = cluster.FailureTolerance(peers)
 	h.Status, h.Reason = a.diagnose(h, ready, peers)
 	return h, nil
+}
+
+// hotKeyWarning says that a stored key shortens the history. The health report may be public, so
+// the warning has the name only if the caller could also list it.
+func (c *Caller) hotKeyWarning(stored []byte) string {
+	visible := c.Allows(OnAll(acl.Services, acl.Read)) && c.seesNodeChecks()
+	if key, ok := keys.UserKey(stored); ok {
+		visible = c.Allows(OnNamed(acl.Keys, acl.List).For(key))
+	}
+	name := "a record (the node's log has its name)"
+	if visible {
+		name = keys.Describe(stored)
+	}
+	return name + " has so many versions that it shortens the history of all keys: write it less often, or give the node more memory"
 }
 
 // diagnose returns the status of a health report, and its most serious reason.
