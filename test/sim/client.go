@@ -69,10 +69,11 @@ func (c *client) unique() string {
 	return fmt.Sprint(c.name, "-", c.count)
 }
 
-// value returns a unique value. Some are large, because the log handles large entries differently.
+// value returns a unique value. Some are large, because the log handles large entries differently,
+// and the engine stores records above 4 KiB as blobs and retains none above 8 KiB.
 func (c *client) value() []byte {
-	if c.rand.IntN(30) == 0 {
-		return []byte(c.unique() + strings.Repeat(".", c.rand.IntN(8<<10)))
+	if c.rand.IntN(15) == 0 {
+		return []byte(c.unique() + strings.Repeat(".", c.rand.IntN(16<<10)))
 	}
 	return []byte(c.unique())
 }
@@ -225,7 +226,7 @@ func (c *client) useLocks() {
 	var ch change
 	switch n := c.rand.IntN(20); {
 	case n < 7:
-		ch = single(&command.Op{Kind: command.Op_ACQUIRE, Key: key, Value: []byte(c.unique()), Session: c.session})
+		ch = single(&command.Op{Kind: command.Op_ACQUIRE, Key: key, Value: c.value(), Session: c.session})
 		if !retry && c.rand.IntN(2) == 0 {
 			ch.request.target += "&wait=1s"
 		}
