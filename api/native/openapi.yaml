@@ -2726,7 +2726,7 @@ components:
       properties:
         status: {type: string, enum: [healthy, degraded, unhealthy]}
         reason: {type: string}
-        warnings: {type: array, items: {type: string}, description: "Unsafe or ineffective parts of the configuration, and a registry that is almost full."}
+        warnings: {type: array, items: {type: string}, description: "Unsafe or ineffective parts of the configuration, a registry that is almost full, and a key that shortens the history."}
         persistence: {$ref: "#/components/schemas/PersistenceHealth"}
         raft: {$ref: "#/components/schemas/RaftHealth"}
     PersistenceHealth:
