@@ -122,6 +122,9 @@ func get(t *testing.T, c *harness.Client, target string, status int, parts ...st
 	}
 }
 
+// largeValue is above the size from which the engine stores a record as a blob.
+var largeValue = strings.Repeat("large", 1000)
+
 // checkState compares a node with the writes of TestWriteFixtures.
 func (f fixture) checkState(t *testing.T, n *harness.Node) {
 	t.Helper()
@@ -129,6 +132,7 @@ func (f fixture) checkState(t *testing.T, n *harness.Node) {
 	get(t, n.Client, "/kv/app/color", 200, `"value":"green"`, `"flags":42`)
 	get(t, n.Client, "/kv/app/binary?raw=true", 200, "\x00\xff\x01")
 	get(t, n.Client, "/kv/app/ttl", 200, `"expires_in"`)
+	get(t, n.Client, "/kv/other?raw=true", 200, largeValue)
 	lock, err := n.Read(testkit.Context(t), "app/lock", "")
 	require.NoError(t, err)
 	require.NotEmpty(t, lock.Session)

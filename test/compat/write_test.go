@@ -70,7 +70,7 @@ func (f fixture) write(t *testing.T) {
 	require.NotNil(t, index)
 	konsul("cluster", "snapshot")
 	konsul("kv", "put", "app/color", "green", "--flags", "42")
-	konsul("kv", "put", "other", "v")
+	konsul("kv", "put", "other", largeValue)
 	konsul("kv", "delete", "app/deleted")
 	konsul("service", "check", "web", "ttl", "--status", "warning", "--output", "slow")
 	konsul("backup", "save", f.path("increment.snap"), "--since", index[1])
