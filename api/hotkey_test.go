@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,7 +18,7 @@ type hotNode struct {
 }
 
 func (n hotNode) History() (mvcc.HistoryReport, error) {
-	return mvcc.HistoryReport{HotKey: []byte(n.key)}, nil
+	return mvcc.HistoryReport{HotKey: []byte(n.key), HeavyKey: []byte(n.key)}, nil
 }
 
 func TestHealthNamesAHotKeyOnlyToCallersWhoMayListIt(t *testing.T) {
@@ -39,6 +40,6 @@ func TestHealthNamesAHotKeyOnlyToCallersWhoMayListIt(t *testing.T) {
 	} {
 		s := apitest.Start(t, apitest.Config{Service: c.cfg}, hotNode{l, c.key}, nil)
 		health := s.Get("/health", "X-Konsul-Token", secret).Want(200)
-		require.Contains(t, string(health.Body), `"`+c.want+" has so many versions")
+		require.Equal(t, 2, strings.Count(string(health.Body), `"`+c.want+" has so many versions"), "%s", health.Body)
 	}
 }

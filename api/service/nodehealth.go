@@ -50,8 +50,12 @@ func (a *Admin) Health(ctx context.Context, c *Caller) (wire.Health, error) {
 	if used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes; quota > 0 && used > command.AlmostFull(quota) {
 		h.Warnings = append(slices.Clip(h.Warnings), fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s", used, quota, quotaAdvice))
 	}
-	if history, err := a.s.node.History(); err == nil && history.HotKey != nil {
-		h.Warnings = append(slices.Clip(h.Warnings), c.hotKeyWarning(history.HotKey))
+	history, _ := a.s.node.History() // persistenceHealth has reported an error
+	if history.HotKey != nil {
+		h.Warnings = append(slices.Clip(h.Warnings), c.historyWarning(history.HotKey, "give the node more memory"))
+	}
+	if history.HeavyKey != nil {
+		h.Warnings = append(slices.Clip(h.Warnings), c.historyWarning(history.HeavyKey, "raise persistence.history_share"))
 	}
 	ready := a.ready(ctx)
 	peers := <-asked
@@ -60,9 +64,9 @@ func (a *Admin) Health(ctx context.Context, c *Caller) (wire.Health, error) {
 	return h, nil
 }
 
-// hotKeyWarning says that a stored key shortens the history. The health report may be public, so
+// historyWarning says that a stored key shortens the history. The health report may be public, so
 // the warning has the name only if the caller could also list it.
-func (c *Caller) hotKeyWarning(stored []byte) string {
+func (c *Caller) historyWarning(stored []byte, remedy string) string {
 	visible := c.Allows(OnAll(acl.Services, acl.Read)) && c.seesNodeChecks()
 	if key, ok := keys.UserKey(stored); ok {
 		visible = c.Allows(OnNamed(acl.Keys, acl.List).For(key))
@@ -71,7 +75,7 @@ func (c *Caller) hotKeyWarning(stored []byte) string {
 	if visible {
 		name = keys.Describe(stored)
 	}
-	return name + " has so many versions that it shortens the history of all keys: write it less often, or give the node more memory"
+	return name + " has so many versions that it shortens the history of all keys: write it less often, or " + remedy
 }
 
 // diagnose returns the status of a health report, and its most serious reason.

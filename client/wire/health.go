@@ -17,8 +17,8 @@ type Health struct {
 	Status string `json:"status"`
 	// Reason says why the node is not healthy, and what to do.
 	Reason string `json:"reason,omitempty"`
-	// Warnings describe an unsafe or ineffective configuration, a registry that is almost full, or a
-	// key that shortens the history.
+	// Warnings describe an unsafe or ineffective configuration, a registry that is almost full, or
+	// a key that shortens the history.
 	Warnings    []string          `json:"warnings,omitempty"`
 	Persistence PersistenceHealth `json:"persistence"`
 	Raft        RaftHealth        `json:"raft"`

@@ -184,3 +184,29 @@ func TestABusyEngineDropsOldBlobs(t *testing.T) {
 		bounded("keys that are no longer written")
 	})
 }
+
+func TestAKeyThatFillsTheHistoryIsNamed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		o := Options{InMemory: true, Badger: small, History: History{MaxBytes: 128 << 10}}
+		db, err := Open(o, hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true}))
+		require.NoError(t, err)
+		// write spreads large records over a number of keys, and returns the key that is named
+		// then.
+		write := func(records, spread int) string {
+			for i := range records {
+				put(t, db, db.Published()+1, fmt.Sprint("kv:", i%spread), largeRecord(1), "kv:small", "v")
+				time.Sleep(ageStep)
+			}
+			advanceFloor(t, db)
+			h, err := db.History()
+			require.NoError(t, err)
+			return string(h.HeavyKey)
+		}
+		require.Empty(t, write(5, 1), "the history still has space")
+		require.Equal(t, "kv:0", write(25, 1))
+		require.Empty(t, write(25, 5), "no single key is the cause")
+		require.NoError(t, db.Close())
+		require.Equal(t, 1, strings.Count(log.String(), `key \"0\"`), log.String())
+	})
+}

@@ -33,6 +33,7 @@ type engineDir struct {
 	before ageSample
 	gaps   gaps
 	hot    hotKeys
+	heavy  heavyKey
 
 	scanned scanCache
 

@@ -104,10 +104,12 @@ func (db *DB) keepFrom(eng *engineDir) uint64 {
 		return published
 	}
 	keep := back(published, h.MinIndexes)
-	if h.MinAge >= ageStep { // an age below the time between two samples counts as 0
-		keep = min(keep, db.ages.indexAt(time.Now().Add(-h.MinAge)))
-	}
 	oldest := db.ages.indexWithin(db.written.bytes.Load(), db.historyLimit(eng))
+	if h.MinAge >= ageStep { // an age below the time between two samples counts as 0
+		byAge := db.ages.indexAt(time.Now().Add(-h.MinAge))
+		keep = min(keep, byAge)
+		db.reportHeavyKey(eng, oldest > byAge)
+	}
 	keep = max(keep, back(published, h.MaxIndexes), oldest)
 	keep = db.keepBackups(eng, keep, oldest)
 	if k := db.kept.Load(); k != nil && time.Now().Before(k.until) {

@@ -27,6 +27,8 @@ type HistoryReport struct {
 	// HotKey is the stored key that makes the history shorter than its rule, because it has reached
 	// History.KeyMemory; nil if there is none. It may contain a secret: show keys.Describe of it.
 	HotKey []byte
+	// HeavyKey is the same for a key whose versions fill Limit.
+	HeavyKey []byte
 }
 
 // History reports on the history. Any goroutine may call it.
@@ -47,6 +49,9 @@ func (db *DB) History() (HistoryReport, error) {
 	}
 	if hot := eng.hot.limiting.Load(); hot != nil {
 		r.HotKey = hot.key
+	}
+	if heavy := eng.heavy.limiting.Load(); heavy != nil {
+		r.HeavyKey = *heavy
 	}
 	return r, nil
 }

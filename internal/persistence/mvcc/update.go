@@ -253,6 +253,7 @@ func (u *Update) CommitWith(last uint64, derive func([]Change) error) ([]Change,
 	for i := range u.writes {
 		w := &u.writes[i]
 		u.engine.hot.add(w.key, w.index, w.inlineSize())
+		u.engine.heavy.add(w.key, w.size(), u.db.opts.History.MaxBytes)
 	}
 	u.engine.keys.Add(u.keys)
 	u.engine.services.Add(u.svcs)
