@@ -244,7 +244,7 @@ func (c *restoreCommit) backup(now int64) (snapshot.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &shifted{Source: r, offset: c.times.offsetTo(now), present: c.view}, nil
+	return &shifted{Source: r, offset: c.times.offsetTo(now), present: c.view, refreshed: map[string]bool{}}, nil
 }
 
 // newState returns the state after a COMMIT: the backup's data with this cluster's own records (id,

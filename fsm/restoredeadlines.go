@@ -1,7 +1,11 @@
 package fsm
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"io"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -57,31 +61,82 @@ func (b *backupTimes) offsetTo(now int64) int64 {
 	return max(now-b.now, 1-b.earliest)
 }
 
+// maxRefreshedBytes bounds the keys whose present deadlines a restore keeps, because it sorts their
+// entries for the index of deadlines in memory. They count like the keys of maxDelayBytes. It is a
+// constant of the format.
+const maxRefreshedBytes = 16 << 20
+
 // shifted is a backup whose deadlines are in the time of this cluster.
 type shifted struct {
 	snapshot.Source
 	offset  int64
 	present *mvcc.View // the state before the restore
+
+	// refreshed has the stored keys that keep their present deadline. moved has their new entries
+	// for the index of deadlines, which follows all keys in a backup.
+	refreshed      map[string]bool
+	refreshedBytes int
+	moved          []snapshot.Record
+	sorted         bool
+
+	// If waiting is set, next and err are a result of the backup that Next has not returned yet.
+	waiting bool
+	next    snapshot.Record
+	err     error
 }
 
-// Next implements snapshot.Source.
+// Next implements snapshot.Source. It merges the moved entries into the backup's records.
 func (s *shifted) Next() (snapshot.Record, error) {
-	r, err := s.Source.Next()
-	if err != nil {
-		return r, err
+	if !s.waiting {
+		s.next, s.err = s.read()
 	}
-	kind, _ := keys.KindOf(r.Key)
-	switch kind {
-	case keys.KindDue:
-		deadline, subject, _ := keys.DueAt(r.Key)
-		r.Key = keys.DueKey(s.shift(deadline), subject)
-		return r, nil
-	case keys.KindKV:
-		fields, err := keys.ReadKV(r.Value) // most keys have no deadline, and need no decoding
-		if err != nil || fields.Deadline == 0 {
+	s.waiting = s.movedIsNext()
+	if !s.waiting {
+		return s.next, s.err
+	}
+	r := s.moved[0]
+	s.moved = s.moved[1:]
+	return r, nil
+}
+
+func (s *shifted) movedIsNext() bool {
+	if !s.sorted || len(s.moved) == 0 {
+		return false
+	}
+	if s.err != nil {
+		return errors.Is(s.err, io.EOF)
+	}
+	return bytes.Compare(s.moved[0].Key, s.next.Key) < 0
+}
+
+// read returns the next record of the backup, without the old entries of refreshed keys.
+func (s *shifted) read() (snapshot.Record, error) {
+	for {
+		r, err := s.Source.Next()
+		if err != nil {
 			return r, err
 		}
-		return rewrite(r, new(record.KV), func(kv *record.KV) { kv.Deadline = s.shift(kv.Deadline) })
+		kind, _ := keys.KindOf(r.Key)
+		if kind != keys.KindDue {
+			return s.shiftValue(kind, r)
+		}
+		if !s.sorted {
+			slices.SortFunc(s.moved, func(a, b snapshot.Record) int { return bytes.Compare(a.Key, b.Key) })
+			s.sorted = true
+		}
+		deadline, subject, _ := keys.DueAt(r.Key)
+		if !s.refreshed[string(subject)] {
+			r.Key = keys.DueKey(s.shift(deadline), subject)
+			return r, nil
+		}
+	}
+}
+
+// shiftValue shifts the deadline in a record, if it has one.
+func (s *shifted) shiftValue(kind keys.Kind, r snapshot.Record) (snapshot.Record, error) {
+	switch kind {
+	case keys.KindKV:
+		return s.shiftKey(r)
 	case keys.KindLease, keys.KindGone, keys.KindDelay:
 		return s.shiftLease(r)
 	case keys.KindACLToken:
@@ -101,6 +156,27 @@ func (s *shifted) shift(deadline int64) int64 {
 		return 0
 	}
 	return max(deadline+s.offset, 1) // an idempotency result may be older than the index's first entry
+}
+
+// shiftKey shifts the deadline of a key, and keeps its present deadline if that is later. Programs
+// use such a key as a lock, and rely on it for a whole TTL after each write.
+func (s *shifted) shiftKey(r snapshot.Record) (snapshot.Record, error) {
+	saved, err := keys.ReadKV(r.Value) // most keys have no deadline, and need no decoding
+	if err != nil || saved.Deadline == 0 {
+		return r, err
+	}
+	var present record.KV
+	if _, err := keys.Read(s.present, r.Key, &present); err != nil {
+		return r, err
+	}
+	deadline := s.shift(saved.Deadline)
+	if present.Deadline > deadline && s.refreshedBytes < maxRefreshedBytes {
+		deadline = present.Deadline
+		s.refreshed[string(r.Key)] = true
+		s.refreshedBytes += len(r.Key) + delayOverhead
+		s.moved = append(s.moved, snapshot.Record{Key: keys.DueKey(deadline, r.Key), Version: r.Version, Value: keys.EmptyRecord()})
+	}
+	return rewrite(r, new(record.KV), func(kv *record.KV) { kv.Deadline = deadline })
 }
 
 // shiftLease shifts a lease, and keeps its present deadline if that is later. A client that has

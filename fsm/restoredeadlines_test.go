@@ -126,6 +126,24 @@ func TestARestoreKeepsARenewal(t *testing.T) {
 	wantDelay(t, m, 20*s, "lock", "next", 0)
 }
 
+// Programs have written two keys again since the backup, in another order than that of their names.
+func TestARestoreKeepsTheTTLOfARefreshedKey(t *testing.T) {
+	const s = time.Second
+	m := New(t)
+	txnAt(m, s, setTTL("a", "v", 10*s), setTTL("b", "v", 10*s), setTTL("c", "v", 22*s))
+	m.Tick(10 * s)
+	file := checkedBackup(t, m)
+	txnAt(m, 10*s, setTTL("a", "v", 20*s), setTTL("b", "v", 10*s), setTTL("newer", "v", 10*s))
+
+	restoreAt(t, m, 12*s, file)
+	checkedBackup(t, m)
+	require.Equal(t, map[string]time.Duration{"kv:a": 18 * s, "kv:b": 8 * s, "kv:c": 13 * s}, timesLeft(t, m, 12*s))
+	for _, deadline := range []time.Duration{20 * s, 25 * s, 30 * s} {
+		require.Zero(t, m.Tick(deadline-1))
+		require.EqualValues(t, 1, m.Tick(deadline), "keys that ended")
+	}
+}
+
 // Two keys have been overdue for longer than the cluster exists, in another order than that of
 // their names.
 func TestARestoreOfOverdueKeysIntoANewCluster(t *testing.T) {

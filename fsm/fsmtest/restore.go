@@ -53,6 +53,12 @@ func (m *Model) Restore(backup *Backup, index uint64, stamp int64) {
 	b := backup.clone()
 	now := max(m.Registry.Now, stamp)
 	b.shiftTo(now)
+	for key, kv := range b.keys {
+		if kv.Deadline != 0 {
+			kv.Deadline = max(kv.Deadline, m.Keys()[key].Deadline)
+			b.keys[key] = kv
+		}
+	}
 	for subject, l := range b.registry.Leases {
 		l.Deadline = max(l.Deadline, m.Registry.Leases[subject].Deadline)
 		b.registry.Leases[subject] = l

@@ -18,6 +18,7 @@ func (c *checker) checkRestores() {
 		for key, kv := range backup.keys {
 			if kv.Deadline != 0 {
 				c.checkTimeLeft(restored, "kv:"+key, restored.keys[key].Deadline, kv.Deadline-backup.now)
+				c.checkTimeLeft(restored, "kv:"+key, restored.keys[key].Deadline, before.keys[key].Deadline-restored.now)
 			}
 		}
 		for subject, lease := range backup.leases {

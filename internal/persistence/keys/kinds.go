@@ -111,7 +111,7 @@ func Describe(stored []byte) string {
 	kind, rest := KindOf(stored)
 	switch kind {
 	case KindKV:
-		return fmt.Sprintf("key %q", rest)
+		return fmt.Sprintf("key %.200q", rest)
 	case KindService:
 		return fmt.Sprintf("instance %q", idOf(string(rest)))
 	case KindCheck:
