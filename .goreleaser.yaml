@@ -13,7 +13,6 @@ builds:
     main: ./cmd/konsul
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
-    tags: [hashicorpmetrics]
     ldflags: ["-s -w -X main.version=v{{ .Version }}"]
     mod_timestamp: "{{ .CommitTimestamp }}"
   - <<: *build

@@ -3,8 +3,6 @@ SHELL       := /bin/bash
 GO          ?= go
 VERSION     ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS     := -s -w -X main.version=$(VERSION)
-# The tag selects HashiCorp's metrics library instead of its predecessor. Both give all metrics.
-TAGS        := hashicorpmetrics
 FUZZTIME    ?= 30s
 FOR         ?= 2m
 SEED        ?= 0
@@ -51,7 +49,7 @@ help: ## this list
 build: bin/konsul ## one static binary: bin/konsul
 
 bin/konsul: $(SOURCES) bin/.version
-	$(GO) build -tags $(TAGS) -ldflags '$(LDFLAGS)' -o $@ ./cmd/konsul
+	$(GO) build -ldflags '$(LDFLAGS)' -o $@ ./cmd/konsul
 
 # The version of bin/konsul. The file is written only when it changes, as after a tag or a commit.
 bin/.version: FORCE
@@ -70,7 +68,7 @@ test-soak: ## the long forms that test-all leaves out, and more fuzzing: hours; 
 	.ci/run soak
 
 test-unit: build ## the tests next to the code
-	$(UNITENV) $(GOTEST) -tags $(TAGS) -p $(if $(SHORT),6,4) $(TESTFLAGS) $(PACKAGES)
+	$(UNITENV) $(GOTEST) -p $(if $(SHORT),6,4) $(TESTFLAGS) $(PACKAGES)
 
 test-quick-cluster: RUN = $(QUICK)
 test-quick-cluster: test-cluster
@@ -83,24 +81,24 @@ test-long-cluster: test-cluster
 # By default every process sleeps for a second before it exits, to let goroutines report a race.
 # The tests leave no goroutines behind.
 test-race: build ## the same tests, and the costly ones, under the race detector; needs a C compiler
-	$(UNITENV) GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 $(GOTEST) -tags $(TAGS) -race $(if $(SHORT),-p 3) -parallel 4 $(TESTFLAGS) $(PACKAGES)
+	$(UNITENV) GORACE="atexit_sleep_ms=0 $$GORACE" CGO_ENABLED=1 $(GOTEST) -race $(if $(SHORT),-p 3) -parallel 4 $(TESTFLAGS) $(PACKAGES)
 
 test-bulky: SHORT = 1
 test-bulky: RUN = $(call tests-with,Bulky)
 test-bulky: build ## the tests with much data, which the short forms of test-unit and test-race skip
-	$(UNITENV) KONSUL_TEST_BULKY=1 $(GOTEST) -tags $(TAGS) $(TESTFLAGS) $(call packages-with,Bulky)
+	$(UNITENV) KONSUL_TEST_BULKY=1 $(GOTEST) $(TESTFLAGS) $(call packages-with,Bulky)
 
 simulate: ## whole nodes under random faults, with new seeds for the time FOR; SEED=N repeats a seed, FAULTS=a,b selects faults
-	$(GO) test -tags $(TAGS),failpoints -count=1 -vet=off -timeout 0 -v -run '^TestSimulation$$' ./test/sim -args -for $(FOR) -seed $(SEED) -faults '$(FAULTS)'
+	$(GO) test -tags failpoints -count=1 -vet=off -timeout 0 -v -run '^TestSimulation$$' ./test/sim -args -for $(FOR) -seed $(SEED) -faults '$(FAULTS)'
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
-	$(GOTEST) -tags $(TAGS),cluster -parallel 6 $(TESTFLAGS) ./test/cluster
+	$(GOTEST) -tags cluster -parallel 6 $(TESTFLAGS) ./test/cluster
 
 test-fault: build ## power cuts, full disks, broken networks; needs root
-	$(GOTEST) -tags $(TAGS),fault -parallel 6 $(TESTFLAGS) ./test/fault
+	$(GOTEST) -tags fault -parallel 6 $(TESTFLAGS) ./test/fault
 
 test-engine: ## the engine's tests with failpoints: kills, power cuts, full disks; needs root
-	$(GOTEST) -tags $(TAGS),failpoints $(TESTFLAGS) ./internal/persistence/mvcc
+	$(GOTEST) -tags failpoints $(TESTFLAGS) ./internal/persistence/mvcc
 
 test-mutations: build ## breaks the program on purpose, and shows which test detects each defect; needs root
 	$(GOTEST) -tags mutations -v -count=1 -timeout 60m -run 'AreDetected/($(RUN))' ./test/mutations
@@ -109,7 +107,7 @@ test-perf: RUN = $(PERF)
 test-perf: NOPERF =
 test-perf: TIMEOUT = $(if $(SHORT),45m,180m)
 test-perf: build ## bounds on latency, CPU time, memory and disk use, one test at a time; needs an idle machine, root and chromium
-	KONSUL_TEST_PERF=1 $(GOTEST) -tags $(TAGS),cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(call packages-with,Perf(Only)?)
+	KONSUL_TEST_PERF=1 $(GOTEST) -tags cluster,fault,browser -p 1 -parallel 1 $(TESTFLAGS) $(call packages-with,Perf(Only)?)
 
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
@@ -151,7 +149,7 @@ bin/goreleaser:
 	GOBIN="$(CURDIR)/bin" $(GO) install github.com/goreleaser/goreleaser/v2@$(GORELEASER)
 
 check-vulns: ## govulncheck, pinned; it downloads Go's vulnerability database
-	$(GO) run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK) -tags $(TAGS) ./cmd/konsul ./client/...
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK) ./cmd/konsul ./client/...
 
 # An interrupt ends each target, because -fuzztime can fail at its deadline (go.dev/issue/75804).
 fuzz: ## every fuzz target for FUZZTIME each
@@ -159,7 +157,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 	  pkg=$$(dirname $$file); \
 	  for target in $$(grep -o '^func Fuzz[[:alnum:]_]*' $$file | cut -d' ' -f2); do \
 	    echo "fuzzing $$pkg $$target for $(FUZZTIME)"; \
-	    $(GO) test -tags $(TAGS) -run '^$$' -fuzz "^$$target$$" -exec 'timeout --foreground --preserve-status -s INT $(FUZZTIME)' $$pkg || status=1; \
+	    $(GO) test -run '^$$' -fuzz "^$$target$$" -exec 'timeout --foreground --preserve-status -s INT $(FUZZTIME)' $$pkg || status=1; \
 	  done; done; exit $$status
 
 bench: build bin/bench bin/etcd ## compare with a current etcd, which it builds; ARGS has options
@@ -170,7 +168,7 @@ bin/etcd: bench/etcdserver/go.mod
 
 # The benchmark with etcd's client is a separate module, so that Konsul does not depend on gRPC.
 bin/bench: $(SOURCES) bench/etcdload/go.mod
-	$(GO) -C bench/etcdload build -tags $(TAGS) -o "$(CURDIR)/$@" .
+	$(GO) -C bench/etcdload build -o "$(CURDIR)/$@" .
 
 lint: $(if $(shell golangci-lint version 2>/dev/null | grep -F '$(LINT:v%=%)'),,bin/golangci-lint) ## golangci-lint, pinned: formatting, vet and the import rules
 	PATH="$(CURDIR)/bin:$$PATH" golangci-lint run
@@ -183,16 +181,16 @@ check-sources: ## the modules are tidy, and the files that the linter does not l
 	$(GO) -C bench/etcdload mod tidy -diff
 	$(GO) -C test/consul mod tidy -diff
 	$(GO) -C test/consul vet ./...
-	$(GO) vet -tags $(TAGS),failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc ./test/sim
+	$(GO) vet -tags failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc ./test/sim
 	! gofmt -l . | grep .
 
 check-bench: ## the module with etcd's client passes vet; it compiles gRPC, so only `.ci/run all` runs it
 	$(GO) -C bench/etcdserver mod tidy -diff
-	$(GO) -C bench/etcdload vet -tags $(TAGS) ./...
+	$(GO) -C bench/etcdload vet ./...
 
 check-platforms: ## everything compiles for macOS, and the command line for Windows
-	GOOS=darwin GOARCH=arm64 $(GO) vet -tags $(TAGS),failpoints ./...
-	GOOS=windows GOARCH=amd64 $(GO) build -tags $(TAGS) -o /dev/null ./cmd/konsul ./client
+	GOOS=darwin GOARCH=arm64 $(GO) vet -tags failpoints ./...
+	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/konsul ./client
 
 fmt: ## gofmt
 	@gofmt -l -w .

@@ -7,7 +7,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=docker
-RUN CGO_ENABLED=0 go build -trimpath -tags hashicorpmetrics -ldflags "-s -w -X main.version=${VERSION}" -o /rootfs/usr/local/bin/konsul ./cmd/konsul
+RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.version=${VERSION}" -o /rootfs/usr/local/bin/konsul ./cmd/konsul
 
 # Empty directories that the final image gives to its user; a new named volume takes over their owner.
 FROM scratch AS directories

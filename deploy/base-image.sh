@@ -31,7 +31,7 @@ GOMODCACHE="$root/go/pkg/mod" GOFLAGS= \
 cache=$(go env GOCACHE)
 mkdir -p "$root/root/.cache/go-build"
 {
-  CGO_ENABLED=0 go list -trimpath -tags hashicorpmetrics -deps -export -f '{{.Export}}' ./cmd/konsul
+  CGO_ENABLED=0 go list -trimpath -deps -export -f '{{.Export}}' ./cmd/konsul
   find "$cache" -name '*-a'
 } | sed "/^$/d; s|^$cache/||" | tar -C "$cache" -cT - | tar -C "$root/root/.cache/go-build" -x
 # Without overlay file systems, Docker copies the complete image for each step of a build.

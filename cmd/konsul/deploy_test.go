@@ -10,8 +10,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/neogan74/konsul/internal/testkit"
 )
 
 // An alert for a metric that does not exist never fires. The test is serial, because the
@@ -54,15 +52,6 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 			require.True(t, exists[family], "%s names %s, which no node has", file, name)
 		}
 	}
-}
-
-// `go install` sets no build tag. With two metrics libraries in the program, Raft would report to
-// one of them and the node would serve the other.
-func TestABuildWithoutTagsHasOneMetricsLibrary(t *testing.T) {
-	testkit.Costly(t)
-	out, err := exec.Command("go", "list", "-tags=", "-deps", ".").Output()
-	require.NoError(t, err)
-	require.Len(t, regexp.MustCompile(`(?m)/go-metrics$`).FindAll(out, -1), 1)
 }
 
 // The unit restarts a node after a crash, but not after the exit status for a wrong configuration.

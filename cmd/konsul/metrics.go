@@ -16,10 +16,9 @@ import (
 func newMetrics() (*prometheus.Registry, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	// hashicorp/raft reports to the global sink of one of two libraries. The package compat selects
-	// the same library here, with or without the build tag hashicorpmetrics. Expiration 0 keeps
-	// idle series, which would otherwise disappear after a minute. The names begin with
-	// hashicorp_raft_, so they differ from ours.
+	// hashicorp/raft reports to the global sink of the package compat. Expiration 0 keeps idle
+	// series, which would otherwise disappear after a minute. The names begin with hashicorp_raft_,
+	// so they differ from ours.
 	sink, err := gometricsprom.NewPrometheusSinkFrom(gometricsprom.PrometheusOpts{Registerer: reg, Name: "hashicorp_raft"})
 	if err != nil {
 		return nil, fmt.Errorf("registering Raft's metrics: %w", err)

@@ -66,15 +66,16 @@ func build(v Variant) (string, error) {
 		builds.dir = dir
 	}
 	out := filepath.Join(builds.dir, "konsul")
-	tags := "hashicorpmetrics" // as in the Makefile
-	var race []string
+	var flags []string
 	switch v {
 	case Race:
-		out, race = out+"-race", []string{"-race"}
+		out += "-race"
+		flags = []string{"-race"}
 	case Failpoints:
-		out, tags = out+"-failpoints", tags+",failpoints"
+		out += "-failpoints"
+		flags = []string{"-tags", "failpoints"}
 	}
-	args := append([]string{"build", "-o", out, "-tags", tags}, race...)
+	args := append([]string{"build", "-o", out}, flags...)
 	cmd := exec.Command("go", append(args, "./cmd/konsul")...)
 	cmd.Dir = Root()
 	if text, err := cmd.CombinedOutput(); err != nil {

@@ -88,7 +88,7 @@ func (m mutation) overlay(t *testing.T) string {
 func (m mutation) build(t *testing.T, verb string, args ...string) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "konsul")
-	flags := []string{verb, "-o", binary, "-tags", "hashicorpmetrics," + m.tag, "-ldflags", "-s -w"}
+	flags := []string{verb, "-o", binary, "-tags", m.tag, "-ldflags", "-s -w"}
 	cmd := exec.CommandContext(t.Context(), "go", append(flags, args...)...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
