@@ -461,7 +461,8 @@ func TestTheFirstTokenIsOnlyGivenOverLoopback(t *testing.T) {
 		ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.local)})
 		r, w := httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost/acl/bootstrap", nil), httptest.NewRecorder()
 		r.RemoteAddr = c.remote + ":1"
-		if s.ServeHTTP(w, r); w.Code != c.want {
+		s.ServeHTTP(w, r)
+		if w.Code != c.want {
 			t.Errorf("from %s to %s: %d %s", c.remote, c.local, w.Code, w.Body)
 		}
 	}

@@ -255,7 +255,7 @@ func FuzzDeniedKeys(f *testing.F) {
 	denied := func(key []byte) bool { return string(key) == "secret" || strings.HasPrefix(string(key), "secret/") }
 	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, _ string) (*command.Result, error) {
 		for _, op := range m.(*command.Txn).Then {
-			if denied(op.Key) || op.Kind == command.Op_DELETE_PREFIX && strings.HasPrefix("secret/", string(op.Key)) {
+			if denied(op.Key) || (op.Kind == command.Op_DELETE_PREFIX && strings.HasPrefix("secret/", string(op.Key))) {
 				panic(fmt.Sprintf("%v of %q", op.Kind, op.Key))
 			}
 		}

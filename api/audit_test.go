@@ -46,7 +46,7 @@ func auditLines(t *testing.T, path string, n int) (lines map[string]auditLine, t
 		var l auditLine
 		d := json.NewDecoder(strings.NewReader(line))
 		d.DisallowUnknownFields()
-		if err := d.Decode(&l); err != nil || len(line) > audit.MaxLine && l.Status != 0 {
+		if err := d.Decode(&l); err != nil || (len(line) > audit.MaxLine && l.Status != 0) {
 			t.Fatalf("a line of %d bytes: %v\n%s", len(line), err, line)
 		}
 		if l.Status != 0 {
@@ -116,7 +116,7 @@ func TestAudit(t *testing.T) {
 		} {
 			got := lines[id]
 			if got.Time == "" || got.Client != "127.0.0.1" || got.Method != want.Method || got.Route != want.Route || got.Status != want.Status ||
-				got.Token != want.Token || got.Omitted != want.Omitted || strings.Join(got.What, "|") != strings.Join(want.What, "|") || want.Index > 0 && got.Index != want.Index {
+				got.Token != want.Token || got.Omitted != want.Omitted || strings.Join(got.What, "|") != strings.Join(want.What, "|") || (want.Index > 0 && got.Index != want.Index) {
 				t.Errorf("%s: %+v, want %+v", id, got, want)
 			}
 		}
@@ -139,7 +139,8 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 		if a := s.Get("/health").Want(200); a.String("status") != "degraded" || !strings.Contains(a.String("reason"), syscall.ENOSPC.Error()) {
 			t.Errorf("health: %s", a.Body)
 		}
-		if s.Get("/kv/a").Want(200); !required {
+		s.Get("/kv/a").Want(200)
+		if !required {
 			s.Put("/kv/a", "y").Want(200)
 			continue
 		}

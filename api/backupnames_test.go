@@ -246,7 +246,7 @@ func TestALinkThatComesAndGoes(t *testing.T) {
 		}
 	}
 	for path := range now {
-		if strings.HasPrefix(path, "outside") && before[path] == "" || strings.HasSuffix(path, ".tmp") {
+		if (strings.HasPrefix(path, "outside") && before[path] == "") || strings.HasSuffix(path, ".tmp") {
 			t.Errorf("there is %s", path)
 		}
 	}

@@ -112,7 +112,8 @@ func TestClusterRequests(t *testing.T) {
 	}
 	var left string
 	cl.LeaveFunc = func(id string) error { left = id; return nil }
-	if s.Delete("/cluster/leave/a%2Fb").Want(200); left != "a/b" {
+	s.Delete("/cluster/leave/a%2Fb").Want(200)
+	if left != "a/b" {
 		t.Fatalf("left %q", left)
 	}
 	cl.BootstrapFunc = func(r cluster.BootstrapRequest) (cluster.BootstrapResponse, error) {

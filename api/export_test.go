@@ -199,7 +199,8 @@ type damaged struct {
 func (v *damaged) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
 	n := 0
 	return v.StateView.Scan(prefix, start, func(key, value []byte) error {
-		if n++; n > 5 {
+		n++
+		if n > 5 {
 			return mvcc.ErrStop
 		}
 		return fn(key, value)
@@ -257,7 +258,7 @@ func TestImportPolicies(t *testing.T) {
 		}
 		for key, want := range map[string]string{"a": c.a, "b": c.b, "c": c.present} {
 			got := s.Get("/kv/" + key)
-			if (got.Status == 200) != (want != "") || key != "c" && want != "" && got.String("value") != want {
+			if (got.Status == 200) != (want != "") || (key != "c" && want != "" && got.String("value") != want) {
 				t.Errorf("%s: %s is %s, want %q", c.query, key, got.Body, want)
 			}
 		}
@@ -376,7 +377,8 @@ func TestImportPassesOutcomesOn(t *testing.T) {
 		s := apitest.Start(t, apitest.Config{}, node, nil)
 		calls := 0
 		node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
-			if calls++; calls == 3 {
+			calls++
+			if calls == 3 {
 				return nil, c.err
 			}
 			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)
@@ -396,7 +398,8 @@ func TestImportWaitsForALeader(t *testing.T) {
 		s := apitest.Start(t, apitest.Config{}, node, nil)
 		calls := 0
 		node.ApplyFunc = func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
-			if calls++; calls < 4 {
+			calls++
+			if calls < 4 {
 				return nil, []error{raftstore.ErrNoLeader, raftstore.ErrOverloaded, raftstore.ErrNotReady}[calls-1]
 			}
 			return local.Apply(ctx, command.Type_TYPE_TXN, m, key)

@@ -56,10 +56,10 @@ func (s *Server) isOwnName(host string, loopback bool) bool {
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
 	matches := func(pattern string) bool {
 		suffix, wildcard := strings.CutPrefix(pattern, "*")
-		return name == pattern || wildcard && strings.HasSuffix(name, suffix)
+		return name == pattern || (wildcard && strings.HasSuffix(name, suffix))
 	}
 	return name == "localhost" || matches("*.localhost") || slices.ContainsFunc(s.cfg.AllowedHosts, matches) ||
-		!loopback && (!strings.Contains(name, ".") || slices.ContainsFunc(serviceDomains, matches))
+		(!loopback && (!strings.Contains(name, ".") || slices.ContainsFunc(serviceDomains, matches)))
 }
 
 // fromThisMachine reports whether both ends of the connection are loopback addresses, and no proxy
@@ -121,7 +121,7 @@ func (m *machine) sent(r *http.Request) bool {
 	}
 	from := net.IP(remote.Addr().AsSlice())
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if from.IsLoopback() || local != nil && local.IP.Equal(from) {
+	if from.IsLoopback() || (local != nil && local.IP.Equal(from)) {
 		return true
 	}
 	m.mu.Lock()

@@ -68,7 +68,7 @@ func TestOnlyKnownHostsAndServiceNamesOnOtherAddresses(t *testing.T) {
 		"http://a.svc.example/kv": 403, "http://xlb.example/kv": 403, "http://printer.local/kv": 403,
 	} {
 		w := get("172.18.0.2", url, "*.LB.example")
-		if w.Code != want || want == 403 && !strings.Contains(w.Body.String(), "http.allowed_hosts") {
+		if w.Code != want || (want == 403 && !strings.Contains(w.Body.String(), "http.allowed_hosts")) {
 			t.Errorf("%s: status %d, want %d: %s", url, w.Code, want, w.Body)
 		}
 	}

@@ -123,7 +123,8 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 		for !bytes.Contains(seen, []byte("event: put")) {
 			piece := make([]byte, 1024)
 			n, err := resp.Body.Read(piece)
-			if seen = append(seen, piece[:n]...); err != nil {
+			seen = append(seen, piece[:n]...)
+			if err != nil {
 				t.Fatalf("%v after %q", err, seen)
 			}
 		}

@@ -41,7 +41,8 @@ func CountJSON(b []byte) (elements int, err error) {
 			i++
 		case quoted:
 		case c == '{', c == '[':
-			if depth++; depth > maxDepth {
+			depth++
+			if depth > maxDepth {
 				return 0, service.BadRequest("malformed JSON: it is nested more than %d levels deep", maxDepth)
 			}
 			elements++
@@ -105,7 +106,8 @@ func (r *Request) reserveDecoded(elements int) error {
 // request may wait for minutes, so these bytes have a budget of their own, and Keep does not wait
 // for it. A usual request needs none of it.
 func (r *Request) Keep(n int) error {
-	if r.keeps += n; r.keeps > usualKept && !r.kept.TryTake(int64(r.keeps)-r.kept.Held()) {
+	r.keeps += n
+	if r.keeps > usualKept && !r.kept.TryTake(int64(r.keeps)-r.kept.Held()) {
 		return errNoMemory
 	}
 	return nil

@@ -138,7 +138,7 @@ func TestNoWriteIsAppliedAfterItsToken(t *testing.T) {
 				t.Errorf("%s %s: %d %s", c.method, c.target, a.Status, a.Body)
 			}
 			// A restore removes its pieces, which is a change.
-			if f.RestoreIndex() != 0 || f.LastChange() != deleted.Load() && !strings.HasPrefix(c.target, "/snapshot") {
+			if f.RestoreIndex() != 0 || (f.LastChange() != deleted.Load() && !strings.HasPrefix(c.target, "/snapshot")) {
 				t.Errorf("%s %s: a change at %d, the deletion at %d", c.method, c.target, f.LastChange(), deleted.Load())
 			}
 		}

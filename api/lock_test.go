@@ -116,7 +116,8 @@ func TestLockResponses(t *testing.T) {
 		t.Fatalf("%v %s", delay.Header, delay.Body)
 	}
 	l.Advance(14*time.Second + 500*time.Millisecond)
-	if delay = s.Put("/kv/job?acquire="+two, "").Want(409, "lock_delay"); delay.String("wait") != "500ms" || delay.Header.Get("Retry-After") != "1" {
+	delay = s.Put("/kv/job?acquire="+two, "").Want(409, "lock_delay")
+	if delay.String("wait") != "500ms" || delay.Header.Get("Retry-After") != "1" {
 		t.Fatalf("%v %s", delay.Header, delay.Body)
 	}
 	l.Advance(500 * time.Millisecond)

@@ -72,7 +72,8 @@ func TestLockQueue(t *testing.T) {
 			t.Errorf("%s", a.Body)
 		}
 		s.Put("/kv/job?wait=1m&acquire="+ids[0], "the holder does not wait").Want(200)
-		if synctest.Wait(); l.Queue.Waiting([]byte("job")) != 0 {
+		synctest.Wait()
+		if l.Queue.Waiting([]byte("job")) != 0 {
 			t.Error("the queue is not empty")
 		}
 	})

@@ -81,7 +81,8 @@ func (o *origin) EnterWaiting() (leave func(), err error) {
 		return nil, service.ErrDraining
 	}
 	if r.waiting == nil {
-		if r.waiting, err = r.s.limits.Wait(limit.Address(r.r.RemoteAddr), r.token()); err != nil {
+		r.waiting, err = r.s.limits.Wait(limit.Address(r.r.RemoteAddr), r.token())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -92,7 +93,8 @@ func (o *origin) EnterWaiting() (leave func(), err error) {
 
 func (o *origin) TakeSlot(j service.Job) (leave func(), err error) {
 	r := (*Request)(o)
-	if r.slot, err = r.s.slots[j].Take(r.conn); err != nil {
+	r.slot, err = r.s.slots[j].Take(r.conn)
+	if err != nil {
 		return nil, err
 	}
 	return r.untimed(r.slot.Free), nil

@@ -126,7 +126,8 @@ func (r *Request) write(b []byte) (int, error) {
 
 // endTurn lets another request build its response, and reports whether r had a turn.
 func (r *Request) endTurn() (had bool) {
-	if had = r.turn; had {
+	had = r.turn
+	if had {
 		r.turn = false
 		<-r.s.turns
 	}

@@ -36,7 +36,8 @@ func (q *Query) parse(raw string) error {
 		if err != nil {
 			return service.BadRequest("malformed query: %v", err)
 		}
-		if value, err = url.QueryUnescape(value); err != nil {
+		value, err = url.QueryUnescape(value)
+		if err != nil {
 			return service.BadRequest("malformed query: %v", err)
 		}
 		if q.n == maxParams {

@@ -103,7 +103,8 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 		r.Key = append(r.Key, hr.URL.Path[len(rt.surface.keyPrefix):]...)
 	}
 	defer r.finish(begin)
-	if refused = cmp.Or(r.checkHeader(), refused); refused == nil {
+	refused = cmp.Or(r.checkHeader(), refused)
+	if refused == nil {
 		refused = r.serve()
 	}
 	if refused != nil {

@@ -116,7 +116,8 @@ func TestAnInterruptedRollbackKeepsItsHistory(t *testing.T) {
 		writes := 0
 		s := apitest.Start(t, apitest.Config{}, &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, key string) (*command.Result, error) {
 			defer trim()
-			if writes++; writes == 2*keys+1 { // the last chunk
+			writes++
+			if writes == 2*keys+1 { // the last chunk
 				return nil, raftstore.ErrOutcomeUnknown
 			}
 			return l.Apply(ctx, command.Type_TYPE_TXN, m, key)

@@ -134,7 +134,7 @@ func TestServiceSelection(t *testing.T) {
 		if got := strings.Join(instances(t, a), " "); got != c.instances {
 			t.Errorf("%s: instances %q, want %q", c.query, got, c.instances)
 		}
-		if first := a.Object()["id"]; c.instances != "" && first != c.instances[:1] || c.instances == "" && first != nil {
+		if first := a.Object()["id"]; (c.instances != "" && first != c.instances[:1]) || (c.instances == "" && first != nil) {
 			t.Errorf("%s: %s", c.query, a.Body)
 		}
 		if got := strings.Join(services(s.Get("/services?"+c.query).Want(200)), " "); got != c.names {
@@ -243,11 +243,13 @@ func TestBlockingReadsOfServices(t *testing.T) {
 			if s.Get("/services/web").Status == 200 {
 				heartbeat()
 			}
-			if synctest.Wait(); len(response) > 0 {
+			synctest.Wait()
+			if len(response) > 0 {
 				t.Fatalf("%s: a heartbeat ended the wait", c.target)
 			}
 			index = c.change()
-			if synctest.Wait(); len(response) == 0 {
+			synctest.Wait()
+			if len(response) == 0 {
 				t.Errorf("%s: the change at index %d did not end the wait", c.target, index)
 			}
 			if a := <-response; a.Status != c.status || a.Index() < index {
@@ -318,7 +320,7 @@ func TestEveryExpiryIsSeen(t *testing.T) {
 	for range 7 {
 		l.Advance(time.Second)
 		at := l.DB.Published()
-		for s.Get("/services/s").Status == 200 && len(deleted) < n-len(instances(t, s.Get("/services/s"))) || len(deleted) < n && s.Get("/services/s").Status == 410 {
+		for (s.Get("/services/s").Status == 200 && len(deleted) < n-len(instances(t, s.Get("/services/s")))) || (len(deleted) < n && s.Get("/services/s").Status == 410) {
 			f := w.Next()
 			if f.Event != "delete" || f.ID != fmt.Sprint(at) || deleted[f.Data] {
 				t.Fatalf("%+v, want a deletion at %d", f, at)
@@ -344,7 +346,7 @@ func TestRegistryOnRealCluster(t *testing.T) {
 				found := false
 				for _, in := range a.Object()["instances"].([]any) {
 					in := in.(map[string]any)
-					found = found || in["id"] == fmt.Sprintf("w%d", i) && in["node"] == "konsul-cluster"
+					found = found || (in["id"] == fmt.Sprintf("w%d", i) && in["node"] == "konsul-cluster")
 				}
 				if !found || a.Index() < index {
 					t.Fatalf("w%d: %s", i, a.Body)

@@ -11,7 +11,8 @@ import (
 // changes. The line has the route, because a path may have a key or the id of a session.
 func (r *Request) logIfSlow(took time.Duration) {
 	// A slow client must not use up the lines that the log allows for this message.
-	if took -= r.transferred; took < service.SlowRequest {
+	took -= r.transferred
+	if took < service.SlowRequest {
 		return
 	}
 	// Maintenance and changes of members are slow by nature. The server logs a forwarded request.

@@ -217,7 +217,8 @@ func TestDrain(t *testing.T) {
 	s.Get("/health/ready").Want(503, "shutting_down")
 	// A late request is served, and its response closes the connection.
 	for _, a := range []*apitest.Response{s.Put("/kv/a", "x"), s.Get("/kv/a"), s.Get("/services")} {
-		if a.Want(200); !a.Close {
+		a.Want(200)
+		if !a.Close {
 			t.Errorf("%s: the connection stays open", a.Body)
 		}
 	}

@@ -123,7 +123,7 @@ func escape(s string, slash bool) string {
 	out := make([]byte, 0, len(s)+len(s)/4)
 	for i := range len(s) {
 		b := s[i]
-		if unreserved(b) || slash && b == '/' {
+		if unreserved(b) || (slash && b == '/') {
 			out = append(out, b)
 			continue
 		}
@@ -134,6 +134,6 @@ func escape(s string, slash bool) string {
 
 // unreserved is RFC 3986, section 2.3.
 func unreserved(b byte) bool {
-	return 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' ||
+	return ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9') ||
 		b == '-' || b == '.' || b == '_' || b == '~'
 }

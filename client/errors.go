@@ -200,7 +200,7 @@ func (e *Error) Is(target error) bool {
 	case ErrNotApplied:
 		return kind.notApplied && !e.partly
 	case ErrOutcomeUnknown:
-		return e.Code == codeOutcomeUnknown || e.write && e.Status >= 500 && !kind.notApplied && !e.ofFile()
+		return e.Code == codeOutcomeUnknown || (e.write && e.Status >= 500 && !kind.notApplied && !e.ofFile())
 	default:
 		return slices.Contains(kind.sentinels, target)
 	}

@@ -166,8 +166,9 @@ func (f *fakeLock) do(call string, r *http.Request) (int, string) {
 func (f *fakeLock) acquire(r *http.Request, id string) (int, string) {
 	defer context.AfterFunc(r.Context(), func() { f.change(func() {}) })()
 	defer time.AfterFunc(time.Until(f.delay), func() { f.change(func() {}) }).Stop()
-	for r.URL.Query().Get("wait") != "0s" && (f.holder != "" && f.holder != id || time.Now().Before(f.delay)) {
-		if f.changed.Wait(); r.Context().Err() != nil {
+	for r.URL.Query().Get("wait") != "0s" && ((f.holder != "" && f.holder != id) || time.Now().Before(f.delay)) {
+		f.changed.Wait()
+		if r.Context().Err() != nil {
 			return 503, ""
 		}
 	}

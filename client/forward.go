@@ -63,7 +63,7 @@ func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 		// A sender with a short timeout gives up before a probe ends, and before a node that is
 		// cut off says so. Its next request must not go to the same node.
 		slow := failed != nil && !f.Waits && time.Since(begin) >= slowFailure
-		if slow || resp != nil && resp.Close {
+		if slow || (resp != nil && resp.Close) {
 			c.leave(address)
 		}
 		return failed
@@ -92,7 +92,8 @@ func (c *Client) forward(ctx context.Context, address *url.URL, req *request, f 
 		return nil, failed
 	}
 	body := &forwardedBody{Reader: resp.Body, body: resp.Body, end: end}
-	if resp.Body = body; resp.StatusCode < http.StatusInternalServerError {
+	resp.Body = body
+	if resp.StatusCode < http.StatusInternalServerError {
 		return resp, nil
 	}
 	text, err := io.ReadAll(io.LimitReader(body.body, maxFailureBody))

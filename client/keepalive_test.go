@@ -287,7 +287,8 @@ func TestWatchService(t *testing.T) {
 		var seen []int
 		var last error
 		for instances, err := range to(t, d).WatchService(testkit.Context(t), "web", client.Healthy()) {
-			if last = err; err == nil {
+			last = err
+			if err == nil {
 				seen = append(seen, len(instances))
 			}
 		}

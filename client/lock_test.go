@@ -257,7 +257,8 @@ func TestLockIsRenewed(t *testing.T) {
 		f := newFakeLock(t)
 		n := 0
 		f.before = func(call string) string {
-			if n++; call == "read" || call == "renew" && n%2 == 0 {
+			n++
+			if call == "read" || (call == "renew" && n%2 == 0) {
 				return "503"
 			}
 			return ""

@@ -106,7 +106,8 @@ func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got[event.Key] = event.Entry.Value; len(got) == len(want) {
+		got[event.Key] = event.Entry.Value
+		if len(got) == len(want) {
 			break
 		}
 	}
@@ -281,7 +282,8 @@ func killedLeader(ctx context.Context, t *testing.T, c *client.Client, cluster *
 		if want := fmt.Sprintf("kill/%04d", seen); event.Key != want {
 			t.Fatalf("event of %s, want %s", event.Key, want)
 		}
-		if seen++; seen == writes {
+		seen++
+		if seen == writes {
 			break
 		}
 	}

@@ -83,7 +83,8 @@ func (p *probes) leave(name string, w *waiting) {
 	if node == nil {
 		return
 	}
-	if delete(node.waiting, w); len(node.waiting) == 0 {
+	delete(node.waiting, w)
+	if len(node.waiting) == 0 {
 		node.stop()
 		delete(p.nodes, name)
 	}
@@ -130,5 +131,5 @@ func (c *Client) hangs(ctx context.Context, address *url.URL) bool {
 		resp.Body.Close()
 		return false
 	}
-	return errors.Is(err, syscall.EHOSTUNREACH) || tried.Load() && errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, syscall.EHOSTUNREACH) || (tried.Load() && errors.Is(err, context.DeadlineExceeded))
 }

@@ -110,7 +110,8 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if events = append(events, fmt.Sprint(event.Type, " ", event.Key, " ", event.Instance.Healthy)); len(events) == 6 {
+		events = append(events, fmt.Sprint(event.Type, " ", event.Key, " ", event.Instance.Healthy))
+		if len(events) == 6 {
 			break
 		}
 	}

@@ -76,7 +76,8 @@ func (r *response) decode(req *request, into any) error {
 func (c *Client) call(ctx context.Context, req *request, out any) (err error) {
 	if req.document != nil {
 		req.contentType = "application/json"
-		if req.body, err = json.Marshal(req.document); err != nil {
+		req.body, err = json.Marshal(req.document)
+		if err != nil {
 			return badRequest("encoding the request: %v", err)
 		}
 	}
@@ -131,7 +132,8 @@ func (c *Client) do(ctx context.Context, req *request) (*response, error) {
 			return failed
 		}
 		defer httpResp.Body.Close()
-		if resp, failed = readResponse(httpResp, address, req); failed != nil {
+		resp, failed = readResponse(httpResp, address, req)
+		if failed != nil {
 			failed.describeTimeout(time.Since(begin))
 		}
 		return failed
@@ -204,7 +206,7 @@ func (c *Client) build(ctx context.Context, address *url.URL, req *request) (*ht
 // readResponse reads the body. An incomplete body counts as no response.
 func readResponse(resp *http.Response, address *url.URL, req *request) (*response, *Error) {
 	body, err := io.ReadAll(resp.Body)
-	ok := resp.StatusCode >= 200 && resp.StatusCode < 300 || req.accept != nil && req.accept(resp.StatusCode)
+	ok := (resp.StatusCode >= 200 && resp.StatusCode < 300) || (req.accept != nil && req.accept(resp.StatusCode))
 	if ok && err != nil {
 		return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
 	}

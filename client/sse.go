@@ -58,7 +58,8 @@ func (f *frameReader) next(into *frame) error {
 			}
 			continue
 		}
-		if into.field(line); len(into.data) > maxLine {
+		into.field(line)
+		if len(into.data) > maxLine {
 			return fmt.Errorf("an event of the stream is longer than %d bytes", maxLine)
 		}
 	}

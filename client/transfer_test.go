@@ -47,7 +47,8 @@ func TestExportIsWhole(t *testing.T) {
 		doc := `{"kv":{"a":"` + strings.Repeat("x", 1<<20) + `"}}`
 		tries := 0
 		url := streams(t, func(w http.ResponseWriter, r *http.Request) {
-			if tries++; tries == 1 {
+			tries++
+			if tries == 1 {
 				http.Error(w, `{"error":"no leader","code":"no_leader"}`, http.StatusServiceUnavailable)
 				return
 			}

@@ -173,10 +173,12 @@ func (t *Txn) document() ([]byte, error) {
 		})
 	}
 	var err error
-	if doc.Then, err = opsJSON(t.then); err != nil {
+	doc.Then, err = opsJSON(t.then)
+	if err != nil {
 		return nil, err
 	}
-	if doc.Else, err = opsJSON(t.els); err != nil {
+	doc.Else, err = opsJSON(t.els)
+	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(doc)

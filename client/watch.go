@@ -127,7 +127,7 @@ func (w *watcher) run(ctx context.Context) error {
 // get again ends the watch.
 func resumable(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && (e.Status == 0 && e.Code == codeUnreachable || e.Code == codeConnectionLost ||
+	return errors.As(err, &e) && ((e.Status == 0 && e.Code == codeUnreachable) || e.Code == codeConnectionLost ||
 		e.Status >= 500 || errors.Is(e, ErrNotApplied))
 }
 
@@ -284,8 +284,8 @@ func (w *watcher) progress(index uint64) {
 
 // deliver yields an event unless it was yielded before the stream was resumed.
 func (w *watcher) deliver(event Event) {
-	seen := event.Index < w.current || event.Index == w.current && event.Key <= w.last
-	if w.known && event.Index <= w.complete || w.current > 0 && seen {
+	seen := event.Index < w.current || (event.Index == w.current && event.Key <= w.last)
+	if (w.known && event.Index <= w.complete) || (w.current > 0 && seen) {
 		return
 	}
 	// The first event of an index completes all before it.

@@ -54,7 +54,8 @@ func collect(ctx context.Context, c *client.Client, o client.WatchOptions, want 
 		if event.Previous != nil {
 			line += " was " + string(event.Previous)
 		}
-		if events = append(events, line); len(events) == want {
+		events = append(events, line)
+		if len(events) == want {
 			break
 		}
 	}
@@ -220,7 +221,7 @@ func TestWatchEndsWithAnError(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			_, err := collect(testkit.Context(t), to(t, newDouble(t, script(tc.streams...))), client.WatchOptions{}, 100)
-			if err == nil || !errors.Is(tc.is, errAny) && !errors.Is(err, tc.is) {
+			if err == nil || (!errors.Is(tc.is, errAny) && !errors.Is(err, tc.is)) {
 				t.Fatalf("error %v, want %v", err, tc.is)
 			}
 			var e *client.Error

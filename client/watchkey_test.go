@@ -27,7 +27,8 @@ func TestWatchKey(t *testing.T) {
 		var seen []string
 		var last error
 		for entry, err := range to(t, d).WatchKey(testkit.Context(t), "k") {
-			if last = err; err == nil {
+			last = err
+			if err == nil {
 				seen = append(seen, fmt.Sprintf("%s %d %s", entry.Key, entry.ModifyIndex, entry.Value))
 			}
 		}

@@ -74,7 +74,7 @@ func checkAddress(name, addr string) error {
 		return &InvalidError{Field: name, Why: err.Error()}
 	}
 	number, err := strconv.ParseUint(port, 10, 16)
-	if ip := net.ParseIP(host); err != nil || number == 0 || !hostName.MatchString(host) || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(host); err != nil || number == 0 || !hostName.MatchString(host) || (ip != nil && ip.IsUnspecified()) {
 		return &InvalidError{Field: name, Why: fmt.Sprintf("%q is not an address that other nodes can reach", addr)}
 	}
 	return nil

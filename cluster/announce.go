@@ -18,7 +18,8 @@ func (m *Manager) announceLoop(ctx context.Context) {
 	for {
 		elected := m.store.LeaderChanges()
 		wait, wasLed := m.time.announce, led
-		if _, _, led = m.store.Leader(); led || wasLed {
+		_, _, led = m.store.Leader()
+		if led || wasLed {
 			lastContact = time.Now()
 		}
 		switch {

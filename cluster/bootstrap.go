@@ -53,7 +53,7 @@ func (m *Manager) proposeInTurn(ctx context.Context, v discovery) error {
 	enough := have >= m.cfg.BootstrapExpect
 	// An earlier vote may have decided already. A majority is enough to find that out.
 	hasVoted := m.votes.current().Value != nil
-	if have < f.majority || !enough && !hasVoted {
+	if have < f.majority || (!enough && !hasVoted) {
 		m.loseTurn()
 		m.logWaiting(f)
 		return nil

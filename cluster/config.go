@@ -74,7 +74,8 @@ func (c Config) withDefaults(store identity) Config {
 	}
 	var join []string
 	for _, addr := range c.Join {
-		if addr = strings.TrimSpace(addr); addr != "" {
+		addr = strings.TrimSpace(addr)
+		if addr != "" {
 			join = append(join, c.withScheme(addr))
 		}
 	}

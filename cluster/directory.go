@@ -25,7 +25,7 @@ func (m *Manager) checkDirectory(req JoinRequest, self *raftstore.Server, have *
 		return nil
 	}
 	known := m.directoryOf(req.NodeID, have)
-	if known == req.Incarnation || known == "" && (req.Rejoin || !self.Voter) {
+	if known == req.Incarnation || (known == "" && (req.Rejoin || !self.Voter)) {
 		return nil
 	}
 	return newDirectory(req.NodeID, m.store.ClusterID())

@@ -21,7 +21,8 @@ import (
 func named(also map[string]string) func(*raftstore.Config) {
 	return func(sc *raftstore.Config) {
 		_, port, _ := net.SplitHostPort(sc.BindAddr)
-		if sc.NodeID = "n" + port; also[sc.BindAddr] != "" {
+		sc.NodeID = "n" + port
+		if also[sc.BindAddr] != "" {
 			sc.NodeID = also[sc.BindAddr]
 		}
 	}

@@ -196,7 +196,7 @@ func (m *Manager) over(conn net.Conn) func(context.Context, string, uint16, []by
 // the response comes from an authenticated node. The node's status can be forged, so it decides
 // about TLS only in permissive mode. Without TLS the request goes to the node's API.
 func (m *Manager) askOutside(ctx context.Context, s foundNode, path string, method uint16, req, resp any) error {
-	if !m.cfg.TLS || m.cfg.Permissive && !s.status.TLS {
+	if !m.cfg.TLS || (m.cfg.Permissive && !s.status.TLS) {
 		return m.http.post(ctx, s.endpoint, path, req, resp)
 	}
 	return exchange(ctx, m.forming.CallForming, s.status.Address, method, req, resp)

@@ -54,7 +54,8 @@ func behindOneName(t *testing.T, z *zone, o clustertest.Options) (c *clustertest
 	t.Helper()
 	more := o.Cluster
 	o.Cluster = func(cc *cluster.Config) {
-		if cc.Network = z; more != nil {
+		cc.Network = z
+		if more != nil {
 			more(cc)
 		}
 	}

@@ -102,7 +102,7 @@ func (m *Manager) checkJoinAddresses(ctx context.Context) {
 			m.elsewhere = wrong
 			m.faultMu.Unlock()
 		}
-		if home || len(v.nodes) == 0 && len(v.silent) == 0 || sleep.For(ctx, m.time.joinCheck) != nil {
+		if home || (len(v.nodes) == 0 && len(v.silent) == 0) || sleep.For(ctx, m.time.joinCheck) != nil {
 			return
 		}
 	}

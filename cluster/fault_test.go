@@ -48,7 +48,7 @@ func TestWhoIsTheMemberItSaysItIs(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := m.checkDirectory(JoinRequest{NodeID: "b", Incarnation: c.incarnation, Rejoin: c.rejoin}, c.self, c.have)
-		if (err == nil) != c.ok || err != nil && !errors.Is(err, ErrMemberExists) {
+		if (err == nil) != c.ok || (err != nil && !errors.Is(err, ErrMemberExists)) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

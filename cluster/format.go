@@ -54,7 +54,8 @@ func (m *Manager) raiseFormat(ctx context.Context, known knownFormats) error {
 	}
 	m.changeMu.Lock() // so that no node joins meanwhile
 	defer m.changeMu.Unlock()
-	if servers, err = m.store.Servers(); err != nil {
+	servers, err = m.store.Servers()
+	if err != nil {
 		return fmt.Errorf("reading configuration: %w", err)
 	}
 	format, who := known.lowest(servers)

@@ -95,7 +95,7 @@ func baseURL(addr string) (string, error) {
 	if err != nil {
 		return "", &InvalidError{Field: "join", Why: err.Error()}
 	}
-	if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return "", &InvalidError{Field: "join", Why: fmt.Sprintf("%q is not an API address", addr)}
 	}
 	return u.Scheme + "://" + u.Host + strings.TrimRight(u.Path, "/"), nil

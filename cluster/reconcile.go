@@ -22,7 +22,8 @@ func (m *Manager) reconcileLoop(ctx context.Context) {
 		busy := false
 		if m.store.IsLeader() && !m.store.Removed() {
 			var err error
-			if busy, err = m.reconcile(ctx, &p, known); err != nil && ctx.Err() == nil {
+			busy, err = m.reconcile(ctx, &p, known)
+			if err != nil && ctx.Err() == nil {
 				m.notices.log(hclog.Warn, "reconcile", "cannot update the member records or votes; trying again", "error", err)
 			}
 		} else {
@@ -66,7 +67,7 @@ func (m *Manager) reconcile(ctx context.Context, p *promoter, known knownFormats
 func reconciled(servers []raftstore.Server, records map[string]*record.Member) bool {
 	for _, s := range servers {
 		rec := records[s.ID]
-		if rec == nil || rec.RaftAddress != s.Address || rec.WantVoter && !s.Voter {
+		if rec == nil || rec.RaftAddress != s.Address || (rec.WantVoter && !s.Voter) {
 			return false
 		}
 	}
@@ -77,7 +78,7 @@ func (m *Manager) reconcileMembers(ctx context.Context, p *promoter, servers []r
 	// The requests take up to a second, so the lock is taken after them.
 	infos := m.askSome(ctx, servers, func(s raftstore.Server) bool {
 		rec := records[s.ID]
-		return rec == nil || !s.Voter && rec.WantVoter
+		return rec == nil || (!s.Voter && rec.WantVoter)
 	})
 	m.changeMu.Lock()
 	defer m.changeMu.Unlock()

@@ -162,12 +162,14 @@ func (net *simNet) serve(m *Manager, s *simStore, w http.ResponseWriter, r *http
 	case "/cluster/bootstrap":
 		var req BootstrapRequest
 		b, _ := io.ReadAll(r.Body)
-		if err = json.NewDecoder(bytes.NewReader(b)).Decode(&req); err == nil {
+		err = json.NewDecoder(bytes.NewReader(b)).Decode(&req)
+		if err == nil {
 			out, err = m.Bootstrap(r.Context(), req)
 		}
 	case "/cluster/join": // the leader would let it in
 		var req JoinRequest
-		if err = json.NewDecoder(r.Body).Decode(&req); err != nil {
+		err = json.NewDecoder(r.Body).Decode(&req)
+		if err != nil {
 			break
 		}
 		if !net.leads(m) {
@@ -330,7 +332,7 @@ func storm(t *testing.T, nodes, expect, wipes int) {
 		}
 	}
 	for i := range 40 {
-		if wipes > 0 && rand.N(20) == 0 || i+wipes == 40 {
+		if (wipes > 0 && rand.N(20) == 0) || i+wipes == 40 {
 			n := all[rand.N(len(all))]
 			n.kill()
 			n.wipe(t)

@@ -28,7 +28,8 @@ func TestVotesSurviveARestart(t *testing.T) {
 	if r, err := v.prepare(high); err != nil || !r.OK {
 		t.Fatalf("prepare: %+v, %v", r, err)
 	}
-	if v, err = openVotes(dir); err != nil {
+	v, err = openVotes(dir)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if r, _ := v.prepare(low); r.OK || r.Promised != high {
@@ -40,7 +41,8 @@ func TestVotesSurviveARestart(t *testing.T) {
 	if r, err := v.accept(high, value); err != nil || !r.OK {
 		t.Fatalf("accept: %+v, %v", r, err)
 	}
-	if v, err = openVotes(dir); err != nil {
+	v, err = openVotes(dir)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if r, _ := v.prepare(Ballot{Round: 2, Node: "a"}); !r.OK || r.Accepted != high || r.Value == nil || r.Value.ClusterID != "x" {

@@ -23,7 +23,7 @@ func openVotes(dir string) (*votes, error) {
 
 // less orders ballots.
 func (b Ballot) less(o Ballot) bool {
-	return b.Round < o.Round || b.Round == o.Round && b.Node < o.Node
+	return b.Round < o.Round || (b.Round == o.Round && b.Node < o.Node)
 }
 
 // member returns the member with that id, or nil.

@@ -141,7 +141,8 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 	t := &record.AclToken{Description: m.Description, Sha256: m.Sha256, Policies: m.Policies}
 	if m.Ttl > 0 {
 		var err error
-		if t.Deadline, err = tx.deadline(m.Ttl); err != nil {
+		t.Deadline, err = tx.deadline(m.Ttl)
+		if err != nil {
 			return nil, err
 		}
 		tx.SetDue(t.Deadline, keys.ACLTokenKey(m.Id))

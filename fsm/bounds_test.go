@@ -163,7 +163,7 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 				res := m.Apply(l).(*command.Result)
 				runtime.ReadMemStats(&after)
 				changes, _, err := m.DB.Backlog(nil).Next(t.Context(), l.Index-1, l.Index, math.MaxInt32)
-				if err != nil || res.Code != command.Result_OK || len(changes) == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE {
+				if err != nil || res.Code != command.Result_OK || (len(changes) == 0 && ct != command.Type_TYPE_MEMBER_REMOVE && ct != command.Type_TYPE_FORMAT_RAISE) {
 					t.Fatalf("%v, %d changes, %v", res.Code, len(changes), err)
 				}
 				took := fsm.Bounds{Records: len(changes), Memory: int(after.TotalAlloc - before.TotalAlloc), Result: proto.Size(res)}

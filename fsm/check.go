@@ -134,7 +134,8 @@ func applyCheckDelete(tx *entryTx, m *command.CheckDelete) (*command.Result, err
 // before, it only renews the TTL.
 func applyCheckUpdate(tx *entryTx, m *command.CheckUpdate) (*command.Result, error) {
 	var err error
-	if m.Output, err = fitOutput(tx, m.Output); err != nil {
+	m.Output, err = fitOutput(tx, m.Output)
+	if err != nil {
 		return nil, err
 	}
 	if m.Node != "" {

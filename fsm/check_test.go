@@ -54,10 +54,12 @@ func TestACheckDefinedAnewKeepsItsState(t *testing.T) {
 				t.Fatalf("the new definition is not there: %v", got)
 			}
 			if c.lives > 0 {
-				if m.Tick(time.Second + c.lives - 1); !instances(t, m, "web")[0].Healthy() {
+				m.Tick(time.Second + c.lives - 1)
+				if !instances(t, m, "web")[0].Healthy() {
 					t.Fatal("it expired early")
 				}
-				if m.Tick(time.Second + c.lives); instances(t, m, "web")[0].Healthy() {
+				m.Tick(time.Second + c.lives)
+				if instances(t, m, "web")[0].Healthy() {
 					t.Fatal("it did not expire")
 				}
 			}

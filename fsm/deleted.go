@@ -81,7 +81,8 @@ func (d *deletions) play(ops []*command.Op) {
 	slices.SortStableFunc(d.prefixes, func(a, b deletedPrefix) int { return bytes.Compare(a.prefix, b.prefix) })
 	for i := range d.prefixes {
 		p := &d.prefixes[i]
-		if p.shorter = d.longest(p.prefix, i-1); p.shorter >= 0 {
+		p.shorter = d.longest(p.prefix, i-1)
+		if p.shorter >= 0 {
 			p.first = min(p.first, d.prefixes[p.shorter].first)
 		}
 	}
@@ -104,7 +105,8 @@ func (d *deletions) countBefore(ctx context.Context, view *mvcc.View) error {
 		}
 		n := 0
 		err := view.ScanKeys(keys.KVKey(p.prefix), nil, func(stored []byte) error {
-			if n++; n%1024 == 0 && ctx.Err() != nil {
+			n++
+			if n%1024 == 0 && ctx.Err() != nil {
 				return ctx.Err()
 			}
 			key, _ := keys.UserKey(stored)

@@ -143,7 +143,8 @@ func TestTicksAreBounded(t *testing.T) {
 	for left := uint64(n); left > 0; {
 		res := m.At(time.Minute, command.Type_TYPE_TICK, &command.Tick{})
 		want := min(left, command.MaxExpiriesPerTick)
-		if left -= want; res.Count != want || res.More != (left > 0) {
+		left -= want
+		if res.Count != want || res.More != (left > 0) {
 			t.Fatalf("a tick ended %d, more %v, with %d left", res.Count, res.More, left)
 		}
 		if at, ok := m.NextDeadline(); left > 0 && (!ok || at > int64(time.Minute)) {
@@ -244,7 +245,8 @@ func (h history) checkNeverEarly(t *testing.T, m *Machine) {
 	defer sub.Close()
 	for complete := uint64(0); complete < h.lastServiceChange(); {
 		var some []fsm.Event
-		if some, complete, err = sub.Next(t.Context()); err != nil {
+		some, complete, err = sub.Next(t.Context())
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, ev := range some {

@@ -102,7 +102,8 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	}
 	f.hub = watch.NewHub(db, f.restoreIndex.Load())
 	var err error
-	if f.metrics, err = newMetrics(reg, f); err != nil {
+	f.metrics, err = newMetrics(reg, f)
+	if err != nil {
 		return nil, fmt.Errorf("registering metrics: %w", err)
 	}
 	if err := f.loadFormat(); err != nil {
@@ -111,7 +112,8 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	if err := f.acl.load(); err != nil {
 		return nil, err
 	}
-	if f.registry, err = registry.Follow(db); err != nil {
+	f.registry, err = registry.Follow(db)
+	if err != nil {
 		return nil, err
 	}
 	if err := f.startClock(); err != nil {
@@ -119,7 +121,8 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	}
 	// After a restore the counts of the newest snapshot may be those of the
 	// state before.
-	if f.applied = db.Published(); f.applied > 0 && (!db.Counted() || f.applied == f.restoreIndex.Load()) {
+	f.applied = db.Published()
+	if f.applied > 0 && (!db.Counted() || f.applied == f.restoreIndex.Load()) {
 		f.recount(f.applied)
 	}
 	return f, nil

@@ -113,7 +113,7 @@ func TestWaitingBelowTheFloor(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), wait)
 			defer cancel()
 			err := m.WaitChange(ctx, tc.after, tc.filter)
-			if tc.now && err != nil || !tc.now && !errors.Is(err, context.DeadlineExceeded) {
+			if (tc.now && err != nil) || (!tc.now && !errors.Is(err, context.DeadlineExceeded)) {
 				t.Errorf("got %v", err)
 			}
 		})

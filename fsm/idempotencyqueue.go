@@ -38,7 +38,8 @@ func applyWithinShare(tx *entryTx, e command.Entry, hash []byte, h handler) (*co
 		return res, nil // the client does not see this result
 	}
 	// Read again: the entry may have been a tick that removed results.
-	if window, share, err = readShare(tx, client); err != nil {
+	window, share, err = readShare(tx, client)
+	if err != nil {
 		return nil, err
 	}
 	encoded, err := encodeResult(res)

@@ -113,7 +113,7 @@ func TestLockDelay(t *testing.T) {
 			}
 			lost := uint64(len(m.Log))
 			kv, found := readKey(t, m, "k")
-			if found != (behavior == command.SessionCreate_RELEASE) || kv.Session != "" || found && kv.Modify != lost {
+			if found != (behavior == command.SessionCreate_RELEASE) || kv.Session != "" || (found && kv.Modify != lost) {
 				t.Fatalf("%v, %v", kv, found)
 			}
 			over := time.Second + ttl + delay

@@ -31,7 +31,8 @@ type LockState struct {
 // ReadLock reads the state of a key for a session. now is the cluster time.
 func ReadLock(v *mvcc.View, key []byte, session string, now int64) (s LockState, err error) {
 	s = LockState{Index: v.Index(), session: session}
-	if s.KV, err = v.KV(key); err != nil && !errors.Is(err, mvcc.ErrKeyNotFound) {
+	s.KV, err = v.KV(key)
+	if err != nil && !errors.Is(err, mvcc.ErrKeyNotFound) {
 		return s, err
 	}
 	var ses record.Session
@@ -43,7 +44,7 @@ func ReadLock(v *mvcc.View, key []byte, session string, now int64) (s LockState,
 		return s, err
 	}
 	reset, err := v.LastReset()
-	if err != nil || s.KV.GetSession() != "" && s.KV.LockIndex > reset.Index {
+	if err != nil || (s.KV.GetSession() != "" && s.KV.LockIndex > reset.Index) {
 		return s, err
 	}
 	var delay record.Lease
@@ -118,7 +119,8 @@ func (q *LockQueue) Await(ctx context.Context, key []byte, session string) error
 	c := &contender{session: session, ticket: s.ticket, turn: make(chan error, 1)}
 	line := q.enter(key, c)
 	// An earlier request of the session may have acquired the key before c was in the line.
-	if s, err = q.read(key, session); err == nil && !s.needsNoTurn() {
+	s, err = q.read(key, session)
+	if err == nil && !s.needsNoTurn() {
 		select {
 		case err := <-c.turn:
 			return err
@@ -131,7 +133,7 @@ func (q *LockQueue) Await(ctx context.Context, key []byte, session string) error
 }
 
 func (s LockState) needsNoTurn() bool {
-	return s.ticket == 0 || s.KV.GetSession() == s.session && s.delay == 0
+	return s.ticket == 0 || (s.KV.GetSession() == s.session && s.delay == 0)
 }
 
 // Waiting returns the number of contenders for a key.

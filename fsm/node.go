@@ -27,7 +27,8 @@ func applyNodeSet(tx *entryTx, m *record.Node) (*command.Result, error) {
 	}
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = n.CreateIndex
-	if n.ModifyIndex = old.ModifyIndex; found && proto.Equal(n, old) {
+	n.ModifyIndex = old.ModifyIndex
+	if found && proto.Equal(n, old) {
 		return res, nil
 	}
 	n.ModifyIndex = tx.Index()

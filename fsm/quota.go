@@ -31,7 +31,8 @@ func fitOutput(tx *entryTx, output string) (string, error) {
 		return output, nil
 	}
 	used, err := mvcc.RegistryBytes(tx)
-	if tx.outputs += uint64(len(output)); uint64(used)+tx.outputs > command.AlmostFull(tx.quota) {
+	tx.outputs += uint64(len(output))
+	if uint64(used)+tx.outputs > command.AlmostFull(tx.quota) {
 		output = command.CutText(output, keys.FreeOutput)
 	}
 	return output, err

@@ -192,7 +192,7 @@ func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
 		return &c.times
 	})
 	switch {
-	case refusable(err), err == nil && (h.Format > c.format || h.Since != 0 || footer.Records == 0 && h.Index == 0):
+	case refusable(err), err == nil && (h.Format > c.format || h.Since != 0 || (footer.Records == 0 && h.Index == 0)):
 	case err != nil:
 		return nil, nil, err
 	case bytes.Equal(sum.Sum(nil), c.Sha256):

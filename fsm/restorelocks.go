@@ -50,7 +50,8 @@ func (c *restoreCommit) lockDelays(now int64) (*lockDelays, error) {
 	backup, err := c.backup(now)
 	for err == nil {
 		var r snapshot.Record
-		if r, err = backup.Next(); err == nil {
+		r, err = backup.Next()
+		if err == nil {
 			err = d.compare(r)
 		}
 	}
@@ -120,7 +121,8 @@ func (d *lockDelays) compare(r snapshot.Record) (err error) {
 		delay.deadline, delay.indexed = l.Deadline, l.Indexed
 	case kind == keys.KindKV && delay != nil:
 		var same bool
-		if same, err = d.sameLock(r); same {
+		same, err = d.sameLock(r)
+		if same {
 			delay.lost = 0
 		}
 	}

@@ -40,7 +40,8 @@ func applyServiceSet(tx *entryTx, m *record.Service) (*command.Result, error) {
 	} else if err := tx.DropLease(keys.GoneKey(m.Name, m.Id)); err != nil {
 		return nil, err
 	}
-	if s.Checks, err = replaceChecks(tx, m, old.Checks); err != nil {
+	s.Checks, err = replaceChecks(tx, m, old.Checks)
+	if err != nil {
 		return nil, err
 	}
 	key := keys.ServiceKey(m.Name, m.Id)
@@ -55,7 +56,8 @@ func applyServiceSet(tx *entryTx, m *record.Service) (*command.Result, error) {
 	}
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = s.CreateIndex
-	if s.ModifyIndex = old.ModifyIndex; found && proto.Equal(s, old) {
+	s.ModifyIndex = old.ModifyIndex
+	if found && proto.Equal(s, old) {
 		return res, nil // wake no watcher
 	}
 	return res, writeService(tx, s)
@@ -96,10 +98,12 @@ func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result,
 	if m.Id == "" {
 		const limit = command.MaxExpiriesPerTick + 1
 		var err error
-		if live, err = keysUnder(tx, keys.ServiceInstances(m.Name), limit); err != nil {
+		live, err = keysUnder(tx, keys.ServiceInstances(m.Name), limit)
+		if err != nil {
 			return nil, err
 		}
-		if gone, err = keysUnder(tx, keys.GoneInstances(m.Name), limit); err != nil {
+		gone, err = keysUnder(tx, keys.GoneInstances(m.Name), limit)
+		if err != nil {
 			return nil, err
 		}
 	}

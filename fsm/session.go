@@ -118,7 +118,7 @@ func leaveSession(tx *entryTx, stored []byte, ses *record.Session) error {
 		return err
 	}
 	lease, found, err := tx.Lease(stored)
-	if err != nil || found && lease.Deadline <= now {
+	if err != nil || (found && lease.Deadline <= now) {
 		return err
 	}
 	return tx.lease(stored, 1)

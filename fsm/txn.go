@@ -37,7 +37,8 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 		if refusal != nil {
 			return refuse(tx, refusal, i, op.Key, holds)
 		}
-		if returned += len(out.Value) + len(out.Session); returned > command.MaxResultBytes {
+		returned += len(out.Value) + len(out.Session)
+		if returned > command.MaxResultBytes {
 			tx.Rollback()
 			return &command.Result{Code: command.Result_RESULT_TOO_LARGE, Index: tx.Index(), Succeeded: holds, FailedOp: uint32(i)}, nil
 		}
@@ -141,7 +142,7 @@ func compare(tx *entryTx, c *command.Compare) (bool, error) {
 	switch c.Target {
 	case command.Compare_VALUE:
 		equality := c.Operator == command.Compare_EQUAL || c.Operator == command.Compare_NOT_EQUAL
-		if !found || equality && length != len(c.Value) {
+		if !found || (equality && length != len(c.Value)) {
 			return c.Operator == command.Compare_NOT_EQUAL, checkOperator(c.Operator)
 		}
 		tx.work.add(0, length)

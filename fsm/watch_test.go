@@ -109,7 +109,7 @@ func (w *follower) consume(ctx context.Context, sub *fsm.Subscription, rounds in
 }
 
 func (w *follower) take(events []fsm.Event, complete uint64) error {
-	if len(events) == 0 || complete < events[len(events)-1].Index || complete <= w.cursor && complete != 0 {
+	if len(events) == 0 || complete < events[len(events)-1].Index || (complete <= w.cursor && complete != 0) {
 		return fmt.Errorf("%d events, complete up to %d", len(events), complete)
 	}
 	for _, ev := range events {

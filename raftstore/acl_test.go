@@ -123,7 +123,8 @@ func TestRestoresAndTokens(t *testing.T) {
 		for _, n := range c.Nodes {
 			mustManage(t, n, "of-the-cluster")
 		}
-		if src, err = raftstoretest.Chain(t, full).Source(t.Context(), nil); err != nil {
+		src, err = raftstoretest.Chain(t, full).Source(t.Context(), nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Nodes[2].Store.Restore(t.Context(), src, raftstore.RestoreOptions{WithACL: true}); err != nil {

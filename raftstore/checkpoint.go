@@ -99,7 +99,7 @@ func (c *checkpoints) due() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entries := c.db.Published() - min(c.last, c.db.Published())
-	return entries >= checkpointEntries || c.bytes >= checkpointBytes || entries > 0 && time.Since(c.at) >= checkpointAge
+	return entries >= checkpointEntries || c.bytes >= checkpointBytes || (entries > 0 && time.Since(c.at) >= checkpointAge)
 }
 
 // take makes everything applied durable in the engine and records it.
@@ -122,7 +122,8 @@ func (c *checkpoints) take() error {
 	if known {
 		return nil
 	}
-	if cp.Term = c.logs.TermOf(index); cp.Term == 0 {
+	cp.Term = c.logs.TermOf(index)
+	if cp.Term == 0 {
 		return nil // a snapshot has just replaced the entry
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), checkpointTimeout)

@@ -144,7 +144,7 @@ func (c *clusterClock) lastStamp(last uint64) (int64, error) {
 	for i := last; i > c.fsm.RestoreIndex(); i-- {
 		var l raft.Log
 		err := c.logs.GetLog(i, &l)
-		if errors.Is(err, raft.ErrLogNotFound) || err != nil && i <= c.db.Published() {
+		if errors.Is(err, raft.ErrLogNotFound) || (err != nil && i <= c.db.Published()) {
 			break // the entry is in a snapshot or damaged, but it was applied
 		}
 		if err != nil {

@@ -46,7 +46,8 @@ func (r digestRound) majority(voters []raft.ServerID) string {
 	votes := map[string]int{}
 	for _, id := range voters {
 		digest := r.Digests[string(id)]
-		if votes[digest]++; votes[digest] > len(voters)/2 {
+		votes[digest]++
+		if votes[digest] > len(voters)/2 {
 			return digest
 		}
 	}
@@ -145,7 +146,8 @@ func (c *comparison) decide(round digestRound) {
 		}
 	default:
 		// A second scan rules out a faulty read, and a state that a snapshot has replaced since.
-		if c.scan(round.Index); c.own.Digest == own {
+		c.scan(round.Index)
+		if c.own.Digest == own {
 			c.diverge(difference)
 		}
 	}
@@ -180,7 +182,8 @@ func (c *comparison) exchange() (digestRound, error) {
 	}
 	ctx, cancel := context.WithTimeout(c.closing, 2*c.cfg.Heartbeat)
 	defer cancel()
-	if body, err = c.client.Call(ctx, id, addr, methodCompare, body); err != nil {
+	body, err = c.client.Call(ctx, id, addr, methodCompare, body)
+	if err != nil {
 		return round, err
 	}
 	if err := json.Unmarshal(body, &round); err != nil {

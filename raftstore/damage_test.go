@@ -90,7 +90,7 @@ func TestFlippedBits(t *testing.T) {
 				what := flip(t, filepath.Join(dir, name), r)
 				if err := n.TryStart(); err != nil {
 					refused++
-					if !errors.Is(err, raftstore.ErrDamaged) && !errors.Is(err, raftstore.ErrBadConfig) || !strings.Contains(err.Error(), dir) {
+					if (!errors.Is(err, raftstore.ErrDamaged) && !errors.Is(err, raftstore.ErrBadConfig)) || !strings.Contains(err.Error(), dir) {
 						t.Errorf("%s: not a clear refusal: %v", what, err)
 					}
 					continue
@@ -275,7 +275,7 @@ func TestNewerFormatsAreRefused(t *testing.T) {
 					t.Fatal(err)
 				}
 			})
-			if !errors.Is(err, statefile.ErrTooNew) || !strings.Contains(err.Error(), filepath.Base(path)) && !strings.Contains(err.Error(), "snapshot") {
+			if !errors.Is(err, statefile.ErrTooNew) || (!strings.Contains(err.Error(), filepath.Base(path)) && !strings.Contains(err.Error(), "snapshot")) {
 				t.Fatalf("starting on a newer %s: %v", path, err)
 			}
 			write(t, path, was)

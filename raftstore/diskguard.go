@@ -53,7 +53,7 @@ func (g *diskGuard) admit(data []byte) error {
 		return errHotKey
 	}
 	low := g.disk.belowMinimum()
-	if g.disk.belowReserve() || low && command.Grows(data) {
+	if g.disk.belowReserve() || (low && command.Grows(data)) {
 		return g.disk.err()
 	}
 	if low || !g.majorityFull.Load() || g.raft.State() != raft.Leader || !command.Grows(data) {

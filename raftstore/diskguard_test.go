@@ -30,7 +30,7 @@ func TestDisksOfAMajority(t *testing.T) {
 	} {
 		voters := diskReports{"a": {Space: c.a}, "b": {Space: c.b}, "c": {Space: c.c}}
 		best := mostSpace(voters, "a")
-		if full := majorityFull(voters); full != c.full || best != c.best && (c.best != "another" || best == "a") {
+		if full := majorityFull(voters); full != c.full || (best != c.best && (c.best != "another" || best == "a")) {
 			t.Errorf("%v: full %v, most room on %s", voters, full, best)
 		}
 	}

@@ -45,7 +45,8 @@ func TestTheHistoryOfOneKeyIsBounded(t *testing.T) {
 		view, err := db.View()
 		require.NoError(t, err)
 		for range versions + 1 {
-			if _, err = n.Put("hot", value); err != nil {
+			_, err = n.Put("hot", value)
+			if err != nil {
 				break
 			}
 			time.Sleep(time.Second)

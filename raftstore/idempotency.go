@@ -106,7 +106,7 @@ func (s *Store) readValues(ops []*command.Op, res *command.Result) error {
 func writtenBefore(ops []*command.Op, key []byte) (value []byte, written bool) {
 	for i := len(ops) - 1; i >= 0; i-- {
 		op := ops[i]
-		writes := op.Kind == command.Op_SET || op.Kind == command.Op_ACQUIRE || op.Kind == command.Op_RELEASE && op.HasValue
+		writes := op.Kind == command.Op_SET || op.Kind == command.Op_ACQUIRE || (op.Kind == command.Op_RELEASE && op.HasValue)
 		if writes && bytes.Equal(op.Key, key) {
 			return op.Value, true
 		}

@@ -63,7 +63,7 @@ func (m *logMatch) admit(from raft.ServerID, cmd any) error {
 		return fmt.Errorf("refused: %s", old)
 	}
 	req, ok := cmd.(*raft.AppendEntriesRequest)
-	if !ok || req.PrevLogEntry == 0 && len(req.Entries) == 0 {
+	if !ok || (req.PrevLogEntry == 0 && len(req.Entries) == 0) {
 		return nil
 	}
 	// A deposed leader may lack committed entries, and Raft rejects its message. The term is read

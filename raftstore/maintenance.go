@@ -155,7 +155,8 @@ func (s *Store) snapshotFits(ctx context.Context) error {
 type allowance struct{ left int64 }
 
 func (a *allowance) Write(b []byte) (int, error) {
-	if a.left -= int64(len(b)); a.left < 0 {
+	a.left -= int64(len(b))
+	if a.left < 0 {
 		return 0, ErrDiskFull
 	}
 	return len(b), nil

@@ -136,7 +136,8 @@ func (n *node) AppliedIndex() uint64 { return n.db.Published() }
 // not. Unlike AppliedIndex it does not go back after a crash.
 func (n *node) LastLog() (term, index uint64) {
 	index = n.raft.LastIndex()
-	if term = n.logs.TermOf(index); term == 0 {
+	term = n.logs.TermOf(index)
+	if term == 0 {
 		term = n.snaps.TermAt(index)
 	}
 	return term, index

@@ -61,7 +61,8 @@ func newStore(cfg Config) *Store {
 
 // open builds the node from the disk up. Each step needs the ones before it.
 func (s *Store) open() (err error) {
-	if s.metrics, err = newMetrics(s); err != nil {
+	s.metrics, err = newMetrics(s)
+	if err != nil {
 		return err
 	}
 	s.disk = newDiskWatch(s.cfg.dir(), s.cfg.MinFreeSpace, s.cfg.Badger.Reserve(), s.log)
@@ -73,7 +74,8 @@ func (s *Store) open() (err error) {
 	}
 	s.files, s.id, s.logs, s.snaps, s.db = files, files.ID, files.Log, files.Snapshots, files.DB
 	s.disk.check()
-	if s.fsm, err = fsm.New(s.db, s.log, s.cfg.Registerer, fsm.WithFatal(s.cannotApply)); err != nil {
+	s.fsm, err = fsm.New(s.db, s.log, s.cfg.Registerer, fsm.WithFatal(s.cannotApply))
+	if err != nil {
 		return err
 	}
 	s.logMatch.begin()
@@ -91,7 +93,8 @@ func (s *Store) open() (err error) {
 	if err != nil {
 		return err
 	}
-	if s.raft, err = raft.NewRaft(s.raftConfig(!from.Restore), s.machine, s.logs.ForRaft(), files.Stable, s.snaps, trans); err != nil {
+	s.raft, err = raft.NewRaft(s.raftConfig(!from.Restore), s.machine, s.logs.ForRaft(), files.Stable, s.snaps, trans)
+	if err != nil {
 		return fmt.Errorf("starting raft: %w", err)
 	}
 	s.logs.SetStamp(s.beforeAppend) // refuseCopy may take longer than the election of a single voter

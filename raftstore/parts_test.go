@@ -97,7 +97,8 @@ func TestCannotApplyForDamage(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	other := errors.New("entry 7 is unknown")
-	if s.cannotApply(other); !errors.Is(got, other) || errors.Is(got, ErrDamaged) {
+	s.cannotApply(other)
+	if !errors.Is(got, other) || errors.Is(got, ErrDamaged) {
 		t.Errorf("got %v", got)
 	}
 }

@@ -88,7 +88,7 @@ func TestOnlyMembersDisturbAFollower(t *testing.T) {
 		stranger := speaker(t, "n3")
 		for _, name := range []string{"n3", "n2", ""} {
 			for what, request := range requests(s, stranger, headOf(name), 11, 10) {
-				if ok, err := request(); ok || err == nil && (what != "a vote" || name != "n3") {
+				if ok, err := request(); ok || (err == nil && (what != "a vote" || name != "n3")) {
 					t.Errorf("%s of n3, which says that it is %q: %t, %v", what, name, ok, err)
 				}
 			}

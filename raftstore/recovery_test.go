@@ -273,7 +273,8 @@ func TestSnapshotWithOtherMetadata(t *testing.T) {
 					t.Fatal(err)
 				}
 				at := bytes.Index(b, []byte(`"CRC":"`)) + len(`"CRC":"`)
-				if b[at]++; b[at] > 'z' || b[at] == '+'+1 || b[at] == '9'+1 || b[at] == 'Z'+1 {
+				b[at]++
+				if b[at] > 'z' || b[at] == '+'+1 || b[at] == '9'+1 || b[at] == 'Z'+1 {
 					b[at] = 'k' // still base64
 				}
 				edit(t, "snapshots/*/meta.json", `"CRC"`, `"CRC"`)(dir)

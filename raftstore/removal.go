@@ -131,7 +131,7 @@ func (r *removal) askOthers(timeout time.Duration) {
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, srv := range r.servers() {
-		if age, ok := r.PeerContact(string(srv.ID)); ok && age < r.cfg.Heartbeat || string(srv.ID) == r.id.NodeID() {
+		if age, ok := r.PeerContact(string(srv.ID)); (ok && age < r.cfg.Heartbeat) || string(srv.ID) == r.id.NodeID() {
 			continue
 		}
 		wg.Go(func() { r.ask(ctx, string(srv.ID), string(srv.Address)) })

@@ -290,7 +290,8 @@ type breaking struct {
 }
 
 func (b *breaking) Next() (snapshot.Record, error) {
-	if b.after--; b.after < 0 {
+	b.after--
+	if b.after < 0 {
 		return snapshot.Record{}, errBroken
 	}
 	return b.Source.Next()

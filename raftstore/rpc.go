@@ -150,7 +150,7 @@ func (s *Store) handleReadIndex(ctx context.Context, from string, _ []byte) ([]b
 // A follower responds, too: the caller may not have the address of the leader.
 func (s *Store) handleMember(ctx context.Context, from string, _ []byte) ([]byte, error) {
 	err := s.serves(ctx, from)
-	if err == nil || errors.Is(err, ErrNotLeader) && s.isMember(from) {
+	if err == nil || (errors.Is(err, ErrNotLeader) && s.isMember(from)) {
 		return json.Marshal(s.removal.describe())
 	}
 	if errors.Is(err, ErrNotLeader) && s.hasCurrentMembers(ctx) && s.removalCommitted(ctx, from) {

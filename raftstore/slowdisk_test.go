@@ -73,7 +73,8 @@ func TestSlowDisksCauseNoFlapping(t *testing.T) {
 		for _, n := range c.Nodes {
 			store := n.Store
 			store.GateSync(func() {
-				if time.Sleep(fast); store.IsLeader() {
+				time.Sleep(fast)
+				if store.IsLeader() {
 					time.Sleep(slow)
 				}
 			})

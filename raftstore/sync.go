@@ -46,12 +46,14 @@ func (s *Store) Sync(ctx context.Context, dir string) (out Synced, err error) {
 		return out, fmt.Errorf("%w: it is synced to %s already", ErrBadConfig, s.syncDir)
 	}
 	if s.syncDir == "" {
-		if s.syncLock, err = datadir.Syncing.Begin(dir); err != nil {
+		s.syncLock, err = datadir.Syncing.Begin(dir)
+		if err != nil {
 			return out, fmt.Errorf("syncing to %s: %w", dir, err)
 		}
 		failpoint.Hit("sync.after-marker")
 	}
-	if out, err = s.writeCopy(ctx, dir); err == nil {
+	out, err = s.writeCopy(ctx, dir)
+	if err == nil {
 		s.syncDir = dir
 	} else if s.syncDir == "" {
 		err = errors.Join(err, s.syncLock.Close())

@@ -77,7 +77,8 @@ func (l *leadership) transfer(ctx context.Context, targets []raft.Server) error 
 		if i < 0 {
 			return errors.Join(err, fmt.Errorf("voter %s does not acknowledge new entries: it is down, its disk hangs or it is catching up", targets[0].ID))
 		}
-		if err = l.transferTo(ctx, term, targets[i]); err == nil {
+		err = l.transferTo(ctx, term, targets[i])
+		if err == nil {
 			return nil
 		}
 		l.log.Warn("a voter did not take over the leadership", "node", targets[i].ID, "error", err)
@@ -117,7 +118,9 @@ func (l *leadership) transferTo(ctx context.Context, term uint64, to raft.Server
 	l.queue.pause()
 	defer l.queue.resume()
 	// A committed write gets its result also after the transfer. The apply may wait for disk space.
-	committed := func() bool { return !l.leads(term) || l.queue.appended() && l.raft.CommitIndex() >= l.raft.LastIndex() }
+	committed := func() bool {
+		return !l.leads(term) || (l.queue.appended() && l.raft.CommitIndex() >= l.raft.LastIndex())
+	}
 	if !poll(ctx, l.cfg.RequestTimeout, committed) {
 		return errors.New("the writes in progress were not committed in time")
 	}

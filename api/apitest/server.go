@@ -174,7 +174,7 @@ func (a *Response) Want(status int, code ...string) *Response {
 	if a.Status != status {
 		a.t.Fatalf("%s: status %d, want %d: %.300s", a.what, a.Status, status, a.Body)
 	}
-	if status < 400 || strings.Contains(a.what, " /v1/") && len(code) == 0 { // errors of Consul's API are plain text
+	if status < 400 || (strings.Contains(a.what, " /v1/") && len(code) == 0) { // errors of Consul's API are plain text
 		return a
 	}
 	if got := a.String("code"); len(code) > 0 && got != code[0] {

@@ -108,7 +108,8 @@ func (l *Log) Write(line []byte, spare bool) {
 	}
 	if len(l.queue)+l.taken+len(line) > limit {
 		l.dropped.Inc()
-		if l.lost++; l.lost == 1 {
+		l.lost++
+		if l.lost == 1 {
 			l.log.Error("lines are missing in the audit log, because writing the file is too slow", "file", l.cfg.Path)
 		}
 		return

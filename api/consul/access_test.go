@@ -81,7 +81,7 @@ func TestEveryEndpointNeedsItsToken(t *testing.T) {
 			before := l.Published()
 			a := s.Do(e.Method, target, "", "X-Consul-Token", secret)
 			_, filtered := a.Header["X-Consul-Results-Filtered-By-Acls"]
-			if filtered && !slices.Contains([]string{"[]", "{}", "null", "", `{"Node":null,"Services":[]}`}, string(a.Body)) || filtered && who == "an unknown token" || (a.Status == 403 || filtered) != want {
+			if (filtered && !slices.Contains([]string{"[]", "{}", "null", "", `{"Node":null,"Services":[]}`}, string(a.Body))) || (filtered && who == "an unknown token") || (a.Status == 403 || filtered) != want {
 				t.Errorf("%s with %s: %d %s", endpoint, who, a.Status, a.Body)
 			}
 			if want && l.Published() != before {

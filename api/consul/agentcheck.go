@@ -36,7 +36,8 @@ func (c *call) onCheck(op func(id string) error) error {
 	if err != nil {
 		return refuse("Malformed check ID: %v", err)
 	}
-	switch err = op(id); {
+	err = op(id)
+	switch {
 	case errors.Is(err, service.ErrCheckNotFound):
 		return notFound("Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
 	case errors.Is(err, service.ErrNoTTL):

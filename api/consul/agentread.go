@@ -45,7 +45,8 @@ func (c *call) agentService() error {
 			return err
 		}
 		in, index := v.LocalInstance(c.Caller().Agent(), id), v.Index()
-		if v.Close(); in.Service == nil {
+		v.Close()
+		if in.Service == nil {
 			return notFound("unknown service ID: %s", id)
 		}
 		body, h := c.appendAgentService(nil, in.Service), fnv.New64a()
@@ -140,7 +141,8 @@ func (c *call) agentHealth(param string, find func(*catalog, string) iter.Seq[re
 	l := c.list()
 	l.status = code
 	for in := range local {
-		if l.element, err = v.appendHealth(l.element[:0], self, in); err != nil {
+		l.element, err = v.appendHealth(l.element[:0], self, in)
+		if err != nil {
 			return err
 		}
 		if one {

@@ -19,7 +19,8 @@ func (c *call) serviceRegister() error {
 	if err != nil {
 		return err
 	}
-	if s.Checks, err = r.checks(s); err != nil {
+	s.Checks, err = r.checks(s)
+	if err != nil {
 		return err
 	}
 	replace, err := c.flag("replace-existing-checks")
@@ -43,7 +44,8 @@ func (c *call) onInstance(op func(id string) error) error {
 	if err != nil {
 		return refuse("Malformed service ID: %v", err)
 	}
-	if err = op(id); errors.Is(err, registry.ErrServiceNotFound) {
+	err = op(id)
+	if errors.Is(err, registry.ErrServiceNotFound) {
 		return notFound("Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
 	}
 	return c.done(err)

@@ -73,7 +73,8 @@ func (c *call) parse() error {
 			return refuse("Invalid query parameter: %q - %s are an Enterprise feature of Consul", name, map[string]string{"ns": "namespaces", "partition": "partitions"}[name])
 		}
 	}
-	if c.read.Stale = c.has("stale"); c.read.Stale && c.has("consistent") {
+	c.read.Stale = c.has("stale")
+	if c.read.Stale && c.has("consistent") {
 		return refuse("Cannot specify ?stale with ?consistent, conflicting semantics.")
 	}
 	if v := c.query.Get("max_stale"); v != "" && c.read.Stale {
@@ -89,12 +90,14 @@ func (c *call) parse() error {
 func (c *call) parseWait() (err error) {
 	wait := defaultWait
 	if v := c.query.Get("wait"); v != "" {
-		if wait, err = time.ParseDuration(v); err != nil || wait < 0 {
+		wait, err = time.ParseDuration(v)
+		if err != nil || wait < 0 {
 			return refuse("Invalid wait time")
 		}
 	}
 	if v := c.query.Get("index"); v != "" {
-		if c.read.After, err = strconv.ParseUint(v, 10, 64); err != nil {
+		c.read.After, err = strconv.ParseUint(v, 10, 64)
+		if err != nil {
 			return refuse("Invalid index")
 		}
 	}

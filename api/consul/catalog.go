@@ -75,7 +75,8 @@ func (c *call) catalogNodes() error {
 	wanted := c.selection()
 	return c.respondList(registry.Scope{Nodes: true}, func(v *catalog, l *list) error {
 		for n := range nearest(v, &wanted, v.Nodes(), idOfNode) {
-			if n = complete(n); !wanted.takesNode(n) {
+			n = complete(n)
+			if !wanted.takesNode(n) {
 				continue
 			}
 			l.element = c.surface.appendNode(l.element[:0], n)
@@ -135,7 +136,8 @@ func (v *catalog) selectedTags(name string, wanted *selection, f *filter) (tags 
 		n := v.node(in.Node)
 		takes := wanted.takes(in, n)
 		if takes && f != nil {
-			if takes, err = f.takes(v.c.surface.appendCatalogService(nil, n, in.Service)); err != nil {
+			takes, err = f.takes(v.c.surface.appendCatalogService(nil, n, in.Service))
+			if err != nil {
 				return nil, false, err
 			}
 		}

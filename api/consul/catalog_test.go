@@ -145,10 +145,12 @@ func TestHealth(t *testing.T) {
 	if len(web) != 2 || web[1].Service["ID"] != "w2" || web[1].Node["Node"] != "konsul-cluster" || ids(web[1].Checks, "CheckID") != "service:w2:load" {
 		t.Errorf("%v", web)
 	}
-	if web = decode[[]entry](t, s, "/v1/health/service/web?passing"); len(web) != 1 || web[0].Service["ID"] != "w1" {
+	web = decode[[]entry](t, s, "/v1/health/service/web?passing")
+	if len(web) != 1 || web[0].Service["ID"] != "w1" {
 		t.Errorf("passing: %v", web)
 	}
-	if web = decode[[]entry](t, s, "/v1/health/service/web?near=far&filter=Service.Port==81"); len(web) != 1 {
+	web = decode[[]entry](t, s, "/v1/health/service/web?near=far&filter=Service.Port==81")
+	if len(web) != 1 {
 		t.Errorf("filter: %v", web)
 	}
 	for target, want := range map[string]string{
@@ -171,7 +173,8 @@ func TestHealth(t *testing.T) {
 		t.Errorf("%v", alive)
 	}
 	join(t, l, true)
-	if web = decode[[]entry](t, s, "/v1/health/service/web?passing"); len(web) != 1 {
+	web = decode[[]entry](t, s, "/v1/health/service/web?passing")
+	if len(web) != 1 {
 		t.Errorf("passing native instances on a lost member: %v", web)
 	}
 	ask(t, s, "GET", "/v1/health/state/well", "", 400, `Invalid state "well": must be any, passing, warning or critical`)

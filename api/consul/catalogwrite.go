@@ -82,7 +82,8 @@ func (b *catalogRegistration) records() (reg service.CatalogRegistration, err er
 	b.Meta = b.NodeMeta
 	reg.Node, reg.KeepNode = b.record(), b.SkipNodeUpdate
 	if b.Service != nil {
-		if reg.Instance, err = b.Service.record(); err != nil {
+		reg.Instance, err = b.Service.record()
+		if err != nil {
 			return reg, err
 		}
 	}

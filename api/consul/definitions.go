@@ -67,7 +67,8 @@ func LoadDefinitions(dir string, scripts bool) (*Definitions, error) {
 		if err != nil {
 			return nil, err
 		}
-		if files, size = files+1, size+len(src); files > maxDefinitionFiles || size > maxDefinitionBytes {
+		files, size = files+1, size+len(src)
+		if files > maxDefinitionFiles || size > maxDefinitionBytes {
 			return nil, fmt.Errorf("%s: the directory may have at most %d definition files with %d bytes in all", dir, maxDefinitionFiles, maxDefinitionBytes)
 		}
 		if err := l.file(name, src); err != nil {
@@ -255,7 +256,8 @@ func (l *loader) checks(m conffile.Node) (all []*definedCheck, err error) {
 
 // takeProgram gives a script check the form of a TCP check.
 func (c *definedCheck) takeProgram(allowed bool) error {
-	if c.program = c.Args; len(c.Args) == 0 {
+	c.program = c.Args
+	if len(c.Args) == 0 {
 		c.program = c.ScriptArgs
 	}
 	switch text := strings.Join(c.program, " "); {

@@ -113,7 +113,8 @@ func (f *filter) parse(text string, steps uint64, regexps int) error {
 		return refuse("Failed to create boolean expression evaluator: %.500v", err)
 	}
 	f.looped = 0
-	if f.regexps = regexps - f.spend(tree, regexps, false); f.regexps > regexps {
+	f.regexps = regexps - f.spend(tree, regexps, false)
+	if f.regexps > regexps {
 		return errComplexFilter
 	}
 	options := []bexpr.Option{bexpr.WithHookFn(f.meter)}
@@ -155,7 +156,8 @@ func (f *filter) spend(tree any, left int, inLoop bool) int {
 		if e.Operator != grammar.MatchMatches && e.Operator != grammar.MatchNotMatches {
 			break
 		}
-		if left -= wideClassSize * len(wideClass.FindAllStringIndex(e.Value.Raw, -1)); left < 0 {
+		left -= wideClassSize * len(wideClass.FindAllStringIndex(e.Value.Raw, -1))
+		if left < 0 {
 			break
 		}
 		if re, err := syntax.Parse(e.Value.Raw, syntax.Perl); err == nil { // the evaluation reports an error
@@ -203,7 +205,8 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 		return false, err
 	}
 	f.steps = min(f.steps, usualSteps) + stepsPerByte*len(element)
-	if takes, err = f.test(element); !errors.Is(err, errComplexFilter) {
+	takes, err = f.test(element)
+	if !errors.Is(err, errComplexFilter) {
 		return takes, err
 	}
 	err = f.c.Aside(func() error {
@@ -262,7 +265,8 @@ func (f *filter) meter(v reflect.Value) reflect.Value {
 	case []any:
 		n = len(value)
 	case map[string]any:
-		if n = len(value); f.looped > 0 { // a loop gets the keys without a selector
+		n = len(value)
+		if f.looped > 0 { // a loop gets the keys without a selector
 			for key := range value {
 				f.steps -= len(key) * f.regexps
 			}

@@ -102,7 +102,8 @@ func (c *call) healthService() error {
 		}
 		element := c.surface.appendNode(append(l.element[:0], `{"Node":`...), n)
 		element = c.surface.appendService(append(element, `,"Service":`...), in.Service, catalogDefaults)
-		if l.element, err = c.appendChecks(element, n, in, v.inheritedChecks(n, in)); err != nil {
+		l.element, err = c.appendChecks(element, n, in, v.inheritedChecks(n, in))
+		if err != nil {
 			return err
 		}
 		return l.add(l.element)
@@ -117,7 +118,8 @@ const maxInstanceJSON = 8 << 20
 func (c *call) appendChecks(dst []byte, n *record.Node, in registry.Instance, inherited []*record.Check) ([]byte, error) {
 	dst = append(dst, `,"Checks":[`...)
 	for i, check := range inherited {
-		if dst = c.appendCheck(append(dst, jsonwire.Comma(i)...), n, nil, check); len(dst) > maxInstanceJSON {
+		dst = c.appendCheck(append(dst, jsonwire.Comma(i)...), n, nil, check)
+		if len(dst) > maxInstanceJSON {
 			err := service.TooLarge("the checks of node "+n.Name+" together are", maxInstanceJSON)
 			err.Text += " bytes; deregister some of them, or shorten their output and notes"
 			return nil, err

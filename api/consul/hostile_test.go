@@ -56,7 +56,8 @@ func TestGetTreeReadsAtItsPlaceInTheTransaction(t *testing.T) {
 	for ops, entries := range map[string]int{get + "," + remove: 1, set + "," + get: 3} {
 		s.Do("DELETE", "/kv?all=true", "").Want(200)
 		a := racing(t, l, func() { s.Put("/kv/q/before", "") }, func() { s.Put("/kv/q/after", "") }).Put("/v1/txn", "["+ops+"]").Want(200)
-		if contains(t, a, "q/before"); strings.Count(string(a.Body), `"KV"`) != entries {
+		contains(t, a, "q/before")
+		if strings.Count(string(a.Body), `"KV"`) != entries {
 			t.Errorf("%s: %s", ops, a.Body)
 		}
 	}

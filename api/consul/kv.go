@@ -178,7 +178,8 @@ func (c *call) readPut() (p service.Put, err error) {
 		return p, refuse("Conflicting flags: only one of cas, acquire and release is allowed")
 	}
 	if v := c.query.Get("flags"); v != "" {
-		if p.Flags, err = strconv.ParseUint(v, 10, 64); err != nil {
+		p.Flags, err = strconv.ParseUint(v, 10, 64)
+		if err != nil {
 			return p, refuse("Invalid flags value %q", v)
 		}
 	}
@@ -215,7 +216,8 @@ func (c *call) kvPut() error {
 	if err != nil {
 		return err
 	}
-	if p.Value, err = c.body("Value", keys.MaxValueLen); err != nil {
+	p.Value, err = c.body("Value", keys.MaxValueLen)
+	if err != nil {
 		return err
 	}
 	_, err = c.surface.svc.KV.Put(c.Context(), c.Caller(), p)

@@ -67,7 +67,7 @@ func (c *call) serverNamed() (string, error) {
 		return "", err
 	}
 	for _, m := range members {
-		if id != "" && (m.ID == id || m.id() == id) || addr != "" && m.Address == addr {
+		if (id != "" && (m.ID == id || m.id() == id)) || (addr != "" && m.Address == addr) {
 			return m.ID, nil
 		}
 	}
@@ -90,7 +90,8 @@ func (c *call) raftRemove() error {
 func (c *call) raftTransfer() (err error) {
 	var to string
 	if c.query.Get("id") != "" {
-		if to, err = c.serverNamed(); err != nil {
+		to, err = c.serverNamed()
+		if err != nil {
 			return err
 		}
 	}

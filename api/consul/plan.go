@@ -178,7 +178,7 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 	holder := s.session
 	switch op.Verb {
 	case "cas":
-		if s.exists && s.changed || s.modify != op.Index {
+		if (s.exists && s.changed) || s.modify != op.Index {
 			return p.fail(i, "failed to set key %q, index is stale", op.Key)
 		}
 		native.Cas = new(op.Index)
@@ -206,7 +206,7 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 // changesTree reports whether one of the operations may change a key under a prefix.
 func changesTree(ops []*service.Op, prefix []byte) bool {
 	return slices.ContainsFunc(ops, func(op *service.Op) bool {
-		return op.Kind != service.OpGet && bytes.HasPrefix(op.Key, prefix) || op.Kind == service.OpDeletePrefix && bytes.HasPrefix(prefix, op.Key)
+		return (op.Kind != service.OpGet && bytes.HasPrefix(op.Key, prefix)) || (op.Kind == service.OpDeletePrefix && bytes.HasPrefix(prefix, op.Key))
 	})
 }
 
@@ -236,10 +236,16 @@ func (r *result) read(v service.View, p *plan, res *service.TxnResult, add func(
 			res.Results[r.op].Flags = op.Flags
 		}
 		entry = res.Results[r.op]
-	} else if kv, err := v.KV(op.Key); errors.Is(err, service.ErrKeyNotFound) { // get-or-empty
-		entry = new(record.KV)
-	} else if entry = kv; err != nil {
-		return err
+	} else {
+		kv, err := v.KV(op.Key)
+		switch {
+		case errors.Is(err, service.ErrKeyNotFound): // get-or-empty
+			entry = new(record.KV)
+		case err != nil:
+			return err
+		default:
+			entry = kv
+		}
 	}
 	if !r.value {
 		return add(r.key, entry, nil)

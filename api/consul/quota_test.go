@@ -32,7 +32,7 @@ func TestAFullRegistry(t *testing.T) {
 		{"PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k"}},{"Node":{"Verb":"set","Node":{"Node":"new","Address":"10.0.0.4"}}}]`},
 	} {
 		a := s.Do(c[0], c[1], c[2], "Content-Type", "application/json").Want(409)
-		if !strings.Contains(string(a.Body), "registry_quota") || c[1] == "/v1/txn" && !strings.Contains(string(a.Body), `"OpIndex":1`) {
+		if !strings.Contains(string(a.Body), "registry_quota") || (c[1] == "/v1/txn" && !strings.Contains(string(a.Body), `"OpIndex":1`)) {
 			t.Errorf("%s: %s", c[1], a.Body)
 		}
 	}

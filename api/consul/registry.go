@@ -73,7 +73,8 @@ func (c *call) respondList(scope registry.Scope, fill func(*catalog, *list) erro
 func (v *catalog) node(id string) *record.Node {
 	n := v.members[id]
 	if n == nil {
-		if n = complete(v.Node(id)); n.Member {
+		n = complete(v.Node(id))
+		if n.Member {
 			v.members[id] = n
 		}
 	}

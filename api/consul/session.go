@@ -68,7 +68,7 @@ func (in *sessionRequest) spec(minTTL time.Duration) (service.SessionSpec, error
 		return spec, refuse("Invalid LockDelay %s: it must be a duration such as \"15s\", or a number of seconds", in.LockDelay)
 	}
 	ttl, err := time.ParseDuration(cmp.Or(in.TTL, "0"))
-	if err != nil || ttl != 0 && (ttl < minTTL || ttl > maxSessionTTL) {
+	if err != nil || (ttl != 0 && (ttl < minTTL || ttl > maxSessionTTL)) {
 		return spec, refuse500("Invalid Session TTL '%s': it must be between %v and %v", in.TTL, minTTL, maxSessionTTL)
 	}
 	if !slices.Contains([]string{"", "release", "delete"}, in.Behavior) {
@@ -99,7 +99,8 @@ func readLockDelay(raw json.RawMessage) (time.Duration, error) {
 	var d time.Duration
 	var text string
 	if err := json.Unmarshal(raw, &text); err == nil {
-		if d, err = time.ParseDuration(text); err != nil {
+		d, err = time.ParseDuration(text)
+		if err != nil {
 			return 0, err
 		}
 	} else {
@@ -163,7 +164,8 @@ func (c *call) sessionInfo() error {
 		return err
 	}
 	defer v.Close()
-	if id, err = c.realSession(v, id); err != nil {
+	id, err = c.realSession(v, id)
+	if err != nil {
 		return err
 	}
 	return c.oneSession(v, id)

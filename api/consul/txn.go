@@ -85,7 +85,8 @@ func keysOf(ops []txnOp) (all [][]byte) {
 func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 	var edit *service.RegistryTxn
 	if slices.ContainsFunc(ops, func(op txnOp) bool { return op.KV == nil }) {
-		if edit, err = c.registry().Begin(c.Context(), c.Caller()); err != nil {
+		edit, err = c.registry().Begin(c.Context(), c.Caller())
+		if err != nil {
 			return false, err
 		}
 	}
@@ -139,7 +140,8 @@ func (c *call) txnApplied(p *plan, res *service.TxnResult) (err error) {
 	var views [2]service.View // before and after the entry
 	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.shown != nil }) {
 		for i, at := range [...]uint64{res.Index - 1, res.Index} {
-			if views[i], _, err = c.surface.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: at}); err != nil {
+			views[i], _, err = c.surface.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: at})
+			if err != nil {
 				return refuse500("the transaction was applied at index %d, but reading its results failed: %v", res.Index, err)
 			}
 			defer views[i].Close()
@@ -205,7 +207,8 @@ func (c *call) txnResults(before, after service.View, p *plan, res *service.TxnR
 	for _, r := range p.results {
 		switch {
 		case r.shown != nil:
-			if c.Out, err = c.appendRegistryResult(next(), after, r.shown); err == nil {
+			c.Out, err = c.appendRegistryResult(next(), after, r.shown)
+			if err == nil {
 				err = c.Push()
 			}
 		case p.readsBefore(r):

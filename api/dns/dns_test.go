@@ -268,7 +268,8 @@ func TestLargeAnswers(t *testing.T) {
 		for range 3 {
 			for _, qtype := range []string{"A", "SRV"} {
 				got := r.send("udp", "many.service.consul.", qtype, size)
-				if got.Compress = true; got.Len() > atMost || !got.Truncated || len(got.Answer) < atMost/70 {
+				got.Compress = true
+				if got.Len() > atMost || !got.Truncated || len(got.Answer) < atMost/70 {
 					t.Errorf("EDNS0 %d, %s: %d bytes with %d records, truncated %v", size, qtype, got.Len(), len(got.Answer), got.Truncated)
 				}
 				if (got.IsEdns0() != nil) != (size > 0) {
@@ -310,7 +311,7 @@ func TestTheSizeDependsOnTheAddressOfTheClient(t *testing.T) {
 		w := &sentFrom{ip: ip}
 		h.ServeDNS(w, new(wire.Msg).SetQuestion("_web._tcp.service.consul.", wire.TypeSRV).SetEdns0(8192, false))
 		got := w.resp
-		if got.Truncated == all || all && len(got.Answer)+len(got.Extra) != 201 || !all && got.Len() > 1232 {
+		if got.Truncated == all || (all && len(got.Answer)+len(got.Extra) != 201) || (!all && got.Len() > 1232) {
 			t.Errorf("%s: %d bytes with %d records, truncated %v", ip, got.Len(), len(got.Answer), got.Truncated)
 		}
 	}

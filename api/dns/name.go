@@ -48,7 +48,8 @@ func parse(labels []string, datacenter string) queryTarget {
 	case labels[n-1] == "dc":
 		labels = labels[:n-1]
 	}
-	if n = len(labels); n == 0 {
+	n = len(labels)
+	if n == 0 {
 		return queryTarget{kind: parent}
 	}
 	switch {

@@ -99,11 +99,12 @@ func (r *response) service(at queryTarget) (exists bool) {
 	selected := func(yield func(registry.Instance, host) bool) {
 		for in := range r.shuffled(at.name) {
 			has, below := tagged(in, at.tag)
-			if !has && !below || in.Status() > r.h.worst {
+			if (!has && !below) || in.Status() > r.h.worst {
 				continue
 			}
 			if to := addressOf(r.catalog, in); to.valid() {
-				if exists = true; has && !yield(in, to) {
+				exists = true
+				if has && !yield(in, to) {
 					return
 				}
 			}
@@ -174,7 +175,7 @@ func (r *response) node(name string) (exists bool) {
 	if n == nil || !keys.SameName(n.Name, name) { // a UUID is no name
 		return r.catalog.HasDomain(name)
 	}
-	if r.q.Qtype == wire.TypeTXT || r.q.Qtype == wire.TypeANY && !r.udp { // prevents amplification through forged sender addresses
+	if r.q.Qtype == wire.TypeTXT || (r.q.Qtype == wire.TypeANY && !r.udp) { // prevents amplification through forged sender addresses
 		for _, p := range n.Meta {
 			r.Answer = append(r.Answer, &wire.TXT{Hdr: r.header(r.q.Name, wire.TypeTXT), Txt: textOf(p.Key, p.Value)})
 		}
@@ -201,7 +202,7 @@ func (r *response) hosts(all iter.Seq[host]) {
 			continue
 		}
 		known[to.ip] = true
-		if to.ip.Is4() && r.wants(wire.TypeA) || to.ip.Is6() && r.wants(wire.TypeAAAA) {
+		if (to.ip.Is4() && r.wants(wire.TypeA)) || (to.ip.Is6() && r.wants(wire.TypeAAAA)) {
 			r.Answer = append(r.Answer, r.ip(r.q.Name, to.ip))
 		}
 	}
@@ -213,7 +214,7 @@ func (r *response) hosts(all iter.Seq[host]) {
 
 // follow adds the addresses of alias, the target of the CNAME.
 func (r *response) follow(alias string) {
-	if r.aliasDepth == maxAliases || r.q.Qtype != wire.TypeA && r.q.Qtype != wire.TypeAAAA {
+	if r.aliasDepth == maxAliases || (r.q.Qtype != wire.TypeA && r.q.Qtype != wire.TypeAAAA) {
 		return
 	}
 	if !wire.IsSubDomain(r.h.zone, alias) {

@@ -118,7 +118,8 @@ func (h checks) deregister(r *api.Request) error {
 
 // nodeCheckOf returns the check that a request names. Its node is by default the caller's agent.
 func (h checks) nodeCheckOf(r *api.Request) (ref service.CheckRef, err error) {
-	if ref.ID, err = checkInPath(r); err == nil {
+	ref.ID, err = checkInPath(r)
+	if err == nil {
 		ref.Node, err = nodeInQuery(r, r.Caller().Agent())
 	}
 	return ref, err
@@ -134,10 +135,12 @@ func (h checks) updateOfNode(r *api.Request) error {
 
 func (h checks) updateOfInstance(r *api.Request) (err error) {
 	var ref service.CheckRef
-	if ref.Service, ref.Instance, err = instanceOf(r); err != nil {
+	ref.Service, ref.Instance, err = instanceOf(r)
+	if err != nil {
 		return err
 	}
-	if ref.ID, err = checkInPath(r); err != nil {
+	ref.ID, err = checkInPath(r)
+	if err != nil {
 		return err
 	}
 	return h.update(r, ref)

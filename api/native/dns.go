@@ -26,7 +26,8 @@ func (resolve Resolver) routes() []api.Route {
 
 func (resolve Resolver) serve(r *api.Request) error {
 	size, udp, err := r.Query.Number("udp_size")
-	switch err = cmp.Or(err, r.Query.Done()); {
+	err = cmp.Or(err, r.Query.Done())
+	switch {
 	case err != nil:
 		return err
 	case resolve == nil:

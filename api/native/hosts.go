@@ -54,7 +54,8 @@ func (h hosts) change(r *api.Request) error {
 		return service.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")
 	case in.Instance != nil:
 		change.Instance = new(record.Service)
-		if err = decodeRecord(in.Instance, change.Instance); err == nil {
+		err = decodeRecord(in.Instance, change.Instance)
+		if err == nil {
 			change.Instance.Extra, err = convert.ParseExtra(change.Instance.Extra)
 		}
 	case in.Check != nil:

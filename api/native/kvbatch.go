@@ -42,7 +42,8 @@ func (h kv) batchSet(r *api.Request) error {
 	}
 	txn := txnOfEach(service.OpSet, all)
 	for i, op := range txn.Then {
-		if op.Value, err = decodeValue(wire.EncodedValue(in.Items[names[i]])); err != nil {
+		op.Value, err = decodeValue(wire.EncodedValue(in.Items[names[i]]))
+		if err != nil {
 			return err
 		}
 	}
@@ -96,7 +97,8 @@ func decodeKeys(field string, names []string, encoding string) (all [][]byte, er
 	}
 	all = make([][]byte, len(names))
 	for i, name := range names {
-		if all[i], err = decodeKey(wire.EncodedKey{Key: wire.Text(name), KeyEncoding: encoding}); err != nil {
+		all[i], err = decodeKey(wire.EncodedKey{Key: wire.Text(name), KeyEncoding: encoding})
+		if err != nil {
 			return nil, err
 		}
 	}

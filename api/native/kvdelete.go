@@ -62,16 +62,20 @@ func readPrefix(r *api.Request) ([]byte, error) {
 // rollback handles POST /rollback.
 func (h kv) rollback(r *api.Request) (err error) {
 	var o service.RollbackOptions
-	if o.DryRun, err = r.Query.Flag("dry_run"); err != nil {
+	o.DryRun, err = r.Query.Flag("dry_run")
+	if err != nil {
 		return err
 	}
-	if o.From, _, err = r.Query.Number("from"); err != nil {
+	o.From, _, err = r.Query.Number("from")
+	if err != nil {
 		return err
 	}
-	if o.To, _, err = r.Query.Number("to"); err != nil {
+	o.To, _, err = r.Query.Number("to")
+	if err != nil {
 		return err
 	}
-	if o.Prefix, err = readPrefix(r); err != nil {
+	o.Prefix, err = readPrefix(r)
+	if err != nil {
 		return err
 	}
 	res, err := h.keys.Rollback(r.Context(), r.Caller(), o)

@@ -24,7 +24,8 @@ func (h kv) list(r *api.Request) error {
 	after, _ := r.Query.Text("after")
 	separator, _ := r.Query.Text("separator")
 	o := service.ListOptions{Prefix: []byte(prefix), After: fromCursor(after), Separator: []byte(separator)}
-	if o.Limit, err = readLimit(r, 1000, 10_000); err != nil {
+	o.Limit, err = readLimit(r, 1000, 10_000)
+	if err != nil {
 		return err
 	}
 	o.Values, err = r.Query.Flag("values")

@@ -72,7 +72,8 @@ func (p *put) readLock(r *api.Request) error {
 
 // readWait reads the parameters that only an acquisition has.
 func (p *put) readWait(r *api.Request) (err error) {
-	if p.Wait, p.Queued, err = r.Query.Duration("wait"); err != nil {
+	p.Wait, p.Queued, err = r.Query.Duration("wait")
+	if err != nil {
 		return err
 	}
 	p.Wait = min(p.Wait, maxWait)
@@ -81,10 +82,12 @@ func (p *put) readWait(r *api.Request) (err error) {
 }
 
 func (p *put) readQuery(r *api.Request) (err error) {
-	if p.CAS.Index, p.CAS.Given, err = r.Query.Number("cas"); err != nil {
+	p.CAS.Index, p.CAS.Given, err = r.Query.Number("cas")
+	if err != nil {
 		return err
 	}
-	if p.Flags, p.hasFlags, err = r.Query.Number("flags"); err != nil {
+	p.Flags, p.hasFlags, err = r.Query.Number("flags")
+	if err != nil {
 		return err
 	}
 	p.TTL, _, err = r.Query.Duration("ttl")
@@ -172,7 +175,8 @@ func (p *put) decodeField(f jsonbody.Field, value *wire.EncodedValue) (err error
 		p.hasFlags = true
 		p.Flags, err = f.Uint()
 	case "ttl":
-		if text, err = f.Text(); err != nil || (*wire.Duration)(&p.TTL).UnmarshalText(text) != nil {
+		text, err = f.Text()
+		if err != nil || (*wire.Duration)(&p.TTL).UnmarshalText(text) != nil {
 			err = api.BadDuration("ttl", `"30s"`)
 		}
 	default:

@@ -40,13 +40,16 @@ func (h kv) txn(r *api.Request) (err error) {
 		return err
 	}
 	txn := new(service.Txn)
-	if txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare); err != nil {
+	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
+	if err != nil {
 		return err
 	}
-	if txn.Then, err = decodeEach("then", in.Then, decodeOp); err != nil {
+	txn.Then, err = decodeEach("then", in.Then, decodeOp)
+	if err != nil {
 		return err
 	}
-	if txn.Else, err = decodeEach("else", in.Else, decodeOp); err != nil {
+	txn.Else, err = decodeEach("else", in.Else, decodeOp)
+	if err != nil {
 		return err
 	}
 	res, err := h.keys.Txn(r.Context(), r.Caller(), txn)
@@ -75,7 +78,8 @@ func pushOpResult(r *api.Request, op *service.Op, res *service.OpResult) error {
 	r.Out = kvjson.AppendKey(append(r.Out, ','), op.Key)
 	switch op.Kind {
 	case service.OpGet:
-		if r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound()); res.GetFound() {
+		r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
+		if res.GetFound() {
 			if err := kvjson.Fields(r, res); err != nil {
 				return err
 			}
@@ -96,7 +100,8 @@ func decodeEach[In, Out any](field string, all []In, decode func(*In) (Out, erro
 	out := make([]Out, len(all))
 	for i := range all {
 		var err error
-		if out[i], err = decode(&all[i]); err != nil {
+		out[i], err = decode(&all[i])
+		if err != nil {
 			if e, ok := errors.AsType[*service.Error](err); ok {
 				e.Text = fmt.Sprintf("%s[%d]: %s", field, i, e.Text)
 			}
@@ -112,7 +117,8 @@ func decodeOp(in *wire.Op) (op *service.Op, err error) {
 		return nil, service.BadRequest("op must be set, get, delete, delete_prefix, acquire or release")
 	}
 	op = &service.Op{Kind: kind, Flags: in.Flags, Cas: in.CAS, Ttl: int64(in.TTL), Session: in.Session}
-	if op.Key, err = decodeKey(in.EncodedKey); err != nil {
+	op.Key, err = decodeKey(in.EncodedKey)
+	if err != nil {
 		return nil, err
 	}
 	op.HasValue = kind == service.OpRelease && in.Value != nil
@@ -135,7 +141,8 @@ func decodeCompare(in *wire.Compare) (c *service.Compare, err error) {
 		return nil, service.BadRequest("op must be =, !=, < or >")
 	}
 	c = &service.Compare{Target: target, Operator: operator}
-	if c.Key, err = decodeKey(in.EncodedKey); err != nil {
+	c.Key, err = decodeKey(in.EncodedKey)
+	if err != nil {
 		return nil, err
 	}
 	// A number and a boolean may also be given as a string.
@@ -151,11 +158,13 @@ func decodeCompare(in *wire.Compare) (c *service.Compare, err error) {
 		}
 		c.Value, err = decodeValue(wire.EncodedValue{Value: text, Encoding: in.Encoding})
 	case service.CompareExists:
-		if c.Exists = string(text) == "true"; !c.Exists && string(text) != "false" {
+		c.Exists = string(text) == "true"
+		if !c.Exists && string(text) != "false" {
 			return nil, service.BadRequest("value must be true or false")
 		}
 	default:
-		if c.Number, err = strconv.ParseUint(string(text), 10, 64); err != nil {
+		c.Number, err = strconv.ParseUint(string(text), 10, 64)
+		if err != nil {
 			return nil, service.BadRequest("value must be a whole number")
 		}
 	}

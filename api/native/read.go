@@ -29,7 +29,8 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 	}
 	o.At = at
 	var blocking bool
-	if o.After, blocking, err = r.Query.Number("index"); err != nil {
+	o.After, blocking, err = r.Query.Number("index")
+	if err != nil {
 		return o, err
 	}
 	wait, waits, err := r.Query.Duration("wait")

@@ -62,7 +62,8 @@ func (h services) heartbeat(r *api.Request) error {
 // instanceOf returns the service and the instance of a request. By default the instance has the
 // service's name.
 func instanceOf(r *api.Request) (name, id string, err error) {
-	if name, err = serviceInPath(r); err != nil {
+	name, err = serviceInPath(r)
+	if err != nil {
 		return "", "", err
 	}
 	id, err = instanceInQuery(r, name)

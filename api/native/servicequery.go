@@ -16,7 +16,8 @@ import (
 
 // readSelection reads the parameters of a read of instances. They must be the last ones to be read.
 func readSelection(r *api.Request) (o service.ReadOptions, s service.Selection, err error) {
-	if o, err = readOptions(r); err != nil {
+	o, err = readOptions(r)
+	if err != nil {
 		return o, s, err
 	}
 	s.Tags, s.Meta = r.Query.Texts("tag"), r.Query.Texts("meta")

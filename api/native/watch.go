@@ -36,7 +36,8 @@ func (h watches) watch(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	if o.From, o.Resume, err = r.Query.Number("from"); err != nil {
+	o.From, o.Resume, err = r.Query.Number("from")
+	if err != nil {
 		return err
 	}
 	prev, err := r.Query.Flag("prev")
@@ -45,7 +46,8 @@ func (h watches) watch(r *api.Request) error {
 	}
 	// The header takes precedence, because a browser reconnects with the original URL.
 	if id := r.HTTP().Header.Get("Last-Event-ID"); id != "" {
-		if o.From, err = strconv.ParseUint(id, 10, 64); err != nil {
+		o.From, err = strconv.ParseUint(id, 10, 64)
+		if err != nil {
 			return service.BadRequest("Last-Event-ID must be an index")
 		}
 		o.Resume = true

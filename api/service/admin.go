@@ -115,7 +115,8 @@ func (a *Admin) Join(ctx context.Context, c *Caller, in wire.JoinRequest) (res w
 func (a *Admin) JoinTo(ctx context.Context, c *Caller, addrs []string) (res wire.JoinResult, err error) {
 	err = c.changeCluster(ctx, func(ctx context.Context) (err error) {
 		for _, addr := range addrs {
-			if res, err = a.s.cluster.SendJoin(ctx, addr); err == nil || ctx.Err() != nil {
+			res, err = a.s.cluster.SendJoin(ctx, addr)
+			if err == nil || ctx.Err() != nil {
 				break
 			}
 		}

@@ -89,7 +89,7 @@ func marksOther(s *record.Service) bool {
 // that address proves nothing: such a check must be harmless wherever it goes.
 func (c *Caller) confineChecks(s *record.Service, has []*record.Check) error {
 	// A host agent reaches nothing that a program on its host does not.
-	if c.Allows(On(acl.Checks, acl.Write)) || c.s.host != nil && !c.origin.Remote() {
+	if c.Allows(On(acl.Checks, acl.Write)) || (c.s.host != nil && !c.origin.Remote()) {
 		return nil
 	}
 	for _, check := range s.GetChecks() {

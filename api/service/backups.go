@@ -69,7 +69,8 @@ func backupName(dir *backup.Dir, in wire.BackupRequest) (name backup.Name, err e
 	if in.Path == "" {
 		return name, nil
 	}
-	if name.Path, err = dir.Resolve(in.Path); err != nil {
+	name.Path, err = dir.Resolve(in.Path)
+	if err != nil {
 		return name, err
 	}
 	return name, dir.CheckAvailable(name)
@@ -182,7 +183,8 @@ func (a *Admin) StreamBackup(ctx context.Context, c *Caller, w io.Writer, o Back
 	defer end()
 	out := &gatedWriter{w: w}
 	_, _, err = a.s.node.Backup(ctx, out, raftstore.BackupOptions{Since: o.Since, Stale: o.Stale, Begin: func(h snapshot.Header) {
-		if out.err = c.recheck(); out.err != nil { // the backup may have the deletion of the token
+		out.err = c.recheck()
+		if out.err != nil { // the backup may have the deletion of the token
 			return
 		}
 		c.setPosition(Position{Index: h.Index, Leader: a.s.Leader().ID})

@@ -255,7 +255,7 @@ func (c *Caller) recheck() error {
 // isLocalSetup reports whether the request manages a node that is in no cluster, and comes from the
 // node's machine. Such a node has no tokens yet: they come with the cluster's state.
 func (c *Caller) isLocalSetup() bool {
-	manages := c.action.Permission.About(acl.Cluster) || c.action.Local && !c.action.Writes
+	manages := c.action.Permission.About(acl.Cluster) || (c.action.Local && !c.action.Writes)
 	return manages && c.s.node.Term() == 0 && c.origin.FromThisMachine()
 }
 
@@ -266,7 +266,7 @@ func (c *Caller) mayMonitor() bool {
 	p := &c.action.Permission
 	own := p.About(acl.Cluster) || c.action.Local
 	diagnoses := p.About(acl.Cluster) && c.action.Local
-	return (own && p.level == acl.Read || diagnoses) && c.authenticate(c.origin.Secret()) == nil && p.metBy(c.who)
+	return ((own && p.level == acl.Read) || diagnoses) && c.authenticate(c.origin.Secret()) == nil && p.metBy(c.who)
 }
 
 // identify finds the token with a secret. A token that this node does not have may be new, so the
@@ -284,7 +284,8 @@ func (c *Caller) identify(ctx context.Context, secret string) error {
 // authenticate finds the token in this node's state.
 func (c *Caller) authenticate(secret string) (err error) {
 	c.tokens, _ = c.s.node.ACL()
-	if c.who, err = c.tokens.Authenticate(secret, c.s.node.ClusterTime()); err != nil {
+	c.who, err = c.tokens.Authenticate(secret, c.s.node.ClusterTime())
+	if err != nil {
 		return errUnknownToken
 	}
 	return nil

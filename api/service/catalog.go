@@ -38,7 +38,7 @@ func (r *Registry) RegisterInCatalog(ctx context.Context, c *Caller, reg Catalog
 	return r.edit(ctx, c, func(e *edit) error {
 		n := e.node(reg.Node.Name).now
 		// With another address or id, a host could not renew its lease.
-		if n == nil || !reg.KeepNode && e.state.HostLease(n.Id) == nil {
+		if n == nil || (!reg.KeepNode && e.state.HostLease(n.Id) == nil) {
 			n = e.setNode(reg.Node)
 		}
 		if reg.Instance != nil {
@@ -59,7 +59,7 @@ func (r *Registry) RegisterInCatalog(ctx context.Context, c *Caller, reg Catalog
 // unless the caller is its agent.
 func (e *edit) setNode(node *record.Node) *record.Node {
 	c := e.node(node.Name)
-	if c.now.IsAgent() || c.now != nil && !e.c.forHost && e.state.HostLease(c.now.Id) != nil {
+	if c.now.IsAgent() || (c.now != nil && !e.c.forHost && e.state.HostLease(c.now.Id) != nil) {
 		return c.now
 	}
 	n := &record.Node{Id: node.Name, Name: node.Name, Address: node.Address, Uuid: node.Uuid, Addresses: node.Addresses, Meta: node.Meta}
@@ -184,7 +184,8 @@ func (e *edit) removeNode(n *change[record.Node]) (more bool, err error) {
 		if findChange(e.checkChanges, node, check.Id) != nil {
 			continue
 		}
-		if left--; left < 0 {
+		left--
+		if left < 0 {
 			return true, nil
 		}
 		e.nodeCheck(node, check.Id).now = nil
@@ -194,7 +195,8 @@ func (e *edit) removeNode(n *change[record.Node]) (more bool, err error) {
 		if slices.ContainsFunc(e.instanceChanges, tracked) {
 			continue
 		}
-		if left--; left < 0 {
+		left--
+		if left < 0 {
 			return true, nil
 		}
 		e.track(node, registry.ServiceID(in.Service), in.Service).now = nil

@@ -118,7 +118,8 @@ func (b *profileBuffer) Write(p []byte) (int, error) {
 		b.err = TooLarge("profile", maxProfile)
 		return 0, b.err
 	}
-	if b.data = append(b.data, p...); len(b.data) >= fullProfile {
+	b.data = append(b.data, p...)
+	if len(b.data) >= fullProfile {
 		b.full()
 	}
 	return len(p), nil

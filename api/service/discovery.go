@@ -26,7 +26,8 @@ func (d Discovery) For(ctx context.Context, c *Caller) (_ Discovery, recurses bo
 	if err := c.identify(ctx, c.origin.Secret()); err != nil {
 		return d, false, err
 	}
-	if recurses = c.Allows(OnEach(acl.Write, acl.Hosts)); !recurses {
+	recurses = c.Allows(OnEach(acl.Write, acl.Hosts))
+	if !recurses {
 		d.who = c.who
 	}
 	return d, recurses, nil

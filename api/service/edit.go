@@ -184,7 +184,7 @@ func (e *edit) writableNodeCheck(node, id string) (*change[record.Check], error)
 // node returns the node with a name or a UUID.
 func (e *edit) node(name string) *change[record.Node] {
 	for _, c := range e.nodeChanges {
-		if keys.SameName(c.id, name) || c.now != nil && c.now.Uuid == name {
+		if keys.SameName(c.id, name) || (c.now != nil && c.now.Uuid == name) {
 			return c
 		}
 	}
@@ -202,7 +202,8 @@ func (e *edit) instanceOn(n *record.Node, instance *record.Service) (s *record.S
 	switch {
 	case s.Address != "":
 	case n.Id == record.SharedNode && e.c.origin.Remote():
-		if s.Address, err = e.c.hostAddress("the instance has no address"); err != nil {
+		s.Address, err = e.c.hostAddress("the instance has no address")
+		if err != nil {
 			return nil, err
 		}
 	case n.Id == record.SharedNode:

@@ -46,7 +46,8 @@ func (s *Service) Export(ctx context.Context, c *Caller, o ReadOptions, prefix [
 	defer v.Close()
 	x := &Exporter{c: c, ctx: job, view: s.filter(v, &c.access), prefix: prefix, allowed: c.who.Permissions}
 	if len(prefix) == 0 {
-		if x.catalog, err = s.Registry.catalog(ctx, &c.access, v, o, ""); err != nil {
+		x.catalog, err = s.Registry.catalog(ctx, &c.access, v, o, "")
+		if err != nil {
 			return err
 		}
 	}

@@ -155,7 +155,8 @@ func (e *edit) claimHost(name string, in wire.HostRenewal) error {
 func hostRecords(state *registry.State, node string) *wire.HostRecords {
 	all := &wire.HostRecords{Instances: map[string]string{}, Checks: map[string]string{}}
 	for in := range state.InstancesOn(node) {
-		if all.Instances[registry.ServiceID(in.Service)] = registry.InstanceFingerprint(in.Service); len(all.Instances) > MaxHostRecords {
+		all.Instances[registry.ServiceID(in.Service)] = registry.InstanceFingerprint(in.Service)
+		if len(all.Instances) > MaxHostRecords {
 			break
 		}
 	}
@@ -163,7 +164,8 @@ func hostRecords(state *registry.State, node string) *wire.HostRecords {
 		if check.Id == registry.SerfHealth {
 			continue
 		}
-		if all.Checks[check.Id] = registry.CheckFingerprint(check); len(all.Checks) > MaxHostRecords {
+		all.Checks[check.Id] = registry.CheckFingerprint(check)
+		if len(all.Checks) > MaxHostRecords {
 			break
 		}
 	}

@@ -64,7 +64,8 @@ func (t *Tokens) Check(ctx context.Context, c *Caller, in wire.AccessCheck) (wir
 	}
 	who, state := c.who, c.tokens
 	if in.Token != "" && in.Token != who.Token.ID {
-		if state, err = t.newest(ctx, c, acl.Read); err != nil {
+		state, err = t.newest(ctx, c, acl.Read)
+		if err != nil {
 			return wire.AccessDecision{}, err
 		}
 		if state.Tokens[in.Token] == nil {

@@ -57,7 +57,8 @@ func (s *Service) Import(ctx context.Context, c *Caller, o ImportOptions, read f
 	defer c.origin.ExtendDeadlines(0) // the response gets a deadline of its own
 
 	im := &Importer{w: chunkWriter{c: c, ctx: job, request: ctx}, options: o}
-	if err = read(job, im); err == nil {
+	err = read(job, im)
+	if err == nil {
 		err = im.flushKeys()
 	}
 	if err != nil {

@@ -61,7 +61,8 @@ func (im *Importer) flushKeys() error {
 	}
 	for { // repeats if another client creates a key between the read and the write
 		var err error
-		if ops, err = im.absent(ops); err != nil {
+		ops, err = im.absent(ops)
+		if err != nil {
 			return err
 		}
 		if res, err := im.applyKeys(ops); res.GetCode() != command.Result_CAS_CONFLICT {

@@ -55,7 +55,8 @@ func (k *KV) Open(ctx context.Context, c *Caller, o ReadOptions, names ...[]byte
 			filters = append(filters, fsm.Filter{Key: key})
 		}
 	}
-	if o.values = len(names); o.values == 1 {
+	o.values = len(names)
+	if o.values == 1 {
 		o, err = k.skipHistory(ctx, c, o, func(v View) (bool, error) { return keyChanged(v, names[0], o.After) })
 		if err != nil {
 			return nil, err
@@ -142,7 +143,8 @@ func (l *Lookup) fill(names [][]byte) error {
 			l.Missing = append(l.Missing, key)
 			continue
 		}
-		if size += len(kv.Value); size > maxPage {
+		size += len(kv.Value)
+		if size > maxPage {
 			return TooLarge("the values of these keys together are", maxPage)
 		}
 		if size <= maxCached {

@@ -113,7 +113,8 @@ type listed struct {
 
 func (l *lister) walk(v View) (err error) {
 	for start := l.first(); start != nil && err == nil; {
-		if start, err = l.scan(v, start); err == nil && l.visit != nil {
+		start, err = l.scan(v, start)
+		if err == nil && l.visit != nil {
 			err = l.visitBatch()
 		}
 	}
@@ -165,7 +166,8 @@ func (l *lister) scan(v View, start []byte) (next []byte, err error) {
 			skipped = 0
 			return l.take(folder, nil, nil)
 		}
-		if skipped++; skipped > maxFolded {
+		skipped++
+		if skipped > maxFolded {
 			next = keys.PrefixEnd(keys.KVKey(folder))
 			return mvcc.ErrStop
 		}

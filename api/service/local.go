@@ -30,7 +30,8 @@ func (r *Registry) RegisterLocal(ctx context.Context, c *Caller, instance *recor
 		if err != nil {
 			return err
 		}
-		if old, err = e.replaced(s); err != nil {
+		old, err = e.replaced(s)
+		if err != nil {
 			return err
 		}
 		for _, check := range s.Checks {
@@ -141,7 +142,8 @@ func (r *Registry) UpdateLocalCheck(ctx context.Context, c *Caller, id string, r
 	}
 	ref, check := findLocalCheck(c, state, c.Agent(), id)
 	if check == nil {
-		if state, err = r.linearizable(ctx, c); err != nil {
+		state, err = r.linearizable(ctx, c)
+		if err != nil {
 			return err
 		}
 		ref, check = findLocalCheck(c, state, c.Agent(), id)

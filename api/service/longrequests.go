@@ -57,7 +57,7 @@ func (l *longRequests) enter(c *Caller, end context.CancelCauseFunc) (leave func
 }
 
 func newLongRequest(c *Caller, end context.CancelCauseFunc) *longRequest {
-	needsLeader := c.waitsForChange || c.tokens != nil && !c.readsOwnState()
+	needsLeader := c.waitsForChange || (c.tokens != nil && !c.readsOwnState())
 	return &longRequest{access: c.access, needsLeader: needsLeader, writes: c.action.Writes, end: end}
 }
 
@@ -73,7 +73,8 @@ func (l *longRequests) add(r *longRequest) {
 }
 
 func (l *longRequests) remove(r *longRequest) {
-	if delete(l.open, r); len(l.open) == 0 && l.stop != nil {
+	delete(l.open, r)
+	if len(l.open) == 0 && l.stop != nil {
 		l.stop()
 	}
 }

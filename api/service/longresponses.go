@@ -82,9 +82,9 @@ func (l *longRequests) reviewResponses() {
 }
 
 func (r *longResponse) mustEnd(who *acl.Identity) bool {
-	if r.allowed != nil && !who.Equal(r.allowed) || r.state != nil && r.state.Outdated() {
+	if (r.allowed != nil && !who.Equal(r.allowed)) || (r.state != nil && r.state.Outdated()) {
 		return true
 	}
-	needed := r.state != nil && r.state.Contended() || r.shared != nil && r.shared.crowded()
+	needed := (r.state != nil && r.state.Contended()) || (r.shared != nil && r.shared.crowded())
 	return needed && r.client.Silent() > 0
 }

@@ -46,7 +46,8 @@ func (r *Registry) Query(ctx context.Context, c *Caller, q Query) (*Result, erro
 		}
 	}
 	o := q.ReadOptions
-	if o.Wait = 0; q.Wait > 0 {
+	o.Wait = 0
+	if q.Wait > 0 {
 		if err := r.Await(ctx, c, q); err != nil {
 			return nil, err
 		}
@@ -93,7 +94,8 @@ func (r *Registry) share(ctx context.Context, c *Caller, q *Query, res *Result, 
 		return err
 	}
 	// The response may come from a later index, at which the token is no longer valid.
-	if res.body = response.body; res.body != nil {
+	res.body = response.body
+	if res.body != nil {
 		if err := c.recheck(); err != nil {
 			return err
 		}
@@ -119,7 +121,8 @@ func (r *Registry) awaitChange(ctx context.Context, c *Caller, q *Query) error {
 		}
 		err = c.recheck()
 		at := stateOf(v, v.version(q.Scope))
-		if v.Close(); err != nil {
+		v.Close()
+		if err != nil {
 			return err
 		}
 		now, changed, err := r.compare(ctx, q, &c.access, at, known)

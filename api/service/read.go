@@ -103,7 +103,8 @@ func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []
 	changed = true
 	if o.Wait > 0 {
 		await := func(ctx context.Context) error { return c.waitVisible(ctx, filters, o.After) }
-		if changed, err = c.wait(ctx, o.Wait, await); err != nil {
+		changed, err = c.wait(ctx, o.Wait, await)
+		if err != nil {
 			return nil, false, err
 		}
 	}
@@ -117,7 +118,8 @@ func (s *Service) read(ctx context.Context, c *Caller, o ReadOptions, filters []
 	if err != nil {
 		return nil, false, err
 	}
-	if err = c.recheck(); err == nil && o.At != 0 {
+	err = c.recheck()
+	if err == nil && o.At != 0 {
 		c.now, err = v.Time()
 	}
 	if err != nil {

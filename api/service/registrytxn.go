@@ -204,7 +204,8 @@ func (e *edit) doOnCheck(op *RegistryOp, n *record.Node) (*RegistryResult, strin
 		if err != nil {
 			return nil, "", err
 		}
-		if of = nil; op.Check.Instance != "" {
+		of = nil
+		if op.Check.Instance != "" {
 			of = findChange(e.instanceChanges, n.Id, op.Check.Instance).now
 		}
 	}

@@ -299,7 +299,7 @@ func (v *Catalog) version(of registry.Scope) registry.Version {
 		return registry.Version{}
 	}
 	version := v.state.Version(of)
-	exact := of.Nodes || of.Service != "" && !keys.SameName(of.Service, registry.MemberService)
+	exact := of.Nodes || (of.Service != "" && !keys.SameName(of.Service, registry.MemberService))
 	if !exact && !v.who.AllowsBelow(acl.Services, nil, v.level) {
 		version.Index = v.state.LastChange(version.Index, v.Services(), v.shows)
 	}

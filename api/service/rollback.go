@@ -91,14 +91,17 @@ type rollback struct {
 
 func (r *rollback) run() (err error) {
 	to := r.options.To
-	if r.from, _, err = r.c.s.Read(r.request, r.c, ReadOptions{At: r.options.From}); err != nil {
+	r.from, _, err = r.c.s.Read(r.request, r.c, ReadOptions{At: r.options.From})
+	if err != nil {
 		return err
 	}
 	defer r.from.Close()
-	if r.result.From = r.from.Index(); to > r.result.From {
+	r.result.From = r.from.Index()
+	if to > r.result.From {
 		return BadRequest("cannot roll back from index %d to the later index %d", r.result.From, to)
 	}
-	if r.to, err = r.node.ViewAt(to); err != nil {
+	r.to, err = r.node.ViewAt(to)
+	if err != nil {
 		return err
 	}
 	defer r.to.Close()
@@ -216,7 +219,8 @@ func (r *rollback) flush() error {
 		if res.Code != command.Result_CAS_CONFLICT {
 			return refused(txn, res)
 		}
-		if ops, err = r.withoutChanged(ops); err != nil {
+		ops, err = r.withoutChanged(ops)
+		if err != nil {
 			return err
 		}
 	}
@@ -273,7 +277,8 @@ func (r *rollback) count(op *command.Op) {
 
 // leave counts a key that differs from the target and stays unchanged. It lists the first ones.
 func leave(key []byte, count *uint64, first *[]wire.EncodedKey) {
-	if *count++; *count <= maxLeftKeys {
+	*count++
+	if *count <= maxLeftKeys {
 		*first = append(*first, wire.KeyOf(bytes.Clone(key)))
 	}
 }

@@ -53,7 +53,7 @@ func (s *Sessions) bind(ctx context.Context, c *Caller, b *SessionBinding, creat
 	}
 	// The error names the first check that fails, whatever the reason is.
 	for _, id := range create.NodeChecks {
-		if !record.BuiltInCheck(id) && !c.seesNodeChecks() || !holds(&record.Session{NodeChecks: []string{id}}) {
+		if (!record.BuiltInCheck(id) && !c.seesNodeChecks()) || !holds(&record.Session{NodeChecks: []string{id}}) {
 			return &FailingCheckError{id}
 		}
 	}

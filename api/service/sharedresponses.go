@@ -138,7 +138,7 @@ func (s *sharedResponses) get(ctx context.Context, q *Query, allowed *acl.Permis
 	}
 	defer func() { <-shared.lock }()
 	last := &shared.last
-	if !last.includes(at) || withBody && last.body == nil && !last.streamed {
+	if !last.includes(at) || (withBody && last.body == nil && !last.streamed) {
 		next, err := s.encode(ctx, q, withBody, newest)
 		if err != nil {
 			return response{}, err

@@ -72,7 +72,8 @@ func (s *Service) Watch(ctx context.Context, c *Caller, o WatchOptions) (_ *Watc
 		return nil, err
 	}
 	w := &Watch{c: c, request: ctx}
-	if w.complete, err = c.watchStart(ctx, o); err == nil {
+	w.complete, err = c.watchStart(ctx, o)
+	if err == nil {
 		w.sub, err = s.node.Subscribe(filter, w.complete)
 	}
 	if err != nil {

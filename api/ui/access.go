@@ -26,7 +26,8 @@ func accessPage(c *call) error {
 			return err
 		}
 		d["Tokens"] = paginateSlice(c, all, d)
-		if d["Policies"], err = tokens.Policies(c.Context(), c.Caller()); err != nil {
+		d["Policies"], err = tokens.Policies(c.Context(), c.Caller())
+		if err != nil {
 			return err
 		}
 	}

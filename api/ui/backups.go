@@ -31,7 +31,8 @@ func backupsPage(c *call) error {
 	}
 	d := data{"Destination": list.Destination, "Unreadable": list.Unreadable}
 	if c.Caller().Allows(service.On(acl.Data, acl.Write)) {
-		if d["Confirm"], err = confirmation(c); err != nil {
+		d["Confirm"], err = confirmation(c)
+		if err != nil {
 			return err
 		}
 	}

@@ -36,7 +36,8 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 	return func(r *api.Request) (err error) {
 		protect(r.Header())
 		c := &call{Request: r, ui: u, params: r.HTTP().URL.Query(), stale: u.stale(r.HTTP())}
-		if c.at, err = strconv.ParseUint(cmp.Or(c.get("at"), "0"), 10, 64); err != nil {
+		c.at, err = strconv.ParseUint(cmp.Or(c.get("at"), "0"), 10, 64)
+		if err != nil {
 			return service.BadRequest("the index must be a whole number")
 		}
 		if r.HTTP().Method == http.MethodPost {
@@ -44,7 +45,8 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 				return err
 			}
 		}
-		if err = serve(c); err != nil && !r.Caller().HasSubject() {
+		err = serve(c)
+		if err != nil && !r.Caller().HasSubject() {
 			c.addSubjects()
 		}
 		return err

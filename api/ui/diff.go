@@ -75,7 +75,7 @@ func align(a, b []string) (lines []line) {
 		switch {
 		case i < len(a) && j < len(b) && a[i] == b[j]:
 			lines, i, j = append(lines, lineOf("same", a[i])), i+1, j+1
-		case j == len(b) || i < len(a) && common[i+1][j] >= common[i][j+1]:
+		case j == len(b) || (i < len(a) && common[i+1][j] >= common[i][j+1]):
 			lines, i = append(lines, lineOf("del", a[i])), i+1
 		default:
 			lines, j = append(lines, lineOf("ins", b[j])), j+1
@@ -93,7 +93,8 @@ func wrap(s string) string {
 	var out strings.Builder
 	column := 0
 	for _, r := range s {
-		if column++; r == '\n' {
+		column++
+		if r == '\n' {
 			column = 0
 		} else if column > diffWidth {
 			out.WriteString("…\n")

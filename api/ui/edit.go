@@ -55,13 +55,16 @@ func readCAS(c *call) (service.CAS, error) {
 
 func put(c *call, key string, value []byte, message string) (err error) {
 	p := service.Put{Kind: service.OpSet, Key: []byte(key), Value: value}
-	if p.CAS, err = readCAS(c); err != nil {
+	p.CAS, err = readCAS(c)
+	if err != nil {
 		return err
 	}
-	if p.Flags, err = c.number("flags"); err != nil {
+	p.Flags, err = c.number("flags")
+	if err != nil {
 		return err
 	}
-	if p.TTL, err = time.ParseDuration(cmp.Or(c.get("ttl"), "0")); err != nil {
+	p.TTL, err = time.ParseDuration(cmp.Or(c.get("ttl"), "0"))
+	if err != nil {
 		return api.BadDuration("the TTL", "10m")
 	}
 	_, err = c.ui.svc.KV.Put(c.Context(), c.writer(), p)

@@ -127,7 +127,8 @@ type reasons struct {
 func (p *catalogPage) reasons(name string, all iter.Seq[*record.Check]) (r reasons) {
 	sorted, t := checksFailingFirst(seq.Where(all, func(check *record.Check) bool { return check.Status > record.Status_PASSING }))
 	for check := range sorted {
-		if r.Shown = append(r.Shown, p.result(name, check)); len(r.Shown) == maxReasons {
+		r.Shown = append(r.Shown, p.result(name, check))
+		if len(r.Shown) == maxReasons {
 			break
 		}
 	}

@@ -23,7 +23,8 @@ type crumb struct{ Name, Prefix string }
 func crumbs(key string) (all []crumb) {
 	end := 0
 	for _, name := range strings.SplitAfterN(folderOf(key), "/", maxCrumbs) {
-		if end += len(name); name != "" {
+		end += len(name)
+		if name != "" {
 			all = append(all, crumb{name, key[:end]})
 		}
 	}

@@ -51,7 +51,8 @@ func overviewPage(c *call) error {
 		for i := range members {
 			m := &members[i]
 			n := v.Node(m.ID)
-			if m.Name = quote(cmp.Or(n.Name, m.ID)); m.ID == s.LeaderID {
+			m.Name = quote(cmp.Or(n.Name, m.ID))
+			if m.ID == s.LeaderID {
 				d["Leader"] = m.Name
 			}
 			if n.Lost {

@@ -79,7 +79,8 @@ type pageWriter struct {
 }
 
 func (w pageWriter) Write(b []byte) (int, error) {
-	if w.r.Out = append(w.r.Out, b...); len(w.r.Out) < pageBuffer {
+	w.r.Out = append(w.r.Out, b...)
+	if len(w.r.Out) < pageBuffer {
 		return len(b), nil
 	}
 	return len(b), w.r.PushAs(w.status, api.HTML)

@@ -77,7 +77,8 @@ func (s *samples) add(now counters) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.last
-	if s.last = now; was.at.IsZero() {
+	s.last = now
+	if was.at.IsZero() {
 		return
 	}
 	d := now.at.Sub(was.at)

@@ -57,7 +57,8 @@ func readSessions(c *call, d data) error {
 
 func (s *session) readLocks(v service.View) error {
 	return v.Held(s.Id, func(key []byte) error {
-		if s.More = len(s.Locks) == maxLocks; s.More {
+		s.More = len(s.Locks) == maxLocks
+		if s.More {
 			return service.ErrStop
 		}
 		kv, err := v.KV(key)

@@ -92,7 +92,8 @@ func (a *access) request(ctx context.Context, method, url string, body, result a
 		return err
 	}
 	defer resp.Body.Close()
-	if b, err = io.ReadAll(resp.Body); err != nil {
+	b, err = io.ReadAll(resp.Body)
+	if err != nil {
 		return err
 	}
 	if resp.StatusCode >= 300 {

@@ -60,7 +60,8 @@ func parse(args []string) (*config, error) {
 		return nil, err
 	}
 	var err error
-	if c.clients, err = numbers(clients); err != nil {
+	c.clients, err = numbers(clients)
+	if err != nil {
 		return nil, fmt.Errorf("clients: %w", err)
 	}
 	c.workloads, c.systems = strings.Split(workloads, ","), strings.Split(systems, ",")
@@ -112,7 +113,8 @@ func runLoad(ctx context.Context, args []string, etcd EtcdClient) error {
 	}
 	cfg.etcdClient = etcd
 	if cfg.dir == "" {
-		if cfg.dir, err = os.MkdirTemp(".", ".bench-"); err != nil {
+		cfg.dir, err = os.MkdirTemp(".", ".bench-")
+		if err != nil {
 			return err
 		}
 		defer os.RemoveAll(cfg.dir)

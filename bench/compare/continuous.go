@@ -55,13 +55,16 @@ func runContinuous(ctx context.Context, args []string) (err error) {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if c.cfg.duration = time.Duration(*increments) * c.interval; c.cfg.duration <= 0 || c.cfg.repetitions < 1 {
+	c.cfg.duration = time.Duration(*increments) * c.interval
+	if c.cfg.duration <= 0 || c.cfg.repetitions < 1 {
 		return errors.New("interval, increments and repetitions must be above 0")
 	}
-	if c.cfg.dir, err = filepath.Abs(c.cfg.dir); err != nil {
+	c.cfg.dir, err = filepath.Abs(c.cfg.dir)
+	if err != nil {
 		return err
 	}
-	if c.cfg.dir, err = os.MkdirTemp(c.cfg.dir, ".bench-"); err != nil {
+	c.cfg.dir, err = os.MkdirTemp(c.cfg.dir, ".bench-")
+	if err != nil {
 		return err
 	}
 	if err := c.run(ctx); err != nil {
@@ -89,12 +92,14 @@ func (c *continuousRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.plain, err = startKonsul(ctx, &c.cfg, filepath.Join(c.cfg.dir, "konsul"), "konsul", false, env...); err != nil {
+	c.plain, err = startKonsul(ctx, &c.cfg, filepath.Join(c.cfg.dir, "konsul"), "konsul", false, env...)
+	if err != nil {
 		return err
 	}
 	defer c.plain.stop()
 	env = append(env, "KONSUL_BACKUP_DESTINATION="+destination, "KONSUL_BACKUP_INCREMENT_INTERVAL="+c.interval.String())
-	if c.saving, err = startKonsul(ctx, &c.cfg, filepath.Join(c.cfg.dir, withBackup), withBackup, false, env...); err != nil {
+	c.saving, err = startKonsul(ctx, &c.cfg, filepath.Join(c.cfg.dir, withBackup), withBackup, false, env...)
+	if err != nil {
 		return err
 	}
 	defer c.saving.stop()
@@ -121,7 +126,8 @@ const maxCost = 0.05
 func (c *continuousRun) measure(ctx context.Context) error {
 	var costs []float64
 	for rep := range c.cfg.repetitions {
-		if c.cfg.warmup = 0; rep == 0 {
+		c.cfg.warmup = 0
+		if rep == 0 {
 			c.cfg.warmup = c.interval // so that each measured increment has its full size
 		}
 		var pair [2]measurement
@@ -160,7 +166,8 @@ func (c *continuousRun) awaitChain(ctx context.Context) (chain backup.Catalog, e
 		return nil, err
 	}
 	err = c.saving.ready(ctx, func() (err error) {
-		if chain, _, err = backup.Scan(ctx, store, nil); err == nil && chain.Last().Header.Index < put.ModifyIndex {
+		chain, _, err = backup.Scan(ctx, store, nil)
+		if err == nil && chain.Last().Header.Index < put.ModifyIndex {
 			err = fmt.Errorf("the backups end at index %d, the writes at %d", chain.Last().Header.Index, put.ModifyIndex)
 		}
 		return err

@@ -92,7 +92,8 @@ func preload(ctx context.Context, d dataset, s system) error {
 	case *konsul:
 		most = 1000
 		var err error
-		if set, err = konsulFiller(s.leader); err != nil {
+		set, err = konsulFiller(s.leader)
+		if err != nil {
 			return err
 		}
 	case *etcd:
@@ -109,7 +110,8 @@ func putEach(ctx context.Context, d dataset, target loadgen.Target) error {
 	errs := make([]error, streams)
 	for i := range streams {
 		var w loadgen.Worker
-		if w, errs[i] = target.NewWorker(ctx, i); errs[i] != nil {
+		w, errs[i] = target.NewWorker(ctx, i)
+		if errs[i] != nil {
 			break
 		}
 		wg.Go(func() {

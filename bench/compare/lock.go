@@ -66,7 +66,8 @@ func runLock(ctx context.Context, args []string, etcd EtcdClient) (err error) {
 		return errors.New("contenders and repetitions must be above 0, and the systems must be without TLS")
 	}
 	r.systems = strings.Split(*systems, ",")
-	if r.dir, err = os.MkdirTemp(".", ".bench-"); err != nil {
+	r.dir, err = os.MkdirTemp(".", ".bench-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.dir)

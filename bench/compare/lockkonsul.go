@@ -97,7 +97,8 @@ func (c *konsulContender) acquire(ctx context.Context, key string) error {
 		if err != nil {
 			return err
 		}
-		if index = next; strings.Contains(entry, `"Session"`) {
+		index = next
+		if strings.Contains(entry, `"Session"`) {
 			continue
 		}
 		won, _, err := c.send(ctx, http.MethodPut, "/v1/kv/"+key+"?acquire="+c.session)

@@ -55,19 +55,23 @@ func runRegistry(ctx context.Context, args []string) (err error) {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if cfg.sizes, err = numbers(*sizes); err != nil {
+	cfg.sizes, err = numbers(*sizes)
+	if err != nil {
 		return fmt.Errorf("sizes: %w", err)
 	}
-	if slices.Sort(cfg.sizes); cfg.sizes[0] < services {
+	slices.Sort(cfg.sizes)
+	if cfg.sizes[0] < services {
 		return fmt.Errorf("sizes: use at least %d instances, one for each service", services)
 	}
 	if min(cfg.heartbeats, cfg.queries, cfg.memory, cfg.rounds) < 1 || cfg.duration <= 0 {
 		return errors.New("heartbeats, queries, memory, rounds and duration must be above 0")
 	}
-	if cfg.binary, err = filepath.Abs(cfg.binary); err != nil {
+	cfg.binary, err = filepath.Abs(cfg.binary)
+	if err != nil {
 		return err
 	}
-	if cfg.dir, err = os.MkdirTemp(cfg.dir, ".bench-"); err != nil {
+	cfg.dir, err = os.MkdirTemp(cfg.dir, ".bench-")
+	if err != nil {
 		return err
 	}
 	results, err := measureRegistries(ctx, cfg)

@@ -30,7 +30,7 @@ func TestTheRegistryBenchmarkReportsMisses(t *testing.T) {
 			t.Error(table.String())
 		}
 		err := registryMisses(results)
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

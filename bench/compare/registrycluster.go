@@ -74,7 +74,8 @@ func (r *registry) setUp(ctx context.Context) (err error) {
 	if err := r.ready(ctx, func() error { return r.find(ctx) }); err != nil {
 		return err
 	}
-	if r.term, err = r.currentTerm(ctx); err != nil {
+	r.term, err = r.currentTerm(ctx)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)

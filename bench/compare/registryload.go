@@ -93,7 +93,8 @@ func (r *registry) fill(ctx context.Context) error {
 				if i%2 == 1 {
 					target, body = catalog, onHost(fmt.Sprint("host", i/2%hostsFor(r.result.instances)), service, id, i, "passing")
 				}
-				if errs[w] = r.put(ctx, i, target, body); errs[w] != nil { // the table reports an election
+				errs[w] = r.put(ctx, i, target, body)
+				if errs[w] != nil { // the table reports an election
 					r.count(errs[w])
 					harness.Hold(ctx, 5*time.Second)
 					errs[w] = r.put(ctx, i, target, body)

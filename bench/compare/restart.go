@@ -66,13 +66,15 @@ func runRestart(ctx context.Context, args []string) error {
 }
 
 func (r *restart) run(ctx context.Context) (err error) {
-	if r.dir, err = filepath.Abs(r.dir); err != nil {
+	r.dir, err = filepath.Abs(r.dir)
+	if err != nil {
 		return err
 	}
 	var n restartNode
 	switch r.system {
 	case "konsul":
-		if r.binary, err = filepath.Abs(r.binary); err != nil {
+		r.binary, err = filepath.Abs(r.binary)
+		if err != nil {
 			return err
 		}
 		n = konsulNode{r.binary}
@@ -110,7 +112,8 @@ func (r *restart) run(ctx context.Context) (err error) {
 			return err
 		}
 		var took time.Duration
-		if p, took, err = r.start(ctx, n, dir, c); err != nil {
+		p, took, err = r.start(ctx, n, dir, c)
+		if err != nil {
 			return err
 		}
 		read, err := harness.BytesRead(p.PID())

@@ -12,12 +12,14 @@ import (
 // WithLock implements compare.Contender with etcd's mutex.
 func (w *worker) WithLock(ctx context.Context, key string, keepSession bool, work func()) (err error) {
 	if w.session == nil {
-		if w.session, err = concurrency.NewSession(w.conn.Client, concurrency.WithTTL(int(compare.LockTTL.Seconds()))); err != nil {
+		w.session, err = concurrency.NewSession(w.conn.Client, concurrency.WithTTL(int(compare.LockTTL.Seconds())))
+		if err != nil {
 			return err
 		}
 	}
 	mutex := concurrency.NewMutex(w.session, key)
-	if err = mutex.Lock(ctx); err == nil {
+	err = mutex.Lock(ctx)
+	if err == nil {
 		work()
 		err = mutex.Unlock(ctx)
 	}
@@ -30,7 +32,8 @@ func (w *worker) WithLock(ctx context.Context, key string, keepSession bool, wor
 // endSession revokes the lease of the worker's session, if it has one.
 func (w *worker) endSession() error {
 	session := w.session
-	if w.session = nil; session == nil {
+	w.session = nil
+	if session == nil {
 		return nil
 	}
 	return session.Close()

@@ -65,7 +65,8 @@ func (t *target) NewWorker(ctx context.Context, id int) (loadgen.Worker, error) 
 // connect returns a client whose connection is established. t.mu is held.
 func (t *target) connect(ctx context.Context, address string) (client *clientv3.Client, err error) {
 	if t.Login != nil && t.token == "" {
-		if t.token, err = t.Login(ctx); err != nil {
+		t.token, err = t.Login(ctx)
+		if err != nil {
 			return nil, fmt.Errorf("authenticating: %w", err)
 		}
 	}
@@ -117,7 +118,8 @@ func (w *worker) Close() error {
 	_ = w.endSession() // otherwise it expires
 	w.target.mu.Lock()
 	defer w.target.mu.Unlock()
-	if w.conn.workers--; w.conn.workers > 0 {
+	w.conn.workers--
+	if w.conn.workers > 0 {
 		return nil
 	}
 	delete(w.target.conns, w.conn.number)

@@ -219,7 +219,8 @@ func (w *watcher) follow(ctx context.Context, from uint64) error {
 			return err
 		}
 		_ = sleep.For(ctx, 10*time.Millisecond) // while data is replaced, every watch is refused
-		if from, err = w.position(ctx); err != nil {
+		from, err = w.position(ctx)
+		if err != nil {
 			return err
 		}
 		w.tally.reset(func(writer int) uint64 { return w.audience.writers[writer].sent.Load() })
@@ -240,7 +241,8 @@ func (w *watcher) stream(ctx context.Context, from uint64) error {
 		if err != nil {
 			return err
 		}
-		if w.take(&event); w.ended {
+		w.take(&event)
+		if w.ended {
 			return nil
 		}
 	}
@@ -252,7 +254,7 @@ func (w *watcher) take(event *client.Event) {
 	arrived := time.Since(a.epoch)
 	s, ok := stampOf(event.Entry.Value, a.run)
 	switch {
-	case !ok || s.writer != marker && int(s.writer) >= len(a.writers):
+	case !ok || (s.writer != marker && int(s.writer) >= len(a.writers)):
 		w.tally.foreign++
 	case s.writer != marker:
 		w.tally.add(event.Index, event.Key, s, arrived)

@@ -82,7 +82,7 @@ func (c *Config) Check() error {
 		return fmt.Errorf("workload %q: %s or %s", c.Workload, strings.Join(Workloads[:len(Workloads)-1], ", "), Workloads[len(Workloads)-1])
 	case c.Clients < 1:
 		return fmt.Errorf("%d clients: at least 1", c.Clients)
-	case c.Duration < 0 || c.Requests < 0 || c.Duration == 0 && c.Requests == 0:
+	case c.Duration < 0 || c.Requests < 0 || (c.Duration == 0 && c.Requests == 0):
 		return errors.New("a duration or a number of requests above 0 is needed")
 	case c.Duration > 0 && c.Requests > 0:
 		return errors.New("either a duration or a number of requests, not both")

@@ -73,7 +73,8 @@ func (w *HTTPWorker) receive() (response, error) {
 	var r response
 	for {
 		var err error
-		if r.Response, err = http.ReadResponse(w.reader, nil); err != nil {
+		r.Response, err = http.ReadResponse(w.reader, nil)
+		if err != nil {
 			return r, err
 		}
 		if r.StatusCode >= 200 {
@@ -83,7 +84,8 @@ func (w *HTTPWorker) receive() (response, error) {
 	}
 	if r.StatusCode >= 300 {
 		var err error
-		if r.start, err = io.ReadAll(io.LimitReader(r.Body, 4096)); err != nil {
+		r.start, err = io.ReadAll(io.LimitReader(r.Body, 4096))
+		if err != nil {
 			return r, err
 		}
 	}

@@ -76,7 +76,8 @@ func TestBatchesOnANode(t *testing.T) {
 			break
 		}
 		keys++
-		if indexes[event.Index]++; len(event.Entry.Value) != 64 {
+		indexes[event.Index]++
+		if len(event.Entry.Value) != 64 {
 			t.Fatalf("%s has %d bytes", event.Key, len(event.Entry.Value))
 		}
 	}
@@ -110,7 +111,7 @@ func TestEachWatcherSeesEachWrite(t *testing.T) {
 	}
 	cfg.Requests, cfg.Duration = 0, 200*time.Millisecond
 	r = mustRun(t, cfg)
-	if w := r.Watch; w.Events != 5*r.Requests || w.Err() != nil || r.Seconds < 0.199 && r.Requests > 0 {
+	if w := r.Watch; w.Events != 5*r.Requests || w.Err() != nil || (r.Seconds < 0.199 && r.Requests > 0) {
 		t.Errorf("%d requests in %f s, watch %+v", r.Requests, r.Seconds, w)
 	}
 	testkit.AtLeast(t, "requests in 200 ms", r.Requests, 1)
@@ -212,7 +213,8 @@ func TestWrongEvents(t *testing.T) {
 				if !strings.Contains(frame, "event: put") {
 					return frame, true
 				}
-				switch n++; n {
+				n++
+				switch n {
 				case middle:
 					held = frame
 					return ": held back\n\n", true

@@ -118,7 +118,7 @@ func TestWorkloads(t *testing.T) {
 			} else {
 				puts.Add(1)
 			}
-			if op.Key >= 10 || op.Kind == Put && len(op.Value) != 8 {
+			if op.Key >= 10 || (op.Kind == Put && len(op.Value) != 8) {
 				badKeys.Add(1)
 			}
 			return nil

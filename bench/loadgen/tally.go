@@ -53,7 +53,7 @@ func (t *tally) add(index uint64, key string, s stamp, arrived time.Duration) {
 	case s.seq > w.last:
 		w.gaps = w.pass(w.gaps, w.last+1, s.seq-1)
 		w.last = s.seq
-		if index < t.index || index == t.index && key <= t.key {
+		if index < t.index || (index == t.index && key <= t.key) {
 			t.disorder++
 		}
 	case w.passed(s.seq) && !slices.Contains(w.late, s.seq):

@@ -53,7 +53,7 @@ func (m *members) due() bool {
 // lost reports whether a member is lost. A new leader has had no contact with a lost member yet, so
 // that member stays lost until it responds.
 func (m *members) lost(n *record.Node) bool {
-	return !slices.Contains(m.present, n.Id) || n.Lost && !slices.Contains(m.responded, n.Id)
+	return !slices.Contains(m.present, n.Id) || (n.Lost && !slices.Contains(m.responded, n.Id))
 }
 
 func (m *members) plan(v view) (todo []proposal, next trigger, err error) {

@@ -69,7 +69,8 @@ func (c *Catalog) runOnce(ctx context.Context, d reconciler) (index uint64, next
 	}
 	var todo []proposal
 	state, err := v.State(ctx, "")
-	if index = v.Index(); err == nil {
+	index = v.Index()
+	if err == nil {
 		todo, next, err = d.plan(view{state, v.View.View})
 	}
 	v.Close()

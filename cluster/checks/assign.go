@@ -32,7 +32,8 @@ func living(state *registry.State, self string) (m members) {
 // otherwise the member with the highest score. So a change of the members moves only the checks of
 // the member that comes or goes (rendezvous hashing).
 func (m members) runner(o owner, home string) (id string) {
-	if home = keys.Fold(home); slices.Contains(m, home) {
+	home = keys.Fold(home)
+	if slices.Contains(m, home) {
 		return home
 	}
 	var highest uint64

@@ -37,7 +37,7 @@ func isLocalFailure(err error) bool {
 	}
 	var roots x509.SystemRootsError
 	var authority x509.UnknownAuthorityError
-	return errors.As(err, &roots) || errors.As(err, &authority) && !haveRoots()
+	return errors.As(err, &roots) || (errors.As(err, &authority) && !haveRoots())
 }
 
 // haveRoots reports whether this machine has any root certificates.

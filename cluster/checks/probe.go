@@ -178,7 +178,8 @@ func (r *probe) cause(err error) string {
 // responded returns the result of a response. A confined check does not show the target's text.
 func (r *probe) responded(status record.Status, summary, text string) result {
 	output := r.what + ": " + strings.TrimSpace(summary)
-	if text = strings.TrimSpace(text); text != "" && !r.check.Confined {
+	text = strings.TrimSpace(text)
+	if text != "" && !r.check.Confined {
 		output += ": " + text
 	}
 	return result{status: status, output: command.CutOutput(output)}

@@ -95,7 +95,8 @@ type home struct {
 func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) (*Runner, error) {
 	r := newRunner(node, log, slots, newProber().run)
 	var err error
-	if r.metrics, err = newMetrics(r, reg); err != nil {
+	r.metrics, err = newMetrics(r, reg)
+	if err != nil {
 		return nil, err
 	}
 	r.start()

@@ -146,7 +146,7 @@ func (t *task) shouldReport(res *result) bool {
 	}
 	t.streak.add(res.status)
 	if t.have == res.status {
-		first := t.output == "" || strings.HasPrefix(t.output, notChecked) && !strings.HasPrefix(res.output, notChecked)
+		first := t.output == "" || (strings.HasPrefix(t.output, notChecked) && !strings.HasPrefix(res.output, notChecked))
 		return first && res.output != ""
 	}
 	return t.streak.flips(t.have, res.status, t.check.PassingAfter, t.check.CriticalAfter)

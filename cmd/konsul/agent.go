@@ -55,7 +55,8 @@ func newAgent(cfg *config.Result, reload func() (*config.Result, error), p progr
 // run can handle a second signal or a fatal error meanwhile. Cancelling ctx stops the node.
 func (a *agent) run(ctx context.Context) error {
 	var err error
-	if a.creds, err = openCredentials(a.cfg, a.log); err != nil {
+	a.creds, err = openCredentials(a.cfg, a.log)
+	if err != nil {
 		return err
 	}
 	// asked is closed to stop the node. It is not a context that ends with this function, because

@@ -66,7 +66,8 @@ func (n *node) dataConfig() service.DataConfig {
 // planBackups creates the backup schedule and, if it is enabled, its metrics.
 func (n *node) planBackups(reg prometheus.Registerer) {
 	s := n.newSchedule()
-	if n.schedule = s; s.Every <= 0 {
+	n.schedule = s
+	if s.Every <= 0 {
 		return
 	}
 	gauge := func(name, help string, value func() float64) {

@@ -79,7 +79,8 @@ func healthCommand() *cobra.Command {
 // healthAddr returns the address to ask, and the TLS settings if it is an HTTPS node on this
 // machine.
 func healthAddr(flag string) (addr string, own *tls.Config) {
-	if addr = cmp.Or(flag, os.Getenv("KONSUL_HTTP_ADDR")); addr != "" {
+	addr = cmp.Or(flag, os.Getenv("KONSUL_HTTP_ADDR"))
+	if addr != "" {
 		return addr, nil
 	}
 	if dir := os.Getenv("KONSUL_DATA_DIR"); dir != "" {

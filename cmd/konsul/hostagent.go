@@ -90,14 +90,16 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 		return &cli.ExitError{Code: exitUsage, Err: err}
 	}
 	if f.Address == "" {
-		if f.Address, err = addressTowards(f.Servers); err != nil {
+		f.Address, err = addressTowards(f.Servers)
+		if err != nil {
 			return fmt.Errorf("finding the address of this host: %w: correct --servers, or set --advertise-addr", err)
 		}
 		if net.ParseIP(f.Address).IsLoopback() {
 			f.Logger.Warn("the services of this host get a loopback address, which other hosts cannot reach: set --advertise-addr", "address", f.Address)
 		}
 	}
-	if f.HTTP, err = net.Listen("tcp", f.httpAddr); err != nil {
+	f.HTTP, err = net.Listen("tcp", f.httpAddr)
+	if err != nil {
 		return fmt.Errorf("listening for the API: %w: stop the agent that uses the port, or choose another HOST:PORT with --http-addr; the machine of a server needs no host agent", err)
 	}
 	limitHeap(f.Logger)
@@ -168,7 +170,8 @@ func (f *hostFlags) complete() (err error) {
 			return fmt.Errorf("--http-addr and --dns-addr have the form HOST:PORT: %w", err)
 		}
 	}
-	if f.Servers.TLS, err = f.secure.Config(); err != nil {
+	f.Servers.TLS, err = f.secure.Config()
+	if err != nil {
 		return err
 	}
 	if _, err := client.New(f.Servers); err != nil {
@@ -179,7 +182,8 @@ func (f *hostFlags) complete() (err error) {
 		f.Servers.Addresses[i], f.Servers.Addresses[j] = f.Servers.Addresses[j], f.Servers.Addresses[i]
 	})
 	if f.Name == "" {
-		if f.Name, err = os.Hostname(); err != nil {
+		f.Name, err = os.Hostname()
+		if err != nil {
 			return fmt.Errorf("reading the host name: %w: set --node-name", err)
 		}
 	}
@@ -190,19 +194,23 @@ func (f *hostFlags) complete() (err error) {
 // settings reads the token files and the definition files.
 func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 	if f.tokenFile != "" {
-		if s.Tokens.Agent, err = cli.ReadSecret("--token-file", f.tokenFile); err != nil {
+		s.Tokens.Agent, err = cli.ReadSecret("--token-file", f.tokenFile)
+		if err != nil {
 			return s, err
 		}
 	}
 	if f.defaultTokenFile != "" {
-		if s.Tokens.Default, err = cli.ReadSecret("--default-token-file", f.defaultTokenFile); err != nil {
+		s.Tokens.Default, err = cli.ReadSecret("--default-token-file", f.defaultTokenFile)
+		if err != nil {
 			return s, err
 		}
 	}
-	if s.Definitions = new(consul.Definitions); f.configDir == "" {
+	s.Definitions = new(consul.Definitions)
+	if f.configDir == "" {
 		return s, nil
 	}
-	if s.Definitions, err = consul.LoadDefinitions(f.configDir, f.scripts); err != nil {
+	s.Definitions, err = consul.LoadDefinitions(f.configDir, f.scripts)
+	if err != nil {
 		return s, err
 	}
 	if ignored := s.Definitions.Ignored; len(ignored) > 0 {
@@ -220,7 +228,8 @@ func addressTowards(servers client.Config) (string, error) {
 	for _, address := range slices.Sorted(slices.Values(c.Addresses())) {
 		u, _ := url.Parse(address) // the client has parsed it
 		var conn net.Conn
-		if conn, err = net.DialTimeout("udp", net.JoinHostPort(u.Hostname(), client.DefaultPort), 5*time.Second); err == nil {
+		conn, err = net.DialTimeout("udp", net.JoinHostPort(u.Hostname(), client.DefaultPort), 5*time.Second)
+		if err == nil {
 			return conn.LocalAddr().(*net.UDPAddr).IP.String(), conn.Close()
 		}
 	}

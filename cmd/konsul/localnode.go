@@ -39,7 +39,8 @@ func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapsh
 	}
 	// The node opens the directory with its own key, which may differ from that of the backup.
 	if path := cfg.Persistence.Encryption.KeyFile; path != "" {
-		if to.Keys, err = encryption.ReadKeyFile(path); err != nil {
+		to.Keys, err = encryption.ReadKeyFile(path)
+		if err != nil {
 			return cli.RestoredDir{}, fmt.Errorf("%w (persistence.encryption.key_file)", err)
 		}
 	}

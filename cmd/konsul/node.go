@@ -82,7 +82,8 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	// and because the node has to announce its address. Clients that connect before step 7 wait in
 	// the listener's queue.
 	var err error
-	if n.listener, err = listenAPI(cfg.HTTP); err != nil {
+	n.listener, err = listenAPI(cfg.HTTP)
+	if err != nil {
 		return n, err
 	}
 	// 3. Make the registry in which the parts register their metrics.
@@ -107,7 +108,8 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 	}
 	// 5. Start engine, log and Raft: this locks the data directory and replays the log. Membership
 	// needs its state.
-	if n.store, err = raftstore.Open(n.storeConfig(keys, metrics, fatal)); err != nil {
+	n.store, err = raftstore.Open(n.storeConfig(keys, metrics, fatal))
+	if err != nil {
 		return n, explainOpen(cfg, err)
 	}
 	n.announceNode()
@@ -152,7 +154,8 @@ func startNode(cfg *config.Result, creds credentials, log hclog.Logger, fatal fu
 		n.schedule.Run(ctx)
 	}()
 	// 10. Start this node's share of the checks. They wait until the node is ready.
-	if n.checks, err = checks.Start(n.store, log, maxConnections()/16, metrics); err != nil {
+	n.checks, err = checks.Start(n.store, log, maxConnections()/16, metrics)
+	if err != nil {
 		return n, err
 	}
 	// 11. Register this node for programs written for Consul, and start reconciling the catalog

@@ -29,7 +29,8 @@ type credentials struct {
 }
 
 func openCredentials(cfg *config.Result, log hclog.Logger) (c credentials, err error) {
-	if c.peers, err = peerCredentials(cfg); err == nil {
+	c.peers, err = peerCredentials(cfg)
+	if err == nil {
 		c.api, err = apiCertificates(cfg, log)
 	}
 	if err == nil && cfg.ACL.BootstrapTokenFile != "" {

@@ -31,7 +31,8 @@ func TestErrorsAboutFilesWithSecretsSayWhatToDo(t *testing.T) {
 		n := &node{cfg: new(config.Result), log: hclog.NewNullLogger()}
 		c.set(n.cfg)
 		read := func() (err error) {
-			if _, err = openCredentials(n.cfg, n.log); err == nil {
+			_, err = openCredentials(n.cfg, n.log)
+			if err == nil {
 				_, err = n.masterKeys()
 			}
 			return err

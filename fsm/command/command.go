@@ -66,7 +66,8 @@ func Encode(h *Header, t Type, m proto.Message) ([]byte, error) {
 			return nil, err
 		}
 		var err error
-		if header, err = proto.Marshal(h); err != nil {
+		header, err = proto.Marshal(h)
+		if err != nil {
 			return nil, fmt.Errorf("encoding header: %w", err)
 		}
 	}

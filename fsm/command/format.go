@@ -47,7 +47,8 @@ func needs(d protoreflect.Descriptor, format uint32) error {
 // checkParts looks at every field that is set, at any depth.
 func checkParts(m protoreflect.Message, format uint32) (err error) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		if err = needs(f, format); err != nil {
+		err = needs(f, format)
+		if err != nil {
 			return false
 		}
 		switch {

@@ -77,7 +77,8 @@ func TestEveryPartHasAFormat(t *testing.T) {
 	first := map[string]string{}
 	for line := range strings.Lines(string(b)) {
 		name, def, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if first[name] = def; defs[name] != def {
+		first[name] = def
+		if defs[name] != def {
 			t.Errorf("%s was %q in the first format and is %q now: old entries would mean something else", name, def, defs[name])
 		}
 	}

@@ -38,7 +38,7 @@ func Grows(entry []byte) bool {
 // growPart is Grows for a part. The records of members are few, and the sessions of a lost member
 // must be able to end.
 func growPart(p *Part) bool {
-	return p.ServiceSet != nil || p.CheckSet != nil || p.NodeSet != nil && !p.NodeSet.Member || grow(p.GetTxn().GetThen()) || grow(p.GetTxn().GetElse())
+	return p.ServiceSet != nil || p.CheckSet != nil || (p.NodeSet != nil && !p.NodeSet.Member) || grow(p.GetTxn().GetThen()) || grow(p.GetTxn().GetElse())
 }
 
 func grow(ops []*Op) bool { return slices.ContainsFunc(ops, growOp) }

@@ -17,7 +17,7 @@ const maxHostLen = 253
 // addresses after the registration.
 func MayConnect(host string, ip netip.Addr) bool {
 	ip = ip.Unmap()
-	return ip.IsGlobalUnicast() || record.Loopback(host) && record.Loopback(ip.String())
+	return ip.IsGlobalUnicast() || (record.Loopback(host) && record.Loopback(ip.String()))
 }
 
 // hidden replaces text that may be a secret.
@@ -49,7 +49,8 @@ func hideValues(query string) string {
 	params := strings.Split(query, "&")
 	for i, p := range params {
 		name, _, named := strings.Cut(p, "=")
-		if params[i] = hidden; named {
+		params[i] = hidden
+		if named {
 			params[i] = name + "=" + hidden
 		}
 	}

@@ -45,7 +45,8 @@ func Open(t testing.TB, o mvcc.Options) *Machine {
 		t.Fatalf("opening engine: %v", err)
 	}
 	m := &Machine{DB: db, Metrics: reg, t: t}
-	if m.FSM, err = fsm.New(db, hclog.NewNullLogger(), reg); err != nil {
+	m.FSM, err = fsm.New(db, hclog.NewNullLogger(), reg)
+	if err != nil {
 		t.Fatalf("making state machine: %v", err)
 	}
 	t.Cleanup(m.Stop)

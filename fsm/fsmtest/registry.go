@@ -247,7 +247,7 @@ func (m *Model) serviceDelete(msg *command.ServiceDelete, res *command.Result) c
 		}
 	}
 	for subject := range m.Registry.Leases {
-		if prefix := "sys:gone:" + msg.Name + "/"; subject == prefix+msg.Id || msg.Id == "" && len(subject) > len(prefix) && subject[:len(prefix)] == prefix {
+		if prefix := "sys:gone:" + msg.Name + "/"; subject == prefix+msg.Id || (msg.Id == "" && len(subject) > len(prefix) && subject[:len(prefix)] == prefix) {
 			delete(m.Registry.Leases, subject)
 		}
 	}
@@ -305,7 +305,7 @@ func (m *Model) checkUpdate(msg *command.CheckUpdate, res *command.Result) comma
 			}
 		}
 	}
-	if c == nil || msg.CreateIndex != 0 && msg.CreateIndex != c.CreateIndex {
+	if c == nil || (msg.CreateIndex != 0 && msg.CreateIndex != c.CreateIndex) {
 		return command.Result_CHECK_NOT_FOUND
 	}
 	res.CreateIndex = c.CreateIndex

@@ -154,7 +154,7 @@ func checkLease(c *checker, _ snapshot.Record, subject []byte, m proto.Message) 
 		c.take(&c.leases, subject)
 	}
 	l := m.(*record.Lease)
-	if l.Output != nil && of.Check == "" || len(l.GetOutput()) > command.MaxCheckOutput {
+	if (l.Output != nil && of.Check == "") || len(l.GetOutput()) > command.MaxCheckOutput {
 		return errors.New("it has the output of a check, but its subject is not a check")
 	}
 	return c.ends(subject, l)

@@ -77,7 +77,7 @@ func (t target) affectedBy(c *mvcc.Change) bool {
 	if !c.Prefix {
 		return t.matches(c.Key)
 	}
-	return bytes.HasPrefix(t.stored, c.Key) || !t.exact && bytes.HasPrefix(c.Key, t.stored)
+	return bytes.HasPrefix(t.stored, c.Key) || (!t.exact && bytes.HasPrefix(c.Key, t.stored))
 }
 
 // watched reports whether changes of a stored key wake watchers. Changes of internal

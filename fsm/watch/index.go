@@ -76,7 +76,8 @@ func (x *watchIndex) countLength(length, by int) {
 	if !found {
 		x.lengths = slices.Insert(x.lengths, i, prefixLength{length: length})
 	}
-	if x.lengths[i].buckets += by; x.lengths[i].buckets == 0 {
+	x.lengths[i].buckets += by
+	if x.lengths[i].buckets == 0 {
 		x.lengths = slices.Delete(x.lengths, i, i+1)
 	}
 }

@@ -43,7 +43,8 @@ func longChain(t *testing.T, keys *encryption.FileKeys, n, records, size int) (f
 			}
 		}
 		_, err = w.Close()
-		if err = errors.Join(err, sealed.Close()); err != nil {
+		err = errors.Join(err, sealed.Close())
+		if err != nil {
 			t.Fatal(err)
 		}
 		files, names = append(files, f), append(names, name)
@@ -116,7 +117,8 @@ func TestABombIsNotUnpacked(t *testing.T) {
 	}
 	full, seen := errors.New("no room"), uint64(0)
 	_, err = NewChain(t.Context(), nil, []File{bytes.NewReader(file.Bytes())}, []string{"bomb"}, func(n uint64) error {
-		if seen = n; n > 60<<20 {
+		seen = n
+		if n > 60<<20 {
 			return full
 		}
 		return nil

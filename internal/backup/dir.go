@@ -79,7 +79,8 @@ func (d *Dir) Resolve(path string) (string, error) {
 	inside := clean
 	if filepath.IsAbs(clean) {
 		var ok bool
-		if inside, ok = strings.CutPrefix(clean, d.abs+"/"); !ok {
+		inside, ok = strings.CutPrefix(clean, d.abs+"/")
+		if !ok {
 			return bad("lies elsewhere")
 		}
 	} else {

@@ -250,7 +250,8 @@ func TestABackupEndsWhenThereIsNoRoom(t *testing.T) {
 	}{{40, 0, 3, nil}, {40, 1, 1, full}, {40, 3, 3, full}, {16, 2, 1, nil}} {
 		asked := 0
 		d.SetSpaceCheck(func(dir string) error {
-			if asked++; dir != d.abs {
+			asked++
+			if dir != d.abs {
 				t.Errorf("asked for %s", dir)
 			}
 			if asked == c.looks {

@@ -132,11 +132,13 @@ func (f *Fetcher) each(ctx context.Context, groups []Catalog, parallel int) ([]*
 	var failed atomic.Bool
 	var wg sync.WaitGroup
 	for i, group := range groups {
-		if slots <- struct{}{}; failed.Load() {
+		slots <- struct{}{}
+		if failed.Load() {
 			break
 		}
 		wg.Go(func() {
-			if files[i], errs[i] = f.merge(ctx, group); errs[i] != nil {
+			files[i], errs[i] = f.merge(ctx, group)
+			if errs[i] != nil {
 				failed.Store(true)
 			}
 			<-slots
@@ -171,7 +173,8 @@ func (f *Fetcher) merge(ctx context.Context, chain Catalog) (*os.File, error) {
 	defer closeFiles(files)
 	sources := make([]snapshot.Source, len(files))
 	for i, file := range files {
-		if sources[i], err = newReader(ctx, file, f.Keys); err != nil {
+		sources[i], err = newReader(ctx, file, f.Keys)
+		if err != nil {
 			return nil, err
 		}
 	}

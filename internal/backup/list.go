@@ -161,7 +161,8 @@ func readHeaders(ctx context.Context, s Store, keys *encryption.FileKeys, files 
 	}
 	for _, f := range files {
 		var err error
-		switch f.Header, err = readHeader(ctx, s, keys, f.Name); {
+		f.Header, err = readHeader(ctx, s, keys, f.Name)
+		switch {
 		case err == nil:
 			found = append(found, f)
 		case errors.Is(err, ErrNotFound): // removed in the meantime

@@ -55,7 +55,8 @@ func ParseS3(location string) (bucket, prefix string, err error) {
 	if !ok || strings.ContainsAny(rest, ":@?") || s3utils.CheckValidBucketName(bucket) != nil {
 		return "", "", errors.New("the URL must be s3://BUCKET/PREFIX; set endpoint and credentials with AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
-	if prefix = strings.Trim(prefix, "/"); prefix != "" {
+	prefix = strings.Trim(prefix, "/")
+	if prefix != "" {
 		prefix += "/"
 	}
 	return bucket, prefix, nil
@@ -69,7 +70,7 @@ func newS3(location string, o StoreOptions, dial func(ctx context.Context, netwo
 		return nil, err
 	}
 	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.User != nil || len(endpoint.Path) > 1 {
+	if err != nil || (endpoint.Scheme != "http" && endpoint.Scheme != "https") || endpoint.User != nil || len(endpoint.Path) > 1 {
 		return nil, errors.New("AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be https://HOST[:PORT] or http://HOST[:PORT]")
 	}
 	secure := endpoint.Scheme == "https"

@@ -85,7 +85,8 @@ func (d *Dir) Save(stream Stream, as Name) (saved Saved, err error) {
 	defer f.Close() // the file is synced and committed, or discarded
 	failpoint.Hit("backup.after-create")
 	w := Seal(d.withSpaceCheck(writeback.NewWriter(f.File)), d.keys)
-	if saved.Header, saved.Footer, err = stream(w); err != nil {
+	saved.Header, saved.Footer, err = stream(w)
+	if err != nil {
 		return saved, fmt.Errorf("writing backup: %w", err)
 	}
 	if err := w.Close(); err != nil {

@@ -26,7 +26,8 @@ func Spool(dir string, keys *encryption.FileKeys, r io.Reader, checkSpace func()
 	if err != nil {
 		return nil, fmt.Errorf("spooling: %w", err)
 	}
-	if err = os.Remove(f.Name()); err == nil {
+	err = os.Remove(f.Name())
+	if err == nil {
 		err = fill(f, keys, r, checkSpace)
 	}
 	if err == nil {

@@ -90,7 +90,8 @@ func (s dirStore) walk(ctx context.Context, prefix string, recursive bool) ([]In
 		}
 		if err == nil && entry.Type().IsRegular() && strings.HasPrefix(name, prefix) && !atomicfile.Hidden(entry.Name()) {
 			var stat fs.FileInfo
-			if stat, err = entry.Info(); err == nil {
+			stat, err = entry.Info()
+			if err == nil {
 				found = append(found, Info{Name: name, Size: stat.Size(), revision: stat.ModTime().String()})
 			}
 		}

@@ -89,7 +89,8 @@ func (d *Dialer) dialNode(ctx context.Context, id, addr string, kind Kind) (net.
 
 // formOver is Dial for KindForming over a connection to addr that is open already.
 func (d *Dialer) formOver(ctx context.Context, raw net.Conn, addr string) (conn net.Conn, err error) {
-	if err = bound(ctx, raw); err != nil {
+	err = bound(ctx, raw)
+	if err != nil {
 		return nil, err
 	}
 	if d.TLS == nil {

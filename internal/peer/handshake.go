@@ -117,10 +117,12 @@ func receive(conn net.Conn, self Identity, certified string, allowed []Kind, onH
 		return hello{}, err
 	}
 	h := hello{kind: Kind(kind)}
-	if h.clusterID, err = readShort(conn); err != nil {
+	h.clusterID, err = readShort(conn)
+	if err != nil {
 		return hello{}, err
 	}
-	if h.nodeID, err = readShort(conn); err != nil {
+	h.nodeID, err = readShort(conn)
+	if err != nil {
 		return hello{}, err
 	}
 	status, text := byte(statusRefused), fmt.Sprintf("the caller claims to be node %q, but its certificate names node %q", h.nodeID, certified)

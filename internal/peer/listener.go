@@ -251,12 +251,14 @@ func (l *Listener) handshake(raw net.Conn, taken bool) (net.Conn, hello, error) 
 	conn, certified := raw, ""
 	var err error
 	if l.opts.Wrap != nil {
-		if conn, err = l.opts.Wrap(raw, ""); err != nil {
+		conn, err = l.opts.Wrap(raw, "")
+		if err != nil {
 			return nil, hello{}, err
 		}
 	}
 	if l.opts.TLS != nil {
-		if conn, certified, err = l.opts.TLS.Server(conn, l.opts.Identity.NodeID()); err != nil {
+		conn, certified, err = l.opts.TLS.Server(conn, l.opts.Identity.NodeID())
+		if err != nil {
 			return nil, hello{}, err
 		}
 	}

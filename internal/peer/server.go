@@ -113,7 +113,8 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 		}
 		switch f.typ {
 		case frameRequestID:
-			if named = f; len(f.body) > maxRequestID {
+			named = f
+			if len(f.body) > maxRequestID {
 				named = frame{}
 			}
 		case frameRequest:

@@ -96,7 +96,8 @@ type as struct {
 }
 
 func (a *as) NodeID() string {
-	if a.calls++; a.calls == 1 {
+	a.calls++
+	if a.calls == 1 {
 		return "honest"
 	}
 	return a.who.node
@@ -147,7 +148,7 @@ func answers(t *testing.T, l *Listener, b []byte) []byte {
 func TestStrangersGetNothing(t *testing.T) {
 	l := secured(t, credentials(t, secret(t, encryption.NewKeyLine()), false))
 	for _, b := range []string{"", "KNSL\x03\x02\x01c\x06client", "KNSL\x03\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
-		if got := answers(t, l, []byte(b)); len(got) > 7 || len(got) > 0 && got[0] != 21 {
+		if got := answers(t, l, []byte(b)); len(got) > 7 || (len(got) > 0 && got[0] != 21) {
 			t.Errorf("%q was answered %q, which is no alert", b, got)
 		}
 	}
@@ -242,7 +243,7 @@ func TestConnectionsFromAnotherPort(t *testing.T) {
 	} {
 		node := NewClient(&Dialer{Identity: who{"new", ""}, TLS: c.creds})
 		got, err := taken(t, c.l, node, form)
-		if (err == nil) != c.want || c.want && string(got) != "new" {
+		if (err == nil) != c.want || (c.want && string(got) != "new") {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 		node.Close()

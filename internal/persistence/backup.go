@@ -89,7 +89,8 @@ func (s *standalone) restartServices() error {
 		return err
 	}
 	defer v.Close()
-	if s.base, err = v.Time(); err != nil {
+	s.base, err = v.Time()
+	if err != nil {
 		return err
 	}
 	s.opened = time.Now()

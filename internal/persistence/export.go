@@ -145,7 +145,8 @@ func importOne(section, name string, value any, items, services map[string][]byt
 		key, err = base64.StdEncoding.DecodeString(name)
 	}
 	b, verr := importBytes(value)
-	if err = errors.Join(err, verr); err != nil {
+	err = errors.Join(err, verr)
+	if err != nil {
 		return fmt.Errorf("%w: key %q: %w", ErrBadData, name, err)
 	}
 	if err := errors.Join(keys.CheckKey(key), keys.CheckValue(b)); err != nil {

@@ -140,7 +140,8 @@ func TestWriterRefuses(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i, r := range records {
-			if err = w.Write(r); err != nil && i < len(records)-1 {
+			err = w.Write(r)
+			if err != nil && i < len(records)-1 {
 				t.Fatalf("%s: record %d: %v", name, i, err)
 			}
 		}
@@ -225,7 +226,8 @@ type limitedWriter struct {
 }
 
 func (w *limitedWriter) Write(b []byte) (int, error) {
-	if w.room -= len(b); w.room < 0 {
+	w.room -= len(b)
+	if w.room < 0 {
 		return 0, w.err
 	}
 	return len(b), nil

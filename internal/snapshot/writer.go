@@ -244,11 +244,13 @@ func (sw *Writer) Close() (Footer, error) {
 	b := append([]byte(nil), frameFooter)
 	b = binary.BigEndian.AppendUint64(b, sw.footer.Records)
 	b = binary.BigEndian.AppendUint64(b, sw.footer.Bytes)
-	if sw.err = sw.out.emit(b); sw.err != nil {
+	sw.err = sw.out.emit(b)
+	if sw.err != nil {
 		return Footer{}, sw.err
 	}
 	sw.out.sum.Sum(sw.footer.Sum[:0])
-	if sw.err = sw.out.emit(sw.footer.Sum[:]); sw.err != nil {
+	sw.err = sw.out.emit(sw.footer.Sum[:])
+	if sw.err != nil {
 		return Footer{}, sw.err
 	}
 	sw.closed, sw.footer.Size = true, sw.out.size

@@ -19,7 +19,8 @@ func Port(t testing.TB) string {
 	for range 100 {
 		port := firstPort + rand.N(ports)
 		var lock net.PacketConn
-		if lock, err = reserve(port); err == nil {
+		lock, err = reserve(port)
+		if err == nil {
 			t.Cleanup(func() { _ = lock.Close() })
 			return strconv.Itoa(port)
 		}

@@ -114,7 +114,7 @@ func (id *Identity) mustBeNew(path string) error {
 // ValidNodeID reports whether id is 1 to 128 of A-Z a-z 0-9 . _ -, as in the configuration.
 func ValidNodeID(id string) bool {
 	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
+		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || r == '.' || r == '_' || r == '-'
 	}
 	return id != "" && len(id) <= 128 && !strings.ContainsFunc(id, func(r rune) bool { return !plain(r) })
 }
@@ -126,7 +126,8 @@ func (id *Identity) loadDirectoryID() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("reading incarnation: %w", err)
 	}
-	if id.directoryID = strings.TrimSpace(string(b)); id.directoryID != "" {
+	id.directoryID = strings.TrimSpace(string(b))
+	if id.directoryID != "" {
 		return nil
 	}
 	id.directoryID = NewID()

@@ -42,7 +42,8 @@ func (w Writer) Begin(dir string) (lock *os.File, err error) {
 			return nil, err
 		}
 	}
-	if lock, err = Lock(dir); err != nil {
+	lock, err = Lock(dir)
+	if err != nil {
 		return nil, err
 	}
 	if err := w.clear(dir); err != nil {
@@ -75,7 +76,7 @@ func (w Writer) leftovers(dir string) (names []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the data directory: %w", err)
 	}
-	marked := exists(dir, string(Syncing)) || exists(dir, string(Restoring)) || w == Restoring && exists(dir, unusedFile)
+	marked := exists(dir, string(Syncing)) || exists(dir, string(Restoring)) || (w == Restoring && exists(dir, unusedFile))
 	if id := ClusterIDOf(dir); id != "" && !marked {
 		return nil, fmt.Errorf("%w: %s is not empty, it has the data of a node of cluster %s: move the data away, or name an empty directory", ErrBadConfig, dir, id)
 	}

@@ -59,17 +59,20 @@ func Recover(ctx context.Context, cfg raftstore.Config, members []raftstore.Serv
 	}
 	defer func() { _ = files.Close(files.WasClean && plan.Backup == "") }() // a declined plan keeps the mark
 	r := &recovery{Files: files, dir: cfg.DataDir, origin: origin}
-	if r.fsm, err = fsm.New(files.DB, cfg.Files().Logger, prometheus.NewRegistry()); err != nil {
+	r.fsm, err = fsm.New(files.DB, cfg.Files().Logger, prometheus.NewRegistry())
+	if err != nil {
 		return plan, err
 	}
 	defer r.fsm.Close()
-	if plan, err = r.plan(members); err != nil {
+	plan, err = r.plan(members)
+	if err != nil {
 		return plan, err
 	}
 	if err := confirm(plan); err != nil {
 		return plan, err
 	}
-	if plan.Backup, err = datadir.Keep(r.dir, datadir.LogName, datadir.SnapshotName, datadir.ClusterFile, startup.CheckpointFile); err != nil {
+	plan.Backup, err = datadir.Keep(r.dir, datadir.LogName, datadir.SnapshotName, datadir.ClusterFile, startup.CheckpointFile)
+	if err != nil {
 		return plan, err
 	}
 	failpoint.Hit("recover.after-backup")
@@ -190,7 +193,8 @@ func (r *recovery) apply(l *raft.Log) (err error) {
 		}
 	}()
 	logs := startup.WithoutSkipped(r.ID, []*raft.Log{l})
-	if l = logs[0]; l.Type == raft.LogCommand {
+	l = logs[0]
+	if l.Type == raft.LogCommand {
 		if err := command.CheckEntry(l.Data, logformat.Newest); errors.Is(err, command.ErrUndecodable) {
 			return cannot(err)
 		}

@@ -45,7 +45,8 @@ func Restore(ctx context.Context, cfg raftstore.Config, src snapshot.Source) (cl
 	}
 	defer lock.Close()
 	failpoint.Hit("offline.after-marker")
-	if clusterID, err = makeDataDir(ctx, cfg, statecheck.Backup(src)); err != nil {
+	clusterID, err = makeDataDir(ctx, cfg, statecheck.Backup(src))
+	if err != nil {
 		return "", fmt.Errorf("writing %s, on which no node starts until a restore succeeds: %w", cfg.DataDir, err)
 	}
 	if err := datadir.MarkUnused(cfg.DataDir); err != nil {
@@ -81,7 +82,8 @@ func markIfNeverJoined(cfg raftstore.Config) error {
 // the snapshot's term. The first start builds the engine from the snapshot.
 func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source) (clusterID string, err error) {
 	var keys *encryption.Directory
-	if keys, _, err = encryption.OpenDirectory(cfg.DataDir, cfg.Encryption, true); err != nil {
+	keys, _, err = encryption.OpenDirectory(cfg.DataDir, cfg.Encryption, true)
+	if err != nil {
 		return "", err
 	}
 	id, err := datadir.Load(cfg.DataDir, cfg.NodeID)

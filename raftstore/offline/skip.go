@@ -42,7 +42,7 @@ func maySkip(cfg raftstore.Config, index uint64) error {
 	if err != nil && !errors.Is(err, statefile.ErrDamaged) {
 		return err
 	}
-	if index == 0 || cp != nil && index <= cp.Index {
+	if index == 0 || (cp != nil && index <= cp.Index) {
 		return fmt.Errorf("%w: entry %d was applied on this node: it cannot be skipped", raftstore.ErrBadConfig, index)
 	}
 	keys, _, err := encryption.OpenDirectory(cfg.DataDir, cfg.Encryption, false)
@@ -54,7 +54,8 @@ func maySkip(cfg raftstore.Config, index uint64) error {
 		return err
 	}
 	last, err := logs.LastIndex()
-	if err = errors.Join(err, logs.Close()); err != nil {
+	err = errors.Join(err, logs.Close())
+	if err != nil {
 		return fmt.Errorf("reading log: %w", err)
 	}
 	if index > last {

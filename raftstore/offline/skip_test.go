@@ -100,7 +100,8 @@ func appendRaw(cfg raftstore.Config, at uint64, data []byte) (index uint64, err 
 	if err != nil {
 		return 0, err
 	}
-	if index, err = logs.LastIndex(); err == nil {
+	index, err = logs.LastIndex()
+	if err == nil {
 		term := logs.TermOf(index)
 		for index++; index < at && err == nil; index++ {
 			err = logs.StoreLogs([]*raft.Log{{Index: index, Term: term, Type: raft.LogNoop}})

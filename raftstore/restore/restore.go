@@ -138,7 +138,8 @@ func (r *Restorer) enter(s state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Logger.Debug("restoring a backup", "restore", r.id, "state", string(s))
-	if r.state = s; s == done {
+	r.state = s
+	if s == done {
 		r.id = ""
 	}
 }

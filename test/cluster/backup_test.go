@@ -183,7 +183,7 @@ func oldOrNew(t *testing.T, c *harness.Cluster) {
 func lead(t *testing.T, n *harness.Node) (term uint64, err error) {
 	t.Helper()
 	s, err := n.Status(testkit.Context(t))
-	if err != nil || s.LeaderID == s.NodeID && s.State == "leader" {
+	if err != nil || (s.LeaderID == s.NodeID && s.State == "leader") {
 		return s.Term, err
 	}
 	_, err = n.Post(testkit.Context(t), "/cluster/transfer", map[string]string{"to": s.NodeID})

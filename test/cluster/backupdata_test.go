@@ -267,7 +267,8 @@ func fillWithSome(t *testing.T, n *harness.Node, between func(keys map[string]st
 			raw = b
 		default:
 			var err error
-			if raw, err = json.Marshal(b); err != nil {
+			raw, err = json.Marshal(b)
+			if err != nil {
 				t.Fatal(err)
 			}
 			header = append(header, "Content-Type", "application/json")

@@ -193,7 +193,8 @@ func (m *backupModel) txn(ctx context.Context, n *harness.Node, key string, then
 		return
 	}
 	var out struct{ Succeeded bool }
-	if err = a.JSON(&out); err == nil && !out.Succeeded {
+	err = a.JSON(&out)
+	if err == nil && !out.Succeeded {
 		then = other
 	}
 	m.book(a, err, then)
@@ -276,7 +277,7 @@ func (m *backupModel) await(t *testing.T, n int) {
 func (m *backupModel) sane(t *testing.T) {
 	t.Helper()
 	for i, w := range m.writes {
-		if w.index == 0 || i > 0 && w.index == m.writes[i-1].index {
+		if w.index == 0 || (i > 0 && w.index == m.writes[i-1].index) {
 			t.Fatalf("two writes were acknowledged at index %d", w.index)
 		}
 	}

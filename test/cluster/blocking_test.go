@@ -30,7 +30,7 @@ func (p *poller) run(ctx context.Context) {
 	index := "0"
 	for turn := 0; ctx.Err() == nil; turn++ {
 		a, err := p.nodes[turn%len(p.nodes)].Get(ctx, p.target+"&wait=10m&index="+index)
-		if err != nil || a.Status != http.StatusOK && a.Status != http.StatusNotFound {
+		if err != nil || (a.Status != http.StatusOK && a.Status != http.StatusNotFound) {
 			harness.Hold(ctx, 20*time.Millisecond)
 			continue
 		}
@@ -56,7 +56,8 @@ func (p *poller) awaitCurrent(t *testing.T, after string) {
 func eventuallyOK(t *testing.T, n *harness.Node, method, target, body string) (a *harness.Response) {
 	t.Helper()
 	testkit.Eventually(t, method+" "+target, func() (err error) {
-		if a, err = n.Do(testkit.Context(t), method, target, []byte(body)); err != nil {
+		a, err = n.Do(testkit.Context(t), method, target, []byte(body))
+		if err != nil {
 			return err
 		}
 		return a.Want(http.StatusOK)

@@ -181,7 +181,8 @@ func nothingLeft(t *testing.T, n *harness.Node) {
 		if _, err := os.Stat(filepath.Join(n.DataDir, "recovering.json")); err == nil {
 			left = append(left, "recovering.json")
 		}
-		if err = errors.Join(err, gerr); err == nil && len(left) > 0 {
+		err = errors.Join(err, gerr)
+		if err == nil && len(left) > 0 {
 			err = fmt.Errorf("left behind: %v", left)
 		}
 		return err

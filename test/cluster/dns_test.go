@@ -67,7 +67,8 @@ func TestDNS(t *testing.T) {
 			}
 			got = append(got, hosts...)
 		}
-		if slices.Sort(got); !slices.Equal(got, addresses) {
+		slices.Sort(got)
+		if !slices.Equal(got, addresses) {
 			t.Errorf("got %v, want %v", got, addresses)
 		}
 	})

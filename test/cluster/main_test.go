@@ -98,7 +98,7 @@ func wantValue(n *harness.Node, key, value string, index uint64) error {
 	if err != nil {
 		return fmt.Errorf("%s: get %q: %w", n.Name, key, err)
 	}
-	if e.Value != value || index > 0 && e.ModifyIndex != index {
+	if e.Value != value || (index > 0 && e.ModifyIndex != index) {
 		return fmt.Errorf("%s: get %q: %.60q at %d, want %.60q at %d", n.Name, key, e.Value, e.ModifyIndex, value, index)
 	}
 	return nil

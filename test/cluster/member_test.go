@@ -89,7 +89,7 @@ func leave(t *testing.T, n *harness.Node, id string) {
 			err = a.Want(200)
 		}
 		e, refused := errors.AsType[*harness.APIError](err)
-		if err == nil || refused && slices.Contains([]string{"transfer_failed", "would_lose_quorum", "no_leader"}, e.Code) {
+		if err == nil || (refused && slices.Contains([]string{"transfer_failed", "would_lose_quorum", "no_leader"}, e.Code)) {
 			return err
 		}
 		return testkit.Permanent(err)
@@ -117,7 +117,7 @@ func transferTo(t *testing.T, node *harness.Node, c *harness.Cluster, to *harnes
 		if err != nil {
 			return err
 		}
-		if to != nil && now != to || to == nil && now == before {
+		if (to != nil && now != to) || (to == nil && now == before) {
 			return fmt.Errorf("leader is %s", now.Name)
 		}
 		return nil
@@ -139,7 +139,7 @@ func removedServesNothing(t *testing.T, n *harness.Node) {
 		_, rerr := n.Read(ctx, "x", "")
 		_, werr := n.Put(ctx, "removed", []byte("x"), "")
 		for _, err := range []error{rerr, werr} {
-			if e := (*harness.APIError)(nil); err == nil || errors.As(err, &e) && e.Status < 500 {
+			if e := (*harness.APIError)(nil); err == nil || (errors.As(err, &e) && e.Status < 500) {
 				served = time.Since(begin)
 				return fmt.Errorf("the removed node answered: %s", fmt.Sprint(err))
 			}

@@ -28,7 +28,8 @@ func offlineWith(n *harness.Node, env []string, args ...string) (out string, err
 		cmd.Env = append(os.Environ(), env...)
 		var b []byte
 		b, err = cmd.CombinedOutput()
-		if out = string(b); strings.Contains(out, "from its cluster, nothing was changed here") {
+		out = string(b)
+		if strings.Contains(out, "from its cluster, nothing was changed here") {
 			return err
 		}
 		return nil
@@ -191,7 +192,8 @@ func damageOne(t *testing.T, c *harness.Cluster, victim *harness.Node, pattern s
 			}
 		}
 		before = len(victim.Log(64 << 20))
-		if starts++; starts > 4 {
+		starts++
+		if starts > 4 {
 			return testkit.Permanent(fmt.Errorf("byte %d of %s: it does not come back:\n%s", at, path, said()))
 		}
 		return fmt.Errorf("start %d: %w", starts, victim.TryStart())

@@ -219,7 +219,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	vote := forgedVote(cluster, other, term+1000)
 	alert := func(what string, b, answer []byte) {
 		t.Helper()
-		if len(answer) > 7 || len(answer) > 0 && answer[0] != 21 {
+		if len(answer) > 7 || (len(answer) > 0 && answer[0] != 21) {
 			t.Errorf("%s: %.100x was answered %.100x, which is no alert", what, b, answer)
 		}
 	}

@@ -56,7 +56,8 @@ func TestImportAndExportTakeLittleMemory(t *testing.T) {
 
 	report = watchMemory(t, c, idle, "export")
 	begin = time.Now()
-	if resp, err = http.Get("http://" + follower.HTTP + "/export?prefix=transfer/"); err != nil {
+	resp, err = http.Get("http://" + follower.HTTP + "/export?prefix=transfer/")
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()

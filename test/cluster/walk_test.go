@@ -168,7 +168,8 @@ func (v *victim) try(ctx context.Context, through *http.Transport, r walkRequest
 		if !v.Running() {
 			return testkit.Permanent(fmt.Errorf("%s: the node has ended", r))
 		}
-		if a, err = v.do(ctx, through, r); err == nil {
+		a, err = v.do(ctx, through, r)
+		if err == nil {
 			err = done(a)
 		}
 		if err != nil {
@@ -292,7 +293,7 @@ func (v *victim) checkProbes(t *testing.T, plans []plan) {
 	}
 	for prefix, c := range counts {
 		// The console has forms instead of JSON.
-		if c.found < c.reads*3/4 || c.large < 3 || c.bodies < 3 || c.fields < 3 && prefix != "/ui" {
+		if c.found < c.reads*3/4 || c.large < 3 || c.bodies < 3 || (c.fields < 3 && prefix != "/ui") {
 			t.Errorf("the probes of %s have found too little: %+v", cmp.Or(prefix, "the native API"), c)
 		}
 	}

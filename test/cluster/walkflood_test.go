@@ -54,7 +54,7 @@ func (v *victim) floodAll(t *testing.T, plans []plan, l load) {
 		var conns []*hostile
 		for _, p := range plans {
 			requests, n := a.requests(p), l.refused
-			if a.unread && p.size >= largeResponse || !a.unread && p.limit > 0 {
+			if (a.unread && p.size >= largeResponse) || (!a.unread && p.limit > 0) {
 				n = max(l.served, (len(requests)+1)/2)
 			}
 			clients := 2 * n // half of them for each protocol
@@ -83,7 +83,8 @@ func (d documents) repeat(open, item, sep, end string, size int) string {
 	if d[key] == "" {
 		b := []byte(open + strings.ReplaceAll(item, "#", "0"))
 		for i := 1; len(b)+len(sep)+len(item)+8+len(end) <= size; i++ {
-			if b = append(b, sep...); strings.Contains(item, "#") {
+			b = append(b, sep...)
+			if strings.Contains(item, "#") {
 				b = append(b, strings.ReplaceAll(item, "#", fmt.Sprint(i))...)
 			} else {
 				b = append(b, item...)
@@ -169,13 +170,15 @@ func (h *hostile) connect(ctx context.Context, v *victim, unread bool) error {
 		}
 	}
 	tr.DialContext = func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
-		if h.socket, err = d.DialContext(ctx, network, addr); err == nil {
+		h.socket, err = d.DialContext(ctx, network, addr)
+		if err == nil {
 			err = h.socket.(*net.TCPConn).SetLinger(0) // the long form would run out of ports
 		}
 		return h.socket, err
 	}
 	return testkit.Poll(testkit.Timeout, func() (err error) {
-		if h.conn, err = tr.NewClientConn(ctx, v.scheme(), v.HTTP); errors.Is(err, syscall.ECONNREFUSED) {
+		h.conn, err = tr.NewClientConn(ctx, v.scheme(), v.HTTP)
+		if errors.Is(err, syscall.ECONNREFUSED) {
 			return testkit.Permanent(err)
 		}
 		return err
@@ -208,7 +211,8 @@ func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
 	var multiplexed []*hostile
 	for _, h := range conns {
 		if h.protocol == http2 {
-			if multiplexed = append(multiplexed, h); len(multiplexed) > http2Connections {
+			multiplexed = append(multiplexed, h)
+			if len(multiplexed) > http2Connections {
 				continue
 			}
 		}
@@ -232,7 +236,8 @@ func (v *victim) flood(t *testing.T, a attack, conns []*hostile) {
 			isSent, isSettled := sync.OnceFunc(sent.Done), sync.OnceFunc(settled.Done)
 			r := h.walkRequest
 			r.atEnd = func() error {
-				if isSent(); a.unfinished {
+				isSent()
+				if a.unfinished {
 					isSettled()
 				}
 				select {
@@ -411,7 +416,7 @@ func (r walkRequest) build(ctx context.Context, v *victim) *http.Request {
 	if req.ContentLength > 0 {
 		req.Body = io.NopCloser(io.MultiReader(parts...))
 	}
-	if r.announced > 0 || len(r.body) > 0 && strings.IndexAny(r.body[0], "{[") == 0 {
+	if r.announced > 0 || (len(r.body) > 0 && strings.IndexAny(r.body[0], "{[") == 0) {
 		req.Header.Set("Content-Type", "application/json")
 	}
 	return req.WithContext(ctx)

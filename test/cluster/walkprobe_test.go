@@ -58,7 +58,8 @@ func (p plan) request(name, query string, body ...string) walkRequest {
 func (v *victim) probe(t *testing.T, rt route, header http.Header, fields []string) plan {
 	t.Helper()
 	p := plan{route: rt, header: header, size: -1}
-	if p.limit = v.bodyLimit(t, p); p.limit > 0 {
+	p.limit = v.bodyLimit(t, p)
+	if p.limit > 0 {
 		p.fields = v.fieldsOf(t, p, fields)
 	}
 	for _, r := range p.candidates(v.names) {

@@ -166,7 +166,7 @@ func (w *watcher) upTo(t *testing.T, index uint64) []change {
 func ordered(list []change) error {
 	for i := 1; i < len(list); i++ {
 		a, b := list[i-1], list[i]
-		if a.index > b.index || a.index == b.index && a.key >= b.key {
+		if a.index > b.index || (a.index == b.index && a.key >= b.key) {
 			return fmt.Errorf("out of order or twice: %s, then %s", a, b)
 		}
 	}

@@ -111,7 +111,8 @@ func get(t *testing.T, c *harness.Client, target string, status int, parts ...st
 	t.Helper()
 	var response *harness.Response
 	testkit.Eventually(t, target, func() (err error) {
-		if response, err = c.Get(testkit.Context(t), target); err == nil && response.Status >= 500 {
+		response, err = c.Get(testkit.Context(t), target)
+		if err == nil && response.Status >= 500 {
 			return response.Err()
 		}
 		return err

@@ -131,7 +131,8 @@ func hasMembers(ctx context.Context, node *harness.Client, want []string) error 
 	for _, p := range status.Peers {
 		members = append(members, fmt.Sprint(p.ID, " votes: ", p.Voter))
 	}
-	if slices.Sort(members); !slices.Equal(members, want) {
+	slices.Sort(members)
+	if !slices.Equal(members, want) {
 		return fmt.Errorf("the members are %q", members)
 	}
 	return nil

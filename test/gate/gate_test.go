@@ -73,13 +73,13 @@ func TestPackagesWithGoroutinesCheckForLeaks(t *testing.T) {
 		dir := filepath.Dir(file)
 		if strings.HasSuffix(file, "_test.go") {
 			tested[dir] = true
-			checks[dir] = checks[dir] || fn.Name.Name == "TestMain" && uses(fn, "testkit.Main", "harness.Main")
+			checks[dir] = checks[dir] || (fn.Name.Name == "TestMain" && uses(fn, "testkit.Main", "harness.Main"))
 			return
 		}
 		for node := range ast.Preorder(fn) {
 			_, statement := node.(*ast.GoStmt)
 			method, _ := node.(*ast.SelectorExpr)
-			if statement || method != nil && method.Sel.Name == "Go" {
+			if statement || (method != nil && method.Sel.Name == "Go") {
 				starts[dir] = true
 			}
 		}
@@ -107,6 +107,38 @@ func TestCommentsWrapAt100Columns(t *testing.T) {
 	})
 }
 
+// A reader takes the header of an if or a switch for a test, and overlooks an assignment in it. So
+// the header may only declare variables, as in "if err := f(); err != nil".
+func TestHeadersOnlyDeclareVariables(t *testing.T) {
+	forEachNode(t, func(node ast.Node) {
+		var init ast.Stmt
+		switch s := node.(type) {
+		case *ast.IfStmt:
+			init = s.Init
+		case *ast.SwitchStmt:
+			init = s.Init
+		}
+		assignment, ok := init.(*ast.AssignStmt)
+		declares := ok && assignment.Tok == token.DEFINE
+		if init != nil && !declares {
+			t.Errorf("%s: move the statement out of the header", positions.Position(init.Pos()))
+		}
+	})
+}
+
+func TestAndInsideOrHasParentheses(t *testing.T) {
+	isAnd := func(e ast.Expr) bool {
+		binary, ok := e.(*ast.BinaryExpr)
+		return ok && binary.Op == token.LAND
+	}
+	forEachNode(t, func(node ast.Node) {
+		or, ok := node.(*ast.BinaryExpr)
+		if ok && or.Op == token.LOR && (isAnd(or.X) || isAnd(or.Y)) {
+			t.Errorf("%s: put parentheses around &&, or give it a name", positions.Position(or.OpPos))
+		}
+	})
+}
+
 // forEachFile visits the Go files in the repository, except generated ones.
 func forEachFile(t *testing.T, visit func(file string)) {
 	t.Helper()
@@ -120,19 +152,37 @@ func forEachFile(t *testing.T, visit func(file string)) {
 	}
 }
 
-// parsed caches the syntax of the files, because parsing takes most of the time of these tests.
-var parsed = map[string]*ast.File{}
+var (
+	// parsed caches the syntax of the files, because parsing takes most of the time of these tests.
+	parsed    = map[string]*ast.File{}
+	positions = token.NewFileSet()
+)
+
+func parse(t *testing.T, file string) *ast.File {
+	t.Helper()
+	if parsed[file] == nil {
+		syntax, err := parser.ParseFile(positions, file, nil, parser.SkipObjectResolution)
+		require.NoError(t, err)
+		parsed[file] = syntax
+	}
+	return parsed[file]
+}
+
+// forEachNode visits the syntax of all Go files in the repository.
+func forEachNode(t *testing.T, visit func(node ast.Node)) {
+	t.Helper()
+	forEachFile(t, func(file string) {
+		for node := range ast.Preorder(parse(t, file)) {
+			visit(node)
+		}
+	})
+}
 
 // forEachFunc visits the functions of all Go files in the repository.
 func forEachFunc(t *testing.T, visit func(file string, fn *ast.FuncDecl)) {
 	t.Helper()
 	forEachFile(t, func(file string) {
-		if parsed[file] == nil {
-			syntax, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
-			require.NoError(t, err)
-			parsed[file] = syntax
-		}
-		for _, decl := range parsed[file].Decls {
+		for _, decl := range parse(t, file).Decls {
 			if fn, ok := decl.(*ast.FuncDecl); ok {
 				visit(file, fn)
 			}

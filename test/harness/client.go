@@ -181,7 +181,7 @@ func OutcomeOf(err error) Outcome {
 		}
 		return NotDone
 	}
-	if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" || errors.Is(err, syscall.ECONNREFUSED) {
+	if op := (*net.OpError)(nil); (errors.As(err, &op) && op.Op == "dial") || errors.Is(err, syscall.ECONNREFUSED) {
 		return NotDone
 	}
 	return Unknown
@@ -231,5 +231,5 @@ func AcrossElections[T any](send func(context.Context) (T, error)) (result T, er
 // causes, too, which a test must not hide.
 func (e *APIError) ofElection() bool {
 	return e.Code == "no_leader" || e.Code == "outcome_unknown" ||
-		e.Code == "not_ready" && (strings.Contains(e.Text, "just been elected") || strings.Contains(e.Text, "no majority confirmed"))
+		(e.Code == "not_ready" && (strings.Contains(e.Text, "just been elected") || strings.Contains(e.Text, "no majority confirmed")))
 }

@@ -74,7 +74,7 @@ func (l *Clients) once(turn int, working bool, key, value string) {
 	}
 	l.Ledger.mu.Lock()
 	defer l.Ledger.mu.Unlock()
-	if gone := (*APIError)(nil); err == nil || errors.As(err, &gone) && gone.Status == 404 {
+	if gone := (*APIError)(nil); err == nil || (errors.As(err, &gone) && gone.Status == 404) {
 		l.Wrong = append(l.Wrong, fmt.Sprintf("%s: read of %s after its write was acknowledged: value %.20q, error %v", node.Name, key, e.Value, err))
 		return
 	}
@@ -105,7 +105,8 @@ func (l *Clients) Percentile(p float64, elections *Elections) (t Took) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := slices.DeleteFunc(slices.Clone(l.spans), func(r request) bool { return elections.overlaps(r.from, r.to) })
-	if t.N = len(all); t.N == 0 {
+	t.N = len(all)
+	if t.N == 0 {
 		return t
 	}
 	took := func(r request) time.Duration { return r.to.Sub(r.from) }

@@ -52,7 +52,8 @@ func (s *changedStream) Read(p []byte) (int, error) {
 		var frame strings.Builder
 		for line := "-"; line != "\n"; {
 			var err error
-			if line, err = s.r.ReadString('\n'); err != nil {
+			line, err = s.r.ReadString('\n')
+			if err != nil {
 				return 0, err
 			}
 			frame.WriteString(line)

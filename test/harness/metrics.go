@@ -21,7 +21,7 @@ func (c *Client) Metric(ctx context.Context, name string) (float64, error) {
 	found := false
 	for s := bufio.NewScanner(bytes.NewReader(a.Body)); s.Scan(); {
 		rest, ok := strings.CutPrefix(s.Text(), name)
-		if !ok || rest == "" || rest[0] != ' ' && rest[0] != '{' {
+		if !ok || rest == "" || (rest[0] != ' ' && rest[0] != '{') {
 			continue
 		}
 		v, err := strconv.ParseFloat(rest[strings.LastIndexByte(rest, ' ')+1:], 64)

@@ -49,7 +49,8 @@ func (n *Node) ID() string {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		s, err := n.Status(ctx)
-		if id = s.NodeID; err == nil && id == "" {
+		id = s.NodeID
+		if err == nil && id == "" {
 			err = errors.New("empty node_id")
 		}
 		return err

@@ -76,7 +76,8 @@ func (s *Stream) Next() (Event, error) {
 		value = strings.TrimPrefix(value, " ")
 		switch field {
 		case "id":
-			if e.ID, err = strconv.ParseUint(value, 10, 64); err != nil {
+			e.ID, err = strconv.ParseUint(value, 10, 64)
+			if err != nil {
 				return e, fmt.Errorf("watch: id %q", value)
 			}
 		case "event":

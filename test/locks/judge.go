@@ -55,7 +55,8 @@ func (j *Judge) wrong(format string, args ...any) {
 func (j *Judge) count(err error) {
 	text := "ok"
 	if err != nil {
-		if text = code(err); text == "" {
+		text = code(err)
+		if text == "" {
 			text = "connection"
 		}
 	}

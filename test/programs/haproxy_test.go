@@ -68,7 +68,8 @@ func TestNoInstanceIsMissingWhileANodeIsDown(t *testing.T) {
 		victim.Start()
 		victim.WaitReady(testkit.Timeout)
 		f.awaitChecks(t) // the observers also see the checks move back
-		if stop(); t.Failed() {
+		stop()
+		if t.Failed() {
 			return
 		}
 	}
@@ -168,7 +169,8 @@ func (f *fleet) complete(ctx context.Context, read reader) error {
 			missing = append(missing, id)
 		}
 	}
-	if slices.Sort(missing); len(missing) > 0 || len(addresses) != instances {
+	slices.Sort(missing)
+	if len(missing) > 0 || len(addresses) != instances {
 		return fmt.Errorf("%d of %d instances; missing: %v", len(addresses), instances, missing)
 	}
 	return nil
@@ -195,7 +197,8 @@ func (f *fleet) observe(t *testing.T, readers map[string]reader) (stop func()) {
 					return
 				}
 			}
-			if t.Logf("%s: %d complete responses, %d refusals", name, complete, refused); complete <= refused {
+			t.Logf("%s: %d complete responses, %d refusals", name, complete, refused)
+			if complete <= refused {
 				t.Errorf("%s refused most requests", name)
 			}
 		})

@@ -209,7 +209,8 @@ func TestThePreviousVersionCannotJoinAfterTheRaise(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old := ""
 		c := clustertest.Started(t, clustertest.Options{Nodes: 1, Cluster: func(cfg *cluster.Config) {
-			if cfg.Version = "9.9"; cfg.APIAddr == old {
+			cfg.Version = "9.9"
+			if cfg.APIAddr == old {
 				cfg.NewestFormat = first
 			}
 		}})

@@ -111,7 +111,8 @@ func (p *jsonParser) value(key string, depth int) (Node, error) {
 		parts = append(parts, part)
 	}
 	p.next()
-	if n.Value = List(parts); open == '{' {
+	n.Value = List(parts)
+	if open == '{' {
 		n.Value = Object(parts)
 	}
 	return n, nil

@@ -124,7 +124,8 @@ func (p *hclParser) value(key string, v ast.Node, depth int) (n Node, err error)
 	case *ast.ListType:
 		list := make(List, len(v.List))
 		for i, element := range v.List {
-			if list[i], err = p.value(key, element, depth+1); err != nil {
+			list[i], err = p.value(key, element, depth+1)
+			if err != nil {
 				break
 			}
 		}

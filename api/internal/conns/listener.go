@@ -90,7 +90,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 // add counts a connection, as an extra one if it gets no slot. The caller holds mu, and closes the
 // displaced connection.
 func (l *Listener) add(c *Conn) (displaced *Conn, ok bool) {
-	if displaced = l.freeSilent(); l.open.Len() < l.max {
+	displaced = l.freeSilent()
+	if l.open.Len() < l.max {
 		l.open.Add(c, l.max)
 		return displaced, displaced != nil
 	}
@@ -104,7 +105,8 @@ func (l *Listener) promote(c *Conn) bool {
 	var displaced *Conn
 	l.mu.Lock()
 	if l.extra.Has(c) {
-		if displaced = l.freeSilent(); l.open.Len() == l.max {
+		displaced = l.freeSilent()
+		if l.open.Len() == l.max {
 			if oldest, most := l.open.Largest(); most > l.open.Count(c)+1 {
 				displaced = oldest
 				l.open.Remove(oldest)
@@ -154,7 +156,8 @@ func (l *Listener) freeSilent() *Conn {
 			if time.Now().Before(l.nextSearch) {
 				return nil
 			}
-			if l.silent = l.search(); len(l.silent) == 0 {
+			l.silent = l.search()
+			if len(l.silent) == 0 {
 				l.nextSearch = time.Now().Add(retry)
 				return nil
 			}

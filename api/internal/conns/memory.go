@@ -160,7 +160,8 @@ func (c *Claim) Borrow(n int64) (taken bool) {
 	n = min(n, m.size)
 	m.mu.Lock()
 	silent := m.reclaim(c, n)
-	if taken = m.free+m.size >= n && !c.Lost(); taken {
+	taken = m.free+m.size >= n && !c.Lost()
+	if taken {
 		m.add(c, n)
 	}
 	m.mu.Unlock()

@@ -50,7 +50,8 @@ func TestBorrowingEndsAtTwiceTheBudget(t *testing.T) {
 	if !c.Borrow(100) || !c.Borrow(60) || !c.Borrow(40) || c.Borrow(1) {
 		t.Errorf("%d bytes are borrowed, want 200", m.Used())
 	}
-	if c.Release(); m.Used() != 0 {
+	c.Release()
+	if m.Used() != 0 {
 		t.Errorf("%d bytes remain", m.Used())
 	}
 }

@@ -24,7 +24,8 @@ func Secure(cfg *tls.Config) *tls.Config {
 	limited := cfg.Clone()
 	limited.GetConfigForClient = func(hello *tls.ClientHelloInfo) (chosen *tls.Config, err error) {
 		if cfg.GetConfigForClient != nil {
-			if chosen, err = cfg.GetConfigForClient(hello); err != nil {
+			chosen, err = cfg.GetConfigForClient(hello)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -33,7 +33,8 @@ func newStream(c *Conn, w http.ResponseWriter) *Stream {
 func (c *Conn) work(by int) {
 	c.counted.Lock()
 	defer c.counted.Unlock()
-	if c.working += by; c.working > 0 {
+	c.working += by
+	if c.working > 0 {
 		c.silent.Clear()
 	} else {
 		c.silent.Set(time.Now())

@@ -41,7 +41,8 @@ func ParseCheck(path string, spec wire.CheckSpec) (*record.Check, error) {
 		return nil, service.BadRequest("%sinterval and timeout are only for a check with http, tcp or grpc", path)
 	}
 	if spec.Status != nil {
-		if c.Status, err = ParseStatus(path, *spec.Status); err != nil {
+		c.Status, err = ParseStatus(path, *spec.Status)
+		if err != nil {
 			return nil, err
 		}
 	}

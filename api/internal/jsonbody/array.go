@@ -13,8 +13,11 @@ type Array struct {
 func BeginArray(r *api.Request, head any, name string) (a *Array, err error) {
 	if head == nil {
 		r.Out = append(r.Out, '{')
-	} else if r.Out, err = Append(r.Out, head); err == nil {
-		r.Out[len(r.Out)-1] = ','
+	} else {
+		r.Out, err = Append(r.Out, head)
+		if err == nil {
+			r.Out[len(r.Out)-1] = ',' // the array continues the object, so its closing brace goes
+		}
 	}
 	r.Out = append(append(append(r.Out, '"'), name...), `":[`...)
 	return &Array{r: r}, err
@@ -22,7 +25,8 @@ func BeginArray(r *api.Request, head any, name string) (a *Array, err error) {
 
 // Next begins an element that the caller appends itself.
 func (a *Array) Next() {
-	if a.n++; a.n > 1 {
+	a.n++
+	if a.n > 1 {
 		a.r.Out = append(a.r.Out, ',')
 	}
 }
@@ -30,7 +34,8 @@ func (a *Array) Next() {
 // Add appends an element, and sends the response so far if it is large enough.
 func (a *Array) Add(v any) (err error) {
 	a.Next()
-	if a.r.Out, err = Append(a.r.Out, v); err != nil {
+	a.r.Out, err = Append(a.r.Out, v)
+	if err != nil {
 		return err
 	}
 	return a.r.Push()

@@ -181,7 +181,8 @@ func Append(dst []byte, v any) ([]byte, error) {
 
 // Send responds with the JSON of v.
 func Send(r *api.Request, status int, v any) (err error) {
-	if r.Out, err = Append(r.Out[:0], v); err != nil {
+	r.Out, err = Append(r.Out[:0], v)
+	if err != nil {
 		return err
 	}
 	return r.SendJSON(status)

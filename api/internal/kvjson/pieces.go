@@ -66,7 +66,8 @@ func (s *Pieces) text(r *api.Request, b []byte) (coded bool, err error) {
 		if _, err := r.Write(p.text); err != nil {
 			return p.coded, err
 		}
-		if b = b[p.size:]; len(b) == 0 {
+		b = b[p.size:]
+		if len(b) == 0 {
 			r.Out = append(r.Out, '"')
 			return p.coded, nil
 		}

@@ -25,7 +25,8 @@ func TestClientsAreForgotten(t *testing.T) {
 					t.Fatalf("a second request: %v", err)
 				}
 				cs.end(id)
-				if most = max(most, len(cs.by)); i == many/2 {
+				most = max(most, len(cs.by))
+				if i == many/2 {
 					time.Sleep(time.Second / rate) // now all may ask as often as a new client
 				}
 			}

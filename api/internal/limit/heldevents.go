@@ -72,7 +72,8 @@ func (h *HeldEvents) count(events []fsm.Event, by int) {
 	for i := range events {
 		shared, size := recordOf(&events[i])
 		h.bytes += by * ownSize(&events[i])
-		switch h.records[shared] += by; {
+		h.records[shared] += by
+		switch {
 		case h.records[shared] == 0:
 			delete(h.records, shared)
 			h.bytes -= size

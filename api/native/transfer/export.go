@@ -105,7 +105,8 @@ func (e *encoder) service(x *service.Exporter, n int, all iter.Seq[*record.Servi
 		if err := cmp.Or(e.send(), x.Err()); err != nil {
 			return err
 		}
-		if e.buf, err = jsonbody.Append(e.buf, instanceOf(s)); err != nil {
+		e.buf, err = jsonbody.Append(e.buf, instanceOf(s))
+		if err != nil {
 			return err
 		}
 		e.buf = append(e.buf, ',')
@@ -137,7 +138,8 @@ func (e *encoder) encodeRecord(section, name string, value any) (err error) {
 		e.r.Out = append(e.r.Out, ',')
 	}
 	e.empty = false
-	if e.buf, err = jsonbody.Append(append(e.buf[:0], '\n'), name); err != nil {
+	e.buf, err = jsonbody.Append(append(e.buf[:0], '\n'), name)
+	if err != nil {
 		return err
 	}
 	e.buf, err = jsonbody.Append(append(e.buf, ':'), value)

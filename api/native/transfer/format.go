@@ -120,7 +120,8 @@ func (in *instance) record(name string) (*record.Service, error) {
 	}
 	s.Node, s.DependsOnNode, s.InheritsAddress = in.Node, in.DependsOnNode, in.InheritsAddress
 	s.LocalId = in.LocalID
-	if s.Extra, err = convert.ParseExtra([]byte(in.Extra)); err != nil {
+	s.Extra, err = convert.ParseExtra([]byte(in.Extra))
+	if err != nil {
 		return nil, service.BadRequest("extra: %v", err)
 	}
 	if w := in.Weights; w != nil {

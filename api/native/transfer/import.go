@@ -49,7 +49,8 @@ func (h handlers) importData(r *api.Request) error {
 }
 
 func importOptions(q *api.Query) (o service.ImportOptions, err error) {
-	if o.DryRun, err = q.Flag("dry_run"); err != nil {
+	o.DryRun, err = q.Flag("dry_run")
+	if err != nil {
 		return o, err
 	}
 	conflict, given := q.Text("on_conflict")
@@ -134,7 +135,8 @@ func (p *parser) key() error {
 	if err != nil {
 		return err
 	}
-	if p.value, err = jsontext.AppendUnquote(p.value[:0], raw); err != nil {
+	p.value, err = jsontext.AppendUnquote(p.value[:0], raw)
+	if err != nil {
 		return service.BadRequest("malformed JSON: the value must be a string or an object")
 	}
 	return p.im.Key(service.ExportedKey{Key: p.record, Value: p.value})
@@ -203,7 +205,8 @@ func (p *parser) instances(name string, add func(*instance) error) error {
 			others = append(others, ',')
 		}
 		others, _ = jsontext.AppendQuote(others, field) // the decoder has validated it
-		if others = append(append(others, ':'), raw...); len(others) > maxRecord {
+		others = append(append(others, ':'), raw...)
+		if len(others) > maxRecord {
 			return service.TooLarge("service", maxRecord)
 		}
 		return err

@@ -49,7 +49,8 @@ func (w *Watch) Members() (all, present []string, err error) {
 		if !contacted {
 			silence = time.Since(w.began)
 		}
-		if w.silent[s.ID]++; s.ID == w.node.NodeID() || silence < w.after {
+		w.silent[s.ID]++
+		if s.ID == w.node.NodeID() || silence < w.after {
 			w.silent[s.ID] = 0
 		}
 		if w.silent[s.ID] < minSilent {

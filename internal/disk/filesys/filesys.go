@@ -58,7 +58,8 @@ func Usage(dir string) (size int64) {
 		if err != nil || d.IsDir() {
 			return nil //nolint:nilerr // a file may be removed meanwhile
 		}
-		if files++; files > maxUsageFiles {
+		files++
+		if files > maxUsageFiles {
 			return filepath.SkipAll
 		}
 		if info, err := d.Info(); err == nil && info.Mode().IsRegular() {

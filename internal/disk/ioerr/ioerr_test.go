@@ -30,7 +30,7 @@ func TestExplain(t *testing.T) {
 		if !errors.Is(got, c.err) || Fixable(c.err) != (c.want != "") {
 			t.Errorf("%v: %v, removable %v", c.err, got, Fixable(c.err))
 		}
-		if !strings.Contains(got.Error(), c.want) || c.want == "" && !errors.Is(got, c.err) {
+		if !strings.Contains(got.Error(), c.want) || (c.want == "" && !errors.Is(got, c.err)) {
 			t.Errorf("%v was explained as %v", c.err, got)
 		}
 		if again := Explain(got); again.Error() != got.Error() {

@@ -76,7 +76,7 @@ func TestEveryFlippedBit(t *testing.T) {
 			b := append([]byte{}, whole...)
 			b[i] ^= 1 << bit
 			var got record
-			if err := Decode(b, 1, &got); err == nil && got != want || errors.Is(err, ErrTooNew) {
+			if err := Decode(b, 1, &got); (err == nil && got != want) || errors.Is(err, ErrTooNew) {
 				t.Fatalf("byte %d, bit %d: read %+v, %v", i, bit, got, err)
 			}
 		}

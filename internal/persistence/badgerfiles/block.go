@@ -37,7 +37,8 @@ func (r *blockReader) block(i int) (entries uint32, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if entries, err = r.g.verifyBlock(raw, r.work); err != nil {
+	entries, err = r.g.verifyBlock(raw, r.work)
+	if err != nil {
 		return 0, fmt.Errorf("block %d at %d: %w", i, from, err)
 	}
 	return entries, nil
@@ -67,10 +68,12 @@ func (r *blockReader) raw(i int, from, size int64) ([]byte, error) {
 //
 //	entries | offsets of the entries | their number (4, BE) | checksum | its length (4, BE)
 func (g *tableReader) verifyBlock(raw []byte, work *blockBuffer) (entries uint32, err error) {
-	if raw, err = g.decrypt(raw); err != nil {
+	raw, err = g.decrypt(raw)
+	if err != nil {
 		return 0, err
 	}
-	if raw, err = work.decompress(raw, g.compression); err != nil {
+	raw, err = work.decompress(raw, g.compression)
+	if err != nil {
 		return 0, err
 	}
 	end := len(raw) - 4

@@ -23,7 +23,8 @@ func TestSpareBuildersAreReleased(t *testing.T) {
 		if a.Allocated() <= 1024 {
 			break
 		}
-		if kept++; a.Allocated() > 2<<20 {
+		kept++
+		if a.Allocated() > 2<<20 {
 			t.Errorf("the pool keeps an allocator of %d bytes, and had smaller ones", a.Allocated())
 		}
 	}

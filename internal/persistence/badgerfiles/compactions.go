@@ -235,7 +235,8 @@ func (c *Compactions) mayBeDisordered() bool { return c.unsure || len(c.disorder
 func (c *Compactions) assumeDisorder() {
 	files, err := readManifest(c.dir)
 	// It may be half written. Then the next call reads it again.
-	if c.unsure = err != nil; c.unsure {
+	c.unsure = err != nil
+	if c.unsure {
 		return
 	}
 	clear(c.disordered)

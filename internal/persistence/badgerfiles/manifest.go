@@ -60,7 +60,8 @@ const (
 // be appending to it, so a damaged one is read again before it counts as damaged.
 func manifestTables(dir string) (files []tableFile, err error) {
 	for range manifestAttempts {
-		if files, err = readManifest(dir); !errors.Is(err, ErrCorrupt) {
+		files, err = readManifest(dir)
+		if !errors.Is(err, ErrCorrupt) {
 			break
 		}
 		time.Sleep(manifestPause)

@@ -152,7 +152,7 @@ func findMark(path string, from int64, index uint64, key []byte) (int64, error) 
 	for {
 		at := r.at
 		version, err := r.record()
-		if errors.Is(err, errLogRecord) || err == nil && version > index {
+		if errors.Is(err, errLogRecord) || (err == nil && version > index) {
 			return at, nil
 		}
 		if err != nil {

@@ -47,14 +47,16 @@ func (g *tableReader) storedIndex() ([]byte, error) {
 	at := g.size
 	part := func(name string) ([]byte, error) {
 		var n [4]byte
-		if at -= 4; at < 0 {
+		at -= 4
+		if at < 0 {
 			return nil, fmt.Errorf("the table ends before its %s", name)
 		}
 		if _, err := g.source.ReadAt(n[:], at); err != nil {
 			return nil, err
 		}
 		size := binary.BigEndian.Uint32(n[:])
-		if at -= int64(size); size == 0 || size > math.MaxInt32 || at < 0 {
+		at -= int64(size)
+		if size == 0 || size > math.MaxInt32 || at < 0 {
 			return nil, fmt.Errorf("the %s has an invalid length of %d bytes", name, size)
 		}
 		b := make([]byte, size)

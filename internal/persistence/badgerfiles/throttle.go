@@ -99,7 +99,8 @@ func (p *Throttle) beforeTable(compactor int, took time.Duration) {
 			t.Stop()
 			return
 		}
-		if pause = 0; p.scans.Load() > 0 && p.writing(time.Now()) {
+		pause = 0
+		if p.scans.Load() > 0 && p.writing(time.Now()) {
 			pause = scanPoll
 		}
 	}

@@ -45,7 +45,8 @@ func TestCompactionsWaitForSpace(t *testing.T) {
 	p.Opened(new(badger.DB))
 	checks := 0
 	p.DiskFull = func() bool { checks++; return checks != 3 }
-	if p.beforeTable(0, 0); checks != 3 {
+	p.beforeTable(0, 0)
+	if checks != 3 {
 		t.Errorf("the table is written after %d checks; the third finds free space", checks)
 	}
 	close(closing)

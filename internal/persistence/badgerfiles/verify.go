@@ -82,7 +82,8 @@ func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byt
 	var group errgroup.Group
 	group.SetLimit(parallelTables)
 	for i, t := range tables {
-		if errs[i] = ctx.Err(); errs[i] != nil {
+		errs[i] = ctx.Err()
+		if errs[i] != nil {
 			break
 		}
 		group.Go(func() error {
@@ -97,7 +98,7 @@ func verifyTables(ctx context.Context, dir string, tables []tableFile, key []byt
 // classify decides whether the error of verifying the table means damage. An open engine may have
 // removed the table meanwhile, which is no error.
 func (t tableFile) classify(ctx context.Context, dir string, live bool, err error) error {
-	if err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+	if err == nil || (ctx.Err() != nil && errors.Is(err, ctx.Err())) {
 		return err
 	}
 	if live {

@@ -115,7 +115,8 @@ func AddDeletions(from Getter, set func(stored, value []byte), list []Deletion) 
 		}
 		value := slices.Concat(old, added)
 		if len(value) > limit && level == len(deletionLevels)-1 {
-			if value, err = shrinkDeletions(value, limit); err != nil {
+			value, err = shrinkDeletions(value, limit)
+			if err != nil {
 				return err
 			}
 		}

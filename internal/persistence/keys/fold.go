@@ -23,7 +23,7 @@ func Fold(name string) string {
 }
 
 // MayFold reports whether Fold may change a name that contains the byte c.
-func MayFold(c byte) bool { return c >= 'A' && c <= 'Z' || c > unicode.MaxASCII }
+func MayFold(c byte) bool { return (c >= 'A' && c <= 'Z') || c > unicode.MaxASCII }
 
 func foldRune(r rune) rune {
 	if lower := unicode.ToLower(r); max(r, lower) < foldEnd {

@@ -122,14 +122,14 @@ func FuzzReadKV(f *testing.F) {
 			got.LockIndex != kv.LockIndex || got.Deadline != kv.Deadline || string(got.Session) != kv.Session) {
 			t.Fatalf("%x: %+v, want %v", b, got, &kv)
 		}
-		if shared, err := DecodeKV(b); (err == nil) != (want == nil) || err == nil && !proto.Equal(shared, &kv) {
+		if shared, err := DecodeKV(b); (err == nil) != (want == nil) || (err == nil && !proto.Equal(shared, &kv)) {
 			t.Fatalf("%x: DecodeKV returns %v, %v, want %v, %v", b, shared, err, &kv, want)
 		}
 		if err != nil || got.Headless {
 			return
 		}
 		// The state machine can read it without its value.
-		if head, field := CutValue(b); len(field) > 0 && valueLen(len(field)) != len(kv.Value) || bytes.HasPrefix(head[1:], []byte{kvValueTag}) {
+		if head, field := CutValue(b); (len(field) > 0 && valueLen(len(field)) != len(kv.Value)) || bytes.HasPrefix(head[1:], []byte{kvValueTag}) {
 			t.Fatalf("%x: %x without its value", b, head)
 		}
 	})

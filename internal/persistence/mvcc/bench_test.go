@@ -131,7 +131,8 @@ func BenchmarkScan1000(b *testing.B) {
 				}
 				n := 0
 				err = v.Scan([]byte(keys.KVPrefix), nil, func(_, _ []byte) error {
-					if n++; n == 1000 {
+					n++
+					if n == 1000 {
 						return ErrStop
 					}
 					return nil

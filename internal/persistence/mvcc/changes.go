@@ -182,7 +182,7 @@ func (v *historyView) page(ctx context.Context, next []Change, upTo uint64, limi
 		if i > 0 && c.Index != next[i-1].Index {
 			n = i
 		}
-		if c.Index > upTo || n > 0 && (i >= limit || bytes > maxChangeBytes) {
+		if c.Index > upTo || (n > 0 && (i >= limit || bytes > maxChangeBytes)) {
 			break
 		}
 		if i%scanCheckEvery == 0 {
@@ -191,7 +191,8 @@ func (v *historyView) page(ctx context.Context, next []Change, upTo uint64, limi
 			}
 		}
 		if !c.Deleted {
-			if c.Value, err = v.valueAt(c.Key, c.Index); err != nil {
+			c.Value, err = v.valueAt(c.Key, c.Index)
+			if err != nil {
 				return nil, 0, err
 			}
 		}
@@ -378,7 +379,7 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 		item, err := v.engine.guard.Get(v.txn, prefix)
 		if err == nil {
 			version := item.Version
-			return version > after || ranges.hides(prefix, version, v.index) && !ranges.hides(prefix, version, after), nil
+			return version > after || (ranges.hides(prefix, version, v.index) && !ranges.hides(prefix, version, after)), nil
 		}
 		if !errors.Is(err, badger.ErrKeyNotFound) {
 			return false, err
@@ -411,7 +412,8 @@ func (v *View) touched(ctx context.Context, prefix []byte, exact bool, after uin
 		if it.Item().Version() > after {
 			return true, nil
 		}
-		if n++; n%scanCheckEvery == 0 {
+		n++
+		if n%scanCheckEvery == 0 {
 			if err := v.db.interrupted(ctx); err != nil {
 				return false, err
 			}

@@ -29,7 +29,8 @@ func TestChangesAreWholeIndexes(t *testing.T) {
 	for after, more := uint64(0), true; more; {
 		var page []Change
 		var err error
-		if page, more, err = changesPage(context.Background(), db, []byte("kv:"), after, 1<<40, 10); err != nil {
+		page, more, err = changesPage(context.Background(), db, []byte("kv:"), after, 1<<40, 10)
+		if err != nil {
 			t.Fatal(err)
 		}
 		sizes = append(sizes, len(page))
@@ -80,7 +81,8 @@ func TestReadersOfTheHistoryShareAScan(t *testing.T) {
 	}
 	ctx := testkit.Context(t)
 	for complete < 5000 {
-		if page, complete, err = b.Next(ctx, complete, 5000, 100); err != nil {
+		page, complete, err = b.Next(ctx, complete, 5000, 100)
+		if err != nil {
 			t.Fatal(err)
 		}
 		read += len(page)

@@ -70,7 +70,8 @@ func (db *DB) maintain(ctx context.Context, op string, work func(context.Context
 		return m, err
 	}
 	begin := time.Now()
-	if m.Before, err = eng.usage(); err != nil {
+	m.Before, err = eng.usage()
+	if err != nil {
 		eng.release()
 		<-db.compacting
 		return m, err

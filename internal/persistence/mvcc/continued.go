@@ -43,7 +43,7 @@ func (c *continued) Next() (snapshot.Record, error) {
 		return c.next, c.err
 	}
 	r, err := c.from.Next()
-	reached := errors.Is(err, io.EOF) || err == nil && bytes.Compare(r.Key, keys.ResetKey()) >= 0
+	reached := errors.Is(err, io.EOF) || (err == nil && bytes.Compare(r.Key, keys.ResetKey()) >= 0)
 	if c.reset || !reached {
 		return r, err
 	}

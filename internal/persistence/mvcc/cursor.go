@@ -137,7 +137,8 @@ func (c *cursor) skipHidden() {
 // passVersion skips one older version of the last key, or all of them.
 func (c *cursor) passVersion() {
 	l := c.live
-	switch l.older++; {
+	l.older++
+	switch {
 	case l.eager > 0:
 		l.eager--
 	case l.older < manyVersions:
@@ -172,7 +173,8 @@ func (c *cursor) passDead(key []byte) {
 func (c *cursor) pass() {
 	l := c.live
 	if l.budget > 0 {
-		if l.budget--; l.budget == 0 {
+		l.budget--
+		if l.budget == 0 {
 			l.spent = true
 			return
 		}

@@ -134,7 +134,8 @@ func readAll(t *testing.T, db *DB, r *rand.Rand) error {
 				t.Fatalf("scan shows %q, not %q", key, behindKey(next))
 			}
 			check(next, value, true)
-			if next++; next-from == n {
+			next++
+			if next-from == n {
 				return ErrStop
 			}
 			return nil

@@ -112,7 +112,8 @@ func (db *DB) open() (err error) {
 		if err := os.MkdirAll(db.root, 0o700); err != nil {
 			return err
 		}
-		if db.lock, err = lockDir(db.root); err != nil {
+		db.lock, err = lockDir(db.root)
+		if err != nil {
 			return err
 		}
 		defer func() {
@@ -120,7 +121,8 @@ func (db *DB) open() (err error) {
 				err = errors.Join(err, db.lock.Close())
 			}
 		}()
-		if name, err = currentOrNew(db.root); err != nil {
+		name, err = currentOrNew(db.root)
+		if err != nil {
 			return err
 		}
 		if err := removeUnusedDirs(db.root, name, db.log); err != nil {
@@ -132,7 +134,8 @@ func (db *DB) open() (err error) {
 		return err
 	}
 	db.engine.Store(eng)
-	if db.metrics, err = newMetrics(db); err != nil {
+	db.metrics, err = newMetrics(db)
+	if err != nil {
 		eng.shut()
 		return err
 	}

@@ -27,7 +27,8 @@ func (v *View) NextDue(from []byte, budget int) (found, goOn []byte, err error) 
 			found = item.KeyCopy(nil)
 			return ErrStop
 		}
-		if budget--; budget <= 0 {
+		budget--
+		if budget <= 0 {
 			goOn = append(item.KeyCopy(nil), 0) // the next possible key
 			return ErrStop
 		}

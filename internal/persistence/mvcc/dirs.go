@@ -151,7 +151,8 @@ func Reset(dir string) error {
 		return fmt.Errorf("resetting engine: %w", err)
 	}
 	_, err = freshDir(root)
-	if err = errors.Join(err, lock.Close()); err != nil {
+	err = errors.Join(err, lock.Close())
+	if err != nil {
 		return fmt.Errorf("resetting engine: %w", err)
 	}
 	return nil

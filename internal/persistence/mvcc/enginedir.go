@@ -98,7 +98,8 @@ func (db *DB) openEngineDir(name string, inBackground bool) (*engineDir, error) 
 	eng.logs = badgerfiles.NewLogs("", nil, st.LogState)
 	if !db.opts.InMemory {
 		var err error
-		if st, known, err = readState(eng.dir); err != nil {
+		st, known, err = readState(eng.dir)
+		if err != nil {
 			return nil, err
 		}
 		if err := statefile.Sweep(eng.dir); err != nil {
@@ -192,7 +193,8 @@ func (eng *engineDir) openBadger(db *DB, memTableSize int64) (err error) {
 		return err == nil && free < db.opts.Badger.spaceFloor(0)
 	}
 	opts.Logger = badgerfiles.Watcher{Logger: opts.Logger, Compactions: eng.compactions, Throttle: eng.throttle, Guard: eng.guard}
-	if eng.bdb, err = badger.OpenManaged(opts); err != nil {
+	eng.bdb, err = badger.OpenManaged(opts)
+	if err != nil {
 		return classifyOpen(eng.dir, err)
 	}
 	eng.throttle.Opened(eng.bdb)
@@ -266,7 +268,8 @@ func (eng *engineDir) pinAt(index uint64) error {
 func (eng *engineDir) unpin(index uint64) {
 	eng.pinMu.Lock()
 	defer eng.pinMu.Unlock()
-	if eng.pins[index]--; eng.pins[index] <= 0 {
+	eng.pins[index]--
+	if eng.pins[index] <= 0 {
 		delete(eng.pins, index)
 	}
 }

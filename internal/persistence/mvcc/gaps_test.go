@@ -30,7 +30,8 @@ func stepsTo(t *testing.T, db *DB, prefix string) (first string, steps int) {
 	defer it.Close()
 	const most = 1 << 30
 	it.live.budget = most
-	if it.Seek([]byte(prefix)); it.Valid() {
+	it.Seek([]byte(prefix))
+	if it.Valid() {
 		first = string(it.Item().Key())
 	}
 	return first, most - it.live.budget

@@ -77,7 +77,8 @@ func TestTheHistoryOfAChainMayExceedItsLimitForAWhile(t *testing.T) {
 	if err := db.MakeDurable(t.Context(), 20); err != nil {
 		t.Fatal(err)
 	}
-	if db.AdvanceFloor(20); db.Floor() != 3 {
+	db.AdvanceFloor(20)
+	if db.Floor() != 3 {
 		t.Errorf("right after the writes the floor is %d, want the base", db.Floor())
 	}
 	db.ages.mu.Lock()
@@ -85,7 +86,8 @@ func TestTheHistoryOfAChainMayExceedItsLimitForAWhile(t *testing.T) {
 		db.ages.samples[i].at = s.at.Add(-chainGrace)
 	}
 	db.ages.mu.Unlock()
-	if db.AdvanceFloor(20); db.Floor() != 17 {
+	db.AdvanceFloor(20)
+	if db.Floor() != 17 {
 		t.Errorf("later the floor is %d, want the tip, which is within the limit", db.Floor())
 	}
 }

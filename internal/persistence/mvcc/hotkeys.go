@@ -79,7 +79,8 @@ func (h *hotKeys) add(key []byte, index uint64, size int64) {
 		size *= 3
 	}
 	b, hash := h.bucket(key)
-	if b.bytes += size + perVersion; b.bytes < h.step {
+	b.bytes += size + perVersion
+	if b.bytes < h.step {
 		return
 	}
 	b.hot.Store(hash)

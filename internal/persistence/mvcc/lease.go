@@ -53,7 +53,7 @@ func (t *Tx) SetLease(subject []byte, deadline int64) error {
 // has it.
 func (t *Tx) SetOutput(subject []byte, output *string) error {
 	l, found, err := t.Lease(subject)
-	if err != nil || !found || l.Output == nil && output == nil {
+	if err != nil || !found || (l.Output == nil && output == nil) {
 		return err
 	}
 	l.Output = output

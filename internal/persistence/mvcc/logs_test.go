@@ -192,7 +192,7 @@ func TestTheEndOfALogIsNoDamage(t *testing.T) {
 				}
 				closeDB(t, db)
 			}
-			if held, err := badgerfiles.RetainedLogs(engine); err != nil || len(held) > 0 && slices.Contains(slices.Collect(maps.Keys(held)), log) {
+			if held, err := badgerfiles.RetainedLogs(engine); err != nil || (len(held) > 0 && slices.Contains(slices.Collect(maps.Keys(held)), log)) {
 				t.Error("left behind: ", held, err)
 			}
 		})

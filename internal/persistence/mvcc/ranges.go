@@ -111,7 +111,8 @@ func (eng *engineDir) changeRanges(change func(list []rangeTombstone) []rangeTom
 	if old != nil {
 		list = slices.Clone(old.list)
 	}
-	if list = change(list); len(list) > 0 {
+	list = change(list)
+	if len(list) > 0 {
 		eng.ranges.Store(newRanges(list))
 	} else {
 		eng.ranges.Store(nil)

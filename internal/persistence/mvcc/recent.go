@@ -57,7 +57,8 @@ func (r *recent) put(key []byte, s content) {
 		r.bytes -= len(old.value) + len(key) + recentOverhead
 	}
 	r.young[string(key)] = s
-	if r.bytes += len(s.value) + len(key) + recentOverhead; r.bytes >= recentHalf {
+	r.bytes += len(s.value) + len(key) + recentOverhead
+	if r.bytes >= recentHalf {
 		r.young, r.old, r.bytes = make(map[string]content, len(r.young)), r.young, 0
 	}
 }

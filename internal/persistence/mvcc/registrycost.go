@@ -59,7 +59,8 @@ func (t *Tx) ChargeRegistry() (grownTo int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if total += growth; total <= 0 {
+	total += growth
+	if total <= 0 {
 		t.Delete(keys.RegistryKey())
 		return 0, nil
 	}

@@ -75,7 +75,8 @@ func (db *DB) newDir() (name, dir string, err error) {
 	if db.opts.InMemory {
 		return "", "", nil
 	}
-	if name, err = nextName(db.root); err != nil {
+	name, err = nextName(db.root)
+	if err != nil {
 		return "", "", err
 	}
 	dir = filepath.Join(db.root, name)

@@ -277,7 +277,7 @@ func (m *machine) checkPages(index uint64) {
 			m.t.Fatal(err)
 		}
 		partial := b.from != nil // of one index
-		if complete < after || complete > upTo || !partial && (complete == after || len(page) > 0 && page[len(page)-1].Index > complete) {
+		if complete < after || complete > upTo || (!partial && (complete == after || (len(page) > 0 && page[len(page)-1].Index > complete))) {
 			m.t.Fatalf("%d changes after %d, complete up to %d of %d", len(page), after, complete, upTo)
 		}
 		if len(page) > limit && page[0].Index != page[len(page)-1].Index {

@@ -110,7 +110,8 @@ func (db *DB) sweepRange(eng *engineDir, c rangeTombstone) error {
 			return err
 		}
 		failpoint.Hit("sweep.after-step")
-		if count += s.alive; s.from == nil {
+		count += s.alive
+		if s.from == nil {
 			db.log.Debug("swept keys deleted by prefix", "index", c.Index, "keys", count, "took", time.Since(begin))
 			break
 		}
@@ -213,7 +214,8 @@ func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, own
 func (eng *engineDir) newestVersion(view *badger.Txn, key []byte) (version uint64, exists bool, err error) {
 	it := eng.iterateKey(view, key, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
-	if it.Rewind(); it.Valid() {
+	it.Rewind()
+	if it.Valid() {
 		return it.Item().Version(), !it.Item().IsDeletedOrExpired(), nil
 	}
 	return 0, false, it.Err()
@@ -256,7 +258,8 @@ func (db *DB) countHidden(eng *engineDir, x rangeTombstone) error {
 	defer view.Discard()
 	count := int64(0)
 	err := eng.scan(view, keys.KVKey(x.Prefix), nil, 0, false, func(*badger.Item) error {
-		if count++; count%scanCheckEvery == 0 && db.closed.Load() {
+		count++
+		if count%scanCheckEvery == 0 && db.closed.Load() {
 			return ErrClosed
 		}
 		return nil

@@ -47,7 +47,8 @@ func (t *Tx) Get(key []byte) (value []byte, found bool, err error) {
 	if t.hides(key) {
 		return nil, false, nil
 	}
-	if value, err = t.u.load(c); err == nil && value == nil {
+	value, err = t.u.load(c)
+	if err == nil && value == nil {
 		value, err = t.u.complete(c.key, c.content)
 	}
 	return value, c.found, err
@@ -174,7 +175,8 @@ func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.It
 	mine := t.overlay(prefix)
 	show := func() error {
 		c := mine[0]
-		if mine = mine[1:]; !c.found {
+		mine = mine[1:]
+		if !c.found {
 			return nil
 		}
 		return own(c)

@@ -182,7 +182,7 @@ func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 		if steps > most || size > rangeAfterBytes {
 			return nil, false, nil
 		}
-		if c := t.u.cell(item.Key()); c != nil && (c.written || c.tx == t.number) || t.hides(item.Key()) {
+		if c := t.u.cell(item.Key()); (c != nil && (c.written || c.tx == t.number)) || t.hides(item.Key()) {
 			continue
 		}
 		err := t.u.engine.withRecord(item, func(value []byte) error {

@@ -123,7 +123,8 @@ func (v *View) scan(prefix, start []byte, values bool, fn func(*badger.Item) err
 	defer v.db.metrics.time(opScan)(&err)
 	n := 0
 	return endScan(v.engine.scan(v.txn, prefix, start, v.db.opts.Badger.PrefetchSize, values, func(item *badger.Item) error {
-		if n++; n%scanCheckEvery == 0 && v.db.closed.Load() {
+		n++
+		if n%scanCheckEvery == 0 && v.db.closed.Load() {
 			return ErrClosed
 		}
 		return fn(item)
@@ -179,7 +180,8 @@ func (v *View) DeletedAt(key []byte) (uint64, error) {
 	stored, ranges := keys.KVKey(key), v.engine.ranges.Load() // load before opening the iterator; sweep.go says why
 	it := v.engine.iterateKey(v.txn, stored, badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
-	if it.Rewind(); !it.Valid() {
+	it.Rewind()
+	if !it.Valid() {
 		return 0, it.Err()
 	}
 	version := it.Item().Version()

@@ -60,5 +60,5 @@ func (c *Check) SplitTarget() (addr, service string) {
 // Loopback reports whether a connection to host stays on the machine that opens it.
 func Loopback(host string) bool {
 	ip := net.ParseIP(host)
-	return ip != nil && (ip.IsLoopback() || ip.IsUnspecified()) || strings.EqualFold(host, "localhost")
+	return (ip != nil && (ip.IsLoopback() || ip.IsUnspecified())) || strings.EqualFold(host, "localhost")
 }

@@ -181,7 +181,8 @@ func (f *Follower) Newest(v *mvcc.View) (_ *StateView, err error) {
 	defer f.replacing.Unlock()
 	for s.state == nil && f.states.Load().newest != nil {
 		v.Close()
-		if v, err = f.db.View(); err != nil {
+		v, err = f.db.View()
+		if err != nil {
 			return nil, err
 		}
 		s = f.At(v)
@@ -210,7 +211,8 @@ func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 	}
 	w, size := &writer{State: newState(s.Index())}, 0
 	err := w.load(s.View.View, service, func(stored, value []byte) error {
-		if size += len(stored) + len(value); size > smallPast && !s.loaded {
+		size += len(stored) + len(value)
+		if size > smallPast && !s.loaded {
 			s.f.waiting.Add(1)
 			defer s.f.waiting.Add(-1)
 			select {

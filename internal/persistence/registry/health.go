@@ -146,7 +146,7 @@ func (s *State) nodeCheckHolds(node, id string, since uint64, member bool) bool 
 	case n.record == nil:
 		return member
 	case n.record.Member:
-		return id == NodeExists || !n.record.Lost && n.reachableSince <= since
+		return id == NodeExists || (!n.record.Lost && n.reachableSince <= since)
 	default:
 		return id == NodeExists && !Former(n.record) && n.record.CreateIndex <= since
 	}

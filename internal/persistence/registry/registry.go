@@ -176,7 +176,8 @@ func (v View) countHeld(s *record.Session) error {
 	most := s.Held
 	s.Held = 0
 	return v.ScanKeys(keys.HeldKeys(s.Id), nil, func([]byte) error {
-		if s.Held++; s.Held == most {
+		s.Held++
+		if s.Held == most {
 			return mvcc.ErrStop
 		}
 		return nil

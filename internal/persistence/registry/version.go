@@ -113,7 +113,8 @@ func (s *State) serviceVersion(name string) Version {
 func (s *State) LastChange(limit uint64, existing iter.Seq[Service], visible func(name string) bool) uint64 {
 	index := max(s.forgotten, s.nodeRecords.Index, s.nodeChecksIndex)
 	for service := range existing {
-		if index = max(index, service.version.Index); index >= limit {
+		index = max(index, service.version.Index)
+		if index >= limit {
 			break
 		}
 	}

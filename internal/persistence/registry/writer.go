@@ -216,7 +216,7 @@ func (w *writer) summarize(name string, was, now *record.Service) {
 			service.IPv4 += n
 		}
 		for _, tag := range s.Tags {
-			listChanged = !sameTags && count(w.tags, name+sep+tag, n) || listChanged
+			listChanged = (!sameTags && count(w.tags, name+sep+tag, n)) || listChanged
 		}
 	}
 	add(now, 1) // first, so that a tag of both records stays
@@ -386,7 +386,7 @@ func (w *writer) setLease(of keys.Subject, l *record.Lease) {
 // isShown reports whether a check needs no change for the output in its lease. leased says whether
 // its present output comes from the lease.
 func isShown(c *record.Check, leased bool, output *string) bool {
-	return c == nil || leased == (output != nil) && (output == nil || *output == c.Output)
+	return c == nil || (leased == (output != nil) && (output == nil || *output == c.Output))
 }
 
 func (w *writer) setNodeOutput(id, key string, output *string) {
@@ -396,7 +396,8 @@ func (w *writer) setNodeOutput(id, key string, output *string) {
 	}
 	next := &nodeCheck{Check: proto.CloneOf(old.Check), healthySince: old.healthySince}
 	recorded := cmp.Or(old.recorded, &old.Output)
-	if next.Output = *cmp.Or(output, recorded); output != nil {
+	next.Output = *cmp.Or(output, recorded)
+	if output != nil {
 		next.recorded = new(*recorded)
 	}
 	w.nodeChecks.Set(key, next)

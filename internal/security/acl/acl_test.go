@@ -20,7 +20,7 @@ func (m model) level(name string) Level {
 	best, found := -1, Deny // how specific the rule is that decides
 	for _, rule := range m {
 		about, exact := strings.CutPrefix(rule.pattern, "key:")
-		exact = exact || about != "" && !strings.HasSuffix(about, "/")
+		exact = exact || (about != "" && !strings.HasSuffix(about, "/"))
 		specific := len(about)
 		switch {
 		case exact && about == name:
@@ -31,7 +31,7 @@ func (m model) level(name string) Level {
 		switch {
 		case specific > best:
 			best, found = specific, rule.level
-		case specific == best && (rule.level == Deny || found != Deny && rule.level > found):
+		case specific == best && (rule.level == Deny || (found != Deny && rule.level > found)):
 			found = rule.level
 		}
 	}
@@ -154,7 +154,7 @@ func TestConflictsBetweenPolicies(t *testing.T) {
 		{[]Rules{all("a/", Read)}, "a0", Deny},
 	} {
 		p := Combine(c.policies...)
-		if !p.AllowsName(Keys, []byte(c.name), c.want) || c.want < Write && p.AllowsName(Keys, []byte(c.name), c.want+1) {
+		if !p.AllowsName(Keys, []byte(c.name), c.want) || (c.want < Write && p.AllowsName(Keys, []byte(c.name), c.want+1)) {
 			t.Errorf("%v: %q must have %v", c.policies, c.name, c.want)
 		}
 		if p.AllowsName(Services, []byte(c.name), List) {
@@ -202,7 +202,7 @@ func TestTokens(t *testing.T) {
 	}
 	admin, _ := s.Authenticate(other, 1<<62)
 	for r := range resources {
-		if r.Named() && !admin.AllowsBelow(r, nil, Write) || !r.Named() && !admin.Allows(r, Write) {
+		if (r.Named() && !admin.AllowsBelow(r, nil, Write)) || (!r.Named() && !admin.Allows(r, Write)) {
 			t.Errorf("management may not write %v", r)
 		}
 	}
@@ -289,7 +289,7 @@ func TestParseRefusesNamesThatMatchNothing(t *testing.T) {
 		`{"keys":{"key:secret/*":"deny"}}`:  "",
 		`{"services":{"key:web-*":"deny"}}`: "",
 	} {
-		if _, err := Parse([]byte(text)); (err == nil) != (hint == "") || err != nil && !strings.Contains(err.Error(), hint) {
+		if _, err := Parse([]byte(text)); (err == nil) != (hint == "") || (err != nil && !strings.Contains(err.Error(), hint)) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

@@ -31,7 +31,8 @@ func (s *State) Explain(policies []string, r Resource, name string) string {
 			continue
 		}
 		for _, found := range p.Rules.about(r, name) {
-			if found.policy = policy; found.beats(best) {
+			found.policy = policy
+			if found.beats(best) {
 				best = &found
 			}
 		}

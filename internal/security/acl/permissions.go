@@ -56,7 +56,7 @@ type ruleSet map[pattern]Level
 func (all ruleSet) add(r Resource, rules map[string]Level) {
 	for text, level := range rules {
 		at := parseName(r, text)
-		if have, ok := all[at]; !ok || level == Deny || have != Deny && level > have {
+		if have, ok := all[at]; !ok || level == Deny || (have != Deny && level > have) {
 			all[at] = level
 		}
 	}

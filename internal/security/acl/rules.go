@@ -148,7 +148,7 @@ type pattern struct {
 }
 
 func (p pattern) matches(name string) bool {
-	return name == p.name || p.prefix && strings.HasPrefix(name, p.name)
+	return name == p.name || (p.prefix && strings.HasPrefix(name, p.name))
 }
 
 // exactMark before a name makes it exact.

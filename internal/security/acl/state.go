@@ -130,7 +130,8 @@ func NewState(bootstrapped bool, policies []*Policy, tokens []*Token) *State {
 		s.Tokens[t.ID], s.byHash[t.Hash] = t, t
 	}
 	s.anonymous = &Identity{Permissions: s.combine([]string{Anonymous}), Version: s.version(&Token{Policies: []string{Anonymous}})}
-	if s.dns = s.anonymous; s.Policies[DNS] != nil {
+	s.dns = s.anonymous
+	if s.Policies[DNS] != nil {
 		s.dns = &Identity{Permissions: s.combine([]string{DNS})}
 	}
 	return s
@@ -211,7 +212,7 @@ func (s *State) Renew(id *Identity, now int64) (*Identity, error) {
 
 func (s *State) find(hash [sha256.Size]byte, now int64) (*Identity, error) {
 	t := s.byHash[hash]
-	if t == nil || t.Expires != 0 && t.Expires <= now {
+	if t == nil || (t.Expires != 0 && t.Expires <= now) {
 		return nil, ErrUnknown
 	}
 	return s.Of(t), nil

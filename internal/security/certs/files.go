@@ -120,7 +120,8 @@ func (f *Files) Reload() {
 	f.seen = contents
 	if err == nil {
 		var next *loaded
-		if next, err = f.load(contents); err == nil {
+		next, err = f.load(contents)
+		if err == nil {
 			err = current(next.leaf)
 		}
 		if err == nil {
@@ -147,7 +148,8 @@ func (f *Files) read() (contents [3][]byte, err error) {
 		if path == "" {
 			continue
 		}
-		if contents[i], err = os.ReadFile(path); err != nil {
+		contents[i], err = os.ReadFile(path)
+		if err != nil {
 			return [3][]byte{}, err
 		}
 	}

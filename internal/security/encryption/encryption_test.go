@@ -142,7 +142,7 @@ func TestFiles(t *testing.T) {
 	for _, size := range []int{0, 1, chunkSize - 1, chunkSize, chunkSize + 1, 3*chunkSize + 17} {
 		plain := bytes.Repeat([]byte("konsul"), size/6+1)[:size]
 		file := encrypt(t, old, plain)
-		if !Encrypted(file) || Encrypted([]byte("KONSNAP\x00")) || size > 100 && bytes.Contains(file, plain[:100]) {
+		if !Encrypted(file) || Encrypted([]byte("KONSNAP\x00")) || (size > 100 && bytes.Contains(file, plain[:100])) {
 			t.Fatalf("%d bytes are not encrypted", size)
 		}
 		if got := PlainSize(int64(len(file))); got != int64(size) {

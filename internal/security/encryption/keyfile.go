@@ -120,7 +120,8 @@ func parseKeys(text []byte) (*Keys, error) {
 		if keys.find(key.id) != nil {
 			return nil, fmt.Errorf("line %d repeats a key", i+1)
 		}
-		if keys.list = append(keys.list, key); len(keys.list) > maxKeys {
+		keys.list = append(keys.list, key)
+		if len(keys.list) > maxKeys {
 			return nil, fmt.Errorf("more than %d keys", maxKeys)
 		}
 	}

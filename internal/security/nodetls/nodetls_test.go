@@ -96,7 +96,7 @@ func TestCertificatesThatNoNodeMayHave(t *testing.T) {
 		if err == nil {
 			err = creds.Check("n1")
 		}
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("a certificate %s: %v", name, err)
 		}
 	}
@@ -147,7 +147,7 @@ func TestAConnectionEndsWhenItsSecretIsWithdrawn(t *testing.T) {
 				}
 			}
 			time.Sleep(2 * time.Second)
-			if err := say(); strings.Contains(lines, first) != (err == nil) || err != nil && !errors.Is(err, ErrWithdrawn) {
+			if err := say(); strings.Contains(lines, first) != (err == nil) || (err != nil && !errors.Is(err, ErrWithdrawn)) {
 				t.Errorf("afterwards: %v", err)
 			}
 		}

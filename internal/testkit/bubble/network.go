@@ -176,7 +176,8 @@ func (c *conn) RemoteAddr() net.Addr { return c.remote }
 func (c *conn) Read(b []byte) (n int, err error) {
 	s := c.in
 	s.update(func() {
-		switch err = s.await(&s.reader, func() bool { return s.unread.Len() > 0 || s.writer.closed }); {
+		err = s.await(&s.reader, func() bool { return s.unread.Len() > 0 || s.writer.closed })
+		switch {
 		case err != nil:
 			err = opError("read", c.remote, err)
 		case s.unread.Len() == 0:
@@ -191,7 +192,8 @@ func (c *conn) Read(b []byte) (n int, err error) {
 func (c *conn) Write(b []byte) (n int, err error) {
 	s := c.out
 	s.update(func() {
-		switch err = s.await(&s.writer, func() bool { return s.unread.Len() < window || s.reader.closed }); {
+		err = s.await(&s.writer, func() bool { return s.unread.Len() < window || s.reader.closed })
+		switch {
 		case err != nil:
 			err = opError("write", c.remote, err)
 		case s.reader.closed:

@@ -52,7 +52,8 @@ func checkSum(l *raft.Log, index uint64) error {
 	if l.Index != index {
 		return fmt.Errorf("%w: the position of log entry %d holds entry %d", datadir.ErrDamaged, index, l.Index)
 	}
-	if l.Extensions = l.Extensions[:at:at]; at == 0 {
+	l.Extensions = l.Extensions[:at:at]
+	if at == 0 {
 		l.Extensions = nil
 	}
 	return nil

@@ -21,7 +21,7 @@ func FingerprintOf(l *raft.Log) Fingerprint {
 // Fingerprint returns the fingerprint of the entry at index; zero if it is missing or unreadable.
 func (s *Log) Fingerprint(index uint64) Fingerprint {
 	var l raft.Log
-	if index == 0 || !s.Cache.get(index, &l) && s.Stored(index, &l) != nil {
+	if index == 0 || (!s.Cache.get(index, &l) && s.Stored(index, &l) != nil) {
 		return Fingerprint{}
 	}
 	return FingerprintOf(&l)

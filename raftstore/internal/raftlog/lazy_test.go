@@ -120,7 +120,8 @@ func TestDataThatIsGoneIsNeitherSentNorApplied(t *testing.T) {
 			var sent []*raft.Log
 			var failed error
 			for part, err := range s.Loaded(entries, 1) {
-				if failed = err; err == nil {
+				failed = err
+				if err == nil {
 					sent = append(sent, part...)
 				}
 			}

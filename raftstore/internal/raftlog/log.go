@@ -135,7 +135,8 @@ func Open(o Options) (*Log, error) {
 	}
 	s.reopen = s.opener(o)
 	var err error
-	if s.inner, err = s.reopen(); err != nil {
+	s.inner, err = s.reopen()
+	if err != nil {
 		if errors.Is(err, statefile.ErrTooNew) || ioerr.Fixable(err) {
 			return nil, fmt.Errorf("opening log: %w", err)
 		}

@@ -261,7 +261,8 @@ type failingStable struct {
 }
 
 func (f *failingStable) SetUint64(key []byte, v uint64) error {
-	if f.left--; f.left >= 0 {
+	f.left--
+	if f.left >= 0 {
 		return f.err
 	}
 	return f.StableStore.SetUint64(key, v)

@@ -179,7 +179,7 @@ func (s *Schedule) keepTrailing(r *raft.Raft, tables int64) {
 		want = min(want, max(entries, minTrailing))
 	}
 	c := r.ReloadableConfig()
-	if have := c.TrailingLogs; want == have || want < s.Trailing && want > have*3/4 && want < have*5/4 {
+	if have := c.TrailingLogs; want == have || (want < s.Trailing && want > have*3/4 && want < have*5/4) {
 		return // close enough to the current setting
 	}
 	c.TrailingLogs = want

@@ -57,12 +57,14 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 	if s.dir == "" {
 		return k, nil
 	}
-	if k.data, err = os.Open(filepath.Join(k.tmp(), dataFile)); err != nil {
+	k.data, err = os.Open(filepath.Join(k.tmp(), dataFile))
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("making snapshot: %w", err), k.Cancel())
 	}
 	k.back = writeback.NewPacer(k.data)
 	if s.keys != nil {
-		if k.cipher, err = s.keys.Writer(inner); err != nil {
+		k.cipher, err = s.keys.Writer(inner)
+		if err != nil {
 			return nil, errors.Join(err, k.Cancel())
 		}
 	}

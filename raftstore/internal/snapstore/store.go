@@ -159,7 +159,8 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	}
 	r := io.Reader(rc)
 	if s.keys != nil {
-		if r, err = s.keys.Reader(bufio.NewReaderSize(rc, 64<<10)); err != nil {
+		r, err = s.keys.Reader(bufio.NewReaderSize(rc, 64<<10))
+		if err != nil {
 			return nil, nil, errors.Join(fmt.Errorf("opening snapshot %s: %w", id, err), rc.Close())
 		}
 	}

@@ -19,7 +19,8 @@ func Create(o Options, keys *encryption.Directory, meta *raft.SnapshotMeta, writ
 		return err
 	}
 	err = logs.SetTerm(meta.Term)
-	if err = errors.Join(err, logs.Close()); err != nil {
+	err = errors.Join(err, logs.Close())
+	if err != nil {
 		return err
 	}
 	failpoint.Hit("offline.after-log")

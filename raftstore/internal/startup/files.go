@@ -65,21 +65,25 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 			f = nil
 		}
 	}()
-	if f.WasClean, err = f.claim(o.NodeID); err != nil {
+	f.WasClean, err = f.claim(o.NodeID)
+	if err != nil {
 		return f, from, err
 	}
 	keys, err := openKeys(o)
 	if err != nil {
 		return f, from, err
 	}
-	if f.Log, err = OpenLog(o, keys); err != nil {
+	f.Log, err = OpenLog(o, keys)
+	if err != nil {
 		return f, from, err
 	}
-	if f.Stable, err = raftlog.NewStable(f.Log); err != nil {
+	f.Stable, err = raftlog.NewStable(f.Log)
+	if err != nil {
 		return f, from, err
 	}
 	f.Stable.Logger = o.Logger
-	if f.Snapshots, err = openSnapshots(o, keys); err != nil {
+	f.Snapshots, err = openSnapshots(o, keys)
+	if err != nil {
 		return f, from, err
 	}
 	if ended, err := f.EndRecovery(); err != nil {
@@ -129,7 +133,8 @@ func (f *Files) claim(nodeID string) (clean bool, err error) {
 		if err := datadir.Make(f.dir); err != nil {
 			return false, err
 		}
-		if f.lock, err = datadir.Lock(f.dir); err != nil {
+		f.lock, err = datadir.Lock(f.dir)
+		if err != nil {
 			return false, err
 		}
 		if err := datadir.Complete(f.dir); err != nil {
@@ -139,7 +144,8 @@ func (f *Files) claim(nodeID string) (clean bool, err error) {
 			return false, err
 		}
 	}
-	if f.ID, err = datadir.Load(f.dir, nodeID); err != nil || f.dir == "" {
+	f.ID, err = datadir.Load(f.dir, nodeID)
+	if err != nil || f.dir == "" {
 		return true, err
 	}
 	return datadir.TakeClean(f.dir)

@@ -63,10 +63,12 @@ type decision struct {
 func (d *decision) run() (Origin, error) {
 	var out Origin
 	var err error
-	if d.first, err = d.log.FirstIndex(); err != nil {
+	d.first, err = d.log.FirstIndex()
+	if err != nil {
 		return out, fmt.Errorf("reading log: %w", err)
 	}
-	if d.last, err = d.log.LastIndex(); err != nil {
+	d.last, err = d.log.LastIndex()
+	if err != nil {
 		return out, fmt.Errorf("reading log: %w", err)
 	}
 	found, err := d.quickCheck()
@@ -90,7 +92,8 @@ func (d *decision) run() (Origin, error) {
 		return out, err
 	}
 	var fresh bool
-	if d.db, fresh, err = d.engine(snapIndex); err != nil {
+	d.db, fresh, err = d.engine(snapIndex)
+	if err != nil {
 		return out, err
 	}
 	if !fresh {
@@ -100,7 +103,8 @@ func (d *decision) run() (Origin, error) {
 		}
 	}
 	// Raft restores the engine from the snapshot, so all of it must be correct.
-	if found, err = d.verify(found); err != nil {
+	found, err = d.verify(found)
+	if err != nil {
 		return out, err
 	}
 	out.Newest, out.Header = found.meta, found.header
@@ -127,7 +131,7 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 	case cp != nil && cp.usable(durable, d.first, d.last, d.log.TermOf) && cp.Index >= found.intactIndex() && d.linked(found.intactIndex()):
 		out.Base, out.clusterID = cp.meta(), cp.ClusterID
 		d.db.SetCounts(cp.counts())
-	case found.meta == nil || found.intactIndex() > durable || len(found.corrupt) > 0 && d.last < found.newest:
+	case found.meta == nil || found.intactIndex() > durable || (len(found.corrupt) > 0 && d.last < found.newest):
 		// A snapshot on disk does not prove that the engine has its state: raft stores a
 		// received one before it is restored. Only the engine's record counts.
 		return false, nil

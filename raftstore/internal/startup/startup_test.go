@@ -80,7 +80,8 @@ func TestAnIncompleteRecovery(t *testing.T) {
 	if err := errors.Join(f.BeginRecovery(from.Newest.ID), f.Close(true)); err != nil {
 		t.Fatal(err)
 	}
-	if f, _, err = Open(o, false); err != nil {
+	f, _, err = Open(o, false)
+	if err != nil {
 		t.Fatalf("after the snapshot was complete: %v", err)
 	}
 	if err := f.Close(true); err != nil {

@@ -131,7 +131,7 @@ func (c *contacts) report(servers []raft.Server) {
 	maps.DeleteFunc(c.members, func(id raft.ServerID, m *contact) bool {
 		return m.calls == 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == id })
 	})
-	if len(silent) == 0 || !another && time.Since(c.loggedAt) < silentAgain {
+	if len(silent) == 0 || (!another && time.Since(c.loggedAt) < silentAgain) {
 		return
 	}
 	c.loggedAt = time.Now()

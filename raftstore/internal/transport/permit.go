@@ -150,7 +150,8 @@ func (t *Transport) checkResponse(id raft.ServerID, sent, term uint64, err error
 	if err != nil {
 		return err
 	}
-	if err = checkStep(sent, term); err != nil {
+	err = checkStep(sent, term)
+	if err != nil {
 		return t.refuse(refusedTerm, id, err)
 	}
 	return nil

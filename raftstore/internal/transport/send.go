@@ -91,7 +91,8 @@ func repeated(call func() error) func() error {
 	return func() (err error) {
 		for range maxPool + 1 {
 			begun := time.Now()
-			if err = call(); err == nil || time.Since(begun) > time.Second {
+			err = call()
+			if err == nil || time.Since(begun) > time.Second {
 				break
 			}
 		}

@@ -60,7 +60,7 @@ func (t *Transport) sendParts(id raft.ServerID, target raft.ServerAddress, args 
 		if err == nil && partResp.Success {
 			err = t.stored(id, part)
 		}
-		if sent > 0 && (err != nil || !partResp.Success && partResp.Term <= args.Term) {
+		if sent > 0 && (err != nil || (!partResp.Success && partResp.Term <= args.Term)) {
 			t.pauseAfterRefusal()
 			break
 		}

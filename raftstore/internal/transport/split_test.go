@@ -26,14 +26,15 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 			var all []*raft.Log
 			i := -1
 			for part, err := range split(m, new(raftlog.Log)) {
-				if i++; err != nil {
+				i++
+				if err != nil {
 					t.Fatal(err)
 				}
 				bytes := 0
 				for _, e := range part.Entries {
 					bytes += raftlog.Cost(e)
 				}
-				if bytes > maxMessage && len(part.Entries) > 1 || len(part.Entries) == 0 && len(sizes) > 0 {
+				if (bytes > maxMessage && len(part.Entries) > 1) || (len(part.Entries) == 0 && len(sizes) > 0) {
 					t.Errorf("part %d has %d entries of %d bytes", i, len(part.Entries), bytes)
 				}
 				before := uint64(20 + len(all))

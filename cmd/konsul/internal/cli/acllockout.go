@@ -19,7 +19,8 @@ type managers struct {
 }
 
 func readManagers(cmd *cobra.Command, c *client.Client) (m managers, err error) {
-	if m.tokens, err = c.Tokens(cmd.Context()); err != nil {
+	m.tokens, err = c.Tokens(cmd.Context())
+	if err != nil {
 		return m, err
 	}
 	policies, err := c.Policies(cmd.Context())
@@ -52,7 +53,8 @@ func (f *kvFlags) confirmLockout(cmd *cobra.Command, what string, change func(*m
 	if err != nil {
 		return err
 	}
-	if change(&m); !m.none() {
+	change(&m)
+	if !m.none() {
 		return nil
 	}
 	if _, noTerminal := keyboard(cmd); noTerminal != nil {

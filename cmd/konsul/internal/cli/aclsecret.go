@@ -35,7 +35,8 @@ func (f *kvFlags) issue(cmd *cobra.Command, out string, create func() (client.To
 	defer interruptible(cmd)()
 	var token client.Token
 	_, err := writeTo(cmd, out, true, func(w io.Writer) (n int64, err error) {
-		if token, err = create(); err != nil {
+		token, err = create()
+		if err != nil {
 			return 0, err
 		}
 		written, err := fmt.Fprintln(w, token.Secret)

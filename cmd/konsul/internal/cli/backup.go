@@ -58,7 +58,8 @@ type keyFile struct {
 func (k *keyFile) read() (_ *encryption.Keys, err error) {
 	path := cmp.Or(k.path, os.Getenv(envKeyFile))
 	if path == "" && k.node != nil {
-		if path, err = k.node.KeyFile(k.configFile); err != nil {
+		path, err = k.node.KeyFile(k.configFile)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -40,7 +40,7 @@ func (in *restoreInput) register(cmd *cobra.Command) {
 // isSource reports whether an argument names a directory or a bucket, and not a file.
 func isSource(path string) bool {
 	info, err := os.Stat(path)
-	return backup.IsURL(path) || err == nil && info.IsDir()
+	return backup.IsURL(path) || (err == nil && info.IsDir())
 }
 
 // scanSource lists a directory or bucket.
@@ -77,11 +77,13 @@ func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err e
 	}
 	var until time.Time
 	if in.until != "" {
-		if until, err = time.Parse(time.RFC3339, in.until); err != nil {
+		until, err = time.Parse(time.RFC3339, in.until)
+		if err != nil {
 			return usage(cmd, "--until %q: give a time with its zone, such as 2026-03-01T14:30:00Z", in.until)
 		}
 	}
-	if in.store, in.all, _, err = scanSource(cmd, k, in.paths[0]); err != nil {
+	in.store, in.all, _, err = scanSource(cmd, k, in.paths[0])
+	if err != nil {
 		return explain("backup "+cmd.Name(), err)
 	}
 	in.chain, err = in.all.Plan(in.cluster, until)

@@ -26,12 +26,14 @@ func Connect(cmd *cobra.Command) (*client.Client, time.Duration, error) {
 	}
 	for name, value := range flags {
 		var err error
-		if *value, err = cmd.Flags().GetString(name); err != nil {
+		*value, err = cmd.Flags().GetString(name)
+		if err != nil {
 			return nil, 0, err
 		}
 	}
 	var err error
-	if c.timeout, err = cmd.Flags().GetDuration("timeout"); err != nil {
+	c.timeout, err = cmd.Flags().GetDuration("timeout")
+	if err != nil {
 		return nil, 0, err
 	}
 	if len(c.config().Addresses) == 0 {

@@ -124,7 +124,8 @@ func (f *certFlags) path(name string) string { return filepath.Join(f.dir, name)
 func (f *certFlags) issue(names []string, forClient bool, age time.Duration) (certs.Pair, error) {
 	var ca certs.Pair
 	var err error
-	if ca.Cert, err = os.ReadFile(f.path(authorityCert)); err == nil {
+	ca.Cert, err = os.ReadFile(f.path(authorityCert))
+	if err == nil {
 		ca.Key, err = os.ReadFile(f.path(authorityKey))
 	}
 	if errors.Is(err, fs.ErrNotExist) {

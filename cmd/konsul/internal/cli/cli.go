@@ -80,7 +80,8 @@ func (c *connection) config() client.Config {
 	}
 	cfg := client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout)}
 	for one := range strings.SplitSeq(addr, ",") {
-		if one = strings.TrimSpace(one); one != "" {
+		one = strings.TrimSpace(one)
+		if one != "" {
 			cfg.Addresses = append(cfg.Addresses, one)
 		}
 	}
@@ -142,10 +143,12 @@ func ReadSecret(source, file string) (string, error) {
 
 // open returns a client with the token and the TLS settings of c.
 func (c *connection) open(cfg client.Config) (_ *client.Client, err error) {
-	if cfg.Token, err = c.secret(); err != nil {
+	cfg.Token, err = c.secret()
+	if err != nil {
 		return nil, err
 	}
-	if cfg.TLS, err = c.secure.Config(); err != nil {
+	cfg.TLS, err = c.secure.Config()
+	if err != nil {
 		return nil, err
 	}
 	return client.New(cfg)

@@ -438,7 +438,7 @@ func TestVersionAndCompletion(t *testing.T) {
 func TestHelpHasExamples(t *testing.T) {
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {
-		if cmd.Short == "" || !cmd.HasSubCommands() && cmd.Example == "" {
+		if cmd.Short == "" || (!cmd.HasSubCommands() && cmd.Example == "") {
 			t.Errorf("%s has no short help or no example", cmd.CommandPath())
 		}
 		for _, sub := range cmd.Commands() {

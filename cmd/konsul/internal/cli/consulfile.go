@@ -19,13 +19,15 @@ func importDocument(r io.Reader) (io.Reader, error) {
 	}
 	for err == nil || errors.Is(err, io.EOF) {
 		var c byte
-		if c, err = in.ReadByte(); err != nil {
+		c, err = in.ReadByte()
+		if err != nil {
 			break
 		}
 		if bytes.IndexByte([]byte(" \t\r\n"), c) >= 0 {
 			continue
 		}
-		if err = in.UnreadByte(); err == nil && c == '[' {
+		err = in.UnreadByte()
+		if err == nil && c == '[' {
 			return &consulExport{in: json.NewDecoder(in)}, nil
 		}
 		break

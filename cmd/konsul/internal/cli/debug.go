@@ -76,7 +76,8 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 			wg.Go(func() { byNode[i] = o.collect(cmd.Context(), c, n, a) })
 		}
 		wg.Wait()
-		if failures = slices.Concat(byNode...); len(failures) > 0 {
+		failures = slices.Concat(byNode...)
+		if len(failures) > 0 {
 			text := strings.Join(failures, "\n") + "\n"
 			a.add("errors.txt", []byte(text))
 			if !o.json || path == "-" {
@@ -204,7 +205,8 @@ func clusterLogLevel(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if nodes = slices.DeleteFunc(nodes, func(n clusterNode) bool { return only != "" && n.ID != only }); len(nodes) == 0 {
+				nodes = slices.DeleteFunc(nodes, func(n clusterNode) bool { return only != "" && n.ID != only })
+				if len(nodes) == 0 {
 					return fmt.Errorf("member %w; see `konsul cluster status`", client.ErrNotFound)
 				}
 				return f.logLevels(cmd, c, nodes, strings.Join(args, ""))

@@ -76,7 +76,7 @@ func nearestFlag(flags *pflag.FlagSet, typed string) string {
 	}
 	flags.VisitAll(func(f *pflag.Flag) {
 		d := spelling.Distance(typed, f.Name)
-		if d < least || d == least && best != "" && f.Name < best {
+		if d < least || (d == least && best != "" && f.Name < best) {
 			best, least = f.Name, d
 		}
 	})

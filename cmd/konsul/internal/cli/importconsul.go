@@ -69,7 +69,8 @@ func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
 	}
 	token := os.Getenv(envConsulToken)
 	if file := os.Getenv(envConsulTokenFile); file != "" {
-		if token, err = ReadSecret(envConsulTokenFile, file); err != nil {
+		token, err = ReadSecret(envConsulTokenFile, file)
+		if err != nil {
 			return nil, usage(cmd, "%w", err)
 		}
 	}

@@ -34,7 +34,8 @@ func kvRollback(f *kvFlags) *cobra.Command {
 			}
 			return f.stream(cmd, "kv rollback", func(c *client.Client) (err error) {
 				if !o.DryRun && !yes && interactive(cmd) {
-					if o.From, err = confirmRollback(cmd, c, o); err != nil {
+					o.From, err = confirmRollback(cmd, c, o)
+					if err != nil {
 						return err
 					}
 				}

@@ -91,7 +91,8 @@ func (t *lockTest) file(name, text string) string {
 	t.Helper()
 	var got []byte
 	testkit.Eventually(t, name+" to say "+text, func() (err error) {
-		if got, err = os.ReadFile(filepath.Join(t.dir, name)); err == nil && !strings.Contains(string(got), text) {
+		got, err = os.ReadFile(filepath.Join(t.dir, name))
+		if err == nil && !strings.Contains(string(got), text) {
 			err = fmt.Errorf("it says %q", got)
 		}
 		return err
@@ -106,7 +107,8 @@ func (t *lockTest) holder(key string) string {
 	t.Helper()
 	var entry client.Entry
 	testkit.Eventually(t, "a holder of "+key, func() (err error) {
-		if entry, err = t.client.Get(t.ctx(), key); err == nil && entry.Session == "" {
+		entry, err = t.client.Get(t.ctx(), key)
+		if err == nil && entry.Session == "" {
 			err = errors.New("nobody holds it")
 		}
 		return err

@@ -116,7 +116,8 @@ func lockEndsTheRest(t *lockTest) {
 		t.Errorf("the lock was released before the daemon had ended: %q, %v", text, err)
 	}
 	p := t.start("lock", "rest", "--", "sh", "-c", `(sleep 0.1; echo last) & exit 0`)
-	if p.exit(0); p.stdout.String() != "last\n" {
+	p.exit(0)
+	if p.stdout.String() != "last\n" {
 		t.Errorf("the last output was cut off: %q, %q", p.stdout.String(), p.stderr.String())
 	}
 	os.Remove(filepath.Join(t.dir, "pid"))

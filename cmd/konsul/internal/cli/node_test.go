@@ -162,7 +162,8 @@ func TestBenchOfBatchesAndWatches(t *testing.T) {
 		}
 		return frame, true
 	})
-	if r, o = bench(ctx, append(watch, "--duration", "1h", "--http-addr", interrupting)...); o.code != 0 || !r.Watch.Interrupted || r.Watch.Events == 0 {
+	r, o = bench(ctx, append(watch, "--duration", "1h", "--http-addr", interrupting)...)
+	if o.code != 0 || !r.Watch.Interrupted || r.Watch.Events == 0 {
 		t.Errorf("%+v", o)
 	}
 	var events atomic.Int64

@@ -78,7 +78,7 @@ web      web-2  [::1]:8080   healthy                    -           -     -     
 			n := newNode(t, map[string]string{tc.line: tc.response})
 			t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 			run(t, "", strings.Split(tc.args, " ")...).check(t, 0, tc.out)
-			if len(n.asked) != 1 || n.asked[0] != tc.line || tc.body != "" && n.bodies[0] != tc.body {
+			if len(n.asked) != 1 || n.asked[0] != tc.line || (tc.body != "" && n.bodies[0] != tc.body) {
 				t.Errorf("asked %q, sent %q", n.asked, n.bodies)
 			}
 		})
@@ -161,7 +161,8 @@ func TestServiceWatch(t *testing.T) {
 		}
 	}
 	n := newNode(t, map[string]string{})
-	if run(t, "", "service", "watch", "--http-addr", n.URL); n.asked[0] != "GET /watch?services=true" {
+	run(t, "", "service", "watch", "--http-addr", n.URL)
+	if n.asked[0] != "GET /watch?services=true" {
 		t.Errorf("asked %q", n.asked)
 	}
 }

@@ -66,7 +66,8 @@ func printService(out io.Writer, name string, instances []client.Instance) error
 	}
 	first := fmt.Appendf(nil, `{"name":%q}`, name) // a name needs no escapes
 	if len(instances) > 0 {
-		if first, err = json.Marshal(instances[0]); err != nil {
+		first, err = json.Marshal(instances[0])
+		if err != nil {
 			return err
 		}
 	}

@@ -199,7 +199,8 @@ func writeAtomically(root *os.Root, name string, mode fs.FileMode, replace bool,
 		return 0, err
 	}
 	defer tmp.Close() // it has its name now, or is not needed
-	if n, err = write(tmp); err != nil {
+	n, err = write(tmp)
+	if err != nil {
 		return n, err
 	}
 	if err := errors.Join(tmp.Chmod(mode), tmp.Sync()); err != nil {

@@ -165,7 +165,7 @@ func (r *Result) checkEncryption(report sayFunc) {
 const minSchedule = time.Minute
 
 func (r *Result) checkBackup(report sayFunc) {
-	if s := r.Backup.Schedule; s < 0 || s > 0 && s < minSchedule {
+	if s := r.Backup.Schedule; s < 0 || (s > 0 && s < minSchedule) {
 		report("backup.schedule", "%v is too short; use at least %v, or 0 for never", s, minSchedule)
 	}
 	if i := r.Backup.IncrementInterval; i != 0 && i < time.Second {
@@ -378,7 +378,7 @@ func checkAdvertise(report sayFunc, key, addr string) {
 // machine.
 func unspecified(host string) bool {
 	ip := net.ParseIP(strings.Trim(host, "[]"))
-	return host == "" || ip != nil && ip.IsUnspecified()
+	return host == "" || (ip != nil && ip.IsUnspecified())
 }
 
 // checkJoin accepts host:port or an http(s) URL without a path.
@@ -386,7 +386,7 @@ func checkJoin(addr string) error {
 	hostport := addr
 	if strings.Contains(addr, "://") {
 		u, err := url.Parse(addr)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
 			return fmt.Errorf("%q is not host:port or http(s)://host:port", addr)
 		}
 		hostport = u.Host

@@ -53,7 +53,8 @@ type DNS struct {
 func (d DNS) Servers() []string {
 	all := make([]string, len(d.Recursors))
 	for i, addr := range d.Recursors {
-		if all[i] = addr; net.ParseIP(addr) != nil {
+		all[i] = addr
+		if net.ParseIP(addr) != nil {
 			all[i] = net.JoinHostPort(addr, "53")
 		}
 	}

@@ -165,7 +165,7 @@ func TestEveryOptionHasThreeSpellingsThatMeanTheSame(t *testing.T) {
 				seen[name] = o.Key
 			}
 			v := sample(o)
-			if o.Key == "raft.node_id" || o.Kind == config.KindString && !strings.Contains(o.Key, "_addr") && v == "host.example:7777" {
+			if o.Key == "raft.node_id" || (o.Kind == config.KindString && !strings.Contains(o.Key, "_addr") && v == "host.example:7777") {
 				v = "some-name"
 			}
 			yaml, yamlErr := load(t, nested(o.Key, v), needed[o.Key])

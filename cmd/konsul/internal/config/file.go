@@ -41,7 +41,7 @@ func (l layer) flatten(tree map[string]any, prefix, source string, problems *pro
 		key, v := prefix+name, tree[name]
 		isOption, isSection := slices.Contains(options, key), slices.Contains(sections, key)
 		// "http.port: 1" next to "http: {port: 2}" would be ambiguous.
-		if strings.Contains(name, ".") || !isOption && !isSection {
+		if strings.Contains(name, ".") || (!isOption && !isSection) {
 			problems.add(source, key, "unknown key%s", didYouMean(key, append(options, sections...)))
 			continue
 		}

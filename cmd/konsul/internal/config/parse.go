@@ -76,7 +76,8 @@ func parseList(raw any) ([]string, error) {
 	}
 	var list []string
 	for _, p := range parts {
-		if p = strings.TrimSpace(p); p != "" {
+		p = strings.TrimSpace(p)
+		if p != "" {
 			list = append(list, p)
 		}
 	}

@@ -43,5 +43,5 @@ func (r *Result) checkPeerTLS(report sayFunc) {
 func loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
-	return err != nil || host == "localhost" || ip != nil && ip.IsLoopback()
+	return err != nil || host == "localhost" || (ip != nil && ip.IsLoopback())
 }

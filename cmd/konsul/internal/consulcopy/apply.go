@@ -59,7 +59,7 @@ func (c *copier) apply(ctx context.Context, batch []*item) error {
 // transient reports whether an error of Konsul is likely to be temporary.
 func transient(err error) bool {
 	var failed *client.Error
-	return errors.As(err, &failed) && (failed.Status == 0 && failed.Code != "bad_request" || failed.Status >= 500 ||
+	return errors.As(err, &failed) && ((failed.Status == 0 && failed.Code != "bad_request") || failed.Status >= 500 ||
 		client.IsNotApplied(err) || client.IsUnknownOutcome(err))
 }
 
@@ -98,12 +98,12 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 		index = now.ModifyIndex
 	}
 	// untouched means that only the copy has written the key since the last pass.
-	untouched := it.last == nil && now == nil || it.last != nil && it.last.To == index
+	untouched := (it.last == nil && now == nil) || (it.last != nil && it.last.To == index)
 	if it.entry == nil {
 		return c.decideGone(it, now, untouched), nil
 	}
 	if now != nil && now.ExpiresIn == 0 && now.Flags == it.entry.Flags && bytes.Equal(now.Value, it.entry.Value) {
-		own := it.tried || it.last != nil && it.last.Own && untouched
+		own := it.tried || (it.last != nil && it.last.Own && untouched)
 		if it.tried {
 			c.report.Keys++
 		} else {
@@ -112,7 +112,7 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 		it.finish(index, own)
 		return nil, nil
 	}
-	overwrite := c.o.OnConflict == client.Overwrite || c.o.OnConflict == "" && !c.last.exists
+	overwrite := c.o.OnConflict == client.Overwrite || (c.o.OnConflict == "" && !c.last.exists)
 	switch {
 	case untouched || overwrite:
 		op := client.OpSet(it.key, it.entry.Value).WithFlags(it.entry.Flags).WithCAS(index)

@@ -98,7 +98,7 @@ func (f *fakeConsul) serve(w http.ResponseWriter, r *http.Request) {
 	var found []consulcopy.Entry
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(f.keys)) {
-		if name == key || strings.HasPrefix(name, key) && (query.Has("recurse") || query.Has("keys")) {
+		if name == key || (strings.HasPrefix(name, key) && (query.Has("recurse") || query.Has("keys"))) {
 			found, names = append(found, f.keys[name]), append(names, name)
 		}
 	}

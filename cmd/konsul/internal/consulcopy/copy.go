@@ -50,10 +50,12 @@ type Options struct {
 func Copy(ctx context.Context, from *Source, to *client.Client, o Options) (Report, error) {
 	c := &copier{from: from, to: to, o: o}
 	var err error
-	if c.last, err = readState(o.Last, o.Cluster); err != nil {
+	c.last, err = readState(o.Last, o.Cluster)
+	if err != nil {
 		return c.report, err
 	}
-	if c.state, err = writeState(o.State, o.Cluster); err != nil {
+	c.state, err = writeState(o.State, o.Cluster)
+	if err != nil {
 		return c.report, err
 	}
 	err = c.keys(ctx)
@@ -209,7 +211,7 @@ func (c *copier) add(ctx context.Context, it *item) (err error) {
 	if it.entry != nil {
 		size += len(it.entry.Value)
 	}
-	if len(c.batch) == batchKeys || len(c.batch) > 0 && c.bytes+size > batchBytes {
+	if len(c.batch) == batchKeys || (len(c.batch) > 0 && c.bytes+size > batchBytes) {
 		err = c.flush(ctx)
 	}
 	c.batch, c.bytes = append(c.batch, it), c.bytes+size

@@ -76,7 +76,8 @@ func (c *copier) services(ctx context.Context) error {
 	for _, r := range last {
 		rest[r] = true
 	}
-	if c.members, err = c.membersOf(ctx); err != nil {
+	c.members, err = c.membersOf(ctx)
+	if err != nil {
 		return err
 	}
 	err = c.eachInstance(ctx, func(in *instance) error { return c.instance(ctx, in, rest) })
@@ -183,7 +184,7 @@ func (c *copier) dropChecks(ctx context.Context, in *instance, now copiedInstanc
 		return err
 	}
 	for _, check := range all {
-		ours := check.ServiceID == now.ID || check.ServiceID == "" && !c.members[now.Node]
+		ours := check.ServiceID == now.ID || (check.ServiceID == "" && !c.members[now.Node])
 		if !ours || slices.ContainsFunc(in.Checks, func(o object) bool { return o.text("CheckID") == check.CheckID }) {
 			continue
 		}

@@ -54,7 +54,7 @@ func ParseAddress(text string, secure bool) (*url.URL, error) {
 		full = map[bool]string{false: "http://", true: "https://"}[secure] + full
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || u.RawQuery != "" {
+	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") || u.User != nil || u.RawQuery != "" {
 		return nil, fmt.Errorf("%q must be the address of Consul's API, such as http://consul:8500", text)
 	}
 	return &url.URL{Scheme: u.Scheme, Host: u.Host, Path: strings.TrimSuffix(u.Path, "/")}, nil
@@ -167,7 +167,7 @@ func (s *Source) check(resp *http.Response) error {
 	if resp.Header.Get("X-Consul-Results-Filtered-By-ACLs") == "true" {
 		s.filtered = true
 	}
-	isConsul := resp.Header.Get("X-Consul-Index") != "" || resp.Request.Method != http.MethodGet && resp.StatusCode == http.StatusOK
+	isConsul := resp.Header.Get("X-Consul-Index") != "" || (resp.Request.Method != http.MethodGet && resp.StatusCode == http.StatusOK)
 	switch {
 	case resp.StatusCode == http.StatusOK && isConsul:
 		return nil
@@ -210,7 +210,7 @@ func escape(path string) string {
 	var out strings.Builder
 	for i := range len(path) {
 		c := path[i]
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.IndexByte(kept, c) >= 0 {
+		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || strings.IndexByte(kept, c) >= 0 {
 			out.WriteByte(c)
 			continue
 		}

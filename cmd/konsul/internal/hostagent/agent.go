@@ -111,10 +111,12 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, fmt.Errorf("the name, address or metadata of the host: %w", err)
 	}
 	cfg.Servers.Timeout, cfg.Servers.RetryTimeout = serverTimeout, serverTimeout
-	if a.servers, err = client.New(cfg.Servers); err != nil {
+	a.servers, err = client.New(cfg.Servers)
+	if err != nil {
 		return nil, err
 	}
-	if a.store, err = openStore(cfg.DataDir, node); err != nil {
+	a.store, err = openStore(cfg.DataDir, node)
+	if err != nil {
 		return nil, fmt.Errorf("opening the data directory, which each agent needs for itself (--data-dir): %w", err)
 	}
 	if err := a.Reload(settings); err != nil {
@@ -124,12 +126,14 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		store: a.store, servers: a.servers, tokens: &a.tokens, log: a.log, refused: map[ref]refusal{}, ended: make(chan struct{}),
 		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}
-	if a.runner, err = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics); err != nil {
+	a.runner, err = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics)
+	if err != nil {
 		return nil, err
 	}
 	if cfg.DNS.Addr != "" {
 		cfg.DNS.Logger, cfg.DNS.Registerer = a.log.Named("dns"), cfg.Metrics
-		if a.dns, err = dns.StartForwarder(cfg.DNS, a.resolve); err != nil {
+		a.dns, err = dns.StartForwarder(cfg.DNS, a.resolve)
+		if err != nil {
 			return nil, fmt.Errorf("listening on %s for DNS: %w: choose another address with --dns-addr, or an empty one for no DNS", cfg.DNS.Addr, err)
 		}
 	}
@@ -252,10 +256,14 @@ func (a *Agent) Apply(ctx context.Context, m proto.Message, secret *string) (*co
 	var err error
 	if u, ok := m.(*command.CheckUpdate); ok {
 		res.Code, urgent = a.store.update(u)
-	} else if res.Code, err = a.store.apply(m.(*command.Batch), secret); err != nil {
+	} else {
+		res.Code, err = a.store.apply(m.(*command.Batch), secret)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if res.Index = a.State().Index(); urgent {
+	res.Index = a.State().Index()
+	if urgent {
 		a.syncer.flush(ctx)
 	}
 	return res, nil

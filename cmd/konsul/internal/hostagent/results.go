@@ -22,7 +22,7 @@ func (s *store) update(u *command.CheckUpdate) (code command.Result_Code, urgent
 	if u.Service != "" {
 		check = registry.CheckWithID(state.Instance(u.Service, u.Instance).Service, u.Id)
 	}
-	if check == nil || u.CreateIndex != 0 && u.CreateIndex != check.CreateIndex {
+	if check == nil || (u.CreateIndex != 0 && u.CreateIndex != check.CreateIndex) {
 		return command.Result_CHECK_NOT_FOUND, false
 	}
 	if check.Status != record.Status_CRITICAL {
@@ -78,7 +78,7 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 		}
 	})
 	s.since = kept
-	if len(overdue) > 0 || !s.unsaved.IsZero() && due(s.unsaved.Add(saveAfter)) {
+	if len(overdue) > 0 || (!s.unsaved.IsZero() && due(s.unsaved.Add(saveAfter))) {
 		err = s.register(func(c *change) error {
 			for _, of := range overdue {
 				c.remove(of)

@@ -65,7 +65,8 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 		return nil, err
 	}
 	f := &stateFile{path: filepath.Join(dir, "host.json")}
-	if f.lock, err = filesys.Lock(filepath.Join(dir, "host.lock")); err != nil {
+	f.lock, err = filesys.Lock(filepath.Join(dir, "host.lock"))
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -74,7 +75,8 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 		}
 	}()
 	content := saved{Seed: uuid.New(), Datacenter: "dc1"}
-	if f.found, err = statefile.Read(f.path, fileFormat, &content); err != nil {
+	f.found, err = statefile.Read(f.path, fileFormat, &content)
+	if err != nil {
 		return nil, err
 	}
 	f.seed = content.Seed
@@ -95,7 +97,8 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 		s.unsaved = time.Now().Add(-saveAfter)
 		loaded := c.Next().State // a copy, because the loop changes c
 		s.eachCheck(loaded, func(u *command.CheckUpdate, check *record.Check) {
-			if u.Status = record.Status_CRITICAL; check.Kind != record.Check_PASSIVE {
+			u.Status = record.Status_CRITICAL
+			if check.Kind != record.Check_PASSIVE {
 				c.setResult(u)
 			}
 		})

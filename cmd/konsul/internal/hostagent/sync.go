@@ -236,7 +236,8 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	known := s.catalog
 	s.catalog = map[ref]copied{}
 	add := func(of ref, fingerprint string) {
-		if s.catalog[of] = known[of]; known[of].fingerprint != fingerprint {
+		s.catalog[of] = known[of]
+		if known[of].fingerprint != fingerprint {
 			s.catalog[of] = copied{fingerprint: fingerprint, at: begin}
 		}
 	}
@@ -269,7 +270,7 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 		return err
 	}
 	err := s.send(ctx, of, change)
-	if m != nil && exists && (denied(err) || rejected(err) && critical(m)) { // the outdated record must not keep its status
+	if m != nil && exists && (denied(err) || (rejected(err) && critical(m))) { // the outdated record must not keep its status
 		removal, _ := s.describe(of, nil)
 		if s.send(ctx, of, removal) == nil {
 			delete(s.catalog, of)
@@ -303,7 +304,7 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 // rejected reports whether the servers work, but do not accept a record.
 func rejected(err error) bool {
 	failed, _ := errors.AsType[*client.Error](err)
-	return failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrDiskFull)
+	return (failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied)) || errors.Is(err, client.ErrDiskFull)
 }
 
 // critical reports whether m is an instance with a critical check.
@@ -322,7 +323,8 @@ func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error
 	tokens := s.tokens.Load()
 	first, second := tokens.Agent, tokens.Agent
 	if change.Instance != nil {
-		if first = cmp.Or(s.store.token(of), tokens.Default); first == "" {
+		first = cmp.Or(s.store.token(of), tokens.Default)
+		if first == "" {
 			first, second = tokens.Agent, "" // the policy anonymous may have allowed it
 		}
 	}

@@ -79,7 +79,7 @@ func (g *guard) follow(t *tree) int {
 			}
 		case <-ended:
 			ended = nil
-			if g.leave && kill.IsZero() || t.gone() {
+			if (g.leave && kill.IsZero()) || t.gone() {
 				return t.status
 			}
 			tick, alone = time.Tick(guardTick), time.Now().Add(Drain)

@@ -94,7 +94,8 @@ func RunGuardian(args []string) (status int, is bool) {
 	report := os.NewFile(reportFile, "report")
 	killAfter, err := time.ParseDuration(args[1])
 	holdTimeout, failed := time.ParseDuration(args[2])
-	if err = cmp.Or(err, failed); err == nil {
+	err = cmp.Or(err, failed)
+	if err == nil {
 		err = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 	}
 	var t *tree
@@ -160,7 +161,7 @@ func (t *tree) gone() bool { return reap() }
 func waitFor(pid int) (ws syscall.WaitStatus) {
 	for {
 		got, err := syscall.Wait4(-1, &ws, 0, nil)
-		if got == pid || err != nil && !errors.Is(err, syscall.EINTR) {
+		if got == pid || (err != nil && !errors.Is(err, syscall.EINTR)) {
 			return ws
 		}
 	}
