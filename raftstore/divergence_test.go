@@ -246,8 +246,7 @@ func TestRolledBackVolumes(t *testing.T) {
 				for _, n := range c.Nodes {
 					n.Stop()
 				}
-				alone := []raftstore.Server{{ID: odd.ID, Address: odd.Config.BindAddr, Voter: true}}
-				_, err := offline.Recover(t.Context(), odd.Config, alone, func(offline.Recovery) error { return nil })
+				_, err := offline.Recover(t.Context(), odd.Config, "", func(offline.Recovery) error { return nil })
 				require.NoError(t, err)
 				odd.Start()
 				require.Equal(t, "db-A", odd.MustGet("primary"))

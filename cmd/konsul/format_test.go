@@ -75,7 +75,6 @@ func (n *testNode) send(method, path, token, body string) (int, string) {
 
 func TestAnOldDataDirectoryIsRefusedUnchanged(t *testing.T) {
 	t.Parallel()
-	peers := tempFile(t, `[{"id":"n1","address":"127.0.0.1:1"}]`)
 	backup := tempFile(t, emptyBackup(t, snapshot.Header{Index: 1}))
 	for name, formats := range map[string]map[string]int{
 		"format 1, killed before a checkpoint": {"cluster.json": 1, "raft/state.json": 1},
@@ -101,7 +100,7 @@ func TestAnOldDataDirectoryIsRefusedUnchanged(t *testing.T) {
 			require.Equal(t, 1, n.wait())
 			require.Regexp(t, exportAndImport, n.stderr.String())
 			for _, args := range [][]string{
-				{"cluster", "recover", "--yes", "--peers", peers},
+				{"cluster", "recover", "--yes"},
 				{"cluster", "recover", "--yes", "--skip", "3"},
 				{"cluster", "reset", "--yes", "--http-addr", "127.0.0.1:1"},
 				{"acl", "bootstrap", "--reset"},

@@ -4,11 +4,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -75,65 +73,18 @@ func (o *offlineFlags) confirm(cmd *cobra.Command) error {
 	return cli.Confirm(cmd, o.messages(cmd))
 }
 
-// peerEntry is one line of a peers file.
-type peerEntry struct {
-	ID         string `json:"id"`
-	Address    string `json:"address"`
-	APIAddress string `json:"api_address"` // only for display; the cluster has its own record
-	Voter      *bool  `json:"voter"`
-	NonVoter   bool   `json:"non_voter"`
-}
-
-// readPeers reads the file of --peers: "-" is standard input, and "" has no peers.
-func readPeers(path string, stdin io.Reader) (_ []raftstore.Server, err error) {
-	var b []byte
-	switch path {
-	case "":
-		return nil, nil
-	case "-":
-		path = "standard input"
-		b, err = io.ReadAll(stdin)
-	default:
-		b, err = os.ReadFile(path)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("reading the peers file: %w", err)
-	}
-	var entries []peerEntry
-	d := json.NewDecoder(strings.NewReader(string(b)))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&entries); err != nil {
-		return nil, fmt.Errorf("%s: %w: it must be a list like [{\"id\":\"n1\",\"address\":\"10.0.0.1:7000\"}]", path, err)
-	}
-	if len(entries) == 0 {
-		return nil, fmt.Errorf("%s names no node", path)
-	}
-	var servers []raftstore.Server
-	for _, e := range entries {
-		voter := !e.NonVoter
-		if e.Voter != nil {
-			voter = *e.Voter
-		}
-		servers = append(servers, raftstore.Server{ID: e.ID, Address: e.Address, Voter: voter})
-	}
-	return servers, nil
-}
-
 func recoverCommand(node localNode) *cobra.Command {
 	o := &offlineFlags{node: node}
-	var peers string
+	var raftAddr string
 	var skip uint64
 	cmd := &cobra.Command{
-		Use:   "recover --data-dir DIR [--peers FILE]",
-		Short: "Give a node new peers after a majority was lost for good",
-		Long: "Give a node that is not running new peers, after the majority of its cluster was lost for good.\n\n" +
+		Use:   "recover --data-dir DIR",
+		Short: "Make a node the only member after a majority was lost for good",
+		Long: "Make a stopped node the only member of its cluster, after the majority was lost for good.\n\n" +
 			"All entries in this node's log become committed; writes that only the lost nodes had are lost. Choose the node\n" +
 			"with the newest log: `konsul cluster status` names it, and --dry-run shows the last entry of a stopped node.\n" +
-			"The node becomes the only member, unless --peers names a JSON file with this node in it:\n\n" +
-			"  [{\"id\":\"n1\",\"address\":\"10.0.0.1:7000\"}]\n\n" +
-			"address is the Raft address. Then start the node, and let the others, including other survivors, join it with\n" +
-			"empty data directories. (If the file lists other survivors, recover each of them with the same file before you\n" +
-			"start any, and start them together.) The command keeps a copy of the changed files in DIR/before-recovery-TIME.\n\n" +
+			"Then start the node, and let the others, including other survivors, join it with empty data directories.\n" +
+			"The command keeps a copy of the changed files in DIR/before-recovery-TIME.\n\n" +
 			"--skip INDEX disables a log entry that no version can apply, and that makes every node exit at startup. Stop\n" +
 			"all nodes and run it on each; nodes that do not skip the same entries refuse each other.",
 		Example: "  konsul cluster recover --data-dir /var/lib/konsul --dry-run\n  konsul cluster recover --data-dir /var/lib/konsul\n  konsul cluster recover --data-dir /var/lib/konsul --skip 104211",
@@ -142,10 +93,8 @@ func recoverCommand(node localNode) *cobra.Command {
 			switch skips := cmd.Flags().Changed("skip"); {
 			case o.dataDir == "":
 				return cli.Usage(cmd, "--data-dir is required")
-			case skips && (skip == 0 || peers != "" || o.dryRun):
-				return cli.Usage(cmd, "--skip needs an index above 0, and excludes --peers and --dry-run")
-			case peers == "-" && !o.yes && !o.dryRun:
-				return cli.Usage(cmd, "--peers - reads standard input, so the command cannot ask for confirmation: add --yes")
+			case skips && (skip == 0 || raftAddr != "" || o.dryRun):
+				return cli.Usage(cmd, "--skip needs an index above 0, and excludes --raft-addr and --dry-run")
 			}
 			for _, name := range []string{"http-addr", "token-file", "timeout", "cacert", "client-cert", "client-key", "tls-server-name"} {
 				if cmd.Flags().Changed(name) {
@@ -155,11 +104,11 @@ func recoverCommand(node localNode) *cobra.Command {
 			if skip > 0 {
 				return failed(wrap("cluster recover", cli.NeedsKey(runSkip(cmd, o, skip))))
 			}
-			return failed(wrap("cluster recover", cli.NeedsKey(runRecover(cmd, o, peers))))
+			return failed(wrap("cluster recover", cli.NeedsKey(runRecover(cmd, o, raftAddr))))
 		},
 	}
 	o.register(cmd)
-	cmd.Flags().StringVar(&peers, "peers", "", "file with the new peers, - for standard input (default: this node alone)")
+	cmd.Flags().StringVar(&raftAddr, "raft-addr", "", "the node's Raft address from now on (default: the one that it had)")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the last log entry and the plan, and change nothing")
 	cmd.Flags().Uint64Var(&skip, "skip", 0, "index of a log entry that cannot be applied")
 	cmd.Flags().StringVar(&o.keyFile, "key-file", "", "key file of an encrypted node [KONSUL_ENCRYPTION_KEY_FILE]")
@@ -204,19 +153,15 @@ func runSkip(cmd *cobra.Command, o *offlineFlags, index uint64) error {
 // errDryRun ends a recovery after its plan.
 var errDryRun = errors.New("dry run")
 
-func runRecover(cmd *cobra.Command, o *offlineFlags, peers string) error {
-	servers, err := readPeers(peers, cmd.InOrStdin())
-	if err != nil {
-		return err
-	}
+func runRecover(cmd *cobra.Command, o *offlineFlags, raftAddr string) error {
 	cfg, err := o.config(cmd)
 	if err != nil {
 		return err
 	}
 	out := o.messages(cmd)
-	r, err := offline.Recover(cmd.Context(), cfg, servers, func(r offline.Recovery) error {
+	r, err := offline.Recover(cmd.Context(), cfg, raftAddr, func(r offline.Recovery) error {
 		fmt.Fprintf(out, "The log of node %s of cluster %s ends at term %d, index %d.\n", r.NodeID, r.ClusterID, r.Term, r.Index)
-		fmt.Fprintf(out, "Its peers are  %s\nthey become    %s\n", names(r.Before), names(r.After))
+		fmt.Fprintf(out, "Its peers are  %s\nthey become    %s (%s)\n", names(r.Before), r.NodeID, r.Address)
 		fmt.Fprintln(out, "Writes that only the other nodes had are lost. The nodes that are left out must never be started\n"+
 			"again with their data.\n"+
 			"New indexes start far above all earlier ones; the next backup must be a full one.")

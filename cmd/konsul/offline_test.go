@@ -119,9 +119,8 @@ func TestRecoverSaysWhatItDidInJSON(t *testing.T) {
 	status := n.status()
 	n.stop()
 	var plan strings.Builder
-	peers := strings.NewReader(`[{"id":"n1","address":"moved:7000"}]`)
-	dryRun := []string{"cluster", "recover", "--dry-run", "--data-dir=" + dir, "--peers=-"}
-	require.Zero(t, run(t.Context(), dryRun, program{stdin: peers, stdout: &plan, stderr: &plan}, func() {}), plan.String())
+	dryRun := []string{"cluster", "recover", "--dry-run", "--data-dir=" + dir, "--raft-addr=moved:7000"}
+	require.Zero(t, run(t.Context(), dryRun, program{stdout: &plan, stderr: &plan}, func() {}), plan.String())
 	require.Contains(t, plan.String(), "n1 (moved:7000)")
 	code, stdout, stderr := command(t, nil, "cluster", "recover", "--yes", "--json", "--data-dir="+dir)
 	require.Zero(t, code, stderr)

@@ -36,7 +36,6 @@ func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
 
 		for _, how := range []string{"offline", "recover", "online", "offline"} {
 			lost := n.MustPut("lost", "v") + 100_000 // the writes of the next second
-			self := []raftstore.Server{{ID: n.ID, Address: n.Store.Addr(), Voter: true}}
 			n.Stop()
 			time.Sleep(time.Second)
 			switch how {
@@ -47,7 +46,7 @@ func TestIndexesGrowOverRestoresAndRecoveries(t *testing.T) {
 				require.NoError(t, err)
 				n = raftstoretest.Start(t, cfg)
 			case "recover":
-				_, err = offline.Recover(t.Context(), n.Config, self, func(offline.Recovery) error { return nil })
+				_, err = offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil })
 				require.NoError(t, err)
 				n.Start()
 			case "online":

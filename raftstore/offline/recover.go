@@ -3,11 +3,11 @@
 package offline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -27,8 +27,10 @@ import (
 // Recovery describes the plan and the result of Recover.
 type Recovery struct {
 	NodeID, ClusterID string
-	// Before are the members by the newest configuration of this node, After the new ones.
-	Before, After []raftstore.Server
+	// Before are the members by the newest configuration of this node.
+	Before []raftstore.Server
+	// Address is this node's Raft address after the recovery.
+	Address string
 	// Term and Index identify the last entry of this node: all entries up to it are kept, also
 	// uncommitted ones.
 	Term, Index uint64
@@ -36,17 +38,16 @@ type Recovery struct {
 	Backup string
 }
 
-// Recover gives a node whose cluster has permanently lost its majority a new set of members. The
-// node must not be running, and must be one of them. From then on all entries in its log count as
-// committed: entries that no majority had may come back, entries that only the lost nodes had are
-// lost. The other members start with an empty data directory. Without members, this node becomes
-// the only one, at the address that it had.
+// Recover makes a node the only member of its cluster, after the majority is permanently lost. The
+// node must not be running. From then on all entries in its log count as committed: entries that no
+// majority had may come back, entries that only the lost nodes had are lost. Other nodes then join
+// it with empty data directories. addr is the node's Raft address; "" keeps the one that it had.
 //
 // confirm is called with the plan before anything changes; its error ends Recover. An interrupted
 // Recover may be repeated; until it has completed, the node does not start. Indexes continue far
 // above the last entry, and the history begins there. Errors: raftstore.ErrLocked if the node is
 // running, ErrBadConfig, ErrDamaged.
-func Recover(ctx context.Context, cfg raftstore.Config, members []raftstore.Server, confirm func(Recovery) error) (plan Recovery, err error) {
+func Recover(ctx context.Context, cfg raftstore.Config, addr string, confirm func(Recovery) error) (plan Recovery, err error) {
 	if cfg.InMemory || cfg.DataDir == "" {
 		return plan, fmt.Errorf("%w: there is nothing to recover without a data directory", raftstore.ErrBadConfig)
 	}
@@ -64,7 +65,7 @@ func Recover(ctx context.Context, cfg raftstore.Config, members []raftstore.Serv
 		return plan, err
 	}
 	defer r.fsm.Close()
-	plan, err = r.plan(members)
+	plan, err = r.plan(addr)
 	if err != nil {
 		return plan, err
 	}
@@ -89,7 +90,7 @@ func Recover(ctx context.Context, cfg raftstore.Config, members []raftstore.Serv
 		return plan, err
 	}
 	failpoint.Hit("recover.after-apply")
-	if err := r.writeSnapshot(ctx, raftstore.Configuration(plan.After), plan.Index, plan.Term, cfg.Files().Logger); err != nil {
+	if err := r.writeSnapshot(ctx, plan, cfg.Files().Logger); err != nil {
 		return plan, fmt.Errorf("%w: the previous data is in %s", err, plan.Backup)
 	}
 	return plan, nil
@@ -103,7 +104,7 @@ type recovery struct {
 	fsm    *fsm.FSM
 }
 
-func (r *recovery) plan(members []raftstore.Server) (Recovery, error) {
+func (r *recovery) plan(addr string) (Recovery, error) {
 	last, err := r.Log.LastIndex()
 	if err != nil {
 		return Recovery{}, fmt.Errorf("reading log: %w", err)
@@ -134,20 +135,21 @@ func (r *recovery) plan(members []raftstore.Server) (Recovery, error) {
 	case r.ID.Removed() && r.ID.Diverged() == "": // a diverged node may have the only copy of writes
 		return plan, fmt.Errorf("%w: this node was removed from its cluster: recover a node that was still a member", raftstore.ErrBadConfig)
 	}
-	plan.After, err = newMembers(plan.NodeID, plan.Before, members)
-	return plan, err
+	plan.Address = cmp.Or(addr, addressOf(plan.NodeID, plan.Before))
+	if plan.Address == "" {
+		return plan, fmt.Errorf("%w: this node, %q, is not among the members that it knows: give its address with --raft-addr", raftstore.ErrBadConfig, plan.NodeID)
+	}
+	return plan, nil
 }
 
-// newMembers checks the requested members. Without any it returns node id alone.
-func newMembers(id string, before, members []raftstore.Server) ([]raftstore.Server, error) {
-	self := func(m raftstore.Server) bool { return m.ID == id }
-	if i := slices.IndexFunc(before, self); i >= 0 && len(members) == 0 {
-		members = []raftstore.Server{{ID: id, Address: before[i].Address, Voter: true}}
+// addressOf returns the address of the member id, or "" if there is no such member.
+func addressOf(id string, members []raftstore.Server) string {
+	for _, m := range members {
+		if m.ID == id {
+			return m.Address
+		}
 	}
-	if i := slices.IndexFunc(members, self); i < 0 || !members[i].Voter {
-		return nil, fmt.Errorf("%w: this node, %q, must be one of the members, and have a vote: list it in --peers", raftstore.ErrBadConfig, id)
-	}
-	return members, checkMembers(members)
+	return ""
 }
 
 // applyLog applies the entries up to last that the engine does not have yet.
@@ -203,34 +205,22 @@ func (r *recovery) apply(l *raft.Log) (err error) {
 	return nil
 }
 
-// survivorGap is how far indexes advance if several voters are recovered: 79 days of 10,000 writes
-// a second.
-const survivorGap = 1 << 36
-
-// nextIndex returns the index at which a recovery continues after last. Several voters are
-// recovered one after another, and elect the one with the highest index. So their indexes must not
-// depend on the clock: the last one would win, whatever its log.
-func nextIndex(last uint64, conf raft.Configuration, log hclog.Logger) (uint64, error) {
-	if voters := slices.DeleteFunc(raftstore.Members(conf), func(m raftstore.Server) bool { return !m.Voter }); len(voters) > 1 {
-		return last + survivorGap, nil
-	}
-	return snapshot.NextIndex(snapshot.Header{Index: last}, time.Now(), log.Warn)
-}
-
-// writeSnapshot writes a snapshot of the state with the new members, and empties the log, which
+// writeSnapshot writes a snapshot with this node as the only member, and empties the log, which
 // may contain configurations. Once the snapshot has its name it is authoritative: a start that
 // finds its record completes the recovery and rebuilds the engine from it, with a history that
 // begins there.
-func (r *recovery) writeSnapshot(ctx context.Context, conf raft.Configuration, last, term uint64, log hclog.Logger) error {
+func (r *recovery) writeSnapshot(ctx context.Context, plan Recovery, log hclog.Logger) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	_, trans := raft.NewInmemTransport("recover")
-	index, err := nextIndex(max(last, r.DB.Published()), conf, log) // a restore may be ahead of the log
+	last := max(plan.Index, r.DB.Published()) // a restore may be ahead of the log
+	index, err := snapshot.NextIndex(snapshot.Header{Index: last}, time.Now(), log.Warn)
 	if err != nil {
 		return err
 	}
-	sink, err := r.Snapshots.Create(raft.SnapshotVersionMax, index, term, conf, 1, trans)
+	conf := raftstore.Configuration([]raftstore.Server{{ID: plan.NodeID, Address: plan.Address, Voter: true}})
+	sink, err := r.Snapshots.Create(raft.SnapshotVersionMax, index, plan.Term, conf, 1, trans)
 	if err != nil {
 		return fmt.Errorf("taking a snapshot: %w", err)
 	}
@@ -251,21 +241,4 @@ func (r *recovery) writeSnapshot(ctx context.Context, conf raft.Configuration, l
 		err = fmt.Errorf("the snapshot %s is gone: repeat `konsul cluster recover`", sink.ID())
 	}
 	return err
-}
-
-// checkMembers returns an error if members cannot be a cluster.
-func checkMembers(members []raftstore.Server) error {
-	seen := map[string]bool{}
-	for _, m := range members {
-		switch {
-		case !datadir.ValidNodeID(m.ID):
-			return fmt.Errorf("%w: %q is not a valid node id", raftstore.ErrBadConfig, m.ID)
-		case m.Address == "":
-			return fmt.Errorf("%w: node %s has no address", raftstore.ErrBadConfig, m.ID)
-		case seen[m.ID] || seen["addr "+m.Address]:
-			return fmt.Errorf("%w: node %s, or its address %s, is listed twice", raftstore.ErrBadConfig, m.ID, m.Address)
-		}
-		seen[m.ID], seen["addr "+m.Address] = true, true
-	}
-	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -21,15 +20,14 @@ import (
 )
 
 // A recovery was killed after its snapshot: the checkpoint and the log are still those of the
-// old members. A start completes it, with the new members only.
+// old configuration. A start completes it, with the new configuration.
 func TestAStartEndsARecovery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
-		self := raftstore.Server{ID: n.ID, Address: n.Store.Addr(), Voter: true}
-		other := raftstore.Server{ID: "other", Address: "127.0.0.1:1"}
+		const moved = "127.0.0.1:1"
 		n.Stop() // takes a checkpoint
 		dir := n.Config.DataDir
-		r, err := offline.Recover(t.Context(), n.Config, []raftstore.Server{self, other}, func(offline.Recovery) error { return nil })
+		r, err := offline.Recover(t.Context(), n.Config, moved, func(offline.Recovery) error { return nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +55,7 @@ func TestAStartEndsARecovery(t *testing.T) {
 		}
 		n.Start()
 		raftstoretest.CheckFilled(t, n)
-		if members, err := n.Store.Servers(); err != nil || len(members) != 2 {
+		if members, err := n.Store.Servers(); err != nil || len(members) != 1 || members[0].Address != moved {
 			t.Errorf("members %v, %v", members, err)
 		}
 		n.Stop()
@@ -75,7 +73,6 @@ func TestAStartEndsARecovery(t *testing.T) {
 func TestAHalfRecoveryIsRepeated(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
-		self := []raftstore.Server{{ID: n.ID, Address: n.Store.Addr(), Voter: true}}
 		n.Stop()
 		record := filepath.Join(n.Config.DataDir, "recovering.json")
 		for _, snapshot := range []string{"", "9-999999-1"} {
@@ -86,7 +83,7 @@ func TestAHalfRecoveryIsRepeated(t *testing.T) {
 				t.Fatalf("started: %v", err)
 			}
 		}
-		if _, err := offline.Recover(t.Context(), n.Config, self, func(offline.Recovery) error { return nil }); err != nil {
+		if _, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		n.Start()
@@ -102,9 +99,8 @@ func TestAHalfRecoveryIsRepeated(t *testing.T) {
 func TestIndexesDoNotComeBackAfterARecovery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Filled(t, true)
-		self := []raftstore.Server{{ID: n.ID, Address: n.Store.Addr(), Voter: true}}
 		n.Stop()
-		r, err := offline.Recover(t.Context(), n.Config, self, func(offline.Recovery) error { return nil })
+		r, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,7 +167,7 @@ func TestLostNodesThatReturnStopServing(t *testing.T) {
 		n.Stop()
 		lost := c.Up()
 		c.Leader().MustPut("k", "lost")
-		if _, err := offline.Recover(t.Context(), n.Config, nil, func(offline.Recovery) error { return nil }); err != nil {
+		if _, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		n.Start()
@@ -185,40 +181,6 @@ func TestLostNodesThatReturnStopServing(t *testing.T) {
 		}
 		if got := n.MustGet("k"); got != "recovered" {
 			t.Errorf("the recovered node has %q", got)
-		}
-	})
-}
-
-// Both survivors stay members. The one that lacks a write is recovered later.
-func TestTheSurvivorWithTheNewestLogLeads(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := raftstoretest.New(t, 3)
-		newest, behind := c.Leader(), c.Followers()[0]
-		behind.Stop()
-		newest.MustPut("k", "acknowledged")
-		for _, n := range c.Up() {
-			n.Isolate() // no transfer of leadership
-			n.Stop()
-			n.Rejoin()
-		}
-		var members []raftstore.Server
-		survivors := []*raftstoretest.Node{newest, behind}
-		for _, n := range survivors {
-			members = append(members, raftstore.Server{ID: n.ID, Address: n.Config.BindAddr, Voter: true})
-		}
-		for _, n := range survivors {
-			time.Sleep(time.Minute)
-			if _, err := offline.Recover(t.Context(), n.Config, members, func(offline.Recovery) error { return nil }); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for _, n := range survivors {
-			n.Start()
-		}
-		for _, n := range survivors {
-			if got := n.MustGet("k"); got != "acknowledged" {
-				t.Errorf("%s has %q", n.ID, got)
-			}
 		}
 	})
 }

@@ -25,9 +25,8 @@ func TestRecoverNamesTheEntryThatCannotBeApplied(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		members := []raftstore.Server{{ID: n.ID, Address: n.Config.BindAddr, Voter: true}}
 		recoverNode := func() error {
-			_, err := offline.Recover(t.Context(), n.Config, members, func(offline.Recovery) error { return nil })
+			_, err := offline.Recover(t.Context(), n.Config, "", func(offline.Recovery) error { return nil })
 			return err
 		}
 		if err := recoverNode(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("--skip %d ", bad)) {

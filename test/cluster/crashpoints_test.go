@@ -370,11 +370,7 @@ func crashRecover(t *testing.T, c *harness.Cluster, old, point string, l *harnes
 	if err := os.CopyFS(n.DataDir, os.DirFS(old)); err != nil {
 		t.Fatal(err)
 	}
-	peers := filepath.Join(t.TempDir(), "peers.json")
-	if err := os.WriteFile(peers, fmt.Appendf(nil, `[{"id":"n1","address":%q}]`, n.Raft), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	recoverNode := []string{"cluster", "recover", "--data-dir", n.DataDir, "--peers", peers, "--yes"}
+	recoverNode := []string{"cluster", "recover", "--data-dir", n.DataDir, "--yes"}
 	killedAt(t, n, point, recoverNode...)
 	// The recovery is complete when its snapshot exists, whether or not the command is
 	// repeated.

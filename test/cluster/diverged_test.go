@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -72,9 +71,7 @@ func TestADivergedNodeIsRepaired(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, old, 1)
 	alone := harness.New(t, harness.Options{DataDir: func(int) string { return old[0] }}).Nodes[0]
-	peers := filepath.Join(t.TempDir(), "peers.json")
-	require.NoError(t, os.WriteFile(peers, fmt.Appendf(nil, `[{"id":"n3","address":%q}]`, alone.Raft), 0o600))
-	run("cluster", "recover", "--data-dir", old[0], "--peers", peers, "--yes")
+	run("cluster", "recover", "--data-dir", old[0], "--raft-addr", alone.Raft, "--yes")
 	alone.Start()
 	alone.WaitReady(testkit.Timeout)
 	require.NoError(t, wantValue(alone, "primary", "db-A", 0))

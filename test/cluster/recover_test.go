@@ -50,11 +50,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	if err := wantValue(n1, "last", "acknowledged", 0); err != nil {
 		t.Fatal(err)
 	}
-	peers := filepath.Join(t.TempDir(), "peers.json")
-	if err := os.WriteFile(peers, fmt.Appendf(nil, `[{"id":"n1","address":%q}]`, n1.Raft), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	recoverNode := []string{"cluster", "recover", "--data-dir", n1.DataDir, "--peers", peers, "--yes"}
+	recoverNode := []string{"cluster", "recover", "--data-dir", n1.DataDir, "--yes"}
 	if out, err := offline(n1, recoverNode...); err == nil || !strings.Contains(out, "running") {
 		t.Fatalf("recovering a running node: %v\n%s", err, out)
 	}
