@@ -116,7 +116,8 @@ func (f *FSM) WriteAs(ctx context.Context, w io.Writer, index uint64) error {
 	if err != nil {
 		return err
 	}
-	return mvcc.WriteContinued(w, state, index)
+	_, err = mvcc.WriteContinued(w, state, index)
+	return err
 }
 
 // Release unpins the version. Raft calls it in any case.

@@ -37,19 +37,17 @@ func (s *Store) Backup(ctx context.Context, w io.Writer, o BackupOptions) (snaps
 
 // beginBackup checks that a backup is possible, and gives the state a new mark.
 func (s *Store) beginBackup(ctx context.Context, o BackupOptions) error {
-	at, err := s.BackupPosition(ctx, o.Stale)
-	if err != nil {
+	if err := s.awaitBackupState(ctx, o.Stale); err != nil {
 		return err
 	}
-	if err := s.fsm.CheckSince(o.Since, at.Index); err != nil {
+	if err := s.fsm.CheckSince(o.Since, s.db.Published()); err != nil {
 		return err
 	}
 	if o.Stale { // it must not wait for a leader, so it keeps the mark that the state has
 		return nil
 	}
 	s.markBackup(ctx, &command.BackupMark{Since: o.Since, Continuous: o.Continuous, Random: rand.Uint32()})
-	_, err = s.BackupPosition(ctx, false) // a follower may not have applied the mark yet
-	return err
+	return s.awaitBackupState(ctx, false) // a follower may not have applied the mark yet
 }
 
 // BackupAt implements backup.Node.
@@ -62,20 +60,7 @@ func (s *Store) BackupAt(ctx context.Context, w io.Writer, h snapshot.Header) er
 
 // BackupPosition implements backup.Node. Errors: those of View.
 func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position, error) {
-	if err := s.usable(); err != nil {
-		return backup.Position{}, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
-	defer cancel()
-	if !stale {
-		if err := s.catchUp(ctx, nil); err != nil {
-			return backup.Position{}, err
-		}
-	}
-	if err := s.Readable(); err != nil {
-		return backup.Position{}, err
-	}
-	if err := s.recordClusterID(ctx); err != nil {
+	if err := s.awaitBackupState(ctx, stale); err != nil {
 		return backup.Position{}, err
 	}
 	// The mark is read last, so that it is not older than any state up to the index.
@@ -88,6 +73,25 @@ func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position
 		Cluster: s.fsm.ClusterID(), Timeline: marks.Timeline, Mark: snapshot.Mark(marks.Mark),
 		Changed: changed, Oldest: s.db.Floor(), Index: index,
 	}, nil
+}
+
+// awaitBackupState returns when this node has a state that may be saved. Unless stale is set, the
+// state has every write that was acknowledged before the call.
+func (s *Store) awaitBackupState(ctx context.Context, stale bool) error {
+	if err := s.usable(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	if !stale {
+		if err := s.catchUp(ctx, nil); err != nil {
+			return err
+		}
+	}
+	if err := s.Readable(); err != nil {
+		return err
+	}
+	return s.recordClusterID(ctx)
 }
 
 // recordClusterID makes sure that the state has the id of the cluster, which every backup must

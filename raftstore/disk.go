@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/raftstore/datadir"
 )
 
 const diskInterval = 200 * time.Millisecond
@@ -56,11 +57,7 @@ func BackupSpaceCheck(dataDir string, minFree int64) func(dir string) error {
 			return nil
 		}
 		need := minFree + minFree/4 + backupStep
-		total, free, _, err := filesys.Space(dir)
-		if err != nil || total == 0 {
-			return nil //nolint:nilerr // not every file system can tell
-		}
-		if free < need {
+		if free, ok := datadir.HasSpace(dir, 0, need); !ok {
 			return fmt.Errorf("%w: %s has %d bytes left, a backup must leave %d", ErrDiskFull, dir, free, need)
 		}
 		return nil

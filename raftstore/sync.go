@@ -119,7 +119,8 @@ func (s *Store) writeCopy(ctx context.Context, dir string) (out Synced, err erro
 		if err != nil {
 			return err
 		}
-		return mvcc.WriteContinued(startup.UntilDone(ctx, backup.WithSpaceCheck(w, checkSpace)), records, continued.Index)
+		_, err = mvcc.WriteContinued(startup.UntilDone(ctx, backup.WithSpaceCheck(w, checkSpace)), records, continued.Index)
+		return err
 	})
 	if err != nil {
 		return out, err

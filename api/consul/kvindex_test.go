@@ -39,7 +39,8 @@ func replaceState(t *testing.T, l *apitest.Local, continueAt uint64) {
 		r, err := snapshot.NewReader(file)
 		require.NoError(t, err)
 		file = new(bytes.Buffer)
-		require.NoError(t, mvcc.WriteContinued(file, r, continueAt))
+		_, err = mvcc.WriteContinued(file, r, continueAt)
+		require.NoError(t, err)
 	}
 	require.NoError(t, l.FSM.Restore(io.NopCloser(file)))
 }

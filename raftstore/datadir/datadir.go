@@ -103,3 +103,14 @@ func RecoverySteps(dir string) string {
 	return fmt.Sprintf("`konsul cluster reset --data-dir %s --http-addr OTHER-NODES` resets this node, which then copies "+
 		"all data from the others; with no other node left, restore a backup", dir)
 }
+
+// HasSpace reports whether keep bytes stay free on the disk of dir after size more bytes are
+// written, and returns the bytes that are free now. A file system that does not report its free
+// space counts as large enough.
+func HasSpace(dir string, size, keep int64) (free int64, ok bool) {
+	total, free, _, err := filesys.Space(dir)
+	if err != nil || total == 0 {
+		return 0, true
+	}
+	return free, size <= free-keep
+}

@@ -105,14 +105,15 @@ func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source)
 	}
 	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(id.NodeID()), Address: raft.ServerAddress(cfg.Address())}}}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Term: 1, Configuration: conf, ConfigurationIndex: index}
-	counted := &sizeCounter{Source: state}
-	err = startup.Create(cfg.Files(), keys, meta, func(w io.Writer) error {
-		return mvcc.WriteContinued(startup.UntilDone(ctx, w), counted, index)
+	var written snapshot.Footer
+	err = startup.Create(cfg.Files(), keys, meta, func(w io.Writer) (err error) {
+		written, err = mvcc.WriteContinued(startup.UntilDone(ctx, w), state, index)
+		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	if err := checkSpaceToStart(cfg, counted); err != nil {
+	if err := checkSpaceToStart(cfg, written); err != nil {
 		return "", err
 	}
 	return clusterID, filesys.Sync(cfg.DataDir)
@@ -120,33 +121,14 @@ func makeDataDir(ctx context.Context, cfg raftstore.Config, src snapshot.Source)
 
 // checkSpaceToStart returns raftstore.ErrDiskFull unless the first start can build its engine and
 // then accept writes. The snapshot is compressed, so the engine can be many times larger.
-func checkSpaceToStart(cfg raftstore.Config, state *sizeCounter) error {
-	total, free, _, err := filesys.Space(cfg.DataDir)
-	if err != nil || total == 0 {
-		return nil //nolint:nilerr // not every file system can tell
-	}
-	engine := mvcc.ReplaceBytes(state.records, state.bytes) + cfg.Badger.LogSpace()
-	if need := engine + cfg.MinFreeSpace; free < need {
+func checkSpaceToStart(cfg raftstore.Config, state snapshot.Footer) error {
+	engine := mvcc.ReplaceBytes(state.Records, state.Bytes) + cfg.Badger.LogSpace()
+	if free, ok := datadir.HasSpace(cfg.DataDir, engine, cfg.MinFreeSpace); !ok {
+		need := engine + cfg.MinFreeSpace
 		return fmt.Errorf("%w: %d MiB are free, but the node needs %d MiB to start (%d for its engine, and %d for persistence.min_free_space): "+
 			"free some space or use a larger disk, and repeat the restore", raftstore.ErrDiskFull, free>>20, need>>20, engine>>20, cfg.MinFreeSpace>>20)
 	}
 	return nil
-}
-
-// sizeCounter counts the records that are read from Source, and the bytes of their keys and values.
-type sizeCounter struct {
-	snapshot.Source
-	records, bytes uint64
-}
-
-// Next implements snapshot.Source.
-func (c *sizeCounter) Next() (snapshot.Record, error) {
-	r, err := c.Source.Next()
-	if err == nil {
-		c.records++
-		c.bytes += uint64(len(r.Key) + len(r.Value))
-	}
-	return r, err
 }
 
 // newClusterState is the state of src in a cluster of its own.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -49,11 +48,8 @@ func (d Disk) Fits(records, bytes uint64) error {
 	if d.Dir == "" {
 		return nil
 	}
-	total, free, _, err := filesys.Space(d.Dir)
-	if err != nil || total == 0 {
-		return nil //nolint:nilerr // not every file system can tell
-	}
-	if need := mvcc.ReplaceBytes(records, bytes); need > free-d.MinFree {
+	need := mvcc.ReplaceBytes(records, bytes)
+	if free, ok := datadir.HasSpace(d.Dir, need, d.MinFree); !ok {
 		return fmt.Errorf("%w: %s has %d bytes left; the new state needs %d beside the present one, and %d must stay free",
 			datadir.ErrDiskFull, d.Dir, free, need, d.MinFree)
 	}

@@ -12,9 +12,9 @@ import (
 
 // WriteContinued writes the complete state from to w as a snapshot at a later index, which the
 // state records as its last reset. The history of an engine that loads it begins at that index.
-func WriteContinued(w io.Writer, from snapshot.Source, index uint64) error {
-	_, err := snapshot.Copy(w, &continued{from: from, index: index})
-	return err
+// It returns the footer that it has written.
+func WriteContinued(w io.Writer, from snapshot.Source, index uint64) (snapshot.Footer, error) {
+	return snapshot.Copy(w, &continued{from: from, index: index})
 }
 
 // continued is a state with another index, and with the record of a reset at that index.
