@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
+	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -136,7 +138,28 @@ func (m *machine) replay(from uint64) {
 	m.applied = from
 	m.db.SetCounts(m.model.counts(from))
 	m.counted = true
+	m.db.trimHistory() // the janitor may do this at any time
 	m.applyTo(end)
+}
+
+// replayHistory replays from a random index of the history. A node never replays from below its
+// newest snapshot, so the janitor may raise the floor up to there. This replay may start lower, and
+// therefore holds the floor with a view.
+func (m *machine) replayHistory() {
+	m.t.Helper()
+	m.db.floorMu.Lock()
+	view, err := m.db.ViewAt(m.indexFrom(m.db.Floor()))
+	m.db.floorMu.Unlock()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	defer view.Close()
+	m.replay(view.Index())
+}
+
+// indexFrom returns a random index between oldest and the applied index, both included.
+func (m *machine) indexFrom(oldest uint64) uint64 {
+	return oldest + m.r.Uint64N(m.applied-oldest+1)
 }
 
 // reopen closes the engine and opens it at the durable index, with a replay of
@@ -236,7 +259,7 @@ func (m *machine) checkPast() {
 	defer m.db.floorMu.Unlock()
 	floor := m.db.Floor()
 	for range 4 {
-		index := floor + m.r.Uint64N(m.applied-floor+1)
+		index := m.indexFrom(floor)
 		m.check(index)
 		if !m.o.withoutSweeper {
 			m.checkPages(index)
@@ -311,29 +334,43 @@ func (m *machine) checkChangedSince(index uint64) {
 	}
 }
 
+var modelSeeds = flag.Uint64("seeds", 0, "run TestEngineBehavesLikeAMap with the seeds from 1 to this number")
+
 // TestEngineBehavesLikeAMap runs random operations on an engine: new entries,
 // replays onto later versions, reopening, losing the effects of the last entries,
 // compacting and trimming history. It compares the engine with the model at random
 // indexes.
 func TestEngineBehavesLikeAMap(t *testing.T) {
 	t.Parallel()
-	for _, seed := range testkit.Size([]uint64{1, 3}, []uint64{1, 2, 3, 4}) {
-		for _, memory := range []bool{false, true} {
-			if memory && seed > 2 {
-				continue
-			}
-			o := Options{Badger: small, History: History{MinAge: 1, MinIndexes: 150, MaxIndexes: 400}, InMemory: memory, RangeAfter: 3}
-			if !memory {
-				o.Dir = t.TempDir()
-			}
-			m := newMachine(t, seed, o)
-			for range 60 {
-				m.turn()
-			}
-			m.checkPast()
-			m.close()
+	seeds := testkit.Size([]uint64{1, 3}, []uint64{1, 2, 3, 4})
+	if *modelSeeds > 0 {
+		seeds = nil
+		for i := range *modelSeeds {
+			seeds = append(seeds, i+1)
 		}
 	}
+	for _, seed := range seeds {
+		// The name of the subtest shows the seed after a panic, too.
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			t.Run("disk", func(t *testing.T) { runTurns(t, seed, Options{Dir: t.TempDir()}) })
+			if seed <= 2 || *modelSeeds > 0 {
+				t.Run("memory", func(t *testing.T) { runTurns(t, seed, Options{InMemory: true}) })
+			}
+		})
+	}
+}
+
+func runTurns(t *testing.T, seed uint64, o Options) {
+	t.Helper()
+	o.Badger = small
+	o.History = History{MinAge: 1, MinIndexes: 150, MaxIndexes: 400}
+	o.RangeAfter = 3
+	m := newMachine(t, seed, o)
+	for range 60 {
+		m.turn()
+	}
+	m.checkPast()
+	m.close()
 }
 
 func (m *machine) turn() {
@@ -342,8 +379,7 @@ func (m *machine) turn() {
 	case n < 4:
 		m.grow(1+m.r.IntN(60), []int{20, 300, 30000}[m.r.IntN(3)])
 	case n < 6 && m.applied > 0:
-		from := m.db.Floor()
-		m.replay(from + m.r.Uint64N(m.applied-from+1))
+		m.replayHistory()
 	case n == 6 && !m.o.InMemory:
 		m.reopen()
 	case n == 7:
@@ -353,6 +389,27 @@ func (m *machine) turn() {
 	default:
 		m.checkPast()
 	}
+}
+
+// The floor may lag behind the newest snapshot and catch up at any time, but not pass a view.
+func TestAViewProtectsAReplayFromBelowTheSnapshot(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, 1, Options{InMemory: true, Badger: small, History: History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}})
+	reader, err := m.db.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.grow(100, 20)
+	m.snapshot()
+	reader.Close()
+
+	m.replayHistory()
+	m.check(100)
+	m.db.trimHistory()
+	if floor := m.db.Floor(); floor != 99 {
+		t.Errorf("after the replay the floor is %d, want 99", floor)
+	}
+	m.close()
 }
 
 // TestReplayOntoAnEngineThatIsAhead tests the basic rule alone: applying the
