@@ -17,6 +17,8 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/clock/sleep"
@@ -218,7 +220,7 @@ func TestTokensAreSentInTwoWays(t *testing.T) {
 	off := apitest.Start(t, apitest.Config{}, l, nil)
 	off.Get("/kv/a", "X-Konsul-Token", "unknown").Want(200)
 	off.Get("/acl/tokens").Want(401, "unauthenticated") // always needs one
-	public := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, MetricsPublic: true}}, l, nil)
+	public := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Admin: admin.Config{MetricsPublic: true}}}, l, nil)
 	public.Get("/metrics").Want(200)
 	public.Get("/health").Want(200)
 	public.Get("/cluster/status").Want(401, "unauthenticated")
@@ -405,7 +407,7 @@ func TestBackupsWithoutALeader(t *testing.T) {
 		}
 		l := apitest.NewLocal(t)
 		node, connect := cutOff(l)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Data: service.DataConfig{Dir: dir}}}, slowBackups{node}, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}}, slowBackups{node}, nil)
 		secret, _ := l.Token(t, `{"data":"write"}`, 0)
 		token := []string{"X-Konsul-Token", secret}
 		connect(false)

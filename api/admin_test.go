@@ -12,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -68,7 +69,7 @@ func TestDiskUseByPart(t *testing.T) {
 		c.History = mvcc.History{MinAge: 1, MinIndexes: 1, MaxIndexes: 1}
 	}})
 	node := c.Nodes[0]
-	s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}}, service.NodeOf(node.Store), node.Manager))
+	s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{Admin: admin.Config{RaftDir: datadir.LogDir(node.Dir), SnapshotDir: datadir.SnapshotDir(node.Dir), BackupDir: t.TempDir()}}}, service.NodeOf(node.Store), node.Manager))
 	rounds := testkit.Size(5, 40)
 	for i := range rounds {
 		for k := range 4 {
@@ -137,7 +138,7 @@ func TestACompactionThatDidNotBegin(t *testing.T) {
 }
 
 func TestMoveToDiskResponses(t *testing.T) {
-	s := apitest.Start(t, apitest.Config{Service: service.Config{PersistenceType: "memory", MoveTo: "/somewhere"}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{PersistenceType: "memory", MoveTo: "/somewhere"}}}, apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1").Want(200)
 	s.Post("/admin/sync", "").Want(409, "wrong_state")
 	for _, bad := range []string{``, `{}`, `{"persistence":{}}`, `{"persistence":{"enabled":false}}`, `{"persistence":{"type":"memory"}}`, `{"persistence":{"type":"badger","data_dir":"/etc"}}`, `{"log":{}}`} {

@@ -13,6 +13,8 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 )
@@ -25,7 +27,7 @@ func refusedOnAnOpenRoute(t *testing.T, cfg service.Config, call func(context.Co
 	open := func(svc *service.Service) api.Surface {
 		surface := native.Surface(svc, native.Config{})
 		surface.Prefix = "/open"
-		surface.Routes = []api.Route{{Method: http.MethodPost, Pattern: "/all", Permission: service.Open, Serve: func(r *api.Request) error {
+		surface.Routes = []api.Route{{Method: http.MethodPost, Pattern: "/all", Permission: permission.Open, Serve: func(r *api.Request) error {
 			for name, err := range call(r.Context(), svc, r.Caller()) {
 				assert.ErrorContains(t, err, "the request has no token", name)
 			}
@@ -75,13 +77,13 @@ func TestAdministrativeOperationsCheckTheirOwnPermission(t *testing.T) {
 			"Compact":        errorOf(s.Admin.Compact(ctx, c, wire.CompactRequest{})),
 			"Configure":      errorOf(s.Admin.Configure(c, wire.ConfigRequest{})),
 			"Sync":           errorOf(s.Admin.Sync(ctx, c)),
-			"SaveBackup":     errorOf(s.Admin.SaveBackup(ctx, c, wire.BackupRequest{})),
-			"Backups":        errorOf(s.Admin.Backups(ctx, c)),
-			"CopyBackup":     s.Admin.CopyBackup(ctx, c, "a", io.Discard, nil),
-			"StreamBackup":   s.Admin.StreamBackup(ctx, c, io.Discard, service.BackupStream{}),
-			"ClusterID":      errorOf(s.Admin.ClusterID(ctx, c)),
-			"Restore":        errorOf(s.Admin.Restore(ctx, c, wire.RestoreRequest{})),
-			"RestoreUpload":  errorOf(s.Admin.RestoreUpload(ctx, c, body, false)),
+			"SaveBackup":     errorOf(s.Backups.Save(ctx, c, wire.BackupRequest{})),
+			"Backups":        errorOf(s.Backups.List(ctx, c)),
+			"CopyBackup":     s.Backups.Copy(ctx, c, "a", io.Discard, nil),
+			"StreamBackup":   s.Backups.Stream(ctx, c, io.Discard, backups.StreamOptions{}),
+			"ClusterID":      errorOf(s.Backups.ClusterID(ctx, c)),
+			"Restore":        errorOf(s.Backups.Restore(ctx, c, wire.RestoreRequest{})),
+			"RestoreUpload":  errorOf(s.Backups.RestoreUpload(ctx, c, body, false)),
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -133,7 +134,7 @@ func TestWritesNeedARequiredAuditLog(t *testing.T) {
 	for _, required := range []bool{true, false} {
 		log := openAudit(path, required)
 		t.Cleanup(log.Close)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log, Trouble: log.Trouble}}, apitest.NewLocal(t), nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{Audit: log, Admin: admin.Config{Trouble: log.Trouble}}}, apitest.NewLocal(t), nil)
 		s.Put("/kv/a", "x")
 		testkit.Until(t, "the error of the full disk", func() bool { return log.Trouble() != nil })
 		if a := s.Get("/health").Want(200); a.String("status") != "degraded" || !strings.Contains(a.String("reason"), syscall.ENOSPC.Error()) {

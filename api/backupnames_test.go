@@ -19,6 +19,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/encryption"
@@ -36,7 +37,7 @@ func startBackupNode(t *testing.T, keys *encryption.FileKeys) *apitest.Server {
 	}
 	dir.Encrypt(keys)
 	n := clustertest.Started(t, clustertest.Options{Nodes: 1}).Nodes[0]
-	cfg := apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}
+	cfg := apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}
 	return apitest.Serve(t, apitest.New(cfg, service.NodeOf(n.Store), n.Manager))
 }
 

@@ -20,6 +20,8 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
@@ -143,8 +145,8 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 		var encodings, padding atomic.Int64
 		list := func(r *api.Request) error {
 			after, _, _ := r.Query.Number("index")
-			q := service.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, service.Selection{}, false)
-			return r.Respond(q, nil, func(v *service.Catalog) error {
+			q := catalog.ListQuery(service.ReadOptions{After: after, Wait: time.Minute}, catalog.Selection{}, false)
+			return r.Respond(q, nil, func(v *catalog.Catalog) error {
 				encodings.Add(1)
 				for in := range v.All() {
 					r.Out = append(r.Out, in.Name+" "...)
@@ -161,7 +163,7 @@ func TestEqualBlockingQueriesShareTheirResponse(t *testing.T) {
 		s, root, web := withTokens(t, func(svc *service.Service) api.Surface {
 			test := consul.Surface(svc, consul.Config{}) // for its tokens and errors
 			test.Prefix, test.StrictQuery = "/test", true
-			test.Routes = []api.Route{{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: service.AnyToken}}
+			test.Routes = []api.Route{{Method: http.MethodGet, Pattern: "/list", Serve: list, Permission: permission.AnyToken}}
 			return test
 		})
 		herd := func(size int, id, forRoot, forWeb string) int64 {
@@ -195,7 +197,7 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		encodings, resume := 0, make(chan struct{})
 		count := func(r *api.Request) error {
-			return r.Respond(service.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *service.Catalog) error {
+			return r.Respond(catalog.InstancesQuery("web", service.ReadOptions{Wait: time.Minute}), nil, func(v *catalog.Catalog) error {
 				encodings++
 				<-resume
 				r.Out = fmt.Append(r.Out, v.Service("web").Instances)
@@ -204,7 +206,7 @@ func TestBlockingQueriesOfDifferentStatesShareTheirResponse(t *testing.T) {
 		}
 		s, root, _ := withTokens(t, func(svc *service.Service) api.Surface {
 			test := consul.Surface(svc, consul.Config{})
-			test.Prefix, test.Routes = "/test", []api.Route{{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: service.AnyToken}}
+			test.Prefix, test.Routes = "/test", []api.Route{{Method: http.MethodGet, Pattern: "/count", Serve: count, Permission: permission.AnyToken}}
 			return test
 		})
 		var queries sync.WaitGroup

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/conns"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // SmallSize is the size in bytes up to which a body or a response does not count for the memory
@@ -28,7 +28,7 @@ func (r *Request) ReadBody(subject string, limit int) error {
 		limit = min(limit, SmallSize)
 	}
 	if r.r.ContentLength > int64(limit) {
-		return service.TooLarge(subject, limit)
+		return apierror.TooLarge(subject, limit)
 	}
 	r.conn.Await()
 	err := r.receive(subject, limit)
@@ -84,7 +84,7 @@ func (r *Request) receive(subject string, limit int) error {
 		r.Body = r.Body[:len(r.Body)+n]
 		switch {
 		case len(r.Body) > limit:
-			return service.TooLarge(subject, limit)
+			return apierror.TooLarge(subject, limit)
 		case err == io.EOF:
 			return nil
 		case err != nil:
@@ -121,9 +121,9 @@ func (r *Request) bodyError(err error) error {
 		return errSlowBody
 	}
 	if r.Context().Err() != nil {
-		return service.ErrClientGone
+		return apierror.ErrClientGone
 	}
-	return service.BadRequest("the request's body did not arrive: %v", err)
+	return apierror.BadRequest("the request's body did not arrive: %v", err)
 }
 
 // grow adds capacity for n more bytes.
@@ -135,14 +135,14 @@ func grow(b []byte, n int) []byte {
 }
 
 // Unsupported returns the error for a body in a form that the endpoint does not read.
-func Unsupported(format string, args ...any) *service.Error {
-	return &service.Error{Code: "unsupported_media_type", Text: fmt.Sprintf(format, args...)}
+func Unsupported(format string, args ...any) *apierror.Error {
+	return &apierror.Error{Code: "unsupported_media_type", Text: fmt.Sprintf(format, args...)}
 }
 
 // bodyTimeout bounds the wait for the next bytes of a long body.
 const bodyTimeout = time.Minute
 
-var errSlotLost = &service.Error{Code: "overloaded", RetryAfter: 5,
+var errSlotLost = &apierror.Error{Code: "overloaded", RetryAfter: 5,
 	Text: "the request's body arrived too slowly while other requests were waiting"}
 
 // LongBody returns the body of a job, or the rest after ReadStart. It ends with ctx.
@@ -162,7 +162,7 @@ func (b *longBody) Read(p []byte) (n int, err error) {
 	defer r.conn.Work()
 	for n < len(p) && err == nil {
 		if err := b.ctx.Err(); err != nil {
-			return n, cmp.Or(service.Ended(b.ctx), err)
+			return n, cmp.Or(apierror.Ended(b.ctx), err)
 		}
 		_ = rc.SetReadDeadline(time.Now().Add(bodyTimeout))
 		var more int

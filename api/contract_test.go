@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/neogan74/konsul/client/wire"
-
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
@@ -33,7 +33,7 @@ func someCluster() *apitest.Cluster {
 
 // TestFieldNames checks that the response of each endpoint has exactly these fields.
 func TestFieldNames(t *testing.T) {
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Version: "v1"}}, apitest.NewLocal(t), someCluster())
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Version: "v1"}}}, apitest.NewLocal(t), someCluster())
 	for _, c := range []struct {
 		do     func() *apitest.Response
 		fields string
@@ -173,7 +173,7 @@ func TestDigest(t *testing.T) {
 		t.Fatalf("%s %s", d.Body, again.Body)
 	}
 	s.Get("/cluster/digest?at=x").Want(400, "bad_request")
-	short := apitest.Start(t, apitest.Config{Service: service.Config{AdminTimeout: time.Millisecond}}, l, nil)
+	short := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Timeout: time.Millisecond}}}, l, nil)
 	short.Get("/cluster/digest?at=1000000").Want(503, "not_ready")
 }
 
@@ -195,7 +195,7 @@ func TestAnUnreachableVoterDegradesHealthButNotReadiness(t *testing.T) {
 func TestHealth(t *testing.T) {
 	node := &apitest.Node{Node: apitest.NewLocal(t)}
 	cl := someCluster()
-	s := apitest.Start(t, apitest.Config{Service: service.Config{PersistenceType: "memory"}}, node, cl)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{PersistenceType: "memory"}}}, node, cl)
 	s.Put("/kv/a", "x").Want(200)
 	h := s.Get("/health").Want(200).Object()
 	p := h["persistence"].(map[string]any)

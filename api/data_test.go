@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
@@ -29,7 +30,7 @@ func startData(t *testing.T) (*apitest.Server, *apitest.Local, string) {
 		t.Fatal(err)
 	}
 	local := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}, local, nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir, SpoolDir: filepath.Join(t.TempDir(), "spool")}}}, local, nil)
 	return s, local, "./backups"
 }
 
@@ -232,7 +233,7 @@ func TestABackupWithoutFreeSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir.SetSpaceCheck(raftstore.BackupSpaceCheck(t.TempDir(), 1<<60))
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir}}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir}}}, apitest.NewLocal(t), nil)
 	s.Put("/kv/a", "1")
 	a := s.Do(http.MethodPost, "/backup", "{}").Want(503, "disk_full")
 	if a.Header.Get("Retry-After") == "" {

@@ -6,23 +6,23 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // Failure is an error with its status.
 type Failure struct {
 	Status int
-	*service.Error
+	*apierror.Error
 }
 
 // Fail returns an error with a status that does not follow from its code.
 func Fail(status int, code, text string) error {
-	return &statusError{status, &service.Error{Code: code, Text: text}}
+	return &statusError{status, &apierror.Error{Code: code, Text: text}}
 }
 
 type statusError struct {
 	status int
-	err    *service.Error
+	err    *apierror.Error
 }
 
 func (e *statusError) Error() string { return e.err.Text }
@@ -33,7 +33,7 @@ func (r *Request) FailureOf(err error) Failure {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return Failure{e.status, e.err}
 	}
-	e := service.ErrorOf(r.Context(), err)
+	e := apierror.Of(r.Context(), err)
 	return Failure{cmp.Or(Statuses[e.Code], http.StatusInternalServerError), e}
 }
 
@@ -69,12 +69,12 @@ var Statuses = func() map[string]int {
 }()
 
 var (
-	errNoRoute = service.Errorf("not_found", "no such endpoint: keys are at /kv/KEY, services at "+
+	errNoRoute = apierror.New("not_found", "no such endpoint: keys are at /kv/KEY, services at "+
 		"/services/NAME; see GET / for more")
-	errCrossOrigin        = service.Errorf("forbidden", "writes from a web page of another origin are refused; a proxy in front of the console must pass on the header Host unchanged")
-	errTooManyConnections = service.Overloaded("too many connections at the same time")
-	errNoMemory           = service.Overloaded("too many large requests and responses at the same time")
-	errSlowBody           = service.Overloaded("the request's body arrived too slowly while others needed the memory")
+	errCrossOrigin        = apierror.New("forbidden", "writes from a web page of another origin are refused; a proxy in front of the console must pass on the header Host unchanged")
+	errTooManyConnections = apierror.Overloaded("too many connections at the same time")
+	errNoMemory           = apierror.Overloaded("too many large requests and responses at the same time")
+	errSlowBody           = apierror.Overloaded("the request's body arrived too slowly while others needed the memory")
 )
 
 // WrongMethod returns the error for a method that the path does not have, and sets the header
@@ -82,5 +82,5 @@ var (
 func (r *Request) WrongMethod(allowed ...string) error {
 	list := strings.Join(allowed, ", ")
 	r.Header().Set("Allow", list)
-	return service.Errorf("method_not_allowed", "this endpoint allows only these methods: %s", list)
+	return apierror.New("method_not_allowed", "this endpoint allows only these methods: %s", list)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
@@ -45,7 +46,7 @@ func TestErrorTable(t *testing.T) {
 		{raftstore.ErrOutcomeUnknown, 504, "outcome_unknown", false},
 		{fmt.Errorf("%w: %w", raftstore.ErrNoLeader, raftstore.ErrOutcomeUnknown), 504, "outcome_unknown", false},
 		{errors.Join(&mvcc.CompactedError{Oldest: 7}, raftstore.ErrOutcomeUnknown), 504, "outcome_unknown", false},
-		{errors.Join(service.ErrDraining, raftstore.ErrOutcomeUnknown), 504, "outcome_unknown", false},
+		{errors.Join(apierror.ErrDraining, raftstore.ErrOutcomeUnknown), 504, "outcome_unknown", false},
 		{raftstore.ErrWrongCluster, 409, "wrong_cluster", false},
 		{&command.LimitError{What: "entry bytes", Limit: 1 << 20, Got: 1<<20 + 1}, 413, "too_large", false},
 		{&command.InvalidError{Field: "key", Problem: "is empty"}, 400, "bad_request", false},

@@ -90,7 +90,7 @@ func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
 	}
 	for field, set := range used {
 		if !set && !strings.HasSuffix(field, "_index") && !strings.HasSuffix(field, "Node.lost") && !strings.HasSuffix(field, "Check.args") {
-			t.Errorf("%s has no value: set it in registerEverything, and add it to the format in api/native/transfer", field)
+			t.Errorf("%s has no value: set it in registerEverything, and add it to the format in api/native/document", field)
 		}
 	}
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // checkHost refuses a request whose Host is not a name of this node. A web page can give its own
@@ -22,7 +22,7 @@ func (s *Server) checkHost(r *http.Request) error {
 	if r.TLS != nil || local == nil || s.isOwnName(r.Host, local.IP.IsLoopback()) || r.URL.Path == "/health/live" || r.URL.Path == "/health/ready" {
 		return nil
 	}
-	return &service.Error{
+	return &apierror.Error{
 		Code: "host_not_allowed",
 		Text: fmt.Sprintf("requests for the host %.100q are refused, because a web page could have sent them: use the node's IP address, or add the name to http.allowed_hosts (--http-allowed-hosts, KONSUL_HTTP_ALLOWED_HOSTS)", r.Host),
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -36,7 +37,7 @@ func TestHealthNamesAHotKeyOnlyToCallersWhoMayListIt(t *testing.T) {
 		{service.Config{ACL: true}, "kv:app/x", `key \"app/x\"`},
 		{service.Config{ACL: true}, "kv:other/x", hidden},
 		{service.Config{ACL: true}, "svc:web/1", hidden},
-		{service.Config{ACL: true, MetricsPublic: true}, "kv:app/x", hidden},
+		{service.Config{ACL: true, Admin: admin.Config{MetricsPublic: true}}, "kv:app/x", hidden},
 	} {
 		s := apitest.Start(t, apitest.Config{Service: c.cfg}, hotNode{l, c.key}, nil)
 		health := s.Get("/health", "X-Konsul-Token", secret).Want(200)

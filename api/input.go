@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api/internal/conns"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // Decoded input takes many times the memory of its bytes. This file bounds and counts that memory.
@@ -43,7 +43,7 @@ func CountJSON(b []byte) (elements int, err error) {
 		case c == '{', c == '[':
 			depth++
 			if depth > maxDepth {
-				return 0, service.BadRequest("malformed JSON: it is nested more than %d levels deep", maxDepth)
+				return 0, apierror.BadRequest("malformed JSON: it is nested more than %d levels deep", maxDepth)
 			}
 			elements++
 		case c == '}', c == ']':
@@ -53,7 +53,7 @@ func CountJSON(b []byte) (elements int, err error) {
 		}
 	}
 	if elements > maxElements {
-		return 0, service.TooLarge("number of names and values in the JSON", maxElements)
+		return 0, apierror.TooLarge("number of names and values in the JSON", maxElements)
 	}
 	return elements, nil
 }
@@ -77,14 +77,14 @@ func (r *Request) ReadForm(limit int) (url.Values, error) {
 		return nil, err
 	}
 	if bytes.Count(r.Body, []byte{'&'}) >= maxPairs {
-		return nil, service.TooLarge("number of fields in the form", maxPairs)
+		return nil, apierror.TooLarge("number of fields in the form", maxPairs)
 	}
 	if err := r.reserveDecoded(0); err != nil {
 		return nil, err
 	}
 	form, err := url.ParseQuery(string(r.Body))
 	if err != nil {
-		return nil, service.BadRequest("the form is malformed: reload the page")
+		return nil, apierror.BadRequest("the form is malformed: reload the page")
 	}
 	return form, nil
 }
@@ -145,7 +145,7 @@ func (r *Request) checkHeader() error {
 		return err
 	}
 	if strings.Count(r.r.URL.RawQuery, "&") >= maxPairs {
-		return service.BadRequest("the query has more than %d parameters: send fewer", maxPairs)
+		return apierror.BadRequest("the query has more than %d parameters: send fewer", maxPairs)
 	}
 	return nil
 }

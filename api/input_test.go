@@ -16,6 +16,10 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -115,7 +119,7 @@ func serving(serve func(*service.Service, *api.Request) error) []apitest.Surface
 	return []apitest.Surface{func(svc *service.Service) api.Surface {
 		sf := echo(svc)
 		sf.Prefix, sf.Routes = "/test", []api.Route{{
-			Method: http.MethodGet, Pattern: "/it", Permission: service.OnEach(acl.Read, acl.Keys),
+			Method: http.MethodGet, Pattern: "/it", Permission: permission.OnEach(acl.Read, acl.Keys),
 			Serve: func(r *api.Request) error { return serve(svc, r) },
 		}}
 		return sf
@@ -126,12 +130,12 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var working atomic.Int32
 		s := greedy(t, apitest.Config{Surfaces: serving(func(_ *service.Service, r *api.Request) error {
-			q := service.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registry.Scope{Service: "web"}}
-			return r.Respond(q, nil, func(*service.Catalog) error {
+			q := catalog.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registry.Scope{Service: "web"}}
+			return r.Respond(q, nil, func(*catalog.Catalog) error {
 				return r.Aside(func() error {
 					working.Add(1)
 					<-r.Context().Done()
-					return service.ErrClientGone
+					return apierror.ErrClientGone
 				})
 			})
 		})})
@@ -149,7 +153,7 @@ func TestAScanEndsWhenItsClientHasLeft(t *testing.T) {
 		ctx, leave := context.WithCancel(r.Context())
 		defer leave()
 		n := 0
-		_, err := svc.KV.List(ctx, r.Caller(), service.ReadOptions{}, service.ListOptions{Values: true}, func([]byte, *record.KV) error {
+		_, err := svc.KV.List(ctx, r.Caller(), service.ReadOptions{}, kv.ListOptions{Values: true}, func([]byte, *record.KV) error {
 			n++
 			leave()
 			return nil

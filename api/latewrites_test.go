@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
@@ -90,7 +91,7 @@ func startFollower(t *testing.T) (f *follower, s *apitest.Server, sessions [2]st
 		t.Fatal(err)
 	}
 	f = &follower{Local: apitest.NewLocal(t)}
-	s = serveSurfaces(t, service.Config{ACL: true, Data: service.DataConfig{Dir: dir}}, f, nil).Server
+	s = serveSurfaces(t, service.Config{ACL: true, Backups: backups.Config{Dir: dir}}, f, nil).Server
 	f.SetPolicy(t, acl.Anonymous, everything)
 	for i := range sessions {
 		sessions[i] = fmt.Sprintf("00000000-0000-0000-0000-00000000000%d", i)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -64,7 +65,7 @@ func TestLockQueue(t *testing.T) {
 
 		lost := s.Delete("/sessions/" + ids[4]).Want(200).Index()
 		s.Put("/kv/job?wait=1s&acquire="+gone, "").Want(409, "lock_delay")
-		l.Sleep(service.DefaultLockDelay)
+		l.Sleep(catalog.DefaultLockDelay)
 		if token := (<-again).Want(200).Uint("lock_index"); token != lost+1 {
 			t.Errorf("lost at %d, acquired at %d", lost, token)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/limit"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // origin is a Request as package service uses it. It implements service.Origin.
@@ -65,7 +66,7 @@ func (o *origin) TakeTurn() error {
 		o.turn = true
 		return nil
 	case <-o.r.Context().Done():
-		return service.ErrClientGone
+		return apierror.ErrClientGone
 	}
 }
 
@@ -78,7 +79,7 @@ func (o *origin) ExtendDeadlines(d time.Duration) { (*Request)(o).ExtendDeadline
 func (o *origin) EnterWaiting() (leave func(), err error) {
 	r := (*Request)(o)
 	if r.s.service.Draining() {
-		return nil, service.ErrDraining
+		return nil, apierror.ErrDraining
 	}
 	if r.waiting == nil {
 		r.waiting, err = r.s.limits.Wait(limit.Address(r.r.RemoteAddr), r.token())

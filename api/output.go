@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // largeResponse is the charge in bytes from which a response gets its memory after other requests.
@@ -108,7 +108,7 @@ func (r *Request) repeatable() bool {
 func (r *Request) write(b []byte) (int, error) {
 	r.endTurn()
 	if r.broken {
-		return 0, service.ErrClientGone
+		return 0, apierror.ErrClientGone
 	}
 	if r.sent == nil {
 		r.sent = r.caller.Sending(r.conn)
@@ -119,7 +119,7 @@ func (r *Request) write(b []byte) (int, error) {
 	n, err := r.w.Write(b)
 	if err != nil {
 		r.broken = true
-		return n, fmt.Errorf("%w: %w", service.ErrClientGone, err)
+		return n, fmt.Errorf("%w: %w", apierror.ErrClientGone, err)
 	}
 	return n, nil
 }

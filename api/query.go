@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // maxParams bounds the parameters of a request: no endpoint has so many.
@@ -34,17 +34,17 @@ func (q *Query) parse(raw string) error {
 		name, value, _ := strings.Cut(pair, "=")
 		name, err := url.QueryUnescape(name)
 		if err != nil {
-			return service.BadRequest("malformed query: %v", err)
+			return apierror.BadRequest("malformed query: %v", err)
 		}
 		value, err = url.QueryUnescape(value)
 		if err != nil {
-			return service.BadRequest("malformed query: %v", err)
+			return apierror.BadRequest("malformed query: %v", err)
 		}
 		if q.n == maxParams {
-			return service.BadRequest("more than %d parameters", maxParams)
+			return apierror.BadRequest("more than %d parameters", maxParams)
 		}
 		if _, dup := q.find(name); dup && !repeatable(name) {
-			return service.BadRequest("parameter %q is given twice", name)
+			return apierror.BadRequest("parameter %q is given twice", name)
 		}
 		q.params[q.n] = param{name: name, value: value}
 		q.n++
@@ -105,7 +105,7 @@ func (q *Query) Flag(name string) (bool, error) {
 	case v == "" || v == "true" || v == "1":
 		return true, nil
 	}
-	return false, service.BadRequest("parameter %s must be true or false", name)
+	return false, apierror.BadRequest("parameter %s must be true or false", name)
 }
 
 // Number returns a parameter that is a non-negative integer.
@@ -116,7 +116,7 @@ func (q *Query) Number(name string) (n uint64, given bool, err error) {
 	}
 	n, err = strconv.ParseUint(v, 10, 64)
 	if err != nil {
-		return 0, false, service.BadRequest("parameter %s must be a whole number from 0 to 18446744073709551615", name)
+		return 0, false, apierror.BadRequest("parameter %s must be a whole number from 0 to 18446744073709551615", name)
 	}
 	return n, true, nil
 }
@@ -138,7 +138,7 @@ func (q *Query) Duration(name string) (d time.Duration, given bool, err error) {
 func (q *Query) Done() error {
 	for _, p := range q.params[:q.n] {
 		if !p.taken {
-			return service.BadRequest("unknown parameter %q%s", p.name, paramHints[p.name])
+			return apierror.BadRequest("unknown parameter %q%s", p.name, paramHints[p.name])
 		}
 	}
 	return nil
@@ -158,5 +158,5 @@ const inList = "; keys that start with P are listed by GET /kv?prefix=P"
 
 // BadDuration returns the error for a parameter or a field that is not a duration.
 func BadDuration(name, example string) error {
-	return service.BadRequest("%s must be a duration such as %s, and not negative", name, example)
+	return apierror.BadRequest("%s must be a duration such as %s, and not negative", name, example)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
@@ -30,7 +31,7 @@ func TestAnEmptyNodeServesNoReads(t *testing.T) {
 				func(s *service.Service) api.Surface { return consul.Surface(s, consul.Config{}) },
 				func(s *service.Service) api.Surface { return ui.New(s).Surface() },
 			}
-			s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{ACL: tokens, Data: service.DataConfig{Dir: dir}}, Surfaces: surfaces}, service.NodeOf(n.Store), n.Manager))
+			s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{ACL: tokens, Backups: backups.Config{Dir: dir}}, Surfaces: surfaces}, service.NodeOf(n.Store), n.Manager))
 			for _, target := range []string{
 				"/kv/k?consistency=stale", "/kv/k?consistency=stale&index=1", "/services?consistency=stale",
 				"/export?consistency=stale", "/snapshot?consistency=stale", "/watch?prefix=&from=0", "/cluster/digest",

@@ -33,7 +33,7 @@ func startClusterWith(t *testing.T, n int, cfg apitest.Config) (*clustertest.Clu
 	var servers []*apitest.Server
 	for i, node := range c.Nodes {
 		cfg := cfg
-		cfg.Service.Version, cfg.Service.RaftDir, cfg.Native.Registerer, cfg.Native.Gatherer = "test", filepath.Join(node.Dir, "raft"), registries[i], registries[i]
+		cfg.Service.Admin.Version, cfg.Service.Admin.RaftDir, cfg.Native.Registerer, cfg.Native.Gatherer = "test", filepath.Join(node.Dir, "raft"), registries[i], registries[i]
 		servers = append(servers, apitest.Serve(t, apitest.New(cfg, service.NodeOf(node.Store), node.Manager)))
 	}
 	return c, servers

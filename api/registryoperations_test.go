@@ -5,35 +5,36 @@ import (
 	"testing"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 func TestOperationsOnTheRegistryCheckTheirOwnPermission(t *testing.T) {
 	web, check := &record.Service{Name: "web", Id: "web"}, &record.Check{Id: "c"}
-	result, o, all := service.CheckResult{Status: record.Status_PASSING}, service.ReadOptions{}, service.Selection{}
+	result, o, all := catalog.CheckResult{Status: record.Status_PASSING}, service.ReadOptions{}, catalog.Selection{}
 	refusedOnAnOpenRoute(t, service.Config{ACL: true}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 		r := s.Registry
 		_, _, deregister := r.Deregister(ctx, c, "web", "")
-		_, _, create := s.Sessions.Create(ctx, c, service.SessionSpec{})
+		_, _, create := s.Sessions.Create(ctx, c, catalog.SessionSpec{})
 		return map[string]error{
 			"Register":              errorOf(r.Register(ctx, c, web)),
 			"Heartbeat":             errorOf(r.Heartbeat(ctx, c, "web", "web")),
 			"Deregister":            deregister,
-			"InstancesQuery":        errorOf(r.Query(ctx, c, service.InstancesQuery("web", o))),
-			"ListQuery":             errorOf(r.Query(ctx, c, service.ListQuery(o, all, false))),
-			"ListQuery of names":    errorOf(r.Query(ctx, c, service.ListQuery(o, all, true))),
+			"InstancesQuery":        errorOf(r.Query(ctx, c, catalog.InstancesQuery("web", o))),
+			"ListQuery":             errorOf(r.Query(ctx, c, catalog.ListQuery(o, all, false))),
+			"ListQuery of names":    errorOf(r.Query(ctx, c, catalog.ListQuery(o, all, true))),
 			"RegisterNodeCheck":     errorOf(r.RegisterNodeCheck(ctx, c, check)),
 			"DeregisterNodeCheck":   errorOf(r.DeregisterNodeCheck(ctx, c, "n", "c")),
-			"UpdateCheck":           r.UpdateCheck(ctx, c, service.CheckRef{Service: "web", Instance: "web", ID: "c"}, result),
+			"UpdateCheck":           r.UpdateCheck(ctx, c, catalog.CheckRef{Service: "web", Instance: "web", ID: "c"}, result),
 			"RegisterLocal":         r.RegisterLocal(ctx, c, web, false),
 			"DeregisterLocal":       r.DeregisterLocal(ctx, c, "web"),
 			"RegisterLocalCheck":    r.RegisterLocalCheck(ctx, c, "web", check),
 			"DeregisterLocalCheck":  r.DeregisterLocalCheck(ctx, c, "c"),
 			"UpdateLocalCheck":      r.UpdateLocalCheck(ctx, c, "c", result),
-			"Maintain":              r.Maintain(ctx, c, "web", "web", service.Maintenance{}),
-			"MaintainLocal":         r.MaintainLocal(ctx, c, "web", service.Maintenance{}),
-			"MaintainNode":          r.MaintainNode(ctx, c, service.Maintenance{}),
-			"RegisterInCatalog":     r.RegisterInCatalog(ctx, c, service.CatalogRegistration{Node: &record.Node{Name: "n"}}),
+			"Maintain":              r.Maintain(ctx, c, "web", "web", catalog.Maintenance{}),
+			"MaintainLocal":         r.MaintainLocal(ctx, c, "web", catalog.Maintenance{}),
+			"MaintainNode":          r.MaintainNode(ctx, c, catalog.Maintenance{}),
+			"RegisterInCatalog":     r.RegisterInCatalog(ctx, c, catalog.Registration{Node: &record.Node{Name: "n"}}),
 			"DeregisterFromCatalog": r.DeregisterFromCatalog(ctx, c, "n", "", ""),
 			"FireEvent":             r.FireEvent(ctx, c, &record.UserEvent{Name: "web"}),
 			"Sessions.Create":       create,

@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/conns"
 	"github.com/neogan74/konsul/api/internal/limit"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -96,7 +97,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	r.claim.Reset(s.memory, r.conn)
 	r.decoded.Reset(s.decoded, r.conn)
 	r.kept.Reset(s.kept, r.conn)
-	r.caller.Reset(s.service, &rt.action, (*origin)(r))
+	r.caller.Reset(s.service.Backend, &rt.action, (*origin)(r))
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
 	w.Header()["X-Content-Type-Options"] = noSniff
 	if rt.Pattern == KeyPattern {
@@ -154,7 +155,7 @@ func (r *Request) authorize() error {
 	default:
 		param, err := r.Param("name")
 		if err != nil {
-			return service.BadRequest("malformed service name: %v", err)
+			return apierror.BadRequest("malformed service name: %v", err)
 		}
 		name = []byte(param)
 	}
@@ -183,9 +184,9 @@ func (r *Request) readIdempotencyKey() error {
 	case len(values) == 0:
 		return nil
 	case len(values) > 1 || values[0] == "" || len(values[0]) > command.MaxIdempotencyKeyLen:
-		return service.BadRequest("Idempotency-Key must be one value of 1 to %d characters", command.MaxIdempotencyKeyLen)
+		return apierror.BadRequest("Idempotency-Key must be one value of 1 to %d characters", command.MaxIdempotencyKeyLen)
 	case strings.ContainsFunc(values[0], func(c rune) bool { return c < ' ' || c > '~' }):
-		return service.BadRequest("Idempotency-Key must be printable ASCII")
+		return apierror.BadRequest("Idempotency-Key must be printable ASCII")
 	}
 	r.caller.IdempotencyKey = values[0]
 	return nil

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 )
 
 // ContentType is the value of the header Content-Type. Responses share it, so that setting it
@@ -141,7 +143,7 @@ func (r *Request) bodyPending() bool {
 }
 
 // Write sends a part of the body after Begin. It does not charge b, which must be shared or belong
-// to a job. If the client is gone, the error wraps service.ErrClientGone.
+// to a job. If the client is gone, the error wraps apierror.ErrClientGone.
 func (r *Request) Write(b []byte) (int, error) {
 	if err := r.charge(len(r.Out)); err != nil {
 		r.broken = true
@@ -177,7 +179,7 @@ func (r *Request) Push() error { return r.PushAs(http.StatusOK, JSON) }
 // PushAs is Push for any status and type.
 func (r *Request) PushAs(status int, t ContentType) error {
 	if r.encodeLimit > 0 && len(r.Out) > r.encodeLimit {
-		return service.ErrTooLargeToShare
+		return catalog.ErrTooLargeToShare
 	}
 	if r.encodeLimit > 0 || len(r.Out) < ChunkSize {
 		return nil
@@ -217,7 +219,7 @@ func (r *Request) ExtendDeadlines(d time.Duration) {
 // does not take a part for the complete response.
 func (r *Request) fail(err error) {
 	if r.status != 0 || r.broken {
-		if !r.broken && !errors.Is(err, service.ErrClientGone) {
+		if !r.broken && !errors.Is(err, apierror.ErrClientGone) {
 			r.log().Warn("response cut short", "error", err)
 		}
 		r.status = cmp.Or(r.status, statusClientGone)

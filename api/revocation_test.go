@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/snapshot"
@@ -192,7 +193,7 @@ func TestRevocationEndsTransfers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Data: service.DataConfig{Dir: dir}}}, endlessBackup{l}, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}}, endlessBackup{l}, nil)
 		secret, id := l.Token(t, `{"data":"write"}`, 0)
 		saved := make(chan *apitest.Response, 1)
 		go func() { saved <- s.Post("/backup", "", "X-Konsul-Token", secret) }()

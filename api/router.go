@@ -10,6 +10,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 )
 
 // route is a Route that is mounted in the server.
@@ -85,7 +86,7 @@ const anyMethod = "any"
 
 // refusal returns the route for requests that match no other one.
 func refusal(name string, serve func(*Request) error) Route {
-	return Route{Method: anyMethod, Pattern: name, Serve: serve, Permission: service.Open, Exempt: true}
+	return Route{Method: anyMethod, Pattern: name, Serve: serve, Permission: permission.Open, Exempt: true}
 }
 
 // handler returns the handler of a route, behind the middleware.

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -140,7 +141,7 @@ func TestTheAnonymousPolicyOfTheGuide(t *testing.T) {
 func TestOnlyItsMachineManagesANodeWithoutACluster(t *testing.T) {
 	dir, err := backup.New(t.TempDir())
 	require.NoError(t, err)
-	cfg := apitest.Config{Service: service.Config{ACL: true, Data: service.DataConfig{Dir: dir}}}
+	cfg := apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}}
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, cfg, unformed{l}, nil)
 	s.Get("/backups").Want(200)

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 )
 
 // Surface is one API on the server's address. It decodes requests, calls package service, and
@@ -39,7 +39,7 @@ type Route struct {
 	Pattern string
 	Serve   func(r *Request) error
 	// Permission is checked before Serve runs. A route without one panics at the start.
-	Permission service.Permission
+	Permission permission.Permission
 	// Denied, if not nil, runs instead of Serve for a caller without the permission. It reads no
 	// state, and responds or returns the refusal. The audit log has the request as refused.
 	Denied func(r *Request, refusal error) error

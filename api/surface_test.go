@@ -9,6 +9,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -41,8 +42,8 @@ func echo(svc *service.Service) api.Surface {
 	return api.Surface{
 		Prefix: "/echo",
 		Routes: []api.Route{
-			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Permission: service.OnEach(acl.Read, acl.Keys)},
-			{Method: http.MethodPut, Pattern: "/say/{name}", Permission: service.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
+			{Method: http.MethodGet, Pattern: "/kv/{key}", Serve: get, Permission: permission.OnEach(acl.Read, acl.Keys)},
+			{Method: http.MethodPut, Pattern: "/say/{name}", Permission: permission.On(acl.Sessions, acl.Write), Serve: func(r *api.Request) error {
 				name, err := r.Param("name")
 				if err != nil {
 					return err

@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/clustertest"
@@ -39,7 +40,7 @@ type surfaces struct {
 	header []string
 }
 
-func serveSurfaces(t *testing.T, cfg service.Config, node service.Node, cl service.Cluster) surfaces {
+func serveSurfaces(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster) surfaces {
 	t.Helper()
 	s := surfaces{t: t}
 	s.Server = apitest.Start(t, apitest.Config{Service: cfg, Surfaces: []apitest.Surface{
@@ -56,7 +57,7 @@ func dnsHandler(ctx context.Context, svc *service.Service, onlyPassing bool) dns
 	return dns.NewHandler(ctx, dns.Config{
 		Domain: "consul", Datacenter: "dc1", OnlyPassing: onlyPassing,
 		Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry(),
-	}, svc.Discovery())
+	}, svc.Registry.Discovery())
 }
 
 // dnsRecorder keeps the response to a query.

@@ -7,10 +7,11 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 )
 
 func TestTheRootSaysWhereToGo(t *testing.T) {
-	s := apitest.Start(t, apitest.Config{Service: service.Config{Version: "v1"}}, apitest.NewLocal(t), nil)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{Admin: admin.Config{Version: "v1"}}}, apitest.NewLocal(t), nil)
 	if a := s.Get("/").Want(200); !strings.Contains(a.String("message"), "/cluster/status") {
 		t.Errorf("a program gets %s", a.Body)
 	}

@@ -3,11 +3,10 @@ package apitest
 import (
 	"context"
 
-	"github.com/neogan74/konsul/client/wire"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
@@ -29,7 +28,7 @@ type Node struct {
 	ReadyFunc     func(ctx context.Context) error
 }
 
-// Apply implements service.Writer.
+// Apply implements service.Node.
 func (n *Node) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
 	if n.ApplyFunc != nil {
 		return n.ApplyFunc(ctx, m, key)
@@ -37,7 +36,7 @@ func (n *Node) Apply(ctx context.Context, t command.Type, m proto.Message, key s
 	return n.Node.Apply(ctx, t, m, key)
 }
 
-// View implements service.Reader.
+// View implements service.Node.
 func (n *Node) View(ctx context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 	if n.ViewFunc != nil {
 		return n.ViewFunc(ctx, o)
@@ -45,7 +44,7 @@ func (n *Node) View(ctx context.Context, o raftstore.ReadOptions) (service.State
 	return n.Node.View(ctx, o)
 }
 
-// ReadIndex implements service.Reader.
+// ReadIndex implements service.Node.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	if n.ReadIndexFunc != nil {
 		return n.ReadIndexFunc(ctx)
@@ -53,7 +52,7 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	return n.Node.ReadIndex(ctx)
 }
 
-// Subscribe implements service.Reader.
+// Subscribe implements service.Node.
 func (n *Node) Subscribe(f fsm.Filter, from uint64) (service.Subscription, error) {
 	if n.SubscribeFunc != nil {
 		return n.SubscribeFunc(f, from)
@@ -61,7 +60,7 @@ func (n *Node) Subscribe(f fsm.Filter, from uint64) (service.Subscription, error
 	return n.Node.Subscribe(f, from)
 }
 
-// Digest implements service.Engine.
+// Digest implements service.Node.
 func (n *Node) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
 	if n.DigestFunc != nil {
 		return n.DigestFunc(ctx, index)
@@ -69,7 +68,7 @@ func (n *Node) Digest(ctx context.Context, index uint64) ([32]byte, uint64, erro
 	return n.Node.Digest(ctx, index)
 }
 
-// Usage implements service.Engine.
+// Usage implements service.Node.
 func (n *Node) Usage() (mvcc.Usage, error) {
 	if n.UsageFunc != nil {
 		return n.UsageFunc()
@@ -77,7 +76,7 @@ func (n *Node) Usage() (mvcc.Usage, error) {
 	return n.Node.Usage()
 }
 
-// State implements service.Raft.
+// State implements service.Node.
 func (n *Node) State() string {
 	if n.StateFunc != nil {
 		return n.StateFunc()
@@ -85,7 +84,7 @@ func (n *Node) State() string {
 	return n.Node.State()
 }
 
-// Ready implements service.Raft.
+// Ready implements service.Node.
 func (n *Node) Ready(ctx context.Context) error {
 	if n.ReadyFunc != nil {
 		return n.ReadyFunc(ctx)
@@ -93,7 +92,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	return n.Node.Ready(ctx)
 }
 
-// Cluster is a service.Cluster with function fields; for a nil field the result is zero.
+// Cluster is a admin.Cluster with function fields; for a nil field the result is zero.
 type Cluster struct {
 	StatusFunc    func() cluster.Status
 	PeersFunc     func() []cluster.Peer
@@ -107,7 +106,7 @@ type Cluster struct {
 	FaultFunc     func() error
 }
 
-// Fault implements service.Cluster.
+// Fault implements admin.Cluster.
 func (c *Cluster) Fault() error {
 	if c.FaultFunc != nil {
 		return c.FaultFunc()
@@ -115,7 +114,7 @@ func (c *Cluster) Fault() error {
 	return nil
 }
 
-// Status implements service.Cluster.
+// Status implements admin.Cluster.
 func (c *Cluster) Status(context.Context) (s cluster.Status) {
 	if c.StatusFunc != nil {
 		s = c.StatusFunc()
@@ -123,7 +122,7 @@ func (c *Cluster) Status(context.Context) (s cluster.Status) {
 	return s
 }
 
-// Peers implements service.Cluster.
+// Peers implements admin.Cluster.
 func (c *Cluster) Peers(context.Context) (p []cluster.Peer) {
 	if c.PeersFunc != nil {
 		p = c.PeersFunc()
@@ -131,7 +130,7 @@ func (c *Cluster) Peers(context.Context) (p []cluster.Peer) {
 	return p
 }
 
-// Addresses implements service.Cluster.
+// Addresses implements admin.Cluster.
 func (c *Cluster) Addresses() (all []string) {
 	for _, p := range c.Peers(context.Background()) {
 		all = append(all, p.Address)
@@ -139,7 +138,7 @@ func (c *Cluster) Addresses() (all []string) {
 	return all
 }
 
-// LeaderInfo implements service.Cluster.
+// LeaderInfo implements admin.Cluster.
 func (c *Cluster) LeaderInfo() (i wire.Leader, err error) {
 	if c.LeaderFunc != nil {
 		i, err = c.LeaderFunc()
@@ -147,7 +146,7 @@ func (c *Cluster) LeaderInfo() (i wire.Leader, err error) {
 	return i, err
 }
 
-// Join implements service.Cluster.
+// Join implements admin.Cluster.
 func (c *Cluster) Join(_ context.Context, r cluster.JoinRequest) (res cluster.JoinResponse, err error) {
 	if c.JoinFunc != nil {
 		res, err = c.JoinFunc(r)
@@ -155,7 +154,7 @@ func (c *Cluster) Join(_ context.Context, r cluster.JoinRequest) (res cluster.Jo
 	return res, err
 }
 
-// SendJoin implements service.Cluster.
+// SendJoin implements admin.Cluster.
 func (c *Cluster) SendJoin(_ context.Context, addr string) (res cluster.JoinResponse, err error) {
 	if c.SendJoinFunc != nil {
 		res, err = c.SendJoinFunc(addr)
@@ -163,7 +162,7 @@ func (c *Cluster) SendJoin(_ context.Context, addr string) (res cluster.JoinResp
 	return res, err
 }
 
-// Bootstrap implements service.Cluster.
+// Bootstrap implements admin.Cluster.
 func (c *Cluster) Bootstrap(_ context.Context, r cluster.BootstrapRequest) (res cluster.BootstrapResponse, err error) {
 	if c.BootstrapFunc != nil {
 		res, err = c.BootstrapFunc(r)
@@ -171,7 +170,7 @@ func (c *Cluster) Bootstrap(_ context.Context, r cluster.BootstrapRequest) (res 
 	return res, err
 }
 
-// Leave implements service.Cluster.
+// Leave implements admin.Cluster.
 func (c *Cluster) Leave(_ context.Context, id string) (err error) {
 	if c.LeaveFunc != nil {
 		err = c.LeaveFunc(id)
@@ -179,7 +178,7 @@ func (c *Cluster) Leave(_ context.Context, id string) (err error) {
 	return err
 }
 
-// Transfer implements service.Cluster.
+// Transfer implements admin.Cluster.
 func (c *Cluster) Transfer(_ context.Context, to string) (leader string, err error) {
 	if c.TransferFunc != nil {
 		leader, err = c.TransferFunc(to)
@@ -187,7 +186,7 @@ func (c *Cluster) Transfer(_ context.Context, to string) (leader string, err err
 	return leader, err
 }
 
-// TakeSnapshot implements service.Cluster.
+// TakeSnapshot implements admin.Cluster.
 func (c *Cluster) TakeSnapshot(context.Context) (index uint64, err error) {
 	if c.SnapshotFunc != nil {
 		index, err = c.SnapshotFunc()

@@ -74,10 +74,10 @@ func (l *Local) Advance(d time.Duration) {
 // Sleep advances cluster time without a log entry.
 func (l *Local) Sleep(d time.Duration) { l.now.Add(int64(d)) }
 
-// ClusterTime implements service.Engine.
+// ClusterTime implements service.Node.
 func (l *Local) ClusterTime() int64 { return l.now.Load() }
 
-// Apply implements service.Writer: it validates as raftstore does.
+// Apply implements service.Node: it validates as raftstore does.
 func (l *Local) Apply(ctx context.Context, t command.Type, m proto.Message, key string) (*command.Result, error) {
 	if err := command.Validate(t, m); err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (l *Local) Apply(ctx context.Context, t command.Type, m proto.Message, key 
 	return res, nil
 }
 
-// Readable implements service.Reader.
+// Readable implements service.Node.
 func (l *Local) Readable() error {
 	err, _ := l.unreadable.Load().(error)
 	return err
@@ -101,7 +101,7 @@ func (l *Local) Readable() error {
 // SetUnreadable makes Readable return err from now on.
 func (l *Local) SetUnreadable(err error) { l.unreadable.Store(err) }
 
-// View implements service.Reader.
+// View implements service.Node.
 func (l *Local) View(_ context.Context, o raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
 	v, err := l.open(o.At)
 	if err != nil {
@@ -110,7 +110,7 @@ func (l *Local) View(_ context.Context, o raftstore.ReadOptions) (service.StateV
 	return v, raftstore.ReadInfo{Index: v.Index(), Leader: LocalID}, nil
 }
 
-// ReadLock implements service.Locks.
+// ReadLock implements service.Node.
 func (l *Local) ReadLock(_ context.Context, _ raftstore.Consistency, key []byte, session string) (fsm.LockState, error) {
 	v, err := l.DB.View()
 	if err != nil {
@@ -120,7 +120,7 @@ func (l *Local) ReadLock(_ context.Context, _ raftstore.Consistency, key []byte,
 	return fsm.ReadLock(v, key, session, l.ClusterTime())
 }
 
-// AwaitLock implements service.Locks.
+// AwaitLock implements service.Node.
 func (l *Local) AwaitLock(ctx context.Context, key []byte, session string) (bool, error) {
 	return l.Queue.Await(ctx, key, session) == nil, nil
 }
@@ -136,13 +136,13 @@ func (l *Local) open(at uint64) (*registry.StateView, error) {
 	return l.FSM.Registry().At(v), nil
 }
 
-// Newest implements service.Reader.
+// Newest implements service.Node.
 func (l *Local) Newest() (service.StateView, error) { return l.open(0) }
 
-// ReadIndex implements service.Reader.
+// ReadIndex implements service.Node.
 func (l *Local) ReadIndex(context.Context) (uint64, error) { return l.DB.Published(), nil }
 
-// ViewAt implements service.Reader.
+// ViewAt implements service.Node.
 func (l *Local) ViewAt(index uint64) (service.View, error) {
 	v, err := l.DB.ViewAt(index)
 	if err != nil {
@@ -151,7 +151,7 @@ func (l *Local) ViewAt(index uint64) (service.View, error) {
 	return registry.Of(v), nil
 }
 
-// Subscribe implements service.Reader.
+// Subscribe implements service.Node.
 func (l *Local) Subscribe(f fsm.Filter, from uint64) (service.Subscription, error) {
 	s, err := l.FSM.Subscribe(f, from)
 	if err != nil {
@@ -160,34 +160,34 @@ func (l *Local) Subscribe(f fsm.Filter, from uint64) (service.Subscription, erro
 	return s, nil
 }
 
-// Published implements service.Engine.
+// Published implements service.Node.
 func (l *Local) Published() uint64 { return l.DB.Published() }
 
-// WaitPublished implements service.Engine.
+// WaitPublished implements service.Node.
 func (l *Local) WaitPublished(ctx context.Context, index uint64) error {
 	return l.DB.WaitPublished(ctx, index)
 }
 
-// Digest implements service.Engine.
+// Digest implements service.Node.
 func (l *Local) Digest(ctx context.Context, index uint64) ([32]byte, uint64, error) {
 	return l.DB.Digest(ctx, index)
 }
 
-// Usage implements service.Engine.
+// Usage implements service.Node.
 func (l *Local) Usage() (mvcc.Usage, error) { return l.DB.Usage() }
 
-// History implements service.Engine.
+// History implements service.Node.
 func (l *Local) History() (mvcc.HistoryReport, error) { return l.DB.History() }
 
-// HistoryBytes implements service.Engine.
+// HistoryBytes implements service.Node.
 func (l *Local) HistoryBytes(ctx context.Context) (int64, error) { return l.DB.HistoryBytes(ctx) }
 
-// CollectGarbage implements service.Engine.
+// CollectGarbage implements service.Node.
 func (l *Local) CollectGarbage(ctx context.Context) (mvcc.Maintained, error) {
 	return l.DB.CollectGarbage(ctx)
 }
 
-// Compact implements service.Engine.
+// Compact implements service.Node.
 func (l *Local) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained, error) {
 	if dropHistory {
 		l.DB.DropHistory()
@@ -195,19 +195,19 @@ func (l *Local) Compact(ctx context.Context, dropHistory bool) (mvcc.Maintained,
 	return l.DB.Compact(ctx)
 }
 
-// KeepHistory implements service.Engine.
+// KeepHistory implements service.Node.
 func (l *Local) KeepHistory(index uint64, d time.Duration) { l.DB.KeepHistory(index, d) }
 
-// Sync implements service.Engine; it writes nothing.
+// Sync implements service.Node; it writes nothing.
 func (l *Local) Sync(_ context.Context, dir string) (raftstore.Synced, error) {
 	counts := l.DB.Counts()
 	return raftstore.Synced{Dir: dir, Index: l.DB.Published(), Keys: counts.Keys, Services: counts.Services}, nil
 }
 
-// Counts implements service.Engine.
+// Counts implements service.Node.
 func (l *Local) Counts() mvcc.Counts { return l.DB.Counts() }
 
-// RegistryUsage implements service.Engine.
+// RegistryUsage implements service.Node.
 func (l *Local) RegistryUsage() (used, quota uint64) {
 	bytes, _ := l.DB.RegistryBytes()
 	return uint64(bytes), l.Quota.Load()
@@ -216,26 +216,26 @@ func (l *Local) RegistryUsage() (used, quota uint64) {
 // NodeID and the methods below implement service.Raft with the results of a healthy leader.
 func (l *Local) NodeID() string { return LocalID }
 
-// Leader implements service.Raft.
+// Leader implements service.Node.
 func (l *Local) Leader() (id, addr string, ok bool) { return LocalID, "127.0.0.1:7000", true }
 
-// State implements service.Raft.
+// State implements service.Node.
 func (l *Local) State() string { return "leader" }
 
-// Term implements service.Raft.
+// Term implements service.Node.
 func (l *Local) Term() uint64 { return 1 }
 
-// CommitIndex implements service.Raft.
+// CommitIndex implements service.Node.
 func (l *Local) CommitIndex() uint64 { return l.DB.Published() }
 
-// AppliedIndex implements service.Raft.
+// AppliedIndex implements service.Node.
 func (l *Local) AppliedIndex() uint64 { return l.DB.Published() }
 
-// LastContact implements service.Raft.
+// LastContact implements service.Node.
 func (l *Local) LastContact() time.Duration { return 0 }
 
-// Ready implements service.Raft.
+// Ready implements service.Node.
 func (l *Local) Ready(context.Context) error { return nil }
 
-// Degraded implements service.Raft.
+// Degraded implements service.Node.
 func (l *Local) Degraded() error { return nil }

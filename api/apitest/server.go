@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -43,7 +44,7 @@ type Config struct {
 type Surface func(*service.Service) api.Surface
 
 // New returns the API of a node with the native surface. cl may be nil.
-func New(cfg Config, node service.Node, cl service.Cluster) *api.Server {
+func New(cfg Config, node service.Node, cl admin.Cluster) *api.Server {
 	if cl == nil {
 		cl = &Cluster{}
 	}
@@ -53,7 +54,7 @@ func New(cfg Config, node service.Node, cl service.Cluster) *api.Server {
 	}
 	cfg.HTTP.Registerer = cfg.Native.Registerer
 	svc := service.New(cfg.Service, node, cl)
-	cfg.Native.DNS = dns.NewResolver(dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: cfg.Recursors, Logger: svc.Config().Logger}, svc.Discovery())
+	cfg.Native.DNS = dns.NewResolver(dns.Config{Domain: "consul", Datacenter: "dc1", Recursors: cfg.Recursors, Logger: svc.Config().Logger}, svc.Registry.Discovery())
 	surfaces := []api.Surface{native.Surface(svc, cfg.Native)}
 	for _, surface := range cfg.Surfaces {
 		surfaces = append(surfaces, surface(svc))
@@ -63,7 +64,7 @@ func New(cfg Config, node service.Node, cl service.Cluster) *api.Server {
 
 // Start serves the API of a node on a free port until the test ends. It also works inside a
 // synctest bubble.
-func Start(t testing.TB, cfg Config, node service.Node, cl service.Cluster) *Server {
+func Start(t testing.TB, cfg Config, node service.Node, cl admin.Cluster) *Server {
 	t.Helper()
 	return Serve(t, New(cfg, node, cl))
 }
@@ -83,7 +84,7 @@ func Serve(t testing.TB, s *api.Server) *Server {
 func StartLocal(t testing.TB) (*Server, *Local) {
 	t.Helper()
 	l := NewLocal(t)
-	return Start(t, Config{Service: service.Config{Version: "test"}}, l, nil), l
+	return Start(t, Config{Service: service.Config{Admin: admin.Config{Version: "test"}}}, l, nil), l
 }
 
 // Response is a complete HTTP response.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -45,7 +46,7 @@ func (f *surface) member(n *record.Node, alive bool) member {
 
 // agentMembers is GET /v1/agent/members.
 func (c *call) agentMembers() error {
-	return c.respondList(registry.Scope{}, func(v *catalog, l *list) error {
+	return c.respondList(registry.Scope{}, func(v *catalogView, l *list) error {
 		add := func(n *record.Node, alive bool) error {
 			element, _ := json.Marshal(c.surface.member(n, alive)) // it has only strings and numbers
 			return l.add(element)
@@ -84,7 +85,7 @@ func (c *call) agentSelf() error {
 	}
 	leader := c.surface.svc.Leader()
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(c.Caller().Agent()), object{
+	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(catalog.AgentOf(c.Caller())), object{
 		"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
 		"raft": object{
 			"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),

@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -12,7 +13,7 @@ import (
 // checkRegister is PUT /v1/agent/check/register: a check of the agent, or of one of its instances.
 func (c *call) checkRegister() error {
 	var b checkBody
-	if err := c.decode("Check", service.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Check", catalog.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	id := cmp.Or(b.CheckID, b.ID, b.Name)
@@ -38,9 +39,9 @@ func (c *call) onCheck(op func(id string) error) error {
 	}
 	err = op(id)
 	switch {
-	case errors.Is(err, service.ErrCheckNotFound):
+	case errors.Is(err, apierror.ErrCheckNotFound):
 		return notFound("Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
-	case errors.Is(err, service.ErrNoTTL):
+	case errors.Is(err, catalog.ErrNoTTL):
 		return refuse500("CheckID %q does not have associated TTL", id)
 	}
 	return c.done(err)
@@ -59,7 +60,7 @@ func checkStatus(status record.Status) func(*call) error {
 // checkUpdate is PUT /v1/agent/check/update/{check}.
 func (c *call) checkUpdate() error {
 	var b struct{ Status, Output string }
-	if err := c.decode("Result", service.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Result", catalog.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	status, err := statusOf(b.Status)
@@ -74,6 +75,6 @@ func (c *call) checkUpdate() error {
 
 func (c *call) updateCheck(status record.Status, output string) error {
 	return c.onCheck(func(id string) error {
-		return c.registry().UpdateLocalCheck(c.Context(), c.Caller(), id, service.CheckResult{Status: status, Output: output})
+		return c.registry().UpdateLocalCheck(c.Context(), c.Caller(), id, catalog.CheckResult{Status: status, Output: output})
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -19,8 +20,8 @@ import (
 
 // agentServices is GET /v1/agent/services.
 func (c *call) agentServices() error {
-	agent := c.Caller().Agent()
-	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalog, l *list) error {
+	agent := catalog.AgentOf(c.Caller())
+	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
 		l.asObject()
 		return l.addInstances(v.LocalInstances(agent), c.appendAgentService)
 	})
@@ -44,7 +45,7 @@ func (c *call) agentService() error {
 		if err != nil {
 			return err
 		}
-		in, index := v.LocalInstance(c.Caller().Agent(), id), v.Index()
+		in, index := v.LocalInstance(catalog.AgentOf(c.Caller()), id), v.Index()
 		v.Close()
 		if in.Service == nil {
 			return notFound("unknown service ID: %s", id)
@@ -57,7 +58,7 @@ func (c *call) agentService() error {
 			body = jsonwire.AppendStringField(body[:len(body)-1], `,"ContentHash":`, hash)
 			return c.Send(http.StatusOK, api.JSON, c.indented(append(body, '}')))
 		}
-		q := service.Query{ReadOptions: service.ReadOptions{After: index, Wait: left}, Scope: registry.Scope{Service: in.Name}}
+		q := catalog.Query{ReadOptions: service.ReadOptions{After: index, Wait: left}, Scope: registry.Scope{Service: in.Name}}
 		if err := c.registry().Await(c.Context(), c.Caller(), q); err != nil {
 			return err
 		}
@@ -66,8 +67,8 @@ func (c *call) agentService() error {
 
 // agentChecks is GET /v1/agent/checks. It omits SerfHealth, which is the cluster's check.
 func (c *call) agentChecks() error {
-	agent := c.Caller().Agent()
-	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalog, l *list) error {
+	agent := catalog.AgentOf(c.Caller())
+	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
 		l.asObject()
 		self, listed := v.Node(agent), map[string]bool{}
 		add := func(of *record.Service, check *record.Check) error {
@@ -104,16 +105,16 @@ var statuses = []struct {
 }{{"passing", http.StatusOK}, {"warning", http.StatusTooManyRequests}, {"critical", http.StatusServiceUnavailable}, {"maintenance", http.StatusServiceUnavailable}}
 
 func (c *call) agentHealthByID() error {
-	return c.agentHealth("service", func(v *catalog, id string) iter.Seq[registry.Instance] {
-		return slices.Values([]registry.Instance{v.LocalInstance(c.Caller().Agent(), id)})
+	return c.agentHealth("service", func(v *catalogView, id string) iter.Seq[registry.Instance] {
+		return slices.Values([]registry.Instance{v.LocalInstance(catalog.AgentOf(c.Caller()), id)})
 	})
 }
 
-func (c *call) agentHealthByName() error { return c.agentHealth("name", (*catalog).Instances) }
+func (c *call) agentHealthByName() error { return c.agentHealth("name", (*catalogView).Instances) }
 
 // agentHealth is GET /v1/agent/health/service/id/{service} and
 // /v1/agent/health/service/name/{name}. find returns the candidates for the parameter.
-func (c *call) agentHealth(param string, find func(*catalog, string) iter.Seq[registry.Instance]) error {
+func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Seq[registry.Instance]) error {
 	wanted, err := c.Param(param)
 	if err != nil {
 		return refuse("Malformed service: %v", err)
@@ -123,7 +124,7 @@ func (c *call) agentHealth(param string, find func(*catalog, string) iter.Seq[re
 		return err
 	}
 	defer v.Close()
-	self, found, worst := v.Node(c.Caller().Agent()), false, 0
+	self, found, worst := v.Node(catalog.AgentOf(c.Caller())), false, 0
 	local := seq.Where(find(v, wanted), func(in registry.Instance) bool { return keys.SameName(in.GetNode(), self.Id) })
 	for in := range local { // the status of the response precedes its body
 		found, worst = true, max(worst, severity(in, v.inheritedChecks(self, in)))
@@ -157,7 +158,7 @@ func (c *call) agentHealth(param string, find func(*catalog, string) iter.Seq[re
 }
 
 // appendHealth appends a service of the agent as /v1/agent/health has it.
-func (v *catalog) appendHealth(dst []byte, self *record.Node, in registry.Instance) ([]byte, error) {
+func (v *catalogView) appendHealth(dst []byte, self *record.Node, in registry.Instance) ([]byte, error) {
 	inherited := v.inheritedChecks(self, in)
 	dst = jsonwire.AppendStringField(dst, `{"AggregatedStatus":`, statuses[severity(in, inherited)].name)
 	dst = v.c.appendAgentService(append(dst, `,"Service":`...), in.Service)

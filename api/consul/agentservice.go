@@ -5,14 +5,14 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // serviceRegister is PUT /v1/agent/service/register. The instance belongs to the caller's agent.
 func (c *call) serviceRegister() error {
 	var r registration
-	if err := c.decode("Service", service.MaxRegistrationBody, &r); err != nil {
+	if err := c.decode("Service", catalog.MaxRegistrationBody, &r); err != nil {
 		return err
 	}
 	s, err := r.record()
@@ -57,12 +57,12 @@ func (c *call) serviceDeregister() error {
 }
 
 // maintenance reads the parameters enable and reason.
-func (c *call) maintenance() (service.Maintenance, error) {
+func (c *call) maintenance() (catalog.Maintenance, error) {
 	if c.query.Get("enable") == "" {
-		return service.Maintenance{}, refuse("Missing value for enable")
+		return catalog.Maintenance{}, refuse("Missing value for enable")
 	}
 	enable, err := c.flag("enable")
-	return service.Maintenance{Enable: enable, Reason: c.query.Get("reason")}, err
+	return catalog.Maintenance{Enable: enable, Reason: c.query.Get("reason")}, err
 }
 
 // serviceMaintenance is PUT /v1/agent/service/maintenance/{service}.

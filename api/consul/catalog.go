@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api/internal/seq"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -16,13 +16,13 @@ import (
 // selection has the parameters node-meta, near and tag.
 type selection struct {
 	meta      []string // each "key:value"
-	instances service.Selection
+	instances catalog.Selection
 	near      string
 }
 
 func (c *call) selection() selection {
 	tags := slices.DeleteFunc(c.query["tag"], func(tag string) bool { return tag == "" })
-	return selection{meta: c.query["node-meta"], instances: service.Selection{Tags: tags, FoldTags: true}, near: c.query.Get("near")}
+	return selection{meta: c.query["node-meta"], instances: catalog.Selection{Tags: tags, FoldTags: true}, near: c.query.Get("near")}
 }
 
 // takesNode reports whether a node has all metadata that the request asks for.
@@ -43,8 +43,8 @@ func (s *selection) takes(in registry.Instance, n *record.Node) bool {
 
 // nearest moves the elements on the node of the parameter near to the front. Konsul does not
 // measure distances between nodes.
-func nearest[T any](v *catalog, s *selection, all iter.Seq[T], nodeOf func(T) string) iter.Seq[T] {
-	near := v.c.Caller().Agent()
+func nearest[T any](v *catalogView, s *selection, all iter.Seq[T], nodeOf func(T) string) iter.Seq[T] {
+	near := catalog.AgentOf(v.c.Caller())
 	if s.near != "_agent" {
 		near = v.NodeNamed(s.near).GetId()
 	} else if host := v.c.Caller().Host(); host != "" {
@@ -73,7 +73,7 @@ func (c *call) catalogDatacenters() error { return c.reply([]string{c.surface.da
 // catalogNodes is GET /v1/catalog/nodes.
 func (c *call) catalogNodes() error {
 	wanted := c.selection()
-	return c.respondList(registry.Scope{Nodes: true}, func(v *catalog, l *list) error {
+	return c.respondList(registry.Scope{Nodes: true}, func(v *catalogView, l *list) error {
 		for n := range nearest(v, &wanted, v.Nodes(), idOfNode) {
 			n = complete(n)
 			if !wanted.takesNode(n) {
@@ -92,7 +92,7 @@ func (c *call) catalogNodes() error {
 func (c *call) catalogServices() error {
 	wanted := c.selection()
 	selects := len(wanted.meta)+len(wanted.instances.Tags) > 0 || c.query.Get("filter") != ""
-	return c.respondList(registry.Scope{Names: !selects}, func(v *catalog, l *list) error {
+	return c.respondList(registry.Scope{Names: !selects}, func(v *catalogView, l *list) error {
 		l.asObject()
 		for name := range v.serviceNames() {
 			tags, listed, err := v.Tags(name), true, error(nil)
@@ -111,7 +111,7 @@ func (c *call) catalogServices() error {
 }
 
 // serviceNames returns the names of all services, that of the members included.
-func (v *catalog) serviceNames() iter.Seq[string] {
+func (v *catalogView) serviceNames() iter.Seq[string] {
 	var members []string
 	if len(v.MemberInstances()) > 0 && v.Service(registry.MemberService).Instances == 0 {
 		members = []string{registry.MemberService}
@@ -126,7 +126,7 @@ func (v *catalog) serviceNames() iter.Seq[string] {
 }
 
 // selectedTags returns the tags of the selected instances of a service, and whether there is one.
-func (v *catalog) selectedTags(name string, wanted *selection, f *filter) (tags []string, found bool, err error) {
+func (v *catalogView) selectedTags(name string, wanted *selection, f *filter) (tags []string, found bool, err error) {
 	all := map[string]bool{}
 	isNew := func(tag string) bool { return !all[tag] }
 	for in := range v.instancesOf(name) {
@@ -154,13 +154,13 @@ func (v *catalog) selectedTags(name string, wanted *selection, f *filter) (tags 
 
 // respondInstances responds with a list for the service in the path. It calls add for each instance
 // that the request selects.
-func (c *call) respondInstances(add func(*catalog, *list, *record.Node, registry.Instance) error) error {
+func (c *call) respondInstances(add func(*catalogView, *list, *record.Node, registry.Instance) error) error {
 	name, err := c.Param("name")
 	if err != nil {
 		return refuse("Malformed service name: %v", err)
 	}
 	wanted := c.selection()
-	return c.respondList(registry.Scope{Service: name}, func(v *catalog, l *list) error {
+	return c.respondList(registry.Scope{Service: name}, func(v *catalogView, l *list) error {
 		for in := range nearest(v, &wanted, v.instancesOf(name), nodeOfInstance) {
 			if n := v.node(in.Node); wanted.takes(in, n) {
 				if err := add(v, l, n, in); err != nil {
@@ -174,7 +174,7 @@ func (c *call) respondInstances(add func(*catalog, *list, *record.Node, registry
 
 // catalogService is GET /v1/catalog/service/{name}: the instances of a service.
 func (c *call) catalogService() error {
-	return c.respondInstances(func(_ *catalog, l *list, n *record.Node, in registry.Instance) error {
+	return c.respondInstances(func(_ *catalogView, l *list, n *record.Node, in registry.Instance) error {
 		l.element = c.surface.appendCatalogService(l.element[:0], n, in.Service)
 		return l.add(l.element)
 	})
@@ -208,7 +208,7 @@ func (c *call) servicesOfNode(missing string, byID bool) error {
 	if err != nil {
 		return err
 	}
-	return c.respond(registry.Scope{Node: name}, func(v *catalog) error {
+	return c.respond(registry.Scope{Node: name}, func(v *catalogView) error {
 		n := v.NodeNamed(name)
 		if n == nil {
 			c.Out = append(c.Out, missing...)

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -36,7 +36,7 @@ type catalogCheck struct {
 }
 
 // record returns the check.
-func (b *catalogCheck) record() (check service.CatalogCheck, err error) {
+func (b *catalogCheck) record() (check catalog.Check, err error) {
 	if b == nil || b.CheckID+b.Name == "" {
 		return check, refuse("Missing check ID")
 	}
@@ -70,7 +70,7 @@ type catalogRegistration struct {
 	Checks         []*catalogCheck
 }
 
-func (b *catalogRegistration) records() (reg service.CatalogRegistration, err error) {
+func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
 	switch {
 	case !b.SkipNodeUpdate:
 		if err := b.validate(); err != nil {
@@ -104,7 +104,7 @@ func (b *catalogRegistration) records() (reg service.CatalogRegistration, err er
 // runs.
 func (c *call) catalogRegister() error {
 	var b catalogRegistration
-	if err := c.decode("Registration", service.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Registration", catalog.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	reg, err := b.records()
@@ -112,7 +112,7 @@ func (c *call) catalogRegister() error {
 		return err
 	}
 	err = c.registry().RegisterInCatalog(c.Context(), c.Caller(), reg)
-	if unknown, ok := errors.AsType[*service.UnknownInstanceError](err); ok {
+	if unknown, ok := errors.AsType[*catalog.UnknownInstanceError](err); ok {
 		return refuse500("Unknown service ID %q for check ID %q", unknown.Instance, unknown.Check)
 	}
 	if err != nil {
@@ -125,7 +125,7 @@ func (c *call) catalogRegister() error {
 // it. It succeeds if there is none.
 func (c *call) catalogDeregister() error {
 	var b struct{ Node, ServiceID, CheckID string }
-	if err := c.decode("Deregistration", service.MaxRegistrationBody, &b); err != nil {
+	if err := c.decode("Deregistration", catalog.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
 	if b.Node == "" {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -61,13 +61,13 @@ func extraOf(check *record.Check) (e checkExtra) {
 // appendCheck appends a check of a node, or of an instance if of is not nil.
 func (c *call) appendCheck(dst []byte, n *record.Node, of *record.Service, check *record.Check) []byte {
 	extra := extraOf(check)
-	owner := c.Caller().OwnsChecks(of.GetName())
+	owner := catalog.OwnsChecks(c.Caller(), of.GetName())
 	dst = jsonwire.AppendStringField(dst, `{"Node":`, n.Name)
 	dst = jsonwire.AppendStringField(dst, `,"CheckID":`, registry.CheckID(of, check))
 	dst = jsonwire.AppendStringField(dst, `,"Name":`, check.Name)
 	dst = jsonwire.AppendStringField(dst, `,"Status":`, check.Status.Name())
 	dst = jsonwire.AppendStringField(dst, `,"Notes":`, check.Notes)
-	dst = jsonwire.AppendStringField(dst, `,"Output":`, c.Caller().CheckOutput(of.GetName(), check))
+	dst = jsonwire.AppendStringField(dst, `,"Output":`, catalog.CheckOutput(c.Caller(), of.GetName(), check))
 	if of != nil {
 		dst = jsonwire.AppendStringField(dst, `,"ServiceID":`, registry.ServiceID(of))
 		dst = jsonwire.AppendStringField(dst, `,"ServiceName":`, of.Name)
@@ -104,7 +104,7 @@ func appendDefinition(dst []byte, d *definition, owner bool) []byte {
 	shown := *d
 	if !owner {
 		shown.Header, shown.Body = nil, ""
-		shown.HTTP = service.ShownTarget(shown.HTTP)
+		shown.HTTP = catalog.ShownTarget(shown.HTTP)
 	}
 	b, err := json.Marshal(shown)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -67,10 +68,10 @@ func newSurface(svc *service.Service, cfg Config) *surface {
 }
 
 // addRoute adds an endpoint.
-type addRoute func(method, pattern string, p service.Permission, serve func(*call) error)
+type addRoute func(method, pattern string, p permission.Permission, serve func(*call) error)
 
 func (f *surface) adder(all *[]api.Route) addRoute {
-	return func(method, pattern string, p service.Permission, serve func(*call) error) {
+	return func(method, pattern string, p permission.Permission, serve func(*call) error) {
 		*all = append(*all, api.Route{Method: method, Pattern: pattern, Permission: p, Serve: f.with(serve), Denied: f.denied(method, pattern)})
 	}
 }
@@ -78,20 +79,20 @@ func (f *surface) adder(all *[]api.Route) addRoute {
 func (f *surface) endpoints() []api.Route {
 	var all []api.Route
 	add := f.adder(&all)
-	add(http.MethodGet, "/kv/{key}", service.OnEach(acl.List, acl.Keys), withKey((*call).kvGet))
-	add(http.MethodPut, "/kv/{key}", service.OnEach(acl.Write, acl.Keys), withKey((*call).kvPut))
-	add(http.MethodDelete, "/kv/{key}", service.OnEach(acl.Write, acl.Keys), withKey((*call).kvDelete))
-	add(http.MethodPut, "/txn", service.OnEach(acl.Read, acl.Keys), (*call).txn)
-	add(http.MethodGet, "/status/leader", service.Open, (*call).statusLeader)
-	add(http.MethodGet, "/status/peers", service.Open, (*call).statusPeers)
-	add(http.MethodGet, "/operator/raft/configuration", service.On(acl.Cluster, acl.Read), (*call).raftConfiguration)
-	add(http.MethodDelete, "/operator/raft/peer", service.On(acl.Cluster, acl.Write), (*call).raftRemove)
-	add(http.MethodPost, "/operator/raft/transfer-leader", service.On(acl.Cluster, acl.Write), (*call).raftTransfer)
-	add(http.MethodGet, "/operator/autopilot/health", service.On(acl.Cluster, acl.Read), (*call).autopilotHealth)
-	add(http.MethodGet, "/snapshot", service.On(acl.Data, acl.Read), (*call).snapshotGet)
-	add(http.MethodPut, "/snapshot", service.On(acl.Data, acl.Write), (*call).snapshotPut)
-	add(http.MethodGet, "/acl/token/self", service.Open, (*call).aclSelf)
-	add(http.MethodPut, "/acl/bootstrap", service.Open, (*call).aclBootstrap)
+	add(http.MethodGet, "/kv/{key}", permission.OnEach(acl.List, acl.Keys), withKey((*call).kvGet))
+	add(http.MethodPut, "/kv/{key}", permission.OnEach(acl.Write, acl.Keys), withKey((*call).kvPut))
+	add(http.MethodDelete, "/kv/{key}", permission.OnEach(acl.Write, acl.Keys), withKey((*call).kvDelete))
+	add(http.MethodPut, "/txn", permission.OnEach(acl.Read, acl.Keys), (*call).txn)
+	add(http.MethodGet, "/status/leader", permission.Open, (*call).statusLeader)
+	add(http.MethodGet, "/status/peers", permission.Open, (*call).statusPeers)
+	add(http.MethodGet, "/operator/raft/configuration", permission.On(acl.Cluster, acl.Read), (*call).raftConfiguration)
+	add(http.MethodDelete, "/operator/raft/peer", permission.On(acl.Cluster, acl.Write), (*call).raftRemove)
+	add(http.MethodPost, "/operator/raft/transfer-leader", permission.On(acl.Cluster, acl.Write), (*call).raftTransfer)
+	add(http.MethodGet, "/operator/autopilot/health", permission.On(acl.Cluster, acl.Read), (*call).autopilotHealth)
+	add(http.MethodGet, "/snapshot", permission.On(acl.Data, acl.Read), (*call).snapshotGet)
+	add(http.MethodPut, "/snapshot", permission.On(acl.Data, acl.Write), (*call).snapshotPut)
+	add(http.MethodGet, "/acl/token/self", permission.Open, (*call).aclSelf)
+	add(http.MethodPut, "/acl/bootstrap", permission.Open, (*call).aclBootstrap)
 	f.addCatalog(add)
 	f.addSessions(add)
 	return all
@@ -99,13 +100,13 @@ func (f *surface) endpoints() []api.Route {
 
 // addCatalog adds the endpoints for nodes, services and checks.
 func (f *surface) addCatalog(add addRoute) {
-	cluster, nodes := service.On(acl.Cluster, acl.Read), service.On(acl.Checks, acl.Read)
-	services, named := service.OnEach(acl.Read, acl.Services), service.OnNamed(acl.Services, acl.Read)
+	cluster, nodes := permission.On(acl.Cluster, acl.Read), permission.On(acl.Checks, acl.Read)
+	services, named := permission.OnEach(acl.Read, acl.Services), permission.OnNamed(acl.Services, acl.Read)
 	add(http.MethodGet, "/agent/self", cluster, (*call).agentSelf)
 	add(http.MethodGet, "/agent/metrics", cluster, (*call).agentMetrics)
 	add(http.MethodGet, "/agent/members", cluster, (*call).agentMembers)
 	f.addAgent(add)
-	add(http.MethodGet, "/catalog/datacenters", service.Open, (*call).catalogDatacenters)
+	add(http.MethodGet, "/catalog/datacenters", permission.Open, (*call).catalogDatacenters)
 	add(http.MethodGet, "/catalog/nodes", nodes, (*call).catalogNodes)
 	add(http.MethodGet, "/catalog/node/{node}", nodes, (*call).catalogNode)
 	add(http.MethodGet, "/catalog/node-services/{node}", nodes, (*call).catalogNodeServices)
@@ -115,15 +116,15 @@ func (f *surface) addCatalog(add addRoute) {
 	add(http.MethodGet, "/health/state/{state}", nodes, (*call).healthState)
 	add(http.MethodGet, "/health/checks/{name}", named, (*call).healthChecks)
 	add(http.MethodGet, "/health/service/{name}", named, (*call).healthService)
-	add(http.MethodPut, "/catalog/register", service.OnEach(acl.Write, acl.Services), (*call).catalogRegister)
-	add(http.MethodPut, "/catalog/deregister", service.OnEach(acl.Write, acl.Services), (*call).catalogDeregister)
+	add(http.MethodPut, "/catalog/register", permission.OnEach(acl.Write, acl.Services), (*call).catalogRegister)
+	add(http.MethodPut, "/catalog/deregister", permission.OnEach(acl.Write, acl.Services), (*call).catalogDeregister)
 }
 
 // addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
 // and in the state, so the operations check the permissions for them.
 func (f *surface) addAgent(add addRoute) {
-	write, checks := service.OnEach(acl.Write, acl.Services), service.On(acl.Checks, acl.Write)
-	read := service.OnEach(acl.Read, acl.Services)
+	write, checks := permission.OnEach(acl.Write, acl.Services), permission.On(acl.Checks, acl.Write)
+	read := permission.OnEach(acl.Read, acl.Services)
 	add(http.MethodGet, "/agent/services", read, (*call).agentServices)
 	add(http.MethodGet, "/agent/service/{service}", read, (*call).agentService)
 	add(http.MethodGet, "/agent/checks", read, (*call).agentChecks)
@@ -143,15 +144,15 @@ func (f *surface) addAgent(add addRoute) {
 
 // addSessions adds the endpoints for sessions and user events.
 func (f *surface) addSessions(add addRoute) {
-	read, write := service.On(acl.Sessions, acl.Read), service.On(acl.Sessions, acl.Write)
+	read, write := permission.On(acl.Sessions, acl.Read), permission.On(acl.Sessions, acl.Write)
 	add(http.MethodPut, "/session/create", write, (*call).sessionCreate)
 	add(http.MethodPut, "/session/destroy/{session}", write, (*call).sessionDestroy)
 	add(http.MethodPut, "/session/renew/{session}", write, (*call).sessionRenew)
 	add(http.MethodGet, "/session/info/{session}", read, (*call).sessionInfo)
 	add(http.MethodGet, "/session/node/{node}", read, (*call).sessionList)
 	add(http.MethodGet, "/session/list", read, (*call).sessionList)
-	add(http.MethodPut, "/event/fire/{event}", service.OnEach(acl.Write, acl.Services), (*call).eventFire)
-	add(http.MethodGet, "/event/list", service.OnEach(acl.Read, acl.Services), (*call).eventList)
+	add(http.MethodPut, "/event/fire/{event}", permission.OnEach(acl.Write, acl.Services), (*call).eventFire)
+	add(http.MethodGet, "/event/list", permission.OnEach(acl.Read, acl.Services), (*call).eventList)
 }
 
 // secretOf returns the secret of a request, which may have it in Konsul's or Consul's ways.

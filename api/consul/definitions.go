@@ -15,7 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/conffile"
 	"github.com/neogan74/konsul/api/internal/convert"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -273,8 +273,8 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 		return errors.New("a check with args may not have ttl, http, tcp or grpc")
 	case c.Interval <= 0:
 		return errors.New("a check with args needs an interval")
-	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > service.MaxCheckDetails:
-		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", service.MaxCheckDetails)
+	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > catalog.MaxCheckDetails:
+		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", catalog.MaxCheckDetails)
 	}
 	c.Args, c.ScriptArgs, c.TCP, c.TCPUseTLS = nil, nil, "localhost:1", false
 	c.Timeout = cmp.Or(c.Timeout, duration(defaultScriptTimeout))
@@ -290,7 +290,7 @@ func (l *loader) add(s *record.Service, c *definedCheck, id string) error {
 	if err != nil {
 		return c.at.Errorf("%w", err)
 	}
-	if err := service.ValidateCheck(check); err != nil {
+	if err := catalog.ValidateCheck(check); err != nil {
 		return c.at.Errorf("invalid check: %w", err)
 	}
 	if err := l.claim(c.at, "check", id); err != nil {
@@ -308,7 +308,7 @@ func (l *loader) add(s *record.Service, c *definedCheck, id string) error {
 }
 
 func validateInstance(at conffile.Place, s *record.Service) error {
-	if err := service.ValidateInstance(s); err != nil {
+	if err := catalog.ValidateInstance(s); err != nil {
 		return at.Errorf("invalid service: %w", err)
 	}
 	return nil

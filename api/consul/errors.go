@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -28,7 +28,7 @@ func notFound(format string, args ...any) error {
 
 // withStatus gives status 500 to the errors of package service for which Consul has it.
 func withStatus(err error) error {
-	if errors.Is(err, service.ErrContended) {
+	if errors.Is(err, apierror.ErrContended) {
 		return refuse500("%v", err)
 	}
 	return err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -31,7 +31,7 @@ func (c *call) eventFire() error {
 	if err != nil {
 		return err
 	}
-	payload, err := c.body("Payload", service.MaxEventPayload)
+	payload, err := c.body("Payload", catalog.MaxEventPayload)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -15,7 +15,7 @@ func (c *call) healthNode() error {
 	if err != nil {
 		return err
 	}
-	return c.respondList(registry.Scope{Node: name}, func(v *catalog, l *list) error {
+	return c.respondList(registry.Scope{Node: name}, func(v *catalogView, l *list) error {
 		n := v.NodeNamed(name)
 		if n == nil {
 			return nil
@@ -58,7 +58,7 @@ func (c *call) healthState() error {
 		return refuse("Invalid state %q: must be any, passing, warning or critical", state)
 	}
 	wanted := c.selection()
-	return c.respondList(registry.Scope{}, func(v *catalog, l *list) error {
+	return c.respondList(registry.Scope{}, func(v *catalogView, l *list) error {
 		nodes, instances := v.Nodes(), v.All()
 		if status > record.Status_PASSING {
 			nodes, instances = slices.Values(slices.SortedFunc(v.FailingNodes(), byName)), v.Failing()
@@ -84,7 +84,7 @@ func (c *call) healthState() error {
 
 // healthChecks is GET /v1/health/checks/{name}: the checks of the instances of a service.
 func (c *call) healthChecks() error {
-	return c.respondInstances(func(_ *catalog, l *list, n *record.Node, in registry.Instance) error {
+	return c.respondInstances(func(_ *catalogView, l *list, n *record.Node, in registry.Instance) error {
 		return l.addChecks(n, in.Service, in.Checks, 0)
 	})
 }
@@ -96,7 +96,7 @@ func (c *call) healthService() error {
 	if err != nil {
 		return err
 	}
-	return c.respondInstances(func(v *catalog, l *list, n *record.Node, in registry.Instance) error {
+	return c.respondInstances(func(v *catalogView, l *list, n *record.Node, in registry.Instance) error {
 		if passing && in.Status() != record.Status_PASSING {
 			return nil
 		}
@@ -120,7 +120,7 @@ func (c *call) appendChecks(dst []byte, n *record.Node, in registry.Instance, in
 	for i, check := range inherited {
 		dst = c.appendCheck(append(dst, jsonwire.Comma(i)...), n, nil, check)
 		if len(dst) > maxInstanceJSON {
-			err := service.TooLarge("the checks of node "+n.Name+" together are", maxInstanceJSON)
+			err := apierror.TooLarge("the checks of node "+n.Name+" together are", maxInstanceJSON)
 			err.Text += " bytes; deregister some of them, or shorten their output and notes"
 			return nil, err
 		}

@@ -5,6 +5,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -16,8 +18,8 @@ func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api
 	f.datacenter = datacenter
 	var all []api.Route
 	add := f.adder(&all)
-	add(http.MethodGet, "/agent/self", service.On(acl.Cluster, acl.Read), (*call).hostSelf)
-	add(http.MethodGet, "/agent/metrics", service.On(acl.Cluster, acl.Read), (*call).agentMetrics)
+	add(http.MethodGet, "/agent/self", permission.On(acl.Cluster, acl.Read), (*call).hostSelf)
+	add(http.MethodGet, "/agent/metrics", permission.On(acl.Cluster, acl.Read), (*call).agentMetrics)
 	f.addAgent(add)
 	return describeSurface(all)
 }
@@ -29,6 +31,6 @@ func (c *call) hostSelf() error {
 		return err
 	}
 	defer v.Close()
-	self := v.Node(c.Caller().Agent())
+	self := v.Node(catalog.AgentOf(c.Caller()))
 	return c.reply(c.surface.describeAgent(self, self, object{"consul": object{"server": "false"}}))
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -32,19 +35,19 @@ func (c *call) kvGet() error {
 		return err
 	}
 	defer v.Close()
-	kv, err := v.KV(c.Key)
-	if errors.Is(err, service.ErrKeyNotFound) {
+	rec, err := v.KV(c.Key)
+	if errors.Is(err, kv.ErrKeyNotFound) {
 		return c.kvMissing(v)
 	}
 	if err != nil {
 		return err
 	}
-	c.describe(kv.ModifyIndex)
+	c.describe(rec.ModifyIndex)
 	if c.has("raw") {
-		return c.Send(http.StatusOK, api.ContentType{"text/plain"}, kv.Value)
+		return c.Send(http.StatusOK, api.ContentType{"text/plain"}, rec.Value)
 	}
 	l := c.list()
-	if err := l.add(c.appendEntry(nil, c.Key, kv, kv.Value)); err != nil {
+	if err := l.add(c.appendEntry(nil, c.Key, rec, rec.Value)); err != nil {
 		return err
 	}
 	return l.end()
@@ -52,7 +55,7 @@ func (c *call) kvGet() error {
 
 // kvMissing responds to the read of a key that does not exist.
 func (c *call) kvMissing(v service.View) error {
-	index, err := service.KeyIndex(v, c.Key)
+	index, err := kv.KeyIndex(v, c.Key)
 	if err != nil {
 		return err
 	}
@@ -62,7 +65,7 @@ func (c *call) kvMissing(v service.View) error {
 
 // openPrefix opens the version to read a list of keys from, and sets the headers. The caller closes
 // the view.
-func (c *call) openPrefix(o service.ListOptions) (service.View, error) {
+func (c *call) openPrefix(o kv.ListOptions) (service.View, error) {
 	if err := c.checkIndex(); err != nil {
 		return nil, err
 	}
@@ -70,7 +73,7 @@ func (c *call) openPrefix(o service.ListOptions) (service.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	index, err := service.PrefixIndex(v, o.Prefix, o.Separator)
+	index, err := kv.PrefixIndex(v, o.Prefix, o.Separator)
 	if err != nil {
 		v.Close()
 		return nil, err
@@ -82,14 +85,14 @@ func (c *call) openPrefix(o service.ListOptions) (service.View, error) {
 // kvRecurse responds with all entries under a prefix.
 func (c *call) kvRecurse() error {
 	prefix := c.Key
-	v, err := c.openPrefix(service.ListOptions{Prefix: prefix, Values: true})
+	v, err := c.openPrefix(kv.ListOptions{Prefix: prefix, Values: true})
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	l, element := c.list(), []byte(nil)
-	err = c.eachEntry(v, prefix, func(key []byte, kv *record.KV) error {
-		element = c.appendEntry(element[:0], key, kv, kv.Value)
+	err = c.eachEntry(v, prefix, func(key []byte, rec *record.KV) error {
+		element = c.appendEntry(element[:0], key, rec, rec.Value)
 		return l.add(element)
 	})
 	if err != nil {
@@ -102,8 +105,8 @@ func (c *call) kvRecurse() error {
 }
 
 // eachEntry calls fn for the keys under a prefix, in order. The key is valid during the call.
-func (c *call) eachEntry(v service.View, prefix []byte, fn service.ListFunc) error {
-	_, err := c.Caller().Walk(v, service.ListOptions{Prefix: prefix, Values: true}, fn)
+func (c *call) eachEntry(v service.View, prefix []byte, fn kv.ListFunc) error {
+	_, err := kv.Walk(c.Caller(), v, kv.ListOptions{Prefix: prefix, Values: true}, fn)
 	return err
 }
 
@@ -111,14 +114,14 @@ func (c *call) eachEntry(v service.View, prefix []byte, fn service.ListFunc) err
 // prefix.
 func (c *call) kvKeys() error {
 	prefix := c.Key
-	o := service.ListOptions{Prefix: prefix, Separator: []byte(c.query.Get("separator"))}
+	o := kv.ListOptions{Prefix: prefix, Separator: []byte(c.query.Get("separator"))}
 	v, err := c.openPrefix(o)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	l, element := c.list(), []byte(nil)
-	_, err = c.Caller().Walk(v, o, func(name []byte, _ *record.KV) error {
+	_, err = kv.Walk(c.Caller(), v, o, func(name []byte, _ *record.KV) error {
 		element = appendText(element[:0], name)
 		return l.add(element)
 	})
@@ -141,20 +144,20 @@ type keyed interface {
 }
 
 // appendEntry appends an entry as Consul writes it.
-func (c *call) appendEntry(dst, key []byte, kv keyed, value []byte) []byte {
-	dst = jsonwire.AppendUintField(dst, `{"LockIndex":`, kv.GetLockCount())
+func (c *call) appendEntry(dst, key []byte, rec keyed, value []byte) []byte {
+	dst = jsonwire.AppendUintField(dst, `{"LockIndex":`, rec.GetLockCount())
 	dst = appendText(append(dst, `,"Key":`...), key)
-	dst = jsonwire.AppendUintField(dst, `,"Flags":`, kv.GetFlags())
+	dst = jsonwire.AppendUintField(dst, `,"Flags":`, rec.GetFlags())
 	dst = append(dst, `,"Value":`...)
 	if len(value) == 0 {
 		dst = append(dst, "null"...)
 	} else {
 		dst = jsonwire.AppendBase64(dst, value)
 	}
-	if s := kv.GetSession(); s != "" {
-		dst = appendText(append(dst, `,"Session":`...), []byte(c.Caller().SessionAlias(s)))
+	if s := rec.GetSession(); s != "" {
+		dst = appendText(append(dst, `,"Session":`...), []byte(catalog.SessionAlias(c.Caller(), s)))
 	}
-	return appendIndexes(dst, kv.GetCreateIndex(), kv.GetModifyIndex())
+	return appendIndexes(dst, rec.GetCreateIndex(), rec.GetModifyIndex())
 }
 
 // appendText appends a string. Consul's JSON has no way to write a key that is not UTF-8.
@@ -166,8 +169,8 @@ func appendText(dst, text []byte) []byte {
 }
 
 // readPut reads the parameters of PUT /v1/kv/{key}.
-func (c *call) readPut() (p service.Put, err error) {
-	p = service.Put{Kind: service.OpSet, Key: c.Key, UnlessSame: true}
+func (c *call) readPut() (p kv.Put, err error) {
+	p = kv.Put{Kind: kv.OpSet, Key: c.Key, UnlessSame: true}
 	given := 0
 	for _, name := range [...]string{"cas", "acquire", "release"} {
 		if c.has(name) {
@@ -185,26 +188,26 @@ func (c *call) readPut() (p service.Put, err error) {
 	}
 	switch {
 	case c.has("acquire"):
-		p.Kind, p.Session = service.OpAcquire, c.query.Get("acquire")
+		p.Kind, p.Session = kv.OpAcquire, c.query.Get("acquire")
 	case c.has("release"):
-		p.Kind, p.Session = service.OpRelease, c.query.Get("release")
+		p.Kind, p.Session = kv.OpRelease, c.query.Get("release")
 	}
-	if p.Kind != service.OpSet && p.Session == "" {
+	if p.Kind != kv.OpSet && p.Session == "" {
 		return p, refuse("Missing session")
 	}
 	p.CAS, err = c.readCAS()
 	return p, err
 }
 
-func (c *call) readCAS() (service.CAS, error) {
+func (c *call) readCAS() (kv.CAS, error) {
 	if !c.has("cas") {
-		return service.CAS{}, nil
+		return kv.CAS{}, nil
 	}
 	index, err := strconv.ParseUint(c.query.Get("cas"), 10, 64)
 	if err != nil {
-		return service.CAS{}, refuse("Invalid cas value %q", c.query.Get("cas"))
+		return kv.CAS{}, refuse("Invalid cas value %q", c.query.Get("cas"))
 	}
-	return service.CAS{Index: index, Given: true}, nil
+	return kv.CAS{Index: index, Given: true}, nil
 }
 
 // kvPut is PUT /v1/kv/{key}. It responds with false if the condition does not hold.
@@ -269,7 +272,7 @@ func (c *call) codeOf(err error) string {
 	if err == nil {
 		return ""
 	}
-	return service.ErrorOf(c.Context(), err).Code
+	return apierror.Of(c.Context(), err).Code
 }
 
 func (c *call) sendBool(done bool) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/cluster"
 )
 
@@ -36,7 +37,7 @@ func threeNodes() (cl *apitest.Cluster, calls *[]string) {
 	}, calls
 }
 
-func startCluster(t *testing.T, cl service.Cluster) *apitest.Server {
+func startCluster(t *testing.T, cl admin.Cluster) *apitest.Server {
 	t.Helper()
 	l := apitest.NewLocal(t)
 	return apitest.Start(t, apitest.Config{Surfaces: v1}, l, cl)

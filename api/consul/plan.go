@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -17,12 +19,12 @@ type plan struct {
 	view     service.View
 	keys     map[string]*keyState
 	cleared  []string // the prefixes that were deleted
-	txn      service.Txn
+	txn      kv.Txn
 	opOf     []int // which operation of the request a native one belongs to
 	results  []result
 	failures []failedOp
 	writes   bool
-	edit     *service.RegistryTxn // nil if the transaction has only operations on keys
+	edit     *catalog.Txn // nil if the transaction has only operations on keys
 }
 
 // keyState is a key as the next operation sees it.
@@ -43,7 +45,7 @@ type result struct {
 	value bool // the response has the value
 	tree  bool // all entries under key
 	// shown, if not nil, is a node, a service or a check, and the other fields are not set.
-	shown *service.RegistryResult
+	shown *catalog.OpResult
 }
 
 // stateOf returns the key as the operations so far leave it.
@@ -52,13 +54,13 @@ func (p *plan) stateOf(key string) (*keyState, error) {
 		return s, nil
 	}
 	s := new(keyState)
-	kv, err := p.view.KV([]byte(key))
+	rec, err := p.view.KV([]byte(key))
 	switch {
 	case slices.ContainsFunc(p.cleared, func(prefix string) bool { return strings.HasPrefix(key, prefix) }):
 		s.changed = true
 	case err == nil:
-		*s = keyState{exists: true, modify: kv.ModifyIndex, session: kv.Session}
-	case !errors.Is(err, service.ErrKeyNotFound):
+		*s = keyState{exists: true, modify: rec.ModifyIndex, session: rec.Session}
+	case !errors.Is(err, kv.ErrKeyNotFound):
 		return nil, err
 	}
 	p.keys[key] = s
@@ -75,8 +77,8 @@ func (p *plan) requireUnchanged(key string, s *keyState) {
 
 func (p *plan) compare(key string, s *keyState) {
 	s.compared = true
-	p.txn.Compare = append(p.txn.Compare, &service.Compare{
-		Key: []byte(key), Target: service.CompareModifyIndex, Operator: service.Equal, Number: s.modify,
+	p.txn.Compare = append(p.txn.Compare, &kv.Compare{
+		Key: []byte(key), Target: kv.CompareModifyIndex, Operator: kv.Equal, Number: s.modify,
 	})
 }
 
@@ -86,12 +88,12 @@ func (p *plan) fail(i int, format string, args ...any) error {
 }
 
 // run adds a native operation. returned says whether the request gets a result for it.
-func (p *plan) run(i int, op *service.Op, returned, value bool) error {
+func (p *plan) run(i int, op *kv.Op, returned, value bool) error {
 	if returned {
 		p.results = append(p.results, result{key: op.Key, op: len(p.txn.Then), value: value})
 	}
 	p.txn.Then, p.opOf = append(p.txn.Then, op), append(p.opOf, i)
-	p.writes = p.writes || op.Kind != service.OpGet
+	p.writes = p.writes || op.Kind != kv.OpGet
 	return nil
 }
 
@@ -108,7 +110,7 @@ func (p *plan) add(i int, op *kvOp) error {
 	case "delete-tree":
 		return p.deleteTree(i, key)
 	case "get-or-empty":
-		return p.run(i, &service.Op{Kind: service.OpGet, Key: key}, true, true)
+		return p.run(i, &kv.Op{Kind: kv.OpGet, Key: key}, true, true)
 	}
 	s, err := p.stateOf(op.Key)
 	if err != nil {
@@ -144,12 +146,12 @@ func (p *plan) check(i int, op *kvOp, s *keyState) error {
 		p.compare(op.Key, s)
 	}
 	p.requireUnchanged(op.Key, s)
-	return p.run(i, &service.Op{Kind: service.OpGet, Key: []byte(op.Key)}, true, op.Verb == "get")
+	return p.run(i, &kv.Op{Kind: kv.OpGet, Key: []byte(op.Key)}, true, op.Verb == "get")
 }
 
 // remove adds the deletion of a key.
 func (p *plan) remove(i int, op *kvOp, s *keyState) error {
-	native := &service.Op{Kind: service.OpDelete, Key: []byte(op.Key)}
+	native := &kv.Op{Kind: kv.OpDelete, Key: []byte(op.Key)}
 	if op.Verb == "delete-cas" && !s.exists {
 		p.requireUnchanged(op.Key, s)
 	} else if op.Verb == "delete-cas" {
@@ -169,12 +171,12 @@ func (p *plan) deleteTree(i int, prefix []byte) error {
 		}
 	}
 	p.cleared = append(p.cleared, string(prefix))
-	return p.run(i, &service.Op{Kind: service.OpDeletePrefix, Key: prefix}, false, false)
+	return p.run(i, &kv.Op{Kind: kv.OpDeletePrefix, Key: prefix}, false, false)
 }
 
 // write adds an operation that writes a value.
 func (p *plan) write(i int, op *kvOp, s *keyState) error {
-	native := &service.Op{Kind: service.OpSet, Key: []byte(op.Key), Value: op.Value, Flags: op.Flags, UnlessSame: true}
+	native := &kv.Op{Kind: kv.OpSet, Key: []byte(op.Key), Value: op.Value, Flags: op.Flags, UnlessSame: true}
 	holder := s.session
 	switch op.Verb {
 	case "cas":
@@ -189,7 +191,7 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 		if holder != "" && holder != op.Session {
 			return p.fail(i, "failed to lock key %q, lock is already held", op.Key)
 		}
-		native.Kind, native.Session, holder = service.OpAcquire, op.Session, op.Session
+		native.Kind, native.Session, holder = kv.OpAcquire, op.Session, op.Session
 	case "unlock":
 		if op.Session == "" {
 			return p.fail(i, "failed to unlock key %q: missing session", op.Key)
@@ -197,16 +199,16 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 		if holder != op.Session {
 			return p.fail(i, "failed to unlock key %q, lock isn't held by this session", op.Key)
 		}
-		native.Kind, native.Session, native.HasValue, native.UnlessSame, holder = service.OpRelease, op.Session, true, false, ""
+		native.Kind, native.Session, native.HasValue, native.UnlessSame, holder = kv.OpRelease, op.Session, true, false, ""
 	}
 	*s = keyState{exists: true, changed: true, session: holder, modify: s.modify}
 	return p.run(i, native, true, false)
 }
 
 // changesTree reports whether one of the operations may change a key under a prefix.
-func changesTree(ops []*service.Op, prefix []byte) bool {
-	return slices.ContainsFunc(ops, func(op *service.Op) bool {
-		return (op.Kind != service.OpGet && bytes.HasPrefix(op.Key, prefix)) || (op.Kind == service.OpDeletePrefix && bytes.HasPrefix(prefix, op.Key))
+func changesTree(ops []*kv.Op, prefix []byte) bool {
+	return slices.ContainsFunc(ops, func(op *kv.Op) bool {
+		return (op.Kind != kv.OpGet && bytes.HasPrefix(op.Key, prefix)) || (op.Kind == kv.OpDeletePrefix && bytes.HasPrefix(prefix, op.Key))
 	})
 }
 
@@ -226,25 +228,25 @@ func (p *plan) checkTrees() error {
 
 // read passes the entry of a result to add: from the native transaction, or from the view if that
 // was not needed.
-func (r *result) read(v service.View, p *plan, res *service.TxnResult, add func(key []byte, kv keyed, value []byte) error) error {
+func (r *result) read(v service.View, p *plan, res *kv.TxnResult, add func(key []byte, rec keyed, value []byte) error) error {
 	var entry interface {
 		keyed
 		GetValue() []byte
 	}
 	if op := p.txn.Then[r.op]; res != nil {
-		if op.Kind != service.OpGet {
+		if op.Kind != kv.OpGet {
 			res.Results[r.op].Flags = op.Flags
 		}
 		entry = res.Results[r.op]
 	} else {
-		kv, err := v.KV(op.Key)
+		rec, err := v.KV(op.Key)
 		switch {
-		case errors.Is(err, service.ErrKeyNotFound): // get-or-empty
+		case errors.Is(err, kv.ErrKeyNotFound): // get-or-empty
 			entry = new(record.KV)
 		case err != nil:
 			return err
 		default:
-			entry = kv
+			entry = rec
 		}
 	}
 	if !r.value {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/convert"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -129,9 +129,9 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 		if b.Interval <= 0 {
 			return nil, refuse("Invalid check %q: Interval must be > 0 for a check with HTTP, TCP or GRPC", id)
 		}
-		interval := max(time.Duration(b.Interval), service.MinCheckInterval)
-		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), service.MaxCheckTimeout)
-		check.Interval, check.Timeout = int64(interval), int64(max(timeout, service.MinCheckTimeout))
+		interval := max(time.Duration(b.Interval), catalog.MinCheckInterval)
+		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), catalog.MaxCheckTimeout)
+		check.Interval, check.Timeout = int64(interval), int64(max(timeout, catalog.MinCheckTimeout))
 		check.PassingAfter, check.CriticalAfter = b.SuccessBeforePassing, b.FailuresBeforeCritical
 	}
 	return check, nil

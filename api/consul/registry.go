@@ -7,6 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -16,23 +17,23 @@ import (
 // node.
 const apiVersion = "1.21.0"
 
-// catalog is a view of the registry in Consul's terms.
-type catalog struct {
-	*service.Catalog
+// catalogView is a view of the registry in Consul's terms.
+type catalogView struct {
+	*catalog.Catalog
 	c *call
 	// members caches the results of complete, by id.
 	members map[string]*record.Node
 }
 
-func (c *call) registry() *service.Registry { return c.surface.svc.Registry }
+func (c *call) registry() *catalog.Registry { return c.surface.svc.Registry }
 
-func (c *call) catalogOf(v *service.Catalog) *catalog {
-	return &catalog{Catalog: v, c: c, members: map[string]*record.Node{}}
+func (c *call) catalogOf(v *catalog.Catalog) *catalogView {
+	return &catalogView{Catalog: v, c: c, members: map[string]*record.Node{}}
 }
 
 // catalog opens the registry for a request that does not block, and sets the headers. The caller
 // closes it.
-func (c *call) catalog() (*catalog, error) {
+func (c *call) catalog() (*catalogView, error) {
 	c.registry().AwaitOwnNode(c.Context())
 	v, err := c.registry().Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.read.Stale, MaxStale: c.read.MaxStale})
 	if err != nil {
@@ -43,25 +44,25 @@ func (c *call) catalog() (*catalog, error) {
 }
 
 // respond responds to a read of a scope, which may be a blocking query; see api.Request.Respond.
-func (c *call) respond(scope registry.Scope, encode func(*catalog) error) error {
+func (c *call) respond(scope registry.Scope, encode func(*catalogView) error) error {
 	c.registry().AwaitOwnNode(c.Context())
 	if err := c.checkIndex(); err != nil {
 		return err
 	}
-	q := service.Query{ReadOptions: c.read, Scope: scope, Key: c.Caller().Agent()}
+	q := catalog.Query{ReadOptions: c.read, Scope: scope, Key: catalog.AgentOf(c.Caller())}
 	if c.query.Get("near") == "_agent" { // all other queries of host agents can share their responses
 		q.Key += " " + c.Caller().Host()
 	}
-	return c.Respond(q, c.describe, func(v *service.Catalog) error { return encode(c.catalogOf(v)) })
+	return c.Respond(q, c.describe, func(v *catalog.Catalog) error { return encode(c.catalogOf(v)) })
 }
 
 // respondList is respond for a list without the elements that the request's filter leaves out.
-func (c *call) respondList(scope registry.Scope, fill func(*catalog, *list) error) error {
+func (c *call) respondList(scope registry.Scope, fill func(*catalogView, *list) error) error {
 	filter, err := c.filter()
 	if err != nil {
 		return err
 	}
-	return c.respond(scope, func(v *catalog) error {
+	return c.respond(scope, func(v *catalogView) error {
 		l := c.list()
 		l.filter = filter
 		defer l.close()
@@ -70,7 +71,7 @@ func (c *call) respondList(scope registry.Scope, fill func(*catalog, *list) erro
 }
 
 // node returns the node with an id as responses have it.
-func (v *catalog) node(id string) *record.Node {
+func (v *catalogView) node(id string) *record.Node {
 	n := v.members[id]
 	if n == nil {
 		n = complete(v.Node(id))
@@ -85,7 +86,7 @@ func byName(a, b *record.Node) int { return strings.Compare(keys.Fold(a.Name), k
 
 // checksOf returns the checks of a node, without those of its services. It may omit those that do
 // not have a status, unless that is 0.
-func (v *catalog) checksOf(n *record.Node, status record.Status) (all []*record.Check) {
+func (v *catalogView) checksOf(n *record.Node, status record.Status) (all []*record.Check) {
 	if n.IsAgent() {
 		all = append(all, registry.MemberCheck(n))
 	}
@@ -101,7 +102,7 @@ func (v *catalog) checksOf(n *record.Node, status record.Status) (all []*record.
 // inheritedChecks returns the checks of its node n that count for the status of an instance. Many
 // clients derive the status from the list of checks, so a placeholder stands for a failing check
 // that the token may not read.
-func (v *catalog) inheritedChecks(n *record.Node, in registry.Instance) []*record.Check {
+func (v *catalogView) inheritedChecks(n *record.Node, in registry.Instance) []*record.Check {
 	if !in.DependsOnNode || in.Node == "" {
 		return nil
 	}
@@ -118,7 +119,7 @@ func (v *catalog) inheritedChecks(n *record.Node, in registry.Instance) []*recor
 }
 
 // instancesOf returns the instances of a service.
-func (v *catalog) instancesOf(name string) iter.Seq[registry.Instance] {
+func (v *catalogView) instancesOf(name string) iter.Seq[registry.Instance] {
 	if keys.SameName(name, registry.MemberService) {
 		return seq.Concat(slices.Values(v.MemberInstances()), v.Instances(name))
 	}
@@ -126,7 +127,7 @@ func (v *catalog) instancesOf(name string) iter.Seq[registry.Instance] {
 }
 
 // on returns all instances on a node.
-func (v *catalog) on(n *record.Node) iter.Seq[registry.Instance] {
+func (v *catalogView) on(n *record.Node) iter.Seq[registry.Instance] {
 	members := slices.DeleteFunc(v.MemberInstances(), func(in registry.Instance) bool { return in.Node != n.Id })
 	return seq.Concat(slices.Values(members), v.LocalInstances(n.Id))
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -49,10 +51,10 @@ func (c *call) sessionCreate() error {
 		return err
 	}
 	id, _, err := c.surface.svc.Sessions.Create(c.Context(), c.Caller(), spec)
-	switch failing, ok := errors.AsType[*service.FailingCheckError](err); {
+	switch failing, ok := errors.AsType[*catalog.FailingCheckError](err); {
 	case ok:
 		return refuse500("Check '%s' is critical, or does not exist on the session's node", failing.Check)
-	case errors.Is(err, service.ErrNodeNotFound):
+	case errors.Is(err, catalog.ErrNodeNotFound):
 		return refuse500("Missing node registration: there is no node %.200q", cmp.Or(in.Node, c.Caller().Host()))
 	case err != nil:
 		return err
@@ -61,8 +63,8 @@ func (c *call) sessionCreate() error {
 }
 
 // spec returns the session with Consul's defaults.
-func (in *sessionRequest) spec(minTTL time.Duration) (service.SessionSpec, error) {
-	spec := service.SessionSpec{Name: in.Name, DeleteKeys: in.Behavior == "delete", Binding: in.binding()}
+func (in *sessionRequest) spec(minTTL time.Duration) (catalog.SessionSpec, error) {
+	spec := catalog.SessionSpec{Name: in.Name, DeleteKeys: in.Behavior == "delete", Binding: in.binding()}
 	delay, err := readLockDelay(in.LockDelay)
 	if err != nil {
 		return spec, refuse("Invalid LockDelay %s: it must be a duration such as \"15s\", or a number of seconds", in.LockDelay)
@@ -80,8 +82,8 @@ func (in *sessionRequest) spec(minTTL time.Duration) (service.SessionSpec, error
 
 // binding returns the node and the checks. A request without lists of the node's checks means
 // serfHealth.
-func (in *sessionRequest) binding() *service.SessionBinding {
-	b := &service.SessionBinding{Node: in.Node, NodeChecks: in.NodeChecks, Checks: in.Checks}
+func (in *sessionRequest) binding() *catalog.SessionBinding {
+	b := &catalog.SessionBinding{Node: in.Node, NodeChecks: in.NodeChecks, Checks: in.Checks}
 	if in.NodeChecks == nil && in.Checks == nil {
 		b.NodeChecks = []string{registry.SerfHealth}
 	}
@@ -94,7 +96,7 @@ func (in *sessionRequest) binding() *service.SessionBinding {
 // readLockDelay reads a duration, or a number: below 1000 it is in seconds, else in nanoseconds.
 func readLockDelay(raw json.RawMessage) (time.Duration, error) {
 	if len(raw) == 0 || string(raw) == "null" {
-		return service.DefaultLockDelay, nil
+		return catalog.DefaultLockDelay, nil
 	}
 	var d time.Duration
 	var text string
@@ -178,9 +180,9 @@ func (c *call) realSession(v service.View, shown string) (id string, err error) 
 		return shown, nil
 	}
 	err = v.Sessions(func(s *record.Session, _ int64) error {
-		if c.Caller().SessionAlias(s.Id) == shown {
+		if catalog.SessionAlias(c.Caller(), s.Id) == shown {
 			id = s.Id
-			return service.ErrStop
+			return kv.ErrStop
 		}
 		return nil
 	})
@@ -262,12 +264,12 @@ type session struct {
 
 func (c *call) session(n *record.Node, s *record.Session) session {
 	out := session{
-		ID: c.Caller().SessionAlias(s.Id), Name: s.Name, Node: n.Name,
+		ID: catalog.SessionAlias(c.Caller(), s.Id), Name: s.Name, Node: n.Name,
 		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(requestedTTL(s)),
 		NodeChecks:  slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool { return id == registry.NodeExists }),
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
-	if service.DeletesKeys(s) {
+	if catalog.DeletesKeys(s) {
 		out.Behavior = "delete"
 	}
 	for _, id := range s.ServiceChecks {
@@ -278,7 +280,7 @@ func (c *call) session(n *record.Node, s *record.Session) session {
 
 // requestedTTL returns the TTL that the creator of a session sent.
 func requestedTTL(s *record.Session) time.Duration {
-	if native := len(s.NodeChecks) == 0; native { // see service.SessionBinding
+	if native := len(s.NodeChecks) == 0; native { // see catalog.SessionBinding
 		return time.Duration(s.Ttl)
 	}
 	return time.Duration(s.Ttl) / ttlFactor

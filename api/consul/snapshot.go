@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -18,7 +18,7 @@ func (c *call) snapshotGet() error {
 		c.describe(info.Index)
 		c.Begin(http.StatusOK, api.Bytes)
 	}
-	return c.surface.svc.Admin.StreamBackup(c.Context(), c.Caller(), c.Request, service.BackupStream{Stale: c.read.Stale, Begin: begin})
+	return c.surface.svc.Backups.Stream(c.Context(), c.Caller(), c.Request, backups.StreamOptions{Stale: c.read.Stale, Begin: begin})
 }
 
 // snapshotPut is PUT /v1/snapshot.
@@ -26,6 +26,6 @@ func (c *call) snapshotPut() error {
 	if err := c.CheckEncoding(); err != nil {
 		return err
 	}
-	_, err := c.surface.svc.Admin.RestoreUpload(c.Context(), c.Caller(), c.LongBody, false)
+	_, err := c.surface.svc.Backups.RestoreUpload(c.Context(), c.Caller(), c.LongBody, false)
 	return c.done(err)
 }

@@ -10,5 +10,5 @@ func (c *call) statusLeader() error {
 // statusPeers is GET /v1/status/peers.
 func (c *call) statusPeers() error {
 	c.describe(c.surface.svc.Published())
-	return c.reply(append([]string{}, c.surface.svc.MemberAddresses()...))
+	return c.reply(append([]string{}, c.surface.svc.Admin.MemberAddresses()...))
 }

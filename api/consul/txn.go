@@ -10,6 +10,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -75,15 +77,15 @@ func hasLargeResult(op txnOp) bool { return op.KV == nil || strings.HasPrefix(op
 // a hidden key would look like a missing one to the plan.
 func keysOf(ops []txnOp) (all [][]byte) {
 	for _, op := range ops {
-		if kv := op.KV; kv != nil && kv.Key != "" && !strings.HasSuffix(kv.Verb, "-tree") {
-			all = append(all, []byte(kv.Key))
+		if keyOp := op.KV; keyOp != nil && keyOp.Key != "" && !strings.HasSuffix(keyOp.Verb, "-tree") {
+			all = append(all, []byte(keyOp.Key))
 		}
 	}
 	return all
 }
 
 func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
-	var edit *service.RegistryTxn
+	var edit *catalog.Txn
 	if slices.ContainsFunc(ops, func(op txnOp) bool { return op.KV == nil }) {
 		edit, err = c.registry().Begin(c.Context(), c.Caller())
 		if err != nil {
@@ -113,7 +115,7 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 	if len(p.failures) > 0 {
 		return true, c.txnFailed(p.failures)
 	}
-	var res *service.TxnResult
+	var res *kv.TxnResult
 	switch {
 	case p.edit != nil && p.edit.Writes():
 		res, err = p.edit.Commit(c.Context(), &p.txn)
@@ -136,7 +138,7 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 }
 
 // txnApplied responds to a transaction that was applied.
-func (c *call) txnApplied(p *plan, res *service.TxnResult) (err error) {
+func (c *call) txnApplied(p *plan, res *kv.TxnResult) (err error) {
 	var views [2]service.View // before and after the entry
 	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.shown != nil }) {
 		for i, at := range [...]uint64{res.Index - 1, res.Index} {
@@ -166,7 +168,7 @@ func (c *call) txnFailed(failures []failedOp) error {
 
 // refusal returns why an operation was refused when the transaction was applied; "" = it was not.
 // code is that of the error.
-func (p *plan) refusal(res *service.TxnResult, code string) string {
+func (p *plan) refusal(res *kv.TxnResult, code string) string {
 	if res == nil || int(res.FailedOp) >= len(p.txn.Then) {
 		return ""
 	}
@@ -184,26 +186,26 @@ func (p *plan) refusal(res *service.TxnResult, code string) string {
 	return ""
 }
 
-func verbOf(op *service.Op) string {
-	if op.Kind == service.OpDelete {
+func verbOf(op *kv.Op) string {
+	if op.Kind == kv.OpDelete {
 		return "delete"
 	}
 	return "set"
 }
 
 // txnResults responds with the results. res is nil if the transaction only reads.
-func (c *call) txnResults(before, after service.View, p *plan, res *service.TxnResult) (err error) {
+func (c *call) txnResults(before, after service.View, p *plan, res *kv.TxnResult) (err error) {
 	c.Out = append(c.Out[:0], `{"Results":[`...)
 	n := 0
 	next := func() []byte {
 		n++
 		return append(c.Out, jsonwire.Comma(n-1)...)
 	}
-	add := func(key []byte, kv keyed, value []byte) error {
-		c.Out = append(c.appendEntry(append(next(), `{"KV":`...), key, kv, value), '}')
+	add := func(key []byte, rec keyed, value []byte) error {
+		c.Out = append(c.appendEntry(append(next(), `{"KV":`...), key, rec, value), '}')
 		return c.Push()
 	}
-	addStored := func(key []byte, kv *record.KV) error { return add(key, kv, kv.Value) }
+	addStored := func(key []byte, rec *record.KV) error { return add(key, rec, rec.Value) }
 	for _, r := range p.results {
 		switch {
 		case r.shown != nil:

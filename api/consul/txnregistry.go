@@ -6,6 +6,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -18,7 +19,7 @@ type registryOp struct {
 }
 
 // decodeRegistryOp decodes operation i of a transaction, which is not about a key.
-func decodeRegistryOp(i int, op txnOp) (*service.RegistryOp, error) {
+func decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
 	raw, decode := op.Node, (*registryOp).onNode
 	switch {
 	case given(op.Service):
@@ -32,7 +33,7 @@ func decodeRegistryOp(i int, op txnOp) (*service.RegistryOp, error) {
 	if err := decodeNamed(raw, &body); err != nil {
 		return nil, err
 	}
-	decoded := &service.RegistryOp{Verb: body.Verb}
+	decoded := &catalog.Op{Verb: body.Verb}
 	return decoded, decode(&body, decoded)
 }
 
@@ -40,7 +41,7 @@ func decodeRegistryOp(i int, op txnOp) (*service.RegistryOp, error) {
 // null.
 func given(raw json.RawMessage) bool { return len(raw) > 0 && string(raw) != "null" }
 
-func (b *registryOp) onNode(op *service.RegistryOp) error {
+func (b *registryOp) onNode(op *catalog.Op) error {
 	var node struct {
 		nodeBody
 		ModifyIndex uint64
@@ -55,7 +56,7 @@ func (b *registryOp) onNode(op *service.RegistryOp) error {
 	return nil
 }
 
-func (b *registryOp) onService(op *service.RegistryOp) (err error) {
+func (b *registryOp) onService(op *catalog.Op) (err error) {
 	op.Node, op.ModifyIndex = new(record.Node), b.Service.ModifyIndex
 	if json.Unmarshal(b.Node, &op.Node.Name) != nil {
 		return refuse("Invalid operation on a service: Node must be the name of a node")
@@ -67,19 +68,19 @@ func (b *registryOp) onService(op *service.RegistryOp) (err error) {
 	return err
 }
 
-func (b *registryOp) onCheck(op *service.RegistryOp) (err error) {
+func (b *registryOp) onCheck(op *catalog.Op) (err error) {
 	op.Node, op.ModifyIndex = &record.Node{Name: b.Check.Node}, b.Check.ModifyIndex
-	op.Check = &service.CatalogCheck{Check: &record.Check{Id: b.Check.CheckID}}
+	op.Check = &catalog.Check{Check: &record.Check{Id: b.Check.CheckID}}
 	if op.Writes() {
 		*op.Check, err = b.Check.record()
 	}
 	return err
 }
 
-var resultFields = [...]string{service.NodeRecord: "Node", service.InstanceRecord: "Service", service.CheckRecord: "Check"}
+var resultFields = [...]string{catalog.NodeRecord: "Node", catalog.InstanceRecord: "Service", catalog.CheckRecord: "Check"}
 
 // appendRegistryResult appends a result from v, the state after the transaction.
-func (c *call) appendRegistryResult(dst []byte, v service.View, r *service.RegistryResult) ([]byte, error) {
+func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpResult) ([]byte, error) {
 	id, instance, check, err := r.Read(v)
 	if err != nil {
 		return dst, err
@@ -90,11 +91,11 @@ func (c *call) appendRegistryResult(dst []byte, v service.View, r *service.Regis
 	}
 	dst = append(jsonwire.AppendStringField(dst, "{", resultFields[r.Kind]), ':')
 	switch {
-	case r.Kind == service.NodeRecord && n.Registered():
+	case r.Kind == catalog.NodeRecord && n.Registered():
 		dst = c.surface.appendNode(dst, complete(n))
-	case r.Kind == service.InstanceRecord && instance != nil:
+	case r.Kind == catalog.InstanceRecord && instance != nil:
 		dst = c.surface.appendService(dst, instance, catalogDefaults)
-	case r.Kind == service.CheckRecord && check != nil:
+	case r.Kind == catalog.CheckRecord && check != nil:
 		// In a transaction Consul has no list instead of an empty one.
 		dst = append(dst, bytes.Replace(c.appendCheck(nil, n, instance, check), []byte(`,"ServiceTags":[]`), nil, 1)...)
 	default: // a later operation has removed the record

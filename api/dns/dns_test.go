@@ -13,16 +13,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/internal/persistence/record"
-
 	wire "github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/dns"
+	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -48,7 +46,7 @@ func startWith(t testing.TB, cfg dns.Config, svc service.Config) *resolver {
 	reg := prometheus.NewRegistry()
 	cfg.MaxUDPSize = cmp.Or(cfg.MaxUDPSize, 1232)
 	cfg.Addr, cfg.Domain, cfg.Datacenter, cfg.Logger, cfg.Registerer = "127.0.0.1:0", "consul", "dc1", hclog.NewNullLogger(), reg
-	s, err := dns.Start(cfg, service.New(svc, l, &apitest.Cluster{}).Discovery())
+	s, err := dns.Start(cfg, service.New(svc, l, &apitest.Cluster{}).Registry.Discovery())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -306,7 +304,7 @@ func TestTheSizeDependsOnTheAddressOfTheClient(t *testing.T) {
 	}
 	h := dns.NewHandler(t.Context(), dns.Config{
 		Domain: "consul", Datacenter: "dc1", MaxUDPSize: 8192, MaxPublicUDPSize: 1232, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry(),
-	}, service.New(service.Config{}, r.node, &apitest.Cluster{}).Discovery())
+	}, service.New(service.Config{}, r.node, &apitest.Cluster{}).Registry.Discovery())
 	for ip, all := range map[string]bool{"127.0.0.1": true, "10.1.1.1": true, "100.64.0.1": true, "fd00::1": true, "192.0.2.1": false, "2001:db8::1": false} {
 		w := &sentFrom{ip: ip}
 		h.ServeDNS(w, new(wire.Msg).SetQuestion("_web._tcp.service.consul.", wire.TypeSRV).SetEdns0(8192, false))

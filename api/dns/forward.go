@@ -8,15 +8,17 @@ import (
 	wire "github.com/miekg/dns"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 )
 
 // forwardTimeout bounds one query of a forwarder, with all of its attempts.
 const forwardTimeout = 3 * time.Second
 
 // NewResolver returns the function with which a server answers queries over HTTP; see
-// service.Discovery.For for the permissions. udpSize is the size of the answer if the query has
+// catalog.Discovery.For for the permissions. udpSize is the size of the answer if the query has
 // reached a forwarder over UDP, and otherwise 0. Addr, the sizes and Registerer of cfg are unused.
-func NewResolver(cfg Config, discovery service.Discovery) func(ctx context.Context, c *service.Caller, query []byte, udpSize int) ([]byte, error) {
+func NewResolver(cfg Config, discovery catalog.Discovery) func(ctx context.Context, c *service.Caller, query []byte, udpSize int) ([]byte, error) {
 	shared := newRecursors(context.Background(), cfg.Recursors)
 	return func(ctx context.Context, c *service.Caller, query []byte, udpSize int) ([]byte, error) {
 		view, recurses, err := discovery.For(ctx, c)
@@ -25,7 +27,7 @@ func NewResolver(cfg Config, discovery service.Discovery) func(ctx context.Conte
 		}
 		req := new(wire.Msg)
 		if err := req.Unpack(query); err != nil {
-			return nil, service.BadRequest("the body is not a DNS query: %v", err)
+			return nil, apierror.BadRequest("the body is not a DNS query: %v", err)
 		}
 		outside := &recursors{ctx: ctx, slots: shared.slots}
 		if recurses {

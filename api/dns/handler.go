@@ -6,10 +6,10 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/internal/persistence/record"
-
 	wire "github.com/miekg/dns"
+
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // maxPacket is the largest packet that the server receives over UDP, in bytes. It fits every usual
@@ -21,12 +21,12 @@ type handler struct {
 	cfg       Config
 	zone      string          // the domain, as in messages
 	ctx       context.Context // of the server, or of a request over HTTP
-	discovery service.Discovery
+	discovery catalog.Discovery
 	worst     record.Status // of an instance in a response
 	recursors *recursors
 }
 
-func newHandler(ctx context.Context, cfg Config, discovery service.Discovery, outside *recursors) *handler {
+func newHandler(ctx context.Context, cfg Config, discovery catalog.Discovery, outside *recursors) *handler {
 	worst := record.Status_WARNING
 	if cfg.OnlyPassing {
 		worst = record.Status_PASSING
@@ -35,7 +35,7 @@ func newHandler(ctx context.Context, cfg Config, discovery service.Discovery, ou
 }
 
 // NewHandler returns the handler that Start serves. Its background work ends with ctx.
-func NewHandler(ctx context.Context, cfg Config, discovery service.Discovery) wire.Handler {
+func NewHandler(ctx context.Context, cfg Config, discovery catalog.Discovery) wire.Handler {
 	return newFront(cfg, newHandler(ctx, cfg, discovery, newRecursors(ctx, cfg.Recursors)).respond)
 }
 

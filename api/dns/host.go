@@ -7,7 +7,7 @@ import (
 
 	wire "github.com/miekg/dns"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -34,7 +34,7 @@ func hostOf(address string) host {
 }
 
 // addressOf returns the address of an instance, which may be that of its node.
-func addressOf(v *service.Catalog, in registry.Instance) host {
+func addressOf(v *catalog.Catalog, in registry.Instance) host {
 	if in.Address != "" && !in.InheritsAddress {
 		return hostOf(in.Address)
 	}

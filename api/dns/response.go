@@ -10,7 +10,7 @@ import (
 
 	wire "github.com/miekg/dns"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -28,7 +28,7 @@ type response struct {
 	*wire.Msg
 	h          *handler
 	q          wire.Question
-	catalog    *service.Catalog
+	catalog    *catalog.Catalog
 	udp        bool
 	maxRecords int // that fit
 	aliasDepth int // how many aliases led here

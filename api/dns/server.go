@@ -11,12 +11,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/internal/fair"
-
 	wire "github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 const (
@@ -61,7 +60,7 @@ type Server struct {
 }
 
 // Start listens on the address for UDP and TCP. The error is that of the listener.
-func Start(cfg Config, discovery service.Discovery) (*Server, error) {
+func Start(cfg Config, discovery catalog.Discovery) (*Server, error) {
 	return start(cfg, func(ctx context.Context) wire.Handler { return NewHandler(ctx, cfg, discovery) })
 }
 

@@ -14,7 +14,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client"
 )
 
@@ -40,7 +41,7 @@ type Config struct {
 // authorizes the request. Its own errors are no_leader if no server responds, and outcome_unknown
 // if a write may have been applied.
 func Route(cfg Config) api.Route {
-	return api.Route{Pattern: "forwarded", Permission: service.Open, Serve: cfg.serve}
+	return api.Route{Pattern: "forwarded", Permission: permission.Open, Serve: cfg.serve}
 }
 
 func (cfg Config) serve(r *api.Request) error {
@@ -86,7 +87,7 @@ func (cfg Config) outgoing(r *api.Request) (client.Forwarded, error) {
 	in := r.HTTP()
 	target, err := url.ParseRequestURI(in.RequestURI) // the router may have changed in.URL
 	if err != nil || !strings.HasPrefix(target.Path, "/") {
-		return client.Forwarded{}, service.BadRequest("the target of the request is not a path")
+		return client.Forwarded{}, apierror.BadRequest("the target of the request is not a path")
 	}
 	h, query := in.Header.Clone(), target.Query()
 	dropHopByHop(h)
@@ -162,13 +163,13 @@ func (u *upload) Read(p []byte) (int, error) {
 func failure(ctx context.Context, r *api.Request, err error) error {
 	switch {
 	case r.Context().Err() != nil:
-		return service.ErrClientGone
+		return apierror.ErrClientGone
 	case client.IsUnknownOutcome(err):
-		return service.Errorf("outcome_unknown", "the write may or may not have been applied: %v", err)
-	case service.Ended(ctx) != nil:
-		return service.Ended(ctx)
+		return apierror.New("outcome_unknown", "the write may or may not have been applied: %v", err)
+	case apierror.Ended(ctx) != nil:
+		return apierror.Ended(ctx)
 	}
-	return &service.Error{Code: "no_leader", RetryAfter: 1, Text: "the host agent reaches no server: " + err.Error()}
+	return &apierror.Error{Code: "no_leader", RetryAfter: 1, Text: "the host agent reaches no server: " + err.Error()}
 }
 
 // relay sends a server's response. After an error the client gets no end of the body.
@@ -193,7 +194,7 @@ func relay(ctx context.Context, r *api.Request, resp *http.Response) error {
 		case err != nil, errors.Is(end, io.EOF):
 			return err
 		case end != nil && ctx.Err() != nil:
-			return service.ErrClientGone // or the agent stops; neither needs a line in the log
+			return apierror.ErrClientGone // or the agent stops; neither needs a line in the log
 		case end != nil:
 			return end
 		case n < len(small):

@@ -21,6 +21,7 @@ import (
 	"github.com/neogan74/konsul/api/forward"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cluster/clustertest"
@@ -40,7 +41,7 @@ type server struct {
 	loses    atomic.Bool // it serves requests, and their responses are lost
 }
 
-func startServer(t *testing.T, cfg service.Config, node service.Node, cl service.Cluster, recursors ...string) *server {
+func startServer(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster, recursors ...string) *server {
 	t.Helper()
 	s := &server{api: apitest.New(apitest.Config{Service: cfg, Recursors: recursors, Surfaces: []apitest.Surface{
 		func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) },

@@ -5,16 +5,17 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// engine serves the routes below /admin, which maintain this node's engine.
-type engine struct{ admin *service.Admin }
+// engineHandlers serves the routes below /admin, which maintain this node's engine.
+type engineHandlers struct{ admin *admin.Admin }
 
-func (h engine) routes() []api.Route {
-	write := service.On(acl.Cluster, acl.Write)
+func (h engineHandlers) routes() []api.Route {
+	write := permission.On(acl.Cluster, acl.Write)
 	return []api.Route{
 		{Method: http.MethodPost, Pattern: "/admin/config", Serve: h.configure, Permission: write},
 		{Method: http.MethodPost, Pattern: "/admin/sync", Serve: h.sync, Permission: write},
@@ -23,7 +24,7 @@ func (h engine) routes() []api.Route {
 	}
 }
 
-func (h engine) collectGarbage(r *api.Request) error {
+func (h engineHandlers) collectGarbage(r *api.Request) error {
 	if err := noMore(r); err != nil {
 		return err
 	}
@@ -31,7 +32,7 @@ func (h engine) collectGarbage(r *api.Request) error {
 	return respondCompacted(r, res, err)
 }
 
-func (h engine) compact(r *api.Request) error {
+func (h engineHandlers) compact(r *api.Request) error {
 	var in wire.CompactRequest
 	if err := readAdmin(r, &in); err != nil {
 		return err
@@ -48,7 +49,7 @@ func respondCompacted(r *api.Request, res wire.CompactResult, err error) error {
 	return respond(r, res, err)
 }
 
-func (h engine) configure(r *api.Request) error {
+func (h engineHandlers) configure(r *api.Request) error {
 	var in wire.ConfigRequest
 	if err := readAdmin(r, &in); err != nil {
 		return err
@@ -57,7 +58,7 @@ func (h engine) configure(r *api.Request) error {
 	return respond(r, res, err)
 }
 
-func (h engine) sync(r *api.Request) error {
+func (h engineHandlers) sync(r *api.Request) error {
 	if err := noMore(r); err != nil {
 		return err
 	}

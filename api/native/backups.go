@@ -7,16 +7,18 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/backups"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// backups serves the routes that back up and restore the cluster's state.
-type backups struct{ admin *service.Admin }
+// backupHandlers serves the routes that back up and restore the cluster's state.
+type backupHandlers struct{ backups *backups.Backups }
 
-func (h backups) routes() []api.Route {
-	read, write := service.On(acl.Data, acl.Read), service.On(acl.Data, acl.Write)
+func (h backupHandlers) routes() []api.Route {
+	read, write := permission.On(acl.Data, acl.Read), permission.On(acl.Data, acl.Write)
 	return []api.Route{
 		{Method: http.MethodPost, Pattern: "/backup", Serve: h.save, Permission: write, Local: true},
 		{Method: http.MethodGet, Pattern: "/backups", Serve: h.list, Permission: read, Local: true},
@@ -26,62 +28,62 @@ func (h backups) routes() []api.Route {
 	}
 }
 
-func (h backups) save(r *api.Request) error {
+func (h backupHandlers) save(r *api.Request) error {
 	var in wire.BackupRequest
 	if err := readAdmin(r, &in); err != nil {
 		return err
 	}
-	res, err := h.admin.SaveBackup(r.Context(), r.Caller(), in)
+	res, err := h.backups.Save(r.Context(), r.Caller(), in)
 	return respond(r, struct {
 		Message string `json:"message"`
 		wire.BackupResult
 	}{"Backup completed successfully", res}, err)
 }
 
-func (h backups) list(r *api.Request) error {
+func (h backupHandlers) list(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
-	list, err := h.admin.Backups(r.Context(), r.Caller())
+	list, err := h.backups.List(r.Context(), r.Caller())
 	return respond(r, list, err)
 }
 
-func (h backups) download(r *api.Request) error {
+func (h backupHandlers) download(r *api.Request) error {
 	since, _, err := r.Query.Number("since")
 	level, _ := r.Query.Text("consistency")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
 	}
 	if level != "" && level != "linearizable" && level != "stale" {
-		return service.BadRequest("parameter consistency must be linearizable or stale")
+		return apierror.BadRequest("parameter consistency must be linearizable or stale")
 	}
 	begin := func(info wire.BackupInfo, name string) {
 		r.Header().Set("X-Konsul-Since", strconv.FormatUint(info.Since, 10))
-		r.Header().Set("X-Konsul-Encrypted-At-Rest", strconv.FormatBool(h.admin.EncryptsBackups()))
+		r.Header().Set("X-Konsul-Encrypted-At-Rest", strconv.FormatBool(h.backups.Encrypted()))
 		r.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
 		r.Begin(http.StatusOK, api.Bytes)
 	}
-	return h.admin.StreamBackup(r.Context(), r.Caller(), r, service.BackupStream{Since: since, Stale: level == "stale", Begin: begin})
+	return h.backups.Stream(r.Context(), r.Caller(), r, backups.StreamOptions{Since: since, Stale: level == "stale", Begin: begin})
 }
 
-func (h backups) restore(r *api.Request) error {
+func (h backupHandlers) restore(r *api.Request) error {
 	var in wire.RestoreRequest
 	if err := readAdmin(r, &in); err != nil {
 		return err
 	}
-	res, err := h.admin.Restore(r.Context(), r.Caller(), in)
+	res, err := h.backups.Restore(r.Context(), r.Caller(), in)
 	if len(in.Path) == 1 {
 		return respond(r, restored(in.Path[0], res), err)
 	}
 	return respond(r, restored(in.Path, res), err)
 }
 
-func (h backups) upload(r *api.Request) error {
+func (h backupHandlers) upload(r *api.Request) error {
 	withACL, err := r.Query.Flag("with_acl")
 	if err := cmp.Or(err, r.Query.Done(), r.CheckEncoding()); err != nil {
 		return err
 	}
-	res, err := h.admin.RestoreUpload(r.Context(), r.Caller(), r.LongBody, withACL)
+	res, err := h.backups.RestoreUpload(r.Context(), r.Caller(), r.LongBody, withACL)
 	return respond(r, restored(nil, res), err)
 }
 

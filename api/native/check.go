@@ -8,27 +8,30 @@ import (
 	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/watch"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// checks has the handlers for the checks of instances and of nodes.
-type checks struct{ svc *service.Service }
+// checkHandlers has the handlers for the checks of instances and of nodes.
+type checkHandlers struct{ svc *service.Service }
 
-func (h checks) routes() []api.Route {
-	write := service.On(acl.Checks, acl.Write)
+func (h checkHandlers) routes() []api.Route {
+	write := permission.On(acl.Checks, acl.Write)
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/services/{name}/checks", Serve: h.listOfService, Permission: service.OnNamed(acl.Services, acl.Read)},
-		{Method: http.MethodPut, Pattern: "/services/{name}/checks/{check}", Serve: h.updateOfInstance, Permission: service.OnNamed(acl.Services, acl.Write)},
-		{Method: http.MethodGet, Pattern: "/checks", Serve: h.listOfNodes, Permission: service.On(acl.Checks, acl.Read)},
+		{Method: http.MethodGet, Pattern: "/services/{name}/checks", Serve: h.listOfService, Permission: permission.OnNamed(acl.Services, acl.Read)},
+		{Method: http.MethodPut, Pattern: "/services/{name}/checks/{check}", Serve: h.updateOfInstance, Permission: permission.OnNamed(acl.Services, acl.Write)},
+		{Method: http.MethodGet, Pattern: "/checks", Serve: h.listOfNodes, Permission: permission.On(acl.Checks, acl.Read)},
 		{Method: http.MethodPut, Pattern: "/checks/{check}", Serve: h.register, Permission: write},
 		{Method: http.MethodDelete, Pattern: "/checks/{check}", Serve: h.deregister, Permission: write},
 		{Method: http.MethodPut, Pattern: "/checks/{check}/status", Serve: h.updateOfNode, Permission: write},
 	}
 }
 
-func (h checks) listOfService(r *api.Request) error {
+func (h checkHandlers) listOfService(r *api.Request) error {
 	name, err := serviceInPath(r)
 	if err != nil {
 		return err
@@ -37,7 +40,7 @@ func (h checks) listOfService(r *api.Request) error {
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
 	}
-	return r.Respond(service.InstancesQuery(name, o), nil, func(v *service.Catalog) error {
+	return r.Respond(catalog.InstancesQuery(name, o), nil, func(v *catalog.Catalog) error {
 		if err := v.Exists(name); err != nil {
 			return err
 		}
@@ -56,7 +59,7 @@ func (h checks) listOfService(r *api.Request) error {
 	})
 }
 
-func (h checks) listOfNodes(r *api.Request) error {
+func (h checkHandlers) listOfNodes(r *api.Request) error {
 	o, err := readOptions(r)
 	if err != nil {
 		return err
@@ -83,7 +86,7 @@ func (h checks) listOfNodes(r *api.Request) error {
 }
 
 // register registers a check of the caller's agent.
-func (h checks) register(r *api.Request) error {
+func (h checkHandlers) register(r *api.Request) error {
 	id, err := checkInPath(r)
 	if err != nil {
 		return err
@@ -97,14 +100,14 @@ func (h checks) register(r *api.Request) error {
 		return err
 	}
 	if check.Id != id && check.Id != check.Kind.Name() {
-		return service.BadRequest("id is %s, but the path has %s", check.Id, id)
+		return apierror.BadRequest("id is %s, but the path has %s", check.Id, id)
 	}
 	check.Id = id
 	index, err := h.svc.Registry.RegisterNodeCheck(r.Context(), r.Caller(), check)
-	return respond(r, wire.NodeCheckChanged{Message: "check registered", Node: r.Caller().Agent(), ID: id, ModifyIndex: index}, err)
+	return respond(r, wire.NodeCheckChanged{Message: "check registered", Node: catalog.AgentOf(r.Caller()), ID: id, ModifyIndex: index}, err)
 }
 
-func (h checks) deregister(r *api.Request) error {
+func (h checkHandlers) deregister(r *api.Request) error {
 	ref, err := h.nodeCheckOf(r)
 	if err != nil {
 		return err
@@ -117,15 +120,15 @@ func (h checks) deregister(r *api.Request) error {
 }
 
 // nodeCheckOf returns the check that a request names. Its node is by default the caller's agent.
-func (h checks) nodeCheckOf(r *api.Request) (ref service.CheckRef, err error) {
+func (h checkHandlers) nodeCheckOf(r *api.Request) (ref catalog.CheckRef, err error) {
 	ref.ID, err = checkInPath(r)
 	if err == nil {
-		ref.Node, err = nodeInQuery(r, r.Caller().Agent())
+		ref.Node, err = nodeInQuery(r, catalog.AgentOf(r.Caller()))
 	}
 	return ref, err
 }
 
-func (h checks) updateOfNode(r *api.Request) error {
+func (h checkHandlers) updateOfNode(r *api.Request) error {
 	ref, err := h.nodeCheckOf(r)
 	if err != nil {
 		return err
@@ -133,8 +136,8 @@ func (h checks) updateOfNode(r *api.Request) error {
 	return h.update(r, ref)
 }
 
-func (h checks) updateOfInstance(r *api.Request) (err error) {
-	var ref service.CheckRef
+func (h checkHandlers) updateOfInstance(r *api.Request) (err error) {
+	var ref catalog.CheckRef
 	ref.Service, ref.Instance, err = instanceOf(r)
 	if err != nil {
 		return err
@@ -146,7 +149,7 @@ func (h checks) updateOfInstance(r *api.Request) (err error) {
 	return h.update(r, ref)
 }
 
-func (h checks) update(r *api.Request, ref service.CheckRef) error {
+func (h checkHandlers) update(r *api.Request, ref catalog.CheckRef) error {
 	var result wire.CheckResult
 	if err := readBody(r, jsonbody.Small, &result); err != nil {
 		return err
@@ -155,7 +158,7 @@ func (h checks) update(r *api.Request, ref service.CheckRef) error {
 	if err != nil {
 		return err
 	}
-	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref, service.CheckResult{Status: status, Output: result.Output})
+	err = h.svc.Registry.UpdateCheck(r.Context(), r.Caller(), ref, catalog.CheckResult{Status: status, Output: result.Output})
 	return respond(r, wire.CheckUpdated{
 		Message: "check updated", Name: ref.Service, ID: ref.Instance, Node: ref.Node, Check: ref.ID, Status: result.Status,
 	}, err)

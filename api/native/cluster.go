@@ -6,17 +6,19 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// members serves the routes below /cluster.
-type members struct{ admin *service.Admin }
+// memberHandlers serves the routes below /cluster.
+type memberHandlers struct{ admin *admin.Admin }
 
-func (h members) routes() []api.Route {
-	read, write := service.On(acl.Cluster, acl.Read), service.On(acl.Cluster, acl.Write)
+func (h memberHandlers) routes() []api.Route {
+	read, write := permission.On(acl.Cluster, acl.Read), permission.On(acl.Cluster, acl.Write)
 	return []api.Route{
 		{Method: http.MethodGet, Pattern: "/cluster/status", Serve: h.status, Permission: read},
 		{Method: http.MethodGet, Pattern: "/cluster/leader", Serve: h.leader, Permission: read},
@@ -30,7 +32,7 @@ func (h members) routes() []api.Route {
 	}
 }
 
-func (h members) status(r *api.Request) error {
+func (h memberHandlers) status(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
@@ -38,7 +40,7 @@ func (h members) status(r *api.Request) error {
 	return respond(r, status, err)
 }
 
-func (h members) leader(r *api.Request) error {
+func (h memberHandlers) leader(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
@@ -46,7 +48,7 @@ func (h members) leader(r *api.Request) error {
 	return respond(r, leader, err)
 }
 
-func (h members) peers(r *api.Request) error {
+func (h memberHandlers) peers(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
@@ -54,7 +56,7 @@ func (h members) peers(r *api.Request) error {
 	return respond(r, wire.PeerList{Peers: peers}, err)
 }
 
-func (h members) digest(r *api.Request) error {
+func (h memberHandlers) digest(r *api.Request) error {
 	index, given, err := r.Query.Number("at")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
@@ -68,7 +70,7 @@ func (h members) digest(r *api.Request) error {
 }
 
 // join adds a node to this cluster or, with the field join, makes this node join another one.
-func (h members) join(r *api.Request) (err error) {
+func (h memberHandlers) join(r *api.Request) (err error) {
 	var in struct {
 		wire.JoinRequest
 		Join []string `json:"join"`
@@ -83,7 +85,7 @@ func (h members) join(r *api.Request) (err error) {
 	case in.JoinRequest == wire.JoinRequest{}:
 		res, err = h.admin.JoinTo(r.Context(), r.Caller(), in.Join)
 	default:
-		err = service.BadRequest("join makes this node join a cluster, the other fields add a node to this one: send only one of them")
+		err = apierror.BadRequest("join makes this node join a cluster, the other fields add a node to this one: send only one of them")
 	}
 	return respond(r, struct {
 		Message string `json:"message"`
@@ -91,7 +93,7 @@ func (h members) join(r *api.Request) (err error) {
 	}{"node joined", res}, err)
 }
 
-func (h members) bootstrap(r *api.Request) error {
+func (h memberHandlers) bootstrap(r *api.Request) error {
 	var in cluster.BootstrapRequest
 	if err := readAdmin(r, &in); err != nil {
 		return err
@@ -100,7 +102,7 @@ func (h members) bootstrap(r *api.Request) error {
 	return respond(r, res, err)
 }
 
-func (h members) leave(r *api.Request) error {
+func (h memberHandlers) leave(r *api.Request) error {
 	id, err := pathParam(r, "id")
 	if err := cmp.Or(err, noMore(r)); err != nil {
 		return err
@@ -109,7 +111,7 @@ func (h members) leave(r *api.Request) error {
 	return respond(r, wire.Left{Message: "node left", NodeID: id}, err)
 }
 
-func (h members) transfer(r *api.Request) error {
+func (h memberHandlers) transfer(r *api.Request) error {
 	var in wire.TransferRequest
 	if err := readAdmin(r, &in); err != nil {
 		return err
@@ -118,7 +120,7 @@ func (h members) transfer(r *api.Request) error {
 	return respond(r, wire.Transferred{Message: "leadership transferred", LeaderID: leader}, err)
 }
 
-func (h members) snapshot(r *api.Request) error {
+func (h memberHandlers) snapshot(r *api.Request) error {
 	if err := readAdmin(r, &struct{}{}); err != nil {
 		return err
 	}

@@ -5,16 +5,17 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// diagnosis serves the routes below /debug. They work without a leader, and the reads also on an
+// diagnosisHandlers serves the routes below /debug. They work without a leader, and the reads also on an
 // overloaded node.
-type diagnosis struct{ admin *service.Admin }
+type diagnosisHandlers struct{ admin *admin.Admin }
 
-func (h diagnosis) routes() []api.Route {
-	p := service.Diagnosis
+func (h diagnosisHandlers) routes() []api.Route {
+	p := admin.Diagnosis
 	return []api.Route{
 		{Method: http.MethodGet, Pattern: "/debug/pprof/{name}", Serve: h.profile, Permission: p, Local: true, Exempt: true, NoHead: true},
 		{Method: http.MethodGet, Pattern: "/debug/config", Serve: h.options, Permission: p, Local: true, Exempt: true},
@@ -23,7 +24,7 @@ func (h diagnosis) routes() []api.Route {
 	}
 }
 
-func (h diagnosis) profile(r *api.Request) error {
+func (h diagnosisHandlers) profile(r *api.Request) error {
 	name, nameErr := pathParam(r, "name")
 	seconds, _, secondsErr := r.Query.Number("seconds")
 	debug, _, debugErr := r.Query.Number("debug")
@@ -31,9 +32,9 @@ func (h diagnosis) profile(r *api.Request) error {
 		return err
 	}
 	if debug > 1 {
-		return service.BadRequest("parameter debug must be 0 or 1: a dump with the arguments of functions could reveal secrets")
+		return apierror.BadRequest("parameter debug must be 0 or 1: a dump with the arguments of functions could reveal secrets")
 	}
-	o := service.ProfileOptions{Name: name, Seconds: seconds, Text: debug == 1}
+	o := admin.ProfileOptions{Name: name, Seconds: seconds, Text: debug == 1}
 	return h.admin.Profile(r.Context(), r.Caller(), o, func(profile []byte) error {
 		if o.Text {
 			return r.Send(http.StatusOK, api.Text, profile)
@@ -42,7 +43,7 @@ func (h diagnosis) profile(r *api.Request) error {
 	})
 }
 
-func (h diagnosis) options(r *api.Request) error {
+func (h diagnosisHandlers) options(r *api.Request) error {
 	text, err := h.admin.Options(r.Caller())
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
@@ -50,12 +51,12 @@ func (h diagnosis) options(r *api.Request) error {
 	return r.Send(http.StatusOK, api.Text, []byte(text))
 }
 
-func (h diagnosis) logLevel(r *api.Request) error {
+func (h diagnosisHandlers) logLevel(r *api.Request) error {
 	level, err := h.admin.LogLevel(r.Caller())
 	return respond(r, level, cmp.Or(err, r.Query.Done()))
 }
 
-func (h diagnosis) setLogLevel(r *api.Request) error {
+func (h diagnosisHandlers) setLogLevel(r *api.Request) error {
 	var in wire.LogLevel
 	if err := readAdmin(r, &in); err != nil {
 		return err

@@ -8,6 +8,8 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/permission"
 )
 
 // Resolver answers a DNS query of a caller; see dns.NewResolver.
@@ -21,7 +23,7 @@ var dnsMessage = api.ContentType{"application/dns-message"}
 // routes returns DNS over HTTP (RFC 8484). The resolver identifies the caller itself, so that it
 // needs no leader.
 func (resolve Resolver) routes() []api.Route {
-	return []api.Route{{Method: http.MethodPost, Pattern: "/dns-query", Serve: resolve.serve, Permission: service.Open, ReadOnly: true}}
+	return []api.Route{{Method: http.MethodPost, Pattern: "/dns-query", Serve: resolve.serve, Permission: permission.Open, ReadOnly: true}}
 }
 
 func (resolve Resolver) serve(r *api.Request) error {
@@ -31,9 +33,9 @@ func (resolve Resolver) serve(r *api.Request) error {
 	case err != nil:
 		return err
 	case resolve == nil:
-		return service.Errorf("not_found", "this node answers no DNS queries")
+		return apierror.New("not_found", "this node answers no DNS queries")
 	case udp && (size < minUDPSize || size > math.MaxUint16):
-		return service.BadRequest("parameter udp_size must be from %d to %d", minUDPSize, math.MaxUint16)
+		return apierror.BadRequest("parameter udp_size must be from %d to %d", minUDPSize, math.MaxUint16)
 	case r.HTTP().Header.Get("Content-Type") != dnsMessage[0]:
 		return api.Unsupported("the content type of a DNS query must be %s", dnsMessage[0])
 	}

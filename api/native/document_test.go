@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -61,7 +62,7 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 }
 
 // describe returns a permission as the table in docs/http-api.md has it.
-func describe(p service.Permission) string {
+func describe(p permission.Permission) string {
 	resources, level, ok := strings.Cut(strings.Replace(p.String(), ` ""`, "", 1), ": ")
 	if !ok {
 		return p.String()

@@ -10,26 +10,28 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// hosts serves the routes that host agents call.
-type hosts struct {
-	registry   *service.Registry
+// hostHandlers serves the routes that host agents call.
+type hostHandlers struct {
+	registry   *catalog.Registry
 	datacenter string
 }
 
-func (h hosts) routes() []api.Route {
+func (h hostHandlers) routes() []api.Route {
 	return []api.Route{
-		{Method: http.MethodPut, Pattern: "/hosts/{name}", Serve: h.renew, Permission: service.OnNamed(acl.Hosts, acl.Write)},
-		{Method: http.MethodPost, Pattern: "/hosts/{name}/changes", Serve: h.change, Permission: service.OnEach(acl.Write, acl.Hosts, acl.Services)},
+		{Method: http.MethodPut, Pattern: "/hosts/{name}", Serve: h.renew, Permission: permission.OnNamed(acl.Hosts, acl.Write)},
+		{Method: http.MethodPost, Pattern: "/hosts/{name}/changes", Serve: h.change, Permission: permission.OnEach(acl.Write, acl.Hosts, acl.Services)},
 	}
 }
 
-func (h hosts) renew(r *api.Request) error {
+func (h hostHandlers) renew(r *api.Request) error {
 	var in wire.HostRenewal
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
@@ -40,18 +42,18 @@ func (h hosts) renew(r *api.Request) error {
 	return respond(r, state, err)
 }
 
-var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * service.MaxRegistrationBody, Elements: service.ListLimit("tags")}
+var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * catalog.MaxRegistrationBody, Elements: catalog.ListLimit("tags")}
 
-func (h hosts) change(r *api.Request) error {
+func (h hostHandlers) change(r *api.Request) error {
 	var in wire.HostChange
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readBody(r, hostChangeLimits, &in)); err != nil {
 		return err
 	}
-	change := service.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck}
+	change := catalog.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck}
 	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) + min(len(in.RemoveCheck), 1); {
 	case given != 1:
-		return service.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")
+		return apierror.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")
 	case in.Instance != nil:
 		change.Instance = new(record.Service)
 		err = decodeRecord(in.Instance, change.Instance)
@@ -63,7 +65,7 @@ func (h hosts) change(r *api.Request) error {
 		err = decodeRecord(in.Check, change.Check)
 	}
 	if err != nil {
-		return service.BadRequest("malformed record: %.200v", err)
+		return apierror.BadRequest("malformed record: %.200v", err)
 	}
 	return respond(r, struct{}{}, h.registry.ChangeHost(r.Context(), r.Caller(), name, change))
 }

@@ -9,21 +9,24 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// kv serves the routes for keys.
-type kv struct{ keys *service.KV }
+// kvHandlers serves the routes for keys.
+type kvHandlers struct{ keys *kv.KV }
 
-func (h kv) routes() []api.Route {
-	readKey, writeKey := service.OnNamed(acl.Keys, acl.Read), service.OnNamed(acl.Keys, acl.Write)
-	read, write := service.OnEach(acl.Read, acl.Keys), service.OnEach(acl.Write, acl.Keys)
+func (h kvHandlers) routes() []api.Route {
+	readKey, writeKey := permission.OnNamed(acl.Keys, acl.Read), permission.OnNamed(acl.Keys, acl.Write)
+	read, write := permission.OnEach(acl.Read, acl.Keys), permission.OnEach(acl.Write, acl.Keys)
 	return []api.Route{
 		{Method: http.MethodGet, Pattern: api.KeyPattern, Serve: h.get, Permission: readKey},
 		{Method: http.MethodPut, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey},
 		{Method: http.MethodPost, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey},
 		{Method: http.MethodDelete, Pattern: api.KeyPattern, Serve: h.delete, Permission: writeKey},
-		{Method: http.MethodGet, Pattern: "/kv", Serve: h.list, Permission: service.OnEach(acl.List, acl.Keys)},
+		{Method: http.MethodGet, Pattern: "/kv", Serve: h.list, Permission: permission.OnEach(acl.List, acl.Keys)},
 		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write},
 		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write},
 		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write},
@@ -34,9 +37,9 @@ func (h kv) routes() []api.Route {
 }
 
 // get handles GET /kv/{key}.
-func (h kv) get(r *api.Request) error {
+func (h kvHandlers) get(r *api.Request) error {
 	o, err := readOptions(r)
-	if err := cmp.Or(service.CheckKey("key", r.Key), err); err != nil {
+	if err := cmp.Or(apierror.CheckKey("key", r.Key), err); err != nil {
 		return err
 	}
 	switch history, err := r.Query.Flag("history"); {
@@ -68,7 +71,7 @@ func (h kv) get(r *api.Request) error {
 }
 
 // history handles GET /kv/{key}?history=true.
-func (h kv) history(r *api.Request, o service.ReadOptions) error {
+func (h kvHandlers) history(r *api.Request, o service.ReadOptions) error {
 	limit, err := readLimit(r, 20, 1000)
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
@@ -92,7 +95,7 @@ func (h kv) history(r *api.Request, o service.ReadOptions) error {
 	return r.End()
 }
 
-func pushVersion(r *api.Request, v service.Version) error {
+func pushVersion(r *api.Request, v kv.Version) error {
 	r.Out = jsonwire.AppendUintField(r.Out, `{"index":`, v.Index)
 	if !v.Time.IsZero() {
 		r.Out = jsonwire.AppendStringField(r.Out, `,"time":`, v.Time.UTC().Format(time.RFC3339))
@@ -116,7 +119,7 @@ func readLimit(r *api.Request, otherwise, most int) (int, error) {
 	case !given:
 		return otherwise, err
 	case limit < 1 || limit > uint64(most):
-		return 0, service.BadRequest("parameter limit must be from 1 to %d", most)
+		return 0, apierror.BadRequest("parameter limit must be from 1 to %d", most)
 	}
 	return int(limit), nil
 }

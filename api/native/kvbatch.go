@@ -13,7 +13,8 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -29,7 +30,7 @@ func (b *batchItem) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 }
 
 // batchSet handles POST /batch/set.
-func (h kv) batchSet(r *api.Request) error {
+func (h kvHandlers) batchSet(r *api.Request) error {
 	var in wire.BatchItems[batchItem]
 	if err := readBody(r, txnLimits, &in); err != nil {
 		return err
@@ -40,7 +41,7 @@ func (h kv) batchSet(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	txn := txnOfEach(service.OpSet, all)
+	txn := txnOfEach(kv.OpSet, all)
 	for i, op := range txn.Then {
 		op.Value, err = decodeValue(wire.EncodedValue(in.Items[names[i]]))
 		if err != nil {
@@ -55,12 +56,12 @@ func (h kv) batchSet(r *api.Request) error {
 }
 
 // batchDelete handles POST /batch/delete.
-func (h kv) batchDelete(r *api.Request) error {
+func (h kvHandlers) batchDelete(r *api.Request) error {
 	all, err := readKeys(r)
 	if err != nil {
 		return err
 	}
-	res, err := h.keys.Txn(r.Context(), r.Caller(), txnOfEach(service.OpDelete, all))
+	res, err := h.keys.Txn(r.Context(), r.Caller(), txnOfEach(kv.OpDelete, all))
 	if err != nil {
 		return err
 	}
@@ -72,9 +73,9 @@ func (h kv) batchDelete(r *api.Request) error {
 }
 
 // txnOfEach returns a transaction with one operation for each key.
-func txnOfEach(kind service.OpKind, all [][]byte) *service.Txn {
-	ops := make([]service.Op, len(all))
-	txn := &service.Txn{Then: make([]*service.Op, len(all))}
+func txnOfEach(kind kv.OpKind, all [][]byte) *kv.Txn {
+	ops := make([]kv.Op, len(all))
+	txn := &kv.Txn{Then: make([]*kv.Op, len(all))}
 	for i, key := range all {
 		ops[i].Kind, ops[i].Key = kind, key
 		txn.Then[i] = &ops[i]
@@ -93,7 +94,7 @@ func readKeys(r *api.Request) ([][]byte, error) {
 // decodeKeys returns the keys of a field, which must have at least one.
 func decodeKeys(field string, names []string, encoding string) (all [][]byte, err error) {
 	if len(names) == 0 {
-		return nil, service.BadRequest("%s is missing or empty", field)
+		return nil, apierror.BadRequest("%s is missing or empty", field)
 	}
 	all = make([][]byte, len(names))
 	for i, name := range names {
@@ -106,7 +107,7 @@ func decodeKeys(field string, names []string, encoding string) (all [][]byte, er
 }
 
 // batchGet handles POST /batch/get.
-func (h kv) batchGet(r *api.Request) error {
+func (h kvHandlers) batchGet(r *api.Request) error {
 	o, err := readOptions(r)
 	if err != nil {
 		return err

@@ -7,20 +7,21 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 )
 
 // delete handles DELETE /kv/{key}.
-func (h kv) delete(r *api.Request) error {
+func (h kvHandlers) delete(r *api.Request) error {
 	index, given, err := r.Query.Number("cas")
-	if err := cmp.Or(service.CheckKey("key", r.Key), err, r.Query.Done()); err != nil {
+	if err := cmp.Or(apierror.CheckKey("key", r.Key), err, r.Query.Done()); err != nil {
 		return err
 	}
 	if err := noBody(r); err != nil {
 		return err
 	}
-	existed, err := h.keys.Delete(r.Context(), r.Caller(), r.Key, service.CAS{Index: index, Given: given})
+	existed, err := h.keys.Delete(r.Context(), r.Caller(), r.Key, kv.CAS{Index: index, Given: given})
 	if err != nil {
 		return err
 	}
@@ -30,7 +31,7 @@ func (h kv) delete(r *api.Request) error {
 }
 
 // deletePrefix handles DELETE /kv.
-func (h kv) deletePrefix(r *api.Request) error {
+func (h kvHandlers) deletePrefix(r *api.Request) error {
 	prefix, err := readPrefix(r)
 	if err != nil {
 		return err
@@ -50,18 +51,18 @@ func readPrefix(r *api.Request) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case all && prefix != "":
-		return nil, service.BadRequest("parameters prefix and all exclude each other")
+		return nil, apierror.BadRequest("parameters prefix and all exclude each other")
 	case all:
 		return nil, nil
 	case prefix == "":
-		return nil, service.BadRequest("parameter prefix is required and not empty; all=true means every key")
+		return nil, apierror.BadRequest("parameter prefix is required and not empty; all=true means every key")
 	}
-	return []byte(prefix), service.CheckKey("prefix", []byte(prefix))
+	return []byte(prefix), apierror.CheckKey("prefix", []byte(prefix))
 }
 
 // rollback handles POST /rollback.
-func (h kv) rollback(r *api.Request) (err error) {
-	var o service.RollbackOptions
+func (h kvHandlers) rollback(r *api.Request) (err error) {
+	var o kv.RollbackOptions
 	o.DryRun, err = r.Query.Flag("dry_run")
 	if err != nil {
 		return err

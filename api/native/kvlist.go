@@ -11,11 +11,12 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // list handles GET /kv.
-func (h kv) list(r *api.Request) error {
+func (h kvHandlers) list(r *api.Request) error {
 	read, err := readOptions(r)
 	if err != nil {
 		return err
@@ -23,7 +24,7 @@ func (h kv) list(r *api.Request) error {
 	prefix, _ := r.Query.Text("prefix")
 	after, _ := r.Query.Text("after")
 	separator, _ := r.Query.Text("separator")
-	o := service.ListOptions{Prefix: []byte(prefix), After: fromCursor(after), Separator: []byte(separator)}
+	o := kv.ListOptions{Prefix: []byte(prefix), After: fromCursor(after), Separator: []byte(separator)}
 	o.Limit, err = readLimit(r, 1000, 10_000)
 	if err != nil {
 		return err
@@ -40,7 +41,7 @@ func (h kv) list(r *api.Request) error {
 
 // listKeys reads all keys of the page before it sends them, because they are all sent as text or
 // all in base64.
-func (h kv) listKeys(r *api.Request, read service.ReadOptions, o service.ListOptions) error {
+func (h kvHandlers) listKeys(r *api.Request, read service.ReadOptions, o kv.ListOptions) error {
 	var joined []byte
 	var ends []int
 	text := true
@@ -84,7 +85,7 @@ func endNames(dst []byte, text bool) []byte {
 }
 
 // listEntries streams, because a page with values has up to 8 MiB.
-func (h kv) listEntries(r *api.Request, read service.ReadOptions, o service.ListOptions) error {
+func (h kvHandlers) listEntries(r *api.Request, read service.ReadOptions, o kv.ListOptions) error {
 	r.Out = append(r.Out, `{"entries":[`...)
 	n := 0
 	next, err := h.keys.List(r.Context(), r.Caller(), read, o, func(key []byte, entry *record.KV) error {
@@ -113,17 +114,17 @@ func appendNext(dst, next []byte) []byte {
 }
 
 // toCursor returns a key as text for the parameter after. That is the key itself, or
-// service.Base64Mark and the key in URL-safe base64 without padding.
+// jsonwire.Base64Mark and the key in URL-safe base64 without padding.
 func toCursor(key []byte) []byte {
 	if !needsMark(key) {
 		return key
 	}
-	return base64.RawURLEncoding.AppendEncode([]byte(service.Base64Mark), key)
+	return base64.RawURLEncoding.AppendEncode([]byte(jsonwire.Base64Mark), key)
 }
 
 // fromCursor reads the result of toCursor. Any other text is the key itself.
 func fromCursor(after string) []byte {
-	if encoded, marked := strings.CutPrefix(after, service.Base64Mark); marked {
+	if encoded, marked := strings.CutPrefix(after, jsonwire.Base64Mark); marked {
 		if key, err := base64.RawURLEncoding.Strict().DecodeString(encoded); err == nil && needsMark(key) {
 			return key
 		}
@@ -132,5 +133,5 @@ func fromCursor(after string) []byte {
 }
 
 func needsMark(key []byte) bool {
-	return !utf8.Valid(key) || bytes.HasPrefix(key, []byte(service.Base64Mark))
+	return !utf8.Valid(key) || bytes.HasPrefix(key, []byte(jsonwire.Base64Mark))
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
@@ -22,21 +23,21 @@ const maxPutBody = 6*keys.MaxValueLen + 4096
 const envelopeHint = `with Content-Type: application/json the body is {"value":"..."}, ` +
 	"and with Content-Type: application/octet-stream it is the value itself"
 
-var putMessages = map[service.OpKind]string{
-	service.OpSet: "key set", service.OpAcquire: "lock acquired", service.OpRelease: "lock released",
+var putMessages = map[kv.OpKind]string{
+	kv.OpSet: "key set", kv.OpAcquire: "lock acquired", kv.OpRelease: "lock released",
 }
 
 // put handles PUT and POST /kv/{key}.
-func (h kv) put(r *api.Request) error {
-	p := put{Put: service.Put{Key: r.Key, Kind: service.OpSet}}
-	if err := cmp.Or(service.CheckKey("key", r.Key), p.readLock(r), p.readQuery(r)); err != nil {
+func (h kvHandlers) put(r *api.Request) error {
+	p := put{Put: kv.Put{Key: r.Key, Kind: kv.OpSet}}
+	if err := cmp.Or(apierror.CheckKey("key", r.Key), p.readLock(r), p.readQuery(r)); err != nil {
 		return err
 	}
 	if err := p.readBody(r); err != nil {
 		return err
 	}
-	if p.Kind == service.OpRelease && p.KeepValue && p.hasFlags {
-		return service.BadRequest("there are flags but no value: a release changes flags only together with the value")
+	if p.Kind == kv.OpRelease && p.KeepValue && p.hasFlags {
+		return apierror.BadRequest("there are flags but no value: a release changes flags only together with the value")
 	}
 	res, err := h.keys.Put(r.Context(), r.Caller(), p.Put)
 	if err != nil {
@@ -49,7 +50,7 @@ func (h kv) put(r *api.Request) error {
 
 // put is a write while it is decoded.
 type put struct {
-	service.Put
+	kv.Put
 	hasFlags bool
 }
 
@@ -59,13 +60,13 @@ func (p *put) readLock(r *api.Request) error {
 	release, releases := r.Query.Text("release")
 	switch {
 	case acquires && releases:
-		return service.BadRequest("parameters acquire and release exclude each other")
+		return apierror.BadRequest("parameters acquire and release exclude each other")
 	case acquires:
-		p.Kind, p.Session = service.OpAcquire, acquire
-		return cmp.Or(service.CheckName("the session id in parameter acquire", acquire), p.readWait(r))
+		p.Kind, p.Session = kv.OpAcquire, acquire
+		return cmp.Or(apierror.CheckName("the session id in parameter acquire", acquire), p.readWait(r))
 	case releases:
-		p.Kind, p.Session = service.OpRelease, release
-		return service.CheckName("the session id in parameter release", release)
+		p.Kind, p.Session = kv.OpRelease, release
+		return apierror.CheckName("the session id in parameter release", release)
 	}
 	return nil
 }
@@ -108,12 +109,12 @@ func (p *put) readBody(r *api.Request) error {
 	}
 	isPost, unspecified := r.HTTP().Method == http.MethodPost, jsonbody.IsUnspecified(contentType)
 	switch {
-	case (p.Kind == service.OpRelease || p.KeepValue) && len(r.Body) == 0:
+	case (p.Kind == kv.OpRelease || p.KeepValue) && len(r.Body) == 0:
 		p.KeepValue = true
 	case isJSON, isPost && unspecified && isEnvelope(r.Body, true):
 		return p.decode(r)
 	case unspecified && contentType != "" && isEnvelope(r.Body, false):
-		return service.BadRequest("the body looks like a JSON request, but its content type is curl's default: %s", envelopeHint)
+		return apierror.BadRequest("the body looks like a JSON request, but its content type is curl's default: %s", envelopeHint)
 	default:
 		p.Value = r.Body
 	}
@@ -145,14 +146,14 @@ func isEnvelope(body []byte, unknownFields bool) bool {
 func (p *put) decode(r *api.Request) (err error) {
 	for _, name := range [...]string{"cas", "flags", "ttl"} {
 		if _, given := r.Query.Text(name); given {
-			return service.BadRequest("with a JSON body, %s is a field of the body and not a parameter", name)
+			return apierror.BadRequest("with a JSON body, %s is a field of the body and not a parameter", name)
 		}
 	}
 	var value wire.EncodedValue
 	if err := jsonbody.Fields(r.Body, func(f jsonbody.Field) error { return p.decodeField(f, &value) }); err != nil {
-		return service.BadRequest("%s; %s", err, envelopeHint)
+		return apierror.BadRequest("%s; %s", err, envelopeHint)
 	}
-	if value.Value == nil && (p.Kind == service.OpRelease || p.KeepValue) {
+	if value.Value == nil && (p.Kind == kv.OpRelease || p.KeepValue) {
 		p.KeepValue = true
 		return nil
 	}
@@ -188,11 +189,11 @@ func (p *put) decodeField(f jsonbody.Field, value *wire.EncodedValue) (err error
 // decodeValue returns a value that must be present.
 func decodeValue(v wire.EncodedValue) ([]byte, error) {
 	if v.Value == nil {
-		return nil, service.BadRequest("value is missing")
+		return nil, apierror.BadRequest("value is missing")
 	}
 	value, err := v.DecodeValue()
 	if err != nil {
-		return nil, service.BadRequest("value: %v", err)
+		return nil, apierror.BadRequest("value: %v", err)
 	}
 	return value, nil
 }
@@ -201,7 +202,7 @@ func decodeValue(v wire.EncodedValue) ([]byte, error) {
 func decodeKey(k wire.EncodedKey) ([]byte, error) {
 	key, err := k.DecodeKey()
 	if err != nil {
-		return nil, service.BadRequest("key: %v", err)
+		return nil, apierror.BadRequest("key: %v", err)
 	}
-	return key, service.CheckKey("key", key)
+	return key, apierror.CheckKey("key", key)
 }

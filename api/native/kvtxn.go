@@ -11,22 +11,23 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
 var (
-	opKinds = map[string]service.OpKind{
-		"set": service.OpSet, "get": service.OpGet, "delete": service.OpDelete, "delete_prefix": service.OpDeletePrefix,
-		"acquire": service.OpAcquire, "release": service.OpRelease,
+	opKinds = map[string]kv.OpKind{
+		"set": kv.OpSet, "get": kv.OpGet, "delete": kv.OpDelete, "delete_prefix": kv.OpDeletePrefix,
+		"acquire": kv.OpAcquire, "release": kv.OpRelease,
 	}
-	compareTargets = map[string]service.CompareTarget{
-		"value": service.CompareValue, "modify_index": service.CompareModifyIndex,
-		"create_index": service.CompareCreateIndex, "exists": service.CompareExists,
+	compareTargets = map[string]kv.CompareTarget{
+		"value": kv.CompareValue, "modify_index": kv.CompareModifyIndex,
+		"create_index": kv.CompareCreateIndex, "exists": kv.CompareExists,
 	}
-	compareOperators = map[string]service.CompareOperator{
-		"=": service.Equal, "!=": service.NotEqual, "<": service.Less, ">": service.Greater,
+	compareOperators = map[string]kv.CompareOperator{
+		"=": kv.Equal, "!=": kv.NotEqual, "<": kv.Less, ">": kv.Greater,
 	}
 )
 
@@ -34,12 +35,12 @@ var (
 var txnLimits = jsonbody.Limits{Subject: "request", Bytes: 8 << 20, Elements: keys.MaxOps}
 
 // txn handles POST /txn.
-func (h kv) txn(r *api.Request) (err error) {
+func (h kvHandlers) txn(r *api.Request) (err error) {
 	var in wire.Txn
 	if err := readBody(r, txnLimits, &in); err != nil {
 		return err
 	}
-	txn := new(service.Txn)
+	txn := new(kv.Txn)
 	txn.Compare, err = decodeEach("compare", in.Compare, decodeCompare)
 	if err != nil {
 		return err
@@ -62,7 +63,7 @@ func (h kv) txn(r *api.Request) (err error) {
 	}
 	r.Out = jsonwire.AppendBoolField(r.Out, `{"succeeded":`, res.Succeeded)
 	r.Out = append(jsonwire.AppendUintField(r.Out, `,"index":`, res.Index), `,"results":[`...)
-	for i, op := range service.Branch(txn, res) {
+	for i, op := range txn.Branch(res) {
 		r.Out = jsonwire.AppendStringField(append(r.Out, jsonwire.Comma(i)...), `{"op":`, ran[i].Op)
 		if err := pushOpResult(r, op, res.Results[i]); err != nil {
 			return err
@@ -74,19 +75,19 @@ func (h kv) txn(r *api.Request) (err error) {
 
 // pushOpResult appends the key of an operation and the fields that its own endpoint returns, and
 // ends the object.
-func pushOpResult(r *api.Request, op *service.Op, res *service.OpResult) error {
+func pushOpResult(r *api.Request, op *kv.Op, res *kv.OpResult) error {
 	r.Out = kvjson.AppendKey(append(r.Out, ','), op.Key)
 	switch op.Kind {
-	case service.OpGet:
+	case kv.OpGet:
 		r.Out = jsonwire.AppendBoolField(r.Out, `,"found":`, res.GetFound())
 		if res.GetFound() {
 			if err := kvjson.Fields(r, res); err != nil {
 				return err
 			}
 		}
-	case service.OpDelete:
+	case kv.OpDelete:
 		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
-	case service.OpDeletePrefix:
+	case kv.OpDeletePrefix:
 		r.Out = jsonwire.AppendUintField(r.Out, `,"deleted":`, res.GetDeleted())
 	default:
 		r.Out = kvjson.AppendWritten(r.Out, r.Caller(), res)
@@ -102,7 +103,7 @@ func decodeEach[In, Out any](field string, all []In, decode func(*In) (Out, erro
 		var err error
 		out[i], err = decode(&all[i])
 		if err != nil {
-			if e, ok := errors.AsType[*service.Error](err); ok {
+			if e, ok := errors.AsType[*apierror.Error](err); ok {
 				e.Text = fmt.Sprintf("%s[%d]: %s", field, i, e.Text)
 			}
 			return nil, err
@@ -111,36 +112,36 @@ func decodeEach[In, Out any](field string, all []In, decode func(*In) (Out, erro
 	return out, nil
 }
 
-func decodeOp(in *wire.Op) (op *service.Op, err error) {
+func decodeOp(in *wire.Op) (op *kv.Op, err error) {
 	kind, ok := opKinds[in.Op]
 	if !ok {
-		return nil, service.BadRequest("op must be set, get, delete, delete_prefix, acquire or release")
+		return nil, apierror.BadRequest("op must be set, get, delete, delete_prefix, acquire or release")
 	}
-	op = &service.Op{Kind: kind, Flags: in.Flags, Cas: in.CAS, Ttl: int64(in.TTL), Session: in.Session}
+	op = &kv.Op{Kind: kind, Flags: in.Flags, Cas: in.CAS, Ttl: int64(in.TTL), Session: in.Session}
 	op.Key, err = decodeKey(in.EncodedKey)
 	if err != nil {
 		return nil, err
 	}
-	op.HasValue = kind == service.OpRelease && in.Value != nil
+	op.HasValue = kind == kv.OpRelease && in.Value != nil
 	switch {
-	case kind == service.OpSet, kind == service.OpAcquire, op.HasValue:
+	case kind == kv.OpSet, kind == kv.OpAcquire, op.HasValue:
 		op.Value, err = decodeValue(in.EncodedValue)
 	case in.Value != nil:
-		err = service.BadRequest("value is only for set, acquire and release")
+		err = apierror.BadRequest("value is only for set, acquire and release")
 	}
 	return op, err
 }
 
-func decodeCompare(in *wire.Compare) (c *service.Compare, err error) {
+func decodeCompare(in *wire.Compare) (c *kv.Compare, err error) {
 	target, ok := compareTargets[in.Target]
 	if !ok {
-		return nil, service.BadRequest("target must be value, modify_index, create_index or exists")
+		return nil, apierror.BadRequest("target must be value, modify_index, create_index or exists")
 	}
 	operator, ok := compareOperators[in.Op]
 	if !ok {
-		return nil, service.BadRequest("op must be =, !=, < or >")
+		return nil, apierror.BadRequest("op must be =, !=, < or >")
 	}
-	c = &service.Compare{Target: target, Operator: operator}
+	c = &kv.Compare{Target: target, Operator: operator}
 	c.Key, err = decodeKey(in.EncodedKey)
 	if err != nil {
 		return nil, err
@@ -152,20 +153,20 @@ func decodeCompare(in *wire.Compare) (c *service.Compare, err error) {
 		text = wire.Text(in.Value)
 	}
 	switch target {
-	case service.CompareValue:
+	case kv.CompareValue:
 		if !isString {
-			return nil, service.BadRequest("value must be a string")
+			return nil, apierror.BadRequest("value must be a string")
 		}
 		c.Value, err = decodeValue(wire.EncodedValue{Value: text, Encoding: in.Encoding})
-	case service.CompareExists:
+	case kv.CompareExists:
 		c.Exists = string(text) == "true"
 		if !c.Exists && string(text) != "false" {
-			return nil, service.BadRequest("value must be true or false")
+			return nil, apierror.BadRequest("value must be true or false")
 		}
 	default:
 		c.Number, err = strconv.ParseUint(string(text), 10, 64)
 		if err != nil {
-			return nil, service.BadRequest("value must be a whole number")
+			return nil, apierror.BadRequest("value must be a whole number")
 		}
 	}
 	return c, err

@@ -4,14 +4,14 @@ import (
 	"cmp"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // pathParam returns a parameter of the path.
 func pathParam(r *api.Request, name string) (string, error) {
 	value, err := r.Param(name)
 	if err != nil {
-		return "", service.BadRequest("malformed %s in the path: %v", name, err)
+		return "", apierror.BadRequest("malformed %s in the path: %v", name, err)
 	}
 	return value, nil
 }
@@ -19,12 +19,12 @@ func pathParam(r *api.Request, name string) (string, error) {
 // pathName returns a parameter of the path that must be a name. subject is for errors.
 func pathName(r *api.Request, param, subject string) (string, error) {
 	name, err := pathParam(r, param)
-	return name, cmp.Or(err, service.CheckName(subject, name))
+	return name, cmp.Or(err, apierror.CheckName(subject, name))
 }
 
 func checkInPath(r *api.Request) (string, error) {
 	id, err := pathParam(r, "check")
-	return id, cmp.Or(err, service.CheckID("check id", id))
+	return id, cmp.Or(err, apierror.CheckID("check id", id))
 }
 
 func serviceInPath(r *api.Request) (string, error) { return pathName(r, "name", "service name") }
@@ -35,7 +35,7 @@ func nodeInQuery(r *api.Request, otherwise string) (string, error) {
 	if !given {
 		return otherwise, nil
 	}
-	return name, service.CheckName("parameter node", name)
+	return name, apierror.CheckName("parameter node", name)
 }
 
 // instanceInQuery returns the parameter id; otherwise is its default.
@@ -44,5 +44,5 @@ func instanceInQuery(r *api.Request, otherwise string) (string, error) {
 	if !given {
 		return otherwise, nil
 	}
-	return id, service.CheckID("parameter id", id)
+	return id, apierror.CheckID("parameter id", id)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/native/transfer"
+	"github.com/neogan74/konsul/api/native/document"
 	"github.com/neogan74/konsul/api/service"
 )
 
@@ -39,18 +39,18 @@ func (c Config) withDefaults() Config {
 func Surface(svc *service.Service, cfg Config) api.Surface {
 	cfg = cfg.withDefaults()
 	routes := slices.Concat(
-		kv{svc.KV}.routes(),
+		kvHandlers{svc.KV}.routes(),
 		newWatches(svc, cfg.Keepalive).routes(),
-		transfer.Routes(svc, readOptions),
-		services{svc.Registry}.routes(),
-		checks{svc}.routes(),
-		hosts{svc.Registry, cfg.Datacenter}.routes(),
-		sessions{svc}.routes(),
-		tokens{svc.Tokens}.routes(),
-		backups{svc.Admin}.routes(),
-		engine{svc.Admin}.routes(),
-		diagnosis{svc.Admin}.routes(),
-		members{svc.Admin}.routes(),
+		document.Routes(svc, readOptions),
+		serviceHandlers{svc.Registry}.routes(),
+		checkHandlers{svc}.routes(),
+		hostHandlers{svc.Registry, cfg.Datacenter}.routes(),
+		sessionHandlers{svc}.routes(),
+		tokenHandlers{svc.Tokens}.routes(),
+		backupHandlers{svc.Backups}.routes(),
+		engineHandlers{svc.Admin}.routes(),
+		diagnosisHandlers{svc.Admin}.routes(),
+		memberHandlers{svc.Admin}.routes(),
 		cfg.DNS.routes(),
 		newMonitoring(svc, cfg).routes(),
 	)

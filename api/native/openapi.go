@@ -10,7 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 )
 
 //go:embed openapi.yaml
@@ -27,7 +27,7 @@ var openAPIJSON = sync.OnceValues(func() ([]byte, error) {
 
 func openAPIRoutes() []api.Route {
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/openapi.json", Serve: serveOpenAPI, Permission: service.Open},
+		{Method: http.MethodGet, Pattern: "/openapi.json", Serve: serveOpenAPI, Permission: permission.Open},
 	}
 }
 

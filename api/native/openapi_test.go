@@ -18,6 +18,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -75,16 +76,16 @@ func TestOpenAPIIsComplete(t *testing.T) {
 	})
 }
 
-func checkOperation(t *testing.T, doc *openapi3.T, op *openapi3.Operation, p service.Permission) {
+func checkOperation(t *testing.T, doc *openapi3.T, op *openapi3.Operation, p permission.Permission) {
 	t.Helper()
 	id := op.OperationID
 	assert.True(t, id != "" && op.Summary != "" && op.Responses.Default() != nil, "%q lacks an id, a summary or errors", id)
 	assert.True(t, len(op.Tags) == 1 && doc.Tags.Get(op.Tags[0]) != nil, "%s has the tags %q", id, op.Tags)
 	assert.Equal(t, strings.ReplaceAll(describe(p), "`", ""), op.Extensions["x-permission"], id)
 	switch {
-	case p.String() == service.Open.String():
+	case p.String() == permission.Open.String():
 		assert.Equal(t, &openapi3.SecurityRequirements{}, op.Security, "%s needs no token", id)
-	case p.String() == service.AnyToken.String(), p.About(acl.ACL):
+	case p.String() == permission.AnyToken.String(), p.About(acl.ACL):
 		assert.Equal(t, &openapi3.SecurityRequirements{{"bearer": {}}, {"tokenHeader": {}}}, op.Security, "%s always needs a token", id)
 	default:
 		assert.Nil(t, op.Security, "%s has the default security", id)

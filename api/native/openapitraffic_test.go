@@ -16,6 +16,8 @@ import (
 
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/logformat"
@@ -32,11 +34,11 @@ var asBytes = []string{"Content-Type", "application/octet-stream"}
 func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := clustertest.Started(t, clustertest.Options{Nodes: 1})
-		backups := t.TempDir()
-		dir, err := backup.New(backups)
+		backupDir := t.TempDir()
+		dir, err := backup.New(backupDir)
 		require.NoError(t, err)
-		cfg := service.Config{ACL: true, Data: service.DataConfig{Dir: dir, SpoolDir: t.TempDir()},
-			Options: "datacenter: dc1", Logger: hclog.New(&hclog.LoggerOptions{Output: io.Discard})}
+		cfg := service.Config{ACL: true, Backups: backups.Config{Dir: dir, SpoolDir: t.TempDir()}, Logger: hclog.New(&hclog.LoggerOptions{Output: io.Discard}), Admin: admin.Config{
+			Options: "datacenter: dc1"}}
 		c := newCheckedClient(t, serveNode(t, cfg, nodes.Nodes[0]))
 		c.secret = c.do(201, "POST /acl/bootstrap", "").String("secret")
 
@@ -48,7 +50,7 @@ func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 		callNodeChecks(c, nodes.Nodes[0].ID())
 		callHosts(c)
 		callTransfer(c)
-		callBackups(c, backups)
+		callBackups(c, backupDir)
 		callMaintenance(c, nodes.Nodes[0])
 		callMoveToDisk(c)
 		callCluster(c, nodes)
@@ -277,7 +279,7 @@ func callMaintenance(c *checkedClient, n *clustertest.Node) {
 func callMoveToDisk(c *checkedClient) {
 	n := clustertest.Started(c.t, clustertest.Options{Nodes: 1, Store: func(cfg *raftstore.Config) { cfg.InMemory = true }}).Nodes[0]
 	defer n.Stop()
-	c = c.on(serveNode(c.t, service.Config{PersistenceType: "memory", MoveTo: filepath.Join(c.t.TempDir(), "data")}, n), "")
+	c = c.on(serveNode(c.t, service.Config{Admin: admin.Config{PersistenceType: "memory", MoveTo: filepath.Join(c.t.TempDir(), "data")}}, n), "")
 	c.do(200, "PUT /kv/a", `{"value":"v"}`)
 	c.do(409, "POST /admin/sync", "")
 	c.do(200, "POST /admin/config", `{"persistence":{"enabled":true,"type":"badger"}}`)

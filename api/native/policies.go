@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-func (h tokens) listPolicies(r *api.Request) error {
+func (h tokenHandlers) listPolicies(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
@@ -16,7 +16,7 @@ func (h tokens) listPolicies(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, wire.PolicyList{Policies: list}, err)
 }
 
-func (h tokens) getPolicy(r *api.Request) error {
+func (h tokenHandlers) getPolicy(r *api.Request) error {
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
@@ -25,7 +25,7 @@ func (h tokens) getPolicy(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, policy, err)
 }
 
-func (h tokens) setPolicy(r *api.Request) error {
+func (h tokenHandlers) setPolicy(r *api.Request) error {
 	var in wire.PolicyRequest
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readAdmin(r, &in)); err != nil {
@@ -35,7 +35,7 @@ func (h tokens) setPolicy(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, policy, err)
 }
 
-func (h tokens) deletePolicy(r *api.Request) error {
+func (h tokenHandlers) deletePolicy(r *api.Request) error {
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, noMore(r)); err != nil {
 		return err

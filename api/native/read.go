@@ -5,6 +5,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 const (
@@ -25,7 +26,7 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 		return o, err
 	}
 	if past && at == 0 {
-		return o, service.BadRequest("parameter at must be an index, from 1 on")
+		return o, apierror.BadRequest("parameter at must be an index, from 1 on")
 	}
 	o.At = at
 	var blocking bool
@@ -38,9 +39,9 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 	case err != nil:
 		return o, err
 	case waits && !blocking:
-		return o, service.BadRequest("parameter wait is only for reads with index")
+		return o, apierror.BadRequest("parameter wait is only for reads with index")
 	case past && blocking:
-		return o, service.BadRequest("parameters at and index exclude each other: the past does not change")
+		return o, apierror.BadRequest("parameters at and index exclude each other: the past does not change")
 	case !waits:
 		wait = defaultWait
 	}
@@ -57,14 +58,14 @@ func readConsistency(r *api.Request, o *service.ReadOptions) error {
 	case "stale":
 		o.Stale = true
 	default:
-		return service.BadRequest("parameter consistency must be linearizable or stale")
+		return apierror.BadRequest("parameter consistency must be linearizable or stale")
 	}
 	bound, given, err := r.Query.Duration("max_stale")
 	if err != nil {
 		return err
 	}
 	if given && !o.Stale {
-		return service.BadRequest("parameter max_stale is only for consistency=stale")
+		return apierror.BadRequest("parameter max_stale is only for consistency=stale")
 	}
 	if given && bound == 0 {
 		bound = 1 // raftstore takes 0 for no bound

@@ -6,18 +6,20 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// services has the handlers for instances. servicequery.go has the reads.
-type services struct{ registry *service.Registry }
+// serviceHandlers has the handlers for instances. servicequery.go has the reads.
+type serviceHandlers struct{ registry *catalog.Registry }
 
-func (h services) routes() []api.Route {
-	read, write := service.OnNamed(acl.Services, acl.Read), service.OnNamed(acl.Services, acl.Write)
+func (h serviceHandlers) routes() []api.Route {
+	read, write := permission.OnNamed(acl.Services, acl.Read), permission.OnNamed(acl.Services, acl.Write)
 	return []api.Route{
-		{Method: http.MethodGet, Pattern: "/services", Serve: h.list, Permission: service.OnEach(acl.List, acl.Services)},
+		{Method: http.MethodGet, Pattern: "/services", Serve: h.list, Permission: permission.OnEach(acl.List, acl.Services)},
 		{Method: http.MethodGet, Pattern: "/services/{name}", Serve: h.get, Permission: read},
 		{Method: http.MethodPut, Pattern: "/services/{name}", Serve: h.register, Permission: write},
 		{Method: http.MethodDelete, Pattern: "/services/{name}", Serve: h.deregister, Permission: write},
@@ -25,9 +27,9 @@ func (h services) routes() []api.Route {
 	}
 }
 
-var registrationLimits = jsonbody.Limits{Subject: "service", Bytes: service.MaxRegistrationBody, Elements: jsonbody.Small.Elements}
+var registrationLimits = jsonbody.Limits{Subject: "service", Bytes: catalog.MaxRegistrationBody, Elements: jsonbody.Small.Elements}
 
-func (h services) register(r *api.Request) error {
+func (h serviceHandlers) register(r *api.Request) error {
 	name, err := serviceInPath(r)
 	if err != nil {
 		return err
@@ -37,7 +39,7 @@ func (h services) register(r *api.Request) error {
 		return err
 	}
 	if reg.Address == "" {
-		return service.BadRequest("address is missing or empty")
+		return apierror.BadRequest("address is missing or empty")
 	}
 	s, err := convert.ParseRegistration(name, reg)
 	if err != nil {
@@ -47,7 +49,7 @@ func (h services) register(r *api.Request) error {
 	return respond(r, wire.Registered{Message: "service registered", Name: name, ID: s.Id, ModifyIndex: index}, err)
 }
 
-func (h services) heartbeat(r *api.Request) error {
+func (h serviceHandlers) heartbeat(r *api.Request) error {
 	name, id, err := instanceOf(r)
 	if err != nil {
 		return err
@@ -71,7 +73,7 @@ func instanceOf(r *api.Request) (name, id string, err error) {
 }
 
 // deregister removes one instance, or all of them.
-func (h services) deregister(r *api.Request) error {
+func (h serviceHandlers) deregister(r *api.Request) error {
 	name, err := serviceInPath(r)
 	if err != nil {
 		return err

@@ -10,19 +10,21 @@ import (
 	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // readSelection reads the parameters of a read of instances. They must be the last ones to be read.
-func readSelection(r *api.Request) (o service.ReadOptions, s service.Selection, err error) {
+func readSelection(r *api.Request) (o service.ReadOptions, s catalog.Selection, err error) {
 	o, err = readOptions(r)
 	if err != nil {
 		return o, s, err
 	}
 	s.Tags, s.Meta = r.Query.Texts("tag"), r.Query.Texts("meta")
 	if slices.ContainsFunc(s.Meta, func(m string) bool { return !strings.Contains(m, ":") }) {
-		return o, s, service.BadRequest("parameter meta must be key:value")
+		return o, s, apierror.BadRequest("parameter meta must be key:value")
 	}
 	healthy, err := r.Query.Flag("healthy")
 	if healthy {
@@ -31,7 +33,7 @@ func readSelection(r *api.Request) (o service.ReadOptions, s service.Selection, 
 	return o, s, cmp.Or(err, r.Query.Done())
 }
 
-func (h services) get(r *api.Request) error {
+func (h serviceHandlers) get(r *api.Request) error {
 	name, err := serviceInPath(r)
 	if err != nil {
 		return err
@@ -40,7 +42,7 @@ func (h services) get(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.Respond(service.InstancesQuery(name, o), nil, func(v *service.Catalog) error {
+	return r.Respond(catalog.InstancesQuery(name, o), nil, func(v *catalog.Catalog) error {
 		if err := v.Exists(name); err != nil {
 			return err
 		}
@@ -79,7 +81,7 @@ func appendService(r *api.Request, name string, instances iter.Seq[registry.Inst
 	return nil
 }
 
-func (h services) list(r *api.Request) error {
+func (h serviceHandlers) list(r *api.Request) error {
 	detail, err := r.Query.Flag("detail")
 	if err != nil {
 		return err
@@ -88,7 +90,7 @@ func (h services) list(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.Respond(service.ListQuery(o, selection, !detail), nil, func(v *service.Catalog) error {
+	return r.Respond(catalog.ListQuery(o, selection, !detail), nil, func(v *catalog.Catalog) error {
 		return jsonbody.AppendArray(r, "services", func(list *jsonbody.Array) (err error) {
 			for s := range v.Services() {
 				instances := v.Select(s.Name, selection)

@@ -9,16 +9,19 @@ import (
 	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// sessions has the handlers for sessions.
-type sessions struct{ svc *service.Service }
+// sessionHandlers has the handlers for sessions.
+type sessionHandlers struct{ svc *service.Service }
 
-func (h sessions) routes() []api.Route {
-	read, write := service.On(acl.Sessions, acl.Read), service.On(acl.Sessions, acl.Write)
+func (h sessionHandlers) routes() []api.Route {
+	read, write := permission.On(acl.Sessions, acl.Read), permission.On(acl.Sessions, acl.Write)
 	return []api.Route{
 		{Method: http.MethodPost, Pattern: "/sessions", Serve: h.create, Permission: write},
 		{Method: http.MethodGet, Pattern: "/sessions", Serve: h.list, Permission: read},
@@ -30,7 +33,7 @@ func (h sessions) routes() []api.Route {
 
 func sessionInPath(r *api.Request) (string, error) { return pathName(r, "session", "session id") }
 
-func (h sessions) create(r *api.Request) error {
+func (h sessionHandlers) create(r *api.Request) error {
 	spec, err := readSessionSpec(r)
 	if err != nil {
 		return err
@@ -43,22 +46,22 @@ func (h sessions) create(r *api.Request) error {
 }
 
 // readSessionSpec reads the body, which is optional.
-func readSessionSpec(r *api.Request) (service.SessionSpec, error) {
-	in := wire.SessionSpec{Behavior: new(wire.ReleaseKeys), LockDelay: new(wire.Duration(service.DefaultLockDelay))}
+func readSessionSpec(r *api.Request) (catalog.SessionSpec, error) {
+	in := wire.SessionSpec{Behavior: new(wire.ReleaseKeys), LockDelay: new(wire.Duration(catalog.DefaultLockDelay))}
 	err := readOptionalBody(r, jsonbody.Small, &in)
 	switch {
 	case err != nil:
 	case *in.Behavior != wire.ReleaseKeys && *in.Behavior != wire.DeleteKeys:
-		err = service.BadRequest("behavior must be release or delete")
+		err = apierror.BadRequest("behavior must be release or delete")
 	case in.Name != "":
-		err = service.CheckName("name", in.Name)
+		err = apierror.CheckName("name", in.Name)
 	}
-	return service.SessionSpec{
+	return catalog.SessionSpec{
 		Name: in.Name, TTL: time.Duration(in.TTL), LockDelay: time.Duration(*in.LockDelay), DeleteKeys: *in.Behavior == wire.DeleteKeys,
 	}, err
 }
 
-func (h sessions) renew(r *api.Request) error {
+func (h sessionHandlers) renew(r *api.Request) error {
 	id, err := sessionInPath(r)
 	if err != nil {
 		return err
@@ -70,7 +73,7 @@ func (h sessions) renew(r *api.Request) error {
 	return respond(r, wire.Renewed{Message: "session renewed", ID: id, ExpiresIn: wire.Duration(ttl)}, err)
 }
 
-func (h sessions) destroy(r *api.Request) error {
+func (h sessionHandlers) destroy(r *api.Request) error {
 	id, err := sessionInPath(r)
 	if err != nil {
 		return err
@@ -82,7 +85,7 @@ func (h sessions) destroy(r *api.Request) error {
 	return respond(r, wire.SessionDestroyed{Message: "session destroyed", ID: id, ModifyIndex: index}, err)
 }
 
-func (h sessions) get(r *api.Request) error {
+func (h sessionHandlers) get(r *api.Request) error {
 	id, err := sessionInPath(r)
 	if err != nil {
 		return err
@@ -99,7 +102,7 @@ func (h sessions) get(r *api.Request) error {
 	return jsonbody.Send(r, http.StatusOK, sessionOf(r.Caller(), s, deadline))
 }
 
-func (h sessions) list(r *api.Request) error {
+func (h sessionHandlers) list(r *api.Request) error {
 	v, err := h.view(r)
 	if err != nil {
 		return err
@@ -114,13 +117,13 @@ func (h sessions) list(r *api.Request) error {
 
 // view opens the version to read sessions from. These reads cannot block; clients can watch the
 // keys of a session.
-func (h sessions) view(r *api.Request) (service.View, error) {
+func (h sessionHandlers) view(r *api.Request) (service.View, error) {
 	o, err := readOptions(r)
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return nil, err
 	}
 	if o.Wait > 0 {
-		return nil, service.BadRequest("parameter index is not for this endpoint")
+		return nil, apierror.BadRequest("parameter index is not for this endpoint")
 	}
 	v, _, err := h.svc.Read(r.Context(), r.Caller(), o)
 	return v, err
@@ -135,7 +138,7 @@ func sessionOf(c *service.Caller, s *record.Session, deadline int64) wire.Sessio
 	if c.SeesSessions() {
 		out.ID = s.Id
 	}
-	if service.DeletesKeys(s) {
+	if catalog.DeletesKeys(s) {
 		out.Behavior = wire.DeleteKeys
 	}
 	return out

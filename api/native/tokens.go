@@ -6,21 +6,22 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/api/service/tokens"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// tokens serves the routes below /acl.
-type tokens struct{ tokens *service.Tokens }
+// tokenHandlers serves the routes below /acl.
+type tokenHandlers struct{ tokens *tokens.Tokens }
 
-func (h tokens) routes() []api.Route {
-	read, write := service.On(acl.ACL, acl.Read), service.On(acl.ACL, acl.Write)
+func (h tokenHandlers) routes() []api.Route {
+	read, write := permission.On(acl.ACL, acl.Read), permission.On(acl.ACL, acl.Write)
 	return []api.Route{
-		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: h.bootstrap, Permission: service.Open},
-		{Method: http.MethodGet, Pattern: "/acl/self", Serve: h.self, Permission: service.AnyToken},
-		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: service.Open},
-		{Method: http.MethodPost, Pattern: "/acl/check", Serve: h.check, Permission: service.AnyToken, ReadOnly: true},
+		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: h.bootstrap, Permission: permission.Open},
+		{Method: http.MethodGet, Pattern: "/acl/self", Serve: h.self, Permission: permission.AnyToken},
+		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: permission.Open},
+		{Method: http.MethodPost, Pattern: "/acl/check", Serve: h.check, Permission: permission.AnyToken, ReadOnly: true},
 		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: h.listPolicies, Permission: read},
 		{Method: http.MethodGet, Pattern: "/acl/policies/{name}", Serve: h.getPolicy, Permission: read},
 		{Method: http.MethodPut, Pattern: "/acl/policies/{name}", Serve: h.setPolicy, Permission: write},
@@ -42,7 +43,7 @@ func respondPrivate(r *api.Request, status int, result any, err error) error {
 	return jsonbody.Send(r, status, result)
 }
 
-func (h tokens) bootstrap(r *api.Request) error {
+func (h tokenHandlers) bootstrap(r *api.Request) error {
 	if err := readAdmin(r, &struct{}{}); err != nil {
 		return err
 	}
@@ -50,7 +51,7 @@ func (h tokens) bootstrap(r *api.Request) error {
 	return respondPrivate(r, http.StatusCreated, token, err)
 }
 
-func (h tokens) self(r *api.Request) error {
+func (h tokenHandlers) self(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
@@ -58,7 +59,7 @@ func (h tokens) self(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, self, err)
 }
 
-func (h tokens) access(r *api.Request) error {
+func (h tokenHandlers) access(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func (h tokens) access(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, access, err)
 }
 
-func (h tokens) check(r *api.Request) error {
+func (h tokenHandlers) check(r *api.Request) error {
 	var in wire.AccessCheck
 	if err := readAdmin(r, &in); err != nil {
 		return err
@@ -75,7 +76,7 @@ func (h tokens) check(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, decision, err)
 }
 
-func (h tokens) list(r *api.Request) error {
+func (h tokenHandlers) list(r *api.Request) error {
 	if err := r.Query.Done(); err != nil {
 		return err
 	}
@@ -83,7 +84,7 @@ func (h tokens) list(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, wire.TokenList{Tokens: list}, err)
 }
 
-func (h tokens) create(r *api.Request) error {
+func (h tokenHandlers) create(r *api.Request) error {
 	var in wire.TokenRequest
 	if err := readAdmin(r, &in); err != nil {
 		return err
@@ -92,7 +93,7 @@ func (h tokens) create(r *api.Request) error {
 	return respondPrivate(r, http.StatusCreated, token, err)
 }
 
-func (h tokens) get(r *api.Request) error {
+func (h tokenHandlers) get(r *api.Request) error {
 	id, err := pathParam(r, "id")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
@@ -101,7 +102,7 @@ func (h tokens) get(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, token, err)
 }
 
-func (h tokens) delete(r *api.Request) error {
+func (h tokenHandlers) delete(r *api.Request) error {
 	id, err := pathParam(r, "id")
 	if err := cmp.Or(err, noMore(r)); err != nil {
 		return err
@@ -110,7 +111,7 @@ func (h tokens) delete(r *api.Request) error {
 	return respondPrivate(r, http.StatusOK, wire.ACLDeleted{Message: "token deleted", ID: id}, err)
 }
 
-func (h tokens) rotate(r *api.Request) error {
+func (h tokenHandlers) rotate(r *api.Request) error {
 	id, err := pathParam(r, "id")
 	if err := cmp.Or(err, noMore(r)); err != nil {
 		return err

@@ -11,27 +11,30 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/sse"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/api/service/watches"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// watches serves GET /watch.
-type watches struct {
+// watchHandlers serves GET /watch.
+type watchHandlers struct {
 	svc    *service.Service
 	sender *sse.Sender
 }
 
-func newWatches(svc *service.Service, keepalive time.Duration) watches {
-	return watches{svc, &sse.Sender{Keepalive: keepalive, Instance: appendServiceEvent}}
+func newWatches(svc *service.Service, keepalive time.Duration) watchHandlers {
+	return watchHandlers{svc, &sse.Sender{Keepalive: keepalive, Instance: appendServiceEvent}}
 }
 
-func (h watches) routes() []api.Route {
-	read := service.OnEach(acl.Read, acl.Keys, acl.Services)
+func (h watchHandlers) routes() []api.Route {
+	read := permission.OnEach(acl.Read, acl.Keys, acl.Services)
 	return []api.Route{{Method: http.MethodGet, Pattern: "/watch", Serve: h.watch, Permission: read, NoHead: true}}
 }
 
-func (h watches) watch(r *api.Request) error {
+func (h watchHandlers) watch(r *api.Request) error {
 	o, err := readWatchSubject(r)
 	if err != nil {
 		return err
@@ -48,11 +51,11 @@ func (h watches) watch(r *api.Request) error {
 	if id := r.HTTP().Header.Get("Last-Event-ID"); id != "" {
 		o.From, err = strconv.ParseUint(id, 10, 64)
 		if err != nil {
-			return service.BadRequest("Last-Event-ID must be an index")
+			return apierror.BadRequest("Last-Event-ID must be an index")
 		}
 		o.Resume = true
 	}
-	w, err := h.svc.Watch(r.Context(), r.Caller(), o)
+	w, err := h.svc.Watches.Start(r.Context(), r.Caller(), o)
 	if err != nil {
 		return err
 	}
@@ -61,10 +64,10 @@ func (h watches) watch(r *api.Request) error {
 	return nil
 }
 
-func readWatchSubject(r *api.Request) (o service.WatchOptions, err error) {
+func readWatchSubject(r *api.Request) (o watches.Options, err error) {
 	given := 0
-	for param, subject := range map[string]service.WatchSubject{
-		"key": service.WatchKey, "prefix": service.WatchPrefix, "service": service.WatchService,
+	for param, subject := range map[string]watches.Subject{
+		"key": watches.Key, "prefix": watches.Prefix, "service": watches.Service,
 	} {
 		if name, ok := r.Query.Text(param); ok {
 			o.Subject, o.Name = subject, name
@@ -73,16 +76,16 @@ func readWatchSubject(r *api.Request) (o service.WatchOptions, err error) {
 	}
 	all, err := r.Query.Flag("services")
 	if all {
-		o.Subject = service.WatchServices
+		o.Subject = watches.Services
 		given++
 	}
 	switch {
 	case err != nil:
 		return o, err
 	case given != 1:
-		return o, service.BadRequest("exactly one of the parameters key, prefix, service and services is required")
-	case o.Subject == service.WatchService:
-		return o, service.CheckName("parameter service", o.Name)
+		return o, apierror.BadRequest("exactly one of the parameters key, prefix, service and services is required")
+	case o.Subject == watches.Service:
+		return o, apierror.CheckName("parameter service", o.Name)
 	}
 	return o, nil
 }

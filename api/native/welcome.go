@@ -41,8 +41,8 @@ curl {{.Scheme}}://{{.Host}}/kv/greeting</pre>
 `))
 
 // welcome handles GET /.
-func (h monitoring) welcome(r *api.Request) error {
-	version := h.svc.Config().Version
+func (h monitoringHandlers) welcome(r *api.Request) error {
+	version := h.svc.Admin.Config().Version
 	if !strings.Contains(r.HTTP().Header.Get("Accept"), "text/html") {
 		return jsonbody.Send(r, http.StatusOK, struct {
 			Message string `json:"message"`

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/jsonbody"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -20,7 +21,7 @@ func accessPage(c *call) error {
 		return err
 	}
 	d := data{"Rules": self.Rules}
-	if c.Caller().Allows(service.On(acl.ACL, acl.Read)) {
+	if c.Caller().Allows(permission.On(acl.ACL, acl.Read)) {
 		all, err := tokens.List(c.Context(), c.Caller())
 		if err != nil {
 			return err
@@ -64,7 +65,7 @@ func setPolicy(c *call) error {
 		return err
 	}
 	if replacesUnseen(c, name, policy) {
-		return service.BadRequest("policy %q exists in a version that this form does not show: copy your input and reload the page", name)
+		return apierror.BadRequest("policy %q exists in a version that this form does not show: copy your input and reload the page", name)
 	}
 	_, err = c.ui.svc.Tokens.SetPolicy(c.Context(), c.Caller(), name, policy)
 	return c.done(err, "/ui/access", "The policy is saved.")

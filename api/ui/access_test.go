@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/internal/backup"
 )
 
@@ -24,7 +25,7 @@ func TestAdministrativeFormsAreAuditedOnceWithASubject(t *testing.T) {
 	log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
 	dir, err := backup.New(t.TempDir())
 	require.NoError(t, err)
-	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true, Audit: log, Data: service.DataConfig{Dir: dir}}})
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true, Audit: log, Backups: backups.Config{Dir: dir}}})
 	secret, id := l.Token(t, `{"acl":"write","data":"write"}`, 0)
 	_, other := l.Token(t, `{}`, 0)
 	cookie := cookieFor(t, s, secret)

@@ -3,7 +3,7 @@ package ui
 import (
 	"net/url"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/watches"
 )
 
 // eventsPattern is the route of the event stream. A script reads its errors, so they are JSON.
@@ -21,8 +21,8 @@ func events(c *call) error {
 	}
 	ctx, cancel := c.untilSignOut()
 	defer cancel()
-	o := service.WatchOptions{Subject: service.WatchPrefix, Name: c.get("prefix"), From: from, Resume: c.get("from") != ""}
-	w, err := c.ui.svc.Watch(ctx, c.Caller(), o)
+	o := watches.Options{Subject: watches.Prefix, Name: c.get("prefix"), From: from, Resume: c.get("from") != ""}
+	w, err := c.ui.svc.Watches.Start(ctx, c.Caller(), o)
 	if err != nil {
 		return err
 	}

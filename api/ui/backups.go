@@ -8,20 +8,21 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/backups"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
-
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // confirmation returns the text that a user types to restore a backup.
 func confirmation(c *call) (string, error) {
-	id, err := c.ui.svc.Admin.ClusterID(c.Context(), c.Caller())
+	id, err := c.ui.svc.Backups.ClusterID(c.Context(), c.Caller())
 	return fmt.Sprintf("%.8s", id), err
 }
 
 func backupsPage(c *call) error {
-	list, err := c.ui.svc.Admin.Backups(c.Context(), c.Caller())
+	list, err := c.ui.svc.Backups.List(c.Context(), c.Caller())
 	if err != nil {
 		return err
 	}
@@ -30,7 +31,7 @@ func backupsPage(c *call) error {
 		slices.Reverse(list.Destination.Ranges)
 	}
 	d := data{"Destination": list.Destination, "Unreadable": list.Unreadable}
-	if c.Caller().Allows(service.On(acl.Data, acl.Write)) {
+	if c.Caller().Allows(permission.On(acl.Data, acl.Write)) {
 		d["Confirm"], err = confirmation(c)
 		if err != nil {
 			return err
@@ -45,7 +46,7 @@ func takeBackup(c *call) error {
 	if stale {
 		note += " There is no leader, so it may lack the newest writes."
 	}
-	_, err := c.ui.svc.Admin.SaveBackup(c.Context(), c.Caller(), wire.BackupRequest{Stale: stale})
+	_, err := c.ui.svc.Backups.Save(c.Context(), c.Caller(), wire.BackupRequest{Stale: stale})
 	return c.done(err, "/ui/backups", note)
 }
 
@@ -53,14 +54,14 @@ func download(c *call) error {
 	ctx, cancel := c.untilSignOut()
 	defer cancel()
 	begin := func(_ wire.BackupInfo, name string) { c.beginFile(name) }
-	return c.ui.svc.Admin.StreamBackup(ctx, c.Caller(), c.Request, service.BackupStream{Stale: c.stale, Begin: begin})
+	return c.ui.svc.Backups.Stream(ctx, c.Caller(), c.Request, backups.StreamOptions{Stale: c.stale, Begin: begin})
 }
 
 func downloadFile(c *call) error {
 	ctx, cancel := c.untilSignOut()
 	defer cancel()
 	file := c.get("path")
-	return c.ui.svc.Admin.CopyBackup(ctx, c.Caller(), file, c.Request, func() { c.beginFile(path.Base(file)) })
+	return c.ui.svc.Backups.Copy(ctx, c.Caller(), file, c.Request, func() { c.beginFile(path.Base(file)) })
 }
 
 // beginFile sends the header of a download.
@@ -75,13 +76,13 @@ func restore(c *call) error {
 		return err
 	}
 	if c.get("confirm") != want {
-		return service.BadRequest("to restore, type the first eight characters of the cluster's id")
+		return apierror.BadRequest("to restore, type the first eight characters of the cluster's id")
 	}
-	list, err := c.ui.svc.Admin.LocalBackups(c.Context(), c.Caller())
+	list, err := c.ui.svc.Backups.ListLocal(c.Context(), c.Caller())
 	if err != nil {
 		return err
 	}
-	result, err := c.ui.svc.Admin.Restore(c.Context(), c.Caller(), wire.RestoreRequest{Path: chain(list.Backups, c.get("path"))})
+	result, err := c.ui.svc.Backups.Restore(c.Context(), c.Caller(), wire.RestoreRequest{Path: chain(list.Backups, c.get("path"))})
 	note := "The backup is restored."
 	if result.ACL.Tokens+result.ACL.Policies > 0 {
 		note += " Its tokens and policies are not: konsul backup restore --with-acl restores them."

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -36,7 +37,7 @@ func TestTheBackupsPageWithTokensAndWithoutALeader(t *testing.T) {
 		require.NoError(t, err)
 		n := leaderless{apitest.NewLocal(t)}
 		secret, _ := n.Token(t, `{"data":"write"}`, 0)
-		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Data: service.DataConfig{Dir: dir}}, Surfaces: []apitest.Surface{func(s *service.Service) api.Surface { return New(s).Surface() }}}, n, nil)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Backups: backups.Config{Dir: dir}}, Surfaces: []apitest.Surface{func(s *service.Service) api.Surface { return New(s).Surface() }}}, n, nil)
 		time.Sleep(time.Minute) // the node's tokens are outdated
 		s.Do(http.MethodPost, "/backup", `{"path":"monday.snap","stale":true}`, "X-Konsul-Token", secret).Want(200)
 		require.Equal(t, 401, s.Get("/ui/backups").Status)
@@ -63,7 +64,7 @@ func TestARestoreDoesNotListTheDestination(t *testing.T) {
 	dir, err := backup.New(t.TempDir())
 	require.NoError(t, err)
 	store := new(countingStore)
-	s, _, _ := serve(t, apitest.Config{Service: service.Config{Data: service.DataConfig{Dir: dir, Schedule: &backup.Schedule{Store: store, Every: time.Hour}}}})
+	s, _, _ := serve(t, apitest.Config{Service: service.Config{Backups: backups.Config{Dir: dir, Schedule: &backup.Schedule{Store: store, Every: time.Hour}}}})
 	s.Put("/kv/k", "old").Want(200)
 	file := s.Post("/backup", "").Want(200).String("path")
 	s.Put("/kv/k", "new").Want(200)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 const (
@@ -38,7 +39,7 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 		c := &call{Request: r, ui: u, params: r.HTTP().URL.Query(), stale: u.stale(r.HTTP())}
 		c.at, err = strconv.ParseUint(cmp.Or(c.get("at"), "0"), 10, 64)
 		if err != nil {
-			return service.BadRequest("the index must be a whole number")
+			return apierror.BadRequest("the index must be a whole number")
 		}
 		if r.HTTP().Method == http.MethodPost {
 			if err := c.readForm(); err != nil {

@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -29,7 +30,7 @@ func revertKey(c *call) error {
 	case err != nil:
 		return err
 	case old.KV.ModifyIndex == 0:
-		return service.ErrKeyNotFound
+		return kv.ErrKeyNotFound
 	}
 	return put(c, key, old.KV.Value, fmt.Sprintf("The value of index %d is back.", old.KV.ModifyIndex))
 }
@@ -38,23 +39,23 @@ func revertKey(c *call) error {
 func (c *call) number(name string) (uint64, error) {
 	n, err := strconv.ParseUint(cmp.Or(c.get(name), "0"), 10, 64)
 	if err != nil {
-		return 0, service.BadRequest("%s must be a whole number", name)
+		return 0, apierror.BadRequest("%s must be a whole number", name)
 	}
 	return n, nil
 }
 
 // readCAS returns the version that the user has seen. Every write of a key has this condition.
-func readCAS(c *call) (service.CAS, error) {
+func readCAS(c *call) (kv.CAS, error) {
 	name := "cas"
 	if c.get("replace") != "" {
 		name = "replace"
 	}
 	index, err := c.number(name)
-	return service.CAS{Index: index, Given: true}, err
+	return kv.CAS{Index: index, Given: true}, err
 }
 
 func put(c *call, key string, value []byte, message string) (err error) {
-	p := service.Put{Kind: service.OpSet, Key: []byte(key), Value: value}
+	p := kv.Put{Kind: kv.OpSet, Key: []byte(key), Value: value}
 	p.CAS, err = readCAS(c)
 	if err != nil {
 		return err
@@ -103,7 +104,7 @@ func deleteKey(c *call) error {
 func deleteFolder(c *call) error {
 	prefix := c.get("prefix")
 	if !strings.HasSuffix(prefix, "/") || unquote(c.get("confirm")) != prefix {
-		return service.BadRequest("to delete the folder, type its name: %s", quote(prefix))
+		return apierror.BadRequest("to delete the folder, type its name: %s", quote(prefix))
 	}
 	_, index, err := c.ui.svc.KV.DeletePrefix(c.Context(), c.writer(), []byte(prefix))
 	if err != nil {

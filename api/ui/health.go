@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/seq"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -57,13 +57,13 @@ func failingFirst[T any](failing, all iter.Seq[T], t tally, status func(T) recor
 // catalogPage makes the rows of one page about services or nodes.
 type catalogPage struct {
 	c      *call
-	v      *service.Catalog
+	v      *catalog.Catalog
 	filter string // in lower case
 	// inherited has the reasons that nodes pass on, because many rows may have the same node.
 	inherited map[string]reasons
 }
 
-func newCatalogPage(c *call, v *service.Catalog) *catalogPage {
+func newCatalogPage(c *call, v *catalog.Catalog) *catalogPage {
 	return &catalogPage{c: c, v: v, filter: strings.ToLower(strings.TrimSpace(c.get("q"))), inherited: map[string]reasons{}}
 }
 
@@ -93,9 +93,9 @@ type checkResult struct {
 
 // result returns the result of a check of a service, or of a node if name is "".
 func (p *catalogPage) result(name string, check *record.Check) checkResult {
-	output := p.c.Caller().CheckOutput(name, check)
+	output := catalog.CheckOutput(p.c.Caller(), name, check)
 	return checkResult{
-		Check: check, ShownTarget: service.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
+		Check: check, ShownTarget: catalog.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
 		Lease:       name == "" && check.Id == registry.SerfHealth && check.Kind == record.Check_TTL,
 		Maintenance: registry.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: p.v.AppliedAt(check.ModifyIndex),
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -34,7 +36,7 @@ func crumbs(key string) (all []crumb) {
 func keysPage(c *call) error {
 	prefix := unquote(c.get("prefix"))
 	var names []string
-	o := service.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Separator: []byte("/"), Limit: pageSize}
+	o := kv.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Separator: []byte("/"), Limit: pageSize}
 	next, err := c.ui.svc.KV.List(c.Context(), c.Caller(), c.readOptions(), o, func(name []byte, _ *record.KV) error {
 		names = append(names, string(name))
 		return nil
@@ -61,11 +63,11 @@ func readEntry(c *call, key string, at uint64) (entry, error) {
 		return entry{}, err
 	}
 	defer v.Close()
-	kv, err := v.KV([]byte(key))
-	if errors.Is(err, service.ErrKeyNotFound) {
+	rec, err := v.KV([]byte(key))
+	if errors.Is(err, kv.ErrKeyNotFound) {
 		return entry{KV: new(record.KV)}, nil
 	}
-	return entry{kv, c.left(kv.GetDeadline())}, err
+	return entry{rec, c.left(rec.GetDeadline())}, err
 }
 
 // left returns the time until a deadline; "" if there is none.
@@ -77,7 +79,7 @@ func (c *call) left(deadline int64) string {
 }
 
 func mayWrite(c *call, key string) bool {
-	return c.Caller().Allows(service.OnNamed(acl.Keys, acl.Write).For([]byte(key)))
+	return c.Caller().Allows(permission.OnNamed(acl.Keys, acl.Write).For([]byte(key)))
 }
 
 func newKeyPage(c *call) error {
@@ -105,7 +107,7 @@ func keyPage(c *call) error {
 
 // version is a version of a key, and its difference from the one before.
 type version struct {
-	service.Version
+	kv.Version
 	Diff []line
 	At   uint64 // an index in the history at which the key has this version
 }

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 const (
@@ -114,7 +114,7 @@ func signInPage(c *call) error { return c.render(http.StatusOK, "sign-in", data{
 func signIn(c *call) error {
 	secret := strings.TrimSpace(c.get("secret"))
 	if secret == "" {
-		return service.BadRequest("enter the secret of a token")
+		return apierror.BadRequest("enter the secret of a token")
 	}
 	id, err := c.ui.svc.Tokens.Authenticate(c.Context(), c.Caller(), secret)
 	if err != nil {

@@ -55,7 +55,7 @@ func protect(h http.Header) {
 // page responds with a page about the cluster.
 func (c *call) page(name, title string, d data) error {
 	d["Title"], d["Node"], d["At"], d["Stale"], d["Params"] = title, c.ui.svc.NodeID(), c.at, c.stale, c.params
-	if oldest, err := c.ui.svc.OldestIndex(); err == nil {
+	if oldest, err := c.ui.svc.KV.OldestIndex(); err == nil {
 		d["Oldest"], d["Newest"] = max(oldest, 1), c.ui.svc.Published()
 	}
 	return c.render(http.StatusOK, name, d)

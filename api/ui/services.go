@@ -9,7 +9,9 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api/internal/seq"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -66,7 +68,7 @@ func (p *catalogPage) matchesInstance(in registry.Instance) bool {
 
 func servicePage(c *call) error {
 	name := c.get("name")
-	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), service.InstancesQuery(name, c.readOptions()))
+	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), catalog.InstancesQuery(name, c.readOptions()))
 	if err != nil {
 		return err
 	}
@@ -90,7 +92,7 @@ func (p *catalogPage) instances(notPassing, all iter.Seq[registry.Instance], tot
 
 func instancePage(c *call) error {
 	name, id := c.get("name"), c.get("id")
-	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), service.InstancesQuery(name, c.readOptions()))
+	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), catalog.InstancesQuery(name, c.readOptions()))
 	if err != nil {
 		return err
 	}
@@ -102,12 +104,12 @@ func instancePage(c *call) error {
 	p := newCatalogPage(c, res.Catalog)
 	return c.page("instance", quote(id), data{
 		"Instance": p.instance(in), "Left": c.left(in.Deadline), "Checks": p.checks(name, slices.Values(in.Checks)),
-		"Writes": c.at == 0 && c.Caller().Allows(service.OnNamed(acl.Services, acl.Write).For([]byte(name))),
+		"Writes": c.at == 0 && c.Caller().Allows(permission.OnNamed(acl.Services, acl.Write).For([]byte(name))),
 	})
 }
 
 func rotation(c *call) error {
-	m := service.Maintenance{Enable: c.get("enable") == "true", Reason: c.get("reason")}
+	m := catalog.Maintenance{Enable: c.get("enable") == "true", Reason: c.get("reason")}
 	message := "The instance is back in rotation."
 	if m.Enable {
 		message = "The instance is out of rotation."
@@ -118,7 +120,7 @@ func rotation(c *call) error {
 
 func deregister(c *call) error {
 	if c.get("id") == "" { // the operation would deregister all instances
-		return service.BadRequest("the form names no instance: reload the page")
+		return apierror.BadRequest("the form names no instance: reload the page")
 	}
 	_, _, err := c.ui.svc.Registry.Deregister(c.Context(), c.writer(), c.get("name"), c.get("id"))
 	return c.done(err, "/ui/services", "The instance is deregistered.")

@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -20,7 +23,7 @@ type session struct {
 }
 
 // Deletes reports whether the end of the session deletes its keys.
-func (s *session) Deletes() bool { return service.DeletesKeys(s.Session) }
+func (s *session) Deletes() bool { return catalog.DeletesKeys(s.Session) }
 
 type lock struct {
 	Key   string
@@ -29,7 +32,7 @@ type lock struct {
 }
 
 func sessionsPage(c *call) error {
-	d := data{"Writes": c.Caller().Allows(service.On(acl.Sessions, acl.Write))}
+	d := data{"Writes": c.Caller().Allows(permission.On(acl.Sessions, acl.Write))}
 	if err := readSessions(c, d); err != nil {
 		return err
 	}
@@ -59,11 +62,11 @@ func (s *session) readLocks(v service.View) error {
 	return v.Held(s.Id, func(key []byte) error {
 		s.More = len(s.Locks) == maxLocks
 		if s.More {
-			return service.ErrStop
+			return kv.ErrStop
 		}
-		kv, err := v.KV(key)
+		rec, err := v.KV(key)
 		if err == nil {
-			s.Locks = append(s.Locks, lock{string(key), kv.LockIndex, v.AppliedAt(kv.LockIndex)})
+			s.Locks = append(s.Locks, lock{string(key), rec.LockIndex, v.AppliedAt(rec.LockIndex)})
 		}
 		return err
 	})

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -12,18 +13,18 @@ type tab struct {
 	Title, Section string
 	// Past is set if the page can show an earlier index.
 	Past  bool
-	needs service.Permission
+	needs permission.Permission
 }
 
 var allTabs = []tab{
-	{"Overview", "", false, service.On(acl.Cluster, acl.Read)},
-	{"Keys", "keys", true, service.OnEach(acl.List, acl.Keys)},
-	{"Services", "services", true, service.OnEach(acl.Read, acl.Services)},
-	{"Nodes", "nodes", true, service.On(acl.Checks, acl.Read)},
-	{"Sessions", "sessions", false, service.On(acl.Sessions, acl.Read)},
-	{"Activity", "activity", false, service.OnEach(acl.Read, acl.Keys)},
-	{"Backups", "backups", false, service.On(acl.Data, acl.Read)},
-	{"Access", "access", false, service.AnyToken},
+	{"Overview", "", false, permission.On(acl.Cluster, acl.Read)},
+	{"Keys", "keys", true, permission.OnEach(acl.List, acl.Keys)},
+	{"Services", "services", true, permission.OnEach(acl.Read, acl.Services)},
+	{"Nodes", "nodes", true, permission.On(acl.Checks, acl.Read)},
+	{"Sessions", "sessions", false, permission.On(acl.Sessions, acl.Read)},
+	{"Activity", "activity", false, permission.OnEach(acl.Read, acl.Keys)},
+	{"Backups", "backups", false, permission.On(acl.Data, acl.Read)},
+	{"Access", "access", false, permission.AnyToken},
 }
 
 // tabs returns the pages that the caller's token may open; all of them if it has no token. The

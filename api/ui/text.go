@@ -14,7 +14,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 func invisible(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
@@ -80,14 +80,14 @@ func decode(text, format string) ([]byte, error) {
 	case "hex":
 		b, err := hex.DecodeString(strings.NewReplacer(" ", "", "\n", "", "\t", "").Replace(text))
 		if err != nil {
-			return nil, service.BadRequest("the value is not hex: write each byte as two digits, such as 0a ff")
+			return nil, apierror.BadRequest("the value is not hex: write each byte as two digits, such as 0a ff")
 		}
 		return b, nil
 	case "crlf":
 		text = strings.ReplaceAll(text, "\n", "\r\n")
 	case "json":
 		if bad, ok := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(text), new(json.RawMessage))); ok {
-			return nil, service.BadRequest("the text is not JSON: line %d: %v", 1+strings.Count(text[:bad.Offset], "\n"), bad)
+			return nil, apierror.BadRequest("the text is not JSON: line %d: %v", 1+strings.Count(text[:bad.Offset], "\n"), bad)
 		}
 	}
 	return []byte(text), nil

@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/sse"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -38,21 +39,21 @@ func (u *Console) Surface() api.Surface {
 // endpoints returns the routes. The operations that they call check their own permissions too.
 func (u *Console) endpoints() []api.Route {
 	var (
-		readKeys, writeKeys         = service.OnEach(acl.Read, acl.Keys), service.OnEach(acl.Write, acl.Keys)
-		readServices, writeServices = service.OnEach(acl.Read, acl.Services), service.OnEach(acl.Write, acl.Services)
-		readData, writeData         = service.On(acl.Data, acl.Read), service.On(acl.Data, acl.Write)
-		writeACL                    = service.On(acl.ACL, acl.Write)
+		readKeys, writeKeys         = permission.OnEach(acl.Read, acl.Keys), permission.OnEach(acl.Write, acl.Keys)
+		readServices, writeServices = permission.OnEach(acl.Read, acl.Services), permission.OnEach(acl.Write, acl.Services)
+		readData, writeData         = permission.On(acl.Data, acl.Read), permission.On(acl.Data, acl.Write)
+		writeACL                    = permission.On(acl.ACL, acl.Write)
 	)
 	const get, post = http.MethodGet, http.MethodPost
 	return []api.Route{
-		{Method: get, Pattern: "", Serve: u.with(redirect), Permission: service.Open},
-		{Method: get, Pattern: "/assets/{file}", Serve: u.with(asset), Permission: service.Open},
-		{Method: get, Pattern: "/sign-in", Serve: u.with(signInPage), Permission: service.Open},
-		{Method: post, Pattern: "/sign-in", Serve: u.with(signIn), Permission: service.Open, ReadOnly: true},
-		{Method: post, Pattern: "/sign-out", Serve: u.with(signOut), Permission: service.Open, ReadOnly: true},
-		{Method: get, Pattern: "/", Serve: u.with(overviewPage), Permission: service.On(acl.Cluster, acl.Read)},
+		{Method: get, Pattern: "", Serve: u.with(redirect), Permission: permission.Open},
+		{Method: get, Pattern: "/assets/{file}", Serve: u.with(asset), Permission: permission.Open},
+		{Method: get, Pattern: "/sign-in", Serve: u.with(signInPage), Permission: permission.Open},
+		{Method: post, Pattern: "/sign-in", Serve: u.with(signIn), Permission: permission.Open, ReadOnly: true},
+		{Method: post, Pattern: "/sign-out", Serve: u.with(signOut), Permission: permission.Open, ReadOnly: true},
+		{Method: get, Pattern: "/", Serve: u.with(overviewPage), Permission: permission.On(acl.Cluster, acl.Read)},
 
-		{Method: get, Pattern: "/keys", Serve: u.with(keysPage), Permission: service.OnEach(acl.List, acl.Keys)},
+		{Method: get, Pattern: "/keys", Serve: u.with(keysPage), Permission: permission.OnEach(acl.List, acl.Keys)},
 		{Method: get, Pattern: "/keys/new", Serve: u.with(newKeyPage), Permission: writeKeys},
 		{Method: get, Pattern: "/keys/key", Serve: u.with(keyPage), Permission: readKeys},
 		{Method: get, Pattern: "/keys/history", Serve: u.with(historyPage), Permission: readKeys},
@@ -68,10 +69,10 @@ func (u *Console) endpoints() []api.Route {
 		{Method: get, Pattern: "/services/instance", Serve: u.with(instancePage), Permission: readServices},
 		{Method: post, Pattern: "/services/deregister", Serve: u.with(deregister), Permission: writeServices},
 		{Method: post, Pattern: "/services/rotation", Serve: u.with(rotation), Permission: writeServices},
-		{Method: get, Pattern: "/nodes", Serve: u.with(nodesPage), Permission: service.On(acl.Checks, acl.Read)},
-		{Method: get, Pattern: "/nodes/node", Serve: u.with(nodePage), Permission: service.On(acl.Checks, acl.Read)},
-		{Method: get, Pattern: "/sessions", Serve: u.with(sessionsPage), Permission: service.On(acl.Sessions, acl.Read)},
-		{Method: post, Pattern: "/sessions/end", Serve: u.with(endSession), Permission: service.On(acl.Sessions, acl.Write)},
+		{Method: get, Pattern: "/nodes", Serve: u.with(nodesPage), Permission: permission.On(acl.Checks, acl.Read)},
+		{Method: get, Pattern: "/nodes/node", Serve: u.with(nodePage), Permission: permission.On(acl.Checks, acl.Read)},
+		{Method: get, Pattern: "/sessions", Serve: u.with(sessionsPage), Permission: permission.On(acl.Sessions, acl.Read)},
+		{Method: post, Pattern: "/sessions/end", Serve: u.with(endSession), Permission: permission.On(acl.Sessions, acl.Write)},
 
 		{Method: get, Pattern: "/backups", Serve: u.with(backupsPage), Permission: readData},
 		{Method: get, Pattern: "/backups/download", Serve: u.with(download), Permission: readData, NoHead: true},
@@ -79,8 +80,8 @@ func (u *Console) endpoints() []api.Route {
 		{Method: post, Pattern: "/backups/take", Serve: u.with(takeBackup), Permission: writeData, Local: true},
 		{Method: post, Pattern: "/backups/restore", Serve: u.with(restore), Permission: writeData},
 
-		{Method: get, Pattern: "/access", Serve: u.with(accessPage), Permission: service.AnyToken},
-		{Method: post, Pattern: "/access/check", Serve: u.with(checkAccess), Permission: service.AnyToken, ReadOnly: true},
+		{Method: get, Pattern: "/access", Serve: u.with(accessPage), Permission: permission.AnyToken},
+		{Method: post, Pattern: "/access/check", Serve: u.with(checkAccess), Permission: permission.AnyToken, ReadOnly: true},
 		{Method: post, Pattern: "/access/policy", Serve: u.with(setPolicy), Permission: writeACL},
 		{Method: post, Pattern: "/access/token", Serve: u.with(createToken), Permission: writeACL},
 		{Method: post, Pattern: "/access/delete-policy", Serve: u.with(deletePolicy), Permission: writeACL},

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/backup"
@@ -55,8 +55,8 @@ func (n *node) sweepSpool() {
 	}
 }
 
-func (n *node) dataConfig() service.DataConfig {
-	cfg := service.DataConfig{Dir: n.backups, Schedule: n.schedule}
+func (n *node) dataConfig() backups.Config {
+	cfg := backups.Config{Dir: n.backups, Schedule: n.schedule}
 	if !n.cfg.InMemory() {
 		cfg.SpoolDir = filepath.Join(n.cfg.Persistence.DataDir, spoolDir)
 	}

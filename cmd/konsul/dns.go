@@ -18,7 +18,7 @@ func (n *node) startDNS(svc *service.Service, metrics prometheus.Registerer) (er
 	if cfg.Addr == "" {
 		return nil
 	}
-	n.dns, err = dns.Start(n.dnsConfig(metrics), svc.Discovery())
+	n.dns, err = dns.Start(n.dnsConfig(metrics), svc.Registry.Discovery())
 	switch {
 	case err == nil:
 		log.Info("serving", "addr", n.dns.Addr(), "domain", cfg.Domain)

@@ -23,6 +23,7 @@ import (
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/catalog"
@@ -174,7 +175,7 @@ func (n *node) wait(asked <-chan struct{}) error {
 	case err := <-n.broken:
 		return err
 	}
-	n.service.Withdraw()
+	n.service.Admin.Withdraw()
 	if n.cfg.DrainDelay > 0 {
 		n.log.Info("not ready; serving until the delay is over", "drain_delay", n.cfg.DrainDelay)
 	}
@@ -357,7 +358,7 @@ func (n *node) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.S
 	n.console.Links = n.cfg.HTTP.Links()
 	return api.New(cfg, svc,
 		native.Surface(svc, native.Config{
-			Datacenter: n.cfg.Datacenter, DNS: dns.NewResolver(n.dnsConfig(metrics), svc.Discovery()), Registerer: metrics, Gatherer: metrics,
+			Datacenter: n.cfg.Datacenter, DNS: dns.NewResolver(n.dnsConfig(metrics), svc.Registry.Discovery()), Registerer: metrics, Gatherer: metrics,
 		}),
 		n.console.Surface(),
 		consul.Surface(svc, consul.Config{
@@ -369,21 +370,24 @@ func (n *node) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.S
 func (n *node) serviceConfig() service.Config {
 	var options strings.Builder
 	_ = n.cfg.Print(&options) // a Builder does not fail
-	cfg := service.Config{
-		ACL: n.cfg.ACL.Enabled, MetricsPublic: n.cfg.Metrics.Public, Audit: n.audit, Version: programVersion(), PersistenceType: config.TypeMemory,
-		Data: n.dataConfig(), Warnings: n.warnings, Trouble: n.trouble, Logger: n.log,
-		RegistrationWait: 10 * time.Second, Options: options.String(), HealthTimeout: n.store.MinTimeout(),
+	about := admin.Config{
+		Version: programVersion(), Options: options.String(), MetricsPublic: n.cfg.Metrics.Public,
+		HealthTimeout: n.store.MinTimeout(), Warnings: n.warnings, Trouble: n.trouble,
+		BackupDir: n.cfg.Persistence.BackupDir,
 	}
-	if !n.cfg.InMemory() {
-		dir := n.cfg.Persistence.DataDir
-		cfg.PersistenceType = config.TypeBadger
-		cfg.RaftDir, cfg.SnapshotDir = datadir.LogDir(dir), datadir.SnapshotDir(dir)
-	}
-	cfg.BackupDir = n.cfg.Persistence.BackupDir
+	dir := n.cfg.Persistence.DataDir
 	if n.cfg.InMemory() {
-		cfg.MoveTo = n.cfg.Persistence.DataDir
+		about.PersistenceType = config.TypeMemory
+		about.MoveTo = dir
+	} else {
+		about.PersistenceType = config.TypeBadger
+		about.RaftDir = datadir.LogDir(dir)
+		about.SnapshotDir = datadir.SnapshotDir(dir)
 	}
-	return cfg
+	return service.Config{
+		ACL: n.cfg.ACL.Enabled, Audit: n.audit, Logger: n.log,
+		RegistrationWait: 10 * time.Second, Admin: about, Backups: n.dataConfig(),
+	}
 }
 
 // wrap prefixes err with the failed step. It returns nil if err is nil.

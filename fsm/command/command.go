@@ -213,3 +213,11 @@ func checkIdempotencyKey(key string) error {
 	}
 	return nil
 }
+
+// Branch returns the operations of t to which a result belongs. t may be nil.
+func (t *Txn) Branch(res *Result) []*Op {
+	if res.Succeeded {
+		return t.GetThen()
+	}
+	return t.GetElse()
+}

@@ -17,7 +17,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -122,7 +122,7 @@ func TestTwoThousandIdleHostsCostLittle(t *testing.T) {
 	require.Same(t, leader, c.Leader())
 
 	leader.Kill9()
-	harness.Hold(ctx, 2*service.HostTTL)
+	harness.Hold(ctx, 2*catalog.HostTTL)
 	renewed := f.renewals.Load()
 	testkit.Until(t, "further renewals", func() bool { return f.renewals.Load() > renewed+hosts })
 	require.Zero(t, f.disturbed.Load(), "renewals that found an expired lease or other records")

@@ -61,7 +61,7 @@ var mutations = []mutation{
 		message: `voted for two candidates in one term`,
 	},
 	{
-		name: "a dropped watch event", file: "api/service/watch.go",
+		name: "a dropped watch event", file: "api/service/watches/watch.go",
 		old: "if len(events) > 0 {", new: "if len(events) > 0 && events[0].Index%50 != 0 {",
 		faults: "crash", message: `a watch differs from the model.*`,
 	},
@@ -109,7 +109,7 @@ var mutations = []mutation{
 		message: `index \d+ is used again`,
 	},
 	{
-		name: "a stale shared response", file: "api/service/sharedresponses.go",
+		name: "a stale shared response", file: "api/service/catalog/sharedresponses.go",
 		old: "(s.version == other.version || s.index >= other.index)", new: "true",
 		pkg: "test/cluster", tag: "cluster", test: "TestBlockingQueriesMissNothing",
 		message: `the client has ".*", the cluster "`,
@@ -145,8 +145,8 @@ var mutations = []mutation{
 		faults: "isolate,snapshot", message: `a watch has ended with reset, but there is no restore`,
 	},
 	{
-		name: "a watch that begins at the index of the log", file: "api/service/watch.go",
-		old: "c.s.newestIndex(ctx)", new: "node.ReadIndex(ctx)",
+		name: "a watch that begins at the index of the log", file: "api/service/watches/watch.go",
+		old: "s.newestIndex(ctx)", new: "s.node.(request.Node).ReadIndex(ctx)",
 		faults: "restore", message: `400 bad_request \(index \d+ is newer than the newest`,
 	},
 	{

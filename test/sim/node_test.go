@@ -23,6 +23,8 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/admin"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/internal/backup"
@@ -162,7 +164,8 @@ func (p *process) run(dir string, join []string) error {
 		RaftAddr: raftAddr, APIAddr: apiAddr, DataDir: dir, BootstrapExpect: n.expect, Join: join, Network: p.sockets, Logger: log,
 	}, store)
 	svc := service.New(service.Config{
-		Data: service.DataConfig{SpoolDir: filepath.Dir(dir)}, HealthTimeout: store.MinTimeout(), Logger: log,
+		Backups: backups.Config{SpoolDir: filepath.Dir(dir)}, Logger: log,
+		Admin: admin.Config{HealthTimeout: store.MinTimeout()},
 	}, service.NodeOf(store), manager)
 	server := api.New(api.Config{Registerer: metrics}, svc, native.Surface(svc, native.Config{Registerer: metrics, Gatherer: metrics}))
 	http := server.HTTPServer()

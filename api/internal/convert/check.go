@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -38,7 +40,7 @@ func ParseCheck(path string, spec wire.CheckSpec) (*record.Check, error) {
 		interval := valueOr(spec.Interval, defaultInterval)
 		c.Interval, c.Timeout = int64(interval), int64(valueOr(spec.Timeout, min(defaultTimeout, interval)))
 	} else if spec.Interval != nil || spec.Timeout != nil {
-		return nil, service.BadRequest("%sinterval and timeout are only for a check with http, tcp or grpc", path)
+		return nil, apierror.BadRequest("%sinterval and timeout are only for a check with http, tcp or grpc", path)
 	}
 	if spec.Status != nil {
 		c.Status, err = ParseStatus(path, *spec.Status)
@@ -46,12 +48,12 @@ func ParseCheck(path string, spec wire.CheckSpec) (*record.Check, error) {
 			return nil, err
 		}
 	}
-	return c, service.CheckID(path+"id", c.Id)
+	return c, apierror.CheckID(path+"id", c.Id)
 }
 
 func kindOf(path string, f wire.CheckFields) (record.Check_Kind, error) {
 	if f.Passive != nil && !*f.Passive {
-		return 0, service.BadRequest("%spassive must be true or omitted", path)
+		return 0, apierror.BadRequest("%spassive must be true or omitted", path)
 	}
 	var kinds []record.Check_Kind
 	for kind, given := range [...]bool{
@@ -63,7 +65,7 @@ func kindOf(path string, f wire.CheckFields) (record.Check_Kind, error) {
 		}
 	}
 	if len(kinds) != 1 {
-		return 0, service.BadRequest("%sttl, http, tcp, grpc or passive: a check has exactly one of them, and it is not empty", path)
+		return 0, apierror.BadRequest("%sttl, http, tcp, grpc or passive: a check has exactly one of them, and it is not empty", path)
 	}
 	return kinds[0], nil
 }
@@ -72,7 +74,7 @@ func kindOf(path string, f wire.CheckFields) (record.Check_Kind, error) {
 func ParseStatus(path, name string) (record.Status, error) {
 	status, ok := record.ParseStatus(name)
 	if !ok {
-		return 0, service.BadRequest("%sstatus must be passing, warning or critical", path)
+		return 0, apierror.BadRequest("%sstatus must be passing, warning or critical", path)
 	}
 	return status, nil
 }
@@ -104,7 +106,7 @@ func CheckFields(c *record.Check) wire.CheckFields {
 // it. It does not set the check's owner.
 func Check(c *service.Caller, name string, check *record.Check) wire.Check {
 	f := CheckFields(check)
-	f.HTTP, f.TCP = service.ShownTarget(f.HTTP), service.ShownTarget(f.TCP)
+	f.HTTP, f.TCP = catalog.ShownTarget(f.HTTP), catalog.ShownTarget(f.TCP)
 	if f.PassingAfter == 1 { // responses omit the default
 		f.PassingAfter = 0
 	}
@@ -116,7 +118,7 @@ func Check(c *service.Caller, name string, check *record.Check) wire.Check {
 		Name:        check.Name,
 		Kind:        check.Kind.Name(),
 		Status:      check.Status.Name(),
-		Output:      c.CheckOutput(name, check),
+		Output:      catalog.CheckOutput(c, name, check),
 		CreateIndex: check.CreateIndex,
 		ModifyIndex: check.ModifyIndex,
 		CheckFields: f,

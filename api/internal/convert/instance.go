@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -18,9 +19,9 @@ import (
 func ParseRegistration(name string, reg wire.Registration) (*record.Service, error) {
 	switch {
 	case reg.Port == nil:
-		return nil, service.BadRequest("port is missing")
+		return nil, apierror.BadRequest("port is missing")
 	case *reg.Port < 0 || *reg.Port > math.MaxUint16:
-		return nil, service.BadRequest("port must be a whole number from 0 to 65535")
+		return nil, apierror.BadRequest("port must be a whole number from 0 to 65535")
 	}
 	s := &record.Service{
 		Name:    name,
@@ -38,7 +39,7 @@ func ParseRegistration(name string, reg wire.Registration) (*record.Service, err
 		}
 		s.Checks = append(s.Checks, check)
 	}
-	return s, service.CheckID("id", s.Id)
+	return s, apierror.CheckID("id", s.Id)
 }
 
 // InstanceFields is the inverse of ParseRegistration, without the id and the checks. Tags and Meta

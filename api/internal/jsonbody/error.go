@@ -1,12 +1,12 @@
 package jsonbody
 
 import (
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
 )
 
 // AppendError appends an error as a wire.Error. requestID may be empty.
-func AppendError(dst []byte, e *service.Error, requestID string) []byte {
+func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
 	doc := wire.Error{Text: e.Text, Code: e.Code, Session: e.Session, Field: e.Field, RequestID: requestID}
 	for _, n := range e.Numbers {
 		setNumber(&doc, n)
@@ -23,7 +23,7 @@ func AppendError(dst []byte, e *service.Error, requestID string) []byte {
 }
 
 // setNumber sets the field that has the name of n. A new name needs a field in wire.Error.
-func setNumber(doc *wire.Error, n service.Number) {
+func setNumber(doc *wire.Error, n apierror.Number) {
 	fields := map[string]**uint64{
 		"modify_index": &doc.ModifyIndex, "limit": &doc.Limit, "oldest_index": &doc.OldestIndex,
 		"newest_index": &doc.NewestIndex, "op": &doc.Op, "line": &doc.Line, "offset": &doc.Offset,

@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // Field is a field of an object. Name and the result of Text may point into the document.
@@ -37,7 +37,7 @@ func (f Field) Uint() (uint64, error) {
 
 // Invalid returns the error for a problem of the field.
 func (f Field) Invalid(problem string) error {
-	return service.BadRequest("malformed JSON: field %.200q %s", f.Name, problem)
+	return apierror.BadRequest("malformed JSON: field %.200q %s", f.Name, problem)
 }
 
 type decoder struct {
@@ -60,7 +60,7 @@ func Fields(b []byte, visit func(Field) error) error {
 	}()
 	d.reset(b)
 	if t, _ := d.ReadToken(); t.Kind() != '{' {
-		return service.BadRequest("malformed JSON: the document must be an object")
+		return apierror.BadRequest("malformed JSON: the document must be an object")
 	}
 	for d.PeekKind() != '}' {
 		name, err := d.next(b)
@@ -82,7 +82,7 @@ func Fields(b []byte, visit func(Field) error) error {
 		return Explain(err)
 	}
 	if _, err := d.ReadToken(); !errors.Is(err, io.EOF) {
-		return service.BadRequest("malformed JSON: there is data after the object")
+		return apierror.BadRequest("malformed JSON: there is data after the object")
 	}
 	return nil
 }

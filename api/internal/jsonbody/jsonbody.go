@@ -18,7 +18,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -95,7 +96,7 @@ func check(b []byte, l Limits) error {
 		case err != nil:
 			return Explain(err)
 		case token.Kind() == 'n' && (!l.AllowNull || d.StackDepth() == 0):
-			return service.BadRequest("malformed JSON: %s is null: give a value, or omit it", field(d.StackPointer()))
+			return apierror.BadRequest("malformed JSON: %s is null: give a value, or omit it", field(d.StackPointer()))
 		}
 		// Only the end of a value is a complete element of the innermost array or object.
 		kind, n := d.StackIndex(d.StackDepth())
@@ -111,10 +112,10 @@ func check(b []byte, l Limits) error {
 // tooMany returns the error for an array or object with more than limit elements. It reports the
 // limit of the field if that is lower, because the request must also meet that one.
 func tooMany(at jsontext.Pointer, limit int) error {
-	if own := service.ListLimit(at.LastToken()); own > 0 {
+	if own := catalog.ListLimit(at.LastToken()); own > 0 {
 		limit = min(limit, own)
 	}
-	return service.TooLarge("number of elements in "+field(at), limit)
+	return apierror.TooLarge("number of elements in "+field(at), limit)
 }
 
 // Explain turns an error of the JSON library into one for the client. It returns nil for nil.
@@ -122,24 +123,24 @@ func Explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := errors.AsType[*service.Error](err); ok {
+	if e, ok := errors.AsType[*apierror.Error](err); ok {
 		return e
 	}
 	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
-		return service.BadRequest("malformed JSON: %v in %s at byte %d", e.Err, field(e.JSONPointer), e.ByteOffset)
+		return apierror.BadRequest("malformed JSON: %v in %s at byte %d", e.Err, field(e.JSONPointer), e.ByteOffset)
 	}
 	e, ok := errors.AsType[*json.SemanticError](err)
 	switch {
 	case !ok:
-		return service.BadRequest("malformed JSON: %v", err)
+		return apierror.BadRequest("malformed JSON: %v", err)
 	case errors.Is(e.Err, json.ErrUnknownName):
-		return service.BadRequest("malformed JSON: unknown field %s", field(e.JSONPointer))
+		return apierror.BadRequest("malformed JSON: unknown field %s", field(e.JSONPointer))
 	case e.GoType == reflect.TypeFor[wire.Duration]():
-		return service.BadRequest(`malformed JSON: %s: must be a duration such as "30s", and not negative`, field(e.JSONPointer))
+		return apierror.BadRequest(`malformed JSON: %s: must be a duration such as "30s", and not negative`, field(e.JSONPointer))
 	case e.Err != nil:
-		return service.BadRequest("malformed JSON: %s: %.200v", field(e.JSONPointer), e.Err)
+		return apierror.BadRequest("malformed JSON: %s: %.200v", field(e.JSONPointer), e.Err)
 	}
-	return service.BadRequest("malformed JSON: %s has the wrong type%s", field(e.JSONPointer), expected(e.GoType))
+	return apierror.BadRequest("malformed JSON: %s has the wrong type%s", field(e.JSONPointer), expected(e.GoType))
 }
 
 // expected returns the end of an error that names the JSON type for t; "" if it is not known.

@@ -98,3 +98,6 @@ func Comma(i int) string {
 	}
 	return ","
 }
+
+// Base64Mark precedes a name in base64 where the name would otherwise be text.
+const Base64Mark = "base64:"

@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -24,7 +25,7 @@ func AppendKey(dst, key []byte) []byte {
 	return dst
 }
 
-// Record is a *record.KV, or the *service.OpResult of a get.
+// Record is a *record.KV, or the *kv.OpResult of a get.
 type Record interface {
 	GetValue() []byte
 	GetCreateIndex() uint64
@@ -36,73 +37,73 @@ type Record interface {
 
 // Fields appends the fields of a record to r.Out, each after a comma. It calls r.Push after each
 // piece of the value.
-func Fields(r *api.Request, kv Record) error {
+func Fields(r *api.Request, rec Record) error {
 	r.Out = append(r.Out, `,"value":`...)
-	coded, err := Text(r, kv.GetValue(), r.Push)
-	r.Out = appendAfterValue(r.Out, r.Caller(), kv, coded)
+	coded, err := Text(r, rec.GetValue(), r.Push)
+	r.Out = appendAfterValue(r.Out, r.Caller(), rec, coded)
 	return err
 }
 
-func appendRecord(dst []byte, c *service.Caller, kv Record) []byte {
-	dst, coded := jsonwire.AppendText(append(dst, `,"value":`...), kv.GetValue())
-	return appendAfterValue(dst, c, kv, coded)
+func appendRecord(dst []byte, c *service.Caller, rec Record) []byte {
+	dst, coded := jsonwire.AppendText(append(dst, `,"value":`...), rec.GetValue())
+	return appendAfterValue(dst, c, rec, coded)
 }
 
-func appendAfterValue(dst []byte, c *service.Caller, kv Record, coded bool) []byte {
+func appendAfterValue(dst []byte, c *service.Caller, rec Record, coded bool) []byte {
 	if coded {
 		dst = append(dst, `,"encoding":"base64"`...)
 	}
-	dst = jsonwire.AppendUintField(dst, `,"create_index":`, kv.GetCreateIndex())
-	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, kv.GetModifyIndex())
-	dst = jsonwire.AppendUintField(dst, `,"flags":`, kv.GetFlags())
-	return appendLock(dst, c, kv)
+	dst = jsonwire.AppendUintField(dst, `,"create_index":`, rec.GetCreateIndex())
+	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, rec.GetModifyIndex())
+	dst = jsonwire.AppendUintField(dst, `,"flags":`, rec.GetFlags())
+	return appendLock(dst, c, rec)
 }
 
 // AppendWritten appends the state of a key after a put, an acquisition or a release.
-func AppendWritten(dst []byte, c *service.Caller, res *service.OpResult) []byte {
+func AppendWritten(dst []byte, c *service.Caller, res *kv.OpResult) []byte {
 	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, res.GetModifyIndex())
 	dst = jsonwire.AppendUintField(dst, `,"create_index":`, res.GetCreateIndex())
 	return appendLock(dst, c, res)
 }
 
 // appendLock appends the fencing token and the holder of a key that was ever locked.
-func appendLock(dst []byte, c *service.Caller, kv Record) []byte {
-	if n := kv.GetLockIndex(); n != 0 {
+func appendLock(dst []byte, c *service.Caller, rec Record) []byte {
+	if n := rec.GetLockIndex(); n != 0 {
 		dst = jsonwire.AppendUintField(dst, `,"lock_index":`, n)
 	}
-	if s := kv.GetSession(); s != "" && c.SeesSessions() {
+	if s := rec.GetSession(); s != "" && c.SeesSessions() {
 		dst = jsonwire.AppendStringField(dst, `,"session":`, s)
 	}
 	return dst
 }
 
 // Entry appends a key with its record to r.Out. It calls push after each piece of a large value.
-func Entry(r *api.Request, key []byte, kv *record.KV, push func() error) error {
-	return entry(r, key, kv, nil, push)
+func Entry(r *api.Request, key []byte, rec *record.KV, push func() error) error {
+	return entry(r, key, rec, nil, push)
 }
 
 // entry takes the pieces of a large value from shared, unless that is nil.
-func entry(r *api.Request, key []byte, kv *record.KV, shared *Pieces, push func() error) (err error) {
+func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func() error) (err error) {
 	c := r.Caller()
 	r.Out = AppendKey(append(r.Out, '{'), key)
-	if len(kv.GetValue()) <= piece {
-		r.Out = appendRecord(r.Out, c, kv)
+	if len(rec.GetValue()) <= piece {
+		r.Out = appendRecord(r.Out, c, rec)
 	} else {
 		r.Out = append(r.Out, `,"value":`...)
 		var coded bool
 		if shared != nil {
-			coded, err = shared.text(r, kv.Value)
+			coded, err = shared.text(r, rec.Value)
 		} else {
-			coded, err = Text(r, kv.Value, push)
+			coded, err = Text(r, rec.Value, push)
 		}
 		if err != nil {
 			return err
 		}
-		r.Out = appendAfterValue(r.Out, c, kv, coded)
+		r.Out = appendAfterValue(r.Out, c, rec, coded)
 	}
 	// A deadline is in cluster time, which is no wall clock, so the response has the remaining
 	// time.
-	if deadline := kv.GetDeadline(); deadline != 0 {
+	if deadline := rec.GetDeadline(); deadline != 0 {
 		left := max(time.Duration(deadline-c.Now()), 0) // 0: the next tick deletes the key
 		r.Out = jsonwire.AppendStringField(r.Out, `,"expires_in":`, left.Truncate(time.Millisecond).String())
 	}

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/internal/fair"
 )
 
@@ -61,9 +61,9 @@ func newClients(cfg Config) *clients {
 }
 
 var (
-	errClientRequests = service.Overloaded("this client has too many requests in progress at the same time (http.client_share)")
-	errClientWaits    = service.Overloaded("this client has too many watches and waiting reads (http.client_share)")
-	errClientRate     = service.Overloaded("this client sends more requests a second than it may (http.client_rate)")
+	errClientRequests = apierror.Overloaded("this client has too many requests in progress at the same time (http.client_share)")
+	errClientWaits    = apierror.Overloaded("this client has too many watches and waiting reads (http.client_share)")
+	errClientRate     = apierror.Overloaded("this client sends more requests a second than it may (http.client_rate)")
 )
 
 // begin counts a request in progress.

@@ -5,7 +5,7 @@ package limit
 import (
 	"sync/atomic"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // Config has the limits; see api.Config.
@@ -24,8 +24,8 @@ func New(cfg Config) *Limits {
 }
 
 var (
-	errTooManyRequests = service.Overloaded("too many requests at the same time")
-	errTooManyWaiting  = service.Overloaded("too many watches and waiting reads")
+	errTooManyRequests = apierror.Overloaded("too many requests at the same time")
+	errTooManyWaiting  = apierror.Overloaded("too many watches and waiting reads")
 )
 
 // InFlight returns the number of requests in progress.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/conns"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 )
 
 // Slots limits the requests of one kind that can take up to an hour. When all slots are taken, a
@@ -22,7 +22,7 @@ type Slots struct {
 
 // NewSlots returns n slots. busy is the text of the error when all are taken.
 func NewSlots(n int, timeout time.Duration, busy string) *Slots {
-	err := service.Overloaded(busy)
+	err := apierror.Overloaded(busy)
 	err.RetryAfter = 5
 	return &Slots{max: n, timeout: timeout, busy: err, taken: map[*Slot]struct{}{}}
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/watches"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -30,14 +31,14 @@ type Sender struct {
 
 // Send responds with the events of w until the client leaves or reads too slowly, or the watch
 // ends. In the last case the last event has the reason. prev adds the old record to deletions.
-func (s *Sender) Send(r *api.Request, w *service.Watch, prev bool) {
+func (s *Sender) Send(r *api.Request, w *watches.Watch, prev bool) {
 	r.ExtendDeadlines(0)
 	r.Header()["Cache-Control"] = []string{"no-cache"}
 	r.Header()["X-Accel-Buffering"] = []string{"no"}
 	r.Begin(http.StatusOK, api.Events)
 	st := &stream{Sender: s, r: r, w: w, prev: prev}
-	if err := st.run(); !errors.Is(err, service.ErrClientGone) {
-		r.Out = jsonbody.AppendError(append(r.Out, "event: error\ndata: "...), service.ErrorOf(r.Context(), err), "")
+	if err := st.run(); !errors.Is(err, apierror.ErrClientGone) {
+		r.Out = jsonbody.AppendError(append(r.Out, "event: error\ndata: "...), apierror.Of(r.Context(), err), "")
 		r.Out = append(r.Out, "\n\n"...)
 		_ = r.Flush()
 	}
@@ -47,7 +48,7 @@ func (s *Sender) Send(r *api.Request, w *service.Watch, prev bool) {
 type stream struct {
 	*Sender
 	r    *api.Request
-	w    *service.Watch
+	w    *watches.Watch
 	prev bool
 	sent uint64 // the last id
 }
@@ -67,7 +68,7 @@ func (s *stream) run() error {
 			return err
 		}
 	}
-	return service.ErrClientGone
+	return apierror.ErrClientGone
 }
 
 // comment appends a comment and, if it has changed, the index to resume from. An id without data

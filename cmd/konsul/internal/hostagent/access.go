@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -61,14 +61,14 @@ func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl
 	}
 	switch {
 	case denied(err):
-		return nil, service.Errorf("unauthenticated", "%v", acl.ErrUnknown)
+		return nil, apierror.New("unauthenticated", "%v", acl.ErrUnknown)
 	case known && (unreachable(err) || !current):
 		return have.Identity, nil
 	case unreachable(err) && *tokens == Tokens{} && !a.store.file.needsTokens.Load():
 		all, _ := acl.BuiltIn(acl.Management)
 		return &acl.Identity{Permissions: acl.Combine(all)}, nil
 	}
-	return nil, &service.Error{Code: "no_leader", RetryAfter: 1, Text: "no server can check the token: " + err.Error()}
+	return nil, &apierror.Error{Code: "no_leader", RetryAfter: 1, Text: "no server can check the token: " + err.Error()}
 }
 
 // unreachable reports whether no server has responded, or none that works.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -263,7 +264,7 @@ func TestLimits(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.newHost("a")
 		h.cut.Store(true) // the limits are the agent's own
-		h.define(services(service.MaxHostRecords - 1)).start()
+		h.define(services(catalog.MaxHostRecords - 1)).start()
 		h.put("check/register", `{"Name":"disk","TTL":"1h"}`)
 		refused := h.Put("/v1/agent/service/register", definition("db", 80))
 		assert.Contains(t, string(refused.Body), "at most 1024", refused.Status)

@@ -28,6 +28,7 @@ import (
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
@@ -96,7 +97,7 @@ func (f *fleet) startServers() {
 		}
 		reconcilers := catalog.Start(n.Store, catalog.Config{Name: fmt.Sprint("server", i)}, hclog.NewNullLogger())
 		s := apitest.Start(f.t, apitest.Config{
-			Service:  service.Config{ACL: f.acl, RegistrationWait: time.Minute, Data: service.DataConfig{SpoolDir: f.t.TempDir()}},
+			Service:  service.Config{ACL: f.acl, RegistrationWait: time.Minute, Backups: backups.Config{SpoolDir: f.t.TempDir()}},
 			Native:   native.Config{Datacenter: "east"},
 			Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{Datacenter: "east"}) }},
 		}, service.NodeOf(n.Store), n.Manager)

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -142,9 +142,9 @@ func TestTheServersBoundTheChecksOfAHost(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		f.startHost("a").stop()
 		b := new(command.Batch)
-		for i := range service.MaxHostRecords - 1 {
+		for i := range catalog.MaxHostRecords - 1 {
 			b.Parts = append(b.Parts, &command.Part{CheckSet: &command.CheckSet{Node: "a", Check: &record.Check{Id: fmt.Sprint(i), Kind: record.Check_PASSIVE}}})
-			if len(b.Parts) == command.MaxParts || i == service.MaxHostRecords-2 {
+			if len(b.Parts) == command.MaxParts || i == catalog.MaxHostRecords-2 {
 				_, err := f.cluster.Leader().Store.Apply(t.Context(), command.Type_TYPE_BATCH, b, "")
 				require.NoError(t, err)
 				b = new(command.Batch)

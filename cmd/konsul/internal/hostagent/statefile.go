@@ -12,7 +12,8 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/statefile"
@@ -144,8 +145,8 @@ func (f *stateFile) save(records map[ref]proto.Message, sources map[ref]source) 
 		}
 		content.Records = append(content.Records, r)
 	}
-	if len(records) > service.MaxHostRecords || size > maxDefinitions {
-		return service.Errorf("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", service.MaxHostRecords, maxDefinitions)
+	if len(records) > catalog.MaxHostRecords || size > maxDefinitions {
+		return apierror.New("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", catalog.MaxHostRecords, maxDefinitions)
 	}
 	return statefile.Write(f.path, fileFormat, content)
 }

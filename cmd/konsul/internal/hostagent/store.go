@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -157,7 +157,7 @@ func validate(b *command.Batch) error {
 			s.Checks = slices.DeleteFunc(s.Checks, isScript)
 		}
 		if id := p.CheckSet.GetCheck().GetId(); record.BuiltInCheck(id) {
-			return service.BadRequest("the check id %s is reserved: choose another", id)
+			return apierror.BadRequest("the check id %s is reserved: choose another", id)
 		}
 	}
 	return command.Validate(command.Type_TYPE_BATCH, b)

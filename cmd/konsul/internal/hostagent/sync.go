@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
@@ -26,12 +26,12 @@ import (
 
 const (
 	// renewEvery leaves time to try two servers that hang before the lease expires.
-	renewEvery = service.HostTTL / 3
+	renewEvery = catalog.HostTTL / 3
 	// retryEvery is the mean pause after a failure.
 	retryEvery = time.Second
 	// conflictTimeout is how long the agent waits for the lease of another agent to expire. That
 	// may be this host before it lost its data directory or changed its address.
-	conflictTimeout = service.HostTTL + 3*time.Second
+	conflictTimeout = catalog.HostTTL + 3*time.Second
 	// outputEvery is the least time between two writes of a record in which only outputs differ.
 	// The write waits for the next renewal.
 	outputEvery = 5*time.Minute - renewEvery

@@ -1,0 +1,117 @@
+package document
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+)
+
+const (
+	// maxRecord bounds the JSON of one value, instance or node. JSON can take six bytes for one.
+	maxRecord = 6*keys.MaxValueLen + 4096
+	// bodyBuffer is the size of a read from the client. A client that is too slow to fill it may
+	// lose its slot.
+	bodyBuffer = 64 << 10
+	// readAhead bounds the unread input of the JSON decoder, and so the cost of position.
+	readAhead = 4 << 10
+)
+
+// decoder reads a document of any length with the memory of its largest record.
+type decoder struct {
+	*jsontext.Decoder
+	in *bufio.Reader
+	// size and lines count the bytes and the line ends that the JSON decoder has got.
+	size  int64
+	lines int
+}
+
+func newDecoder(body io.Reader) *decoder {
+	d := &decoder{in: bufio.NewReaderSize(body, bodyBuffer)}
+	// The library would remember all names to find duplicates.
+	d.Decoder = jsontext.NewDecoder(d, jsontext.AllowDuplicateNames(true))
+	return d
+}
+
+// Read implements io.Reader for the JSON decoder, which has no limit of its own.
+func (d *decoder) Read(p []byte) (int, error) {
+	if d.size-d.InputOffset() > maxRecord {
+		return 0, apierror.TooLarge("value", keys.MaxValueLen)
+	}
+	n, err := d.in.Read(p[:min(len(p), readAhead)])
+	d.size += int64(n)
+	d.lines += bytes.Count(p[:n], []byte{'\n'})
+	return n, err
+}
+
+// skipByteOrderMark skips the mark that some editors on Windows write. It explains UTF-16, which
+// would otherwise be reported as a wrong first character.
+func (d *decoder) skipByteOrderMark() error {
+	head, err := d.in.Peek(3)
+	switch {
+	case err != nil && !errors.Is(err, io.EOF):
+		return err
+	case bytes.HasPrefix(head, []byte{0xff, 0xfe}), bytes.HasPrefix(head, []byte{0xfe, 0xff}):
+		return apierror.BadRequest("the document is UTF-16: convert it to UTF-8, for instance with iconv -f UTF-16 -t UTF-8")
+	case string(head) == "\ufeff":
+		_, err = d.in.Discard(len(head))
+		return err
+	}
+	return nil
+}
+
+// position is a place in the document. Lines count from 1, and bytes from 0.
+type position struct {
+	line   int
+	offset int64
+}
+
+// position returns the position of an offset at or after the end of the last token.
+func (d *decoder) position(offset int64) position {
+	unread := d.UnreadBuffer()
+	after := unread[min(max(offset-d.InputOffset(), 0), int64(len(unread))):]
+	return position{1 + d.lines - bytes.Count(after, []byte{'\n'}), offset}
+}
+
+// object calls member for each member of the next object. member must read one value.
+func (d *decoder) object(member func(name string) error) error {
+	return d.each('{', '}', "an object", func() error {
+		name, err := d.ReadToken()
+		if err != nil {
+			return err
+		}
+		return member(name.String())
+	})
+}
+
+// array calls element for each element of the next array. element must read one value.
+func (d *decoder) array(element func() error) error { return d.each('[', ']', "an array", element) }
+
+func (d *decoder) each(begin, end jsontext.Kind, expected string, next func() error) error {
+	token, err := d.ReadToken()
+	if (errors.Is(err, io.EOF) && d.StackDepth() == 0) || (err == nil && token.Kind() != begin) {
+		return apierror.BadRequest("malformed JSON: %s is expected", expected)
+	}
+	for err == nil && d.PeekKind() != end {
+		err = next()
+	}
+	if err == nil {
+		_, err = d.ReadToken()
+	}
+	return err
+}
+
+// end returns an error unless only white space follows.
+func (d *decoder) end() error {
+	_, err := d.ReadToken()
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return cmp.Or[error](err, apierror.BadRequest("malformed JSON: data follows the document"))
+}

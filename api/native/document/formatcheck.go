@@ -1,0 +1,52 @@
+package document
+
+import (
+	"fmt"
+
+	"github.com/neogan74/konsul/api/internal/convert"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// check has the fields of a native check, and those that only /v1 or the server sets.
+type check struct {
+	wire.CheckSpec
+	Output          string              `json:"output,omitzero"`
+	NodeScoped      bool                `json:"node_scoped,omitzero"`
+	Notes           string              `json:"notes,omitzero"`
+	DeregisterAfter wire.Duration       `json:"deregister_after,omitzero"`
+	Method          string              `json:"method,omitzero"`
+	Headers         map[string][]string `json:"headers,omitempty"`
+	Body            string              `json:"body,omitzero"`
+	Confined        bool                `json:"confined,omitzero"`
+	Extra           string              `json:"extra,omitzero"`
+}
+
+func checksOf(all []*record.Check) (checks []check) {
+	for _, c := range all {
+		out := check{
+			CheckSpec: wire.CheckSpec{ID: &c.Id, Name: c.Name, Status: new(c.Status.Name()), CheckFields: convert.CheckFields(c)},
+			Output:    c.Output, NodeScoped: c.NodeScoped, Notes: c.Notes, DeregisterAfter: wire.Duration(c.DeregisterAfter),
+			Method: c.Method, Headers: map[string][]string{}, Body: c.Body, Confined: c.Confined, Extra: string(c.Extra),
+		}
+		for _, h := range c.Headers {
+			out.Headers[h.Name] = h.Values
+		}
+		checks = append(checks, out)
+	}
+	return checks
+}
+
+func checkRecords(checks []check) (all []*record.Check, err error) {
+	for i, c := range checks {
+		out, err := convert.ParseCheck(fmt.Sprintf("checks[%d].", i), c.CheckSpec)
+		if err != nil {
+			return nil, err
+		}
+		out.Output, out.NodeScoped, out.Notes, out.DeregisterAfter = c.Output, c.NodeScoped, c.Notes, int64(c.DeregisterAfter)
+		out.Method, out.Headers, out.Body, out.Confined = c.Method, record.HeadersOf(c.Headers), c.Body, c.Confined
+		out.Extra = []byte(c.Extra)
+		all = append(all, out)
+	}
+	return all, nil
+}

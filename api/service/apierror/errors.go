@@ -1,0 +1,229 @@
+// Package apierror has the errors that clients get, and maps the errors of the packages below to
+// them. A client decides by the code whether it may repeat a write, so all surfaces share this one
+// mapping. docs/http-api.md lists the codes.
+package apierror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/snapshot"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// Error is an error as a client gets it. docs/http-api.md has the codes.
+type Error struct {
+	Code string
+	Text string
+	// RetryAfter is in seconds. It is set if and only if nothing was applied and the same request
+	// may succeed later.
+	RetryAfter int
+	Numbers    []Number      // modify_index, limit, oldest_index, newest_index, op
+	Field      string        // the invalid field of a cluster request
+	Session    string        // the session that holds the key
+	Wait       time.Duration // the rest of the lock delay
+	Key        []byte        // the key that the error is about, if the request has several
+}
+
+// Number is a detail of an Error.
+type Number struct {
+	Name  string
+	Value uint64
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// RetrySoon is the usual Error.RetryAfter.
+const RetrySoon = 1
+
+var (
+	// ErrDraining refuses or ends a long request while the node stops.
+	ErrDraining = &Error{Code: "shutting_down", Text: "this node is shutting down", RetryAfter: RetrySoon}
+	// ErrCheckNotFound means that there is no check with the id.
+	ErrCheckNotFound = errors.New("check not found")
+	// ErrContended means that other writes changed the data during each attempt.
+	ErrContended = errors.New("conflict: the data changed during all attempts; nothing was written: send the request again")
+	// ErrClientGone means that the client has closed the connection.
+	ErrClientGone = errors.New("client went away")
+
+	errIdempotencyFull = &Error{Code: "overloaded", RetryAfter: 10,
+		Text: "nothing was applied: the idempotency results of the last 10 minutes fill this client's share; wait, or write without a key"}
+)
+
+// New returns an error with a code.
+func New(code, format string, args ...any) *Error {
+	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
+}
+
+// BadRequest returns the error for an invalid request.
+func BadRequest(format string, args ...any) *Error { return New("bad_request", format, args...) }
+
+// TooLarge returns the error for a subject that exceeds a limit.
+func TooLarge(subject string, limit int) *Error {
+	e := New("too_large", "%s too large: at most %d", subject, limit)
+	e.Numbers = []Number{{Name: "limit", Value: uint64(limit)}}
+	return e
+}
+
+// Overloaded returns the error for a request that may succeed when the node has less load.
+func Overloaded(text string) *Error {
+	return &Error{Code: "overloaded", Text: text, RetryAfter: RetrySoon}
+}
+
+// NotReady returns err as the reason why this node is unavailable.
+func NotReady(err error) *Error {
+	if e := cmp.Or(typedError(err), sentinelError(err)); e != nil && e.RetryAfter > 0 && e.Code != "overloaded" {
+		return e
+	}
+	return &Error{Code: "not_ready", Text: err.Error(), RetryAfter: RetrySoon}
+}
+
+// sentinels maps the errors of the packages below. The first match wins, so an unknown outcome
+// comes before all others, and before typedError, too.
+var sentinels = []struct {
+	is         error
+	code       string
+	retryAfter int
+}{
+	{raftstore.ErrOutcomeUnknown, "outcome_unknown", 0},
+	{mvcc.ErrKeyNotFound, "key_not_found", 0},
+	{registry.ErrServiceNotFound, "service_not_found", 0},
+	{registry.ErrServiceExpired, "service_expired", 0},
+	{registry.ErrSessionNotFound, "session_not_found", 0},
+	{ErrCheckNotFound, "check_not_found", 0},
+	{ErrContended, "overloaded", RetrySoon},
+	{raftstore.ErrWrongCluster, "wrong_cluster", 0},
+	{raftstore.ErrBadConfig, "wrong_state", 0},
+	{raftstore.ErrLocked, "wrong_state", 0},
+	{snapshot.ErrClock, "wrong_state", 0},
+	{raftstore.ErrOverloaded, "overloaded", RetrySoon},
+	{raftstore.ErrDiskFull, "disk_full", 5},
+	{mvcc.ErrMaintaining, "already_running", 0},
+	{mvcc.ErrSuperseded, "not_ready", RetrySoon},
+	{mvcc.ErrNoSpace, "disk_full", 5},
+	{raftstore.ErrShuttingDown, "shutting_down", RetrySoon},
+	{mvcc.ErrClosed, "shutting_down", RetrySoon},
+	{raftstore.ErrNoLeader, "no_leader", RetrySoon},
+	{raftstore.ErrNotLeader, "no_leader", RetrySoon},
+	{raftstore.ErrRemoved, "not_ready", RetrySoon},
+	{raftstore.ErrNotMember, "not_ready", RetrySoon},
+	{raftstore.ErrNotReady, "not_ready", RetrySoon},
+
+	{cluster.ErrUnknownMember, "member_not_found", 0},
+	{cluster.ErrLastVoter, "last_voter", 0},
+	{cluster.ErrWouldLoseQuorum, "would_lose_quorum", 0},
+	{cluster.ErrNotVoter, "not_voter", 0},
+	{cluster.ErrAddressInUse, "address_in_use", 0},
+	{cluster.ErrMemberExists, "member_exists", 0},
+	{cluster.ErrNotAdmitted, "not_admitted", 0},
+	{cluster.ErrUnreachable, "bad_request", 0},
+	{cluster.ErrTransferFailed, "transfer_failed", RetrySoon},
+	{cluster.ErrNotFormed, "not_formed", RetrySoon},
+
+	{fsm.ErrReset, "reset", 0},
+	{fsm.ErrGap, "not_ready", RetrySoon},
+	{ErrClientGone, "client_gone", 0},
+
+	{syscall.ENOSPC, "disk_full", 5},
+	{syscall.EDQUOT, "disk_full", 5},
+	{syscall.EMFILE, "not_ready", 5},
+	{syscall.ENFILE, "not_ready", 5},
+}
+
+// Of returns err as a client gets it. ctx is that of the request. An error that is in no table
+// is a bug or a broken node, and only the log has its details.
+func Of(ctx context.Context, err error) *Error {
+	if f := typedError(err); f != nil {
+		return f
+	}
+	if f := sentinelError(err); f != nil {
+		return f
+	}
+	switch {
+	case ctx.Err() != nil:
+		return &Error{Code: "client_gone", Text: "the client went away"}
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		// Only of reads: outcome in write.go handles that of writes.
+		return &Error{Code: "not_ready", Text: "not done in time", RetryAfter: RetrySoon}
+	}
+	return &Error{Code: "internal", Text: "internal error; see the node's log"}
+}
+
+// sentinelError maps the errors in sentinels; nil for others.
+func sentinelError(err error) *Error {
+	for _, s := range sentinels {
+		if errors.Is(err, s.is) {
+			return &Error{Code: s.code, Text: ioerr.Explain(err).Error(), RetryAfter: s.retryAfter}
+		}
+	}
+	return nil
+}
+
+// typedError maps errors that have fields.
+func typedError(err error) *Error {
+	var (
+		own       *Error
+		limit     *command.LimitError
+		invalid   *command.InvalidError
+		member    *cluster.InvalidError
+		compacted *mvcc.CompactedError
+		future    *mvcc.FutureIndexError
+	)
+	switch {
+	case errors.Is(err, raftstore.ErrOutcomeUnknown): // whatever else it wraps; see sentinels
+		return nil
+	case errors.As(err, &own):
+		return own
+	case errors.As(err, &limit):
+		f := TooLarge(limit.What, limit.Limit)
+		f.Text = limit.Error()
+		return f
+	case errors.As(err, &invalid):
+		return BadRequest("%s", invalid)
+	case errors.As(err, &member):
+		f := BadRequest("%s", err)
+		f.Field = member.Field
+		return f
+	case errors.As(err, &compacted):
+		return &Error{
+			Code: "compacted", Text: err.Error(),
+			Numbers: []Number{{Name: "oldest_index", Value: compacted.Oldest}},
+		}
+	case errors.As(err, &future):
+		f := BadRequest("%s", err)
+		f.Numbers = []Number{{Name: "newest_index", Value: future.Newest}}
+		return f
+	}
+	return nil
+}
+
+// ClipName shortens a name for an error.
+func ClipName(name []byte) []byte { return name[:min(len(name), 64)] }
+
+// OfWrite turns an error into "outcome unknown" unless it says that nothing was applied.
+func OfWrite(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		if !raftstore.NotApplied(err) && !errors.Is(err, raftstore.ErrOutcomeUnknown) {
+			return raftstore.Unknown(err)
+		}
+	}
+	return err
+}
+
+// Ended returns the reason if the node has ended the context of a long request, and otherwise nil.
+func Ended(ctx context.Context) error {
+	if e, ok := errors.AsType[*Error](context.Cause(ctx)); ok {
+		return e
+	}
+	return nil
+}

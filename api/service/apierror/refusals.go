@@ -1,0 +1,139 @@
+package apierror
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// OfResult returns the error for a command that was applied without effect.
+func OfResult(m proto.Message, res *command.Result) error {
+	switch res.Code {
+	case command.Result_CAS_CONFLICT:
+		txn, _ := m.(*command.Txn)
+		return casConflict(txn, res)
+	case command.Result_KEY_REUSED:
+		return BadRequest("this Idempotency-Key was used for another request")
+	case command.Result_IDEMPOTENCY_FULL:
+		return errIdempotencyFull
+	case command.Result_RESULT_TOO_LARGE:
+		if res.Limit > 0 {
+			return TooLarge("the stored values that this transaction compares or releases are", int(res.Limit))
+		}
+		return TooLarge("the values this transaction would return are", command.MaxResultBytes)
+	}
+	if change, ok := m.(*command.Acl); ok {
+		return refusedACL(change, res)
+	}
+	return refusedByRegistry(res)
+}
+
+func casConflict(txn *command.Txn, res *command.Result) *Error {
+	f := &Error{Code: "cas_conflict", Numbers: []Number{{Name: "modify_index", Value: res.ModifyIndex}}}
+	ops := txn.Branch(res)
+	var want uint64
+	if int(res.FailedOp) < len(ops) {
+		want = ops[res.FailedOp].GetCas()
+	}
+	switch {
+	case want == 0:
+		f.Code, f.Text = "exists", fmt.Sprintf("the key exists, with modify_index %d", res.ModifyIndex)
+	case !res.Exists:
+		f.Text = "the key does not exist"
+	default:
+		f.Text = fmt.Sprintf("the key has modify_index %d, not %d", res.ModifyIndex, want)
+	}
+	return f
+}
+
+const QuotaAdvice = "deregister instances, or raise the option registry_quota on all nodes"
+
+// refusedByRegistry is refused for commands of services, checks, sessions and locks.
+func refusedByRegistry(res *command.Result) error {
+	switch res.Code {
+	case command.Result_LOCK_HELD:
+		return lockFailure("lock_held", res, fmt.Sprintf("the key is held by session %s", res.Session))
+	case command.Result_LOCK_DELAY:
+		return lockDelay(res)
+	case command.Result_NOT_HOLDER:
+		text := "the key is not held by any session"
+		if res.Session != "" {
+			text = fmt.Sprintf("the key is held by session %s", res.Session)
+		}
+		return lockFailure("not_holder", res, text)
+	case command.Result_SESSION_NOT_FOUND:
+		return registry.ErrSessionNotFound
+	case command.Result_SERVICE_NOT_FOUND:
+		return registry.ErrServiceNotFound
+	case command.Result_SERVICE_EXPIRED:
+		return registry.ErrServiceExpired
+	case command.Result_CHECK_NOT_FOUND:
+		return ErrCheckNotFound
+	case command.Result_REGISTRY_FULL:
+		return &Error{
+			Code:    "registry_full",
+			Text:    fmt.Sprintf("the registry is full: the registration would take it beyond its quota of %d bytes; %s", res.Limit, QuotaAdvice),
+			Numbers: []Number{{Name: "limit", Value: res.Limit}},
+		}
+	case command.Result_EXISTS:
+		return &Error{Code: "exists", Text: "there is a session with this id"}
+	case command.Result_LIMIT:
+		return &Error{
+			Code:    "limit_reached",
+			Text:    fmt.Sprintf("the session holds %d keys, which is the limit", res.Limit),
+			Numbers: []Number{{Name: "limit", Value: res.Limit}},
+		}
+	}
+	return fmt.Errorf("result code %v", res.Code)
+}
+
+func lockFailure(code string, res *command.Result, text string) *Error {
+	return &Error{
+		Code: code, Text: text, Session: res.Session,
+		Numbers: []Number{{Name: "modify_index", Value: res.ModifyIndex}},
+	}
+}
+
+// lockDelay refuses an acquisition because the former holder may not know yet that its session has
+// expired.
+func lockDelay(res *command.Result) *Error {
+	wait := (time.Duration(res.Wait) + time.Millisecond - 1).Truncate(time.Millisecond)
+	f := lockFailure("lock_delay", res, fmt.Sprintf("the session that held the key has ended: the key cannot be acquired for %v more (lock delay)", wait))
+	f.Wait = wait
+	f.RetryAfter = max(1, int((wait+time.Second-1)/time.Second))
+	return f
+}
+
+// refusedACL returns the error for a change that was applied without effect.
+func refusedACL(change *command.Acl, res *command.Result) error {
+	switch res.Code {
+	case command.Result_ACL_EXISTS:
+		return &Error{Code: "exists", Text: fmt.Sprintf("there is a token %s", res.Name)}
+	case command.Result_ACL_NOT_FOUND:
+		if change.Step == command.Acl_DELETE_TOKEN || change.Step == command.Acl_ROTATE_TOKEN {
+			return NoToken(res.Name)
+		}
+		return NoPolicy(res.Name)
+	case command.Result_ACL_IN_USE:
+		return &Error{Code: "policy_in_use", Text: fmt.Sprintf("token %s has this policy: delete the token first", res.Name)}
+	case command.Result_ACL_BOOTSTRAPPED:
+		return &Error{Code: "acl_bootstrapped",
+			Text: "the first token was created already; if all management tokens are lost, `konsul acl bootstrap --reset` on a stopped node allows another one"}
+	case command.Result_LIMIT:
+		return &Error{Code: "limit_reached",
+			Text: fmt.Sprintf("there are %d already, which is the limit", res.Limit), Numbers: []Number{{Name: "limit", Value: res.Limit}}}
+	}
+	return fmt.Errorf("result code %v", res.Code)
+}
+
+func NoToken(id string) error {
+	return &Error{Code: "token_not_found", Text: fmt.Sprintf("there is no token %s", id)}
+}
+
+func NoPolicy(name string) error {
+	return &Error{Code: "policy_not_found", Text: fmt.Sprintf("there is no policy %s", name)}
+}

@@ -1,0 +1,292 @@
+package catalog
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// The operations in this file are those of a server for host agents. docs/host-agent.md has the
+// contract.
+
+const (
+	// HostTTL is the duration of a host's lease, in cluster time.
+	HostTTL = 12 * time.Second
+	// MaxHostRecords bounds the instances of a host agent, and the checks of its node.
+	MaxHostRecords = 1024
+	// renewalStep is the interval at which a server proposes the renewals of idle hosts.
+	renewalStep = 50 * time.Millisecond
+)
+
+func onHost(name string) permission.Permission {
+	return permission.OnNamed(acl.Hosts, acl.Write).For([]byte(name))
+}
+
+// actForHost requires write access to a host. That permission replaces those for each command, so
+// the operation must change only records of this host.
+func actForHost(c *request.Caller, name string) error {
+	c.ForHost = true
+	return request.Require(c, onHost(name))
+}
+
+// RenewHost registers the node of a host agent and renews its lease. It takes over a node of that
+// name unless that is a server or another host with a valid lease. It needs write access to the
+// host. Error: host_conflict.
+func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string, in wire.HostRenewal) (wire.HostState, error) {
+	if err := actForHost(c, name); err != nil {
+		return wire.HostState{}, err
+	}
+	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
+		return wire.HostState{Alive: true, Version: in.Version}, err
+	}
+	if err := r.edit(ctx, c, func(e *edit) error { return e.claimHost(name, in) }); err != nil {
+		return wire.HostState{}, err
+	}
+	state, err := r.linearizable(ctx, c)
+	if err != nil {
+		return wire.HostState{}, err
+	}
+	n, err := hostNode(state, name, in.ID)
+	if err != nil {
+		return wire.HostState{}, err
+	}
+	out := wire.HostState{Version: state.Version(registry.Scope{NodeID: n.Id}).Index}
+	if alive(state, n) || in.Revive {
+		out.Alive, err = renewLease(ctx, c, state, n)
+	}
+	out.Records = hostRecords(state, n.Id)
+	return out, err
+}
+
+// renewUnchanged renews the lease if this node's own state has the version that the agent knows.
+// Most renewals end here.
+func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name string, in wire.HostRenewal) (bool, error) {
+	if in.Version == 0 {
+		return false, nil
+	}
+	// Renewals arrive one by one, and a round of Raft costs far more than an entry. Those that wait
+	// for the same instant share a round. If ctx ends, the next step reports that.
+	_ = sleep.For(ctx, time.Until(time.Now().Truncate(renewalStep).Add(renewalStep)))
+	state, err := r.newest(ctx)
+	if err != nil {
+		return false, nil //nolint:nilerr // the full renewal waits for the state
+	}
+	n, _ := hostNode(state, name, in.ID)
+	if n == nil || state.Version(registry.Scope{NodeID: n.Id}).Index != in.Version || !alive(state, n) {
+		return false, nil
+	}
+	renewed, err := renewLease(ctx, c, state, n)
+	if renewed {
+		request.SkipAudit(c) // thousands of idle hosts would fill the audit log
+	}
+	return renewed, err
+}
+
+func hostConflict(format string, args ...any) error {
+	return apierror.New("host_conflict", format, args...)
+}
+
+// hostNode returns the node that the agent with an id has registered.
+func hostNode(state *registry.State, name, id string) (*record.Node, error) {
+	n := state.NodeNamed(name)
+	if n == nil || n.Uuid != id || !keys.SameName(n.Name, name) || state.HostLease(n.Id) == nil {
+		return nil, hostConflict("host %q is not registered with the id %.40q: renew its lease first", name, id)
+	}
+	return n, nil
+}
+
+func alive(state *registry.State, n *record.Node) bool {
+	return state.HostLease(n.GetId()).GetStatus() == record.Status_PASSING
+}
+
+// renewLease reports false if the node or the status of its lease has changed since state.
+func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n *record.Node) (bool, error) {
+	c.IdempotencyKey = "" // a request may have two entries
+	res, err := request.Apply(ctx, c, command.Type_TYPE_BATCH, &command.Batch{
+		Expect: []*command.Expect{
+			{Node: n.Id, ModifyIndex: n.ModifyIndex},
+			{Node: n.Id, Check: registry.SerfHealth, ModifyIndex: state.HostLease(n.Id).ModifyIndex},
+		},
+		Parts: []*command.Part{{CheckUpdate: &command.CheckUpdate{
+			Node: n.Id, Id: registry.SerfHealth, Status: record.Status_PASSING, Output: registry.AgentAlive,
+		}}},
+		UseReserve: true,
+	})
+	if res.GetCode() == command.Result_CAS_CONFLICT {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// claimHost writes the record of a host and the definition of its lease.
+func (e *edit) claimHost(name string, in wire.HostRenewal) error {
+	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
+		return apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
+	}
+	have := e.node(name).now
+	switch other := e.state.NodeNamed(in.ID); {
+	case have.IsAgent(), record.NamesShared(name), have != nil && !keys.SameName(have.Name, name):
+		return hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
+	case other != nil && other.Id != have.GetId():
+		return hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
+	case have != nil && alive(e.state, have) && (have.Uuid != in.ID || have.Address != in.Address):
+		return hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
+	}
+	n := e.setNode(&record.Node{Name: name, Address: in.Address, Uuid: in.ID, Meta: record.PairsOf(in.Meta)})
+	check := &record.Check{
+		Id: registry.SerfHealth, Name: registry.SerfHealthName, Kind: record.Check_TTL, NodeScoped: true,
+		Ttl: int64(HostTTL), DeregisterAfter: int64(in.RemoveAfter), Status: record.Status_PASSING,
+	}
+	if e.state.CountOn(n.Id) > 0 { // their statuses may be out of date
+		check.Status = record.Status_CRITICAL
+	}
+	lease := e.nodeCheck(n.Id, check.Id)
+	copyState(check, lease.was)
+	lease.now = check
+	return nil
+}
+
+// hostRecords lists a bounded number of records. An agent removes those that it does not have, and
+// then gets further ones.
+func hostRecords(state *registry.State, node string) *wire.HostRecords {
+	all := &wire.HostRecords{Instances: map[string]string{}, Checks: map[string]string{}}
+	for in := range state.InstancesOn(node) {
+		all.Instances[registry.ServiceID(in.Service)] = registry.InstanceFingerprint(in.Service)
+		if len(all.Instances) > MaxHostRecords {
+			break
+		}
+	}
+	for _, check := range state.NodeChecks(node) {
+		if check.Id == registry.SerfHealth {
+			continue
+		}
+		all.Checks[check.Id] = registry.CheckFingerprint(check)
+		if len(all.Checks) > MaxHostRecords {
+			break
+		}
+	}
+	return all
+}
+
+// HostChange is one change of a host's records. One field besides ID is set. All ids are
+// node-local, and all checks are passive.
+type HostChange struct {
+	// ID is that of RenewHost.
+	ID                          string
+	Instance                    *record.Service
+	Check                       *record.Check
+	RemoveInstance, RemoveCheck string
+}
+
+// ChangeHost applies a change of a host agent. A new definition of an instance needs write access
+// to its service. New results of its checks, and all other changes, need write access to the host.
+// So a host cannot pose as a service for which it has no token. Error: host_conflict.
+func (r *Registry) ChangeHost(ctx context.Context, c *request.Caller, name string, in HostChange) error {
+	checks := in.Instance.GetChecks()
+	if in.Check != nil {
+		checks = []*record.Check{in.Check}
+	}
+	for _, check := range checks {
+		if check.Kind != record.Check_PASSIVE {
+			return apierror.BadRequest("check %.100q of a host is not passive", check.Id)
+		}
+		check.NodeScoped, check.Output = true, command.CutOutput(check.Output)
+	}
+	if id := in.Check.GetId() + in.RemoveCheck; record.BuiltInCheck(id) {
+		return apierror.BadRequest("the check id %s is reserved: choose another", id)
+	}
+	var err error
+	if service := permission.OnService(in.Instance.GetName(), acl.Write); in.Instance != nil && c.Allows(service) {
+		err = request.Require(c, service)
+	} else {
+		err = actForHost(c, name)
+	}
+	if err != nil {
+		return err
+	}
+	return r.edit(ctx, c, func(e *edit) error {
+		n, err := hostNode(e.state, name, in.ID)
+		switch {
+		case err != nil:
+			return err
+		case in.Instance != nil:
+			return e.setHostInstance(n, in.Instance)
+		case in.Check != nil:
+			return e.setHostCheck(n, in.Check)
+		case in.RemoveInstance != "":
+			e.instance(n.Id, in.RemoveInstance).now = nil
+		default:
+			e.nodeCheck(n.Id, in.RemoveCheck).now = nil
+		}
+		return nil
+	})
+}
+
+func (e *edit) setHostCheck(n *record.Node, in *record.Check) error {
+	check, old := in.Definition(), e.nodeCheck(n.Id, in.Id)
+	if old.was == nil {
+		others := 0
+		for range e.state.NodeChecks(n.Id) {
+			others++
+		}
+		if others > MaxHostRecords { // one is the lease
+			return apierror.New("limit_reached", "a host has at most %d checks of its node: deregister some", MaxHostRecords)
+		}
+	}
+	copyIndexes(check, old.was)
+	check.Output, old.now = in.Output, check
+	e.useReserve = check.Id == registry.NodeMaintenance
+	return nil
+}
+
+func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
+	s := proto.CloneOf(&record.Service{
+		Name: in.Name, Id: in.Id, Node: n.Id, Address: in.Address, Port: in.Port, Tags: in.Tags, Meta: in.Meta, Weights: in.Weights,
+		Extra: in.Extra, Checks: in.Checks, DependsOnNode: true, InheritsAddress: in.InheritsAddress || in.Address == "",
+	})
+	if s.InheritsAddress {
+		s.Address = n.Address
+	}
+	old, err := e.replaced(s)
+	if err != nil {
+		return err
+	}
+	for _, check := range s.Checks {
+		if registry.LocalCheck(old.now, check.Id) == nil {
+			e.freeCheckID(old, check)
+		}
+		check.CreateIndex, check.ModifyIndex = 0, 0
+		copyIndexes(check, old.was.GetChecks()...)
+	}
+	e.setInstance(old, s)
+	// The reserve is for the maintenance of a stored instance, and not for new definitions.
+	plain := proto.CloneOf(s)
+	deleteCheck(plain, registry.ServiceMaintenance+in.Id)
+	e.useReserve = plain.SameDefinition(old.was)
+	if s.SameDefinition(old.was) {
+		return nil
+	}
+	return request.Check(e.c, permission.OnService(s.Name, acl.Write))
+}
+
+// Hosts returns the nodes of host agents, and whether each is alive.
+func (v *Catalog) Hosts(yield func(n *record.Node, alive bool) bool) {
+	for n := range v.state.Nodes() {
+		if v.state.HostLease(n.Id) != nil && !yield(n, alive(v.state, n)) {
+			return
+		}
+	}
+}

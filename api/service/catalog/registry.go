@@ -1,0 +1,95 @@
+// Package catalog has the operations on instances, checks, nodes, sessions and user events, and the
+// queries that find them.
+package catalog
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// Registry has the operations on services, checks, nodes and user events. A change is committed
+// when its operation returns without an error.
+//
+// The state names an instance by its service and an id, and a check by its instance or node and an
+// id. The operations with Local or Catalog in their names use node-local ids instead, which
+// Consul's clients use; see registry.ServiceID.
+type Registry struct {
+	backend *request.Backend
+	node    Node
+	shared  sharedResponses
+
+	// registeredBy is until when requests wait for the record of this node.
+	registeredBy time.Time
+	// settled is set when this node has a record, or when Config.RegistrationWait has passed.
+	settled atomic.Bool
+}
+
+// Node has the methods of a node that Registry uses.
+type Node interface {
+	// Newest returns this node's published state, without a request to the leader.
+	Newest() (request.StateView, error)
+	ACL() (*acl.State, <-chan struct{})
+}
+
+// NewRegistry returns the operations on the registry of a node. Requests wait for the record of
+// this node until registrationWait has passed.
+func NewRegistry(b *request.Backend, node Node, registrationWait time.Duration) *Registry {
+	r := &Registry{backend: b, node: node, registeredBy: time.Now().Add(registrationWait)}
+	r.shared.init()
+	return r
+}
+
+// MaxRegistrationBody bounds a registration in JSON, in bytes. JSON can be six times as large as
+// its contents.
+const MaxRegistrationBody = 6*command.MaxServiceBytes + 4096
+
+// ListLimit returns how many elements the field of a registration with a name may have; 0 if the
+// field has no limit of its own.
+func ListLimit(field string) int {
+	return map[string]int{"tags": command.MaxTags, "meta": command.MaxMeta, "addresses": command.MaxMeta, "checks": command.MaxChecks}[field]
+}
+
+// Errors of the registry and of sessions, in addition to those of package registry.
+var (
+	ErrNodeNotFound = errors.New("node not found")
+	ErrNoTTL        = errors.New("the check has no TTL")
+)
+
+// sees reports whether an instance exists and the caller may read it. Operations treat a hidden
+// instance like a missing one.
+func sees(c *request.Caller, s *record.Service) bool {
+	return s != nil && c.Allows(permission.OnService(s.Name, acl.Read))
+}
+
+// seesNodeChecks is sees for the stored checks of nodes.
+func seesNodeChecks(c *request.Caller) bool { return c.Allows(permission.On(acl.Checks, acl.Read)) }
+
+// linearizable returns the state after all acknowledged writes. It also has the data which the
+// caller may not read, so it must not leave this package.
+func (r *Registry) linearizable(ctx context.Context, c *request.Caller) (*registry.State, error) {
+	v, _, err := request.ReadUnfiltered(ctx, c, request.ReadOptions{}, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	return v.State(ctx, "")
+}
+
+// newest returns this node's newest state, unfiltered and without a request to the leader.
+func (r *Registry) newest(ctx context.Context) (*registry.State, error) {
+	v, err := r.node.Newest()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	return v.State(ctx, "")
+}

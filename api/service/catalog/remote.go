@@ -1,0 +1,58 @@
+package catalog
+
+import (
+	"strings"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// A program that was written for an agent on its own host omits its address and checks localhost.
+// On the shared node both must mean the caller's host, and not the member that got the request.
+
+// hostAddress returns the address of a remote caller's host. The error begins with problem.
+func hostAddress(c *request.Caller, problem string) (string, error) {
+	address, err := c.Origin().Address()
+	if err != nil {
+		return "", apierror.BadRequest("%s, and the address of the caller's host is unknown, because %v: "+
+			"name that address, or register at /v1/agent of `konsul host-agent` on that host", problem, err)
+	}
+	return address, nil
+}
+
+// locateChecks prepares the checks with a loopback target that the caller registers on a node. For
+// a remote caller the target gets the address of its host. For a local one this member runs them.
+func locateChecks(c *request.Caller, node string, checks ...*record.Check) error {
+	if node != record.SharedNode || !c.Origin().Remote() {
+		PinLoopback(c.Backend().NodeID(), node, checks...)
+		return nil
+	}
+	for _, check := range checks {
+		if !check.Active() || !check.OnLoopback() {
+			continue
+		}
+		address, err := hostAddress(c, "a check connects to "+check.Host())
+		if err != nil {
+			return err
+		}
+		check.SetHost(address)
+		check.Notes = strings.TrimSpace(check.Notes + " " + record.LoopbackReplaced)
+	}
+	return nil
+}
+
+// isCallersHost reports whether host is the address of a remote caller's host.
+func isCallersHost(c *request.Caller, host string) bool {
+	address, err := c.Origin().Address()
+	return err == nil && address == host
+}
+
+// logMove warns if a registration on the shared node has changed the address of an instance.
+// A refusal would be wrong: a second host with the id looks the same as an instance that has moved.
+func (r *Registry) logMove(in *change[record.Service]) {
+	if in.node == record.SharedNode && in.was != nil && in.was.Address != in.now.Address {
+		r.backend.Config().Logger.Warn("a remote registration replaced an instance with another address; if both hosts use this id, give each its own or run `konsul host-agent` on them",
+			"service", in.now.Name, "id", in.id, "old_address", in.was.Address, "address", in.now.Address)
+	}
+}

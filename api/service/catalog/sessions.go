@@ -1,0 +1,114 @@
+package catalog
+
+import (
+	"context"
+	"crypto/sha256"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// Sessions has the operations on sessions. Each needs sessions: write, and its change is committed
+// when it returns. Surfaces read sessions through [Service.Read].
+type Sessions struct{ registry *Registry }
+
+// NewSessions returns the operations on sessions, which may depend on the nodes and checks of r.
+func NewSessions(r *Registry) *Sessions { return &Sessions{registry: r} }
+
+// DefaultLockDelay is the lock delay of a session whose request has none. In this time the holder
+// of an expired session must notice the loss and finish its work.
+const DefaultLockDelay = 15 * time.Second
+
+// SessionSpec describes a new session.
+type SessionSpec struct {
+	Name string
+	// TTL is how long the session exists without a renewal; 0 = until it is destroyed.
+	TTL time.Duration
+	// Grace extends the TTL without being shown as a part of it.
+	Grace time.Duration
+	// LockDelay is how long its keys cannot be acquired after it has ended.
+	LockDelay time.Duration
+	// DeleteKeys deletes its keys when it ends. Otherwise they are released.
+	DeleteKeys bool
+	// Binding, if not nil, also ends the session with a node or a check.
+	Binding *SessionBinding
+}
+
+// Create creates a session, and returns its id and the index of the entry. With an idempotency key,
+// a repeated request returns the same id. Errors for a binding: ErrNodeNotFound,
+// *FailingCheckError.
+func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSpec) (id string, index uint64, err error) {
+	if err := request.Require(c, permission.On(acl.Sessions, acl.Write)); err != nil {
+		return "", 0, err
+	}
+	create := &command.SessionCreate{
+		Id: newID(c, "session"), Name: spec.Name, Node: AgentOf(c),
+		Ttl: int64(spec.TTL + spec.Grace), Grace: int64(spec.Grace), LockDelay: int64(spec.LockDelay),
+	}
+	if spec.DeleteKeys {
+		create.Behavior = command.SessionCreate_DELETE
+	}
+	if spec.Binding != nil {
+		if err := s.bind(ctx, c, spec.Binding, create); err != nil {
+			return "", 0, err
+		}
+	}
+	res, err := request.ApplyDerived(ctx, c, command.Type_TYPE_SESSION_CREATE, create)
+	if err != nil {
+		return "", 0, err
+	}
+	return create.Id, res.Index, nil
+}
+
+// newID returns a random id for a kind of record. With an idempotency key the id is a hash of that
+// key, because a retry through another node must return the same id.
+func newID(c *request.Caller, kind string) string {
+	if key := request.IdempotencyKey(c); key != "" {
+		return hashedID("konsul " + kind + " " + key)
+	}
+	return uuid.NewString()
+}
+
+// hashedID returns a hash of text in the form of a UUID.
+func hashedID(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return uuid.UUID(sum[:16]).String()
+}
+
+// Renew restarts the TTL of a session and returns it; 0 = the session has none. Error:
+// registry.ErrSessionNotFound.
+func (s *Sessions) Renew(ctx context.Context, c *request.Caller, id string) (time.Duration, error) {
+	if err := request.Require(c, permission.On(acl.Sessions, acl.Write)); err != nil {
+		return 0, err
+	}
+	res, err := request.Apply(ctx, c, command.Type_TYPE_SESSION_RENEW, &command.SessionRenew{Id: id})
+	return time.Duration(res.GetTtl()), err
+}
+
+// Destroy ends a session, and returns the index of the entry. Its keys are released or deleted, and
+// their lock delay begins. Error: registry.ErrSessionNotFound.
+func (s *Sessions) Destroy(ctx context.Context, c *request.Caller, id string) (index uint64, err error) {
+	if err := request.Require(c, permission.On(acl.Sessions, acl.Write)); err != nil {
+		return 0, err
+	}
+	res, err := request.Apply(ctx, c, command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: id})
+	return res.GetIndex(), err
+}
+
+// DeletesKeys reports whether the end of a session deletes its keys.
+func DeletesKeys(s *record.Session) bool { return s.Behavior == uint32(command.SessionCreate_DELETE) }
+
+// SessionAlias returns the id of a session if the caller [Caller.SeesSessions]. Otherwise it
+// returns a stable id that no operation accepts.
+func SessionAlias(c *request.Caller, id string) string {
+	if c.SeesSessions() {
+		return id
+	}
+	return hashedID("konsul holder " + id)
+}

@@ -1,0 +1,43 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// MaxEventPayload bounds the payload of a user event, in bytes.
+const MaxEventPayload = command.MaxEventPayload
+
+// FireEvent stores a user event, and sets its id. It needs write access to the service that has the
+// event's name. The event is committed when FireEvent returns.
+func (r *Registry) FireEvent(ctx context.Context, c *request.Caller, e *record.UserEvent) error {
+	if err := request.Require(c, permission.OnService(e.Name, acl.Write)); err != nil {
+		return err
+	}
+	e.Id = newID(c, "event")
+	_, err := request.Apply(ctx, c, command.Type_TYPE_USER_EVENT, &command.UserEvent{
+		Id: e.Id, Name: e.Name, Payload: e.Payload,
+		NodeFilter: e.NodeFilter, ServiceFilter: e.ServiceFilter, TagFilter: e.TagFilter,
+	})
+	return err
+}
+
+// Events returns the stored user events, the oldest first, and the index of the read. It omits an
+// event unless the caller may read the service that has the event's name.
+func (r *Registry) Events(ctx context.Context, c *request.Caller, o request.ReadOptions) ([]*record.UserEvent, uint64, error) {
+	v, _, err := r.backend.Read(ctx, c, o, fsm.Filter{UserEvents: true})
+	if err != nil {
+		return nil, 0, err
+	}
+	defer v.Close()
+	all, err := v.UserEvents()
+	hidden := func(e *record.UserEvent) bool { return !c.Allows(permission.OnService(e.Name, acl.Read)) }
+	return slices.DeleteFunc(all, hidden), v.Index(), err
+}

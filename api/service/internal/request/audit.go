@@ -1,0 +1,206 @@
+package request
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// maxNames bounds the names in a line of the audit log, in bytes. With the other fields a line is
+// at most audit.MaxLine long.
+const maxNames = 1 << 10
+
+// subjects has the names that a request is about, as a part of a JSON array. It never has a value,
+// or the id of a session.
+type subjects struct {
+	json    []byte
+	omitted int  // names beyond maxNames
+	ranElse bool // the comparisons of a transaction did not hold
+}
+
+// AddSubject adds a name to the line of the audit log.
+func (c *Caller) AddSubject(name []byte) {
+	n := &c.subjects
+	before := len(n.json)
+	if len(name) <= maxNames {
+		n.json = appendName(n.json, name, before == 0)
+	}
+	if len(name) > maxNames || len(n.json) > maxNames {
+		n.json = n.json[:before]
+		n.omitted++
+	}
+}
+
+// appendName appends an element of a JSON array.
+func appendName(dst, name []byte, first bool) []byte {
+	if !first {
+		dst = append(dst, ',')
+	}
+	if utf8.Valid(name) && !strings.HasPrefix(string(name), jsonwire.Base64Mark) {
+		return jsonwire.AppendString(dst, name)
+	}
+	return append(append(append(dst, '"'), jsonwire.Base64Mark...), jsonwire.AppendBase64(nil, name)[1:]...) // as in the cursor of a list
+}
+
+// NoteNames adds the names in a command, before it is decided whether it may be applied.
+func NoteNames(c *Caller, m proto.Message) {
+	if c.backend.cfg.Audit != nil {
+		c.subjects.ranElse = false // a transaction of /v1 is tried again
+		eachName(m, c.AddSubject)
+	}
+}
+
+// eachName calls add for the names of everything that a command may change.
+func eachName(m proto.Message, add func([]byte)) {
+	switch m := m.(type) {
+	case *command.Txn:
+		eachKey(m.Then, add)
+		eachKey(m.Else, add)
+	case *record.Service:
+		add([]byte(m.Name))
+	case *command.ServiceDelete:
+		add([]byte(m.Name))
+	case *command.CheckSet:
+		add([]byte(m.Check.GetId()))
+	case *command.CheckDelete:
+		add([]byte(m.Id))
+	case *command.CheckUpdate:
+		if m.Service != "" {
+			add([]byte(m.Service))
+		}
+		add([]byte(m.Id))
+	case *record.Node:
+		add([]byte(m.Name))
+	case *command.NodeDelete:
+		add([]byte(m.Id))
+	case *command.Acl:
+		add([]byte(m.Id))
+	case *command.Batch:
+		for _, p := range m.Parts {
+			if p.CheckUpdate != nil { // an earlier part has its service
+				add([]byte(p.CheckUpdate.Id))
+				continue
+			}
+			_, part := p.Command()
+			eachName(part, add)
+		}
+	}
+}
+
+func eachKey(ops []*command.Op, add func([]byte)) {
+	for _, op := range ops {
+		if op.Kind != command.Op_GET {
+			add(op.Key)
+		}
+	}
+}
+
+// auditAhead writes all names of a command in a line of their own, if the line of the request omits
+// names. It runs after note and before the proposal, so no write is applied without its names.
+func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message) error {
+	if c.backend.cfg.Audit == nil || c.subjects.omitted == 0 {
+		return nil
+	}
+	if err := command.Validate(t, m); err != nil { // it bounds the line
+		return err
+	}
+	return auditFailed(c.backend.cfg.Audit.WriteLong(ctx, func(line []byte) []byte {
+		add := func(name []byte) { line = appendName(line, name, line[len(line)-1] == '[') }
+		line = append(c.beginLine(line, time.Now()), `,"proposed":[`...)
+		if txn, ok := m.(*command.Txn); ok && len(txn.Else) > 0 {
+			eachKey(txn.Then, add)
+			line = append(line, `],"else":[`...)
+			eachKey(txn.Else, add)
+		} else {
+			eachName(m, add)
+		}
+		return append(line, "]}\n"...)
+	}))
+}
+
+// noteBranch leaves only the names of the branch of a transaction that has run.
+func (c *Caller) noteBranch(m proto.Message, res *command.Result) {
+	if txn, ok := m.(*command.Txn); ok && c.backend.cfg.Audit != nil && (!res.Succeeded || len(txn.Else) > 0) {
+		c.subjects = subjects{json: c.subjects.json[:0], ranElse: !res.Succeeded}
+		eachKey(txn.Branch(res), c.AddSubject)
+	}
+}
+
+// SkipAudit omits the line of a request whose route writes, for example for a dry run.
+func SkipAudit(c *Caller) { c.unaudited = true }
+
+// MayAudit refuses a write if the audit log is required and does not take lines.
+func (c *Caller) MayAudit() error {
+	err := c.backend.cfg.Audit.Ready()
+	c.unaudited = err != nil
+	return auditFailed(err)
+}
+
+func auditFailed(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &apierror.Error{Code: "audit_failed", Text: "writes are refused: " + err.Error(), RetryAfter: 5}
+}
+
+// HasSubject reports whether an operation has added a name for the audit log.
+func (c *Caller) HasSubject() bool { return len(c.subjects.json) > 0 || c.subjects.omitted > 0 }
+
+// Audited reports whether the request needs a line: it writes, or it was refused for its token or
+// for a limit.
+func (c *Caller) Audited(refused bool) bool {
+	return c.backend.cfg.Audit != nil && !c.unaudited && (refused || c.action.Writes)
+}
+
+// AuditEntry has the transport's part of a line in the audit log.
+type AuditEntry struct {
+	Time                  time.Time
+	Client, Method, Route string
+	Status                int
+	Refused               bool
+}
+
+// Audit writes the line of a request that is Audited. It builds the line in buf, and returns buf.
+func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
+	text := func(field, s string) { buf = jsonwire.AppendString(append(buf, field...), s) }
+	number := func(field string, n uint64) { buf = strconv.AppendUint(append(buf, field...), n, 10) }
+	buf = c.beginLine(buf, e.Time)
+	text(`,"client":`, e.Client)
+	text(`,"method":`, strings.ToValidUTF8(e.Method[:min(len(e.Method), 16)], ""))
+	text(`,"route":`, e.Route)
+	if len(c.subjects.json) > 0 {
+		buf = append(append(append(buf, `,"what":[`...), c.subjects.json...), ']')
+	}
+	if c.subjects.omitted > 0 {
+		number(`,"omitted":`, uint64(c.subjects.omitted))
+	}
+	if c.subjects.ranElse {
+		text(`,"branch":`, "else")
+	}
+	number(`,"status":`, uint64(e.Status))
+	if c.position.Index > 0 {
+		number(`,"index":`, c.position.Index)
+	}
+	buf = append(buf, '}', '\n')
+	c.backend.cfg.Audit.Write(buf, e.Refused)
+	return buf
+}
+
+// beginLine appends the fields that all lines of a request have.
+func (c *Caller) beginLine(dst []byte, at time.Time) []byte {
+	dst = at.UTC().AppendFormat(append(dst, `{"time":"`...), "2006-01-02T15:04:05.000Z07:00")
+	dst = jsonwire.AppendString(append(dst, `","request_id":`...), c.RequestID)
+	if t := c.Token(); t != nil {
+		dst = jsonwire.AppendString(append(dst, `,"token":`...), t.ID)
+	}
+	return dst
+}

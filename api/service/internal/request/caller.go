@@ -1,0 +1,392 @@
+package request
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// Action describes a route.
+type Action struct {
+	// Permission is checked before the handler runs.
+	Permission permission.Permission
+	// Writes is set if the route changes something. The audit log has each such request.
+	Writes bool
+	// Local is set if the route works on this node's files, so that it needs no leader.
+	Local bool
+}
+
+// Origin is the transport's side of a request. A Caller asks it only when necessary.
+type Origin interface {
+	// Secret returns the secret of the request's token; "" = none.
+	Secret() string
+	// Stale reports whether the request accepts this node's state, however old it is.
+	Stale() bool
+	// FromThisMachine reports whether the client runs on the node's machine.
+	FromThisMachine() bool
+	// Remote reports whether the client counts as running on another machine, see Caller.Agent.
+	// Unlike FromThisMachine it takes all addresses of the machine as local.
+	Remote() bool
+	// Address returns the IP address of a remote client's host. The error says why it is unknown.
+	Address() (string, error)
+	// Host returns the UUID of the host whose agent has forwarded the request; "" = none. Any
+	// client can claim one, so it only supplies defaults.
+	Host() string
+	// Hash returns the SHA-256 of the request's method, target and body.
+	Hash() []byte
+	// Client identifies the client's address or network, for its share of the idempotency results.
+	Client() string
+	// Admit counts the request as in progress, or refuses it.
+	Admit() error
+	// Expect waits until the response has n bytes of the memory budget.
+	Expect(n int) error
+	// Hold declares that the request keeps n bytes while it sends its response.
+	Hold(n int)
+	// TakeTurn waits until the request may build its response. Few requests have a turn at a time.
+	// It ends with EndTurn, when the request begins to wait, and while the response is being sent.
+	TakeTurn() error
+	EndTurn()
+	// ExtendDeadlines lets the request take d longer than an ordinary one.
+	ExtendDeadlines(d time.Duration)
+	// EnterWaiting counts the request as a watch or a blocking read. leave ends the wait.
+	EnterWaiting() (leave func(), err error)
+	// TakeSlot counts the request as a job until leave is called.
+	TakeSlot(j Job) (leave func(), err error)
+}
+
+// Caller is one request: who sends it, and what the audit log and the response must say about it.
+// Every operation takes one. It is not safe for concurrent use.
+type Caller struct {
+	// RequestID goes to the leader with a write, and into logs.
+	RequestID string
+	// IdempotencyKey, if not empty, makes a repeated write return its first result.
+	IdempotencyKey string
+
+	backend *Backend
+	action  *Action
+	origin  Origin
+	access
+
+	position   Position
+	positioned bool
+	now        int64 // see Now
+	nowKnown   bool
+
+	timing raftstore.Timing
+
+	source source // see Sending
+	// registers is set by RegisterLocal. A host agent keeps the token of such a request.
+	Registers bool
+	// waitsForChange is set by beginWait.
+	waitsForChange bool
+
+	subjects  subjects
+	unaudited bool
+}
+
+// Reset prepares c for a request, so that callers can be pooled. Until Authorize has succeeded, an
+// operation with c panics.
+func (c *Caller) Reset(b *Backend, a *Action, o Origin) {
+	// A composite literal would stay in the stack frame of each waiting request, and double the
+	// stack of a blocking list.
+	buffer := c.subjects.json[:0]
+	*c = Caller{}
+	c.backend = b
+	c.action = a
+	c.origin = o
+	c.subjects.json = buffer
+}
+
+// TimingFields returns the fields of a log line that say where the time of the request went.
+func (c *Caller) TimingFields(took time.Duration) []any { return c.timing.Fields(took) }
+
+// Position says which state a request has read or written.
+type Position struct {
+	Index  uint64
+	Leader string // "" = none is known
+	// Stale is set for a stale read. Staleness is its upper bound; negative = unknown.
+	Stale     bool
+	Staleness time.Duration
+}
+
+// Position returns the position of the last read or write; ok is false if there was none.
+func (c *Caller) Position() (p Position, ok bool) { return c.position, c.positioned }
+
+// SetPosition records the state that the request has read or written, for its response.
+func SetPosition(c *Caller, p Position) { c.position, c.positioned = p, true }
+
+// Now returns the cluster time, in nanoseconds, from which the rest of a TTL is computed: the time
+// of the last view of the past, or else the present.
+func (c *Caller) Now() int64 {
+	if c.nowKnown {
+		return c.now
+	}
+	return c.backend.node.ClusterTime()
+}
+
+// Origin returns the transport's side of the request.
+func (c *Caller) Origin() Origin { return c.origin }
+
+// Backend returns the backend that serves the request.
+func (c *Caller) Backend() *Backend { return c.backend }
+
+// Identity returns the caller's token and permissions, which must not be changed. The result is
+// replaced when a request that has waited checks its token again.
+func (c *Caller) Identity() *acl.Identity { return c.who }
+
+// Tokens returns the tokens and policies from which the caller's identity comes; nil if the request
+// needs no token.
+func Tokens(c *Caller) *acl.State { return c.tokens }
+
+// Token returns the caller's token; nil if it has none, or is not authorized yet.
+func (c *Caller) Token() *acl.Token {
+	if c.who == nil {
+		return nil
+	}
+	return c.who.Token
+}
+
+// Allows reports whether the caller has a permission. Surfaces use it only to shape a response.
+func (c *Caller) Allows(p permission.Permission) bool { return p.MetBy(c.who) }
+
+// LacksPermission reports whether Authorize has failed only because of the route's permission: the
+// request has a valid token, or none.
+func (c *Caller) LacksPermission() bool { return c.required.Stated() && !c.Allows(c.required) }
+
+// access is the identity of a request and the permission that it relies on.
+type access struct {
+	tokens *acl.State // the state that who comes from; nil if the request needs no token
+	who    *acl.Identity
+	// required must hold for as long as the request takes.
+	required permission.Permission
+	// ForHost is set by actForHost.
+	ForHost bool
+}
+
+// Everyone is the identity of each request while tokens are off, and nobody that of a request that
+// needs no token.
+var (
+	Everyone = &acl.Identity{Permissions: allowAll()}
+	nobody   = &acl.Identity{Permissions: new(acl.Permissions)}
+)
+
+func allowAll() *acl.Permissions {
+	rules, _ := acl.BuiltIn(acl.Management)
+	return acl.Combine(rules)
+}
+
+// Require is check for a permission that must hold until the request ends.
+func Require(c *Caller, p permission.Permission) error {
+	c.required = p
+	return Check(c, p)
+}
+
+// Check returns an error if the token does not have a permission now.
+func Check(c *Caller, p permission.Permission) error { return p.Check(c.who) }
+
+var errUnknownToken = &apierror.Error{Code: "unauthenticated", Text: acl.ErrUnknown.Error()}
+
+// renew checks the required permission again if tokens or policies have changed, or if the token
+// can expire.
+func (a *access) renew(tokens *acl.State, now int64) error {
+	if a.tokens == tokens && (a.who.Token == nil || a.who.Token.Expires == 0) {
+		return nil
+	}
+	who, err := tokens.Renew(a.who, now)
+	if err != nil {
+		return errUnknownToken
+	}
+	a.tokens, a.who = tokens, who
+	return a.required.Check(who)
+}
+
+// Authorize identifies the caller and checks the permission of the route. name is the key or the
+// service in the path, for a permission of OnNamed.
+func (c *Caller) Authorize(ctx context.Context, name []byte) error {
+	p := c.action.Permission
+	switch {
+	case c.backend.Host != nil && !p.IsOpen():
+		if err := IdentifyOnHost(ctx, c, false); err != nil {
+			return err
+		}
+		return Require(c, p.For(name))
+	case !c.backend.cfg.ACL && !p.ManagesTokens(), c.isLocalSetup():
+		c.who = Everyone
+		return nil
+	case p.IsOpen():
+		c.who = nobody
+		return nil
+	}
+	if err := c.confirmTokens(ctx); err != nil {
+		return err
+	}
+	if err := c.backend.node.Readable(); err != nil && !c.mayMonitor() {
+		return err // the tokens are part of the missing state, so a refusal could be wrong
+	}
+	if err := Identify(ctx, c, c.origin.Secret()); err != nil {
+		return err
+	}
+	return Require(c, p.For(name))
+}
+
+// Reauthorize is for a request whose body has arrived. The client may have taken long to send it,
+// and the token may have been deleted since Authorize.
+func (c *Caller) Reauthorize(ctx context.Context) error {
+	if c.tokens == nil {
+		return nil
+	}
+	if err := c.confirmTokens(ctx); err != nil {
+		return err
+	}
+	return Recheck(c)
+}
+
+// Recheck returns an error if the token no longer allows a request that has waited.
+func Recheck(c *Caller) error {
+	if c.tokens == nil { // the request needs no token
+		return nil
+	}
+	tokens, _ := c.backend.node.ACL()
+	return c.renew(tokens, c.backend.node.ClusterTime())
+}
+
+// isLocalSetup reports whether the request manages a node that is in no cluster, and comes from the
+// node's machine. Such a node has no tokens yet: they come with the cluster's state.
+func (c *Caller) isLocalSetup() bool {
+	manages := c.action.Permission.About(acl.Cluster) || (c.action.Local && !c.action.Writes)
+	return manages && c.backend.node.Term() == 0 && c.origin.FromThisMachine()
+}
+
+// mayMonitor reports whether the request reads this node's status, health, metrics or list of
+// backups, or needs Diagnosis, and this node's own tokens allow that. These responses show why a
+// node serves no data.
+func (c *Caller) mayMonitor() bool {
+	p := &c.action.Permission
+	own := p.About(acl.Cluster) || c.action.Local
+	diagnoses := p.About(acl.Cluster) && c.action.Local
+	return ((own && p.Level() == acl.Read) || diagnoses) && Authenticate(c, c.origin.Secret()) == nil && p.MetBy(c.who)
+}
+
+// Identify finds the token with a secret. A token that this node does not have may be new, so the
+// node catches up with the leader before it refuses the secret.
+func Identify(ctx context.Context, c *Caller, secret string) error {
+	if Authenticate(c, secret) == nil {
+		return nil
+	}
+	if err := c.backend.askLeader(ctx, askTimeout); err != nil {
+		return err
+	}
+	return Authenticate(c, secret)
+}
+
+// Authenticate finds the token in this node's state.
+func Authenticate(c *Caller, secret string) (err error) {
+	c.tokens, _ = c.backend.node.ACL()
+	c.who, err = c.tokens.Authenticate(secret, c.backend.node.ClusterTime())
+	if err != nil {
+		return errUnknownToken
+	}
+	return nil
+}
+
+const (
+	// maxStateAge bounds the age of the state that authorizes requests and serves waiting reads.
+	maxStateAge = 10 * time.Second
+	// askTimeout bounds the wait for the leader if a request can continue without its response.
+	askTimeout = 500 * time.Millisecond
+)
+
+// confirmTokens makes sure that this node's tokens and policies are not older than maxStateAge.
+// Without a leader only the requests of readsOwnState are served.
+//
+// A change of the cluster or of this node's files is no command, so the log cannot refuse it. For
+// such a request the node always asks the leader.
+func (c *Caller) confirmTokens(ctx context.Context) error {
+	a := c.action
+	administers := a.Writes && (a.Local || a.Permission.About(acl.Cluster))
+	if !administers && c.backend.stateAge() < maxStateAge {
+		return nil
+	}
+	if !c.readsOwnState() {
+		return c.backend.askLeader(ctx, c.backend.cfg.ReadTimeout)
+	}
+	if _, _, known := c.backend.node.Leader(); known {
+		_ = c.backend.askLeader(ctx, askTimeout) // without a response, this node's own state decides
+	}
+	return nil
+}
+
+// RequireCurrentToken is for a request to a local route that must not rely on old tokens.
+func RequireCurrentToken(ctx context.Context, c *Caller) error {
+	if c.tokens != nil && c.backend.stateAge() >= maxStateAge {
+		if err := c.backend.askLeader(ctx, c.backend.cfg.ReadTimeout); err != nil {
+			return err
+		}
+	}
+	return Recheck(c)
+}
+
+// readsOwnState reports whether the request is a stale read, or concerns only this node's status or
+// files.
+func (c *Caller) readsOwnState() bool {
+	a := c.action
+	if a.Local {
+		return true
+	}
+	return a.Permission.Level() <= acl.Read && !a.Writes && (a.Permission.About(acl.Cluster) || c.origin.Stale())
+}
+
+// stateAge returns for how long the leader has not confirmed this node's state.
+func (b *Backend) stateAge() time.Duration {
+	if age, ok := b.confirmed.Since(); ok {
+		return age
+	}
+	return maxStateAge
+}
+
+// askLeader waits until this node has every write that was acknowledged before the call.
+func (b *Backend) askLeader(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	begin := time.Now()
+	v, _, err := b.node.View(ctx, raftstore.ReadOptions{})
+	if errors.Is(err, raftstore.ErrRemoved) {
+		return err // with ErrNoLeader, clients would wait for an election
+	}
+	if err != nil {
+		if !errors.Is(err, raftstore.ErrNoLeader) {
+			err = fmt.Errorf("%w: %w", raftstore.ErrNoLeader, err)
+		}
+		return fmt.Errorf("this node's state may be out of date: %w", err)
+	}
+	v.Close()
+	b.confirmed.Set(begin)
+	return nil
+}
+
+// Host returns the UUID of the host whose agent has forwarded the request; "" = none.
+func (c *Caller) Host() string { return c.origin.Host() }
+
+// RequireToken is require for a permission that needs a token even while tokens are off. It
+// identifies the caller if the route has not.
+func RequireToken(ctx context.Context, c *Caller, p permission.Permission) error {
+	if c.tokens == nil {
+		if err := c.confirmTokens(ctx); err != nil {
+			return err
+		}
+		if err := Identify(ctx, c, c.origin.Secret()); err != nil {
+			return err
+		}
+	}
+	return Require(c, p)
+}
+
+// SeesSessions reports whether a response may have the ids of other clients' sessions. An id is all
+// that a token with sessions: write needs to end a session.
+func (c *Caller) SeesSessions() bool { return c.who.Allows(acl.Sessions, acl.Write) }

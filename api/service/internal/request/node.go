@@ -1,0 +1,104 @@
+package request
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// Node has the methods of a node that the shared steps use. Each subject declares its own.
+type Node interface {
+	NodeID() string
+	Leader() (id, addr string, ok bool)
+	Term() uint64
+	LastContact() time.Duration
+	// ClusterTime returns an estimate of the cluster time, in nanoseconds, to show how long
+	// something has to live.
+	ClusterTime() int64
+	// ACL returns the tokens and policies at the newest published index, and a channel that is
+	// closed when they change.
+	ACL() (*acl.State, <-chan struct{})
+
+	// Apply returns when the command is applied. raftstore.NotApplied says whether an error means
+	// that it certainly was not.
+	Apply(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string) (*command.Result, error)
+
+	// Readable returns an error if this node does not have the cluster's state. View checks it.
+	Readable() error
+	View(ctx context.Context, o raftstore.ReadOptions) (StateView, raftstore.ReadInfo, error)
+	// Published returns the newest index that this node can read.
+	Published() uint64
+	// ReadIndex returns an index at or above every write acknowledged before the call.
+	ReadIndex(ctx context.Context) (uint64, error)
+	WaitChange(ctx context.Context, after uint64, filters ...fsm.Filter) error
+	Subscribe(f fsm.Filter, from uint64) (Subscription, error)
+}
+
+// Cluster is the part of the membership that a write depends on.
+type Cluster interface {
+	// Fault returns an error if this node must not get requests although Raft may work.
+	Fault() error
+}
+
+// View is one version of the data. Close it soon, because it prevents compaction.
+type View interface {
+	Index() uint64
+	KV(key []byte) (*record.KV, error)
+	// DeletedAt returns the index at which a key was deleted; 0 if it exists, or if the history has
+	// no deletion.
+	DeletedAt(key []byte) (uint64, error)
+	// AppliedAt returns about when this node applied an index; zero if it does not know.
+	AppliedAt(index uint64) time.Time
+	// Deletions visits the ranges in which keys were deleted, also before the history.
+	Deletions(fn func(keys.Deletion)) error
+	// LastReset returns the last restore; an empty record if there was none.
+	LastReset() (*record.Reset, error)
+	// Scan and ScanVersions visit stored keys from start on; mvcc.ErrStop ends them.
+	Scan(prefix, start []byte, fn func(key, value []byte) error) error
+	ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error
+	// Instance, Node and NodeCheck read one record without its leases; see registry.View. A Catalog
+	// has all other reads of the registry.
+	Instance(name, id string) (*record.Service, error)
+	Node(id string) (*record.Node, error)
+	NodeCheck(node, id string) (*record.Check, error)
+	ServiceGone(name string) (bool, error)
+	Session(id string) (s *record.Session, deadline int64, err error)
+	Sessions(fn func(s *record.Session, deadline int64) error) error
+	// Held visits the keys that a session holds.
+	Held(session string, fn func(key []byte) error) error
+	// UserEvents returns the newest events, the oldest first.
+	UserEvents() ([]*record.UserEvent, error)
+	// Time is the newest cluster time that the state knows, in nanoseconds.
+	Time() (int64, error)
+	// VerifyTables reads everything that a scan of the stored keys with prefix needs (nil = all
+	// keys), and returns an error if a scan may have missed something.
+	VerifyTables(ctx context.Context, prefix []byte) error
+	Close()
+}
+
+// StateView is an unfiltered View with the registry at its index. Surfaces never get one.
+type StateView interface {
+	View
+	// State is registry.StateView.State.
+	State(ctx context.Context, service string) (*registry.State, error)
+}
+
+// Subscription is a cursor over the changes that match a filter.
+type Subscription interface {
+	// Next returns the events of complete indexes in order, and the index up to which there are no
+	// others.
+	Next(ctx context.Context) ([]fsm.Event, uint64, error)
+	// Progress returns the index up to which Next has returned everything; it also grows while
+	// nothing matches.
+	Progress() uint64
+	Close()
+}

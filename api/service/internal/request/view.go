@@ -1,0 +1,169 @@
+package request
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// Principal is the client for which a view is filtered, usually a *Caller. The view asks for its
+// identity at each read, so that a change of its policies also applies to an open view.
+type Principal interface {
+	Identity() *acl.Identity
+}
+
+// filteredView is a View without what a request may not read. Handlers get no other one from
+// Service.Read, so an answer cannot have too much. It embeds nothing, so that a new method of View
+// is not allowed by itself.
+type filteredView struct {
+	all    View
+	reader Principal
+}
+
+func (v *filteredView) Index() uint64        { return v.all.Index() }
+func (v *filteredView) Time() (int64, error) { return v.all.Time() }
+func (v *filteredView) Close()               { v.all.Close() }
+func (v *filteredView) VerifyTables(ctx context.Context, prefix []byte) error {
+	return v.all.VerifyTables(ctx, prefix)
+}
+
+func (v *filteredView) KV(key []byte) (*record.KV, error) {
+	if !v.reader.Identity().AllowsName(acl.Keys, key, acl.Read) {
+		return nil, mvcc.ErrKeyNotFound
+	}
+	return v.all.KV(key)
+}
+
+func (v *filteredView) DeletedAt(key []byte) (uint64, error) {
+	if !v.reader.Identity().AllowsName(acl.Keys, key, acl.Read) {
+		return 0, nil
+	}
+	return v.all.DeletedAt(key)
+}
+
+// Deletions omits the keys and ranges that are hidden completely.
+func (v *filteredView) Deletions(fn func(keys.Deletion)) error {
+	return v.all.Deletions(func(d keys.Deletion) {
+		key, _ := keys.UserKey(d.From)
+		shown := v.reader.Identity().AllowsName(acl.Keys, key, acl.List)
+		if !shown && len(d.To) > 0 {
+			next, more := v.reader.Identity().NextAllowed(acl.Keys, key, acl.List)
+			shown = more && bytes.Compare(keys.KVKey([]byte(next)), d.To) < 0
+		}
+		if shown {
+			fn(d)
+		}
+	})
+}
+
+func (v *filteredView) LastReset() (*record.Reset, error) { return v.all.LastReset() }
+
+func (v *filteredView) AppliedAt(index uint64) time.Time { return v.all.AppliedAt(index) }
+
+func (v *filteredView) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
+	return v.scan(start, acl.Read, func(start []byte, allowed func([]byte) bool) error {
+		return v.all.Scan(prefix, start, func(stored, value []byte) error {
+			if !allowed(stored) {
+				return mvcc.ErrStop
+			}
+			return fn(stored, value)
+		})
+	})
+}
+
+func (v *filteredView) ScanVersions(prefix, start []byte, fn func(key []byte, version uint64) error) error {
+	return v.scan(start, acl.List, func(start []byte, allowed func([]byte) bool) error {
+		return v.all.ScanVersions(prefix, start, func(stored []byte, version uint64) error {
+			if !allowed(stored) {
+				return mvcc.ErrStop
+			}
+			return fn(stored, version)
+		})
+	})
+}
+
+// scan begins a new part after each key that is not allowed, at the next one that may be: a token
+// for few keys must not make the node read all others.
+func (v *filteredView) scan(start []byte, want acl.Level, part func(start []byte, allowed func(stored []byte) bool) error) error {
+	for {
+		var next []byte
+		err := part(start, func(stored []byte) bool {
+			key, ok := keys.UserKey(stored)
+			if !ok || v.reader.Identity().AllowsName(acl.Keys, key, want) {
+				return ok
+			}
+			if name, more := v.reader.Identity().NextAllowed(acl.Keys, key, want); more {
+				next = keys.KVKey([]byte(name))
+			}
+			return false
+		})
+		if err != nil || next == nil {
+			return err
+		}
+		start = next
+	}
+}
+
+func (v *filteredView) Instance(name, id string) (*record.Service, error) {
+	if !v.reader.Identity().AllowsName(acl.Services, []byte(name), acl.Read) {
+		return nil, nil
+	}
+	return v.all.Instance(name, id)
+}
+
+func (v *filteredView) ServiceGone(name string) (bool, error) {
+	if !v.reader.Identity().AllowsName(acl.Services, []byte(name), acl.Read) {
+		return false, nil
+	}
+	return v.all.ServiceGone(name)
+}
+
+func (v *filteredView) Session(id string) (*record.Session, int64, error) {
+	if !v.reader.Identity().Allows(acl.Sessions, acl.Read) {
+		return nil, 0, registry.ErrSessionNotFound
+	}
+	return v.all.Session(id)
+}
+
+func (v *filteredView) Sessions(fn func(s *record.Session, deadline int64) error) error {
+	if !v.reader.Identity().Allows(acl.Sessions, acl.Read) {
+		return nil
+	}
+	return v.all.Sessions(fn)
+}
+
+func (v *filteredView) Held(session string, fn func(key []byte) error) error {
+	return v.all.Held(session, func(key []byte) error {
+		if !v.reader.Identity().Allows(acl.Sessions, acl.Read) || !v.reader.Identity().AllowsName(acl.Keys, key, acl.Read) {
+			return nil
+		}
+		return fn(key)
+	})
+}
+
+func (v *filteredView) NodeCheck(node, id string) (*record.Check, error) {
+	if !v.reader.Identity().Allows(acl.Checks, acl.Read) {
+		return nil, nil
+	}
+	return v.all.NodeCheck(node, id)
+}
+
+// Nodes and user events have no names of their own in rules: the permission of the route decides.
+func (v *filteredView) Node(id string) (*record.Node, error)     { return v.all.Node(id) }
+func (v *filteredView) UserEvents() ([]*record.UserEvent, error) { return v.all.UserEvents() }
+
+// OptionalKV returns nil for a key that does not exist.
+func OptionalKV(v View, key []byte) (*record.KV, error) {
+	kv, err := v.KV(key)
+	if errors.Is(err, mvcc.ErrKeyNotFound) {
+		return nil, nil
+	}
+	return kv, err
+}

@@ -1,0 +1,174 @@
+package request
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// Apply authorizes and proposes a command, notes its names for the audit log, and sets the caller's
+// position. If the command was applied without effect, it returns both the result and an *Error.
+func Apply(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	NoteNames(c, m)
+	if err := Admit(c, m); err != nil {
+		return nil, err
+	}
+	return Propose(ctx, c, t, m)
+}
+
+// Admit returns an error if the caller may not propose a command now.
+func Admit(c *Caller, m proto.Message) error {
+	if err := c.origin.Admit(); err != nil { // a request with a body that the handler does not read
+		return err
+	}
+	if err := c.mayPropose(m); err != nil {
+		return err
+	}
+	return c.backend.MayWrite()
+}
+
+// Propose is apply for a command that is admitted.
+func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	ctx = raftstore.WithTiming(raftstore.WithRequestID(ctx, c.RequestID), &c.timing)
+	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.WriteTimeout)
+	idem := IdempotencyKey(c)
+	if idem != "" {
+		ctx = raftstore.ForClient(ctx, c.client())
+	}
+	defer cancel()
+	if err := c.auditAhead(ctx, t, m); err != nil {
+		return nil, err
+	}
+	res, err := c.submit(ctx, t, m, idem, c.mayPropose)
+	if err != nil {
+		return nil, apierror.OfWrite(err)
+	}
+	return Conclude(c, m, res)
+}
+
+// submit is the only way from a request to the log. The entry has no effect if the caller's token
+// or one of its policies has changed before it. submit then authorizes the command again, also with
+// may unless that is nil, and repeats it.
+func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
+	c.origin.EndTurn()
+	if c.backend.Host != nil {
+		return c.applyOnHost(ctx, m)
+	}
+	for {
+		res, err := c.backend.node.Apply(WithIdentity(ctx, c), t, m, idempotencyKey)
+		if err != nil || res.Code != command.Result_ACCESS_CHANGED {
+			return res, err
+		}
+		before := c.who
+		if err := CatchUp(ctx, c); err != nil {
+			return nil, err
+		}
+		if may != nil {
+			if err := may(m); err != nil {
+				return nil, err
+			}
+		}
+		if !c.who.KeepsLevels(before.Permissions) { // the operation may have relied on the lost level
+			return nil, ErrWriteOutdated
+		}
+	}
+}
+
+var ErrWriteOutdated = &apierror.Error{Code: "not_ready", RetryAfter: apierror.RetrySoon,
+	Text: "the write was not applied, because the policies of its token changed meanwhile; send it again"}
+
+// WithIdentity returns a context whose commands depend on the caller's token and its policies.
+func WithIdentity(ctx context.Context, c *Caller) context.Context {
+	if c.tokens == nil {
+		return ctx
+	}
+	return acl.NewContext(ctx, c.who)
+}
+
+// CatchUp renews the caller's identity after the log has refused it. It returns an error if the
+// token no longer allows the request.
+func CatchUp(ctx context.Context, c *Caller) error {
+	refused := c.who.Version
+	if err := c.backend.askLeader(ctx, c.backend.cfg.ReadTimeout); err != nil {
+		return err
+	}
+	if err := Recheck(c); err != nil {
+		return err
+	}
+	if c.who.Version == refused { // the token has expired, and this node's clock is behind
+		return errUnknownToken
+	}
+	return nil
+}
+
+// Conclude sets the caller's position, and returns an error for a refusal.
+func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result, error) {
+	leader, _, _ := c.backend.node.Leader()
+	SetPosition(c, Position{Index: res.Index, Leader: leader})
+	if res.Code != command.Result_OK {
+		return res, c.withoutSession(apierror.OfResult(m, res))
+	}
+	c.noteBranch(m, res)
+	return res, nil
+}
+
+// ApplyDerived is apply for a command that depends on this node or on its state. A retry derives
+// another command, so the idempotency key stands for the request instead.
+func ApplyDerived(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	if c.IdempotencyKey != "" {
+		ctx = raftstore.ForRequest(ctx, c.origin.Hash())
+	}
+	return Apply(ctx, c, t, m)
+}
+
+// MayWrite refuses writes if the node's join addresses lead to another cluster. The clients mean
+// that cluster, and the data here is lost when the node joins it.
+func (b *Backend) MayWrite() error {
+	if b.Host != nil {
+		return nil
+	}
+	if err := b.cluster.Fault(); err != nil {
+		return apierror.NotReady(err)
+	}
+	return nil
+}
+
+// IdempotencyKey returns the key for the log. With tokens it is a hash that includes the token's
+// id, so that no token gets the result of another one.
+func IdempotencyKey(c *Caller) string {
+	if c.IdempotencyKey == "" || !c.backend.cfg.ACL {
+		return c.IdempotencyKey
+	}
+	sum := sha256.Sum256([]byte(c.who.ID() + "\x00" + c.IdempotencyKey))
+	return hex.EncodeToString(sum[:])
+}
+
+// client returns the token or the address for whose share an idempotency result counts.
+func (c *Caller) client() string {
+	if c.who.Token == nil {
+		return c.origin.Client()
+	}
+	client := "token:" + c.who.ID()
+	return client[:min(len(client), command.MaxClientLen)]
+}
+
+// withoutSession removes the id of another client's session from an error, unless the token may see
+// it.
+func (c *Caller) withoutSession(err error) error {
+	var f *apierror.Error
+	if c.SeesSessions() || !errors.As(err, &f) || f.Session == "" {
+		return err
+	}
+	f.Text = strings.ReplaceAll(f.Text, "session "+f.Session, "another session")
+	f.Session = ""
+	return f
+}

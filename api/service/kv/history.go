@@ -1,0 +1,101 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// maxVersionBytes bounds the values of a page of versions. The version that reaches it is the last.
+const maxVersionBytes = 2 << 20
+
+// Version is one change of a key.
+type Version struct {
+	Index uint64
+	// Time is about when this node applied the change; zero if it does not know.
+	Time time.Time
+	// KV is the record without its deadline; nil for a deletion.
+	KV *record.KV
+}
+
+// History is a page of the versions of a key, the newest first.
+type History struct {
+	Versions []Version
+	// Oldest is the oldest index in this node's history.
+	Oldest uint64
+	// Next is the ReadOptions.At of the next page; 0 = this page is the last.
+	Next uint64
+}
+
+// History returns at most limit versions of a key, up to the state that o selects. limit must be
+// positive. The caller needs read permission for the key. A key without versions is no error.
+func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptions, key []byte, limit int) (h History, err error) {
+	if err := apierror.CheckKey("key", key); err != nil {
+		return h, err
+	}
+	v, err := k.Open(ctx, c, o, key)
+	if err != nil {
+		return h, err
+	}
+	defer v.Close()
+	if err := c.Origin().Expect(maxVersionBytes); err != nil {
+		return h, err
+	}
+	c.Origin().Hold(maxVersionBytes)
+	one, err := newestVersion(v, key)
+	for size := 0; err == nil && one.Index > 0; one, err = k.versionBefore(one.Index, key) {
+		if len(h.Versions) == limit || size >= maxVersionBytes {
+			h.Next = h.Versions[len(h.Versions)-1].Index - 1
+			break
+		}
+		one.Time = v.AppliedAt(one.Index)
+		h.Versions, size = append(h.Versions, one), size+len(one.KV.GetValue())
+	}
+	if err != nil {
+		return h, err
+	}
+	past, err := k.node.History()
+	h.Oldest = past.Oldest
+	return h, err
+}
+
+// newestVersion returns the last change of a key up to v; its index is 0 if there is none.
+func newestVersion(v request.View, key []byte) (Version, error) {
+	kv, err := request.OptionalKV(v, key)
+	if err != nil {
+		return Version{}, err
+	}
+	if kv == nil {
+		index, err := v.DeletedAt(key)
+		return Version{Index: index}, err
+	}
+	kv.Deadline = 0 // a version that was replaced does not expire
+	return Version{Index: kv.ModifyIndex, KV: kv}, nil
+}
+
+// versionBefore returns the last change of a key before an index, if the history has it.
+func (k *KV) versionBefore(index uint64, key []byte) (Version, error) {
+	if index <= 1 {
+		return Version{}, nil
+	}
+	v, err := k.node.ViewAt(index - 1)
+	if errors.Is(err, mvcc.ErrCompacted) {
+		return Version{}, nil
+	}
+	if err != nil {
+		return Version{}, err
+	}
+	defer v.Close()
+	return newestVersion(v, key)
+}
+
+// OldestIndex returns the oldest index of this node's history.
+func (k *KV) OldestIndex() (uint64, error) {
+	history, err := k.node.History()
+	return history.Oldest, err
+}

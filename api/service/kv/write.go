@@ -1,0 +1,101 @@
+package kv
+
+import (
+	"context"
+	"time"
+
+	"github.com/neogan74/konsul/api/service/internal/request"
+)
+
+// CAS is a condition on the modify index of a key. The zero value is no condition.
+type CAS struct {
+	// Index is the modify index that the key must have; 0 = the key must not exist.
+	Index uint64
+	Given bool
+}
+
+// Put is a write of one key.
+type Put struct {
+	Key, Value []byte
+	Flags      uint64
+	CAS        CAS
+	// TTL is how long the key lives; 0 = until it is deleted. A release has none.
+	TTL time.Duration
+	// Kind is OpSet, or OpAcquire or OpRelease with a Session.
+	Kind    OpKind
+	Session string
+	// Queued makes an acquisition wait for its turn among the sessions that want the key. It is
+	// refused if the key is still taken after Wait.
+	Queued bool
+	Wait   time.Duration
+	// KeepValue makes a release or a queued acquisition leave the value, the flags and the TTL
+	// unchanged.
+	KeepValue bool
+	// UnlessSame keeps the modify index if a set or an acquisition would change nothing.
+	UnlessSame bool
+}
+
+// Put writes a key, for which the caller needs write permission. The result has the key's indexes
+// and its holder. If the condition fails, the error is cas_conflict or exists. A lock can also fail
+// with lock_held, lock_delay, not_holder, session_not_found or limit_reached.
+func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, error) {
+	one := newSingle(p.Kind, p.Key, p.CAS)
+	op := &one.op
+	op.Value, op.Flags, op.Ttl, op.Session = p.Value, p.Flags, int64(p.TTL), p.Session
+	if p.Kind == OpRelease {
+		op.HasValue = !p.KeepValue
+	} else {
+		op.UnlessSame = p.UnlessSame
+	}
+	var res *TxnResult
+	var err error
+	if p.Kind == OpAcquire {
+		res, err = k.acquire(ctx, c, &p, one)
+	} else {
+		res, err = applyTxn(ctx, c, &one.txn)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return res.Results[0], nil
+}
+
+// Delete deletes a key, for which the caller needs write permission. It reports whether the key
+// existed, also if the condition fails with cas_conflict or exists.
+func (k *KV) Delete(ctx context.Context, c *request.Caller, key []byte, cas CAS) (existed bool, err error) {
+	res, err := applyTxn(ctx, c, &newSingle(OpDelete, key, cas).txn)
+	if err != nil {
+		return res.GetExists(), err
+	}
+	return res.Results[0].Found, nil
+}
+
+// DeletePrefix deletes all keys with a prefix in one write; the empty prefix means every key. It
+// returns their number and the index of the write. The caller needs write permission for every key
+// with the prefix, whether it exists or not.
+func (k *KV) DeletePrefix(ctx context.Context, c *request.Caller, prefix []byte) (deleted, index uint64, err error) {
+	res, err := applyTxn(ctx, c, &newSingle(OpDeletePrefix, prefix, CAS{}).txn)
+	if err != nil {
+		return 0, 0, err
+	}
+	return res.Results[0].Deleted, res.Index, nil
+}
+
+// single is a transaction of one operation, in one allocation.
+type single struct {
+	txn  Txn
+	op   Op
+	then [1]*Op
+	cas  uint64
+}
+
+func newSingle(kind OpKind, key []byte, cas CAS) *single {
+	one := &single{cas: cas.Index}
+	one.op.Kind, one.op.Key = kind, key
+	if cas.Given {
+		one.op.Cas = &one.cas
+	}
+	one.then[0] = &one.op
+	one.txn.Then = one.then[:]
+	return one
+}

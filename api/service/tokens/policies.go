@@ -1,0 +1,100 @@
+package tokens
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// Policies returns the built-in policies, and then the others by name. It needs acl: read.
+func (t *Tokens) Policies(ctx context.Context, c *request.Caller) ([]wire.Policy, error) {
+	state, err := t.newest(ctx, c, acl.Read)
+	if err != nil {
+		return nil, err
+	}
+	var list []wire.Policy
+	for _, name := range append([]string{acl.Management, acl.ReadOnly}, slices.Sorted(maps.Keys(state.Policies))...) {
+		list = append(list, describePolicy(state.Policy(name)))
+	}
+	return list, nil
+}
+
+// Policy returns one policy. It needs acl: read. Errors: policy_not_found.
+func (t *Tokens) Policy(ctx context.Context, c *request.Caller, name string) (wire.Policy, error) {
+	if err := apierror.CheckName("policy name", name); err != nil {
+		return wire.Policy{}, err
+	}
+	state, err := t.newest(ctx, c, acl.Read)
+	if err != nil {
+		return wire.Policy{}, err
+	}
+	p := state.Policy(name)
+	if p == nil {
+		return wire.Policy{}, apierror.NoPolicy(name)
+	}
+	return describePolicy(p), nil
+}
+
+// SetPolicy creates or replaces a policy that is not built in. Its tokens get the new rules at
+// once. It needs acl: write. Errors: limit_reached, too_large.
+func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, in wire.PolicyRequest) (wire.Policy, error) {
+	if in.Rules == nil {
+		return wire.Policy{}, apierror.BadRequest(`rules are missing, such as {"keys":{"app/":"write"}}`)
+	}
+	rules, err := json.Marshal(in.Rules, json.Deterministic(true)) // the validation of the command checks the levels
+	if err != nil {
+		return wire.Policy{}, fmt.Errorf("encoding rules: %w", err)
+	}
+	change := &command.Acl{Step: command.Acl_SET_POLICY, Id: name, Description: in.Description, Rules: string(rules)}
+	res, err := changeACL(ctx, c, "policy name", change)
+	if err != nil {
+		return wire.Policy{}, err
+	}
+	return wire.Policy{Name: name, Description: in.Description, Rules: *in.Rules, ModifyIndex: res.Index}, nil
+}
+
+// DeletePolicy deletes a policy. It needs acl: write. Errors: policy_not_found, policy_in_use.
+func (t *Tokens) DeletePolicy(ctx context.Context, c *request.Caller, name string) error {
+	_, err := changeACL(ctx, c, "policy name", &command.Acl{Step: command.Acl_DELETE_POLICY, Id: name})
+	return err
+}
+
+func describePolicy(p *acl.Policy) wire.Policy {
+	_, builtIn := acl.BuiltIn(p.Name)
+	return wire.Policy{Name: p.Name, Description: p.Description, Rules: describeRules(p.Rules), BuiltIn: builtIn, ModifyIndex: p.ModifyIndex}
+}
+
+func describeRules(r acl.Rules) wire.Rules {
+	return wire.Rules{
+		Keys: describeLevels(r.Keys), Services: describeLevels(r.Services), Hosts: describeLevels(r.Hosts),
+		Sessions: describeLevel(r.Sessions), Checks: describeLevel(r.Checks), Cluster: describeLevel(r.Cluster),
+		Data: describeLevel(r.Data), ACL: describeLevel(r.ACL),
+	}
+}
+
+func describeLevels(byName map[string]acl.Level) map[string]wire.Level {
+	if len(byName) == 0 {
+		return nil
+	}
+	out := make(map[string]wire.Level, len(byName))
+	for name, level := range byName {
+		out[name] = describeLevel(&level)
+	}
+	return out
+}
+
+func describeLevel(l *acl.Level) wire.Level {
+	if l == nil {
+		return ""
+	}
+	return wire.Level(l.String())
+}

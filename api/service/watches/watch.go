@@ -1,0 +1,243 @@
+// Package watches streams the changes of keys and instances that a caller may read. fsm/watch finds
+// the changes; this package chooses the start of a stream, and filters it by permissions.
+package watches
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// Watches starts the watches of one node. It is safe for concurrent use.
+type Watches struct {
+	backend *request.Backend
+	node    Node
+	open    atomic.Int64
+}
+
+// Node has the methods of a node that watches use. Their results are not filtered by permissions.
+type Node interface {
+	View(ctx context.Context, o raftstore.ReadOptions) (request.StateView, raftstore.ReadInfo, error)
+	ViewAt(index uint64) (request.View, error)
+	Subscribe(f fsm.Filter, from uint64) (request.Subscription, error)
+}
+
+// New returns the watches of a node.
+func New(b *request.Backend, node Node) *Watches { return &Watches{backend: b, node: node} }
+
+// Subject is the kind of data that a watch follows.
+type Subject int
+
+// The subjects of a watch.
+const (
+	Key      Subject = iota // the key with the name
+	Prefix                  // the keys that begin with the name
+	Service                 // the instances of the service with the name
+	Services                // all instances
+)
+
+// Options selects the changes of a watch.
+type Options struct {
+	Subject Subject
+	Name    string
+	// Resume starts the watch after the index From. Without it the watch starts at or above every
+	// acknowledged write.
+	Resume bool
+	From   uint64
+}
+
+// filter returns the filter of the subject, if the caller may read it.
+func (o *Options) filter(c *request.Caller) (fsm.Filter, error) {
+	name := []byte(o.Name)
+	switch o.Subject {
+	case Key:
+		return fsm.Filter{Key: name}, cmp.Or(apierror.CheckKey("key", name), request.Require(c, permission.OnNamed(acl.Keys, acl.Read).For(name)))
+	case Prefix:
+		return fsm.Filter{Prefix: name}, cmp.Or(apierror.CheckPrefix("prefix", name), request.Require(c, permission.OnEach(acl.Read, acl.Keys).For(name)))
+	case Service:
+		return fsm.Filter{Service: o.Name}, request.Require(c, permission.OnNamed(acl.Services, acl.Read).For(name))
+	default:
+		return fsm.Filter{Services: true}, request.Require(c, permission.OnEach(acl.Read, acl.Services))
+	}
+}
+
+// Watch is a cursor over the changes that a caller may read. It is not safe for concurrent use.
+type Watch struct {
+	owner *Watches
+	c     *request.Caller
+	sub   request.Subscription
+	// ctx is the long context that derives from request.
+	ctx, request context.Context
+	end          func()
+
+	complete uint64
+	past     request.View // the state before the last event of Previous
+}
+
+// Start starts a watch, and sets the caller's position to its start. The caller needs read
+// permission for the key or the service, or for at least one name of the other subjects. The error
+// is compacted if the history does not reach back to o.From. The watch must be closed.
+func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *Watch, err error) {
+	filter, err := o.filter(c)
+	if err != nil {
+		return nil, err
+	}
+	leave, err := c.Origin().EnterWaiting()
+	if err != nil {
+		return nil, err
+	}
+	w := &Watch{owner: s, c: c, request: ctx}
+	w.complete, err = s.startIndex(ctx, c, o)
+	if err == nil {
+		w.sub, err = s.node.Subscribe(filter, w.complete)
+	}
+	if err != nil {
+		leave()
+		return nil, err
+	}
+	var cancel context.CancelFunc
+	w.ctx, cancel = request.LongContext(ctx, c)
+	w.end = func() { cancel(); leave() }
+	s.open.Add(1)
+	return w, nil
+}
+
+// Collector returns the metric of the watches that are not closed.
+func (s *Watches) Collector() prometheus.Collector {
+	opts := prometheus.GaugeOpts{Name: "konsul_watchers", Help: "Open watches."}
+	return prometheus.NewGaugeFunc(opts, func() float64 { return float64(s.open.Load()) })
+}
+
+// startIndex returns the index after which a watch starts. An index from the client may be ahead of
+// this node, but not of the cluster.
+func (s *Watches) startIndex(ctx context.Context, c *request.Caller, o Options) (uint64, error) {
+	if err := request.BeginWait(ctx, c); err != nil {
+		return 0, err
+	}
+	if !o.Resume || o.From > s.backend.Published() {
+		newest, err := s.newestIndex(ctx)
+		switch {
+		case err != nil:
+			return 0, err
+		case !o.Resume:
+			o.From = newest
+		case o.From > newest:
+			e := apierror.BadRequest("index %d is newer than the newest, %d", o.From, newest)
+			e.Numbers = []apierror.Number{{Name: "newest_index", Value: newest}}
+			return 0, e
+		}
+	}
+	request.SetPosition(c, request.Position{Index: o.From, Leader: s.backend.Leader().ID})
+	return o.From, nil
+}
+
+// newestIndex returns the index of a linearizable read. The read index of the log is not enough:
+// after a restore, the state has a higher index until the log is fast-forwarded.
+func (s *Watches) newestIndex(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.backend.Config().ReadTimeout)
+	defer cancel()
+	v, info, err := s.node.View(ctx, raftstore.ReadOptions{})
+	if err != nil {
+		return 0, err
+	}
+	v.Close()
+	return info.Index, nil
+}
+
+// Next returns the next events in order, or none after timeout. They belong to complete indexes, or
+// are a part of one large index. Other watches share their records, which must not be changed.
+//
+// An error ends the watch. It is ErrClientGone if the context of the request has ended.
+func (w *Watch) Next(timeout time.Duration) ([]fsm.Event, error) {
+	w.closePast()
+	wait, cancel := context.WithTimeout(w.ctx, timeout)
+	defer cancel()
+	events, err := w.nextVisible(wait)
+	switch {
+	case err == nil:
+		return events, nil
+	case w.request.Err() != nil:
+		return nil, apierror.ErrClientGone
+	case w.ctx.Err() != nil:
+		return nil, context.Cause(w.ctx)
+	case errors.Is(err, context.DeadlineExceeded):
+		w.complete = w.sub.Progress()
+		return nil, nil
+	case apierror.Of(w.request, err).Code == "internal":
+		w.owner.backend.Config().Logger.Error("watch failed", "request_id", w.c.RequestID, "error", err)
+	}
+	return nil, err
+}
+
+func (w *Watch) nextVisible(ctx context.Context) ([]fsm.Event, error) {
+	for {
+		events, complete, err := w.sub.Next(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := w.Recheck(); err != nil {
+			return nil, err
+		}
+		if w.owner.backend.Config().ACL {
+			events = request.VisibleEvents(w.c, events, acl.Read)
+		}
+		if len(events) > 0 {
+			w.complete = complete
+			return events, nil
+		}
+	}
+}
+
+// Complete returns the index up to which Next has returned all events.
+func (w *Watch) Complete() uint64 { return w.complete }
+
+// Recheck returns an error if the token no longer allows the watch. A surface calls it while it
+// sends many events to a slow client.
+func (w *Watch) Recheck() error { return request.Recheck(w.c) }
+
+// Previous returns an event with the record that an event of Next has replaced or deleted. ok is
+// false if there was none, or if the history no longer has it.
+func (w *Watch) Previous(e *fsm.Event) (before fsm.Event, ok bool) {
+	if w.past == nil || w.past.Index() != e.Index-1 {
+		w.closePast()
+		v, err := w.owner.node.ViewAt(e.Index - 1)
+		if err != nil {
+			return before, false
+		}
+		w.past = v
+	}
+	before = fsm.Event{Key: e.Key, Name: e.Name, ID: e.ID}
+	var err error
+	if e.Name == "" {
+		before.Record, err = w.past.KV(e.Key)
+		return before, err == nil
+	}
+	before.Service, err = w.past.Instance(e.Name, e.ID)
+	return before, err == nil && before.Service != nil
+}
+
+func (w *Watch) closePast() {
+	if w.past != nil {
+		w.past.Close()
+		w.past = nil
+	}
+}
+
+// Close ends the watch.
+func (w *Watch) Close() {
+	w.closePast()
+	w.sub.Close()
+	w.end()
+	w.owner.open.Add(-1)
+}
