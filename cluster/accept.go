@@ -11,40 +11,40 @@ func (m *Manager) Bootstrap(ctx context.Context, req BootstrapRequest) (Bootstra
 	if m.cfg.TLS && !m.cfg.Permissive {
 		return BootstrapResponse{}, &InvalidError{Field: "from", Why: "is not authenticated: nodes with TLS form a cluster over their Raft port, see docs/security.md"}
 	}
-	return m.agree(ctx, req)
+	return m.bootstrapper.agree(ctx, req)
 }
 
 // agree handles another node's request for this node's vote on a new cluster, or for storing the
 // decided cluster. A refusal is a response, not an error.
-func (m *Manager) agree(_ context.Context, req BootstrapRequest) (BootstrapResponse, error) {
+func (b *bootstrapper) agree(_ context.Context, req BootstrapRequest) (BootstrapResponse, error) {
 	if err := checkBootstrap(req); err != nil {
 		return BootstrapResponse{}, err
 	}
-	resp, err := m.vote(req)
-	resp.NodeID, resp.Incarnation, resp.HasState = m.cfg.NodeID, m.store.Incarnation(), m.store.HasState()
+	resp, err := b.vote(req)
+	resp.NodeID, resp.Incarnation, resp.HasState = b.cfg.NodeID, b.store.Incarnation(), b.store.HasState()
 	return resp, err
 }
 
-func (m *Manager) vote(req BootstrapRequest) (BootstrapResponse, error) {
+func (b *bootstrapper) vote(req BootstrapRequest) (BootstrapResponse, error) {
 	switch {
-	case m.store.Removed():
+	case b.store.Removed():
 		return BootstrapResponse{Reason: "this node was removed from its cluster"}, nil
-	case m.store.HasState():
-		same := req.Value != nil && req.Value.ClusterID == m.store.ClusterID()
+	case b.store.HasState():
+		same := req.Value != nil && req.Value.ClusterID == b.store.ClusterID()
 		return BootstrapResponse{OK: req.Phase == PhaseDecide && same, Reason: "this node already has Raft state"}, nil
 	case req.Phase == PhaseDecide:
-		if err := m.form(req.Value); err != nil {
+		if err := b.form(req.Value); err != nil {
 			return BootstrapResponse{Reason: err.Error()}, err
 		}
 		return BootstrapResponse{OK: true}, nil
-	case m.cfg.BootstrapExpect == 0 || req.Expect != m.cfg.BootstrapExpect:
+	case b.cfg.BootstrapExpect == 0 || req.Expect != b.cfg.BootstrapExpect:
 		return BootstrapResponse{Reason: "this node has a different bootstrap_expect"}, nil
-	case m.store.ClusterID() != "" && m.votes.decided() == nil:
-		return BootstrapResponse{Reason: "this node is joining cluster " + m.store.ClusterID()}, nil
+	case b.store.ClusterID() != "" && b.votes.decided() == nil:
+		return BootstrapResponse{Reason: "this node is joining cluster " + b.store.ClusterID()}, nil
 	case req.Phase == PhasePrepare:
-		return m.votes.prepare(req.Ballot)
+		return b.votes.prepare(req.Ballot)
 	default:
-		return m.votes.accept(req.Ballot, req.Value)
+		return b.votes.accept(req.Ballot, req.Value)
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
@@ -34,9 +33,9 @@ func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, erro
 	} else if req.ClusterID != "" && req.ClusterID != own {
 		return JoinResponse{}, wrongCluster(req.ClusterID, own)
 	}
-	resp, err := onLeader(ctx, m, methodJoin, req, true, m.joinHere)
+	resp, err := onLeader(ctx, m, methodJoin, req, true, m.leader.join)
 	if errors.Is(err, raftstore.ErrNoLeader) {
-		return resp, m.explainNoLeader(req, err)
+		return resp, m.members.explainNoLeader(req, err)
 	}
 	return resp, err
 }
@@ -74,25 +73,28 @@ func checkAddress(name, addr string) error {
 		return &InvalidError{Field: name, Why: err.Error()}
 	}
 	number, err := strconv.ParseUint(port, 10, 16)
-	if ip := net.ParseIP(host); err != nil || number == 0 || !hostName.MatchString(host) || (ip != nil && ip.IsUnspecified()) {
+	validPort := err == nil && number != 0
+	validHost := hostName.MatchString(host) && !net.ParseIP(host).IsUnspecified()
+	if !validPort || !validHost {
 		return &InvalidError{Field: name, Why: fmt.Sprintf("%q is not an address that other nodes can reach", addr)}
 	}
 	return nil
 }
 
-// joinHere is Join on the leader.
-func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, error) {
+// join is Manager.Join on the leader.
+func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if err := checkJoin(req); err != nil {
 		return JoinResponse{}, err
 	}
-	if own := m.store.ClusterID(); req.ClusterID != "" && req.ClusterID != own {
+	if own := l.store.ClusterID(); req.ClusterID != "" && req.ClusterID != own {
 		return JoinResponse{}, wrongCluster(req.ClusterID, own)
 	}
-	defer m.beginChange()()
-	if err := m.checkFormat(req); err != nil {
+	l.changes.lock()
+	defer l.changes.unlockAndWake()
+	if err := l.checkFormat(req); err != nil {
 		return JoinResponse{}, err
 	}
-	servers, err := m.store.Servers()
+	servers, err := l.store.Servers()
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("reading configuration: %w", err)
 	}
@@ -102,92 +104,69 @@ func (m *Manager) joinHere(ctx context.Context, req JoinRequest) (JoinResponse, 
 		}
 	}
 	self, other := find(servers, req.NodeID, req.Address)
-	records, err := m.members()
+	records, err := l.members.records()
 	if err != nil {
 		return JoinResponse{}, err
 	}
-	refused := m.checkDirectory(req, self, records[req.NodeID])
+	refused := l.members.checkDirectory(req, self, records[req.NodeID])
 	switch {
 	case req.Rejoin && (self == nil || refused != nil): // the node was removed, or replaced by one with another data directory
-		return m.confirmRemoved(ctx, req.NodeID)
+		return l.confirmRemoved(ctx, req.NodeID)
 	case refused != nil:
 		return JoinResponse{}, refused
-	case m.bindsIDs && self == nil && req.Incarnation != "": // the request of a node, not of an operator
-		m.notices.log(hclog.Warn, "not admitted", "refused the join of a node that is not admitted", "node", req.NodeID, "address", req.Address)
+	case l.bindsIDs && self == nil && req.Incarnation != "": // the request of a node, not of an operator
+		l.notices.log(hclog.Warn, "not admitted", "refused the join of a node that is not admitted", "node", req.NodeID, "address", req.Address)
 		return JoinResponse{}, fmt.Errorf("%w: to admit node %s, run `konsul cluster join ADDR` on its machine, with the API address of a member "+
 			"and a token with cluster: write", ErrNotAdmitted, req.NodeID)
 	}
-	if err := m.checkCopy(ctx, req, self); err != nil {
+	if err := l.checkCopy(ctx, req, self); err != nil {
 		return JoinResponse{}, err
 	}
 	if other != nil {
-		if err := m.freeAddress(ctx, *other, servers, self != nil); err != nil {
+		if err := l.freeAddress(ctx, *other, servers, self != nil); err != nil {
 			return JoinResponse{}, err
 		}
 	}
-	if err := m.admit(ctx, req, self, servers, records[req.NodeID]); err != nil {
+	if err := l.admit(ctx, req, self, servers, records[req.NodeID]); err != nil {
 		return JoinResponse{}, raftstore.UnknownIf(other != nil, err)
 	}
 	voter := self != nil && self.Voter && (req.Voter == nil || *req.Voter)
-	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: req.NodeID, LeaderID: m.cfg.NodeID, Voter: voter, Skipped: m.store.Skipped()}, nil
+	return JoinResponse{ClusterID: l.store.ClusterID(), NodeID: req.NodeID, LeaderID: l.cfg.NodeID, Voter: voter, Skipped: l.store.Skipped()}, nil
 }
 
 // confirmRemoved responds that a node was removed, if that is certain.
-func (m *Manager) confirmRemoved(ctx context.Context, id string) (JoinResponse, error) {
-	if err := m.confirmMembers(ctx); err != nil {
+func (l *leader) confirmRemoved(ctx context.Context, id string) (JoinResponse, error) {
+	if err := l.confirmMembers(ctx); err != nil {
 		return JoinResponse{}, err
 	}
-	return JoinResponse{ClusterID: m.store.ClusterID(), NodeID: id, LeaderID: m.cfg.NodeID, Removed: true}, nil
-}
-
-// confirmMembers returns nil if this node still leads and its configuration is committed. A former
-// leader may have missed that a node was added, and the next leader may undo an uncommitted
-// removal.
-func (m *Manager) confirmMembers(ctx context.Context) error {
-	if !m.store.IsLeader() {
-		return raftstore.ErrNotLeader
-	}
-	ctx, cancel := context.WithTimeout(ctx, m.time.forward)
-	defer cancel()
-	term := m.store.Term()
-	_, last := m.store.LastLog()
-	for m.store.IsLeader() && m.store.CommitIndex() < last {
-		if err := sleep.For(ctx, m.time.reconcile); err != nil {
-			return fmt.Errorf("%w: waiting for the commit of entry %d: %w", raftstore.ErrNotReady, last, err)
-		}
-	}
-	if _, err := m.store.ReadIndex(ctx); err != nil {
-		return fmt.Errorf("confirming leadership: %w", err)
-	}
-	if !m.store.IsLeader() || m.store.Term() != term { // the index is the next leader's
-		return raftstore.ErrNotLeader
-	}
-	return nil
+	return JoinResponse{ClusterID: l.store.ClusterID(), NodeID: id, LeaderID: l.cfg.NodeID, Removed: true}, nil
 }
 
 // admit updates the member record and the configuration as req asks. The record comes first,
-// because only the record says whether the node should get a vote.
-func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member) error {
+// because only the record says whether the node should get a vote. self and have are the node's
+// present server and record; either may be nil.
+func (l *leader) admit(ctx context.Context, req JoinRequest, self *raftstore.Server, servers []raftstore.Server, have *record.Member) error {
 	want := wantVoter(req, have)
 	// An announcement demotes no node: the record may be that of a demotion that failed, and a
 	// refusal would keep the cluster from getting the node's new address.
 	demote := self != nil && self.Voter && req.Voter != nil && !want
 	if demote {
-		if err := m.mayLoseVote(ctx, *self, servers); err != nil {
+		if err := l.mayLoseVote(ctx, *self, servers); err != nil {
 			return err
 		}
 	}
 	rec := &command.MemberSet{Id: req.NodeID, RaftAddress: req.Address, ApiAddress: req.APIAddress, WantVoter: want, Incarnation: req.Incarnation}
 	if rec.Incarnation == "" && self != nil { // a new member does not inherit the directory of a former one
-		rec.Incarnation = m.directoryOf(req.NodeID, have)
+		rec.Incarnation = l.members.directoryOf(req.NodeID, have)
 	}
-	wrote, err := m.setMember(ctx, have, rec)
-	if self != nil && req.Incarnation != "" && m.directoryOf(req.NodeID, have) == "" { // it was admitted in advance
-		err = m.audit("join", req.NodeID, req.Address, err)
+	wrote, err := l.members.setRecord(ctx, have, rec)
+	if self != nil && req.Incarnation != "" && l.members.directoryOf(req.NodeID, have) == "" { // it was admitted in advance
+		err = l.audit("join", req.NodeID, req.Address, err)
 	}
 	if err != nil {
 		return err
 	}
+	// After the first change a failure is no longer a refusal: its outcome is unknown.
 	changed := wrote && self != nil // the record of a node that is no member has no effect
 	if self == nil || self.Address != req.Address {
 		event := "join"
@@ -196,14 +175,14 @@ func (m *Manager) admit(ctx context.Context, req JoinRequest, self *raftstore.Se
 		} else if req.Incarnation == "" {
 			event = "admit"
 		}
-		if err := m.audit(event, req.NodeID, req.Address, m.store.AddNonvoter(ctx, req.NodeID, req.Address)); err != nil {
+		if err := l.audit(event, req.NodeID, req.Address, l.store.AddNonvoter(ctx, req.NodeID, req.Address)); err != nil {
 			return raftstore.UnknownIf(changed, fmt.Errorf("adding node %s: %w", req.NodeID, err))
 		}
 		changed = true
-		m.log.Info("node admitted", "node", req.NodeID, "address", req.Address, "new", self == nil, "voter", want)
+		l.log.Info("node admitted", "node", req.NodeID, "address", req.Address, "new", self == nil, "voter", want)
 	}
 	if demote {
-		if err := m.audit("demote", req.NodeID, req.Address, m.store.Demote(ctx, req.NodeID)); err != nil {
+		if err := l.audit("demote", req.NodeID, req.Address, l.store.Demote(ctx, req.NodeID)); err != nil {
 			return raftstore.UnknownIf(changed, fmt.Errorf("removing the vote of node %s: %w", req.NodeID, err))
 		}
 	}
@@ -222,12 +201,13 @@ func wantVoter(req JoinRequest, have *record.Member) bool {
 	return true
 }
 
-func voters(servers []raftstore.Server) int {
-	n := 0
-	for _, s := range servers {
-		if s.Voter {
-			n++
-		}
+// checkFormat refuses a node that cannot read the log's format. A request of an operator has no
+// format and is not checked.
+func (l *leader) checkFormat(req JoinRequest) error {
+	reads, format := req.Format, l.store.Format()
+	if req.Incarnation == "" || reads >= format {
+		return nil
 	}
-	return n
+	return &InvalidError{Field: "format", Why: fmt.Sprintf("node %s reads the log up to format %d, and the log of this cluster has format %d: "+
+		"install Konsul %s, the version of the leader, or a later one on it", req.NodeID, reads, format, l.cfg.Version)}
 }

@@ -14,26 +14,28 @@ import (
 // announceLoop keeps this node's member record up to date, and finds the cluster again after
 // addresses have changed, until ctx ends. A removed node only logs that it was removed.
 func (m *Manager) announceLoop(ctx context.Context) {
-	lastContact, led := time.Now(), false
+	lastContact := time.Now()
+	hasLeader := false
 	for {
 		elected := m.store.LeaderChanges()
-		wait, wasLed := m.time.announce, led
-		_, _, led = m.store.Leader()
-		if led || wasLed {
+		wait := m.time.announce
+		hadLeader := hasLeader
+		_, _, hasLeader = m.store.Leader()
+		if hasLeader || hadLeader { // the loss of a leader ends the pause, so it was there until now
 			lastContact = time.Now()
 		}
 		switch {
 		case m.store.Removed():
 			m.logRemoved()
 			wait = m.time.idle
-		case led:
-			m.dropRedirects()
+		case hasLeader:
+			m.redirector.dropRedirects()
 			if m.announce(ctx) {
 				wait = m.time.idle
 			}
 		default:
 			if v := m.votes.decided(); v.has(m.cfg.NodeID, m.store.Incarnation()) && v.ClusterID == m.store.ClusterID() {
-				m.notifyMembers(ctx, v) // some members may not have received the value; sending it again is harmless
+				m.bootstrapper.notifyMembers(ctx, v) // some members may not have received the value; sending it again is harmless
 			}
 			if time.Since(lastContact) > m.time.lost && !m.onlyVoter() {
 				m.announceOverHTTP(ctx)
@@ -49,15 +51,21 @@ func (m *Manager) announceLoop(ctx context.Context) {
 // recovery the former members would report its removal. The directory id excludes an old
 // configuration whose only voter is an earlier node with this id.
 func (m *Manager) onlyVoter() bool {
-	servers, records, err := m.configuration()
+	servers, records, err := m.members.configuration()
+	if err != nil {
+		return false
+	}
 	self, _ := find(servers, m.cfg.NodeID, "")
-	return err == nil && self != nil && self.Voter && voters(servers) == 1 && records[self.ID].GetIncarnation() == m.store.Incarnation()
+	if self == nil || !self.Voter || voters(servers) != 1 {
+		return false
+	}
+	return records[self.ID].GetIncarnation() == m.store.Incarnation()
 }
 
 // announce sends this node's addresses to the leader if its record differs. It reports whether the
 // record was up to date.
 func (m *Manager) announce(ctx context.Context) (settled bool) {
-	records, err := m.members()
+	records, err := m.members.records()
 	if err != nil {
 		m.notices.log(hclog.Warn, "announce", "cannot read own member record", "error", err)
 		return false
@@ -82,17 +90,18 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 // removed one. A node that knows the leader forwards it. There may be no leader because a majority
 // has moved, so it also looks for the members among the nodes that respond.
 func (m *Manager) announceOverHTTP(ctx context.Context) {
-	nodes := m.discoverQuietly(ctx, m.knownAPIs()).nodes
-	defer m.findMoved(ctx, nodes) // last, because it waits for old addresses
+	nodes := m.finder.discoverQuietly(ctx, m.knownAPIs()).nodes
+	defer m.redirector.findMoved(ctx, nodes) // last, because it waits for old addresses
 	for _, s := range nodes {
 		if !s.status.HasState || s.status.LeaderID == "" {
 			continue
 		}
 		if s.status.ClusterID != m.store.ClusterID() {
-			m.logForeign(s)
+			m.faults.logForeign(s)
 			continue
 		}
-		if m.announceTo(ctx, s) || m.store.Removed() {
+		accepted := m.announceTo(ctx, s)
+		if accepted || m.store.Removed() {
 			return
 		}
 	}
@@ -106,13 +115,13 @@ func (m *Manager) announceTo(ctx context.Context, s foundNode) bool {
 	var resp JoinResponse
 	var err error
 	if m.bindsIDs {
-		resp, err = call[JoinResponse](jctx, m, s.status.LeaderID, s.status.LeaderAddr, methodJoin, m.announcement(true))
-		if !m.isMember(s.status.LeaderID) {
+		resp, err = call[JoinResponse](jctx, m.peers, s.status.LeaderID, s.status.LeaderAddr, methodJoin, m.announcement(true))
+		if !m.members.has(s.status.LeaderID) {
 			m.store.AskMember(jctx, s.status.NodeID, s.status.Address) // it may have a new address
 			return false
 		}
 	} else {
-		err = m.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true), &resp)
+		err = m.finder.askOutside(jctx, s, "/cluster/join", methodEnter, m.announcement(true), &resp)
 	}
 	m.handleResponse(ctx, resp, err)
 	return err == nil

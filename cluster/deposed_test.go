@@ -24,7 +24,7 @@ func (d *deposed) ReadIndex(context.Context) (uint64, error) {
 
 // A leader that was paused has a configuration without the nodes that joined meanwhile.
 func TestADeposedLeaderConfirmsNoRemoval(t *testing.T) {
-	m := &Manager{store: &deposed{simStore: &simStore{id: "n1"}}}
-	_, err := m.confirmRemoved(t.Context(), "n4")
+	l := &leader{env: testEnv(Config{}), store: &deposed{simStore: &simStore{id: "n1"}}}
+	_, err := l.confirmRemoved(t.Context(), "n4")
 	require.ErrorIs(t, err, raftstore.ErrNotLeader)
 }

@@ -18,6 +18,20 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 )
 
+// finder finds nodes by their API addresses and sends requests to them. Unlike a poller, it also
+// reaches nodes that are not in this node's cluster.
+type finder struct {
+	*env
+	http    *httpClient
+	forming formingCaller
+	started time.Time
+}
+
+func newFinder(e *env, forming formingCaller) *finder {
+	client := &httpClient{network: e.cfg.Network, tls: e.cfg.ClientTLS, rt: e.cfg.HTTP}
+	return &finder{env: e, http: client, forming: forming, started: time.Now()}
+}
+
 // formingCaller calls nodes that may not be in this node's cluster; *peer.Client implements it.
 type formingCaller interface {
 	CallForming(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error)
@@ -41,34 +55,34 @@ type discovery struct {
 
 // discover asks all addresses in parallel. A node with several addresses is listed once; this node
 // recognises itself by its id.
-func (m *Manager) discover(ctx context.Context, addrs []string) discovery {
-	return m.discoverWith(ctx, addrs, m.logSilent)
+func (f *finder) discover(ctx context.Context, addrs []string) discovery {
+	return f.discoverWith(ctx, addrs, f.logSilent)
 }
 
 // discoverQuietly is discover without a warning for addresses that do not respond.
-func (m *Manager) discoverQuietly(ctx context.Context, addrs []string) discovery {
-	return m.discoverWith(ctx, addrs, func(string, error) {})
+func (f *finder) discoverQuietly(ctx context.Context, addrs []string) discovery {
+	return f.discoverWith(ctx, addrs, func(string, error) {})
 }
 
-func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(addr string, err error)) discovery {
-	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
+func (f *finder) discoverWith(ctx context.Context, addrs []string, silent func(addr string, err error)) discovery {
+	ctx, cancel := context.WithTimeout(ctx, f.time.probe)
 	defer cancel()
 	probes := make([]probed, len(addrs))
 	var wg sync.WaitGroup
 	for i, a := range addrs {
-		wg.Go(func() { probes[i] = m.probe(ctx, a) })
+		wg.Go(func() { probes[i] = f.probe(ctx, a) })
 	}
 	wg.Wait()
 	var v discovery
-	ids := map[string]bool{keys.Fold(m.cfg.NodeID): true}
+	ids := map[string]bool{keys.Fold(f.cfg.NodeID): true}
 	for i, p := range probes {
 		if p.missing > 0 && !errors.Is(ctx.Err(), context.Canceled) {
 			silent(addrs[i], p.err)
 		}
-		v.includesSelf = v.includesSelf || m.advertises(addrs[i]) // behind NAT it may not respond
+		v.includesSelf = v.includesSelf || f.advertises(addrs[i]) // behind NAT it may not respond
 		v.silent = append(v.silent, slices.Repeat(addrs[i:i+1], p.missing)...)
 		for _, s := range p.nodes {
-			v.includesSelf = v.includesSelf || s.status.NodeID == m.cfg.NodeID
+			v.includesSelf = v.includesSelf || s.status.NodeID == f.cfg.NodeID
 			if !ids[keys.Fold(s.status.NodeID)] {
 				ids[keys.Fold(s.status.NodeID)] = true
 				v.nodes = append(v.nodes, s)
@@ -79,8 +93,8 @@ func (m *Manager) discoverWith(ctx context.Context, addrs []string, silent func(
 }
 
 // advertises reports whether addr is this node's API address.
-func (m *Manager) advertises(addr string) bool {
-	own, _ := baseURL(m.cfg.APIAddr)
+func (f *finder) advertises(addr string) bool {
+	own, _ := baseURL(f.cfg.APIAddr)
 	base, err := baseURL(addr)
 	return err == nil && base == own
 }
@@ -96,12 +110,12 @@ type probed struct {
 }
 
 // probe asks every IP address of addr for its status, in parallel.
-func (m *Manager) probe(ctx context.Context, addr string) probed {
+func (f *finder) probe(ctx context.Context, addr string) probed {
 	base, err := baseURL(addr)
 	if err != nil {
 		return probed{missing: 1, err: err}
 	}
-	ips, err := m.http.resolve(ctx, base)
+	ips, err := f.http.resolve(ctx, base)
 	if err != nil {
 		return probed{missing: 1, err: err}
 	}
@@ -109,7 +123,7 @@ func (m *Manager) probe(ctx context.Context, addr string) probed {
 	found, errs := make([]*foundNode, len(ips)), make([]error, len(ips))
 	var wg sync.WaitGroup
 	for i, ip := range ips {
-		wg.Go(func() { found[i], errs[i] = m.askStatus(ctx, endpoint{base, ip}) })
+		wg.Go(func() { found[i], errs[i] = f.askStatus(ctx, endpoint{base, ip}) })
 	}
 	wg.Wait()
 	p := probed{err: cmp.Or(errs...)}
@@ -142,17 +156,22 @@ func missingNodes(base string, ips []string, found []foundNode) int {
 			v6++
 		}
 	}
-	return max(0, max(v6, len(ips)-v6)-len(ids))
+	v4 := len(ips) - v6
+	machines := max(v4, v6)
+	return max(0, machines-len(ids))
 }
 
-func (m *Manager) askStatus(ctx context.Context, e endpoint) (*foundNode, error) {
-	s, base := &foundNode{endpoint: e}, e.base
-	conn, err := m.http.status(ctx, e, &s.status)
+func (f *finder) askStatus(ctx context.Context, e endpoint) (*foundNode, error) {
+	s := &foundNode{endpoint: e}
+	base := e.base
+	conn, err := f.http.status(ctx, e, &s.status)
 	if conn != nil {
-		err = exchange(ctx, m.over(conn), base, methodStatus, none{}, &s.status)
+		err = exchange(ctx, f.over(conn), base, methodStatus, none{}, &s.status)
 	}
 	if errors.Is(err, peer.ErrSameNode) { // this node refuses calls to itself
-		s.status.NodeID, s.status.APIAddress, err = m.cfg.NodeID, m.cfg.APIAddr, nil
+		s.status.NodeID = f.cfg.NodeID
+		s.status.APIAddress = f.cfg.APIAddr
+		err = nil
 	}
 	if err != nil {
 		return nil, err
@@ -160,7 +179,7 @@ func (m *Manager) askStatus(ctx context.Context, e endpoint) (*foundNode, error)
 	if s.status.NodeID == "" {
 		return nil, fmt.Errorf("%s does not respond as a konsul node", base)
 	}
-	if s.status.NodeID != m.cfg.NodeID && s.status.NewestFormat < logformat.First {
+	if s.status.NodeID != f.cfg.NodeID && s.status.NewestFormat < logformat.First {
 		return nil, logformat.TooOld("the node at " + base)
 	}
 	return s, nil
@@ -168,8 +187,8 @@ func (m *Manager) askStatus(ctx context.Context, e endpoint) (*foundNode, error)
 
 // logSilent logs that no node responds at an address. It logs nothing during the first seconds,
 // because other nodes may still be starting.
-func (m *Manager) logSilent(addr string, err error) {
-	if time.Since(m.made) < m.time.silent/5 {
+func (f *finder) logSilent(addr string, err error) {
+	if time.Since(f.started) < f.time.silent/5 {
 		return
 	}
 	text := "no konsul node responds at this address"
@@ -182,22 +201,22 @@ func (m *Manager) logSilent(addr string, err error) {
 	if advice := explainTLS(err); advice != "" {
 		text = "cannot connect to the node at this address: " + advice
 	}
-	m.notices.logEvery(m.time.silent, hclog.Warn, "probe "+addr, text, "address", addr, "error", err)
+	f.notices.logEvery(f.time.silent, hclog.Warn, "probe "+addr, text, "address", addr, "error", err)
 }
 
 // over returns a function that sends one request over a connection that an API has upgraded.
-func (m *Manager) over(conn net.Conn) func(context.Context, string, uint16, []byte) ([]byte, error) {
+func (f *finder) over(conn net.Conn) func(context.Context, string, uint16, []byte) ([]byte, error) {
 	return func(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error) {
-		return m.forming.CallFormingOver(ctx, conn, addr, method, body)
+		return f.forming.CallFormingOver(ctx, conn, addr, method, body)
 	}
 }
 
 // askOutside sends a request to a node that may not be in this node's cluster. If nodes use TLS,
 // the response comes from an authenticated node. The node's status can be forged, so it decides
 // about TLS only in permissive mode. Without TLS the request goes to the node's API.
-func (m *Manager) askOutside(ctx context.Context, s foundNode, path string, method uint16, req, resp any) error {
-	if !m.cfg.TLS || (m.cfg.Permissive && !s.status.TLS) {
-		return m.http.post(ctx, s.endpoint, path, req, resp)
+func (f *finder) askOutside(ctx context.Context, s foundNode, path string, method uint16, req, resp any) error {
+	if !f.cfg.TLS || (f.cfg.Permissive && !s.status.TLS) {
+		return f.http.post(ctx, s.endpoint, path, req, resp)
 	}
-	return exchange(ctx, m.forming.CallForming, s.status.Address, method, req, resp)
+	return exchange(ctx, f.forming.CallForming, s.status.Address, method, req, resp)
 }

@@ -94,9 +94,9 @@ func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.err }
 
 // fromCode returns the error of another node's response. With an unknown code it only has the text.
-func fromCode(code, electorate, text string) error {
+func fromCode(code, field, text string) error {
 	if code == "bad_request" {
-		return &remoteError{text: text, err: &InvalidError{Field: electorate, Why: text}}
+		return &remoteError{text: text, err: &InvalidError{Field: field, Why: text}}
 	}
 	for _, c := range codes {
 		if c.code == code {

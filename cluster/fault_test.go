@@ -42,27 +42,27 @@ func TestWhoIsTheMemberItSaysItIs(t *testing.T) {
 		{"a founder whose directory was cleared", voter, nil, "2", false, false},
 		{"a founder whose record says more", voter, known, "0", false, false},
 	} {
-		m := newManager(Config{NodeID: "a"}, &simStore{id: "a", clusterID: "x"}, nil)
+		members := &memberTable{store: &simStore{clusterID: "x"}, votes: &votes{}}
 		value := &BootstrapValue{ClusterID: "x", Members: []BootstrapMember{{ID: "b", Address: "b:1", Incarnation: "0"}}}
-		if err := m.votes.decide(value); err != nil {
+		if err := members.votes.decide(value); err != nil {
 			t.Fatal(err)
 		}
-		err := m.checkDirectory(JoinRequest{NodeID: "b", Incarnation: c.incarnation, Rejoin: c.rejoin}, c.self, c.have)
+		err := members.checkDirectory(JoinRequest{NodeID: "b", Incarnation: c.incarnation, Rejoin: c.rejoin}, c.self, c.have)
 		if (err == nil) != c.ok || (err != nil && !errors.Is(err, ErrMemberExists)) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
 }
 
-// answers is a network where every host gives the same answer.
-type answers func(*http.Request) (*http.Response, error)
+// roundTripFunc is a network in which one function responds for every host.
+type roundTripFunc func(*http.Request) (*http.Response, error)
 
-func (a answers) RoundTrip(r *http.Request) (*http.Response, error) { return a(r) }
+func (a roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return a(r) }
 
-func TestAWaitingNodeNamesTheAddressesWhereNobodyAnswers(t *testing.T) {
+func TestAWaitingNodeNamesTheAddressesThatDoNotRespond(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		var log testkit.Log
-		silence := answers(func(*http.Request) (*http.Response, error) { return nil, errLost })
+		silence := roundTripFunc(func(*http.Request) (*http.Response, error) { return nil, errLost })
 		n := &simNode{store: &simStore{id: "a"}, config: Config{
 			NodeID: "a", RaftAddr: "a:1", Join: []string{"b:1", "c:1"}, HTTP: silence, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}}
 		n.start(t)
@@ -79,7 +79,7 @@ func TestAWaitingNodeNamesTheAddressesWhereNobodyAnswers(t *testing.T) {
 func TestANodeOfAnotherClusterSaysSoAgainAndAgain(t *testing.T) {
 	bubble.Serial(t, func(t *testing.T) {
 		var log testkit.Log
-		there := answers(func(*http.Request) (*http.Response, error) {
+		there := roundTripFunc(func(*http.Request) (*http.Response, error) {
 			rec := httptest.NewRecorder()
 			fmt.Fprintf(rec, `{"node_id":"b","cluster_id":"theirs","has_state":true,"newest_format":%d}`, logformat.First)
 			return rec.Result(), nil

@@ -29,47 +29,36 @@ func (k knownFormats) lowest(servers []raftstore.Server) (format uint32, who str
 	return format, who
 }
 
-// checkFormat refuses a node that cannot read the log's format. A request of an operator has no
-// format and is not checked.
-func (m *Manager) checkFormat(req JoinRequest) error {
-	reads, format := req.Format, m.store.Format()
-	if req.Incarnation == "" || reads >= format {
-		return nil
-	}
-	return &InvalidError{Field: "format", Why: fmt.Sprintf("node %s reads the log up to format %d, and the log of this cluster has format %d: "+
-		"install Konsul %s, the version of the leader, or a later one on it", req.NodeID, reads, format, m.cfg.Version)}
-}
-
 // raiseFormat raises the format of the log to the newest one that every member reads.
-func (m *Manager) raiseFormat(ctx context.Context, known knownFormats) error {
-	if m.store.Format() >= logformat.Newest {
+func (r *reconciler) raiseFormat(ctx context.Context) error {
+	if r.store.Format() >= logformat.Newest {
 		return nil
 	}
-	servers, err := m.store.Servers()
+	servers, err := r.store.Servers()
 	if err != nil {
 		return fmt.Errorf("reading configuration: %w", err)
 	}
-	for id, info := range m.askSome(ctx, servers, func(raftstore.Server) bool { return true }) {
-		known[id] = info.Format
+	for id, info := range r.poller.askSome(ctx, servers, func(raftstore.Server) bool { return true }) {
+		r.formats[id] = info.Format
 	}
-	m.changeMu.Lock() // so that no node joins meanwhile
-	defer m.changeMu.Unlock()
-	servers, err = m.store.Servers()
+	r.changes.lock() // so that no node joins meanwhile
+	defer r.changes.unlock()
+	servers, err = r.store.Servers()
 	if err != nil {
 		return fmt.Errorf("reading configuration: %w", err)
 	}
-	format, who := known.lowest(servers)
+	format, who := r.formats.lowest(servers)
 	if who != "" {
-		m.notices.log(hclog.Info, "format", "the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",
+		r.notices.log(hclog.Info, "format", "the log keeps its format until every member reads a newer one: upgrade this member, or start or remove it",
 			"node", who, "reads", format, "newest", logformat.Newest)
 	}
-	if format <= m.store.Format() {
+	if format <= r.store.Format() {
 		return nil
 	}
-	res, err := m.store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: format}, "")
+	res, err := r.store.Apply(ctx, command.Type_TYPE_FORMAT_RAISE, &command.FormatRaise{Format: format}, "")
 	if err != nil || !res.Succeeded { // entries have no effect while a restore is in progress
 		return errors.Join(fmt.Errorf("the format of the log was not raised to %d: %v", format, res.GetCode()), err)
 	}
-	m.log.Info("raised the format of the log: nodes of earlier versions can no longer join", "format", format)
+	r.log.Info("raised the format of the log: nodes of earlier versions can no longer join", "format", format)
 	return nil
 }

@@ -25,9 +25,9 @@ func leading[Req, Resp any](m *Manager, fn func(context.Context, Req) (Resp, err
 // onLeader runs an operation on the leader: here, or over internal/peer. It waits for a leader for
 // at most timing.forward.
 //
-// It repeats the operation also after an attempt that may have taken effect, if again is true. The
-// outcome of every later error is then unknown.
-func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req, again bool,
+// An idempotent operation is also repeated after an attempt that may have taken effect. The outcome
+// of every later error is then unknown, because a refusal says nothing about the earlier attempt.
+func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req Req, idempotent bool,
 	here func(context.Context, Req) (Resp, error)) (Resp, error) {
 	var nothing Resp
 	if m.store.Removed() {
@@ -46,10 +46,12 @@ func onLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, req
 			return resp, nil
 		}
 		unknown = unknown || errors.Is(err, raftstore.ErrOutcomeUnknown)
-		if repeatable(err, again) && !time.Now().After(giveUpAt) && pauseOr(ctx, b.NextBackOff(), changed, nil) == nil {
-			continue
+		if !repeatable(err, idempotent) || time.Now().After(giveUpAt) {
+			return nothing, raftstore.UnknownIf(unknown, err)
 		}
-		return nothing, raftstore.UnknownIf(unknown, err)
+		if pauseOr(ctx, b.NextBackOff(), changed, nil) != nil {
+			return nothing, raftstore.UnknownIf(unknown, err)
+		}
 	}
 }
 
@@ -64,7 +66,7 @@ func tryLeader[Req, Resp any](ctx context.Context, m *Manager, method uint16, re
 	if !ok || id == m.cfg.NodeID { // elected, but not ready to lead yet
 		return nothing, raftstore.ErrNoLeader
 	}
-	resp, err := call[Resp](ctx, m, id, addr, method, req)
+	resp, err := call[Resp](ctx, m.peers, id, addr, method, req)
 	if err != nil {
 		return nothing, outcome(err)
 	}
@@ -104,14 +106,14 @@ func outcome(err error) error {
 }
 
 // repeatable reports whether another attempt may succeed and is safe.
-func repeatable(err error, again bool) bool {
+func repeatable(err error, idempotent bool) bool {
 	switch Code(err) {
 	case "no_leader", "not_leader":
 		return true
 	case "not_member": // the leader was deposed and removed during the operation
 		return true
 	case "outcome_unknown", "shutting_down":
-		return again
+		return idempotent
 	}
 	return false
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/peer"
 )
 
 // maxBody bounds every response read from another node over HTTP.
@@ -183,4 +184,32 @@ func httpError(url string, status int, body []byte) error {
 		return fmt.Errorf("%s responded with status %d", url, status)
 	}
 	return fromCode(e.Code, e.Field, e.Text)
+}
+
+// nonNodeResponded reports whether a program other than a node responded to a request. If not, the
+// node at the address may be down.
+func nonNodeResponded(err error) bool {
+	var network *net.OpError
+	refused := errors.As(err, &network) && network.Op == "dial"
+	return !refused && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled)
+}
+
+// explainTLS returns a hint for the operator if only one of two nodes uses TLS, or one does not
+// trust the other's certificate; "" for any other error.
+func explainTLS(err error) string {
+	var untrusted *tls.CertificateVerificationError
+	var network *net.OpError
+	switch {
+	case errors.Is(err, peer.ErrNotSent) && !errors.Is(err, context.DeadlineExceeded): // the API was reached, and has handed the connection over
+		return "the nodes do not accept each other: all nodes of a cluster need the same secret (tls.cluster_key_file), or certificates of the same authority (tls.peer)"
+	case errors.Is(err, errSpeaksHTTPS):
+		return "it uses HTTPS: write https:// before the address, or give this node a certificate, too (tls.cert_file)"
+	case strings.Contains(err.Error(), "HTTP response to HTTPS client"):
+		return "it does not use HTTPS: write http:// before the address, or give that node a certificate, too (tls.cert_file)"
+	case errors.As(err, &untrusted):
+		return "its certificate is not trusted: it needs the name in the address, and an authority that is in this node's tls.cert_file or tls.client_ca_file, or the system's"
+	case errors.As(err, &network) && network.Op == "remote error":
+		return "it does not trust this node's certificate (tls.cert_file): its tls.client_ca_file needs the authority"
+	}
+	return ""
 }

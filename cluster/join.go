@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -34,23 +33,23 @@ func (m *Manager) enter(ctx context.Context) error {
 // attempt makes one attempt. It only returns errors that further attempts would repeat.
 func (m *Manager) attempt(ctx context.Context) error {
 	if v := m.votes.decided(); v.has(m.cfg.NodeID, m.store.Incarnation()) {
-		return m.finish(ctx, v) // crashed between the agreement and the bootstrap
+		return m.bootstrapper.finish(ctx, v) // crashed between the agreement and the bootstrap
 	}
 	if len(m.cfg.Join) == 0 {
-		return m.runAlone()
+		return m.bootstrapper.runAlone()
 	}
-	v := m.discover(ctx, m.cfg.Join)
+	v := m.finder.discover(ctx, m.cfg.Join)
 	var err error
 	if old := formed(v); len(old) > 0 {
-		m.loseTurn()
+		m.bootstrapper.loseTurn()
 		err = m.joinAny(ctx, old)
 	} else if m.cfg.BootstrapExpect > 0 && m.store.ClusterID() == "" {
-		err = m.proposeInTurn(ctx, v)
+		err = m.bootstrapper.proposeInTurn(ctx, v)
 	} else {
 		m.notices.log(hclog.Info, "join", "waiting for a cluster", "join", m.cfg.Join)
 	}
 	if errors.Is(err, ErrMemberExists) || errors.Is(err, ErrNotAdmitted) {
-		m.reportRefusal(err)
+		m.faults.reportRefusal(err)
 	} else if err != nil && ctx.Err() == nil {
 		m.notices.log(hclog.Warn, "join failed", "could not join yet, trying again", "error", err)
 	}
@@ -96,13 +95,13 @@ func (m *Manager) joinThrough(ctx context.Context, s foundNode) (JoinResponse, e
 	ctx, cancel := context.WithTimeout(ctx, m.time.joinCall)
 	defer cancel()
 	var resp JoinResponse
-	if err := m.askOutside(ctx, s, "/cluster/join", methodEnter, m.announcement(false), &resp); err != nil {
+	if err := m.finder.askOutside(ctx, s, "/cluster/join", methodEnter, m.announcement(false), &resp); err != nil {
 		return resp, err
 	}
 	if resp.ClusterID == "" {
 		return resp, errors.New("the response has no cluster id")
 	}
-	return resp, m.adopt(resp)
+	return resp, m.bootstrapper.adopt(resp)
 }
 
 // SendJoin makes this node join the cluster of the node whose API is at addr, and returns when the
@@ -142,9 +141,14 @@ func (m *Manager) SendJoin(ctx context.Context, addr string) (JoinResponse, erro
 func (m *Manager) reach(ctx context.Context, addr string) (*foundNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.time.probe)
 	defer cancel()
-	p := m.probe(ctx, addr)
+	p := m.finder.probe(ctx, addr)
 	if len(p.nodes) > 0 {
-		return &p.nodes[max(0, slices.IndexFunc(p.nodes, func(s foundNode) bool { return m.checkTarget(&s) == nil }))], nil
+		for i := range p.nodes {
+			if m.checkTarget(&p.nodes[i]) == nil {
+				return &p.nodes[i], nil
+			}
+		}
+		return &p.nodes[0], nil // the caller reports why this node cannot join it
 	}
 	err := p.err
 	if Code(err) != "" {

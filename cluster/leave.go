@@ -19,13 +19,13 @@ func (m *Manager) Leave(ctx context.Context, id string) error {
 	if id == "" {
 		return &InvalidError{Field: "id", Why: "is empty"}
 	}
-	_, err := onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
+	_, err := onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leader.leave)
 	if !errors.Is(err, raftstore.ErrOutcomeUnknown) {
 		return err
 	}
 	// The attempt may have succeeded; then the next one does not find the member.
 	for tries := 0; tries < 3 && errors.Is(err, raftstore.ErrOutcomeUnknown); tries++ {
-		_, err = onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leaveHere)
+		_, err = onLeader(ctx, m, methodLeave, idRequest{ID: id}, false, m.leader.leave)
 	}
 	if err == nil || m.showsRemoval(id, err) {
 		return nil
@@ -52,28 +52,29 @@ func (m *Manager) LeaveSelf(ctx context.Context) error {
 	return m.markRemoved()
 }
 
-// leaveHere is Leave on the leader.
-func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
-	defer m.beginChange()()
-	servers, err := m.store.Servers()
+// leave is Manager.Leave on the leader.
+func (l *leader) leave(ctx context.Context, req idRequest) (none, error) {
+	l.changes.lock()
+	defer l.changes.unlockAndWake()
+	servers, err := l.store.Servers()
 	if err != nil {
 		return none{}, fmt.Errorf("reading configuration: %w", err)
 	}
 	server, _ := find(servers, req.ID, "")
 	if server == nil {
-		if err := m.confirmMembers(ctx); err != nil { // an earlier attempt may have left an uncommitted removal
+		if err := l.confirmMembers(ctx); err != nil { // an earlier attempt may have left an uncommitted removal
 			return none{}, err
 		}
 		return none{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
 	}
-	if err := m.mayLoseVote(ctx, *server, servers); err != nil {
+	if err := l.mayLoseVote(ctx, *server, servers); err != nil {
 		return none{}, err
 	}
-	if err := m.remove(ctx, "leave", *server); err != nil {
+	if err := l.remove(ctx, "leave", *server); err != nil {
 		return none{}, err
 	}
-	m.log.Info("node removed", "node", server.ID, "address", server.Address)
-	m.notifyRemoved(ctx, *server)
+	l.log.Info("node removed", "node", server.ID, "address", server.Address)
+	l.notifyRemoved(ctx, *server)
 	return none{}, nil
 }
 
@@ -82,44 +83,44 @@ func (m *Manager) leaveHere(ctx context.Context, req idRequest) (none, error) {
 // A leader never takes its own vote away: if it stopped before the entry is replicated, it would
 // have the newest log and could not campaign. It transfers leadership and returns ErrNotLeader, so
 // that the caller repeats the request at the next leader.
-func (m *Manager) mayLoseVote(ctx context.Context, member raftstore.Server, servers []raftstore.Server) error {
-	if err := m.checkQuorum(ctx, member, servers); err != nil {
+func (l *leader) mayLoseVote(ctx context.Context, member raftstore.Server, servers []raftstore.Server) error {
+	if err := l.checkQuorum(ctx, member, servers); err != nil {
 		return err
 	}
-	if member.ID != m.cfg.NodeID {
+	if member.ID != l.cfg.NodeID {
 		return nil
 	}
-	if _, err := m.handOver(ctx, ""); err != nil {
+	if _, err := l.handOver(ctx, ""); err != nil {
 		return err
 	}
 	return fmt.Errorf("leadership was transferred: %w", raftstore.ErrNotLeader)
 }
 
 // remove removes a member from the configuration, and its record. If the latter fails,
-// reconcileLoop removes the record. event is for the audit log.
-func (m *Manager) remove(ctx context.Context, event string, s raftstore.Server) error {
-	if err := m.audit(event, s.ID, s.Address, m.store.RemoveServer(ctx, s.ID)); err != nil {
+// the reconciler removes the record. event is for the audit log.
+func (l *leader) remove(ctx context.Context, event string, s raftstore.Server) error {
+	if err := l.audit(event, s.ID, s.Address, l.store.RemoveServer(ctx, s.ID)); err != nil {
 		return fmt.Errorf("removing node %s: %w", s.ID, err)
 	}
-	if err := m.dropMember(ctx, s.ID); err != nil { // the caller must not take the removal as refused
-		m.log.Debug("the record of a removed node stays for now", "node", s.ID, "error", err)
+	if err := l.members.dropRecord(ctx, s.ID); err != nil { // the caller must not take the removal as refused
+		l.log.Debug("the record of a removed node stays for now", "node", s.ID, "error", err)
 	}
 	return nil
 }
 
 // notifyRemoved notifies a removed node. If that fails, the response to the node's next
 // announcement reports the removal.
-func (m *Manager) notifyRemoved(ctx context.Context, s raftstore.Server) {
-	ctx, cancel := context.WithTimeout(ctx, m.time.ask)
+func (l *leader) notifyRemoved(ctx context.Context, s raftstore.Server) {
+	ctx, cancel := context.WithTimeout(ctx, l.time.ask)
 	defer cancel()
-	if _, err := call[none](ctx, m, s.ID, s.Address, methodRemoved, none{}); err != nil {
-		m.log.Debug("removed node does not respond", "node", s.ID, "error", err)
+	if _, err := call[none](ctx, l.peers, s.ID, s.Address, methodRemoved, none{}); err != nil {
+		l.log.Debug("removed node does not respond", "node", s.ID, "error", err)
 	}
 }
 
 // checkQuorum returns an error if the cluster would have no majority without a member: no voter
 // would remain, or too few of them are available.
-func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
+func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, servers []raftstore.Server) error {
 	var rest []raftstore.Server
 	for _, s := range servers {
 		if s.Voter && s.ID != leaving.ID {
@@ -133,10 +134,10 @@ func (m *Manager) checkQuorum(ctx context.Context, leaving raftstore.Server, ser
 		return ErrLastVoter
 	}
 	var remedies []string // one for each voter that is not available
-	for i, info := range m.askServers(ctx, rest) {
+	for i, info := range l.poller.askServers(ctx, rest) {
 		id := rest[i].ID
 		switch {
-		case id != m.cfg.NodeID && (info == nil || info.Removed || info.Diverged):
+		case id != l.cfg.NodeID && (info == nil || info.Removed || info.Diverged):
 			remedies = append(remedies, "start or remove "+id)
 		case info != nil && info.behind:
 			remedies = append(remedies, "wait until "+id+" has caught up")

@@ -6,12 +6,8 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
-
-	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/internal/disk/statefile"
-	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/raftstore"
@@ -20,75 +16,71 @@ import (
 // Manager manages the membership of one node. Its methods may be called at any time and from any
 // goroutine; Run does the background work.
 type Manager struct {
-	cfg     Config
-	log     hclog.Logger
-	time    timing
-	store   Store
-	peers   caller
-	forming formingCaller // set by New
-	http    *httpClient
-	votes   *votes
-	notices *notices
-	// moved has the members that respond at another address than that of the configuration.
-	moved *peer.Redirects
-	// bindsIDs is set if each node can use only the id of its certificate. Then a node joins only
-	// after an operator has admitted it.
+	*env
+	store Store
+	peers caller
+	// bindsIDs is set if each node can use only the id of its certificate.
 	bindsIDs bool
-	// members reads the member records, by id.
-	members func() (map[string]*record.Member, error)
-
-	// made is the time at which New was called.
-	made time.Time
 	// broken is the error that New found and Run returns.
 	broken error
 
-	// changeMu serializes the changes of membership while this node leads.
-	changeMu chanMutex
-	// changed wakes reconcileLoop after such a change.
-	changed chan struct{}
-
-	// formMu serializes setting the cluster id.
-	formMu failpoint.Mutex
-
-	// Only enter uses these: the time since which this node could propose a cluster, and the
-	// highest round of another proposer.
-	turnSince time.Time
-	highest   uint64
-
-	faultMu sync.Mutex // guards refusal and elsewhere
-	// refusal is set if the cluster refuses this node's join until an operator acts.
-	refusal error
-	// elsewhere is set if the join addresses lead to another cluster than this node's own.
-	elsewhere error
+	// Each part uses only parts above it, and none refers to the Manager.
+	votes        *votes
+	members      *memberTable
+	finder       *finder
+	poller       *poller
+	faults       *faults
+	bootstrapper *bootstrapper
+	redirector   *redirector
+	leader       *leader
+	reconciler   *reconciler
 }
 
-// chanMutex is a lock whose holder may wait for timers. A wait for a sync.Mutex would stop the
-// clock of a synctest bubble.
-type chanMutex chan struct{}
-
-func (m chanMutex) Lock()   { m <- struct{}{} }
-func (m chanMutex) Unlock() { <-m }
+// transport is a node's access to other nodes over internal/peer.
+type transport struct {
+	peers    caller
+	forming  formingCaller
+	moved    *peer.Redirects
+	bindsIDs bool
+}
 
 // New returns a node's manager and registers its methods with the store's peer server. If cfg or
 // cluster-state.json is invalid, Run returns the error.
 func New(cfg Config, store *raftstore.Store) *Manager {
-	m := newManager(cfg, store, store.PeerClient())
+	m := newManager(cfg, store, transportOf(store))
 	m.time.allow(store.MinTimeout())
 	m.register(store.PeerServer())
-	m.forming, m.moved, m.bindsIDs = store.PeerClient(), store.PeerClient().Redirects(), store.BindsIDs()
 	m.registerForming(store.PeerServer())
 	return m
 }
 
-func newManager(cfg Config, store Store, peers caller) *Manager {
-	cfg = cfg.withDefaults(store)
-	m := &Manager{
-		cfg: cfg, log: cfg.Logger.Named("cluster"), time: defaultTiming(), store: store, peers: peers, moved: new(peer.Redirects),
-		http: &httpClient{network: cfg.Network, tls: cfg.ClientTLS, rt: cfg.HTTP}, made: time.Now(), changeMu: make(chanMutex, 1), changed: make(chan struct{}, 1),
-	}
-	m.notices = newNotices(m.log, m.time.repeat)
-	m.members = func() (map[string]*record.Member, error) { return memberRecords(store) }
+func transportOf(store *raftstore.Store) transport {
+	client := store.PeerClient()
+	return transport{peers: client, forming: client, moved: client.Redirects(), bindsIDs: store.BindsIDs()}
+}
+
+func newManager(cfg Config, store Store, t transport) *Manager {
+	e := newEnv(cfg.withDefaults(store))
+	m := &Manager{env: e, store: store, peers: t.peers, bindsIDs: t.bindsIDs}
 	m.broken = m.open()
+
+	records := func() (map[string]*record.Member, error) { return memberRecords(store) }
+	m.members = &memberTable{store: store, votes: m.votes, records: records}
+	m.finder = newFinder(e, t.forming)
+	m.poller = &poller{env: e, store: store, peers: t.peers}
+	m.faults = &faults{env: e, store: store, finder: m.finder}
+	m.bootstrapper = &bootstrapper{env: e, store: store, votes: m.votes, finder: m.finder, faults: m.faults}
+	m.redirector = &redirector{env: e, store: store, members: m.members, poller: m.poller, moved: t.moved}
+
+	changes := newChangeLock()
+	m.leader = &leader{
+		env: e, store: store, members: m.members, poller: m.poller, changes: changes,
+		peers: t.peers, moved: t.moved, bindsIDs: t.bindsIDs,
+	}
+	m.reconciler = &reconciler{
+		env: e, store: store, members: m.members, poller: m.poller, changes: changes,
+		formats: knownFormats{},
+	}
 	return m
 }
 
@@ -123,27 +115,14 @@ func (m *Manager) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	wg.Go(func() { m.reconcileLoop(work) })
+	wg.Go(func() { m.reconciler.run(work) })
 	if err := m.enter(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
 		return err
 	}
-	wg.Go(func() { m.checkJoinAddresses(work) })
+	wg.Go(func() { m.faults.checkJoinAddresses(work) })
 	m.announceLoop(ctx)
 	return nil
-}
-
-// beginChange starts a change of membership; there is only one at a time. The function that it
-// returns ends the change and wakes reconcileLoop.
-func (m *Manager) beginChange() (done func()) {
-	m.changeMu.Lock()
-	return func() {
-		m.changeMu.Unlock()
-		select {
-		case m.changed <- struct{}{}:
-		default:
-		}
-	}
 }

@@ -11,20 +11,19 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// leaderStore is a leader that only counts.
-type leaderStore struct {
+// countingStore is a leader that only counts.
+type countingStore struct {
 	Store
 	applied  uint64
 	promoted []string
 }
 
-func (s *leaderStore) NodeID() string       { return "leader" }
-func (s *leaderStore) AppliedIndex() uint64 { return s.applied }
-func (s *leaderStore) Apply(context.Context, command.Type, proto.Message, string) (*command.Result, error) {
+func (s *countingStore) AppliedIndex() uint64 { return s.applied }
+func (s *countingStore) Apply(context.Context, command.Type, proto.Message, string) (*command.Result, error) {
 	s.applied++
 	return &command.Result{Index: s.applied}, nil
 }
-func (s *leaderStore) Promote(_ context.Context, id string) error {
+func (s *countingStore) Promote(_ context.Context, id string) error {
 	s.promoted = append(s.promoted, id)
 	return nil
 }
@@ -46,18 +45,17 @@ func TestAJoinerVotesOnlyWhenItHasCaughtUp(t *testing.T) {
 		{name: "shall not vote", rounds: []round{{10, 11}, {11, 11}, {11, 11}, {11, 11}, {11, 11}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := &leaderStore{}
-			m := newManager(Config{NodeID: "leader"}, s, nil)
+			s := &countingStore{}
+			rec := &reconciler{env: testEnv(Config{}), store: s}
 			servers := []raftstore.Server{{ID: "leader", Voter: true}, {ID: "new"}}
 			records := map[string]*record.Member{"new": {Id: "new", WantVoter: c.want}}
-			p := &promoter{}
 			for i, r := range c.rounds {
 				s.applied = r.leader
 				infos := map[string]nodeInfo{}
 				if r.joiner > 0 {
 					infos["new"] = nodeInfo{ID: "new", Applied: r.joiner}
 				}
-				if err := m.promote(t.Context(), p, servers, records, infos); err != nil {
+				if err := rec.promote(t.Context(), servers, records, infos); err != nil {
 					t.Fatal(err)
 				}
 				if got, want := len(s.promoted) > 0, c.prom > 0 && i+1 >= c.prom; got != want {

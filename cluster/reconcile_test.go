@@ -28,10 +28,10 @@ func TestACalmLeaderDoesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close()
-		m := newManager(Config{RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1}, store, store.PeerClient())
+		m := newManager(Config{RaftAddr: store.Addr(), APIAddr: "127.0.0.1:1", BootstrapExpect: 1}, store, transportOf(store))
 		m.time.idle = time.Hour
 		var reads atomic.Int64
-		m.members = func() (map[string]*record.Member, error) { reads.Add(1); return memberRecords(store) }
+		m.members.records = func() (map[string]*record.Member, error) { reads.Add(1); return memberRecords(store) }
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- m.Run(ctx) }()

@@ -52,13 +52,13 @@ const longestCall = 10 * time.Minute
 
 // register registers this package's methods for calls of other nodes.
 func (m *Manager) register(s *peer.Server) {
-	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) { return m.info(), nil }))
+	s.Handle(methodInfo, peer.Small(longestCall), handler(func(context.Context, none) (nodeInfo, error) { return m.poller.ownInfo(), nil }))
 	checked := peer.Small(longestCall)
 	checked.Unguarded = true // ofMembers checks the caller
-	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.joinHere)), m.joinOfOutsider))
-	s.Handle(methodLeave, checked, m.ofMembers(handler(leading(m, m.leaveHere)), m.refuse))
-	s.Handle(methodTransfer, checked, m.ofMembers(handler(leading(m, m.transferHere)), m.refuse))
-	s.Handle(methodSnapshot, checked, m.ofMembers(handler(leading(m, m.snapshotHere)), m.refuse))
+	s.Handle(methodJoin, checked, m.ofMembers(handler(leading(m, m.leader.join)), m.joinOfOutsider))
+	s.Handle(methodLeave, checked, m.ofMembers(handler(leading(m, m.leader.leave)), m.refuse))
+	s.Handle(methodTransfer, checked, m.ofMembers(handler(leading(m, m.leader.transfer)), m.refuse))
+	s.Handle(methodSnapshot, checked, m.ofMembers(handler(leading(m, m.leader.snapshot)), m.refuse))
 	s.Handle(methodRemoved, checked, m.ofMembers(handler(m.removedHere), m.refuse))
 }
 
@@ -66,7 +66,7 @@ func (m *Manager) register(s *peer.Server) {
 // handler: a removed node still has its certificate.
 func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 	return func(ctx context.Context, from string, body []byte) ([]byte, error) {
-		if m.isMember(from) {
+		if m.members.has(from) {
 			return members(ctx, from, body)
 		}
 		return others(ctx, from, body)
@@ -80,7 +80,7 @@ func (m *Manager) ofMembers(members, others peer.Handler) peer.Handler {
 // The error is not ErrUnknownMember, which is about the node that a request names. A removed node
 // that forwards the removal of another node would take it for a success.
 func (m *Manager) refuse(ctx context.Context, from string, _ []byte) ([]byte, error) {
-	err := m.confirmMembers(ctx)
+	err := m.leader.confirmMembers(ctx)
 	if err == nil {
 		err = fmt.Errorf("%s cannot forward requests, so use another node: %w", from, raftstore.ErrRemoved)
 	}
@@ -96,13 +96,13 @@ func (m *Manager) joinOfOutsider(ctx context.Context, from string, body []byte) 
 	if err == nil && (req.NodeID != from || req.Incarnation == "") {
 		return m.refuse(ctx, from, body)
 	}
-	return handler(leading(m, m.joinHere))(ctx, from, body)
+	return handler(leading(m, m.leader.join))(ctx, from, body)
 }
 
 // registerForming registers the methods that nodes call before they share a cluster. A node may
 // only send requests in its own name.
 func (m *Manager) registerForming(s *peer.Server) {
-	s.HandleForming(methodVote, peer.Small(longestCall), forItself(m.agree, func(r BootstrapRequest) string { return r.From }))
+	s.HandleForming(methodVote, peer.Small(longestCall), forItself(m.bootstrapper.agree, func(r BootstrapRequest) string { return r.From }))
 	s.HandleForming(methodStatus, peer.Small(longestCall), handler(func(context.Context, none) (Status, error) { return m.ownStatus(), nil }))
 	s.HandleForming(methodEnter, peer.Small(longestCall), forItself(byNode(m.Join), func(r JoinRequest) string { return r.NodeID }))
 }
@@ -164,10 +164,10 @@ func toWire(err error) *wireError {
 
 // call sends a request to node id at a Raft address. An error of internal/peer means that there was
 // no response; any other comes from the node.
-func call[Resp any](ctx context.Context, m *Manager, id, addr string, method uint16, req any) (Resp, error) {
+func call[Resp any](ctx context.Context, peers caller, id, addr string, method uint16, req any) (Resp, error) {
 	var resp Resp
 	send := func(ctx context.Context, addr string, method uint16, body []byte) ([]byte, error) {
-		return m.peers.Call(ctx, id, addr, method, body)
+		return peers.Call(ctx, id, addr, method, body)
 	}
 	err := exchange(ctx, send, addr, method, req, &resp)
 	return resp, err

@@ -177,7 +177,7 @@ func (net *simNet) serve(m *Manager, s *simStore, w http.ResponseWriter, r *http
 			break
 		}
 		out = JoinResponse{ClusterID: s.ClusterID()}
-		if f := m.initialMember(req.NodeID); f != nil && f.Incarnation != req.Incarnation {
+		if f := m.members.initial(req.NodeID); f != nil && f.Incarnation != req.Incarnation {
 			err = newDirectory(req.NodeID, s.ClusterID())
 		}
 	}
@@ -192,8 +192,8 @@ func (net *simNet) serve(m *Manager, s *simStore, w http.ResponseWriter, r *http
 func (n *simNode) start(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	m := newManager(n.config, n.store, nil)
-	m.members = func() (map[string]*record.Member, error) { return nil, nil }
+	m := newManager(n.config, n.store, transport{})
+	m.members.records = func() (map[string]*record.Member, error) { return nil, nil }
 	done := make(chan struct{})
 	n.mu.Lock()
 	n.m, n.stop, n.done = m, cancel, done

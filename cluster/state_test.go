@@ -62,7 +62,7 @@ func TestADamagedStateFileStopsTheNode(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, stateFileName), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		m := newManager(Config{NodeID: "a", DataDir: dir}, &simStore{id: "a"}, nil)
+		m := newManager(Config{NodeID: "a", DataDir: dir}, &simStore{id: "a"}, transport{})
 		if err := m.Run(t.Context()); err == nil || !strings.Contains(err.Error(), stateFileName) {
 			t.Errorf("%s: %v", content, err)
 		}
@@ -96,9 +96,9 @@ func TestStrangersAtAJoinAddress(t *testing.T) {
 		}
 		s := &httptest.Server{Listener: ln, Config: &http.Server{Handler: h}}
 		s.Start()
-		m := newManager(Config{NodeID: "a"}, &simStore{id: "a"}, nil)
+		m := newManager(Config{NodeID: "a"}, &simStore{id: "a"}, transport{})
 		m.time.probe = testkit.Timeout
-		if got, err := m.askStatus(context.Background(), endpoint{base: s.URL}); err == nil {
+		if got, err := m.finder.askStatus(context.Background(), endpoint{base: s.URL}); err == nil {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if _, err := m.SendJoin(context.Background(), s.URL); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "it must be a node's API address") {
@@ -133,7 +133,7 @@ func TestKnownAPIsPreferTheLastKnownMembers(t *testing.T) {
 	v, err := openVotes(t.TempDir())
 	require.NoError(t, err)
 	require.NoError(t, v.decide(&BootstrapValue{ClusterID: "c", Members: []BootstrapMember{{ID: "n2", APIAddress: "first:8500"}}}))
-	m := &Manager{votes: v}
+	m := &Manager{env: testEnv(Config{}), votes: v}
 	require.Equal(t, []string{"first:8500"}, m.knownAPIs())
 	require.NoError(t, v.remember([]string{"now:8500"}))
 	require.Equal(t, []string{"now:8500"}, m.knownAPIs())

@@ -56,7 +56,7 @@ func (m *Manager) LeaderInfo() (wire.Leader, error) {
 		info.APIAddress = m.cfg.APIAddr
 		return info, nil
 	}
-	records, err := m.members()
+	records, err := m.members.records()
 	if err != nil {
 		return wire.Leader{}, err
 	}
@@ -92,12 +92,12 @@ func (m *Manager) askPeers(ctx context.Context) ([]Peer, []*nodeInfo) {
 	if err != nil || !m.store.HasState() {
 		return []Peer{}, nil
 	}
-	records, err := m.members()
+	records, err := m.members.records()
 	if err != nil {
 		m.log.Warn("cannot read member records", "error", err)
 	}
 	leader, _, _ := m.store.Leader()
-	infos := m.askServers(ctx, servers)
+	infos := m.poller.askServers(ctx, servers)
 	peers := make([]Peer, len(servers))
 	for i, s := range servers {
 		peers[i] = Peer{

@@ -16,26 +16,33 @@ import (
 
 // The parts of *raftstore.Store that this package uses.
 type (
-	// identity is the node's id, its directory id and its cluster.
-	identity interface {
-		NodeID() string
-		Incarnation() string
+	// clusterState says whether the node belongs to a cluster, and to which.
+	clusterState interface {
 		ClusterID() string
-		SetClusterID(id string) error
 		HasState() bool
-		Skipped() string
-		SetSkipped(list string) error
-		Bootstrap(clusterID string, servers []raftstore.Server) error
 		// Removed is durable. The store also changes it when a member refuses this node, and when
 		// the node is added again.
 		Removed() bool
+	}
+	// identity is the node's id, its directory id and its cluster.
+	identity interface {
+		clusterState
+		NodeID() string
+		Incarnation() string
+		SetClusterID(id string) error
+		Skipped() string
+		SetSkipped(list string) error
+		MarkRemoved() error
+		Bootstrap(clusterID string, servers []raftstore.Server) error
+	}
+	// health has the conditions that keep a node from serving or from storing data.
+	health interface {
 		// Diverged returns an error if this node's data differs from the majority's.
 		Diverged() error
 		// CheckFreeSpace returns an error if this node's disk is too full for new data.
 		CheckFreeSpace() error
 		// FreeSpace returns the free bytes of that disk; 0 if they are not measured.
 		FreeSpace() int64
-		MarkRemoved() error
 	}
 	// raftView is this node's view of the cluster.
 	raftView interface {
@@ -75,6 +82,7 @@ type (
 	// Store combines these parts; *raftstore.Store implements it.
 	Store interface {
 		identity
+		health
 		raftView
 		membership
 		state
@@ -83,12 +91,12 @@ type (
 
 // memberRecords returns the member records by id, as this node has applied them.
 func memberRecords(store state) (map[string]*record.Member, error) {
-	discovery, err := store.DB().View()
+	view, err := store.DB().View()
 	if err != nil {
 		return nil, fmt.Errorf("reading members: %w", err)
 	}
-	defer discovery.Close()
-	list, err := fsm.Members(discovery)
+	defer view.Close()
+	list, err := fsm.Members(view)
 	if err != nil {
 		return nil, err
 	}
@@ -97,17 +105,4 @@ func memberRecords(store state) (map[string]*record.Member, error) {
 		out[r.Id] = r
 	}
 	return out, nil
-}
-
-// find returns the server with that id, and another one with that address; nil if there is none.
-func find(servers []raftstore.Server, id, addr string) (self, other *raftstore.Server) {
-	for i := range servers {
-		switch {
-		case servers[i].ID == id:
-			self = &servers[i]
-		case servers[i].Address == addr:
-			other = &servers[i]
-		}
-	}
-	return self, other
 }

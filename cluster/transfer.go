@@ -14,15 +14,15 @@ import (
 // Errors: ErrUnknownMember; ErrNotVoter; ErrLastVoter (there is no other voter); ErrTransferFailed
 // (this leader still leads); and those of raftstore.Store.Apply.
 func (m *Manager) Transfer(ctx context.Context, to string) (string, error) {
-	resp, err := onLeader(ctx, m, methodTransfer, idRequest{ID: to}, false, m.transferHere)
+	resp, err := onLeader(ctx, m, methodTransfer, idRequest{ID: to}, false, m.leader.transfer)
 	return resp.ID, err
 }
 
-// transferHere is Transfer on the leader.
-func (m *Manager) transferHere(ctx context.Context, req idRequest) (idRequest, error) {
-	m.changeMu.Lock()
-	defer m.changeMu.Unlock()
-	servers, err := m.store.Servers()
+// transfer is Manager.Transfer on the leader.
+func (l *leader) transfer(ctx context.Context, req idRequest) (idRequest, error) {
+	l.changes.lock()
+	defer l.changes.unlock()
+	servers, err := l.store.Servers()
 	if err != nil {
 		return idRequest{}, fmt.Errorf("reading configuration: %w", err)
 	}
@@ -31,7 +31,7 @@ func (m *Manager) transferHere(ctx context.Context, req idRequest) (idRequest, e
 		switch {
 		case server == nil:
 			return idRequest{}, fmt.Errorf("%s: %w", req.ID, ErrUnknownMember)
-		case req.ID == m.cfg.NodeID:
+		case req.ID == l.cfg.NodeID:
 			return req, nil
 		case !server.Voter:
 			return idRequest{}, fmt.Errorf("%s: %w", req.ID, ErrNotVoter)
@@ -40,22 +40,22 @@ func (m *Manager) transferHere(ctx context.Context, req idRequest) (idRequest, e
 	if voters(servers) == 1 {
 		return idRequest{}, fmt.Errorf("there is no other voter to lead: %w", ErrLastVoter)
 	}
-	id, err := m.handOver(ctx, req.ID)
+	id, err := l.handOver(ctx, req.ID)
 	return idRequest{ID: id}, err
 }
 
 // handOver transfers leadership to a voter, or to any if to is "", and waits until this node knows
 // the new leader.
-func (m *Manager) handOver(ctx context.Context, to string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.time.forward)
+func (l *leader) handOver(ctx context.Context, to string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.time.forward)
 	defer cancel()
-	if err := m.store.Transfer(ctx, to); err != nil {
+	if err := l.store.Transfer(ctx, to); err != nil {
 		return "", fmt.Errorf("%w: %w", ErrTransferFailed, err)
 	}
 	for {
-		changed := m.store.LeaderChanges()
-		if id, _, ok := m.store.Leader(); ok && id != m.cfg.NodeID {
-			m.log.Info("leadership transferred", "to", id)
+		changed := l.store.LeaderChanges()
+		if id, _, ok := l.store.Leader(); ok && id != l.cfg.NodeID {
+			l.log.Info("leadership transferred", "to", id)
 			return id, nil
 		}
 		select {
@@ -69,13 +69,13 @@ func (m *Manager) handOver(ctx context.Context, to string) (string, error) {
 // TakeSnapshot makes the leader take a Raft snapshot now. Any node forwards it. It returns an index
 // that the snapshot includes. Errors: raftstore.ErrDiskFull.
 func (m *Manager) TakeSnapshot(ctx context.Context) (uint64, error) {
-	resp, err := onLeader(ctx, m, methodSnapshot, none{}, true, m.snapshotHere)
+	resp, err := onLeader(ctx, m, methodSnapshot, none{}, true, m.leader.snapshot)
 	return resp.Index, err
 }
 
-func (m *Manager) snapshotHere(ctx context.Context, _ none) (indexResponse, error) {
-	index := m.store.AppliedIndex()
-	if err := m.store.TakeSnapshot(ctx); err != nil {
+func (l *leader) snapshot(ctx context.Context, _ none) (indexResponse, error) {
+	index := l.store.AppliedIndex()
+	if err := l.store.TakeSnapshot(ctx); err != nil {
 		return indexResponse{}, fmt.Errorf("taking snapshot: %w", err)
 	}
 	return indexResponse{Index: index}, nil

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
@@ -35,7 +34,7 @@ func (leads) IsLeader() bool { return true }
 
 func TestARefusalDoesNotHideAnEarlierAttempt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := &Manager{store: leads{&simStore{state: true}}}
+		m := &Manager{env: testEnv(Config{}), store: leads{&simStore{state: true}}}
 		m.time.forward = time.Second
 		next := raftstore.ErrOutcomeUnknown
 		_, err := onLeader(t.Context(), m, methodJoin, none{}, true, func(context.Context, none) (none, error) {
@@ -78,12 +77,12 @@ func (restoring) AddNonvoter(context.Context, string, string) error { return raf
 
 // The record alone makes the leader promote the node.
 func TestAJoinThatHasChangedAMemberIsNotRefused(t *testing.T) {
-	m := &Manager{store: restoring{}, log: hclog.NewNullLogger()}
+	l := &leader{env: testEnv(Config{}), store: restoring{}, members: &memberTable{store: restoring{}}}
 	req := JoinRequest{NodeID: "n2", Address: "new:7000", Voter: new(true)}
 	have := &record.Member{RaftAddress: "old:7000", Incarnation: "first"}
-	err := m.admit(t.Context(), req, &raftstore.Server{ID: "n2", Address: "old:7000"}, nil, have)
+	err := l.admit(t.Context(), req, &raftstore.Server{ID: "n2", Address: "old:7000"}, nil, have)
 	require.Equal(t, "outcome_unknown", Code(err))
 
-	err = m.admit(t.Context(), req, nil, nil, nil)
+	err = l.admit(t.Context(), req, nil, nil, nil)
 	require.Equal(t, "not_ready", Code(err), "the join of a new node")
 }

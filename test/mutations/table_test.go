@@ -251,7 +251,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a demotion without the quorum check", file: "cluster/admit.go",
-		old: "m.mayLoseVote(ctx, *self, servers)", new: "ctx.Err()",
+		old: "l.mayLoseVote(ctx, *self, servers)", new: "ctx.Err()",
 		pkg: "cluster", test: "TestTakingAVoteAwayHasTheChecksOfARemoval", message: `demoting one of two live voters`,
 	},
 	{
