@@ -52,7 +52,7 @@ linters:
     thelper:
       tb: {name: false} # t, whatever it is
     # Imports go down only, and each library is used in one place.
-    #   cmd/konsul -> surfaces -> api -> api/service -> cluster -> raftstore -> fsm -> internal/persistence -> internal/snapshot
+    #   cmd/konsul -> server -> surfaces -> api -> api/service -> cluster -> raftstore -> fsm -> internal/persistence -> internal/snapshot
     # Beside them: client and cmd/konsul/internal/cli use only HTTP.
     depguard:
       rules:
@@ -90,9 +90,29 @@ linters:
           deny:
             - {pkg: github.com/go-chi/chi, desc: only api knows the router}
         config:
-          files: ["!**/cmd/konsul/internal/config/*.go"]
+          files: ["!**/server/config/*.go"]
           deny:
-            - {pkg: github.com/knadh/koanf, desc: only cmd/konsul/internal/config reads configuration}
+            - {pkg: github.com/knadh/koanf, desc: only server/config reads configuration}
+        below-server:
+          files: ["!**/cmd/konsul/*.go", "!${base-path}/server/*.go", "!${base-path}/server/config/*_test.go", "!${base-path}/test/**"]
+          deny:
+            - {pkg: github.com/neogan74/konsul/server, desc: imports go down only}
+        server:
+          files: ["${base-path}/server/**"]
+          deny:
+            - {pkg: os/signal, desc: the process belongs to the program that embeds the node}
+            - {pkg: github.com/hashicorp/go-metrics, desc: the global sink belongs to the program that embeds the node}
+            - {pkg: github.com/KimMachineGun/automemlimit, desc: the memory limit belongs to the program that embeds the node}
+        # The command imports raftstore for the files of a stopped node, and api/consul for the host agent.
+        command:
+          files: ["**/cmd/konsul/*.go", "!$test"]
+          deny:
+            - {pkg: github.com/neogan74/konsul/cluster, desc: only server assembles a node}
+            - {pkg: github.com/neogan74/konsul/api$, desc: only server assembles a node}
+            - {pkg: github.com/neogan74/konsul/api/service, desc: only server assembles a node}
+            - {pkg: github.com/neogan74/konsul/api/native, desc: only server assembles a node}
+            - {pkg: github.com/neogan74/konsul/api/dns, desc: only server assembles a node}
+            - {pkg: github.com/neogan74/konsul/api/ui, desc: only server assembles a node}
         snapshot-floor:
           files: ["**/internal/snapshot/*.go"]
           deny: &above-snapshot

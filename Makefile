@@ -28,7 +28,7 @@ tests-with    = ^($(shell awk -v callee='$(1)' -f test/callers.awk $(call files-
 PERF         = $(call tests-with,Perf(Only)?)
 # Go starts packages in this order. The slowest come first, so that none runs alone at the end.
 # They alternate between packages that mostly wait and packages that keep a processor busy.
-PACKAGES    := ./cmd/konsul ./raftstore ./raftstore/engine ./internal/persistence/mvcc ./cmd/konsul/internal/cli ./api ./client ./cluster ./bench/loadgen ./fsm ./...
+PACKAGES    := ./cmd/konsul ./raftstore ./raftstore/engine ./internal/persistence/mvcc ./cmd/konsul/internal/cli ./api ./client ./cluster ./bench/loadgen ./server ./fsm ./...
 # The unit tests open and close many engines, so file operations and page faults take much
 # of their time. The short form keeps its files in memory, if /dev/shm has 4 GB free and may hold
 # programs, unless TMPDIR is set. With madvdontneed=0, Go reuses freed memory without page faults.

@@ -4,25 +4,22 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
+	"runtime"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/loglimit"
+	"github.com/neogan74/konsul/server"
+	"github.com/neogan74/konsul/server/config"
 )
 
 const (
-	// gracefulTimeout bounds the first part of a stop: open requests, the transfer of leadership
-	// and leaving the cluster.
-	gracefulTimeout = 15 * time.Second
-	// transferTimeout bounds the transfer of leadership, which takes milliseconds if it works.
-	transferTimeout = 2 * time.Second
 	// stopTimeout is the time after drain_delay at which the process exits even if the stop hangs,
 	// for example because of a dead disk. The systemd unit and docker-compose.yml kill it after 30
 	// s.
@@ -38,12 +35,15 @@ type agent struct {
 	reload func() (*config.Result, error)
 	p      program
 	log    hclog.Logger
-	creds  credentials
 	// fatal gets the error that stops the replica. Its buffer holds one error; later ones are
 	// dropped.
 	fatal chan error
 	// sameSignal has the value of the constant; tests override it.
 	sameSignal time.Duration
+
+	// Only the goroutine of run uses these fields.
+	node          *server.Server // nil during the start
+	reloadPending bool           // SIGHUP arrived during the start, maybe after the files were read
 }
 
 func newAgent(cfg *config.Result, reload func() (*config.Result, error), p program) *agent {
@@ -54,33 +54,37 @@ func newAgent(cfg *config.Result, reload func() (*config.Result, error), p progr
 // run returns when the node has stopped. The node starts and stops on its own goroutine, so that
 // run can handle a second signal or a fatal error meanwhile. Cancelling ctx stops the node.
 func (a *agent) run(ctx context.Context) error {
-	var err error
-	a.creds, err = openCredentials(a.cfg, a.log)
-	if err != nil {
-		return err
-	}
+	a.log.Info("konsul is starting", "version", programVersion(), "go", runtime.Version(), "pid", os.Getpid())
+	limitHeap(a.log) // before the start, because the node derives its connection limit from it
+
 	// asked is closed to stop the node. It is not a context that ends with this function, because
 	// after a fatal error the node must not close its parts.
 	asked := make(chan struct{})
 	ended := make(chan error, 1)
-	go func() { ended <- a.serve(asked) }()
-	limitHeap(a.log)
+	started := make(chan *server.Server, 1)
+	go func() { ended <- a.serve(started, asked) }()
 	running, stopped := context.WithCancel(ctx)
 	defer stopped()
 	go releaseWhenQuiet(running, quietAfter)
+
 	askedToStop := false
 	var firstSignal time.Time
 	var overdue <-chan time.Time
 	limit := a.cfg.DrainDelay + stopTimeout
 	stop := func() {
 		if !askedToStop {
-			askedToStop, overdue = true, time.After(limit)
+			askedToStop = true
+			overdue = time.After(limit)
 			close(asked)
 		}
 	}
 	done := ctx.Done()
 	for {
 		select {
+		case a.node = <-started:
+			if a.reloadPending {
+				a.node.ReloadCredentials()
+			}
 		case err := <-ended:
 			return err
 		case err := <-a.fatal:
@@ -95,6 +99,7 @@ func (a *agent) run(ctx context.Context) error {
 			case sig == syscall.SIGHUP:
 				a.reconfigure()
 			case askedToStop && time.Since(firstSignal) < a.sameSignal:
+				// A duplicate of the first signal.
 			case askedToStop:
 				return fmt.Errorf("received a second signal (%v); exiting immediately", sig)
 			default:
@@ -106,22 +111,37 @@ func (a *agent) run(ctx context.Context) error {
 	}
 }
 
-// serve starts the node, waits until asked is closed or a part fails, and stops the node.
-func (a *agent) serve(asked <-chan struct{}) error {
-	n, err := startNode(a.cfg, a.creds, a.log, a.die)
-	if err == nil {
-		if a.p.started != nil {
-			a.p.started(n.apiAddr())
-		}
-		err = n.wait(asked)
+// serve starts the node and sends it to started. It stops the node when asked is closed or the node
+// fails.
+func (a *agent) serve(started chan<- *server.Server, asked <-chan struct{}) error {
+	metrics, err := newMetrics()
+	if err != nil {
+		return err
 	}
-	graceful, cancel := context.WithTimeout(context.Background(), gracefulTimeout)
-	defer cancel()
-	err = errors.Join(err, n.stop(graceful))
-	if err == nil {
-		a.log.Info("stopped")
+	node, err := server.Start(server.Config{
+		Options:  a.cfg,
+		Logger:   a.log,
+		Metrics:  metrics,
+		Fatal:    a.die,
+		Version:  programVersion(),
+		Revision: revision(),
+	})
+	if err != nil {
+		return err
 	}
-	return err
+	started <- node
+	if a.p.started != nil {
+		a.p.started(node.Addr())
+	}
+	select {
+	case <-asked:
+	case <-node.Failed():
+	}
+	if err := node.Close(); err != nil {
+		return err
+	}
+	a.log.Info("stopped")
+	return nil
 }
 
 // die ends the process because the replica cannot continue. It does not return, because its caller
@@ -137,7 +157,11 @@ func (a *agent) die(err error) {
 // reconfigure reads the configuration again. It applies the options that can change while the node
 // runs, and logs the others.
 func (a *agent) reconfigure() {
-	a.creds.reload(a.log)
+	if a.node != nil {
+		a.node.ReloadCredentials()
+	} else {
+		a.reloadPending = true
+	}
 	next, err := a.reload()
 	if err != nil {
 		a.log.Error("reloading the configuration failed; keeping the old one", "error", err)

@@ -5,9 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
-	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/server/config"
 )
 
 func TestNodeWithoutConfigurationKeepsItsData(t *testing.T) {
@@ -56,48 +53,6 @@ func TestBannerSaysWhoWhereAndHowDurable(t *testing.T) {
 	}
 	require.NotContains(t, log, "[WARN]  konsul: ")
 	require.NotContains(t, log, "[ERROR]")
-}
-
-func TestWarningsAboutWeakerPromises(t *testing.T) {
-	t.Parallel()
-	n := start(t, nil, "--data-dir="+t.TempDir(), "--persistence-sync-writes=false")
-	n.stop()
-	require.Contains(t, n.stderr.String(), "sync_writes is off")
-	require.Contains(t, n.stderr.String(), "not a power cut")
-}
-
-func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
-	t.Parallel()
-	n := start(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--raft-bind-addr=0.0.0.0:0", "--raft-advertise-addr=127.0.0.1:1")
-	defer n.stop()
-	n.logs(openWarning)
-	require.Contains(t, n.body("/health"), openWarning)
-	require.Contains(t, n.body("/metrics"), "\nkonsul_peer_plaintext_allowed 1\n")
-}
-
-func TestMemoryModeWritesNothing(t *testing.T) {
-	t.Chdir(t.TempDir())
-	n := start(t, append([]string{"KONSUL_PERSISTENCE_ENABLED=false"}, quickElection...))
-	n.put("a", "b")
-	require.Equal(t, "b", n.get("a"))
-	n.stop()
-	require.Contains(t, n.stderr.String(), "all data is in memory")
-	entries, err := os.ReadDir(".")
-	require.NoError(t, err)
-	require.Empty(t, entries)
-}
-
-func TestDataDirectoryOpenToOthersIsTightened(t *testing.T) {
-	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "data")
-	require.NoError(t, os.Mkdir(dir, 0o700))
-	require.NoError(t, os.Chmod(dir, 0o755)) // whatever the umask is
-	n := start(t, nil, "--data-dir="+dir)
-	n.stop()
-	info, err := os.Stat(dir)
-	require.NoError(t, err)
-	require.Equal(t, os.FileMode(0o700), info.Mode().Perm())
-	require.Contains(t, n.stderr.String(), "other users could read the data directory")
 }
 
 func TestDirectoryOfOthersIsLeftAlone(t *testing.T) {
@@ -138,35 +93,6 @@ func TestOneNodePerDataDirectory(t *testing.T) {
 	require.Contains(t, second.stderr.String(), "--data-dir")
 	require.Contains(t, second.stderr.String(), dir)
 	first.stop()
-}
-
-// Connections can use half of the file descriptors, because the engine needs the others. Beyond
-// that the longest idle ones are closed, and health checks and other clients are still served.
-func TestConnectionsAreBounded(t *testing.T) {
-	var was syscall.Rlimit
-	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was))
-	few := was
-	few.Cur = 600
-	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &few))
-	n := start(t, quickElection, "--data-dir="+t.TempDir())
-	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was))
-	addr := strings.TrimPrefix(n.url, "http://")
-	for range 400 {
-		conn, err := net.Dial("tcp", addr)
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
-	}
-	for _, path := range []string{"/health/live", "/health/ready", "/services"} {
-		resp, err := httpClient.Get(n.url + path)
-		require.NoError(t, err, path)
-		_ = resp.Body.Close()
-		require.Equal(t, http.StatusOK, resp.StatusCode, path)
-	}
-	_, value, _ := strings.Cut(n.body("/metrics"), "\nkonsul_http_connections ")
-	var open int
-	_, err := fmt.Sscan(value, &open)
-	require.NoError(t, err)
-	require.LessOrEqual(t, open, 300+22, "half of the files, and a few more for health checks")
 }
 
 func TestJSONLogIsJSON(t *testing.T) {
@@ -213,20 +139,6 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 func (n *testNode) logs(want string) {
 	n.t.Helper()
 	testkit.Until(n.t, "the log line "+want, func() bool { return strings.Contains(n.stderr.String(), want) })
-}
-
-func TestWatchesEndAndRequestsFinishWhenTheNodeStops(t *testing.T) {
-	t.Parallel()
-	testkit.Perf(t)
-	n := start(t, nil, "--data-dir="+t.TempDir())
-	resp, err := httpClient.Get(n.url + "/watch?prefix=a")
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	require.Equal(t, http.StatusOK, resp.StatusCode)
-	before := time.Now()
-	n.stop()
-	testkit.AtMost(t, "stop with an open watch", time.Since(before), 5*time.Second)
-	require.NotContains(t, n.stderr.String(), "some requests were cut off")
 }
 
 // newTestAgent returns an agent for tests without the command line. Its node is in memory.
@@ -293,11 +205,6 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 	require.Contains(t, last, "data directory is in use")
 	require.Contains(t, last, "--data-dir")
 	require.Equal(t, 1, strings.Count(strings.ToLower(last), "another konsul"), last)
-
-	denied := explainPermission(&config.Result{Config: config.Default()}, &os.PathError{Op: "mkdir", Path: "/srv/x", Err: syscall.EACCES})
-	for _, want := range []string{"mkdir /srv/x: permission denied", "user ", "owner of ./data", "--data-dir"} {
-		require.ErrorContains(t, denied, want)
-	}
 }
 
 // `kill PID; konsul` works as a restart, although the first node is still stopping when the second
@@ -316,27 +223,4 @@ func TestARestartWaitsForTheStop(t *testing.T) {
 func lastLine(text string) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	return lines[len(lines)-1]
-}
-
-// A node with data whose join addresses belong to another cluster reports that and accepts no
-// writes, because they would be lost when it joins that cluster.
-func TestANodeConfiguredToJoinAnotherClusterTakesNoWrites(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	there := start(t, nil, "--data-dir="+dir+"/there", "--persistence-backup-dir="+dir+"/b1")
-	defer there.stop()
-	own := start(t, nil, "--data-dir="+dir+"/own", "--persistence-backup-dir="+dir+"/b2")
-	own.put("a", "kept")
-	own.stop()
-	own, started := launch(t, nil, "--data-dir="+dir+"/own", "--persistence-backup-dir="+dir+"/b2", "--join="+there.url)
-	defer own.stop()
-	own.url = "http://" + own.address(started)
-	testkit.Until(t, "the warning about the join addresses", func() bool { return strings.Contains(own.body("/health/ready"), "correct the join addresses") })
-	req, err := http.NewRequest(http.MethodPut, own.url+"/kv/a", strings.NewReader("lost"))
-	require.NoError(t, err)
-	resp, err := httpClient.Do(req)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
-	testkit.Until(t, "the old value", func() bool { return own.body("/kv/a?raw=true") == "kept" })
 }

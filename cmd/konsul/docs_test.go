@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // documents are the pages for users and contributors, by path.

@@ -6,9 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -16,11 +14,8 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/internal/localapi"
 )
-
-// addressFile, in the data directory, has the address on which the node's API listens, and with
-// HTTPS the paths of its certificate and key, one per line.
-const addressFile = "api-address"
 
 // healthCommand asks a node whether it is ready, or alive, and returns the result as its exit
 // status. It is for the health check of containers without curl.
@@ -84,9 +79,8 @@ func healthAddr(flag string) (addr string, own *tls.Config) {
 		return addr, nil
 	}
 	if dir := os.Getenv("KONSUL_DATA_DIR"); dir != "" {
-		if noted, err := os.ReadFile(filepath.Join(dir, addressFile)); err == nil {
-			lines := append(strings.Split(string(noted), "\n"), "", "")
-			return strings.TrimSpace(lines[0]), ownTLS(lines[1], lines[2])
+		if node, err := localapi.Read(dir); err == nil {
+			return node.Addr, ownTLS(node.CertFile, node.KeyFile)
 		}
 	}
 	host, port := os.Getenv("KONSUL_HOST"), os.Getenv("KONSUL_PORT")
@@ -95,7 +89,7 @@ func healthAddr(flag string) (addr string, own *tls.Config) {
 	}
 	// The address has no scheme, so the client uses HTTPS if it has TLS settings.
 	own = ownTLS(os.Getenv("KONSUL_TLS_CERT_FILE"), os.Getenv("KONSUL_TLS_KEY_FILE"))
-	return reachable(cmp.Or(host, "127.0.0.1"), cmp.Or(port, client.DefaultPort)), own
+	return localapi.Reachable(cmp.Or(host, "127.0.0.1"), cmp.Or(port, client.DefaultPort)), own
 }
 
 // ownTLS returns the TLS settings for the node on this machine. They do not verify the node's
@@ -112,13 +106,4 @@ func ownTLS(certFile, keyFile string) *tls.Config {
 			return &pair, err
 		},
 	}
-}
-
-// reachable returns an address at which a listener can be reached: the loopback address if it
-// listens on all.
-func reachable(host, port string) string {
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		host = "127.0.0.1"
-	}
-	return net.JoinHostPort(host, port)
 }

@@ -25,8 +25,9 @@ import (
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // hostStopTimeout bounds the wait for open requests when a host agent stops.
@@ -35,6 +36,9 @@ const hostStopTimeout = 5 * time.Second
 // hostProcessors bounds the processors of a host agent. The runtime keeps memory for each: 32 of
 // them add 3 MB.
 const hostProcessors = 2
+
+// hostConnections bounds the connections to the API of a host agent.
+const hostConnections = 4096
 
 // hostFlags are the options of `konsul host-agent`.
 type hostFlags struct {
@@ -108,7 +112,8 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	}
 	f.Metrics = prometheus.NewRegistry()
 	f.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	f.Version, f.Revision, f.API.MaxConnections = programVersion(), revision(), min(maxConnections(), defaultConnections)
+	f.Version, f.Revision = programVersion(), revision()
+	f.API.MaxConnections = min(fair.MaxConnections(), hostConnections)
 	defaults := config.Default().DNS
 	f.DNS.MaxUDPSize, f.DNS.MaxPublicUDPSize = defaults.MaxUDPSize, defaults.MaxPublicUDPSize
 	agent, err := hostagent.Start(f.Config, settings)

@@ -10,13 +10,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/offline"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // localNode gives commands the configuration that an agent has in the same environment.
@@ -52,8 +52,7 @@ func (l localNode) Restore(ctx context.Context, to cli.RestoreTarget, src snapsh
 		SyncWrites: true, Logger: hclog.New(&hclog.LoggerOptions{Name: "konsul", Level: hclog.Warn}),
 	}, counted)
 	if err != nil {
-		cfg.Persistence.DataDir = to.DataDir
-		return cli.RestoredDir{}, explainPermission(cfg, err)
+		return cli.RestoredDir{}, datadir.ExplainPermission(to.DataDir, err)
 	}
 	nodeID, err := datadir.NodeIDOf(to.DataDir)
 	return cli.RestoredDir{ClusterID: id, NodeID: nodeID, Encrypted: to.Keys != nil, Access: describeAccess(cfg, to.DataDir, counted)}, err

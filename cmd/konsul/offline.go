@@ -312,3 +312,11 @@ func notAMember(err error) bool {
 	var apiErr *client.Error
 	return errors.As(err, &apiErr) && apiErr.Code == "member_not_found"
 }
+
+// wrap prefixes err with the name of the command. It returns nil if err is nil.
+func wrap(command string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", command, err)
+}

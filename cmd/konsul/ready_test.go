@@ -2,17 +2,14 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 )
@@ -70,37 +67,11 @@ func TestANewClusterServesAsSoonAsItIsReady(t *testing.T) {
 	}
 }
 
-func TestANodeServesDuringTheDrainDelay(t *testing.T) {
+func TestASignalStartsTheDrainDelay(t *testing.T) {
 	t.Parallel()
 	const delay = 300 * time.Millisecond
 	n := start(t, quickElection, "--persistence-enabled=false", fmt.Sprint("--drain-delay=", delay))
 	begin := time.Now()
 	n.stop()
 	require.GreaterOrEqual(t, time.Since(begin), delay)
-
-	// This delay does not end during the test.
-	cfg, err := config.Load(config.Input{Env: append([]string{
-		"KONSUL_PERSISTENCE_ENABLED=false", "KONSUL_PORT=0", "KONSUL_RAFT_BIND_ADDR=" + testkit.Addr(t), "KONSUL_DRAIN_DELAY=5m",
-	}, quickElection...)})
-	require.NoError(t, err)
-	cfg.DNS.Addr = ""
-	parts, err := startNode(cfg, credentials{}, hclog.NewNullLogger(), func(err error) { t.Error(err) })
-	defer func() { require.NoError(t, parts.stop(t.Context())) }()
-	require.NoError(t, err)
-	n = &testNode{t: t, url: "http://" + parts.apiAddr()}
-	readiness := func(want int) func() bool {
-		return func() bool {
-			status, _ := n.send("GET", "/health/ready", "", "")
-			return status == want
-		}
-	}
-	testkit.Until(t, "the node to be ready", readiness(http.StatusOK))
-	asked, ended := make(chan struct{}), make(chan error, 1)
-	close(asked)
-	go func() { ended <- parts.wait(asked) }()
-	testkit.Until(t, "the node to be unready", readiness(http.StatusServiceUnavailable))
-	n.put("a", "b")
-	require.Equal(t, "b", n.body("/v1/kv/a?raw&index=1000000&wait=10ms"), "a blocking read")
-	parts.broken <- io.ErrUnexpectedEOF
-	require.ErrorIs(t, <-ended, io.ErrUnexpectedEOF, "a failed part ends the delay")
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/fsm/statecheck"
 	"github.com/neogan74/konsul/raftstore"
 	"github.com/neogan74/konsul/raftstore/offline"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // rootCommand returns `konsul`: it runs the agent, and has all other commands below it.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,37 +10,6 @@ import (
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/testkit"
 )
-
-// A node without acl.enabled in a cluster with tokens is a way around them.
-func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	n := start(t, nil, "--data-dir="+dir)
-	warnings := func() (r struct{ Warnings []string }) {
-		require.NoError(t, json.Unmarshal([]byte(n.body("/health")), &r))
-		return r
-	}
-	require.Empty(t, warnings().Warnings)
-	require.NotContains(t, n.stderr.String(), ignoredTokens)
-	admin := firstToken(t, n)
-	n.logs(ignoredTokens)
-	require.Equal(t, []string{ignoredTokens}, warnings().Warnings)
-	n.stop()
-	again := start(t, nil, "--data-dir="+dir)
-	again.logs(ignoredTokens)
-	again.stop()
-
-	// With tokens on, DNS reads nothing until it has a policy, and the node says that, too.
-	key, rules := filepath.Join(t.TempDir(), "cluster.key"), filepath.Join(t.TempDir(), "dns.yaml")
-	require.NoError(t, os.WriteFile(key, []byte(encryption.NewKeyLine()), 0o600))
-	require.NoError(t, os.WriteFile(rules, []byte("services: {web: read}"), 0o600))
-	n = start(t, nil, "--data-dir="+dir, "--acl-enabled=true", "--tls-cluster-key-file="+key, "--metrics-public=true", "--dns-addr=127.0.0.1:0")
-	n.logs(emptyDNS)
-	require.Equal(t, []string{emptyDNS}, warnings().Warnings)
-	code, _, stderr := command(t, nil, "acl", "policy", "set", "dns", rules, "--token-file", admin, "--timeout=1m", "--http-addr", n.url)
-	require.Zero(t, code, stderr)
-	require.Empty(t, warnings().Warnings)
-}
 
 // firstToken creates the first management token and returns the file with its secret.
 func firstToken(t *testing.T, n *testNode) string {

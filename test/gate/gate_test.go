@@ -142,7 +142,7 @@ func TestAndInsideOrHasParentheses(t *testing.T) {
 // forEachFile visits the Go files in the repository, except generated ones.
 func forEachFile(t *testing.T, visit func(file string)) {
 	t.Helper()
-	for _, dir := range []string{"api", "bench", "client", "cluster", "cmd", "fsm", "internal", "raftstore", "test"} {
+	for _, dir := range []string{"api", "bench", "client", "cluster", "cmd", "fsm", "internal", "raftstore", "server", "test"} {
 		require.NoError(t, filepath.WalkDir("../../"+dir, func(file string, _ fs.DirEntry, err error) error {
 			if err == nil && filepath.Ext(file) == ".go" && !strings.HasSuffix(file, ".pb.go") {
 				visit(file)

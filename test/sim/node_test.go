@@ -139,7 +139,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// run starts the parts of a node in the order of cmd/konsul, and stops them after a signal.
+// run starts the parts of a node in the order of package server, and stops them after a signal.
 func (p *process) run(dir string, join []string) error {
 	n := p.node
 	log := hclog.New(&hclog.LoggerOptions{Name: n.ID(), Level: n.world.logLevel, Output: processLog{p}, DisableTime: true})

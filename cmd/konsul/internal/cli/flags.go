@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/spelling"
+	"github.com/neogan74/konsul/internal/spelling"
 )
 
 // flagError explains the error of a flag.

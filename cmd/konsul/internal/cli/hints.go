@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/spelling"
+	"github.com/neogan74/konsul/internal/spelling"
 )
 
 // commandHints maps commands of other tools, and common mistakes, to Konsul's commands. Names of

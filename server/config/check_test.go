@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/server/config"
 )
 
 func TestWhatIsRefused(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/knadh/koanf/parsers/yaml"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/spelling"
+	"github.com/neogan74/konsul/internal/spelling"
 )
 
 // fileLayer reads a YAML file. Unknown keys are problems: otherwise the node would silently ignore

@@ -1,7 +1,8 @@
-// Package config combines a YAML file, the environment and flags into one checked [Config].
+// Package config defines and checks the options of a node.
 //
-// Every option has one field, one default and three names; see [Options] for the rule. No other
-// package reads the environment or a configuration file.
+// [Load] combines a YAML file, the environment and flags. A program that sets the options in code
+// changes the fields of [Default] and calls [New]. Both return a [Result], which package server
+// accepts. docs/configuration.md describes each option.
 package config
 
 import (
@@ -223,8 +224,7 @@ const (
 const BackupByLeader = "leader"
 
 // Default returns the configuration without any settings: a durable single node on the loopback
-// interface. All defaults are here, except that of bootstrap_expect, which depends on join; see
-// [Load].
+// interface. [Load] and [New] adjust the defaults that depend on other options.
 func Default() Config {
 	engine := mvcc.DefaultBadgerOptions()
 	return Config{

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // The warnings in the log, in the health and in the metrics depend on PeerOpen.

@@ -13,8 +13,8 @@ import (
 	"github.com/knadh/koanf/v2"
 )
 
-// ErrInvalid is wrapped by every error of [Load]: the configuration must be changed before the
-// node can start.
+// ErrInvalid is wrapped by every error of [Load] and [New]: the configuration must be changed
+// before the node can start.
 var ErrInvalid = errors.New("configuration error")
 
 // Input has the sources of a configuration.
@@ -54,6 +54,26 @@ func Load(in Input) (*Result, error) {
 	return r, problems.err()
 }
 
+// New checks a configuration that a program has built from [Default]. It reads no file and no
+// environment variable, and reports problems as [Load] does.
+//
+// An option counts as set if it differs from its default. The others may get a default that depends
+// on it: with Raft.Join, for example, Raft.BootstrapExpect becomes 0.
+func New(c Config) (*Result, error) {
+	r := &Result{Config: c, sources: map[string]string{}}
+	defaults := Default()
+	for _, o := range Options() {
+		r.sources[o.Key] = sourceDefault
+		if !reflect.DeepEqual(o.Get(&c), o.Get(&defaults)) {
+			r.sources[o.Key] = "set by the program"
+		}
+	}
+	r.deriveDefaults()
+	var problems problems
+	r.check(&problems)
+	return r, problems.err()
+}
+
 // LoadPartial is [Load] for commands that work on a node's files. They do not have the node's
 // flags, so it does not check the combination of options. It ignores unknown variables.
 func LoadPartial(in Input) (*Result, error) {
@@ -79,7 +99,7 @@ func merge(problems *problems, layers ...layer) (*Result, error) {
 	for _, o := range Options() {
 		r.set(o, merged, problems)
 	}
-	r.settle()
+	r.deriveDefaults()
 	return r, nil
 }
 
@@ -100,8 +120,8 @@ func (r *Result) set(o Option, merged *koanf.Koanf, problems *problems) {
 // sourceDefault is the source of options that are not set.
 const sourceDefault = "default"
 
-// settle sets the defaults that depend on other options.
-func (r *Result) settle() {
+// deriveDefaults sets the defaults that depend on other options.
+func (r *Result) deriveDefaults() {
 	unset := func(key string) bool { return !r.IsSet(key) }
 	if required := r.Headroom(); r.Persistence.MinFreeSpace < required && unset("persistence.min_free_space") {
 		r.Persistence.MinFreeSpace = required

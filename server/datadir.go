@@ -1,21 +1,16 @@
-//go:build !windows
-
-package main
+package server
 
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"os/user"
 	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
-	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // prepareDataDir creates the data directory, or makes an existing one accessible to its owner only,
@@ -29,7 +24,7 @@ func prepareDataDir(cfg *config.Result, log hclog.Logger) error {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return wrap("creating the data directory (persistence.data_dir)", explainPermission(cfg, err))
+		return fmt.Errorf("creating the data directory (persistence.data_dir): %w", datadir.ExplainPermission(dir, err))
 	}
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -67,7 +62,9 @@ func awaitPredecessor(cfg *config.Result, log hclog.Logger) {
 	if cfg.InMemory() {
 		return
 	}
-	for begin, said := time.Now(), false; ; time.Sleep(20 * time.Millisecond) {
+	begin := time.Now()
+	logged := false
+	for {
 		lock, err := datadir.Lock(cfg.Persistence.DataDir)
 		if err == nil {
 			_ = lock.Close()
@@ -75,24 +72,12 @@ func awaitPredecessor(cfg *config.Result, log hclog.Logger) {
 		if !errors.Is(err, datadir.ErrLocked) || time.Since(begin) > predecessorTimeout {
 			return
 		}
-		if !said {
+		if !logged {
 			log.Info("waiting for the node that is running on the data directory to stop", "dir", cfg.Persistence.DataDir, "at_most", predecessorTimeout)
-			said = true
+			logged = true
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
-}
-
-// explainPermission adds a hint to a permission error: which user needs access to which directory.
-func explainPermission(cfg *config.Result, err error) error {
-	if !errors.Is(err, fs.ErrPermission) {
-		return ioerr.Explain(err)
-	}
-	who := fmt.Sprintf("user %d", os.Geteuid())
-	if u, lookup := user.Current(); lookup == nil {
-		who = "user " + u.Username
-	}
-	return fmt.Errorf("%w: %s needs to write there: make it the owner of %s, or choose another directory with --data-dir (persistence.data_dir, KONSUL_DATA_DIR)",
-		err, who, cfg.Persistence.DataDir)
 }
 
 // foreignFile returns the name of a file in dir that is not from a node; "" if there is none or dir

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // load runs Load with a YAML text, an environment and a command line.
@@ -319,7 +319,7 @@ func TestPrintedConfigurationReadsBackAsTheSame(t *testing.T) {
 }
 
 func TestSampleFileStatesTheDefaults(t *testing.T) {
-	const path = "../../../../deploy/konsul.sample.yaml"
+	const path = "../../deploy/konsul.sample.yaml"
 	r, err := config.Load(config.Input{File: path})
 	require.NoError(t, err)
 	require.Equal(t, config.Default(), r.Config)
@@ -369,4 +369,19 @@ func TestDurationsPrintShort(t *testing.T) {
 	var out bytes.Buffer
 	require.NoError(t, r.Print(&out))
 	require.Contains(t, out.String(), "snapshot_interval: 5m ")
+}
+
+func TestNewDerivesDefaultsAndChecks(t *testing.T) {
+	c := config.Default()
+	c.Raft.Join = []string{"node1:8500"}
+	r, err := config.New(c)
+	require.NoError(t, err)
+	require.Zero(t, r.Raft.BootstrapExpect)
+	require.True(t, r.IsSet("raft.join"))
+	require.False(t, r.IsSet("dns.addr"))
+
+	c.ACL.Enabled = true
+	_, err = config.New(c)
+	require.ErrorIs(t, err, config.ErrInvalid)
+	require.ErrorContains(t, err, "acl.enabled (set by the program): needs a secret")
 }

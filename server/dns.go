@@ -1,6 +1,4 @@
-//go:build !windows
-
-package main
+package server
 
 import (
 	"fmt"
@@ -13,16 +11,17 @@ import (
 
 // startDNS starts the DNS server. Several nodes on one machine have the same default address, so
 // the node also starts if that is in use. An address that was configured must be free.
-func (n *node) startDNS(svc *service.Service, metrics prometheus.Registerer) (err error) {
-	cfg, log := n.cfg.DNS, n.log.Named("dns")
+func (s *Server) startDNS(svc *service.Service, metrics prometheus.Registerer) (err error) {
+	cfg := s.cfg.DNS
+	log := s.log.Named("dns")
 	if cfg.Addr == "" {
 		return nil
 	}
-	n.dns, err = dns.Start(n.dnsConfig(metrics), svc.Registry.Discovery())
+	s.dns, err = dns.Start(s.dnsConfig(metrics), svc.Registry.Discovery())
 	switch {
 	case err == nil:
-		log.Info("serving", "addr", n.dns.Addr(), "domain", cfg.Domain)
-	case n.cfg.IsSet("dns.addr"):
+		log.Info("serving", "addr", s.dns.Addr(), "domain", cfg.Domain)
+	case s.cfg.IsSet("dns.addr"):
 		return fmt.Errorf("listening on %s for DNS: %w: choose another address with --dns-addr (dns.addr, KONSUL_DNS_ADDR), or an empty one for no DNS", cfg.Addr, err)
 	default:
 		log.Warn("this node answers no DNS queries, because its default address cannot be used: choose another with --dns-addr (dns.addr, KONSUL_DNS_ADDR)", "error", err)
@@ -30,11 +29,18 @@ func (n *node) startDNS(svc *service.Service, metrics prometheus.Registerer) (er
 	return nil
 }
 
-func (n *node) dnsConfig(metrics prometheus.Registerer) dns.Config {
-	cfg := n.cfg.DNS
+func (s *Server) dnsConfig(metrics prometheus.Registerer) dns.Config {
+	cfg := s.cfg.DNS
 	return dns.Config{
-		Addr: cfg.Addr, Domain: cfg.Domain, Datacenter: n.cfg.Datacenter, Recursors: cfg.Servers(),
-		TTL: cfg.TTL, OnlyPassing: cfg.OnlyPassing, MaxUDPSize: cfg.MaxUDPSize, MaxPublicUDPSize: cfg.MaxPublicUDPSize,
-		Logger: n.log.Named("dns"), Registerer: metrics,
+		Addr:             cfg.Addr,
+		Domain:           cfg.Domain,
+		Datacenter:       s.cfg.Datacenter,
+		Recursors:        cfg.Servers(),
+		TTL:              cfg.TTL,
+		OnlyPassing:      cfg.OnlyPassing,
+		MaxUDPSize:       cfg.MaxUDPSize,
+		MaxPublicUDPSize: cfg.MaxPublicUDPSize,
+		Logger:           s.log.Named("dns"),
+		Registerer:       metrics,
 	}
 }

@@ -1,6 +1,4 @@
-//go:build !windows
-
-package main
+package server
 
 import (
 	"fmt"
@@ -10,12 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/security/certs"
+	"github.com/neogan74/konsul/server/config"
 )
-
-// secure is the prefix of the address of an API with HTTPS.
-const secure = "https://"
 
 // apiCertificates reads the certificate files of the API; nil if none are configured.
 func apiCertificates(cfg *config.Result, log hclog.Logger) (*certs.Files, error) {
@@ -37,42 +32,29 @@ func apiCertificates(cfg *config.Result, log hclog.Logger) (*certs.Files, error)
 }
 
 // registerExpiry registers the metric for the expiry of the API's certificate, if it has one.
-func (n *node) registerExpiry(reg prometheus.Registerer) {
-	if n.certs == nil {
+func (s *Server) registerExpiry(reg prometheus.Registerer) {
+	if s.creds.api == nil {
 		return
 	}
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "konsul", Subsystem: "tls", Name: "certificate_expiry_timestamp_seconds",
 		Help: "When the API's certificate (tls.cert_file) expires.",
-	}, func() float64 { return float64(n.certs.Expires().Unix()) })) //nolint:forbidigo // a date
+	}, func() float64 { return float64(s.creds.api.Expires().Unix()) })) //nolint:forbidigo // a date
 }
 
 // serveAPI serves the API until its server is stopped.
-func (n *node) serveAPI(limited net.Listener) error {
-	if n.certs == nil {
-		return n.http.Serve(limited)
+func (s *Server) serveAPI(limited net.Listener) error {
+	if s.creds.api == nil {
+		return s.http.Serve(limited)
 	}
-	n.http.TLSConfig = api.LimitTLS(n.certs.Server())
-	return n.http.ServeTLS(limited, "", "")
+	s.http.TLSConfig = api.LimitTLS(s.creds.api.Server())
+	return s.http.ServeTLS(limited, "", "")
 }
 
 // scheme returns the prefix for the API's address: "https://", or "" without HTTPS.
-func (n *node) scheme() string {
-	if n.cfg.TLS.CertFile == "" {
+func (s *Server) scheme() string {
+	if s.cfg.TLS.CertFile == "" {
 		return ""
 	}
-	return secure
-}
-
-// trouble returns a problem that does not keep the node from serving.
-func (n *node) trouble() error {
-	if n.certs != nil {
-		if err := n.certs.Problem(); err != nil {
-			return err
-		}
-	}
-	if err := n.audit.Trouble(); err != nil {
-		return err
-	}
-	return n.schedule.Status().Err
+	return "https://"
 }

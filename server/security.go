@@ -1,6 +1,4 @@
-//go:build !windows
-
-package main
+package server
 
 import (
 	"bytes"
@@ -9,17 +7,13 @@ import (
 	"os"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/security/certs"
+	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/security/nodetls"
 	"github.com/neogan74/konsul/internal/security/secretfile"
+	"github.com/neogan74/konsul/server/config"
 )
-
-// openWarning is for the log and GET /health of a node whose Raft port accepts plain text from
-// other machines.
-const openWarning = "other machines can act as nodes of this cluster: traffic between nodes may be plain text (tls.insecure, tls.peer.mode); docs/security.md has the steps to TLS"
 
 // credentials has the node's certificates and secrets, and the first token.
 type credentials struct {
@@ -54,7 +48,8 @@ func readFirstToken(path string) (hash [sha256.Size]byte, err error) {
 		return hash, fmt.Errorf("%w: %s: %w", config.ErrInvalid, key, err)
 	}
 	secret := bytes.TrimSpace(text)
-	if len(secret) < shortestSecret || len(secret) > longestSecret || bytes.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	unprintable := bytes.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' })
+	if len(secret) < shortestSecret || len(secret) > longestSecret || unprintable {
 		return hash, fmt.Errorf("%w: %s: %s needs one random secret of %d to %d printable ASCII characters without spaces, such as `konsul keygen` prints",
 			config.ErrInvalid, key, path, shortestSecret, longestSecret)
 	}
@@ -93,22 +88,18 @@ func peerCredentials(cfg *config.Result) (*nodetls.Credentials, error) {
 	return creds, nil
 }
 
-// warnings returns the warnings that depend on the configuration only.
-func warnings(cfg *config.Result) []string {
-	if cfg.PeerOpen() {
-		return []string{openWarning}
+// masterKeys reads the key file; nil if none is configured.
+func (s *Server) masterKeys() (*encryption.Keys, error) {
+	path := s.cfg.Persistence.Encryption.KeyFile
+	if path == "" {
+		return nil, nil
 	}
-	return nil
-}
-
-// registerOpen registers a metric for the same warning.
-func registerOpen(cfg *config.Result, reg prometheus.Registerer) {
-	open := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "konsul_peer_plaintext_allowed",
-		Help: "1 if other machines can act as nodes, because traffic between nodes may be plain text.",
-	})
-	if cfg.PeerOpen() {
-		open.Set(1)
+	keys, err := encryption.ReadKeyFile(path)
+	if err != nil {
+		return nil, secretfile.Explain(fmt.Errorf("%w (persistence.encryption.key_file)", err))
 	}
-	reg.MustRegister(open)
+	if keys.Exposed {
+		s.log.Warn("other users of this machine can read the key file: chmod 600", "path", path)
+	}
+	return keys, nil
 }

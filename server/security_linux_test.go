@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"os"
@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/neogan74/konsul/cmd/konsul/internal/config"
 	"github.com/neogan74/konsul/internal/security/encryption"
+	"github.com/neogan74/konsul/server/config"
 )
 
 // In a container chmod fails, so the errors say what to change outside.
@@ -28,12 +28,12 @@ func TestErrorsAboutFilesWithSecretsSayWhatToDo(t *testing.T) {
 		"tls.key_file":             {func(c *config.Result) { c.TLS.CertFile, c.TLS.KeyFile = file, file }, false},
 		"encryption.key_file":      {func(c *config.Result) { c.Persistence.Encryption.KeyFile = file }, false},
 	} {
-		n := &node{cfg: new(config.Result), log: hclog.NewNullLogger()}
-		c.set(n.cfg)
+		s := &Server{cfg: new(config.Result), log: hclog.NewNullLogger()}
+		c.set(s.cfg)
 		read := func() (err error) {
-			_, err = openCredentials(n.cfg, n.log)
+			_, err = openCredentials(s.cfg, s.log)
 			if err == nil {
-				_, err = n.masterKeys()
+				_, err = s.masterKeys()
 			}
 			return err
 		}

@@ -1,0 +1,114 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/server/config"
+)
+
+// The test is serial, so that all new goroutines are its own.
+func TestTwoNodesInOneProcess(t *testing.T) {
+	before := goleak.IgnoreCurrent()
+	first := start(t, nil, "--data-dir="+t.TempDir())
+	second := start(t, nil, "--data-dir="+t.TempDir(), "--join="+first.Addr())
+	second.put("a", "1")
+	require.Equal(t, "1", first.get("a"))
+
+	for _, n := range []*testNode{second, first} {
+		n.stop()
+		n.stop() // a second Close has no effect
+		requireReleased(t, n.cfg)
+	}
+	testkit.Eventually(t, "the end of the nodes' goroutines", func() error { return goleak.Find(before) })
+}
+
+func TestAFailedStartReleasesItsResources(t *testing.T) {
+	t.Parallel()
+	_, err := Start(Config{})
+	require.ErrorIs(t, err, config.ErrInvalid)
+
+	// DNS starts after the API's listener and the store.
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer taken.Close()
+	opts := options(t, nil, "--data-dir="+t.TempDir(), "--port="+testkit.Port(t), "--dns-addr="+taken.Addr().String())
+	_, err = Start(Config{Options: opts})
+	require.ErrorIs(t, err, syscall.EADDRINUSE)
+	requireReleased(t, opts)
+}
+
+// requireReleased checks that no node holds the data directory or the configured ports.
+func requireReleased(t *testing.T, opts *config.Result) {
+	t.Helper()
+	lock, err := datadir.Lock(opts.Persistence.DataDir)
+	require.NoError(t, err)
+	require.NoError(t, lock.Close())
+	for _, addr := range []string{opts.Raft.BindAddr, fmt.Sprint("127.0.0.1:", opts.HTTP.Port)} {
+		l, err := net.Listen("tcp", addr)
+		require.NoError(t, err)
+		require.NoError(t, l.Close())
+	}
+}
+
+func TestANodeServesDuringTheDrainDelay(t *testing.T) {
+	t.Parallel()
+	n := start(t, quickElection, "--persistence-enabled=false", "--drain-delay=5m")
+	defer n.fail(nil) // ends the delay if the test fails
+	closed := make(chan error, 1)
+	go func() { closed <- n.Close() }()
+	n.awaitReadiness(http.StatusServiceUnavailable)
+	n.put("a", "b")
+	require.Equal(t, "b", n.body("/v1/kv/a?raw&index=1000000&wait=10ms"), "a blocking read")
+	n.fail(io.ErrUnexpectedEOF)
+	<-n.Failed()
+	require.Equal(t, errors.Join(io.ErrUnexpectedEOF), <-closed, "a failed part ends the delay, and the stop succeeds")
+}
+
+func TestWatchesEndAndRequestsFinishWhenTheNodeStops(t *testing.T) {
+	t.Parallel()
+	testkit.Perf(t)
+	n := start(t, nil, "--data-dir="+t.TempDir())
+	resp, err := http.DefaultClient.Get(n.url + "/watch?prefix=a")
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	before := time.Now()
+	n.stop()
+	testkit.AtMost(t, "stop with an open watch", time.Since(before), 5*time.Second)
+	require.NotContains(t, n.output.String(), "some requests were cut off")
+}
+
+// A node with data whose join addresses belong to another cluster reports that and accepts no
+// writes, because they would be lost when it joins that cluster.
+func TestANodeConfiguredToJoinAnotherClusterTakesNoWrites(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	there := start(t, nil, "--data-dir="+dir+"/there", "--persistence-backup-dir="+dir+"/b1")
+	defer there.stop()
+	own := start(t, nil, "--data-dir="+dir+"/own", "--persistence-backup-dir="+dir+"/b2")
+	own.put("a", "kept")
+	own.stop()
+	own = launch(t, nil, "--data-dir="+dir+"/own", "--persistence-backup-dir="+dir+"/b2", "--join="+there.url)
+	defer own.stop()
+	testkit.Until(t, "the warning about the join addresses", func() bool { return strings.Contains(own.body("/health/ready"), "correct the join addresses") })
+	req, err := http.NewRequest(http.MethodPut, own.url+"/kv/a", strings.NewReader("lost"))
+	require.NoError(t, err)
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	testkit.Until(t, "the old value", func() bool { return own.body("/kv/a?raw=true") == "kept" })
+}

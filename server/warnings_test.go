@@ -1,0 +1,62 @@
+package server
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/security/encryption"
+)
+
+func TestWarningsAboutWeakerPromises(t *testing.T) {
+	t.Parallel()
+	n := start(t, nil, "--data-dir="+t.TempDir(), "--persistence-sync-writes=false")
+	n.stop()
+	require.Contains(t, n.output.String(), "sync_writes is off")
+	require.Contains(t, n.output.String(), "not a power cut")
+}
+
+func TestWarningsAboutAnOpenRaftPort(t *testing.T) {
+	t.Parallel()
+	n := start(t, []string{"KONSUL_TLS_INSECURE=true"}, "--data-dir="+t.TempDir(), "--raft-bind-addr=0.0.0.0:0", "--raft-advertise-addr=127.0.0.1:1")
+	defer n.stop()
+	n.logs(openWarning)
+	require.Contains(t, n.body("/health"), openWarning)
+	require.Contains(t, n.body("/metrics"), "\nkonsul_peer_plaintext_allowed 1\n")
+}
+
+// A node without acl.enabled in a cluster with tokens is a way around them.
+func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	n := start(t, nil, "--data-dir="+dir)
+	warnings := func() (r struct{ Warnings []string }) {
+		require.NoError(t, json.Unmarshal([]byte(n.body("/health")), &r))
+		return r
+	}
+	require.Empty(t, warnings().Warnings)
+	require.NotContains(t, n.output.String(), ignoredTokens)
+	admin, err := n.client("").BootstrapACL(t.Context())
+	require.NoError(t, err)
+	n.logs(ignoredTokens)
+	require.Equal(t, []string{ignoredTokens}, warnings().Warnings)
+	n.stop()
+	again := start(t, nil, "--data-dir="+dir)
+	again.logs(ignoredTokens)
+	again.stop()
+
+	// With tokens on, DNS reads nothing until it has a policy, and the node says that, too.
+	key := filepath.Join(t.TempDir(), "cluster.key")
+	require.NoError(t, os.WriteFile(key, []byte(encryption.NewKeyLine()), 0o600))
+	n = start(t, nil, "--data-dir="+dir, "--acl-enabled=true", "--tls-cluster-key-file="+key, "--metrics-public=true", "--dns-addr=127.0.0.1:0")
+	n.logs(emptyDNS)
+	require.Equal(t, []string{emptyDNS}, warnings().Warnings)
+	rules := wire.Rules{Services: map[string]wire.Level{"web": "read"}}
+	_, err = n.client(admin.Secret).SetPolicy(t.Context(), "dns", "", rules)
+	require.NoError(t, err)
+	require.Empty(t, warnings().Warnings)
+}
