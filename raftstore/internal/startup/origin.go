@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/failpoint"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/snapshot"
 	"github.com/neogan74/konsul/raftstore/datadir"
@@ -109,7 +110,23 @@ func (d *decision) run() (Origin, error) {
 	}
 	out.Newest, out.Header = found.meta, found.header
 	out.Base, out.Restore, out.clusterID = found.meta, found.meta != nil, found.header.ClusterID
-	return out, d.checkLog(out.Base)
+	if err := d.checkLog(out.Base); err != nil {
+		return out, err
+	}
+	// Only now is it certain that the snapshot and the log can replace the engine.
+	if !d.canReplayAfter(found.intactIndex()) {
+		d.db, err = d.reset(d.db, "its history does not reach back to an intact snapshot", found.intactIndex())
+	}
+	return out, err
+}
+
+// canReplayAfter reports whether the engine still has the state that the entries after index read.
+// The engine drops its history up to the newest snapshot, so this is false only if that snapshot is
+// lost or corrupt.
+func (d *decision) canReplayAfter(index uint64) bool {
+	floor := d.db.Floor()
+	// A replay skips the entries up to the last restore.
+	return index >= floor || lastReset(d.db).GetIndex() >= floor
 }
 
 // checkEnd refuses a log that has lost acknowledged entries at its end: this node could help to
@@ -140,6 +157,9 @@ func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bo
 		d.db.SetCounts(mvcc.Counts{Keys: found.header.Keys, Services: found.header.Services})
 	}
 	if d.last > 0 && d.first > out.Base.Index+1 {
+		return false, nil
+	}
+	if !d.canReplayAfter(out.Base.Index) {
 		return false, nil
 	}
 	out.Newest, out.Header, out.Corrupt = found.meta, found.header, found.corrupt
@@ -215,19 +235,24 @@ func (d *decision) engine(snapIndex uint64) (db *mvcc.DB, fresh bool, err error)
 	default:
 		return db, false, nil
 	}
+	db, err = d.reset(db, why, snapIndex)
+	return db, true, err
+}
+
+// reset closes db, which may be nil, and opens an empty engine in its place.
+func (d *decision) reset(db *mvcc.DB, why string, snapIndex uint64) (*mvcc.DB, error) {
 	d.Logger.Warn("the engine is rebuilt from the newest snapshot and the log", "reason", why, "snapshot", snapIndex)
 	if db != nil {
 		if err := db.Close(); err != nil {
-			return nil, false, fmt.Errorf("closing engine: %w", err)
+			return nil, fmt.Errorf("closing engine: %w", err)
 		}
 	}
 	failpoint.Hit("engine.before-reset")
 	if err := mvcc.Reset(d.DataDir); err != nil {
-		return nil, false, fmt.Errorf("making a new engine: %w", err)
+		return nil, fmt.Errorf("making a new engine: %w", err)
 	}
 	failpoint.Hit("engine.after-reset")
-	db, err = d.open()
-	return db, true, err
+	return d.open()
 }
 
 func (d *decision) open() (*mvcc.DB, error) {
@@ -250,11 +275,20 @@ func ExplainDamage(err error) error {
 // restoredAhead reports whether an engine is ahead of the log, which ends at last, only
 // because of a restore that is in the log.
 func restoredAhead(db *mvcc.DB, last uint64) bool {
+	restored := lastReset(db)
+	return restored != nil && restored.Index >= db.MaxVersion() && restored.Entry > 0 && restored.Entry <= last
+}
+
+// lastReset returns the engine's record of its last restore, or nil if it cannot be read.
+func lastReset(db *mvcc.DB) *record.Reset {
 	view, err := db.View()
 	if err != nil {
-		return false
+		return nil
 	}
 	defer view.Close()
 	restored, err := view.LastReset()
-	return err == nil && restored.Index >= db.MaxVersion() && restored.Entry > 0 && restored.Entry <= last
+	if err != nil {
+		return nil
+	}
+	return restored
 }
