@@ -194,10 +194,23 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/api/native/, desc: no surface imports another}
         service:
-          files: ["**/api/service/*.go", "!$test"]
+          files: ["**/api/service/**", "!$test"]
+          list-mode: lax
+          allow: [github.com/neogan74/konsul/api/service/, github.com/neogan74/konsul/api/audit, github.com/neogan74/konsul/api/internal/]
           deny:
             - {pkg: net/http, desc: operations do not depend on a protocol}
-            - {pkg: github.com/neogan74/konsul/api$, desc: imports go down only}
+            - {pkg: github.com/neogan74/konsul/api, desc: imports go down only}
+        # The subjects share only the three packages below them. The exception is transfer, which
+        # exports and imports the records of catalog.
+        service-subjects:
+          files: ["**/api/service/*/**", "!**/api/service/transfer/**", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/neogan74/konsul/api/service/apierror
+            - github.com/neogan74/konsul/api/service/permission
+            - github.com/neogan74/konsul/api/service/internal/request
+          deny:
+            - {pkg: github.com/neogan74/konsul/api/service, desc: no subject imports another}
         client:
           files: ["**/client/*.go", "**/client/wire/*.go", "!$test"]
           list-mode: strict

@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 )
 
@@ -127,4 +128,28 @@ func BenchmarkWatchLarge(b *testing.B) {
 		s.Put("/kv/a", value).Want(200)
 		got.Wait()
 	}
+}
+
+func BenchmarkGetWithToken(b *testing.B) { benchmarkWithToken(b, http.MethodGet, "") }
+
+func BenchmarkPutWithToken(b *testing.B) {
+	benchmarkWithToken(b, http.MethodPut, strings.Repeat("v", 256))
+}
+
+func BenchmarkAuthenticate(b *testing.B) {
+	secret, hash := acl.NewSecret()
+	tokens := acl.NewState(true, nil, []*acl.Token{{ID: "a", Hash: hash}})
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := tokens.Authenticate(secret, 0); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
+func benchmarkWithToken(b *testing.B, method, body string) {
+	b.Helper()
+	l := apitest.NewLocal(b)
+	secret, _ := l.Token(b, `{"keys":{"":"read","some/":"write","some/secret/":"deny"}}`, 0)
+	benchmark(b, stubOf(b, apitest.Config{Service: service.Config{ACL: true}}, l), method, "/kv/some/key", "application/octet-stream", body, secret)
 }

@@ -1,15 +1,21 @@
 package api_test
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm/command"
 )
 
 // The fuzz targets send their input through the complete handler to a real engine. No response may
@@ -102,7 +108,7 @@ func FuzzQueries(f *testing.F) {
 
 // FuzzKeyPaths: every key can be written and read, and no path causes a 5xx.
 func FuzzKeyPaths(f *testing.F) {
-	for _, k := range oddKeys {
+	for _, k := range apitest.OddKeys {
 		f.Add(k)
 	}
 	s := apitest.New(apitest.Config{}, apitest.NewLocal(outside{f}), &apitest.Cluster{})
@@ -113,7 +119,7 @@ func FuzzKeyPaths(f *testing.F) {
 			r.URL.RawQuery = ""
 			serve(t, s, r)
 		}
-		u, err := url.ParseRequestURI("/kv/" + escapeAll(key))
+		u, err := url.ParseRequestURI("/kv/" + apitest.EscapeAll(key))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,6 +135,51 @@ func FuzzKeyPaths(f *testing.F) {
 		get.URL.Path, get.URL.RawPath = u.Path, u.RawPath
 		if w := serve(t, s, get); w.Code != 200 || w.Body.String() != key {
 			t.Fatalf("%q: %d %q", key, w.Code, w.Body)
+		}
+	})
+}
+
+// FuzzDeniedKeys: whatever the path is, no request of a token reaches a key that its rules deny.
+func FuzzDeniedKeys(f *testing.F) {
+	for _, path := range []string{
+		"/kv/secret/x", "/kv/secret%2fx", "/kv/%73ecret/x", "/kv//secret/x", "/kv/a/../secret/x", "/kv/./secret/x", "/kv/", "/kv", "/kv/secret", "/kv/secret/", "/kv%2fsecret/x",
+		"//kv/secret/x", "/KV/secret/x", "/kv/secret/x/", "/kv/secret/x%00", "/kv/SECRET/x", "/kv/a/%2e%2e/secret/x", "/kv/secret;/x", "/kv/" + strings.Repeat("s", 4096),
+		"/kv/secret/" + strings.Repeat("%41", 4089), "/watch", "/export", "/services/secret", "*",
+	} {
+		for method := range uint8(4) {
+			f.Add(method, path)
+		}
+	}
+	l := apitest.NewLocal(outside{f})
+	put := func(key string) {
+		l.Apply0(&command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte(key), Value: []byte("TOP SECRET")}}}, command.Type_TYPE_TXN)
+	}
+	put("secret/x")
+	put("secret")
+	secret, _ := l.Token(outside{f}, `{"keys":{"":"write","secret/":"deny","secret":"deny"},"services":{"":"write"}}`, 0)
+	denied := func(key []byte) bool { return string(key) == "secret" || strings.HasPrefix(string(key), "secret/") }
+	node := &apitest.Node{Node: l, ApplyFunc: func(ctx context.Context, m proto.Message, _ string) (*command.Result, error) {
+		for _, op := range m.(*command.Txn).Then {
+			if denied(op.Key) || (op.Kind == command.Op_DELETE_PREFIX && strings.HasPrefix("secret/", string(op.Key))) {
+				panic(fmt.Sprintf("%v of %q", op.Kind, op.Key))
+			}
+		}
+		return l.Apply(ctx, command.Type_TYPE_TXN, m, "")
+	}}
+	s := apitest.New(apitest.Config{Service: service.Config{ACL: true}}, node, &apitest.Cluster{})
+	f.Fuzz(func(t *testing.T, method uint8, path string) {
+		u, err := url.ParseRequestURI(path)
+		if err != nil || strings.HasPrefix(u.Path, "/watch") || strings.Contains(u.RawQuery, "index") {
+			return // it would wait
+		}
+		r := httptest.NewRequest([]string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete}[method%4], "/kv/x", nil)
+		r.URL = u
+		r.Header.Set("X-Konsul-Token", secret)
+		if !strings.HasPrefix(u.Path, "/kv") && r.Method != http.MethodGet {
+			return
+		}
+		if w := serve(t, s, r); strings.Contains(w.Body.String(), "TOP SECRET") {
+			t.Fatalf("%s %q: %s", r.Method, path, w.Body)
 		}
 	})
 }

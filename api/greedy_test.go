@@ -31,30 +31,6 @@ func greedy(t *testing.T, cfg apitest.Config) *apitest.Server {
 	return apitest.Start(t, cfg, apitest.NewLocal(t), nil)
 }
 
-// raw opens a connection and sends text on it.
-func raw(t *testing.T, s *apitest.Server, text string) net.Conn {
-	t.Helper()
-	return rawTo(t, s.HTTP.Listener.Addr().String(), text)
-}
-
-func rawTo(t *testing.T, addr, text string) net.Conn {
-	t.Helper()
-	conn, err := bubble.Network{}.DialContext(t.Context(), "tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetReadBuffer(4 << 10)
-	}
-	_ = conn.SetDeadline(time.Now().Add(testkit.Timeout))
-	if _, err := io.WriteString(conn, text); err != nil {
-		t.Logf("sending: %v", err) // the server may have refused it already
-	}
-	bubble.Tick() // the server handles connections in order, and their ages differ
-	return conn
-}
-
 // status returns the response's status; 0 if the connection ends without a response.
 func status(conn net.Conn) int {
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -69,7 +45,7 @@ func wantProbes(t *testing.T, s *apitest.Server) {
 	t.Helper()
 	for _, path := range []string{"/health/live", "/health/ready", "/health"} {
 		begin := time.Now()
-		if got := status(raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")); got != 200 {
+		if got := status(apitest.Raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")); got != 200 {
 			t.Errorf("%s: status %d", path, got)
 		}
 		if took := time.Since(begin); took > 5*time.Second { // far more than it needs, far less than any timeout of the server
@@ -87,14 +63,14 @@ func TestSilentConnectionsGiveWay(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		var silent []net.Conn
 		for range 100 {
-			silent = append(silent, raw(t, s, ""))
+			silent = append(silent, apitest.Raw(t, s, ""))
 		}
 		wantProbes(t, s)
 		s.Put("/kv/a", "x").Want(200)
 		if _, err := silent[0].Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("the oldest connection is still open: %v", err)
 		}
-		if got := status(raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 200 {
+		if got := status(apitest.Raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 200 {
 			t.Errorf("a new client: status %d", got)
 		}
 	})
@@ -107,9 +83,9 @@ func TestWatchesLeaveConnectionsForOthers(t *testing.T) {
 		for i := range 40 {
 			target := []string{"/watch?prefix=a", "/kv/b?index=1000000"}[i%2]
 			if i%2 == 0 {
-				counts[status(raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n"))]++
+				counts[status(apitest.Raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n"))]++
 			} else {
-				raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
+				apitest.Raw(t, s, "GET "+target+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 			}
 		}
 		if counts[200] == 0 || counts[429] == 0 || counts[200]+counts[429] != 20 {
@@ -133,13 +109,13 @@ func TestProbesGetThroughBusyConnections(t *testing.T) {
 		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxConnections: 8}}, node, nil)
 		var busy []net.Conn
 		for range 8 {
-			busy = append(busy, raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+			busy = append(busy, apitest.Raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 		}
 		testkit.Until(t, "8 requests in flight", func() bool {
 			return strings.Contains(string(s.Get("/metrics").Body), "konsul_http_requests_in_flight 8")
 		})
 		wantProbes(t, s)
-		if got := status(raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 429 {
+		if got := status(apitest.Raw(t, s, "GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 429 {
 			t.Errorf("one connection too many: status %d", got)
 		}
 		release()
@@ -157,7 +133,7 @@ func TestSlowBodiesTakeNoSlot(t *testing.T) {
 	s := greedy(t, apitest.Config{HTTP: api.Config{MaxInFlight: 2}})
 	var slow []net.Conn
 	for range 50 {
-		slow = append(slow, raw(t, s, put("/kv/slow", 2, "a")))
+		slow = append(slow, apitest.Raw(t, s, put("/kv/slow", 2, "a")))
 	}
 	for range 10 {
 		s.Put("/kv/a", "x").Want(200)
@@ -177,8 +153,8 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 		large := strings.Repeat("v", 400<<10)
 		var unfinished []net.Conn
 		for range 30 {
-			unfinished = append(unfinished, raw(t, s, put("/kv/large", len(large)+1, large)))
-			if used := metric(t, s, "konsul_http_memory_bytes"); used > budget {
+			unfinished = append(unfinished, apitest.Raw(t, s, put("/kv/large", len(large)+1, large)))
+			if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > budget {
 				t.Fatalf("%v bytes are in use", used)
 			}
 		}
@@ -191,7 +167,7 @@ func TestUnfinishedBodiesShareABudget(t *testing.T) {
 		for _, conn := range unfinished {
 			_ = conn.Close()
 		}
-		testkit.Until(t, "the release of the memory", func() bool { return metric(t, s, "konsul_http_memory_bytes") == 0 })
+		testkit.Until(t, "the release of the memory", func() bool { return apitest.Metric(t, s, "konsul_http_memory_bytes") == 0 })
 	})
 }
 
@@ -243,12 +219,12 @@ func TestBlockingReadsShareABudget(t *testing.T) {
 	index := s.Put("/kv/large", large).Want(200).Index()
 	var waiting []net.Conn
 	for range reads {
-		waiting = append(waiting, raw(t, s, fmt.Sprintf("GET /kv/large?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", index)))
+		waiting = append(waiting, apitest.Raw(t, s, fmt.Sprintf("GET /kv/large?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", index)))
 	}
-	testkit.Until(t, "all reads to block", func() bool { return metric(t, s, "konsul_http_waiting") == reads })
+	testkit.Until(t, "all reads to block", func() bool { return apitest.Metric(t, s, "konsul_http_waiting") == reads })
 	s.Put("/kv/large", large).Want(200)
 	for i, conn := range waiting {
-		if used := metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // a response of a few KiB is not refused
+		if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > budget+64<<10 { // a response of a few KiB is not refused
 			t.Fatalf("%v bytes are in use", used)
 		}
 		// Ten silent clients stay. The budget serves six of them at a time, for a second.
@@ -266,9 +242,9 @@ func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
 		for range 30 {
-			raw(t, s, "GET / HTTP/1.1\r\nHost: localhost\r\nX-Long: "+strings.Repeat("x", 60<<10))
+			apitest.Raw(t, s, "GET / HTTP/1.1\r\nHost: localhost\r\nX-Long: "+strings.Repeat("x", 60<<10))
 		}
-		if used := metric(t, s, "konsul_http_memory_bytes"); used > 256<<10 {
+		if used := apitest.Metric(t, s, "konsul_http_memory_bytes"); used > 256<<10 {
 			t.Errorf("%v bytes are in use", used)
 		}
 		s.Put("/kv/a", "x").Want(200)
@@ -281,13 +257,13 @@ func TestUnfinishedHeadersShareTheBudget(t *testing.T) {
 func TestRefusedRequestsGetTheirResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{})
-		conn := raw(t, s, put("/kv/large", 4<<20, strings.Repeat("v", 4<<20)))
+		conn := apitest.Raw(t, s, put("/kv/large", 4<<20, strings.Repeat("v", 4<<20)))
 		if got := status(conn); got != 413 {
 			t.Errorf("a body too large: status %d", got)
 		}
 		begin := time.Now()
 		for target, want := range map[string]int{"/nowhere": 404, "/kv/": 400, "/kv/a?cas=x": 400} {
-			if got := status(raw(t, s, put(target, 100, "unfinished"))); got != want {
+			if got := status(apitest.Raw(t, s, put(target, 100, "unfinished"))); got != want {
 				t.Errorf("%s: status %d, want %d", target, got, want)
 			}
 		}
@@ -295,7 +271,7 @@ func TestRefusedRequestsGetTheirResponse(t *testing.T) {
 			t.Errorf("the responses waited for the bodies: %s", took)
 		}
 		// After a complete refused request, the next one is served on the same connection.
-		conn = raw(t, s, put("/kv/a?cas=x", 4, "body")+put("/kv/a", 1, "x"))
+		conn = apitest.Raw(t, s, put("/kv/a?cas=x", 4, "body")+put("/kv/a", 1, "x"))
 		r := bufio.NewReader(conn)
 		for _, want := range []int{400, 200} {
 			resp, err := http.ReadResponse(r, nil)
@@ -307,16 +283,6 @@ func TestRefusedRequestsGetTheirResponse(t *testing.T) {
 	})
 }
 
-// metric reads a value without labels.
-func metric(t *testing.T, s *apitest.Server, name string) (value float64) {
-	t.Helper()
-	_, rest, found := strings.Cut(string(s.Get("/metrics").Body), "\n"+name+" ")
-	if _, err := fmt.Sscan(rest, &value); !found || err != nil {
-		t.Fatalf("metric %s: %v", name, err)
-	}
-	return value
-}
-
 // Watches whose clients do not read end when they hold too much memory, and can be resumed.
 func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 	t.Parallel()
@@ -326,7 +292,7 @@ func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 	live := s.Watch("/watch?prefix=")
 	const stuck = 8
 	for range stuck { // each comes to a stop at other values
-		raw(t, s, fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", write()))
+		apitest.Raw(t, s, fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", write()))
 		live.Next()
 		write()
 		live.Next()
@@ -336,7 +302,7 @@ func TestWatchesThatDoNotReadShareABudget(t *testing.T) {
 		if got := live.Next(); len(got.Data) < len(large) {
 			t.Fatalf("event %.100q", got.Data)
 		}
-		return metric(t, s, "konsul_watchers") < stuck+1
+		return apitest.Metric(t, s, "konsul_watchers") < stuck+1
 	})
 }
 
@@ -356,11 +322,11 @@ func TestWatchesOfEmptyValuesShareTheBudget(t *testing.T) {
 	s.Watch("/watch?key=idle")
 	const stuck = 3
 	for range stuck {
-		if got := status(raw(t, s, fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", from))); got != 200 {
+		if got := status(apitest.Raw(t, s, fmt.Sprintf("GET /watch?prefix=&from=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", from))); got != 200 {
 			t.Fatalf("status %d", got)
 		}
 	}
-	testkit.Until(t, "the end of a watch that does not read", func() bool { return metric(t, s, "konsul_watchers") < stuck+1 })
+	testkit.Until(t, "the end of a watch that does not read", func() bool { return apitest.Metric(t, s, "konsul_watchers") < stuck+1 })
 }
 
 // An import or restore whose client is silent is replaced by the next one.
@@ -369,7 +335,7 @@ func TestStalledTransfersGiveWay(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{SendTimeout: 4 * time.Second}})
 		var stalled []net.Conn
 		for range 4 {
-			conn := raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{")
+			conn := apitest.Raw(t, s, "POST /import HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n{\"kv\":{")
 			if got := status(conn); got != 100 { // the node asks for the body when the import has its place
 				t.Fatalf("status %d, want 100", got)
 			}
@@ -395,7 +361,7 @@ func TestAResponseDoesNotWaitForAnUnreadBody(t *testing.T) {
 		for _, size := range []int{1, 100 << 10} {
 			s.Put("/kv/a", strings.Repeat("v", size)).Want(200)
 			const get = "GET /kv/a?raw HTTP/1.1\r\nHost: localhost\r\n"
-			conn, begin := raw(t, s, get+"Content-Length: 2\r\n\r\n{"), time.Now()
+			conn, begin := apitest.Raw(t, s, get+"Content-Length: 2\r\n\r\n{"), time.Now()
 			in := bufio.NewReader(conn)
 			resp, err := http.ReadResponse(in, nil)
 			if err != nil {

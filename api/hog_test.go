@@ -60,7 +60,7 @@ func TestASlowHandshakeOutlastsTheLargestAddress(t *testing.T) {
 		defer distant.Close()
 		for range 30 {
 			time.Sleep(50 * time.Millisecond)
-			rawTo(t, s.addr, "")
+			apitest.RawTo(t, s.addr, "")
 		}
 		trust := s.ca.Trust()
 		trust.ServerName = "127.0.0.1"

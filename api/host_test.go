@@ -25,7 +25,7 @@ func TestOnlyKnownHostsOnALoopbackAddress(t *testing.T) {
 		"node1.example.evil": 403, "xnode1.example": 403, "notlocalhost": 403, "evil.example:localhost": 403, "127.1": 403, "[evil]:1": 403,
 	} {
 		for _, path := range []string{"/", "/health", "/kv", "/metrics", "/nowhere"} {
-			conn := raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n")
+			conn := apitest.Raw(t, s, "GET "+path+" HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n")
 			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 			if err != nil {
 				t.Fatal(err)

@@ -131,7 +131,7 @@ func TestBothVersionsOfHTTPOverTLS(t *testing.T) {
 		_ = resp.Body.Close()
 	}
 	testkit.Until(t, "the end of all watches", func() bool { return s.metric("konsul_watchers") == 0 })
-	if got := status(rawTo(t, s.addr, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 400 {
+	if got := status(apitest.RawTo(t, s.addr, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")); got != 400 {
 		t.Errorf("plain HTTP: status %d", got)
 	}
 }
@@ -140,7 +140,7 @@ func TestUnfinishedHandshakesGiveWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := secure(t, apitest.Config{HTTP: api.Config{MaxConnections: 20}})
 		for i := range 100 {
-			rawTo(t, s.addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
+			apitest.RawTo(t, s.addr, []string{"", "\x16\x03\x01\x02\x00\x01"}[i%2]) // nothing, or the beginning of a handshake
 		}
 		for _, c := range []*http.Client{s.http, s.http2} {
 			s.want(c, http.MethodGet, "/health/live", "")

@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -29,7 +30,8 @@ import (
 )
 
 func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
-	s := serveSurfaces(t, service.Config{}, apitest.NewLocal(t), nil)
+	console := func(svc *service.Service) api.Surface { return ui.New(svc).Surface() }
+	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{console, apitest.V1}}, apitest.NewLocal(t), nil)
 	deep, wide := strings.Repeat("[", 17), "["+strings.Repeat("0,", 64<<10)+"0]"
 	for _, c := range []struct {
 		method, target, body string
@@ -72,7 +74,7 @@ func TestDecodedBodiesShareABudget(t *testing.T) {
 		s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxMemory: 2 << 20}}, node, nil)
 		// The body has 8 KB, and counts for most of the budget.
 		wide := `{"then":[` + strings.Repeat(`{"op":"delete","key":"k"},`, 300) + `{"op":"delete","key":"k"}]}`
-		first := raw(t, s, fmt.Sprintf("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(wide), wide))
+		first := apitest.Raw(t, s, fmt.Sprintf("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(wide), wide))
 		<-entered
 		s.Post("/txn", wide).Want(429)
 		s.Post("/txn", `{"then":[{"op":"delete","key":"a"},{"op":"delete","key":"b"}]}`).Want(200)
@@ -90,12 +92,12 @@ func TestLargeHeadersShareABudget(t *testing.T) {
 		s := greedy(t, apitest.Config{HTTP: api.Config{MaxMemory: 256 << 10}})
 		index := s.Put("/kv/k", "v").Want(200).Index()
 		blocking := fmt.Sprintf("GET /kv/k?index=%d HTTP/1.1\r\nHost: localhost\r\n%s\r\n", index, fields(1000))
-		first := raw(t, s, blocking)
-		testkit.Until(t, "the read to block", func() bool { return metric(t, s, "konsul_http_waiting") == 1 })
-		require.Equal(t, 429, status(raw(t, s, blocking)))
+		first := apitest.Raw(t, s, blocking)
+		testkit.Until(t, "the read to block", func() bool { return apitest.Metric(t, s, "konsul_http_waiting") == 1 })
+		require.Equal(t, 429, status(apitest.Raw(t, s, blocking)))
 
 		// The server does not wait for the body of such a request.
-		unfinished := raw(t, s, "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n"+fields(1000)+"\r\n")
+		unfinished := apitest.Raw(t, s, "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n"+fields(1000)+"\r\n")
 		answer, err := io.ReadAll(unfinished)
 		require.NoError(t, err)
 		require.Contains(t, string(answer), "Connection: close")
@@ -109,8 +111,8 @@ func TestLargeHeadersShareABudget(t *testing.T) {
 func TestTheFieldsOfAnUnfinishedHeaderCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := greedy(t, apitest.Config{})
-		raw(t, s, "GET / HTTP/1.1\r\n"+fields(1000))
-		testkit.Until(t, "the claim", func() bool { return metric(t, s, "konsul_http_memory_bytes") > 64<<10 })
+		apitest.Raw(t, s, "GET / HTTP/1.1\r\n"+fields(1000))
+		testkit.Until(t, "the claim", func() bool { return apitest.Metric(t, s, "konsul_http_memory_bytes") > 64<<10 })
 	})
 }
 
@@ -141,7 +143,7 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 		})})
 		queries := runtime.GOMAXPROCS(0) + 1 // more than there are turns
 		for range queries {
-			raw(t, s, "GET /test/it HTTP/1.1\r\nHost: localhost\r\n\r\n")
+			apitest.Raw(t, s, "GET /test/it HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		}
 		testkit.Until(t, "all queries to work", func() bool { return int(working.Load()) == queries })
 	})
@@ -176,7 +178,7 @@ func TestAnnouncedTrailersCount(t *testing.T) {
 			names = append(names, fmt.Sprint(i))
 		}
 		put := "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nTrailer: " + strings.Join(names, ",") + "\r\n\r\n"
-		raw(t, s, put)
-		require.Equal(t, 429, status(raw(t, s, put+"0\r\n\r\n")))
+		apitest.Raw(t, s, put)
+		require.Equal(t, 429, status(apitest.Raw(t, s, put+"0\r\n\r\n")))
 	})
 }

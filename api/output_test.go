@@ -90,7 +90,7 @@ func TestUnreadResponsesStayInTheBudget(t *testing.T) {
 			{"GET", "/v1/agent/health/service/name/s"},
 			{"GET", "/v1/catalog/services?pretty"},
 		} {
-			reads, before := make(chan struct{}), liveBytes()
+			reads, before := make(chan struct{}), apitest.LiveBytes()
 			var clients [16]stuckWriter
 			var wg sync.WaitGroup
 			for i := range clients {
@@ -98,7 +98,7 @@ func TestUnreadResponsesStayInTheBudget(t *testing.T) {
 				wg.Go(func() { s.ServeHTTP(&clients[i], httptest.NewRequest(c[0], c[1], strings.NewReader(c[2]))) })
 			}
 			synctest.Wait()
-			if used := liveBytes() - before; used > 3*budget {
+			if used := apitest.LiveBytes() - before; used > 3*budget {
 				t.Errorf("%s: the unread responses take %d KiB", c[1], used>>10)
 			}
 			small := httptest.NewRecorder()

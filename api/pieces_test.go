@@ -15,21 +15,6 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// largeValues are written in pieces; runes of every length lie across their ends.
-func largeValues() map[string]string {
-	binary := make([]byte, 512<<10)
-	for i := range binary {
-		binary[i] = byte(i * 7)
-	}
-	return map[string]string{
-		"ascii":    strings.Repeat("a", 512<<10),
-		"escapes":  strings.Repeat("\x00", 512<<10),
-		"runes":    "a" + strings.Repeat("é€\u2028😀", 30000),
-		"binary":   string(binary),
-		"one over": strings.Repeat("b", 24<<10+1),
-	}
-}
-
 type shownEntry struct {
 	Key, Value, Encoding string
 	ModifyIndex          uint64 `json:"modify_index"`
@@ -47,36 +32,29 @@ func (e shownEntry) value(t *testing.T) string {
 	return string(b)
 }
 
-func parse(t *testing.T, text []byte, into any) {
-	t.Helper()
-	if err := json.Unmarshal(text, into); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestLargeValuesComeWhole(t *testing.T) {
 	testkit.Bulky(t)
-	for name, value := range largeValues() {
+	for name, value := range apitest.LargeValues() {
 		t.Run(name, func(t *testing.T) {
 			s, _ := apitest.StartLocal(t)
 			w := s.Watch("/watch?prefix=&prev=true")
 			index := s.Put("/kv/k", value).Want(200).Index()
 			var entry, event shownEntry
-			parse(t, s.Get("/kv/k").Want(200).Body, &entry)
+			apitest.Parse(t, s.Get("/kv/k").Want(200).Body, &entry)
 			var list struct{ Entries []shownEntry }
-			parse(t, s.Get("/kv?prefix=&values=true").Want(200).Body, &list)
+			apitest.Parse(t, s.Get("/kv?prefix=&values=true").Want(200).Body, &list)
 			var found struct{ Found map[string]json.RawMessage }
-			parse(t, s.Post("/batch/get", `{"keys":["k"]}`).Want(200).Body, &found)
+			apitest.Parse(t, s.Post("/batch/get", `{"keys":["k"]}`).Want(200).Body, &found)
 			item := shownEntry{}
 			if raw := found.Found["k"]; raw[0] == '"' {
-				parse(t, raw, &item.Value)
+				apitest.Parse(t, raw, &item.Value)
 			} else {
-				parse(t, raw, &item)
+				apitest.Parse(t, raw, &item)
 			}
 			s.Delete("/kv/k").Want(200)
-			parse(t, []byte(w.Next().Data), &event)
+			apitest.Parse(t, []byte(w.Next().Data), &event)
 			var deleted struct{ Prev shownEntry }
-			parse(t, []byte(w.Next().Data), &deleted)
+			apitest.Parse(t, []byte(w.Next().Data), &deleted)
 			for where, e := range map[string]shownEntry{
 				"get": entry, "list": list.Entries[0], "batch": item, "watch": event, "prev": deleted.Prev,
 			} {

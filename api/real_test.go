@@ -2,55 +2,27 @@ package api_test
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// startCluster serves the API of every node of a real cluster.
-func startCluster(t *testing.T, n int) (*clustertest.Cluster, []*apitest.Server) {
-	t.Helper()
-	return startClusterWith(t, n, apitest.Config{})
-}
-
-func startClusterWith(t *testing.T, n int, cfg apitest.Config) (*clustertest.Cluster, []*apitest.Server) {
-	t.Helper()
-	var registries []*prometheus.Registry
-	c := clustertest.Started(t, clustertest.Options{Nodes: n, Store: func(c *raftstore.Config) {
-		reg := prometheus.NewRegistry()
-		registries = append(registries, reg)
-		c.Registerer = reg
-	}})
-	var servers []*apitest.Server
-	for i, node := range c.Nodes {
-		cfg := cfg
-		cfg.Service.Admin.Version, cfg.Service.Admin.RaftDir, cfg.Native.Registerer, cfg.Native.Gatherer = "test", filepath.Join(node.Dir, "raft"), registries[i], registries[i]
-		servers = append(servers, apitest.Serve(t, apitest.New(cfg, service.NodeOf(node.Store), node.Manager)))
-	}
-	return c, servers
-}
-
 // TestRealCluster: a write through one node can be read on every node.
 func TestRealCluster(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, servers := startCluster(t, 3)
+		c, servers := apitest.StartCluster(t, 3)
 		watch := servers[2].Watch("/watch?prefix=")
 		var last uint64
 		for i, s := range servers {
-			for j, key := range oddKeys {
+			for j, key := range apitest.OddKeys {
 				value := fmt.Sprintf("%d/%d\xff", i, j)
-				last = s.Put("/kv/"+escapeAll(key), value).Want(200).Uint("modify_index")
+				last = s.Put("/kv/"+apitest.EscapeAll(key), value).Want(200).Uint("modify_index")
 				for _, other := range servers {
-					a := other.Get("/kv/" + escapeAll(key) + "?raw=true").Want(200)
+					a := other.Get("/kv/" + apitest.EscapeAll(key) + "?raw=true").Want(200)
 					if string(a.Body) != value || a.Index() < last {
 						t.Fatalf("%q is %q at %d, want %q at %d", key, a.Body, a.Index(), value, last)
 					}
@@ -93,7 +65,7 @@ func TestRealCluster(t *testing.T) {
 // TestRealClusterWrites: conditions, batches, transactions and refusals through a follower.
 func TestRealClusterWrites(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, servers := startCluster(t, 3)
+		c, servers := apitest.StartCluster(t, 3)
 		s := servers[0]
 		if c.Leader() == c.Nodes[0] {
 			s = servers[1]
@@ -133,7 +105,7 @@ func TestRealClusterWrites(t *testing.T) {
 // TestRealClusterWithoutQuorum: the responses of the last running node.
 func TestRealClusterWithoutQuorum(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, servers := startCluster(t, 3)
+		c, servers := apitest.StartCluster(t, 3)
 		servers[0].Put("/kv/a", "x").Want(200)
 		servers[2].Get("/kv/a").Want(200)
 		c.Nodes[0].Stop()
@@ -163,7 +135,7 @@ func TestRealClusterWithoutQuorum(t *testing.T) {
 // if a follower forwards the request.
 func TestIdempotencyResultsCountForTheClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, servers := startCluster(t, 2)
+		c, servers := apitest.StartCluster(t, 2)
 		for i, s := range servers {
 			last := s.Put(fmt.Sprint("/kv/", i), "v", "Idempotency-Key", fmt.Sprint("key-", i)).Want(200).Uint("modify_index")
 			view, _, err := c.Nodes[i].Store.View(t.Context(), raftstore.ReadOptions{MinIndex: last})

@@ -74,7 +74,7 @@ func TestRemoteRegistrationsWithoutAKnownHost(t *testing.T) {
 		}
 	}
 	before := l.Published()
-	refused("header of a proxy", direct, "203.0.113.9", forwarded...)
+	refused("header of a proxy", direct, "203.0.113.9", "X-Forwarded-For", "10.7.7.7")
 	refused("http.local_proxy", behindProxy, "203.0.113.9")
 	refused("cannot connect", direct, "fe80::9%eth0")
 	for _, ip := range api.DefaultGateways() {

@@ -44,7 +44,7 @@ func TestTheContractIsComplete(t *testing.T) {
 // Every code that the source of the API has gets its own status.
 func TestEveryCodeHasAStatus(t *testing.T) {
 	var files []string
-	for _, dir := range []string{".", "..", "../service", "transfer"} {
+	for _, dir := range []string{".", "..", "../internal/*", "../service", "../service/*", "../service/internal/*", "document"} {
 		more, err := filepath.Glob(dir + "/*.go")
 		require.NoError(t, err)
 		files = append(files, more...)
@@ -53,7 +53,7 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 	for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
-		for _, code := range regexp.MustCompile(`(?:Code: |Code, \w+\.Text = |Errorf\(|lockFailure\(|refuse\(|\{[\w.]+, )"([a-z_]+)"[,)]`).FindAllSubmatch(source, -1) {
+		for _, code := range regexp.MustCompile(`(?:Code: |Code, \w+\.Text = |[ (]New\(|apierror\.New\(|lockFailure\(|refuse\(|\{[\w.]+, )"([a-z_]+)"[,)]`).FindAllSubmatch(source, -1) {
 			codes++
 			require.Contains(t, api.Statuses, string(code[1]), file)
 		}

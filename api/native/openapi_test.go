@@ -131,7 +131,7 @@ func TestOpenAPIRejectsWrongResponses(t *testing.T) {
 	assert.ErrorContains(t, err, "X-Konsul-Other")
 }
 
-// Each struct of the packages wire and transfer has a schema with all its JSON fields. This finds
+// Each struct of the packages wire and document has a schema with all its JSON fields. This finds
 // an optional field that no request of the tests uses.
 func TestOpenAPIHasTheWireFields(t *testing.T) {
 	t.Parallel()
@@ -141,7 +141,7 @@ func TestOpenAPIHasTheWireFields(t *testing.T) {
 		schemas = slices.AppendSeq(append(schemas, schema), maps.Values(schema.Value.Properties))
 	}
 	var files []string
-	for _, pattern := range []string{"../../client/wire/*.go", "transfer/*.go"} {
+	for _, pattern := range []string{"../../client/wire/*.go", "document/*.go"} {
 		more, err := filepath.Glob(pattern)
 		require.NoError(t, err)
 		require.NotEmpty(t, more, pattern)

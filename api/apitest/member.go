@@ -1,0 +1,44 @@
+package apitest
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// Member is a member with the native API and /v1.
+type Member struct {
+	*Server
+	Node *Local
+}
+
+// StartMember serves a Local that has the record of a member.
+func StartMember(t *testing.T, cfg service.Config) *Member {
+	t.Helper()
+	s := &Member{Node: NewLocal(t)}
+	s.Server = Start(t, Config{Service: cfg, Surfaces: []Surface{V1}}, s.Node, nil)
+	s.SetLost(false)
+	return s
+}
+
+// SetLost stores the record of this member, as the leader does.
+func (s *Member) SetLost(lost bool) {
+	s.Node.Apply0(&record.Node{Id: LocalID, Name: "one", Address: "10.0.0.1", Member: true, Lost: lost}, command.Type_TYPE_NODE_SET)
+}
+
+// PutAll sends requests, each a target and a body with a space between them.
+func (s *Member) PutAll(requests []string, header ...string) {
+	for _, r := range requests {
+		target, body, _ := strings.Cut(r, " ")
+		s.Do(http.MethodPut, target, body, header...).Want(200)
+	}
+}
+
+// V1 is the Surface of Consul's API, with the default configuration.
+func V1(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) }

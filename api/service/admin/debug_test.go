@@ -1,0 +1,110 @@
+package admin_test
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/internal/loglimit"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+// takeLog returns the lines since the last call, in a bubble.
+func takeLog(l *testkit.Log) string {
+	synctest.Wait() // a request is logged after its response
+	return l.Take()
+}
+
+// delayedConn delays each write.
+type delayedConn struct {
+	net.Conn
+	delay *atomic.Int64
+}
+
+func (c delayedConn) Write(b []byte) (int, error) {
+	time.Sleep(time.Duration(c.delay.Load()))
+	return c.Conn.Write(b)
+}
+
+func TestASlowRequestIsLogged(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var delay atomic.Int64
+		c := clustertest.Started(t, clustertest.Options{Store: func(c *raftstore.Config) {
+			c.Heartbeat, c.Election, c.LeaderLease = 2*time.Second, 2*time.Second, 2*time.Second
+			c.Wrap = func(conn net.Conn, _ string) (net.Conn, error) { return delayedConn{conn, &delay}, nil }
+		}})
+		log, follower := &testkit.Log{}, c.Followers()[0]
+		cfg := apitest.Config{Service: service.Config{Logger: loglimit.New(hclog.LoggerOptions{Output: log})}}
+		s := apitest.Start(t, cfg, service.NodeOf(follower.Store), follower.Manager)
+
+		index := s.Put("/kv/private", "1").Want(200).Index()
+		s.Get("/kv/private?wait=2s&index=" + strconv.FormatUint(index, 10)).Want(200)
+		watch := s.Watch("/watch?prefix=")
+		time.Sleep(time.Second)
+		watch.Close()
+		body, slowly := io.Pipe()
+		time.AfterFunc(time.Second, func() { slowly.Close() })
+		resp, err := s.HTTP.Client().Do(s.Request(http.MethodPut, "/kv/private", body))
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Equal(t, http.StatusOK, resp.StatusCode)
+		require.Empty(t, takeLog(log), "waiting for a change or for the client is not slow")
+
+		delay.Store(int64(200 * time.Millisecond))
+		s.Put("/kv/private", "2", "X-Request-Id", "r1").Want(200)
+		line := takeLog(log)
+		require.Regexp(t, `slow request: request_id=r1 method=PUT route=\S+ status=200 took=\S+ .*replication=\S+ .*forward=`, line)
+		require.NotContains(t, line, "private")
+		s.Get("/kv/private").Want(200)
+		require.Regexp(t, `slow request: .* method=GET .* read_index=`, takeLog(log))
+
+		var wg sync.WaitGroup
+		for range 30 {
+			wg.Go(func() { s.Get("/kv/private") })
+		}
+		wg.Wait()
+		require.Equal(t, 18, strings.Count(takeLog(log), "slow request"), "the log allows 20 lines a minute")
+		delay.Store(0)
+	})
+}
+
+func TestProfiles(t *testing.T) {
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, apitest.SomeCluster())
+	admin, _ := l.Token(t, `{"cluster":"write"}`, 0)
+	get := func(target string) *apitest.Response { return s.Get("/debug/pprof/"+target, "X-Konsul-Token", admin) }
+	l.SetUnreadable(raftstore.ErrNotReady) // such a node needs a diagnosis most
+
+	require.Contains(t, string(get("goroutine?debug=1").Want(200).Body), "TestProfiles")
+	for _, name := range []string{"cmdline", "symbol", "block"} {
+		get(name).Want(404, "not_found")
+	}
+	for _, target := range []string{"goroutine?debug=2", "profile?seconds=61", "trace?seconds=-1", "profile?debug=1", "heap?seconds=1", "heap?gc=1"} {
+		get(target).Want(400, "bad_request")
+	}
+
+	// A recording excludes another one, but no other profile. It ends when the node stops.
+	first := make(chan *apitest.Response)
+	go func() { first <- get("profile?seconds=60") }()
+	testkit.Until(t, "the CPU profile", func() bool { return bytes.Contains(get("goroutine?debug=1").Body, []byte("pprof.profileWriter")) })
+	get("profile").Want(429, "overloaded")
+	get("trace").Want(429, "overloaded")
+	s.Drain()
+	require.Equal(t, []byte{0x1f, 0x8b}, (<-first).Want(200).Body[:2], "gzip")
+}
