@@ -83,10 +83,14 @@ func (c Catalog) until(t time.Time) Catalog {
 	return c.where(func(i Info) bool { return t.IsZero() || !i.Time().After(t) })
 }
 
-// reachable returns the states that a complete chain leads to, each with the last backup of that
-// chain. It prefers a full backup.
-func (c Catalog) reachable() map[state]Info {
-	reached := make(map[state]Info, len(c))
+// reachableStates has the states that a complete chain leads to, each with the last backup of that
+// chain.
+type reachableStates map[state]Info
+
+// reachable returns the states that a restore from c can reach. If a full backup and an increment
+// lead to the same state, it chooses the full backup, which comes later in c.
+func (c Catalog) reachable() reachableStates {
+	reached := make(reachableStates, len(c))
 	for _, i := range c {
 		_, continues := reached[i.base()]
 		if i.full() || continues {
@@ -98,15 +102,14 @@ func (c Catalog) reachable() map[state]Info {
 
 // chain returns a full backup and the increments that lead from it to a state; nil if there is no
 // such chain.
-func (c Catalog) chain(to state) Catalog {
-	reached := c.reachable()
-	last, found := reached[to]
+func (r reachableStates) chain(to state) Catalog {
+	last, found := r[to]
 	if !found {
 		return nil
 	}
 	chain := Catalog{last}
 	for !chain.Last().full() {
-		chain = append(chain, reached[chain.Last().base()])
+		chain = append(chain, r[chain.Last().base()])
 	}
 	slices.Reverse(chain)
 	return chain
@@ -170,14 +173,17 @@ func (c Catalog) Ranges() []Range {
 	for at, i := range c {
 		_, continues := reached[i.base()]
 		broken := !i.full() && !continues
-		if at == 0 || i.full() || broken != r.Broken || i.origin() != c[at-1].origin() {
+		newOrigin := at == 0 || i.origin() != c[at-1].origin()
+		if newOrigin || i.full() || broken != r.Broken {
 			ranges = append(ranges, Range{ClusterID: i.Header.ClusterID, From: i.Time(), FromIndex: i.Header.Index, Broken: broken})
 			r = &ranges[len(ranges)-1]
 			if copied[r.ClusterID] {
 				r.Timeline = fmt.Sprintf("%x", i.Header.Timeline)
 			}
 		}
-		r.To, r.ToIndex, r.SizeBytes = i.Time(), i.Header.Index, r.SizeBytes+i.Size
+		r.To = i.Time()
+		r.ToIndex = i.Header.Index
+		r.SizeBytes += i.Size
 		if !i.full() {
 			r.Increments++
 		}

@@ -44,7 +44,8 @@ func NewChain(ctx context.Context, keys *encryption.FileKeys, files []File, name
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", names[i], err)
 		}
-		headers, c.Footers = append(headers, h), append(c.Footers, footer)
+		headers = append(headers, h)
+		c.Footers = append(c.Footers, footer)
 		c.Bytes += footer.Size
 	}
 	if err := snapshot.CheckChain(headers, names); err != nil {

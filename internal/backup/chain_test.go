@@ -100,7 +100,7 @@ func TestALongChainTakesLittleMemory(t *testing.T) {
 	}
 }
 
-// The reading of a small file stops when it unpacks to more than there is room for.
+// The reading of a small file stops when it unpacks to more than the free space.
 func TestABombIsNotUnpacked(t *testing.T) {
 	var file bytes.Buffer
 	w, err := snapshot.NewWriter(&file, snapshot.Header{Index: 1})
@@ -115,7 +115,7 @@ func TestABombIsNotUnpacked(t *testing.T) {
 	if _, err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	full, seen := errors.New("no room"), uint64(0)
+	full, seen := errors.New("no free space"), uint64(0)
 	_, err = NewChain(t.Context(), nil, []File{bytes.NewReader(file.Bytes())}, []string{"bomb"}, func(n uint64) error {
 		seen = n
 		if n > 60<<20 {

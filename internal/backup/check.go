@@ -49,9 +49,13 @@ func (t *turn) check(ctx context.Context) error {
 		}
 	}
 	all, shared, err := t.list(ctx, "")
-	if err == nil && (!all.has(full) || all.chain(tip.state()) == nil) {
+	reached := all.reachable()
+	_, tipReached := reached[tip.state()]
+	complete := all.has(full) && tipReached
+	if err == nil && !complete { // a new file may be absent from a listing
 		_ = sleep.For(ctx, listingLag) // if ctx ends, the listing fails
 		all, shared, err = t.list(ctx, "")
+		reached = all.reachable()
 	}
 	switch {
 	case err != nil:
@@ -63,7 +67,7 @@ func (t *turn) check(ctx context.Context) error {
 		return nil
 	}
 	t.forgetRemoved(all)
-	err = t.verifyNewest(ctx, all, full, tip)
+	err = t.verifyNewest(ctx, all, reached, full, tip)
 	// The result is outdated if a full backup was saved meanwhile, or another node has taken over.
 	current, _ := t.newest()
 	if current != full || !t.Mine() {
@@ -98,13 +102,13 @@ func (t *turn) checkBriefly(ctx context.Context, full Info) (fine bool, err erro
 }
 
 // verifyNewest verifies the chain that this turn continues, and the one that a restore would
-// choose. They differ if another member has saved an increment.
-func (t *turn) verifyNewest(ctx context.Context, all Catalog, full, tip Info) error {
+// choose. They differ if another member has saved an increment. reached is all.reachable().
+func (t *turn) verifyNewest(ctx context.Context, all Catalog, reached reachableStates, full, tip Info) error {
 	if !all.has(full) {
 		return &fileError{full.Name, ErrNotFound}
 	}
 	for _, end := range []Info{tip, all.Last()} {
-		chain := all.chain(end.state())
+		chain := reached.chain(end.state())
 		if chain == nil {
 			return errMissing
 		}

@@ -76,15 +76,15 @@ func TestEncryptedBackups(t *testing.T) {
 		broken, i := bytes.Clone(file), rnd.IntN(len(file))
 		broken[i] ^= 1 << rnd.IntN(8)
 		if read(keys, broken) == nil {
-			t.Fatalf("byte %d was changed and nobody noticed", i)
+			t.Fatalf("byte %d was changed without an error", i)
 		}
 	}
 	for range 500 {
 		if n := rnd.IntN(len(file)); read(keys, file[:n]) == nil {
-			t.Fatalf("cut to %d bytes and nobody noticed", n)
+			t.Fatalf("cut to %d bytes without an error", n)
 		}
 	}
 	if read(keys, append(bytes.Clone(file), 0)) == nil {
-		t.Error("a byte more and nobody noticed")
+		t.Error("a byte more without an error")
 	}
 }

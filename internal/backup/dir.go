@@ -91,8 +91,9 @@ func (d *Dir) Resolve(path string) (string, error) {
 			}
 		}
 	}
+	isRoot := inside == "." || clean == d.abs || clean == filepath.Clean(d.path)
 	switch {
-	case inside == "." || clean == d.abs || clean == filepath.Clean(d.path) || strings.HasSuffix(path, "/"):
+	case isRoot || strings.HasSuffix(path, "/"):
 		return bad("is a directory")
 	case !filepath.IsLocal(inside):
 		return bad("lies elsewhere")

@@ -240,12 +240,12 @@ func TestSweep(t *testing.T) {
 
 // Free space is checked before the first byte and every 16 MiB. If it runs out, no file
 // remains.
-func TestABackupEndsWhenThereIsNoRoom(t *testing.T) {
+func TestABackupEndsWhenThereIsNoFreeSpace(t *testing.T) {
 	d := open(t)
 	save(t, d, "a", at(5, 1))
 	full := errors.New("full")
 	for _, c := range []struct {
-		blocks, looks, most int // in MiB; the check that finds no room, 0 = none; the number of checks
+		blocks, looks, most int // in MiB; the check that finds no free space, 0 = none; the number of checks
 		err                 error
 	}{{40, 0, 3, nil}, {40, 1, 1, full}, {40, 3, 3, full}, {16, 2, 1, nil}} {
 		asked := 0

@@ -49,15 +49,19 @@ type Fetcher struct {
 func (f *Fetcher) Fetch(ctx context.Context, all, chain Catalog) (files []*os.File, used Catalog, err error) {
 	target := chain.Last()
 	all = all[:slices.Index(all, target)+1].of(target.origin())
-	for intact := all; ; {
-		groups := []Catalog{chain[:1], chain[1:]}
-		files, err := f.each(ctx, groups[:min(len(chain), 2)], 1)
+	intact := all
+	for {
+		groups := []Catalog{chain[:1]} // the full backup
+		if increments := chain[1:]; len(increments) > 0 {
+			groups = append(groups, increments)
+		}
+		files, err := f.each(ctx, groups, 1)
 		var bad *fileError
 		if !errors.As(err, &bad) || !damaged(err) {
 			return files, chain, err
 		}
 		intact = intact.where(func(i Info) bool { return i.Name != bad.name })
-		chain = intact.chain(target.state())
+		chain = intact.reachable().chain(target.state())
 		if chain == nil {
 			return nil, nil, fmt.Errorf("%w; %s", err, all.advice(intact))
 		}
@@ -162,9 +166,14 @@ func (f *Fetcher) merge(ctx context.Context, chain Catalog) (*os.File, error) {
 		}
 		return file, nil
 	}
-	size, parallel := 1, downloads
+	size := 1 // backups in each subtree
 	for size*mergeWidth < len(chain) {
-		size, parallel = size*mergeWidth, 1
+		size *= mergeWidth
+	}
+	// Only the lowest level runs in parallel, so that downloads and open files do not multiply.
+	parallel := 1
+	if size == 1 {
+		parallel = downloads
 	}
 	files, err := f.each(ctx, slices.Collect(slices.Chunk(chain, size)), parallel)
 	if err != nil {

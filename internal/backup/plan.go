@@ -25,7 +25,7 @@ func (c Catalog) Plan(cluster string, until time.Time) (Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	chain := c.chain(target.state())
+	chain := c.reachable().chain(target.state())
 	next := slices.Index(c, target) + 1
 	// The time of a missing backup right after the target is unknown: it may be before until.
 	gap := next < len(c) && c[next].Header.Since > target.Header.Index && until.After(target.Time())

@@ -10,7 +10,8 @@ const (
 	// pruneInterval is how often retention runs between full backups.
 	pruneInterval = time.Hour
 	// maxRefusals is the number of failed removals in a row after which retention skips to the next
-	// full backup. A bucket with Object Lock may refuse thousands of files for weeks.
+	// full backup. A store that denies removals, for example by its access policy, would otherwise
+	// get one failing request for each of thousands of increments.
 	maxRefusals = 10
 )
 
@@ -75,8 +76,8 @@ func (t *turn) kept(fulls Catalog) Catalog {
 	return nil
 }
 
-// remove removes backups, and returns the first error. It begins with the oldest, whose locks end
-// first, and continues after a file that the store refuses.
+// remove removes backups, and returns the first error. It begins with the oldest, and continues
+// after a file that the store refuses to remove.
 func (t *turn) remove(ctx context.Context, expired Catalog) (first error) {
 	refusals := 0
 	for _, i := range expired {

@@ -62,6 +62,12 @@ func ParseS3(location string) (bucket, prefix string, err error) {
 	return bucket, prefix, nil
 }
 
+// validEndpoint reports whether u is an HTTP or HTTPS URL without credentials and without a path.
+func validEndpoint(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.User == nil && len(u.Path) <= len("/")
+}
+
 // newS3 takes endpoint, region and credentials from the environment, like the AWS tools. dial is
 // nil except in tests.
 func newS3(location string, o StoreOptions, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (Store, error) {
@@ -70,7 +76,7 @@ func newS3(location string, o StoreOptions, dial func(ctx context.Context, netwo
 		return nil, err
 	}
 	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil || (endpoint.Scheme != "http" && endpoint.Scheme != "https") || endpoint.User != nil || len(endpoint.Path) > 1 {
+	if err != nil || !validEndpoint(endpoint) {
 		return nil, errors.New("AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be https://HOST[:PORT] or http://HOST[:PORT]")
 	}
 	secure := endpoint.Scheme == "https"

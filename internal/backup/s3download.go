@@ -79,6 +79,7 @@ func (d *download) readOnce(p []byte) (int, error) {
 	d.offset += int64(n)
 	switch {
 	case errors.Is(err, io.EOF) && d.offset >= d.size:
+		// With an unknown size, a response that was cut cleanly also ends here.
 		d.err = io.EOF
 	case err != nil:
 		_ = d.Close() // it was only read

@@ -54,7 +54,7 @@ func (s *s3Store) isTemporary(err error) bool {
 	switch response.Code {
 	case "":
 		// The network has failed. If the server has never responded, a wrong endpoint or
-		// certificate is more likely, and the operator should learn that at once.
+		// certificate is more likely, and the operator should see that at once.
 		return s.transport.responded.Load()
 	case "SlowDown", "RequestTimeout", "InternalError": // these do not always have a status of 5xx
 		return true

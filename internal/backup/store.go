@@ -88,7 +88,8 @@ func (s dirStore) walk(ctx context.Context, prefix string, recursive bool) ([]In
 		if err == nil && entry.IsDir() && name != top && !recursive {
 			return fs.SkipDir
 		}
-		if err == nil && entry.Type().IsRegular() && strings.HasPrefix(name, prefix) && !atomicfile.Hidden(entry.Name()) {
+		isFile := err == nil && entry.Type().IsRegular()
+		if isFile && strings.HasPrefix(name, prefix) && !atomicfile.Hidden(entry.Name()) {
 			var stat fs.FileInfo
 			stat, err = entry.Info()
 			if err == nil {
@@ -96,7 +97,8 @@ func (s dirStore) walk(ctx context.Context, prefix string, recursive bool) ([]In
 			}
 		}
 		// Other directories, such as lost+found, need not be readable.
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && (name == "." || strings.HasPrefix(name, scheduledDir)) {
+		required := name == "." || strings.HasPrefix(name, scheduledDir)
+		if required && err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return ctx.Err()

@@ -187,14 +187,16 @@ func (t *turn) load(ctx context.Context) error {
 		t.locked(func() { t.status.LastFull, t.status.RecoveryPoint = time.Time{}, time.Time{} })
 		return nil
 	}
-	chain := all.chain(all.Last().state())
+	chain := all.reachable().chain(all.Last().state())
 	if chain == nil {
 		t.abandonChain(errMissing)
 		return nil
 	}
 	t.locked(func() {
-		t.full, t.tip = chain[0], chain.Last()
-		t.status.LastFull, t.status.RecoveryPoint = t.full.Time(), t.tip.Time()
+		t.full = chain[0]
+		t.tip = chain.Last()
+		t.status.LastFull = t.full.Time()
+		t.status.RecoveryPoint = t.tip.Time()
 	})
 	return nil
 }
@@ -237,10 +239,12 @@ func (t *turn) saveFull(ctx context.Context) error {
 		return err
 	}
 	if !due {
-		t.extra.Allow()
+		t.extra.Allow() // only a backup that was saved counts towards the limit
 	}
 	t.locked(func() {
-		t.full, t.tip, t.broken = saved, saved, nil
+		t.full = saved
+		t.tip = saved
+		t.broken = nil
 		t.status.RecoveryPoint = saved.Time()
 	})
 	t.fullSaved(saved)
@@ -316,6 +320,7 @@ func (t *turn) saveIncrement(ctx context.Context, always bool) (Info, error) {
 	if t.tip != tip { // the check has abandoned the chain meanwhile
 		return Info{}, nil
 	}
-	t.tip, t.status.RecoveryPoint = next, point
+	t.tip = next
+	t.status.RecoveryPoint = point
 	return next, nil
 }
