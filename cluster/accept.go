@@ -21,7 +21,9 @@ func (b *bootstrapper) agree(_ context.Context, req BootstrapRequest) (Bootstrap
 		return BootstrapResponse{}, err
 	}
 	resp, err := b.vote(req)
-	resp.NodeID, resp.Incarnation, resp.HasState = b.cfg.NodeID, b.store.Incarnation(), b.store.HasState()
+	resp.NodeID = b.cfg.NodeID
+	resp.Incarnation = b.store.Incarnation()
+	resp.HasState = b.store.HasState()
 	return resp, err
 }
 

@@ -130,7 +130,9 @@ func (l *leader) join(ctx context.Context, req JoinRequest) (JoinResponse, error
 	if err := l.admit(ctx, req, self, servers, records[req.NodeID]); err != nil {
 		return JoinResponse{}, raftstore.UnknownIf(other != nil, err)
 	}
-	voter := self != nil && self.Voter && (req.Voter == nil || *req.Voter)
+	wasVoter := self != nil && self.Voter
+	demoted := req.Voter != nil && !*req.Voter
+	voter := wasVoter && !demoted // a new member gets its vote later, from the reconciler
 	return JoinResponse{ClusterID: l.store.ClusterID(), NodeID: req.NodeID, LeaderID: l.cfg.NodeID, Voter: voter, Skipped: l.store.Skipped()}, nil
 }
 
@@ -149,7 +151,8 @@ func (l *leader) admit(ctx context.Context, req JoinRequest, self *raftstore.Ser
 	want := wantVoter(req, have)
 	// An announcement demotes no node: the record may be that of a demotion that failed, and a
 	// refusal would keep the cluster from getting the node's new address.
-	demote := self != nil && self.Voter && req.Voter != nil && !want
+	isVoter := self != nil && self.Voter
+	demote := isVoter && req.Voter != nil && !want
 	if demote {
 		if err := l.mayLoseVote(ctx, *self, servers); err != nil {
 			return err

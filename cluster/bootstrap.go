@@ -146,12 +146,15 @@ func (b *bootstrapper) newValue(promised []BootstrapMember) *BootstrapValue {
 // nodes if one of them has state (this node then joins it) or knows the decided value (this node
 // adopts it at once).
 func (b *bootstrapper) runPhase(ctx context.Context, e electorate, req BootstrapRequest) ([]BootstrapMember, *BootstrapValue, error) {
-	req.From, req.Expect, req.Format = b.cfg.NodeID, b.cfg.BootstrapExpect, b.cfg.NewestFormat
+	req.From = b.cfg.NodeID
+	req.Expect = b.cfg.BootstrapExpect
+	req.Format = b.cfg.NewestFormat
 	own, err := b.agree(ctx, req)
 	if err != nil {
 		return nil, nil, err
 	}
-	members, responses := []BootstrapMember{b.self()}, []*BootstrapResponse{&own}
+	members := []BootstrapMember{b.self()}
+	responses := []*BootstrapResponse{&own}
 	for _, c := range e.candidates {
 		members = append(members, BootstrapMember{ID: c.status.NodeID, Address: c.status.Address, APIAddress: c.status.APIAddress})
 	}

@@ -22,7 +22,10 @@ func (t *memberTable) checkDirectory(req JoinRequest, self *raftstore.Server, ha
 		return nil
 	}
 	known := t.directoryOf(req.NodeID, have)
-	if known == req.Incarnation || (known == "" && (req.Rejoin || !self.Voter)) {
+	if known == req.Incarnation {
+		return nil
+	}
+	if known == "" && (req.Rejoin || !self.Voter) {
 		return nil
 	}
 	return newDirectory(req.NodeID, t.store.ClusterID())

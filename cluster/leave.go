@@ -143,7 +143,8 @@ func (l *leader) checkQuorum(ctx context.Context, leaving raftstore.Server, serv
 			remedies = append(remedies, "wait until "+id+" has caught up")
 		}
 	}
-	if len(rest)-len(remedies) <= len(rest)/2 {
+	available := len(rest) - len(remedies)
+	if available <= len(rest)/2 {
 		return fmt.Errorf("without the vote of node %s, %w: first %s", leaving.ID, ErrWouldLoseQuorum, strings.Join(remedies, "; "))
 	}
 	return nil

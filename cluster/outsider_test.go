@@ -33,17 +33,17 @@ func TestARemovedNodeChangesNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var answer struct {
+			var response struct {
 				Error  struct{ Code, Field string }
 				Result cluster.JoinResponse
 			}
-			if err := json.Unmarshal(b, &answer); err != nil {
+			if err := json.Unmarshal(b, &response); err != nil {
 				t.Fatal(err)
 			}
-			if answer.Result.Removed {
+			if response.Result.Removed {
 				return "you were removed"
 			}
-			return answer.Error.Code + answer.Error.Field
+			return response.Error.Code + response.Error.Field
 		}
 		of := `{"id":"` + victim.ID() + `"}`
 		for _, test := range []struct {

@@ -29,7 +29,7 @@ func (s *countingStore) Promote(_ context.Context, id string) error {
 }
 
 func TestAJoinerVotesOnlyWhenItHasCaughtUp(t *testing.T) {
-	type round struct{ leader, joiner uint64 } // applied indexes; joiner 0 = no answer
+	type round struct{ leader, joiner uint64 } // applied indexes; joiner 0 = no response
 	for _, c := range []struct {
 		name   string
 		want   bool // it may vote
@@ -41,7 +41,7 @@ func TestAJoinerVotesOnlyWhenItHasCaughtUp(t *testing.T) {
 		{name: "installs a snapshot", rounds: []round{{1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}, {1e6, 3}}, want: true},
 		{name: "falls back before it was steady", rounds: []round{{10, 11}, {11, 11}, {9000, 11}, {9000, 11}, {9000, 9000}, {9000, 9000}}, want: true},
 		{name: "catches up late", rounds: []round{{9000, 1}, {9000, 5000}, {9000, 9001}, {9000, 9001}, {9000, 9001}}, want: true, prom: 5},
-		{name: "stops answering", rounds: []round{{10, 11}, {11, 11}, {11, 11}, {11, 0}, {11, 0}}, want: true},
+		{name: "stops responding", rounds: []round{{10, 11}, {11, 11}, {11, 11}, {11, 0}, {11, 0}}, want: true},
 		{name: "shall not vote", rounds: []round{{10, 11}, {11, 11}, {11, 11}, {11, 11}, {11, 11}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -95,7 +95,10 @@ func (r *reconciler) reconcile(ctx context.Context) (busy bool, err error) {
 func reconciled(servers []raftstore.Server, records map[string]*record.Member) bool {
 	for _, s := range servers {
 		rec := records[s.ID]
-		if rec == nil || rec.RaftAddress != s.Address || (rec.WantVoter && !s.Voter) {
+		if rec == nil || rec.RaftAddress != s.Address {
+			return false
+		}
+		if rec.WantVoter && !s.Voter {
 			return false
 		}
 	}
@@ -129,11 +132,17 @@ func (r *reconciler) fixRecords(ctx context.Context, servers []raftstore.Server,
 		in[s.ID] = true
 		want := &command.MemberSet{Id: s.ID, RaftAddress: s.Address}
 		if rec := records[s.ID]; rec != nil {
-			want.ApiAddress, want.WantVoter, want.Incarnation = rec.ApiAddress, rec.WantVoter, rec.Incarnation
+			want.ApiAddress = rec.ApiAddress
+			want.WantVoter = rec.WantVoter
+			want.Incarnation = rec.Incarnation
 		} else if initialMember := r.members.initial(s.ID); initialMember != nil && s.Voter {
-			want.ApiAddress, want.WantVoter, want.Incarnation = initialMember.APIAddress, true, initialMember.Incarnation
+			want.ApiAddress = initialMember.APIAddress
+			want.WantVoter = true
+			want.Incarnation = initialMember.Incarnation
 		} else if info, ok := infos[s.ID]; ok && s.Voter {
-			want.ApiAddress, want.WantVoter, want.Incarnation = info.APIAddress, true, info.Incarnation
+			want.ApiAddress = info.APIAddress
+			want.WantVoter = true
+			want.Incarnation = info.Incarnation
 		} else {
 			continue // the node announces its addresses later
 		}

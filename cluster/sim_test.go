@@ -124,7 +124,7 @@ func (w simWire) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	rec := httptest.NewRecorder()
 	w.net.serve(m, node.store, rec, r)
-	if w.net.lost() { // the request took effect, but the answer is lost
+	if w.net.lost() { // the request took effect, but the response is lost
 		return nil, errLost
 	}
 	return rec.Result(), nil

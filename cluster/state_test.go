@@ -80,7 +80,7 @@ func TestJoinAddresses(t *testing.T) {
 	}
 }
 
-// Any answer at a join address causes at most an error.
+// Any response at a join address causes at most an error.
 func TestStrangersAtAJoinAddress(t *testing.T) {
 	big := strings.Repeat(" ", 2*maxBody) + `{"node_id":"x"}`
 	for name, h := range map[string]http.HandlerFunc{
@@ -106,7 +106,7 @@ func TestStrangersAtAJoinAddress(t *testing.T) {
 		}
 		s.Close()
 		if _, err := m.SendJoin(context.Background(), s.URL); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "check that a node runs there") || strings.Contains(err.Error(), "API address") {
-			t.Errorf("%s: told to join where nobody listens: %v", name, err)
+			t.Errorf("%s: told to join where no node listens: %v", name, err)
 		}
 	}
 }

@@ -105,14 +105,20 @@ func (m *Manager) askPeers(ctx context.Context) ([]Peer, []*nodeInfo) {
 			Leader: s.ID == leader, LastContactMS: -1, Unreachable: infos[i] == nil,
 		}
 		if info := infos[i]; info != nil {
-			peers[i].Version, peers[i].Format = info.Version, info.Format
-			peers[i].DiskFull, peers[i].ClockOffsetMS = info.DiskFull, info.offset.Milliseconds()
-			peers[i].LastContactMS, peers[i].AppliedIndex = info.LastContactMS, info.Applied
-			peers[i].LastLogTerm, peers[i].LastLogIndex = info.LastLogTerm, info.LastLogIndex
+			p := &peers[i]
+			p.Version = info.Version
+			p.Format = info.Format
+			p.DiskFull = info.DiskFull
+			p.ClockOffsetMS = info.offset.Milliseconds()
+			p.LastContactMS = info.LastContactMS
+			p.AppliedIndex = info.Applied
+			p.LastLogTerm = info.LastLogTerm
+			p.LastLogIndex = info.LastLogIndex
 			inTouch := info.LastContactMS >= 0 && info.LastContactMS < m.time.unhealthyAfter.Milliseconds()
-			peers[i].Diverged, peers[i].DiskFreeBytes = info.Diverged, info.DiskFree
-			peers[i].Behind = info.behind
-			peers[i].Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
+			p.Diverged = info.Diverged
+			p.DiskFreeBytes = info.DiskFree
+			p.Behind = info.behind
+			p.Healthy = !info.Removed && !info.Diverged && (info.Leader || inTouch)
 		}
 	}
 	return peers, infos

@@ -83,7 +83,9 @@ func (v *votes) accept(b Ballot, value *BootstrapValue) (BootstrapResponse, erro
 		return v.response(false, "promised to "+v.state.Promised.Node), nil
 	}
 	next := v.state
-	next.Promised, next.Accepted, next.Value = b, b, value
+	next.Promised = b
+	next.Accepted = b
+	next.Value = value
 	if err := v.commit(next); err != nil {
 		return BootstrapResponse{}, err
 	}
@@ -101,7 +103,8 @@ func (v *votes) decide(value *BootstrapValue) error {
 		return nil
 	}
 	next := v.state
-	next.Value, next.Decided = value, true
+	next.Value = value
+	next.Decided = true
 	return v.commit(next)
 }
 

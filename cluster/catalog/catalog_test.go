@@ -115,7 +115,7 @@ func TestMembersRegisterThemselves(t *testing.T) {
 			return leader.Store.DB().Published() == before
 		})
 
-		// A record that somebody changed is corrected.
+		// A record that a client changed is corrected.
 		wrong := proto.CloneOf(n)
 		wrong.Address = "10.0.0.9"
 		apply(t, leader, command.Type_TYPE_NODE_SET, wrong)
@@ -151,7 +151,7 @@ func TestLostAndRemovedMembers(t *testing.T) {
 		testkit.Until(t, "the session with serfHealth to end", func() bool { return len(sessions(t, leader)) == 3 })
 		require.Equal(t, []string{"native", "none", "own"}, sessions(t, leader))
 
-		// A new leader has not heard from the lost node either.
+		// A new leader has had no contact with the lost node either.
 		before := find(nodes(t, leader, "the lost node", func([]*record.Node) bool { return true }), gone.ID).ModifyIndex
 		next := c.Followers()[slices.IndexFunc(c.Followers(), func(n *raftstoretest.Node) bool { return n != gone })]
 		require.NoError(t, leader.Store.Transfer(t.Context(), next.ID))

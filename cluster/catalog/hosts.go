@@ -18,8 +18,9 @@ func removeHost(v view, node string, lease *record.Check) proposal {
 		}
 	}
 	last := []*command.Part{{CheckDelete: &command.CheckDelete{Node: node, Id: lease.Id}}, {NodeDelete: &command.NodeDelete{Id: node}}}
-	if room := command.MaxParts - len(last); len(parts) > room {
-		parts, last = parts[:room], nil
+	if capacity := command.MaxParts - len(last); len(parts) > capacity {
+		parts = parts[:capacity]
+		last = nil
 	}
 	return proposal{command.Type_TYPE_BATCH, &command.Batch{
 		Expect: []*command.Expect{{Node: node, Check: lease.Id, ModifyIndex: lease.ModifyIndex}}, Parts: append(parts, last...),

@@ -53,7 +53,10 @@ func (m *members) due() bool {
 // lost reports whether a member is lost. A new leader has had no contact with a lost member yet, so
 // that member stays lost until it responds.
 func (m *members) lost(n *record.Node) bool {
-	return !slices.Contains(m.present, n.Id) || (n.Lost && !slices.Contains(m.responded, n.Id))
+	if !slices.Contains(m.present, n.Id) {
+		return true
+	}
+	return n.Lost && !slices.Contains(m.responded, n.Id)
 }
 
 func (m *members) plan(v view) (todo []proposal, next trigger, err error) {
@@ -70,16 +73,18 @@ func (m *members) plan(v view) (todo []proposal, next trigger, err error) {
 		member := slices.Contains(m.all, n.Id)
 		if n.Member {
 			want := proto.CloneOf(n)
-			want.Member, want.Lost = member, m.lost(n)
+			want.Member = member
+			want.Lost = m.lost(n)
 			if !proto.Equal(n, want) {
 				m.log.Info("recording a changed node", "node", n.Id, "name", n.Name, "member", want.Member, "lost", want.Lost)
 				todo = append(todo, setNode(n, want))
 			}
 			continue
 		}
-		if member {
+		if member { // it was added again, and updates its record itself
 			continue
 		}
+		// The record of a removed member stays until no instance or check belongs to it.
 		if v.InUse(n.Id) {
 			next.changes = []fsm.Filter{{Nodes: true}, {Services: true}, {NodeChecks: true}}
 			continue

@@ -42,12 +42,20 @@ func (o *overdue) plan(v view) (todo []proposal, next trigger, err error) {
 	}
 	next.changes = []fsm.Filter{{Services: true}, {NodeChecks: true}}
 	still := map[string]*mono.Instant{}
+	// due reports whether a check has been critical for too long. If one will be, due schedules the
+	// next run for that time.
 	due := func(owner, id string, checks ...*record.Check) bool {
-		left, counts := o.left(owner, id, checks, still)
-		if counts && left > 0 && (next.after == 0 || left < next.after) {
+		left, limited := o.left(owner, id, checks, still)
+		if !limited {
+			return false
+		}
+		if left <= 0 {
+			return true
+		}
+		if next.after == 0 || left < next.after {
 			next.after = left
 		}
-		return counts && left <= 0
+		return false
 	}
 	for n := range v.FailingNodes() {
 		if lease := v.HostLease(n.Id); lease != nil && due(n.Id, "", lease) {
@@ -66,14 +74,15 @@ func (o *overdue) plan(v view) (todo []proposal, next trigger, err error) {
 	return todo, next, nil
 }
 
-// left returns how much longer the checks of an instance or a node may stay critical; counts is
+// left returns how much longer the checks of an instance or a node may stay critical; limited is
 // false if none has a limit. left adds the critical checks to still.
-func (o *overdue) left(owner, id string, checks []*record.Check, still map[string]*mono.Instant) (left time.Duration, counts bool) {
+func (o *overdue) left(owner, id string, checks []*record.Check, still map[string]*mono.Instant) (left time.Duration, limited bool) {
 	for _, c := range checks {
 		if c.DeregisterAfter == 0 || c.Status != record.Status_CRITICAL {
 			continue
 		}
-		key := fmt.Sprintf("%q %q %q %d", owner, id, c.Id, c.ModifyIndex) // the index differs: the check was not critical in between
+		// A check that has recovered and failed again has another index, and so a new timer.
+		key := fmt.Sprintf("%q %q %q %d", owner, id, c.Id, c.ModifyIndex)
 		since := o.since[key]
 		if since == nil {
 			since = new(mono.Instant)
@@ -81,9 +90,9 @@ func (o *overdue) left(owner, id string, checks []*record.Check, still map[strin
 		}
 		still[key] = since
 		critical, _ := since.Since()
-		if rest := time.Duration(c.DeregisterAfter) - critical; !counts || rest < left {
-			left, counts = rest, true
+		if rest := time.Duration(c.DeregisterAfter) - critical; !limited || rest < left {
+			left, limited = rest, true
 		}
 	}
-	return left, counts
+	return left, limited
 }

@@ -87,7 +87,8 @@ func (c *Catalog) await(ctx context.Context, d reconciler, index uint64, next tr
 	defer waits.Wait()
 	defer cancel()
 	if next.after > 0 {
-		defer time.AfterFunc(next.after, cancel).Stop()
+		timer := time.AfterFunc(next.after, cancel)
+		defer timer.Stop()
 	}
 	waits.Go(func() {
 		_ = c.node.FSM().WaitChange(ctx, index, next.changes...) // after an error the state is read again, too
@@ -97,7 +98,10 @@ func (c *Catalog) await(ctx context.Context, d reconciler, index uint64, next tr
 		<-ctx.Done()
 		return
 	}
-	for !d.due() && sleep.For(ctx, c.every) == nil {
+	for !d.due() {
+		if sleep.For(ctx, c.every) != nil {
+			return
+		}
 	}
 }
 

@@ -46,9 +46,7 @@ func (c *Catalog) self(v view, have *record.Node) *record.Node {
 	host, _, _ := net.SplitHostPort(c.node.Addr())
 	want := &record.Node{Id: id, Name: c.cfg.Name, Address: cmp.Or(host, "127.0.0.1"), Uuid: uuidOf(id), Member: true}
 	if record.NamesShared(want.Name) || taken(v, have, id, want.Name) {
-		suffix := "-" + id
-		want.Name = strings.ToValidUTF8(want.Name[:min(len(want.Name), max(keys.MaxNameLen-len(suffix), 0))], "") + suffix
-		want.Name = want.Name[max(len(want.Name)-keys.MaxNameLen, 0):]
+		want.Name = withSuffix(want.Name, "-"+id)
 	}
 	want.Meta = record.PairsOf(c.cfg.Meta)
 	want.CreateIndex, want.ModifyIndex = have.GetCreateIndex(), have.GetModifyIndex()
@@ -56,12 +54,30 @@ func (c *Catalog) self(v view, have *record.Node) *record.Node {
 	return want
 }
 
+// withSuffix appends suffix to name. It shortens name so that the result has at most
+// keys.MaxNameLen bytes. Of a suffix that is too long by itself, it keeps the end.
+func withSuffix(name, suffix string) string {
+	free := keys.MaxNameLen - len(suffix)
+	if free < 0 {
+		return suffix[len(suffix)-keys.MaxNameLen:]
+	}
+	name = name[:min(len(name), free)]
+	return strings.ToValidUTF8(name, "") + suffix // the cut may have split a character
+}
+
 // taken reports whether another node has the name. If two nodes took it at the same time, the first
 // one keeps it.
 func taken(v view, have *record.Node, id, name string) bool {
-	return slices.ContainsFunc(slices.Collect(v.NodesNamed(name)), func(n *record.Node) bool {
-		return !keys.SameName(n.Id, id) && (have == nil || have.Name != name || n.CreateIndex < have.CreateIndex)
-	})
+	hasName := have != nil && have.Name == name
+	for other := range v.NodesNamed(name) {
+		if keys.SameName(other.Id, id) {
+			continue
+		}
+		if !hasName || other.CreateIndex < have.CreateIndex {
+			return true
+		}
+	}
+	return false
 }
 
 // uuidOf returns a node's id if that is a UUID in the usual form of 36 characters. Otherwise it

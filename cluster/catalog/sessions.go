@@ -21,7 +21,8 @@ func (c *Catalog) endSessions(v view) (todo []proposal, next trigger, err error)
 		if err := keys.DecodeAt(stored, value, s); err != nil || s.Ending {
 			return err
 		}
-		onNodes, onServices = onNodes || len(s.NodeChecks) > 0, onServices || len(s.ServiceChecks) > 0
+		onNodes = onNodes || len(s.NodeChecks) > 0
+		onServices = onServices || len(s.ServiceChecks) > 0
 		if check, failed := v.FailedCheck(s, s.CreateIndex, members...); failed {
 			c.log.Info("ending a session whose check was critical or removed", "session", s.Name, "node", s.Node, "check", check)
 			todo = append(todo, proposal{command.Type_TYPE_SESSION_DESTROY, &command.SessionDestroy{Id: s.Id}})

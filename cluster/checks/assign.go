@@ -79,7 +79,8 @@ func (r *Runner) sameMachine(node string) bool {
 	}
 	var mine, other string
 	for _, s := range servers {
-		switch host, _, _ := net.SplitHostPort(s.Address); keys.Fold(s.ID) {
+		host, _, _ := net.SplitHostPort(s.Address)
+		switch keys.Fold(s.ID) {
 		case keys.Fold(r.node.NodeID()):
 			mine = host
 		case keys.Fold(node):

@@ -21,11 +21,11 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// fakeNode records proposals; answer may refuse them.
+// fakeNode records proposals; respond may refuse them.
 type fakeNode struct {
-	mu     sync.Mutex
-	told   []*command.CheckUpdate
-	answer func(u *command.CheckUpdate) (*command.Result, error)
+	mu      sync.Mutex
+	told    []*command.CheckUpdate
+	respond func(u *command.CheckUpdate) (*command.Result, error)
 
 	cutOff  atomic.Bool
 	servers []raftstore.Server
@@ -42,8 +42,8 @@ func (n *fakeNode) Apply(_ context.Context, _ command.Type, m proto.Message, _ s
 	n.mu.Lock()
 	n.told = append(n.told, u)
 	n.mu.Unlock()
-	if n.answer != nil {
-		return n.answer(u)
+	if n.respond != nil {
+		return n.respond(u)
 	}
 	return &command.Result{}, nil
 }
@@ -171,7 +171,7 @@ func TestOnlyTheShareOfALostMemberMoves(t *testing.T) {
 func TestAFailedProposalIsTriedAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var fail atomic.Int64
-		node := &fakeNode{answer: func(*command.CheckUpdate) (*command.Result, error) {
+		node := &fakeNode{respond: func(*command.CheckUpdate) (*command.Result, error) {
 			if fail.Add(1) <= 3 {
 				return nil, errors.New("no leader")
 			}
@@ -235,7 +235,7 @@ func TestAtMostSoManyAtOnce(t *testing.T) {
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRunner(&fakeNode{}, hclog.NewNullLogger(), 0, func(ctx context.Context, _ *record.Check) result {
-			<-ctx.Done() // a service that does not answer
+			<-ctx.Done() // a service that does not respond
 			return critical("")
 		})
 		for i := range 300 {

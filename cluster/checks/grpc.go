@@ -35,7 +35,7 @@ var callErrors = map[string]string{
 	"12": "the server has no health service (UNIMPLEMENTED)",
 }
 
-func (r *probe) call() result {
+func (r *probe) runGRPC() result {
 	r.what = "gRPC " + r.check.Target
 	req, err := r.newCall()
 	if err != nil {

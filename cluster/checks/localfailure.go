@@ -37,7 +37,11 @@ func isLocalFailure(err error) bool {
 	}
 	var roots x509.SystemRootsError
 	var authority x509.UnknownAuthorityError
-	return errors.As(err, &roots) || (errors.As(err, &authority) && !haveRoots())
+	if errors.As(err, &roots) {
+		return true
+	}
+	// Without root certificates every authority is unknown, whatever the service presents.
+	return errors.As(err, &authority) && !haveRoots()
 }
 
 // haveRoots reports whether this machine has any root certificates.
@@ -51,8 +55,10 @@ func haveRoots() bool {
 // stopped, the machine was suspended, or the CPU was busy.
 func watchPauses(step time.Duration) (paused func() bool) {
 	step = max(step, time.Millisecond)
-	stop, found := make(chan struct{}), make(chan bool, 1)
-	last, long := time.Now(), false // read here, because the pause may come before the goroutine runs
+	stop := make(chan struct{})
+	found := make(chan bool, 1)
+	long := false
+	last := time.Now() // read here, because the pause may come before the goroutine runs
 	go func() {
 		tick := time.NewTicker(step)
 		defer tick.Stop()
@@ -65,7 +71,9 @@ func watchPauses(step time.Duration) (paused func() bool) {
 			now := time.Now()
 			// The monotonic clock stops while the machine is suspended, the wall clock does
 			// not.
-			long = long || max(now.Sub(last), now.Round(0).Sub(last.Round(0))) > 3*step
+			monotonic := now.Sub(last)
+			wall := now.Round(0).Sub(last.Round(0))
+			long = long || max(monotonic, wall) > 3*step
 			last = now
 		}
 		found <- long

@@ -80,7 +80,7 @@ func (c timedOut) Err() error {
 	return nil
 }
 
-// A name server that does not answer uses up the whole timeout of a check.
+// A name server that does not respond uses up the whole timeout of a check.
 func TestAHangingNameServer(t *testing.T) {
 	for kind, target := range map[record.Check_Kind]string{record.Check_HTTP: "http://web.test/", record.Check_TCP: "web.test:80"} {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -199,7 +199,7 @@ func TestLoopbackTargetsOfAnAbsentNode(t *testing.T) {
 			check := httpCheck("http", record.Status_PASSING)
 			check.Target = c.target
 			task := &task{r: r, owner: web, home: home{"n2", c.heartbeats}, check: check, ctx: t.Context()}
-			task.is(check)
+			task.setStored(check)
 			res, ran := task.probe()
 			require.True(t, ran)
 			require.Equal(t, c.want, res.status)

@@ -92,13 +92,13 @@ func (p *prober) run(ctx context.Context, c *record.Check) result {
 	})
 	switch c.Kind {
 	case record.Check_HTTP:
-		return r.request()
+		return r.runHTTP()
 	case record.Check_TCP:
-		return r.connect()
+		return r.runTCP()
 	case record.Check_GRPC:
-		return r.call()
+		return r.runGRPC()
 	case record.Check_SCRIPT:
-		return r.execute()
+		return r.runScript()
 	}
 	return critical(fmt.Sprintf("nodes do not run checks of kind %d", c.Kind))
 }
@@ -130,7 +130,9 @@ func (r *probe) transport() *http.Transport {
 
 // checkRedirect follows a redirect only to the same host and port. The scheme implies a port.
 func checkRedirect(req *http.Request, via []*http.Request) error {
-	if first := via[0].URL; len(via) > maxRedirects || req.URL.Host != first.Host || req.URL.Scheme != first.Scheme {
+	first := via[0].URL
+	sameOrigin := req.URL.Host == first.Host && req.URL.Scheme == first.Scheme
+	if len(via) > maxRedirects || !sameOrigin {
 		return http.ErrUseLastResponse
 	}
 	return nil
@@ -144,7 +146,7 @@ func critical(output string) result {
 func (r *probe) failed(err error) result {
 	output := r.what + ": " + r.cause(err)
 	if r.unresolved.Load() || isLocalFailure(err) {
-		return result{output: command.CutOutput(notChecked + output)}
+		return result{status: unknown, output: command.CutOutput(notChecked + output)}
 	}
 	if strings.HasSuffix(r.check.Notes, record.LoopbackReplaced) {
 		output += ". " + record.LoopbackReplaced
@@ -203,7 +205,7 @@ func (r *probe) newRequest(method, target string, body []byte) (*http.Request, e
 	return req, nil
 }
 
-func (r *probe) request() result {
+func (r *probe) runHTTP() result {
 	method := cmp.Or(r.check.Method, http.MethodGet)
 	r.what = method + " " + command.ShownTarget(r.check.Target)
 	req, err := r.newRequest(method, r.check.Target, []byte(r.check.Body))
@@ -237,7 +239,7 @@ func httpStatus(code int) record.Status {
 	return record.Status_CRITICAL
 }
 
-func (r *probe) connect() result {
+func (r *probe) runTCP() result {
 	r.what = "connecting to " + r.check.Target
 	conn, err := r.open(r.ctx, "tcp", r.check.Target)
 	if err != nil {

@@ -117,9 +117,16 @@ func (r *Runner) start() { r.wg.Go(r.follow) }
 
 func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Context, *record.Check) result) *Runner {
 	slots = min(max(slots, minSlots), maxSlots)
-	r := &Runner{host: host, log: log.Named("checks"), probe: probe,
-		run: make(chan struct{}, slots), slow: make(chan struct{}, slots), send: make(chan struct{}, proposals), tasks: make(map[owner]map[string]*task),
-		members: members{keys.Fold(host.NodeID())}}
+	r := &Runner{
+		host:    host,
+		log:     log.Named("checks"),
+		probe:   probe,
+		run:     make(chan struct{}, slots),
+		slow:    make(chan struct{}, slots),
+		send:    make(chan struct{}, proposals),
+		tasks:   make(map[owner]map[string]*task),
+		members: members{keys.Fold(host.NodeID())},
+	}
 	r.node, _ = host.(Node)
 	r.metrics, _ = newMetrics(r, nil)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
@@ -171,7 +178,7 @@ func (r *Runner) set(o owner, h home, list []*record.Check, spread time.Duration
 		t := have[c.Id]
 		if t != nil && t.home == h && sameCheck(t.check, c) {
 			delete(have, c.Id)
-			t.is(c)
+			t.setStored(c)
 		} else {
 			t = r.newTask(o, h, c, spread)
 		}

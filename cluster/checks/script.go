@@ -16,9 +16,9 @@ import (
 // program can keep the pipe open for ever.
 const pipeDelay = 250 * time.Millisecond
 
-// execute runs the program of a script check. Konsul's part of the output has no arguments,
+// runScript runs the program of a script check. Konsul's part of the output has no arguments,
 // because they may be secret.
-func (r *probe) execute() result {
+func (r *probe) runScript() result {
 	args := r.check.Args
 	if len(args) == 0 {
 		return critical("the check has no program")
@@ -27,7 +27,9 @@ func (r *probe) execute() result {
 	var out outputBuffer
 	cmd := exec.CommandContext(r.ctx, args[0], args[1:]...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), isToken)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, pipeDelay
+	cmd.Stdout = &out
+	cmd.Stderr = &out
+	cmd.WaitDelay = pipeDelay
 	kill, killed := ownGroup(cmd), false
 	cmd.Cancel = func() error {
 		killed = true

@@ -28,14 +28,14 @@ type task struct {
 // newTask makes a task and starts its timer; the lock is held.
 func (r *Runner) newTask(o owner, h home, c *record.Check, spread time.Duration) *task {
 	t := &task{r: r, owner: o, home: h, check: c}
-	t.is(c)
+	t.setStored(c)
 	t.ctx, t.cancel = context.WithCancel(r.ctx)
 	t.timer = time.AfterFunc(jitter(min(spread, time.Duration(c.Interval))), t.fire)
 	return t
 }
 
-// is updates the task from the state; the lock is held.
-func (t *task) is(c *record.Check) {
+// setStored records the status and output that the state has for the check; the lock is held.
+func (t *task) setStored(c *record.Check) {
 	t.have, t.output = c.Status, c.Output
 }
 
@@ -66,7 +66,10 @@ func (t *task) fire() {
 	defer t.r.wg.Done()
 	next := time.Now().Add(time.Duration(t.check.Interval))
 	res, ok := t.probe()
-	if !ok || !t.report(res) {
+	if ok {
+		ok = t.report(res)
+	}
+	if !ok {
 		next = time.Now().Add(jitter(min(soon, time.Duration(t.check.Interval))))
 	}
 	t.r.mu.Lock()
@@ -124,10 +127,11 @@ func (t *task) runWithRetry() (res result) {
 	timeout := time.Duration(t.check.Timeout)
 	for range tries {
 		ctx, cancel := context.WithTimeout(t.ctx, timeout)
-		paused := watchPauses(timeout / 20)
+		stopWatching := watchPauses(timeout / 20)
 		res = t.r.probe(ctx, t.check)
 		cancel()
-		if !paused() || !res.noResponse || t.ctx.Err() != nil {
+		wasPaused := stopWatching()
+		if !wasPaused || !res.noResponse || t.ctx.Err() != nil {
 			break
 		}
 	}
@@ -141,13 +145,14 @@ func (t *task) shouldReport(res *result) bool {
 	defer t.r.mu.Unlock()
 	if res.status == unknown {
 		t.r.warnLocked(t, res.output)
+		// The status stays. A critical check without an output gets the reason as its output.
 		res.status = t.have
 		return t.output == "" && t.have == record.Status_CRITICAL
 	}
 	t.streak.add(res.status)
 	if t.have == res.status {
-		first := t.output == "" || (strings.HasPrefix(t.output, notChecked) && !strings.HasPrefix(res.output, notChecked))
-		return first && res.output != ""
+		firstRealRun := strings.HasPrefix(t.output, notChecked) && !strings.HasPrefix(res.output, notChecked)
+		return res.output != "" && (t.output == "" || firstRealRun)
 	}
 	return t.streak.flips(t.have, res.status, t.check.PassingAfter, t.check.CriticalAfter)
 }

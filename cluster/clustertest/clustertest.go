@@ -151,7 +151,7 @@ func (c *Cluster) Leader() *Node {
 				return nil
 			}
 		}
-		return errors.New("nobody leads")
+		return errors.New("no node leads")
 	})
 	return leader
 }

@@ -43,8 +43,11 @@ func (n *Node) Start() {
 	n.t.Helper()
 	log := hclog.New(&hclog.LoggerOptions{Name: n.API, Level: n.opts.Log})
 	sc := raftstoretest.Config(n.t, "")
-	sc.DataDir, sc.BindAddr, sc.SyncWrites = n.Dir, n.Raft, false
-	sc.Logger, sc.Registerer = log, prometheus.NewRegistry()
+	sc.DataDir = n.Dir
+	sc.BindAddr = n.Raft
+	sc.SyncWrites = false
+	sc.Logger = log
+	sc.Registerer = prometheus.NewRegistry()
 	if n.opts.Nodes == 1 {
 		raftstoretest.Alone(&sc)
 	}
@@ -63,9 +66,11 @@ func (n *Node) Start() {
 	if n.opts.Cluster != nil {
 		n.opts.Cluster(&cc)
 	}
-	n.Store, n.Manager = store, cluster.New(cc, store)
+	n.Store = store
+	n.Manager = cluster.New(cc, store)
 	ctx, cancel := context.WithCancel(context.Background())
-	n.stop, n.done = cancel, make(chan error, 1)
+	n.stop = cancel
+	n.done = make(chan error, 1)
 	go func(m *cluster.Manager, done chan<- error) { done <- m.Run(ctx) }(n.Manager, n.done)
 	n.serve()
 }

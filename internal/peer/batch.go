@@ -57,30 +57,30 @@ func (r *Request) SameCaller(o *Request) bool { return r.ss == o.ss }
 // Flush sends the responses of all requests of r's connection.
 func (r *Request) Flush() { r.ss.w.flush() }
 
-// gathered has requests that were read together.
-type gathered struct {
+// pendingBatch has consecutive requests for one method that were read together.
+type pendingBatch struct {
 	ss       *session
 	method   *method
 	requests []*Request
 }
 
-// take adds a request for a method that has a BatchHandler.
-func (g *gathered) take(ctx context.Context, f frame, m *method) {
-	if g.method != m {
-		g.carryOut()
-		g.method = m
+// add adds a request for a method that has a BatchHandler.
+func (b *pendingBatch) add(ctx context.Context, f frame, m *method) {
+	if b.method != m {
+		b.dispatch()
+		b.method = m
 	}
-	r := &Request{Body: f.body, ss: g.ss, m: m, ctx: ctx, frame: f}
+	r := &Request{Body: f.body, ss: b.ss, m: m, ctx: ctx, frame: f}
 	if f.leftMS > 0 {
 		r.Deadline = time.Now().Add(m.time(f.leftMS))
 	}
-	g.requests = append(g.requests, r)
+	b.requests = append(b.requests, r)
 }
 
-func (g *gathered) carryOut() {
-	if len(g.requests) > 0 {
-		g.method.batch(g.requests)
-		g.requests = nil
+func (b *pendingBatch) dispatch() {
+	if len(b.requests) > 0 {
+		b.method.batch(b.requests)
+		b.requests = nil
 	}
 }
 

@@ -26,23 +26,23 @@ func batches(t *testing.T) (l *Listener, calls, requests *atomic.Int64) {
 	t.Helper()
 	l = node(t, "c")
 	calls, requests = new(atomic.Int64), new(atomic.Int64)
-	l.server.HandleBatch(batched, roomy, func(rs []*Request) {
+	l.server.HandleBatch(batched, wideBounds, func(rs []*Request) {
 		calls.Add(1)
 		requests.Add(int64(len(rs)))
-		go func() { // answered later, in another order, from another goroutine
+		go func() { // responds later, in another order, from another goroutine
 			for i := len(rs) - 1; i >= 0; i-- {
 				rs[i].Respond([]byte(rs[i].From()+":"+string(rs[i].Body)), nil)
 			}
 			rs[0].Flush()
 		}()
 	})
-	l.server.HandleBatch(refused, roomy, func(rs []*Request) {
+	l.server.HandleBatch(refused, wideBounds, func(rs []*Request) {
 		for _, r := range rs {
 			r.Respond(nil, fmt.Errorf("wrapped: %w", &Error{Code: 123, Text: "no"}))
 			r.Flush()
 		}
 	})
-	l.server.HandleBatch(slowly, roomy, func(rs []*Request) {
+	l.server.HandleBatch(slowly, wideBounds, func(rs []*Request) {
 		for _, r := range rs {
 			r.Handle(func(ctx context.Context, from string, body []byte) ([]byte, error) {
 				time.Sleep(time.Millisecond)
@@ -50,7 +50,7 @@ func batches(t *testing.T) (l *Listener, calls, requests *atomic.Int64) {
 			})
 		}
 	})
-	l.server.HandleBatch(big, roomy, func(rs []*Request) {
+	l.server.HandleBatch(big, wideBounds, func(rs []*Request) {
 		for _, r := range rs {
 			r.Respond(make([]byte, MaxBody+1), nil)
 			r.Flush()
@@ -59,7 +59,7 @@ func batches(t *testing.T) (l *Listener, calls, requests *atomic.Int64) {
 	return l, calls, requests
 }
 
-func TestBatchesAnswerEachRequest(t *testing.T) {
+func TestBatchesRespondToEachRequest(t *testing.T) {
 	l, calls, requests := batches(t)
 	c := client(t, "c")
 	ctx := testkit.Context(t)
@@ -99,7 +99,7 @@ func TestErrorsOfBatchesCrossTheWire(t *testing.T) {
 	}
 	_, err = c.Call(testkit.Context(t), "server", l.Addr().String(), big, nil)
 	if !errors.As(err, &remote) || remote.Code != CodeTooLarge {
-		t.Errorf("too large an answer: %v", err)
+		t.Errorf("too large a response: %v", err)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestBatchesAreToldTheDeadline(t *testing.T) {
 		l, _, _ := batches(t)
 		c := client(t, "c")
 		const left = 215
-		l.server.HandleBatch(left, roomy, func(rs []*Request) {
+		l.server.HandleBatch(left, wideBounds, func(rs []*Request) {
 			for _, r := range rs {
 				r.Respond([]byte(fmt.Sprint(r.Deadline.IsZero(), time.Until(r.Deadline) > testkit.Timeout-2*time.Second)), nil)
 				r.Flush()
@@ -127,8 +127,8 @@ func TestBatchesAreToldTheDeadline(t *testing.T) {
 func TestRequestIDsArrive(t *testing.T) {
 	l, c := node(t, "c"), client(t, "c")
 	const one, batch = 216, 217
-	l.server.Handle(one, roomy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return []byte(RequestID(ctx)), nil })
-	l.server.HandleBatch(batch, roomy, func(rs []*Request) {
+	l.server.Handle(one, wideBounds, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return []byte(RequestID(ctx)), nil })
+	l.server.HandleBatch(batch, wideBounds, func(rs []*Request) {
 		for _, r := range rs {
 			r.Respond([]byte(r.RequestID()), nil)
 			r.Flush()
@@ -147,15 +147,15 @@ func TestRequestIDsArrive(t *testing.T) {
 	}
 }
 
-// A caller that is gone or does not read must not block the answering goroutine.
-func TestAnswersNeverWait(t *testing.T) {
+// A caller that is gone or does not read must not block the responding goroutine.
+func TestResponsesNeverWait(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ss := &session{w: newWriter(nil)}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			for i := range 10 {
-				r := &Request{ss: ss, m: newMethod(1, roomy), frame: frame{id: uint64(i)}}
+				r := &Request{ss: ss, m: newMethod(1, wideBounds), frame: frame{id: uint64(i)}}
 				r.Respond(make([]byte, MaxBody), nil)
 				r.Flush()
 			}
@@ -163,19 +163,19 @@ func TestAnswersNeverWait(t *testing.T) {
 		select {
 		case <-done:
 		case <-time.After(5 * time.Second):
-			t.Fatal("an answer waits for a caller that does not read")
+			t.Fatal("a response waits for a caller that does not read")
 		}
-		ss.w.close() // ends the waiting for room
-		(&Request{ss: ss, m: newMethod(1, roomy)}).Respond(nil, nil)
+		ss.w.close() // ends the wait for space in the queue
+		(&Request{ss: ss, m: newMethod(1, wideBounds)}).Respond(nil, nil)
 	})
 }
 
 func TestAMethodIsRegisteredOnce(t *testing.T) {
 	s := NewServer()
-	s.HandleBatch(1, roomy, func([]*Request) {})
+	s.HandleBatch(1, wideBounds, func([]*Request) {})
 	for name, again := range map[string]func(){
-		"batch": func() { s.HandleBatch(1, roomy, func([]*Request) {}) },
-		"plain": func() { s.Handle(1, roomy, nil) },
+		"batch": func() { s.HandleBatch(1, wideBounds, func([]*Request) {}) },
+		"plain": func() { s.Handle(1, wideBounds, nil) },
 	} {
 		func() {
 			defer func() {

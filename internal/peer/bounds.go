@@ -40,7 +40,10 @@ type method struct {
 }
 
 func newMethod(id uint16, b Bounds) *method {
-	if b.Request <= 0 || b.Request > MaxBody || b.Response <= 0 || b.Response > MaxBody || b.InFlight < int64(b.Request) || b.Time <= 0 {
+	validRequest := 0 < b.Request && b.Request <= MaxBody
+	validResponse := 0 < b.Response && b.Response <= MaxBody
+	oneRequestFits := b.InFlight >= int64(b.Request)
+	if !validRequest || !validResponse || !oneRequestFits || b.Time <= 0 {
 		panic(fmt.Sprintf("peer: method %d has no bounds, or they are out of range: %+v", id, b))
 	}
 	return &method{Bounds: b}

@@ -9,14 +9,14 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// roomy has no effective limits, for tests that are not about them.
-var roomy = Bounds{Request: MaxBody, Response: MaxBody, InFlight: 1 << 30, Time: time.Minute}
+// wideBounds has no effective limits, for tests that are not about them.
+var wideBounds = Bounds{Request: MaxBody, Response: MaxBody, InFlight: 1 << 30, Time: time.Minute}
 
 func TestNoMethodWithoutBounds(t *testing.T) {
 	for name, b := range map[string]Bounds{
 		"none":             {},
 		"no request":       {Response: 1, InFlight: 1, Time: 1},
-		"no answer":        {Request: 1, InFlight: 1, Time: 1},
+		"no response":      {Request: 1, InFlight: 1, Time: 1},
 		"no memory":        {Request: 1, Response: 1, Time: 1},
 		"no time":          {Request: 1, Response: 1, InFlight: 1},
 		"more than a body": {Request: MaxBody + 1, Response: 1, InFlight: 1 << 30, Time: 1},
@@ -55,7 +55,7 @@ func TestMethodsKeepTheirBounds(t *testing.T) {
 		code := func(err error) uint16 {
 			var e *Error
 			if !errors.As(err, &e) {
-				t.Fatalf("not an answer: %v", err)
+				t.Fatalf("not a response: %v", err)
 			}
 			return e.Code
 		}
@@ -67,7 +67,7 @@ func TestMethodsKeepTheirBounds(t *testing.T) {
 		}
 		bubble.Tick() // a request is released after its response is queued
 		if got := code(call(bounded, 6)); got != CodeTooLarge {
-			t.Errorf("an answer over its bound: code %d", got)
+			t.Errorf("a response over its bound: code %d", got)
 		}
 		first := make(chan error, 1)
 		go func() { first <- call(stuck, 10) }()

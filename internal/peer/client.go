@@ -161,7 +161,10 @@ func (l *link) connection(ctx context.Context, d *Dialer) (*clientConn, error) {
 // usable reports whether the connection can be used. An outdated one is used only while a new
 // one cannot be dialled.
 func (l *link) usable() bool {
-	return l.conn != nil && !l.conn.dead() && (!l.conn.outdated() || time.Now().Before(l.retryAt))
+	if l.conn == nil || l.conn.dead() {
+		return false
+	}
+	return !l.conn.outdated() || time.Now().Before(l.retryAt)
 }
 
 func (l *link) dial(d *Dialer, done chan struct{}) {
@@ -178,10 +181,13 @@ func (l *link) dial(d *Dialer, done chan struct{}) {
 	}
 	if err != nil {
 		l.backoff = min(max(2*l.backoff, minBackoff), maxBackoff)
-		l.retryAt, l.lastErr = time.Now().Add(l.backoff), err
+		l.retryAt = time.Now().Add(l.backoff)
+		l.lastErr = err
 		return
 	}
-	l.backoff, l.lastErr, l.retryAt = 0, nil, time.Time{}
+	l.backoff = 0
+	l.lastErr = nil
+	l.retryAt = time.Time{}
 	if l.conn != nil && !l.conn.dead() {
 		l.retire(l.conn)
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -100,7 +101,8 @@ func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]by
 	id := c.nextID
 	c.calls[id] = cl
 	c.mu.Unlock()
-	left, requestID := leftMS(ctx), RequestID(ctx)
+	left := leftMS(ctx)
+	requestID := RequestID(ctx)
 	c.w.put(item{size: 2*(lenSize+frameHeader) + len(requestID) + requestHead + len(body), encode: func(b []byte) []byte {
 		if !cl.state.CompareAndSwap(callQueued, callSent) {
 			return b
@@ -147,7 +149,7 @@ func (c *clientConn) read() error {
 		cl := c.calls[f.id]
 		delete(c.calls, f.id)
 		c.mu.Unlock()
-		if cl == nil {
+		if cl == nil { // the caller has abandoned the call
 			continue
 		}
 		cl.body = f.body
@@ -170,7 +172,7 @@ func (c *clientConn) keepAlive() {
 			c.mu.Lock()
 			waiting := len(c.calls) > 0
 			c.mu.Unlock()
-			if !waiting {
+			if !waiting { // the other end of an idle connection has nothing to send
 				c.lastRead.Set(now)
 				continue
 			}
@@ -218,5 +220,5 @@ func leftMS(ctx context.Context) uint32 {
 	if !ok {
 		return 0
 	}
-	return uint32(min(max(time.Until(t).Milliseconds(), 1), int64(^uint32(0))))
+	return uint32(min(max(time.Until(t).Milliseconds(), 1), math.MaxUint32))
 }

@@ -125,8 +125,12 @@ func receive(conn net.Conn, self Identity, certified string, allowed []Kind, onH
 	if err != nil {
 		return hello{}, err
 	}
-	status, text := byte(statusRefused), fmt.Sprintf("the caller claims to be node %q, but its certificate names node %q", h.nodeID, certified)
-	if certified == "" || h.nodeID == certified {
+	var status byte
+	var text string
+	if certified != "" && h.nodeID != certified {
+		status = statusRefused
+		text = fmt.Sprintf("the caller claims to be node %q, but its certificate names node %q", h.nodeID, certified)
+	} else {
 		onHello(h)
 		status, text = checkHello(h, self, allowed)
 	}

@@ -248,7 +248,8 @@ func (l *Listener) handshake(raw net.Conn, taken bool) (net.Conn, hello, error) 
 	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, hello{}, fmt.Errorf("setting handshake deadline: %w", err)
 	}
-	conn, certified := raw, ""
+	conn := raw
+	certified := "" // the node id in the caller's certificate, if it uses TLS
 	var err error
 	if l.opts.Wrap != nil {
 		conn, err = l.opts.Wrap(raw, "")

@@ -33,14 +33,14 @@ const (
 func node(t *testing.T, cluster string) *Listener {
 	t.Helper()
 	s := NewServer()
-	s.Handle(echo, roomy, func(_ context.Context, from string, body []byte) ([]byte, error) {
+	s.Handle(echo, wideBounds, func(_ context.Context, from string, body []byte) ([]byte, error) {
 		return append([]byte(from+":"), body...), nil
 	})
-	s.Handle(fail, roomy, func(context.Context, string, []byte) ([]byte, error) {
+	s.Handle(fail, wideBounds, func(context.Context, string, []byte) ([]byte, error) {
 		return nil, fmt.Errorf("wrapped: %w", &Error{Code: 123, Text: "no", Detail: []byte("why")})
 	})
-	s.Handle(plain, roomy, func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("plain") })
-	s.Handle(hang, roomy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+	s.Handle(plain, wideBounds, func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("plain") })
+	s.Handle(hang, wideBounds, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	})
@@ -101,7 +101,7 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 		l, c := node(t, "c"), client(t, "c")
 		addr := l.Addr().String()
 		if _, err := c.Call(testkit.Context(t), "server", "127.0.0.1:1", echo, nil); !errors.Is(err, ErrNotSent) {
-			t.Errorf("nobody listens: %v", err)
+			t.Errorf("no node listens: %v", err)
 		}
 		if _, err := c.Call(testkit.Context(t), "server", addr, echo, make([]byte, MaxBody+1)); !errors.Is(err, ErrNotSent) {
 			t.Errorf("too large: %v", err)
@@ -109,13 +109,13 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 		const late = 204
 		waiting, giveUp := context.WithCancel(testkit.Context(t))
 		defer giveUp()
-		l.server.Handle(late, roomy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		l.server.Handle(late, wideBounds, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			<-ctx.Done()
-			time.AfterFunc(50*time.Millisecond, giveUp) // a wrong answer would arrive before
+			time.AfterFunc(50*time.Millisecond, giveUp) // a wrong response would arrive before
 			return nil, ctx.Err()
 		})
 		if _, err := c.Call(nearDeadline{waiting}, "server", addr, late, nil); !errors.Is(err, ErrInterrupted) {
-			t.Errorf("no answer in time: %v", err)
+			t.Errorf("no response in time: %v", err)
 		}
 		done := make(chan error, 1)
 		go func() {
@@ -128,10 +128,10 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 		}
 		_ = l.Close()
 		if err := <-done; err == nil {
-			t.Error("a call to a node that is gone was answered")
+			t.Error("a call to a node that is gone got a response")
 		}
 		if _, err := c.Call(testkit.Context(t), "server", addr, echo, nil); err == nil {
-			t.Error("a closed listener answered")
+			t.Error("a closed listener responded")
 		}
 	})
 }
@@ -272,7 +272,7 @@ func FuzzHandshake(f *testing.F) {
 
 func BenchmarkCall(b *testing.B) {
 	s := NewServer()
-	s.Handle(echo, roomy, func(_ context.Context, _ string, body []byte) ([]byte, error) { return body, nil })
+	s.Handle(echo, wideBounds, func(_ context.Context, _ string, body []byte) ([]byte, error) { return body, nil })
 	l, err := Listen(Options{BindAddr: "127.0.0.1:0", Identity: who{"server", "c"}, Logger: hclog.NewNullLogger()}, s)
 	if err != nil {
 		b.Fatal(err)
@@ -295,7 +295,7 @@ func BenchmarkCall(b *testing.B) {
 }
 
 // Idle connections must not keep out nodes that complete the handshake.
-func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
+func TestSilentConnectionsBlockNoNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := node(t, "c")
 		begin := time.Now()

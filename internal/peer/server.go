@@ -44,7 +44,8 @@ func (s *Server) Handle(id uint16, b Bounds, h Handler) {
 // Client.CallForming.
 func (s *Server) HandleForming(id uint16, b Bounds, h Handler) {
 	m := newMethod(id, b)
-	m.one, m.forming = h, true
+	m.one = h
+	m.forming = true
 	s.register(id, m)
 }
 
@@ -101,11 +102,11 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 
 func (ss *session) read(ctx context.Context, conn net.Conn) error {
 	r := bufio.NewReaderSize(conn, 64<<10)
-	together := gathered{ss: ss}
-	var named frame // the newest frameRequestID
+	batch := pendingBatch{ss: ss}
+	var idFrame frame // the newest frameRequestID
 	for {
-		if !buffered(r) {
-			together.carryOut()
+		if !buffered(r) { // the next read may block, and the batch must not wait for it
+			batch.dispatch()
 		}
 		f, err := readFrame(r)
 		if err != nil {
@@ -113,20 +114,20 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 		}
 		switch f.typ {
 		case frameRequestID:
-			named = f
+			idFrame = f
 			if len(f.body) > maxRequestID {
-				named = frame{}
+				idFrame = frame{}
 			}
 		case frameRequest:
-			if named.id == f.id {
-				f.requestID = named.body
+			if idFrame.id == f.id {
+				f.requestID = idFrame.body
 			}
 			m := ss.srv.method(f.method, ss.kind)
 			switch err := ss.check(f, m); {
 			case err != nil:
 				ss.fail(f.id, asError(err))
 			case m.batch != nil:
-				together.take(ctx, f, m)
+				batch.add(ctx, f, m)
 			default:
 				ss.begin(ctx, f, m, m.one)
 			}

@@ -45,14 +45,14 @@ func credentials(t *testing.T, path string, permissive bool) *nodetls.Credential
 	return c
 }
 
-// secured starts a node that answers echo and counts the calls.
+// secured starts a node that serves echo and counts the calls.
 func secured(t *testing.T, creds *nodetls.Credentials) *Listener {
 	t.Helper()
 	s := NewServer()
-	s.Handle(echo, roomy, func(_ context.Context, from string, body []byte) ([]byte, error) {
+	s.Handle(echo, wideBounds, func(_ context.Context, from string, body []byte) ([]byte, error) {
 		return append([]byte(from+":"), body...), nil
 	})
-	s.HandleForming(form, roomy, func(_ context.Context, from string, _ []byte) ([]byte, error) { return []byte(from), nil })
+	s.HandleForming(form, wideBounds, func(_ context.Context, from string, _ []byte) ([]byte, error) { return []byte(from), nil })
 	l, err := Listen(Options{BindAddr: "127.0.0.1:0", Identity: who{"server", "c"}, TLS: creds, Logger: hclog.NewNullLogger()}, s)
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func ask(t *testing.T, l *Listener, id string, creds *nodetls.Credentials) error
 	defer c.Close()
 	got, err := c.Call(testkit.Context(t), "server", l.Addr().String(), echo, []byte("x"))
 	if err == nil && string(got) != id+":x" {
-		t.Errorf("answer %q", got)
+		t.Errorf("response %q", got)
 	}
 	return err
 }
@@ -118,7 +118,7 @@ func TestANodeSpeaksForItselfOnly(t *testing.T) {
 	}
 }
 
-func TestANodeAnswersForItselfOnly(t *testing.T) {
+func TestANodeRespondsForItselfOnly(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	go func() { _, _ = receive(b, who{"victim", "c"}, "client", []Kind{KindRaft}, func(hello) {}) }()
@@ -127,8 +127,8 @@ func TestANodeAnswersForItselfOnly(t *testing.T) {
 	}
 }
 
-// answers returns the listener's answer to b, up to the end of the connection.
-func answers(t *testing.T, l *Listener, b []byte) []byte {
+// responseTo returns the listener's response to b, up to the end of the connection.
+func responseTo(t *testing.T, l *Listener, b []byte) []byte {
 	t.Helper()
 	conn, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
@@ -148,8 +148,8 @@ func answers(t *testing.T, l *Listener, b []byte) []byte {
 func TestStrangersGetNothing(t *testing.T) {
 	l := secured(t, credentials(t, secret(t, encryption.NewKeyLine()), false))
 	for _, b := range []string{"", "KNSL\x03\x02\x01c\x06client", "KNSL\x03\x01\x01c\x06client\x00\x88", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x05hello"} {
-		if got := answers(t, l, []byte(b)); len(got) > 7 || (len(got) > 0 && got[0] != 21) {
-			t.Errorf("%q was answered %q, which is no alert", b, got)
+		if got := responseTo(t, l, []byte(b)); len(got) > 7 || (len(got) > 0 && got[0] != 21) {
+			t.Errorf("%q got %q, which is no alert", b, got)
 		}
 	}
 	conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{InsecureSkipVerify: true})
@@ -160,7 +160,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	_, _ = conn.Write([]byte("KNSL\x03\x02\x01c\x06client"))
 	if n, err := conn.Read(make([]byte, 100)); n > 0 || err == nil {
-		t.Errorf("a client without a certificate was answered: %d bytes, %v", n, err)
+		t.Errorf("a client without a certificate got a response: %d bytes, %v", n, err)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestPermissiveNodesTalkToAll(t *testing.T) {
 		}
 	}
 	if err := ask(t, changing, "client", credentials(t, secret(t, encryption.NewKeyLine()), true)); err == nil {
-		t.Error("another secret was answered with plain text")
+		t.Error("another secret got plain text")
 	}
 }
 

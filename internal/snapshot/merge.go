@@ -107,11 +107,13 @@ func (m *Merge) next() (Record, bool) {
 				m.err = err
 				return Record{}, false
 			}
-			h.record, h.taken = r, false
+			h.record = r
+			h.taken = false
 		}
 		if h.ended {
 			continue
 		}
+		// For equal keys the later source wins, because it is newer.
 		if best < 0 || bytes.Compare(h.record.Key, m.heads[best].record.Key) <= 0 {
 			best = i
 		}
@@ -120,6 +122,7 @@ func (m *Merge) next() (Record, bool) {
 		return Record{}, false
 	}
 	r := m.heads[best].record
+	// Consume the key in every source, so that its older versions are skipped.
 	for i := range m.heads {
 		if h := &m.heads[i]; !h.ended && bytes.Equal(h.record.Key, r.Key) {
 			h.taken = true

@@ -156,8 +156,8 @@ func TestWriterRefuses(t *testing.T) {
 
 func TestWriterReportsAFailingDisk(t *testing.T) {
 	full := errors.New("disk full")
-	for _, room := range []int{0, 10, 1000, 100_000} {
-		w, err := NewWriter(&limitedWriter{room, full}, testHeader)
+	for _, capacity := range []int{0, 10, 1000, 100_000} {
+		w, err := NewWriter(&limitedWriter{capacity, full}, testHeader)
 		for _, r := range randomRecords(1, 300, 3000) {
 			if err == nil {
 				err = w.Write(r)
@@ -167,7 +167,7 @@ func TestWriterReportsAFailingDisk(t *testing.T) {
 			_, err = w.Close()
 		}
 		if !errors.Is(err, full) {
-			t.Errorf("room for %d bytes: %v", room, err)
+			t.Errorf("capacity for %d bytes: %v", capacity, err)
 		}
 	}
 }
@@ -221,13 +221,13 @@ func (w *slowWriter) Write(b []byte) (int, error) {
 }
 
 type limitedWriter struct {
-	room int
-	err  error
+	capacity int
+	err      error
 }
 
 func (w *limitedWriter) Write(b []byte) (int, error) {
-	w.room -= len(b)
-	if w.room < 0 {
+	w.capacity -= len(b)
+	if w.capacity < 0 {
 		return 0, w.err
 	}
 	return len(b), nil

@@ -137,8 +137,12 @@ func (sw *Writer) flush() error {
 	if err := sw.wait(); err != nil || len(sw.raw) == 0 {
 		return err
 	}
-	block, done := sw.raw, make(chan error, 1)
-	sw.raw, sw.spare, sw.writing = sw.spare[:0], block, done
+	// Two buffers alternate: the caller fills one while the goroutine writes the other.
+	block := sw.raw
+	done := make(chan error, 1)
+	sw.raw = sw.spare[:0]
+	sw.spare = block
+	sw.writing = done
 	go func() { done <- sw.out.block(block) }()
 	return nil
 }
@@ -224,7 +228,8 @@ func appendStored(b, raw []byte) []byte {
 			head |= 1
 		}
 		b = append(b, byte(head), byte(head>>8), byte(head>>16))
-		b, raw = append(b, raw[:n]...), raw[n:]
+		b = append(b, raw[:n]...)
+		raw = raw[n:]
 	}
 	return b
 }
@@ -253,7 +258,8 @@ func (sw *Writer) Close() (Footer, error) {
 	if sw.err != nil {
 		return Footer{}, sw.err
 	}
-	sw.closed, sw.footer.Size = true, sw.out.size
+	sw.closed = true
+	sw.footer.Size = sw.out.size
 	return sw.footer, nil
 }
 

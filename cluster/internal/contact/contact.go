@@ -49,9 +49,10 @@ func (w *Watch) Members() (all, present []string, err error) {
 		if !contacted {
 			silence = time.Since(w.began)
 		}
-		w.silent[s.ID]++
 		if s.ID == w.node.NodeID() || silence < w.after {
 			w.silent[s.ID] = 0
+		} else {
+			w.silent[s.ID]++
 		}
 		if w.silent[s.ID] < minSilent {
 			present = append(present, s.ID)

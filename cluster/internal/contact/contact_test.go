@@ -8,7 +8,7 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// node is the leader n1 of a cluster with n2, from which it has last heard a time ago.
+// node is the leader n1 of a cluster with n2, whose last contact has a given age.
 type node struct{ silent time.Duration }
 
 func (n *node) NodeID() string { return "n1" }

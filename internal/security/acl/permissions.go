@@ -53,17 +53,23 @@ func Combine(policies ...Rules) *Permissions {
 // ruleSet has the rules of all policies for one resource.
 type ruleSet map[pattern]Level
 
+// add adds the rules of one policy. Of two rules for a pattern, Deny wins, then the higher level.
 func (all ruleSet) add(r Resource, rules map[string]Level) {
 	for text, level := range rules {
 		at := parseName(r, text)
-		if have, ok := all[at]; !ok || level == Deny || (have != Deny && level > have) {
+		have, ok := all[at]
+		wins := level == Deny || (have != Deny && level > have)
+		if !ok || wins {
 			all[at] = level
 		}
 	}
 }
 
-// spans goes through the names at which the level may change, in order, with the prefixes that are
-// open there: the last one decides.
+// spans converts the rules to ranges of names. For example, read on "a/" and write on "a/b/" give
+// deny from "", read from "a/", write from "a/b/", read from "a/b0", and deny from "a0".
+//
+// The level can change only where a pattern begins or ends. spans visits these names in order. open
+// is a stack of the prefixes that match the current name, with the longest one on top.
 func (all ruleSet) spans() (spans []span) {
 	changes := []string{""}
 	for at := range all {

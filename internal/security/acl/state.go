@@ -127,7 +127,8 @@ func NewState(bootstrapped bool, policies []*Policy, tokens []*Token) *State {
 		s.Policies[p.Name] = p
 	}
 	for _, t := range tokens {
-		s.Tokens[t.ID], s.byHash[t.Hash] = t, t
+		s.Tokens[t.ID] = t
+		s.byHash[t.Hash] = t
 	}
 	s.anonymous = &Identity{Permissions: s.combine([]string{Anonymous}), Version: s.version(&Token{Policies: []string{Anonymous}})}
 	s.dns = s.anonymous
@@ -212,7 +213,11 @@ func (s *State) Renew(id *Identity, now int64) (*Identity, error) {
 
 func (s *State) find(hash [sha256.Size]byte, now int64) (*Identity, error) {
 	t := s.byHash[hash]
-	if t == nil || (t.Expires != 0 && t.Expires <= now) {
+	if t == nil {
+		return nil, ErrUnknown
+	}
+	expired := t.Expires != 0 && t.Expires <= now
+	if expired {
 		return nil, ErrUnknown
 	}
 	return s.Of(t), nil

@@ -41,7 +41,9 @@ func (c *Credentials) Permissive() bool { return c.cfg.Permissive }
 func (c *Credentials) Client(raw net.Conn, nodeID string) (*Conn, error) {
 	conn, err := c.handshake(raw, nodeID, tls.Client)
 	var record tls.RecordHeaderError
-	if errors.As(err, &record) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+	notTLS := errors.As(err, &record)
+	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	if notTLS || closed {
 		return nil, fmt.Errorf("%w: %w", ErrPlainText, err)
 	}
 	return conn, err
