@@ -5,8 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -18,11 +16,10 @@ import (
 
 // backupRun measures a backup of a cluster of three, alone and under load:
 //
-//	go run ./bench backup -system konsul -dir D -keys 4000000 -only load
-//	go run ./bench backup -system konsul -dir D -keys 4000000 -only measure
+//	go run ./bench backup -dir D -keys 4000000 -only load
+//	go run ./bench backup -dir D -keys 4000000 -only measure
 type backupRun struct {
 	cfg     config
-	system  string
 	only    string
 	clients int
 	settle  time.Duration
@@ -30,12 +27,11 @@ type backupRun struct {
 	rounds  int
 }
 
-func runBackup(ctx context.Context, args []string, etcd EtcdClient) error {
-	b := backupRun{cfg: config{etcdClient: etcd}}
+func runBackup(ctx context.Context, args []string) error {
+	var b backupRun
 	f := flag.NewFlagSet("bench backup", flag.ContinueOnError)
 	f.StringVar(&b.cfg.binary, "konsul", "bin/konsul", "the Konsul binary")
 	f.StringVar(&b.cfg.dir, "dir", "", "directory for the data, which is kept")
-	f.StringVar(&b.system, "system", "konsul", "konsul or etcd")
 	f.StringVar(&b.only, "only", "", "load or measure; default both")
 	f.Uint64Var(&b.cfg.keys, "keys", 4_000_000, "keys to load")
 	f.IntVar(&b.cfg.valueSize, "value-size", 256, "size of a value in bytes; values are random, so they cannot be compressed")
@@ -49,78 +45,58 @@ func runBackup(ctx context.Context, args []string, etcd EtcdClient) error {
 	if b.cfg.dir == "" {
 		return errors.New("backup: -dir is required")
 	}
-	b.cfg.systems = []string{b.system}
-	b.cfg.dir = filepath.Join(b.cfg.dir, fmt.Sprint(b.cfg.valueSize))
-	all, err := startAll(ctx, &b.cfg)
-	for _, s := range all {
-		defer s.stop()
-	}
+	dir, err := filepath.Abs(filepath.Join(b.cfg.dir, fmt.Sprint(b.cfg.valueSize), "konsul"))
 	if err != nil {
 		return err
 	}
+	s, err := startKonsul(ctx, &b.cfg, dir, "konsul", false)
+	if err != nil {
+		return err
+	}
+	defer s.stop()
 	if b.only != "measure" {
-		if err := preload(ctx, b.cfg.dataset(), all[0]); err != nil {
+		if err := preload(ctx, b.cfg.dataset(), s); err != nil {
 			return err
 		}
 	}
 	if b.only == "load" {
 		return nil
 	}
-	return b.measure(ctx, all[0])
+	return b.measure(ctx, s)
 }
 
-// save takes a backup from a follower and returns its size.
-func (b *backupRun) save(ctx context.Context, s system, file string) (int64, error) {
-	switch s := s.(type) {
-	case *konsul:
-		address := s.addresses[0]
-		if address == s.leader {
-			address = s.addresses[1]
-		}
-		c, err := client.New(client.Config{Addresses: []string{address}})
-		if err != nil {
-			return 0, err
-		}
-		made, err := c.SaveBackup(ctx, filepath.Base(file), client.BackupOptions{Overwrite: true})
-		return made.SizeBytes, err
-	case *etcd:
-		address := s.addresses[0]
-		if address == s.leader {
-			address = s.addresses[1]
-		}
-		cmd := exec.CommandContext(ctx, "etcdctl", "--endpoints", address, "--command-timeout", "10m", "snapshot", "save", file)
-		cmd.Env = append(os.Environ(), "ETCDCTL_API=3")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return 0, fmt.Errorf("%w: %s", err, out)
-		}
-		info, err := os.Stat(file)
-		if err != nil {
-			return 0, err
-		}
-		return info.Size(), nil
+// saveFromFollower takes a backup on a follower and returns its size in bytes.
+func saveFromFollower(ctx context.Context, s *konsul) (int64, error) {
+	address := s.addresses[0]
+	if address == s.leader {
+		address = s.addresses[1]
 	}
-	return 0, errors.New("unknown system")
+	c, err := client.New(client.Config{Addresses: []string{address}})
+	if err != nil {
+		return 0, err
+	}
+	made, err := c.SaveBackup(ctx, "backup-konsul", client.BackupOptions{Overwrite: true})
+	return made.SizeBytes, err
 }
 
-func (b *backupRun) measure(ctx context.Context, s system) error {
+func (b *backupRun) measure(ctx context.Context, s *konsul) error {
 	gb := float64(b.cfg.keys) * float64(b.cfg.valueSize+len("bench/0000000000")) / 1e9
-	file := filepath.Join(b.cfg.dir, "backup-"+s.name())
 	// A member that has just started reads and checks all of its data anyway.
-	if _, err := b.save(ctx, s, file); err != nil {
+	if _, err := saveFromFollower(ctx, s); err != nil {
 		return err
 	}
 	harness.Hold(ctx, b.settle)
 	var alone []float64
 	for range b.rounds {
 		begin := time.Now()
-		size, err := b.save(ctx, s, file)
+		size, err := saveFromFollower(ctx, s)
 		if err != nil {
 			return err
 		}
 		alone = append(alone, time.Since(begin).Seconds()/gb)
 		fmt.Printf("%s, %.2f GB in values of %d bytes: alone %.1f s/GB, file %d MB\n", s.name(), gb, b.cfg.valueSize, alone[len(alone)-1], size>>20)
 	}
-	rounds, err := b.underLoad(ctx, s, func() error { _, err := b.save(ctx, s, file); return err })
+	rounds, err := b.underLoad(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -142,7 +118,7 @@ type loadedBackup struct {
 }
 
 // underLoad takes backups while clients write, with pauses in between.
-func (b *backupRun) underLoad(ctx context.Context, s system, backup func() error) (rounds []loadedBackup, err error) {
+func (b *backupRun) underLoad(ctx context.Context, s *konsul) (rounds []loadedBackup, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var done atomic.Int64
@@ -159,7 +135,7 @@ func (b *backupRun) underLoad(ctx context.Context, s system, backup func() error
 		begin, first := time.Now(), done.Load()
 		harness.Hold(ctx, b.before)
 		from, second := time.Now(), done.Load()
-		if err := backup(); err != nil {
+		if _, err := saveFromFollower(ctx, s); err != nil {
 			return nil, err
 		}
 		to, third := time.Now(), done.Load()

@@ -93,7 +93,7 @@ func Run(args []string, etcd EtcdClient) error {
 		case "restart":
 			return runRestart(ctx, args[1:])
 		case "backup":
-			return runBackup(ctx, args[1:], etcd)
+			return runBackup(ctx, args[1:])
 		case "lock":
 			return runLock(ctx, args[1:], etcd)
 		case "continuous":

@@ -69,7 +69,7 @@ func startEtcd(ctx context.Context, cfg *config, dir string, secure bool) (syste
 		err := e.add(filepath.Join(dir, fmt.Sprint(i+1)), nil, append([]string{"etcd", "--name", fmt.Sprintf("m%d", i+1),
 			"--data-dir", filepath.Join(dir, fmt.Sprint(i+1), "data"), "--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(initial, ","),
-			"--quota-backend-bytes", "8589934592", "--log-level", "error", "--logger", "zap"}, settings...)...)
+			"--quota-backend-bytes", "8589934592", "--log-level", "error"}, settings...)...)
 		if err != nil {
 			e.stop()
 			return nil, err

@@ -241,7 +241,7 @@ func (etcdNode) argv(dir string) []string {
 	client, peer := "http://"+etcdRestart+":2379", "http://"+etcdRestart+":2380"
 	return []string{"etcd", "--name", "m1", "--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "m1=" + peer,
-		"--quota-backend-bytes", strconv.Itoa(32 << 30), "--max-txn-ops", "4096", "--log-level", "error", "--logger", "zap"}
+		"--quota-backend-bytes", strconv.Itoa(32 << 30), "--max-txn-ops", "4096", "--log-level", "error"}
 }
 
 func (etcdNode) env(string) []string { return nil }

@@ -26,7 +26,7 @@ import (
 // mismatch.
 const (
 	magic   = "KNSL"
-	version = 3 // 1 and 2 belong to the log formats before logformat.First
+	version = 3
 
 	// handshakeTimeout bounds the duration of a handshake.
 	handshakeTimeout = 5 * time.Second
