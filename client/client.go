@@ -150,7 +150,8 @@ func parseAddress(text, scheme string) (*url.URL, error) {
 		full = scheme + "://" + full
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Hostname() == "" {
 		return nil, fmt.Errorf("address %q is not host, host:port or http(s)://host:port", text)
 	}
 	if strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {

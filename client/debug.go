@@ -15,7 +15,8 @@ import (
 // with 1 to 60 seconds. It needs the permission cluster: write, and no leader.
 func (c *Client) Profile(ctx context.Context, name string, seconds int) ([]byte, error) {
 	req := getRequest("/debug/pprof/" + url.PathEscape(name))
-	req.query, req.extra = url.Values{"seconds": {strconv.Itoa(seconds)}}, time.Duration(seconds)*time.Second
+	req.query = url.Values{"seconds": {strconv.Itoa(seconds)}}
+	req.extra = time.Duration(seconds) * time.Second
 	return c.fetchBytes(ctx, req)
 }
 

@@ -20,7 +20,8 @@ func (c *Client) ExchangeDNS(ctx context.Context, query []byte, udpSize int) ([]
 		req.query = url.Values{"udp_size": {strconv.Itoa(udpSize)}}
 	}
 	brief := *c
-	brief.timeout, brief.failFast = dnsTimeout, true
+	brief.timeout = dnsTimeout
+	brief.failFast = true
 	resp, err := brief.do(ctx, req)
 	if err != nil {
 		return nil, err

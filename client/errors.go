@@ -200,14 +200,19 @@ func (e *Error) Is(target error) bool {
 	case ErrNotApplied:
 		return kind.notApplied && !e.partly
 	case ErrOutcomeUnknown:
-		return e.Code == codeOutcomeUnknown || (e.write && e.Status >= 500 && !kind.notApplied && !e.ofFile())
+		// A 5xx status may come from a proxy after the node has applied the write. Only a code of
+		// the API proves that nothing has changed.
+		unchanged := kind.notApplied || e.isFileError()
+		failedWrite := e.write && e.Status >= 500
+		return e.Code == codeOutcomeUnknown || (failedWrite && !unchanged)
 	default:
 		return slices.Contains(kind.sentinels, target)
 	}
 }
 
-// ofFile reports whether the node could not read or write a file. The cluster's data is unchanged.
-func (e *Error) ofFile() bool { return e.Code == "permission" || e.Code == "file_error" }
+// isFileError reports whether the node could not read or write a file. The cluster's data is
+// unchanged.
+func (e *Error) isFileError() bool { return e.Code == "permission" || e.Code == "file_error" }
 
 // removed reports whether the node was removed from its cluster, so retries are useless. The API
 // has no separate code for it.
@@ -254,12 +259,17 @@ func decodeError(status int, header http.Header, body []byte) *Error {
 	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code
 	e := &Error{Status: status, Op: -1, RetryAfter: retryAfter(header)}
 	if b.Code == "" {
-		e.Code, e.foreign = fmt.Sprintf("http_%d", status), true
+		e.Code = fmt.Sprintf("http_%d", status)
+		e.foreign = true
 		e.Message = http.StatusText(status)
 		return e
 	}
-	e.Code, e.Message, e.Session = b.Code, b.Text, b.Session
-	e.ModifyIndex, e.Limit, e.OldestIndex = orZero(b.ModifyIndex), int64(orZero(b.Limit)), orZero(b.OldestIndex)
+	e.Code = b.Code
+	e.Message = b.Text
+	e.Session = b.Session
+	e.ModifyIndex = orZero(b.ModifyIndex)
+	e.Limit = int64(orZero(b.Limit))
+	e.OldestIndex = orZero(b.OldestIndex)
 	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
 	if b.Op != nil {
 		e.Op = int(*b.Op)

@@ -71,8 +71,9 @@ func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 	if resp == nil {
 		return nil, err
 	}
-	if unknown != nil && unknown != last && !hasResult(resp.StatusCode) {
-		resp.Body.Close() // it denies that anything was applied, but an earlier attempt may have been
+	earlierMayHaveApplied := unknown != nil && unknown != last
+	if earlierMayHaveApplied && !hasResult(resp.StatusCode) {
+		resp.Body.Close() // the sender would take this refusal for "not applied"
 		return nil, unknown
 	}
 	return resp, nil
@@ -85,7 +86,10 @@ func (c *Client) forward(ctx context.Context, address *url.URL, req *request, f 
 		c.leave(address)
 		cancel(hangs)
 	})
-	end := func() { stopProbing(); cancel(nil) }
+	end := func() {
+		stopProbing()
+		cancel(nil)
+	}
 	resp, failed := c.roundTrip(f.build(ctx, address, req), address, req)
 	if failed != nil {
 		end()

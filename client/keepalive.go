@@ -66,7 +66,7 @@ func (c *Client) KeepAlive(ctx context.Context, s Service, o KeepAliveOptions) (
 	go func() {
 		r.run(sent)
 		if ctx.Err() != nil {
-			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTime)
+			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 			defer cancel()
 			_ = r.Close(bounded) // a later Close returns the error
 		}
@@ -121,7 +121,8 @@ func (r *Registration) run(sent time.Time) {
 		}
 		switch {
 		case err == nil:
-			failures, wait = 0, time.Until(sent.Add(every))
+			failures = 0
+			wait = time.Until(sent.Add(every))
 		case r.ctx.Err() == nil:
 			r.options.OnTrouble(err)
 			wait = min(backoff(failures), every)

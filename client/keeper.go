@@ -57,7 +57,8 @@ func (k *keeper) run(sent time.Time) {
 		switch {
 		case err == nil:
 			k.extend(sent.Add(k.ttl))
-			failures, wait = 0, time.Until(sent.Add(k.ttl/3))
+			failures = 0
+			wait = time.Until(sent.Add(k.ttl / 3))
 		case errors.Is(err, ErrSessionNotFound):
 			k.lose(err)
 		case k.ctx.Err() == nil:

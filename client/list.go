@@ -130,8 +130,10 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 	if err := decodeKeys(resp.Keys, resp.KeysEncoding); err != nil {
 		return Page{}, err
 	}
-	page.Keys, page.Entries = resp.Keys, resp.Entries
-	page.Next, page.More = resp.Next, resp.Next != ""
+	page.Keys = resp.Keys
+	page.Entries = resp.Entries
+	page.Next = resp.Next
+	page.More = resp.Next != ""
 	if asked != nil {
 		*asked = page.Meta
 	}

@@ -145,7 +145,8 @@ func (l *Lock) Unlock(ctx context.Context) error {
 		return l.lost
 	}
 	if !l.unlocked {
-		l.unlocked, l.lost = true, l.Err()
+		l.unlocked = true
+		l.lost = l.Err()
 		l.keeper.lose(context.Canceled)
 		<-l.watched
 	}

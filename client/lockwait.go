@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// abandonTime bounds the clean-up after a failed attempt to get a lock.
-const abandonTime = 5 * time.Second
+// abandonTimeout bounds the clean-up after a failed attempt to get a lock.
+const abandonTimeout = 5 * time.Second
 
 // lockWait is one attempt to get a lock.
 type lockWait struct {
@@ -17,7 +17,7 @@ type lockWait struct {
 	options  LockOptions
 	keeper   *keeper
 	refused  error // the last error that reported the lock as held
-	perhaps  bool  // the session may hold the key
+	mayHold  bool  // the session may hold the key
 	failures int
 }
 
@@ -32,7 +32,10 @@ func (w *lockWait) run(ctx context.Context) (PutResult, error) {
 		if err == nil && w.keeper.alive() {
 			return result, nil
 		}
-		if ctx.Err() != nil || !w.next(ctx, err) {
+		if ctx.Err() != nil {
+			return PutResult{}, w.failure(ctx, err)
+		}
+		if !w.waitToRetry(ctx, err) {
 			return PutResult{}, w.failure(ctx, err)
 		}
 	}
@@ -47,9 +50,12 @@ func (w *lockWait) acquire(ctx context.Context) (PutResult, error) {
 	// The request also ends with the session, because a new one is needed then.
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(w.keeper.ctx, cancel)()
+	stop := context.AfterFunc(w.keeper.ctx, cancel)
+	defer stop()
 	result, err := w.client.Acquire(waiting, w.key, w.options.Value, w.keeper.id, writeOption(w.inQueue))
-	w.perhaps = w.perhaps || err == nil || errors.Is(err, ErrOutcomeUnknown)
+	if err == nil || errors.Is(err, ErrOutcomeUnknown) {
+		w.mayHold = true
+	}
 	if err != nil && !w.keeper.alive() && ctx.Err() == nil {
 		err = ErrSessionNotFound
 	}
@@ -66,7 +72,8 @@ func (w *lockWait) inQueue(r *request) {
 	if w.options.Value == nil {
 		r.set("keep_value", "true")
 	}
-	r.keyable, r.harmless = false, true // the holder can acquire again
+	r.keyable = false
+	r.harmless = true // the holder can acquire again
 }
 
 // newSession also replaces a session that has ended while waiting.
@@ -78,8 +85,8 @@ func (w *lockWait) newSession(ctx context.Context) error {
 	return err
 }
 
-// next waits until another attempt may succeed. It returns false if none can.
-func (w *lockWait) next(ctx context.Context, err error) bool {
+// waitToRetry waits until another attempt may succeed. It returns false if none can.
+func (w *lockWait) waitToRetry(ctx context.Context, err error) bool {
 	taken := errors.Is(err, ErrLockHeld) || errors.Is(err, ErrLockDelay)
 	switch {
 	case err == nil: // acquired, but the session has ended meanwhile
@@ -132,13 +139,14 @@ func (w *lockWait) giveUp(ctx context.Context) {
 	if w.keeper == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 	defer cancel()
-	if w.perhaps { // release the key first, to avoid a lock delay
+	if w.mayHold { // release the key first, to avoid a lock delay
 		_ = w.client.Release(ctx, w.key, w.keeper.id)
 	}
 	_ = w.keeper.destroy(ctx)
-	w.keeper, w.perhaps = nil, false
+	w.keeper = nil
+	w.mayHold = false
 }
 
 func randomKey() string { return cryptorand.Text() }

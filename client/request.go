@@ -155,7 +155,8 @@ func (c *Client) send(ctx context.Context, address *url.URL, req *request) (*htt
 
 // roundTrip is send for a request that is built already.
 func (c *Client) roundTrip(httpReq *http.Request, address *url.URL, req *request) (*http.Response, *Error) {
-	ctx, begin := httpReq.Context(), time.Now()
+	ctx := httpReq.Context()
+	begin := time.Now()
 	watch := &sentWatch{keyed: req.idempotencyKey != ""}
 	httpReq = httpReq.WithContext(httptrace.WithClientTrace(ctx, watch.trace()))
 	resp, err := c.http.Do(httpReq)
@@ -206,14 +207,16 @@ func (c *Client) build(ctx context.Context, address *url.URL, req *request) (*ht
 // readResponse reads the body. An incomplete body counts as no response.
 func readResponse(resp *http.Response, address *url.URL, req *request) (*response, *Error) {
 	body, err := io.ReadAll(resp.Body)
-	ok := (resp.StatusCode >= 200 && resp.StatusCode < 300) || (req.accept != nil && req.accept(resp.StatusCode))
+	success := resp.StatusCode >= 200 && resp.StatusCode < 300
+	ok := success || (req.accept != nil && req.accept(resp.StatusCode))
 	if ok && err != nil {
 		return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
 	}
 	var failed *Error
 	if !ok {
 		failed = decodeError(resp.StatusCode, resp.Header, body)
-		failed.Address, failed.write = address.Host, !req.read
+		failed.Address = address.Host
+		failed.write = !req.read
 	}
 	// A "not found" also has an index, from which a blocking read can continue.
 	if req.meta != nil && (ok || errors.Is(failed, ErrNotFound)) {
@@ -234,17 +237,21 @@ func transportError(address *url.URL, req *request, maybeSent bool, err error) *
 	e := &Error{Address: address.Host, Op: -1, cause: err, write: !req.read}
 	switch problem := tlsProblem(err); {
 	case problem != "":
-		e.Code, e.Message = codeUnreachable, "cannot communicate with "+address.Host+": "+problem
+		e.Code = codeUnreachable
+		e.Message = "cannot communicate with " + address.Host + ": " + problem
 		e.includesCause = problem == speaksHTTP
 		if inner := (*net.OpError)(nil); errors.As(err, &inner) {
 			e.cause = inner // without the prefix of net/http
 		}
 	case !maybeSent:
-		e.Code, e.Message = codeUnreachable, "cannot connect to "+address.Host
+		e.Code = codeUnreachable
+		e.Message = "cannot connect to " + address.Host
 	case req.read:
-		e.Code, e.Message = codeConnectionLost, "no response from "+address.Host
+		e.Code = codeConnectionLost
+		e.Message = "no response from " + address.Host
 	default:
-		e.Code, e.Message = codeOutcomeUnknown, "no response from "+address.Host
+		e.Code = codeOutcomeUnknown
+		e.Message = "no response from " + address.Host
 	}
 	return e
 }

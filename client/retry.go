@@ -49,29 +49,30 @@ func (c *Client) retry(ctx context.Context, req *request, try func(*url.URL) *Er
 
 // attempts is the state of one call.
 type attempts struct {
-	client  *Client
-	req     *request
-	failing time.Time // time of the first failure; the time of the first attempt (such as a blocking read's wait) does not count
-	at      uint32    // which address, modulo their number
-	inRound int       // addresses that failed in this round
-	refused int       // of those, how many accepted no connection or belong to removed nodes
-	rounds  int
-	unknown bool // an earlier attempt may have been applied
+	client *Client
+	req    *request
+	// RetryTimeout counts from firstFailure, because the first attempt may be a long blocking read.
+	firstFailure time.Time
+	at           uint32 // which address, modulo their number
+	inRound      int    // addresses that failed in this round
+	refused      int    // of those, how many accepted no connection or belong to removed nodes
+	rounds       int
+	unknown      bool // an earlier attempt may have been applied
 }
 
 // next decides whether, where and when to try again after a failure.
 func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool) {
-	if a.failing.IsZero() {
-		a.failing = time.Now()
+	if a.firstFailure.IsZero() {
+		a.firstFailure = time.Now()
 	}
-	elsewhere := a.aboutNode(ctx, failed)
-	if elsewhere {
+	failOver := a.shouldFailOver(ctx, failed)
+	if failOver {
 		a.nextAddress()
 	}
 	if !a.mayRepeat(failed) || ctx.Err() != nil || a.client.retryTimeout == 0 {
 		return 0, false
 	}
-	if elsewhere {
+	if failOver {
 		a.inRound++
 		if failed.Code == codeUnreachable || failed.removed() {
 			a.refused++
@@ -104,10 +105,9 @@ func (a *attempts) mayRepeat(failed *Error) bool {
 	return a.req.repeatable() && errors.Is(failed, ErrOutcomeUnknown)
 }
 
-// aboutNode reports whether another node may succeed. A full queue is that of the leader, so
-// another node would only add to it; and the end of the caller's context says nothing about the
-// node.
-func (a *attempts) aboutNode(ctx context.Context, failed *Error) bool {
+// shouldFailOver reports whether another node may succeed. An overloaded queue is that of the
+// leader, so another node would only add to it. A cancelled context is not the node's fault.
+func (a *attempts) shouldFailOver(ctx context.Context, failed *Error) bool {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled), errors.Is(failed, ErrOverloaded):
 		return false
@@ -136,7 +136,7 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && at.After(deadline) {
 		return false
 	}
-	return at.Sub(a.failing) <= a.client.retryTimeout
+	return at.Sub(a.firstFailure) <= a.client.retryTimeout
 }
 
 // result returns the error for the caller. If an earlier attempt may have been applied, the outcome

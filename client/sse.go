@@ -77,7 +77,8 @@ func (fr *frame) field(line []byte) {
 		if fr.hasData {
 			fr.data = append(fr.data, '\n')
 		}
-		fr.data, fr.hasData = append(fr.data, value...), true
+		fr.data = append(fr.data, value...)
+		fr.hasData = true
 	}
 }
 

@@ -119,7 +119,9 @@ func (c *Client) download(ctx context.Context, req *request, w io.Writer) (n int
 		// A separate code, so that it is not retried.
 		failed = &Error{Code: "broken_off", Message: fmt.Sprintf("the response from %s was cut off after %d bytes", address.Host, n), Op: -1, Address: address.Host, cause: err}
 		if out.err != nil {
-			failed.Code, failed.Message, failed.includesCause = "cannot_write", "writing the received data: "+out.err.Error(), true
+			failed.Code = "cannot_write"
+			failed.Message = "writing the received data: " + out.err.Error()
+			failed.includesCause = true
 		}
 		return idle.explain(failed)
 	})
@@ -183,7 +185,8 @@ func (c *Client) uploadOnce(ctx context.Context, address *url.URL, req *request,
 		return resp, nil
 	}
 	failed := decodeError(httpResp.StatusCode, httpResp.Header, text)
-	failed.Address, failed.write = address.Host, !req.read
+	failed.Address = address.Host
+	failed.write = !req.read
 	return resp, failed
 }
 

@@ -99,7 +99,8 @@ func OpSet(key string, value []byte) Op {
 // or ErrSessionNotFound fail the whole transaction.
 func OpAcquire(key string, value []byte, session string) Op {
 	op := OpSet(key, value)
-	op.kind, op.session = "acquire", session
+	op.kind = "acquire"
+	op.session = session
 	return op
 }
 

@@ -90,7 +90,8 @@ type watcher struct {
 }
 
 func (w *watcher) run(ctx context.Context) error {
-	for connected := false; ; {
+	connected := false
+	for {
 		err := w.connection(ctx, connected)
 		if w.stopped {
 			return nil
@@ -127,8 +128,11 @@ func (w *watcher) run(ctx context.Context) error {
 // get again ends the watch.
 func resumable(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && ((e.Status == 0 && e.Code == codeUnreachable) || e.Code == codeConnectionLost ||
-		e.Status >= 500 || errors.Is(e, ErrNotApplied))
+	if !errors.As(err, &e) {
+		return false
+	}
+	noResponse := (e.Status == 0 && e.Code == codeUnreachable) || e.Code == codeConnectionLost
+	return noResponse || e.Status >= 500 || errors.Is(e, ErrNotApplied)
 }
 
 // errQuiet means that the stream had no data for too long.
@@ -148,14 +152,17 @@ func (w *watcher) connection(ctx context.Context, resumed bool) error {
 	var node *url.URL
 	err := w.client.retry(ctx, w.request(resumed), func(address *url.URL) *Error {
 		opened, failed := w.open(ctx, address, resumed)
-		resp, node = opened, address
+		resp = opened
+		node = address
 		return failed
 	})
 	if err == nil {
 		defer resp.Body.Close()
 		err = w.consume(ctx, cancel, resp)
 	}
-	if errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrCompacted) {
+	unavailable := errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNotReady)
+	// Each node has its own history, so another node may still have the compacted events.
+	if unavailable || errors.Is(err, ErrCompacted) {
 		w.client.leave(node)
 	}
 	return err
@@ -164,7 +171,7 @@ func (w *watcher) connection(ctx context.Context, resumed bool) error {
 func (w *watcher) open(ctx context.Context, address *url.URL, resumed bool) (*http.Response, *Error) {
 	req := w.request(resumed)
 	// Only the headers are bounded in time, so the attempt's context must outlive them.
-	timer := (*time.Timer)(nil)
+	var timer *time.Timer
 	open, cancel := context.WithCancelCause(ctx)
 	if w.client.timeout > 0 {
 		timer = time.AfterFunc(w.client.timeout, func() { cancel(context.DeadlineExceeded) })
@@ -172,7 +179,12 @@ func (w *watcher) open(ctx context.Context, address *url.URL, resumed bool) (*ht
 	stopProbing := w.client.probeWhileWaiting(address, cancel)
 	resp, failed := w.client.send(open, address, req)
 	stopProbing()
-	if timer != nil && !timer.Stop() && failed == nil {
+	timedOut := false
+	if timer != nil {
+		timedOut = !timer.Stop()
+	}
+	if timedOut && failed == nil {
+		// The headers have arrived, but the timer cancels the body.
 		resp.Body.Close()
 		failed = transportError(address, req, true, context.DeadlineExceeded)
 	}
@@ -235,7 +247,7 @@ func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, r
 			return &streamLost{err}
 		}
 		w.failures = 0
-		// The time of the consumer does not count.
+		// A slow consumer must not look like a silent node.
 		quiet.Stop()
 		if err := w.frame(&fr); err != nil || w.stopped {
 			return err
@@ -284,8 +296,12 @@ func (w *watcher) progress(index uint64) {
 
 // deliver yields an event unless it was yielded before the stream was resumed.
 func (w *watcher) deliver(event Event) {
+	if w.known && event.Index <= w.complete {
+		return
+	}
+	// A resumed stream repeats the incomplete index from its first key.
 	seen := event.Index < w.current || (event.Index == w.current && event.Key <= w.last)
-	if (w.known && event.Index <= w.complete) || (w.current > 0 && seen) {
+	if w.current > 0 && seen {
 		return
 	}
 	// The first event of an index completes all before it.

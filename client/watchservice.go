@@ -62,7 +62,8 @@ func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOp
 					return
 				}
 			}
-			failures, index = 0, meta.Index
+			failures = 0
+			index = meta.Index
 		}
 	}
 }

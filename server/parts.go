@@ -38,7 +38,8 @@ func (s *Server) name() string {
 }
 
 func (s *Server) storeConfig(keys *encryption.Keys, metrics *prometheus.Registry, fatal func(error)) raftstore.Config {
-	raft, data := s.cfg.Raft, s.cfg.Persistence
+	raft := s.cfg.Raft
+	data := s.cfg.Persistence
 	return raftstore.Config{
 		NodeID:              raft.NodeID,
 		DataDir:             data.DataDir,

@@ -20,7 +20,8 @@ import (
 // start starts the parts, each after the parts that it uses. After an error the caller must call
 // stop.
 func (s *Server) start(metrics *prometheus.Registry, fatal func(error)) error {
-	cfg, log := s.cfg, s.log
+	cfg := s.cfg
+	log := s.log
 	s.logConfigWarnings()
 
 	// 1. Make the data directory private before anything is written to it.

@@ -102,7 +102,9 @@ func (b *backupRun) measure(ctx context.Context, s *konsul) error {
 	}
 	var took, before, meanwhile, share []float64
 	for _, r := range rounds {
-		took, before, meanwhile = append(took, r.took.Seconds()/gb), append(before, r.before), append(meanwhile, r.meanwhile)
+		took = append(took, r.took.Seconds()/gb)
+		before = append(before, r.before)
+		meanwhile = append(meanwhile, r.meanwhile)
 		share = append(share, 100*r.meanwhile/r.before)
 		fmt.Printf("beside %d writers: %.1f s/GB, puts %.0f/s before, %.0f/s meanwhile\n", b.clients, r.took.Seconds()/gb, r.before, r.meanwhile)
 	}

@@ -38,7 +38,9 @@ func (c *config) size() int { return cmp.Or(c.members, members) }
 func parse(args []string) (*config, error) {
 	c := &config{}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	clients, workloads, systems := "1,64,256", strings.Join(allWorkloads, ","), "konsul,etcd"
+	clients := "1,64,256"
+	workloads := strings.Join(allWorkloads, ",")
+	systems := "konsul,etcd"
 	f.StringVar(&c.binary, "konsul", "bin/konsul", "the Konsul binary")
 	f.StringVar(&c.before, "before", "bin/konsul-before", "the binary of the system konsul-before, to compare two versions")
 	f.StringVar(&c.dir, "dir", "", "directory for all data, on the disk to measure (default: a temporary one here)")
@@ -64,7 +66,8 @@ func parse(args []string) (*config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("clients: %w", err)
 	}
-	c.workloads, c.systems = strings.Split(workloads, ","), strings.Split(systems, ",")
+	c.workloads = strings.Split(workloads, ",")
+	c.systems = strings.Split(systems, ",")
 	if c.repetitions < 1 || c.members < 1 || c.keys < 1 {
 		return nil, errors.New("repetitions, members and keys must be above 0")
 	}

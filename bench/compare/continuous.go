@@ -188,7 +188,8 @@ func (c *continuousRun) checkIncrements(chain backup.Catalog, begin time.Time) e
 			return fmt.Errorf("the schedule saved the full backup %s instead of an increment", b.Name)
 		}
 		if at, ok := c.stored.Load(path.Base(b.Name)); ok {
-			sizes, slowest = append(sizes, b.Size), max(slowest, at.(time.Time).Sub(b.Time()))
+			sizes = append(sizes, b.Size)
+			slowest = max(slowest, at.(time.Time).Sub(b.Time()))
 		}
 	}
 	if want := c.cfg.repetitions * int(c.cfg.duration/c.interval); len(sizes) < want {

@@ -52,7 +52,8 @@ func randomValue(rnd *rand.ChaCha8, size int) []byte {
 // fill writes every key of d once, in batches of at most most keys, several at a time.
 func fill(ctx context.Context, set filler, most int, d dataset) error {
 	const streams = 4
-	keys, valueSize := int(d.keys), d.valueSize
+	keys := int(d.keys)
+	valueSize := d.valueSize
 	batch := max(1, min(most, 800_000/(valueSize+50)))
 	begin := time.Now()
 	var wg sync.WaitGroup
@@ -64,7 +65,8 @@ func fill(ctx context.Context, set filler, most int, d dataset) error {
 				var names []string
 				var values [][]byte
 				for k := from; k < min(from+batch, keys); k++ {
-					names, values = append(names, benchKey(int(d.first)+k)), append(values, randomValue(rnd, valueSize))
+					names = append(names, benchKey(int(d.first)+k))
+					values = append(values, randomValue(rnd, valueSize))
 				}
 				errs[w] = set(ctx, names, values)
 				for tries := 1; errs[w] != nil && tries < 10 && ctx.Err() == nil; tries++ { // writing twice does no harm

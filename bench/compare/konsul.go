@@ -76,7 +76,8 @@ func (k *konsul) secure(dir string, hosts []string) ([]string, error) {
 		return nil, err
 	}
 	k.access = *a
-	secret, token := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "token")
+	secret := filepath.Join(dir, "cluster.key")
+	token := filepath.Join(dir, "token")
 	k.token = strings.TrimSpace(harness.NewSecret())
 	if err := errors.Join(os.WriteFile(secret, []byte(harness.NewSecret()), 0o600), os.WriteFile(token, []byte(k.token), 0o600)); err != nil {
 		return nil, err

@@ -103,10 +103,14 @@ func (r *lockRun) compare(ctx context.Context, all []system, title string, keepS
 	}
 	for _, s := range all {
 		var rates, entries, cpu, ratios []float64
-		fewest, most := results[s.name()][0].fewest, int64(0)
+		fewest := results[s.name()][0].fewest
+		most := int64(0)
 		for rep, m := range results[s.name()] {
-			rates, entries, cpu = append(rates, m.perSecond), append(entries, m.entries), append(cpu, m.cpu)
-			fewest, most = min(fewest, m.fewest), max(most, m.most)
+			rates = append(rates, m.perSecond)
+			entries = append(entries, m.entries)
+			cpu = append(cpu, m.cpu)
+			fewest = min(fewest, m.fewest)
+			most = max(most, m.most)
 			if base := results["etcd"]; base != nil {
 				ratios = append(ratios, m.cpu/base[rep].cpu)
 			}
@@ -172,11 +176,13 @@ func (r *lockRun) observe(ctx context.Context, s lockSystem, c *contest) (m hand
 	for i := range c.turns {
 		c.turns[i].Store(0)
 	}
-	cpu, begin := cpuOf(s), time.Now()
+	cpu := cpuOf(s)
+	begin := time.Now()
 	_ = sleep.For(ctx, r.duration)
 	last, err := s.logIndex(ctx)
 	cpu = cpuOf(s) - cpu
-	turns, sum := make([]int64, len(c.turns)), 0.0
+	turns := make([]int64, len(c.turns))
+	sum := 0.0
 	for i := range turns {
 		turns[i] = c.turns[i].Load()
 		sum += float64(turns[i])

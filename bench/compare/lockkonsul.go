@@ -83,7 +83,8 @@ func (c *konsulContender) prepareSession(ctx context.Context) error {
 
 func (c *konsulContender) endSession(ctx context.Context) error {
 	session := c.session
-	c.session, c.renewed = "", time.Time{}
+	c.session = ""
+	c.renewed = time.Time{}
 	return c.client.DestroySession(ctx, session)
 }
 

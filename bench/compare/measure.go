@@ -108,15 +108,19 @@ func measure(ctx context.Context, cfg *config, s system, systems []system, name 
 	load := loadgen.Config{Target: s.target(w.one, w.stale), Workload: w.kind, Clients: clients, Duration: cfg.warmup,
 		Keys: cfg.keys, ValueSize: cfg.valueSize, Seed: uint64(time.Now().UnixNano())} //nolint:forbidigo // a seed
 	if w.own.keys > 0 {
-		load.Target, load.Keys = w.own.on(load.Target), w.own.keys
+		load.Target = w.own.on(load.Target)
+		load.Keys = w.own.keys
 	}
 	if cfg.warmup > 0 {
 		if _, err := loadgen.Run(ctx, load); err != nil {
 			return measurement{}, err
 		}
 	}
-	load.Duration, load.Seed = cfg.duration, load.Seed+1
-	servers, others, own := cpuOf(s), cpuOfOthers(s, systems), ownCPU()
+	load.Duration = cfg.duration
+	load.Seed++
+	servers := cpuOf(s)
+	others := cpuOfOthers(s, systems)
+	own := ownCPU()
 	begin := time.Now()
 	r, err := loadgen.Run(ctx, load)
 	if err != nil {
@@ -126,7 +130,9 @@ func measure(ctx context.Context, cfg *config, s system, systems []system, name 
 		return measurement{}, ctx.Err()
 	}
 	wall := time.Since(begin)
-	servers, others, own = cpuOf(s)-servers, cpuOfOthers(s, systems)-others, ownCPU()-own
+	servers = cpuOf(s) - servers
+	others = cpuOfOthers(s, systems) - others
+	own = ownCPU() - own
 	ops := float64(max(r.Succeeded, 1))
 	return measurement{System: s.name(), Workload: name, Clients: clients, OpsPerSec: r.OpsPerSec,
 		ServerCPU: micros(servers) / ops, GenCPU: micros(own) / ops, IdleServers: 100 * others.Seconds() / wall.Seconds(),

@@ -39,7 +39,9 @@ func plot(bars []bar) []byte {
 			middle+step*perDoubling, math.Exp2(float64(step)), height)
 	}
 	for i, bar := range bars {
-		y, width, color := top+i*row, perDoubling*min(max(math.Log2(bar.ratio), -2), 2), "#2b6cb0"
+		y := top + i*row
+		width := perDoubling * min(max(math.Log2(bar.ratio), -2), 2)
+		color := "#2b6cb0"
 		if width < 0 {
 			color = "#c05621"
 		}

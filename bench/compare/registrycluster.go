@@ -125,7 +125,8 @@ func (r *registry) count(err error) {
 func (r *registry) timed(ctx context.Context, heartbeats bool, work func()) (cpu, wall time.Duration) {
 	var beats sync.WaitGroup
 	var done atomic.Bool
-	begin, before := time.Now(), cpuOf(r)
+	begin := time.Now()
+	before := cpuOf(r)
 	beats.Go(func() {
 		for next := begin; heartbeats && !done.Load() && ctx.Err() == nil; harness.Hold(ctx, time.Until(next)) {
 			next = next.Add(time.Second / time.Duration(r.cfg.heartbeats))
@@ -185,7 +186,8 @@ func (r *registry) finish(ctx context.Context) error {
 	if err := r.list[node].Kill(); err != nil {
 		return err
 	}
-	r.list, r.logs = slices.Delete(r.list, node, node+1), slices.Delete(r.logs, node, node+1)
+	r.list = slices.Delete(r.list, node, node+1)
+	r.logs = slices.Delete(r.logs, node, node+1)
 	begin := time.Now()
 	if err := r.start(node); err != nil {
 		return err
@@ -204,6 +206,8 @@ func (r *registry) finish(ctx context.Context) error {
 	r.result.restart = time.Since(begin)
 	r.sampleMemory()
 	term, err := r.currentTerm(ctx)
-	r.result.elections, r.result.wakeups, r.result.failed = term-r.term, r.wakeups.Load(), r.failed.Load()
+	r.result.elections = term - r.term
+	r.result.wakeups = r.wakeups.Load()
+	r.result.failed = r.failed.Load()
 	return err
 }

@@ -88,10 +88,13 @@ func (r *registry) fill(ctx context.Context) error {
 	for w := range streams {
 		wg.Go(func() {
 			for i := w; i < r.result.instances && errs[w] == nil; i += streams {
-				service, id := fmt.Sprint("service", (i/2+i%2*services/2)%services), fmt.Sprint("i", i)
-				target, body := agent, onAgent(service, id, i)
+				service := fmt.Sprint("service", (i/2+i%2*services/2)%services)
+				id := fmt.Sprint("i", i)
+				target := agent
+				body := onAgent(service, id, i)
 				if i%2 == 1 {
-					target, body = catalog, onHost(fmt.Sprint("host", i/2%hostsFor(r.result.instances)), service, id, i, "passing")
+					target = catalog
+					body = onHost(fmt.Sprint("host", i/2%hostsFor(r.result.instances)), service, id, i, "passing")
 				}
 				errs[w] = r.put(ctx, i, target, body)
 				if errs[w] != nil { // the table reports an election

@@ -92,7 +92,8 @@ func report(cfg *config, systems []system, all []measurement, loaded, idle map[s
 	table(&b, cfg, systems, all)
 	fmt.Fprintf(&b, "\n| largest member, MB | resident after the load | of that anonymous | resident after %s more | of that anonymous |\n|---|--:|--:|--:|--:|\n", cfg.idle)
 	for _, s := range systems {
-		l, i := loaded[s.name()], idle[s.name()]
+		l := loaded[s.name()]
+		i := idle[s.name()]
 		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d |\n", s.name(), l.resident/1e6, l.anonymous/1e6, i.resident/1e6, i.anonymous/1e6)
 	}
 	if cfg.plotFile != "" {

@@ -76,7 +76,8 @@ func (p *processes) add(dir string, env []string, argv ...string) error {
 	if err != nil {
 		return err
 	}
-	p.list, p.logs = append(p.list, m), append(p.logs, log)
+	p.list = append(p.list, m)
+	p.logs = append(p.logs, log)
 	return nil
 }
 

@@ -104,7 +104,8 @@ func (w *worker) Do(ctx context.Context, op *loadgen.Op) error {
 		opts = append(opts, clientv3.WithSerializable())
 	}
 	if op.Kind == loadgen.List {
-		key, opts = loadgen.ListPrefix(key), append(opts, clientv3.WithPrefix())
+		key = loadgen.ListPrefix(key)
+		opts = append(opts, clientv3.WithPrefix())
 	}
 	resp, err := w.conn.Get(ctx, key, opts...)
 	if err == nil && len(resp.Kvs) == 0 {

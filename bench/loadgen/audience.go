@@ -118,7 +118,8 @@ func (a *audience) finish(ctx context.Context) {
 func (a *audience) await(ctx context.Context) {
 	ticker := time.NewTicker(min(a.timeout()/10, time.Second))
 	defer ticker.Stop()
-	events, since := a.events.Load(), time.Now()
+	events := a.events.Load()
+	since := time.Now()
 	for n := 0; n < len(a.watchers); {
 		select {
 		case <-a.left:
@@ -129,7 +130,8 @@ func (a *audience) await(ctx context.Context) {
 		case <-ticker.C:
 		}
 		if now := a.events.Load(); now != events {
-			events, since = now, time.Now()
+			events = now
+			since = time.Now()
 			continue
 		}
 		// A watcher that started again after a reset may have skipped the end mark.
@@ -161,13 +163,15 @@ func (a *audience) stop() {
 func (a *audience) mark(ctx context.Context, which uint64) error {
 	value := append([]byte(nil), newValues(a.cfg.ValueSize, a.cfg.Seed).at(0)...)
 	stamp{writer: marker, seq: which, sent: time.Since(a.epoch)}.put(value, a.run)
-	for begin := time.Now(); ; _ = sleep.For(ctx, 50*time.Millisecond) {
+	begin := time.Now()
+	for {
 		err := a.writers[0].Worker.Do(ctx, &Op{Kind: Put, Value: value})
 		var httpErr *HTTPError
 		refused := errors.As(err, &httpErr) && httpErr.Status >= 400 && httpErr.Status < 500 && httpErr.Status != 429
 		if err == nil || refused || ctx.Err() != nil || time.Since(begin) > a.timeout() {
 			return err
 		}
+		_ = sleep.For(ctx, 50*time.Millisecond) // the next attempt checks ctx
 	}
 }
 

@@ -108,7 +108,9 @@ func (w *HTTPWorker) connect() error {
 		return err
 	}
 	w.mu.Lock()
-	w.conn, w.host, w.limit = conn, host, time.Time{}
+	w.conn = conn
+	w.host = host
+	w.limit = time.Time{}
 	w.mu.Unlock()
 	if w.reader == nil {
 		w.reader = bufio.NewReaderSize(conn, readBuffer)

@@ -56,7 +56,8 @@ func newOpSource(cfg *Config, v *values, id int) opSource {
 
 func (s *opSource) next(op *Op) {
 	op.Key = s.random.Uint64() % s.keys
-	op.Kind, op.Value = Put, nil
+	op.Kind = Put
+	op.Value = nil
 	draw := s.random.Uint64()
 	if s.items != nil {
 		s.batch(op, draw)
@@ -77,5 +78,6 @@ func (s *opSource) batch(op *Op, draw uint64) {
 		n := uint64(i)
 		s.items[i] = Item{Key: (op.Key + n*step) % s.keys, Value: s.values.at(draw>>32 + n)}
 	}
-	op.Kind, op.Items = Batch, s.items
+	op.Kind = Batch
+	op.Items = s.items
 }

@@ -24,7 +24,8 @@ func (c *clientLoop) observe(kind Kind, latency time.Duration) {
 func observe(h *hdrhistogram.Histogram, latency time.Duration) (overflow time.Duration) {
 	us := max(latency.Microseconds(), 1)
 	if us > maxLatency.Microseconds() {
-		overflow, us = latency, maxLatency.Microseconds()
+		overflow = latency
+		us = maxLatency.Microseconds()
 	}
 	// RecordValue fails only for a value outside of the range.
 	_ = h.RecordValue(us)
@@ -72,7 +73,9 @@ type Latency struct {
 func (r *run) result() *Result {
 	out := &Result{Workload: r.cfg.Workload, Clients: r.cfg.Clients, Keys: r.cfg.Keys,
 		ValueSize: r.cfg.ValueSize, Seed: r.cfg.Seed, Errors: map[string]int64{}}
-	all, finished, overflow := newHistogram(), r.cfg.Warmup, time.Duration(0)
+	all := newHistogram()
+	finished := r.cfg.Warmup
+	overflow := time.Duration(0)
 	byKind := map[string]Latency{}
 	for _, kind := range r.cfg.kinds() {
 		sum := newHistogram()
@@ -85,7 +88,8 @@ func (r *run) result() *Result {
 		all.Merge(sum)
 	}
 	for _, c := range r.clients {
-		finished, overflow = max(finished, c.finished), max(overflow, c.overflow)
+		finished = max(finished, c.finished)
+		overflow = max(overflow, c.overflow)
 		for code, n := range c.errors {
 			out.Errors[code] += n
 			out.Failed += n

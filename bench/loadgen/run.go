@@ -108,7 +108,8 @@ func (r *run) report(done <-chan struct{}) {
 	}
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
-	last, lastAt := int64(0), time.Duration(0)
+	last := int64(0)
+	lastAt := time.Duration(0)
 	for {
 		select {
 		case <-done:
@@ -126,7 +127,8 @@ func (r *run) report(done <-chan struct{}) {
 		now := time.Since(r.base)
 		p.Elapsed = now - r.cfg.Warmup
 		p.OpsPerSec = float64(p.Done-last) / (now - lastAt).Seconds()
-		last, lastAt = p.Done, now
+		last = p.Done
+		lastAt = now
 		r.cfg.Progress(p)
 	}
 }
@@ -175,7 +177,8 @@ func (c *clientLoop) loop(ctx context.Context) {
 			c.record(op.Kind, end-now, end, err)
 		}
 		if err == nil {
-			now, pause = end, 0
+			now = end
+			pause = 0
 			continue
 		}
 		c.failed.Add(1)

@@ -68,11 +68,14 @@ func (a *audience) result(r *run) *WatchResult {
 	if a.lastErr != nil {
 		out.lastError = a.lastErr.Error()
 	}
-	all, last, overflow := newHistogram(), time.Duration(0), time.Duration(0)
+	all := newHistogram()
+	last := time.Duration(0)
+	overflow := time.Duration(0)
 	for _, w := range a.watchers {
 		t := w.tally
 		all.Merge(t.delivery)
-		last, overflow = max(last, t.last), max(overflow, t.overflow)
+		last = max(last, t.last)
+		overflow = max(overflow, t.overflow)
 		complete := w.ended || !a.interrupted
 		v := t.judge(a.writers, complete)
 		out.Interrupted = out.Interrupted || !complete

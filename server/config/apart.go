@@ -9,12 +9,13 @@ import (
 // checkApart keeps backups separate from the node's own files: users choose the names of
 // backups, and one called node-id would make the node unusable. A separate directory below
 // data_dir is allowed; see Result.BackupsWithData.
-func (r *Result) checkApart(report sayFunc, key, dir string) {
+func (r *Result) checkApart(report reportFunc, key, dir string) {
 	p := r.Persistence
 	if p.DataDir == "" || dir == "" {
 		return // not set, or already reported
 	}
-	data, backups := realPath(p.DataDir), realPath(dir)
+	data := realPath(p.DataDir)
+	backups := realPath(dir)
 	var how string
 	switch {
 	case data == backups:
@@ -47,13 +48,18 @@ func realPath(path string) string {
 	if err != nil {
 		return filepath.Clean(path)
 	}
-	for there, rest := abs, ""; ; there, rest = filepath.Dir(there), filepath.Join(filepath.Base(there), rest) {
-		if linked, err := filepath.EvalSymlinks(there); err == nil {
+	// Move components from dir to rest until dir exists.
+	dir := abs
+	rest := ""
+	for {
+		if linked, err := filepath.EvalSymlinks(dir); err == nil {
 			return filepath.Join(linked, rest)
 		}
-		if there == filepath.Dir(there) {
+		if dir == filepath.Dir(dir) {
 			return abs
 		}
+		rest = filepath.Join(filepath.Base(dir), rest)
+		dir = filepath.Dir(dir)
 	}
 }
 

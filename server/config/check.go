@@ -36,7 +36,7 @@ func (r *Result) check(p *problems) {
 	r.checkPeerTLS(report)
 	r.checkACL(report)
 	r.checkCluster(report)
-	r.checkPace(report)
+	r.checkRaftTuning(report)
 	r.checkBackup(report)
 	r.checkCatalog(report)
 	r.checkDNS(report)
@@ -52,9 +52,9 @@ var hostName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,253}$`)
 
 var consoleLink = regexp.MustCompile(`^[^=]+=https?://[^/?#@\s]+$`)
 
-type sayFunc func(key, msg string, args ...any)
+type reportFunc func(key, msg string, args ...any)
 
-func (r *Result) checkHTTP(report sayFunc) {
+func (r *Result) checkHTTP(report reportFunc) {
 	if r.HTTP.Host == "" {
 		report("http.host", "must not be empty; 0.0.0.0 listens on every address")
 	}
@@ -84,7 +84,7 @@ func (r *Result) checkHTTP(report sayFunc) {
 	}
 }
 
-func (r *Result) checkHTTPS(report sayFunc) {
+func (r *Result) checkHTTPS(report reportFunc) {
 	t := r.TLS
 	switch {
 	case t.CertFile != "" && t.KeyFile == "":
@@ -100,7 +100,7 @@ func (r *Result) checkHTTPS(report sayFunc) {
 	}
 }
 
-func (r *Result) checkACL(report sayFunc) {
+func (r *Result) checkACL(report reportFunc) {
 	switch {
 	case !r.ACL.Enabled || r.InMemory(): // an in-memory node has no Raft port
 	case !r.PeerSecured():
@@ -115,7 +115,7 @@ func (r *Result) checkACL(report sayFunc) {
 	}
 }
 
-func (r *Result) checkPersistence(report sayFunc) {
+func (r *Result) checkPersistence(report reportFunc) {
 	oneOf(report, "persistence.type", r.Persistence.Type, TypeBadger, TypeMemory)
 	if r.Persistence.DataDir == "" {
 		report("persistence.data_dir", "must not be empty")
@@ -151,7 +151,7 @@ func (r *Result) checkPersistence(report sayFunc) {
 
 // checkEncryption refuses a contradiction, because a node cannot change its choice after its first
 // start.
-func (r *Result) checkEncryption(report sayFunc) {
+func (r *Result) checkEncryption(report reportFunc) {
 	const key = "persistence.encryption.enabled"
 	switch e := r.Persistence.Encryption; {
 	case e.Enabled && e.KeyFile == "":
@@ -164,7 +164,7 @@ func (r *Result) checkEncryption(report sayFunc) {
 // minSchedule prevents a wrong unit from filling the disk.
 const minSchedule = time.Minute
 
-func (r *Result) checkBackup(report sayFunc) {
+func (r *Result) checkBackup(report reportFunc) {
 	if s := r.Backup.Schedule; s < 0 || (s > 0 && s < minSchedule) {
 		report("backup.schedule", "%v is too short; use at least %v, or 0 for never", s, minSchedule)
 	}
@@ -200,7 +200,7 @@ func (r *Result) checkBackup(report sayFunc) {
 // datacenterPattern matches one label of a DNS name.
 var datacenterPattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
 
-func (r *Result) checkCatalog(report sayFunc) {
+func (r *Result) checkCatalog(report reportFunc) {
 	if !datacenterPattern.MatchString(r.Datacenter) {
 		report("datacenter", "%q must be 1 to 63 of a-z 0-9 _ -", r.Datacenter)
 	}
@@ -229,7 +229,7 @@ func (r *Result) checkCatalog(report sayFunc) {
 
 var domainPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63}){0,3}\.?$`)
 
-func (r *Result) checkDNS(report sayFunc) {
+func (r *Result) checkDNS(report reportFunc) {
 	if r.DNS.Addr != "" {
 		if _, _, err := splitAddr(r.DNS.Addr); err != nil {
 			report("dns.addr", "%v", err)
@@ -257,7 +257,7 @@ const maxNodeMeta, maxMetaValue = 60, 512
 
 var metaKeyPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,128}$`)
 
-func (r *Result) checkEngine(report sayFunc) {
+func (r *Result) checkEngine(report reportFunc) {
 	b := r.Persistence.Badger
 	// The engine checks the same bounds, but its errors do not have the names of the options.
 	within(report, "persistence.badger.memtable_size", b.MemTableSize, minMemTable, 1<<30)
@@ -267,7 +267,7 @@ func (r *Result) checkEngine(report sayFunc) {
 	within(report, "persistence.badger.prefetch_size", b.PrefetchCount, 0, 10000)
 }
 
-func (r *Result) checkRaftAddresses(report sayFunc) {
+func (r *Result) checkRaftAddresses(report reportFunc) {
 	host, port, err := splitAddr(r.Raft.BindAddr)
 	if err != nil {
 		report("raft.bind_addr", "%v", err)
@@ -278,12 +278,14 @@ func (r *Result) checkRaftAddresses(report sayFunc) {
 	} else if unspecified(host) {
 		report("raft.advertise_addr", "must be set when raft.bind_addr is %s: other nodes cannot reach %s", r.Raft.BindAddr, host)
 	}
-	if port != 0 && strconv.Itoa(r.HTTP.Port) == strconv.Itoa(port) && (host == r.HTTP.Host || unspecified(host) || unspecified(r.HTTP.Host)) {
+	samePort := port != 0 && port == r.HTTP.Port
+	sameHost := host == r.HTTP.Host || unspecified(host) || unspecified(r.HTTP.Host)
+	if samePort && sameHost {
 		report("raft.bind_addr", "%s is already used by the API (http.host, http.port)", r.Raft.BindAddr)
 	}
 }
 
-func (r *Result) checkCluster(report sayFunc) {
+func (r *Result) checkCluster(report reportFunc) {
 	if r.Raft.NodeID != "" && !nodeIDPattern.MatchString(r.Raft.NodeID) {
 		report("raft.node_id", "%q must be 1 to 128 of A-Z a-z 0-9 . _ -", r.Raft.NodeID)
 	}
@@ -307,7 +309,7 @@ func (r *Result) checkCluster(report sayFunc) {
 	}
 }
 
-func (r *Result) checkPace(report sayFunc) {
+func (r *Result) checkRaftTuning(report reportFunc) {
 	raft := r.Raft
 	atLeast(report, "raft.snapshot_threshold", raft.SnapshotThreshold, 1)
 	atLeast(report, "raft.trailing_logs", raft.TrailingLogs, 1)
@@ -326,7 +328,7 @@ func (r *Result) checkPace(report sayFunc) {
 	}
 }
 
-func oneOf(report sayFunc, key, value string, allowed ...string) {
+func oneOf(report reportFunc, key, value string, allowed ...string) {
 	if !slices.Contains(allowed, value) {
 		report(key, "%q is not one of %s", value, strings.Join(allowed, ", "))
 	}
@@ -336,13 +338,13 @@ type number interface {
 	~int | ~int64 | ~uint64
 }
 
-func atLeast[T number](report sayFunc, key string, value, least T) {
+func atLeast[T number](report reportFunc, key string, value, least T) {
 	if value < least {
 		report(key, "%v is less than the minimum of %v", value, least)
 	}
 }
 
-func within[T number](report sayFunc, key string, value, least, most T) {
+func within[T number](report reportFunc, key string, value, least, most T) {
 	atLeast(report, key, value, least)
 	if value > most {
 		report(key, "%v is more than the maximum of %v", value, most)
@@ -362,7 +364,7 @@ func splitAddr(addr string) (host string, port int, err error) {
 }
 
 // checkAdvertise rejects addresses that other machines cannot connect to.
-func checkAdvertise(report sayFunc, key, addr string) {
+func checkAdvertise(report reportFunc, key, addr string) {
 	host, port, err := splitAddr(addr)
 	switch {
 	case err != nil:
@@ -386,7 +388,8 @@ func checkJoin(addr string) error {
 	hostport := addr
 	if strings.Contains(addr, "://") {
 		u, err := url.Parse(addr)
-		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+		isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+		if !isHTTP || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
 			return fmt.Errorf("%q is not host:port or http(s)://host:port", addr)
 		}
 		hostport = u.Host

@@ -51,7 +51,8 @@ func envLayer(environ []string, problems *problems) layer {
 		switch {
 		case isOption && value == "", injected(name, value):
 		case isOption:
-			l.values[o.Key], l.names[o.Key] = value, source
+			l.values[o.Key] = value
+			l.names[o.Key] = source
 		case strings.HasPrefix(name, "KONSUL_") && !otherEnv[name] && !strings.HasPrefix(name, "KONSUL_TEST_"):
 			problems.add(source, name, "unknown variable%s", didYouMean(name, names))
 		case strings.HasPrefix(name, "BADGER_"):

@@ -38,8 +38,10 @@ func fileLayer(path string, problems *problems) layer {
 func (l layer) flatten(tree map[string]any, prefix, source string, problems *problems) {
 	options, sections := optionKeys()
 	for _, name := range slices.Sorted(maps.Keys(tree)) {
-		key, v := prefix+name, tree[name]
-		isOption, isSection := slices.Contains(options, key), slices.Contains(sections, key)
+		key := prefix + name
+		v := tree[name]
+		isOption := slices.Contains(options, key)
+		isSection := slices.Contains(sections, key)
 		// "http.port: 1" next to "http: {port: 2}" would be ambiguous.
 		if strings.Contains(name, ".") || (!isOption && !isSection) {
 			problems.add(source, key, "unknown key%s", didYouMean(key, append(options, sections...)))
@@ -55,7 +57,8 @@ func (l layer) flatten(tree map[string]any, prefix, source string, problems *pro
 		case isMap:
 			problems.add(source, key, "is a value, not a section")
 		default:
-			l.values[key], l.names[key] = v, source
+			l.values[key] = v
+			l.names[key] = source
 		}
 	}
 }
@@ -75,14 +78,16 @@ func optionKeys() (options, sections []string) {
 
 // didYouMean returns a suggestion if a known name is similar to an unknown one.
 func didYouMean(name string, known []string) string {
-	best, distance := "", 3
+	best := ""
+	distance := 3
 	if len(name) < 8 {
 		distance = 2
 	}
 	for _, k := range known {
 		d := spelling.Distance(name, k)
 		if d <= distance {
-			best, distance = k, d-1
+			best = k
+			distance = d - 1
 		}
 	}
 	for _, k := range known { // the section is missing

@@ -47,7 +47,8 @@ func (f *Flags) layer(problems *problems) layer {
 		return l
 	}
 	for _, g := range f.given {
-		key, source := g.option.Key, "flag --"+g.name
+		key := g.option.Key
+		source := "flag --" + g.name
 		before, twice := l.values[key]
 		if twice && g.option.Kind == KindList {
 			l.values[key] = before.(string) + "," + g.text
@@ -57,7 +58,8 @@ func (f *Flags) layer(problems *problems) layer {
 			problems.add(source, key, "given twice (also as %s)", l.names[key])
 			continue
 		}
-		l.values[key], l.names[key] = g.text, source
+		l.values[key] = g.text
+		l.names[key] = source
 	}
 	return l
 }

@@ -8,10 +8,12 @@ func (c *Config) PeerSecured() bool { return c.TLS.ClusterKeyFile != "" || c.TLS
 // PeerOpen reports whether other machines can act as a node towards this one without
 // authentication.
 func (c *Config) PeerOpen() bool {
-	return !c.InMemory() && !loopback(c.Raft.BindAddr) && (!c.PeerSecured() || c.TLS.Peer.Mode == PeerPermissive)
+	reachable := !c.InMemory() && !loopback(c.Raft.BindAddr) // an in-memory node has no Raft port
+	acceptsPlainText := !c.PeerSecured() || c.TLS.Peer.Mode == PeerPermissive
+	return reachable && acceptsPlainText
 }
 
-func (r *Result) checkPeerTLS(report sayFunc) {
+func (r *Result) checkPeerTLS(report reportFunc) {
 	files := []struct{ key, value string }{
 		{"tls.peer.cert_file", r.TLS.Peer.CertFile}, {"tls.peer.key_file", r.TLS.Peer.KeyFile}, {"tls.peer.ca_file", r.TLS.Peer.CAFile},
 	}

@@ -14,7 +14,8 @@ func (r *Result) Print(w io.Writer) error {
 	var open []string
 	for _, o := range Options() {
 		path := strings.Split(o.Key, ".")
-		sections, name := path[:len(path)-1], path[len(path)-1]
+		sections := path[:len(path)-1]
+		name := path[len(path)-1]
 		for depth, section := range sections {
 			if depth >= len(open) || open[depth] != section {
 				fmt.Fprintf(&b, "%s%s:\n", indent(depth), section)

@@ -27,7 +27,8 @@ func ParseSize(s string) (Size, error) {
 	known := unit == "" || unit == "B"
 	for _, u := range units {
 		if unit == u.name || unit == u.name[:1] || unit == u.name[:1]+"IB" {
-			factor, known = u.bytes, true
+			factor = u.bytes
+			known = true
 		}
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)

@@ -92,7 +92,8 @@ func NeedsKey(err error) error {
 // BackupCommand returns `konsul backup`. Without node there is no --data-dir. check wraps the
 // source of a backup and returns errors in its records.
 func BackupCommand(node LocalNode, check func(src snapshot.Source) snapshot.Source) *cobra.Command {
-	f, keys := &kvFlags{}, &keyFile{node: node}
+	f := &kvFlags{}
+	keys := &keyFile{node: node}
 	cmd := group("backup", "Save, inspect and restore backups",
 		"Save, inspect and restore backups. A backup holds all keys, services,\n"+
 			"sessions, tokens and policies as of one index, is compressed, and has a checksum over all of it.",

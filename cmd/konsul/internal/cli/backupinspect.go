@@ -73,9 +73,13 @@ func inspect(cmd *cobra.Command, k *keyFile, path string, check func(snapshot.So
 }
 
 func (b inspection) print(out io.Writer) error {
-	kind, total, changed := "full", "", ""
+	kind := "full"
+	total := ""
+	changed := ""
 	if b.Since > 0 {
-		kind, total, changed = fmt.Sprintf("increment since index %d", b.Since), " in total", " changed"
+		kind = fmt.Sprintf("increment since index %d", b.Since)
+		total = " in total"
+		changed = " changed"
 	}
 	return table(out, [][]string{
 		{"file", readable([]byte(b.Path))},

@@ -68,7 +68,8 @@ func printBackups(cmd *cobra.Command, list client.BackupList) error {
 		}
 		rows = append(rows, []string{b.CreatedAt.UTC().Format(time.RFC3339), number(b.Index), since, number(b.Keys), fmt.Sprint(b.SizeBytes), readable([]byte(b.Path))})
 	}
-	out, d := cmd.OutOrStdout(), list.Destination
+	out := cmd.OutOrStdout()
+	d := list.Destination
 	if len(list.Backups) > 0 || d == nil {
 		if err := table(out, rows); err != nil || d == nil {
 			return err

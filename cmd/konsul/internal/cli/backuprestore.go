@@ -161,7 +161,8 @@ func openChain(cmd *cobra.Command, keys *encryption.Keys, input *restoreInput) (
 	if err != nil {
 		return nil, files, err
 	}
-	in, total := make([]backup.File, len(files)), int64(0)
+	in := make([]backup.File, len(files))
+	total := int64(0)
 	for _, file := range files {
 		total += sizeOf(file)
 	}

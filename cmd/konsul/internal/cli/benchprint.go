@@ -15,7 +15,8 @@ func printResult(out io.Writer, r *loadgen.Result) error {
 	}
 	of, keys := "", ""
 	if r.Workload == loadgen.WorkloadBatch {
-		of, keys = fmt.Sprintf(" of %d keys", r.BatchSize), fmt.Sprintf(", %.0f keys/s", r.KeysPerSec)
+		of = fmt.Sprintf(" of %d keys", r.BatchSize)
+		keys = fmt.Sprintf(", %.0f keys/s", r.KeysPerSec)
 	}
 	fmt.Fprintf(out, "%s, %d clients, %d keys, values of %d bytes: %d requests%s in %.1f s, %.0f/s%s\n",
 		r.Workload, r.Clients, r.Keys, r.ValueSize, r.Requests, of, r.Seconds, r.OpsPerSec, keys)

@@ -210,7 +210,9 @@ func printPeers(out io.Writer, peers []client.Peer) error {
 		if p.Leader || p.LastContactMS < 0 {
 			contact = "-"
 		}
-		applied, version, format := number(p.AppliedIndex), cmp.Or(p.Version, "-"), fmt.Sprint(p.Format)
+		applied := number(p.AppliedIndex)
+		version := cmp.Or(p.Version, "-")
+		format := fmt.Sprint(p.Format)
 		if p.Unreachable {
 			applied = "-"
 		}

@@ -70,7 +70,8 @@ func (o *debugOptions) save(cmd *cobra.Command, c *client.Client, path string) e
 		if !o.json {
 			fmt.Fprintf(cmd.ErrOrStderr(), "profiling for %d s\n", o.seconds)
 		}
-		a, byNode := newArchive(w), make([][]string, len(nodes))
+		a := newArchive(w)
+		byNode := make([][]string, len(nodes))
 		var wg sync.WaitGroup
 		for i, n := range nodes {
 			wg.Go(func() { byNode[i] = o.collect(cmd.Context(), c, n, a) })
@@ -220,7 +221,8 @@ func clusterLogLevel(f *kvFlags) *cobra.Command {
 // logLevels sets the level unless it is "", and prints a line for each node. A node that fails does
 // not stop the others.
 func (f *kvFlags) logLevels(cmd *cobra.Command, c *client.Client, nodes []clusterNode, level string) error {
-	levels, errs := make([]string, len(nodes)), make([]error, len(nodes))
+	levels := make([]string, len(nodes))
+	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
@@ -230,7 +232,8 @@ func (f *kvFlags) logLevels(cmd *cobra.Command, c *client.Client, nodes []cluste
 			case level == "":
 				levels[i], errs[i] = node.LogLevel(cmd.Context())
 			default:
-				levels[i], errs[i] = level, node.SetLogLevel(cmd.Context(), level)
+				levels[i] = level
+				errs[i] = node.SetLogLevel(cmd.Context(), level)
 			}
 		})
 	}

@@ -14,7 +14,8 @@ import (
 func flagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
-	if words := cmd.Flags().Args(); cmd.HasSubCommands() && cmd.HasParent() && cmd.RunE != nil && len(words) > 0 {
+	isGroup := cmd.HasSubCommands() && cmd.HasParent() && cmd.RunE != nil
+	if words := cmd.Flags().Args(); isGroup && len(words) > 0 {
 		return cmd.RunE(cmd, words) // the command does not exist, so its flags are not known
 	}
 	switch {
@@ -70,14 +71,17 @@ var kinds = map[string]string{
 // nearestFlag returns the flag that was probably meant, or "".
 func nearestFlag(flags *pflag.FlagSet, typed string) string {
 	typed = strings.ReplaceAll(strings.ToLower(typed), "_", "-")
-	best, least := "", 3 // a word with more than two differences is not a typo
+	best := ""
+	least := 3 // a word with more than two differences is not a typo
 	if len(typed) < 4 {
 		least = 2
 	}
 	flags.VisitAll(func(f *pflag.Flag) {
 		d := spelling.Distance(typed, f.Name)
-		if d < least || (d == least && best != "" && f.Name < best) {
-			best, least = f.Name, d
+		winsTie := d == least && best != "" && f.Name < best
+		if d < least || winsTie {
+			best = f.Name
+			least = d
 		}
 	})
 	return best

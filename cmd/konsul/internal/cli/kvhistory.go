@@ -50,7 +50,9 @@ const historyValueLen = 80
 func printHistory(cmd *cobra.Command, h client.History) error {
 	rows := [][]string{{"INDEX", "TIME", "CHANGE", "VALUE"}}
 	for _, v := range h.Versions {
-		when, change, value := "-", "put", v.Entry.Value
+		when := "-"
+		change := "put"
+		value := v.Entry.Value
 		if !v.Time.IsZero() {
 			when = v.Time.Format(time.RFC3339)
 		}

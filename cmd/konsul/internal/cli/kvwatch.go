@@ -103,7 +103,8 @@ func eventWriter(asJSON bool) func(io.Writer, client.Event) error {
 
 // watchWith writes events until the command is interrupted.
 func watchWith(cmd *cobra.Command, c *client.Client, o client.WatchOptions, write func(io.Writer, client.Event) error) error {
-	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	ctx := cmd.Context()
+	out := cmd.OutOrStdout()
 	for event, err := range c.Watch(ctx, o) {
 		if err != nil {
 			if ctx.Err() != nil {

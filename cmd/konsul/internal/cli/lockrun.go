@@ -40,7 +40,8 @@ func (r *lockRun) run(cmd *exec.Cmd) (int, error) {
 
 // follow passes signals on until the command has ended, and ends the command when the lock is lost.
 func (r *lockRun) follow(j *guard.Job) {
-	lost, stop := r.lock.Lost(), r.stop
+	lost := r.lock.Lost()
+	stop := r.stop
 	// The lock is renewed at each third of the TTL, so it lasts for at least two thirds of it if
 	// this program is stopped now.
 	hold := time.NewTicker(max(r.flags.ttl/8, time.Millisecond))
@@ -59,7 +60,8 @@ func (r *lockRun) follow(j *guard.Job) {
 			stop = nil
 			j.Order(guard.EndAll)
 		case <-lost:
-			lost, r.lost = nil, r.lock.Err()
+			lost = nil
+			r.lost = r.lock.Err()
 			fmt.Fprintf(r.stderr, "konsul: %s: %s; stopping the command\n", r.what, oneLine(r.lost.Error()))
 			j.Order(guard.EndAll)
 		}

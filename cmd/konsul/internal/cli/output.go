@@ -45,7 +45,9 @@ func table(w io.Writer, rows [][]string) error {
 // readable returns printable text unchanged and quotes everything else, so that the output has no
 // line breaks or control characters.
 func readable(b []byte) string {
-	if !utf8.Valid(b) || (len(b) > 0 && (b[0] == '"' || b[0] == ' ' || b[len(b)-1] == ' ')) {
+	// A leading quote would look like quoted text, and a space at either end would be invisible.
+	ambiguous := len(b) > 0 && (b[0] == '"' || b[0] == ' ' || b[len(b)-1] == ' ')
+	if !utf8.Valid(b) || ambiguous {
 		return strconv.Quote(string(b))
 	}
 	for _, r := range string(b) {

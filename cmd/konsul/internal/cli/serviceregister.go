@@ -117,9 +117,11 @@ func (f *registerFlags) addChecks(cmd *cobra.Command) error {
 		if spec.HTTP+spec.TCP+spec.GRPC == "" {
 			continue
 		}
-		spec.Interval, spec.Timeout = all.Interval, all.Timeout
+		spec.Interval = all.Interval
+		spec.Timeout = all.Timeout
 		if spec.TLS || spec.HTTP != "" {
-			spec.TLSServerName, spec.TLSSkipVerify = all.TLSServerName, all.TLSSkipVerify
+			spec.TLSServerName = all.TLSServerName
+			spec.TLSSkipVerify = all.TLSSkipVerify
 		}
 		f.service.Checks = append(f.service.Checks, spec)
 	}

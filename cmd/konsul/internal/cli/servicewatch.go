@@ -25,7 +25,8 @@ func serviceWatch(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o := client.WatchOptions{Services: true, From: from, OnDisconnect: lossReporter(cmd.ErrOrStderr())}
 			if len(args) == 1 {
-				o.Services, o.Service = false, args[0]
+				o.Services = false
+				o.Service = args[0]
 			}
 			write := writeServiceEvent
 			if f.json {

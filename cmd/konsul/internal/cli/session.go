@@ -153,7 +153,8 @@ func printSessions(out io.Writer, sessions []client.Session) error {
 	for _, s := range sessions {
 		ttl, expires := "-", "-"
 		if s.TTL > 0 {
-			ttl, expires = s.TTL.String(), s.ExpiresIn.Round(100*time.Millisecond).String()
+			ttl = s.TTL.String()
+			expires = s.ExpiresIn.Round(100 * time.Millisecond).String()
 		}
 		rows = append(rows, []string{s.ID, dash(s.Name), ttl, expires, string(s.Behavior), s.LockDelay.String(), fmt.Sprint(s.Held), dash(s.Node)})
 	}

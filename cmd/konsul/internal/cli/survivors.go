@@ -59,7 +59,8 @@ func survey(ctx context.Context, c *client.Client, first client.Status) []client
 func compareLogs(all []client.Status) (out survivors) {
 	var newest client.Status // it has the newest list of members
 	for _, s := range all {
-		if s.LastLogIndex == 0 || s.State == stateRemoved || (newest.ClusterID != "" && s.ClusterID != newest.ClusterID) {
+		otherCluster := newest.ClusterID != "" && s.ClusterID != newest.ClusterID
+		if s.LastLogIndex == 0 || s.State == stateRemoved || otherCluster {
 			continue
 		}
 		if cmp.Or(cmp.Compare(s.LastLogTerm, newest.LastLogTerm), cmp.Compare(s.LastLogIndex, newest.LastLogIndex)) > 0 {

@@ -34,8 +34,9 @@ const maxRaces = 32
 // apply writes the differences between the items and the keys in Konsul. Each attempt reads those
 // keys again, so it does not matter whether an earlier one was applied.
 func (c *copier) apply(ctx context.Context, batch []*item) error {
-	var failing time.Time
-	for races := 0; ; {
+	var firstFailure time.Time
+	races := 0
+	for {
 		err := c.try(context.WithoutCancel(ctx), batch)
 		switch {
 		case err == nil:
@@ -45,9 +46,9 @@ func (c *copier) apply(ctx context.Context, batch []*item) error {
 			continue
 		case !transient(err) || ctx.Err() != nil:
 			return err
-		case failing.IsZero():
-			failing = time.Now()
-		case time.Since(failing) > DefaultRetryTimeout:
+		case firstFailure.IsZero():
+			firstFailure = time.Now()
+		case time.Since(firstFailure) > DefaultRetryTimeout:
 			return err
 		}
 		if sleep.For(ctx, pause) != nil {
@@ -59,8 +60,12 @@ func (c *copier) apply(ctx context.Context, batch []*item) error {
 // transient reports whether an error of Konsul is likely to be temporary.
 func transient(err error) bool {
 	var failed *client.Error
-	return errors.As(err, &failed) && ((failed.Status == 0 && failed.Code != "bad_request") || failed.Status >= 500 ||
-		client.IsNotApplied(err) || client.IsUnknownOutcome(err))
+	if !errors.As(err, &failed) {
+		return false
+	}
+	// bad_request without a status means that the client itself has refused the request.
+	noResponse := failed.Status == 0 && failed.Code != "bad_request"
+	return noResponse || failed.Status >= 500 || client.IsNotApplied(err) || client.IsUnknownOutcome(err)
 }
 
 func (c *copier) try(ctx context.Context, batch []*item) error {
@@ -85,7 +90,8 @@ func (c *copier) try(ctx context.Context, batch []*item) error {
 			return err
 		}
 		if op != nil {
-			ops, changes = append(ops, *op), append(changes, it)
+			ops = append(ops, *op)
+			changes = append(changes, it)
 		}
 	}
 	return c.commit(ctx, changes, ops)
@@ -102,7 +108,9 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 	if it.entry == nil {
 		return c.decideGone(it, now, untouched), nil
 	}
-	if now != nil && now.ExpiresIn == 0 && now.Flags == it.entry.Flags && bytes.Equal(now.Value, it.entry.Value) {
+	equal := now != nil && now.ExpiresIn == 0 && now.Flags == it.entry.Flags && bytes.Equal(now.Value, it.entry.Value)
+	if equal {
+		// An attempt with an unknown outcome may have written the key, so it counts as copied.
 		own := it.tried || (it.last != nil && it.last.Own && untouched)
 		if it.tried {
 			c.report.Keys++
@@ -112,7 +120,8 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 		it.finish(index, own)
 		return nil, nil
 	}
-	overwrite := c.o.OnConflict == client.Overwrite || (c.o.OnConflict == "" && !c.last.exists)
+	firstPass := !c.last.exists
+	overwrite := c.o.OnConflict == client.Overwrite || (c.o.OnConflict == "" && firstPass)
 	switch {
 	case untouched || overwrite:
 		op := client.OpSet(it.key, it.entry.Value).WithFlags(it.entry.Flags).WithCAS(index)
@@ -132,13 +141,16 @@ func (c *copier) decide(it *item, now *client.Entry) (*client.Op, error) {
 func (c *copier) decideGone(it *item, now *client.Entry, untouched bool) *client.Op {
 	switch {
 	case now == nil:
-		it.ready, it.record = true, nil
+		it.ready = true
+		it.record = nil
 		if it.tried {
 			c.report.Deleted++
 		}
 		return nil
 	case !untouched:
-		it.ready, it.record = true, nil // another client has changed it, so keep it
+		// Another client has changed the key, so it stays.
+		it.ready = true
+		it.record = nil
 		c.report.Kept.add(it.key, "deleted in Consul")
 		return nil
 	}
@@ -178,7 +190,8 @@ func (c *copier) commit(ctx context.Context, items []*item, ops []client.Op) err
 	}
 	for _, it := range items {
 		if it.entry == nil {
-			it.ready, it.record = true, nil
+			it.ready = true
+			it.record = nil
 			c.report.Deleted++
 			continue
 		}
@@ -195,7 +208,8 @@ func (c *copier) refuse(it *item, err error) error {
 		reason = failed.Message
 	}
 	c.report.Refused.add(it.key, reason)
-	it.ready, it.entry = true, nil
+	it.ready = true
+	it.entry = nil
 	return nil
 }
 

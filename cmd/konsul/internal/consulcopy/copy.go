@@ -114,7 +114,8 @@ func (c *copier) keys(ctx context.Context) error {
 		}
 		keys, bytes := 0, 0
 		err = c.from.read(ctx, next, func(e *Entry) error {
-			keys, bytes = keys+1, bytes+len(e.Value)
+			keys++
+			bytes += len(e.Value)
 			return c.entry(ctx, e)
 		})
 		if errors.Is(err, errRedirected) {
@@ -148,11 +149,13 @@ func (c *copier) entry(ctx context.Context, e *Entry) error {
 	reason := refusal(e)
 	switch {
 	case last != nil && last.From == e.ModifyIndex:
-		it.ready, it.entry = true, nil
+		it.ready = true
+		it.entry = nil
 		c.report.Unchanged++
 	case reason != "":
 		c.report.Refused.add(e.Key, reason)
-		it.ready, it.entry = true, nil
+		it.ready = true
+		it.entry = nil
 	}
 	return c.add(ctx, it)
 }
@@ -185,7 +188,8 @@ func (c *copier) goneBefore(ctx context.Context, before func(key string) bool) e
 func (c *copier) gone(ctx context.Context, it *item) error {
 	switch {
 	case !it.last.Own:
-		it.ready, it.record = true, nil
+		it.ready = true
+		it.record = nil
 		return nil
 	case !c.o.Delete:
 		it.ready = true
@@ -197,7 +201,8 @@ func (c *copier) gone(ctx context.Context, it *item) error {
 		return nil
 	})
 	if errors.Is(err, errRedirected) {
-		it.ready, err = true, nil
+		it.ready = true
+		err = nil
 	}
 	if err != nil {
 		return fmt.Errorf("asking Consul whether %q is deleted: %w", it.key, err)
@@ -211,10 +216,12 @@ func (c *copier) add(ctx context.Context, it *item) (err error) {
 	if it.entry != nil {
 		size += len(it.entry.Value)
 	}
-	if len(c.batch) == batchKeys || (len(c.batch) > 0 && c.bytes+size > batchBytes) {
+	tooLarge := len(c.batch) > 0 && c.bytes+size > batchBytes
+	if len(c.batch) == batchKeys || tooLarge {
 		err = c.flush(ctx)
 	}
-	c.batch, c.bytes = append(c.batch, it), c.bytes+size
+	c.batch = append(c.batch, it)
+	c.bytes += size
 	return err
 }
 
@@ -236,7 +243,8 @@ func (c *copier) flush(ctx context.Context) error {
 
 func (c *copier) record() error {
 	batch := c.batch
-	c.batch, c.bytes = c.batch[:0], 0
+	c.batch = c.batch[:0]
+	c.bytes = 0
 	for _, it := range batch {
 		if err := c.state.add(it.record); err != nil {
 			return err

@@ -137,7 +137,8 @@ func (p *pieces) next() (piece, error) {
 	if len(p.ahead) == 0 {
 		return piece{}, io.EOF
 	}
-	first, length := p.ahead[0], len(p.prefix)
+	first := p.ahead[0]
+	length := len(p.prefix)
 	if p.last != "" {
 		length = max(length, common(p.last, first)+1)
 	}
@@ -192,7 +193,8 @@ type Entry struct {
 // read calls fn for the entries of a piece, in order, each once, even if the connection breaks in
 // between.
 func (s *Source) read(ctx context.Context, p piece, fn func(*Entry) error) error {
-	query, last := "recurse=&consistent=", ""
+	query := "recurse=&consistent="
+	last := ""
 	if p.single {
 		query = "consistent="
 	}

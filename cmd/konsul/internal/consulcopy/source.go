@@ -51,10 +51,15 @@ type Source struct {
 func ParseAddress(text string, secure bool) (*url.URL, error) {
 	full := strings.TrimSpace(text)
 	if !strings.Contains(full, "://") {
-		full = map[bool]string{false: "http://", true: "https://"}[secure] + full
+		scheme := "http://"
+		if secure {
+			scheme = "https://"
+		}
+		full = scheme + full
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") || u.User != nil || u.RawQuery != "" {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Hostname() == "" || u.User != nil || u.RawQuery != "" {
 		return nil, fmt.Errorf("%q must be the address of Consul's API, such as http://consul:8500", text)
 	}
 	return &url.URL{Scheme: u.Scheme, Host: u.Host, Path: strings.TrimSuffix(u.Path, "/")}, nil
@@ -123,7 +128,8 @@ func (s *Source) once(ctx context.Context, method, path, query string, doc []byt
 	defer timer.Stop()
 	u := *s.Address
 	u.Path += path
-	u.RawPath, u.RawQuery = (&url.URL{Path: s.Address.Path}).EscapedPath()+escape(path), query
+	u.RawPath = (&url.URL{Path: s.Address.Path}).EscapedPath() + escape(path)
+	u.RawQuery = query
 	req, err := http.NewRequestWithContext(ctx, method, s.Address.String(), bytes.NewReader(doc))
 	if err != nil {
 		return finalError{err}
@@ -210,7 +216,8 @@ func escape(path string) string {
 	var out strings.Builder
 	for i := range len(path) {
 		c := path[i]
-		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || strings.IndexByte(kept, c) >= 0 {
+		alphanumeric := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
+		if alphanumeric || strings.IndexByte(kept, c) >= 0 {
 			out.WriteByte(c)
 			continue
 		}

@@ -50,17 +50,19 @@ type Job struct {
 // follow returns the command's exit status.
 func (g *guard) follow(t *tree) int {
 	var tick <-chan time.Time // runs while processes are ending
-	var alone time.Time       // until then the processes that the command has left may end by themselves
+	var drainEnd time.Time    // until then the remaining processes may end by themselves
 	var kill time.Time        // when to send SIGKILL; zero: not set
 	end := func(grace time.Duration) {
-		tick, kill = time.Tick(guardTick), time.Now().Add(grace)
+		tick = time.Tick(guardTick)
+		kill = time.Now().Add(grace)
 		if grace > 0 {
 			t.signalAll(syscall.SIGTERM)
 		}
 	}
 	overdue := time.NewTimer(g.holdTimeout)
 	defer overdue.Stop()
-	for ended := t.ended; ; {
+	ended := t.ended // nil after the command has ended
+	for {
 		select {
 		case <-overdue.C: // `konsul lock` is stopped and cannot renew the lock
 			fmt.Fprintln(g.stderr, "konsul: the program that renews the lock is not running; stopping the command")
@@ -79,15 +81,17 @@ func (g *guard) follow(t *tree) int {
 			}
 		case <-ended:
 			ended = nil
-			if (g.leave && kill.IsZero()) || t.gone() {
+			othersMayStay := g.leave && kill.IsZero()
+			if othersMayStay || t.gone() {
 				return t.status
 			}
-			tick, alone = time.Tick(guardTick), time.Now().Add(Drain)
+			tick = time.Tick(guardTick)
+			drainEnd = time.Now().Add(Drain)
 		case now := <-tick:
 			switch {
 			case ended == nil && t.gone():
 				return t.status
-			case kill.IsZero() && now.After(alone):
+			case kill.IsZero() && now.After(drainEnd):
 				fmt.Fprintln(g.stderr, "konsul: the command has ended; stopping the processes that it left running (--leave keeps them)")
 				end(g.killAfter)
 			case !kill.IsZero() && !now.Before(kill):

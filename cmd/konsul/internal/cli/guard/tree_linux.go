@@ -115,7 +115,8 @@ func readOrders() <-chan byte {
 	orders := make(chan byte)
 	go func() {
 		defer close(orders)
-		file, one := os.NewFile(ordersFile, "orders"), make([]byte, 1)
+		file := os.NewFile(ordersFile, "orders")
+		one := make([]byte, 1)
 		for {
 			if _, err := io.ReadFull(file, one); err != nil {
 				return
