@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/server/config"
@@ -24,8 +25,11 @@ func TestTwoNodesInOneProcess(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	first := start(t, nil, "--data-dir="+t.TempDir())
 	second := start(t, nil, "--data-dir="+t.TempDir(), "--join="+first.Addr())
-	second.put("a", "1")
-	require.Equal(t, "1", first.get("a"))
+	_, err := second.client("").Put(t.Context(), "a", []byte("1"), client.IdempotencyKey("a"))
+	require.NoError(t, err)
+	entry, err := first.client("").Get(t.Context(), "a")
+	require.NoError(t, err)
+	require.Equal(t, "1", string(entry.Value))
 
 	for _, n := range []*testNode{second, first} {
 		n.stop()
