@@ -205,13 +205,13 @@ func (s *Store) newProposal(data []byte) (*proposal, error) {
 		return nil, fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
 	size := int64(len(data))
-	if !s.queue.reserveSlot(size) {
+	if !s.queue.slots.reserve(size) {
 		return nil, errQueueFull
 	}
 	// Checked after admission: Shutdown first refuses new work and then waits for admitted
 	// proposals, because raft drops its queue when it stops.
 	if err := s.usable(); err != nil {
-		s.queue.release(size)
+		s.queue.slots.release(size)
 		return nil, err
 	}
 	return &proposal{data: data}, nil

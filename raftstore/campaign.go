@@ -2,38 +2,50 @@ package raftstore
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/raftstore/restore"
 )
+
+// candidacy keeps this node from becoming or staying the leader while it cannot do that work.
+type candidacy struct {
+	*node
+	// duplicateID is set by SetDuplicateID.
+	duplicateID atomic.Bool
+	stalled     bool // an append to the log hangs; only checkStall uses it
+	// abstains is the time since which this node does not campaign; see mayCampaign.
+	abstains mono.Instant
+}
 
 // mayCampaign reports whether this node may ask for votes. A node that cannot store entries may
 // not. After a failed append it may try again later: if all nodes had failed, none would
 // append and notice that its disk works again. A node with a full disk that still takes
 // deletions waits as long, unless the leader asks it to take over: if all disks are full, one
 // of them must lead.
-func (l *leadership) mayCampaign(asked bool) bool {
+func (c *candidacy) mayCampaign(asked bool) bool {
 	select {
-	case <-l.up: // see refuseCopy
+	case <-c.up: // see refuseCopy
 	default:
 		return false
 	}
-	if l.duplicateID.Load() || l.Removed() || l.Diverged() != nil || l.disk.belowReserve() {
+	if c.duplicateID.Load() || c.Removed() || c.Diverged() != nil || c.disk.belowReserve() {
 		return false
 	}
-	if since, failed := l.logs.FailedAt.Since(); failed && since <= l.cfg.StallTimeout {
+	if since, failed := c.logs.FailedAt.Since(); failed && since <= c.cfg.StallTimeout {
 		return false
 	}
-	if asked || !l.disk.belowMinimum() {
+	if asked || !c.disk.belowMinimum() {
 		return true
 	}
-	since, abstains := l.abstains.Since()
+	since, abstains := c.abstains.Since()
 	if !abstains {
-		l.abstains.Set(time.Now())
+		c.abstains.Set(time.Now())
 	}
-	return since > l.cfg.StallTimeout
+	return since > c.cfg.StallTimeout
 }
 
 // joinerSlowdown leaves the cluster time for an election between two of a joiner's own.
@@ -48,50 +60,52 @@ var errOldConfiguration = errors.New("this node does not lead before it has caug
 // voter, and Raft then elects it without a message that mayCampaign could stop. The refusal of the
 // term's first entry makes it step down. Each such election raises its term and deposes the real
 // leader, so it waits longer from then on; becomeReadable ends that.
-func (l *leadership) beforeAppend(entries []*raft.Log) error {
-	if entries[0].Type == raft.LogNoop && l.raft.State() == raft.Leader && l.id.Joining() && len(l.voters()) == 1 {
-		l.scaleTimeouts(joinerSlowdown)
+func (c *candidacy) beforeAppend(entries []*raft.Log) error {
+	beginsTerm := entries[0].Type == raft.LogNoop && c.raft.State() == raft.Leader
+	if beginsTerm && c.id.Joining() && len(c.voters()) == 1 {
+		c.scaleTimeouts(joinerSlowdown)
 		return errOldConfiguration
 	}
-	if err := restore.CheckAppend(l.fsm, entries[0].Index); err != nil {
+	if err := restore.CheckAppend(c.fsm, entries[0].Index); err != nil {
 		return err
 	}
-	return l.clock.stamp(entries)
+	return c.stamp(entries)
 }
 
 // scaleTimeouts sets Raft's heartbeat and election timeouts to a multiple of the configured ones.
-func (l *leadership) scaleTimeouts(factor int) {
-	c := l.raft.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = time.Duration(factor)*l.cfg.Heartbeat, time.Duration(factor)*l.cfg.Election
-	if err := l.raft.ReloadConfig(c); err != nil {
-		l.log.Warn("cannot change the election timeout", "error", err)
+func (c *candidacy) scaleTimeouts(factor int) {
+	conf := c.raft.ReloadableConfig()
+	conf.HeartbeatTimeout = time.Duration(factor) * c.cfg.Heartbeat
+	conf.ElectionTimeout = time.Duration(factor) * c.cfg.Election
+	if err := c.raft.ReloadConfig(conf); err != nil {
+		c.log.Warn("cannot change the election timeout", "error", err)
 	}
 }
 
 // SetDuplicateID records whether another running process uses this node's id. While one does,
 // this node asks for no votes.
-func (l *leadership) SetDuplicateID(duplicateID bool) { l.duplicateID.Store(duplicateID) }
+func (c *candidacy) SetDuplicateID(duplicateID bool) { c.duplicateID.Store(duplicateID) }
 
 // checkStall detects an append to the log that hangs. It blocks raft's main goroutine, but
 // heartbeats, sent from other goroutines, keep the other members from electing a leader that
 // works. So they are muted, and the others elect one.
-func (l *leadership) checkStall() {
-	took, appending := l.logs.Appending.Since()
-	stalled := appending && took > l.cfg.StallTimeout
-	if stalled == l.stalled {
+func (c *candidacy) checkStall() {
+	took, appending := c.logs.Appending.Since()
+	stalled := appending && took > c.cfg.StallTimeout
+	if stalled == c.stalled {
 		return
 	}
-	l.stalled = stalled
+	c.stalled = stalled
 	if !stalled {
-		if l.trans != nil && l.Diverged() == nil {
-			l.trans.Unmute()
+		if c.trans != nil && c.Diverged() == nil {
+			c.trans.Unmute()
 		}
-		l.log.Info("the disk responds again")
+		c.log.Info("the disk responds again")
 		return
 	}
-	leads := l.raft.State() == raft.Leader
-	l.log.Error("appending to the log hangs: check the disk", "for", took, "leader", leads)
-	if l.trans != nil && leads && len(l.voters()) > 1 {
-		l.trans.Mute()
+	leads := c.raft.State() == raft.Leader
+	c.log.Error("appending to the log hangs: check the disk", "for", took, "leader", leads)
+	if c.trans != nil && leads && len(c.voters()) > 1 {
+		c.trans.Mute()
 	}
 }

@@ -12,21 +12,21 @@ import (
 // have the same trouble.
 func TestWhoMayCampaign(t *testing.T) {
 	for name, c := range map[string]struct {
-		trouble           func(*leadership)
+		trouble           func(*candidacy)
 		now, asked, later bool // at once; at once because the leader asks; after StallTimeout
 	}{
-		"none":                         {func(*leadership) {}, true, true, true},
-		"a failed append":              {func(l *leadership) { l.logs.FailedAt.Set(time.Now()) }, false, false, true},
-		"no space for new data":        {func(l *leadership) { l.disk.low.Store(true) }, false, true, true},
-		"no space for any command":     {func(l *leadership) { l.disk.out.Store(true) }, false, false, false},
-		"another process as this node": {func(l *leadership) { l.SetDuplicateID(true) }, false, false, false},
-		"removed":                      {func(l *leadership) { _ = l.id.SetRemoved(true) }, false, false, false},
-		"not open yet":                 {func(l *leadership) { l.up = make(chan struct{}) }, false, false, false},
+		"none":                         {func(*candidacy) {}, true, true, true},
+		"a failed append":              {func(l *candidacy) { l.logs.FailedAt.Set(time.Now()) }, false, false, true},
+		"no space for new data":        {func(l *candidacy) { l.disk.low.Store(true) }, false, true, true},
+		"no space for any command":     {func(l *candidacy) { l.disk.out.Store(true) }, false, false, false},
+		"another process as this node": {func(l *candidacy) { l.SetDuplicateID(true) }, false, false, false},
+		"removed":                      {func(l *candidacy) { _ = l.id.SetRemoved(true) }, false, false, false},
+		"not open yet":                 {func(l *candidacy) { l.up = make(chan struct{}) }, false, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			up := make(chan struct{})
 			close(up)
-			l := &leadership{node: &node{id: new(datadir.Identity), disk: &diskWatch{}, logs: &raftlog.Log{}, up: up}}
+			l := &candidacy{node: &node{id: new(datadir.Identity), disk: &diskWatch{}, logs: &raftlog.Log{}, up: up}}
 			l.cfg.StallTimeout = time.Hour
 			c.trouble(l)
 			now, asked := l.mayCampaign(false), l.mayCampaign(true)

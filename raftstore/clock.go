@@ -3,174 +3,79 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 )
-
-// clusterClock measures cluster time while this node leads: the last stamp in its log when its
-// term began, plus the time on its monotonic clock since then. Wall clocks are not used.
-//
-// A clock is valid for one term only. A node that leads again must not continue its earlier clock:
-// that has counted the time without a leader, in which cluster time stood still, so deadlines set
-// since then would expire early.
-//
-// Of the time between two readings, at most maxGap counts. While anything has a deadline the ticker
-// reads the clock every second. A longer gap means that this process was paused, and clients could
-// not renew their leases.
-//
-// Clients cannot renew during a restore either. So the clock returns to the time of the COMMIT, and
-// stands still until the first entry after the restore is committed.
-type clusterClock struct {
-	*node
-	termClock atomic.Pointer[termClock]
-}
-
-const maxGap = 2 * tickEvery
-
-// termClock is one leadership term, or a part of it between two pauses.
-type termClock struct {
-	term  uint64
-	base  int64 // cluster time at since
-	since time.Time
-	read  atomic.Int64 // time from since to about the last reading of the clock
-	// stopped is set if the time stays at base until a restore is complete.
-	stopped bool
-}
-
-// begin sets the clock for a term to base.
-func (c *clusterClock) begin(term uint64, base int64, stopped bool) {
-	c.termClock.Store(&termClock{term: term, base: base, since: c.cfg.now(), stopped: stopped})
-}
-
-// restoring reports whether this node has a restored state, and no committed entry after it.
-func (c *clusterClock) restoring() bool {
-	index := c.fsm.RestoreIndex()
-	return index > 0 && c.fsm.LogCommitted() <= index
-}
-
-// followsRestore reports whether no entry between the last restore and index has an effect.
-func (c *clusterClock) followsRestore(index uint64) bool {
-	restored := c.fsm.RestoreIndex()
-	return restored > 0 && index <= restored+1
-}
-
-// at returns cluster time if the clock runs for term.
-func (c *clusterClock) at(term uint64) (int64, bool) {
-	for {
-		o := c.termClock.Load()
-		if o == nil || o.term != term || term == 0 {
-			return 0, false
-		}
-		now := c.cfg.now()
-		if o.stopped {
-			if c.restoring() {
-				return o.base, true
-			}
-			c.termClock.CompareAndSwap(o, &termClock{term: term, base: o.base, since: now})
-			continue
-		}
-		elapsed, read := int64(max(now.Sub(o.since), 0)), o.read.Load()
-		if elapsed <= read+int64(maxGap) {
-			if elapsed > read {
-				o.read.CompareAndSwap(read, elapsed)
-			}
-			return o.base + elapsed, true
-		}
-		// No earlier reading is above the new base, so time does not go back.
-		c.termClock.CompareAndSwap(o, &termClock{term: term, base: o.base + read + int64(maxGap), since: now})
-	}
-}
-
-// stamp sets the cluster time of the commands among entries, which raft on this leader is about to
-// append.
-//
-// All of the following hold only here: the entries' term is known, and so whether the clock is
-// valid for them (raft may carry a proposal from one term into the next); the entries are in order,
-// so stamps grow along the log; and nothing later can delay an entry before it is in the log.
-func (c *clusterClock) stamp(entries []*raft.Log) error {
-	if c.raft.State() != raft.Leader {
-		return nil // the leader that sent the entries has stamped them
-	}
-	now, err := c.termStart(entries[0])
-	if err != nil {
-		return err
-	}
-	var ext []byte
-	for _, l := range entries {
-		if l.Type != raft.LogCommand || len(l.Extensions) > 0 {
-			continue
-		}
-		if ext == nil {
-			ext = command.EncodeStamp(now)
-		}
-		l.Extensions = ext
-	}
-	return nil
-}
-
-// termStart returns cluster time for the entries that start with first. If they are the first of
-// their term, it starts the clock at the stamp of the last command before them.
-//
-// The clock starts here, and not when this node learns that it leads, because Raft can append a
-// command before that. The command would have no stamp, so its TTL would count from an old time.
-func (c *clusterClock) termStart(first *raft.Log) (int64, error) {
-	if c.followsRestore(first.Index) {
-		// No deadline counts from a stamp after the COMMIT, so the clock may go back.
-		c.begin(first.Term, c.fsm.StateTime(), true)
-	}
-	if now, ok := c.at(first.Term); ok {
-		return now, nil
-	}
-	base, err := c.lastStamp(first.Index - 1)
-	if err != nil {
-		return 0, fmt.Errorf("determining the cluster time: %w", err)
-	}
-	c.begin(first.Term, base, c.restoring())
-	return base, nil
-}
-
-// lastStamp returns the stamp of the last command in the log up to last.
-//
-// It reads the log even if that command is applied: the state does not have the time of a plain
-// write, so a node that has restarted since then would continue from an earlier time. It ignores
-// the stamps before that command, which may be later than the time from which the newest deadlines
-// count.
-func (c *clusterClock) lastStamp(last uint64) (int64, error) {
-	// The stamps between a COMMIT and the index of its restore do not count.
-	for i := last; i > c.fsm.RestoreIndex(); i-- {
-		var l raft.Log
-		err := c.logs.GetLog(i, &l)
-		if errors.Is(err, raft.ErrLogNotFound) || (err != nil && i <= c.db.Published()) {
-			break // the entry is in a snapshot or damaged, but it was applied
-		}
-		if err != nil {
-			return 0, fmt.Errorf("entry %d: %w", i, err)
-		}
-		if l.Type != raft.LogCommand || len(l.Extensions) == 0 {
-			continue
-		}
-		stamp, err := command.DecodeStamp(l.Extensions)
-		if err != nil {
-			return 0, fmt.Errorf("entry %d: %w", i, err)
-		}
-		return stamp, nil
-	}
-	applied, _ := c.fsm.Clock()
-	return applied, nil
-}
 
 // ClusterTime is approximately the current cluster time, in nanoseconds since the cluster began. It
 // is exact on the leader and an estimate elsewhere, which grows even without a leader, while
 // cluster time stands still. Use it to show remaining lifetimes, never to decide that something has
 // expired: only the log decides that.
-func (c *clusterClock) ClusterTime() int64 {
-	if now, ok := c.at(c.raft.CurrentTerm()); ok && c.raft.State() == raft.Leader {
-		applied, _ := c.fsm.Clock()
+func (n *node) ClusterTime() int64 {
+	if now, ok := n.clock.At(n.raft.CurrentTerm()); ok && n.raft.State() == raft.Leader {
+		applied, _ := n.fsm.Clock()
 		return max(now, applied)
 	}
-	return c.fsm.ClusterTime()
+	return n.fsm.ClusterTime()
+}
+
+// stamp gives the entries that Raft is about to append their cluster time.
+func (n *node) stamp(entries []*raft.Log) error {
+	if n.raft.State() != raft.Leader {
+		return nil // the leader that sent the entries has stamped them
+	}
+	return n.clock.Stamp(entries)
+}
+
+func newTicker(l *leadership) *clustertime.Ticker {
+	return clustertime.NewTicker(clustertime.TickerOptions{
+		Clock:         l.clock,
+		NextDeadline:  l.fsm.NextDeadline,
+		Propose:       l.queue.proposeTick,
+		IsLeader:      l.IsLeader,
+		ReadyTerm:     l.ready,
+		Leads:         l.leads,
+		LeaderChanges: l.LeaderChanges,
+		Stop:          l.stopping.Done(),
+	})
+}
+
+// tickEntry expires the records that are due at the time it is stamped with.
+var tickEntry = command.MustEncode(command.Type_TYPE_TICK, &command.Tick{})
+
+// proposeTick is clustertime.TickerOptions.Propose. A tick bypasses the queued proposals: it is at
+// most one entry, and a burst of writes must not delay expiry.
+func (q *proposalQueue) proposeTick(term uint64, due int64) (more bool, err error) {
+	defer func() { q.metrics.ticked(err) }()
+	if q.disk.belowReserve() {
+		return false, q.disk.err()
+	}
+	if q.isPaused() {
+		return false, fmt.Errorf("%w: leadership is being handed over", ErrNotReady)
+	}
+	// Counted as a proposal, so that Shutdown waits for it.
+	q.slots.reserveOwn()
+	defer q.slots.releaseOwn()
+	if err := q.usable(); err != nil {
+		return false, err
+	}
+	f := q.raft.Apply(tickEntry, q.cfg.Election)
+	if err := await(q.stopping, f); err != nil {
+		if !errors.Is(err, raft.ErrNotLeader) && !errors.Is(err, raft.ErrLeadershipLost) {
+			q.log.Debug("a tick failed and is tried again", "error", err)
+		}
+		return false, outcome(err)
+	}
+	res, ok := f.Response().(*command.Result)
+	if !ok || res.Code != command.Result_OK {
+		return false, fmt.Errorf("a tick had the result %v", f.Response())
+	}
+	if now, ok := q.clock.At(term); ok && due <= now && res.Count > 0 {
+		q.metrics.late(time.Duration(now - due))
+	}
+	return res.More, nil
 }

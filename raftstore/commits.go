@@ -40,11 +40,11 @@ func decodeIndexResponse(b []byte) (indexResponse, error) {
 }
 
 // indexResponseFor describes a read index of this leader.
-func (s *Store) indexResponseFor(index uint64) indexResponse {
-	a := indexResponse{index: index, term: s.leadership.ready()}
+func (r *reader) indexResponseFor(index uint64) indexResponse {
+	a := indexResponse{index: index, term: r.leader.ready()}
 	// If this node no longer led when the index was fetched, the index is another leader's, and
 	// this node's own entry there may never have been committed.
-	if term := s.logs.TermOf(index); s.leads(a.term) {
+	if term := r.logs.TermOf(index); r.leads(a.term) {
 		a.entryTerm = term
 	}
 	return a

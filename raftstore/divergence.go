@@ -2,7 +2,14 @@ package raftstore
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/raftstore/internal/divergence"
+	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
 // Diverged returns ErrDiverged, with the evidence and the repair command, if this node's data
@@ -41,14 +48,88 @@ func (s *Store) mismatch() error {
 	if s.id.Diverged() != "" {
 		return nil
 	}
-	return cmp.Or(s.logMatch.mismatch(), s.comparison.mismatch())
+	return cmp.Or(s.logMatch.Mismatch(), s.comparison.Mismatch())
 }
 
 // Degraded returns an error while this node repairs its files, has a slow disk, or differs from
 // another member without a majority for either.
 func (s *Store) Degraded() error { return cmp.Or(s.mismatch(), s.repair.Degraded(), s.latency.err()) }
 
-// undecided describes a difference between members for which there is no majority.
-func undecided(evidence string) error {
-	return fmt.Errorf(`%s, and no majority of the voters agrees: start all members; see "Diverged node" in docs/operations.md`, evidence)
+// newDivergenceChecks connects both checks with a node whose files are open.
+func newDivergenceChecks(n *node, isLeader func() bool) (*divergence.LogMatch, *divergence.Comparison) {
+	checked := divergence.Node{Usable: n.usable, Diverge: n.diverge, Logger: n.log}
+	logs := divergence.NewLogMatch(divergence.LogOptions{
+		Node:            checked,
+		State:           n.fsm,
+		Snapshots:       n.snaps,
+		Fingerprint:     n.logs.Fingerprint,
+		ConfirmedTerm:   n.confirmedTerm,
+		ElectionTimeout: n.cfg.Election,
+	}, n.db.MaxVersion())
+	states := &divergence.Comparison{
+		Node:     checked,
+		NodeID:   n.NodeID(),
+		Engine:   n.db,
+		IsLeader: isLeader,
+		Alone:    func() bool { return len(n.servers()) == 1 },
+		DiskFull: n.disk.belowMinimum,
+		Voters:   n.voters,
+		Send:     n.sendDigest,
+	}
+	return logs, states
+}
+
+// admitMessage returns an error for a message of another node that Raft must not get.
+func (s *Store) admitMessage(from raft.ServerID, cmd any) error {
+	if err := s.Diverged(); err != nil {
+		return err
+	}
+	return s.logMatch.Admit(from, cmd)
+}
+
+// confirmedTerm asks a leader for a read index, and returns the term in which it leads.
+func (n *node) confirmedTerm(id, addr string) (uint64, error) {
+	ctx, cancel := context.WithTimeout(n.closing, 2*n.cfg.Heartbeat)
+	defer cancel()
+	b, err := n.client.Call(ctx, id, addr, methodReadIndex, nil)
+	if err != nil {
+		return 0, err
+	}
+	response, err := decodeIndexResponse(b)
+	return response.term, err
+}
+
+// sendDigest reports this node's digest to the leader, and returns the current round.
+func (n *node) sendDigest(report divergence.Report) (divergence.Round, error) {
+	var round divergence.Round
+	id, addr, ok := n.Leader()
+	if !ok || id == n.NodeID() {
+		return round, ErrNoLeader
+	}
+	body, err := json.Marshal(report)
+	if err != nil {
+		return round, err
+	}
+	ctx, cancel := context.WithTimeout(n.closing, 2*n.cfg.Heartbeat)
+	defer cancel()
+	body, err = n.client.Call(ctx, id, addr, methodCompare, body)
+	if err != nil {
+		return round, err
+	}
+	if err := json.Unmarshal(body, &round); err != nil {
+		return round, err
+	}
+	return round, nil
+}
+
+// handleCompare adds a member's digest to the leader's round, and returns the round.
+func (s *Store) handleCompare(ctx context.Context, from string, body []byte) ([]byte, error) {
+	if err := s.serves(ctx, from); err != nil {
+		return nil, status.Encode(err)
+	}
+	var report divergence.Report
+	if err := json.Unmarshal(body, &report); err != nil {
+		return nil, fmt.Errorf("decoding the digest of node %s: %w", from, err)
+	}
+	return json.Marshal(s.comparison.Receive(from, report))
 }

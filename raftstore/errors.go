@@ -1,7 +1,10 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/status"
@@ -53,3 +56,21 @@ func Unknown(cause error) error { return status.Unknown(cause) }
 // UnknownIf returns Unknown(err) if an earlier step or attempt may have changed something, and
 // otherwise err.
 func UnknownIf(changed bool, err error) error { return status.UnknownIf(changed, err) }
+
+// outcome converts raft's errors to this package's.
+func outcome(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrOutcomeUnknown):
+		return err
+	case errors.Is(err, raft.ErrNotLeader):
+		return fmt.Errorf("%w: %w", ErrNotLeader, err)
+	case errors.Is(err, raft.ErrEnqueueTimeout):
+		return fmt.Errorf("%w: %w", errQueueFull, err)
+	case errors.Is(err, ErrDiskFull):
+		return err
+	default:
+		return Unknown(err)
+	}
+}

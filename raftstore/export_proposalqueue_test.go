@@ -18,4 +18,4 @@ func (s *Store) Propose(ctx context.Context, t command.Type, m proto.Message) (*
 }
 
 // Proposals is the number of proposals that are in flight or queued.
-func (s *Store) Proposals() int64 { return s.queue.count.Load() }
+func (s *Store) Proposals() int64 { return s.queue.slots.inUse() }

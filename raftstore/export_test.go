@@ -59,7 +59,7 @@ func (s *Store) Heard(commit uint64) { s.leaderReported(commit, time.Now()) }
 
 // Staleness is what a stale read would return.
 func (s *Store) Staleness() time.Duration {
-	estimate, _ := s.staleness()
+	estimate, _ := s.staleness.measure()
 	return estimate
 }
 

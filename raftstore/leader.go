@@ -9,34 +9,26 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/clock/mono"
 )
 
 // leadership tracks the leader, makes this node ready when it is elected, and transfers its
 // leadership to others (transfer.go).
 type leadership struct {
 	*node
-	clock *clusterClock
-	queue *proposalQueue
+	queue     *proposalQueue
+	transfers *transferrer // set when Raft runs
 
 	// readyTerm is the term in which this node leads and has applied an entry of
 	// its own; 0 = none.
 	readyTerm atomic.Uint64
-	// transferring has a token during a transfer: one at a time.
-	transferring chan struct{}
-	// duplicateID is set by SetDuplicateID.
-	duplicateID atomic.Bool
-	stalled     bool // an append to the log hangs; only checkStall uses it
-	// abstains is the time since which this node does not campaign; see mayCampaign.
-	abstains mono.Instant
 
 	mu      sync.Mutex
 	changed chan struct{}
 	waits   map[*leaderWait]struct{}
 }
 
-func newLeadership(n *node, clock *clusterClock, queue *proposalQueue) *leadership {
-	return &leadership{node: n, clock: clock, queue: queue, transferring: make(chan struct{}, 1), changed: make(chan struct{}), waits: map[*leaderWait]struct{}{}}
+func newLeadership(n *node, queue *proposalQueue) *leadership {
+	return &leadership{node: n, queue: queue, changed: make(chan struct{}), waits: map[*leaderWait]struct{}{}}
 }
 
 // ready is the term in which this node leads and has applied everything that earlier leaders
@@ -134,8 +126,8 @@ func (l *leadership) beginTerm() {
 	}
 	// Counted as a proposal, so that Shutdown waits for it: raft drops its queue when it
 	// stops.
-	l.queue.count.Add(1)
-	defer l.queue.count.Add(-1)
+	l.queue.slots.reserveOwn()
+	defer l.queue.slots.releaseOwn()
 	if l.usable() != nil {
 		return
 	}

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/raftstore/internal/clustertime"
+	"github.com/neogan74/konsul/raftstore/internal/divergence"
 )
 
 // loop is a goroutine that starts with a Store. Shutdown waits for its end.
@@ -20,21 +23,21 @@ type loop struct {
 }
 
 // loops are the goroutines of a Store. They end at the latest when its context stopping does.
-func (s *Store) loops(ticks *ticker) []loop {
+func (s *Store) loops(ticks *clustertime.Ticker) []loop {
 	return []loop{
 		{"leadership", s.leadership.watch},
 		{"removal", s.removal.watch},
 		{"proposal queue", s.queue.run},
 		{"commit index", s.commits.run},
-		{"staleness", func() { s.every(leadershipPoll, func() { s.noteLeading(time.Now()) }) }},
+		{"staleness", func() { s.every(leadershipPoll, func() { s.staleness.noteLeading(time.Now()) }) }},
 		{"first catch-up", s.becomeReadable},
-		{"ticker", ticks.run},
+		{"ticker", ticks.Run},
 		{"checkpoints", func() { s.every(checkpointPoll, s.machine.checkpoints.check) }},
 		{"snapshots", func() { s.schedule.Run(s.stopping, s.raft) }},
 		{"repair", s.repair.run},
 		{"snapshot check", s.repair.scrub},
-		{"log conflicts", func() { s.every(leadershipPoll, func() { s.logMatch.resolve(s.IsLeader()) }) }},
-		{"comparison", func() { s.every(comparePoll, s.comparison.step) }},
+		{"log conflicts", func() { s.every(leadershipPoll, func() { s.logMatch.Resolve(s.IsLeader()) }) }},
+		{"comparison", func() { s.every(divergence.StepInterval, func() { s.comparison.Step(s.closing) }) }},
 		{"restores", func() { s.restorer.Run(s.stopping) }},
 		{"free space", func() { s.every(diskInterval, s.disk.check) }},
 		{"disks of the voters", s.guard.watch},
@@ -134,7 +137,7 @@ func (s *Store) drain(ctx context.Context) {
 	defer cancel()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for s.queue.count.Load() > 0 || s.indexes.busy() || s.getsCommands() {
+	for s.queue.slots.inUse() > 0 || s.indexes.busy() || s.getsCommands() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -29,14 +29,14 @@ func (s *Store) TakeSnapshot(ctx context.Context) error {
 }
 
 // snapshot is TakeSnapshot, but works on a full disk if that leaves enough for deletions.
-func (s *Store) snapshot(ctx context.Context) error {
-	if s.disk.belowMinimum() {
-		if err := s.snapshotFits(ctx); err != nil {
+func (n *node) snapshot(ctx context.Context) error {
+	if n.disk.belowMinimum() {
+		if err := n.snapshotFits(ctx); err != nil {
 			return err
 		}
 	}
 	done := make(chan error, 1)
-	go func() { done <- s.raft.Snapshot().Error() }() // ends with raft at the latest
+	go func() { done <- n.raft.Snapshot().Error() }() // ends with raft at the latest
 	select {
 	case err := <-done:
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -44,7 +44,7 @@ func (s *Store) snapshot(ctx context.Context) error {
 		}
 		// Raft keeps only the text of an error. Besides a stop and a full disk, a snapshot from the
 		// leader or a change of members can end the attempt.
-		return fmt.Errorf("taking snapshot: %w: %w", cmp.Or(s.usable(), s.CheckFreeSpace(), ErrNotReady), err)
+		return fmt.Errorf("taking snapshot: %w: %w", cmp.Or(n.usable(), n.CheckFreeSpace(), ErrNotReady), err)
 	case <-ctx.Done():
 		return fmt.Errorf("taking snapshot: %w", ctx.Err())
 	}
@@ -143,8 +143,8 @@ func (s *Store) dropLog() error {
 
 // snapshotFits checks whether a snapshot would leave the reserve free. Its size is known only
 // when it is made, so it is made and discarded. Errors: ErrDiskFull.
-func (s *Store) snapshotFits(ctx context.Context) error {
-	_, _, err := s.fsm.Backup(ctx, &allowance{s.disk.free.Load() - s.disk.reserve - s.disk.reserve/4}, 0, nil)
+func (n *node) snapshotFits(ctx context.Context) error {
+	_, _, err := n.fsm.Backup(ctx, &allowance{n.disk.free.Load() - n.disk.reserve - n.disk.reserve/4}, 0, nil)
 	if err != nil {
 		return fmt.Errorf("a snapshot does not fit: %w", err)
 	}

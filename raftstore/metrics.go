@@ -203,7 +203,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(d.diverged, oneIfError(s.Diverged()))
 	gauge(d.mismatch, oneIfError(s.mismatch()))
-	gauge(d.compared, float64(s.comparison.succeeded.Load()))
+	gauge(d.compared, float64(s.comparison.LastSuccess()))
 	gauge(d.term, float64(s.Term()))
 	gauge(d.commit, float64(s.CommitIndex()))
 	gauge(d.applied, float64(s.AppliedIndex()))
@@ -214,7 +214,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	if contact := s.LastContact(); contact >= 0 {
 		gauge(d.contact, contact.Seconds())
 	}
-	gauge(d.queue, float64(s.queue.count.Load()))
+	gauge(d.queue, float64(s.queue.slots.inUse()))
 	gauge(d.free, float64(s.disk.free.Load()))
 	gauge(d.snapshot, float64(s.fsm.SnapshotIndex()))
 	gauge(d.clock, time.Duration(s.ClusterTime()).Seconds())

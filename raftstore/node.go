@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/transport"
@@ -34,6 +35,7 @@ type node struct {
 	snaps   *snapstore.Store
 	db      *mvcc.DB
 	fsm     *fsm.FSM
+	clock   *clustertime.Clock
 	client  *peer.Client
 	addr    string // advertised
 	acks    *transport.Acks

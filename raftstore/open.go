@@ -12,6 +12,7 @@ import (
 	"github.com/neogan74/konsul/internal/disk/ioerr"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/datadir"
+	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -26,7 +27,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := newStore(cfg)
+	s := &Store{node: newNode(cfg), server: peer.NewServer(), aclPrepared: make(chan struct{})}
 	if err := s.open(); err != nil {
 		s.abandon()
 		if !errors.Is(err, fs.ErrPermission) { // package cmd adds the user name
@@ -38,25 +39,20 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// newStore connects the parts.
-func newStore(cfg Config) *Store {
-	n := newNode(cfg)
-	s := &Store{node: n, server: peer.NewServer(), aclPrepared: make(chan struct{})}
+// makeParts connects the parts of a node whose files are open. Raft does not run yet.
+func (s *Store) makeParts() {
+	n := s.node
+	n.clock = &clustertime.Clock{State: n.fsm, GetLog: n.logs.GetLog, Published: n.db.Published, Now: n.cfg.now}
 	s.queue = newProposalQueue(n)
-	s.clusterClock = &clusterClock{node: n}
-	s.leadership = newLeadership(n, s.clusterClock, s.queue)
+	s.leadership = newLeadership(n, s.queue)
+	s.candidacy = &candidacy{node: n}
 	s.removal = &removal{node: n}
 	s.guard = &diskGuard{node: n, leader: s.leadership}
-	s.indexes = &indexBatcher{fetch: s.fetchIndex, ctx: n.closing, done: func(readers int, took time.Duration, err error) {
-		n.metrics.round(readers, took, err)
-	}}
-	s.commits = newCommitNotifier(n)
-	s.reported, s.confirmed = &stalenessTracker{node: n}, &stalenessTracker{node: n}
+	s.logMatch, s.comparison = newDivergenceChecks(n, s.IsLeader)
+	s.reader = newReader(n, s.leadership, s.removal, s.logMatch)
 	s.repair = &repair{node: n}
-	s.logMatch = &logMatch{node: n}
-	s.comparison = &comparison{node: n, leader: s.leadership}
+	s.syncer = &syncer{node: n}
 	s.machine = &stateMachine{node: n, removal: s.removal}
-	return s
 }
 
 // open builds the node from the disk up. Each step needs the ones before it.
@@ -78,10 +74,10 @@ func (s *Store) open() (err error) {
 	if err != nil {
 		return err
 	}
-	s.logMatch.begin()
+	s.makeParts()
 	s.logs.Hooks = raftlog.Hooks{
 		Covered: s.fsm.SnapshotIndex, Damaged: s.repair.logDamaged, SnapshotTerm: s.snaps.TermAt,
-		DiskFull: s.disk.belowReserve, Applied: s.logMatch.applied,
+		DiskFull: s.disk.belowReserve, Applied: s.logMatch.Applied,
 		Observe: func(entries, bytes int, took time.Duration) {
 			s.metrics.appended(entries, bytes, took)
 			s.latency.observe(bytes, took)
@@ -100,7 +96,7 @@ func (s *Store) open() (err error) {
 	s.logs.SetStamp(s.beforeAppend) // refuseCopy may take longer than the election of a single voter
 	s.snaps.StartFrom(nil)
 	if s.trans != nil {
-		s.logMatch.lastAtStart = s.raft.LastIndex()
+		s.logMatch.Start(s.raft)
 		s.stopIfDiverged()
 		s.trans.Start(s.raft, s.leaderReported)
 	}
@@ -171,7 +167,7 @@ func (s *Store) connect() (raft.Transport, error) {
 	s.trans = transport.New(transport.Options{
 		Listener: ln, Dialer: dialer, StallTimeout: s.cfg.StallTimeout, Log: s.logs, Acks: s.acks,
 		MayCampaign: s.mayCampaign, Joining: s.id.Joining, Stranger: s.removal.stranger, HasOlderLog: s.hasOlderLog,
-		Admit: s.logMatch.admit, CheckSnapshot: s.checkReceived, Continues: s.continuesSnapshot, Logger: s.log,
+		Admit: s.admitMessage, CheckSnapshot: s.checkReceived, Continues: s.continuesSnapshot, Logger: s.log,
 		Refused: func(reason string) { s.metrics.refused.WithLabelValues(reason).Inc() },
 	})
 	return s.trans, nil
@@ -229,7 +225,8 @@ func (s *Store) begin() {
 	s.disk.engineWaits = s.db.Waits
 	s.restorer = s.newRestorer()
 	s.locks = fsm.NewLockQueue(s.fsm, s.ClusterTime)
-	ticks := newTicker(s.node, s.clusterClock, s.leadership, s.queue)
+	s.transfers = newTransferrer(s.node, s.queue)
+	ticks := newTicker(s.leadership)
 	s.machine.ticker.Store(ticks)
 	s.running.start(s.loops(ticks))
 }
@@ -253,23 +250,5 @@ func (s *Store) abandon() {
 	}
 	if s.files != nil {
 		_ = s.files.Close(false)
-	}
-}
-
-// outcome converts raft's errors to this package's.
-func outcome(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, ErrOutcomeUnknown):
-		return err
-	case errors.Is(err, raft.ErrNotLeader):
-		return fmt.Errorf("%w: %w", ErrNotLeader, err)
-	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: %w", errQueueFull, err)
-	case errors.Is(err, ErrDiskFull):
-		return err
-	default:
-		return Unknown(err)
 	}
 }

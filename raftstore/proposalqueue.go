@@ -16,17 +16,6 @@ import (
 	"github.com/neogan74/konsul/internal/peer"
 )
 
-const (
-	// The proposals in flight may have a 1/inflightShare of Go's memory limit, from
-	// minInflightBytes to maxInflightBytes. Uncommitted entries stay in memory, here and on the way
-	// to the followers, and they do not count for the history of their keys yet.
-	inflightShare                      = 32
-	minInflightBytes, maxInflightBytes = 16 << 20, 64 << 20
-	// Proposals of up to smallProposal bytes are only bounded in number, so that large ones cannot
-	// keep them out.
-	smallProposal = 4 << 10
-)
-
 var errQueueFull = fmt.Errorf("%w: the queue of proposals is full", ErrOverloaded)
 
 // proposal is one command on its way through raft.
@@ -61,10 +50,7 @@ const (
 type proposalQueue struct {
 	*node
 	limit int // of a batch: it fits into raft's channel together with ownEntries
-	count atomic.Int64
-	bytes atomic.Int64
-	// maxBytes bounds bytes.
-	maxBytes int64
+	slots proposalSlots
 
 	mu        sync.Mutex
 	waiting   []*proposal
@@ -86,30 +72,13 @@ const ownEntries = 4
 
 func newProposalQueue(n *node) *proposalQueue {
 	q := &proposalQueue{node: n, limit: max(n.cfg.MaxAppendEntries-ownEntries, 1), sent: make(chan []*proposal, 1)}
-	q.maxBytes = min(max(debug.SetMemoryLimit(-1)/inflightShare, minInflightBytes), maxInflightBytes)
+	q.slots.maxCount = int64(n.cfg.QueueDepth)
+	q.slots.maxBytes = min(max(debug.SetMemoryLimit(-1)/inflightShare, minInflightBytes), maxInflightBytes)
 	q.stopped = make(chan struct{})
 	context.AfterFunc(n.stopping, func() { close(q.stopped) })
 	q.late = time.AfterFunc(time.Hour, q.timedOut)
 	q.late.Stop()
 	return q
-}
-
-// reserveSlot reserves a slot in the queue; false = full.
-func (q *proposalQueue) reserveSlot(size int64) bool {
-	if q.count.Add(1) > int64(q.cfg.QueueDepth) {
-		q.count.Add(-1)
-		return false
-	}
-	if q.bytes.Add(size) > q.maxBytes && size > smallProposal {
-		q.release(size)
-		return false
-	}
-	return true
-}
-
-func (q *proposalQueue) release(size int64) {
-	q.bytes.Add(-size)
-	q.count.Add(-1)
 }
 
 // put queues proposals that were admitted. It does not block.
@@ -206,7 +175,7 @@ func (q *proposalQueue) isPaused() bool {
 // submit passes one proposal to raft; false = it has ended already.
 func (q *proposalQueue) submit(p *proposal, now time.Time) bool {
 	if !p.step.CompareAndSwap(proposalWaiting, proposalTaken) || p.late(now) {
-		q.release(int64(len(p.data)))
+		q.slots.release(int64(len(p.data)))
 		return false
 	}
 	p.future = notLeader{}
@@ -240,7 +209,7 @@ func (q *proposalQueue) end(p *proposal, at reading) {
 	p.ended = at
 	p.result, p.err = q.resultOf(p.future)
 	if p.remote == nil {
-		q.release(int64(len(p.data)))
+		q.slots.release(int64(len(p.data)))
 		close(p.done)
 		return
 	}
@@ -285,7 +254,7 @@ func (q *proposalQueue) flush(batch []*proposal) {
 			p.remote.Flush()
 			callers = append(callers, p.remote)
 		}
-		q.release(int64(len(p.data)))
+		q.slots.release(int64(len(p.data)))
 	}
 }
 

@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 var errNoState = fmt.Errorf("%w: it does not have the cluster's data until it has caught up with a leader: use another node", ErrNotReady)
@@ -13,42 +16,42 @@ var errNoState = fmt.Errorf("%w: it does not have the cluster's data until it ha
 //
 // A node is readable once it has applied a read index of a leader. After a restart it is readable
 // without a leader if its engine has kept that state. Errors: ErrNotReady, ErrRemoved, ErrDiverged.
-func (s *Store) Readable() error {
-	if err := s.Diverged(); err != nil {
+func (r *reader) Readable() error {
+	if err := r.Diverged(); err != nil {
 		return err
 	}
 	switch {
-	case s.id.Removed():
+	case r.id.Removed():
 		return ErrRemoved
-	case !s.caughtUp.Load():
+	case !r.caughtUp.Load():
 		return errNoState
 	}
 	return nil
 }
 
 // catchUp waits until this node has applied every write that was acknowledged before the call.
-func (s *Store) catchUp(ctx context.Context, t *Timing) error {
+func (r *reader) catchUp(ctx context.Context, t *Timing) error {
 	begin := time.Now()
-	index, err := s.ReadIndex(ctx)
+	index, err := r.ReadIndex(ctx)
 	confirmed := time.Since(begin)
 	if err == nil {
-		err = s.waitApplied(ctx, index)
+		err = r.waitApplied(ctx, index)
 	}
 	t.add(Timing{stageReadIndex: confirmed, stageApply: time.Since(begin) - confirmed})
 	if err != nil {
 		return err
 	}
-	if !s.caughtUp.Load() { // a store on every read would contend for the cache line
-		s.caughtUp.Store(true)
+	if !r.caughtUp.Load() { // a store on every read would contend for the cache line
+		r.caughtUp.Store(true)
 	}
 	return nil
 }
 
 // keptState reports whether this node has caught up in an earlier run, and its engine still has
 // that state and the state of the last checkpoint. A rebuilt engine has only the newest snapshot.
-func (s *Store) keptState(checkpoint uint64) bool {
-	index := s.id.CaughtUp()
-	return index > 0 && s.db.Published() >= max(index, checkpoint)
+func (r *reader) keptState(checkpoint uint64) bool {
+	index := r.id.CaughtUp()
+	return index > 0 && r.db.Published() >= max(index, checkpoint)
 }
 
 // becomeReadable catches up with the first leader, also if no client asks for a linearizable read,
@@ -69,4 +72,42 @@ func (s *Store) becomeReadable() {
 	if err := s.id.SetCaughtUp(s.db.Published()); err != nil {
 		s.log.Warn("cannot record that this node has caught up; after a restart its stale reads need a leader first", "error", err)
 	}
+}
+
+// Ready is nil if a leader is known and this node has everything that was
+// committed when it was asked. That includes the first token of the configuration.
+// It waits for that as long as ctx allows. A node that joined as a voter also needs its vote.
+func (s *Store) Ready(ctx context.Context) error {
+	if err := s.guard.ready(); err != nil {
+		return err
+	}
+	select {
+	case <-s.aclPrepared:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: waiting for the first token: %w", ErrNotReady, ctx.Err())
+	}
+	view, _, err := s.View(ctx, ReadOptions{})
+	if err != nil {
+		return err
+	}
+	defer view.Close()
+	return s.checkVote(view)
+}
+
+// checkVote returns ErrNotReady if this node joined as a voter and has no committed vote. An
+// operator who stopped the next node in that state would leave the cluster without a majority.
+func (s *Store) checkVote(view *mvcc.View) error {
+	if s.removal.votes.Load() {
+		return nil
+	}
+	members, err := fsm.Members(view)
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		if m.Id == s.NodeID() && m.WantVoter {
+			return fmt.Errorf("%w: it has joined the cluster and waits for its vote", ErrNotReady)
+		}
+	}
+	return nil
 }

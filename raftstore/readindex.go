@@ -8,25 +8,23 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/peer"
-	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
 // ReadIndex returns an index at or above every write that was acknowledged anywhere before the
 // call. It does not wait until this node has applied it. It waits at most Config.ElectionWait
 // for a leader. Errors: ErrNoLeader, ErrNotReady, ErrRemoved, ErrShuttingDown, or ctx's.
-func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
-	ctx, cancel := s.withDeadline(ctx)
+func (r *reader) ReadIndex(ctx context.Context) (uint64, error) {
+	ctx, cancel := r.withDeadline(ctx)
 	defer cancel()
-	deadline := time.Now().Add(s.cfg.ElectionWait)
+	deadline := time.Now().Add(r.cfg.ElectionWait)
 	for attempt := 0; ; attempt++ {
-		if err := s.usable(); err != nil {
+		if err := r.usable(); err != nil {
 			return 0, err
 		}
-		changed := s.LeaderChanges()
-		index, err := s.indexes.wait(ctx)
+		changed := r.leader.LeaderChanges()
+		index, err := r.indexes.wait(ctx)
 		if err == nil {
 			return index, nil
 		}
@@ -36,87 +34,49 @@ func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
 		if errors.Is(err, ErrNotMember) || errors.Is(err, ErrRemoved) || !time.Now().Before(deadline) {
 			return 0, err
 		}
-		s.leadership.pause(ctx, changed, attempt)
+		r.leader.pause(ctx, changed, attempt)
 	}
-}
-
-// Ready is nil if a leader is known and this node has everything that was
-// committed when it was asked. That includes the first token of the configuration.
-// It waits for that as long as ctx allows. A node that joined as a voter also needs its vote.
-func (s *Store) Ready(ctx context.Context) error {
-	if err := s.guard.ready(); err != nil {
-		return err
-	}
-	select {
-	case <-s.aclPrepared:
-	case <-ctx.Done():
-		return fmt.Errorf("%w: waiting for the first token: %w", ErrNotReady, ctx.Err())
-	}
-	view, _, err := s.View(ctx, ReadOptions{})
-	if err != nil {
-		return err
-	}
-	defer view.Close()
-	return s.checkVote(view)
-}
-
-// checkVote returns ErrNotReady if this node joined as a voter and has no committed vote. An
-// operator who stopped the next node in that state would leave the cluster without a majority.
-func (s *Store) checkVote(view *mvcc.View) error {
-	if s.removal.votes.Load() {
-		return nil
-	}
-	members, err := fsm.Members(view)
-	if err != nil {
-		return err
-	}
-	for _, m := range members {
-		if m.Id == s.NodeID() && m.WantVoter {
-			return fmt.Errorf("%w: it has joined the cluster and waits for its vote", ErrNotReady)
-		}
-	}
-	return nil
 }
 
 // fetchIndex gets one read index: from this node if it leads, else from the leader.
-func (s *Store) fetchIndex(ctx context.Context) (uint64, error) {
-	if err := s.usable(); err != nil {
+func (r *reader) fetchIndex(ctx context.Context) (uint64, error) {
+	if err := r.usable(); err != nil {
 		return 0, err
 	}
-	if s.raft.State() == raft.Leader {
-		return s.confirmedIndex(ctx)
+	if r.raft.State() == raft.Leader {
+		return r.confirmedIndex(ctx)
 	}
-	id, addr, ok := s.Leader()
+	id, addr, ok := r.Leader()
 	if !ok {
 		return 0, ErrNoLeader
 	}
 	// Fail fast if the leader is gone, so that several attempts fit into an election.
-	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, 2*r.cfg.Heartbeat)
 	defer cancel()
 	begun := time.Now()
-	b, err := s.client.Call(ctx, id, addr, methodReadIndex, nil)
+	b, err := r.client.Call(ctx, id, addr, methodReadIndex, nil)
 	if err != nil {
-		return 0, s.remoteRead(addr, err)
+		return 0, r.remoteRead(addr, err)
 	}
 	resp, err := decodeIndexResponse(b)
 	if err != nil {
 		return 0, fmt.Errorf("%w: asking %s: %w", ErrNotReady, addr, err)
 	}
-	if err := s.logMatch.mayRead(resp.index); err != nil {
+	if err := r.logMatch.MayRead(resp.index); err != nil {
 		return 0, err
 	}
-	s.confirmed.note(mark{at: begun, commit: resp.index})
-	s.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
+	r.staleness.confirmed.note(mark{at: begun, commit: resp.index})
+	r.commits.notify(committed{indexResponse: resp, leader: id, addr: addr})
 	return resp.index, nil
 }
 
 // remoteRead converts an error from the leader. A read may always be repeated.
-func (s *Store) remoteRead(addr string, err error) error {
+func (r *reader) remoteRead(addr string, err error) error {
 	var remote *peer.Error
 	if errors.As(err, &remote) {
 		err = status.Decode(remote)
 		if errors.Is(err, ErrNotMember) {
-			s.removal.refused()
+			r.removal.refused()
 		}
 		if NotApplied(err) {
 			return err
@@ -127,38 +87,38 @@ func (s *Store) remoteRead(addr string, err error) error {
 
 // confirmedIndex returns the leader's read index: the commit index, noted before leadership is
 // confirmed, lowered to the last command or configuration.
-func (s *Store) confirmedIndex(ctx context.Context) (uint64, error) {
-	term := s.leadership.ready()
-	if term == 0 || term != s.raft.CurrentTerm() {
+func (r *reader) confirmedIndex(ctx context.Context) (uint64, error) {
+	term := r.leader.ready()
+	if term == 0 || term != r.raft.CurrentTerm() {
 		return 0, fmt.Errorf("%w: the leader has just been elected", ErrNotReady)
 	}
-	commit := s.raft.CommitIndex()
-	if err := s.confirmLeadership(ctx, term); err != nil {
+	commit := r.raft.CommitIndex()
+	if err := r.confirmLeadership(ctx, term); err != nil {
 		return 0, err
 	}
-	if !s.leads(term) {
+	if !r.leads(term) {
 		return 0, ErrNotLeader
 	}
-	return s.logs.LastApplicable(commit, s.db.Published)
+	return r.logs.LastApplicable(commit, r.db.Published)
 }
 
 // confirmLeadership returns nil if this node led in term at some moment after the
 // call: a majority of voters has acknowledged a message sent after it. See transport.Acks.
-func (s *Store) confirmLeadership(ctx context.Context, term uint64) error {
-	self := raft.ServerID(s.id.NodeID())
-	number := s.acks.Begin()
-	if ok, _ := s.acks.Confirmed(self, s.voters(), term, number); ok {
+func (r *reader) confirmLeadership(ctx context.Context, term uint64) error {
+	self := raft.ServerID(r.id.NodeID())
+	number := r.acks.Begin()
+	if ok, _ := r.acks.Confirmed(self, r.voters(), term, number); ok {
 		return nil // the only voter
 	}
-	s.trans.Probe(term)
-	limit := time.NewTimer(s.cfg.LeaderLease + s.cfg.Heartbeat)
+	r.trans.Probe(term)
+	limit := time.NewTimer(r.cfg.LeaderLease + r.cfg.Heartbeat)
 	defer limit.Stop()
 	for {
-		changed := s.LeaderChanges()
-		if !s.leads(term) {
+		changed := r.leader.LeaderChanges()
+		if !r.leads(term) {
 			return ErrNotLeader
 		}
-		ok, next := s.acks.Confirmed(self, s.voters(), term, number)
+		ok, next := r.acks.Confirmed(self, r.voters(), term, number)
 		if ok {
 			return nil
 		}

@@ -25,7 +25,7 @@ const (
 	methodAwaitLock uint16 = 13 // a session, a zero byte and a key -> nothing, at its turn; leader
 
 	// A version that changes the digest of a state must use another id.
-	methodCompare uint16 = 12 // digestReport -> digestRound, in JSON; leader
+	methodCompare uint16 = 12 // divergence.Report -> divergence.Round, in JSON; leader
 )
 
 // longestCall bounds the work for another node that would wait forever.

@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
+	"github.com/neogan74/konsul/raftstore/internal/clustertime"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
@@ -26,7 +27,7 @@ type stateMachine struct {
 	checkpoints *checkpoints
 	schedule    *snapstore.Schedule
 	// ticker is nil until the node is open: raft applies entries before.
-	ticker atomic.Pointer[ticker]
+	ticker atomic.Pointer[clustertime.Ticker]
 }
 
 var _ raft.BatchingFSM = (*stateMachine)(nil)
@@ -62,7 +63,7 @@ func (m *stateMachine) apply(logs []*raft.Log) []any {
 	m.checkpoints.mu.Unlock()
 	m.schedule.Applied(logs)
 	if t := m.ticker.Load(); t != nil {
-		t.applied()
+		t.Applied()
 	}
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
@@ -124,7 +125,7 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 	}
 	if t := m.ticker.Load(); t != nil {
 		m.node.logs.SnapshotInstalled()
-		t.applied()
+		t.Applied()
 		m.removal.received(conf) // sent by a leader; the configuration that a start restores may be old
 	}
 	return nil

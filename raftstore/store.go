@@ -4,13 +4,12 @@ package raftstore
 
 import (
 	"net"
-	"os"
 	"sync"
-	"sync/atomic"
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/clock/mono"
 	"github.com/neogan74/konsul/internal/peer"
+	"github.com/neogan74/konsul/raftstore/internal/divergence"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
 	"github.com/neogan74/konsul/raftstore/internal/startup"
 	"github.com/neogan74/konsul/raftstore/restore"
@@ -19,12 +18,14 @@ import (
 // Store is one node. Its methods are safe for concurrent use, also after Shutdown: requests
 // then fail with ErrShuttingDown.
 //
-// Its parts own state, and newStore connects them. A part with exported methods is embedded, so
+// Its parts own state, and makeParts connects them. A part with exported methods is embedded, so
 // they are methods of the Store.
 type Store struct {
-	*node         // node.go: Raft and its stores; the node's identity and state
-	*leadership   // leader.go, transfer.go, campaign.go: IsLeader, Transfer
-	*clusterClock // clock.go: ClusterTime
+	*node       // node.go: Raft and its stores; the node's identity and state
+	*leadership // leader.go, transfer.go: IsLeader, Transfer
+	*candidacy  // campaign.go: SetDuplicateID
+	*reader     // view.go, readindex.go, readable.go: View, ReadIndex, Readable
+	*syncer     // sync.go: Sync
 
 	queue    *proposalQueue
 	guard    *diskGuard
@@ -35,21 +36,10 @@ type Store struct {
 	locks    *fsm.LockQueue
 
 	repair     *repair
-	logMatch   *logMatch
-	comparison *comparison
-
-	indexes   *indexBatcher
-	commits   *commitNotifier
-	reported  *stalenessTracker // from the leader's messages
-	confirmed *stalenessTracker // from this node's read-index requests
-	caughtUp  atomic.Bool       // see Readable
+	logMatch   *divergence.LogMatch
+	comparison *divergence.Comparison
 
 	aclPrepared chan struct{} // closed when prepareACL has returned
-
-	syncMu    sync.Mutex // one Sync at a time; guards syncDir, syncLock and syncIndex
-	syncDir   string     // the directory that Sync has written; "" before the first
-	syncLock  *os.File
-	syncIndex uint64 // where syncDir continues
 
 	files   *startup.Files
 	server  *peer.Server

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/internal/backup"
@@ -25,12 +27,22 @@ type Synced struct {
 	Took           time.Duration
 }
 
+// syncer writes the state of a node in memory to a data directory.
+type syncer struct {
+	*node
+
+	mu      sync.Mutex // one Sync at a time; guards the fields below
+	dir     string     // the directory that Sync has written; "" before the first
+	dirLock *os.File
+	index   uint64 // where dir continues
+}
+
 // Sync writes the state of a node in memory to the data directory dir, from which a node on
 // disk can start. Shutdown writes it again, so that a clean restart loses nothing; after any
 // other end the directory has the state of the last Sync. dir must be absent, empty, of an
 // earlier Sync of this node, or of one that failed. Errors: ErrBadConfig, ErrLocked,
 // ErrDiskFull, and those of the disk; the node keeps running after each.
-func (s *Store) Sync(ctx context.Context, dir string) (out Synced, err error) {
+func (s *syncer) Sync(ctx context.Context, dir string) (out Synced, err error) {
 	if !s.cfg.InMemory {
 		return out, fmt.Errorf("%w: this node is not in memory: its data is on disk already", ErrBadConfig)
 	}
@@ -40,13 +52,13 @@ func (s *Store) Sync(ctx context.Context, dir string) (out Synced, err error) {
 	if s.ClusterID() == "" {
 		return out, ErrNotReady
 	}
-	s.syncMu.Lock()
-	defer s.syncMu.Unlock()
-	if s.syncDir != "" && s.syncDir != dir {
-		return out, fmt.Errorf("%w: it is synced to %s already", ErrBadConfig, s.syncDir)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dir != "" && s.dir != dir {
+		return out, fmt.Errorf("%w: it is synced to %s already", ErrBadConfig, s.dir)
 	}
-	if s.syncDir == "" {
-		s.syncLock, err = datadir.Syncing.Begin(dir)
+	if s.dir == "" {
+		s.dirLock, err = datadir.Syncing.Begin(dir)
 		if err != nil {
 			return out, fmt.Errorf("syncing to %s: %w", dir, err)
 		}
@@ -54,30 +66,30 @@ func (s *Store) Sync(ctx context.Context, dir string) (out Synced, err error) {
 	}
 	out, err = s.writeCopy(ctx, dir)
 	if err == nil {
-		s.syncDir = dir
-	} else if s.syncDir == "" {
-		err = errors.Join(err, s.syncLock.Close())
+		s.dir = dir
+	} else if s.dir == "" {
+		err = errors.Join(err, s.dirLock.Close())
 	}
 	return out, err
 }
 
 // syncAtStop is the Sync of a clean stop.
-func (s *Store) syncAtStop() error {
-	s.syncMu.Lock()
-	defer s.syncMu.Unlock()
-	if s.syncDir == "" {
+func (s *syncer) syncAtStop() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dir == "" {
 		return nil
 	}
-	_, err := s.writeCopy(context.Background(), s.syncDir)
+	_, err := s.writeCopy(context.Background(), s.dir)
 	if err != nil {
 		err = fmt.Errorf("%w: the directory has the state of the last sync, and later writes are lost", err)
 	}
-	return errors.Join(err, s.syncLock.Close())
+	return errors.Join(err, s.dirLock.Close())
 }
 
 // writeCopy writes the state to a locked directory. If it fails, a state that was written
 // there before is still complete.
-func (s *Store) writeCopy(ctx context.Context, dir string) (out Synced, err error) {
+func (s *syncer) writeCopy(ctx context.Context, dir string) (out Synced, err error) {
 	begin := time.Now()
 	defer func() {
 		if err != nil {
@@ -109,11 +121,11 @@ func (s *Store) writeCopy(ctx context.Context, dir string) (out Synced, err erro
 	files.DataDir = dir
 	// A crash loses the writes after this sync, so the directory continues above their indexes.
 	continued := *meta
-	continued.Index, err = snapshot.NextIndex(snapshot.Header{Index: max(meta.Index, s.syncIndex)}, time.Now(), s.log.Warn)
+	continued.Index, err = snapshot.NextIndex(snapshot.Header{Index: max(meta.Index, s.index)}, time.Now(), s.log.Warn)
 	if err != nil {
 		return out, err
 	}
-	s.syncIndex = continued.Index
+	s.index = continued.Index
 	err = startup.Create(files, keys, &continued, func(w io.Writer) error {
 		records, err := snapshot.NewReader(state)
 		if err != nil {

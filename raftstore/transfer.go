@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/neogan74/konsul/fsm/command"
@@ -37,7 +38,7 @@ func (l *leadership) Transfer(ctx context.Context, id string) error {
 	if len(targets) == 0 {
 		return fmt.Errorf("%w: there is no such other voter", ErrNotMember)
 	}
-	if err := l.transfer(ctx, targets); err != nil {
+	if err := l.transfers.transfer(ctx, targets); err != nil {
 		return fmt.Errorf("transferring leadership: %w: %w", ErrNotReady, err)
 	}
 	return nil
@@ -50,38 +51,105 @@ func (l *leadership) otherVoters() []raft.Server {
 	})
 }
 
+// handOver transfers leadership to another voter, if this node leads and there is one.
+func (l *leadership) handOver(ctx context.Context) {
+	if l.raft.State() != raft.Leader {
+		return
+	}
+	targets := l.otherVoters()
+	if len(targets) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.StallTimeout+4*l.cfg.Election)
+	defer cancel()
+	if err := l.transfers.transfer(ctx, targets); err != nil {
+		l.log.Warn("handing over leadership failed", "error", err)
+	}
+}
+
+// transferrer hands leadership to another voter, one transfer at a time.
+type transferrer struct {
+	raft  transferLog
+	queue pausableQueue
+	// leads reports whether this node leads in a term.
+	leads func(term uint64) bool
+	// stored returns the newest entry that a member has acknowledged in a term.
+	stored func(id raft.ServerID, term uint64) uint64
+	// timeoutNow asks a voter to campaign at once.
+	timeoutNow func(raft.Server) error
+
+	electionTimeout, requestTimeout time.Duration
+	log                             hclog.Logger
+
+	running chan struct{} // has a token during a transfer
+}
+
+// transferLog is the part of raft.Raft that a transfer uses.
+type transferLog interface {
+	CurrentTerm() uint64
+	LastIndex() uint64
+	CommitIndex() uint64
+	Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture
+}
+
+// pausableQueue is the part of proposalQueue that a transfer uses.
+type pausableQueue interface {
+	pause()
+	resume()
+	appended() bool
+}
+
+// newTransferrer is called when Raft runs.
+func newTransferrer(n *node, queue pausableQueue) *transferrer {
+	return &transferrer{
+		raft:  n.raft,
+		queue: queue,
+		// A node in memory cannot reach another voter, so it has no leadership to transfer.
+		leads:  func(term uint64) bool { return n.trans != nil && n.leads(term) },
+		stored: n.acks.Stored,
+		timeoutNow: func(to raft.Server) error {
+			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.NodeID()), Addr: []byte(n.addr)}
+			return n.trans.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
+		},
+		electionTimeout: n.cfg.Election,
+		requestTimeout:  n.cfg.RequestTimeout,
+		log:             n.log,
+		running:         make(chan struct{}, 1),
+	}
+}
+
 // transfer hands leadership to the first of targets that takes it.
 //
 // It does not use raft's own transfer, which waits without a limit for the replication to its
 // target. The target may be receiving a snapshot, or appending to a disk that hangs. The
 // leader refuses every write meanwhile, and if it is deposed before that ends, also in all
 // later terms (hashicorp/raft issue 696). Here raft's state does not change.
-func (l *leadership) transfer(ctx context.Context, targets []raft.Server) error {
+func (t *transferrer) transfer(ctx context.Context, targets []raft.Server) error {
 	select {
-	case l.transferring <- struct{}{}:
-		defer func() { <-l.transferring }()
+	case t.running <- struct{}{}:
+		defer func() { <-t.running }()
 	case <-ctx.Done():
 		return fmt.Errorf("another transfer has not ended: %w", ctx.Err())
 	}
-	term := l.raft.CurrentTerm()
-	if l.trans == nil || !l.leads(term) {
+	term := t.raft.CurrentTerm()
+	if !t.leads(term) {
 		return raft.ErrNotLeader
 	}
-	fresh := l.freshEntry()
+	fresh := t.freshEntry()
 	var err error
 	for len(targets) > 0 {
-		i := l.awaitStored(ctx, term, targets, fresh)
-		if !l.leads(term) {
+		i := t.awaitStored(ctx, term, targets, fresh)
+		if !t.leads(term) {
 			return nil
 		}
 		if i < 0 {
 			return errors.Join(err, fmt.Errorf("voter %s does not acknowledge new entries: it is down, its disk hangs or it is catching up", targets[0].ID))
 		}
-		err = l.transferTo(ctx, term, targets[i])
+		err = t.transferTo(ctx, term, targets[i])
 		if err == nil {
 			return nil
 		}
-		l.log.Warn("a voter did not take over the leadership", "node", targets[i].ID, "error", err)
+		t.log.Warn("a voter did not take over the leadership", "node", targets[i].ID, "error", err)
 		targets = slices.Delete(targets, i, i+1)
 	}
 	return err
@@ -90,62 +158,61 @@ func (l *leadership) transfer(ctx context.Context, targets []raft.Server) error 
 // freshEntry returns the index of an entry that is not committed yet. If there is none, it proposes
 // one that changes nothing. Heartbeats cannot test a voter: a node whose disk hangs still responds
 // to them.
-func (l *leadership) freshEntry() uint64 {
-	last := l.raft.LastIndex()
-	if last > l.raft.CommitIndex() {
+func (t *transferrer) freshEntry() uint64 {
+	last := t.raft.LastIndex()
+	if last > t.raft.CommitIndex() {
 		return last
 	}
-	l.raft.Apply(command.Empty(), l.cfg.Election) // after a failure no voter stores the entry
+	t.raft.Apply(command.Empty(), t.electionTimeout) // after a failure no voter stores the entry
 	return last + 1
 }
 
 // awaitStored returns which of targets is the first to have the entry at index on its disk; -1
 // if none has it an election timeout after its commit.
-func (l *leadership) awaitStored(ctx context.Context, term uint64, targets []raft.Server, index uint64) int {
+func (t *transferrer) awaitStored(ctx context.Context, term uint64, targets []raft.Server, index uint64) int {
 	found := -1
 	ended := func() bool {
-		found = slices.IndexFunc(targets, func(srv raft.Server) bool { return l.acks.Stored(srv.ID, term) >= index })
-		return found >= 0 || !l.leads(term)
+		found = slices.IndexFunc(targets, func(srv raft.Server) bool { return t.stored(srv.ID, term) >= index })
+		return found >= 0 || !t.leads(term)
 	}
-	poll(ctx, l.cfg.RequestTimeout, func() bool { return ended() || l.raft.CommitIndex() >= index })
-	poll(ctx, l.cfg.Election, ended)
+	poll(ctx, t.requestTimeout, func() bool { return ended() || t.raft.CommitIndex() >= index })
+	poll(ctx, t.electionTimeout, ended)
 	return found
 }
 
 // transferTo makes a voter campaign at once, while no client proposals go to raft: the voter would
 // lose the election for lack of an entry.
-func (l *leadership) transferTo(ctx context.Context, term uint64, to raft.Server) error {
-	l.queue.pause()
-	defer l.queue.resume()
+func (t *transferrer) transferTo(ctx context.Context, term uint64, to raft.Server) error {
+	t.queue.pause()
+	defer t.queue.resume()
 	// A committed write gets its result also after the transfer. The apply may wait for disk space.
 	committed := func() bool {
-		return !l.leads(term) || (l.queue.appended() && l.raft.CommitIndex() >= l.raft.LastIndex())
+		return !t.leads(term) || (t.queue.appended() && t.raft.CommitIndex() >= t.raft.LastIndex())
 	}
-	if !poll(ctx, l.cfg.RequestTimeout, committed) {
+	if !poll(ctx, t.requestTimeout, committed) {
 		return errors.New("the writes in progress were not committed in time")
 	}
-	stored := func() bool { return !l.leads(term) || l.acks.Stored(to.ID, term) >= l.raft.LastIndex() }
-	if !poll(ctx, l.cfg.Election, stored) {
+	stored := func() bool { return !t.leads(term) || t.stored(to.ID, term) >= t.raft.LastIndex() }
+	if !poll(ctx, t.electionTimeout, stored) {
 		return fmt.Errorf("%s did not receive the newest entries in time", to.ID)
 	}
-	if !l.leads(term) {
+	if !t.leads(term) {
 		return nil // a further election would depose the next leader
 	}
 	asked := make(chan error, 1)
 	go func() { // ends after the time limit of a message at the latest
-		req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.id.NodeID()), Addr: []byte(l.addr)}}
-		asked <- l.trans.TimeoutNow(to.ID, to.Address, req, &raft.TimeoutNowResponse{})
+		asked <- t.timeoutNow(to)
 	}()
 	var refused error
-	ended := poll(ctx, 2*l.cfg.Election, func() bool {
+	ended := poll(ctx, 2*t.electionTimeout, func() bool {
 		select {
 		case refused = <-asked:
 		default:
 		}
-		return refused != nil || !l.leads(term)
+		return refused != nil || !t.leads(term)
 	})
 	switch {
-	case !l.leads(term):
+	case !t.leads(term):
 		return nil
 	case ended:
 		return fmt.Errorf("%s refused: %w", to.ID, refused)
@@ -167,20 +234,4 @@ func poll(ctx context.Context, limit time.Duration, done func() bool) bool {
 		}
 	}
 	return true
-}
-
-// handOver transfers leadership to another voter, if this node leads and there is one.
-func (l *leadership) handOver(ctx context.Context) {
-	if l.raft.State() != raft.Leader {
-		return
-	}
-	targets := l.otherVoters()
-	if len(targets) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.StallTimeout+4*l.cfg.Election)
-	defer cancel()
-	if err := l.transfer(ctx, targets); err != nil {
-		l.log.Warn("handing over leadership failed", "error", err)
-	}
 }

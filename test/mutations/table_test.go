@@ -44,13 +44,13 @@ var mutations = []mutation{
 	},
 	{
 		name: "a read without the leadership check", file: "raftstore/readindex.go",
-		old: "s.confirmLeadership(ctx, term); err", new: "ctx.Err(); err",
+		old: "r.confirmLeadership(ctx, term); err", new: "ctx.Err(); err",
 		pkg: "test/cluster", tag: "cluster", test: "TestAResumedLeaderServesNothingStale",
 		message: `after the new value was acknowledged at \d+, the old leader said "old"`,
 	},
 	{
 		name: "a read that trusts VerifyLeader", file: "raftstore/readindex.go",
-		old: "ok, next := s.acks.Confirmed(self, s.voters(), term, number)", new: "ok, next := true, ctx.Done()",
+		old: "ok, next := r.acks.Confirmed(self, r.voters(), term, number)", new: "ok, next := true, ctx.Done()",
 		pkg: "raftstore", test: "TestOldAcknowledgementsDoNotConfirmARead",
 		message: `a deposed leader answered a linearizable read with "old"`,
 	},
@@ -130,7 +130,7 @@ var mutations = []mutation{
 		pkg: "fsm", test: "TestARestoreKeepsARenewal", message: `want LOCK_HELD`,
 	},
 	{
-		name: "a clock that runs during a restore", file: "raftstore/clock.go",
+		name: "a clock that runs during a restore", file: "raftstore/internal/clustertime/clock.go",
 		old: "if c.followsRestore(first.Index) {", new: "if false {",
 		pkg: "raftstore", test: "TestTimeStandsStillDuringARestore", message: `the restore has used up`,
 	},
@@ -150,8 +150,8 @@ var mutations = []mutation{
 		faults: "restore", message: `400 bad_request \(index \d+ is newer than the newest`,
 	},
 	{
-		name: "a leader that is never stale", file: "raftstore/view.go",
-		old: "ok && s.visible(m.commit) {", new: "ok {",
+		name: "a leader that is never stale", file: "raftstore/staleness.go",
+		old: "ok && s.confirmed.visible(m.commit) {", new: "ok {",
 		faults: "transfer,restore", message: `a read is stale.*`,
 	},
 	{
@@ -190,12 +190,12 @@ var mutations = []mutation{
 		pkg: "raftstore/internal/transport", test: "TestAPromotionEndsTheWaitForACommit", message: `the entry is withheld from a voter`,
 	},
 	{
-		name: "a clock that forgets applied stamps", file: "raftstore/clock.go",
-		old: "for i := last; i > c.fsm.RestoreIndex(); i-- {", new: "for i := last; i > c.db.Published(); i-- {",
+		name: "a clock that forgets applied stamps", file: "raftstore/internal/clustertime/clock.go",
+		old: "for i := last; i > c.State.RestoreIndex(); i-- {", new: "for i := last; i > c.Published(); i-- {",
 		pkg: "raftstore", test: "TestALeaderThatHasJustStartedContinuesFromTheLastStamp", message: `cluster time has gone back`,
 	},
 	{
-		name: "a staleness from before the leadership", file: "raftstore/view.go",
+		name: "a staleness from before the leadership", file: "raftstore/staleness.go",
 		old: "reported < 0 || isWithin(proven, reported)", new: "reported < 0",
 		pkg: "raftstore", test: "TestAFormerLeaderCountsFromItsLastMajority", message: `contradicts the bound`,
 	},
@@ -246,7 +246,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a read that waits for VerifyLeader", file: "raftstore/readindex.go",
-		old: "s.trans.Probe(term)", new: "_ = s.raft.VerifyLeader().Error()",
+		old: "r.trans.Probe(term)", new: "_ = r.raft.VerifyLeader().Error()",
 		pkg: "raftstore", test: "TestReadsContinueAfterTheRemovalOfAMemberThatTheyWaitFor", message: `a running majority does not serve`,
 	},
 	{

@@ -1,0 +1,184 @@
+// Package clustertime is the leader's part of cluster time, the clock by which records with a TTL
+// expire. Clock stamps the entries of the log, and Ticker proposes entries when deadlines pass. See
+// DESIGN.md.
+package clustertime
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/neogan74/konsul/fsm/command"
+)
+
+// State is the part of fsm.FSM that a Clock reads.
+type State interface {
+	RestoreIndex() uint64
+	LogCommitted() uint64
+	StateTime() int64
+	Clock() (stamp int64, seen time.Time)
+}
+
+// Clock measures cluster time while this node leads: the last stamp in its log when its
+// term began, plus the time on its monotonic clock since then. Wall clocks are not used.
+//
+// A clock is valid for one term only. A node that leads again must not continue its earlier clock:
+// that has counted the time without a leader, in which cluster time stood still, so deadlines set
+// since then would expire early.
+//
+// Of the time between two readings, at most maxGap counts. While anything has a deadline the ticker
+// reads the clock every second. A longer gap means that this process was paused, and clients could
+// not renew their leases.
+//
+// Clients cannot renew during a restore either. So the clock returns to the time of the COMMIT, and
+// stands still until the first entry after the restore is committed.
+//
+// Set the exported fields before the first call. The methods are safe for concurrent use.
+type Clock struct {
+	State State
+	// GetLog reads an entry of the log, as raft.LogStore does.
+	GetLog func(index uint64, entry *raft.Log) error
+	// Published returns the newest index that readers on this node can see.
+	Published func() uint64
+	// Now reads the monotonic clock.
+	Now func() time.Time
+
+	termClock atomic.Pointer[termClock]
+}
+
+// maxGap is the most time that counts between two readings of the clock.
+const maxGap = 2 * tickEvery
+
+// termClock is one leadership term, or a part of it between two pauses.
+type termClock struct {
+	term  uint64
+	base  int64 // cluster time at since
+	since time.Time
+	read  atomic.Int64 // time from since to about the last reading of the clock
+	// stopped is set if the time stays at base until a restore is complete.
+	stopped bool
+}
+
+// begin sets the clock for a term to base.
+func (c *Clock) begin(term uint64, base int64, stopped bool) {
+	c.termClock.Store(&termClock{term: term, base: base, since: c.Now(), stopped: stopped})
+}
+
+// restoring reports whether this node has a restored state, and no committed entry after it.
+func (c *Clock) restoring() bool {
+	index := c.State.RestoreIndex()
+	return index > 0 && c.State.LogCommitted() <= index
+}
+
+// followsRestore reports whether no entry between the last restore and index has an effect.
+func (c *Clock) followsRestore(index uint64) bool {
+	restored := c.State.RestoreIndex()
+	return restored > 0 && index <= restored+1
+}
+
+// At returns cluster time, in nanoseconds. It returns false unless the clock runs for term.
+func (c *Clock) At(term uint64) (int64, bool) {
+	for {
+		current := c.termClock.Load()
+		if current == nil || current.term != term || term == 0 {
+			return 0, false
+		}
+		now := c.Now()
+		if current.stopped {
+			if c.restoring() {
+				return current.base, true
+			}
+			c.termClock.CompareAndSwap(current, &termClock{term: term, base: current.base, since: now})
+			continue
+		}
+		elapsed := int64(max(now.Sub(current.since), 0))
+		read := current.read.Load()
+		if elapsed <= read+int64(maxGap) {
+			if elapsed > read {
+				current.read.CompareAndSwap(read, elapsed)
+			}
+			return current.base + elapsed, true
+		}
+		// The process was paused. No earlier reading is above the new base, so time does not go
+		// back.
+		c.termClock.CompareAndSwap(current, &termClock{term: term, base: current.base + read + int64(maxGap), since: now})
+	}
+}
+
+// Stamp sets the cluster time of the commands among entries, which raft on this leader is about to
+// append.
+//
+// All of the following hold only here: the entries' term is known, and so whether the clock is
+// valid for them (raft may carry a proposal from one term into the next); the entries are in order,
+// so stamps grow along the log; and nothing later can delay an entry before it is in the log.
+func (c *Clock) Stamp(entries []*raft.Log) error {
+	now, err := c.termStart(entries[0])
+	if err != nil {
+		return err
+	}
+	var ext []byte
+	for _, l := range entries {
+		if l.Type != raft.LogCommand || len(l.Extensions) > 0 {
+			continue
+		}
+		if ext == nil {
+			ext = command.EncodeStamp(now)
+		}
+		l.Extensions = ext
+	}
+	return nil
+}
+
+// termStart returns cluster time for the entries that start with first. If they are the first of
+// their term, it starts the clock at the stamp of the last command before them.
+//
+// The clock starts here, and not when this node detects that it leads, because Raft can append a
+// command before that. The command would have no stamp, so its TTL would count from an old time.
+func (c *Clock) termStart(first *raft.Log) (int64, error) {
+	if c.followsRestore(first.Index) {
+		// No deadline counts from a stamp after the COMMIT, so the clock may go back.
+		c.begin(first.Term, c.State.StateTime(), true)
+	}
+	if now, ok := c.At(first.Term); ok {
+		return now, nil
+	}
+	base, err := c.lastStamp(first.Index - 1)
+	if err != nil {
+		return 0, fmt.Errorf("determining the cluster time: %w", err)
+	}
+	c.begin(first.Term, base, c.restoring())
+	return base, nil
+}
+
+// lastStamp returns the stamp of the last command in the log up to last.
+//
+// It reads the log even if that command is applied: the state does not have the time of a plain
+// write, so a node that has restarted since then would continue from an earlier time. It ignores
+// the stamps before that command, which may be later than the time from which the newest deadlines
+// count.
+func (c *Clock) lastStamp(last uint64) (int64, error) {
+	// The stamps between a COMMIT and the index of its restore do not count.
+	for i := last; i > c.State.RestoreIndex(); i-- {
+		var l raft.Log
+		err := c.GetLog(i, &l)
+		if errors.Is(err, raft.ErrLogNotFound) || (err != nil && i <= c.Published()) {
+			break // the entry is in a snapshot or damaged, but it was applied
+		}
+		if err != nil {
+			return 0, fmt.Errorf("entry %d: %w", i, err)
+		}
+		if l.Type != raft.LogCommand || len(l.Extensions) == 0 {
+			continue
+		}
+		stamp, err := command.DecodeStamp(l.Extensions)
+		if err != nil {
+			return 0, fmt.Errorf("entry %d: %w", i, err)
+		}
+		return stamp, nil
+	}
+	applied, _ := c.State.Clock()
+	return applied, nil
+}
