@@ -66,7 +66,9 @@ func setPolicy(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, e
 			return nil, err
 		}
 	}
-	p.Description, p.Rules, p.ModifyIndex = m.Description, m.Rules, tx.Index()
+	p.Description = m.Description
+	p.Rules = m.Rules
+	p.ModifyIndex = tx.Index()
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = p.CreateIndex
 	return res, setRecord(tx, stored, p)

@@ -72,7 +72,9 @@ func (a *aclState) set(s *acl.State) {
 	if a.changed != nil {
 		close(a.changed)
 	}
-	a.state, a.changed, a.behind = s, make(chan struct{}), 0
+	a.state = s
+	a.changed = make(chan struct{})
+	a.behind = 0
 	a.settled.Broadcast()
 }
 

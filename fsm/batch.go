@@ -21,7 +21,10 @@ func applyBatch(tx *entryTx, m *command.Batch) (*command.Result, error) {
 			return nil, err
 		}
 		if at != e.ModifyIndex {
-			res.Code, res.FailedOp, res.ModifyIndex, res.Exists = command.Result_CAS_CONFLICT, uint32(i), at, at != 0
+			res.Code = command.Result_CAS_CONFLICT
+			res.FailedOp = uint32(i)
+			res.ModifyIndex = at
+			res.Exists = at != 0
 			return res, nil
 		}
 	}

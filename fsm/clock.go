@@ -115,7 +115,10 @@ func (d *deadlines) restart(swept int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.from = nil
-	d.next, d.known, d.none, d.searched = swept, false, false, time.Time{}
+	d.next = swept
+	d.known = false
+	d.none = false
+	d.searched = time.Time{}
 }
 
 // note updates the earliest deadline from the changes of a batch, which are in
@@ -138,8 +141,11 @@ func (d *deadlines) note(changes []mvcc.Change) {
 			d.known = false
 		case c.Deleted:
 			d.known = d.known && at != d.next
-		case d.none || at < d.next || (at == d.next && !d.known):
-			d.next, d.known, d.none, d.from = at, true, false, nil
+		case d.none, at < d.next, at == d.next && !d.known: // a new earliest deadline
+			d.next = at
+			d.known = true
+			d.none = false
+			d.from = nil
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (f *FSM) CountDeleted(ctx context.Context, txn *command.Txn, res *command.R
 	}
 	defer view.Close()
 	d := deletions{results: res.Results, named: map[string]int{}}
-	d.play(ops)
+	d.countOwnWrites(ops)
 	return d.countBefore(ctx, view)
 }
 
@@ -57,8 +57,8 @@ type deletedPrefix struct {
 	first, shorter int
 }
 
-// play counts the deleted keys that the transaction itself had written before.
-func (d *deletions) play(ops []*command.Op) {
+// countOwnWrites counts the deleted keys that the transaction itself had written before.
+func (d *deletions) countOwnWrites(ops []*command.Op) {
 	alive := map[string]bool{}
 	for i, op := range ops {
 		switch op.Kind {
@@ -70,8 +70,8 @@ func (d *deletions) play(ops []*command.Op) {
 		case command.Op_DELETE_PREFIX:
 			d.results[i].Deleted, d.results[i].Uncounted = 0, false
 			d.prefixes = append(d.prefixes, deletedPrefix{prefix: op.Key, first: i})
-			for key, is := range alive {
-				if is && bytes.HasPrefix([]byte(key), op.Key) {
+			for key, exists := range alive {
+				if exists && bytes.HasPrefix([]byte(key), op.Key) {
 					alive[key] = false
 					d.results[i].Deleted++
 				}
@@ -110,8 +110,9 @@ func (d *deletions) countBefore(ctx context.Context, view *mvcc.View) error {
 				return ctx.Err()
 			}
 			key, _ := keys.UserKey(stored)
-			behind := sort.Search(len(d.prefixes), func(i int) bool { return bytes.Compare(d.prefixes[i].prefix, key) > 0 })
-			by := d.prefixes[d.longest(key, behind-1)].first
+			after := sort.Search(len(d.prefixes), func(i int) bool { return bytes.Compare(d.prefixes[i].prefix, key) > 0 })
+			by := d.prefixes[d.longest(key, after-1)].first
+			// If an earlier operation wrote or deleted the key, countOwnWrites has handled it.
 			if named, known := d.named[string(key)]; !known || named > by {
 				d.results[by].Deleted++
 			}

@@ -42,7 +42,10 @@ type work struct {
 	unfinished bool
 }
 
-func (w *work) add(records, bytes int) { w.records, w.bytes = w.records+records, w.bytes+bytes }
+func (w *work) add(records, bytes int) {
+	w.records += records
+	w.bytes += bytes
+}
 
 // spent reports whether an entry that ends records has reached its bound and leaves
 // the rest to the next entry.

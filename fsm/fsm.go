@@ -91,7 +91,8 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 		table: newTable(),
 		fatal: func(error) {},
 	}
-	f.changed, f.startIndex = db.Published(), db.Published()
+	f.changed = db.Published()
+	f.startIndex = db.Published()
 	f.acl.init(db)
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	for _, opt := range opts {
@@ -119,10 +120,10 @@ func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Optio
 	if err := f.startClock(); err != nil {
 		return nil, err
 	}
-	// After a restore the counts of the newest snapshot may be those of the
-	// state before.
 	f.applied = db.Published()
-	if f.applied > 0 && (!db.Counted() || f.applied == f.restoreIndex.Load()) {
+	// Right after a restore, the newest snapshot may still have the counts of the replaced state.
+	countsValid := db.Counted() && f.applied != f.restoreIndex.Load()
+	if f.applied > 0 && !countsValid {
 		f.recount(f.applied)
 	}
 	return f, nil
@@ -192,7 +193,8 @@ func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 		f.registry.Notify()
 		events := f.hub.Publish(withoutPieces(r.changes), f.applied)
 		f.metrics.applied(r.commands, events, time.Since(start))
-		logs, results, start = logs[r.entries:], results[r.entries:], time.Now()
+		logs, results = logs[r.entries:], results[r.entries:]
+		start = time.Now()
 	}
 }
 
@@ -243,7 +245,8 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 			f.format.Store(tx.raised)
 		}
 		if tx.access && access == 0 {
-			access, tokens = l.Index, nil
+			access = l.Index
+			tokens = nil // out of date: the following entries read the records
 		}
 	}
 	// The clock moves first. With an earlier time, a reader would see lifetimes above their TTL.

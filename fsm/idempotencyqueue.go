@@ -82,7 +82,9 @@ func encodeResult(res *command.Result) ([]byte, error) {
 	values := make([][]byte, len(res.Results))
 	for i, r := range res.Results {
 		if len(r.Value) > 0 {
-			values[i], r.Value, res.WithoutValues = r.Value, nil, true
+			values[i] = r.Value
+			r.Value = nil
+			res.WithoutValues = true
 		}
 	}
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(res)

@@ -63,7 +63,11 @@ func kvSet(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Result,
 // kvSame reports whether an operation may leave the key as it is, because it would write the same
 // content. length is that of the stored value.
 func kvSame(tx *entryTx, stored []byte, kv *record.KV, length int, op *command.Op) (bool, error) {
-	if !op.UnlessSame || kv == nil || kv.Flags != op.Flags || kv.Deadline != 0 || op.Ttl != 0 || length != len(op.Value) {
+	if !op.UnlessSame || kv == nil {
+		return false, nil
+	}
+	changesDeadline := kv.Deadline != 0 || op.Ttl != 0 // each put sets the TTL again
+	if changesDeadline || kv.Flags != op.Flags || length != len(op.Value) {
 		return false, nil
 	}
 	tx.work.add(0, length)

@@ -44,8 +44,12 @@ func ReadLock(v *mvcc.View, key []byte, session string, now int64) (s LockState,
 		return s, err
 	}
 	reset, err := v.LastReset()
-	if err != nil || (s.KV.GetSession() != "" && s.KV.LockIndex > reset.Index) {
+	if err != nil {
 		return s, err
+	}
+	// Only a lock from before the last restore can have both a holder and a delay; see kvAcquire.
+	if s.KV.GetSession() != "" && s.KV.LockIndex > reset.Index {
+		return s, nil
 	}
 	var delay record.Lease
 	_, err = keys.Read(v, keys.LeaseKey(keys.DelayKey(key)), &delay)
@@ -133,7 +137,9 @@ func (q *LockQueue) Await(ctx context.Context, key []byte, session string) error
 }
 
 func (s LockState) needsNoTurn() bool {
-	return s.ticket == 0 || (s.KV.GetSession() == s.session && s.delay == 0)
+	sessionEnded := s.ticket == 0
+	holdsKey := s.KV.GetSession() == s.session && s.delay == 0
+	return sessionEnded || holdsKey
 }
 
 // Waiting returns the number of contenders for a key.

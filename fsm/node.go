@@ -27,7 +27,7 @@ func applyNodeSet(tx *entryTx, m *record.Node) (*command.Result, error) {
 	}
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = n.CreateIndex
-	n.ModifyIndex = old.ModifyIndex
+	n.ModifyIndex = old.ModifyIndex // so that only the content is compared
 	if found && proto.Equal(n, old) {
 		return res, nil
 	}

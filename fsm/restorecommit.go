@@ -191,15 +191,22 @@ func (c *restoreCommit) check() (*command.Result, *snapshot.Header, error) {
 		c.times.Source = backup
 		return &c.times
 	})
-	switch {
-	case refusable(err), err == nil && (h.Format > c.format || h.Since != 0 || (footer.Records == 0 && h.Index == 0)):
-	case err != nil:
+	if err != nil && !refusable(err) {
 		return nil, nil, err
-	case bytes.Equal(sum.Sum(nil), c.Sha256):
+	}
+	if err == nil && c.accepts(h, footer) && bytes.Equal(sum.Sum(nil), c.Sha256) {
 		return res, &h, nil
 	}
 	res.Code, res.Succeeded = command.Result_RESTORE_REFUSED, false
 	return res, nil, nil
+}
+
+// accepts reports whether an intact file is a backup that can replace the state.
+func (c *restoreCommit) accepts(h snapshot.Header, footer snapshot.Footer) bool {
+	tooNew := h.Format > c.format // members of an earlier version could not read its records
+	isIncrement := h.Since != 0
+	isEmpty := footer.Records == 0 && h.Index == 0
+	return !tooNew && !isIncrement && !isEmpty
 }
 
 // refusable reports whether an error is about the content of the pieces, which is the same on
@@ -254,6 +261,8 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Clients remember indexes, so the state moves ahead of the log unless the log has passed all
+	// indexes of the backup's cluster.
 	at := c.entry
 	if max(c.Index, h.Index) >= c.entry {
 		at = max(c.Index, max(c.entry, h.Index)+restoreGap)

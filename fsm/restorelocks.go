@@ -48,17 +48,21 @@ func (c *restoreCommit) lockDelays(now int64) (*lockDelays, error) {
 		return d, nil
 	}
 	backup, err := c.backup(now)
-	for err == nil {
-		var r snapshot.Record
-		r, err = backup.Next()
-		if err == nil {
-			err = d.compare(r)
-		}
-	}
-	if !errors.Is(err, io.EOF) {
+	if err != nil {
 		return nil, err
 	}
-	return d, nil
+	for {
+		r, err := backup.Next()
+		if errors.Is(err, io.EOF) {
+			return d, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		if err := d.compare(r); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // add raises the delays of a key.

@@ -118,9 +118,13 @@ func leaveSession(tx *entryTx, stored []byte, ses *record.Session) error {
 		return err
 	}
 	lease, found, err := tx.Lease(stored)
-	if err != nil || (found && lease.Deadline <= now) {
+	if err != nil {
 		return err
 	}
+	if found && lease.Deadline <= now {
+		return nil
+	}
+	// A lease of one nanosecond makes the session due, so that ticks continue to end it.
 	return tx.lease(stored, 1)
 }
 

@@ -16,6 +16,9 @@ import (
 
 // Snapshot pins the state as of the last applied index and returns at once. Writes continue while
 // the snapshot is streamed.
+//
+// Do not persist a snapshot while the log is replayed onto an engine that is ahead of it. The
+// engine could then drop versions that the rest of the replay reads.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock() // the counts belong to this index
 	defer f.mu.Unlock()

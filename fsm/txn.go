@@ -18,7 +18,7 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 		return nil, err
 	}
 	if tx.excessive() {
-		return tooMuch(tx, 0, holds), nil
+		return refuseTooLarge(tx, 0, holds), nil
 	}
 	ops := txn.Then
 	if !holds {
@@ -43,14 +43,14 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 			return &command.Result{Code: command.Result_RESULT_TOO_LARGE, Index: tx.Index(), Succeeded: holds, FailedOp: uint32(i)}, nil
 		}
 		if tx.excessive() {
-			return tooMuch(tx, i, holds), nil
+			return refuseTooLarge(tx, i, holds), nil
 		}
 	}
 	return res, nil
 }
 
-// tooMuch undoes a transaction that compares or rewrites more bytes than it may.
-func tooMuch(tx *entryTx, op int, holds bool) *command.Result {
+// refuseTooLarge undoes a transaction that compares or rewrites more bytes than it may.
+func refuseTooLarge(tx *entryTx, op int, holds bool) *command.Result {
 	tx.Rollback()
 	return &command.Result{Code: command.Result_RESULT_TOO_LARGE, Index: tx.Index(), Succeeded: holds, FailedOp: uint32(op), Limit: command.MaxStoredBytes}
 }
@@ -85,7 +85,9 @@ func refused(code command.Result_Code) (*command.Result, error) {
 // transaction's own earlier operations.
 func refuse(tx *entryTx, res *command.Result, op int, key []byte, holds bool) (*command.Result, error) {
 	tx.Rollback()
-	res.Index, res.Succeeded, res.FailedOp = tx.Index(), holds, uint32(op)
+	res.Index = tx.Index()
+	res.Succeeded = holds
+	res.FailedOp = uint32(op)
 	kv, _, err := readHead(tx, keys.KVKey(key))
 	if err != nil {
 		return nil, err
@@ -142,7 +144,9 @@ func compare(tx *entryTx, c *command.Compare) (bool, error) {
 	switch c.Target {
 	case command.Compare_VALUE:
 		equality := c.Operator == command.Compare_EQUAL || c.Operator == command.Compare_NOT_EQUAL
-		if !found || (equality && length != len(c.Value)) {
+		// Values of different lengths are unequal, so the stored value need not be read.
+		decidedByLength := equality && length != len(c.Value)
+		if !found || decidedByLength {
 			return c.Operator == command.Compare_NOT_EQUAL, checkOperator(c.Operator)
 		}
 		tx.work.add(0, length)

@@ -150,8 +150,9 @@ const (
 	Op_GET              Op_Kind = 2
 	Op_DELETE           Op_Kind = 3
 	Op_DELETE_PREFIX    Op_Kind = 4
-	// ACQUIRE is a SET that also makes `session` the holder of the key; RELEASE ends that
-	// (with a value it is a SET too). They fail with LOCK_HELD, LOCK_DELAY, SESSION_NOT_FOUND, NOT_HOLDER.
+	// ACQUIRE is a SET that also makes `session` the holder of the key. RELEASE frees the key, and
+	// with has_value also writes it. They can fail with LOCK_HELD, LOCK_DELAY, SESSION_NOT_FOUND or
+	// NOT_HOLDER.
 	Op_ACQUIRE Op_Kind = 5
 	Op_RELEASE Op_Kind = 6
 )
@@ -367,16 +368,16 @@ const (
 	Acl_STEP_UNSPECIFIED Acl_Step = 0
 	// SET_POLICY creates or replaces a policy.
 	Acl_SET_POLICY Acl_Step = 1
-	// DELETE_POLICY: ACL_NOT_FOUND, or ACL_IN_USE while a token has the policy.
+	// DELETE_POLICY fails with ACL_NOT_FOUND, or with ACL_IN_USE while a token has the policy.
 	Acl_DELETE_POLICY Acl_Step = 2
-	// CREATE_TOKEN: ACL_EXISTS, or ACL_NOT_FOUND for a policy that does not exist.
+	// CREATE_TOKEN fails with ACL_EXISTS, or with ACL_NOT_FOUND for a policy that does not exist.
 	Acl_CREATE_TOKEN Acl_Step = 3
-	// ROTATE_TOKEN replaces the secret of a token and keeps all else. ACL_NOT_FOUND.
+	// ROTATE_TOKEN replaces only the secret of a token, or fails with ACL_NOT_FOUND.
 	Acl_ROTATE_TOKEN Acl_Step = 4
-	// DELETE_TOKEN: ACL_NOT_FOUND.
+	// DELETE_TOKEN fails with ACL_NOT_FOUND if the token does not exist.
 	Acl_DELETE_TOKEN Acl_Step = 5
-	// BOOTSTRAP creates the first token, which has the policy "management". ACL_BOOTSTRAPPED
-	// unless it is the first one, or the first one after a RESET.
+	// BOOTSTRAP creates the first token, which has the policy "management". Another BOOTSTRAP fails
+	// with ACL_BOOTSTRAPPED until a RESET.
 	Acl_BOOTSTRAP Acl_Step = 6
 	// RESET allows one more BOOTSTRAP. A RESET with the id of the last one has no effect.
 	Acl_RESET Acl_Step = 7
@@ -630,6 +631,7 @@ func (Result_Code) EnumDescriptor() ([]byte, []int) {
 	return file_fsm_command_command_proto_rawDescGZIP(), []int{25, 0}
 }
 
+// Header has the fields that all types of entries share.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// idempotency_key, if not empty, makes a repeated command return the first result.
@@ -646,7 +648,7 @@ type Header struct {
 	RegistryQuota uint64 `protobuf:"varint,4,opt,name=registry_quota,json=registryQuota,proto3" json:"registry_quota,omitempty"`
 	// token and token_version name the identity that has authorized the command (acl.Identity);
 	// token is empty for a request without one. If either is set, the entry is applied only if the
-	// identity still has this version and has not expired. ACCESS_CHANGED.
+	// identity still has this version and has not expired. Otherwise the result is ACCESS_CHANGED.
 	Token         string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
 	TokenVersion  uint64 `protobuf:"fixed64,6,opt,name=token_version,json=tokenVersion,proto3" json:"token_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -729,11 +731,11 @@ func (x *Header) GetTokenVersion() uint64 {
 type Op struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Op_Kind                `protobuf:"varint,1,opt,name=kind,proto3,enum=konsul.command.v1.Op_Kind" json:"kind,omitempty"`
-	// key; for DELETE_PREFIX the prefix (empty = every key).
+	// key is the key, or the prefix for DELETE_PREFIX. The empty prefix matches every key.
 	Key   []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Value []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	Flags uint64 `protobuf:"varint,4,opt,name=flags,proto3" json:"flags,omitempty"`
-	// cas: the condition on the key's modify_index; 0 = must be absent.
+	// cas, if set, is the modify_index that the key must have; 0 = the key must not exist.
 	Cas *uint64 `protobuf:"varint,5,opt,name=cas,proto3,oneof" json:"cas,omitempty"`
 	// ttl is how long the key lives, in nanoseconds of cluster time; 0 = until it is deleted.
 	// For SET and ACQUIRE.
@@ -842,6 +844,7 @@ func (x *Op) GetUnlessSame() bool {
 	return false
 }
 
+// Compare is a condition of a Txn on the state before the entry.
 type Compare struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Key      []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -928,7 +931,8 @@ func (x *Compare) GetExists() bool {
 	return false
 }
 
-// Txn is every change of keys. A single put is a Txn with one op.
+// Txn runs the operations of `then` if all comparisons hold, and otherwise those of `else`. Every
+// write of keys is a Txn: a single put has one operation and no comparison.
 type Txn struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Compare       []*Compare             `protobuf:"bytes,1,rep,name=compare,proto3" json:"compare,omitempty"`
@@ -1154,8 +1158,8 @@ func (x *MemberRemove) GetId() string {
 	return ""
 }
 
-// Tick advances cluster time to the entry's stamp and ends what is due, at most
-// MaxExpiriesPerTick records.
+// Tick advances cluster time to the entry's stamp, and expires at most MaxExpiriesPerTick records
+// whose deadline has passed.
 type Tick struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1710,8 +1714,8 @@ func (x *SessionDestroy) GetId() string {
 	return ""
 }
 
-// Batch applies several commands as one entry: all of them, or none if an expectation or a comparison of its
-// transaction does not hold (CAS_CONFLICT), or a command is refused.
+// Batch applies several commands atomically, as one entry. It has no effect if a command is
+// refused, or if an expectation or a comparison of its transaction fails (CAS_CONFLICT).
 type Batch struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Expect []*Expect              `protobuf:"bytes,1,rep,name=expect,proto3" json:"expect,omitempty"`
@@ -1774,12 +1778,12 @@ func (x *Batch) GetUseReserve() bool {
 	return false
 }
 
-// Expect is a condition on the state before the entry: the record was modified at an index, or does not
-// exist (0). CAS_CONFLICT.
+// Expect requires that a record has modify_index before the entry; 0 = it must not exist. Otherwise
+// the result is CAS_CONFLICT.
 type Expect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The record of an instance (service and instance), of a check of a node (node and check), or of a node
-	// (node).
+	// These fields name an instance (service and instance), a check of a node (node and check), or a
+	// node (node).
 	Service       string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
 	Instance      string `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
 	Node          string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
@@ -2007,7 +2011,7 @@ type UserEvent struct {
 	Id      string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name    string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Payload []byte `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
-	// Who it is for: expressions that only clients interpret.
+	// The filters select the recipients. Only clients interpret them.
 	NodeFilter    string `protobuf:"bytes,4,opt,name=node_filter,json=nodeFilter,proto3" json:"node_filter,omitempty"`
 	ServiceFilter string `protobuf:"bytes,5,opt,name=service_filter,json=serviceFilter,proto3" json:"service_filter,omitempty"`
 	TagFilter     string `protobuf:"bytes,6,opt,name=tag_filter,json=tagFilter,proto3" json:"tag_filter,omitempty"`
@@ -2179,7 +2183,7 @@ func (x *BackupMark) GetTimeline() uint32 {
 	return 0
 }
 
-// Acl changes the policies and tokens that say who may do what.
+// Acl changes a policy or a token.
 type Acl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Step  Acl_Step               `protobuf:"varint,1,opt,name=step,proto3,enum=konsul.command.v1.Acl_Step" json:"step,omitempty"`
@@ -2188,7 +2192,7 @@ type Acl struct {
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
 	// rules are those of the policy, in JSON (internal/security/acl).
 	Rules string `protobuf:"bytes,4,opt,name=rules,proto3" json:"rules,omitempty"`
-	// sha256 is of the token's secret, which is random.
+	// sha256 is the hash of the token's secret, which is random.
 	Sha256   []byte   `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Policies []string `protobuf:"bytes,6,rep,name=policies,proto3" json:"policies,omitempty"`
 	// ttl is how long a new token is valid, in nanoseconds of cluster time; 0 = until it is deleted.
@@ -2336,7 +2340,7 @@ type Restore struct {
 	Seq    uint64 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
 	Data   []byte `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
 	Chunks uint64 `protobuf:"varint,6,opt,name=chunks,proto3" json:"chunks,omitempty"`
-	// sha256 is of all pieces, for COMMIT.
+	// sha256 is the hash of the concatenated pieces, for COMMIT.
 	Sha256 []byte `protobuf:"bytes,7,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	// with_acl, for COMMIT: the policies and tokens are those of the backup, not those of the
 	// cluster.
@@ -2449,7 +2453,7 @@ type Result struct {
 	// succeeded: the compares held, so `then` ran.
 	Succeeded bool        `protobuf:"varint,3,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
 	Results   []*OpResult `protobuf:"bytes,4,rep,name=results,proto3" json:"results,omitempty"`
-	// failed_op is which op failed, for CAS_CONFLICT.
+	// failed_op is the position of the refused operation in its branch, counted from 0.
 	FailedOp uint32 `protobuf:"varint,5,opt,name=failed_op,json=failedOp,proto3" json:"failed_op,omitempty"`
 	// modify_index and exists are the current state of the failed op's key, for CAS_CONFLICT.
 	ModifyIndex uint64 `protobuf:"varint,6,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
@@ -2461,7 +2465,7 @@ type Result struct {
 	Limit uint64 `protobuf:"varint,10,opt,name=limit,proto3" json:"limit,omitempty"`
 	// count is how many instances ServiceDelete removed, or records Tick expired.
 	Count uint64 `protobuf:"varint,11,opt,name=count,proto3" json:"count,omitempty"`
-	// create_index of what was set.
+	// create_index is the create index of the record that the command wrote.
 	CreateIndex uint64 `protobuf:"varint,12,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
 	// more: the entry has reached its bound and there is more to do. The next Tick continues;
 	// the proposer repeats a SessionDestroy or ServiceDelete.
@@ -2472,10 +2476,10 @@ type Result struct {
 	// without_values: the result for a repeated idempotency key lacks the values that the GETs
 	// returned. The proposer reads them as they were at index.
 	WithoutValues bool `protobuf:"varint,15,opt,name=without_values,json=withoutValues,proto3" json:"without_values,omitempty"`
-	// name is of a policy or token, for the codes of Acl.
+	// name is the policy or token that an ACL_ code refers to.
 	Name string `protobuf:"bytes,16,opt,name=name,proto3" json:"name,omitempty"`
-	// parts are the results of a Batch, or up to the part that was refused: the last one. If an expectation did
-	// not hold, there is none, and failed_op is its number.
+	// parts are the results of the parts of a Batch. If a part was refused, its result is the last.
+	// If an expectation failed, parts is empty and failed_op is the position of that expectation.
 	Parts         []*Result `protobuf:"bytes,17,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2630,9 +2634,10 @@ func (x *Result) GetParts() []*Result {
 	return nil
 }
 
+// OpResult is the result of one Op.
 type OpResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// found: GET and DELETE: the key was there.
+	// found reports whether the key existed, for GET and DELETE.
 	Found       bool   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Value       []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Flags       uint64 `protobuf:"varint,3,opt,name=flags,proto3" json:"flags,omitempty"`

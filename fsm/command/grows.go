@@ -21,7 +21,10 @@ func Grows(entry []byte) bool {
 		return Unmarshal(e.Payload, &b) != nil || slices.ContainsFunc(b.Parts, growPart)
 	case Type_TYPE_ACL:
 		var a Acl
-		return Unmarshal(e.Payload, &a) != nil || a.Step == Acl_SET_POLICY || a.Step == Acl_CREATE_TOKEN || a.Step == Acl_BOOTSTRAP
+		if Unmarshal(e.Payload, &a) != nil {
+			return true
+		}
+		return a.Step == Acl_SET_POLICY || a.Step == Acl_CREATE_TOKEN || a.Step == Acl_BOOTSTRAP
 	case Type_TYPE_RESTORE:
 		var r Restore
 		return Unmarshal(e.Payload, &r) != nil || r.Step != Restore_ABORT
@@ -38,7 +41,11 @@ func Grows(entry []byte) bool {
 // growPart is Grows for a part. The records of members are few, and the sessions of a lost member
 // must be able to end.
 func growPart(p *Part) bool {
-	return p.ServiceSet != nil || p.CheckSet != nil || (p.NodeSet != nil && !p.NodeSet.Member) || grow(p.GetTxn().GetThen()) || grow(p.GetTxn().GetElse())
+	setsClientNode := p.NodeSet != nil && !p.NodeSet.Member
+	if p.ServiceSet != nil || p.CheckSet != nil || setsClientNode {
+		return true
+	}
+	return grow(p.GetTxn().GetThen()) || grow(p.GetTxn().GetElse())
 }
 
 func grow(ops []*Op) bool { return slices.ContainsFunc(ops, growOp) }

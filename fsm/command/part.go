@@ -7,7 +7,8 @@ func (p *Part) Command() (t Type, m proto.Message) {
 	n := 0
 	take := func(given bool, of Type, message proto.Message) {
 		if given {
-			n, t, m = n+1, of, message
+			n++
+			t, m = of, message
 		}
 	}
 	take(p.GetTxn() != nil, Type_TYPE_TXN, p.GetTxn())

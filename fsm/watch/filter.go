@@ -77,7 +77,9 @@ func (t target) affectedBy(c *mvcc.Change) bool {
 	if !c.Prefix {
 		return t.matches(c.Key)
 	}
-	return bytes.HasPrefix(t.stored, c.Key) || (!t.exact && bytes.HasPrefix(c.Key, t.stored))
+	deletesAll := bytes.HasPrefix(t.stored, c.Key)
+	deletesPart := !t.exact && bytes.HasPrefix(c.Key, t.stored)
+	return deletesAll || deletesPart
 }
 
 // watched reports whether changes of a stored key wake watchers. Changes of internal

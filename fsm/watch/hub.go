@@ -118,7 +118,9 @@ func (h *Hub) Resume(at uint64) {
 	}
 	fresh := newRing(at)
 	fresh.maxEvents, fresh.maxBytes = h.ring.maxEvents, h.ring.maxBytes
-	h.ring, h.oldest, h.replacedAt = fresh, at, time.Now()
+	h.ring = fresh
+	h.oldest = at
+	h.replacedAt = time.Now()
 	h.suspended = false
 }
 

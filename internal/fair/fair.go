@@ -125,7 +125,10 @@ func (h *groupHeap) Len() int { return len(*h) }
 
 func (h *groupHeap) Less(i, j int) bool {
 	a, b := (*h)[i], (*h)[j]
-	return a.Len() > b.Len() || (a.Len() == b.Len() && a.oldest().order < b.oldest().order)
+	if a.Len() != b.Len() {
+		return a.Len() > b.Len()
+	}
+	return a.oldest().order < b.oldest().order
 }
 
 func (h *groupHeap) Swap(i, j int) {

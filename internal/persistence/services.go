@@ -37,7 +37,9 @@ const (
 
 // startServices continues from the time that the engine has stored.
 func (s *standalone) startServices() {
-	s.opened, s.elapsed, s.stop = time.Now(), time.Since, make(chan struct{})
+	s.opened = time.Now()
+	s.elapsed = time.Since
+	s.stop = make(chan struct{})
 	v, err := s.db.View()
 	if err != nil {
 		return
@@ -50,7 +52,9 @@ func (s *standalone) startServices() {
 		return
 	}
 	s.base = now
-	if found, goOn, err := v.NextDue(keys.DueKey(swept, nil), maxTidied); err == nil && (found != nil || goOn != nil) {
+	found, resume, err := v.NextDue(keys.DueKey(swept, nil), maxTidied)
+	mayHaveDeadlines := found != nil || resume != nil
+	if err == nil && mayHaveDeadlines {
 		s.keepTidy()
 	}
 }

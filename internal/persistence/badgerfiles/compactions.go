@@ -192,7 +192,9 @@ func (c *Compactions) follow() bool {
 
 // apply processes the changes of one compaction, or of one flushed memtable.
 func (c *Compactions) apply(set *pb.ManifestChangeSet) {
-	created, deleted, disordered := []*pb.ManifestChange(nil), 0, false
+	var created []*pb.ManifestChange
+	deleted := 0
+	disordered := false
 	for _, change := range set.GetChanges() {
 		if change.GetOp() == pb.ManifestChange_DELETE {
 			deleted++

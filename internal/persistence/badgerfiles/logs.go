@@ -93,7 +93,9 @@ func allocateLog(path string, create bool, size int64) error {
 		return err
 	}
 	err = filesys.Allocate(f, size)
-	if info, serr := f.Stat(); err != nil && create && serr == nil && info.Size() == 0 {
+	info, statErr := f.Stat()
+	isEmpty := statErr == nil && info.Size() == 0
+	if err != nil && create && isEmpty {
 		// Badger must not find the file without its blocks. If Badger has just begun to use it,
 		// the file has a length and stays.
 		err = errors.Join(err, os.Remove(path))

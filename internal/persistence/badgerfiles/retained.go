@@ -122,7 +122,10 @@ func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error 
 		}
 	}
 	for name, mark := range l.Logs {
-		if _, ok := retained[name]; l.Retained && mark > logHeaderLen && logs[LogID(name)] == 0 && !ok {
+		_, hasLink := retained[name]
+		hadRecords := mark > logHeaderLen
+		bothNamesMissing := logs[LogID(name)] == 0 && !hasLink
+		if l.Retained && hadRecords && bothNamesMissing {
 			return fmt.Errorf("%w: %s is missing, with %d bytes that were durable", ErrCorrupt, filepath.Join(l.dir, name), mark)
 		}
 	}
@@ -143,10 +146,13 @@ func (l *Logs) findLost(logs map[uint64]int64, retained map[string]int64) error 
 func (l *Logs) truncateFlushed(logs map[uint64]int64, retained map[string]int64) error {
 	newest := uint64(0) // logs below this number were flushed
 	for name, mark := range l.Logs {
-		switch size, known := retained[name]; {
+		linkSize, hasLink := retained[name]
+		flushed := hasLink && linkSize == 0 && logs[LogID(name)] == 0
+		hadRecords := mark > logHeaderLen
+		switch {
 		case mark == flushedMark:
 			newest = max(newest, LogID(name)+1)
-		case known && size == 0 && mark > logHeaderLen && logs[LogID(name)] == 0:
+		case flushed && hadRecords:
 			newest = max(newest, LogID(name))
 		}
 	}

@@ -89,7 +89,9 @@ var kinds = [KindEnd]struct {
 func KindOf(stored []byte) (Kind, []byte) {
 	for k := KindKV; k < KindEnd; k++ {
 		prefix := kinds[k].prefix
-		if rest, ok := bytes.CutPrefix(stored, []byte(prefix)); ok && (len(rest) == 0 || strings.HasSuffix(prefix, ":")) {
+		rest, ok := bytes.CutPrefix(stored, []byte(prefix))
+		// A prefix without a final colon is the complete key of a single record.
+		if ok && (len(rest) == 0 || strings.HasSuffix(prefix, ":")) {
 			return k, rest
 		}
 	}

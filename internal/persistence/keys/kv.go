@@ -60,7 +60,9 @@ func ReadKV(b []byte) (f KVFields, err error) {
 			switch num {
 			case kvValueField:
 				f.ValueLen = len(v)
-				f.Headless = f.Headless || at != 1 || tag != 1 || n != protowire.SizeBytes(len(v))
+				// EncodeRecord puts the value first, with the shortest tag and length.
+				canonical := at == 1 && tag == 1 && n == protowire.SizeBytes(len(v))
+				f.Headless = f.Headless || !canonical
 				head -= tag + n
 			case kvSessionField:
 				f.Session = v

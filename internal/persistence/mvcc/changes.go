@@ -182,7 +182,9 @@ func (v *historyView) page(ctx context.Context, next []Change, upTo uint64, limi
 		if i > 0 && c.Index != next[i-1].Index {
 			n = i
 		}
-		if c.Index > upTo || (n > 0 && (i >= limit || bytes > maxChangeBytes)) {
+		// A page has at least one complete index, however large it is.
+		full := n > 0 && (i >= limit || bytes > maxChangeBytes)
+		if c.Index > upTo || full {
 			break
 		}
 		if i%scanCheckEvery == 0 {
@@ -379,7 +381,8 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 		item, err := v.engine.guard.Get(v.txn, prefix)
 		if err == nil {
 			version := item.Version
-			return version > after || (ranges.hides(prefix, version, v.index) && !ranges.hides(prefix, version, after)), nil
+			deletedSince := ranges.hides(prefix, version, v.index) && !ranges.hides(prefix, version, after)
+			return version > after || deletedSince, nil
 		}
 		if !errors.Is(err, badger.ErrKeyNotFound) {
 			return false, err

@@ -120,7 +120,8 @@ func (db *DB) compact(ctx context.Context, eng *engineDir) error {
 		}
 		lower := slices.ContainsFunc(eng.bdb.Levels()[1:], func(l badger.LevelInfo) bool { return l.NumTables > 0 })
 		if !lower && extra > 0 && eng.floor.Load() > 0 && db.checkSpaceToCompact(eng) == nil {
-			passes, extra = passes+1, extra-1
+			passes++
+			extra--
 		}
 	}
 	if err := eng.damageErr(); err != nil {

@@ -14,7 +14,7 @@ const benchKeys = 100_000
 
 // BenchmarkCompression compares plain tables with Snappy, which needs a block cache. The data fits
 // only into the larger cache. Run each case in its own process with -benchtime 1x, because peak-MiB
-// is the peak of the process. DESIGN.md has the results.
+// is the peak of the process. DESIGN.md summarizes the results.
 func BenchmarkCompression(b *testing.B) {
 	values := map[string]func(uint64) []byte{"random": func(n uint64) []byte { return randomBytes(n, 256) }, "json": jsonValue}
 	for name, value := range values {

@@ -50,7 +50,9 @@ func (c *continued) Next() (snapshot.Record, error) {
 	c.reset = true
 	var last record.Reset
 	if err != nil || !bytes.Equal(r.Key, keys.ResetKey()) {
-		c.pending, c.next, c.err = true, r, err
+		c.pending = true
+		c.next = r
+		c.err = err
 	} else if err := keys.DecodeAt(r.Key, r.Value, &last); err != nil {
 		return r, err
 	}

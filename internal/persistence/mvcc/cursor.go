@@ -82,9 +82,9 @@ func (c *cursor) Close() { c.it.Close() }
 type live struct {
 	ranges *ranges
 	at     uint64 // the index that is read
-	// last is the key whose newest version was read last; met reports whether there is one.
-	last []byte
-	met  bool
+	// last is the key whose newest version was read last; hasLast reports whether there is one.
+	last    []byte
+	hasLast bool
 	// older counts the versions of last after the newest.
 	older int
 	// eager is the number of further keys whose older versions are skipped without steps.
@@ -104,13 +104,13 @@ const (
 	// eagerKeys is the number of keys for which the cursor then seeks at once, because neighbors
 	// tend to have as many versions. A wrong guess costs one seek for each.
 	eagerKeys = 32
-	// worthNoting is how many deleted keys in a row are recorded as a gap. A longer row is recorded
+	// minGapKeys is how many deleted keys in a row are recorded as a gap. A longer row is recorded
 	// every noteGapsEvery keys: gaps rejects gaps that were read too long ago.
-	worthNoting   = 64
+	minGapKeys    = 64
 	noteGapsEvery = 4096
 )
 
-func (l *live) begin() { l.met, l.older, l.dead = false, 0, 0 }
+func (l *live) begin() { l.hasLast, l.older, l.dead = false, 0, 0 }
 
 // skipHidden moves to the next version to show, if the cursor is not at one.
 func (c *cursor) skipHidden() {
@@ -118,24 +118,26 @@ func (c *cursor) skipHidden() {
 	for c.Valid() {
 		item := c.it.Item()
 		key := item.Key()
-		if l.met && bytes.Equal(key, l.last) {
-			c.passVersion()
+		if l.hasLast && bytes.Equal(key, l.last) {
+			c.skipVersion()
 			continue
 		}
-		l.last, l.met, l.older = append(l.last[:0], key...), true, 0
+		l.last = append(l.last[:0], key...)
+		l.hasLast = true
+		l.older = 0
 		if !item.IsDeletedOrExpired() && !l.ranges.hides(key, item.Version(), l.at) {
 			c.endRow(key)
 			return
 		}
-		c.passDead(key)
+		c.skipDeleted(key)
 	}
 	if c.Err() == nil && !l.spent && l.dead > 0 {
 		c.endRow(keys.PrefixEnd(c.opts.Prefix))
 	}
 }
 
-// passVersion skips one older version of the last key, or all of them.
-func (c *cursor) passVersion() {
+// skipVersion skips one older version of the last key, or all of them.
+func (c *cursor) skipVersion() {
 	l := c.live
 	l.older++
 	switch {
@@ -150,14 +152,16 @@ func (c *cursor) passVersion() {
 	c.it.Seek(append(l.last, 0)) // the next possible key
 }
 
-// passDead skips a key that does not exist, or the gap that it is in.
-func (c *cursor) passDead(key []byte) {
+// skipDeleted skips a key that does not exist, or the gap that it is in.
+func (c *cursor) skipDeleted(key []byte) {
 	l := c.live
 	if l.dead == 0 {
 		l.from = append(l.from[:0], key...)
 	}
 	l.dead++
-	if l.dead&(l.dead-1) == 0 { // not each time: a lookup costs more than a step
+	// A lookup costs more than a step, so it happens only after 1, 2, 4, 8, ... deleted keys.
+	isPowerOfTwo := l.dead&(l.dead-1) == 0
+	if isPowerOfTwo {
 		if to := c.engine.gaps.at(key, l.at); to != nil {
 			c.it.Seek(to)
 			return
@@ -184,7 +188,7 @@ func (c *cursor) pass() {
 
 // endRow ends a row of deleted keys before to, and records it as a gap if it is long enough.
 func (c *cursor) endRow(to []byte) {
-	if c.live.dead >= worthNoting && to != nil {
+	if c.live.dead >= minGapKeys && to != nil {
 		c.engine.gaps.note(c.live.from, to, c.live.at)
 	}
 	c.live.dead = 0

@@ -17,7 +17,7 @@ import (
 // NextDue finds the earliest entry of the index of deadlines at or after a stored key (see
 // keys.DueKey), in at most budget entries, deleted ones included. It returns the entry; or nil and
 // the key to continue from; or nil twice if there is none.
-func (v *View) NextDue(from []byte, budget int) (found, goOn []byte, err error) {
+func (v *View) NextDue(from []byte, budget int) (found, resume []byte, err error) {
 	if v.engine == nil {
 		return nil, nil, ErrClosed
 	}
@@ -29,12 +29,12 @@ func (v *View) NextDue(from []byte, budget int) (found, goOn []byte, err error) 
 		}
 		budget--
 		if budget <= 0 {
-			goOn = append(item.KeyCopy(nil), 0) // the next possible key
+			resume = append(item.KeyCopy(nil), 0) // the next possible key
 			return ErrStop
 		}
 		return nil
 	}))
-	return found, goOn, err
+	return found, resume, err
 }
 
 // Due is an entry of the index of deadlines.
@@ -51,9 +51,9 @@ func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
 		return nil, t.u.err
 	}
 	var due []Due
-	mine := t.overlay([]byte(keys.DuePrefix))
-	for len(mine) > 0 && bytes.Compare(mine[0].key, keys.DueKey(from, nil)) < 0 {
-		mine = mine[1:]
+	overlay := t.overlay([]byte(keys.DuePrefix))
+	for len(overlay) > 0 && bytes.Compare(overlay[0].key, keys.DueKey(from, nil)) < 0 {
+		overlay = overlay[1:]
 	}
 	add := func(key []byte) error {
 		deadline, subject, ok := keys.DueAt(key)
@@ -65,9 +65,9 @@ func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
 	}
 	// own adds this run's writes up to key, and reports whether it wrote key itself.
 	own := func(key []byte) (bool, error) {
-		for len(mine) > 0 && (key == nil || bytes.Compare(mine[0].key, key) <= 0) {
-			c := mine[0]
-			mine = mine[1:]
+		for len(overlay) > 0 && (key == nil || bytes.Compare(overlay[0].key, key) <= 0) {
+			c := overlay[0]
+			overlay = overlay[1:]
 			if c.found {
 				if err := add(c.key); err != nil {
 					return false, err

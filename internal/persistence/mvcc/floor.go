@@ -32,7 +32,9 @@ func (db *DB) AdvanceFloor(newestSnapshot uint64) {
 		// replay writes them again, and reads the state that it starts from.
 		target = min(target, eng.durable.Load())
 	}
-	if eng.raiseFloor(target) || eng.floor.Load() > eng.savedFloor {
+	raised := eng.raiseFloor(target)
+	unsaved := eng.floor.Load() > eng.savedFloor // also after an earlier call has failed
+	if raised || unsaved {
 		failpoint.Hit("floor.after-raise")
 		eng.stateMu.Lock()
 		err = eng.writeState()

@@ -86,17 +86,18 @@ func (gs *gaps) add(g gap) {
 	}
 	last := first
 	for ; last < len(gs.list) && bytes.Compare(gs.list[last].from, g.to) <= 0; last++ {
-		met := gs.list[last]
-		g.since = max(g.since, met.since)
-		if bytes.Compare(met.from, g.from) < 0 {
-			g.from = met.from
+		other := gs.list[last]
+		g.since = max(g.since, other.since)
+		if bytes.Compare(other.from, g.from) < 0 {
+			g.from = other.from
 		}
-		if bytes.Compare(met.to, g.to) > 0 {
-			g.to = met.to
+		if bytes.Compare(other.to, g.to) > 0 {
+			g.to = other.to
 		}
 	}
 	if len(gs.list)-(last-first) >= maxGaps {
-		gs.list, first, last = nil, 0, 0
+		gs.list = nil // the cache is full; scans find the gaps again
+		first, last = 0, 0
 	}
 	gs.list = slices.Replace(gs.list, first, last, g)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // heavyKey finds the key that gets most of the written bytes, if there is one. All keys share the
-// history's part of the disk, so the operator must learn which one uses it up.
+// history's part of the disk, so the operator must know which one uses it up.
 //
 // It is the majority vote of Boyer and Moore, weighted by bytes: a write of the candidate adds to
 // its lead, and any other write takes from it. That needs no counter for each key.

@@ -54,7 +54,8 @@ type hotBucket struct {
 // init counts the tables that one key has made larger than others. Badger ends a table only between
 // keys, so that key is the table's last.
 func (h *hotKeys) init(limit int64, tables []badger.TableInfo) {
-	h.step, h.seed = limit/2, maphash.MakeSeed()
+	h.step = limit / 2
+	h.seed = maphash.MakeSeed()
 	h.trim.Store(new(hotKey))
 	for _, t := range tables {
 		switch size := int64(t.UncompressedSize); {
@@ -87,7 +88,9 @@ func (h *hotKeys) add(key []byte, index uint64, size int64) {
 	b.overdue.Store(b.trim)
 	h.overdue.Store(max(h.overdue.Load(), b.trim))
 	h.raiseTrim(key, b.last)
-	b.bytes, b.trim, b.last = 0, b.last, max(b.last, index)
+	b.bytes = 0
+	b.trim = b.last
+	b.last = max(b.last, index)
 }
 
 func (h *hotKeys) raiseTrim(key []byte, index uint64) {

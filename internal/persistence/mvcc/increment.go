@@ -47,11 +47,15 @@ func (v *View) increment(ctx context.Context, since uint64, out *snapshot.Writer
 // scan merges the newer versions of all keys and all versions of the unswept prefixes, by key.
 func (in *increment) scan(ctx context.Context) error {
 	left := in.unswept
-	scanUnswept := func(upTo []byte) (err error) {
-		for ; err == nil && len(left) > 0 && (upTo == nil || left[0] <= string(upTo)); left = left[1:] {
-			err = in.view.history(ctx, []byte(left[0]), in.last, 0, in.add)
+	// scanUnswept reads the remaining prefixes up to a key, or all of them for nil.
+	scanUnswept := func(upTo []byte) error {
+		for len(left) > 0 && (upTo == nil || left[0] <= string(upTo)) {
+			if err := in.view.history(ctx, []byte(left[0]), in.last, 0, in.add); err != nil {
+				return err
+			}
+			left = left[1:]
 		}
-		return err
+		return nil
 	}
 	err := in.view.history(ctx, nil, nil, in.since, func(item *badger.Item) error {
 		if err := scanUnswept(item.Key()); err != nil {

@@ -84,7 +84,8 @@ func (r *ranges) touches(stored []byte, after, upTo uint64) bool {
 	}
 	return slices.ContainsFunc(r.list, func(x rangeTombstone) bool {
 		deleted := keys.KVKey(x.Prefix)
-		return after < x.Index && x.Index <= upTo && (bytes.HasPrefix(deleted, stored) || bytes.HasPrefix(stored, deleted))
+		overlaps := bytes.HasPrefix(deleted, stored) || bytes.HasPrefix(stored, deleted)
+		return overlaps && after < x.Index && x.Index <= upTo
 	})
 }
 

@@ -25,14 +25,18 @@ const (
 
 // begin prepares r for reads of eng at base, and drops the records that are not valid there.
 func (r *recent) begin(eng *engineDir, base uint64) {
-	if r.engine != eng || base < r.at || (base > r.at && r.at < eng.versionAtOpen) {
+	rewound := base < r.at
+	mayMissWrites := base > r.at && r.at < eng.versionAtOpen
+	if r.engine != eng || rewound || mayMissWrites {
 		r.forget()
 	}
 	r.engine, r.at = eng, base
 }
 
 func (r *recent) forget() {
-	r.young, r.old, r.bytes = make(map[string]content), nil, 0
+	r.young = make(map[string]content)
+	r.old = nil
+	r.bytes = 0
 }
 
 func (r *recent) get(key []byte) (content, bool) {
@@ -59,7 +63,9 @@ func (r *recent) put(key []byte, s content) {
 	r.young[string(key)] = s
 	r.bytes += len(s.value) + len(key) + recentOverhead
 	if r.bytes >= recentHalf {
-		r.young, r.old, r.bytes = make(map[string]content, len(r.young)), r.young, 0
+		r.old = r.young
+		r.young = make(map[string]content, len(r.old))
+		r.bytes = 0
 	}
 }
 

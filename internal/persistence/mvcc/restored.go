@@ -51,7 +51,9 @@ func (s *restored) Next() (snapshot.Record, error) {
 	}
 	if len(s.own) > 0 && (!s.have || bytes.Compare(s.own[0].Key, s.next.Key) <= 0) {
 		r := s.own[0]
-		s.have = s.have && !bytes.Equal(r.Key, s.next.Key)
+		if s.have && bytes.Equal(r.Key, s.next.Key) {
+			s.have = false // r replaces the backup's record
+		}
 		s.own = s.own[1:]
 		return r, nil
 	}

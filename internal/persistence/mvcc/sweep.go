@@ -27,8 +27,8 @@ const (
 	// sweepKeys and sweepBytes bound one step: the versions read and the bytes of keys written.
 	sweepKeys  = 1000
 	sweepBytes = 1 << 20
-	// sweepAgain is the pause after an error.
-	sweepAgain = time.Second
+	// sweepRetryPause is the pause after an error.
+	sweepRetryPause = time.Second
 )
 
 func (db *DB) wakeSweeper() {
@@ -55,7 +55,7 @@ func (db *DB) sweeper() {
 		select {
 		case <-db.closing.Done():
 			return
-		case <-time.After(sweepAgain):
+		case <-time.After(sweepRetryPause):
 			db.wakeSweeper()
 		}
 	}
@@ -146,9 +146,12 @@ func (s *sweepStep) read(eng *engineDir) error {
 	ranges := eng.ranges.Load()
 	it := eng.iterate(view, badger.IteratorOptions{Prefix: keys.KVKey(s.of.Prefix), AllVersions: true})
 	defer it.Close()
-	s.dead, s.bytes, s.alive = s.dead[:0], 0, 0
+	s.dead = s.dead[:0]
+	s.bytes = 0
+	s.alive = 0
 	var last []byte
-	own, met := false, false // for the last key: the entry wrote a record; a version from before the entry was read
+	rewritten := false   // the entry wrote a new record of the last key
+	sawPrevious := false // the last key's version before the entry was read
 	steps := 0
 	for it.Seek(s.from); it.Valid(); it.Next() {
 		item := it.Item()
@@ -157,19 +160,21 @@ func (s *sweepStep) read(eng *engineDir) error {
 				s.from = bytes.Clone(key)
 				return nil
 			}
-			last, own, met = append(last[:0], key...), false, false
+			last = append(last[:0], key...)
+			rewritten = false
+			sawPrevious = false
 		}
 		steps++
 		switch {
-		case met: // an older version
+		case sawPrevious: // an older version
 		case item.Version() == s.of.Index:
-			own = !item.IsDeletedOrExpired()
+			rewritten = !item.IsDeletedOrExpired()
 		default:
-			met = true
+			sawPrevious = true
 			if item.IsDeletedOrExpired() || ranges.hides(last, item.Version(), s.of.Index-1) {
 				continue
 			}
-			if err := s.add(eng, view, item, own); err != nil {
+			if err := s.add(eng, view, item, rewritten); err != nil {
 				return err
 			}
 		}
@@ -178,31 +183,34 @@ func (s *sweepStep) read(eng *engineDir) error {
 	return it.Err()
 }
 
-// add adds the tombstones of a key that the entry deleted. own means that the entry then wrote a
-// new record of it.
-func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, own bool) error {
-	var b keyRefs
+// add adds the tombstones of a key that the entry deleted. rewritten means that the entry then
+// wrote a new record of it.
+func (s *sweepStep) add(eng *engineDir, view *badger.Txn, item *badger.Item, rewritten bool) error {
+	var refs keyRefs
 	err := eng.withRecord(item, func(value []byte) (err error) {
-		b, err = refsOf(item.KeyCopy(nil), value)
+		refs, err = refsOf(item.KeyCopy(nil), value)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	s.alive++
-	if !own {
-		s.delete(b.stored)
+	if !rewritten {
+		s.delete(refs.stored)
 	}
 	if isStub(item) {
-		s.delete(blobKey(b.stored, item.Version()))
+		s.delete(blobKey(refs.stored, item.Version()))
 	}
-	for _, stored := range b.others() {
+	for _, stored := range refs.others() {
 		version, exists, err := eng.newestVersion(view, stored)
 		if err != nil {
 			return err
 		}
-		// It exists since before the entry, or has the entry's tombstone.
-		if exists != (version == s.of.Index) {
+		// A record that the entry itself wrote stays. A tombstone of the entry is written again;
+		// the top of this file says why.
+		olderRecord := exists && version != s.of.Index
+		ownTombstone := !exists && version == s.of.Index
+		if olderRecord || ownTombstone {
 			s.delete(stored)
 		}
 	}

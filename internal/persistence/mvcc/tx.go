@@ -111,7 +111,8 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 	count := u.counter(c.key)
 	// The old record decides whether a deletion is a change, whether a count changes, and whether
 	// there is a blob to delete. None of that matters for writing an entry of an index.
-	if !c.known && (!c.exists || !keys.IsIndexEntry(c.key)) {
+	writesIndexEntry := c.exists && keys.IsIndexEntry(c.key)
+	if !c.known && !writesIndexEntry {
 		if _, err := u.load(c); err != nil {
 			return
 		}
@@ -129,7 +130,8 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 	if u.db.needsBlob(c.key, c.next.size()) {
 		c.next.blob = index
 	}
-	c.content, c.found, c.known, c.written = c.next, c.exists, true, true
+	c.setState(c.next, c.exists)
+	c.written = true
 	c.next = content{}
 	w := write{index: index, key: c.key, content: c.content, del: !c.found, oldBlob: oldBlob}
 	u.bytes += w.size()
@@ -172,10 +174,10 @@ func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.It
 	if t.u.err != nil {
 		return t.u.err
 	}
-	mine := t.overlay(prefix)
+	overlay := t.overlay(prefix)
 	show := func() error {
-		c := mine[0]
-		mine = mine[1:]
+		c := overlay[0]
+		overlay = overlay[1:]
 		if !c.found {
 			return nil
 		}
@@ -183,12 +185,12 @@ func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.It
 	}
 	err := t.u.engine.scan(t.u.view, prefix, nil, 0, false, func(item *badger.Item) error {
 		key := item.Key()
-		for len(mine) > 0 && bytes.Compare(mine[0].key, key) < 0 {
+		for len(overlay) > 0 && bytes.Compare(overlay[0].key, key) < 0 {
 			if err := show(); err != nil {
 				return err
 			}
 		}
-		if len(mine) > 0 && bytes.Equal(mine[0].key, key) {
+		if len(overlay) > 0 && bytes.Equal(overlay[0].key, key) {
 			return show()
 		}
 		if t.hides(key) {
@@ -196,7 +198,7 @@ func (t *Tx) scan(prefix []byte, own func(shownCell) error, seen func(*badger.It
 		}
 		return seen(item)
 	})
-	for err == nil && len(mine) > 0 {
+	for err == nil && len(overlay) > 0 {
 		err = show()
 	}
 	return endScan(err)
@@ -209,12 +211,18 @@ type shownCell struct {
 	found bool
 }
 
+// changedInRun reports whether this entry or an earlier one of its run wrote the key of c, which
+// may be nil. The view then has an outdated record.
+func (t *Tx) changedInRun(c *cell) bool {
+	return c != nil && (c.written || c.tx == t.number)
+}
+
 // overlay lists this run's changes under prefix, in byte order.
 func (t *Tx) overlay(prefix []byte) []shownCell {
 	var changed []*cell
 	p := string(prefix)
 	for key, c := range t.u.cells {
-		if (c.written || c.tx == t.number) && strings.HasPrefix(key, p) {
+		if t.changedInRun(c) && strings.HasPrefix(key, p) {
 			changed = append(changed, c)
 		}
 	}

@@ -126,21 +126,21 @@ func refsOf(stored, value []byte) (keyRefs, error) {
 }
 
 // others returns the stored keys of the deadline and the session.
-func (b keyRefs) others() (stored [][]byte) {
-	if b.deadline != 0 {
-		stored = append(stored, keys.DueKey(b.deadline, b.stored))
+func (refs keyRefs) others() (stored [][]byte) {
+	if refs.deadline != 0 {
+		stored = append(stored, keys.DueKey(refs.deadline, refs.stored))
 	}
-	if b.session != "" {
-		key, _ := keys.UserKey(b.stored)
-		stored = append(stored, keys.HeldKey(b.session, key))
+	if refs.session != "" {
+		key, _ := keys.UserKey(refs.stored)
+		stored = append(stored, keys.HeldKey(refs.session, key))
 	}
 	return stored
 }
 
 func (t *Tx) remove(list []keyRefs) {
-	for _, b := range list {
-		t.Delete(b.stored)
-		for _, stored := range b.others() {
+	for _, refs := range list {
+		t.Delete(refs.stored)
+		for _, stored := range refs.others() {
 			t.Delete(stored)
 		}
 	}
@@ -152,12 +152,12 @@ func (t *Tx) writtenUnder(prefix []byte) (own []keyRefs, err error) {
 		if c.tx != t.number || !c.exists || !bytes.HasPrefix(c.key, prefix) {
 			continue
 		}
-		b, err := refsOf(c.key, c.next.value)
+		refs, err := refsOf(c.key, c.next.value)
 		if err != nil {
 			t.u.Fail(err)
 			return nil, err
 		}
-		own = append(own, b)
+		own = append(own, refs)
 	}
 	return own, nil
 }
@@ -182,12 +182,12 @@ func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 		if steps > most || size > rangeAfterBytes {
 			return nil, false, nil
 		}
-		if c := t.u.cell(item.Key()); (c != nil && (c.written || c.tx == t.number)) || t.hides(item.Key()) {
+		if t.changedInRun(t.u.cell(item.Key())) || t.hides(item.Key()) {
 			continue
 		}
 		err := t.u.engine.withRecord(item, func(value []byte) error {
-			b, err := refsOf(item.KeyCopy(nil), value)
-			few = append(few, b)
+			refs, err := refsOf(item.KeyCopy(nil), value)
+			few = append(few, refs)
 			return err
 		})
 		if err != nil {
@@ -201,11 +201,11 @@ func (t *Tx) listIfFew(prefix []byte) (few []keyRefs, all bool, err error) {
 		if !c.found || c.tx == t.number || t.hides(c.key) {
 			continue
 		}
-		b, err := refsOf(c.key, c.value)
+		refs, err := refsOf(c.key, c.value)
 		if err != nil {
 			return nil, false, err
 		}
-		few = append(few, b)
+		few = append(few, refs)
 	}
 	return few, true, nil
 }
@@ -227,7 +227,7 @@ func (t *Tx) applyRanges() {
 	}
 	for _, c := range t.touched {
 		if t.hides(c.key) {
-			c.content, c.found, c.known = content{}, false, true
+			c.setState(content{}, false)
 		}
 	}
 	t.u.ranges, t.u.rangeAt = t.ranges, t.index

@@ -61,12 +61,21 @@ type cell struct {
 	known, found bool
 	// written: an entry of this run wrote the key, so the view's value is old.
 	written bool
-	// tx is the number of the entry that the next two belong to.
+	// tx is the number of the entry that last wrote the key. next and exists are its pending write,
+	// which a rollback discards.
 	tx     uint64
 	next   content
 	exists bool
 }
 
+// setState records the state of the key after the last finished entry.
+func (c *cell) setState(record content, found bool) {
+	c.content = record
+	c.found = found
+	c.known = true
+}
+
+// write is the net effect of one entry on one key.
 type write struct {
 	index uint64
 	key   []byte
@@ -98,7 +107,10 @@ func (w *write) logSize() int64 {
 // maxReusedCells bounds the cells that a large Update leaves allocated for the next one.
 const maxReusedCells = 4096
 
-// NewUpdate begins applying entries from index first on.
+// NewUpdate begins applying entries from index first on. They read the state at first-1, and fail
+// with a CompactedError if that is below the floor. An Update does not hold the floor, which may
+// rise to the newest snapshot at any time. So first must be above that snapshot, unless the caller
+// keeps a View of first-1 open.
 func (db *DB) NewUpdate(first uint64) *Update {
 	u := &db.update
 	u.reset()
@@ -202,7 +214,7 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 		return nil, u.err
 	}
 	if cached, found := u.db.recent.get(c.key); found {
-		c.content, c.found, c.known = cached, true, true
+		c.setState(cached, true)
 		return nil, nil
 	}
 	item, found, err := u.engine.get(u.view, c.key)
@@ -214,7 +226,7 @@ func (u *Update) load(c *cell) (record []byte, err error) {
 	if item.UserMeta == stubMeta {
 		stored.blob = item.Version
 	}
-	c.content, c.found, c.known = stored.withoutLargeValue(c.key), found, true
+	c.setState(stored.withoutLargeValue(c.key), found)
 	return item.Value, nil
 }
 

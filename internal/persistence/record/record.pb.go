@@ -4,8 +4,8 @@
 // 	protoc        v3.21.12
 // source: internal/persistence/record/record.proto
 
-// What the engine stores. Every stored value is one byte of format version
-// (FormatV1) and then one of these messages; fields are only ever added.
+// The records that the engine stores. A stored value is one byte with the format version, followed
+// by one of these messages. Fields are only ever added.
 
 package record
 
@@ -142,7 +142,7 @@ func (Check_Kind) EnumDescriptor() ([]byte, []int) {
 type KV struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Value []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	// flags is opaque to the server; the client's to use.
+	// flags belongs to the client. The server does not interpret it.
 	Flags uint64 `protobuf:"varint,2,opt,name=flags,proto3" json:"flags,omitempty"`
 	// create_index is the Raft index of the entry that created the key.
 	CreateIndex uint64 `protobuf:"varint,3,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
@@ -879,8 +879,8 @@ type Session struct {
 	ModifyIndex uint64 `protobuf:"varint,8,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
 	// held is how many keys it holds.
 	Held uint64 `protobuf:"varint,9,opt,name=held,proto3" json:"held,omitempty"`
-	// ending: the session is over, but keys are still to be released. It has a deadline that has
-	// passed, so ticks go on with it.
+	// ending is set if the session has ended but still holds keys. Its deadline has passed, so ticks
+	// continue to release them.
 	Ending bool `protobuf:"varint,10,opt,name=ending,proto3" json:"ending,omitempty"`
 	// node_checks, service_checks and grace are those of konsul.command.v1.SessionCreate.
 	NodeChecks    []string `protobuf:"bytes,11,rep,name=node_checks,json=nodeChecks,proto3" json:"node_checks,omitempty"`
@@ -1238,17 +1238,17 @@ func (x *UserEvent) GetIndex() uint64 {
 	return 0
 }
 
-// Lease is the value under "sys:lease:" + what it is for: when that ends. It is a
-// record of its own, so that renewing it is no change of what it is for.
+// Lease is the value under "sys:lease:" + subject. It has the deadline of the subject, such as a
+// session. It is a separate record, so that a renewal does not change the subject.
 type Lease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// deadline in nanoseconds of cluster time.
 	Deadline int64 `protobuf:"varint,1,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// indexed is the deadline under which it stands in the index of deadlines: at or
-	// before deadline. A renewal leaves the index alone; the tick moves the entry.
+	// indexed is the time of the subject's entry in the index of deadlines, at or before deadline. A
+	// renewal does not update the index. The tick that reaches the entry moves it.
 	Indexed int64 `protobuf:"varint,2,opt,name=indexed,proto3" json:"indexed,omitempty"`
-	// output, of a check's lease, is its newest output, if that is another than in the check's
-	// record: like a renewal it is no change that watchers see.
+	// output is the newest output of a check, if it differs from the output in the check's record. It
+	// is stored here so that it wakes no watchers.
 	Output        *string `protobuf:"bytes,3,opt,name=output,proto3,oneof" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1310,9 +1310,8 @@ type Time struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// now is the newest cluster time that an entry used, in nanoseconds since the cluster began.
 	Now int64 `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"`
-	// swept is up to which deadline, inclusive, everything has expired or was moved: there
-	// is nothing in the index of deadlines at or before it. The search for what is
-	// due begins after it and so never walks over what was due once. At most now.
+	// swept is the time up to which the index of deadlines is empty, inclusive. It is at most now. A
+	// tick starts its search after it, and so skips the tombstones of expired entries.
 	Swept         int64 `protobuf:"varint,2,opt,name=swept,proto3" json:"swept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1419,8 +1418,8 @@ type Member struct {
 	// want_voter: promote the node to a voter once it has caught up.
 	WantVoter   bool   `protobuf:"varint,4,opt,name=want_voter,json=wantVoter,proto3" json:"want_voter,omitempty"`
 	ModifyIndex uint64 `protobuf:"varint,5,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
-	// incarnation is the data directory the member lives in: the same id with another one
-	// has forgotten what it acknowledged and is not this member. "" = not known.
+	// incarnation identifies the member's data directory; "" = unknown. A node with the same id and
+	// another directory has lost the entries that it acknowledged, so it is not this member.
 	Incarnation   string `protobuf:"bytes,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1697,7 +1696,8 @@ func (x *Backups) GetTimeline() uint32 {
 	return 0
 }
 
-// Idempotency is the value under "sys:idem:" + key: the remembered first result.
+// Idempotency is the value under "sys:idem:" + key. It stores the result of the first command with
+// that idempotency key.
 type Idempotency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// request_hash is SHA-256 of the command, to refuse a key used for another request.
@@ -1760,16 +1760,16 @@ func (x *Idempotency) GetIndex() uint64 {
 	return 0
 }
 
-// IdempotencyQueue is the value under "sys:idem-queue:" + sequence number: one
-// remembered result, in the order they are forgotten.
+// IdempotencyQueue is the value under "sys:idem-queue:" + sequence number. The queue lists the
+// stored results in the order of their expiry.
 type IdempotencyQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// bytes is what the result counts for in IdempotencyWindow.bytes.
+	// bytes is the size that the result adds to IdempotencyWindow.bytes.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// deadline is until when the result is kept, in cluster time.
+	// deadline is the cluster time at which the result expires.
 	Deadline int64 `protobuf:"varint,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// client is whose share the result counts for.
+	// client names the IdempotencyShare that the result is charged to.
 	Client        string `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1833,16 +1833,15 @@ func (x *IdempotencyQueue) GetClient() string {
 	return ""
 }
 
-// IdempotencyWindow is the value under "sys:idem-window": the bounds of the
-// queue. Sequence numbers are dense, so that the next result to forget is found
-// without a search over the deletions before it.
+// IdempotencyWindow is the value under "sys:idem-window". It has the bounds of the queue. Sequence
+// numbers are consecutive, so the oldest result is found without a scan over tombstones.
 type IdempotencyWindow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Count uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	Bytes uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// first is the sequence number of the oldest remembered result; the newest has first+count-1.
 	First uint64 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`
-	// due is where the queue stands in the index of deadlines; 0 = nowhere.
+	// due is the time of the queue's entry in the index of deadlines; 0 = it has none.
 	Due           int64 `protobuf:"varint,4,opt,name=due,proto3" json:"due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1906,8 +1905,8 @@ func (x *IdempotencyWindow) GetDue() int64 {
 	return 0
 }
 
-// IdempotencyShare is the value under "sys:idem-share:" + client: what the remembered
-// results of one client take.
+// IdempotencyShare is the value under "sys:idem-share:" + client. It has the total size of the
+// client's stored results.
 type IdempotencyShare struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -1956,7 +1955,7 @@ func (x *IdempotencyShare) GetBytes() uint64 {
 type Restore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// node is who restores.
+	// node is the id of the node that uploads the backup.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// chunks is how many pieces there are.
 	Chunks        uint64 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`
@@ -2015,17 +2014,17 @@ func (x *Restore) GetChunks() uint64 {
 	return 0
 }
 
-// Reset is the value under "sys:reset": where the state was last replaced by a backup, or
-// continued by a recovery or a sync.
+// Reset is the value under "sys:reset". It describes the last time that the state was replaced by a
+// backup, or continued at a later index by a recovery or a sync.
 type Reset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// index is from where on entries count again.
+	// index is the index of the new state. Entries up to it have no effect.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// entry is the COMMIT's own index.
 	Entry uint64 `protobuf:"varint,2,opt,name=entry,proto3" json:"entry,omitempty"`
-	// restore is its id.
+	// restore is the id of the restore.
 	Restore string `protobuf:"bytes,3,opt,name=restore,proto3" json:"restore,omitempty"`
-	// backup_cluster and backup_index are what the backup's header said.
+	// backup_cluster and backup_index are copied from the backup's header.
 	BackupCluster string `protobuf:"bytes,4,opt,name=backup_cluster,json=backupCluster,proto3" json:"backup_cluster,omitempty"`
 	BackupIndex   uint64 `protobuf:"varint,5,opt,name=backup_index,json=backupIndex,proto3" json:"backup_index,omitempty"`
 	// locks_delayed_until is the cluster time before which no key can be acquired. It is 0 unless
@@ -2114,7 +2113,7 @@ type Acl struct {
 	Bootstrapped bool `protobuf:"varint,1,opt,name=bootstrapped,proto3" json:"bootstrapped,omitempty"`
 	// last_reset is the id of the last reset.
 	LastReset string `protobuf:"bytes,2,opt,name=last_reset,json=lastReset,proto3" json:"last_reset,omitempty"`
-	// policies and tokens are how many there are.
+	// policies and tokens count the stored records of each kind.
 	Policies      uint64 `protobuf:"varint,3,opt,name=policies,proto3" json:"policies,omitempty"`
 	Tokens        uint64 `protobuf:"varint,4,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2253,7 +2252,7 @@ func (x *AclPolicy) GetModifyIndex() uint64 {
 type AclToken struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Description string                 `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// sha256 is of the secret.
+	// sha256 is the hash of the secret, which is not stored.
 	Sha256   []byte   `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Policies []string `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"`
 	// deadline is when the token expires, in nanoseconds of cluster time; 0 = never.
