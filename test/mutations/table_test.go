@@ -90,7 +90,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "the sweeper leaves blobs", file: "internal/persistence/mvcc/sweep.go",
-		old: "s.delete(blobKey(b.stored, item.Version()))", new: "_ = item",
+		old: "s.delete(blobKey(refs.stored, item.Version()))", new: "_ = item",
 		pkg: "internal/persistence/mvcc", tag: "failpoints", test: "TestEngineBehavesLikeAMap",
 		message: `the blobs at \d+ are not those of the large records`,
 	},
