@@ -99,7 +99,9 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 		case res.Code != command.Result_OK && total.Count == 0 && t == command.Type_TYPE_SERVICE_DELETE:
 			return res, nil // all instances had expired
 		}
-		total.Index, total.Count, total.More = max(total.Index, res.Index), total.Count+res.Count, res.More
+		total.Index = max(total.Index, res.Index)
+		total.Count = total.Count + res.Count
+		total.More = res.More
 	}
 	return total, nil
 }
@@ -117,7 +119,7 @@ func (s *Store) applyAnywhere(ctx context.Context, data []byte) (*command.Result
 		}
 		changed := s.LeaderChanges()
 		res, err := s.tryApply(ctx, data)
-		if err == nil || !again(err) || !time.Now().Before(deadline) {
+		if err == nil || !mayRetry(err) || !time.Now().Before(deadline) {
 			return res, err
 		}
 		begin := time.Now()
@@ -129,8 +131,8 @@ func (s *Store) applyAnywhere(ctx context.Context, data []byte) (*command.Result
 	}
 }
 
-// again reports whether another attempt may find a leader that accepts the command.
-func again(err error) bool {
+// mayRetry reports whether another attempt may find a leader that accepts the command.
+func mayRetry(err error) bool {
 	return NotApplied(err) && !errors.Is(err, ErrOverloaded) && !errors.Is(err, ErrRemoved) &&
 		!errors.Is(err, ErrNotMember) && !errors.Is(err, ErrWrongCluster)
 }

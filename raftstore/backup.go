@@ -64,7 +64,8 @@ func (s *Store) BackupPosition(ctx context.Context, stale bool) (backup.Position
 		return backup.Position{}, err
 	}
 	// The mark is read last, so that it is not older than any state up to the index.
-	changed, index := s.fsm.LastChange(), s.db.Published()
+	changed := s.fsm.LastChange()
+	index := s.db.Published()
 	marks, err := s.db.Backups()
 	if err != nil {
 		return backup.Position{}, err

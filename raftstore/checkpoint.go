@@ -26,7 +26,8 @@ const (
 	checkpointTimeout = 30 * time.Second
 )
 
-// checkpoints takes checkpoints.
+// checkpoints shortens the next start. A checkpoint makes the applied entries durable in the engine
+// and records their index, so that Raft replays only the entries after it.
 type checkpoints struct {
 	*node
 	// mu keeps conf consistent with the applied entries.
@@ -46,7 +47,9 @@ type checkpoints struct {
 func newCheckpoints(n *node, start *raft.SnapshotMeta) *checkpoints {
 	c := &checkpoints{node: n, at: time.Now()}
 	if start != nil {
-		c.conf, c.confIndex, c.last = start.Configuration, start.ConfigurationIndex, start.Index
+		c.conf = start.Configuration
+		c.confIndex = start.ConfigurationIndex
+		c.last = start.Index
 		c.from = start.Index
 	}
 	if shown := n.db.Published(); shown > c.last {
@@ -73,7 +76,9 @@ func (c *checkpoints) restored() {
 	index := c.db.Published()
 	c.engineIndex = 0
 	c.conf, c.confIndex = raft.Configuration{}, 0 // set by the next configuration entry
-	c.last, c.bytes, c.at = index, 0, time.Now()
+	c.last = index
+	c.bytes = 0
+	c.at = time.Now()
 	list, err := c.snaps.List()
 	if err != nil {
 		return
@@ -99,7 +104,9 @@ func (c *checkpoints) due() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entries := c.db.Published() - min(c.last, c.db.Published())
-	return entries >= checkpointEntries || c.bytes >= checkpointBytes || (entries > 0 && time.Since(c.at) >= checkpointAge)
+	longReplay := entries >= checkpointEntries || c.bytes >= checkpointBytes
+	oldWrites := entries > 0 && time.Since(c.at) >= checkpointAge
+	return longReplay || oldWrites
 }
 
 // take makes everything applied durable in the engine and records it.
@@ -111,12 +118,14 @@ func (c *checkpoints) take() error {
 		c.mu.Unlock()
 		return nil
 	}
-	counts, index := c.db.Counts(), c.db.Published()
+	counts := c.db.Counts()
+	index := c.db.Published()
 	cp := startup.Checkpoint{
 		Index: index, Configuration: c.conf, ConfigurationIndex: c.confIndex,
 		ClusterID: c.ClusterID(), Keys: counts.Keys, Services: counts.Services,
 	}
-	c.bytes, c.at = 0, time.Now()
+	c.bytes = 0
+	c.at = time.Now()
 	known := index <= c.last || cp.ConfigurationIndex == 0
 	c.mu.Unlock()
 	if known {

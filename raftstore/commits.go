@@ -114,9 +114,11 @@ func (t *commitNotifier) announce(c committed) {
 	again := time.NewTimer(announceFor)
 	defer again.Stop()
 	for begun := time.Now(); time.Since(begun) < announceFor; {
-		if t.db.Published() >= c.index || t.raft.CommitIndex() >= c.index ||
-			t.raft.State() != raft.Follower || t.raft.CurrentTerm() != c.term {
+		if t.db.Published() >= c.index || t.raft.CommitIndex() >= c.index {
 			return
+		}
+		if t.raft.State() != raft.Follower || t.raft.CurrentTerm() != c.term {
+			return // the message would be that of an earlier leader
 		}
 		// Raft logs a warning about a previous entry that it does not have, so check first.
 		if t.logs.TermOf(c.index) == c.entryTerm && t.trans.Announce(c.message()) {

@@ -51,7 +51,7 @@ func (w *walls) set(up bool, from, to string) {
 	}
 }
 
-// A leader that was deposed while a follower's request waited asks the new leader, and answers
+// A leader that was deposed while a follower's request waited asks the new leader, and responds
 // with its own log's term of that index and its own old term. The follower, which has the same
 // entry of the deposed leader, takes it for committed.
 func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
@@ -66,7 +66,7 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 			switch i {
 			case 0: // it does not look at the clock while it is "paused"
 				cfg.Heartbeat, cfg.Election, cfg.LeaderLease = 10*time.Second, 10*time.Second, 10*time.Second
-			case 3: // it is patient
+			case 3: // it has long timeouts
 				cfg.Heartbeat, cfg.Election, cfg.LeaderLease = 20*time.Second, 20*time.Second, 20*time.Second
 			}
 			cfg.Registerer = prometheus.NewRegistry()
@@ -163,7 +163,7 @@ func TestADeposedLeaderDoesNotVouchForItsLog(t *testing.T) {
 		select {
 		case <-got:
 		case <-ctx.Done():
-			t.Fatal("no answer")
+			t.Fatal("no response")
 		}
 		time.Sleep(500 * time.Millisecond)
 		t.Logf("committed at %d (term %d); n4: term %d, its entry there is of term %d, applied %d", index, next.Term(), n4.Term(), n4.TermOf(index), n4.AppliedIndex())

@@ -56,7 +56,12 @@ func (g *diskGuard) admit(data []byte) error {
 	if g.disk.belowReserve() || (low && command.Grows(data)) {
 		return g.disk.err()
 	}
-	if low || !g.majorityFull.Load() || g.raft.State() != raft.Leader || !command.Grows(data) {
+	if low {
+		return nil // the command does not grow the state
+	}
+	// Only the leader refuses on behalf of the others; see watch.
+	guardsMajority := g.majorityFull.Load() && g.raft.State() == raft.Leader
+	if !guardsMajority || !command.Grows(data) {
 		return nil
 	}
 	return fmt.Errorf("%w on too many members: delete keys, or free disk space on them", ErrDiskFull)
@@ -141,7 +146,9 @@ func (g *diskGuard) watch() {
 		}
 		commit := g.raft.CommitIndex()
 		voters := g.askVoters(g.stopping)
-		if full := majorityFull(voters); full != g.majorityFull.Swap(full) {
+		full := majorityFull(voters)
+		wasFull := g.majorityFull.Swap(full)
+		if full != wasFull {
 			g.log.Warn("the disks of too many members are full", "writes_refused", full, "disks", fmt.Sprintf("%+v", voters))
 		}
 		if time.Since(offered) > handOverEvery && g.offerLeadership(voters, commit) {
@@ -204,7 +211,9 @@ func mostSpace(voters diskReports, self raft.ServerID) raft.ServerID {
 func fasterVoter(voters diskReports, self raft.ServerID, took time.Duration, commit uint64) raft.ServerID {
 	fast := slices.DeleteFunc(voters.fastestFirst(), func(id raft.ServerID) bool {
 		v := voters[id]
-		return id == self || v.Space >= noSpace || v.LastIndex < commit || v.Latency >= min(took/muchFaster, slowAppend)
+		keepsUp := v.Space < noSpace && v.LastIndex >= commit
+		isFast := v.Latency < min(took/muchFaster, slowAppend)
+		return id == self || !keepsUp || !isFast
 	})
 	if len(fast) <= len(voters)/2 {
 		return self

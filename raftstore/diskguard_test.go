@@ -11,7 +11,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// One full disk among three does not stop writes, two do. Voters that do not answer count only
+// One full disk among three does not stop writes, two do. Voters that do not respond count only
 // beside a full one.
 func TestDisksOfAMajority(t *testing.T) {
 	for _, c := range []struct {
@@ -31,7 +31,7 @@ func TestDisksOfAMajority(t *testing.T) {
 		voters := diskReports{"a": {Space: c.a}, "b": {Space: c.b}, "c": {Space: c.c}}
 		best := mostSpace(voters, "a")
 		if full := majorityFull(voters); full != c.full || (best != c.best && (c.best != "another" || best == "a")) {
-			t.Errorf("%v: full %v, most room on %s", voters, full, best)
+			t.Errorf("%v: full %v, most space on %s", voters, full, best)
 		}
 	}
 }

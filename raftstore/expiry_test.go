@@ -240,8 +240,8 @@ func TestTicksOnlyWhileThereIsADeadline(t *testing.T) {
 	})
 }
 
-// What is due while the disk is full goes when there is room again.
-func TestTicksWaitForRoomOnTheDisk(t *testing.T) {
+// What is due while the disk is full goes when there is free space again.
+func TestTicksWaitForSpaceOnTheDisk(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 1)
 		n := c.Nodes[0]

@@ -17,8 +17,8 @@ func (c *Config) SetLargeEngine(bytes int64) { c.largeEngine = bytes }
 // BeforeApply calls fn before each batch is applied.
 func (c *Config) BeforeApply(fn func()) { c.beforeApply = fn }
 
-// HoldHeartbeats calls fn with each answered heartbeat before raft sees the
-// answer; nil undoes it.
+// HoldHeartbeats calls fn with each acknowledged heartbeat before raft sees the
+// response; nil undoes it.
 func (s *Store) HoldHeartbeats(fn func(peer string)) {
 	if fn == nil {
 		s.trans.OnHeartbeatResponse.Store(nil)
@@ -54,8 +54,8 @@ func (s *Store) RefusedAtOnce() bool {
 	return refused(s.raft.Apply(command.Empty(), 0))
 }
 
-// Heard acts as if the leader had reported this commit index.
-func (s *Store) Heard(commit uint64) { s.leaderReported(commit, time.Now()) }
+// LeaderReported acts as if the leader had reported this commit index.
+func (s *Store) LeaderReported(commit uint64) { s.leaderReported(commit, time.Now()) }
 
 // Staleness is what a stale read would return.
 func (s *Store) Staleness() time.Duration {

@@ -12,9 +12,9 @@ import (
 	"github.com/neogan74/konsul/raftstore/raftstoretest"
 )
 
-// A command that exceeds the work limit of one entry is complete when it is answered, also
+// A command that exceeds the work limit of one entry is complete when it returns, also
 // under an idempotency key.
-func TestLargeCommandsAreCompleteWhenAnswered(t *testing.T) {
+func TestLargeCommandsAreCompleteOnReturn(t *testing.T) {
 	testkit.Costly(t)
 	bubble.Test(t, func(t *testing.T) {
 		const keys = 2*command.MaxStoredBytes/command.MaxValueLen + 2

@@ -33,7 +33,7 @@ func TestNothingIsCommittedBeforeTheLeaderHasIt(t *testing.T) {
 			})
 		}
 		// Both followers have acknowledged it by the time that another message after it
-		// was answered, which a read needs.
+		// was acknowledged, which a read needs.
 		if got := leader.MustGet("key"); got != "before" {
 			t.Errorf("it reads %q, which it has not written", got)
 		}

@@ -110,14 +110,14 @@ func TestTheLeaderIsWhereThereIsSpace(t *testing.T) {
 }
 
 // A full node refuses writes, so no later change would start another attempt.
-func TestAFailedAttemptToMakeRoomIsRepeated(t *testing.T) {
+func TestAFailedAttemptToReclaimSpaceIsRepeated(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		log := &testkit.Log{}
 		n := raftstoretest.New(t, 1, func(_ int, c *raftstore.Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: log}) }).Leader()
 		n.MustPut("a", "1")
 		n.Store.SetDiskShort(true) // with 0 bytes free, so no snapshot fits
 		for attempts := 1; attempts <= 2; attempts++ {
-			testkit.Until(t, "an attempt to make room", func() bool { return len(log.Lines("reclaiming space")) >= attempts })
+			testkit.Until(t, "an attempt to reclaim space", func() bool { return len(log.Lines("reclaiming space")) >= attempts })
 		}
 	})
 }

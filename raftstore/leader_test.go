@@ -181,7 +181,7 @@ func TestFollowerGetsEntriesSoonAfterItIsBack(t *testing.T) {
 	})
 }
 
-// A leader vanishes: writers that wait for its answer get an unknown outcome as soon as
+// A leader vanishes: writers that wait for its response get an unknown outcome as soon as
 // another node leads, and continue.
 func TestWritersGoOnWhenTheLeaderVanishes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

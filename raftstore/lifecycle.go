@@ -114,7 +114,11 @@ func (s *Store) shutdown(ctx context.Context) error {
 	s.drain(ctx)     // 3. raft drops queued futures when it stops
 	errs := []error{s.syncAtStop()}
 	s.fsm.StopSnapshots() // 4. raft would wait for a snapshot that is being written
-	errs = append(errs, s.disconnect(), s.restorer.Stop(raftStopTimeout+2*s.cfg.LeaderLease), s.stopRaft())
+	// 5. Raft panics if it stops during a fast-forward. Closing the transport ends the leadership,
+	// and with it the fast-forward.
+	errs = append(errs, s.disconnect())
+	errs = append(errs, s.restorer.Stop(raftStopTimeout+2*s.cfg.LeaderLease))
+	errs = append(errs, s.stopRaft())
 	s.startStopping()
 	errs = append(errs, s.running.wait(raftStopTimeout))
 	if !s.cfg.InMemory && errors.Join(errs...) == nil {

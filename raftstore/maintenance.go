@@ -85,7 +85,8 @@ func (s *Store) reclaimSpace() {
 			case !errors.Is(err, mvcc.ErrMaintaining) && s.stopping.Err() == nil:
 				s.log.Warn("reclaiming space on a full disk failed", "error", err)
 			}
-			due, pause = time.Time{}, max(reclaimPause, reclaimShare*time.Since(begin))
+			due = time.Time{}
+			pause = max(reclaimPause, reclaimShare*time.Since(begin))
 		}
 	})
 }

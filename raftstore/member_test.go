@@ -227,7 +227,7 @@ func TestStaleness(t *testing.T) {
 func TestWhatWasNotReceivedIsNotFresh(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := raftstoretest.Start(t, raftstoretest.Config(t, "alone"))
-		n.Store.Heard(100)
+		n.Store.LeaderReported(100)
 		if got := n.Store.Staleness(); got >= 0 {
 			t.Errorf("without any entry it says it is %s stale", got)
 		}
@@ -253,7 +253,7 @@ func TestABoundedReadProvesItsBound(t *testing.T) {
 		}
 		bubble.Tick() // the proof ages
 		bounded.MaxStale = time.Nanosecond
-		n.Store.Heard(n.Store.CommitIndex())
+		n.Store.LeaderReported(n.Store.CommitIndex())
 		if v, _, err := n.Store.View(within(t, 300*time.Millisecond), bounded); err == nil {
 			v.Close()
 			t.Error("it took the leader's word for its own proof")
@@ -261,7 +261,7 @@ func TestABoundedReadProvesItsBound(t *testing.T) {
 	})
 }
 
-// A node that has never heard a leader has no last contact: 0 would be a perfect one.
+// A node that has never had a leader has no last contact: 0 would be a perfect one.
 func TestNoLastContactBeforeTheFirst(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const name = "konsul_raft_last_contact_seconds"

@@ -63,12 +63,17 @@ func (s *Store) open() (err error) {
 	}
 	s.disk = newDiskWatch(s.cfg.dir(), s.cfg.MinFreeSpace, s.cfg.Badger.Reserve(), s.log)
 	o := s.cfg.Files()
-	o.Logger, o.DiskFull = s.log, s.disk.refusal
+	o.Logger = s.log
+	o.DiskFull = s.disk.refusal
 	files, from, err := startup.Open(o, false)
 	if err != nil {
 		return err
 	}
-	s.files, s.id, s.logs, s.snaps, s.db = files, files.ID, files.Log, files.Snapshots, files.DB
+	s.files = files
+	s.id = files.ID
+	s.logs = files.Log
+	s.snaps = files.Snapshots
+	s.db = files.DB
 	s.disk.check()
 	s.fsm, err = fsm.New(s.db, s.log, s.cfg.Registerer, fsm.WithFatal(s.cannotApply))
 	if err != nil {
@@ -116,8 +121,11 @@ func (s *Store) continueFrom(from startup.Origin) {
 		Threshold: s.cfg.SnapshotThreshold, Interval: s.cfg.SnapshotInterval, Trailing: s.cfg.TrailingLogs, LargeEngine: s.cfg.largeEngine, Logger: s.log,
 	})
 	s.logs.Keep = s.schedule.Keep
-	s.machine.FSM, s.machine.schedule, s.machine.checkpoints = s.fsm, s.schedule, newCheckpoints(s.node, from.Base)
-	s.repair.corrupt, s.repair.snapshotGone = from.Corrupt, from.SnapshotGone
+	s.machine.FSM = s.fsm
+	s.machine.schedule = s.schedule
+	s.machine.checkpoints = newCheckpoints(s.node, from.Base)
+	s.repair.corrupt = from.Corrupt
+	s.repair.snapshotGone = from.SnapshotGone
 	if !from.Restore {
 		if from.Newest != nil {
 			s.fsm.SetSnapshotIndex(from.Newest.Index, from.MadeAt())

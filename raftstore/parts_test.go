@@ -104,7 +104,7 @@ func TestCannotApplyForDamage(t *testing.T) {
 }
 
 // A backup leaves a quarter more than the minimum, on the file system that it is written to.
-func TestBackupRoom(t *testing.T) {
+func TestBackupSpaceCheck(t *testing.T) {
 	dir := t.TempDir()
 	_, free, _, err := filesys.Space(dir)
 	if err != nil {
@@ -119,7 +119,7 @@ func TestBackupRoom(t *testing.T) {
 		"above the minimum, not enough": {free * 9 / 10, dir, ErrDiskFull},
 		"below the minimum":             {2 * free, dir, ErrDiskFull},
 		"no minimum":                    {0, dir, nil},
-		"nobody knows":                  {2 * free, dir + "/none", nil},
+		"no such directory":             {2 * free, dir + "/none", nil},
 		"another file system":           {2 * free, "/proc", nil},
 	} {
 		if err := BackupSpaceCheck(dir, c.minFree)(c.dir); !errors.Is(err, c.want) {

@@ -62,17 +62,17 @@ func readAfterPause(t *testing.T) (string, error) {
 		t.Fatal("the paused leader has stepped down: the test shows nothing")
 	}
 
-	type answer struct {
+	type response struct {
 		value string
 		err   error
 	}
-	got := make(chan answer, 1)
+	got := make(chan response, 1)
 	before := old.Store.RoundsBegun()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	go func() {
 		v, err := getWith(ctx, old, "k")
-		got <- answer{v, err}
+		got <- response{v, err}
 	}()
 	// The read has begun once a verification is waiting for a vote; only then the
 	// old acknowledgements arrive.
@@ -89,7 +89,7 @@ func readAfterPause(t *testing.T) (string, error) {
 	old.Rejoin()
 	testkit.Eventually(t, "the old leader to step down", func() error { // or it would try to hand over what it has lost
 		if old.Store.IsLeader() {
-			return errors.New("it has not heard of its deposition")
+			return errors.New("it has not detected its deposition")
 		}
 		return nil
 	})

@@ -105,7 +105,8 @@ func (q *proposalQueue) wait(ctx context.Context, p *proposal) (*command.Result,
 	case <-ctx.Done():
 	}
 	timingOf(ctx).add(p.timingAt(q.readClocks()))
-	if p.step.CompareAndSwap(proposalWaiting, proposalAbandoned) {
+	abandoned := p.step.CompareAndSwap(proposalWaiting, proposalAbandoned)
+	if abandoned {
 		return nil, fmt.Errorf("%w: %w", errQueueFull, ctx.Err())
 	}
 	return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
@@ -122,7 +123,9 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 	for len(q.waiting) > 0 {
 		n := min(len(q.waiting), q.limit)
 		batch := make([]*proposal, 0, n)
-		now, last, clocks := time.Now(), q.raft.LastIndex(), q.readClocks()
+		now := time.Now()
+		last := q.raft.LastIndex()
+		clocks := q.readClocks()
 		for _, p := range q.waiting[:n] {
 			p.sent = clocks
 			if q.submit(p, now) {
@@ -133,7 +136,9 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 		clear(q.waiting[rest:])
 		q.waiting = q.waiting[:rest]
 		if len(batch) > 0 {
-			q.inFlight, q.began, q.lastIndex = true, now, last+uint64(len(batch))
+			q.inFlight = true
+			q.began = now
+			q.lastIndex = last + uint64(len(batch))
 			q.sent <- batch
 			return
 		}
@@ -174,7 +179,8 @@ func (q *proposalQueue) isPaused() bool {
 
 // submit passes one proposal to raft; false = it has ended already.
 func (q *proposalQueue) submit(p *proposal, now time.Time) bool {
-	if !p.step.CompareAndSwap(proposalWaiting, proposalTaken) || p.late(now) {
+	taken := p.step.CompareAndSwap(proposalWaiting, proposalTaken)
+	if !taken || p.late(now) {
 		q.slots.release(int64(len(p.data)))
 		return false
 	}

@@ -153,8 +153,8 @@ func TestTimeOfAForwardedProposalEndsInTheGate(t *testing.T) {
 	})
 }
 
-// Concurrent writes through all nodes share batches, and each gets its own answer.
-func TestForwardedProposalsAreAnsweredEach(t *testing.T) {
+// Concurrent writes through all nodes share batches, and each gets its own response.
+func TestForwardedProposalsGetTheirOwnResponses(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3)
 		c.Leader()

@@ -118,7 +118,9 @@ func (r *removal) watch() {
 	interval := 4 * max(r.cfg.Election, r.cfg.Heartbeat)
 	check := func() {
 		r.named.Clear()
-		if leader, _, ok := r.Leader(); (!ok || leader == r.NodeID()) && !r.id.Removed() {
+		leader, _, ok := r.Leader()
+		follows := ok && leader != r.NodeID()
+		if !follows && !r.id.Removed() {
 			r.askOthers(interval)
 		}
 	}
@@ -131,7 +133,9 @@ func (r *removal) askOthers(timeout time.Duration) {
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, srv := range r.servers() {
-		if age, ok := r.PeerContact(string(srv.ID)); (ok && age < r.cfg.Heartbeat) || string(srv.ID) == r.id.NodeID() {
+		age, ok := r.PeerContact(string(srv.ID))
+		followsThisNode := ok && age < r.cfg.Heartbeat
+		if followsThisNode || string(srv.ID) == r.id.NodeID() {
 			continue
 		}
 		wg.Go(func() { r.ask(ctx, string(srv.ID), string(srv.Address)) })

@@ -142,7 +142,8 @@ func (c *repair) logDamaged(index uint64, err error) {
 		c.cfg.Fatal(fmt.Errorf("%w: %s", err, datadir.RecoverySteps(c.cfg.DataDir)))
 		return
 	}
-	if c.replacingEntry.Swap(true) {
+	inProgress := c.replacingEntry.Swap(true)
+	if inProgress {
 		return
 	}
 	c.log.Error("a log entry is damaged; a snapshot replaces it", "index", index, "error", err)

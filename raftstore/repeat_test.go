@@ -18,8 +18,8 @@ import (
 
 func get(key string) *command.Op { return &command.Op{Kind: command.Op_GET, Key: []byte(key)} }
 
-// A repeated transaction answers what the first one did, on every node, though the values
-// are not stored with its answer.
+// A repeated transaction returns what the first one did, on every node, though the values
+// are not stored with its response.
 func TestARepeatReadsTheFirstValues(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := raftstoretest.New(t, 3, func(_ int, cfg *raftstore.Config) {
@@ -38,7 +38,7 @@ func TestARepeatReadsTheFirstValues(t *testing.T) {
 		for _, n := range c.Nodes {
 			again, err := n.Store.Apply(raftstore.ForClient(ctx, "elsewhere"), command.Type_TYPE_TXN, txn, "key")
 			if err != nil || !proto.Equal(again, first) {
-				t.Errorf("%s answers another thing: %v", n.Store.NodeID(), err)
+				t.Errorf("%s returns another thing: %v", n.Store.NodeID(), err)
 			}
 		}
 		// When the history does not reach back any more, that is said, and nothing is applied.

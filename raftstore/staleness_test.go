@@ -101,7 +101,7 @@ func TestTheCommitIndexOfAnEarlierTermIsNotFresh(t *testing.T) {
 		c.CheckEqual()
 		n.Isolate()
 		time.Sleep(time.Second)
-		n.Store.Heard(old)
+		n.Store.LeaderReported(old)
 		require.GreaterOrEqual(t, n.Store.Staleness(), time.Second)
 	})
 }

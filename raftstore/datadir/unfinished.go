@@ -76,7 +76,10 @@ func (w Writer) leftovers(dir string) (names []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the data directory: %w", err)
 	}
-	marked := exists(dir, string(Syncing)) || exists(dir, string(Restoring)) || (w == Restoring && exists(dir, unusedFile))
+	// Only data on which no node has run may be replaced.
+	unfinished := exists(dir, string(Syncing)) || exists(dir, string(Restoring))
+	repeatsRestore := w == Restoring && exists(dir, unusedFile)
+	marked := unfinished || repeatsRestore
 	if id := ClusterIDOf(dir); id != "" && !marked {
 		return nil, fmt.Errorf("%w: %s is not empty, it has the data of a node of cluster %s: move the data away, or name an empty directory", ErrBadConfig, dir, id)
 	}

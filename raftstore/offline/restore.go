@@ -143,7 +143,9 @@ func newClusterState(src snapshot.Source, clusterID string, index uint64) (snaps
 		return nil, err
 	}
 	h := src.Header()
-	h.ClusterID, h.Index, h.Format = clusterID, index, logformat.Newest
+	h.ClusterID = clusterID
+	h.Index = index
+	h.Format = logformat.Newest
 	own := []snapshot.Record{{Key: keys.ClusterKey(), Version: index, Value: b}, {Key: keys.FormatKey(), Version: index, Value: f}}
 	return mvcc.NewRestored(src, h, own, false), nil
 }

@@ -109,7 +109,9 @@ func (r *Restorer) Restore(ctx context.Context, src snapshot.Source, c Choices) 
 	}
 	defer r.enter(done)
 	p := newProposer(id, r.NodeID, c, r.applyStep)
-	p.checkSpace, p.enter, p.warn = r.checkMembersSpace, r.enter, r.Logger.Warn
+	p.checkSpace = r.checkMembersSpace
+	p.enter = r.enter
+	p.warn = r.Logger.Warn
 	index, err := p.run(ctx, statecheck.Backup(src))
 	if err != nil {
 		return 0, err

@@ -22,6 +22,7 @@ func (s *Log) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 // ErrDiskFull means nothing was written; after any other error the entries may or may not be found
 // after a restart.
 func (s *Log) StoreLogs(logs []*raft.Log) error {
+	// Once a suffix is removed, Raft relies on its replacement. So a full disk does not refuse it.
 	cut := s.cut.Load()
 	if !cut && s.DiskFull() && s.hasCommand(logs) {
 		return datadir.ErrDiskFull
@@ -44,7 +45,8 @@ func (s *Log) StoreLogs(logs []*raft.Log) error {
 	s.Appending.Set(s.batch.start)
 	failpoint.Hit("raftlog.before-append")
 	may := s.asyncSync.Load()
-	s.Flush.async, s.Flush.pending = may != nil && !cut && (*may)(logs), false
+	s.Flush.async = may != nil && !cut && (*may)(logs)
+	s.Flush.pending = false
 	err := s.store(logs)
 	if err == nil {
 		s.FailedAt.Clear()
@@ -145,13 +147,19 @@ func (s *Log) DeleteRange(from, to uint64) error {
 		return err
 	}
 	all := from <= first && to >= last // otherwise this is a compaction after an earlier snapshot
-	if all && s.Covered() < last && s.installed.Swap(false) {
+	afterInstall := false
+	if all && s.Covered() < last {
+		afterInstall = s.installed.Swap(false)
+	}
+	if afterInstall {
 		// Raft removes the log, but still assumes that it ends at last. It would refuse every entry
 		// of the leader up to there, and get the same snapshot again and again (hashicorp/raft
 		// issue 697). This node may also have acknowledged the entries after the snapshot. So they
 		// stay, and are compared with the leader's log as usual.
 		to = s.Covered()
 	} else if from <= first && to < last {
+		// The entry at the snapshot's index stays. A leader that has started from a checkpoint
+		// needs it to send the entries after the snapshot.
 		to--
 	}
 	if to < first {

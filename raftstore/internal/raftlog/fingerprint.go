@@ -20,8 +20,14 @@ func FingerprintOf(l *raft.Log) Fingerprint {
 
 // Fingerprint returns the fingerprint of the entry at index; zero if it is missing or unreadable.
 func (s *Log) Fingerprint(index uint64) Fingerprint {
+	if index == 0 {
+		return Fingerprint{}
+	}
 	var l raft.Log
-	if index == 0 || (!s.Cache.get(index, &l) && s.Stored(index, &l) != nil) {
+	if s.Cache.get(index, &l) {
+		return FingerprintOf(&l)
+	}
+	if err := s.Stored(index, &l); err != nil {
 		return Fingerprint{}
 	}
 	return FingerprintOf(&l)

@@ -53,7 +53,8 @@ func (s lazyLog) GetLog(index uint64, into *raft.Log) error {
 // entry.
 func (s *Log) Loaded(entries []*raft.Log, limit int) iter.Seq2[[]*raft.Log, error] {
 	return func(yield func([]*raft.Log, error) bool) {
-		run, size := make([]*raft.Log, 0, len(entries)), 0
+		run := make([]*raft.Log, 0, len(entries))
+		size := 0
 		for i, e := range entries {
 			l, err := s.load(e)
 			if err != nil {
@@ -66,9 +67,11 @@ func (s *Log) Loaded(entries []*raft.Log, limit int) iter.Seq2[[]*raft.Log, erro
 				if !yield(run, nil) {
 					return
 				}
-				run, size = make([]*raft.Log, 0, len(entries)-i), 0
+				run = make([]*raft.Log, 0, len(entries)-i)
+				size = 0
 			}
-			run, size = append(run, l), size+Cost(l)
+			run = append(run, l)
+			size = size + Cost(l)
 		}
 		if len(run) > 0 {
 			yield(run, nil)

@@ -22,7 +22,8 @@ func (s *Schedule) Keep(first, wanted uint64) uint64 {
 	if keep == wanted {
 		return wanted
 	}
-	size, limit := filesys.Usage(s.Log.Dir), s.retainedLimit()
+	size := filesys.Usage(s.Log.Dir)
+	limit := s.retainedLimit()
 	if size <= limit {
 		return keep
 	}

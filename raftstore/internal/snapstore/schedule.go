@@ -96,7 +96,8 @@ func NewSchedule(o ScheduleOptions) *Schedule {
 
 // Configure makes raft take no snapshots by itself.
 func (s *Schedule) Configure(c *raft.Config) {
-	c.SnapshotThreshold, c.TrailingLogs = math.MaxUint64, s.Trailing
+	c.SnapshotThreshold = math.MaxUint64
+	c.TrailingLogs = s.Trailing
 }
 
 // Applied counts entries that were applied.
@@ -104,11 +105,13 @@ func (s *Schedule) Applied(logs []*raft.Log) { s.applied.note(logs) }
 
 // Run takes snapshots that are due until ctx ends.
 func (s *Schedule) Run(ctx context.Context, r *raft.Raft) {
-	bytes, entries := time.NewTicker(lookEvery), time.NewTimer(s.pause())
+	bytes := time.NewTicker(lookEvery)
+	entries := time.NewTimer(s.pause())
 	defer bytes.Stop()
 	defer entries.Stop()
 	s.restart()
-	s.seen, s.changed = s.since, s.last
+	s.seen = s.since
+	s.changed = s.last
 	for {
 		var due bool
 		select {
@@ -144,7 +147,9 @@ func (s *Schedule) pause() time.Duration { return s.Interval + rand.N(s.Interval
 
 // restart counts from the newest snapshot.
 func (s *Schedule) restart() {
-	s.newest, s.since, s.last = s.Newest(), s.applied.total.Load(), time.Now()
+	s.newest = s.Newest()
+	s.since = s.applied.total.Load()
+	s.last = time.Now()
 }
 
 // dueByBytes reports whether the bytes since the last snapshot make another one due.
@@ -160,10 +165,12 @@ func (s *Schedule) dueByBytes(r *raft.Raft) bool {
 	s.keepTrailing(r, tables)
 	total := s.applied.total.Load()
 	if total != s.seen {
-		s.seen, s.changed = total, time.Now()
+		s.seen = total
+		s.changed = time.Now()
 	}
 	quiet := total-s.since >= share(tables, quietShare, quietBytes) && time.Since(s.changed) >= quietTime
-	due := time.Since(s.last) >= minPause && (quiet || total-s.since >= share(tables, dueShare, dueBytes))
+	large := total-s.since >= share(tables, dueShare, dueBytes)
+	due := time.Since(s.last) >= minPause && (quiet || large)
 	if !due && s.Needed() <= s.newest {
 		return false
 	}
@@ -179,7 +186,9 @@ func (s *Schedule) keepTrailing(r *raft.Raft, tables int64) {
 		want = min(want, max(entries, minTrailing))
 	}
 	c := r.ReloadableConfig()
-	if have := c.TrailingLogs; want == have || (want < s.Trailing && want > have*3/4 && want < have*5/4) {
+	have := c.TrailingLogs
+	withinAQuarter := want > have*3/4 && want < have*5/4
+	if want == have || (want < s.Trailing && withinAQuarter) {
 		return // close enough to the current setting
 	}
 	c.TrailingLogs = want

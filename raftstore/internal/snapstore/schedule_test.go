@@ -63,7 +63,7 @@ func TestUnusableSnapshotsAreRemoved(t *testing.T) {
 func TestHowFarBytesGoBack(t *testing.T) {
 	var p applied
 	if _, known := p.within(1 << 30); known {
-		t.Error("an answer without any entry")
+		t.Error("a response without any entry")
 	}
 	index, data := uint64(0), make([]byte, markBytes/10+1)
 	for range 2 * maxMarks {

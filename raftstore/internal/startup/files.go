@@ -86,9 +86,11 @@ func Open(o Options, forRecovery bool) (f *Files, from Origin, err error) {
 	if err != nil {
 		return f, from, err
 	}
-	if ended, err := f.EndRecovery(); err != nil {
+	ended, err := f.EndRecovery()
+	if err != nil {
 		return f, from, err
-	} else if !ended && !forRecovery {
+	}
+	if !ended && !forRecovery {
 		return f, from, errRecovering(f.dir)
 	}
 	if err := f.Stable.ForgetHalfBootstrap(f.Log, f.Snapshots); err != nil {

@@ -109,7 +109,9 @@ func (d *decision) run() (Origin, error) {
 		return out, err
 	}
 	out.Newest, out.Header = found.meta, found.header
-	out.Base, out.Restore, out.clusterID = found.meta, found.meta != nil, found.header.ClusterID
+	out.Base = found.meta
+	out.Restore = found.meta != nil
+	out.clusterID = found.header.ClusterID
 	if err := d.checkLog(out.Base); err != nil {
 		return out, err
 	}
@@ -144,25 +146,31 @@ func (d *decision) checkEnd(checkpoint, end uint64) error {
 // a checkpoint, or the newest snapshot, which is then not read.
 func (d *decision) trustEngine(out *Origin, found snapshots, cp *Checkpoint) (bool, error) {
 	durable := d.db.DurableIndex()
+	hasCheckpoint := cp != nil && cp.usable(durable, d.first, d.last, d.log.TermOf)
+	logEndsBeforeCorrupt := len(found.corrupt) > 0 && d.last < found.newest
 	switch {
-	case cp != nil && cp.usable(durable, d.first, d.last, d.log.TermOf) && cp.Index >= found.intactIndex() && d.linked(found.intactIndex()):
-		out.Base, out.clusterID = cp.meta(), cp.ClusterID
+	case hasCheckpoint && cp.Index >= found.intactIndex() && d.linked(found.intactIndex()):
+		out.Base = cp.meta()
+		out.clusterID = cp.ClusterID
 		d.db.SetCounts(cp.counts())
-	case found.meta == nil || found.intactIndex() > durable || (len(found.corrupt) > 0 && d.last < found.newest):
+	case found.meta == nil || found.intactIndex() > durable || logEndsBeforeCorrupt:
 		// A snapshot on disk does not prove that the engine has its state: raft stores a
 		// received one before it is restored. Only the engine's record counts.
 		return false, nil
 	default:
-		out.Base, out.clusterID = found.meta, found.header.ClusterID
+		out.Base = found.meta
+		out.clusterID = found.header.ClusterID
 		d.db.SetCounts(mvcc.Counts{Keys: found.header.Keys, Services: found.header.Services})
 	}
 	if d.last > 0 && d.first > out.Base.Index+1 {
-		return false, nil
+		return false, nil // the log does not continue from there
 	}
 	if !d.canReplayAfter(out.Base.Index) {
 		return false, nil
 	}
-	out.Newest, out.Header, out.Corrupt = found.meta, found.header, found.corrupt
+	out.Newest = found.meta
+	out.Header = found.header
+	out.Corrupt = found.corrupt
 	out.SnapshotGone = d.first > found.intactIndex()+1
 	d.db.Publish(out.Base.Index)
 	return true, d.checkLog(out.Base)

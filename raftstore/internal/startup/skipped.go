@@ -13,7 +13,8 @@ func WithoutSkipped(id *datadir.Identity, logs []*raft.Log) []*raft.Log {
 	if id.Skipped() == "" {
 		return logs
 	}
-	list, out := id.SkippedEntries(), slices.Clone(logs)
+	list := id.SkippedEntries()
+	out := slices.Clone(logs)
 	for i, l := range out {
 		if slices.Contains(list, l.Index) {
 			out[i] = &raft.Log{Index: l.Index, Term: l.Term, Type: raft.LogNoop}

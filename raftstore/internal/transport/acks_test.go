@@ -33,9 +33,9 @@ func TestAcks(t *testing.T) {
 	default:
 		t.Error("the channel is not closed")
 	}
-	a.received("c", 7, before) // a late answer changes nothing
+	a.received("c", 7, before) // a late response changes nothing
 	if !confirmed(7, number) {
-		t.Error("a late answer undid a confirmation")
+		t.Error("a late response undid a confirmation")
 	}
 	if confirmed(8, number) {
 		t.Error("an acknowledgement counted for a later term")

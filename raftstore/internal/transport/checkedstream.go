@@ -44,7 +44,8 @@ func (s *checkedStream) Read(b []byte) (int, error) {
 
 func (s *checkedStream) start() {
 	r, w := io.Pipe()
-	s.to, s.ended = w, make(chan error, 1)
+	s.to = w
+	s.ended = make(chan error, 1)
 	go func() {
 		err := s.check(r)
 		if err == nil {

@@ -92,7 +92,9 @@ func (c *contacts) end(id raft.ServerID, err error) {
 	if m.logged {
 		c.log.Info(string(id)+" responds again", "node", id, "after", time.Since(m.since).Round(time.Second))
 	}
-	m.since, m.err, m.logged = time.Time{}, nil, false
+	m.since = time.Time{}
+	m.err = nil
+	m.logged = false
 	if m.calls > 0 { // heartbeats and requests for votes may overlap
 		m.since = m.ended
 	}
@@ -103,7 +105,9 @@ func (c *contacts) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range c.members {
-		m.since, m.err, m.logged = time.Time{}, nil, false
+		m.since = time.Time{}
+		m.err = nil
+		m.logged = false
 	}
 }
 
@@ -113,11 +117,14 @@ func (c *contacts) report(servers []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var silent []raft.ServerID
-	another, voters, votes := false, 0, 0
+	another := false
+	voters := 0
+	votes := 0
 	for _, s := range servers {
 		down := false
 		if m := c.members[s.ID]; m != nil && m.silent() >= silentAfter {
-			down, another = true, another || !m.logged
+			down = true
+			another = another || !m.logged
 			m.logged = true
 			silent = append(silent, s.ID)
 		}

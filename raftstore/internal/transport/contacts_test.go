@@ -72,7 +72,7 @@ func TestSilentMembersAreNamed(t *testing.T) {
 	})
 }
 
-// cutOff is an error like that of go-msgpack for an answer whose connection was closed.
+// cutOff is an error like that of go-msgpack for a response whose connection was closed.
 type cutOff struct{}
 
 func (cutOff) Error() string { return "msgpack decode error [pos 7]: use of closed network connection" }

@@ -34,8 +34,11 @@ func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.Appen
 				yield(nil, err)
 				return
 			}
-			part, last := *m, run[len(run)-1]
-			part.Entries, part.PrevLogEntry, part.PrevLogTerm = run, prev, term
+			part := *m
+			last := run[len(run)-1]
+			part.Entries = run
+			part.PrevLogEntry = prev
+			part.PrevLogTerm = term
 			if !yield(&part, nil) {
 				return
 			}
@@ -47,7 +50,8 @@ func split(m *raft.AppendEntriesRequest, log *raftlog.Log) iter.Seq2[*raft.Appen
 // sendParts sends a replication message part by part. If one fails, or it takes long, it leaves in
 // args the entries that the follower has: raft continues from there.
 func (t *Transport) sendParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	begun, sent := time.Now(), 0
+	begun := time.Now()
+	sent := 0
 	for part, err := range split(args, t.Log) {
 		if sent > 0 && (err != nil || time.Since(begun) > sendFor) {
 			break
@@ -60,7 +64,9 @@ func (t *Transport) sendParts(id raft.ServerID, target raft.ServerAddress, args 
 		if err == nil && partResp.Success {
 			err = t.stored(id, part)
 		}
-		if sent > 0 && (err != nil || (!partResp.Success && partResp.Term <= args.Term)) {
+		// Raft must get a response with a higher term, because this leader has to step down.
+		refused := !partResp.Success && partResp.Term <= args.Term
+		if sent > 0 && (err != nil || refused) {
 			t.pauseAfterRefusal()
 			break
 		}

@@ -129,7 +129,8 @@ type dialled struct {
 func (d *dialled) SetDeadline(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.responseDeadline, d.sending = t, 0
+	d.responseDeadline = t
+	d.sending = 0
 	return d.Conn.SetDeadline(t)
 }
 

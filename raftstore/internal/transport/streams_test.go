@@ -32,7 +32,7 @@ func TestDeadlinesKnowTheSizeOfMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 		if conn.read != at.Add(need) || conn.write.Before(at.Add(need)) {
-			t.Errorf("answer due %s later, the message %s", conn.read.Sub(at), conn.write.Sub(at))
+			t.Errorf("response due %s later, the message %s", conn.read.Sub(at), conn.write.Sub(at))
 		}
 	}
 }

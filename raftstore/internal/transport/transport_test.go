@@ -41,8 +41,8 @@ func (r *fakeRaft) Configuration() raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: "n1"}, n2}}
 }
 
-// pair returns the transport of n1, which leads, and that of n2, whose raft answers as it likes.
-func pair(t *testing.T, answer func(raft.RPC)) (*Transport, *fakeRaft, *Transport) {
+// pair returns the transport of n1, which leads, and that of n2, whose raft responds as it likes.
+func pair(t *testing.T, respond func(raft.RPC)) (*Transport, *fakeRaft, *Transport) {
 	t.Helper()
 	open := func(id member) *Transport {
 		ln, err := peer.Listen(peer.Options{Network: bubble.Network{}, BindAddr: "127.0.0.1:0", Identity: id, Logger: hclog.NewNullLogger()}, peer.NewServer())
@@ -79,7 +79,7 @@ func pair(t *testing.T, answer func(raft.RPC)) (*Transport, *fakeRaft, *Transpor
 		for {
 			select {
 			case rpc := <-n2.Consumer():
-				answer(rpc)
+				respond(rpc)
 			case <-n2.stop:
 				return
 			}
@@ -190,13 +190,13 @@ func TestARestartedNodeIsAskedForItsVote(t *testing.T) {
 	})
 }
 
-// A candidate adopts the term of an answer.
-func TestImpossibleTermsOfAnswersAreErrors(t *testing.T) {
+// A candidate adopts the term of a response.
+func TestImpossibleTermsOfResponsesAreErrors(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestVoteResponse{Term: 1 << 63}, nil) })
 		m := &raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
 		if err := n1.RequestVote("n2", n2.LocalAddr(), m, &raft.RequestVoteResponse{}); err == nil {
-			t.Error("raft gets an answer of term 2^63")
+			t.Error("raft gets a response of term 2^63")
 		}
 	})
 }
