@@ -9,30 +9,26 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/conns"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 )
 
-// SmallSize is the size in bytes up to which a body or a response does not count for the memory
-// budget.
-const SmallSize = 4 << 10
-
 // ReadBody reads the whole body into r.Body, checks the token again and admits the request. If its
 // announced length exceeds limit, it is refused before it is read. A route with the permission
-// Open takes at most SmallSize. Use ReadJSON or ReadForm for a body that the handler decodes.
+// Open takes at most 4 KiB. Use ReadJSON or ReadForm for a body that the handler decodes.
 func (r *Request) ReadBody(subject string, limit int) error {
 	if err := r.CheckEncoding(); err != nil {
 		return err
 	}
 	if r.route.Permission.IsOpen() {
-		limit = min(limit, SmallSize)
+		limit = min(limit, admission.SmallSize)
 	}
 	if r.r.ContentLength > int64(limit) {
 		return apierror.TooLarge(subject, limit)
 	}
-	r.conn.Await()
+	r.ticket.Client().AwaitBody()
 	err := r.receive(subject, limit)
-	r.conn.Work()
+	r.ticket.Client().EndWait()
 	if err != nil {
 		return err
 	}
@@ -40,22 +36,22 @@ func (r *Request) ReadBody(subject string, limit int) error {
 	if err := r.caller.Reauthorize(r.Context()); err != nil {
 		return err
 	}
-	return r.admit()
+	return r.ticket.Admit(r.caller.TokenID())
 }
 
 // ReadStart is ReadBody for a body that the handler passes on. If the body has more than limit
 // bytes, r.Body has only its start, which may be empty, and LongBody has the rest.
 func (r *Request) ReadStart(limit int) (complete bool, err error) {
 	if r.r.ContentLength <= int64(limit) {
-		r.conn.Await()
+		r.ticket.Client().AwaitBody()
 		err = r.receive("body", limit)
-		r.conn.Work()
+		r.ticket.Client().EndWait()
 		if len(r.Body) <= limit && err != nil {
 			return false, err
 		}
 		r.arrived = err == nil
 	}
-	return r.arrived, r.admit()
+	return r.arrived, r.ticket.Admit(r.caller.TokenID())
 }
 
 // CheckEncoding refuses a compressed body.
@@ -69,16 +65,16 @@ func (r *Request) CheckEncoding() error {
 // receive reads the body. Memory is allocated as the body arrives, not by its announced length.
 func (r *Request) receive(subject string, limit int) error {
 	defer r.countTransfer(time.Now())
-	most := limit + 1
+	most := limit + 1 // the extra byte lets Read report the end, or a body that is too long
 	if r.r.ContentLength >= 0 {
 		most = int(r.r.ContentLength) + 1
 	}
 	if r.r.ProtoMajor > 1 { // the connection limit bounds concurrent small bodies, except on HTTP/2 streams
-		if err := r.reserve(r.claim, SmallSize); err != nil {
+		if err := r.ticket.Take(admission.Body, admission.SmallSize); err != nil {
 			return err
 		}
 	}
-	r.Body = grow(r.Body[:0], min(most, SmallSize))
+	r.Body = grow(r.Body[:0], min(most, admission.SmallSize))
 	for {
 		n, err := r.r.Body.Read(r.Body[len(r.Body):cap(r.Body)])
 		r.Body = r.Body[:len(r.Body)+n]
@@ -91,8 +87,8 @@ func (r *Request) receive(subject string, limit int) error {
 			return r.bodyError(err)
 		}
 		if len(r.Body) == cap(r.Body) {
-			more := min(most, max(2*cap(r.Body), 16*SmallSize)) - cap(r.Body)
-			if err := r.reserve(r.claim, more); err != nil {
+			more := min(most, max(2*cap(r.Body), 16*admission.SmallSize)) - cap(r.Body)
+			if err := r.ticket.Take(admission.Body, more); err != nil {
 				return err
 			}
 			r.Body = grow(r.Body, more)
@@ -100,25 +96,10 @@ func (r *Request) receive(subject string, limit int) error {
 	}
 }
 
-// reserve adds n bytes to a claim. It waits for them for up to ReadTimeout.
-func (r *Request) reserve(claim *conns.Claim, n int) error {
-	if claim.TryTake(int64(n)) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), r.s.service.Config().ReadTimeout)
-	defer cancel()
-	if claim.Take(ctx, int64(n)) == nil {
-		return nil
-	}
-	if claim.Lost() {
-		return errSlowBody
-	}
-	return errNoMemory
-}
-
+// bodyError returns the reason why reading the body has failed with err.
 func (r *Request) bodyError(err error) error {
-	if r.claim.Lost() || r.kept.Lost() {
-		return errSlowBody
+	if r.ticket.MemoryLost() {
+		return admission.ErrSlowBody
 	}
 	if r.Context().Err() != nil {
 		return apierror.ErrClientGone
@@ -157,9 +138,10 @@ type longBody struct {
 
 // Read implements io.Reader.
 func (b *longBody) Read(p []byte) (n int, err error) {
-	r, rc := b.r, http.NewResponseController(b.r.w)
-	r.conn.Await()
-	defer r.conn.Work()
+	r := b.r
+	rc := http.NewResponseController(r.w)
+	r.ticket.Client().AwaitBody()
+	defer r.ticket.Client().EndWait()
 	for n < len(p) && err == nil {
 		if err := b.ctx.Err(); err != nil {
 			return n, cmp.Or(apierror.Ended(b.ctx), err)
@@ -168,7 +150,7 @@ func (b *longBody) Read(p []byte) (n int, err error) {
 		var more int
 		more, err = r.r.Body.Read(p[n:])
 		n += more
-		if r.slot.Lost() {
+		if r.ticket.SlotLost() {
 			return n, errSlotLost
 		}
 	}

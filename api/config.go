@@ -41,8 +41,8 @@ type Config struct {
 	// blocking reads may use three quarters of them. Default 16,384.
 	MaxConnections int
 	// MaxMemory bounds the memory of requests and responses of more than a few KiB, in bytes.
-	// Responses that have begun may take as much again. Other budgets derive from it; see New.
-	// Default 64 MiB.
+	// Responses that have begun may take as much again. Other budgets derive from it; see
+	// internal/admission/DESIGN.md. Default 64 MiB.
 	MaxMemory int64
 
 	// Registerer gets the metrics of this package; nil = none.

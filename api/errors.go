@@ -71,10 +71,7 @@ var Statuses = func() map[string]int {
 var (
 	errNoRoute = apierror.New("not_found", "no such endpoint: keys are at /kv/KEY, services at "+
 		"/services/NAME; see GET / for more")
-	errCrossOrigin        = apierror.New("forbidden", "writes from a web page of another origin are refused; a proxy in front of the console must pass on the header Host unchanged")
-	errTooManyConnections = apierror.Overloaded("too many connections at the same time")
-	errNoMemory           = apierror.Overloaded("too many large requests and responses at the same time")
-	errSlowBody           = apierror.Overloaded("the request's body arrived too slowly while others needed the memory")
+	errCrossOrigin = apierror.New("forbidden", "writes from a web page of another origin are refused; a proxy in front of the console must pass on the header Host unchanged")
 )
 
 // WrongMethod returns the error for a method that the path does not have, and sets the header

@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
@@ -47,8 +48,8 @@ func TestInputIsBoundedBeforeItIsDecoded(t *testing.T) {
 		{"POST", "/batch/set", `{"items":{"\\":"\"` + deep + `"}}`, 200, "keys set"},
 		{"POST", "/ui/keys/save", strings.Repeat("a&", 128), 413, "fields in the form"},
 		{"GET", "/v1/status/leader?" + strings.Repeat("a&", 128), "", 400, "parameters"},
-		{"POST", "/acl/bootstrap", strings.Repeat(" ", api.SmallSize) + "{}", 413, "too large"},
-		{"POST", "/ui/sign-in", strings.Repeat("a", api.SmallSize+1), 413, "too large"},
+		{"POST", "/acl/bootstrap", strings.Repeat(" ", admission.SmallSize) + "{}", 413, "too large"},
+		{"POST", "/ui/sign-in", strings.Repeat("a", admission.SmallSize+1), 413, "too large"},
 	} {
 		a := s.Do(c.method, c.target, c.body, "X-Konsul-Form", "page")
 		if a.Status != c.status || !strings.Contains(string(a.Body), c.want) {
@@ -134,7 +135,7 @@ func TestSlowWorkDoesNotHoldTheTurnOfABlockingQuery(t *testing.T) {
 		s := greedy(t, apitest.Config{Surfaces: serving(func(_ *service.Service, r *api.Request) error {
 			q := catalog.Query{ReadOptions: service.ReadOptions{Wait: 1}, Scope: registry.Scope{Service: "web"}}
 			return r.Respond(q, nil, func(*catalog.Catalog) error {
-				return r.Aside(func() error {
+				return r.Detach(func() error {
 					working.Add(1)
 					<-r.Context().Done()
 					return apierror.ErrClientGone

@@ -27,10 +27,10 @@ func newMetrics(cfg Config, s *Server) *metrics {
 		traffic: newTraffic(),
 	}
 	cfg.Registerer.MustRegister(m.seconds,
-		gauge("konsul_http_requests_in_flight", "Requests in progress.", func() float64 { return float64(s.limits.InFlight()) }),
-		gauge("konsul_http_connections", "Open connections of clients.", func() float64 { return float64(s.listener.Open()) }),
-		gauge("konsul_http_memory_bytes", "Memory that large requests and responses use.", func() float64 { return float64(s.memory.Used()) }),
-		gauge("konsul_http_waiting", "Watches and blocking reads that wait.", func() float64 { return float64(s.limits.Waiting()) }),
+		gauge("konsul_http_requests_in_flight", "Requests in progress.", func() float64 { return float64(s.pools.InFlight()) }),
+		gauge("konsul_http_connections", "Open connections of clients.", func() float64 { return float64(s.pools.Connections()) }),
+		gauge("konsul_http_memory_bytes", "Memory that large requests and responses use.", func() float64 { return float64(s.pools.BufferBytes()) }),
+		gauge("konsul_http_waiting", "Watches and blocking reads that wait.", func() float64 { return float64(s.pools.Waiting()) }),
 	)
 	return m
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/api/internal/conns"
-	"github.com/neogan74/konsul/api/internal/limit"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/fsm/command"
@@ -41,23 +40,16 @@ type Request struct {
 	r      *http.Request
 	w      http.ResponseWriter
 	caller service.Caller
+	ticket *admission.Ticket
 
-	arrived bool          // the whole body was read
-	denied  bool          // Route.Denied has run
-	invalid bool          // the error is a mistake of the client
-	status  int           // sent; 0 = nothing yet
-	waited  time.Duration // not spent on work
+	arrived bool // the whole body was read
+	denied  bool // Route.Denied has run
+	invalid bool // the error is a mistake of the client
+	status  int  // sent; 0 = nothing yet
+	// discarding is the time for reading the rest of a body after the response.
+	discarding time.Duration
 	// transferred is the time for reading the body and for writing a large response.
 	transferred time.Duration
-
-	counted limit.Counted
-	waiting func() // ends the count for MaxWaiting; nil = it does not count
-	slot    *limit.Slot
-	conn    conns.Client
-	claim   *conns.Claim // the memory for body and response
-	decoded *conns.Claim // see reserveDecoded
-	kept    *conns.Claim // see Keep
-	keeps   int          // the sum of the arguments of Keep
 
 	// encodeLimit is not 0 while Push collects a response for Respond instead of sending it.
 	encodeLimit int
@@ -73,11 +65,8 @@ func (r *Request) Context() context.Context { return r.r.Context() }
 // Caller returns the authorized caller for the operations of package service.
 func (r *Request) Caller() *service.Caller { return &r.caller }
 
-// Conn returns the client's connection.
-func (r *Request) Conn() conns.Client { return r.conn }
-
-// HeldEvents returns the memory budget that the watches of all surfaces share.
-func (r *Request) HeldEvents() *limit.HeldEvents { return r.s.events }
+// Ticket returns the request's ticket. A handler uses it to state memory besides Body and Out.
+func (r *Request) Ticket() *admission.Ticket { return r.ticket }
 
 // Param returns a parameter of the path, percent-decoded.
 func (r *Request) Param(name string) (string, error) {
@@ -92,12 +81,11 @@ func (r *Request) Param(name string) (string, error) {
 func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused error) {
 	begin := time.Now()
 	r := s.requests.Get().(*Request)
-	r.s, r.route, r.r = s, rt, hr
-	r.conn, r.w = conns.Of(w, hr)
-	r.claim.Reset(s.memory, r.conn)
-	r.decoded.Reset(s.decoded, r.conn)
-	r.kept.Reset(s.kept, r.conn)
-	r.caller.Reset(s.service.Backend, &rt.action, (*origin)(r))
+	r.s = s
+	r.route = rt
+	r.r = hr
+	r.w = r.ticket.Open(w, hr, rt.Exempt)
+	r.caller.Reset(s.service.Backend, &rt.action, (*origin)(r), r.ticket)
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
 	w.Header()["X-Content-Type-Options"] = noSniff
 	if rt.Pattern == KeyPattern {
@@ -117,16 +105,16 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 
 // serve admits and authorizes the request, and runs its handler.
 func (r *Request) serve() error {
-	if !r.route.Exempt && !r.conn.Admit(r.Context()) {
+	if err := r.ticket.AdmitConnection(); err != nil {
 		r.Header()["Connection"] = closeConnection
-		return errTooManyConnections
+		return err
 	}
 	if r.fromNode() {
 		return r.handOver()
 	}
 	// A request with a body counts for the limit only when the body has arrived.
 	if r.r.ContentLength == 0 || r.r.Method == http.MethodGet || r.r.Method == http.MethodHead {
-		if err := r.admit(); err != nil {
+		if err := r.ticket.Admit(r.caller.TokenID()); err != nil {
 			return err
 		}
 	}
@@ -146,6 +134,7 @@ func (r *Request) serve() error {
 	return r.runHandler()
 }
 
+// authorize checks the permission of the route, and then counts the request for its token.
 func (r *Request) authorize() error {
 	var name []byte
 	switch p := &r.route.Permission; {
@@ -162,16 +151,16 @@ func (r *Request) authorize() error {
 	if err := r.caller.Authorize(r.Context(), name); err != nil {
 		return err
 	}
-	return r.s.limits.BeginForToken(&r.counted, r.token())
+	return r.ticket.AdmitToken(r.caller.TokenID())
 }
 
-// deny passes a request that authorize has refused to Route.Denied, if that is for it.
+// deny passes a refused request to Route.Denied, if it only lacks the route's permission.
 func (r *Request) deny(refusal error) error {
 	if r.route.Denied == nil || !r.caller.LacksPermission() {
 		return refusal
 	}
 	r.denied = true
-	if err := r.s.limits.BeginForToken(&r.counted, r.token()); err != nil {
+	if err := r.ticket.AdmitToken(r.caller.TokenID()); err != nil {
 		return err
 	}
 	return r.route.Denied(r, refusal)
@@ -197,7 +186,7 @@ var errPanic = errors.New("handler panicked")
 // finish is deferred. It recovers from a panic, and records the request.
 func (r *Request) finish(begin time.Time) {
 	p := recover()
-	r.endTurn()
+	r.ticket.EndTurn()
 	if p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a panic value, compared as net/http does
 		r.log().Error("request panicked", "panic", p, "stack", string(debug.Stack()))
 		if r.status == 0 && !r.broken {
@@ -209,11 +198,8 @@ func (r *Request) finish(begin time.Time) {
 		r.sent()
 	}
 	incomplete := p != nil || r.broken
-	if r.waiting != nil {
-		r.waiting()
-	}
-	r.release()
-	took := time.Since(begin) - r.waited
+	r.ticket.Finish()
+	took := time.Since(begin) - r.ticket.Waited() - r.discarding
 	status := r.status
 	if r.invalid { // otherwise any client could cause the alert for errors of the node
 		status = http.StatusBadRequest
@@ -222,7 +208,9 @@ func (r *Request) finish(begin time.Time) {
 	r.s.metrics.traffic.observe(&r.route.action, took)
 	r.logIfSlow(took)
 	r.audit(begin)
-	incomplete = incomplete || !r.flushKept()
+	if !incomplete {
+		incomplete = !r.ticket.FlushIfLarge()
+	}
 	r.recycle()
 	if incomplete {
 		panic(http.ErrAbortHandler) // the client must not take a part for the complete response
@@ -274,18 +262,17 @@ func (r *Request) addSubjects(refused bool) {
 	}
 }
 
+// recycle returns the request to the pool, with its ticket and its small buffers.
 func (r *Request) recycle() {
 	s := r.s
-	r.claim.Release()
-	r.decoded.Release()
-	r.kept.Release()
-	r.conn.Done()
-	r.caller.Reset(nil, nil, nil)
-	*r = Request{Key: r.Key[:0], Body: small(r.Body), Out: small(r.Out), claim: r.claim, decoded: r.decoded, kept: r.kept, caller: r.caller}
+	r.ticket.Close()
+	r.caller.Reset(nil, nil, nil, nil)
+	*r = Request{Key: r.Key[:0], Body: reusable(r.Body), Out: reusable(r.Out), ticket: r.ticket, caller: r.caller}
 	s.requests.Put(r)
 }
 
-func small(b []byte) []byte {
+// reusable empties a buffer. It drops a large one, which the pool would keep outside the budget.
+func reusable(b []byte) []byte {
 	if cap(b) > keepBuffer {
 		return nil
 	}

@@ -47,11 +47,12 @@ func (r *Request) Respond(q catalog.Query, describe func(index uint64), encode f
 	return r.End()
 }
 
-// Aside runs slow work in the function encode of Respond. The request gives up its turn meanwhile.
-// A response that needs such work is not shared: encode must return the error, and runs again.
-func (r *Request) Aside(work func() error) error {
+// Detach runs slow work inside the function encode of Respond, so that no other request waits for
+// it. The request gives up its turn meanwhile. If other requests would share the response, Detach
+// returns an error instead: encode must return it, and then runs again for this request alone.
+func (r *Request) Detach(work func() error) error {
 	if r.encodeLimit > 0 {
 		return catalog.ErrTooLargeToShare
 	}
-	return r.withoutTurn(work)
+	return r.ticket.WithoutTurn(work)
 }

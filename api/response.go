@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
@@ -38,8 +39,8 @@ func (r *Request) Header() http.Header { return r.w.Header() }
 // Send sends a complete response. The only error is a lack of memory, which the handler must
 // return.
 func (r *Request) Send(status int, t ContentType, body []byte) error {
-	if len(body) > SmallSize {
-		if err := r.charge(len(body)); err != nil {
+	if len(body) > admission.SmallSize {
+		if err := r.takeResponse(len(body)); err != nil {
 			return err
 		}
 	}
@@ -50,15 +51,15 @@ func (r *Request) Send(status int, t ContentType, body []byte) error {
 // sendChunk is the size in bytes of one write of a complete response. Each has its own deadline.
 const sendChunk = 256 << 10
 
-// send is Send for a body that is charged already.
+// send is Send for a body whose memory is counted already.
 func (r *Request) send(status int, t ContentType, body []byte) {
 	// net/http counts a small body itself, but not if discardBody flushes it.
 	if len(body) > 1024 || r.bodyPending() {
 		r.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	}
 	r.Begin(status, t)
-	r.endTurn()
-	if len(body) <= SmallSize {
+	r.ticket.EndTurn()
+	if len(body) <= admission.SmallSize {
 		_, _ = r.w.Write(body)
 		return
 	}
@@ -142,10 +143,10 @@ func (r *Request) bodyPending() bool {
 	return !r.arrived && r.r.ContentLength != 0 && r.r.ProtoMajor < 2
 }
 
-// Write sends a part of the body after Begin. It does not charge b, which must be shared or belong
-// to a job. If the client is gone, the error wraps apierror.ErrClientGone.
+// Write sends a part of the body after Begin. It takes no memory for b, which must be shared or
+// belong to a job. If the client is gone, the error wraps apierror.ErrClientGone.
 func (r *Request) Write(b []byte) (int, error) {
-	if err := r.charge(len(r.Out)); err != nil {
+	if err := r.takeResponse(len(r.Out)); err != nil {
 		r.broken = true
 		return 0, err
 	}
@@ -167,8 +168,7 @@ func (r *Request) Flush() error {
 	if cap(r.Out) > 1024 {
 		r.Out = nil
 	}
-	r.held, r.charged = 0, 0
-	r.claim.Release()
+	r.ticket.ReleaseBuffers()
 	return http.NewResponseController(r.w).Flush()
 }
 
@@ -185,12 +185,12 @@ func (r *Request) PushAs(status int, t ContentType) error {
 		return nil
 	}
 	if r.status == 0 {
-		if err := r.charge(max(len(r.Out), 2*ChunkSize)); err != nil { // later parts vary in size
+		if err := r.takeResponse(max(len(r.Out), 2*ChunkSize)); err != nil { // later parts vary in size
 			return err
 		}
 		r.Begin(status, t)
 	}
-	return r.withoutTurn(r.WriteOut)
+	return r.ticket.WithoutTurn(r.WriteOut)
 }
 
 // End sends the rest of the JSON after Push.
@@ -205,14 +205,6 @@ func (r *Request) EndAs(status int, t ContentType) error {
 		return r.Send(status, t, r.Out)
 	}
 	return r.WriteOut()
-}
-
-// ExtendDeadlines replaces the listener's deadlines for a request that may wait for up to d.
-func (r *Request) ExtendDeadlines(d time.Duration) {
-	rc := http.NewResponseController(r.w)
-	// The recorder of a test has no deadlines.
-	_ = rc.SetReadDeadline(time.Time{})
-	_ = rc.SetWriteDeadline(time.Now().Add(d + writeTimeout))
 }
 
 // fail responds with an error. If a response has begun it closes the connection, so that the client
@@ -237,13 +229,13 @@ func (r *Request) fail(err error) {
 	if f.Status == http.StatusUnauthorized {
 		r.Header().Set("Www-Authenticate", "Bearer")
 	}
-	r.Out = small(r.Out)
+	r.Out = reusable(r.Out)
 	status, contentType := r.route.surface.Error(r, f)
-	if len(r.Out) > 2*SmallSize && !r.claim.Borrow(int64(len(r.Out))) { // an error may quote the request
+	if err := r.ticket.Take(admission.ErrorText, len(r.Out)); err != nil { // an error may quote the request
 		r.status = status
 		panic(http.ErrAbortHandler)
 	}
-	if r.bodyPending() && r.headerUncounted() { // discardBody would keep the header for seconds
+	if r.bodyPending() && r.ticket.RetainsUncounted() { // discardBody would keep the header for seconds
 		r.Header()["Connection"] = closeConnection
 		_ = http.NewResponseController(r.w).SetReadDeadline(time.Now())
 		r.send(status, contentType, r.Out)
@@ -264,17 +256,20 @@ func (r *Request) discardBody() {
 	}
 	rc := http.NewResponseController(r.w)
 	_ = rc.Flush()
-	r.release()
-	r.Body, r.Out = nil, small(r.Out)
-	r.claim.Release()
+	// The client decides how long this takes, so the request must not hold anything meanwhile.
+	r.ticket.Leave()
+	r.Body = nil
+	r.Out = reusable(r.Out)
+	r.ticket.ReleaseBuffers()
 	if r.r.Header.Get("Expect") != "" {
 		return // the client has not begun, and net/http closes the connection
 	}
 	_ = rc.SetReadDeadline(time.Now().Add(discardTime))
-	r.conn.Await()
-	done := r.untimed(r.conn.Work)
+	r.ticket.Client().AwaitBody()
+	begin := time.Now()
 	_, err := io.Copy(io.Discard, r.r.Body)
-	done()
+	r.discarding += time.Since(begin)
+	r.ticket.Client().EndWait()
 	if err != nil {
 		panic(http.ErrAbortHandler) // the next bytes on this connection are not a request
 	}

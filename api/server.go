@@ -5,15 +5,13 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
-	"runtime"
 	"sync"
 	"time"
 
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/neogan74/konsul/api/internal/conns"
-	"github.com/neogan74/konsul/api/internal/limit"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 )
 
@@ -30,7 +28,7 @@ const (
 	// maxHeaderBytes must let a key of 4,096 bytes pass, which is 12 KiB percent-encoded.
 	maxHeaderBytes = 64 << 10
 	// maxStreams is how many requests an HTTP/2 connection may have at a time. RFC 9113 recommends
-	// at least 100, and some clients open no second connection. conns.Secure bounds their total.
+	// at least 100, and some clients open no second connection. LimitTLS bounds their total.
 	maxStreams = 100
 	// streamWindow is how many bytes of bodies a connection may send before a handler reads them:
 	// the minimum of HTTP/2.
@@ -38,10 +36,6 @@ const (
 	// maxFrame is the minimum of HTTP/2. A connection allocates a frame before its bytes arrive.
 	maxFrame = 16 << 10
 )
-
-// minTurns is how many requests may build a response at the same time on a node with few
-// processors. Some of them wait for the disk.
-const minTurns = 8
 
 // Server serves the surfaces of one node. It is safe for concurrent use.
 type Server struct {
@@ -60,15 +54,7 @@ type Server struct {
 	headers  positionHeaders
 	machine  machine
 
-	memory   *conns.Memory   // the budget for requests and responses
-	decoded  *conns.Memory   // for decoded bodies
-	kept     *conns.Memory   // for large headers and filters
-	listener *conns.Listener // nil until Limit
-	limits   *limit.Limits
-	events   *limit.HeldEvents // a second budget of the same size, for watches
-	slots    map[service.Job]*limit.Slots
-	turns    chan struct{} // see origin.TakeTurn
-
+	pools      *admission.Pools
 	delegating sync.Mutex // see Request.Delegate
 }
 
@@ -77,29 +63,23 @@ var closeConnection = []string{"close"}
 // New returns a server for the surfaces of a service. It registers metrics and starts no goroutine.
 func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 	cfg = cfg.withDefaults()
-	stallTimeout := cfg.SendTimeout / 4
 	s := &Server{
 		cfg: cfg, service: svc, log: svc.Config().Logger, mux: chi.NewRouter(),
 		ids:     newRequestIDs(),
 		headers: positionHeaders{node: []string{svc.NodeID()}},
-		memory:  conns.NewMemory(cfg.MaxMemory),
-		decoded: conns.NewMemory(cfg.MaxMemory / 2),
-		kept:    conns.NewMemory(cfg.MaxMemory / 2),
-		events:  limit.NewHeldEvents(cfg.MaxMemory, SmallSize),
-		limits:  limit.New(limit.Config{MaxInFlight: cfg.MaxInFlight, MaxWaiting: cfg.MaxWaiting, ClientShare: cfg.ClientShare, ClientRate: cfg.ClientRate}),
-		// Each backup and each transfer pins the history, and takes some megabytes.
-		slots: map[service.Job]*limit.Slots{
-			service.BackupJob:    limit.NewSlots(4, stallTimeout, "too many backups at the same time on this node"),
-			service.RestoreJob:   limit.NewSlots(1, stallTimeout, "another restore is in progress on this node"),
-			service.TransferJob:  limit.NewSlots(4, stallTimeout, "too many exports, imports and rollbacks at the same time"),
-			service.RecordingJob: limit.NewSlots(1, stallTimeout, "another CPU profile or trace is in progress on this node"),
-			service.ProfileJob:   limit.NewSlots(2, stallTimeout, "too many profiles at the same time on this node"),
-		},
-		turns: make(chan struct{}, max(minTurns, runtime.GOMAXPROCS(0))),
+		pools: admission.New(admission.Config{
+			MaxConnections: cfg.MaxConnections,
+			MaxInFlight:    cfg.MaxInFlight,
+			MaxWaiting:     cfg.MaxWaiting,
+			ClientShare:    cfg.ClientShare,
+			ClientRate:     cfg.ClientRate,
+			MaxMemory:      cfg.MaxMemory,
+			MemoryTimeout:  svc.Config().ReadTimeout,
+			StallTimeout:   cfg.SendTimeout / 4,
+			WriteTimeout:   writeTimeout,
+		}),
 	}
-	s.requests.New = func() any {
-		return &Request{claim: new(conns.Claim), decoded: new(conns.Claim), kept: new(conns.Claim)}
-	}
+	s.requests.New = func() any { return &Request{ticket: s.pools.NewTicket()} }
 	s.metrics = newMetrics(cfg, s)
 	s.mux.MethodNotAllowed(s.unknownMethod)
 	for _, sf := range surfaces {
@@ -108,15 +88,12 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 	return s
 }
 
-// Limit makes l accept at most Config.MaxConnections at a time; see conns.Listener. Call it once,
-// and serve on the listener that it returns.
-func (s *Server) Limit(l net.Listener) net.Listener {
-	s.listener = conns.Limit(l, s.cfg.MaxConnections, s.memory)
-	return s.listener
-}
+// Limit makes l accept at most Config.MaxConnections at a time. Call it once, and serve on the
+// listener that it returns.
+func (s *Server) Limit(l net.Listener) net.Listener { return s.pools.Listen(l) }
 
 // LimitTLS returns cfg with the limits of connections over TLS. Set it as TLSConfig of HTTPServer.
-func LimitTLS(cfg *tls.Config) *tls.Config { return conns.Secure(cfg) }
+func LimitTLS(cfg *tls.Config) *tls.Config { return admission.Secure(cfg) }
 
 // HTTPServer returns an http.Server with the timeouts that s needs. Serve with it on the listener
 // that Limit returns, and call Drain before its Shutdown.
@@ -135,8 +112,8 @@ func (s *Server) HTTPServer() *http.Server {
 		},
 		ErrorLog:    s.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		BaseContext: func(net.Listener) context.Context { return context.Background() },
-		ConnContext: conns.Context,
-		ConnState:   conns.State,
+		ConnContext: admission.ConnContext,
+		ConnState:   admission.ConnState,
 	}
 }
 
@@ -150,11 +127,11 @@ func (s *Server) Drain() { s.service.Drain() }
 func (s *Server) Settle(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
-	look := time.NewTicker(settleTime / 50)
-	defer look.Stop()
-	for s.listener.Open() > 0 {
+	ticker := time.NewTicker(settleTime / 50)
+	defer ticker.Stop()
+	for s.pools.Connections() > 0 {
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return
 		}

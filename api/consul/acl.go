@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/client/wire"
 
 	"github.com/neogan74/konsul/api"
@@ -60,7 +61,7 @@ func (c *call) aclBootstrap() error {
 		return err
 	}
 	var in struct{ BootstrapSecret string }
-	if err := c.decode("request", api.SmallSize, &in); err != nil {
+	if err := c.decode("request", admission.SmallSize, &in); err != nil {
 		return err
 	}
 	if in.BootstrapSecret != "" {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm"
@@ -231,7 +232,9 @@ func (l *list) addStrings(name string, all []string) error {
 	if c.has("pretty") {
 		outer, inner, colon = "\n"+indent, "\n"+indent+indent, ": ["
 	}
-	c.Hold(16 * len(all)) // the texts belong to the state
+	if err := c.Ticket().Take(admission.Source, 16*len(all)); err != nil { // the texts belong to the state
+		return err
+	}
 	c.Out = append(jsonwire.AppendStringField(append(c.Out, jsonwire.Comma(l.n)...), outer, name), colon...)
 	l.n++
 	for i, s := range all {

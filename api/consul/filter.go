@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/go-bexpr"
 	"github.com/hashicorp/go-bexpr/grammar"
+
+	"github.com/neogan74/konsul/api/internal/admission"
 )
 
 // Parsing a filter, and testing an element with it, each have two attempts. The first has low
@@ -80,7 +82,7 @@ func (c *call) filter() (*filter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return f, c.Keep(textMemory*len(text) + regexpMemory*f.regexps)
+	return f, c.Ticket().Take(admission.Retained, textMemory*len(text)+regexpMemory*f.regexps)
 }
 
 // inTurn runs work when turns has room, unless the client leaves first.
@@ -209,9 +211,9 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 	if !errors.Is(err, errComplexFilter) {
 		return takes, err
 	}
-	err = f.c.Aside(func() error {
+	err = f.c.Detach(func() error {
 		if !f.costly {
-			if err := f.c.Keep(queueMemory + len(element)); err != nil {
+			if err := f.c.Ticket().Take(admission.Retained, queueMemory+len(element)); err != nil {
 				return err
 			}
 		}

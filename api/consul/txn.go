@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/catalog"
@@ -58,7 +59,7 @@ func (c *call) txn() error {
 		return api.Fail(http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps))
 	}
 	if slices.ContainsFunc(ops, hasLargeResult) {
-		if err := c.Expect(resultMemory); err != nil {
+		if err := c.Ticket().Take(admission.Planned, resultMemory); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client"
@@ -62,12 +63,12 @@ func (cfg Config) serve(r *api.Request) error {
 		}
 		defer leave()
 	}
-	r.ExtendDeadlines(maxWait)
+	r.Ticket().ExtendDeadlines(maxWait)
 	timeout := time.AfterFunc(maxWait, func() { cancel(context.DeadlineExceeded) })
 	resp, err := cfg.Client.Forward(ctx, f)
 	timeout.Stop()
 	stopUpload()
-	r.ExtendDeadlines(0)
+	r.Ticket().ExtendDeadlines(0)
 	if err != nil {
 		return failure(ctx, r, err)
 	}
@@ -138,7 +139,7 @@ func attachBody(ctx context.Context, r *api.Request, f *client.Forwarded) (stop 
 	}
 	rest := &upload{ctx: ctx, body: r.LongBody(ctx), turn: make(chan struct{}, 1)}
 	f.Rest, f.Length = rest, r.HTTP().ContentLength
-	return func() { rest.turn <- struct{}{} }, r.Expect(2 * api.ChunkSize)
+	return func() { rest.turn <- struct{}{} }, r.Ticket().Take(admission.Planned, 2*api.ChunkSize)
 }
 
 // upload is the rest of a long body. Without a turn Read waits, because an error would close the
@@ -182,10 +183,12 @@ func relay(ctx context.Context, r *api.Request, resp *http.Response) error {
 	}
 	maps.Copy(r.Header(), resp.Header)
 	r.Begin(resp.StatusCode, resp.Header["Content-Type"])
-	small := make([]byte, api.SmallSize/2) // all that an idle stream keeps
+	small := make([]byte, admission.SmallSize/2) // all that an idle stream keeps
 	for buf := small; ; {
 		n, end := resp.Body.Read(buf)
-		r.Hold(len(buf))
+		if err := r.Ticket().Take(admission.Source, len(buf)); err != nil {
+			return err
+		}
 		_, err := r.Write(buf[:n])
 		if err == nil && resp.ContentLength < 0 {
 			err = r.Flush()

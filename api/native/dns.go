@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -39,7 +40,7 @@ func (resolve Resolver) serve(r *api.Request) error {
 	case r.HTTP().Header.Get("Content-Type") != dnsMessage[0]:
 		return api.Unsupported("the content type of a DNS query must be %s", dnsMessage[0])
 	}
-	if err := r.ReadBody("DNS query", api.SmallSize); err != nil {
+	if err := r.ReadBody("DNS query", admission.SmallSize); err != nil {
 		return err
 	}
 	answer, err := resolve(r.Context(), r.Caller(), r.Body, int(size))

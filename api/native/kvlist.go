@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
 	"github.com/neogan74/konsul/api/service"
@@ -54,7 +55,9 @@ func (h kvHandlers) listKeys(r *api.Request, read service.ReadOptions, o kv.List
 	if err != nil {
 		return err
 	}
-	r.Hold(len(joined) + 8*len(ends))
+	if err := r.Ticket().Take(admission.Source, len(joined)+8*len(ends)); err != nil {
+		return err
+	}
 	r.Out = append(r.Out, `{"keys":[`...)
 	start := 0
 	for i, end := range ends {

@@ -12,7 +12,7 @@ type (
 	Caller = request.Caller
 	// Action describes the route of a request.
 	Action = request.Action
-	// Origin is the transport's side of a request.
+	// Origin has the facts about the client of a request.
 	Origin = request.Origin
 	// AuditEntry has the transport's part of a line in the audit log.
 	AuditEntry = request.AuditEntry
@@ -30,18 +30,6 @@ type (
 
 	// HostStore has the registry of one host, on its host agent.
 	HostStore = request.HostStore
-
-	// Job is a kind of request that can take up to an hour.
-	Job = request.Job
-)
-
-// The kinds of jobs.
-const (
-	BackupJob    = request.BackupJob
-	RestoreJob   = request.RestoreJob
-	TransferJob  = request.TransferJob
-	RecordingJob = request.RecordingJob
-	ProfileJob   = request.ProfileJob
 )
 
 // SlowRequest is the duration from which a request is logged with its Caller.TimingFields.

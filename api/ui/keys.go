@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -88,7 +89,7 @@ func newKeyPage(c *call) error {
 
 func keyPage(c *call) error {
 	key := c.get("key")
-	if err := c.Expect(maxForm); err != nil { // the page has the form with the value
+	if err := c.Ticket().Take(admission.Planned, maxForm); err != nil { // the page has the form with the value
 		return err
 	}
 	e, err := readEntry(c, key, c.at)

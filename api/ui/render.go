@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 )
 
@@ -37,7 +38,7 @@ func parsePages() *template.Template {
 // takes up to 30 times its size.
 func pieces(text string) (all []string) {
 	for text != "" {
-		n := min(len(text), api.SmallSize)
+		n := min(len(text), admission.SmallSize)
 		for n < len(text) && !utf8.RuneStart(text[n]) {
 			n++
 		}

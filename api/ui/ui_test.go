@@ -22,6 +22,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/audit"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -297,7 +298,7 @@ func TestAWrongMethodOnThePrefixNamesTheRightOnes(t *testing.T) {
 
 func TestALongValueIsShownInPieces(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
-	value := strings.Repeat("<€", api.SmallSize)
+	value := strings.Repeat("<€", admission.SmallSize)
 	require.Greater(t, len(pieces(value)), 1)
 	s.Put("/kv/k", value).Want(200)
 	require.Contains(t, string(s.Get("/ui/keys/key?key=k").Want(200).Body), ">\n"+html.EscapeString(value)+"</textarea>")

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/kv"
@@ -128,7 +129,9 @@ func Item(r *api.Request, value []byte) error {
 
 // Text is like jsonwire.AppendText on r.Out. It calls push after each piece.
 func Text(r *api.Request, b []byte, push func() error) (coded bool, err error) {
-	r.Hold(len(b))
+	if err := r.Ticket().Take(admission.Source, len(b)); err != nil {
+		return false, err
+	}
 	coded = !utf8.Valid(b)
 	r.Out = append(r.Out, '"')
 	for len(b) > 0 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
 	"github.com/neogan74/konsul/api/internal/kvjson"
@@ -32,7 +33,7 @@ type Sender struct {
 // Send responds with the events of w until the client leaves or reads too slowly, or the watch
 // ends. In the last case the last event has the reason. prev adds the old record to deletions.
 func (s *Sender) Send(r *api.Request, w *watches.Watch, prev bool) {
-	r.ExtendDeadlines(0)
+	r.Ticket().ExtendDeadlines(0)
 	r.Header()["Cache-Control"] = []string{"no-cache"}
 	r.Header()["X-Accel-Buffering"] = []string{"no"}
 	r.Begin(http.StatusOK, api.Events)
@@ -62,7 +63,7 @@ func (s *stream) run() error {
 			return err
 		}
 		if len(events) == 0 {
-			s.r.HeldEvents().Trim() // this watch may be waiting for memory to read the history
+			s.r.Ticket().TrimEvents() // this watch may be waiting for memory to read the history
 			s.comment("alive")
 		} else if err := s.events(events); err != nil {
 			return err
@@ -90,10 +91,10 @@ func (s *stream) id(index uint64) {
 
 // events writes the events of complete indexes, or a part of a large one.
 func (s *stream) events(events []fsm.Event) error {
-	release, large := s.r.HeldEvents().Hold(s.r.Conn(), events)
+	release, large := s.r.Ticket().TakeEvents(events)
 	defer release()
 	if large { // one change wakes thousands of watches, which must not all encode at once
-		if err := s.r.Expect(2 * api.ChunkSize); err != nil {
+		if err := s.r.Ticket().Take(admission.Planned, 2*api.ChunkSize); err != nil {
 			return err
 		}
 	}

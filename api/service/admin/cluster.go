@@ -79,7 +79,7 @@ func (a *Admin) Digest(ctx context.Context, c *request.Caller, at *uint64) (wire
 
 // adminContext lets the request take Config.Timeout.
 func (a *Admin) adminContext(ctx context.Context, c *request.Caller) (context.Context, context.CancelFunc) {
-	c.Origin().ExtendDeadlines(a.cfg.Timeout)
+	c.Ticket().ExtendDeadlines(a.cfg.Timeout)
 	return context.WithTimeout(ctx, a.cfg.Timeout)
 }
 

@@ -21,7 +21,7 @@ const engineTimeout = 10 * time.Minute
 
 // engineContext is longContext for a request that may take engineTimeout.
 func engineContext(ctx context.Context, c *request.Caller) (context.Context, context.CancelFunc) {
-	c.Origin().ExtendDeadlines(engineTimeout)
+	c.Ticket().ExtendDeadlines(engineTimeout)
 	ctx, done := request.LongContext(ctx, c)
 	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	return ctx, func() { cancel(); done() }

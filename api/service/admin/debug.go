@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -62,12 +63,12 @@ func (a *Admin) Profile(ctx context.Context, c *request.Caller, o ProfileOptions
 		return err
 	}
 	_, records := recorders[o.Name]
-	job := request.ProfileJob
+	job := admission.ProfileJob
 	switch {
 	case records && (o.Text || o.Seconds > maxProfileSeconds):
 		return apierror.BadRequest("%s takes at most %d seconds, and has no text form", o.Name, maxProfileSeconds)
 	case records:
-		job = request.RecordingJob
+		job = admission.RecordingJob
 	case !slices.Contains([]string{"heap", "allocs", "goroutine"}, o.Name):
 		return apierror.New("not_found", "there is no such profile; the profiles are profile, trace, heap, allocs and goroutine")
 	case o.Seconds > 0:
@@ -95,11 +96,12 @@ func (a *Admin) Profile(ctx context.Context, c *request.Caller, o ProfileOptions
 	return send(out.data)
 }
 
-// recordProfile writes a CPU profile or a trace. If ctx ends early, the result is valid but shorter.
+// recordProfile writes a CPU profile or a trace. If ctx ends early, the result is valid but
+// shorter.
 func recordProfile(ctx context.Context, c *request.Caller, o ProfileOptions, out io.Writer) error {
 	r := recorders[o.Name]
 	d := time.Duration(cmp.Or(o.Seconds, r.seconds)) * time.Second
-	c.Origin().ExtendDeadlines(d)
+	c.Ticket().ExtendDeadlines(d)
 	if err := r.start(out); err != nil {
 		return apierror.New("already_running", "%v", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -92,7 +93,7 @@ func (b *Backups) Save(ctx context.Context, c *request.Caller, in wire.BackupReq
 	if err != nil {
 		return wire.BackupResult{}, apierror.OfFile(err)
 	}
-	ctx, end, err := request.BeginJob(ctx, c, request.BackupJob)
+	ctx, end, err := request.BeginJob(ctx, c, admission.BackupJob)
 	if err != nil {
 		return wire.BackupResult{}, err
 	}
@@ -184,7 +185,7 @@ func (b *Backups) Copy(ctx context.Context, c *request.Caller, path string, w io
 	if err != nil {
 		return err
 	}
-	ctx, end, err := request.BeginJob(ctx, c, request.BackupJob)
+	ctx, end, err := request.BeginJob(ctx, c, admission.BackupJob)
 	if err != nil {
 		return err
 	}
@@ -223,7 +224,7 @@ func (b *Backups) Stream(ctx context.Context, c *request.Caller, w io.Writer, o 
 	if err := request.Require(c, permission.On(acl.Data, acl.Read)); err != nil {
 		return err
 	}
-	ctx, end, err := request.BeginJob(ctx, c, request.BackupJob)
+	ctx, end, err := request.BeginJob(ctx, c, admission.BackupJob)
 	if err != nil {
 		return err
 	}

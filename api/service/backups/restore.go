@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -47,7 +48,7 @@ func (b *Backups) Restore(ctx context.Context, c *request.Caller, in wire.Restor
 	case len(in.Path) > maxChain:
 		return wire.RestoreResult{}, apierror.BadRequest("%d paths, at most %d", len(in.Path), maxChain)
 	}
-	job, end, err := request.BeginJob(ctx, c, request.RestoreJob)
+	job, end, err := request.BeginJob(ctx, c, admission.RestoreJob)
 	if err != nil {
 		return wire.RestoreResult{}, err
 	}
@@ -70,7 +71,7 @@ func (b *Backups) RestoreUpload(ctx context.Context, c *request.Caller, body fun
 	if err := mayRestore(ctx, c, withACL); err != nil {
 		return wire.RestoreResult{}, err
 	}
-	job, end, err := request.BeginJob(ctx, c, request.RestoreJob)
+	job, end, err := request.BeginJob(ctx, c, admission.RestoreJob)
 	if err != nil {
 		return wire.RestoreResult{}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
@@ -43,10 +44,10 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 		return h, err
 	}
 	defer v.Close()
-	if err := c.Origin().Expect(maxVersionBytes); err != nil {
+	if err := c.Ticket().Take(admission.Planned, maxVersionBytes); err != nil {
 		return h, err
 	}
-	c.Origin().Hold(maxVersionBytes)
+	_ = c.Ticket().Take(admission.Source, maxVersionBytes) // never fails
 	one, err := newestVersion(v, key)
 	for size := 0; err == nil && one.Index > 0; one, err = k.versionBefore(one.Index, key) {
 		if len(h.Versions) == limit || size >= maxVersionBytes {

@@ -1,5 +1,5 @@
-// Package kv has the operations on keys: reads, lists, writes, transactions, locks, the history of a
-// key, and rollbacks. See DESIGN.md.
+// Package kv has the operations on keys: reads, lists, writes, transactions, locks, the history of
+// a key, and rollbacks. See DESIGN.md.
 package kv
 
 import (
@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -85,7 +86,7 @@ func takeTurn(c *request.Caller, o request.ReadOptions, n int) error {
 	case n == 1 && o.Wait == 0:
 		return nil // the usual get is cheap, and must not wait behind lists
 	case n > 1:
-		return c.Origin().TakeTurn() // the values can be large, also in the response to a write
+		return c.Ticket().TakeTurn() // the values can be large, also in the response to a write
 	}
 	// A blocking get needs a turn, because one change wakes thousands of them.
 	return request.TakeTurnUnlessWrite(c)
@@ -139,7 +140,7 @@ func (k *KV) GetMany(ctx context.Context, c *request.Caller, o request.ReadOptio
 		l.Close()
 		return nil, err
 	}
-	c.Origin().Hold(l.held)
+	_ = c.Ticket().Take(admission.Source, l.held) // never fails
 	return l, nil
 }
 

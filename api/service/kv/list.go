@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -85,7 +86,7 @@ func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptio
 // It visits between two scans, because visit may wait for a client, and an open scan of the engine
 // keeps copies of several values.
 func Walk(c *request.Caller, v request.View, o ListOptions, visit ListFunc) (next []byte, err error) {
-	l := lister{ListOptions: o, visit: visit, origin: c.Origin()}
+	l := lister{ListOptions: o, visit: visit, ticket: c.Ticket()}
 	if err := l.walk(v); err != nil || !l.more {
 		return nil, err
 	}
@@ -96,7 +97,7 @@ func Walk(c *request.Caller, v request.View, o ListOptions, visit ListFunc) (nex
 type lister struct {
 	ListOptions
 	visit  ListFunc // nil = only newest is needed
-	origin request.Origin
+	ticket *admission.Ticket
 
 	// batch has the names of the last scan, and batched their memory in bytes.
 	batch   []listed
@@ -125,7 +126,7 @@ func (l *lister) walk(v request.View) (err error) {
 }
 
 func (l *lister) visitBatch() error {
-	l.origin.Hold(l.batched)
+	_ = l.ticket.Take(admission.Source, l.batched) // never fails
 	for _, e := range l.batch {
 		if err := l.visit(e.name, e.kv); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -55,7 +56,7 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 	if o.DryRun {
 		request.SkipAudit(c)
 	}
-	job, end, err := request.BeginJob(ctx, c, request.TransferJob)
+	job, end, err := request.BeginJob(ctx, c, admission.TransferJob)
 	if err != nil {
 		return wire.RolledBack{}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/fsm/command"
@@ -88,8 +89,8 @@ func ExpectValues(c *request.Caller, txn *Txn) error {
 	if !slices.ContainsFunc(txn.Then, isGet) && !slices.ContainsFunc(txn.Else, isGet) {
 		return nil
 	}
-	c.Origin().Hold(command.MaxResultBytes)
-	return c.Origin().Expect(command.MaxResultBytes)
+	_ = c.Ticket().Take(admission.Source, command.MaxResultBytes) // never fails
+	return c.Ticket().Take(admission.Planned, command.MaxResultBytes)
 }
 
 // applyTxn is apply for a transaction. The node validates the limits of the command.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/internal/request"
@@ -38,7 +39,7 @@ func (t *Transfer) Export(ctx context.Context, c *request.Caller, o request.Read
 	if err := cmp.Or(apierror.CheckPrefix("prefix", prefix), request.Require(c, needed)); err != nil {
 		return err
 	}
-	job, end, err := request.BeginJob(ctx, c, request.TransferJob)
+	job, end, err := request.BeginJob(ctx, c, admission.TransferJob)
 	if err != nil {
 		return err
 	}

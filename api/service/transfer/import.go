@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -50,14 +51,14 @@ func (t *Transfer) Import(ctx context.Context, c *request.Caller, o ImportOption
 	if err := cmp.Or(o.check(c), request.Require(c, permission.On(acl.Data, acl.Write))); err != nil {
 		return wire.ImportResult{}, err
 	}
-	leave, err := request.TakeSlot(c, request.TransferJob)
+	leave, err := request.TakeSlot(c, admission.TransferJob)
 	if err != nil {
 		return wire.ImportResult{}, err
 	}
 	defer leave()
 	job, cancel := request.LongContext(ctx, c) // no timeout: a document can have any length
 	defer cancel()
-	defer c.Origin().ExtendDeadlines(0) // the response gets a deadline of its own
+	defer c.Ticket().ExtendDeadlines(0) // the response gets a deadline of its own
 
 	im := &Importer{c: c, w: request.NewChunkWriter(ctx, job, c), nodeID: t.backend.NodeID(), options: o}
 	err = read(job, im)

@@ -93,7 +93,7 @@ func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *W
 	if err != nil {
 		return nil, err
 	}
-	leave, err := c.Origin().EnterWaiting()
+	leave, err := request.EnterWaiting(c)
 	if err != nil {
 		return nil, err
 	}

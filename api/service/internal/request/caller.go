@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -22,7 +23,7 @@ type Action struct {
 	Local bool
 }
 
-// Origin is the transport's side of a request. A Caller asks it only when necessary.
+// Origin has the facts about the client of a request. It computes each only when it is needed.
 type Origin interface {
 	// Secret returns the secret of the request's token; "" = none.
 	Secret() string
@@ -42,22 +43,6 @@ type Origin interface {
 	Hash() []byte
 	// Client identifies the client's address or network, for its share of the idempotency results.
 	Client() string
-	// Admit counts the request as in progress, or refuses it.
-	Admit() error
-	// Expect waits until the response has n bytes of the memory budget.
-	Expect(n int) error
-	// Hold declares that the request keeps n bytes while it sends its response.
-	Hold(n int)
-	// TakeTurn waits until the request may build its response. Few requests have a turn at a time.
-	// It ends with EndTurn, when the request begins to wait, and while the response is being sent.
-	TakeTurn() error
-	EndTurn()
-	// ExtendDeadlines lets the request take d longer than an ordinary one.
-	ExtendDeadlines(d time.Duration)
-	// EnterWaiting counts the request as a watch or a blocking read. leave ends the wait.
-	EnterWaiting() (leave func(), err error)
-	// TakeSlot counts the request as a job until leave is called.
-	TakeSlot(j Job) (leave func(), err error)
 }
 
 // Caller is one request: who sends it, and what the audit log and the response must say about it.
@@ -71,6 +56,7 @@ type Caller struct {
 	backend *Backend
 	action  *Action
 	origin  Origin
+	ticket  *admission.Ticket
 	access
 
 	position   Position
@@ -92,7 +78,7 @@ type Caller struct {
 
 // Reset prepares c for a request, so that callers can be pooled. Until Authorize has succeeded, an
 // operation with c panics.
-func (c *Caller) Reset(b *Backend, a *Action, o Origin) {
+func (c *Caller) Reset(b *Backend, a *Action, o Origin, t *admission.Ticket) {
 	// A composite literal would stay in the stack frame of each waiting request, and double the
 	// stack of a blocking list.
 	buffer := c.subjects.json[:0]
@@ -100,6 +86,7 @@ func (c *Caller) Reset(b *Backend, a *Action, o Origin) {
 	c.backend = b
 	c.action = a
 	c.origin = o
+	c.ticket = t
 	c.subjects.json = buffer
 }
 
@@ -130,8 +117,11 @@ func (c *Caller) Now() int64 {
 	return c.backend.node.ClusterTime()
 }
 
-// Origin returns the transport's side of the request.
+// Origin returns the facts about the client.
 func (c *Caller) Origin() Origin { return c.origin }
+
+// Ticket returns the ticket through which the request takes memory and turns.
+func (c *Caller) Ticket() *admission.Ticket { return c.ticket }
 
 // Backend returns the backend that serves the request.
 func (c *Caller) Backend() *Backend { return c.backend }
@@ -150,6 +140,14 @@ func (c *Caller) Token() *acl.Token {
 		return nil
 	}
 	return c.who.Token
+}
+
+// TokenID returns the id of the caller's token; "" if Token returns nil.
+func (c *Caller) TokenID() string {
+	if t := c.Token(); t != nil {
+		return t.ID
+	}
+	return ""
 }
 
 // Allows reports whether the caller has a permission. Surfaces use it only to shape a response.

@@ -156,10 +156,19 @@ func LongContext(ctx context.Context, c *Caller) (context.Context, context.Cance
 	return ctx, func() { leave(); cancel(nil) }
 }
 
+// EnterWaiting counts the request as a watch or a blocking read, unless the node is stopping. leave
+// ends the wait.
+func EnterWaiting(c *Caller) (leave func(), err error) {
+	if c.backend.Draining() {
+		return nil, apierror.ErrDraining
+	}
+	return c.ticket.BeginWait(c.TokenID())
+}
+
 // WaitElsewhere counts a request that waits at another node as a watch or a blocking read, until
 // leave is called. Drain calls end with ErrDraining.
 func (c *Caller) WaitElsewhere(end context.CancelCauseFunc) (leave func(), err error) {
-	done, err := c.origin.EnterWaiting()
+	done, err := EnterWaiting(c)
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ func TakeTurnUnlessWrite(c *Caller) error {
 	if c.action.Writes {
 		return nil
 	}
-	return c.origin.TakeTurn()
+	return c.ticket.TakeTurn()
 }
 
 // requestView is a view whose scans end when the client has left.
@@ -86,7 +86,7 @@ func (b *Backend) Filter(all View, reader Principal) View {
 
 // ReadUnfiltered is Read without the filter for permissions.
 func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm.Filter) (v StateView, changed bool, err error) {
-	c.origin.EndTurn()
+	c.ticket.EndTurn()
 	changed = true
 	if o.Wait > 0 {
 		await := func(ctx context.Context) error { return c.waitVisible(ctx, filters, o.After) }
@@ -149,12 +149,12 @@ func changesUnknown(err error) bool {
 // Block counts the request as waiting while await runs, and reports whether await has returned nil.
 // The context of await ends after limit, which is no error. It derives from longContext.
 func Block(parent context.Context, c *Caller, limit time.Duration, await func(context.Context) error) (done bool, err error) {
-	leave, err := c.origin.EnterWaiting()
+	leave, err := EnterWaiting(c)
 	if err != nil {
 		return false, err
 	}
 	defer leave()
-	c.origin.ExtendDeadlines(limit)
+	c.ticket.ExtendDeadlines(limit)
 	ctx, cancel := LongContext(parent, c)
 	defer cancel()
 	defer time.AfterFunc(limit, cancel).Stop() // less memory than another context

@@ -27,7 +27,7 @@ func Apply(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*co
 
 // Admit returns an error if the caller may not propose a command now.
 func Admit(c *Caller, m proto.Message) error {
-	if err := c.origin.Admit(); err != nil { // a request with a body that the handler does not read
+	if err := c.ticket.Admit(c.TokenID()); err != nil { // a request with a body that the handler does not read
 		return err
 	}
 	if err := c.mayPropose(m); err != nil {
@@ -59,7 +59,7 @@ func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*
 // or one of its policies has changed before it. submit then authorizes the command again, also with
 // may unless that is nil, and repeats it.
 func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
-	c.origin.EndTurn()
+	c.ticket.EndTurn()
 	if c.backend.Host != nil {
 		return c.applyOnHost(ctx, m)
 	}

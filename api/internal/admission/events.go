@@ -1,4 +1,4 @@
-package limit
+package admission
 
 import (
 	"sync"
@@ -6,15 +6,14 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api/internal/conns"
 	"github.com/neogan74/konsul/fsm"
 )
 
-// HeldEvents bounds the memory of the events that watches are sending. Watches share records, so
+// eventBudget bounds the memory of the events that watches are sending. Watches share records, so
 // each record counts once. Beyond the limit the watches whose clients have been silent for longest
 // end; their clients can resume from the last event on a new connection. That also frees the memory
 // for which other watches wait in fsm.Subscription.Next.
-type HeldEvents struct {
+type eventBudget struct {
 	limit, small int
 
 	mu      sync.Mutex
@@ -25,19 +24,19 @@ type HeldEvents struct {
 
 // holder is a watch with the events that it is sending.
 type holder struct {
-	conn   conns.Client
+	client Client
 	events []fsm.Event
 }
 
-// NewHeldEvents returns a budget of limit bytes. Events of together at most small bytes do not
+// newEventBudget returns a budget of limit bytes. Events of together at most small bytes do not
 // count.
-func NewHeldEvents(limit int64, small int) *HeldEvents {
-	return &HeldEvents{limit: int(limit), small: small, records: make(map[proto.Message]int), by: make(map[*holder]struct{})}
+func newEventBudget(limit int64, small int) *eventBudget {
+	return &eventBudget{limit: int(limit), small: small, records: make(map[proto.Message]int), by: make(map[*holder]struct{})}
 }
 
-// Hold counts the events that a watch is about to send to conn, until release is called. large
+// take counts the events that a watch is about to send to client, until release is called. large
 // is false if they are too small to count.
-func (h *HeldEvents) Hold(conn conns.Client, events []fsm.Event) (release func(), large bool) {
+func (h *eventBudget) take(client Client, events []fsm.Event) (release func(), large bool) {
 	size := 0
 	for i := range events {
 		_, shared := recordOf(&events[i])
@@ -46,12 +45,12 @@ func (h *HeldEvents) Hold(conn conns.Client, events []fsm.Event) (release func()
 	if size <= h.small {
 		return func() {}, false
 	}
-	c := &holder{conn, events}
+	c := &holder{client, events}
 	h.mu.Lock()
 	h.by[c] = struct{}{}
 	h.count(events, 1)
 	h.mu.Unlock()
-	h.Trim()
+	h.trim()
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -59,16 +58,19 @@ func (h *HeldEvents) Hold(conn conns.Client, events []fsm.Event) (release func()
 	}, true
 }
 
-// Trim ends watches of silent clients while the events take more than the limit.
-func (h *HeldEvents) Trim() {
+// trim ends watches of silent clients while the events take more than the limit.
+func (h *eventBudget) trim() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for h.bytes > h.limit && h.endLongestSilent() {
+	for h.bytes > h.limit {
+		if !h.endLongestSilent() {
+			return
+		}
 	}
 }
 
 // count adds by to the number of watches that send the events. The caller holds mu.
-func (h *HeldEvents) count(events []fsm.Event, by int) {
+func (h *eventBudget) count(events []fsm.Event, by int) {
 	for i := range events {
 		shared, size := recordOf(&events[i])
 		h.bytes += by * ownSize(&events[i])
@@ -102,18 +104,18 @@ func ownSize(e *fsm.Event) int {
 	return fsm.EventOverhead
 }
 
-func (h *HeldEvents) drop(c *holder) {
+func (h *eventBudget) drop(c *holder) {
 	h.count(c.events, -1)
 	c.events = nil
 	delete(h.by, c)
 }
 
 // endLongestSilent reports whether there was a watch to end.
-func (h *HeldEvents) endLongestSilent() bool {
+func (h *eventBudget) endLongestSilent() bool {
 	var longest *holder
 	var most time.Duration
 	for c := range h.by {
-		if silent := c.conn.Silent(); silent > most {
+		if silent := c.client.Silent(); silent > most {
 			longest, most = c, silent
 		}
 	}
@@ -121,6 +123,6 @@ func (h *HeldEvents) endLongestSilent() bool {
 		return false
 	}
 	h.drop(longest)
-	longest.conn.Cut()
+	longest.client.Cut()
 	return true
 }

@@ -1,4 +1,4 @@
-package conns
+package admission
 
 import (
 	"bytes"
@@ -20,42 +20,40 @@ import (
 const (
 	// largeWrite is the size in bytes above which concurrent writes are limited.
 	largeWrite = 8 << 10
-	// turnBytes is how many bytes are written before another connection may continue.
-	turnBytes = 64 << 10
+	// pieceSize is how many bytes are written before another connection may continue.
+	pieceSize = 64 << 10
 	// usualHeader is the size up to which a request's header does not count for the memory budget,
 	// in bytes.
 	usualHeader = 8 << 10
-	// FieldSize estimates the memory of a field of the header apart from its text, in bytes.
-	FieldSize = 96
 	// lingerTimeout is how long a client may take to read why its TLS handshake failed.
 	lingerTimeout = 100 * time.Millisecond
 )
 
-// Conn is a connection that tracks for how long its client has been silent.
-type Conn struct {
+// conn is a connection that tracks for how long its client has been silent.
+type conn struct {
 	net.Conn
 	raw syscall.RawConn // nil if the connection has none
-	l   *Listener
+	l   *listener
 
 	// silent is when the node began to wait for the client to send or to read; unset while it does
 	// not wait.
 	silent mono.Instant
 	served atomic.Bool // has sent a request
-	extra  atomic.Bool // accepted beyond the limit; guarded by Listener.mu
+	extra  atomic.Bool // accepted beyond the limit; guarded by listener.mu
 	inBody atomic.Bool // the node waits for a request's body
 	closed atomic.Bool
 	secure bool // TLS is on top; set before the connection is served
-	http2  bool // counts for Listener.http2; set in the handshake, under Listener.mu
+	http2  bool // counts for listener.http2; set in the handshake, under listener.mu
 
 	// The state of an incomplete header. One goroutine reads from the connection; under HTTP/2 the
 	// server begins and ends headers on another one.
 	inHeader atomic.Bool
 	header   atomic.Int64
-	claim    Claim
+	claim    claim
 	// longHeader means that the connection counts for maxHeaders.
 	longHeader atomic.Bool
 
-	// working is how many requests of an HTTP/2 connection do not wait for the client; see Stream.
+	// working is how many requests of an HTTP/2 connection do not wait for the client; see stream.
 	working int
 	counted sync.Mutex // guards working
 
@@ -68,13 +66,13 @@ type Conn struct {
 	send    func(fd uintptr) bool
 }
 
-func newConn(l *Listener, nc net.Conn) *Conn {
-	c := &Conn{Conn: nc, l: l}
+func newConn(l *listener, nc net.Conn) *conn {
+	c := &conn{Conn: nc, l: l}
 	if sc, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = sc.SyscallConn()
 	}
 	c.send = c.sendSome
-	c.claim.Reset(l.memory, c)
+	c.claim.reset(l.memory, c)
 	c.inHeader.Store(true)
 	c.silent.Set(time.Now())
 	return c
@@ -82,47 +80,48 @@ func newConn(l *Listener, nc net.Conn) *Conn {
 
 type contextKey struct{}
 
-// Context is for http.Server.ConnContext.
-func Context(ctx context.Context, nc net.Conn) context.Context {
-	if c := below(nc); c != nil {
+// ConnContext is for http.Server.ConnContext.
+func ConnContext(ctx context.Context, nc net.Conn) context.Context {
+	if c := unwrap(nc); c != nil {
 		_, c.secure = nc.(*tls.Conn)
 		return context.WithValue(ctx, contextKey{}, c)
 	}
 	return ctx
 }
 
-// below is the accepted connection, which TLS may be on top of; nil if no Listener accepted it.
-func below(nc net.Conn) *Conn {
+// unwrap returns nc, or the connection below it if nc is TLS; nil if no listener accepted it.
+func unwrap(nc net.Conn) *conn {
 	if secure, ok := nc.(*tls.Conn); ok {
 		nc = secure.NetConn()
 	}
-	c, _ := nc.(*Conn)
+	c, _ := nc.(*conn)
 	return c
 }
 
 // Client is the sender of a request: a connection, or under HTTP/2 one of the streams of a
-// connection.
+// connection. A client is silent while the node waits for it to send or to read.
 type Client interface {
-	// Admit says whether a request that is not a health check may be served.
-	Admit(ctx context.Context) bool
-	// Await marks that the node waits for the request's body from now on, until Work.
-	Await()
-	// Work marks that the client waits for the node.
-	Work()
+	// AwaitBody marks that the node waits for the request's body, until EndWait.
+	AwaitBody()
+	// EndWait marks that the node no longer waits for the client.
+	EndWait()
 	// Silent returns how long the node has waited for the client; 0 if that is too short to
 	// disconnect it.
 	Silent() time.Duration
 	// Cut ends the wait for a client whose memory is given to others. While a body arrives only its
 	// reading ends, so that the client gets a response.
 	Cut()
-	// Done ends the request.
-	Done()
+
+	// awaitSlot reports whether the connection is within the limit, or gets a slot soon.
+	awaitSlot(ctx context.Context) bool
+	// endRequest marks that the response is complete, and its writer must not be used any more.
+	endRequest()
 }
 
-// Of returns the client of a request, and the writer for the response. The methods of the client do
-// nothing if no Listener accepted its connection.
-func Of(w http.ResponseWriter, r *http.Request) (Client, http.ResponseWriter) {
-	c, _ := r.Context().Value(contextKey{}).(*Conn)
+// clientOf returns the client of a request, and the writer for the response. The methods of the
+// client do nothing if no listener accepted its connection.
+func clientOf(w http.ResponseWriter, r *http.Request) (Client, http.ResponseWriter) {
+	c, _ := r.Context().Value(contextKey{}).(*conn)
 	if c == nil || r.ProtoMajor < 2 {
 		return c, w
 	}
@@ -130,13 +129,13 @@ func Of(w http.ResponseWriter, r *http.Request) (Client, http.ResponseWriter) {
 	return s, s
 }
 
-func (c *Conn) idle() {
+func (c *conn) idle() {
 	c.header.Store(0)
 	c.inHeader.Store(true)
 	c.silent.Set(time.Now())
 }
 
-func (c *Conn) active() {
+func (c *conn) active() {
 	c.inHeader.Store(false)
 	c.endHeader()
 	if !c.served.Load() {
@@ -145,16 +144,16 @@ func (c *Conn) active() {
 	c.silent.Clear()
 }
 
-// Await implements Client.
-func (c *Conn) Await() {
+// AwaitBody implements Client.
+func (c *conn) AwaitBody() {
 	if c != nil {
 		c.inBody.Store(true)
 		c.silent.Set(time.Now())
 	}
 }
 
-// Work implements Client.
-func (c *Conn) Work() {
+// EndWait implements Client.
+func (c *conn) EndWait() {
 	if c != nil {
 		c.silent.Clear()
 		c.inBody.Store(false)
@@ -162,7 +161,7 @@ func (c *Conn) Work() {
 }
 
 // Silent implements Client.
-func (c *Conn) Silent() time.Duration {
+func (c *conn) Silent() time.Duration {
 	if c == nil {
 		return 0
 	}
@@ -172,11 +171,11 @@ func (c *Conn) Silent() time.Duration {
 	return 0
 }
 
-// Done implements Client: http.Server reports the end of a request.
-func (c *Conn) Done() {}
+// endRequest implements Client: http.Server reports the end of a request.
+func (c *conn) endRequest() {}
 
 // Cut implements Client.
-func (c *Conn) Cut() {
+func (c *conn) Cut() {
 	if c == nil {
 		return
 	}
@@ -188,7 +187,7 @@ func (c *Conn) Cut() {
 }
 
 // Read counts the memory of headers, which net/http buffers until they are complete.
-func (c *Conn) Read(p []byte) (int, error) {
+func (c *conn) Read(p []byte) (int, error) {
 	if c.http2 { // Secure bounds the number of these connections
 		// net/http would queue its responses to 10,000 frames of a client that does not read.
 		c.writing.Lock()
@@ -200,37 +199,51 @@ func (c *Conn) Read(p []byte) (int, error) {
 	}
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.inHeader.Load() {
-		size := int64(n)
-		if !c.secure && !bytes.Contains(p[:n], []byte("\r\n\r\n")) { // the lines of a body do not count
-			size += FieldSize * int64(bytes.Count(p[:n], []byte{'\n'}))
-		}
-		unusual := min(size, c.header.Add(size)-usualHeader)
-		if c.secure {
-			unusual *= secureGrowth
-		}
-		if unusual > 0 && !c.claim.try(unusual, true) {
-			return 0, errNoMemory
+		if !c.countHeader(p[:n]) {
+			return 0, errLargeHeader
 		}
 	}
 	return n, err
 }
 
-var errNoMemory = errors.New("no memory for the request's header")
+// countHeader takes the memory for a further part of a header, and reports whether there was any.
+// The first usualHeader bytes are free.
+func (c *conn) countHeader(part []byte) bool {
+	size := int64(len(part))
+	// Each line becomes a field. Lines are not visible behind TLS, and those after an empty line
+	// belong to the body.
+	if !c.secure && !bytes.Contains(part, []byte("\r\n\r\n")) {
+		size += fieldSize * int64(bytes.Count(part, []byte{'\n'}))
+	}
+	total := c.header.Add(size)
+	excess := min(size, total-usualHeader)
+	if excess <= 0 {
+		return true
+	}
+	if c.secure {
+		excess *= secureGrowth
+	}
+	return c.claim.take(excess, skipQueue)
+}
+
+var errLargeHeader = errors.New("no memory for the request's header")
 
 // Write sends p. Only a limited number of large writes run at a time, and they yield the processor
 // between pieces, so that they do not delay the node's other work.
-func (c *Conn) Write(p []byte) (int, error) {
+func (c *conn) Write(p []byte) (int, error) {
 	if c.raw == nil {
 		return c.Conn.Write(p)
 	}
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	_, silent := c.silent.Since()
-	c.rest, c.err, c.blocked = p, nil, false
+	_, wasSilent := c.silent.Since()
+	c.rest = p
+	c.err = nil
+	c.blocked = false
 	err := c.raw.Write(c.send)
 	n := len(p) - len(c.rest)
 	c.rest = nil
-	if c.blocked && !silent {
+	if c.blocked && !wasSilent { // the silence that this write began is over
 		c.silent.Clear()
 	}
 	if err == nil {
@@ -241,10 +254,10 @@ func (c *Conn) Write(p []byte) (int, error) {
 
 // sendSome returns true when everything is written or failed, and false if the client must read
 // first.
-func (c *Conn) sendSome(fd uintptr) bool {
+func (c *conn) sendSome(fd uintptr) bool {
 	for len(c.rest) > 0 && c.err == nil {
 		var n int
-		n, c.err = c.sendPiece(int(fd), c.rest[:min(len(c.rest), turnBytes)])
+		n, c.err = c.sendPiece(int(fd), c.rest[:min(len(c.rest), pieceSize)])
 		c.rest = c.rest[max(n, 0):]
 		switch {
 		case errors.Is(c.err, syscall.EAGAIN):
@@ -261,7 +274,7 @@ func (c *Conn) sendSome(fd uintptr) bool {
 	return true
 }
 
-func (c *Conn) sendPiece(fd int, p []byte) (int, error) {
+func (c *conn) sendPiece(fd int, p []byte) (int, error) {
 	if len(p) >= largeWrite {
 		c.l.sending <- struct{}{}
 		defer func() {
@@ -275,7 +288,7 @@ func (c *Conn) sendPiece(fd int, p []byte) (int, error) {
 
 // CloseWrite closes the connection for writing. net/http uses it so that the client gets the
 // response to a request that was refused before all of it arrived.
-func (c *Conn) CloseWrite() error {
+func (c *conn) CloseWrite() error {
 	if tcp, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return tcp.CloseWrite()
 	}
@@ -283,7 +296,7 @@ func (c *Conn) CloseWrite() error {
 }
 
 // Close closes the connection and no longer counts it.
-func (c *Conn) Close() error {
+func (c *conn) Close() error {
 	if c.closed.Swap(true) {
 		return c.Conn.Close()
 	}
@@ -295,9 +308,11 @@ func (c *Conn) Close() error {
 	}
 	c.l.mu.Unlock()
 	c.endHeader()
-	if c.secure && !c.served.Load() && c.CloseWrite() == nil {
-		go c.linger()
-		return nil
+	if c.secure && !c.served.Load() {
+		if err := c.CloseWrite(); err == nil {
+			go c.linger()
+			return nil
+		}
 	}
 	return c.Conn.Close()
 }
@@ -305,7 +320,7 @@ func (c *Conn) Close() error {
 // linger ends a connection whose TLS handshake may have failed. With TLS 1.3 the client sends its
 // request before the node has seen its certificate, and closing with that unread would destroy the
 // alert that says what is wrong.
-func (c *Conn) linger() {
+func (c *conn) linger() {
 	_ = c.SetReadDeadline(time.Now().Add(lingerTimeout))
 	_, _ = io.CopyN(io.Discard, c.Conn, usualHeader)
 	_ = c.Conn.Close()

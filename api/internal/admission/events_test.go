@@ -1,4 +1,4 @@
-package limit
+package admission
 
 import (
 	"testing"
@@ -12,9 +12,9 @@ import (
 func TestARecordCountsOnceForAllWatches(t *testing.T) {
 	large := make([]byte, 60_000)
 	events := []fsm.Event{{Record: &record.KV{Value: large}}, {Service: &record.Service{Data: large}}, {Key: []byte("k"), Deleted: true}}
-	h := NewHeldEvents(1<<30, 0)
-	first, _ := h.Hold(nil, events)
-	second, _ := h.Hold(nil, events)
+	h := newEventBudget(1<<30, 0)
+	first, _ := h.take(nil, events)
+	second, _ := h.take(nil, events)
 	require.InDelta(t, 2*len(large), h.bytes, 2000)
 	first()
 	second()

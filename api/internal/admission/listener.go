@@ -1,4 +1,4 @@
-package conns
+package admission
 
 import (
 	"cmp"
@@ -22,23 +22,23 @@ const (
 	// minorGrace replaces both for an address with at most a quarter of the connections of the
 	// largest one. Otherwise the largest could end every handshake over a slow network.
 	minorGrace = 5 * time.Second
-	// retry is the interval between searches for a silent client.
-	retry = 10 * time.Millisecond
+	// searchInterval is the interval between searches for a silent client.
+	searchInterval = 10 * time.Millisecond
 )
 
-// Listener limits the number of open connections. When the limit is reached, the connection that
+// listener limits the number of open connections. When the limit is reached, the connection that
 // has been silent for longest is closed. If none is silent, a few extra connections are accepted:
 // health checks on them are served at once, other requests when they get a slot. Package fair
-// shares both kinds among addresses. Any goroutine may use a Listener.
-type Listener struct {
+// shares both kinds among addresses. Any goroutine may use a listener.
+type listener struct {
 	net.Listener
 	max, maxExtra int
-	memory        *Memory
+	memory        *budget
 	sending       chan struct{} // a semaphore that limits concurrent large writes
 
 	mu          sync.Mutex
-	open, extra fair.Set[*Conn] // with a slot, and without
-	headers     fair.Set[*Conn] // see maxHeaders
+	open, extra fair.Set[*conn] // with a slot, and without
+	headers     fair.Set[*conn] // see maxHeaders
 	http2       int             // the number of connections that may use HTTP/2
 	// silent has connections to close, the longest silent first. When it is empty, it is filled by
 	// a new search.
@@ -47,32 +47,29 @@ type Listener struct {
 }
 
 type candidate struct {
-	conn   *Conn
+	conn   *conn
 	silent time.Duration
 }
 
-// Limit returns a listener on l with at most max open connections, and a few more for health
-// checks. Long headers take their memory from memory.
-func Limit(l net.Listener, max int, memory *Memory) *Listener {
-	return &Listener{
+// newListener returns a listener on l with at most max open connections, and a few more for health
+// checks. Long headers count for the budget memory.
+func newListener(l net.Listener, max int, memory *budget) *listener {
+	return &listener{
 		Listener: l, max: max, maxExtra: max/16 + 4, memory: memory,
 		sending: make(chan struct{}, (runtime.GOMAXPROCS(0)+1)/2),
 	}
 }
 
-// Open returns the number of open connections.
-func (l *Listener) Open() int {
-	if l == nil {
-		return 0
-	}
+// count returns the number of open connections.
+func (l *listener) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.open.Len() + l.extra.Len()
 }
 
-// Accept returns the next connection, a *Conn. It never waits for a slot: the connections of one
+// Accept returns the next connection, a *conn. It never waits for a slot: the connections of one
 // address would then fill the kernel's queue before all others.
-func (l *Listener) Accept() (net.Conn, error) {
+func (l *listener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -89,7 +86,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 
 // add counts a connection, as an extra one if it gets no slot. The caller holds mu, and closes the
 // displaced connection.
-func (l *Listener) add(c *Conn) (displaced *Conn, ok bool) {
+func (l *listener) add(c *conn) (displaced *conn, ok bool) {
 	displaced = l.freeSilent()
 	if l.open.Len() < l.max {
 		l.open.Add(c, l.max)
@@ -101,8 +98,8 @@ func (l *Listener) add(c *Conn) (displaced *Conn, ok bool) {
 
 // promote tries to give a slot to an extra connection. It takes the slot of a busy connection only
 // from an address that keeps at least as many as that of c.
-func (l *Listener) promote(c *Conn) bool {
-	var displaced *Conn
+func (l *listener) promote(c *conn) bool {
+	var displaced *conn
 	l.mu.Lock()
 	if l.extra.Has(c) {
 		displaced = l.freeSilent()
@@ -125,20 +122,21 @@ func (l *Listener) promote(c *Conn) bool {
 	return !c.extra.Load()
 }
 
-// Admit implements Client. On an extra connection it waits for a free slot, until silent clients
-// can be disconnected.
-func (c *Conn) Admit(ctx context.Context) bool {
+// awaitSlot implements Client. On an extra connection it waits for a free slot, until silent
+// clients can be disconnected.
+func (c *conn) awaitSlot(ctx context.Context) bool {
 	if c == nil || !c.extra.Load() {
 		return true
 	}
-	look := time.NewTicker(retry)
-	defer look.Stop()
-	for end := time.Now().Add(2 * silenceGrace); ; {
+	ticker := time.NewTicker(searchInterval)
+	defer ticker.Stop()
+	end := time.Now().Add(2 * silenceGrace)
+	for {
 		if c.l.promote(c) {
 			return true
 		}
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return false
 		}
@@ -150,7 +148,7 @@ func (c *Conn) Admit(ctx context.Context) bool {
 
 // freeSilent frees a slot if none is free. It removes and returns the connection that has been
 // silent for longest; nil if a slot was free or none is silent. The caller holds mu.
-func (l *Listener) freeSilent() *Conn {
+func (l *listener) freeSilent() *conn {
 	for l.open.Len() == l.max {
 		if len(l.silent) == 0 {
 			if time.Now().Before(l.nextSearch) {
@@ -158,13 +156,15 @@ func (l *Listener) freeSilent() *Conn {
 			}
 			l.silent = l.search()
 			if len(l.silent) == 0 {
-				l.nextSearch = time.Now().Add(retry)
+				l.nextSearch = time.Now().Add(searchInterval)
 				return nil
 			}
 		}
 		first := l.silent[0]
 		l.silent = l.silent[1:]
-		if first.conn.silent.Longer(first.silent-1) && l.open.Remove(first.conn) {
+		// Since the search, the client may have sent something or closed the connection.
+		stillSilent := first.conn.silent.Longer(first.silent - 1)
+		if stillSilent && l.open.Remove(first.conn) {
 			return first.conn
 		}
 	}
@@ -173,7 +173,7 @@ func (l *Listener) freeSilent() *Conn {
 
 // search returns the connections that have been silent for longest. It finds several at a time, so
 // that many new connections do not each cost a search of all.
-func (l *Listener) search() []candidate {
+func (l *listener) search() []candidate {
 	var found []candidate
 	_, most := l.open.Largest()
 	for c := range l.open.All() {
@@ -192,9 +192,9 @@ func (l *Listener) search() []candidate {
 	return found[:min(len(found), 16+l.max/64)]
 }
 
-// State is for http.Server.ConnState. Between requests the node waits for the client.
-func State(nc net.Conn, state http.ConnState) {
-	c := below(nc)
+// ConnState is for http.Server.ConnState. Between requests the node waits for the client.
+func ConnState(nc net.Conn, state http.ConnState) {
+	c := unwrap(nc)
 	if c == nil {
 		return
 	}

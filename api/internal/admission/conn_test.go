@@ -1,4 +1,4 @@
-package conns
+package admission
 
 import (
 	"io"
@@ -12,7 +12,7 @@ import (
 func TestMain(m *testing.M) { testkit.Main(m) }
 
 // pair returns a connection accepted by l and the client's end of it.
-func pair(t *testing.T, l *Listener) (*Conn, net.Conn) {
+func pair(t *testing.T, l *listener) (*conn, net.Conn) {
 	t.Helper()
 	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
@@ -23,17 +23,17 @@ func pair(t *testing.T, l *Listener) (*Conn, net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = client.Close(), server.Close() })
-	return server.(*Conn), client
+	return server.(*conn), client
 }
 
-func listen(t *testing.T) *Listener {
+func listen(t *testing.T) *listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
-	return Limit(l, 100, NewMemory(1<<20))
+	return newListener(l, 100, newBudget(1<<20))
 }
 
 func write(c net.Conn, size int) chan error {
@@ -91,7 +91,7 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 
 func TestHTTP2IsNotReadWhileItsClientDoesNotRead(t *testing.T) {
 	c, client := pair(t, listen(t))
-	c.greet(true)
+	c.endHello(true)
 	written, read := write(c, 64<<20), make(chan error, 1)
 	testkit.Until(t, "the start of the write", func() bool {
 		_, err := client.Read(make([]byte, 1))

@@ -1,11 +1,11 @@
-package conns
+package admission
 
 import (
 	"crypto/tls"
 	"slices"
 )
 
-// Behind TLS, a Conn cannot tell what net/http makes of the bytes that it reads. So the number of
+// Behind TLS, a conn cannot tell what net/http makes of the bytes that it reads. So the number of
 // connections in a costly state is bounded, in addition to the budget.
 const (
 	// secureGrowth is how many bytes of memory a byte of a header may take, if its fields are tiny.
@@ -18,7 +18,7 @@ const (
 	http2Size, minHTTP2 = 1 << 20, 16
 )
 
-// Secure returns the configuration of TLS for the connections of a Listener. It is cfg, but offers
+// Secure returns the configuration of TLS for the connections of a listener. It is cfg, but offers
 // only HTTP/1.1 while too many connections use HTTP/2.
 func Secure(cfg *tls.Config) *tls.Config {
 	limited := cfg.Clone()
@@ -29,7 +29,12 @@ func Secure(cfg *tls.Config) *tls.Config {
 				return nil, err
 			}
 		}
-		if c := below(hello.Conn); c == nil || c.greet(slices.Contains(hello.SupportedProtos, "h2")) {
+		c := unwrap(hello.Conn)
+		if c == nil {
+			return chosen, nil
+		}
+		offersHTTP2 := slices.Contains(hello.SupportedProtos, "h2")
+		if c.endHello(offersHTTP2) {
 			return chosen, nil
 		}
 		if chosen == nil {
@@ -42,9 +47,9 @@ func Secure(cfg *tls.Config) *tls.Config {
 	return limited
 }
 
-// greet ends the first message of the handshake, and reports whether the client may use all the
+// endHello ends the first message of the handshake, and reports whether the client may use all the
 // protocols that it offers.
-func (c *Conn) greet(http2 bool) bool {
+func (c *conn) endHello(http2 bool) bool {
 	c.header.Store(0)
 	c.endHeader()
 	if !http2 {
@@ -61,11 +66,11 @@ func (c *Conn) greet(http2 bool) bool {
 }
 
 // awaitHeader counts c for maxHeaders.
-func (c *Conn) awaitHeader() {
+func (c *conn) awaitHeader() {
 	if c.longHeader.Swap(true) {
 		return
 	}
-	var displaced *Conn
+	var displaced *conn
 	c.l.mu.Lock()
 	if !c.closed.Load() {
 		displaced, _ = c.l.headers.Add(c, maxHeaders)
@@ -77,8 +82,8 @@ func (c *Conn) awaitHeader() {
 }
 
 // endHeader releases what an unfinished header has taken.
-func (c *Conn) endHeader() {
-	c.claim.Release()
+func (c *conn) endHeader() {
+	c.claim.release()
 	if c.longHeader.Swap(false) {
 		c.l.mu.Lock()
 		defer c.l.mu.Unlock()

@@ -1,4 +1,4 @@
-package conns
+package admission
 
 import (
 	"context"
@@ -10,13 +10,13 @@ import (
 	"github.com/neogan74/konsul/internal/clock/mono"
 )
 
-// Stream is one request on an HTTP/2 connection. A client may be silent on one stream and busy on
+// stream is one request on an HTTP/2 connection. A client may be silent on one stream and busy on
 // others, so each stream has its own timer. The connection counts as silent when the node waits for
 // the client in all of them. It is also the writer of the response, because HTTP/2's flow control
 // stops a write that the connection itself would accept.
-type Stream struct {
+type stream struct {
 	http.ResponseWriter
-	conn   *Conn
+	conn   *conn
 	silent mono.Instant
 	inBody atomic.Bool
 
@@ -24,13 +24,13 @@ type Stream struct {
 	done bool
 }
 
-func newStream(c *Conn, w http.ResponseWriter) *Stream {
+func newStream(c *conn, w http.ResponseWriter) *stream {
 	c.work(1)
-	return &Stream{ResponseWriter: w, conn: c}
+	return &stream{ResponseWriter: w, conn: c}
 }
 
 // work counts requests that do not wait for the client.
-func (c *Conn) work(by int) {
+func (c *conn) work(by int) {
 	c.counted.Lock()
 	defer c.counted.Unlock()
 	c.working += by
@@ -41,46 +41,46 @@ func (c *Conn) work(by int) {
 	}
 }
 
-// Admit implements Client.
-func (s *Stream) Admit(ctx context.Context) bool { return s.conn.Admit(ctx) }
+// awaitSlot implements Client.
+func (s *stream) awaitSlot(ctx context.Context) bool { return s.conn.awaitSlot(ctx) }
 
-// Await implements Client.
-func (s *Stream) Await() {
+// AwaitBody implements Client.
+func (s *stream) AwaitBody() {
 	s.inBody.Store(true)
 	s.wait()
 }
 
-// Work implements Client.
-func (s *Stream) Work() {
+// EndWait implements Client.
+func (s *stream) EndWait() {
 	s.silent.Clear()
 	s.inBody.Store(false)
 	s.conn.work(1)
 }
 
-func (s *Stream) wait() {
+func (s *stream) wait() {
 	s.silent.Set(time.Now())
 	s.conn.work(-1)
 }
 
 // Write implements http.ResponseWriter.
-func (s *Stream) Write(p []byte) (int, error) {
+func (s *stream) Write(p []byte) (int, error) {
 	s.wait()
-	defer s.Work()
+	defer s.EndWait()
 	return s.ResponseWriter.Write(p)
 }
 
 // FlushError is for http.ResponseController.
-func (s *Stream) FlushError() error {
+func (s *stream) FlushError() error {
 	s.wait()
-	defer s.Work()
+	defer s.EndWait()
 	return http.NewResponseController(s.ResponseWriter).Flush()
 }
 
 // Unwrap is for http.ResponseController.
-func (s *Stream) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+func (s *stream) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
 // Silent implements Client.
-func (s *Stream) Silent() time.Duration {
+func (s *stream) Silent() time.Duration {
 	if silent, _ := s.silent.Since(); silent > silenceGrace {
 		return silent
 	}
@@ -89,7 +89,7 @@ func (s *Stream) Silent() time.Duration {
 
 // Cut implements Client. The other streams of the connection continue, unless the client reads none
 // of them.
-func (s *Stream) Cut() {
+func (s *stream) Cut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	rc := http.NewResponseController(s.ResponseWriter)
@@ -109,7 +109,7 @@ func (s *Stream) Cut() {
 // connection has accepted the reset, and the handler keeps its memory until then.
 const resetTimeout = time.Second
 
-func (s *Stream) closeUnlessDone() {
+func (s *stream) closeUnlessDone() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.done {
@@ -117,8 +117,8 @@ func (s *Stream) closeUnlessDone() {
 	}
 }
 
-// Done implements Client.
-func (s *Stream) Done() {
+// endRequest implements Client.
+func (s *stream) endRequest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = true

@@ -1,4 +1,4 @@
-package limit
+package admission
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ func TestClientsAreForgotten(t *testing.T) {
 			cs := newClients(Config{ClientShare: 100, MaxInFlight: 1, MaxWaiting: 1, ClientRate: limit})
 			most := 0
 			for i := range many {
-				id := Address(fmt.Sprintf("10.%d.%d.%d:1", i>>16, i>>8&255, i&255))
+				id := addressOf(fmt.Sprintf("10.%d.%d.%d:1", i>>16, i>>8&255, i&255))
 				if err := cs.begin(id); err != nil {
 					t.Fatal(err)
 				}
@@ -40,14 +40,14 @@ func TestClientsAreForgotten(t *testing.T) {
 // A token counts as a client, whatever addresses it comes from.
 func TestWaitsOfAToken(t *testing.T) {
 	cs := newClients(Config{ClientShare: 50, MaxInFlight: 4, MaxWaiting: 4})
-	token := Client{token: "t"}
+	token := clientID{token: "t"}
 	first, err1 := cs.wait(token)
 	_, err2 := cs.wait(token)
 	_, err3 := cs.wait(token)
 	if err1 != nil || err2 != nil || !errors.Is(err3, errClientWaits) {
 		t.Fatalf("%v, %v, %v", err1, err2, err3)
 	}
-	if _, err := cs.wait(Client{token: "other"}); err != nil {
+	if _, err := cs.wait(clientID{token: "other"}); err != nil {
 		t.Fatal(err)
 	}
 	first()
@@ -58,13 +58,13 @@ func TestWaitsOfAToken(t *testing.T) {
 
 // A client without an IP address, as on a Unix socket, uses nothing when its requests have ended.
 func TestClientWithoutAddress(t *testing.T) {
-	l := New(Config{ClientShare: 50, MaxInFlight: 4, MaxWaiting: 4})
+	l := newRequests(Config{ClientShare: 50, MaxInFlight: 4, MaxWaiting: 4})
 	for range 10 {
-		var r Counted
-		if err := l.Begin(&r, Address("@")); err != nil {
+		var r counted
+		if err := l.begin(&r, addressOf("@")); err != nil {
 			t.Fatal(err)
 		}
-		l.End(&r)
+		l.end(&r)
 	}
 	if used := l.inFlight.Load(); used != 0 || len(l.clients.by) != 0 {
 		t.Errorf("%d requests and %d clients are still counted", used, len(l.clients.by))
@@ -79,7 +79,7 @@ func TestAddress(t *testing.T) {
 		"[fe80::1%eth0]:1":         "fe80::/64",
 		"@":                        "",
 	} {
-		if got := Address(remote).String(); got != want {
+		if got := Network(remote); got != want {
 			t.Errorf("%s: %q, want %q", remote, got, want)
 		}
 	}

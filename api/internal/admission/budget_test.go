@@ -1,0 +1,57 @@
+package admission
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// A client that is not silent keeps its memory. A request that stops waiting leaves the queue.
+func TestAWaitForMemoryEndsWithItsContext(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := newBudget(10)
+		var holder, waiter claim
+		holder.reset(m, new(conn))
+		waiter.reset(m, new(conn))
+		require.True(t, holder.take(10, inOrder))
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		require.False(t, waiter.wait(ctx, 1))
+		require.False(t, holder.lost.Load())
+		holder.release()
+		require.Zero(t, m.used())
+	})
+}
+
+func TestASilentClientLosesItsMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m, stream := newBudget(10), newStream(new(conn), nil)
+		var silent, waiter claim
+		silent.reset(m, stream)
+		waiter.reset(m, new(conn))
+		require.True(t, silent.take(10, inOrder))
+		stream.AwaitBody()
+		begin := time.Now()
+		require.True(t, waiter.wait(t.Context(), 1))
+		require.Equal(t, silenceGrace+silenceGrace/4, time.Since(begin))
+		require.True(t, silent.lost.Load())
+		require.False(t, silent.take(1, inOrder))
+	})
+}
+
+func TestAnOverdraftEndsAtTwiceTheBudget(t *testing.T) {
+	m := newBudget(100)
+	var c claim
+	c.reset(m, (*conn)(nil))
+	if !c.take(100, overdraw) || !c.take(60, overdraw) || !c.take(40, overdraw) || c.take(1, overdraw) {
+		t.Errorf("%d bytes are taken, want 200", m.used())
+	}
+	c.release()
+	if m.used() != 0 {
+		t.Errorf("%d bytes remain", m.used())
+	}
+}
