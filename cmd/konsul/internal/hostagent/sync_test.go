@@ -48,7 +48,8 @@ func TestADeadHostLeavesDiscoveryAndIsRemoved(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		assert.Empty(t, f.registered("web"))
 		assert.Equal(t, "kept/db living/db", f.registered("db"))
-		assert.NotContains(t, f.get("/v1/catalog/nodes"), "dead")
+		nodes := decode[[]struct{ Node string }](t, f.get("/v1/catalog/nodes"))
+		assert.Equal(t, "[{kept} {living} {server0}]", fmt.Sprint(nodes))
 
 		kept.stop()
 		f.do("PUT", "/v1/catalog/deregister", `{"Node":"kept"}`).Want(200)
