@@ -265,7 +265,7 @@ type session struct {
 func (c *call) session(n *record.Node, s *record.Session) session {
 	out := session{
 		ID: catalog.SessionAlias(c.Caller(), s.Id), Name: s.Name, Node: n.Name,
-		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(requestedTTL(s)),
+		LockDelay: time.Duration(s.LockDelay), Behavior: "release", TTL: ttlText(time.Duration(s.Ttl - s.Grace)),
 		NodeChecks:  slices.DeleteFunc(append([]string{}, s.NodeChecks...), func(id string) bool { return id == registry.NodeExists }),
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
@@ -278,13 +278,6 @@ func (c *call) session(n *record.Node, s *record.Session) session {
 	return out
 }
 
-// requestedTTL returns the TTL that the creator of a session sent.
-func requestedTTL(s *record.Session) time.Duration {
-	if native := len(s.NodeChecks) == 0; native { // see catalog.SessionBinding
-		return time.Duration(s.Ttl)
-	}
-	return time.Duration(s.Ttl) / ttlFactor
-}
 
 // ttlText formats a TTL in seconds, as most clients write it, because some of them read no other
 // form.
