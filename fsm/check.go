@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // Checks of an instance are part of its record, so a watch of the service reports their
@@ -25,24 +26,9 @@ func newCheck(tx *entryTx, m *record.Check) *record.Check {
 	return c
 }
 
-// previous returns the check that c replaces and whose state c keeps: one with the same kind and
-// target. It returns nil if there is none.
-func previous(old []*record.Check, c *record.Check) *record.Check {
-	have, found := findCheck(old, c.Id)
-	if found && have.Kind == c.Kind && have.Target == c.Target {
-		return have
-	}
-	for _, have := range old { // the id may have changed, unless nothing else identifies the check
-		if c.Target != "" && have.Kind == c.Kind && have.Target == c.Target {
-			return have
-		}
-	}
-	return nil
-}
-
 // continueCheck gives c the state of the check that it replaces.
 func continueCheck(tx *entryTx, subject []byte, have, c *record.Check) error {
-	c.Status, c.Output, c.CreateIndex, c.ModifyIndex = have.Status, have.Output, have.CreateIndex, have.ModifyIndex
+	c.CopyState(have)
 	if c.Ttl == 0 && have.Id != c.Id {
 		return tx.DropLease(subject) // the lease of another check that had this id
 	}
@@ -104,7 +90,7 @@ func applyCheckSet(tx *entryTx, m *command.CheckSet) (*command.Result, error) {
 		res.CreateIndex = have.CreateIndex
 		return res, nil
 	}
-	if was := previous([]*record.Check{have}, c); found && was != nil {
+	if was := registry.Previous([]*record.Check{have}, c); found && was != nil {
 		err = continueCheck(tx, key, was, c)
 	} else {
 		err = startCheck(tx, key, c)

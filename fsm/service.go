@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 func readService(tx *entryTx, name, id string) (*record.Service, bool, error) {
@@ -24,7 +25,7 @@ func writeService(tx *entryTx, s *record.Service) error {
 }
 
 // applyServiceSet registers or replaces an instance of a service. An existing
-// instance keeps its create index, and its checks keep their state (see previous).
+// instance keeps its create index, and its checks keep their state (see registry.Previous).
 func applyServiceSet(tx *entryTx, m *record.Service) (*command.Result, error) {
 	old, found, err := readService(tx, m.Name, m.Id)
 	if err != nil {
@@ -71,7 +72,7 @@ func replaceChecks(tx *entryTx, m *record.Service, old []*record.Check) ([]*reco
 		check, subject := newCheck(tx, def), keys.InstanceCheckSubject(m.Name, m.Id, def.Id)
 		checks = append(checks, check)
 		var err error
-		if have := previous(old, check); have != nil {
+		if have := registry.Previous(old, check); have != nil {
 			err = continueCheck(tx, subject, have, check)
 		} else {
 			err = startCheck(tx, subject, check)

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -85,7 +84,7 @@ func (c *call) agentSelf() error {
 	}
 	leader := c.surface.svc.Leader()
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(catalog.AgentOf(c.Caller())), object{
+	return c.reply(c.surface.describeAgent(v.node(raft.NodeID), v.node(c.agent()), object{
 		"consul": object{"server": "true", "leader": strconv.FormatBool(raft.State == "leader"), "leader_addr": leader.Address},
 		"raft": object{
 			"state": raft.State, "term": number(raft.Term), "commit_index": number(raft.CommitIndex),

@@ -20,7 +20,7 @@ import (
 
 // agentServices is GET /v1/agent/services.
 func (c *call) agentServices() error {
-	agent := catalog.AgentOf(c.Caller())
+	agent := c.agent()
 	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
 		l.asObject()
 		return l.addInstances(v.LocalInstances(agent), c.appendAgentService)
@@ -45,7 +45,7 @@ func (c *call) agentService() error {
 		if err != nil {
 			return err
 		}
-		in, index := v.LocalInstance(catalog.AgentOf(c.Caller()), id), v.Index()
+		in, index := v.LocalInstance(c.agent(), id), v.Index()
 		v.Close()
 		if in.Service == nil {
 			return notFound("unknown service ID: %s", id)
@@ -67,7 +67,7 @@ func (c *call) agentService() error {
 
 // agentChecks is GET /v1/agent/checks. It omits SerfHealth, which is the cluster's check.
 func (c *call) agentChecks() error {
-	agent := catalog.AgentOf(c.Caller())
+	agent := c.agent()
 	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
 		l.asObject()
 		self, listed := v.Node(agent), map[string]bool{}
@@ -106,7 +106,7 @@ var statuses = []struct {
 
 func (c *call) agentHealthByID() error {
 	return c.agentHealth("service", func(v *catalogView, id string) iter.Seq[registry.Instance] {
-		return slices.Values([]registry.Instance{v.LocalInstance(catalog.AgentOf(c.Caller()), id)})
+		return slices.Values([]registry.Instance{v.LocalInstance(c.agent(), id)})
 	})
 }
 
@@ -124,7 +124,7 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 		return err
 	}
 	defer v.Close()
-	self, found, worst := v.Node(catalog.AgentOf(c.Caller())), false, 0
+	self, found, worst := v.Node(c.agent()), false, 0
 	local := seq.Where(find(v, wanted), func(in registry.Instance) bool { return keys.SameName(in.GetNode(), self.Id) })
 	for in := range local { // the status of the response precedes its body
 		found, worst = true, max(worst, severity(in, v.inheritedChecks(self, in)))

@@ -57,12 +57,12 @@ func (c *call) serviceDeregister() error {
 }
 
 // maintenance reads the parameters enable and reason.
-func (c *call) maintenance() (catalog.Maintenance, error) {
+func (c *call) maintenance() (registry.Maintenance, error) {
 	if c.query.Get("enable") == "" {
-		return catalog.Maintenance{}, refuse("Missing value for enable")
+		return registry.Maintenance{}, refuse("Missing value for enable")
 	}
 	enable, err := c.flag("enable")
-	return catalog.Maintenance{Enable: enable, Reason: c.query.Get("reason")}, err
+	return registry.Maintenance{Enable: enable, Reason: c.query.Get("reason")}, err
 }
 
 // serviceMaintenance is PUT /v1/agent/service/maintenance/{service}.

@@ -44,7 +44,7 @@ func (s *selection) takes(in registry.Instance, n *record.Node) bool {
 // nearest moves the elements on the node of the parameter near to the front. Konsul does not
 // measure distances between nodes.
 func nearest[T any](v *catalogView, s *selection, all iter.Seq[T], nodeOf func(T) string) iter.Seq[T] {
-	near := catalog.AgentOf(v.c.Caller())
+	near := v.c.agent()
 	if s.near != "_agent" {
 		near = v.NodeNamed(s.near).GetId()
 	} else if host := v.c.Caller().Host(); host != "" {

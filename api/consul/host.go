@@ -5,13 +5,12 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // HostSurface returns the part of the API that a host agent serves itself. svc comes from
-// service.ForHost. datacenter returns the name of the servers' datacenter, and replaces that in
+// service.NewAgent. datacenter returns the name of the servers' datacenter, and replaces that in
 // cfg.
 func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api.Surface {
 	f := newSurface(svc, cfg)
@@ -31,6 +30,6 @@ func (c *call) hostSelf() error {
 		return err
 	}
 	defer v.Close()
-	self := v.Node(catalog.AgentOf(c.Caller()))
+	self := v.Node(c.agent())
 	return c.reply(c.surface.describeAgent(self, self, object{"consul": object{"server": "false"}}))
 }

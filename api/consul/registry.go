@@ -27,6 +27,9 @@ type catalogView struct {
 
 func (c *call) registry() *catalog.Registry { return c.surface.svc.Registry }
 
+// agent returns the id of the node that /v1/agent means for this caller.
+func (c *call) agent() string { return c.registry().AgentOf(c.Caller()) }
+
 func (c *call) catalogOf(v *catalog.Catalog) *catalogView {
 	return &catalogView{Catalog: v, c: c, members: map[string]*record.Node{}}
 }
@@ -49,7 +52,7 @@ func (c *call) respond(scope registry.Scope, encode func(*catalogView) error) er
 	if err := c.checkIndex(); err != nil {
 		return err
 	}
-	q := catalog.Query{ReadOptions: c.read, Scope: scope, Key: catalog.AgentOf(c.Caller())}
+	q := catalog.Query{ReadOptions: c.read, Scope: scope, Key: c.agent()}
 	if c.query.Get("near") == "_agent" { // all other queries of host agents can share their responses
 		q.Key += " " + c.Caller().Host()
 	}

@@ -104,7 +104,7 @@ func (h checkHandlers) register(r *api.Request) error {
 	}
 	check.Id = id
 	index, err := h.svc.Registry.RegisterNodeCheck(r.Context(), r.Caller(), check)
-	return respond(r, wire.NodeCheckChanged{Message: "check registered", Node: catalog.AgentOf(r.Caller()), ID: id, ModifyIndex: index}, err)
+	return respond(r, wire.NodeCheckChanged{Message: "check registered", Node: h.svc.Registry.AgentOf(r.Caller()), ID: id, ModifyIndex: index}, err)
 }
 
 func (h checkHandlers) deregister(r *api.Request) error {
@@ -123,7 +123,7 @@ func (h checkHandlers) deregister(r *api.Request) error {
 func (h checkHandlers) nodeCheckOf(r *api.Request) (ref catalog.CheckRef, err error) {
 	ref.ID, err = checkInPath(r)
 	if err == nil {
-		ref.Node, err = nodeInQuery(r, catalog.AgentOf(r.Caller()))
+		ref.Node, err = nodeInQuery(r, h.svc.Registry.AgentOf(r.Caller()))
 	}
 	return ref, err
 }

@@ -27,9 +27,6 @@ type (
 	StateView = request.StateView
 	// Subscription is the cursor over changes that a Node returns.
 	Subscription = request.Subscription
-
-	// HostStore has the registry of one host, on its host agent.
-	HostStore = request.HostStore
 )
 
 // SlowRequest is the duration from which a request is logged with its Caller.TimingFields.

@@ -78,6 +78,14 @@ func New(cfg Config, node Node, cl admin.Cluster) *Service {
 	}
 }
 
+// NewAgent returns the operations of a host agent. Its only subject is the Registry of its host,
+// see catalog.NewAgentRegistry. It starts no goroutine.
+func NewAgent(agent catalog.Agent, log hclog.Logger) *Service {
+	cfg := Config{Logger: log}
+	b := request.NewAgentBackend(cfg.shared(), agent)
+	return &Service{Backend: b, Registry: catalog.NewAgentRegistry(b, agent)}
+}
+
 // shared returns the settings that all subjects use, with their defaults.
 func (c *Config) shared() request.Config {
 	return request.Config{

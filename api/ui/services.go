@@ -109,7 +109,7 @@ func instancePage(c *call) error {
 }
 
 func rotation(c *call) error {
-	m := catalog.Maintenance{Enable: c.get("enable") == "true", Reason: c.get("reason")}
+	m := registry.Maintenance{Enable: c.get("enable") == "true", Reason: c.get("reason")}
 	message := "The instance is back in rotation."
 	if m.Enable {
 		message = "The instance is out of rotation."

@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service/internal/request"
@@ -15,12 +16,14 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-// Catalog is a view together with the services, checks and nodes that a caller may read. Its
+// Catalog has the services, checks and nodes that a caller may read, all at one index. Its
 // methods are those of registry.State. Other readers share the records, so they must not be
 // modified. Nodes have no names in rules: the permission of the route decides on them.
 type Catalog struct {
-	request.View
-	state  *registry.State
+	state *registry.State
+	index uint64
+	// view is the engine at index; nil on a host agent, which has no engine.
+	view   request.View
 	reader request.Principal
 	// level is the level that a service needs: acl.List if only names are sent.
 	level     acl.Level
@@ -29,7 +32,7 @@ type Catalog struct {
 
 // Open is Service.Read for the registry. The caller must close the result.
 func (r *Registry) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter) (*Catalog, error) {
-	v, err := r.open(ctx, c, Query{ReadOptions: o}, filters...)
+	v, err := r.store.open(ctx, c, Query{ReadOptions: o}, filters)
 	if err != nil {
 		return nil, err
 	}
@@ -49,20 +52,20 @@ func (v *Catalog) respondFrom(c *request.Caller) error {
 
 // Close releases the view. It may be called more than once.
 func (v *Catalog) Close() {
-	v.View.Close()
+	if v.view != nil {
+		v.view.Close()
+	}
 	if v.responder != nil {
 		request.RespondFromState(v.responder, nil)
 	}
 }
 
-// open is Open for the catalog of a query, which may have only the service of its scope.
-func (r *Registry) open(ctx context.Context, c *request.Caller, q Query, filters ...fsm.Filter) (*Catalog, error) {
-	v, _, err := request.ReadUnfiltered(ctx, c, q.ReadOptions, filters)
-	if err != nil {
-		return nil, err
-	}
-	return r.Catalog(ctx, c, v, q)
-}
+// Index returns the index of the catalog's state.
+func (v *Catalog) Index() uint64 { return v.index }
+
+// AppliedAt returns about when this node applied an index; zero if it does not know. It needs the
+// catalog of a server.
+func (v *Catalog) AppliedAt(index uint64) time.Time { return v.view.AppliedAt(index) }
 
 // Catalog returns the catalog of a view. After an error it closes v.
 func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.StateView, q Query) (*Catalog, error) {
@@ -76,7 +79,7 @@ func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.S
 		v.Close()
 		return nil, err
 	}
-	return &Catalog{View: r.backend.Filter(v, a), state: state, reader: a, level: q.level()}, nil
+	return &Catalog{state: state, index: v.Index(), view: r.backend.Filter(v, a), reader: a, level: q.level()}, nil
 }
 
 // shows reports whether the caller may read a service.

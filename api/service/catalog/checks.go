@@ -51,7 +51,7 @@ func (r *Registry) RegisterNodeCheck(ctx context.Context, c *request.Caller, che
 	if err := request.Require(c, permission.On(acl.Checks, acl.Write)); err != nil {
 		return 0, err
 	}
-	set := &command.CheckSet{Node: AgentOf(c), Check: check.Definition()}
+	set := &command.CheckSet{Node: r.AgentOf(c), Check: check.Definition()}
 	if err := locateChecks(c, set.Node, set.Check); err != nil {
 		return 0, err
 	}
@@ -83,15 +83,14 @@ func (r *Registry) UpdateCheck(ctx context.Context, c *request.Caller, ref Check
 			return apierror.BadRequest("check %s has kind %s: a member runs it and sets its status; report results only for ttl and passive checks", check.Id, check.Kind.Name())
 		}
 	}
-	return withInstance(storeResult(ctx, c, ref, result), ref.Service, ref.Instance)
+	return withInstance(r.storeResult(ctx, c, ref, result), ref.Service, ref.Instance)
 }
 
-func storeResult(ctx context.Context, c *request.Caller, ref CheckRef, result CheckResult) error {
-	_, err := request.ApplyDerived(ctx, c, command.Type_TYPE_CHECK_UPDATE, &command.CheckUpdate{
+func (r *Registry) storeResult(ctx context.Context, c *request.Caller, ref CheckRef, result CheckResult) error {
+	return r.store.report(ctx, c, &command.CheckUpdate{
 		Service: ref.Service, Instance: ref.Instance, Node: ref.Node, Id: ref.ID,
 		Status: result.Status, Output: command.CutOutput(result.Output),
 	})
-	return err
 }
 
 // find returns the check; nil if there is none.

@@ -9,15 +9,30 @@ import (
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
+
+// confined returns an edit that runs fn, and then confineChecks for each changed instance.
+func confined(c *request.Caller, fn editFunc) editFunc {
+	return func(e *registry.Edit) error {
+		if err := fn(e); err != nil {
+			return err
+		}
+		for _, change := range e.Changes().Instances {
+			if err := confineChecks(c, change.New, change.Old.GetChecks()); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
 
 // confineChecks authorizes the checks of s that a node runs, except those that the instance already
 // has. A caller without checks: write gets confined checks. It chooses the instance's address, so
 // that address proves nothing: such a check must be harmless wherever it goes.
 func confineChecks(c *request.Caller, s *record.Service, has []*record.Check) error {
-	// A host agent reaches nothing that a program on its host does not.
-	if c.Allows(permission.On(acl.Checks, acl.Write)) || (c.Backend().Host != nil && !c.Origin().Remote()) {
+	if c.Allows(permission.On(acl.Checks, acl.Write)) {
 		return nil
 	}
 	for _, check := range s.GetChecks() {

@@ -41,22 +41,11 @@ func (d Discovery) Open(ctx context.Context) (*Catalog, error) {
 	if err := d.r.backend.Readable(); err != nil {
 		return nil, err
 	}
-	v, err := d.r.node.Newest()
-	if err != nil {
-		return nil, err
+	who := d.who
+	if who == nil {
+		who = request.DNSIdentity(d.r.backend)
 	}
-	return d.r.Catalog(ctx, fixedIdentity{d.identity()}, v, Query{})
-}
-
-func (d Discovery) identity() *acl.Identity {
-	if d.who != nil {
-		return d.who
-	}
-	if !d.r.backend.Config().ACL {
-		return request.Everyone
-	}
-	tokens, _ := d.r.node.ACL()
-	return tokens.ForDNS()
+	return d.r.store.openNewest(ctx, fixedIdentity{who}, false)
 }
 
 // fixedIdentity is the principal of a read that is too short to see a change of its policies.

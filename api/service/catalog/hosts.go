@@ -20,7 +20,8 @@ import (
 )
 
 // The operations in this file are those of a server for host agents. docs/host-agent.md has the
-// contract.
+// contract. Write access to a host replaces the permissions for its single records
+// (request.ApplyAsOwner), so these operations must change only the records of that host.
 
 const (
 	// HostTTL is the duration of a host's lease, in cluster time.
@@ -35,24 +36,18 @@ func onHost(name string) permission.Permission {
 	return permission.OnNamed(acl.Hosts, acl.Write).For([]byte(name))
 }
 
-// actForHost requires write access to a host. That permission replaces those for each command, so
-// the operation must change only records of this host.
-func actForHost(c *request.Caller, name string) error {
-	c.ForHost = true
-	return request.Require(c, onHost(name))
-}
-
 // RenewHost registers the node of a host agent and renews its lease. It takes over a node of that
 // name unless that is a server or another host with a valid lease. It needs write access to the
 // host. Error: host_conflict.
 func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string, in wire.HostRenewal) (wire.HostState, error) {
-	if err := actForHost(c, name); err != nil {
+	if err := request.Require(c, onHost(name)); err != nil {
 		return wire.HostState{}, err
 	}
 	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
 		return wire.HostState{Alive: true, Version: in.Version}, err
 	}
-	if err := r.edit(ctx, c, func(e *edit) error { return e.claimHost(name, in) }); err != nil {
+	claim := func(e *registry.Edit) error { return claimHost(e, name, in) }
+	if err := r.proposeEdit(ctx, c, claim, request.ApplyAsOwner); err != nil {
 		return wire.HostState{}, err
 	}
 	state, err := r.linearizable(ctx, c)
@@ -115,7 +110,7 @@ func alive(state *registry.State, n *record.Node) bool {
 // renewLease reports false if the node or the status of its lease has changed since state.
 func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n *record.Node) (bool, error) {
 	c.IdempotencyKey = "" // a request may have two entries
-	res, err := request.Apply(ctx, c, command.Type_TYPE_BATCH, &command.Batch{
+	res, err := request.ApplyAsOwner(ctx, c, &command.Batch{
 		Expect: []*command.Expect{
 			{Node: n.Id, ModifyIndex: n.ModifyIndex},
 			{Node: n.Id, Check: registry.SerfHealth, ModifyIndex: state.HostLease(n.Id).ModifyIndex},
@@ -132,30 +127,21 @@ func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n
 }
 
 // claimHost writes the record of a host and the definition of its lease.
-func (e *edit) claimHost(name string, in wire.HostRenewal) error {
+func claimHost(e *registry.Edit, name string, in wire.HostRenewal) error {
 	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
 		return apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
 	}
-	have := e.node(name).now
-	switch other := e.state.NodeNamed(in.ID); {
+	have := e.Node(name)
+	switch other := e.Before().NodeNamed(in.ID); {
 	case have.IsAgent(), record.NamesShared(name), have != nil && !keys.SameName(have.Name, name):
 		return hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
 	case other != nil && other.Id != have.GetId():
 		return hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
-	case have != nil && alive(e.state, have) && (have.Uuid != in.ID || have.Address != in.Address):
+	case have != nil && alive(e.Before(), have) && (have.Uuid != in.ID || have.Address != in.Address):
 		return hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
 	}
-	n := e.setNode(&record.Node{Name: name, Address: in.Address, Uuid: in.ID, Meta: record.PairsOf(in.Meta)})
-	check := &record.Check{
-		Id: registry.SerfHealth, Name: registry.SerfHealthName, Kind: record.Check_TTL, NodeScoped: true,
-		Ttl: int64(HostTTL), DeregisterAfter: int64(in.RemoveAfter), Status: record.Status_PASSING,
-	}
-	if e.state.CountOn(n.Id) > 0 { // their statuses may be out of date
-		check.Status = record.Status_CRITICAL
-	}
-	lease := e.nodeCheck(n.Id, check.Id)
-	copyState(check, lease.was)
-	lease.now = check
+	node := &record.Node{Name: name, Address: in.Address, Uuid: in.ID, Meta: record.PairsOf(in.Meta)}
+	e.SetHost(node, HostTTL, time.Duration(in.RemoveAfter))
 	return nil
 }
 
@@ -203,83 +189,76 @@ func (r *Registry) ChangeHost(ctx context.Context, c *request.Caller, name strin
 		if check.Kind != record.Check_PASSIVE {
 			return apierror.BadRequest("check %.100q of a host is not passive", check.Id)
 		}
-		check.NodeScoped, check.Output = true, command.CutOutput(check.Output)
+		check.NodeScoped = true
+		check.Output = command.CutOutput(check.Output)
 	}
-	if id := in.Check.GetId() + in.RemoveCheck; record.BuiltInCheck(id) {
-		return apierror.BadRequest("the check id %s is reserved: choose another", id)
-	}
-	var err error
-	if service := permission.OnService(in.Instance.GetName(), acl.Write); in.Instance != nil && c.Allows(service) {
-		err = request.Require(c, service)
-	} else {
-		err = actForHost(c, name)
-	}
-	if err != nil {
+	if err := refuseBuiltInCheck(in.Check.GetId() + in.RemoveCheck); err != nil {
 		return err
 	}
-	return r.edit(ctx, c, func(e *edit) error {
-		n, err := hostNode(e.state, name, in.ID)
-		switch {
-		case err != nil:
-			return err
-		case in.Instance != nil:
-			return e.setHostInstance(n, in.Instance)
-		case in.Check != nil:
-			return e.setHostCheck(n, in.Check)
-		case in.RemoveInstance != "":
-			e.instance(n.Id, in.RemoveInstance).now = nil
-		default:
-			e.nodeCheck(n.Id, in.RemoveCheck).now = nil
-		}
-		return nil
-	})
+	// A token for the service is authorized part by part, like that of any other client.
+	required, apply := onHost(name), request.ApplyAsOwner
+	forService := permission.OnService(in.Instance.GetName(), acl.Write)
+	if in.Instance != nil && c.Allows(forService) {
+		required, apply = forService, applyBatch
+	}
+	if err := request.Require(c, required); err != nil {
+		return err
+	}
+	return r.proposeEdit(ctx, c, func(e *registry.Edit) error { return changeHost(c, e, name, in) }, apply)
 }
 
-func (e *edit) setHostCheck(n *record.Node, in *record.Check) error {
-	check, old := in.Definition(), e.nodeCheck(n.Id, in.Id)
-	if old.was == nil {
+// refuseBuiltInCheck protects the lease of a host, which is a check with such an id.
+func refuseBuiltInCheck(id string) error {
+	if record.BuiltInCheck(id) {
+		return apierror.BadRequest("the check id %s is reserved: choose another", id)
+	}
+	return nil
+}
+
+func changeHost(c *request.Caller, e *registry.Edit, name string, in HostChange) error {
+	n, err := hostNode(e.Before(), name, in.ID)
+	switch {
+	case err != nil:
+		return err
+	case in.Instance != nil:
+		return setHostInstance(c, e, n, in.Instance)
+	case in.Check != nil:
+		return setHostCheck(e, n, in.Check)
+	case in.RemoveInstance != "":
+		e.RemoveHostInstance(n.Id, in.RemoveInstance)
+	default:
+		e.RemoveHostCheck(n.Id, in.RemoveCheck)
+	}
+	return nil
+}
+
+func setHostCheck(e *registry.Edit, n *record.Node, check *record.Check) error {
+	if e.Before().NodeCheck(n.Id, check.Id) == nil {
 		others := 0
-		for range e.state.NodeChecks(n.Id) {
+		for range e.Before().NodeChecks(n.Id) {
 			others++
 		}
 		if others > MaxHostRecords { // one is the lease
 			return apierror.New("limit_reached", "a host has at most %d checks of its node: deregister some", MaxHostRecords)
 		}
 	}
-	copyIndexes(check, old.was)
-	check.Output, old.now = in.Output, check
-	e.useReserve = check.Id == registry.NodeMaintenance
+	e.SetHostCheck(n.Id, proto.CloneOf(check))
 	return nil
 }
 
-func (e *edit) setHostInstance(n *record.Node, in *record.Service) error {
+func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *record.Service) error {
+	// The request has a whole record, but an agent may choose only these fields.
 	s := proto.CloneOf(&record.Service{
-		Name: in.Name, Id: in.Id, Node: n.Id, Address: in.Address, Port: in.Port, Tags: in.Tags, Meta: in.Meta, Weights: in.Weights,
-		Extra: in.Extra, Checks: in.Checks, DependsOnNode: true, InheritsAddress: in.InheritsAddress || in.Address == "",
+		Name: in.Name, Id: in.Id, Address: in.Address, InheritsAddress: in.InheritsAddress, Port: in.Port,
+		Tags: in.Tags, Meta: in.Meta, Weights: in.Weights, Extra: in.Extra, Checks: in.Checks,
 	})
-	if s.InheritsAddress {
-		s.Address = n.Address
-	}
-	old, err := e.replaced(s)
-	if err != nil {
+	s.DependsOnNode = true
+	registry.Place(s, n)
+	newDefinition, err := e.SetHostInstance(s)
+	if err != nil || !newDefinition {
 		return err
 	}
-	for _, check := range s.Checks {
-		if registry.LocalCheck(old.now, check.Id) == nil {
-			e.freeCheckID(old, check)
-		}
-		check.CreateIndex, check.ModifyIndex = 0, 0
-		copyIndexes(check, old.was.GetChecks()...)
-	}
-	e.setInstance(old, s)
-	// The reserve is for the maintenance of a stored instance, and not for new definitions.
-	plain := proto.CloneOf(s)
-	deleteCheck(plain, registry.ServiceMaintenance+in.Id)
-	e.useReserve = plain.SameDefinition(old.was)
-	if s.SameDefinition(old.was) {
-		return nil
-	}
-	return request.Check(e.c, permission.OnService(s.Name, acl.Write))
+	return request.Check(c, permission.OnService(s.Name, acl.Write))
 }
 
 // Hosts returns the nodes of host agents, and whether each is alive.

@@ -45,7 +45,7 @@ func (r *Registry) Register(ctx context.Context, c *request.Caller, s *record.Se
 // Clients such as Fabio join checks by that id, so with the id of another service's instance, the
 // maintenance of one would take both out of service. The ids of its checks derive from it.
 func setDistinctID(state *registry.State, s *record.Service) {
-	other := func(in registry.Instance) bool { return in.Service != nil && keyOf(in.Service) != keyOf(s) }
+	other := func(in registry.Instance) bool { return in.Service != nil && !registry.SameInstance(in.Service, s) }
 	taken := func(c *record.Check) bool {
 		id := registry.CheckID(s, c)
 		return state.NodeCheck(s.Node, id) != nil || other(state.InstanceWithCheck(s.Node, id))
@@ -143,12 +143,12 @@ func (v *Catalog) Select(name string, s Selection) iter.Seq[registry.Instance] {
 }
 
 // Exists returns nil if a service has an instance. Errors: registry.ErrServiceNotFound,
-// registry.ErrServiceExpired.
+// registry.ErrServiceExpired. It needs the catalog of a server.
 func (v *Catalog) Exists(name string) error {
 	if v.Service(name).Instances > 0 {
 		return nil
 	}
-	switch expired, err := v.ServiceGone(name); {
+	switch expired, err := v.view.ServiceGone(name); {
 	case err != nil:
 		return err
 	case expired:

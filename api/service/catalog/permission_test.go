@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 func TestOperationsOnTheRegistryCheckTheirOwnPermission(t *testing.T) {
@@ -32,9 +33,9 @@ func TestOperationsOnTheRegistryCheckTheirOwnPermission(t *testing.T) {
 			"RegisterLocalCheck":    r.RegisterLocalCheck(ctx, c, "web", check),
 			"DeregisterLocalCheck":  r.DeregisterLocalCheck(ctx, c, "c"),
 			"UpdateLocalCheck":      r.UpdateLocalCheck(ctx, c, "c", result),
-			"Maintain":              r.Maintain(ctx, c, "web", "web", catalog.Maintenance{}),
-			"MaintainLocal":         r.MaintainLocal(ctx, c, "web", catalog.Maintenance{}),
-			"MaintainNode":          r.MaintainNode(ctx, c, catalog.Maintenance{}),
+			"Maintain":              r.Maintain(ctx, c, "web", "web", registry.Maintenance{}),
+			"MaintainLocal":         r.MaintainLocal(ctx, c, "web", registry.Maintenance{}),
+			"MaintainNode":          r.MaintainNode(ctx, c, registry.Maintenance{}),
 			"RegisterInCatalog":     r.RegisterInCatalog(ctx, c, catalog.Registration{Node: &record.Node{Name: "n"}}),
 			"DeregisterFromCatalog": r.DeregisterFromCatalog(ctx, c, "n", "", ""),
 			"FireEvent":             r.FireEvent(ctx, c, &record.UserEvent{Name: "web"}),

@@ -65,7 +65,7 @@ func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Resu
 	}
 	immediate := q
 	immediate.Wait = 0
-	v, err := r.open(ctx, c, immediate)
+	v, err := r.store.open(ctx, c, immediate, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +95,7 @@ func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Resu
 
 // Await is only the wait of a blocking query. Without q.Encode, every change of the scope ends it.
 func (r *Registry) Await(ctx context.Context, c *request.Caller, q Query) error {
-	_, err := request.Wait(ctx, c, q.Wait, func(ctx context.Context) error { return r.awaitChange(ctx, c, &q) })
-	return err
+	return r.store.wait(ctx, c, q.Wait, func(ctx context.Context) error { return r.awaitChange(ctx, c, &q) })
 }
 
 // share gives res the shared response instead of its catalog, if there is one.
@@ -130,7 +129,7 @@ func (r *Registry) share(ctx context.Context, c *request.Caller, q *Query, res *
 func (r *Registry) awaitChange(ctx context.Context, c *request.Caller, q *Query) error {
 	var known response // the last one that equals the response at q.After
 	for {
-		v, err := r.local(ctx, c, q)
+		v, err := r.store.openNewest(ctx, c, q.namesOnly)
 		if err != nil {
 			return err
 		}
@@ -176,7 +175,7 @@ func (r *Registry) compare(ctx context.Context, q *Query, a request.Principal, a
 
 // response is sharedResponses.get for the permissions of a.
 func (r *Registry) response(ctx context.Context, q *Query, a request.Principal, at state, withBody bool) (response, error) {
-	return r.shared.get(ctx, q, a.Identity().Permissions, at, withBody, func() (*Catalog, error) { return r.local(ctx, a, q) })
+	return r.shared.get(ctx, q, a.Identity().Permissions, at, withBody, func() (*Catalog, error) { return r.store.openNewest(ctx, a, q.namesOnly) })
 }
 
 const (
@@ -185,16 +184,6 @@ const (
 	comparePause    = 4
 	maxComparePause = 2 * time.Second
 )
-
-// local opens the catalog of this node's newest state, without a request to the leader. It does not
-// check whether a is still valid.
-func (r *Registry) local(ctx context.Context, a request.Principal, q *Query) (*Catalog, error) {
-	v, err := r.node.Newest()
-	if err != nil {
-		return nil, err
-	}
-	return r.Catalog(ctx, a, v, Query{ReadOptions: q.ReadOptions, namesOnly: q.namesOnly})
-}
 
 // Close releases the result. It may be called more than once.
 func (res *Result) Close() {

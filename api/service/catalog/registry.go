@@ -3,7 +3,6 @@
 package catalog
 
 import (
-	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
-	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -24,29 +22,37 @@ import (
 // Consul's clients use; see registry.ServiceID.
 type Registry struct {
 	backend *request.Backend
-	node    Node
+	store   store
 	shared  sharedResponses
 
 	// registeredBy is until when requests wait for the record of this node.
 	registeredBy time.Time
-	// settled is set when this node has a record, or when Config.RegistrationWait has passed.
+	// settled is set when this node has a record, or when registeredBy has passed.
 	settled atomic.Bool
 }
 
-// Node has the methods of a node that Registry uses.
-type Node interface {
-	// Newest returns this node's published state, without a request to the leader.
-	Newest() (request.StateView, error)
-	ACL() (*acl.State, <-chan struct{})
-}
-
-// NewRegistry returns the operations on the registry of a node. Requests wait for the record of
+// NewRegistry returns the operations on the registry of a server. Requests wait for the record of
 // this node until registrationWait has passed.
 func NewRegistry(b *request.Backend, node Node, registrationWait time.Duration) *Registry {
-	r := &Registry{backend: b, node: node, registeredBy: time.Now().Add(registrationWait)}
+	r := &Registry{backend: b, registeredBy: time.Now().Add(registrationWait)}
+	r.store = serverStore{r: r, node: node}
 	r.shared.init()
 	return r
 }
+
+// NewAgentRegistry returns the operations on the registry of a host agent. These are Open, Query,
+// Await, MaintainNode and those with Local in their names. The others need a server, to which the
+// agent forwards their requests.
+func NewAgentRegistry(b *request.Backend, agent Agent) *Registry {
+	r := &Registry{backend: b, store: agentStore{agent}}
+	r.shared.init()
+	return r
+}
+
+// AgentOf returns the id of the node that the caller's node-local requests refer to. That is this
+// member for a caller on its machine. For all others it is record.SharedNode, so that any member
+// can serve their next request. On a host agent it is the host.
+func (r *Registry) AgentOf(c *request.Caller) string { return r.store.agentOf(c) }
 
 // MaxRegistrationBody bounds a registration in JSON, in bytes. JSON can be six times as large as
 // its contents.
@@ -72,24 +78,3 @@ func sees(c *request.Caller, s *record.Service) bool {
 
 // seesNodeChecks is sees for the stored checks of nodes.
 func seesNodeChecks(c *request.Caller) bool { return c.Allows(permission.On(acl.Checks, acl.Read)) }
-
-// linearizable returns the state after all acknowledged writes. It also has the data which the
-// caller may not read, so it must not leave this package.
-func (r *Registry) linearizable(ctx context.Context, c *request.Caller) (*registry.State, error) {
-	v, _, err := request.ReadUnfiltered(ctx, c, request.ReadOptions{}, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	return v.State(ctx, "")
-}
-
-// newest returns this node's newest state, unfiltered and without a request to the leader.
-func (r *Registry) newest(ctx context.Context) (*registry.State, error) {
-	v, err := r.node.Newest()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	return v.State(ctx, "")
-}

@@ -3,13 +3,38 @@ package catalog
 import (
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // A program that was written for an agent on its own host omits its address and checks localhost.
 // On the shared node both must mean the caller's host, and not the member that got the request.
+
+// locateInstance returns a copy of an instance for a node, with its final address and the final
+// targets of its checks. Every stored instance has an address. The shared node has none to pass on,
+// so an instance without one gets that of the caller's host.
+func locateInstance(c *request.Caller, state *registry.State, n *record.Node, instance *record.Service) (*record.Service, error) {
+	s := proto.CloneOf(instance)
+	s.Node = n.Id
+	switch {
+	case s.Address != "":
+	case n.Id != record.SharedNode:
+		registry.Place(s, n)
+	case c.Origin().Remote():
+		address, err := hostAddress(c, "the instance has no address")
+		if err != nil {
+			return nil, err
+		}
+		s.Address = address
+	default:
+		s.Address = state.Node(c.Backend().NodeID()).Address
+	}
+	return s, locateChecks(c, n.Id, s.Checks...)
+}
 
 // hostAddress returns the address of a remote caller's host. The error begins with problem.
 func hostAddress(c *request.Caller, problem string) (string, error) {
@@ -42,6 +67,16 @@ func locateChecks(c *request.Caller, node string, checks ...*record.Check) error
 	return nil
 }
 
+// PinLoopback gives a member the checks of the shared node that have a loopback target. On
+// another member such a check would probe another program.
+func PinLoopback(member, node string, checks ...*record.Check) {
+	for _, check := range checks {
+		if node == record.SharedNode && check.OnLoopback() {
+			check.Member = member
+		}
+	}
+}
+
 // isCallersHost reports whether host is the address of a remote caller's host.
 func isCallersHost(c *request.Caller, host string) bool {
 	address, err := c.Origin().Address()
@@ -50,9 +85,9 @@ func isCallersHost(c *request.Caller, host string) bool {
 
 // logMove warns if a registration on the shared node has changed the address of an instance.
 // A refusal would be wrong: a second host with the id looks the same as an instance that has moved.
-func (r *Registry) logMove(in *change[record.Service]) {
-	if in.node == record.SharedNode && in.was != nil && in.was.Address != in.now.Address {
+func (r *Registry) logMove(old, s *record.Service) {
+	if s.Node == record.SharedNode && old != nil && old.Address != s.Address {
 		r.backend.Config().Logger.Warn("a remote registration replaced an instance with another address; if both hosts use this id, give each its own or run `konsul host-agent` on them",
-			"service", in.now.Name, "id", in.id, "old_address", in.was.Address, "address", in.now.Address)
+			"service", s.Name, "id", registry.ServiceID(s), "old_address", old.Address, "address", s.Address)
 	}
 }

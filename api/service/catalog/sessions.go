@@ -48,7 +48,7 @@ func (s *Sessions) Create(ctx context.Context, c *request.Caller, spec SessionSp
 		return "", 0, err
 	}
 	create := &command.SessionCreate{
-		Id: newID(c, "session"), Name: spec.Name, Node: AgentOf(c),
+		Id: newID(c, "session"), Name: spec.Name, Node: s.registry.AgentOf(c),
 		Ttl: int64(spec.TTL + spec.Grace), Grace: int64(spec.Grace), LockDelay: int64(spec.LockDelay),
 	}
 	if spec.DeleteKeys {

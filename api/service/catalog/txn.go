@@ -33,7 +33,7 @@ func (op *Op) Writes() bool { return op.Verb == "set" || op.Verb == "cas" }
 
 func (op *Op) deletes() bool { return op.Verb == "delete" || op.Verb == "delete-cas" }
 
-// RecordKind says whether a RegistryOp is about a node, an instance or a check.
+// RecordKind says whether an Op is about a node, an instance or a check.
 type RecordKind int
 
 // The kinds of records.
@@ -43,7 +43,7 @@ const (
 	CheckRecord
 )
 
-// OpResult names the record that a RegistryOp returns.
+// OpResult names the record that an Op returns.
 type OpResult struct {
 	Kind RecordKind
 
@@ -66,32 +66,35 @@ func (r *OpResult) Read(v request.View) (node string, instance *record.Service, 
 }
 
 // Txn is the registry's part of a transaction.
-type Txn struct{ e *edit }
+type Txn struct {
+	caller *request.Caller
+	edit   *registry.Edit
+}
 
 // Begin starts a transaction on the current state.
 func (r *Registry) Begin(ctx context.Context, c *request.Caller) (*Txn, error) {
-	e, err := r.newEdit(ctx, c)
+	e, err := r.beginEdit(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	return &Txn{e}, nil
+	return &Txn{caller: c, edit: e}, nil
 }
 
 // Writes reports whether the operations so far change a record.
-func (t *Txn) Writes() bool { return len(t.e.batch().Parts) > 0 }
+func (t *Txn) Writes() bool { return len(batchOf(t.edit.Changes()).Parts) > 0 }
 
 // Commit is KV.Txn for an entry that also has the changes of the registry. keys has no Else and may
 // be empty. If a record has changed since Begin, or a Compare does not hold, nothing is applied and
 // the result has not Succeeded.
 func (t *Txn) Commit(ctx context.Context, keys *kv.Txn) (*kv.TxnResult, error) {
-	if err := kv.ExpectValues(t.e.c, keys); err != nil {
+	if err := kv.ExpectValues(t.caller, keys); err != nil {
 		return nil, err
 	}
-	b := t.e.batch()
+	b := batchOf(t.edit.Changes())
 	if len(keys.Compare)+len(keys.Then) > 0 {
 		b.Parts = append(b.Parts, &command.Part{Txn: keys})
 	}
-	res, err := request.Apply(ctx, t.e.c, command.Type_TYPE_BATCH, b)
+	res, err := request.Apply(ctx, t.caller, command.Type_TYPE_BATCH, b)
 	last := new(kv.TxnResult)
 	if n := len(res.GetParts()); n > 0 {
 		last = res.Parts[n-1]
@@ -110,31 +113,31 @@ func (t *Txn) Commit(ctx context.Context, keys *kv.Txn) (*kv.TxnResult, error) {
 // failure is the reason if a condition of the operation does not hold. A write needs the
 // permissions of RegisterInCatalog, and a hidden record counts as missing.
 func (t *Txn) Do(op *Op) (result *OpResult, failure string, err error) {
-	e := t.e
 	// The permission comes first, because a failure says whether the record exists.
 	if op.Verb != "get" {
-		if err := request.Require(e.c, e.permissionFor(op)); err != nil {
+		if err := request.Require(t.caller, t.permissionFor(op)); err != nil {
 			return nil, "", err
 		}
 	}
-	n := e.node(op.Node.Name)
-	switch {
+	switch n := t.edit.Node(op.Node.Name); {
 	case op.Instance == nil && op.Check == nil:
-		return e.doOnNode(op, n)
-	case n.now == nil:
-		return nil, fmt.Sprintf("node %q doesn't exist", op.Node.Name), nil
+		result, failure, err = t.doOnNode(op, n)
+	case n == nil:
+		failure = fmt.Sprintf("node %q doesn't exist", op.Node.Name)
 	case op.Instance != nil:
-		return e.doOnInstance(op, n.now)
+		result, failure, err = t.doOnInstance(op, n)
+	default:
+		result, failure, err = t.doOnCheck(op, n)
 	}
-	return e.doOnCheck(op, n.now)
+	return result, failure, editError(t.caller, err)
 }
 
-func (e *edit) permissionFor(op *Op) permission.Permission {
+func (t *Txn) permissionFor(op *Op) permission.Permission {
 	checks := permission.On(acl.Checks, acl.Write)
 	switch {
 	case op.Instance.GetName() != "":
 		return permission.OnService(op.Instance.Name, acl.Write)
-	case op.Instance != nil, op.Check != nil && !e.c.Allows(checks):
+	case op.Instance != nil, op.Check != nil && !t.caller.Allows(checks):
 		return permission.OnEach(acl.Write, acl.Services)
 	}
 	return checks
@@ -156,52 +159,52 @@ func (op *Op) failure(subject string, exists bool, modifyIndex uint64) string {
 	return ""
 }
 
-func (e *edit) doOnNode(op *Op, n *change[record.Node]) (*OpResult, string, error) {
+func (t *Txn) doOnNode(op *Op, n *record.Node) (*OpResult, string, error) {
 	subject := fmt.Sprintf("node %q", op.Node.Name)
-	switch failure := op.failure(subject, n.now != nil && seesNodeChecks(e.c), n.now.GetModifyIndex()); {
-	case failure != "", op.deletes() && n.now == nil:
+	switch failure := op.failure(subject, n != nil && seesNodeChecks(t.caller), n.GetModifyIndex()); {
+	case failure != "", op.deletes() && n == nil:
 		return nil, failure, nil
 	case op.deletes():
-		more, err := e.removeNode(n)
+		more, err := t.edit.RemoveNode(op.Node.Name, maxRemovedWithNode)
 		if more && err == nil {
 			err = apierror.New("too_large", "transaction too large: the node has too many services and checks; deregister it with /v1/catalog/deregister")
 		}
 		return nil, "", err
 	case op.Writes():
-		e.setNode(op.Node)
+		n = t.edit.SetNode(op.Node)
 	}
-	return &OpResult{Kind: NodeRecord, node: n.now.Id}, "", nil
+	return &OpResult{Kind: NodeRecord, node: n.Id}, "", nil
 }
 
-func (e *edit) doOnInstance(op *Op, n *record.Node) (*OpResult, string, error) {
-	s := e.visibleInstance(n.Id, op.Instance.Id)
+func (t *Txn) doOnInstance(op *Op, n *record.Node) (*OpResult, string, error) {
+	s := t.edit.Instance(n.Id, op.Instance.Id)
 	subject := fmt.Sprintf("service %q on node %q", op.Instance.Id, op.Node.Name)
-	switch failure := op.failure(subject, s.now != nil, s.now.GetModifyIndex()); {
+	switch failure := op.failure(subject, s != nil, s.GetModifyIndex()); {
 	case failure != "":
 		return nil, failure, nil
 	case op.deletes():
-		s.now = nil
+		t.edit.RemoveInstance(n.Id, op.Instance.Id)
 		return nil, "", nil
 	case op.Writes():
-		if err := e.setCatalogInstance(n, op.Instance); err != nil {
+		if err := setInstance(t.caller, t.edit, n, op.Instance); err != nil {
 			return nil, "", err
 		}
 	}
-	return &OpResult{Kind: InstanceRecord, node: n.Id, instance: s.now}, "", nil
+	return &OpResult{Kind: InstanceRecord, node: n.Id, instance: t.edit.Instance(n.Id, op.Instance.Id)}, "", nil
 }
 
-func (e *edit) doOnCheck(op *Op, n *record.Node) (*OpResult, string, error) {
+func (t *Txn) doOnCheck(op *Op, n *record.Node) (*OpResult, string, error) {
 	id := op.Check.Id
-	check, of := e.visibleCheck(n.Id, id)
+	check, of := t.edit.Check(n.Id, id)
 	subject := fmt.Sprintf("check %q on node %q", id, op.Node.Name)
 	switch failure := op.failure(subject, check != nil, check.GetModifyIndex()); {
 	case failure != "":
 		return nil, failure, nil
 	case op.deletes():
-		e.removeCheck(n.Id, id)
+		t.edit.RemoveCheck(n.Id, id)
 		return nil, "", nil
 	case op.Writes():
-		err := e.setCatalogCheck(n, *op.Check)
+		err := setCheck(t.edit, n, *op.Check)
 		if unknown, ok := errors.AsType[*UnknownInstanceError](err); ok {
 			return nil, fmt.Sprintf("service %q on node %q doesn't exist", unknown.Instance, op.Node.Name), nil
 		}
@@ -210,7 +213,7 @@ func (e *edit) doOnCheck(op *Op, n *record.Node) (*OpResult, string, error) {
 		}
 		of = nil
 		if op.Check.Instance != "" {
-			of = findChange(e.instanceChanges, n.Id, op.Check.Instance).now
+			of = t.edit.Instance(n.Id, op.Check.Instance)
 		}
 	}
 	return &OpResult{Kind: CheckRecord, node: n.Id, instance: of, check: id}, "", nil

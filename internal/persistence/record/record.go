@@ -52,10 +52,10 @@ func (c *Check) SameDefinition(other *Check) bool {
 	return proto.Equal(a, b)
 }
 
-// Continues reports whether c keeps the status and the output of old when it replaces that check.
-// old may be nil.
-func (c *Check) Continues(old *Check) bool {
-	return old != nil && c.Id == old.Id && c.Kind == old.Kind && c.Target == old.Target && slices.Equal(c.Args, old.Args)
+// CopyState gives c the status, the output and the indexes of another check.
+func (c *Check) CopyState(from *Check) {
+	c.Status, c.Output = from.Status, from.Output
+	c.CreateIndex, c.ModifyIndex = from.CreateIndex, from.ModifyIndex
 }
 
 // SameDefinition reports whether two instances differ at most in indexes and in the results of

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -36,45 +35,4 @@ func InstanceFingerprint(s *record.Service) string {
 // CheckFingerprint is InstanceFingerprint for a check of a node.
 func CheckFingerprint(c *record.Check) string {
 	return InstanceFingerprint(&record.Service{Checks: []*record.Check{c}})
-}
-
-// Draft is the next state of a registry that has no engine, such as that of a host agent. One
-// goroutine at a time may make drafts. They keep the records that they get.
-type Draft struct {
-	*State
-	w writer
-}
-
-// Empty returns a state without records, at index 0.
-func Empty() *State { return newState(0) }
-
-// Index returns the index of the last change.
-func (s *State) Index() uint64 { return s.index }
-
-// Next returns a copy of s with the next index.
-func (s *State) Next() *Draft {
-	next := s.copy()
-	next.index++
-	return &Draft{State: next, w: writer{State: next, base: s.index}}
-}
-
-// SetInstance replaces an instance by s, or deletes it if s is nil.
-func (d *Draft) SetInstance(name, id string, s *record.Service) {
-	d.w.setInstance(keys.Fold(name), under(name)+id, s)
-}
-
-// SetNodeCheck replaces a check of a node by c, or deletes it if c is nil.
-func (d *Draft) SetNodeCheck(node, id string, c *record.Check) {
-	d.w.setNodeCheck(keys.Fold(node), under(node)+id, c)
-}
-
-// SetNode replaces the record of a node.
-func (d *Draft) SetNode(n *record.Node) { d.w.setNode(keys.Fold(n.Id), n) }
-
-// Notify wakes the readers that wait for a change of the draft. Call it once, after readers can get
-// the new state.
-func (d *Draft) Notify() {
-	for _, changed := range d.w.ended {
-		close(changed)
-	}
 }

@@ -17,7 +17,7 @@ import (
 // mayPropose checks what the body of a request names, everything before anything is written. The
 // need of the route covers all other commands.
 func (c *Caller) mayPropose(m proto.Message) error {
-	if c.who == Everyone || c.ForHost {
+	if c.who == Everyone {
 		return nil
 	}
 	switch m := m.(type) {
@@ -43,6 +43,9 @@ func (c *Caller) mayPropose(m proto.Message) error {
 	}
 	return nil
 }
+
+// AuthorizeBatch returns the error with which Apply would refuse a batch for its permissions.
+func AuthorizeBatch(c *Caller, b *command.Batch) error { return c.mayPropose(b) }
 
 // mayProposePart checks one command of a batch. Its names are not in the path of the request.
 func (c *Caller) mayProposePart(p *command.Part) error {

@@ -28,10 +28,12 @@ type Config struct {
 
 // Backend is the state that all requests of one node share. It is safe for concurrent use.
 type Backend struct {
-	cfg     Config
+	cfg  Config
+	role role
+	// node and cluster are for the steps that use the log or the engine. A host agent has neither,
+	// and none of its operations takes such a step.
 	node    Node
-	cluster Cluster   // nil on a host agent
-	Host    HostStore // nil on a server
+	cluster Cluster
 
 	// confirmed is when this node last had all acknowledged writes for certain.
 	confirmed mono.Instant
@@ -41,9 +43,19 @@ type Backend struct {
 	drain    context.CancelFunc
 }
 
-// NewBackend returns the backend of a node. It starts no goroutine.
+// NewBackend returns the backend of a server. It starts no goroutine.
 func NewBackend(cfg Config, node Node, cl Cluster) *Backend {
-	b := &Backend{cfg: cfg, node: node, cluster: cl}
+	b := newBackend(cfg, serverRole{node})
+	b.node = node
+	b.cluster = cl
+	return b
+}
+
+// NewAgentBackend returns the backend of a host agent. It starts no goroutine.
+func NewAgentBackend(cfg Config, agent Agent) *Backend { return newBackend(cfg, agentRole{agent}) }
+
+func newBackend(cfg Config, r role) *Backend {
+	b := &Backend{cfg: cfg, role: r}
 	b.long = longRequests{backend: b, open: make(map[*longRequest]struct{})}
 	b.stopping, b.drain = context.WithCancel(context.Background())
 	return b
@@ -53,7 +65,7 @@ func NewBackend(cfg Config, node Node, cl Cluster) *Backend {
 func (b *Backend) Config() *Config { return &b.cfg }
 
 // NodeID returns the id of this node.
-func (b *Backend) NodeID() string { return b.node.NodeID() }
+func (b *Backend) NodeID() string { return b.role.nodeID() }
 
 // Drain ends watches, blocking reads and jobs, and makes the node not ready.
 func (b *Backend) Drain() { b.drain() }

@@ -67,8 +67,6 @@ type Caller struct {
 	timing raftstore.Timing
 
 	source source // see Sending
-	// registers is set by RegisterLocal. A host agent keeps the token of such a request.
-	Registers bool
 	// waitsForChange is set by beginWait.
 	waitsForChange bool
 
@@ -163,8 +161,6 @@ type access struct {
 	who    *acl.Identity
 	// required must hold for as long as the request takes.
 	required permission.Permission
-	// ForHost is set by actForHost.
-	ForHost bool
 }
 
 // Everyone is the identity of each request while tokens are off, and nobody that of a request that
@@ -173,6 +169,15 @@ var (
 	Everyone = &acl.Identity{Permissions: allowAll()}
 	nobody   = &acl.Identity{Permissions: new(acl.Permissions)}
 )
+
+// DNSIdentity returns the identity of a server's DNS clients, which cannot send a token.
+func DNSIdentity(b *Backend) *acl.Identity {
+	if !b.cfg.ACL {
+		return Everyone
+	}
+	tokens, _ := b.node.ACL()
+	return tokens.ForDNS()
+}
 
 func allowAll() *acl.Permissions {
 	rules, _ := acl.BuiltIn(acl.Management)
@@ -207,13 +212,12 @@ func (a *access) renew(tokens *acl.State, now int64) error {
 // Authorize identifies the caller and checks the permission of the route. name is the key or the
 // service in the path, for a permission of OnNamed.
 func (c *Caller) Authorize(ctx context.Context, name []byte) error {
+	return c.backend.role.authorize(ctx, c, name)
+}
+
+func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 	p := c.action.Permission
 	switch {
-	case c.backend.Host != nil && !p.IsOpen():
-		if err := IdentifyOnHost(ctx, c, false); err != nil {
-			return err
-		}
-		return Require(c, p.For(name))
 	case !c.backend.cfg.ACL && !p.ManagesTokens(), c.isLocalSetup():
 		c.who = Everyone
 		return nil

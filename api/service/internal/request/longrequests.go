@@ -66,8 +66,7 @@ func (l *longRequests) add(r *longRequest) {
 	if len(l.open) == 0 {
 		var ctx context.Context
 		ctx, l.stop = context.WithCancel(context.Background())
-		go l.run(ctx)
-		go l.checkContact(ctx)
+		l.backend.role.supervise(ctx, l)
 	}
 	l.open[r] = struct{}{}
 }

@@ -186,11 +186,5 @@ func (b *Backend) Pause(ctx context.Context, c *Caller, d time.Duration) error {
 // Reached reports whether the cluster has reached an index. If this node has not, it waits up to a
 // second for the leader's response.
 func (b *Backend) Reached(ctx context.Context, index uint64) (bool, error) {
-	if index <= b.node.Published() {
-		return true, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	newest, err := b.node.ReadIndex(ctx)
-	return err == nil && newest >= index, err
+	return b.role.reached(ctx, index)
 }

@@ -38,6 +38,23 @@ func Admit(c *Caller, m proto.Message) error {
 
 // Propose is apply for a command that is admitted.
 func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
+	return c.propose(ctx, t, m, c.mayPropose)
+}
+
+// ApplyAsOwner is ApplyDerived for a batch whose records all belong to the caller, such as those of
+// its host. The permission of Require then replaces the permissions for the parts of the batch.
+func ApplyAsOwner(ctx context.Context, c *Caller, b *command.Batch) (*command.Result, error) {
+	NoteNames(c, b)
+	if err := c.ticket.Admit(c.TokenID()); err != nil {
+		return nil, err
+	}
+	if err := c.backend.MayWrite(); err != nil {
+		return nil, err
+	}
+	return c.propose(c.derived(ctx), command.Type_TYPE_BATCH, b, nil)
+}
+
+func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message, may func(proto.Message) error) (*command.Result, error) {
 	ctx = raftstore.WithTiming(raftstore.WithRequestID(ctx, c.RequestID), &c.timing)
 	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.WriteTimeout)
 	idem := IdempotencyKey(c)
@@ -48,7 +65,7 @@ func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*
 	if err := c.auditAhead(ctx, t, m); err != nil {
 		return nil, err
 	}
-	res, err := c.submit(ctx, t, m, idem, c.mayPropose)
+	res, err := c.submit(ctx, t, m, idem, may)
 	if err != nil {
 		return nil, apierror.OfWrite(err)
 	}
@@ -60,9 +77,6 @@ func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*
 // may unless that is nil, and repeats it.
 func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, idempotencyKey string, may func(proto.Message) error) (*command.Result, error) {
 	c.ticket.EndTurn()
-	if c.backend.Host != nil {
-		return c.applyOnHost(ctx, m)
-	}
 	for {
 		res, err := c.backend.node.Apply(WithIdentity(ctx, c), t, m, idempotencyKey)
 		if err != nil || res.Code != command.Result_ACCESS_CHANGED {
@@ -124,18 +138,19 @@ func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result,
 // ApplyDerived is apply for a command that depends on this node or on its state. A retry derives
 // another command, so the idempotency key stands for the request instead.
 func ApplyDerived(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
-	if c.IdempotencyKey != "" {
-		ctx = raftstore.ForRequest(ctx, c.origin.Hash())
+	return Apply(c.derived(ctx), c, t, m)
+}
+
+func (c *Caller) derived(ctx context.Context) context.Context {
+	if c.IdempotencyKey == "" {
+		return ctx
 	}
-	return Apply(ctx, c, t, m)
+	return raftstore.ForRequest(ctx, c.origin.Hash())
 }
 
 // MayWrite refuses writes if the node's join addresses lead to another cluster. The clients mean
 // that cluster, and the data here is lost when the node joins it.
 func (b *Backend) MayWrite() error {
-	if b.Host != nil {
-		return nil
-	}
 	if err := b.cluster.Fault(); err != nil {
 		return apierror.NotReady(err)
 	}

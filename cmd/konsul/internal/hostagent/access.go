@@ -39,7 +39,7 @@ type identity struct {
 	at time.Time
 }
 
-// Identify implements service.HostStore. While no server responds, a known token keeps its rules.
+// Identify implements catalog.Agent. While no server responds, a known token keeps its rules.
 // An agent that has no token and has never needed one then allows everything.
 func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl.Identity, error) {
 	tokens, ids := a.tokens.Load(), &a.identities

@@ -24,6 +24,7 @@ import (
 	"github.com/neogan74/konsul/api/forward"
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster/checks"
@@ -100,8 +101,7 @@ type Agent struct {
 func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	a := &Agent{log: cfg.Logger, failed: make(chan error, 2)}
 	a.identities.known = map[[32]byte]identity{}
-	// A node without a create index would count as not registered.
-	node := &record.Node{Id: cfg.Name, Name: cfg.Name, Address: cfg.Address, Meta: record.PairsOf(cfg.Meta), CreateIndex: 1}
+	node := &record.Node{Id: cfg.Name, Name: cfg.Name, Address: cfg.Address, Meta: record.PairsOf(cfg.Meta)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, cfg.HTTP.Close(), a.Close(context.Background()))
@@ -153,7 +153,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 
 // serve serves /v1/agent from the store, and forwards all other requests.
 func (a *Agent) serve(cfg Config) {
-	svc := service.ForHost(service.Config{Logger: a.log}, cfg.Name, a)
+	svc := service.NewAgent(a, a.log)
 	others := forward.Route(forward.Config{Client: a.servers, HostID: a.store.node.Uuid, DefaultToken: func() string { return a.tokens.Load().Default }})
 	v1 := consul.HostSurface(svc, consul.Config{Version: cfg.Version, Revision: cfg.Revision, Gatherer: cfg.Metrics},
 		func() string { return *a.store.file.datacenter.Load() })
@@ -247,26 +247,31 @@ func (a *Agent) Close(ctx context.Context) (err error) {
 	return err
 }
 
-// State implements service.HostStore.
+// NodeID implements catalog.Agent.
+func (a *Agent) NodeID() string { return a.store.node.Id }
+
+// State implements catalog.Agent.
 func (a *Agent) State() *registry.State { return a.store.state.Load() }
 
-// Apply implements service.HostStore.
-func (a *Agent) Apply(ctx context.Context, m proto.Message, secret *string) (*command.Result, error) {
-	res, urgent := &command.Result{Succeeded: true}, true
-	var err error
-	if u, ok := m.(*command.CheckUpdate); ok {
-		res.Code, urgent = a.store.update(u)
-	} else {
-		res.Code, err = a.store.apply(m.(*command.Batch), secret)
+// Update implements catalog.Agent. It waits briefly until the servers have the changes.
+func (a *Agent) Update(ctx context.Context, secret string, edit func(*registry.State) (registry.Changes, error)) error {
+	changed, err := a.store.update(secret, edit)
+	if changed {
+		a.syncer.flush(ctx)
 	}
-	if err != nil {
-		return nil, err
+	return err
+}
+
+// Report implements catalog.Agent. It waits briefly until the servers have a new status.
+func (a *Agent) Report(ctx context.Context, u *command.CheckUpdate) error {
+	code, urgent := a.store.report(u)
+	if code == command.Result_CHECK_NOT_FOUND {
+		return apierror.ErrCheckNotFound
 	}
-	res.Index = a.State().Index()
 	if urgent {
 		a.syncer.flush(ctx)
 	}
-	return res, nil
+	return nil
 }
 
 // results implements checks.Host.
@@ -275,6 +280,6 @@ type results struct{ store *store }
 func (r results) NodeID() string { return r.store.node.Id }
 
 func (r results) Apply(_ context.Context, _ command.Type, m proto.Message, _ string) (*command.Result, error) {
-	code, _ := r.store.update(m.(*command.CheckUpdate))
+	code, _ := r.store.report(m.(*command.CheckUpdate))
 	return &command.Result{Code: code}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/catalog"
@@ -130,6 +131,40 @@ func TestANewOutputReachesTheCatalogLater(t *testing.T) {
 		assert.Equal(t, "first", f.check("a", "service:web").Output)
 		time.Sleep(time.Minute)
 		assert.Equal(t, "new", f.check("a", "service:web").Output)
+	})
+}
+
+func TestChecksKeepTheirStateAsOnAServer(t *testing.T) {
+	const (
+		add, replace = "service/register", "service/register?replace-existing-checks=true"
+		// No probe changes a status during the test: that takes several results, an hour apart.
+		probe   = `"Interval":"1h","FailuresBeforeCritical":3,"TCP":`
+		tcp     = probe + `"127.0.0.1:1"`
+		ttl     = `"TTL":"1h"`
+		passing = `,"Status":"passing"`
+	)
+	web := func(checks ...string) string {
+		return `{"Name":"web","Checks":[{` + strings.Join(checks, "},{") + `}]}`
+	}
+	steps := []struct{ path, body, want string }{
+		{add, web(tcp + passing), "map[service:web:{passing}]"},
+		{add, web(tcp), "map[service:web:{passing}]"},
+		{replace, web(tcp, ttl+passing), "map[service:web:1:{passing} service:web:2:{passing}]"},
+		{replace, web(tcp, ttl), "map[service:web:1:{passing} service:web:2:{passing}]"},
+		{replace, web(ttl, tcp), "map[service:web:1:{critical} service:web:2:{passing}]"},
+		{replace, web(tcp), "map[service:web:{passing}]"},
+		{"check/register", `{"Name":"x","ServiceID":"web",` + tcp + `}`, "map[service:web:{passing} x:{passing}]"},
+		{add, web(probe + `"127.0.0.1:2"`), "map[service:web:{critical} x:{passing}]"},
+		{add, `{"Name":"db","Check":{"CheckID":"x",` + tcp + `}}`, "map[service:web:{critical} x:{critical}]"},
+	}
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		for name, s := range map[string]*apitest.Server{"server": f.leader().Server, "agent": &f.startHost("a").Server} {
+			for i, step := range steps {
+				s.Put("/v1/agent/"+step.path, step.body).Want(200)
+				checks := decode[map[string]struct{ Status string }](t, string(s.Get("/v1/agent/checks").Want(200).Body))
+				assert.Equal(t, step.want, fmt.Sprint(checks), "%s, step %d", name, i)
+			}
+		}
 	})
 }
 
@@ -293,10 +328,9 @@ func services(n int) string {
 	return text.String()
 }
 
-// The agent has only a part of a server's node. A route that uses another part panics, which
-// gives 500.
+// The agent has no log and no engine. A route that uses one of them panics, which gives 500.
 func TestEveryRouteWorksWithoutAServer(t *testing.T) {
-	routes := consul.HostSurface(service.ForHost(service.Config{}, "a", nil), consul.Config{}, nil).Routes
+	routes := consul.HostSurface(service.NewAgent(nil, nil), consul.Config{}, nil).Routes
 	require.NotEmpty(t, routes)
 	bodies := map[string]string{
 		"/agent/service/register": definition("web", 81), "/agent/check/register": `{"Name":"x","ServiceID":"web","TTL":"1h"}`,

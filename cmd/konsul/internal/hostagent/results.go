@@ -3,6 +3,8 @@ package hostagent
 import (
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -12,9 +14,9 @@ import (
 // write it all the time.
 const saveAfter = 5 * time.Second
 
-// update stores the result of a check and renews its TTL. It reports whether the catalog needs the
+// report stores the result of a check and renews its TTL. It reports whether the catalog needs the
 // result at once.
-func (s *store) update(u *command.CheckUpdate) (code command.Result_Code, urgent bool) {
+func (s *store) report(u *command.CheckUpdate) (code command.Result_Code, urgent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := s.state.Load()
@@ -36,9 +38,19 @@ func (s *store) update(u *command.CheckUpdate) (code command.Result_Code, urgent
 
 // setResult replaces the result of a check. The caller holds mu.
 func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
-	c := &change{Draft: s.state.Load().Next(), node: s.node}
-	c.setResult(u)
-	s.publish(c.Draft)
+	d := s.state.Load().Next()
+	if u.Service == "" {
+		check := proto.CloneOf(old)
+		check.Status, check.Output = u.Status, u.Output
+		d.SetNodeCheck(u.Node, check)
+	} else {
+		in := proto.CloneOf(d.Instance(u.Service, u.Instance).Service)
+		check := registry.CheckWithID(in, u.Id)
+		check.Status, check.Output = u.Status, u.Output
+		d.SetInstance(in)
+	}
+	s.publish(d)
+
 	switch {
 	case old.Status == u.Status:
 	case old.Kind == record.Check_TTL && u.Status == record.Status_CRITICAL:
@@ -74,17 +86,16 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 			u.Status, u.Output = record.Status_CRITICAL, "TTL expired"
 			s.setResult(u, c)
 		case critical && c.DeregisterAfter > 0 && u.Instance != "" && due(since.Add(time.Duration(c.DeregisterAfter))):
-			overdue = append(overdue, ref{id: u.Instance})
+			overdue = append(overdue, instanceRef(u.Instance))
 		}
 	})
 	s.since = kept
 	if len(overdue) > 0 || (!s.unsaved.IsZero() && due(s.unsaved.Add(saveAfter))) {
-		err = s.register(func(c *change) error {
-			for _, of := range overdue {
-				c.remove(of)
-			}
-			return nil
-		})
+		d := s.next()
+		for _, of := range overdue {
+			d.remove(of)
+		}
+		err = s.commit(d)
 	}
 	if err == nil { // otherwise the next start must not trust the statuses in the file
 		s.file.touch()

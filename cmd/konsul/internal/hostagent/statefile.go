@@ -14,7 +14,6 @@ import (
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -86,46 +85,52 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 	node.Uuid = uuid.NewSHA1(f.seed, []byte(keys.Fold(node.Name))).String()
 
 	s := &store{node: node, file: f, since: map[checkKey]time.Time{}}
-	c := &change{registry.Empty().Next(), node, map[ref]source{}}
-	s.sources.Store(&c.sources)
-	c.SetNode(node)
+	info, statErr := os.Stat(f.path)
+	outdated := statErr == nil && time.Since(info.ModTime()).Abs() > maxDowntime
+	if outdated { // save the discarded statuses at once
+		s.unsaved = time.Now().Add(-saveAfter)
+	}
+	d := &draft{Draft: registry.Empty().Next(), node: node, sources: map[ref]source{}}
+	d.SetNode(node)
 	for _, r := range content.Records {
-		if err := c.load(r); err != nil {
+		if err := d.load(r, outdated); err != nil {
 			return nil, fmt.Errorf("%s: %w: %w", f.path, statefile.ErrDamaged, err)
 		}
 	}
-	if info, err := os.Stat(f.path); err == nil && time.Since(info.ModTime()).Abs() > maxDowntime {
-		s.unsaved = time.Now().Add(-saveAfter)
-		loaded := c.Next().State // a copy, because the loop changes c
-		s.eachCheck(loaded, func(u *command.CheckUpdate, check *record.Check) {
-			u.Status = record.Status_CRITICAL
-			if check.Kind != record.Check_PASSIVE {
-				c.setResult(u)
-			}
-		})
-	}
-	s.publish(c.Draft)
+	s.sources.Store(&d.sources)
+	s.publish(d.Draft)
 	return s, nil
 }
 
-// load adds a saved record with the results of its checks.
-func (c *change) load(r savedRecord) error {
+// load adds a saved record, with the results of its checks unless they are outdated.
+func (d *draft) load(r savedRecord, outdated bool) error {
 	in, check := new(record.Service), new(record.Check)
 	if err := cmp.Or(proto.Unmarshal(r.Instance, in), proto.Unmarshal(r.Check, check)); err != nil {
 		return err
 	}
+	if outdated {
+		discardResults(check)
+		discardResults(in.Checks...)
+	}
 	if r.Instance == nil {
-		c.setCheck(check)
-		c.setResult(&command.CheckUpdate{Node: c.node.Id, Id: check.Id, Status: check.Status, Output: check.Output})
-		c.sources[ref{true, check.Id}] = r.source
+		d.SetNodeCheck(d.node.Id, check)
+		d.sources[checkRef(check.Id)] = r.source
 		return nil
 	}
-	c.setInstance(in)
-	for _, check := range in.Checks {
-		c.setResult(&command.CheckUpdate{Service: in.Name, Instance: in.Id, Id: check.Id, Status: check.Status, Output: check.Output})
-	}
-	c.sources[ref{id: in.Id}] = r.source
+	registry.Place(in, d.node) // the host may have another name or address now
+	d.SetInstance(in)
+	d.sources[instanceRef(in.Id)] = r.source
 	return nil
+}
+
+// discardResults makes checks critical until their next result. Passive checks get no next result.
+func discardResults(checks ...*record.Check) {
+	for _, check := range checks {
+		if check.Kind != record.Check_PASSIVE {
+			check.Status = record.Status_CRITICAL
+			check.Output = ""
+		}
+	}
 }
 
 // save replaces the file. It refuses records beyond the limits of a host.
@@ -158,5 +163,5 @@ func (f *stateFile) touch() { _ = os.Chtimes(f.path, time.Time{}, time.Now()) }
 func (s *store) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(s.register(func(*change) error { return nil }), s.file.lock.Close())
+	return errors.Join(s.commit(s.next()), s.file.lock.Close())
 }

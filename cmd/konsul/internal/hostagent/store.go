@@ -1,19 +1,13 @@
 package hostagent
 
 import (
-	"cmp"
 	"maps"
-	"reflect"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -23,6 +17,9 @@ type ref struct {
 	check bool
 	id    string
 }
+
+func instanceRef(id string) ref { return ref{id: id} }
+func checkRef(id string) ref    { return ref{check: true, id: id} }
 
 // source says where a record comes from.
 type source struct {
@@ -60,36 +57,37 @@ type checkKey struct {
 func (s *store) records(state *registry.State) map[ref]proto.Message {
 	all := map[ref]proto.Message{}
 	for in := range state.InstancesOn(s.node.Id) {
-		all[ref{id: in.Id}] = in.Service
+		all[instanceRef(in.Id)] = in.Service
 	}
 	for _, c := range state.NodeChecks(s.node.Id) {
-		all[ref{true, c.Id}] = c
+		all[checkRef(c.Id)] = c
 	}
 	return all
 }
 
 func (s *store) token(of ref) string { return (*s.sources.Load())[of].Token }
 
-// change is the next state of the store.
-type change struct {
+// draft is the next state of the store.
+type draft struct {
 	*registry.Draft
 	node    *record.Node
 	sources map[ref]source
 }
 
-// register makes a change of the definitions, which is durable on return. After an error nothing
-// has changed. The caller holds mu.
-func (s *store) register(edit func(*change) error) error {
-	c := &change{s.state.Load().Next(), s.node, maps.Clone(*s.sources.Load())}
-	if err := edit(c); err != nil {
-		return err
-	}
-	if err := s.file.save(s.records(c.State), c.sources); err != nil {
+// next returns a draft with the present records. The caller holds mu.
+func (s *store) next() *draft {
+	return &draft{Draft: s.state.Load().Next(), node: s.node, sources: maps.Clone(*s.sources.Load())}
+}
+
+// commit saves a draft and then publishes it. After an error nothing has changed. The caller holds
+// mu.
+func (s *store) commit(d *draft) error {
+	if err := s.file.save(s.records(d.State), d.sources); err != nil {
 		return err
 	}
 	s.unsaved = time.Time{}
-	s.sources.Store(&c.sources)
-	s.publish(c.Draft)
+	s.sources.Store(&d.sources)
+	s.publish(d.Draft)
 	return nil
 }
 
@@ -98,201 +96,59 @@ func (s *store) publish(d *registry.Draft) {
 	d.Notify()
 }
 
-// apply applies a batch of package service. secret, if not nil, becomes the token of its instance.
-func (s *store) apply(b *command.Batch, secret *string) (command.Result_Code, error) {
-	if err := validate(b); err != nil {
-		return 0, err
-	}
+// update saves the changes of a request, and reports whether there were any. secret becomes the
+// token of the instance that the request registers.
+func (s *store) update(secret string, edit func(*registry.State) (registry.Changes, error)) (changed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	state := s.state.Load()
-	for _, e := range b.Expect {
-		have := state.NodeCheck(e.Node, e.Check).GetModifyIndex()
-		if e.Service != "" {
-			// Unlike an engine, the store has one instance for an id, whatever its service is.
-			have = state.LocalInstance(s.node.Id, e.Instance).GetModifyIndex()
-			if e.ModifyIndex == 0 && slices.ContainsFunc(b.Expect, func(o *command.Expect) bool { return o != e && o.Instance == e.Instance }) {
-				continue // the batch moves the id to another service
-			}
-		}
-		if have != e.ModifyIndex {
-			return command.Result_CAS_CONFLICT, nil
+	changes, err := edit(s.state.Load())
+	if err != nil || changes.Empty() {
+		return false, err
+	}
+	d := s.next()
+	d.apply(changes)
+	for _, c := range changes.Instances {
+		if c.Registered {
+			from := d.sources[instanceRef(c.ID)]
+			from.Token = secret
+			d.sources[instanceRef(c.ID)] = from
 		}
 	}
-	var first *command.Part
-	if i := slices.IndexFunc(b.Parts, func(p *command.Part) bool { return p.ServiceSet != nil }); i >= 0 {
-		first = b.Parts[i]
+	if err := s.commit(d); err != nil {
+		return false, err
 	}
-	return command.Result_OK, s.register(func(c *change) error {
-		for _, p := range b.Parts {
-			switch {
-			case p.ServiceSet != nil:
-				c.setInstance(p.ServiceSet)
-				// Another instance in the batch has only lost a check to the registered one.
-				if of := (ref{id: p.ServiceSet.Id}); secret != nil && p == first {
-					from := c.sources[of]
-					from.Token = *secret
-					c.sources[of] = from
-				}
-			case p.ServiceDelete != nil:
-				c.remove(ref{id: p.ServiceDelete.Id})
-			case p.CheckSet != nil:
-				c.setCheck(p.CheckSet.Check)
-			case p.CheckDelete != nil:
-				c.remove(ref{true, p.CheckDelete.Id})
-			case p.CheckUpdate != nil:
-				c.setResult(p.CheckUpdate)
-			}
-		}
-		return nil
-	})
+	return true, nil
 }
 
-// validate checks a batch as a server would. Script checks are exempt: no request can make one, so
-// they come from the stored instance.
-func validate(b *command.Batch) error {
-	b = proto.CloneOf(b)
-	for _, p := range b.Parts {
-		if s := p.ServiceSet; s != nil {
-			s.Checks = slices.DeleteFunc(s.Checks, isScript)
-		}
-		if id := p.CheckSet.GetCheck().GetId(); record.BuiltInCheck(id) {
-			return apierror.BadRequest("the check id %s is reserved: choose another", id)
+// apply writes changes, and forgets the sources of the records that they remove.
+func (d *draft) apply(changes registry.Changes) {
+	d.Apply(changes)
+	for _, c := range changes.Instances {
+		if !registry.SameInstance(c.Old, c.New) {
+			delete(d.sources, instanceRef(c.ID))
 		}
 	}
-	return command.Validate(command.Type_TYPE_BATCH, b)
-}
-
-func isScript(c *record.Check) bool { return c.Kind == record.Check_SCRIPT }
-
-// define replaces the records of the definition files. An instance keeps the checks that requests
-// have added, including its maintenance. Only the files can have scripts. If the definitions are
-// the stored ones, a failed write is no error, so the agent starts on a full disk.
-func (s *store) define(files *consul.Definitions) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	unchanged := false
-	err := s.register(func(c *change) error {
-		gone := maps.Clone(c.sources)
-		for in := range s.state.Load().InstancesOn(c.node.Id) {
-			if !gone[ref{id: in.Id}].File && slices.ContainsFunc(in.Checks, isScript) {
-				without := proto.CloneOf(in.Service)
-				without.Checks = slices.DeleteFunc(without.Checks, isScript)
-				c.setInstance(without)
-			}
+	for _, c := range changes.NodeChecks {
+		if c.New == nil {
+			delete(d.sources, checkRef(c.ID))
 		}
-		for _, d := range files.Instances {
-			in, of, from := proto.CloneOf(d.Service), ref{id: d.Id}, source{Token: d.Token, File: true}
-			for _, check := range in.Checks {
-				from.Checks = append(from.Checks, check.Id)
-			}
-			for _, check := range c.LocalInstance(c.node.Id, in.Id).GetChecks() {
-				if !slices.Contains(from.Checks, check.Id) && !slices.Contains(gone[of].Checks, check.Id) {
-					in.Checks = append(in.Checks, check)
-				}
-			}
-			c.setInstance(in)
-			c.sources[of] = from
-			delete(gone, of)
-		}
-		for _, check := range files.NodeChecks {
-			c.setCheck(check)
-			c.sources[ref{true, check.Id}] = source{File: true}
-			delete(gone, ref{true, check.Id})
-		}
-		for of, from := range gone {
-			if from.File {
-				c.remove(of)
-			}
-		}
-		unchanged = reflect.DeepEqual(*s.sources.Load(), c.sources) && maps.EqualFunc(s.records(s.state.Load()), s.records(c.State), sameDefinition)
-		return nil
-	})
-	if unchanged && s.file.found {
-		return nil
-	}
-	return err
-}
-
-// sameDefinition compares two instances or two checks, without their indexes and results.
-func sameDefinition(a, b proto.Message) bool {
-	if in, ok := a.(*record.Service); ok {
-		return in.SameDefinition(b.(*record.Service))
-	}
-	return a.(*record.Check).SameDefinition(b.(*record.Check))
-}
-
-// setInstance registers a copy of an instance. An empty address means that of the host.
-func (c *change) setInstance(definition *record.Service) {
-	in, old := definition.Definition(), c.LocalInstance(c.node.Id, definition.Id).Service
-	in.Node, in.CreateIndex, in.ModifyIndex = c.node.Id, cmp.Or(old.GetCreateIndex(), c.Index()), c.Index()
-	if in.InheritsAddress || in.Address == "" {
-		in.Address, in.InheritsAddress = c.node.Address, true
-	}
-	for _, check := range in.Checks {
-		c.continueCheck(check, registry.CheckWithID(old, check.Id))
-		c.freeCheckID(ref{id: in.Id}, check.Id)
-	}
-	if old != nil {
-		c.SetInstance(old.Name, old.Id, nil) // its service may be another one
-	}
-	c.SetInstance(in.Name, in.Id, in)
-}
-
-// setCheck registers a copy of a check of the node.
-func (c *change) setCheck(definition *record.Check) {
-	check := definition.Definition()
-	c.continueCheck(check, c.NodeCheck(c.node.Id, check.Id))
-	c.freeCheckID(ref{true, check.Id}, check.Id)
-	c.SetNodeCheck(c.node.Id, check.Id, check)
-}
-
-// freeCheckID removes the check with an id from every record but its new owner. The servers keep
-// these ids unique on a node, so two records with one id would replace each other there for ever.
-func (c *change) freeCheckID(owner ref, id string) {
-	if !owner.check && c.NodeCheck(c.node.Id, id) != nil {
-		c.remove(ref{true, id})
-	}
-	if other := c.InstanceWithCheck(c.node.Id, id).Service; other != nil && owner != (ref{id: other.Id}) {
-		other = proto.CloneOf(other)
-		other.Checks = slices.DeleteFunc(other.Checks, func(check *record.Check) bool { return check.Id == id })
-		other.ModifyIndex = c.Index()
-		c.SetInstance(other.Name, other.Id, other)
 	}
 }
 
-// continueCheck gives a check the state of old, if that tests the same. old may be nil.
-func (c *change) continueCheck(check, old *record.Check) {
-	check.CreateIndex, check.ModifyIndex = c.Index(), c.Index()
-	if check.Continues(old) {
-		check.Status, check.Output, check.CreateIndex, check.ModifyIndex = old.Status, old.Output, old.CreateIndex, old.ModifyIndex
-	}
+// newEdit begins a change that the agent itself makes. finish applies it.
+func (d *draft) newEdit() *registry.Edit { return registry.NewEdit(d.State, registry.Unrestricted{}) }
+
+func (d *draft) finish(e *registry.Edit) {
+	e.MakeCheckIDsUnique()
+	d.apply(e.Changes())
 }
 
-func (c *change) remove(of ref) {
-	delete(c.sources, of)
+func (d *draft) remove(of ref) {
+	e := d.newEdit()
 	if of.check {
-		c.SetNodeCheck(c.node.Id, of.id, nil)
-	} else if old := c.LocalInstance(c.node.Id, of.id).Service; old != nil {
-		c.SetInstance(old.Name, old.Id, nil)
+		e.RemoveHostCheck(d.node.Id, of.id)
+	} else {
+		e.RemoveHostInstance(d.node.Id, of.id)
 	}
-}
-
-// setResult stores the result of a check that exists.
-func (c *change) setResult(u *command.CheckUpdate) {
-	in := proto.CloneOf(c.Instance(u.Service, u.Instance).Service)
-	check := registry.CheckWithID(in, u.Id)
-	if in == nil {
-		check = proto.CloneOf(c.NodeCheck(u.Node, u.Id))
-	}
-	if check.Status != u.Status {
-		check.ModifyIndex = c.Index()
-	}
-	check.Status, check.Output = u.Status, u.Output
-	if in == nil {
-		c.SetNodeCheck(u.Node, u.Id, check)
-		return
-	}
-	in.ModifyIndex = max(in.ModifyIndex, check.ModifyIndex)
-	c.SetInstance(in.Name, in.Id, in)
+	d.finish(e)
 }

@@ -242,10 +242,10 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 		}
 	}
 	for id, fingerprint := range state.Records.Instances {
-		add(ref{id: id}, fingerprint)
+		add(instanceRef(id), fingerprint)
 	}
 	for id, fingerprint := range state.Records.Checks {
-		add(ref{true, id}, fingerprint)
+		add(checkRef(id), fingerprint)
 	}
 	return nil
 }

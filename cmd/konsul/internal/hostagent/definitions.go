@@ -1,0 +1,104 @@
+package hostagent
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
+)
+
+// define replaces the records that come from definition files. They are durable on return. After an
+// error nothing has changed.
+func (s *store) define(files *consul.Definitions) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.next()
+	if err := d.define(files); err != nil {
+		return err
+	}
+	alreadySaved := s.file.found && s.hasDefinitionsOf(d)
+	err := s.commit(d)
+	if alreadySaved {
+		return nil // so that the agent starts on a full disk
+	}
+	return err
+}
+
+func (d *draft) define(files *consul.Definitions) error {
+	d.removeOrphanedScripts()
+	undefined := maps.Clone(d.sources)
+	for _, in := range files.Instances {
+		if err := d.defineInstance(proto.CloneOf(in.Service), in.Token); err != nil {
+			return err
+		}
+		delete(undefined, instanceRef(in.Id))
+	}
+	for _, check := range files.NodeChecks {
+		e := d.newEdit()
+		if err := e.RegisterCheck(d.node.Id, "", proto.CloneOf(check)); err != nil {
+			return err
+		}
+		d.finish(e)
+		d.sources[checkRef(check.Id)] = source{File: true}
+		delete(undefined, checkRef(check.Id))
+	}
+	for of, from := range undefined {
+		if from.File {
+			d.remove(of)
+		}
+	}
+	return nil
+}
+
+// defineInstance registers an instance of a file. It keeps the checks that requests have added,
+// including its maintenance.
+func (d *draft) defineInstance(in *record.Service, token string) error {
+	of := instanceRef(in.Id)
+	from := source{Token: token, File: true}
+	for _, check := range in.Checks {
+		from.Checks = append(from.Checks, check.Id)
+	}
+	addedByRequest := func(check *record.Check) bool { return !slices.Contains(d.sources[of].Checks, check.Id) }
+
+	registry.Place(in, d.node)
+	e := d.newEdit()
+	if err := e.Register(in, addedByRequest); err != nil {
+		return err
+	}
+	d.finish(e)
+	d.sources[of] = from
+	return nil
+}
+
+// removeOrphanedScripts removes the script checks of instances that come from no file. A request
+// inherits such a check when it registers the id of a file's instance for another service. The
+// script would then continue to run after its file is gone.
+func (d *draft) removeOrphanedScripts() {
+	e := d.newEdit()
+	for in := range d.InstancesOn(d.node.Id) {
+		for _, check := range in.Checks {
+			if check.Kind == record.Check_SCRIPT && !d.sources[instanceRef(in.Id)].File {
+				e.RemoveCheck(d.node.Id, check.Id)
+			}
+		}
+	}
+	d.finish(e)
+}
+
+// hasDefinitionsOf reports whether a draft differs from the store at most in indexes and results.
+func (s *store) hasDefinitionsOf(d *draft) bool {
+	return reflect.DeepEqual(*s.sources.Load(), d.sources) &&
+		maps.EqualFunc(s.records(s.state.Load()), s.records(d.State), sameDefinition)
+}
+
+func sameDefinition(a, b proto.Message) bool {
+	if in, ok := a.(*record.Service); ok {
+		return in.SameDefinition(b.(*record.Service))
+	}
+	return a.(*record.Check).SameDefinition(b.(*record.Check))
+}

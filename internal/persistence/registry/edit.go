@@ -1,0 +1,141 @@
+package registry
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// Edit turns requests into Changes of a State, which it only reads. Its methods are the rules for
+// writing by node-local ids, on servers and on host agents. Each method sees the effect of the
+// earlier ones.
+//
+// A parameter named node is the id of a node, and the ids of instances and checks are node-local.
+// The methods keep and modify the records that they get. An Edit is not safe for concurrent use.
+type Edit struct {
+	state  *State
+	caller Permissions
+
+	// These are all records that the edit has looked at, including the unchanged ones.
+	nodes      []*Change[*record.Node]
+	instances  []*Change[*record.Service]
+	nodeChecks []*Change[*record.Check]
+
+	useReserve bool
+}
+
+// NewEdit begins an edit. The state must include the records that are hidden from the caller,
+// because they occupy ids, too.
+func NewEdit(state *State, caller Permissions) *Edit { return &Edit{state: state, caller: caller} }
+
+// Before returns the state on which the edit began.
+func (e *Edit) Before() *State { return e.state }
+
+// Changes returns the changes so far. They are not authorized yet: a request can change records
+// that it does not name, for example by taking the id of their check.
+func (e *Edit) Changes() Changes {
+	return Changes{
+		Nodes:      toWrite(e.nodes),
+		Instances:  toWrite(e.instances),
+		NodeChecks: toWrite(e.nodeChecks),
+		UseReserve: e.useReserve,
+	}
+}
+
+func toWrite[R proto.Message](tracked []*Change[R]) (changes []*Change[R]) {
+	for _, c := range tracked {
+		if c.Registered || !c.Unchanged() {
+			changes = append(changes, c)
+		}
+	}
+	return changes
+}
+
+// Permissions says what the caller of an edit may do with a service, or with NodesAndTheirChecks.
+// A record that the caller cannot read is hidden: a request that names it finds nothing.
+type Permissions interface {
+	CanRead(service string) bool
+	CanWrite(service string) bool
+}
+
+// NodesAndTheirChecks takes the place of a service's name for the records of no service.
+const NodesAndTheirChecks = ""
+
+// Unrestricted has all Permissions.
+type Unrestricted struct{}
+
+// CanRead returns true.
+func (Unrestricted) CanRead(string) bool { return true }
+
+// CanWrite returns true.
+func (Unrestricted) CanWrite(string) bool { return true }
+
+// DeniedError means that the caller of an edit lacks write access. Its fields may have names that
+// are hidden from the caller.
+type DeniedError struct {
+	// Service is the argument for which Permissions.CanWrite was false.
+	Service string
+	// Subject names the record for the audit log; "" if the path of the request names it.
+	Subject string
+}
+
+func (*DeniedError) Error() string { return "write access is needed" }
+
+func (e *Edit) requireWrite(service, subject string) error {
+	if !e.caller.CanWrite(service) {
+		return &DeniedError{Service: service, Subject: subject}
+	}
+	return nil
+}
+
+// InvalidError means that no caller may make a change. Its text is for the client.
+type InvalidError struct{ text string }
+
+func (e *InvalidError) Error() string { return e.text }
+
+func invalid(format string, args ...any) error { return &InvalidError{fmt.Sprintf(format, args...)} }
+
+// The functions below return the Change of a record, even of a hidden or missing one. The rules
+// then modify or replace its field New.
+
+func (e *Edit) instance(node, id string) *Change[*record.Service] {
+	if c := find(e.instances, node, id); c != nil {
+		return c
+	}
+	return track(&e.instances, node, id, e.state.LocalInstance(node, id).Service)
+}
+
+func (e *Edit) nodeCheck(node, id string) *Change[*record.Check] {
+	if c := find(e.nodeChecks, node, id); c != nil {
+		return c
+	}
+	return track(&e.nodeChecks, node, id, e.state.NodeCheck(node, id))
+}
+
+func (e *Edit) node(nameOrUUID string) *Change[*record.Node] {
+	for _, c := range e.nodes {
+		hasUUID := c.New != nil && c.New.Uuid == nameOrUUID
+		if hasUUID || keys.SameName(c.ID, nameOrUUID) {
+			return c
+		}
+	}
+	return track(&e.nodes, "", nameOrUUID, e.state.NodeNamed(nameOrUUID))
+}
+
+func find[R proto.Message](tracked []*Change[R], node, id string) *Change[R] {
+	for _, c := range tracked {
+		if c.Node == node && c.ID == id {
+			return c
+		}
+	}
+	return nil
+}
+
+func track[R proto.Message](tracked *[]*Change[R], node, id string, stored R) *Change[R] {
+	c := &Change[R]{Node: node, ID: id, Old: stored, New: proto.CloneOf(stored)}
+	*tracked = append(*tracked, c)
+	return c
+}

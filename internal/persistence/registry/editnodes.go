@@ -1,0 +1,97 @@
+package registry
+
+import "github.com/neogan74/konsul/internal/persistence/record"
+
+// Node returns the node with a name or a UUID; nil if there is none.
+func (e *Edit) Node(nameOrUUID string) *record.Node { return e.node(nameOrUUID).New }
+
+// SetNode creates or replaces the node with the name of n, and returns its record. It ignores the
+// id of n. Members, the shared node and the nodes of host agents stay as they are: with another
+// address or UUID, for example, a host could not renew its lease.
+func (e *Edit) SetNode(n *record.Node) *record.Node {
+	old := e.Node(n.Name)
+	if old != nil && (old.IsAgent() || e.state.HostLease(old.Id) != nil) {
+		return old
+	}
+	return e.replaceNode(n)
+}
+
+func (e *Edit) replaceNode(from *record.Node) *record.Node {
+	c := e.node(from.Name)
+	n := &record.Node{Id: from.Name, Name: from.Name, Address: from.Address, Uuid: from.Uuid, Addresses: from.Addresses, Meta: from.Meta}
+	switch {
+	case c.New != nil:
+		n.Id = c.New.Id
+		n.CreateIndex, n.ModifyIndex = c.New.CreateIndex, c.New.ModifyIndex
+	case c.Old != nil: // this edit has removed it
+		n.Id = c.Old.Id
+	case e.state.Node(n.Id).Registered(): // a member with another name has this id
+		n.Id = "node:" + n.Id
+	}
+	c.New = n
+	return n
+}
+
+// RemoveNode removes a node that exists, with its checks and instances. If those are more than
+// limit, it removes only that many, keeps the node and returns true; a later edit can continue.
+// Errors: *InvalidError, *DeniedError.
+func (e *Edit) RemoveNode(nameOrUUID string, limit int) (more bool, err error) {
+	c := e.node(nameOrUUID)
+	n := c.New
+	if n.Member {
+		return false, invalid("node %q is a member of the cluster: remove it with konsul cluster leave", n.Name)
+	}
+	if n.Id == record.SharedNode {
+		return false, invalid("node %q is shared by all remote callers and cannot be deregistered: name a service or a check", n.Id)
+	}
+	if err := e.requireWrite(NodesAndTheirChecks, n.Name); err != nil {
+		return false, err
+	}
+	e.removeTrackedOn(n.Id)
+	more = e.removeUntrackedOn(n.Id, limit)
+	if !more {
+		c.New = nil
+	}
+	return more, nil
+}
+
+// removeTrackedOn removes the records of a node that the edit has added or looked at.
+func (e *Edit) removeTrackedOn(node string) {
+	for _, c := range e.nodeChecks {
+		if c.Node == node {
+			c.New = nil
+		}
+	}
+	for _, c := range e.instances {
+		if c.Node == node {
+			c.New = nil
+		}
+	}
+}
+
+// removeUntrackedOn removes up to limit other records of a node, and reports whether more remain.
+func (e *Edit) removeUntrackedOn(node string, limit int) (more bool) {
+	removed := 0
+	for _, check := range e.state.NodeChecks(node) {
+		if find(e.nodeChecks, node, check.Id) != nil {
+			continue
+		}
+		if removed == limit {
+			return true
+		}
+		e.nodeCheck(node, check.Id).New = nil
+		removed++
+	}
+	for in := range e.state.InstancesOn(node) {
+		c, wasTracked := e.storedInstance(in.Service)
+		if wasTracked {
+			continue
+		}
+		if removed == limit {
+			return true
+		}
+		c.New = nil
+		removed++
+	}
+	return false
+}
