@@ -189,6 +189,12 @@ linters:
             - {pkg: github.com/neogan74/konsul/api/consul, desc: no surface imports another}
             - {pkg: github.com/neogan74/konsul/api/dns, desc: no surface imports another}
             - {pkg: github.com/neogan74/konsul/api/ui, desc: no surface imports another}
+        admission:
+          files: ["**/api/internal/admission/*.go"]
+          list-mode: lax
+          allow: [github.com/neogan74/konsul/api/service/apierror]
+          deny:
+            - {pkg: github.com/neogan74/konsul/api, desc: the server and the operations both use admission}
         native-parts:
           files: ["!**/api/native/**"]
           deny:
