@@ -19,7 +19,9 @@ import (
 // node's certificate does not have the page's name. Load balancers send their probes with any name.
 func (s *Server) checkHost(r *http.Request) error {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if r.TLS != nil || local == nil || s.isOwnName(r.Host, local.IP.IsLoopback()) || r.URL.Path == "/health/live" || r.URL.Path == "/health/ready" {
+	plainTCP := r.TLS == nil && local != nil
+	isProbe := r.URL.Path == "/health/live" || r.URL.Path == "/health/ready"
+	if !plainTCP || isProbe || s.isOwnName(r.Host, local.IP.IsLoopback()) {
 		return nil
 	}
 	return &apierror.Error{
@@ -58,8 +60,11 @@ func (s *Server) isOwnName(host string, loopback bool) bool {
 		suffix, wildcard := strings.CutPrefix(pattern, "*")
 		return name == pattern || (wildcard && strings.HasSuffix(name, suffix))
 	}
-	return name == "localhost" || matches("*.localhost") || slices.ContainsFunc(s.cfg.AllowedHosts, matches) ||
-		(!loopback && (!strings.Contains(name, ".") || slices.ContainsFunc(serviceDomains, matches)))
+	if name == "localhost" || matches("*.localhost") || slices.ContainsFunc(s.cfg.AllowedHosts, matches) {
+		return true
+	}
+	isPrivateName := !strings.Contains(name, ".") || slices.ContainsFunc(serviceDomains, matches)
+	return isPrivateName && !loopback
 }
 
 // fromThisMachine reports whether both ends of the connection are loopback addresses, and no proxy
@@ -67,7 +72,9 @@ func (s *Server) isOwnName(host string, loopback bool) bool {
 func fromThisMachine(r *http.Request) bool {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return err == nil && remote.Addr().Unmap().IsLoopback() && local != nil && local.IP.IsLoopback() && !proxied(r)
+	fromLoopback := err == nil && remote.Addr().Unmap().IsLoopback()
+	toLoopback := local != nil && local.IP.IsLoopback()
+	return fromLoopback && toLoopback && !proxied(r)
 }
 
 // proxied reports whether a proxy has forwarded the request. Most proxies say so in a header; nginx
@@ -99,7 +106,8 @@ func (m *machine) refresh() {
 		return
 	}
 	if all, err := net.InterfaceAddrs(); err == nil { // otherwise the last lists stay in use
-		m.addresses, m.gateways = all, defaultGateways()
+		m.addresses = all
+		m.gateways = defaultGateways()
 	}
 	m.read = time.Now()
 }

@@ -22,7 +22,8 @@ const (
 // CountJSON estimates the number of names and values in a document, and refuses a document that is
 // too deep or has too many. It allocates nothing, and leaves errors of syntax to the decoder.
 func CountJSON(b []byte) (elements int, err error) {
-	depth, quoted := 0, false
+	depth := 0
+	quoted := false
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; {
 		case c == '"':

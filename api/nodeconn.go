@@ -12,10 +12,14 @@ import (
 // fromNode reports whether a node that looks for a cluster has sent the request. It has no token:
 // it authenticates on the connection, which handOver gives to the port for nodes.
 func (r *Request) fromNode() bool {
-	return r.s.cfg.Nodes != nil && r.route.path == "/cluster/status" && r.r.Method == http.MethodGet &&
-		r.r.ProtoMajor == 1 && r.r.Header.Get("Upgrade") == cluster.NodeProtocol
+	isStatus := r.route.path == "/cluster/status" && r.r.Method == http.MethodGet
+	if r.s.cfg.Nodes == nil || !isStatus {
+		return false
+	}
+	return r.r.ProtoMajor == 1 && r.r.Header.Get("Upgrade") == cluster.NodeProtocol
 }
 
+// handOver confirms the upgrade, and passes the connection to Config.Nodes.
 func (r *Request) handOver() error {
 	conn, buffered, err := http.NewResponseController(r.w).Hijack()
 	if err != nil {

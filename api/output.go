@@ -59,7 +59,12 @@ func (r *Request) takeResponse(n int) error {
 // repeatable reports whether runHandler may run the handler again.
 func (r *Request) repeatable() bool {
 	reads := r.r.Method == http.MethodGet || r.r.Method == http.MethodHead
-	return reads && r.status == 0 && !r.ticket.DraftRefused() && !r.route.Exempt
+	if !reads || r.route.Exempt { // health and metrics must not wait for memory
+		return false
+	}
+	nothingSent := r.status == 0
+	firstRun := !r.ticket.DraftRefused()
+	return nothingSent && firstRun
 }
 
 // write sends b. It has its own deadline: a client that reads slowly is served, and one that does

@@ -112,7 +112,8 @@ func (r *Request) serve() error {
 	if r.fromNode() {
 		return r.handOver()
 	}
-	// A request with a body counts for the limit only when the body has arrived.
+	// A request with a body counts for the limit only when the body has arrived. Otherwise clients
+	// that send slowly could fill the limit.
 	if r.r.ContentLength == 0 || r.r.Method == http.MethodGet || r.r.Method == http.MethodHead {
 		if err := r.ticket.Admit(r.caller.TokenID()); err != nil {
 			return err
@@ -228,7 +229,8 @@ func (r *Request) log() hclog.Logger {
 
 // audit records a write or a refusal in the audit log.
 func (r *Request) audit(begin time.Time) {
-	refused := r.denied || r.status == http.StatusUnauthorized || r.status == http.StatusForbidden || r.status == http.StatusTooManyRequests
+	unauthorized := r.denied || r.status == http.StatusUnauthorized || r.status == http.StatusForbidden
+	refused := unauthorized || r.status == http.StatusTooManyRequests
 	if !r.caller.Audited(refused) {
 		return
 	}

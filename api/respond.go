@@ -21,7 +21,8 @@ func (r *Request) Respond(q catalog.Query, describe func(index uint64), encode f
 		q.Key += r.r.URL.EscapedPath() + "?" + strings.Join(params, "&")
 		q.Encode = func(dst []byte, v *catalog.Catalog, limit int) ([]byte, error) {
 			own := r.Out[:0]
-			r.Out, r.encodeLimit = dst, limit
+			r.Out = dst
+			r.encodeLimit = limit
 			defer func() { r.Out, r.encodeLimit = own, 0 }()
 			err := encode(v)
 			return append(r.Out, '\n'), err

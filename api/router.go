@@ -50,7 +50,8 @@ func (s *Server) mount(sf Surface) {
 		s.mux.NotFound(m.mux.NotFoundHandler()) // for the target "*", which is below no prefix
 	}
 	for _, rt := range sf.Routes {
-		h, methods := s.handler(m, rt), []string{rt.Method}
+		h := s.handler(m, rt)
+		methods := []string{rt.Method}
 		if rt.Method == http.MethodGet && !rt.NoHead {
 			methods = append(methods, http.MethodHead)
 		}
@@ -133,7 +134,7 @@ func (s *Server) closeIfDraining(next http.Handler) http.Handler {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for _, m := range s.surfaces {
 		if m.LoosePaths {
-			r = s.tighten(m, r)
+			r = s.normalizePath(m, r)
 		}
 		if m.isKey(r.URL) {
 			cmp.Or(m.keys[r.Method], m.wrongMethod).ServeHTTP(w, r)
@@ -143,12 +144,12 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mux.ServeHTTP(w, s.escapeRest(r))
 }
 
-// maxDoubled bounds the places with doubled slashes that tighten repairs in a path.
+// maxDoubled bounds the places with doubled slashes that normalizePath repairs in a path.
 const maxDoubled = 4
 
-// tighten returns the request with the exact path if it has a loose path of m, see
+// normalizePath returns the request with the exact path if it has a loose path of m, see
 // Surface.LoosePaths. Parameters keep their slashes.
-func (s *Server) tighten(m *mounted, r *http.Request) *http.Request {
+func (s *Server) normalizePath(m *mounted, r *http.Request) *http.Request {
 	allKeys := m.keyPrefix[:len(m.keyPrefix)-1]
 	if r.URL.Path != allKeys && !strings.Contains(r.URL.Path, "//") {
 		return r
@@ -157,7 +158,8 @@ func (s *Server) tighten(m *mounted, r *http.Request) *http.Request {
 	for range maxDoubled {
 		head, rest, doubled := strings.Cut(raw, "//")
 		head += "/"
-		if !doubled || slices.ContainsFunc(s.beforeParams, func(before string) bool { return strings.HasPrefix(head, before) }) {
+		inParam := slices.ContainsFunc(s.beforeParams, func(before string) bool { return strings.HasPrefix(head, before) })
+		if !doubled || inParam {
 			break
 		}
 		raw = head + strings.TrimLeft(rest, "/")
@@ -170,20 +172,25 @@ func (s *Server) tighten(m *mounted, r *http.Request) *http.Request {
 		return r
 	}
 	r = r.Clone(r.Context())
-	r.URL.Path, r.URL.RawPath = path, raw
+	r.URL.Path = path
+	r.URL.RawPath = raw
 	return r
 }
 
 // isKey reports whether a path names a key. The prefix must not be encoded: "/kv%2Fa" is not a key.
 func (m *mounted) isKey(u *url.URL) bool {
-	return len(m.keys) > 0 && strings.HasPrefix(u.Path, m.keyPrefix) && (u.RawPath == "" || strings.HasPrefix(u.RawPath, m.keyPrefix))
+	if len(m.keys) == 0 || !strings.HasPrefix(u.Path, m.keyPrefix) {
+		return false
+	}
+	return u.RawPath == "" || strings.HasPrefix(u.RawPath, m.keyPrefix)
 }
 
 // escapeRest returns the request with the slashes encoded that belong to a parameter, see
 // Route.Pattern. With a wildcard of chi, GET /service/{id} would also match
 // /service/deregister/{id}, which must get 405.
 func (s *Server) escapeRest(r *http.Request) *http.Request {
-	path, longest := cmp.Or(r.URL.RawPath, r.URL.Path), ""
+	path := cmp.Or(r.URL.RawPath, r.URL.Path)
+	longest := ""
 	for _, before := range s.beforeParams {
 		if len(before) > len(longest) && strings.HasPrefix(path, before) {
 			longest = before

@@ -22,11 +22,14 @@ func newTraffic() Traffic {
 func (s *Server) Traffic() Traffic { return s.metrics.traffic }
 
 func (t Traffic) observe(a *service.Action, took time.Duration) {
-	switch p := &a.Permission; {
-	case !p.About(acl.Keys) && !p.About(acl.Services) && !p.About(acl.Checks) && !p.About(acl.Sessions):
-	case a.Writes:
+	p := &a.Permission
+	isData := p.About(acl.Keys) || p.About(acl.Services) || p.About(acl.Checks) || p.About(acl.Sessions)
+	if !isData {
+		return
+	}
+	if a.Writes {
 		t.Writes.Observe(took.Seconds())
-	default:
+	} else {
 		t.Reads.Observe(took.Seconds())
 	}
 }

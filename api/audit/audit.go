@@ -97,13 +97,13 @@ func Open(cfg Config) *Log {
 }
 
 // Write queues a line, which ends with a newline. It does not wait. If the queue is full, the line
-// is dropped and counted. A spare line, such as one about a refused request, may use only half of
-// the queue.
-func (l *Log) Write(line []byte, spare bool) {
+// is dropped and counted. An optional line, such as one about a refused request, may use only half
+// of the queue.
+func (l *Log) Write(line []byte, optional bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	limit := maxQueue
-	if spare {
+	if optional {
 		limit /= 2
 	}
 	if len(l.queue)+l.taken+len(line) > limit {
@@ -120,14 +120,13 @@ func (l *Log) Write(line []byte, spare bool) {
 
 // WriteLong queues a line that may exceed MaxLine. appendLine appends it. WriteLong waits until the
 // queue is short, so that long lines displace no others. While the file cannot be written, it
-// returns an error if the log is required, and otherwise treats the line as spare.
+// returns an error if the log is required, and otherwise treats the line as optional.
 func (l *Log) WriteLong(ctx context.Context, appendLine func([]byte) []byte) error {
 	for !l.appendIfShort(appendLine) {
-		switch trouble := l.Trouble(); {
-		case trouble == nil:
-		case l.cfg.Required:
-			return trouble
-		default:
+		if trouble := l.Trouble(); trouble != nil {
+			if l.cfg.Required {
+				return trouble
+			}
 			l.Write(appendLine(nil), true)
 			return nil
 		}
@@ -239,7 +238,8 @@ func (l *Log) take(used []byte) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	lines := l.queue
-	l.queue, l.taken = used[:0], len(lines)
+	l.queue = used[:0]
+	l.taken = len(lines)
 	return lines
 }
 
@@ -272,8 +272,10 @@ func (l *Log) writeAll(lines []byte) bool {
 // wrote records the result of a write, and logs when it differs from the last one.
 func (l *Log) wrote(left int, err error) {
 	l.mu.Lock()
-	failed, lost := l.err != nil, l.lost
-	l.err, l.taken = err, left
+	failed := l.err != nil
+	lost := l.lost
+	l.err = err
+	l.taken = left
 	if err == nil {
 		l.lost = 0
 	}
@@ -294,8 +296,9 @@ func (l *Log) open() (opened bool, err error) {
 		return false, nil
 	}
 	if l.file != nil {
-		at, err := os.Stat(l.cfg.Path)
-		if is, err2 := l.file.Stat(); err == nil && err2 == nil && os.SameFile(at, is) {
+		atPath, pathErr := os.Stat(l.cfg.Path)
+		current, fileErr := l.file.Stat()
+		if pathErr == nil && fileErr == nil && os.SameFile(atPath, current) {
 			return false, nil
 		}
 		_ = l.file.Close()

@@ -98,7 +98,8 @@ type object = map[string]any
 // describeAgent returns the response of agent/self. self is the node that responds, and agent the
 // one that the caller's registrations belong to.
 func (f *surface) describeAgent(self, agent *record.Node, stats object) object {
-	server, dc := stats["raft"] != nil, f.datacenter()
+	server := stats["raft"] != nil
+	dc := f.datacenter()
 	member := f.member(self, !self.Lost)
 	member.Name, member.Tags["id"] = agent.Name, agent.Uuid // clients look their node up by either name
 	debug := object{
@@ -106,7 +107,8 @@ func (f *surface) describeAgent(self, agent *record.Node, stats object) object {
 		"ConnectEnabled": false, "GRPCPort": -1, "GRPCTLSPort": -1, // schedulers ask whether there is a service mesh
 	}
 	if server {
-		debug["ACLsEnabled"], debug["DNSDomain"] = f.svc.Config().ACL, strings.TrimSuffix(f.cfg.DNSDomain, ".")+"."
+		debug["ACLsEnabled"] = f.svc.Config().ACL
+		debug["DNSDomain"] = strings.TrimSuffix(f.cfg.DNSDomain, ".") + "."
 	}
 	return object{
 		"Config": object{

@@ -45,14 +45,17 @@ func (c *call) agentService() error {
 		if err != nil {
 			return err
 		}
-		in, index := v.LocalInstance(c.agent(), id), v.Index()
+		in := v.LocalInstance(c.agent(), id)
+		index := v.Index()
 		v.Close()
 		if in.Service == nil {
 			return notFound("unknown service ID: %s", id)
 		}
-		body, h := c.appendAgentService(nil, in.Service), fnv.New64a()
+		body := c.appendAgentService(nil, in.Service)
+		h := fnv.New64a()
 		_, _ = h.Write(body)
-		hash, left := fmt.Sprintf("%016x", h.Sum64()), time.Until(end)
+		hash := fmt.Sprintf("%016x", h.Sum64())
+		left := time.Until(end)
 		if hash != c.query.Get("hash") || left <= 0 {
 			c.Header().Set("X-Consul-ContentHash", hash)
 			body = jsonwire.AppendStringField(body[:len(body)-1], `,"ContentHash":`, hash)
@@ -70,7 +73,8 @@ func (c *call) agentChecks() error {
 	agent := c.agent()
 	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
 		l.asObject()
-		self, listed := v.Node(agent), map[string]bool{}
+		self := v.Node(agent)
+		listed := map[string]bool{}
 		add := func(of *record.Service, check *record.Check) error {
 			id := registry.CheckID(of, check)
 			if listed[id] { // the native API allows several checks with one id
@@ -124,14 +128,20 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 		return err
 	}
 	defer v.Close()
-	self, found, worst := v.Node(c.agent()), false, 0
+	self := v.Node(c.agent())
+	found := false
+	worst := 0
 	local := seq.Where(find(v, wanted), func(in registry.Instance) bool { return keys.SameName(in.GetNode(), self.Id) })
 	for in := range local { // the status of the response precedes its body
-		found, worst = true, max(worst, severity(in, v.inheritedChecks(self, in)))
+		found = true
+		worst = max(worst, severity(in, v.inheritedChecks(self, in)))
 	}
-	code, status, one := statuses[worst].code, statuses[worst].name, param == "service"
+	code := statuses[worst].code
+	status := statuses[worst].name
+	one := param == "service"
 	if !found {
-		code, status = http.StatusNotFound, "critical"
+		code = http.StatusNotFound
+		status = "critical"
 	}
 	switch {
 	case c.query.Get("format") == "text":

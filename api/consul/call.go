@@ -217,7 +217,9 @@ func (l *list) addNamed(name string, element []byte) error {
 		if err := json.Indent(&pretty, element, indent, indent); err != nil {
 			return err
 		}
-		l.c.Out, element, colon = append(l.c.Out, "\n"+indent...), pretty.Bytes(), ": "
+		l.c.Out = append(l.c.Out, "\n"+indent...)
+		element = pretty.Bytes()
+		colon = ": "
 	}
 	if l.closer == '}' {
 		l.c.Out = append(jsonwire.AppendStringField(l.c.Out, "", name), colon...)
@@ -228,9 +230,14 @@ func (l *list) addNamed(name string, element []byte) error {
 
 // addStrings is addNamed for an array of any size. It ignores the filter.
 func (l *list) addStrings(name string, all []string) error {
-	c, outer, inner, colon := l.c, "", "", ":["
+	c := l.c
+	outer := ""
+	inner := ""
+	colon := ":["
 	if c.has("pretty") {
-		outer, inner, colon = "\n"+indent, "\n"+indent+indent, ": ["
+		outer = "\n" + indent
+		inner = "\n" + indent + indent
+		colon = ": ["
 	}
 	if err := c.Ticket().Take(admission.Source, 16*len(all)); err != nil { // the texts belong to the state
 		return err

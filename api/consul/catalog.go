@@ -237,7 +237,8 @@ func (l *list) addInstances(all iter.Seq[registry.Instance], appendInstance func
 		if l.closer == '}' && id == last {
 			continue
 		}
-		last, l.element = id, appendInstance(l.element[:0], in.Service)
+		last = id
+		l.element = appendInstance(l.element[:0], in.Service)
 		if err := l.addNamed(id, l.element); err != nil {
 			return err
 		}

@@ -80,7 +80,8 @@ func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
 		return reg, refuse("Must provide node")
 	}
 	b.Meta = b.NodeMeta
-	reg.Node, reg.KeepNode = b.record(), b.SkipNodeUpdate
+	reg.Node = b.record()
+	reg.KeepNode = b.SkipNodeUpdate
 	if b.Service != nil {
 		reg.Instance, err = b.Service.record()
 		if err != nil {

@@ -103,7 +103,8 @@ func appendDefinition(dst []byte, d *definition, owner bool) []byte {
 	}
 	shown := *d
 	if !owner {
-		shown.Header, shown.Body = nil, ""
+		shown.Header = nil
+		shown.Body = ""
 		shown.HTTP = catalog.ShownTarget(shown.HTTP)
 	}
 	b, err := json.Marshal(shown)

@@ -67,7 +67,8 @@ func LoadDefinitions(dir string, scripts bool) (*Definitions, error) {
 		if err != nil {
 			return nil, err
 		}
-		files, size = files+1, size+len(src)
+		files++
+		size += len(src)
 		if files > maxDefinitionFiles || size > maxDefinitionBytes {
 			return nil, fmt.Errorf("%s: the directory may have at most %d definition files with %d bytes in all", dir, maxDefinitionFiles, maxDefinitionBytes)
 		}
@@ -276,7 +277,10 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 	case c.program[0] == "" || strings.Contains(text, "\x00") || len(text) > catalog.MaxCheckDetails:
 		return fmt.Errorf("args must begin with a program, and have no null character and at most %d bytes", catalog.MaxCheckDetails)
 	}
-	c.Args, c.ScriptArgs, c.TCP, c.TCPUseTLS = nil, nil, "localhost:1", false
+	c.Args = nil
+	c.ScriptArgs = nil
+	c.TCP = "localhost:1"
+	c.TCPUseTLS = false
 	c.Timeout = cmp.Or(c.Timeout, duration(defaultScriptTimeout))
 	return nil
 }
@@ -329,7 +333,8 @@ func (l *loader) finish() (*Definitions, error) {
 		instances[in.Id] = in.Service
 	}
 	for _, c := range l.topLevel {
-		s, id := instances[c.ServiceID], cmp.Or(c.CheckID, c.ID, c.Name)
+		s := instances[c.ServiceID]
+		id := cmp.Or(c.CheckID, c.ID, c.Name)
 		switch {
 		case id == "":
 			return nil, c.at.Errorf("a check outside a service needs a name or an id")
@@ -341,7 +346,9 @@ func (l *loader) finish() (*Definitions, error) {
 		}
 	}
 	for check, program := range l.programs {
-		check.Kind, check.Target, check.Args = record.Check_SCRIPT, "", program
+		check.Kind = record.Check_SCRIPT
+		check.Target = ""
+		check.Args = program
 	}
 	return &Definitions{l.Instances, l.NodeChecks, l.Ignored}, nil
 }

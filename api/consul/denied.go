@@ -38,11 +38,13 @@ func (f *surface) denied(method, pattern string) func(*api.Request, error) error
 	}
 	return func(r *api.Request, refusal error) error {
 		return f.with(func(c *call) error {
-			status, body := http.StatusOK, body
+			status := http.StatusOK
+			body := body
 			switch {
 			case pattern != api.KeyPattern, c.has("keys") && len(c.Key) == 0:
 			case c.has("keys"), c.has("recurse"):
-				status, body = http.StatusNotFound, ""
+				status = http.StatusNotFound
+				body = ""
 			default:
 				return refusal
 			}

@@ -48,9 +48,11 @@ func (c *call) eventFire() error {
 // eventList is GET /v1/event/list. Clients compute the index of this endpoint from the id of the
 // newest event. A blocking query waits until the computed value differs.
 func (c *call) eventList() error {
-	wait, last := c.read.Wait, c.read.After
+	wait := c.read.Wait
+	last := c.read.After
 	end := time.Now().Add(wait)
-	c.read.Wait, c.read.After = 0, 0
+	c.read.Wait = 0
+	c.read.After = 0
 	for {
 		all, at, err := c.registry().Events(c.Context(), c.Caller(), c.read)
 		if err != nil {
@@ -62,13 +64,15 @@ func (c *call) eventList() error {
 			c.describe(index)
 			return c.reply(events)
 		}
-		c.read.Wait, c.read.After = left, at
+		c.read.Wait = left
+		c.read.After = at
 	}
 }
 
 // shownEvents returns the events that the request asks for, and the index of the newest one.
 func (c *call) shownEvents(all []*record.UserEvent) (events []userEvent, index uint64) {
-	events, index = []userEvent{}, 1
+	events = []userEvent{}
+	index = 1
 	for _, e := range all {
 		if name := c.query.Get("name"); name != "" && !keys.SameName(name, e.Name) {
 			continue

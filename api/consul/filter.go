@@ -85,7 +85,7 @@ func (c *call) filter() (*filter, error) {
 	return f, c.Ticket().Take(admission.Retained, textMemory*len(text)+regexpMemory*f.regexps)
 }
 
-// inTurn runs work when turns has room, unless the client leaves first.
+// inTurn runs work when the semaphore turns has capacity, unless the client leaves first.
 func inTurn(ctx context.Context, turns chan struct{}, work func() error) (err error) {
 	select {
 	case turns <- struct{}{}:
@@ -189,7 +189,8 @@ func regexpSize(re *syntax.Regexp) int {
 	}
 	for _, sub := range re.Sub {
 		one := regexpSize(sub)
-		if re.Op == syntax.OpAlternate || re.Op == syntax.OpQuest || re.Op == syntax.OpStar || re.Op == syntax.OpPlus || re.Min != re.Max {
+		variableCount := re.Op == syntax.OpQuest || re.Op == syntax.OpStar || re.Op == syntax.OpPlus || re.Min != re.Max
+		if variableCount || re.Op == syntax.OpAlternate {
 			one += branchSize
 		}
 		size += max(1, re.Min, re.Max) * one
@@ -211,13 +212,15 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 	if !errors.Is(err, errComplexFilter) {
 		return takes, err
 	}
+	// The second attempt waits behind those of other requests, so it must not hold a turn.
 	err = f.c.Detach(func() error {
 		if !f.costly {
 			if err := f.c.Ticket().Take(admission.Retained, queueMemory+len(element)); err != nil {
 				return err
 			}
 		}
-		f.costly, f.steps = true, maxSteps
+		f.costly = true
+		f.steps = maxSteps
 		return inTurn(ctx, f.c.surface.costlyFilters, func() (err error) {
 			takes, err = f.test(element)
 			return err
@@ -234,16 +237,19 @@ func (f *filter) test(element []byte) (takes bool, err error) {
 		return false, err
 	}
 	defer func() {
-		if recover() != nil && !f.optional { // the library panics if some operators get null
+		panicked := recover() != nil // the library panics if some operators get null
+		if panicked && !f.optional {
 			takes, err = false, refuse("Invalid filter: an operator does not apply to the value of its selector")
 		}
 	}()
-	f.keys, f.longest = len(v), 0
+	f.keys = len(v)
+	f.longest = 0
 	takes, err = f.expression.Evaluate(v)
 	if checks, ok := v["Checks"].([]any); ok && err != nil { // Checks.Status is that of any one check
 		takes, err = false, nil
 		for i := 0; i < len(checks) && !takes && err == nil; i++ {
-			v["Checks"], f.longest = checks[i], 0
+			v["Checks"] = checks[i]
+			f.longest = 0
 			takes, err = f.expression.Evaluate(v)
 		}
 	}

@@ -59,9 +59,11 @@ func (c *call) healthState() error {
 	}
 	wanted := c.selection()
 	return c.respondList(registry.Scope{}, func(v *catalogView, l *list) error {
-		nodes, instances := v.Nodes(), v.All()
+		nodes := v.Nodes()
+		instances := v.All()
 		if status > record.Status_PASSING {
-			nodes, instances = slices.Values(slices.SortedFunc(v.FailingNodes(), byName)), v.Failing()
+			nodes = slices.Values(slices.SortedFunc(v.FailingNodes(), byName))
+			instances = v.Failing()
 		}
 		for n := range nearest(v, &wanted, nodes, idOfNode) {
 			if !wanted.takesNode(complete(n)) {

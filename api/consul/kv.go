@@ -90,7 +90,8 @@ func (c *call) kvRecurse() error {
 		return err
 	}
 	defer v.Close()
-	l, element := c.list(), []byte(nil)
+	l := c.list()
+	var element []byte
 	err = c.eachEntry(v, prefix, func(key []byte, rec *record.KV) error {
 		element = c.appendEntry(element[:0], key, rec, rec.Value)
 		return l.add(element)
@@ -120,7 +121,8 @@ func (c *call) kvKeys() error {
 		return err
 	}
 	defer v.Close()
-	l, element := c.list(), []byte(nil)
+	l := c.list()
+	var element []byte
 	_, err = kv.Walk(c.Caller(), v, o, func(name []byte, _ *record.KV) error {
 		element = appendText(element[:0], name)
 		return l.add(element)
@@ -188,9 +190,11 @@ func (c *call) readPut() (p kv.Put, err error) {
 	}
 	switch {
 	case c.has("acquire"):
-		p.Kind, p.Session = kv.OpAcquire, c.query.Get("acquire")
+		p.Kind = kv.OpAcquire
+		p.Session = c.query.Get("acquire")
 	case c.has("release"):
-		p.Kind, p.Session = kv.OpRelease, c.query.Get("release")
+		p.Kind = kv.OpRelease
+		p.Session = c.query.Get("release")
 	}
 	if p.Kind != kv.OpSet && p.Session == "" {
 		return p, refuse("Missing session")

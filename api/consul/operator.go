@@ -61,13 +61,16 @@ func (c *call) raftConfiguration() error {
 
 // serverNamed returns the id of the member that the parameters id or address name.
 func (c *call) serverNamed() (string, error) {
-	id, addr := c.query.Get("id"), c.query.Get("address")
+	id := c.query.Get("id")
+	addr := c.query.Get("address")
 	members, _, err := c.servers()
 	if err != nil {
 		return "", err
 	}
 	for _, m := range members {
-		if (id != "" && (m.ID == id || m.id() == id)) || (addr != "" && m.Address == addr) {
+		hasID := id != "" && (m.ID == id || m.id() == id)
+		hasAddress := addr != "" && m.Address == addr
+		if hasID || hasAddress {
 			return m.ID, nil
 		}
 	}

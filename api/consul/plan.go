@@ -82,6 +82,7 @@ func (p *plan) compare(key string, s *keyState) {
 	})
 }
 
+// fail records that operation i fails. It returns nil, because the response lists all failures.
 func (p *plan) fail(i int, format string, args ...any) error {
 	p.failures = append(p.failures, failedOp{i, fmt.Sprintf(format, args...)})
 	return nil
@@ -92,7 +93,8 @@ func (p *plan) run(i int, op *kv.Op, returned, value bool) error {
 	if returned {
 		p.results = append(p.results, result{key: op.Key, op: len(p.txn.Then), value: value})
 	}
-	p.txn.Then, p.opOf = append(p.txn.Then, op), append(p.opOf, i)
+	p.txn.Then = append(p.txn.Then, op)
+	p.opOf = append(p.opOf, i)
 	p.writes = p.writes || op.Kind != kv.OpGet
 	return nil
 }
@@ -180,7 +182,9 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 	holder := s.session
 	switch op.Verb {
 	case "cas":
-		if (s.exists && s.changed) || s.modify != op.Index {
+		// A key that this transaction has written gets a new index, which the client cannot know.
+		rewritten := s.exists && s.changed
+		if rewritten || s.modify != op.Index {
 			return p.fail(i, "failed to set key %q, index is stale", op.Key)
 		}
 		native.Cas = new(op.Index)
@@ -191,7 +195,9 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 		if holder != "" && holder != op.Session {
 			return p.fail(i, "failed to lock key %q, lock is already held", op.Key)
 		}
-		native.Kind, native.Session, holder = kv.OpAcquire, op.Session, op.Session
+		native.Kind = kv.OpAcquire
+		native.Session = op.Session
+		holder = op.Session
 	case "unlock":
 		if op.Session == "" {
 			return p.fail(i, "failed to unlock key %q: missing session", op.Key)
@@ -199,7 +205,11 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 		if holder != op.Session {
 			return p.fail(i, "failed to unlock key %q, lock isn't held by this session", op.Key)
 		}
-		native.Kind, native.Session, native.HasValue, native.UnlessSame, holder = kv.OpRelease, op.Session, true, false, ""
+		native.Kind = kv.OpRelease
+		native.Session = op.Session
+		native.HasValue = true
+		native.UnlessSame = false
+		holder = ""
 	}
 	*s = keyState{exists: true, changed: true, session: holder, modify: s.modify}
 	return p.run(i, native, true, false)
@@ -208,7 +218,9 @@ func (p *plan) write(i int, op *kvOp, s *keyState) error {
 // changesTree reports whether one of the operations may change a key under a prefix.
 func changesTree(ops []*kv.Op, prefix []byte) bool {
 	return slices.ContainsFunc(ops, func(op *kv.Op) bool {
-		return (op.Kind != kv.OpGet && bytes.HasPrefix(op.Key, prefix)) || (op.Kind == kv.OpDeletePrefix && bytes.HasPrefix(prefix, op.Key))
+		writesInside := op.Kind != kv.OpGet && bytes.HasPrefix(op.Key, prefix)
+		deletesParent := op.Kind == kv.OpDeletePrefix && bytes.HasPrefix(prefix, op.Key)
+		return writesInside || deletesParent
 	})
 }
 

@@ -111,19 +111,28 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 	}
 	switch {
 	case b.TTL != 0:
-		check.Kind, check.Ttl = record.Check_TTL, int64(b.TTL)
+		check.Kind = record.Check_TTL
+		check.Ttl = int64(b.TTL)
 	case b.HTTP != "":
-		check.Kind, check.Target = record.Check_HTTP, bracketedIPv4.ReplaceAllString(b.HTTP, "$1$2")
-		check.Method, check.Headers, check.Body = b.Method, record.HeadersOf(b.Header), b.Body
+		check.Kind = record.Check_HTTP
+		check.Target = bracketedIPv4.ReplaceAllString(b.HTTP, "$1$2")
+		check.Method = b.Method
+		check.Headers = record.HeadersOf(b.Header)
+		check.Body = b.Body
 	case b.TCP != "":
-		check.Kind, check.Target, check.Tls = record.Check_TCP, b.TCP, b.TCPUseTLS
+		check.Kind = record.Check_TCP
+		check.Target = b.TCP
+		check.Tls = b.TCPUseTLS
 	case b.GRPC != "":
-		check.Kind, check.Target, check.Tls = record.Check_GRPC, b.GRPC, b.GRPCUseTLS
+		check.Kind = record.Check_GRPC
+		check.Target = b.GRPC
+		check.Tls = b.GRPCUseTLS
 	default:
 		return nil, refuse("Invalid check %q: it must have TTL, HTTP, TCP or GRPC", id)
 	}
 	if check.Tls || check.Kind == record.Check_HTTP { // clients also send these fields without TLS
-		check.TlsServerName, check.TlsSkipVerify = b.TLSServerName, b.TLSSkipVerify
+		check.TlsServerName = b.TLSServerName
+		check.TlsSkipVerify = b.TLSSkipVerify
 	}
 	if check.Target != "" {
 		if b.Interval <= 0 {
@@ -131,8 +140,10 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 		}
 		interval := max(time.Duration(b.Interval), catalog.MinCheckInterval)
 		timeout := min(cmp.Or(time.Duration(b.Timeout), defaultTimeout), catalog.MaxCheckTimeout)
-		check.Interval, check.Timeout = int64(interval), int64(max(timeout, catalog.MinCheckTimeout))
-		check.PassingAfter, check.CriticalAfter = b.SuccessBeforePassing, b.FailuresBeforeCritical
+		check.Interval = int64(interval)
+		check.Timeout = int64(max(timeout, catalog.MinCheckTimeout))
+		check.PassingAfter = b.SuccessBeforePassing
+		check.CriticalAfter = b.FailuresBeforeCritical
 	}
 	return check, nil
 }

@@ -70,13 +70,16 @@ func (in *sessionRequest) spec(minTTL time.Duration) (catalog.SessionSpec, error
 		return spec, refuse("Invalid LockDelay %s: it must be a duration such as \"15s\", or a number of seconds", in.LockDelay)
 	}
 	ttl, err := time.ParseDuration(cmp.Or(in.TTL, "0"))
-	if err != nil || (ttl != 0 && (ttl < minTTL || ttl > maxSessionTTL)) {
+	validTTL := ttl == 0 || (minTTL <= ttl && ttl <= maxSessionTTL)
+	if err != nil || !validTTL {
 		return spec, refuse500("Invalid Session TTL '%s': it must be between %v and %v", in.TTL, minTTL, maxSessionTTL)
 	}
 	if !slices.Contains([]string{"", "release", "delete"}, in.Behavior) {
 		return spec, refuse500("Invalid Behavior setting '%s': it must be release or delete", in.Behavior)
 	}
-	spec.TTL, spec.Grace, spec.LockDelay = ttl, (ttlFactor-1)*ttl, min(delay, maxLockDelay)
+	spec.TTL = ttl
+	spec.Grace = (ttlFactor - 1) * ttl
+	spec.LockDelay = min(delay, maxLockDelay)
 	return spec, nil
 }
 
@@ -277,7 +280,6 @@ func (c *call) session(n *record.Node, s *record.Session) session {
 	}
 	return out
 }
-
 
 // ttlText formats a TTL in seconds, as most clients write it, because some of them read no other
 // form.

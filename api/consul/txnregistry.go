@@ -49,7 +49,8 @@ func (b *registryOp) onNode(op *catalog.Op) error {
 	if err := json.Unmarshal(b.Node, &node); err != nil {
 		return refuse("Failed to parse body: %v", err)
 	}
-	op.Node, op.ModifyIndex = node.record(), node.ModifyIndex
+	op.Node = node.record()
+	op.ModifyIndex = node.ModifyIndex
 	if op.Writes() {
 		return node.validate()
 	}
@@ -57,7 +58,8 @@ func (b *registryOp) onNode(op *catalog.Op) error {
 }
 
 func (b *registryOp) onService(op *catalog.Op) (err error) {
-	op.Node, op.ModifyIndex = new(record.Node), b.Service.ModifyIndex
+	op.Node = new(record.Node)
+	op.ModifyIndex = b.Service.ModifyIndex
 	if json.Unmarshal(b.Node, &op.Node.Name) != nil {
 		return refuse("Invalid operation on a service: Node must be the name of a node")
 	}
@@ -69,7 +71,8 @@ func (b *registryOp) onService(op *catalog.Op) (err error) {
 }
 
 func (b *registryOp) onCheck(op *catalog.Op) (err error) {
-	op.Node, op.ModifyIndex = &record.Node{Name: b.Check.Node}, b.Check.ModifyIndex
+	op.Node = &record.Node{Name: b.Check.Node}
+	op.ModifyIndex = b.Check.ModifyIndex
 	op.Check = &catalog.Check{Check: &record.Check{Id: b.Check.CheckID}}
 	if op.Writes() {
 		*op.Check, err = b.Check.record()

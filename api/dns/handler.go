@@ -78,7 +78,8 @@ func (h *handler) respond(req *wire.Msg, udp bool, size int) *wire.Msg {
 	}
 	resp := new(wire.Msg).SetReply(req)
 	resp.RecursionAvailable = len(h.recursors.addrs) > 0
-	q, opt := resp.Question[0], req.IsEdns0()
+	q := resp.Question[0]
+	opt := req.IsEdns0()
 	switch {
 	case req.Opcode != wire.OpcodeQuery:
 		resp.Rcode = wire.RcodeNotImplemented
@@ -89,7 +90,7 @@ func (h *handler) respond(req *wire.Msg, udp bool, size int) *wire.Msg {
 	case q.Qclass != wire.ClassINET && q.Qclass != wire.ClassANY:
 		resp.Rcode = wire.RcodeRefused
 	default:
-		h.look(resp, udp, size)
+		h.resolve(resp, udp, size)
 	}
 	if opt != nil {
 		resp.SetEdns0(maxPacket, opt.Do())
@@ -114,8 +115,8 @@ func (h *front) packetSize(opt *wire.OPT, client netip.Addr) int {
 	return max(min(int(opt.UDPSize()), limit), wire.MinMsgSize)
 }
 
-// look answers a query for a name in the domain.
-func (h *handler) look(resp *wire.Msg, udp bool, size int) {
+// resolve answers a query for a name in the domain.
+func (h *handler) resolve(resp *wire.Msg, udp bool, size int) {
 	all, err := h.discovery.Open(h.ctx)
 	if err != nil {
 		h.cfg.Logger.Debug("reading the catalog", "error", err)

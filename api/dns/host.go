@@ -58,7 +58,8 @@ func tagged(in registry.Instance, tag string) (has, below bool) {
 	}
 	for _, t := range in.Tags {
 		t = strings.ToLower(t)
-		has, below = has || t == tag, below || strings.HasSuffix(t, "."+tag)
+		has = has || t == tag
+		below = below || strings.HasSuffix(t, "."+tag)
 	}
 	return has, below
 }
@@ -71,7 +72,8 @@ func textOf(key, value string) (pieces []string) {
 		text = value
 	}
 	for len(text) > 255 {
-		pieces, text = append(pieces, text[:255]), text[255:]
+		pieces = append(pieces, text[:255])
+		text = text[255:]
 	}
 	pieces = append(pieces, text)
 	for i, p := range pieces {

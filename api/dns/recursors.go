@@ -47,8 +47,12 @@ func (r *recursors) resolve(req, resp *wire.Msg, udp bool) {
 		resp.Rcode = wire.RcodeServerFailure
 		return
 	}
-	resp.Rcode, resp.Truncated, resp.AuthenticatedData = got.Rcode, got.Truncated, got.AuthenticatedData
-	resp.Answer, resp.Ns, resp.Extra = got.Answer, got.Ns, withoutOPT(got.Extra)
+	resp.Rcode = got.Rcode
+	resp.Truncated = got.Truncated
+	resp.AuthenticatedData = got.AuthenticatedData
+	resp.Answer = got.Answer
+	resp.Ns = got.Ns
+	resp.Extra = withoutOPT(got.Extra)
 }
 
 // records returns the records of a name; none after an error.

@@ -85,7 +85,11 @@ func (r *response) servers(yield func(host) bool) {
 	}
 	for n := range r.catalog.Members() {
 		at := hostOf(n.Address)
-		if n.Member && r.catalog.NodeStatus(n.Id) <= r.h.worst && at.valid() && !yield(at) {
+		healthy := n.Member && r.catalog.NodeStatus(n.Id) <= r.h.worst
+		if !healthy || !at.valid() {
+			continue
+		}
+		if !yield(at) {
 			return
 		}
 	}
@@ -175,7 +179,10 @@ func (r *response) node(name string) (exists bool) {
 	if n == nil || !keys.SameName(n.Name, name) { // a UUID is no name
 		return r.catalog.HasDomain(name)
 	}
-	if r.q.Qtype == wire.TypeTXT || (r.q.Qtype == wire.TypeANY && !r.udp) { // prevents amplification through forged sender addresses
+	// ANY over UDP gets no metadata. The sender's address can be forged, and a large response would
+	// amplify an attack on that address.
+	wantsMeta := r.q.Qtype == wire.TypeTXT || (r.q.Qtype == wire.TypeANY && !r.udp)
+	if wantsMeta {
 		for _, p := range n.Meta {
 			r.Answer = append(r.Answer, &wire.TXT{Hdr: r.header(r.q.Name, wire.TypeTXT), Txt: textOf(p.Key, p.Value)})
 		}
@@ -189,7 +196,8 @@ func (r *response) node(name string) (exists bool) {
 // hosts adds addresses, each once. A name can be an alias of one other name only, and has no other
 // records then. So a host name is the response only if there is no address.
 func (r *response) hosts(all iter.Seq[host]) {
-	known, alias := map[netip.Addr]bool{}, ""
+	known := map[netip.Addr]bool{}
+	alias := ""
 	for to := range all {
 		if len(r.Answer) >= r.maxRecords {
 			break
@@ -214,7 +222,8 @@ func (r *response) hosts(all iter.Seq[host]) {
 
 // follow adds the addresses of alias, the target of the CNAME.
 func (r *response) follow(alias string) {
-	if r.aliasDepth == maxAliases || (r.q.Qtype != wire.TypeA && r.q.Qtype != wire.TypeAAAA) {
+	wantsAddress := r.q.Qtype == wire.TypeA || r.q.Qtype == wire.TypeAAAA
+	if !wantsAddress || r.aliasDepth == maxAliases {
 		return
 	}
 	if !wire.IsSubDomain(r.h.zone, alias) {
@@ -222,7 +231,9 @@ func (r *response) follow(alias string) {
 		return
 	}
 	next := *r
-	next.Msg, next.q.Name, next.aliasDepth = new(wire.Msg), alias, r.aliasDepth+1
+	next.Msg = new(wire.Msg)
+	next.q.Name = alias
+	next.aliasDepth = r.aliasDepth + 1
 	next.find()
 	r.Answer = append(r.Answer, next.Answer...)
 }

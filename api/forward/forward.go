@@ -73,6 +73,7 @@ func (cfg Config) serve(r *api.Request) error {
 		return failure(ctx, r, err)
 	}
 	defer resp.Body.Close()
+	// A watch is recognized only by its response.
 	if f.Read && !f.Waits && resp.Header.Get("Content-Type") == api.Events[0] {
 		leave, err := r.Caller().WaitElsewhere(cancel)
 		if err != nil {
@@ -90,7 +91,8 @@ func (cfg Config) outgoing(r *api.Request) (client.Forwarded, error) {
 	if err != nil || !strings.HasPrefix(target.Path, "/") {
 		return client.Forwarded{}, apierror.BadRequest("the target of the request is not a path")
 	}
-	h, query := in.Header.Clone(), target.Query()
+	h := in.Header.Clone()
+	query := target.Query()
 	dropHopByHop(h)
 	// The agent has checked Origin. The server would compare it with its own name.
 	h.Del("Origin")
@@ -133,17 +135,19 @@ func dropHopByHop(h http.Header) {
 // is pooled: after stop, nothing uses r.
 func attachBody(ctx context.Context, r *api.Request, f *client.Forwarded) (stop func(), err error) {
 	complete, err := r.ReadStart(maxBuffered)
-	f.Body, r.Body = r.Body, nil
+	f.Body = r.Body
+	r.Body = nil // the next request must not reuse the buffer
 	if complete || err != nil {
 		return func() {}, err
 	}
 	rest := &upload{ctx: ctx, body: r.LongBody(ctx), turn: make(chan struct{}, 1)}
-	f.Rest, f.Length = rest, r.HTTP().ContentLength
+	f.Rest = rest
+	f.Length = r.HTTP().ContentLength
 	return func() { rest.turn <- struct{}{} }, r.Ticket().Take(admission.Planned, 2*api.ChunkSize)
 }
 
-// upload is the rest of a long body. Without a turn Read waits, because an error would close the
-// connection that carries the response.
+// upload is the rest of a long body. After attachBody's stop has taken the turn, Read waits,
+// because an error would close the connection that carries the response.
 type upload struct {
 	ctx  context.Context
 	body io.Reader

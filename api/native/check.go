@@ -48,7 +48,9 @@ func (h checkHandlers) listOfService(r *api.Request) error {
 			for in := range v.Instances(name) {
 				for _, check := range in.Checks {
 					element := convert.Check(r.Caller(), name, check)
-					element.Service, element.Instance, element.Node = in.Name, in.Id, in.Node
+					element.Service = in.Name
+					element.Instance = in.Id
+					element.Node = in.Node
 					if err := list.Add(element); err != nil {
 						return err
 					}

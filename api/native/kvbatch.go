@@ -77,7 +77,8 @@ func txnOfEach(kind kv.OpKind, all [][]byte) *kv.Txn {
 	ops := make([]kv.Op, len(all))
 	txn := &kv.Txn{Then: make([]*kv.Op, len(all))}
 	for i, key := range all {
-		ops[i].Kind, ops[i].Key = kind, key
+		ops[i].Kind = kind
+		ops[i].Key = key
 		txn.Then[i] = &ops[i]
 	}
 	return txn

@@ -62,10 +62,12 @@ func (p *put) readLock(r *api.Request) error {
 	case acquires && releases:
 		return apierror.BadRequest("parameters acquire and release exclude each other")
 	case acquires:
-		p.Kind, p.Session = kv.OpAcquire, acquire
+		p.Kind = kv.OpAcquire
+		p.Session = acquire
 		return cmp.Or(apierror.CheckName("the session id in parameter acquire", acquire), p.readWait(r))
 	case releases:
-		p.Kind, p.Session = kv.OpRelease, release
+		p.Kind = kv.OpRelease
+		p.Session = release
 		return apierror.CheckName("the session id in parameter release", release)
 	}
 	return nil
@@ -100,14 +102,16 @@ func (p *put) readQuery(r *api.Request) (err error) {
 // refused, because storing it would ignore its cas.
 func (p *put) readBody(r *api.Request) error {
 	contentType := r.HTTP().Header.Get("Content-Type")
-	isJSON, limit := jsonbody.IsJSON(contentType), keys.MaxValueLen
+	isJSON := jsonbody.IsJSON(contentType)
+	limit := keys.MaxValueLen
 	if isJSON {
 		limit = maxPutBody
 	}
 	if err := r.ReadBody("value", limit); err != nil {
 		return err
 	}
-	isPost, unspecified := r.HTTP().Method == http.MethodPost, jsonbody.IsUnspecified(contentType)
+	isPost := r.HTTP().Method == http.MethodPost
+	unspecified := jsonbody.IsUnspecified(contentType)
 	switch {
 	case (p.Kind == kv.OpRelease || p.KeepValue) && len(r.Body) == 0:
 		p.KeepValue = true
@@ -177,7 +181,10 @@ func (p *put) decodeField(f jsonbody.Field, value *wire.EncodedValue) (err error
 		p.Flags, err = f.Uint()
 	case "ttl":
 		text, err = f.Text()
-		if err != nil || (*wire.Duration)(&p.TTL).UnmarshalText(text) != nil {
+		if err == nil {
+			err = (*wire.Duration)(&p.TTL).UnmarshalText(text)
+		}
+		if err != nil {
 			err = api.BadDuration("ttl", `"30s"`)
 		}
 	default:

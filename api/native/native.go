@@ -30,7 +30,8 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	if c.Registerer == nil || c.Gatherer == nil {
 		reg := prometheus.NewRegistry()
-		c.Registerer, c.Gatherer = reg, reg
+		c.Registerer = reg
+		c.Gatherer = reg
 	}
 	return c
 }

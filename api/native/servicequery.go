@@ -22,7 +22,8 @@ func readSelection(r *api.Request) (o service.ReadOptions, s catalog.Selection, 
 	if err != nil {
 		return o, s, err
 	}
-	s.Tags, s.Meta = r.Query.Texts("tag"), r.Query.Texts("meta")
+	s.Tags = r.Query.Texts("tag")
+	s.Meta = r.Query.Texts("meta")
 	if slices.ContainsFunc(s.Meta, func(m string) bool { return !strings.Contains(m, ":") }) {
 		return o, s, apierror.BadRequest("parameter meta must be key:value")
 	}

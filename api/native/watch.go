@@ -70,7 +70,8 @@ func readWatchSubject(r *api.Request) (o watches.Options, err error) {
 		"key": watches.Key, "prefix": watches.Prefix, "service": watches.Service,
 	} {
 		if name, ok := r.Query.Text(param); ok {
-			o.Subject, o.Name = subject, name
+			o.Subject = subject
+			o.Name = name
 			given++
 		}
 	}

@@ -60,7 +60,8 @@ func setPolicy(c *call) error {
 	if err != nil {
 		return err
 	}
-	name, policy := c.get("name"), wire.PolicyRequest{Description: c.get("description"), Rules: new(wire.Rules)}
+	name := c.get("name")
+	policy := wire.PolicyRequest{Description: c.get("description"), Rules: new(wire.Rules)}
 	if err := jsonbody.Unmarshal(text, maxForm, policy.Rules); err != nil {
 		return err
 	}

@@ -42,7 +42,8 @@ func backupsPage(c *call) error {
 }
 
 func takeBackup(c *call) error {
-	note, stale := "The backup is saved.", !c.ui.svc.Leader().Known
+	note := "The backup is saved."
+	stale := !c.ui.svc.Leader().Known
 	if stale {
 		note += " There is no leader, so it may lack the newest writes."
 	}

@@ -25,7 +25,8 @@ func diff(before, after []byte) []line {
 	if formatOf(before) == "hex" {
 		format = "hex"
 	}
-	a, b := wrap(encode(before, format)), wrap(encode(after, format))
+	a := wrap(encode(before, format))
+	b := wrap(encode(after, format))
 	from := diffStart(a, b)
 	as, moreA := firstLines(a[from:])
 	bs, moreB := firstLines(b[from:])
@@ -62,6 +63,7 @@ func firstLines(s string) (lines []string, more bool) {
 
 // align marks the lines that are not in the longest common subsequence.
 func align(a, b []string) (lines []line) {
+	// common[i][j] is the length of the longest common subsequence of a[i:] and b[j:].
 	var common [diffLines + 1][diffLines + 1]uint8
 	for i := range slices.Backward(a) {
 		for j := range slices.Backward(b) {
@@ -74,11 +76,15 @@ func align(a, b []string) (lines []line) {
 	for i, j := 0, 0; i < len(a) || j < len(b); {
 		switch {
 		case i < len(a) && j < len(b) && a[i] == b[j]:
-			lines, i, j = append(lines, lineOf("same", a[i])), i+1, j+1
+			lines = append(lines, lineOf("same", a[i]))
+			i++
+			j++
 		case j == len(b) || (i < len(a) && common[i+1][j] >= common[i][j+1]):
-			lines, i = append(lines, lineOf("del", a[i])), i+1
+			lines = append(lines, lineOf("del", a[i]))
+			i++
 		default:
-			lines, j = append(lines, lineOf("ins", b[j])), j+1
+			lines = append(lines, lineOf("ins", b[j]))
+			j++
 		}
 	}
 	return lines

@@ -127,10 +127,12 @@ func historyPage(c *call) error {
 	all := make([]version, len(h.Versions))
 	var before []byte
 	for i, v := range slices.Backward(h.Versions) {
-		all[i], before = version{v, diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}, v.KV.GetValue()
+		all[i] = version{v, diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}
+		before = v.KV.GetValue()
 	}
 	if last := len(all) - 1; h.Next != 0 { // the last one was only read for the diff
-		d["Next"], all = link("/ui/keys/history", "key", key, "at", all[last].At), all[:last]
+		d["Next"] = link("/ui/keys/history", "key", key, "at", all[last].At)
+		all = all[:last]
 	}
 	d["Versions"] = all
 	return c.page("history", quote(key), d)

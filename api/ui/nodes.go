@@ -85,11 +85,13 @@ func nodePage(c *call) error {
 		return api.Fail(http.StatusNotFound, "not_found", "the catalog has no node with this id")
 	}
 	p := newCatalogPage(c, v)
-	shown, checks := p.node(n), p.storedChecks(n)
+	shown := p.node(n)
+	checks := p.storedChecks(n)
 	if n.Member {
 		checks = seq.Concat(slices.Values([]*record.Check{registry.MemberCheck(n)}), checks)
 	}
 	d := p.instances(v.NotPassingOn(n.Id), v.InstancesOn(n.Id), shown.Instances)
-	d["Host"], d["Checks"] = shown, p.checks("", checks)
+	d["Host"] = shown
+	d["Checks"] = p.checks("", checks)
 	return c.page("node", quote(n.Name), d)
 }

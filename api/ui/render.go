@@ -42,7 +42,8 @@ func pieces(text string) (all []string) {
 		for n < len(text) && !utf8.RuneStart(text[n]) {
 			n++
 		}
-		all, text = append(all, text[:n]), text[n:]
+		all = append(all, text[:n])
+		text = text[n:]
 	}
 	return all
 }
@@ -55,9 +56,14 @@ func protect(h http.Header) {
 
 // page responds with a page about the cluster.
 func (c *call) page(name, title string, d data) error {
-	d["Title"], d["Node"], d["At"], d["Stale"], d["Params"] = title, c.ui.svc.NodeID(), c.at, c.stale, c.params
+	d["Title"] = title
+	d["Node"] = c.ui.svc.NodeID()
+	d["At"] = c.at
+	d["Stale"] = c.stale
+	d["Params"] = c.params
 	if oldest, err := c.ui.svc.KV.OldestIndex(); err == nil {
-		d["Oldest"], d["Newest"] = max(oldest, 1), c.ui.svc.Published()
+		d["Oldest"] = max(oldest, 1)
+		d["Newest"] = c.ui.svc.Published()
 	}
 	return c.render(http.StatusOK, name, d)
 }
@@ -89,9 +95,11 @@ func (w pageWriter) Write(b []byte) (int, error) {
 
 func (u *Console) execute(w io.Writer, req *api.Request, name string, d data) error {
 	r := req.HTTP()
-	d["ACL"], d["Tabs"] = u.svc.Config().ACL, u.tabs(req.Caller())
+	d["ACL"] = u.svc.Config().ACL
+	d["Tabs"] = u.tabs(req.Caller())
 	d["Section"], _, _ = strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
-	d["Who"], d["Path"] = u.logins.of(r).tokenID, r.URL.Path
+	d["Who"] = u.logins.of(r).tokenID
+	d["Path"] = r.URL.Path
 	return u.pages.ExecuteTemplate(w, name, d)
 }
 
@@ -121,12 +129,14 @@ func (u *Console) sendError(r *api.Request, f api.Failure) (int, api.ContentType
 
 func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
 	protect(r.Header())
-	name, d := "error", data{"Title": http.StatusText(f.Status), "Failure": f}
+	name := "error"
+	d := data{"Title": http.StatusText(f.Status), "Failure": f}
 	switch {
 	case r.HTTP().Header.Get(formHeader) != "":
 		name = "refused"
 	case f.Status == http.StatusUnauthorized:
-		name, d["Title"] = "sign-in", "Sign in"
+		name = "sign-in"
+		d["Title"] = "Sign in"
 	}
 	var b bytes.Buffer
 	if u.execute(&b, r, name, d) != nil {
@@ -198,6 +208,7 @@ func paginate[T, R any](c *call, param string, all iter.Seq[T], row func(T) R) (
 // paginateSlice is paginate for the only list of a page. It adds the links to d.
 func paginateSlice[T any](c *call, all []T, d data) []T {
 	p := paginate(c, "skip", slices.Values(all), func(item T) T { return item })
-	d["Previous"], d["Next"] = p.Previous, p.Next
+	d["Previous"] = p.Previous
+	d["Next"] = p.Next
 	return p.Rows
 }

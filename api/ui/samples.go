@@ -46,7 +46,8 @@ type samples struct {
 // Start takes samples for the charts until Close. fsyncs has the durations of the appends to the
 // Raft log, in seconds.
 func (u *Console) Start(traffic api.Traffic, fsyncs prometheus.Histogram) {
-	quit, ticker := make(chan struct{}), time.NewTicker(sampleEvery)
+	quit := make(chan struct{})
+	ticker := time.NewTicker(sampleEvery)
 	var running sync.WaitGroup
 	u.stop = sync.OnceFunc(func() { close(quit); running.Wait() })
 	running.Go(func() {
@@ -99,12 +100,14 @@ func between(a, b *dto.Histogram, d time.Duration) timing {
 	t := timing{perSecond: n / d.Seconds(), mean: 1000 * (b.GetSampleSum() - a.GetSampleSum()) / n}
 	var lower, below float64
 	for i, bucket := range b.Bucket {
-		upper, count := 1000*bucket.GetUpperBound(), float64(bucket.GetCumulativeCount()-a.Bucket[i].GetCumulativeCount())
+		upper := 1000 * bucket.GetUpperBound()
+		count := float64(bucket.GetCumulativeCount() - a.Bucket[i].GetCumulativeCount())
 		if count >= 0.99*n {
 			t.p99 = lower + (upper-lower)*(0.99*n-below)/(count-below)
 			return t
 		}
-		lower, below = upper, count
+		lower = upper
+		below = count
 	}
 	t.p99 = max(lower, t.mean) // beyond the last bucket
 	return t
@@ -131,7 +134,8 @@ func (s *samples) charts() []chart {
 			curve{Name: "99th percentile", of: func(one sample) float64 { return of(one).p99 }},
 			curve{Name: "mean", of: func(one sample) float64 { return of(one).mean }})
 	}
-	leaders, changes := s.chart("Leader changes", 2, curve{of: func(one sample) float64 { return one.leaderChanges }}), 0.0
+	leaders := s.chart("Leader changes", 2, curve{of: func(one sample) float64 { return one.leaderChanges }})
+	changes := 0.0
 	for _, one := range s.all {
 		changes += one.leaderChanges
 	}
@@ -158,7 +162,8 @@ func (s *samples) chart(title string, top float64, curves ...curve) chart {
 	top = roundUp(top)
 	steps := max((len(s.all)+axisStep-1)/axisStep, 1)
 	for i := range curves {
-		c, gap := &curves[i], true
+		c := &curves[i]
+		gap := true
 		c.Value = "–"
 		for j, one := range s.all {
 			v := c.of(one)
@@ -170,7 +175,9 @@ func (s *samples) chart(title string, top float64, curves ...curve) chart {
 			if gap {
 				c.Path += "M" + point // the line to the same point makes a single value visible
 			}
-			c.Path, c.Value, gap = c.Path+"L"+point, number(v), false
+			c.Path += "L" + point
+			c.Value = number(v)
+			gap = false
 		}
 	}
 	return chart{

@@ -47,7 +47,8 @@ func servicesPage(c *call) error {
 	p := newCatalogPage(c, v)
 	found := seq.Where(seq.Concat(slices.Values(names), passing), p.matchesService)
 	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, func(name string) serviceRow {
-		s, t := v.Service(name), failing[name]
+		s := v.Service(name)
+		t := failing[name]
 		t.Total = s.Instances
 		return serviceRow{s.Name, t}
 	})})
@@ -91,7 +92,8 @@ func (p *catalogPage) instances(notPassing, all iter.Seq[registry.Instance], tot
 }
 
 func instancePage(c *call) error {
-	name, id := c.get("name"), c.get("id")
+	name := c.get("name")
+	id := c.get("id")
 	res, err := c.ui.svc.Registry.Query(c.Context(), c.Caller(), catalog.InstancesQuery(name, c.readOptions()))
 	if err != nil {
 		return err

@@ -60,17 +60,20 @@ func (p *hclParser) scan(src []byte) (err error) {
 	var open []token.Token
 	for last := token.ILLEGAL; last != token.EOF; {
 		t := s.Scan()
-		switch opens := t.Type == token.LBRACE || t.Type == token.LBRACK; {
+		opens := t.Type == token.LBRACE || t.Type == token.LBRACK
+		beginsValue := opens || (t.Type.IsLiteral() && t.Type != token.IDENT)
+		switch {
 		case err != nil:
 			return err
 		case t.Type == token.COMMENT:
 			continue
-		case last == token.ASSIGN && !opens && (!t.Type.IsLiteral() || t.Type == token.IDENT):
+		case last == token.ASSIGN && !beginsValue:
 			return p.at.Errorf(`invalid HCL: no value follows "="; a string needs double quotes`)
 		case opens:
 			open = append(open, t)
 		}
-		last, p.at.Line = t.Type, max(t.Pos.Line, 1)
+		last = t.Type
+		p.at.Line = max(t.Pos.Line, 1)
 		if len(open) > maxDepth {
 			return p.at.tooDeep()
 		}
@@ -93,7 +96,8 @@ var openers = map[token.Type]token.Type{token.RBRACE: token.LBRACE, token.RBRACK
 func (p *hclParser) object(list *ast.ObjectList, depth int) (members Object, err error) {
 	for _, item := range list.Items {
 		p.at.Line = item.Pos().Line
-		at, inner := p.at, depth+len(item.Keys)
+		at := p.at
+		inner := depth + len(item.Keys)
 		if inner > maxDepth {
 			return nil, at.tooDeep()
 		}

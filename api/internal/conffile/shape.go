@@ -57,7 +57,8 @@ func Shape(members Object, t reflect.Type, skip func(Node) bool) (map[string]any
 			continue
 		}
 		if fields[name] == nil {
-			fields[name], order = &field{t: of}, append(order, name)
+			fields[name] = &field{t: of}
+			order = append(order, name)
 		}
 		fields[name].nodes = append(fields[name].nodes, m)
 	}
@@ -137,7 +138,8 @@ func (n Node) fits(t reflect.Type) error {
 	case t.Kind() == reflect.Bool:
 		want = "true or false"
 	case t.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
-		want, ok = `a duration such as "10s"`, ok && b[0] == '"'
+		want = `a duration such as "10s"`
+		ok = ok && b[0] == '"'
 	}
 	if !ok {
 		return n.Errorf("%q must be %s", n.Key, want)

@@ -38,7 +38,8 @@ func ParseCheck(path string, spec wire.CheckSpec) (*record.Check, error) {
 	}
 	if c.Active() {
 		interval := valueOr(spec.Interval, defaultInterval)
-		c.Interval, c.Timeout = int64(interval), int64(valueOr(spec.Timeout, min(defaultTimeout, interval)))
+		c.Interval = int64(interval)
+		c.Timeout = int64(valueOr(spec.Timeout, min(defaultTimeout, interval)))
 	} else if spec.Interval != nil || spec.Timeout != nil {
 		return nil, apierror.BadRequest("%sinterval and timeout are only for a check with http, tcp or grpc", path)
 	}
@@ -97,7 +98,8 @@ func CheckFields(c *record.Check) wire.CheckFields {
 		f.GRPC = c.Target
 	}
 	if c.Active() {
-		f.Interval, f.Timeout = new(wire.Duration(c.Interval)), new(wire.Duration(c.Timeout))
+		f.Interval = new(wire.Duration(c.Interval))
+		f.Timeout = new(wire.Duration(c.Timeout))
 	}
 	return f
 }
@@ -106,7 +108,8 @@ func CheckFields(c *record.Check) wire.CheckFields {
 // it. It does not set the check's owner.
 func Check(c *service.Caller, name string, check *record.Check) wire.Check {
 	f := CheckFields(check)
-	f.HTTP, f.TCP = catalog.ShownTarget(f.HTTP), catalog.ShownTarget(f.TCP)
+	f.HTTP = catalog.ShownTarget(f.HTTP)
+	f.TCP = catalog.ShownTarget(f.TCP)
 	if f.PassingAfter == 1 { // responses omit the default
 		f.PassingAfter = 0
 	}

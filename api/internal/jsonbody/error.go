@@ -16,7 +16,8 @@ func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
 	}
 	if e.Key != nil {
 		text, encoding := wire.Encode(e.Key)
-		doc.Key, doc.KeyEncoding = new(string(text)), encoding
+		doc.Key = new(string(text))
+		doc.KeyEncoding = encoding
 	}
 	dst, _ = Append(dst, &doc) // strings and numbers cannot fail
 	return dst

@@ -104,7 +104,8 @@ func (s *Pieces) slot(key *byte) *sharedPiece {
 	if p == nil {
 		p = new(sharedPiece)
 		delete(s.pieces, s.recent[s.next])
-		s.pieces[key], s.recent[s.next] = p, key
+		s.pieces[key] = p
+		s.recent[s.next] = key
 		s.next = (s.next + 1) % len(s.recent)
 	}
 	return p

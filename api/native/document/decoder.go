@@ -95,7 +95,9 @@ func (d *decoder) array(element func() error) error { return d.each('[', ']', "a
 
 func (d *decoder) each(begin, end jsontext.Kind, expected string, next func() error) error {
 	token, err := d.ReadToken()
-	if (errors.Is(err, io.EOF) && d.StackDepth() == 0) || (err == nil && token.Kind() != begin) {
+	emptyDocument := errors.Is(err, io.EOF) && d.StackDepth() == 0
+	wrongKind := err == nil && token.Kind() != begin
+	if emptyDocument || wrongKind {
 		return apierror.BadRequest("malformed JSON: %s is expected", expected)
 	}
 	for err == nil && d.PeekKind() != end {

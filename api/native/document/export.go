@@ -47,7 +47,8 @@ type encoder struct {
 // document writes all but the closing braces. It omits empty sections, except for kv and services.
 func (e *encoder) document(x *transfer.Exporter) error {
 	e.r.Out = append(e.r.Out[:0], `{"`+sectionKeys+`":{`...)
-	e.section, e.empty = sectionKeys, true
+	e.section = sectionKeys
+	e.empty = true
 	if err := e.keys(x); err != nil {
 		return err
 	}
@@ -120,7 +121,8 @@ func (e *encoder) service(x *transfer.Exporter, n int, all iter.Seq[*record.Serv
 func (e *encoder) enter(section string) {
 	if section != e.section {
 		e.r.Out = append(e.r.Out, "\n},\""+section+`":{`...)
-		e.section, e.empty = section, true
+		e.section = section
+		e.empty = true
 	}
 }
 

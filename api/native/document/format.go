@@ -119,7 +119,9 @@ func (in *instance) record(name string) (*record.Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Node, s.DependsOnNode, s.InheritsAddress = in.Node, in.DependsOnNode, in.InheritsAddress
+	s.Node = in.Node
+	s.DependsOnNode = in.DependsOnNode
+	s.InheritsAddress = in.InheritsAddress
 	s.LocalId = in.LocalID
 	s.Extra, err = convert.ParseExtra([]byte(in.Extra))
 	if err != nil {

@@ -43,8 +43,14 @@ func checkRecords(checks []check) (all []*record.Check, err error) {
 		if err != nil {
 			return nil, err
 		}
-		out.Output, out.NodeScoped, out.Notes, out.DeregisterAfter = c.Output, c.NodeScoped, c.Notes, int64(c.DeregisterAfter)
-		out.Method, out.Headers, out.Body, out.Confined = c.Method, record.HeadersOf(c.Headers), c.Body, c.Confined
+		out.Output = c.Output
+		out.NodeScoped = c.NodeScoped
+		out.Notes = c.Notes
+		out.DeregisterAfter = int64(c.DeregisterAfter)
+		out.Method = c.Method
+		out.Headers = record.HeadersOf(c.Headers)
+		out.Body = c.Body
+		out.Confined = c.Confined
 		out.Extra = []byte(c.Extra)
 		all = append(all, out)
 	}

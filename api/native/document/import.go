@@ -59,7 +59,8 @@ func importOptions(q *api.Query) (o transfer.ImportOptions, err error) {
 		conflict = string(wire.Overwrite)
 	}
 	prefix, _ := q.Text("prefix")
-	o.OnConflict, o.Prefix = wire.Conflict(conflict), []byte(prefix)
+	o.OnConflict = wire.Conflict(conflict)
+	o.Prefix = []byte(prefix)
 	return o, q.Done()
 }
 
@@ -189,7 +190,8 @@ func (p *parser) service() error {
 // instances calls add for each instance of a service. The array "instances" can have any length, so
 // it is read one element at a time. The other fields are collected and decoded together.
 func (p *parser) instances(name string, add func(*instance) error) error {
-	others, listed := []byte{'{'}, false
+	others := []byte{'{'}
+	listed := false
 	err := p.object(func(field string) error {
 		if field == "instances" && !listed {
 			listed = true

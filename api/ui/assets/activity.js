@@ -43,8 +43,8 @@ function stop(why) {
 // failure returns the API's error, which an EventSource does not show if the request was refused.
 async function failure(event, url) {
   if (event.data) return JSON.parse(event.data);
-  const answer = await fetch(url, {signal: AbortSignal.timeout(5000)});
-  return answer.ok ? answer.body.cancel() : answer.json();
+  const response = await fetch(url, {signal: AbortSignal.timeout(5000)});
+  return response.ok ? response.body.cancel() : response.json();
 }
 
 async function reconnect(event) {

@@ -28,15 +28,15 @@ async function send(form) {
   // The id of a session is a secret, and is only in the body.
   const subject = body.get('name') ?? url.searchParams.get('path') ?? url.searchParams.get('id');
   if (subject && !url.searchParams.has('name')) url.searchParams.set('subject', subject.slice(0, 1024));
-  const answer = await fetch(url, {
+  const response = await fetch(url, {
     method: 'POST',
     headers: {'X-Konsul-Form': pageID},
     body,
     signal: AbortSignal.timeout(slow ? 3600_000 : 60_000),
   });
-  const text = await answer.text();
-  if (answer.status === 409) pageID = newID(); // the node would repeat this refusal
-  const next = answer.headers.get('X-Konsul-Next');
+  const text = await response.text();
+  if (response.status === 409) pageID = newID(); // the node would repeat this refusal
+  const next = response.headers.get('X-Konsul-Next');
   if (!next) return show(form, ...parse(text).childNodes);
   unsaved = false;
   sessionStorage.setItem('flash', text);
@@ -72,9 +72,9 @@ async function refresh() {
   const inUse = live.contains(document.activeElement) || !getSelection().isCollapsed;
   if (document.hidden || inUse || !document.getElementById('refresh').checked) return;
   try {
-    const answer = await fetch(location.href, {signal: AbortSignal.timeout(4500)});
+    const response = await fetch(location.href, {signal: AbortSignal.timeout(4500)});
     const scrolled = live.querySelector('.table').scrollLeft;
-    live.replaceChildren(...parse(await answer.text()).querySelector('#live').childNodes);
+    live.replaceChildren(...parse(await response.text()).querySelector('#live').childNodes);
     live.querySelector('.table').scrollLeft = scrolled;
   } catch {
     live.querySelector('.notice').replaceWith(element('p', {
