@@ -10,8 +10,8 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// diagnosisHandlers serves the routes below /debug. They work without a leader, and the reads also on an
-// overloaded node.
+// diagnosisHandlers serves the routes below /debug. They work without a leader, and the reads also
+// on an overloaded node.
 type diagnosisHandlers struct{ admin *admin.Admin }
 
 func (h diagnosisHandlers) routes() []api.Route {

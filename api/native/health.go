@@ -12,7 +12,8 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// monitoringHandlers serves the routes that describe this node. They also work on an overloaded node.
+// monitoringHandlers serves the routes that describe this node. They also work on an overloaded
+// node.
 type monitoringHandlers struct {
 	svc        *service.Service
 	prometheus http.Handler
