@@ -14,7 +14,7 @@ type Config struct {
 	// "*.example.com" is every name in a domain, and "*" every name. The comparison ignores case.
 	AllowedHosts []string
 	// LocalProxy makes all callers count as remote, because a proxy on this machine forwards their
-	// requests. See service.Caller.Agent.
+	// requests. See catalog.Registry.AgentOf.
 	LocalProxy bool
 
 	// Nodes gets the connections of nodes that look for a cluster, if requests need tokens; see

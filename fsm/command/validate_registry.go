@@ -138,12 +138,12 @@ func validateCheck(c *record.Check) error {
 	if err := cmp.Or(checkExtra(c.Extra), validateDetails(c), optional(checkSegment, "member", c.Member)); err != nil {
 		return err
 	}
-	switch c.Kind {
-	case record.Check_PASSIVE:
+	switch {
+	case c.Kind == record.Check_PASSIVE:
 		return validatePassive(c)
-	case record.Check_TTL:
+	case c.Kind == record.Check_TTL:
 		return validateTTL(c)
-	case record.Check_HTTP, record.Check_TCP, record.Check_GRPC:
+	case c.Active():
 		return validateActive(c)
 	default:
 		return &InvalidError{Field: "kind", Problem: "is missing or unknown"}

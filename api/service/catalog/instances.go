@@ -50,13 +50,15 @@ func setDistinctID(state *registry.State, s *record.Service) {
 		id := registry.CheckID(s, c)
 		return state.NodeCheck(s.Node, id) != nil || other(state.InstanceWithCheck(s.Node, id))
 	}
-	before := "" // its own id
+	// The instance keeps its present node-local id if it can. An empty one means the stored id.
+	before := ""
 	if have := state.Instance(s.Name, s.Id).Service; have.GetNode() == s.Node {
 		before = have.LocalId
 	}
 	for _, id := range [...]string{before, s.Id + "@" + s.Name} {
 		s.LocalId = id
-		if len(id) <= command.MaxIDLen && !other(state.LocalInstance(s.Node, registry.ServiceID(s))) && !slices.ContainsFunc(s.Checks, taken) {
+		collides := other(state.LocalInstance(s.Node, registry.ServiceID(s))) || slices.ContainsFunc(s.Checks, taken)
+		if len(id) <= command.MaxIDLen && !collides {
 			return
 		}
 	}

@@ -105,22 +105,26 @@ func (r *Registry) share(ctx context.Context, c *request.Caller, q *Query, res *
 	if err != nil {
 		return err
 	}
-	// The response may come from a later index, at which the token is no longer valid.
 	res.body = response.body
-	if res.body != nil {
-		if err := request.Recheck(c); err != nil {
-			return err
-		}
-		if c.Identity().Equal(allowed) {
-			res.Body, res.Index = res.body.bytes, max(res.Index, response.version.Index)
-			position, _ := c.Position()
-			position.Index = max(position.Index, response.index)
-			request.SetPosition(c, position)
-			res.Catalog.Close()
-			res.Catalog = nil // a slow client must not keep an old state in memory
-			request.RespondFromShared(c, &r.shared)
-		}
+	if res.body == nil {
+		return nil
 	}
+	// The response may come from a later index, at which the token is no longer valid or has other
+	// permissions.
+	if err := request.Recheck(c); err != nil {
+		return err
+	}
+	if !c.Identity().Equal(allowed) {
+		return nil
+	}
+	res.Body = res.body.bytes
+	res.Index = max(res.Index, response.version.Index)
+	position, _ := c.Position()
+	position.Index = max(position.Index, response.index)
+	request.SetPosition(c, position)
+	res.Catalog.Close()
+	res.Catalog = nil // a slow client must not keep an old state in memory
+	request.RespondFromShared(c, &r.shared)
 	return nil
 }
 
@@ -159,23 +163,26 @@ func (r *Registry) awaitChange(ctx context.Context, c *request.Caller, q *Query)
 
 // compare reports whether the response in a state or in a later one differs from the one at
 // q.After, and returns it if it does not. known is its last result.
-func (r *Registry) compare(ctx context.Context, q *Query, a request.Principal, at state, known response) (now response, changed bool, err error) {
+func (r *Registry) compare(ctx context.Context, q *Query, reader request.Principal, at state, known response) (now response, changed bool, err error) {
 	switch {
 	case at.index < q.After: // this node lags behind the one that has returned the index
 		return response{state: state{version: at.version}}, false, nil
-	case at.version.Index > q.After && known.fingerprint == 0:
+	case at.version.Index > q.After && known.fingerprint == 0: // there is no old response to compare
 		return response{}, true, nil
 	case q.Encode == nil, known.history != nil && at.version.Index == known.version.Index:
+		// The scope has not changed, so nothing needs to be encoded.
 		known.version = at.version
 		return known, false, nil
 	}
-	now, err = r.response(ctx, q, a, at, false)
-	return now, now.version.Index > q.After && (known.fingerprint == 0 || now.fingerprint != known.fingerprint), err
+	now, err = r.response(ctx, q, reader, at, false)
+	mayDiffer := known.fingerprint == 0 || now.fingerprint != known.fingerprint
+	return now, now.version.Index > q.After && mayDiffer, err
 }
 
-// response is sharedResponses.get for the permissions of a.
-func (r *Registry) response(ctx context.Context, q *Query, a request.Principal, at state, withBody bool) (response, error) {
-	return r.shared.get(ctx, q, a.Identity().Permissions, at, withBody, func() (*Catalog, error) { return r.store.openNewest(ctx, a, q.namesOnly) })
+// response is sharedResponses.get for the permissions of reader.
+func (r *Registry) response(ctx context.Context, q *Query, reader request.Principal, at state, withBody bool) (response, error) {
+	newest := func() (*Catalog, error) { return r.store.openNewest(ctx, reader, q.namesOnly) }
+	return r.shared.get(ctx, q, reader.Identity().Permissions, at, withBody, newest)
 }
 
 const (

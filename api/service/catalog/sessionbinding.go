@@ -54,12 +54,14 @@ func (s *Sessions) bind(ctx context.Context, c *request.Caller, b *SessionBindin
 	}
 	// The error names the first check that fails, whatever the reason is.
 	for _, id := range create.NodeChecks {
-		if (!record.BuiltInCheck(id) && !seesNodeChecks(c)) || !holds(&record.Session{NodeChecks: []string{id}}) {
+		visible := record.BuiltInCheck(id) || seesNodeChecks(c)
+		if !visible || !holds(&record.Session{NodeChecks: []string{id}}) {
 			return &FailingCheckError{id}
 		}
 	}
 	for _, id := range create.ServiceChecks {
-		if !sees(c, state.InstanceWithCheck(create.Node, id).Service) || !holds(&record.Session{ServiceChecks: []string{id}}) {
+		visible := sees(c, state.InstanceWithCheck(create.Node, id).Service)
+		if !visible || !holds(&record.Session{ServiceChecks: []string{id}}) {
 			return &FailingCheckError{id}
 		}
 	}

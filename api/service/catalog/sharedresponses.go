@@ -95,7 +95,8 @@ type sharedBody struct {
 }
 
 func (s *sharedResponses) init() {
-	s.turns, s.seed = make(chan struct{}, runtime.GOMAXPROCS(0)), maphash.MakeSeed()
+	s.turns = make(chan struct{}, runtime.GOMAXPROCS(0))
+	s.seed = maphash.MakeSeed()
 	s.queries = map[queryKey]*sharedQuery{}
 }
 
@@ -138,7 +139,8 @@ func (s *sharedResponses) get(ctx context.Context, q *Query, allowed *acl.Permis
 	}
 	defer func() { <-shared.lock }()
 	last := &shared.last
-	if !last.includes(at) || (withBody && last.body == nil && !last.streamed) {
+	lacksBody := withBody && last.body == nil && !last.streamed
+	if !last.includes(at) || lacksBody {
 		next, err := s.encode(ctx, q, withBody, newest)
 		if err != nil {
 			return response{}, err
@@ -192,11 +194,13 @@ func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, n
 			out.streamed = false
 			break
 		}
-		if s.bytes.Add(int64(len(body))) > maxSharedBytes {
+		total := s.bytes.Add(int64(len(body)))
+		if total > maxSharedBytes {
 			s.bytes.Add(-int64(len(body)))
 			break
 		}
-		out.body, out.streamed = &sharedBody{bytes: slices.Clone(body)}, false
+		out.streamed = false
+		out.body = &sharedBody{bytes: slices.Clone(body)}
 		out.body.users.Store(1)
 	}
 	return out, nil

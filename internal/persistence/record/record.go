@@ -9,10 +9,20 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-var (
-	statusNames = map[Status]string{Status_PASSING: "passing", Status_WARNING: "warning", Status_CRITICAL: "critical"}
-	kindNames   = map[Check_Kind]string{Check_TTL: "ttl", Check_HTTP: "http", Check_TCP: "tcp", Check_GRPC: "grpc", Check_PASSIVE: "passive", Check_SCRIPT: "script"}
-)
+var statusNames = map[Status]string{Status_PASSING: "passing", Status_WARNING: "warning", Status_CRITICAL: "critical"}
+
+// kinds has the results of Check_Kind.Name and Check.Active for each kind of check.
+var kinds = map[Check_Kind]struct {
+	name   string
+	active bool
+}{
+	Check_TTL:     {name: "ttl"},
+	Check_PASSIVE: {name: "passive"},
+	Check_HTTP:    {name: "http", active: true},
+	Check_TCP:     {name: "tcp", active: true},
+	Check_GRPC:    {name: "grpc", active: true},
+	Check_SCRIPT:  {name: "script", active: true},
+}
 
 // Name returns the status as the APIs write it, such as "passing"; "" if it is unspecified.
 func (s Status) Name() string { return statusNames[s] }
@@ -28,13 +38,11 @@ func ParseStatus(name string) (s Status, ok bool) {
 }
 
 // Name returns the kind as the APIs write it, such as "http"; "" if it is unspecified.
-func (k Check_Kind) Name() string { return kindNames[k] }
+func (k Check_Kind) Name() string { return kinds[k].name }
 
 // Active reports whether a member or a host agent runs the check. Clients report the results of the
 // other checks.
-func (c *Check) Active() bool {
-	return c.Kind == Check_HTTP || c.Kind == Check_TCP || c.Kind == Check_GRPC || c.Kind == Check_SCRIPT
-}
+func (c *Check) Active() bool { return kinds[c.Kind].active }
 
 // Definition returns a copy of the check for a command: without its output and its indexes.
 func (c *Check) Definition() *Check {

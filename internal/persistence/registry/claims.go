@@ -17,6 +17,9 @@ const (
 	checkClaim    = "c"
 )
 
+// createdLen is the size of the create index in a claimKey. It sorts the oldest claim first.
+const createdLen = 8
+
 func claimsOf(node, kind, id string) string { return under(node) + kind + id + sep }
 
 // claimKey returns the key in State.claims. Its value is the healthySince of a check.
@@ -67,7 +70,7 @@ func (s *State) claimant(node, kind, id string) (Instance, uint64) {
 	if !ok || strings.Contains(node+id, sep) { // sep would match a part of another key
 		return Instance{}, 0
 	}
-	return s.withStatus(s.instances.at(rest[8:])), since
+	return s.withStatus(s.instances.at(rest[createdLen:])), since
 }
 
 // LocalInstance returns the instance with a node-local id. Its field Service is nil if there is
@@ -82,7 +85,7 @@ func (s *State) LocalInstances(node string) iter.Seq[Instance] {
 	return func(yield func(Instance) bool) {
 		for claim := range s.claims.prefix(under(node) + instanceClaim) {
 			_, rest, _ := strings.Cut(claim, sep)
-			if !yield(s.withStatus(s.instances.at(rest[8:]))) {
+			if !yield(s.withStatus(s.instances.at(rest[createdLen:]))) {
 				return
 			}
 		}

@@ -102,7 +102,8 @@ func (f *Follower) Apply(changes []mvcc.Change) error {
 // copy returns the writer's state for readers.
 func (f *Follower) copy() *State {
 	s := f.w.copy()
-	s.follower, s.written = f, f.written.Load()
+	s.follower = f
+	s.written = f.written.Load()
 	return s
 }
 
@@ -150,7 +151,8 @@ func (f *Follower) Replace(replace func() error) error {
 	}
 	defer close(f.w.replaced)
 	// Free the memory of the old state for the new one.
-	old, f.w = states{}, writer{}
+	old = states{}
+	f.w = writer{}
 	f.states.Store(&states{})
 	return f.load()
 }
@@ -209,7 +211,8 @@ func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 	if s.state != nil {
 		return s.state, nil
 	}
-	w, size := &writer{State: newState(s.Index())}, 0
+	w := &writer{State: newState(s.Index())}
+	size := 0
 	err := w.load(s.View.View, service, func(stored, value []byte) error {
 		size += len(stored) + len(value)
 		if size > smallPast && !s.loaded {
@@ -217,7 +220,9 @@ func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 			defer s.f.waiting.Add(-1)
 			select {
 			case s.f.loading <- struct{}{}:
-				s.loaded, w.follower, w.past = true, s.f, true
+				s.loaded = true
+				w.follower = s.f
+				w.past = true
 			case <-ctx.Done():
 				return fmt.Errorf("waiting for another large read of the past: %w", ctx.Err())
 			}

@@ -134,12 +134,14 @@ func (s *State) FailedCheck(session *record.Session, since uint64, members ...st
 	return "", false
 }
 
+// nodeCheckHolds reports whether a session may continue with a check of its node, see FailedCheck.
+// A built-in check that is not stored is derived from the record of the node.
 func (s *State) nodeCheckHolds(node, id string, since uint64, member bool) bool {
 	if c := s.nodeChecks.at(under(node) + id); c != nil {
 		return c.Status != record.Status_CRITICAL && c.healthySince <= since
 	}
 	switch n := s.nodes.at(keys.Fold(node)); {
-	case id != SerfHealth && id != NodeExists:
+	case !record.BuiltInCheck(id):
 		return false
 	case node == record.SharedNode:
 		return true

@@ -138,7 +138,8 @@ func (s *State) Instances(name string) iter.Seq[Instance] {
 func (s *State) Shuffled(name string) iter.Seq[Instance] {
 	return func(yield func(Instance) bool) {
 		// This is the Fisher-Yates shuffle of the positions. moved has only the swapped ones.
-		first, moved := s.instances.rank(under(name)), map[int]int{}
+		first := s.instances.rank(under(name))
+		moved := map[int]int{}
 		for left := s.Service(name).Instances; left > 0; left-- {
 			pick := rand.IntN(left)
 			_, in, _ := s.instances.GetAt(first + pick + moved[pick])

@@ -150,7 +150,8 @@ func (w *writer) end(v Version) {
 // noteRemoval records that a service has lost its last instance.
 func (w *writer) noteRemoval(name string) {
 	if len(w.removals) == maxRemovals {
-		w.forgotten, w.removals = w.removals[0].index, w.removals[1:]
+		w.forgotten = w.removals[0].index
+		w.removals = w.removals[1:]
 	}
 	// Earlier states share the array, but none of them has the new element.
 	w.removals = append(w.removals, removal{name, w.index})

@@ -172,7 +172,8 @@ func (in *instance) showOutput(id string, output *string) {
 	if in.recorded == nil {
 		in.recorded = map[string]string{}
 	}
-	c.Output, in.recorded[id] = *output, recorded
+	in.recorded[id] = recorded
+	c.Output = *output
 }
 
 // mark adds a key to an index or removes it. It copies no nodes if the index stays the same.
@@ -205,7 +206,8 @@ func (w *writer) place(name, key string, was, now *record.Service) {
 
 // summarize updates a service for an instance that was replaced. Either record may be nil.
 func (w *writer) summarize(name string, was, now *record.Service) {
-	service, listChanged := w.services.at(name), false
+	service := w.services.at(name)
+	listChanged := false // the list of all names and their tags, see Scope.Names
 	sameTags := slices.Equal(was.GetTags(), now.GetTags())
 	add := func(s *record.Service, n int) {
 		if s == nil {
@@ -215,8 +217,12 @@ func (w *writer) summarize(name string, was, now *record.Service) {
 		if ip, err := netip.ParseAddr(s.Address); err == nil && ip.Is4() && !s.InheritsAddress {
 			service.IPv4 += n
 		}
+		if sameTags {
+			return
+		}
 		for _, tag := range s.Tags {
-			listChanged = (!sameTags && count(w.tags, name+sep+tag, n)) || listChanged
+			addedOrRemoved := count(w.tags, name+sep+tag, n)
+			listChanged = listChanged || addedOrRemoved
 		}
 	}
 	add(now, 1) // first, so that a tag of both records stays
@@ -280,6 +286,7 @@ func (w *writer) setNode(id string, n *record.Node) {
 	if was == nil && n == nil {
 		return
 	}
+	// The names can select one node before the change and another one after it.
 	w.changeNamed(was, n)
 	w.indexNode(id, was, -1)
 	w.indexNode(id, n, 1)
@@ -328,8 +335,9 @@ func (w *writer) setNodeCheck(id, key string, c *record.Check) {
 		w.nodeChecks.Delete(key)
 	} else {
 		next := &nodeCheck{Check: c, healthySince: w.healthySince(old.Check, c, old.healthySince)}
-		if old.recorded != nil {
-			next.recorded, c.Output = new(c.Output), old.Output
+		if old.recorded != nil { // readers still see the output of the lease
+			next.recorded = new(c.Output)
+			c.Output = old.Output
 		}
 		w.nodeChecks.Set(key, next)
 	}
@@ -375,7 +383,9 @@ func (w *writer) setLease(of keys.Subject, l *record.Lease) {
 	if _, leased := old.recorded[of.Check]; isShown(CheckWithID(old.Service, of.Check), leased, output) {
 		return
 	}
-	next.Service, next.recorded = proto.CloneOf(old.Service), maps.Clone(old.recorded)
+	// Earlier states share the record and the map.
+	next.Service = proto.CloneOf(old.Service)
+	next.recorded = maps.Clone(old.recorded)
 	next.showOutput(of.Check, output)
 	w.instances.Set(key, &next)
 	w.changeService(of.Service, true)
@@ -386,7 +396,13 @@ func (w *writer) setLease(of keys.Subject, l *record.Lease) {
 // isShown reports whether a check needs no change for the output in its lease. leased says whether
 // its present output comes from the lease.
 func isShown(c *record.Check, leased bool, output *string) bool {
-	return c == nil || (leased == (output != nil) && (output == nil || *output == c.Output))
+	switch {
+	case c == nil:
+		return true
+	case output == nil:
+		return !leased
+	}
+	return leased && *output == c.Output
 }
 
 func (w *writer) setNodeOutput(id, key string, output *string) {

@@ -31,7 +31,8 @@ type Origin interface {
 	Stale() bool
 	// FromThisMachine reports whether the client runs on the node's machine.
 	FromThisMachine() bool
-	// Remote reports whether the client counts as running on another machine, see Caller.Agent.
+	// Remote reports whether the client counts as running on another machine, which decides on the
+	// node of its registrations (catalog.Registry.AgentOf).
 	// Unlike FromThisMachine it takes all addresses of the machine as local.
 	Remote() bool
 	// Address returns the IP address of a remote client's host. The error says why it is unknown.

@@ -42,16 +42,18 @@ type identity struct {
 // Identify implements catalog.Agent. While no server responds, a known token keeps its rules.
 // An agent that has no token and has never needed one then allows everything.
 func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl.Identity, error) {
-	tokens, ids := a.tokens.Load(), &a.identities
+	tokens := a.tokens.Load()
+	ids := &a.identities
 	secret = cmp.Or(secret, tokens.Default)
 	key := sha256.Sum256([]byte(secret))
 	ids.mu.Lock()
 	have, known := ids.known[key]
 	ids.mu.Unlock()
-	_, err := a.syncer.status()
 	if known && !current && time.Since(have.at) < identityAge {
 		return have.Identity, nil
 	}
+	// If the syncer reaches no server, this request would only wait for its timeout.
+	_, err := a.syncer.status()
 	if !unreachable(err) {
 		var who any
 		who, err, _ = ids.inFlight.Do(string(key[:]), func() (any, error) { return a.askServers(context.WithoutCancel(ctx), secret, key) })
@@ -98,7 +100,7 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 		return nil, err
 	}
 	delete(ids.known, key)
-	for other := range ids.known {
+	for other := range ids.known { // a full cache evicts a random entry
 		if len(ids.known) < maxIdentities {
 			break
 		}

@@ -131,7 +131,8 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	if cfg.DNS.Addr != "" {
-		cfg.DNS.Logger, cfg.DNS.Registerer = a.log.Named("dns"), cfg.Metrics
+		cfg.DNS.Logger = a.log.Named("dns")
+		cfg.DNS.Registerer = cfg.Metrics
 		a.dns, err = dns.StartForwarder(cfg.DNS, a.resolve)
 		if err != nil {
 			return nil, fmt.Errorf("listening on %s for DNS: %w: choose another address with --dns-addr, or an empty one for no DNS", cfg.DNS.Addr, err)
@@ -161,7 +162,8 @@ func (a *Agent) serve(cfg Config) {
 	v1.Fallback, root.Fallback = &others, &others
 	// All callers have the same address, so they need no shares.
 	cfg.API.ClientShare = 100
-	cfg.API.MaxMemory, cfg.API.Registerer = requestMemory, cfg.Metrics
+	cfg.API.MaxMemory = requestMemory
+	cfg.API.Registerer = cfg.Metrics
 	a.api = api.New(cfg.API, svc, root, v1)
 	a.http = a.api.HTTPServer()
 	listener := a.api.Limit(cfg.HTTP)

@@ -27,6 +27,7 @@ func (s *store) report(u *command.CheckUpdate) (code command.Result_Code, urgent
 	if check == nil || (u.CreateIndex != 0 && u.CreateIndex != check.CreateIndex) {
 		return command.Result_CHECK_NOT_FOUND, false
 	}
+	// The timer of a critical check counts toward its deregistration, so it is not restarted.
 	if check.Status != record.Status_CRITICAL {
 		s.since[checkKey{u.Instance, u.Id, check.ModifyIndex}] = time.Now()
 	}
@@ -66,13 +67,15 @@ func (s *store) setResult(u *command.CheckUpdate, old *record.Check) {
 func (s *store) expire(now time.Time) (next time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next, kept := now.Add(saveAfter), map[checkKey]time.Time{}
-	due := func(at time.Time) bool {
-		if at.After(now) && at.Before(next) {
-			next = at
+	next = now.Add(saveAfter)
+	// due reports whether a deadline has passed. If not, it schedules the next run for it.
+	due := func(deadline time.Time) bool {
+		if deadline.After(now) && deadline.Before(next) {
+			next = deadline
 		}
-		return !at.After(now)
+		return !deadline.After(now)
 	}
+	kept := map[checkKey]time.Time{} // the timers of the checks that still exist
 	var overdue []ref
 	s.eachCheck(s.state.Load(), func(u *command.CheckUpdate, c *record.Check) {
 		key := checkKey{u.Instance, u.Id, c.ModifyIndex}
@@ -82,15 +85,23 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 		}
 		kept[key] = since
 		switch critical := c.Status == record.Status_CRITICAL; {
-		case !critical && c.Ttl > 0 && due(since.Add(time.Duration(c.Ttl))):
-			u.Status, u.Output = record.Status_CRITICAL, "TTL expired"
-			s.setResult(u, c)
-		case critical && c.DeregisterAfter > 0 && u.Instance != "" && due(since.Add(time.Duration(c.DeregisterAfter))):
-			overdue = append(overdue, instanceRef(u.Instance))
+		case !critical && c.Ttl > 0:
+			if due(since.Add(time.Duration(c.Ttl))) {
+				u.Status, u.Output = record.Status_CRITICAL, "TTL expired"
+				s.setResult(u, c)
+			}
+		case critical && c.DeregisterAfter > 0 && u.Instance != "":
+			if due(since.Add(time.Duration(c.DeregisterAfter))) {
+				overdue = append(overdue, instanceRef(u.Instance))
+			}
 		}
 	})
 	s.since = kept
-	if len(overdue) > 0 || (!s.unsaved.IsZero() && due(s.unsaved.Add(saveAfter))) {
+	mustSave := len(overdue) > 0
+	if !mustSave && !s.unsaved.IsZero() {
+		mustSave = due(s.unsaved.Add(saveAfter))
+	}
+	if mustSave {
 		d := s.next()
 		for _, of := range overdue {
 			d.remove(of)

@@ -135,18 +135,20 @@ func discardResults(checks ...*record.Check) {
 
 // save replaces the file. It refuses records beyond the limits of a host.
 func (f *stateFile) save(records map[ref]proto.Message, sources map[ref]source) error {
-	content, size := saved{Seed: f.seed, Datacenter: *f.datacenter.Load(), NeedsTokens: f.needsTokens.Load()}, 0
+	content := saved{Seed: f.seed, Datacenter: *f.datacenter.Load(), NeedsTokens: f.needsTokens.Load()}
+	size := 0
 	for of, m := range records {
 		b, err := proto.Marshal(m)
 		if err != nil {
 			return err
 		}
-		r := savedRecord{Instance: b, source: sources[of]}
+		r := savedRecord{source: sources[of]}
 		if in, ok := m.(*record.Service); ok {
 			size += proto.Size(in.Definition()) + len(r.Token)
+			r.Instance = b
 		} else {
 			size += proto.Size(m.(*record.Check).Definition())
-			r.Instance, r.Check = nil, b
+			r.Check = b
 		}
 		content.Records = append(content.Records, r)
 	}

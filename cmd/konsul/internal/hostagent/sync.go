@@ -123,7 +123,9 @@ func (s *syncer) report(index uint64, err error) {
 	case err == nil && (s.err != nil || s.done == 0):
 		s.log.Info("the host is in the catalog", "node", s.store.node.Name, "address", s.store.node.Address)
 	}
-	s.done, s.err, s.refusals = index, err, len(s.refused)
+	s.done = index
+	s.err = err
+	s.refusals = len(s.refused)
 	close(s.ended)
 	s.ended = make(chan struct{})
 }
@@ -161,7 +163,8 @@ func (s *syncer) flush(ctx context.Context) {
 	defer cancel()
 	for index := s.store.state.Load().Index(); ctx.Err() == nil; {
 		s.mu.Lock()
-		done, ended := s.done >= index || s.err != nil, s.ended
+		done := s.done >= index || s.err != nil
+		ended := s.ended
 		s.mu.Unlock()
 		if done {
 			return
@@ -216,7 +219,8 @@ func (s *syncer) renewIfDue(ctx context.Context) error {
 
 func (s *syncer) renew(ctx context.Context, revive bool) error {
 	begin := time.Now()
-	s.renewal.Revive, s.renewAt = revive, begin
+	s.renewal.Revive = revive
+	s.renewAt = begin // after a failure the renewal stays due
 	state, err := s.servers.WithToken(s.tokens.Load().Agent).RenewHost(ctx, s.store.node.Name, s.renewal)
 	if !errors.Is(err, client.ErrHostConflict) {
 		s.conflict = time.Time{}
@@ -228,7 +232,8 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	}
 	// The jitter spreads the hosts that have returned together after an outage.
 	s.renewAt = begin.Add(renewEvery - rand.N(renewEvery/8))
-	s.alive, s.renewal.Version = state.Alive, state.Version
+	s.alive = state.Alive
+	s.renewal.Version = state.Version
 	s.store.file.datacenter.Store(&state.Datacenter)
 	if state.Records == nil {
 		return nil
@@ -258,6 +263,7 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 		return nil
 	}
 	change, fingerprint := s.describe(of, m)
+	// With an equal fingerprint only outputs can differ, and those can wait.
 	if exists && have.fingerprint == fingerprint && time.Since(have.at) < outputEvery {
 		delete(s.refused, of)
 		return nil
@@ -270,9 +276,13 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 		return err
 	}
 	err := s.send(ctx, of, change)
-	if m != nil && exists && (denied(err) || (rejected(err) && critical(m))) { // the outdated record must not keep its status
+	// If the servers refuse a new version, their old one keeps its status. A failing instance could
+	// then stay in discovery, so the old version is removed.
+	oldMayMislead := denied(err) || (rejected(err) && critical(m))
+	if m != nil && exists && oldMayMislead {
 		removal, _ := s.describe(of, nil)
-		if s.send(ctx, of, removal) == nil {
+		removalErr := s.send(ctx, of, removal)
+		if removalErr == nil {
 			delete(s.catalog, of)
 			err = s.send(ctx, of, change) // the id may have belonged to another service
 		}
@@ -304,7 +314,8 @@ func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
 // rejected reports whether the servers work, but do not accept a record.
 func rejected(err error) bool {
 	failed, _ := errors.AsType[*client.Error](err)
-	return (failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied)) || errors.Is(err, client.ErrDiskFull)
+	permanent := failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied)
+	return permanent || errors.Is(err, client.ErrDiskFull)
 }
 
 // critical reports whether m is an instance with a critical check.
@@ -339,7 +350,7 @@ func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error
 
 // describe returns the change that writes a record to the catalog, and the fingerprint there.
 func (s *syncer) describe(of ref, m proto.Message) (change wire.HostChange, fingerprint string) {
-	change.ID, fingerprint = s.store.node.Uuid, "removed"
+	change.ID = s.store.node.Uuid
 	switch m := m.(type) {
 	case *record.Service:
 		in := proto.CloneOf(m)
@@ -352,6 +363,7 @@ func (s *syncer) describe(of ref, m proto.Message) (change wire.HostChange, fing
 		change.Check, _ = protojson.Marshal(passive(m))
 		fingerprint = registry.CheckFingerprint(passive(m))
 	case nil:
+		fingerprint = "removed"
 		if of.check {
 			change.RemoveCheck = of.id
 		} else {
