@@ -19,7 +19,7 @@ import (
 // engineTimeout bounds the wait for a compaction, a garbage collection or a sync.
 const engineTimeout = 10 * time.Minute
 
-// engineContext is longContext for a request that may take engineTimeout.
+// engineContext is request.LongContext for a request that may take engineTimeout.
 func engineContext(ctx context.Context, c *request.Caller) (context.Context, context.CancelFunc) {
 	c.Ticket().ExtendDeadlines(engineTimeout)
 	ctx, done := request.LongContext(ctx, c)
@@ -109,7 +109,9 @@ func (a *Admin) Configure(c *request.Caller, in wire.ConfigRequest) (res wire.Co
 		return res, apierror.BadRequest("a running node can only move to enabled=true with type badger; other options need a restart")
 	}
 	res.Message = "nothing to change"
-	res.Persistence.Enabled, res.Persistence.Type, res.Persistence.DataDir = true, "badger", a.cfg.MoveTo
+	res.Persistence.Enabled = true
+	res.Persistence.Type = "badger"
+	res.Persistence.DataDir = a.cfg.MoveTo
 	if a.cfg.MoveTo != "" {
 		a.moving.Store(true)
 		res.Message = "configuration accepted; POST /admin/sync writes the data, " +

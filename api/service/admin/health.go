@@ -46,14 +46,14 @@ func (a *Admin) Health(ctx context.Context, c *request.Caller) (wire.Health, err
 	defer cancel()
 	asked := make(chan []wire.Peer, 1)
 	go func() { asked <- a.cluster.Peers(peersCtx) }() // this and ready may each take HealthTimeout
-	h := wire.Health{Persistence: a.persistenceHealth(), Raft: a.raftHealth()}
+	history, historyErr := a.node.History()
+	h := wire.Health{Persistence: a.persistenceHealth(history, historyErr), Raft: a.raftHealth()}
 	if a.cfg.Warnings != nil {
 		h.Warnings = a.cfg.Warnings()
 	}
 	if used, quota := h.Persistence.RegistryBytes, h.Persistence.RegistryQuotaBytes; quota > 0 && used > command.AlmostFull(quota) {
 		h.Warnings = append(slices.Clip(h.Warnings), fmt.Sprintf("the registry takes %d of %d bytes, so long outputs of checks are cut: %s", used, quota, apierror.QuotaAdvice))
 	}
-	history, _ := a.node.History() // persistenceHealth has reported an error
 	if history.HotKey != nil {
 		h.Warnings = append(slices.Clip(h.Warnings), historyWarning(c, history.HotKey, "give the node more memory"))
 	}
@@ -104,10 +104,9 @@ func (a *Admin) diagnose(h wire.Health, ready error, peers []wire.Peer) (status,
 	return wire.NodeHealthy, ""
 }
 
-func (a *Admin) persistenceHealth() wire.PersistenceHealth {
+func (a *Admin) persistenceHealth(history mvcc.HistoryReport, historyErr error) wire.PersistenceHealth {
 	node, kind := a.node, a.cfg.PersistenceType
 	usage, usageErr := node.Usage()
-	history, historyErr := node.History()
 	disk, counts := withEngine(a.directories(), usage), node.Counts()
 	used, quota := node.RegistryUsage()
 	return wire.PersistenceHealth{

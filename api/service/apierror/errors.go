@@ -153,7 +153,7 @@ func Of(ctx context.Context, err error) *Error {
 	case ctx.Err() != nil:
 		return &Error{Code: "client_gone", Text: "the client went away"}
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		// Only of reads: outcome in write.go handles that of writes.
+		// This is a read, because OfWrite turns the timeout of a write into an unknown outcome.
 		return &Error{Code: "not_ready", Text: "not done in time", RetryAfter: RetrySoon}
 	}
 	return &Error{Code: "internal", Text: "internal error; see the node's log"}

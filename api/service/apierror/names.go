@@ -37,6 +37,7 @@ func CheckKey(subject string, key []byte) error {
 	return CheckPrefix(subject, key)
 }
 
+// CheckPrefix is CheckKey for a prefix, which may be empty.
 func CheckPrefix(subject string, prefix []byte) error {
 	if len(prefix) > keys.MaxKeyLen {
 		e := BadRequest("%s too long: %d bytes, at most %d", subject, len(prefix), keys.MaxKeyLen)

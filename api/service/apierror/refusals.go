@@ -50,9 +50,10 @@ func casConflict(txn *command.Txn, res *command.Result) *Error {
 	return f
 }
 
+// QuotaAdvice tells an operator what to do about a full registry.
 const QuotaAdvice = "deregister instances, or raise the option registry_quota on all nodes"
 
-// refusedByRegistry is refused for commands of services, checks, sessions and locks.
+// refusedByRegistry is OfResult for commands of services, checks, sessions and locks.
 func refusedByRegistry(res *command.Result) error {
 	switch res.Code {
 	case command.Result_LOCK_HELD:
@@ -130,10 +131,12 @@ func refusedACL(change *command.Acl, res *command.Result) error {
 	return fmt.Errorf("result code %v", res.Code)
 }
 
+// NoToken returns the error for an unknown id of a token.
 func NoToken(id string) error {
 	return &Error{Code: "token_not_found", Text: fmt.Sprintf("there is no token %s", id)}
 }
 
+// NoPolicy returns the error for an unknown name of a policy.
 func NoPolicy(name string) error {
 	return &Error{Code: "policy_not_found", Text: fmt.Sprintf("there is no policy %s", name)}
 }

@@ -138,7 +138,7 @@ func (b *Backups) ListLocal(ctx context.Context, c *request.Caller) (wire.Backup
 	if err != nil {
 		return wire.BackupList{}, err
 	}
-	ctx, cancel := b.backend.UntilDrained(ctx) // longContext would end on a node without the cluster's state
+	ctx, cancel := b.backend.UntilDrained(ctx) // request.LongContext would end on a node without the cluster's state
 	defer cancel(nil)
 	found, unreadable, err := dir.List(ctx)
 	if err != nil {
@@ -154,7 +154,7 @@ func (b *Backups) ListLocal(ctx context.Context, c *request.Caller) (wire.Backup
 	return list, nil
 }
 
-// List is LocalBackups with the destination of the schedule, which can take 20 s to list. A
+// List is ListLocal with the destination of the schedule, which can take 20 s to list. A
 // failure of the destination is in the result.
 func (b *Backups) List(ctx context.Context, c *request.Caller) (wire.BackupList, error) {
 	list, err := b.ListLocal(ctx, c)
@@ -178,7 +178,7 @@ func (b *Backups) List(ctx context.Context, c *request.Caller) (wire.BackupList,
 // copySize is how many bytes of a file are copied between two checks of the context.
 const copySize = 32 << 10
 
-// Copy writes a file of LocalBackups to w, as it is stored. It calls begin before the first
+// Copy writes a file of ListLocal to w, as it is stored. It calls begin before the first
 // write. It needs data: read. Errors: not_found.
 func (b *Backups) Copy(ctx context.Context, c *request.Caller, path string, w io.Writer, begin func()) error {
 	dir, err := b.backupDir(c, acl.Read)
@@ -209,7 +209,7 @@ func (b *Backups) Copy(ctx context.Context, c *request.Caller, path string, w io
 	return cmp.Or(err, ctx.Err())
 }
 
-// StreamOptions selects the backup that StreamBackup writes.
+// StreamOptions selects the backup that Stream writes.
 type StreamOptions struct {
 	// Since and Stale are as in wire.BackupRequest.
 	Since uint64

@@ -109,7 +109,7 @@ func mayReplaceTokens(ctx context.Context, c *request.Caller, withACL bool) erro
 	return request.Check(c, permission.On(acl.ACL, acl.Write))
 }
 
-// restore verifies and restores a chain of files. job is the context of beginJob for ctx.
+// restore verifies and restores a chain of files. job is the context of request.BeginJob for ctx.
 func (b *Backups) restore(ctx, job context.Context, c *request.Caller, files []backup.File, names []string, withACL bool) (wire.RestoreResult, error) {
 	if err := b.backend.MayWrite(); err != nil {
 		return wire.RestoreResult{}, err

@@ -30,7 +30,7 @@ type Catalog struct {
 	responder *request.Caller // the caller that responds from it; nil = none
 }
 
-// Open is Service.Read for the registry. The caller must close the result.
+// Open is Backend.Read for the registry. The caller must close the result.
 func (r *Registry) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, filters ...fsm.Filter) (*Catalog, error) {
 	v, err := r.store.open(ctx, c, Query{ReadOptions: o}, filters)
 	if err != nil {

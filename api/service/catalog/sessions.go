@@ -15,7 +15,7 @@ import (
 )
 
 // Sessions has the operations on sessions. Each needs sessions: write, and its change is committed
-// when it returns. Surfaces read sessions through [Service.Read].
+// when it returns. Surfaces read sessions through [Backend.Read].
 type Sessions struct{ registry *Registry }
 
 // NewSessions returns the operations on sessions, which may depend on the nodes and checks of r.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
-	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -86,8 +85,8 @@ func (t *Txn) Writes() bool { return len(batchOf(t.edit.Changes()).Parts) > 0 }
 // Commit is KV.Txn for an entry that also has the changes of the registry. keys has no Else and may
 // be empty. If a record has changed since Begin, or a Compare does not hold, nothing is applied and
 // the result has not Succeeded.
-func (t *Txn) Commit(ctx context.Context, keys *kv.Txn) (*kv.TxnResult, error) {
-	if err := kv.ExpectValues(t.caller, keys); err != nil {
+func (t *Txn) Commit(ctx context.Context, keys *command.Txn) (*command.Result, error) {
+	if err := request.ExpectValues(t.caller, keys); err != nil {
 		return nil, err
 	}
 	b := batchOf(t.edit.Changes())
@@ -95,7 +94,7 @@ func (t *Txn) Commit(ctx context.Context, keys *kv.Txn) (*kv.TxnResult, error) {
 		b.Parts = append(b.Parts, &command.Part{Txn: keys})
 	}
 	res, err := request.Apply(ctx, t.caller, command.Type_TYPE_BATCH, b)
-	last := new(kv.TxnResult)
+	last := new(command.Result)
 	if n := len(res.GetParts()); n > 0 {
 		last = res.Parts[n-1]
 	}

@@ -55,7 +55,8 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 			break
 		}
 		one.Time = v.AppliedAt(one.Index)
-		h.Versions, size = append(h.Versions, one), size+len(one.KV.GetValue())
+		h.Versions = append(h.Versions, one)
+		size += len(one.KV.GetValue())
 	}
 	if err != nil {
 		return h, err

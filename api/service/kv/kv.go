@@ -50,7 +50,7 @@ func New(b *request.Backend, node Node) *KV { return &KV{backend: b, node: node}
 // ErrKeyNotFound means that a key does not exist, or that the view hides it.
 var ErrKeyNotFound = mvcc.ErrKeyNotFound
 
-// Open is Service.Read for some keys. It requires read permission for each, so ErrKeyNotFound from
+// Open is Backend.Read for some keys. It requires read permission for each, so ErrKeyNotFound from
 // the view means that the key does not exist. A blocking read waits for a change of one of the
 // keys.
 func (k *KV) Open(ctx context.Context, c *request.Caller, o request.ReadOptions, names ...[]byte) (v request.View, err error) {
@@ -92,7 +92,7 @@ func takeTurn(c *request.Caller, o request.ReadOptions, n int) error {
 	return request.TakeTurnUnlessWrite(c)
 }
 
-// OpenPrefix is Service.Read for a Walk. It requires the level on at least one key. Unlike List it
+// OpenPrefix is Backend.Read for a Walk. It requires the level on at least one key. Unlike List it
 // does not refuse a prefix whose keys are all hidden. A blocking read waits for a change below the
 // prefix, unless PrefixIndex is above its index already.
 func (k *KV) OpenPrefix(ctx context.Context, c *request.Caller, o request.ReadOptions, list ListOptions) (request.View, error) {
@@ -165,7 +165,8 @@ func (l *Lookup) fill(names [][]byte) error {
 			return apierror.TooLarge("the values of these keys together are", maxPage)
 		}
 		if size <= maxCached {
-			l.cached, l.held = append(l.cached, kv.Value), size
+			l.cached = append(l.cached, kv.Value)
+			l.held = size
 		} else {
 			l.held = max(l.held, maxCached+len(kv.Value))
 		}

@@ -55,7 +55,7 @@ func (o ListOptions) level() acl.Level {
 // and without ListOptions.Values. An error ends the list.
 type ListFunc func(name []byte, kv *record.KV) error
 
-// List is Walk on a view of Service.Read. The caller needs list permission, or read permission for
+// List is Walk on a view of Backend.Read. The caller needs list permission, or read permission for
 // values, on at least one name with the prefix. A blocking read waits for a change below the
 // prefix.
 func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions, visit ListFunc) (next []byte, err error) {
@@ -133,7 +133,9 @@ func (l *lister) visitBatch() error {
 		}
 	}
 	clear(l.batch)
-	l.batch, l.batched, l.names = l.batch[:0], 0, l.names[:0]
+	l.batch = l.batch[:0]
+	l.batched = 0
+	l.names = l.names[:0]
 	return nil
 }
 

@@ -66,7 +66,8 @@ func (a acquisition) try(ctx context.Context) (*TxnResult, error) {
 	defer cancel()
 	// The stale read only saves the request to the leader if the key is free.
 	local, err := a.read(ctx, raftstore.Stale)
-	key, done := string(a.one.op.Key), make(chan struct{})
+	key := string(a.one.op.Key)
+	done := make(chan struct{})
 	defer close(done)
 	for check := err == nil && local.Taken(); ; check = true {
 		if check {
@@ -150,7 +151,10 @@ func (a acquisition) copyValue(ctx context.Context) error {
 		return err
 	}
 	op, kv := &a.one.op, state.KV
-	op.Value, op.Flags, op.Cas, op.Ttl = kv.GetValue(), kv.GetFlags(), new(kv.GetModifyIndex()), 0
+	op.Value = kv.GetValue()
+	op.Flags = kv.GetFlags()
+	op.Cas = new(kv.GetModifyIndex())
+	op.Ttl = 0
 	if kv.GetDeadline() != 0 {
 		op.Ttl = max(kv.Deadline-a.kv.node.ClusterTime(), int64(command.MinTTL))
 	}

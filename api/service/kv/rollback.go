@@ -146,7 +146,8 @@ func (r *rollback) restore(key []byte, old, current *record.KV) error {
 	expired := false
 	if old.Deadline != 0 {
 		left := time.Duration(old.Deadline - r.node.ClusterTime())
-		op.Ttl, expired = int64(min(max(left, command.MinTTL), command.MaxTTL)), left <= 0
+		op.Ttl = int64(min(max(left, command.MinTTL), command.MaxTTL))
+		expired = left <= 0
 	}
 	if hasResult(current, op) {
 		r.result.Unchanged++
@@ -203,8 +204,11 @@ func (r *rollback) add(op *command.Op, current *record.KV) error {
 			return err
 		}
 	}
-	op.Key, op.Value, op.Cas = bytes.Clone(op.Key), bytes.Clone(op.Value), new(current.GetModifyIndex())
-	r.ops, r.size = append(r.ops, op), r.size+size
+	op.Key = bytes.Clone(op.Key)
+	op.Value = bytes.Clone(op.Value)
+	op.Cas = new(current.GetModifyIndex())
+	r.ops = append(r.ops, op)
+	r.size += size
 	return nil
 }
 

@@ -3,9 +3,7 @@ package kv
 import (
 	"context"
 	"fmt"
-	"slices"
 
-	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/fsm/command"
@@ -68,7 +66,7 @@ func (k *KV) Txn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, 
 	if len(txn.Compare)+len(txn.Then)+len(txn.Else) == 0 {
 		return nil, apierror.BadRequest("the transaction is empty")
 	}
-	if err := ExpectValues(c, txn); err != nil {
+	if err := request.ExpectValues(c, txn); err != nil {
 		return nil, err
 	}
 	res, err := applyTxn(ctx, c, txn)
@@ -82,18 +80,7 @@ func (k *KV) Txn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, 
 	return res, err
 }
 
-// ExpectValues waits for the memory of the values that a transaction may read. After the entry is
-// applied, it is too late to refuse the request.
-func ExpectValues(c *request.Caller, txn *Txn) error {
-	isGet := func(op *Op) bool { return op.Kind == OpGet }
-	if !slices.ContainsFunc(txn.Then, isGet) && !slices.ContainsFunc(txn.Else, isGet) {
-		return nil
-	}
-	_ = c.Ticket().Take(admission.Source, command.MaxResultBytes) // never fails
-	return c.Ticket().Take(admission.Planned, command.MaxResultBytes)
-}
-
-// applyTxn is apply for a transaction. The node validates the limits of the command.
+// applyTxn is request.Apply for a transaction. The node validates the limits of the command.
 func applyTxn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, error) {
 	res, err := request.Apply(ctx, c, command.Type_TYPE_TXN, txn)
 	if err == nil && len(res.Results) != len(txn.Branch(res)) {

@@ -41,7 +41,10 @@ type Put struct {
 func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, error) {
 	one := newSingle(p.Kind, p.Key, p.CAS)
 	op := &one.op
-	op.Value, op.Flags, op.Ttl, op.Session = p.Value, p.Flags, int64(p.TTL), p.Session
+	op.Value = p.Value
+	op.Flags = p.Flags
+	op.Ttl = int64(p.TTL)
+	op.Session = p.Session
 	if p.Kind == OpRelease {
 		op.HasValue = !p.KeepValue
 	} else {

@@ -1,5 +1,5 @@
-// Package permission describes what a route or an operation needs from a token, such as write access
-// to one key. internal/security/acl has the other side: what a token allows.
+// Package permission describes what a route or an operation needs from a token, such as write
+// access to one key. internal/security/acl has the other side: what a token allows.
 package permission
 
 import (
@@ -11,7 +11,7 @@ import (
 )
 
 // Permission is something that a token must allow. Every route states one. An operation requires a
-// more specific one when it has the names. The zero value allows nobody.
+// more specific one when it has the names. The zero value allows no caller.
 type Permission struct {
 	scope scope
 	level acl.Level

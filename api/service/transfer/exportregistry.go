@@ -103,8 +103,13 @@ func exportedCheck(c *record.Check, secrets bool) *record.Check {
 		c.Output = ""
 	}
 	c.Member = "" // ids differ between clusters
-	if shown := command.ShownTarget(c.Target); !secrets && (shown != c.Target || len(c.Headers)+len(c.Body)+len(c.Extra) > 0) {
-		c.Target, c.Headers, c.Body, c.Extra = shown, nil, "", []byte(redacted)
+	shown := command.ShownTarget(c.Target)
+	mayHaveSecrets := shown != c.Target || len(c.Headers)+len(c.Body)+len(c.Extra) > 0
+	if mayHaveSecrets && !secrets {
+		c.Target = shown
+		c.Headers = nil
+		c.Body = ""
+		c.Extra = []byte(redacted)
 	}
 	return c
 }

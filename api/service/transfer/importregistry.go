@@ -127,7 +127,8 @@ func (si *serviceImport) add(s *record.Service) error {
 		return err
 	}
 	catalog.PinLoopback(si.nodeID, s.Node, s.Checks...)
-	si.pending, si.bytes = append(si.pending, s), si.bytes+proto.Size(s)
+	si.pending = append(si.pending, s)
+	si.bytes += proto.Size(s)
 	if len(si.pending) < command.MaxOps && si.bytes < importChunkBytes {
 		return nil
 	}
@@ -179,7 +180,9 @@ func (im *Importer) register(set *command.Part, owner *command.CheckUpdate, chec
 	for _, c := range checks {
 		if c.Kind == record.Check_PASSIVE {
 			update := proto.CloneOf(owner)
-			update.Id, update.Status, update.Output = c.Id, cmp.Or(c.Status, record.Status_CRITICAL), command.CutOutput(c.Output)
+			update.Id = c.Id
+			update.Status = cmp.Or(c.Status, record.Status_CRITICAL)
+			update.Output = command.CutOutput(c.Output)
 			b.Parts = append(b.Parts, &command.Part{CheckUpdate: update})
 		}
 	}

@@ -105,7 +105,7 @@ func eachKey(ops []*command.Op, add func([]byte)) {
 }
 
 // auditAhead writes all names of a command in a line of their own, if the line of the request omits
-// names. It runs after note and before the proposal, so no write is applied without its names.
+// names. It runs after NoteNames and before the proposal, so no write is applied without its names.
 func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message) error {
 	if c.backend.cfg.Audit == nil || c.subjects.omitted == 0 {
 		return nil

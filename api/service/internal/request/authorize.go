@@ -15,7 +15,7 @@ import (
 )
 
 // mayPropose checks what the body of a request names, everything before anything is written. The
-// need of the route covers all other commands.
+// permission of the route covers all other commands.
 func (c *Caller) mayPropose(m proto.Message) error {
 	if c.who == Everyone {
 		return nil

@@ -68,7 +68,7 @@ type Caller struct {
 	timing raftstore.Timing
 
 	source source // see Sending
-	// waitsForChange is set by beginWait.
+	// waitsForChange is set by BeginWait.
 	waitsForChange bool
 
 	subjects  subjects
@@ -164,11 +164,11 @@ type access struct {
 	required permission.Permission
 }
 
-// Everyone is the identity of each request while tokens are off, and nobody that of a request that
-// needs no token.
 var (
+	// Everyone is the identity of each request while tokens are off. It has all permissions.
 	Everyone = &acl.Identity{Permissions: allowAll()}
-	nobody   = &acl.Identity{Permissions: new(acl.Permissions)}
+	// unprivileged is the identity of a request that needs no token. It has no permission.
+	unprivileged = &acl.Identity{Permissions: new(acl.Permissions)}
 )
 
 // DNSIdentity returns the identity of a server's DNS clients, which cannot send a token.
@@ -185,7 +185,7 @@ func allowAll() *acl.Permissions {
 	return acl.Combine(rules)
 }
 
-// Require is check for a permission that must hold until the request ends.
+// Require is Check for a permission that must hold until the request ends.
 func Require(c *Caller, p permission.Permission) error {
 	c.required = p
 	return Check(c, p)
@@ -223,7 +223,7 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 		c.who = Everyone
 		return nil
 	case p.IsOpen():
-		c.who = nobody
+		c.who = unprivileged
 		return nil
 	}
 	if err := c.confirmTokens(ctx); err != nil {
@@ -376,7 +376,7 @@ func (b *Backend) askLeader(ctx context.Context, timeout time.Duration) error {
 // Host returns the UUID of the host whose agent has forwarded the request; "" = none.
 func (c *Caller) Host() string { return c.origin.Host() }
 
-// RequireToken is require for a permission that needs a token even while tokens are off. It
+// RequireToken is Require for a permission that needs a token even while tokens are off. It
 // identifies the caller if the route has not.
 func RequireToken(ctx context.Context, c *Caller, p permission.Permission) error {
 	if c.tokens == nil {

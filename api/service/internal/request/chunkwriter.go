@@ -23,7 +23,7 @@ const (
 // permission and does not filter its views, so the operation must require all that it needs first.
 type ChunkWriter struct {
 	c *Caller
-	// ctx is the job's context, see Caller.beginJob. request is the context from which it derives.
+	// ctx is the job's context, see BeginJob. request is the context from which it derives.
 	ctx, request context.Context
 	// index is that of the last applied entry; 0 = none.
 	index uint64

@@ -19,7 +19,7 @@ func TakeSlot(c *Caller, j admission.Job) (leave func(), err error) {
 	return c.ticket.BeginJob(j)
 }
 
-// BeginJob is takeSlot with a context of longContext that ends after JobTimeout.
+// BeginJob is TakeSlot with a context of LongContext that ends after JobTimeout.
 func BeginJob(ctx context.Context, c *Caller, j admission.Job) (_ context.Context, end func(), err error) {
 	leave, err := TakeSlot(c, j)
 	if err != nil {

@@ -113,7 +113,8 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 		v.Close()
 		return nil, false, err
 	}
-	c.nowKnown, c.source.allowed = o.At != 0, c.who.Permissions
+	c.nowKnown = o.At != 0
+	c.source.allowed = c.who.Permissions
 	SetPosition(c, Position{Index: v.Index(), Leader: info.Leader, Stale: o.Stale, Staleness: info.Staleness})
 	return v, changed, nil
 }
@@ -147,7 +148,7 @@ func changesUnknown(err error) bool {
 }
 
 // Block counts the request as waiting while await runs, and reports whether await has returned nil.
-// The context of await ends after limit, which is no error. It derives from longContext.
+// The context of await ends after limit, which is no error. It derives from LongContext.
 func Block(parent context.Context, c *Caller, limit time.Duration, await func(context.Context) error) (done bool, err error) {
 	leave, err := EnterWaiting(c)
 	if err != nil {

@@ -68,7 +68,7 @@ func (a agentRole) nodeID() string { return a.agent.NodeID() }
 func (a agentRole) authorize(ctx context.Context, c *Caller, name []byte) error {
 	p := c.action.Permission
 	if p.IsOpen() { // the agent forwards the request, and a server checks its token
-		c.who = nobody
+		c.who = unprivileged
 		return nil
 	}
 	who, err := a.agent.Identify(ctx, c.origin.Secret(), false)

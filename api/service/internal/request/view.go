@@ -20,7 +20,7 @@ type Principal interface {
 }
 
 // filteredView is a View without what a request may not read. Handlers get no other one from
-// Service.Read, so an answer cannot have too much. It embeds nothing, so that a new method of View
+// Backend.Read, so a response cannot have too much. It embeds nothing, so that a new method of View
 // is not allowed by itself.
 type filteredView struct {
 	all    View

@@ -5,10 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -36,7 +38,7 @@ func Admit(c *Caller, m proto.Message) error {
 	return c.backend.MayWrite()
 }
 
-// Propose is apply for a command that is admitted.
+// Propose is Apply for a command that is admitted.
 func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
 	return c.propose(ctx, t, m, c.mayPropose)
 }
@@ -97,6 +99,7 @@ func (c *Caller) submit(ctx context.Context, t command.Type, m proto.Message, id
 	}
 }
 
+// ErrWriteOutdated means that the token has lost a permission on which the write may have relied.
 var ErrWriteOutdated = &apierror.Error{Code: "not_ready", RetryAfter: apierror.RetrySoon,
 	Text: "the write was not applied, because the policies of its token changed meanwhile; send it again"}
 
@@ -135,7 +138,7 @@ func Conclude(c *Caller, m proto.Message, res *command.Result) (*command.Result,
 	return res, nil
 }
 
-// ApplyDerived is apply for a command that depends on this node or on its state. A retry derives
+// ApplyDerived is Apply for a command that depends on this node or on its state. A retry derives
 // another command, so the idempotency key stands for the request instead.
 func ApplyDerived(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*command.Result, error) {
 	return Apply(c.derived(ctx), c, t, m)
@@ -186,4 +189,15 @@ func (c *Caller) withoutSession(err error) error {
 	f.Text = strings.ReplaceAll(f.Text, "session "+f.Session, "another session")
 	f.Session = ""
 	return f
+}
+
+// ExpectValues waits for the memory of the values that a transaction may read. After the entry is
+// applied, it is too late to refuse the request.
+func ExpectValues(c *Caller, txn *command.Txn) error {
+	isGet := func(op *command.Op) bool { return op.Kind == command.Op_GET }
+	if !slices.ContainsFunc(txn.Then, isGet) && !slices.ContainsFunc(txn.Else, isGet) {
+		return nil
+	}
+	_ = c.ticket.Take(admission.Source, command.MaxResultBytes) // never fails
+	return c.ticket.Take(admission.Planned, command.MaxResultBytes)
 }
