@@ -381,8 +381,11 @@ func (db *DB) ChangedSince(ctx context.Context, prefix []byte, exact bool, after
 		item, err := v.engine.guard.Get(v.txn, prefix)
 		if err == nil {
 			version := item.Version
+			if version > after {
+				return true, nil
+			}
 			deletedSince := ranges.hides(prefix, version, v.index) && !ranges.hides(prefix, version, after)
-			return version > after || deletedSince, nil
+			return deletedSince, nil
 		}
 		if !errors.Is(err, badger.ErrKeyNotFound) {
 			return false, err

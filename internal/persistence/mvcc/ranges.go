@@ -83,9 +83,11 @@ func (r *ranges) touches(stored []byte, after, upTo uint64) bool {
 		return false
 	}
 	return slices.ContainsFunc(r.list, func(x rangeTombstone) bool {
+		if x.Index <= after || x.Index > upTo {
+			return false
+		}
 		deleted := keys.KVKey(x.Prefix)
-		overlaps := bytes.HasPrefix(deleted, stored) || bytes.HasPrefix(stored, deleted)
-		return overlaps && after < x.Index && x.Index <= upTo
+		return bytes.HasPrefix(deleted, stored) || bytes.HasPrefix(stored, deleted)
 	})
 }
 
