@@ -15,7 +15,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/ui"
 	"github.com/neogan74/konsul/fsm/command"
@@ -26,7 +25,7 @@ import (
 )
 
 var otherSurfaces = []apitest.Surface{
-	func(s *service.Service) api.Surface { return consul.Surface(s, consul.Config{}) },
+	apitest.V1,
 	func(s *service.Service) api.Surface { return ui.New(s).Surface() },
 }
 

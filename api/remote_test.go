@@ -12,14 +12,13 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // serveConsul returns the native API and /v1 of a node, without a listener.
 func serveConsul(cfg apitest.Config, l service.Node) *api.Server {
-	cfg.Surfaces = []apitest.Surface{func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) }}
+	cfg.Surfaces = []apitest.Surface{apitest.V1}
 	return apitest.New(cfg, l, nil)
 }
 

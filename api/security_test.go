@@ -9,7 +9,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/api/ui"
@@ -20,7 +19,7 @@ import (
 // A stored page must not run in the origin of the console, and other origins must not read it.
 func TestNoResponseRunsAsAPage(t *testing.T) {
 	s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{
-		func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) },
+		apitest.V1,
 		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
 	}}, apitest.NewLocal(t), nil)
 	s.Put("/kv/x", "<script>alert(1)</script>").Want(200)

@@ -8,16 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // v1 adds Consul's API to a test server.
-var v1 = []apitest.Surface{func(s *service.Service) api.Surface { return consul.Surface(s, consul.Config{}) }}
+var v1 = []apitest.Surface{apitest.V1}
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 

@@ -44,7 +44,7 @@ type server struct {
 func startServer(t *testing.T, cfg service.Config, node service.Node, cl admin.Cluster, recursors ...string) *server {
 	t.Helper()
 	s := &server{api: apitest.New(apitest.Config{Service: cfg, Recursors: recursors, Surfaces: []apitest.Surface{
-		func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{}) },
+		apitest.V1,
 		func(svc *service.Service) api.Surface { return ui.New(svc).Surface() },
 	}}, node, cl)}
 	s.Server = bubble.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

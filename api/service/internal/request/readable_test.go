@@ -10,7 +10,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
-	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/backups"
 	"github.com/neogan74/konsul/api/ui"
@@ -28,7 +27,7 @@ func TestAnEmptyNodeServesNoReads(t *testing.T) {
 		require.NoError(t, err)
 		for _, tokens := range []bool{false, true} {
 			surfaces := []apitest.Surface{
-				func(s *service.Service) api.Surface { return consul.Surface(s, consul.Config{}) },
+				apitest.V1,
 				func(s *service.Service) api.Surface { return ui.New(s).Surface() },
 			}
 			s := apitest.Serve(t, apitest.New(apitest.Config{Service: service.Config{ACL: tokens, Backups: backups.Config{Dir: dir}}, Surfaces: surfaces}, service.NodeOf(n.Store), n.Manager))
