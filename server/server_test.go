@@ -23,8 +23,8 @@ import (
 // The test is serial, so that all new goroutines are its own.
 func TestTwoNodesInOneProcess(t *testing.T) {
 	before := goleak.IgnoreCurrent()
-	first := start(t, nil, "--data-dir="+t.TempDir())
-	second := start(t, nil, "--data-dir="+t.TempDir(), "--join="+first.Addr())
+	first := start(t, nil, "--data-dir="+t.TempDir(), "--port="+testkit.Port(t))
+	second := start(t, nil, "--data-dir="+t.TempDir(), "--port="+testkit.Port(t), "--join="+first.Addr())
 	_, err := second.client("").Put(t.Context(), "a", []byte("1"), client.IdempotencyKey("a"))
 	require.NoError(t, err)
 	entry, err := first.client("").Get(t.Context(), "a")
