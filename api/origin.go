@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/neogan74/konsul/api/internal/admission"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // origin is a Request as package service uses it. It implements service.Origin.
@@ -46,4 +46,4 @@ func (o *origin) Hash() []byte {
 	return h.Sum(nil)
 }
 
-func (o *origin) Client() string { return admission.Network(o.r.RemoteAddr) }
+func (o *origin) Client() string { return fair.Address(o.r.RemoteAddr) }

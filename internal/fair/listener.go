@@ -24,7 +24,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 	c := &conn{nc, l}
 	l.mu.Lock()
-	displaced, ok := l.open.Add(c, l.limit)
+	displaced, ok := l.open.Displace(c, Client("", nc.RemoteAddr().String()), l.limit)
 	l.mu.Unlock()
 	if ok {
 		_ = displaced.Conn.Close()

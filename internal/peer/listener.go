@@ -188,7 +188,8 @@ func (l *Listener) expect(conn net.Conn) {
 	if l.ctx.Err() != nil {
 		_ = conn.Close()
 	}
-	if displaced, ok := l.silent.Add(conn, maxHandshakes); ok {
+	displaced, ok := l.silent.Displace(conn, fair.Client("", conn.RemoteAddr().String()), maxHandshakes)
+	if ok {
 		_ = displaced.Close()
 	}
 }

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"net/netip"
 	"sync"
 
 	"golang.org/x/time/rate"
@@ -12,25 +11,12 @@ import (
 // clientID is a network, or a token. Many tokens may come from one address, and one
 // token from many.
 type clientID struct {
-	network netip.Prefix
+	network string
 	token   string
 }
 
 // addressOf returns the client at host:port; see fair.Address.
 func addressOf(remote string) clientID { return clientID{network: fair.Address(remote)} }
-
-// Network returns the IP address or the network as which the client at host:port counts; "" if it
-// has no IP address.
-func Network(remote string) string {
-	network := fair.Address(remote)
-	switch {
-	case !network.IsValid():
-		return ""
-	case network.IsSingleIP():
-		return network.Addr().String()
-	}
-	return network.String()
-}
 
 // clients limits the concurrent requests and the request rate of each client. It remembers only
 // clients that have a request open, or have sent one within the last second.

@@ -70,17 +70,3 @@ func TestClientWithoutAddress(t *testing.T) {
 		t.Errorf("%d requests and %d clients are still counted", used, len(l.clients.by))
 	}
 }
-
-func TestAddress(t *testing.T) {
-	for remote, want := range map[string]string{
-		"10.1.2.3:4567":            "10.1.2.3",
-		"[::ffff:10.1.2.3]:1":      "10.1.2.3",
-		"[2001:db8:1:2:3:4:5:6]:1": "2001:db8:1:2::/64",
-		"[fe80::1%eth0]:1":         "fe80::/64",
-		"@":                        "",
-	} {
-		if got := Network(remote); got != want {
-			t.Errorf("%s: %q, want %q", remote, got, want)
-		}
-	}
-}

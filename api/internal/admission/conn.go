@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 const (
@@ -34,6 +35,8 @@ type conn struct {
 	net.Conn
 	raw syscall.RawConn // nil if the connection has none
 	l   *listener
+	// owner is guarded by listener.mu.
+	owner fair.Owner
 
 	// silent is when the node began to wait for the client to send or to read; unset while it does
 	// not wait.
@@ -67,7 +70,7 @@ type conn struct {
 }
 
 func newConn(l *listener, nc net.Conn) *conn {
-	c := &conn{Conn: nc, l: l}
+	c := &conn{Conn: nc, l: l, owner: fair.Client("", nc.RemoteAddr().String())}
 	if sc, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = sc.SyscallConn()
 	}

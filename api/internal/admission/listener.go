@@ -89,11 +89,11 @@ func (l *listener) Accept() (net.Conn, error) {
 func (l *listener) add(c *conn) (displaced *conn, ok bool) {
 	displaced = l.freeSilent()
 	if l.open.Len() < l.max {
-		l.open.Add(c, l.max)
+		l.open.Add(c, c.owner, 1)
 		return displaced, displaced != nil
 	}
 	c.extra.Store(true)
-	return l.extra.Add(c, l.maxExtra)
+	return l.extra.Displace(c, c.owner, l.maxExtra)
 }
 
 // promote tries to give a slot to an extra connection. It takes the slot of a busy connection only
@@ -104,14 +104,14 @@ func (l *listener) promote(c *conn) bool {
 	if l.extra.Has(c) {
 		displaced = l.freeSilent()
 		if l.open.Len() == l.max {
-			if oldest, most := l.open.Largest(); most > l.open.Count(c)+1 {
-				displaced = oldest
-				l.open.Remove(oldest)
+			if victim, ok := l.open.Victim(c.owner, 1); ok {
+				displaced = l.open.Oldest(victim)
+				l.open.Remove(displaced)
 			}
 		}
 		if l.open.Len() < l.max {
 			l.extra.Remove(c)
-			l.open.Add(c, l.max)
+			l.open.Add(c, c.owner, 1)
 			c.extra.Store(false)
 		}
 	}
@@ -175,11 +175,12 @@ func (l *listener) freeSilent() *conn {
 // that many new connections do not each cost a search of all.
 func (l *listener) search() []candidate {
 	var found []candidate
-	_, most := l.open.Largest()
+	most, _ := l.open.Held(l.open.Largest())
 	for c := range l.open.All() {
+		held, _ := l.open.Held(c.owner)
 		enough := silenceGrace
 		switch {
-		case l.open.Count(c) <= most/4:
+		case held <= most/4:
 			enough = minorGrace
 		case !c.served.Load():
 			enough = firstRequestGrace

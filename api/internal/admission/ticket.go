@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Ticket records what one request has taken from the pools. Its life is Open, any other methods,
@@ -25,6 +26,7 @@ type ticketState struct {
 	writer  http.ResponseWriter
 	client  Client
 	exempt  bool
+	owner   fair.Owner
 
 	counted    counted
 	endWaiting func() // nil if the request does not count for MaxWaiting
@@ -42,6 +44,7 @@ func (p *Pools) NewTicket() *Ticket { return &Ticket{pools: p} }
 func (t *Ticket) Open(w http.ResponseWriter, r *http.Request, exempt bool) http.ResponseWriter {
 	t.request = r
 	t.exempt = exempt
+	t.owner = fair.Client("", r.RemoteAddr)
 	t.client, t.writer = clientOf(w, r)
 	t.buffers.reset(t.pools.buffers, t.client)
 	t.decoded.reset(t.pools.decoded, t.client)
@@ -66,6 +69,9 @@ func (t *Ticket) Close() {
 	t.client.endRequest()
 	t.ticketState = ticketState{}
 }
+
+// Owner returns for whom the request counts in shared pools.
+func (t *Ticket) Owner() fair.Owner { return t.owner }
 
 // Client returns the sender of the request. Unlike the ticket, other goroutines may use it.
 func (t *Ticket) Client() Client { return t.client }
@@ -94,6 +100,7 @@ func (t *Ticket) Admit(tokenID string) error {
 // AdmitToken completes an Admit that came before the token was known. It does nothing if the
 // request is not admitted yet.
 func (t *Ticket) AdmitToken(tokenID string) error {
+	t.owner.Group = tokenID
 	return t.pools.requests.beginForToken(&t.counted, clientID{token: tokenID})
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -121,6 +122,9 @@ func (c *Caller) Origin() Origin { return c.origin }
 
 // Ticket returns the ticket through which the request takes memory and turns.
 func (c *Caller) Ticket() *admission.Ticket { return c.ticket }
+
+// Owner returns for whom the request counts in shared pools.
+func (c *Caller) Owner() fair.Owner { return c.ticket.Owner() }
 
 // Backend returns the backend that serves the request.
 func (c *Caller) Backend() *Backend { return c.backend }

@@ -1,0 +1,103 @@
+package fair
+
+import (
+	"context"
+	"strconv"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+)
+
+var alice, bob, carol = Owner{Group: "alice"}, Owner{Group: "bob"}, Owner{Group: "carol"}
+
+// fill takes claims that can be revoked until the owner is refused, and returns their number.
+func fill(t *testing.T, p *Pool, o Owner) int {
+	for n := 0; ; n++ {
+		err := p.Take(t.Context(), &Claim{Owner: o, Revoke: func() {}})
+		if err != nil {
+			require.ErrorIs(t, err, ErrShare)
+			return n
+		}
+	}
+}
+
+func TestGreedyOwnersEndWithEqualShares(t *testing.T) {
+	p := NewPool(120)
+	require.Equal(t, 120, fill(t, p, alice), "free capacity is for anyone")
+	require.Equal(t, 60, fill(t, p, bob))
+	require.Equal(t, 40, fill(t, p, carol))
+	require.Zero(t, fill(t, p, alice))
+	require.EqualValues(t, 120, p.Used())
+}
+
+func TestAGroupGainsNothingFromManyMembers(t *testing.T) {
+	p := NewPool(100)
+	fill(t, p, alice)
+	for i := range 20 {
+		require.Positive(t, fill(t, p, Owner{Member: strconv.Itoa(i)}), "members share the part of their group")
+	}
+	held, _ := p.held.Held(alice)
+	require.EqualValues(t, 50, held)
+}
+
+func TestTheNewestClaimsAreRevoked(t *testing.T) {
+	p := NewPool(10)
+	var revoked []int
+	claims := make([]Claim, 5)
+	for i := range claims {
+		claims[i] = Claim{Owner: alice, Size: 2, Revoke: func() { revoked = append(revoked, i) }}
+		require.NoError(t, p.Take(t.Context(), &claims[i]))
+	}
+	require.NoError(t, p.Take(t.Context(), &Claim{Owner: bob, Size: 3}))
+	require.Equal(t, []int{4, 3}, revoked)
+	p.Release(&claims[4])
+	require.EqualValues(t, 9, p.Used(), "a revoked claim is not released twice")
+}
+
+func TestASmallerOwnerGetsTheNextRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(2)
+		first := &Claim{Owner: alice}
+		require.NoError(t, p.Take(t.Context(), first))
+		require.NoError(t, p.Take(t.Context(), &Claim{Owner: alice}))
+		ctx, cancel := context.WithCancel(t.Context())
+		ofAlice, ofBob := make(chan error), make(chan error)
+		go func() { ofAlice <- p.Wait(ctx, &Claim{Owner: alice}) }()
+		synctest.Wait()
+		go func() { ofBob <- p.Take(ctx, &Claim{Owner: bob}) }()
+		synctest.Wait()
+		require.ErrorIs(t, p.Take(ctx, &Claim{Owner: bob}), ErrShare, "a waiting claim counts")
+
+		p.Release(first)
+		require.NoError(t, <-ofBob)
+		cancel()
+		require.ErrorIs(t, <-ofAlice, context.Canceled)
+		require.EqualValues(t, 2, p.Used())
+		require.Empty(t, p.queue.members)
+	})
+}
+
+func TestEqualOwnersTakeTurns(t *testing.T) {
+	var q Queue[string]
+	for _, item := range []string{"ax1", "ax2", "ax3", "ay1", "bx1", "bx2"} {
+		q.Push(item, Owner{item[:1], item[1:2]}, 1)
+	}
+	var order []string
+	for q.Len() > 0 {
+		next := q.Next(new(Set[string]))
+		q.Served(next)
+		order = append(order, next)
+	}
+	require.Equal(t, []string{"ax1", "bx1", "ay1", "bx2", "ax2", "ax3"}, order)
+}
+
+func TestFreeCapacityCostsNoAllocation(t *testing.T) {
+	p := NewPool(1)
+	c := new(Claim)
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		c.Owner = Client("token", "10.0.0.1:80")
+		require.NoError(t, p.Take(t.Context(), c))
+		p.Release(c)
+	}))
+}
