@@ -26,6 +26,7 @@ func (r *Request) ReadBody(subject string, limit int) error {
 	if r.r.ContentLength > int64(limit) {
 		return apierror.TooLarge(subject, limit)
 	}
+	r.ticket.Leave() // a GET is admitted before its body
 	r.ticket.Client().AwaitBody()
 	err := r.receive(subject, limit)
 	r.ticket.Client().EndWait()
@@ -36,13 +37,14 @@ func (r *Request) ReadBody(subject string, limit int) error {
 	if err := r.caller.Reauthorize(r.Context()); err != nil {
 		return err
 	}
-	return r.ticket.Admit(r.caller.TokenID())
+	return r.ticket.Admit()
 }
 
 // ReadStart is ReadBody for a body that the handler passes on. If the body has more than limit
 // bytes, r.Body has only its start, which may be empty, and LongBody has the rest.
 func (r *Request) ReadStart(limit int) (complete bool, err error) {
 	if r.r.ContentLength <= int64(limit) {
+		r.ticket.Leave() // a GET is admitted before its body
 		r.ticket.Client().AwaitBody()
 		err = r.receive("body", limit)
 		r.ticket.Client().EndWait()
@@ -51,7 +53,7 @@ func (r *Request) ReadStart(limit int) (complete bool, err error) {
 		}
 		r.arrived = err == nil
 	}
-	return r.arrived, r.ticket.Admit(r.caller.TokenID())
+	return r.arrived, r.ticket.Admit()
 }
 
 // CheckEncoding refuses a compressed body.
@@ -127,7 +129,10 @@ var errSlotLost = &apierror.Error{Code: "overloaded", RetryAfter: 5,
 	Text: "the request's body arrived too slowly while other requests were waiting"}
 
 // LongBody returns the body of a job, or the rest after ReadStart. It ends with ctx.
-func (r *Request) LongBody(ctx context.Context) io.Reader { return &longBody{ctx, r} }
+func (r *Request) LongBody(ctx context.Context) io.Reader {
+	r.ticket.Leave()
+	return &longBody{ctx, r}
+}
 
 // longBody fills the buffer in each Read, so that a client that sends single bytes counts as
 // silent.
@@ -155,7 +160,7 @@ func (b *longBody) Read(p []byte) (n int, err error) {
 		}
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = r.bodyError(err)
+		err = cmp.Or(apierror.Ended(b.ctx), r.bodyError(err))
 	}
 	return n, err
 }

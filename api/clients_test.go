@@ -3,88 +3,116 @@ package api_test
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/fsm/command"
-	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// from sends a GET from another address of this machine, and returns the status.
-func from(t *testing.T, address string, s *apitest.Server, target string, secret ...string) int {
-	t.Helper()
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}
-	c := http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: testkit.Timeout}
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.HTTP.URL+target, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.Header["X-Konsul-Token"] = secret
-	resp, err := c.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	return resp.StatusCode
-}
-
-// A client that uses its share of the requests in progress is refused, and others are not.
-func TestOneClientCannotTakeAllRequests(t *testing.T) {
-	node := &apitest.Node{Node: apitest.NewLocal(t)}
-	s := apitest.Start(t, apitest.Config{HTTP: api.Config{MaxInFlight: 4, ClientShare: 50}}, node, nil)
-	entered, leave := make(chan struct{}), make(chan struct{})
-	node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
-		entered <- struct{}{}
-		<-leave
-		return nil, raftstore.ErrNoLeader
-	}
-	var writes sync.WaitGroup
-	for i := range 2 {
-		writes.Go(func() { s.Put(fmt.Sprint("/kv/", i), "x").Want(503) })
-		<-entered
-	}
-	if a := s.Get("/kv/a").Want(429, "overloaded"); a.Header.Get("Retry-After") == "" {
-		t.Error("no Retry-After")
-	}
-	s.Get("/health").Want(200)
-	if got := from(t, "127.0.0.2", s, "/kv/a"); got != 404 {
-		t.Errorf("another client gets %d", got)
-	}
-	close(leave)
-	writes.Wait()
-	s.Get("/kv/a").Want(404)
-}
-
-// The same for watches and waiting reads, for addresses and for tokens.
-func TestOneClientCannotTakeAllWatches(t *testing.T) {
+// startWithToken starts a server whose keys anyone may use, and returns the header of a token. All
+// requests come from one address, as behind a host agent.
+func startWithToken(t *testing.T, cfg api.Config) (s *apitest.Server, node *apitest.Node, token []string) {
 	l := apitest.NewLocal(t)
-	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, HTTP: api.Config{MaxWaiting: 4, ClientShare: 50}}, l, nil)
-	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
-	target := "/watch?key=a"
-	w := s.Watch(target, "X-Konsul-Token", secret)
-	s.Watch(target, "X-Konsul-Token", secret)
-	s.Get(target, "X-Konsul-Token", secret).Want(429, "overloaded")
-	s.Get("/kv/a?index=1", "X-Konsul-Token", secret).Want(429, "overloaded")
-	s.Get("/kv/a", "X-Konsul-Token", secret).Want(404)
-	if got := from(t, "127.0.0.2", s, "/kv/a?index=1&wait=1ms", secret); got != 429 {
-		t.Errorf("the same token from another address gets %d", got)
-	}
-	l.SetPolicy(t, "anonymous", `{"keys":{"":"read"}}`)
-	if got := from(t, "127.0.0.2", s, "/kv/a?index=1&wait=1ms"); got != 404 {
-		t.Errorf("another client gets %d", got)
-	}
-	w.Close()
-	testkit.Until(t, "a free slot for a watch", func() bool { return s.Get("/kv/a?index=1&wait=1ms", "X-Konsul-Token", secret).Status == 404 })
+	node = &apitest.Node{Node: l}
+	l.SetPolicy(t, "anonymous", `{"keys":{"":"write"},"cluster":"read"}`)
+	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	s = apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, HTTP: cfg}, node, nil)
+	return s, node, []string{"X-Konsul-Token", secret}
+}
+
+func TestOneClientCannotTakeAllRequests(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, node, token := startWithToken(t, api.Config{MaxInFlight: 4})
+		entered := make(chan struct{})
+		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+			entered <- struct{}{}
+			time.Sleep(time.Second)
+			return nil, raftstore.ErrNoLeader
+		}
+		var writes sync.WaitGroup
+		for i := range 4 {
+			writes.Go(func() { s.Put(fmt.Sprint("/kv/", i), "x").Want(503) })
+			<-entered
+		}
+		refused := s.Get("/kv/a").Want(429, "overloaded")
+		require.NotEmpty(t, refused.Header.Get("Retry-After"))
+		s.Get("/health/live").Want(200)
+		s.Get("/kv/a", token...).Want(404)
+		writes.Wait()
+		s.Get("/kv/a").Want(404)
+	})
+}
+
+func TestAClientThatDoesNotReadIsNotInProgress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, _, _ := startWithToken(t, api.Config{MaxInFlight: 1})
+		s.Put("/kv/large", strings.Repeat("x", 1<<20))
+		apitest.Raw(t, s, "GET /kv/large HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		s.Get("/kv/a").Want(404)
+	})
+}
+
+func TestStrangersCannotTakeAllWatches(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, _, token := startWithToken(t, api.Config{MaxWaiting: 4})
+		const watch, read = "/watch?key=a", "/kv/a?index=1"
+		kept := s.Watch(watch)
+		s.Watch(watch)
+		revokedWatch := s.Watch(watch)
+		revokedRead := apitest.Blocked(t, s, read)
+		s.Get(watch).Want(429, "overloaded")
+
+		s.Watch(watch, token...)
+		(<-revokedRead).Want(429, "overloaded")
+		own := s.Watch(watch, token...)
+		require.Contains(t, revokedWatch.Next().Data, "overloaded")
+		s.Get(watch, token...).Want(429, "overloaded") // half of the slots is its share
+		s.Get(read).Want(429, "overloaded")
+
+		s.Put("/kv/a", "x")
+		require.Equal(t, kept.Next(), own.Next())
+	})
+}
+
+func TestStrangersCannotTakeAllConnections(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, node, token := startWithToken(t, api.Config{MaxConnections: 8})
+		done := make(chan struct{})
+		defer close(done)
+		node.ApplyFunc = func(context.Context, proto.Message, string) (*command.Result, error) {
+			<-done
+			return nil, raftstore.ErrNoLeader
+		}
+		for range 8 {
+			apitest.Raw(t, s, "DELETE /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		}
+		s.Get("/kv/a").Want(429, "overloaded")
+		s.Get("/kv/a", token...).Want(404)
+	})
+}
+
+func TestStrangersDoNotUseTheRateOfAToken(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, _, token := startWithToken(t, api.Config{ClientRate: 2})
+		s.Get("/kv/a").Want(404)
+		s.Get("/kv/a", "X-Konsul-Token", "invented").Want(401)
+		s.Get("/kv/a", "X-Konsul-Token", "also invented").Want(429)
+		s.Get("/openapi.json").Want(429)
+
+		s.Get("/kv/a", token...).Want(404)
+		s.Get("/openapi.json", token...).Want(200) // a route that needs no token
+		s.Get("/kv/a", token...).Want(429)
+	})
 }
 
 // With a rate a client gets 429 beyond it, and is served again a moment later. Health checks do not

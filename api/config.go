@@ -30,11 +30,8 @@ type Config struct {
 	// MaxWaiting bounds the watches and waiting blocking reads together. Default 10,000.
 	MaxWaiting int
 
-	// ClientShare is how much of MaxInFlight, and of MaxWaiting, one client address or one token
-	// may use, in percent. Default 75.
-	ClientShare int
-	// ClientRate is how many requests a second one client address or one token may send; 0 = no
-	// limit.
+	// ClientRate is how many requests a second one token may send from one address; 0 = no limit.
+	// The requests of an address without a token have the same limit.
 	ClientRate int
 
 	// MaxConnections bounds the open connections of a listener returned by Limit. Watches and
@@ -56,7 +53,6 @@ func (c Config) withDefaults() Config {
 	set(&c.MaxMemory, 64<<20)
 	set(&c.MaxWaiting, 10000)
 	c.MaxWaiting = min(c.MaxWaiting, max(1, c.MaxConnections/4*3))
-	set(&c.ClientShare, 75)
 	hosts := make([]string, len(c.AllowedHosts))
 	for i, name := range c.AllowedHosts {
 		hosts[i] = strings.ToLower(strings.TrimSuffix(name, "."))

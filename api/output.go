@@ -71,6 +71,7 @@ func (r *Request) repeatable() bool {
 // not read is disconnected. The service cuts the response when its token ends.
 func (r *Request) write(b []byte) (int, error) {
 	r.ticket.EndTurn()
+	r.ticket.Leave()
 	if r.broken {
 		return 0, apierror.ErrClientGone
 	}

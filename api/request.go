@@ -103,29 +103,28 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	}
 }
 
-// serve admits and authorizes the request, and runs its handler.
+// serve authorizes and admits the request, and runs its handler. The token is checked first,
+// because it decides whose share the request uses. A refused request counts, too.
 func (r *Request) serve() error {
-	if err := r.ticket.AdmitConnection(); err != nil {
-		r.Header()["Connection"] = closeConnection
-		return err
-	}
 	if r.fromNode() {
+		if err := r.ticket.Accept(); err != nil {
+			return err
+		}
 		return r.handOver()
 	}
-	// A request with a body counts for the limit only when the body has arrived. Otherwise clients
-	// that send slowly could fill the limit.
-	if r.r.ContentLength == 0 || r.r.Method == http.MethodGet || r.r.Method == http.MethodHead {
-		if err := r.ticket.Admit(r.caller.TokenID()); err != nil {
-			return err
-		}
-	}
+	var malformed error
 	if r.route.surface.StrictQuery {
-		if err := r.Query.parse(r.r.URL.RawQuery); err != nil {
-			return err
-		}
+		malformed = r.Query.parse(r.r.URL.RawQuery)
 	}
-	if err := r.authorize(); err != nil {
-		return r.deny(err)
+	var refusal error
+	if malformed == nil {
+		refusal = r.authorize()
+	}
+	if err := cmp.Or(r.admit(), malformed); err != nil {
+		return err
+	}
+	if refusal != nil {
+		return r.deny(refusal)
 	}
 	if r.route.action.Writes {
 		if err := cmp.Or(r.caller.MayAudit(), r.readIdempotencyKey()); err != nil {
@@ -135,7 +134,19 @@ func (r *Request) serve() error {
 	return r.runHandler()
 }
 
-// authorize checks the permission of the route, and then counts the request for its token.
+// admit counts the request for its owner. A request with a body counts as in progress only when the
+// body has arrived. Otherwise clients that send slowly could fill the limit.
+func (r *Request) admit() error {
+	if err := r.ticket.Accept(); err != nil {
+		return err
+	}
+	if r.r.ContentLength == 0 || r.r.Method == http.MethodGet || r.r.Method == http.MethodHead {
+		return r.ticket.Admit()
+	}
+	return nil
+}
+
+// authorize checks the permission of the route.
 func (r *Request) authorize() error {
 	var name []byte
 	switch p := &r.route.Permission; {
@@ -149,10 +160,7 @@ func (r *Request) authorize() error {
 		}
 		name = []byte(param)
 	}
-	if err := r.caller.Authorize(r.Context(), name); err != nil {
-		return err
-	}
-	return r.ticket.AdmitToken(r.caller.TokenID())
+	return r.caller.Authorize(r.Context(), name)
 }
 
 // deny passes a refused request to Route.Denied, if it only lacks the route's permission.
@@ -161,9 +169,6 @@ func (r *Request) deny(refusal error) error {
 		return refusal
 	}
 	r.denied = true
-	if err := r.ticket.AdmitToken(r.caller.TokenID()); err != nil {
-		return err
-	}
 	return r.route.Denied(r, refusal)
 }
 

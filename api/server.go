@@ -71,7 +71,6 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 			MaxConnections: cfg.MaxConnections,
 			MaxInFlight:    cfg.MaxInFlight,
 			MaxWaiting:     cfg.MaxWaiting,
-			ClientShare:    cfg.ClientShare,
 			ClientRate:     cfg.ClientRate,
 			MaxMemory:      cfg.MaxMemory,
 			MemoryTimeout:  svc.Config().ReadTimeout,

@@ -20,7 +20,6 @@ http:
   local_proxy: false
   # The limits for one client address, and for one token: percent of the requests in progress and of
   # the watches, and requests a second (0: no limit).
-  client_share: 75                   # [KONSUL_HTTP_CLIENT_SHARE]
   client_rate: 0                     # [KONSUL_HTTP_CLIENT_RATE]
 
 persistence:

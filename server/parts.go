@@ -102,7 +102,6 @@ func (s *Server) newAPI(svc *service.Service, metrics *prometheus.Registry) *api
 		MaxConnections: fair.MaxConnections(),
 		AllowedHosts:   s.allowedHosts(),
 		LocalProxy:     s.cfg.HTTP.LocalProxy,
-		ClientShare:    s.cfg.HTTP.ClientShare,
 		ClientRate:     s.cfg.HTTP.ClientRate,
 		Registerer:     metrics,
 	}

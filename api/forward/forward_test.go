@@ -220,7 +220,7 @@ func TestServersWithoutALeaderOrDown(t *testing.T) {
 func TestWaitsAndStreams(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, s, _ := startServers(t, service.Config{})
-		agent := startAgent(t, api.Config{MaxInFlight: 1, MaxWaiting: 1, ClientShare: 100}, forward.Config{Client: newClient(t, "", s)})
+		agent := startAgent(t, api.Config{MaxInFlight: 1, MaxWaiting: 1}, forward.Config{Client: newClient(t, "", s)})
 		index, begin := agent.Put("/kv/a", "v").Want(200).Index(), time.Now()
 		blocking := fmt.Sprint("/v1/kv/a?wait=10m&index=", index)
 		agent.Get(blocking).Want(200)

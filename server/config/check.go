@@ -61,9 +61,6 @@ func (r *Result) checkHTTP(report reportFunc) {
 	if r.HTTP.Port < 0 || r.HTTP.Port > 65535 {
 		report("http.port", "%d is not a port (0 to 65535)", r.HTTP.Port)
 	}
-	if s := r.HTTP.ClientShare; s < 1 || s > 100 {
-		report("http.client_share", "%d is out of range; use 1 to 100 percent", s)
-	}
 	if r.HTTP.ClientRate < 0 {
 		report("http.client_rate", "must not be negative; 0 means no limit")
 	}

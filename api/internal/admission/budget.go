@@ -2,21 +2,25 @@ package admission
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // budget is an amount of memory, in bytes, that requests share. When it is exhausted, it revokes
-// the claims of silent clients, the longest silent first. It is safe for concurrent use.
+// the claims of silent clients, and then those of the largest owner. Unlike those of a fair.Pool,
+// its claims can grow and exceed it. It is safe for concurrent use.
 type budget struct {
 	size int64
 
-	mu     sync.Mutex
-	free   int64 // negative after overdraw and force
-	claims map[*claim]struct{}
-	queue  []*waiter // by priority, and then in the order of arrival
+	mu   sync.Mutex
+	held fair.Set[*claim] // more than size after overdraw and force
+	// These have the claims that wait, by priority.
+	queue, lowQueue fair.Queue[*claim]
+	// toCut has the clients of revoked claims, until unlock.
+	toCut []Client
 }
 
 // claim is the part of a budget that one request uses. Only one goroutine may take; any may
@@ -24,17 +28,19 @@ type budget struct {
 type claim struct {
 	budget *budget
 	client Client
-	bytes  atomic.Int64 // changed under budget.mu
-	// lowPriority makes the claim wait until all others have their memory.
+	owner  fair.Owner
+	waits  *interrupter // nil if the claim belongs to a connection
+	// lowPriority makes the claim wait behind others; see budget.passes.
 	lowPriority bool
-	// lost means that the claim was revoked, and its client is being cut off.
-	lost atomic.Bool
-}
+	// lost means that the claim was revoked, and its request is being ended.
+	lost  atomic.Bool
+	bytes atomic.Int64 // changed under budget.mu
 
-type waiter struct {
-	claim *claim
-	bytes int64
-	ready chan struct{} // closed when the claim has the bytes or is lost
+	// These are guarded by budget.mu.
+	since  time.Time     // when it took its first bytes
+	forced bool          // it has taken bytes by force, so it is revoked only for silence
+	wanted int64         // the bytes for which it waits
+	ready  chan struct{} // closed when it has these bytes or is lost
 }
 
 // policy says under which condition claim.take succeeds.
@@ -43,101 +49,110 @@ type policy int
 const (
 	// inOrder needs free memory. An empty claim also must not pass those that wait.
 	inOrder policy = iota
-	// skipQueue only needs free memory.
-	skipQueue
-	// overdraw succeeds until all claims together have twice the budget.
+	// atOnce only needs free memory. It is for a request that fails without it.
+	atOnce
+	// overdraw is like atOnce, but all claims together may have twice the budget.
 	overdraw
 	// force always succeeds.
 	force
 )
 
-func newBudget(size int64) *budget {
-	return &budget{size: size, free: size, claims: make(map[*claim]struct{})}
-}
+// holdGrace is how long the largest owner keeps a claim while a smaller one can wait. Most requests
+// end sooner, so a client that is merely busy loses none.
+const holdGrace = time.Second
+
+func newBudget(size int64) *budget { return &budget{size: size} }
 
 // used returns the bytes of all claims.
 func (b *budget) used() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.size - b.free
+	return b.held.Size()
 }
 
 // reset prepares an empty claim for a request of client.
-func (c *claim) reset(b *budget, client Client) {
+func (c *claim) reset(b *budget, client Client, owner fair.Owner) {
 	c.budget = b
 	c.client = client
+	c.owner = owner
 	c.lowPriority = false
 	if c.lost.Load() { // an atomic load is cheaper than a store
 		c.lost.Store(false)
 	}
 }
 
+// setOwner makes the claim count for another owner.
+func (c *claim) setOwner(o fair.Owner) {
+	c.owner = o
+	if c.bytes.Load() == 0 {
+		return
+	}
+	c.budget.mu.Lock()
+	defer c.budget.mu.Unlock()
+	c.budget.held.Move(c, o)
+}
+
 // take adds n bytes to the claim if the policy allows that. It does not wait.
-func (c *claim) take(n int64, p policy) (taken bool) {
+func (c *claim) take(n int64, p policy) bool {
 	b := c.budget
-	var revoked []Client
 	b.mu.Lock()
+	defer b.unlock()
 	switch p {
 	case inOrder:
-		if c.bytes.Load() > 0 || b.position(c) == 0 {
-			taken, revoked = b.takeFree(c, n)
+		if c.bytes.Load() == 0 && !b.isFirst(c) {
+			return false
 		}
-	case skipQueue:
-		taken, revoked = b.takeFree(c, n)
+		return b.takeWithin(b.size, c, n, holdGrace)
+	case atOnce:
+		return b.takeWithin(b.size, c, n, 0)
 	case overdraw:
-		n = min(n, b.size)
-		revoked = b.revokeSilent(c, n)
-		taken = b.free+b.size >= n && !c.lost.Load()
-		if taken {
-			b.add(c, n)
-		}
-	case force:
+		return b.takeWithin(2*b.size, c, n, 0)
+	default:
+		b.revokeSilent(c, n)
 		b.add(c, n)
-		revoked = b.revokeSilent(c, 0)
-		taken = true
+		c.forced = true
+		return true
 	}
-	b.mu.Unlock()
-	cutAll(revoked)
-	return taken
 }
 
 // wait adds n bytes to the claim when others have released enough. It returns false if ctx ends
 // first, or if the claim is revoked. That happens to the longest silent client if all claims wait.
 func (c *claim) wait(ctx context.Context, n int64) bool {
-	if c.take(n, inOrder) {
-		return true
-	}
 	b := c.budget
-	w := &waiter{claim: c, bytes: n, ready: make(chan struct{})}
 	b.mu.Lock()
-	b.queue = slices.Insert(b.queue, b.position(c), w)
-	b.mu.Unlock()
-
-	// No event says that a client has now been silent for long enough, so the waiter polls.
-	ticker := time.NewTicker(silenceGrace / 4)
-	defer ticker.Stop()
-	for !c.lost.Load() {
-		select {
-		case <-w.ready:
-			return true
-		case <-ticker.C:
-			b.grant()
-		case <-ctx.Done():
-			return b.leaveQueue(w)
-		}
-	}
-	return b.leaveQueue(w)
-}
-
-// leaveQueue ends a wait early. It reports whether the memory was granted at the last moment.
-func (b *budget) leaveQueue(w *waiter) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if i := slices.Index(b.queue, w); i >= 0 {
-		b.queue = slices.Delete(b.queue, i, i+1)
+	if c.lost.Load() {
+		b.unlock()
 		return false
 	}
-	return !w.claim.lost.Load()
+	c.wanted = n
+	c.ready = make(chan struct{})
+	b.queueOf(c).Push(c, c.owner, n)
+	b.grant()
+	b.unlock()
+
+	// No event says that a grace period has ended, so the waiter polls.
+	ticker := time.NewTicker(silenceGrace / 4)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-c.ready:
+			return !c.lost.Load()
+		case <-ticker.C:
+			b.mu.Lock()
+			b.grant()
+			b.unlock()
+		case <-ctx.Done():
+			return c.giveUp()
+		}
+	}
+}
+
+// giveUp ends a wait early. It reports whether the memory was granted at the last moment.
+func (c *claim) giveUp() bool {
+	c.budget.mu.Lock()
+	defer c.budget.mu.Unlock()
+	stillWaiting := c.budget.dequeue(c)
+	return !stillWaiting && !c.lost.Load()
 }
 
 // release returns all bytes of the claim to the budget.
@@ -145,90 +160,153 @@ func (c *claim) release() {
 	if c.bytes.Load() == 0 {
 		return
 	}
-	c.budget.mu.Lock()
-	c.budget.drop(c)
-	c.budget.mu.Unlock()
-	c.budget.grant()
-}
-
-// grant gives memory to the claims in the queue, as far as the budget allows.
-func (b *budget) grant() {
-	var revoked []Client
+	b := c.budget
 	b.mu.Lock()
-	for len(b.queue) > 0 {
-		first := b.queue[0]
-		taken, more := b.takeFree(first.claim, first.bytes)
-		revoked = append(revoked, more...)
-		if !taken && !first.claim.lost.Load() {
-			break
-		}
-		b.queue = b.queue[1:]
-		close(first.ready)
-	}
+	defer b.unlock()
+	b.drop(c)
+	b.grant()
+}
+
+// The callers of the methods below hold mu.
+
+// unlock releases mu, and then cuts off the clients of revoked claims, which can block.
+func (b *budget) unlock() {
+	clients := b.toCut
+	b.toCut = nil
 	b.mu.Unlock()
-	cutAll(revoked)
-}
-
-func cutAll(clients []Client) {
-	for _, c := range clients {
-		c.Cut()
+	for _, client := range clients {
+		client.Cut()
 	}
 }
 
-// The callers of the methods below hold mu. After unlocking, they must cut off the clients whose
-// claims were revoked.
-
-// position returns how many waiters would be ahead of c.
-func (b *budget) position(c *claim) int {
-	firstLow := slices.IndexFunc(b.queue, func(w *waiter) bool { return w.claim.lowPriority })
-	if c.lowPriority || firstLow < 0 {
-		return len(b.queue)
+func (b *budget) queueOf(c *claim) *fair.Queue[*claim] {
+	if c.lowPriority {
+		return &b.lowQueue
 	}
-	return firstLow
+	return &b.queue
 }
 
-// takeFree adds n bytes to c if they are free, or can be revoked from silent clients.
-func (b *budget) takeFree(c *claim, n int64) (taken bool, revoked []Client) {
+// dequeue reports whether the claim was waiting.
+func (b *budget) dequeue(c *claim) bool { return b.queue.Remove(c) || b.lowQueue.Remove(c) }
+
+// grant gives memory to the claims that wait, as far as the budget allows.
+func (b *budget) grant() {
+	for c := b.next(); c != nil; c = b.next() {
+		taken := b.takeWithin(b.size, c, c.wanted, holdGrace)
+		if !taken {
+			return
+		}
+		b.queueOf(c).Served(c)
+		close(c.ready)
+	}
+}
+
+// next returns the waiting claim that goes first; nil if none waits.
+func (b *budget) next() (first *claim) {
+	if b.queue.Len() > 0 {
+		first = b.queue.Next(&b.held)
+	}
+	if b.lowQueue.Len() > 0 {
+		low := b.lowQueue.Next(&b.held)
+		if first == nil || !b.passes(first, low) {
+			return low
+		}
+	}
+	return first
+}
+
+// isFirst reports whether a new claim would go before all that wait.
+func (b *budget) isFirst(c *claim) bool {
+	if b.queue.Len() > 0 {
+		return false
+	}
+	low := b.next()
+	return low == nil || (!c.lowPriority && b.passes(c, low))
+}
+
+// passes reports whether c goes before a waiting claim of low priority. It does, unless its owner
+// has more than twice as much. Otherwise a flood of small requests would block all large ones.
+func (b *budget) passes(c, low *claim) bool {
+	own, other := b.held.Compare(c.owner, low.owner)
+	return own <= 2*(other+low.wanted)
+}
+
+// takeWithin adds n bytes to c if all claims then have at most limit. To that end it revokes the
+// claims of silent clients, and those that larger owners have held for minAge.
+func (b *budget) takeWithin(limit int64, c *claim, n int64, minAge time.Duration) bool {
 	if c.lost.Load() {
-		return false, nil
+		return false
 	}
 	n = min(n, b.size) // otherwise a request that is larger than the budget could never run
-	revoked = b.revokeSilent(c, n)
-	if b.free < n {
-		return false, revoked
+	b.revokeSilent(c, n)
+	for b.held.Size()+n > limit {
+		victim := b.victim(c.owner, n)
+		if victim == nil || time.Since(victim.since) < minAge {
+			return false
+		}
+		b.revoke(victim)
 	}
 	b.add(c, n)
-	return true, revoked
+	return true
+}
+
+// victim returns the oldest claim of the owner that must give way to o; nil if there is none.
+func (b *budget) victim(o fair.Owner, n int64) *claim {
+	larger, ok := b.held.Victim(o, n)
+	if !ok {
+		return nil
+	}
+	for c := range b.held.Of(larger) {
+		if !c.forced {
+			return c
+		}
+	}
+	return nil
+}
+
+// revokeSilent revokes the claims of silent clients until n bytes are free or none is left.
+func (b *budget) revokeSilent(except *claim, n int64) {
+	for b.held.Size()+n > b.size {
+		longest, ok := longestSilent(&b.held, 0, func(c *claim) time.Duration {
+			if c == except {
+				return 0
+			}
+			return c.client.Silent()
+		})
+		if !ok {
+			return
+		}
+		b.revoke(longest)
+	}
+}
+
+func (b *budget) revoke(c *claim) {
+	c.lost.Store(true)
+	cut := true
+	if c.waits != nil {
+		cut = c.waits.evict(c.client, errNoMemory)
+	}
+	if cut {
+		b.toCut = append(b.toCut, c.client)
+	}
+	wasWaiting := b.dequeue(c)
+	if wasWaiting {
+		close(c.ready)
+	}
+	b.drop(c)
 }
 
 func (b *budget) add(c *claim, n int64) {
-	b.free -= n
-	c.bytes.Add(n)
-	b.claims[c] = struct{}{}
-}
-
-func (b *budget) drop(c *claim) {
-	b.free += c.bytes.Swap(0)
-	delete(b.claims, c)
-}
-
-// revokeSilent revokes the claims of silent clients, the longest silent first, until n bytes are
-// free or no such claim is left.
-func (b *budget) revokeSilent(except *claim, n int64) (revoked []Client) {
-	for b.free < n {
-		var longest *claim
-		var most time.Duration
-		for c := range b.claims {
-			if silent := c.client.Silent(); silent > most && c != except {
-				longest, most = c, silent
-			}
-		}
-		if longest == nil {
-			break
-		}
-		longest.lost.Store(true)
-		b.drop(longest)
-		revoked = append(revoked, longest.client)
+	if c.bytes.Load() == 0 {
+		c.since = time.Now()
+		c.forced = false
 	}
-	return revoked
+	c.bytes.Add(n)
+	b.held.Add(c, c.owner, n)
+}
+
+// drop must be the last use of the claim: without bytes, it can be reset for another request.
+func (b *budget) drop(c *claim) {
+	b.held.Remove(c)
+	c.bytes.Store(0)
 }

@@ -35,8 +35,9 @@ type conn struct {
 	net.Conn
 	raw syscall.RawConn // nil if the connection has none
 	l   *listener
-	// owner is guarded by listener.mu.
-	owner fair.Owner
+	// owner is that of the last request, and has no token before the first. It is changed under
+	// listener.mu.
+	owner atomic.Pointer[fair.Owner]
 
 	// silent is when the node began to wait for the client to send or to read; unset while it does
 	// not wait.
@@ -70,12 +71,14 @@ type conn struct {
 }
 
 func newConn(l *listener, nc net.Conn) *conn {
-	c := &conn{Conn: nc, l: l, owner: fair.Client("", nc.RemoteAddr().String())}
+	c := &conn{Conn: nc, l: l}
+	owner := fair.Client("", nc.RemoteAddr().String())
+	c.owner.Store(&owner)
 	if sc, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = sc.SyscallConn()
 	}
 	c.send = c.sendSome
-	c.claim.reset(l.memory, c)
+	c.claim.reset(l.memory, c, owner)
 	c.inHeader.Store(true)
 	c.silent.Set(time.Now())
 	return c
@@ -115,8 +118,11 @@ type Client interface {
 	// reading ends, so that the client gets a response.
 	Cut()
 
-	// awaitSlot reports whether the connection is within the limit, or gets a slot soon.
-	awaitSlot(ctx context.Context) bool
+	// awaited reports whether the node waits for the client now, however briefly.
+	awaited() bool
+	// awaitSlot counts the connection for an owner. It reports whether the connection is within the
+	// limit, or gets a slot soon.
+	awaitSlot(ctx context.Context, owner fair.Owner) bool
 	// endRequest marks that the response is complete, and its writer must not be used any more.
 	endRequest()
 }
@@ -174,6 +180,15 @@ func (c *conn) Silent() time.Duration {
 	return 0
 }
 
+// awaited implements Client.
+func (c *conn) awaited() bool {
+	if c == nil {
+		return false
+	}
+	_, waits := c.silent.Since()
+	return waits
+}
+
 // endRequest implements Client: http.Server reports the end of a request.
 func (c *conn) endRequest() {}
 
@@ -226,7 +241,7 @@ func (c *conn) countHeader(part []byte) bool {
 	if c.secure {
 		excess *= secureGrowth
 	}
-	return c.claim.take(excess, skipQueue)
+	return c.claim.take(excess, atOnce)
 }
 
 var errLargeHeader = errors.New("no memory for the request's header")
@@ -279,11 +294,12 @@ func (c *conn) sendSome(fd uintptr) bool {
 
 func (c *conn) sendPiece(fd int, p []byte) (int, error) {
 	if len(p) >= largeWrite {
-		c.l.sending <- struct{}{}
+		turn := &fair.Claim{Owner: *c.owner.Load()}
+		_ = c.l.sending.Wait(context.Background(), turn) // the holders do not block
 		defer func() {
 			// Yield first; otherwise the next writer would run before all other goroutines.
 			runtime.Gosched()
-			<-c.l.sending
+			c.l.sending.Release(turn)
 		}()
 	}
 	return syscall.Write(fd, p)

@@ -2,10 +2,12 @@ package admission
 
 import (
 	"io"
+	"math"
 	"net"
 	"testing"
 	"time"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
@@ -65,8 +67,9 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 	stuck, _ := pair(t, l)
 	go func() { _, _ = io.Copy(io.Discard, reader) }()
 
-	for range cap(l.sending) { // take all tokens
-		l.sending <- struct{}{}
+	all := &fair.Claim{Size: math.MaxInt64}
+	if err := l.sending.Take(t.Context(), all); err != nil {
+		t.Fatal(err)
 	}
 	sent := write(large, largeWrite)
 	wantDone(t, "a small write", write(small, largeWrite-1))
@@ -75,9 +78,7 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 		t.Fatal("a large write needed no token")
 	case <-time.After(20 * time.Millisecond):
 	}
-	for range cap(l.sending) {
-		<-l.sending
-	}
+	l.sending.Release(all)
 	wantDone(t, "a large write", sent)
 
 	blocked := write(stuck, 64<<20)

@@ -7,11 +7,14 @@ var (
 	// silent.
 	ErrSlowBody = apierror.Overloaded("the request's body arrived too slowly while others needed the memory")
 
-	errNoMemory           = apierror.Overloaded("too many large requests and responses at the same time")
-	errTooManyConnections = apierror.Overloaded("too many connections at the same time")
-	errTooManyRequests    = apierror.Overloaded("too many requests at the same time")
-	errTooManyWaiting     = apierror.Overloaded("too many watches and waiting reads")
-	errClientRequests     = apierror.Overloaded("this client has too many requests in progress at the same time (http.client_share)")
-	errClientWaits        = apierror.Overloaded("this client has too many watches and waiting reads (http.client_share)")
+	errNoMemory           = beyondShare("large requests and responses at the same time")
+	errTooManyConnections = beyondShare("connections at the same time")
+	errTooManyRequests    = beyondShare("requests at the same time")
+	errTooManyWaiting     = beyondShare("watches and waiting reads")
 	errClientRate         = apierror.Overloaded("this client sends more requests a second than it may (http.client_rate)")
 )
+
+// beyondShare returns the error for an owner that has reached its share of a full pool.
+func beyondShare(things string) error {
+	return apierror.Overloaded("the node has too many " + things + ", and this client has used its share: use fewer, or try again later")
+}

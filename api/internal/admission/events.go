@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // eventBudget bounds the memory of the events that watches are sending. Watches share records, so
@@ -19,7 +20,7 @@ type eventBudget struct {
 	mu      sync.Mutex
 	bytes   int
 	records map[proto.Message]int // how many watches are sending each
-	by      map[*holder]struct{}
+	by      fair.Set[*holder]
 }
 
 // holder is a watch with the events that it is sending.
@@ -31,12 +32,12 @@ type holder struct {
 // newEventBudget returns a budget of limit bytes. Events of together at most small bytes do not
 // count.
 func newEventBudget(limit int64, small int) *eventBudget {
-	return &eventBudget{limit: int(limit), small: small, records: make(map[proto.Message]int), by: make(map[*holder]struct{})}
+	return &eventBudget{limit: int(limit), small: small, records: make(map[proto.Message]int)}
 }
 
 // take counts the events that a watch is about to send to client, until release is called. large
 // is false if they are too small to count.
-func (h *eventBudget) take(client Client, events []fsm.Event) (release func(), large bool) {
+func (h *eventBudget) take(client Client, owner fair.Owner, events []fsm.Event) (release func(), large bool) {
 	size := 0
 	for i := range events {
 		_, shared := recordOf(&events[i])
@@ -47,7 +48,7 @@ func (h *eventBudget) take(client Client, events []fsm.Event) (release func(), l
 	}
 	c := &holder{client, events}
 	h.mu.Lock()
-	h.by[c] = struct{}{}
+	h.by.Add(c, owner, int64(size))
 	h.count(events, 1)
 	h.mu.Unlock()
 	h.trim()
@@ -63,9 +64,12 @@ func (h *eventBudget) trim() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for h.bytes > h.limit {
-		if !h.endLongestSilent() {
+		longest, ok := longestSilent(&h.by, 0, func(c *holder) time.Duration { return c.client.Silent() })
+		if !ok {
 			return
 		}
+		h.drop(longest)
+		longest.client.Cut()
 	}
 }
 
@@ -107,22 +111,5 @@ func ownSize(e *fsm.Event) int {
 func (h *eventBudget) drop(c *holder) {
 	h.count(c.events, -1)
 	c.events = nil
-	delete(h.by, c)
-}
-
-// endLongestSilent reports whether there was a watch to end.
-func (h *eventBudget) endLongestSilent() bool {
-	var longest *holder
-	var most time.Duration
-	for c := range h.by {
-		if silent := c.client.Silent(); silent > most {
-			longest, most = c, silent
-		}
-	}
-	if longest == nil {
-		return false
-	}
-	h.drop(longest)
-	longest.client.Cut()
-	return true
+	h.by.Remove(c)
 }

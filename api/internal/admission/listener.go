@@ -19,8 +19,8 @@ const (
 	silenceGrace = time.Second
 	// firstRequestGrace replaces silenceGrace for a client that has not sent a request yet.
 	firstRequestGrace = 100 * time.Millisecond
-	// minorGrace replaces both for an address with at most a quarter of the connections of the
-	// largest one. Otherwise the largest could end every handshake over a slow network.
+	// minorGrace replaces both for a minor owner; see isMinor. Otherwise the largest owner could
+	// end every handshake and every download over a slow network.
 	minorGrace = 5 * time.Second
 	// searchInterval is the interval between searches for a silent client.
 	searchInterval = 10 * time.Millisecond
@@ -29,12 +29,12 @@ const (
 // listener limits the number of open connections. When the limit is reached, the connection that
 // has been silent for longest is closed. If none is silent, a few extra connections are accepted:
 // health checks on them are served at once, other requests when they get a slot. Package fair
-// shares both kinds among addresses. Any goroutine may use a listener.
+// shares both kinds among owners. Any goroutine may use a listener.
 type listener struct {
 	net.Listener
 	max, maxExtra int
 	memory        *budget
-	sending       chan struct{} // a semaphore that limits concurrent large writes
+	sending       *fair.Pool // limits concurrent large writes
 
 	mu          sync.Mutex
 	open, extra fair.Set[*conn] // with a slot, and without
@@ -56,7 +56,7 @@ type candidate struct {
 func newListener(l net.Listener, max int, memory *budget) *listener {
 	return &listener{
 		Listener: l, max: max, maxExtra: max/16 + 4, memory: memory,
-		sending: make(chan struct{}, (runtime.GOMAXPROCS(0)+1)/2),
+		sending: fair.NewPool(int64(runtime.GOMAXPROCS(0)+1) / 2),
 	}
 }
 
@@ -89,29 +89,29 @@ func (l *listener) Accept() (net.Conn, error) {
 func (l *listener) add(c *conn) (displaced *conn, ok bool) {
 	displaced = l.freeSilent()
 	if l.open.Len() < l.max {
-		l.open.Add(c, c.owner, 1)
+		l.open.Add(c, *c.owner.Load(), 1)
 		return displaced, displaced != nil
 	}
 	c.extra.Store(true)
-	return l.extra.Displace(c, c.owner, l.maxExtra)
+	return l.extra.Displace(c, *c.owner.Load(), l.maxExtra)
 }
 
 // promote tries to give a slot to an extra connection. It takes the slot of a busy connection only
-// from an address that keeps at least as many as that of c.
+// from an owner that keeps at least as many as that of c.
 func (l *listener) promote(c *conn) bool {
 	var displaced *conn
 	l.mu.Lock()
 	if l.extra.Has(c) {
 		displaced = l.freeSilent()
 		if l.open.Len() == l.max {
-			if victim, ok := l.open.Victim(c.owner, 1); ok {
+			if victim, ok := l.open.Victim(*c.owner.Load(), 1); ok {
 				displaced = l.open.Oldest(victim)
 				l.open.Remove(displaced)
 			}
 		}
 		if l.open.Len() < l.max {
 			l.extra.Remove(c)
-			l.open.Add(c, c.owner, 1)
+			l.open.Add(c, *c.owner.Load(), 1)
 			c.extra.Store(false)
 		}
 	}
@@ -124,8 +124,14 @@ func (l *listener) promote(c *conn) bool {
 
 // awaitSlot implements Client. On an extra connection it waits for a free slot, until silent
 // clients can be disconnected.
-func (c *conn) awaitSlot(ctx context.Context) bool {
-	if c == nil || !c.extra.Load() {
+func (c *conn) awaitSlot(ctx context.Context, owner fair.Owner) bool {
+	if c == nil {
+		return true
+	}
+	if *c.owner.Load() != owner {
+		c.setOwner(new(owner))
+	}
+	if !c.extra.Load() {
 		return true
 	}
 	ticker := time.NewTicker(searchInterval)
@@ -144,6 +150,14 @@ func (c *conn) awaitSlot(ctx context.Context) bool {
 			return false
 		}
 	}
+}
+
+func (c *conn) setOwner(o *fair.Owner) {
+	c.l.mu.Lock()
+	defer c.l.mu.Unlock()
+	c.owner.Store(o)
+	c.l.open.Move(c, *o)
+	c.l.extra.Move(c, *o)
 }
 
 // freeSilent frees a slot if none is free. It removes and returns the connection that has been
@@ -175,17 +189,19 @@ func (l *listener) freeSilent() *conn {
 // that many new connections do not each cost a search of all.
 func (l *listener) search() []candidate {
 	var found []candidate
-	most, _ := l.open.Held(l.open.Largest())
 	for c := range l.open.All() {
-		held, _ := l.open.Held(c.owner)
+		silent, _ := c.silent.Since()
+		if silent <= firstRequestGrace {
+			continue
+		}
 		enough := silenceGrace
 		switch {
-		case held <= most/4:
+		case isMinor(&l.open, *c.owner.Load()):
 			enough = minorGrace
 		case !c.served.Load():
 			enough = firstRequestGrace
 		}
-		if silent, _ := c.silent.Since(); silent > enough {
+		if silent > enough {
 			found = append(found, candidate{c, silent})
 		}
 	}

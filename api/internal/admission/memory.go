@@ -99,7 +99,7 @@ func (t *Ticket) takeRetained(n int) error {
 		return nil
 	}
 	missing := int64(t.sizes.retained) - t.retained.bytes.Load()
-	if !t.retained.take(missing, inOrder) {
+	if !t.retained.take(missing, atOnce) {
 		return errNoMemory
 	}
 	return nil
@@ -188,8 +188,7 @@ func (t *Ticket) ReleaseBuffers() {
 	t.buffers.release()
 }
 
-// MemoryLost reports whether other requests have taken the memory of the body or the header because
-// the client was silent.
+// MemoryLost reports whether other requests have taken the memory of the body or the header.
 func (t *Ticket) MemoryLost() bool { return t.buffers.lost.Load() || t.retained.lost.Load() }
 
 // RetainsUncounted reports whether the request keeps a Header or Retained data for which it has
@@ -218,7 +217,7 @@ func (t *Ticket) FlushIfLarge() bool {
 // It needs the events instead of their size, because a record counts once for all watches. large is
 // false if they are too small to count.
 func (t *Ticket) TakeEvents(events []fsm.Event) (release func(), large bool) {
-	return t.pools.events.take(t.client, events)
+	return t.pools.events.take(t.client, t.owner, events)
 }
 
 // TrimEvents ends the watches of silent clients while the events of all watches exceed their

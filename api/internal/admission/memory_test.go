@@ -44,10 +44,10 @@ func TestWhatEachUseTakes(t *testing.T) {
 	}
 }
 
-// exhaust returns a ticket that has all memory of p.
+// exhaust returns a ticket of host 1 that has all memory of p.
 func exhaust(t *testing.T, p *Pools) *Ticket {
 	t.Helper()
-	ticket := open(t.Context(), p, "9")
+	ticket := open(t.Context(), p, "1")
 	for _, use := range []Use{Body, Decoded, Retained} {
 		require.NoError(t, ticket.Take(use, maxMemory))
 	}

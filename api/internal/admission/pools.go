@@ -9,6 +9,8 @@ import (
 	"net"
 	"runtime"
 	"time"
+
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Config has the sizes of the pools. It has no defaults.
@@ -16,7 +18,7 @@ type Config struct {
 	// These are the fields of api.Config with the same names.
 	MaxConnections          int
 	MaxInFlight, MaxWaiting int
-	ClientShare, ClientRate int
+	ClientRate              int
 	MaxMemory               int64
 
 	// MemoryTimeout bounds one wait for memory.
@@ -27,16 +29,18 @@ type Config struct {
 	WriteTimeout time.Duration
 }
 
-// minTurns is how many requests may build a response at the same time on a node with few
-// processors. Some of them wait for the disk.
-const minTurns = 8
+// turns returns how many requests may build a response at the same time. A node with few processors
+// has more turns than processors, because some requests wait for the disk.
+func turns() int { return max(8, runtime.GOMAXPROCS(0)) }
 
 // Pools has the resources that the requests of one server share. It is safe for concurrent use.
 type Pools struct {
 	cfg      Config
 	listener *listener // nil until Listen
-	requests *requests
-	turns    chan struct{} // a semaphore; see Ticket.TakeTurn
+	rates    *rates
+	inFlight *fair.Pool
+	waiting  *fair.Pool
+	turns    *fair.Pool // see Ticket.TakeTurn
 	slots    map[Job]*slots
 
 	// The memory budgets are separate, because a request holds memory of one while it waits for
@@ -51,8 +55,10 @@ type Pools struct {
 func New(cfg Config) *Pools {
 	return &Pools{
 		cfg:      cfg,
-		requests: newRequests(cfg),
-		turns:    make(chan struct{}, max(minTurns, runtime.GOMAXPROCS(0))),
+		rates:    newRates(cfg.ClientRate),
+		inFlight: fair.NewPool(int64(cfg.MaxInFlight)),
+		waiting:  fair.NewPool(int64(cfg.MaxWaiting)),
+		turns:    fair.NewPool(int64(turns())),
 		slots:    jobSlots(cfg.StallTimeout),
 		buffers:  newBudget(cfg.MaxMemory),
 		decoded:  newBudget(cfg.MaxMemory / 2),
@@ -77,10 +83,10 @@ func (p *Pools) Connections() int {
 }
 
 // InFlight returns the number of requests in progress.
-func (p *Pools) InFlight() int64 { return p.requests.inFlight.Load() }
+func (p *Pools) InFlight() int64 { return p.inFlight.Used() }
 
 // Waiting returns the number of watches and blocking reads that wait.
-func (p *Pools) Waiting() int64 { return p.requests.waiting.Load() }
+func (p *Pools) Waiting() int64 { return p.waiting.Used() }
 
 // BufferBytes returns the memory that bodies, responses and incomplete headers have taken. It can
 // exceed Config.MaxMemory; see [Response].

@@ -73,7 +73,7 @@ func (c *conn) awaitHeader() {
 	var displaced *conn
 	c.l.mu.Lock()
 	if !c.closed.Load() {
-		displaced, _ = c.l.headers.Displace(c, c.owner, maxHeaders)
+		displaced, _ = c.l.headers.Displace(c, *c.owner.Load(), maxHeaders)
 	}
 	c.l.mu.Unlock()
 	if displaced != nil {

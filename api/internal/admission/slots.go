@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Job is a kind of request that can take up to an hour. Each kind has a few slots.
@@ -34,62 +35,70 @@ func jobSlots(timeout time.Duration) map[Job]*slots {
 
 // slots limits the requests of one kind that can take up to an hour. When all slots are taken, a
 // new request replaces the one whose client has been silent for longest, if that exceeds a timeout.
+// Otherwise it replaces the newest one of a larger owner.
 type slots struct {
 	max     int
 	timeout time.Duration
 	busy    error
 
 	mu    sync.Mutex
-	taken map[*slot]struct{}
+	taken fair.Set[*slot]
 }
 
 // newSlots returns n slots. busy is the text of the error when all are taken.
 func newSlots(n int, timeout time.Duration, busy string) *slots {
 	err := apierror.Overloaded(busy)
 	err.RetryAfter = 5
-	return &slots{max: n, timeout: timeout, busy: err, taken: map[*slot]struct{}{}}
+	return &slots{max: n, timeout: timeout, busy: err}
 }
 
 // slot is the slot of one request.
 type slot struct {
 	of     *slots
 	client Client
+	waits  *interrupter
 	lost   atomic.Bool
 }
 
-// take takes a slot for the request of client. The caller must release it.
-func (s *slots) take(client Client) (*slot, error) {
+// take takes a slot for a request. The caller must release it.
+func (s *slots) take(t *Ticket) (*slot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.taken) == s.max && !s.endLongestSilent() {
+	if s.taken.Len() == s.max {
+		s.freeFor(t.owner)
+	}
+	if s.taken.Len() == s.max {
 		return nil, s.busy
 	}
-	one := &slot{of: s, client: client}
-	s.taken[one] = struct{}{}
+	one := &slot{of: s, client: t.client, waits: &t.waits}
+	s.taken.Add(one, t.owner, 1)
 	return one, nil
 }
 
-// endLongestSilent reports whether it has freed a slot. The caller holds mu.
-func (s *slots) endLongestSilent() bool {
-	var longest *slot
-	most := s.timeout
-	for one := range s.taken {
-		if silent := one.client.Silent(); silent > most {
-			longest, most = one, silent
-		}
+// freeFor ends a job that must give way to an owner, if there is one. The caller holds mu.
+func (s *slots) freeFor(o fair.Owner) {
+	silent, ok := longestSilent(&s.taken, s.timeout, func(one *slot) time.Duration { return one.client.Silent() })
+	if ok {
+		silent.lost.Store(true)
+		s.taken.Remove(silent)
+		silent.client.Cut()
+		return
 	}
-	if longest == nil {
-		return false
+	larger, ok := s.taken.Victim(o, 1)
+	if !ok {
+		return
 	}
-	longest.lost.Store(true)
-	delete(s.taken, longest)
-	longest.client.Cut()
-	return true
+	newest := s.taken.Newest(larger)
+	s.taken.Remove(newest)
+	cut := newest.waits.evict(newest.client, s.busy)
+	if cut {
+		newest.client.Cut()
+	}
 }
 
 // release gives the slot back.
 func (s *slot) release() {
 	s.of.mu.Lock()
 	defer s.of.mu.Unlock()
-	delete(s.of.taken, s)
+	s.of.taken.Remove(s)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // stream is one request on an HTTP/2 connection. A client may be silent on one stream and busy on
@@ -42,7 +43,15 @@ func (c *conn) work(by int) {
 }
 
 // awaitSlot implements Client.
-func (s *stream) awaitSlot(ctx context.Context) bool { return s.conn.awaitSlot(ctx) }
+func (s *stream) awaitSlot(ctx context.Context, owner fair.Owner) bool {
+	return s.conn.awaitSlot(ctx, owner)
+}
+
+// awaited implements Client.
+func (s *stream) awaited() bool {
+	_, waits := s.silent.Since()
+	return waits
+}
 
 // AwaitBody implements Client.
 func (s *stream) AwaitBody() {

@@ -1,6 +1,8 @@
 package admission
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -10,14 +12,48 @@ import (
 
 // Ticket records what one request has taken from the pools. Its life is Open, any other methods,
 // Finish and Close; then it can be opened for another request. It is not safe for concurrent use.
-//
-// A parameter tokenID is the id of the request's token; "" if it has none, or is not authorized
-// yet.
 type Ticket struct {
 	pools *Pools
 	// Other goroutines revoke claims, so Close must not overwrite these with the rest.
 	buffers, decoded, retained claim
+	inFlight, waiting, turn    place
 	ticketState
+}
+
+// place is a ticket's claim of one unit of a pool.
+type place struct {
+	pool  *fair.Pool
+	claim fair.Claim
+	taken bool
+}
+
+// take takes the place unless the ticket has it. An owner beyond its share gets refusal, or waits
+// if that is nil.
+func (p *place) take(t *Ticket, refusal error) (err error) {
+	if p.taken {
+		return nil
+	}
+	p.claim.Owner = t.owner
+	if refusal == nil {
+		err = p.pool.Wait(t.request.Context(), &p.claim)
+	} else {
+		err = p.pool.Take(t.request.Context(), &p.claim)
+	}
+	switch {
+	case errors.Is(err, fair.ErrShare):
+		return refusal
+	case err != nil:
+		return apierror.ErrClientGone
+	}
+	p.taken = true
+	return nil
+}
+
+func (p *place) release() {
+	if p.taken {
+		p.taken = false
+		p.pool.Release(&p.claim)
+	}
 }
 
 // ticketState is the part of a Ticket that Close clears.
@@ -28,16 +64,24 @@ type ticketState struct {
 	exempt  bool
 	owner   fair.Owner
 
-	counted    counted
-	endWaiting func() // nil if the request does not count for MaxWaiting
-	hasTurn    bool
-	slot       *slot // nil if the request is no job
-	waited     time.Duration
-	sizes      sizes
+	waits  interrupter
+	slot   *slot // nil if the request is no job
+	waited time.Duration
+	sizes  sizes
 }
 
 // NewTicket returns a closed ticket.
-func (p *Pools) NewTicket() *Ticket { return &Ticket{pools: p} }
+func (p *Pools) NewTicket() *Ticket {
+	t := &Ticket{pools: p}
+	t.buffers.waits = &t.waits
+	t.decoded.waits = &t.waits
+	t.retained.waits = &t.waits
+	t.inFlight.pool = p.inFlight
+	t.turn.pool = p.turns
+	t.waiting.pool = p.waiting
+	t.waiting.claim.Revoke = func() { t.waits.interrupt(errTooManyWaiting) }
+	return t
+}
 
 // Open assigns the ticket to a request, and returns the writer that the response must use. An
 // exempt request, such as a health check, needs neither admission nor a turn. Its memory counts.
@@ -46,18 +90,16 @@ func (t *Ticket) Open(w http.ResponseWriter, r *http.Request, exempt bool) http.
 	t.exempt = exempt
 	t.owner = fair.Client("", r.RemoteAddr)
 	t.client, t.writer = clientOf(w, r)
-	t.buffers.reset(t.pools.buffers, t.client)
-	t.decoded.reset(t.pools.decoded, t.client)
-	t.retained.reset(t.pools.retained, t.client)
+	t.buffers.reset(t.pools.buffers, t.client, t.owner)
+	t.decoded.reset(t.pools.decoded, t.client, t.owner)
+	t.retained.reset(t.pools.retained, t.client, t.owner)
 	return t.writer
 }
 
 // Finish stops counting the request as in progress or as waiting. The request keeps its memory
 // until Close, because the client may not have read the response yet.
 func (t *Ticket) Finish() {
-	if t.endWaiting != nil {
-		t.endWaiting()
-	}
+	t.waiting.release()
 	t.Leave()
 }
 
@@ -76,46 +118,61 @@ func (t *Ticket) Owner() fair.Owner { return t.owner }
 // Client returns the sender of the request. Unlike the ticket, other goroutines may use it.
 func (t *Ticket) Client() Client { return t.client }
 
-// AdmitConnection returns nil if the request's connection is within Config.MaxConnections. On an
-// extra connection it waits for that for up to 2 s. After an error the connection should be closed.
-func (t *Ticket) AdmitConnection() error {
-	if t.exempt || t.client.awaitSlot(t.request.Context()) {
+// SetToken makes the request count for a verified token. Until then it counts as one without a
+// token. Call it before Accept, or such callers could get the request refused.
+func (t *Ticket) SetToken(id string) {
+	t.owner.Group = id
+	t.buffers.setOwner(t.owner)
+	t.decoded.setOwner(t.owner)
+	t.retained.setOwner(t.owner)
+}
+
+// Accept counts the request for the rate of its owner, and its connection for the owner's share. On
+// an extra connection it waits for a regular slot for up to 2 s; without one, the connection is
+// closed after the response. Call it once.
+func (t *Ticket) Accept() error {
+	if t.exempt {
 		return nil
 	}
-	return errTooManyConnections
+	hasSlot := t.client.awaitSlot(t.request.Context(), t.owner)
+	if !hasSlot {
+		t.writer.Header().Set("Connection", "close")
+		return errTooManyConnections
+	}
+	withinRate := t.pools.rates.allow(t.owner)
+	if !withinRate {
+		return errClientRate
+	}
+	return nil
 }
 
-// Admit counts the request as in progress for the node, its address and its token, and refuses it
-// if one of them has too many. It does nothing if the request counts already.
-func (t *Ticket) Admit(tokenID string) error {
-	if t.exempt || t.counted.inFlight {
+// Admit counts the request as in progress, unless it counts already. If the node has too many, an
+// owner that has used its share is refused, and any other waits until the next request ends.
+func (t *Ticket) Admit() error {
+	if t.exempt {
 		return nil
 	}
-	if err := t.pools.requests.begin(&t.counted, addressOf(t.request.RemoteAddr)); err != nil {
-		return err
-	}
-	return t.AdmitToken(tokenID)
+	return t.inFlight.take(t, errTooManyRequests)
 }
 
-// AdmitToken completes an Admit that came before the token was known. It does nothing if the
-// request is not admitted yet.
-func (t *Ticket) AdmitToken(tokenID string) error {
-	t.owner.Group = tokenID
-	return t.pools.requests.beginForToken(&t.counted, clientID{token: tokenID})
-}
+// Leave undoes Admit. Call it before anything whose duration the client decides, because a request
+// in progress cannot be revoked.
+func (t *Ticket) Leave() { t.inFlight.release() }
 
-// Leave undoes Admit.
-func (t *Ticket) Leave() { t.pools.requests.end(&t.counted) }
+// OnRevoke names the function that ends the request's wait or job, until stop is called. The pools
+// call it with an error for the client when the request must give way to a smaller owner. It must
+// not block.
+func (t *Ticket) OnRevoke(end context.CancelCauseFunc) (stop func()) {
+	previous := t.waits.swap(end)
+	return func() { t.waits.swap(previous) }
+}
 
 // BeginWait is for a watch or a blocking read, which uses only a connection and little memory while
 // it waits. The request ends its turn, and counts for MaxWaiting instead of MaxInFlight until
-// Finish. Call end after the wait.
-func (t *Ticket) BeginWait(tokenID string) (end func(), err error) {
-	if t.endWaiting == nil {
-		t.endWaiting, err = t.pools.requests.wait(addressOf(t.request.RemoteAddr), clientID{token: tokenID})
-		if err != nil {
-			return nil, err
-		}
+// Finish. The wait must use OnRevoke. Call end after it.
+func (t *Ticket) BeginWait() (end func(), err error) {
+	if err := t.waiting.take(t, errTooManyWaiting); err != nil {
+		return nil, err
 	}
 	t.Leave()
 	t.EndTurn()
@@ -125,7 +182,7 @@ func (t *Ticket) BeginWait(tokenID string) (end func(), err error) {
 
 // BeginJob takes one of the slots for a kind of job, without waiting. Call end to release it.
 func (t *Ticket) BeginJob(j Job) (end func(), err error) {
-	slot, err := t.pools.slots[j].take(t.client)
+	slot, err := t.pools.slots[j].take(t)
 	t.slot = slot
 	if err != nil {
 		return nil, err
@@ -147,31 +204,20 @@ func (t *Ticket) Waited() time.Duration { return t.waited }
 // TakeTurn waits until the request may build its response. No budget counts a response before it
 // is built, so the number of turns bounds that memory. The only error is apierror.ErrClientGone.
 func (t *Ticket) TakeTurn() error {
-	if t.hasTurn || t.exempt {
+	if t.exempt {
 		return nil
 	}
-	select {
-	case t.pools.turns <- struct{}{}:
-		t.hasTurn = true
-		return nil
-	case <-t.request.Context().Done():
-		return apierror.ErrClientGone
-	}
+	return t.turn.take(t, nil)
 }
 
 // EndTurn lets another request build its response. Call it before anything that may wait, and when
 // the handler has returned. It does nothing if the request has no turn.
-func (t *Ticket) EndTurn() {
-	if t.hasTurn {
-		t.hasTurn = false
-		<-t.pools.turns
-	}
-}
+func (t *Ticket) EndTurn() { t.turn.release() }
 
 // WithoutTurn runs work that may wait. If the request has a turn, it ends it first, and takes a new
 // one if work succeeds.
 func (t *Ticket) WithoutTurn(work func() error) error {
-	hadTurn := t.hasTurn
+	hadTurn := t.turn.taken
 	t.EndTurn()
 	if err := work(); err != nil || !hadTurn {
 		return err

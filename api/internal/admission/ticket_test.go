@@ -15,10 +15,10 @@ import (
 
 const maxMemory, memoryTimeout, stallTimeout = 1 << 20, 10 * time.Second, 5 * time.Second
 
-// smallPools admits two requests and two waits, and one of each for a client.
+// smallPools admits two requests and two waits.
 func smallPools() *Pools {
 	return New(Config{
-		MaxInFlight: 2, MaxWaiting: 2, ClientShare: 50,
+		MaxInFlight: 2, MaxWaiting: 2,
 		MaxMemory: maxMemory, MemoryTimeout: memoryTimeout, StallTimeout: stallTimeout,
 	})
 }
@@ -33,51 +33,17 @@ func open(ctx context.Context, p *Pools, host string) *Ticket {
 	return ticket
 }
 
-func TestAdmitAndBeginWait(t *testing.T) {
-	type client struct{ host, token string }
-	for name, tt := range map[string]struct {
-		clients     []client
-		admit, wait error // of the last client
-	}{
-		"two clients":   {[]client{{"1", "a"}, {"2", "b"}}, nil, nil},
-		"no tokens":     {[]client{{"1", ""}, {"2", ""}}, nil, nil},
-		"one address":   {[]client{{"1", "a"}, {"1", "b"}}, errClientRequests, errClientWaits},
-		"one token":     {[]client{{"1", "a"}, {"2", "a"}}, errClientRequests, errClientWaits},
-		"three clients": {[]client{{"1", "a"}, {"2", "b"}, {"3", "c"}}, errTooManyRequests, errTooManyWaiting},
-	} {
-		t.Run(name, func(t *testing.T) {
-			p := smallPools()
-			var tickets []*Ticket
-			var admit, wait error
-			for _, c := range tt.clients {
-				working, waiting := open(t.Context(), p, c.host), open(t.Context(), p, c.host)
-				admit = working.Admit(c.token)
-				_, wait = waiting.BeginWait(c.token)
-				tickets = append(tickets, working, waiting)
-			}
-			require.ErrorIs(t, admit, tt.admit)
-			require.ErrorIs(t, wait, tt.wait)
-			for _, ticket := range tickets {
-				ticket.Finish()
-			}
-			require.Zero(t, p.InFlight())
-			require.Zero(t, p.Waiting())
-			require.Empty(t, p.requests.clients.by)
-		})
-	}
-}
-
 func TestAWaitingRequestIsNotInProgress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := smallPools()
 		ticket := open(t.Context(), p, "1")
-		require.NoError(t, ticket.Admit("a"))
+		require.NoError(t, ticket.Admit())
 		for range 2 { // a blocking read may wait several times, and counts once
 			require.NoError(t, ticket.TakeTurn())
-			end, err := ticket.BeginWait("a")
+			end, err := ticket.BeginWait()
 			require.NoError(t, err)
 			require.Zero(t, p.InFlight())
-			require.Empty(t, p.turns)
+			require.Zero(t, p.turns.Used())
 			time.Sleep(time.Minute)
 			end()
 		}
@@ -89,7 +55,7 @@ func TestAWaitingRequestIsNotInProgress(t *testing.T) {
 func TestTurns(t *testing.T) {
 	p := smallPools()
 	var last *Ticket
-	for range cap(p.turns) {
+	for range turns() {
 		last = open(t.Context(), p, "1")
 		require.NoError(t, last.TakeTurn())
 	}
@@ -101,10 +67,10 @@ func TestTurns(t *testing.T) {
 	require.NoError(t, late.TakeTurn())
 
 	require.NoError(t, last.WithoutTurn(func() error {
-		require.Len(t, p.turns, cap(p.turns)-1)
+		require.EqualValues(t, turns()-1, p.turns.Used())
 		return nil
 	}))
-	require.Len(t, p.turns, cap(p.turns))
+	require.EqualValues(t, turns(), p.turns.Used())
 }
 
 func TestAJobReplacesOneWithASilentClient(t *testing.T) {

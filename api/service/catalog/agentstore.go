@@ -78,7 +78,7 @@ func (s agentStore) report(ctx context.Context, c *request.Caller, u *command.Ch
 
 // write admits a request, runs save and sets the caller's position.
 func (s agentStore) write(c *request.Caller, save func() error) error {
-	if err := c.Ticket().Admit(c.TokenID()); err != nil {
+	if err := c.Ticket().Admit(); err != nil {
 		return err
 	}
 	err := save()

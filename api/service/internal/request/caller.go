@@ -217,7 +217,11 @@ func (a *access) renew(tokens *acl.State, now int64) error {
 // Authorize identifies the caller and checks the permission of the route. name is the key or the
 // service in the path, for a permission of OnNamed.
 func (c *Caller) Authorize(ctx context.Context, name []byte) error {
-	return c.backend.role.authorize(ctx, c, name)
+	err := c.backend.role.authorize(ctx, c, name)
+	if token := c.Token(); token != nil {
+		c.ticket.SetToken(token.ID)
+	}
+	return err
 }
 
 func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
@@ -228,6 +232,7 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 		return nil
 	case p.IsOpen():
 		c.who = unprivileged
+		c.countForToken()
 		return nil
 	}
 	if err := c.confirmTokens(ctx); err != nil {
@@ -240,6 +245,19 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 		return err
 	}
 	return Require(c, p.For(name))
+}
+
+// countForToken lets a request that needs no token use the share of the one that it has anyway.
+func (c *Caller) countForToken() {
+	secret := c.origin.Secret()
+	if secret == "" {
+		return
+	}
+	tokens, _ := c.backend.node.ACL()
+	who, err := tokens.Authenticate(secret, c.backend.node.ClusterTime())
+	if err == nil && who.Token != nil {
+		c.ticket.SetToken(who.Token.ID)
+	}
 }
 
 // Reauthorize is for a request whose body has arrived. The client may have taken long to send it,

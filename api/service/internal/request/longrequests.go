@@ -147,12 +147,13 @@ func BeginWait(ctx context.Context, c *Caller) error {
 }
 
 // LongContext returns a context for a request that waits or streams. It also ends when the node
-// drains, stops being readable or loses a leader that the request needs, and when the token no
-// longer allows the request.
+// drains, stops being readable or loses a leader that the request needs, when the token no longer
+// allows the request, and when the request must give way to a smaller owner.
 func LongContext(ctx context.Context, c *Caller) (context.Context, context.CancelFunc) {
 	ctx, cancel := c.backend.UntilDrained(ctx)
 	leave := c.backend.long.enter(c, cancel)
-	return ctx, func() { leave(); cancel(nil) }
+	stop := c.ticket.OnRevoke(cancel)
+	return ctx, func() { stop(); leave(); cancel(nil) }
 }
 
 // EnterWaiting counts the request as a watch or a blocking read, unless the node is stopping. leave
@@ -161,16 +162,17 @@ func EnterWaiting(c *Caller) (leave func(), err error) {
 	if c.backend.Draining() {
 		return nil, apierror.ErrDraining
 	}
-	return c.ticket.BeginWait(c.TokenID())
+	return c.ticket.BeginWait()
 }
 
 // WaitElsewhere counts a request that waits at another node as a watch or a blocking read, until
-// leave is called. Drain calls end with ErrDraining.
+// leave is called. Drain calls end with ErrDraining, and a revocation with its error.
 func (c *Caller) WaitElsewhere(end context.CancelCauseFunc) (leave func(), err error) {
 	done, err := EnterWaiting(c)
 	if err != nil {
 		return nil, err
 	}
 	stop := context.AfterFunc(c.backend.stopping, func() { end(apierror.ErrDraining) })
-	return func() { stop(); done() }, nil
+	stopRevoke := c.ticket.OnRevoke(end)
+	return func() { stopRevoke(); stop(); done() }, nil
 }

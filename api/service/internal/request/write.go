@@ -29,7 +29,7 @@ func Apply(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*co
 
 // Admit returns an error if the caller may not propose a command now.
 func Admit(c *Caller, m proto.Message) error {
-	if err := c.ticket.Admit(c.TokenID()); err != nil { // a request with a body that the handler does not read
+	if err := c.ticket.Admit(); err != nil { // a request with a body that the handler does not read
 		return err
 	}
 	if err := c.mayPropose(m); err != nil {
@@ -47,7 +47,7 @@ func Propose(ctx context.Context, c *Caller, t command.Type, m proto.Message) (*
 // its host. The permission of Require then replaces the permissions for the parts of the batch.
 func ApplyAsOwner(ctx context.Context, c *Caller, b *command.Batch) (*command.Result, error) {
 	NoteNames(c, b)
-	if err := c.ticket.Admit(c.TokenID()); err != nil {
+	if err := c.ticket.Admit(); err != nil {
 		return nil, err
 	}
 	if err := c.backend.MayWrite(); err != nil {

@@ -160,8 +160,6 @@ func (a *Agent) serve(cfg Config) {
 		func() string { return *a.store.file.datacenter.Load() })
 	root := native.HostSurface()
 	v1.Fallback, root.Fallback = &others, &others
-	// All callers have the same address, so they need no shares.
-	cfg.API.ClientShare = 100
 	cfg.API.MaxMemory = requestMemory
 	cfg.API.Registerer = cfg.Metrics
 	a.api = api.New(cfg.API, svc, root, v1)

@@ -1,0 +1,24 @@
+package admission
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// Owners that are gone take no memory, however many there were.
+func TestIdleOwnersAreForgotten(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRates(10)
+		for i := range 10 * fewOwners {
+			require.True(t, r.allow(fair.Owner{Member: strconv.Itoa(i)}))
+			time.Sleep(time.Millisecond)
+		}
+		require.LessOrEqual(t, len(r.by), fewOwners)
+	})
+}

@@ -1,0 +1,74 @@
+package admission
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/neogan74/konsul/internal/fair"
+)
+
+// isMinor reports whether an owner has at most a quarter of what the largest one has. Such an owner
+// is not the reason why a pool is full. The set must not be empty.
+func isMinor[T comparable](held *fair.Set[T], o fair.Owner) bool {
+	own, largest := held.Compare(o, held.Largest())
+	return own <= largest/4
+}
+
+// longestSilent returns the item whose client has been silent for longest, if that exceeds grace.
+// The silence of a minor owner counts only after minorGrace.
+func longestSilent[T comparable](held *fair.Set[T], grace time.Duration, silence func(T) time.Duration) (longest T, ok bool) {
+	most := grace
+	for item := range held.All() {
+		silent := silence(item)
+		if silent > most && isMinor(held, held.OwnerOf(item)) {
+			silent -= minorGrace
+		}
+		if silent > most {
+			longest, most = item, silent
+		}
+	}
+	return longest, most > grace
+}
+
+// interrupter lets a pool end the wait of a request that must give way to a smaller owner, so that
+// its client gets a response. It is safe for concurrent use.
+//
+// A pool calls interrupt under its own lock, before it forgets the request. Otherwise the ticket
+// could belong to the next request already.
+type interrupter struct {
+	mu    sync.Mutex
+	end   context.CancelCauseFunc // nil while the request does not wait
+	cause error                   // nil until interrupt
+}
+
+// interrupt ends the current wait and all later ones. It reports whether the request was waiting.
+func (i *interrupter) interrupt(cause error) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.cause = cause
+	if i.end == nil {
+		return false
+	}
+	i.end(cause)
+	return true
+}
+
+// evict interrupts a request that must release its resources now. It reports whether the caller
+// must also cut off the client, because the request is not in a wait that has just ended.
+func (i *interrupter) evict(client Client, cause error) (cut bool) {
+	wasWaiting := i.interrupt(cause)
+	return !wasWaiting || client.awaited()
+}
+
+// swap sets the function that ends the current wait, and returns the previous one.
+func (i *interrupter) swap(end context.CancelCauseFunc) context.CancelCauseFunc {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	previous := i.end
+	i.end = end
+	if end != nil && i.cause != nil {
+		end(i.cause)
+	}
+	return previous
+}

@@ -1,0 +1,121 @@
+package admission
+
+import (
+	"context"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// withToken returns the ticket of a request that has a token, from the address of the first
+// stranger.
+func withToken(t *testing.T, p *Pools) *Ticket {
+	ticket := open(t.Context(), p, "0")
+	ticket.SetToken("app")
+	return ticket
+}
+
+// Strangers fill a pool from many addresses with requests that never end and are never silent.
+func TestAFullPoolServesASmallerOwner(t *testing.T) {
+	memory := func(use Use) func(*Ticket) error {
+		return func(ticket *Ticket) error { return ticket.Take(use, maxMemory/16) }
+	}
+	for name, tt := range map[string]struct {
+		take   func(*Ticket) error
+		places int
+		waits  time.Duration
+	}{
+		"waits":     {func(ticket *Ticket) error { _, err := ticket.BeginWait(); return err }, 2, 0},
+		"jobs":      {func(ticket *Ticket) error { _, err := ticket.BeginJob(TransferJob); return err }, 4, 0},
+		"filters":   {memory(Retained), 8, 0},
+		"responses": {memory(Response), 32, 0},
+		"bodies":    {memory(Body), 16, holdGrace},
+		"documents": {memory(Decoded), 8, holdGrace},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			p := smallPools()
+			var causes []error
+			for i := range tt.places {
+				stranger := open(t.Context(), p, strconv.Itoa(i))
+				stranger.OnRevoke(func(cause error) { causes = append(causes, cause) })
+				require.NoError(t, tt.take(stranger))
+			}
+
+			begin := time.Now()
+			require.NoError(t, tt.take(withToken(t, p)))
+			require.Equal(t, tt.waits, time.Since(begin))
+
+			refusal := tt.take(open(t.Context(), p, "200"))
+			require.Error(t, refusal, "a new address does not enlarge the share of strangers")
+			require.Equal(t, []error{refusal}, causes)
+		})
+	}
+}
+
+func TestASmallerOwnerGetsTheNextTurn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := smallPools()
+		first := open(t.Context(), p, "0")
+		require.NoError(t, first.TakeTurn())
+		for i := range 2 * turns() {
+			go func() { _ = open(t.Context(), p, strconv.Itoa(i)).TakeTurn() }()
+		}
+		synctest.Wait()
+		time.AfterFunc(time.Second, first.EndTurn)
+		require.NoError(t, withToken(t, p).TakeTurn())
+	})
+}
+
+// A blocking read can lose its slot between two waits.
+func TestARevocationEndsTheNextWait(t *testing.T) {
+	p := smallPools()
+	tickets := []*Ticket{open(t.Context(), p, "1"), open(t.Context(), p, "1"), withToken(t, p)}
+	for _, ticket := range tickets {
+		_, err := ticket.BeginWait()
+		require.NoError(t, err)
+	}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	tickets[1].OnRevoke(cancel)
+	require.ErrorIs(t, context.Cause(ctx), errTooManyWaiting)
+}
+
+func TestSmallRequestsOfOneOwnerDoNotBlockALargeDraftOfAnother(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := smallPools()
+		for range 32 {
+			go func() {
+				for t.Context().Err() == nil {
+					stranger := open(t.Context(), p, "0")
+					_ = stranger.Take(Body, maxMemory/16)
+					select {
+					case <-time.After(holdGrace / 10):
+					case <-t.Context().Done():
+					}
+					stranger.Close()
+				}
+			}()
+		}
+		synctest.Wait()
+		read := withToken(t, p)
+		require.Error(t, read.Take(Draft, largeSize))
+		require.NoError(t, read.AwaitDraft())
+	})
+}
+
+func TestTheLargestOwnerDoesNotEndASlowUploadOfAMinorOne(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := smallPools()
+		slow, stranger := withToken(t, p), open(t.Context(), p, "0")
+		require.NoError(t, slow.Take(Body, maxMemory/16))
+		require.NoError(t, stranger.Take(Body, maxMemory/16*15))
+		slow.Client().AwaitBody()
+		time.Sleep(minorGrace)
+		require.Error(t, stranger.Take(Draft, maxMemory/16))
+		require.False(t, slow.MemoryLost())
+	})
+}
