@@ -12,6 +12,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 	"github.com/neogan74/konsul/raftstore/restore"
@@ -137,9 +138,20 @@ func mayRetry(err error) bool {
 		!errors.Is(err, ErrNotMember) && !errors.Is(err, ErrWrongCluster)
 }
 
+// maxForwardedBytes bounds the large commands for which a follower awaits the leader's response.
+// All its writes and reads use one connection, and would wait behind more.
+const maxForwardedBytes = 2 * maxBatchBytes
+
 func (s *Store) tryApply(ctx context.Context, data []byte) (*command.Result, error) {
 	if s.raft.State() == raft.Leader {
 		return s.propose(ctx, data)
+	}
+	if len(data) > smallProposal {
+		claim := &fair.Claim{Owner: fair.FromContext(ctx), Size: int64(len(data))}
+		if err := s.forwarding.Wait(ctx, claim); err != nil {
+			return nil, errWaitedTooLong(ctx)
+		}
+		defer s.forwarding.Release(claim)
 	}
 	id, addr, ok := s.Leader()
 	if !ok || id == s.id.NodeID() {
@@ -186,8 +198,8 @@ func (s *Store) remoteApply(addr string, err error) error {
 // propose hands a command to raft, on the leader, and waits for its result.
 func (s *Store) propose(ctx context.Context, data []byte) (*command.Result, error) {
 	runtime.Gosched() // lets other ready goroutines add to the same batch
-	p, err := s.newProposal(data)
-	if err != nil {
+	p := &proposal{data: data, localOwner: fair.FromContext(ctx)}
+	if err := s.admitProposal(p); err != nil {
 		return nil, err
 	}
 	p.done = make(chan struct{})
@@ -195,28 +207,27 @@ func (s *Store) propose(ctx context.Context, data []byte) (*command.Result, erro
 	return s.queue.wait(ctx, p)
 }
 
-// newProposal admits a command to the proposal queue, on the leader.
-func (s *Store) newProposal(data []byte) (*proposal, error) {
-	if err := s.guard.admit(data); err != nil {
-		return nil, err
+// admitProposal takes a slot of the proposal queue for p, on the leader.
+func (s *Store) admitProposal(p *proposal) error {
+	if err := s.guard.admit(p.data); err != nil {
+		return err
 	}
 	if s.raft.State() != raft.Leader {
-		return nil, ErrNotLeader
+		return ErrNotLeader
 	}
 	if restore.Pending(s.fsm, s.raft) {
-		return nil, fmt.Errorf("%w: a restore is being completed", ErrNotReady)
+		return fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
-	size := int64(len(data))
-	if !s.queue.slots.reserve(size) {
-		return nil, errQueueFull
+	if !s.queue.reserve(p) {
+		return errQueueFull
 	}
 	// Checked after admission: Shutdown first refuses new work and then waits for admitted
 	// proposals, because raft drops its queue when it stops.
 	if err := s.usable(); err != nil {
-		s.queue.slots.release(size)
-		return nil, err
+		s.queue.slots.release(int64(len(p.data)))
+		return err
 	}
-	return &proposal{data: data}, nil
+	return nil
 }
 
 // enqueueTime bounds the wait for raft to accept an entry; 0 = no limit.

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Propose hands a command to raft on this node: no other node is tried.
@@ -19,3 +20,6 @@ func (s *Store) Propose(ctx context.Context, t command.Type, m proto.Message) (*
 
 // Proposals is the number of proposals that are in flight or queued.
 func (s *Store) Proposals() int64 { return s.queue.slots.inUse() }
+
+// LimitContenders makes the leader admit n contenders with short keys from other nodes.
+func (s *Store) LimitContenders(n int64) { s.contenders = fair.NewPool(n * (contenderBytes + 64)) }

@@ -8,13 +8,24 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/status"
 )
 
-// lockWaiters admits about 8,000 contenders from other nodes. That is half of the requests that one
-// connection may have in progress, so reads and writes still pass.
-var lockWaiters = peer.Bounds{Request: command.MaxKeyLen + 1024, Response: 1, InFlight: 32 << 20, Time: longestCall}
+const (
+	// maxContenderBytes admits about 8,000 contenders from other nodes. That is half of the
+	// requests that one connection may have in progress, so reads and writes still pass.
+	maxContenderBytes = 32 << 20
+	// contenderBytes is the memory of a contender besides its key and session.
+	contenderBytes = 4 << 10
+)
+
+var errContenderShare = fmt.Errorf("%w: this caller has used its share of the leader's queue", ErrOverloaded)
+
+// lockWaiters admits more than maxContenderBytes, so that the request of a small owner reaches the
+// handler while the queue is full.
+var lockWaiters = peer.Bounds{Request: command.MaxKeyLen + 1024, Response: 1, InFlight: maxContenderBytes * 3 / 2, Time: longestCall}
 
 // ReadLock reads the state of a key for a session that wants to acquire it. It has the errors of
 // View.
@@ -73,8 +84,19 @@ func (s *Store) handleAwaitLock(ctx context.Context, from string, body []byte) (
 	if !s.IsLeader() { // it may not have applied the entries of earlier leaders yet
 		return nil, status.Encode(ErrNotReady)
 	}
+	wait, revoke := context.WithCancel(ctx)
+	defer revoke()
+	claim := &fair.Claim{Owner: fair.FromContext(ctx), Size: int64(contenderBytes + len(body)), Revoke: revoke}
+	if err := s.contenders.Take(ctx, claim); err != nil {
+		return nil, status.Encode(errContenderShare)
+	}
+	defer s.contenders.Release(claim)
 	session, key, _ := bytes.Cut(body, []byte{0})
-	return nil, s.locks.Await(ctx, key, string(session))
+	err := s.locks.Await(wait, key, string(session))
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return nil, status.Encode(errContenderShare)
+	}
+	return nil, err
 }
 
 // LockWaiters returns the number of contenders for a key in this node's queue.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/disk/ioerr"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/raftstore/internal/clustertime"
@@ -232,6 +233,8 @@ func (s *Store) begin() {
 	s.logs.SetAsyncSync(s.maySyncAsync)
 	s.disk.engineWaits = s.db.Waits
 	s.restorer = s.newRestorer()
+	s.forwarding = fair.NewPool(maxForwardedBytes)
+	s.contenders = fair.NewPool(maxContenderBytes)
 	s.locks = fsm.NewLockQueue(s.fsm, s.ClusterTime)
 	s.transfers = newTransferrer(s.node, s.queue)
 	ticks := newTicker(s.leadership)

@@ -13,14 +13,22 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 )
 
-var errQueueFull = fmt.Errorf("%w: the queue of proposals is full", ErrOverloaded)
+var errQueueFull = fmt.Errorf("%w: the queue of proposals is full, and this caller has used its share: send fewer writes at a time", ErrOverloaded)
+
+// errWaitedTooLong is the error of a command that was not sent before ctx ended.
+func errWaitedTooLong(ctx context.Context) error {
+	return fmt.Errorf("%w: the queue of proposals is full: %w", ErrOverloaded, ctx.Err())
+}
 
 // proposal is one command on its way through raft.
 type proposal struct {
 	data []byte
+	// localOwner is set unless remote is; see owner.
+	localOwner fair.Owner
 	// step leaves proposalWaiting once: either the proposal queue takes the proposal, or its caller
 	// abandons it and it never reaches raft.
 	step   atomic.Int32
@@ -41,7 +49,7 @@ const (
 	proposalAbandoned
 )
 
-// proposalQueue passes proposals to raft in batches, in order of arrival. While a batch is in
+// proposalQueue passes proposals to raft in batches, which backlog selects. While a batch is in
 // flight, new proposals queue. They go as the next batch when it completes, or shortly after that
 // if more are expected (coalescer). So many proposals share the costs of a batch: the sync of each
 // log, the messages, the wake-ups, the engine's commit. A single client never waits.
@@ -49,11 +57,10 @@ const (
 // One goroutine waits for raft's futures, which cannot be selected on, and sends the next batch.
 type proposalQueue struct {
 	*node
-	limit int // of a batch: it fits into raft's channel together with ownEntries
 	slots proposalSlots
 
 	mu        sync.Mutex
-	waiting   []*proposal
+	waiting   backlog
 	coalescer coalescer
 	inFlight  bool // a batch is in flight
 	paused    bool // nothing goes to raft, see pause
@@ -71,7 +78,10 @@ type proposalQueue struct {
 const ownEntries = 4
 
 func newProposalQueue(n *node) *proposalQueue {
-	q := &proposalQueue{node: n, limit: max(n.cfg.MaxAppendEntries-ownEntries, 1), sent: make(chan []*proposal, 1)}
+	q := &proposalQueue{node: n, sent: make(chan []*proposal, 1)}
+	// A batch fits into raft's channel together with ownEntries.
+	limit := max(n.cfg.MaxAppendEntries-ownEntries, 1)
+	q.waiting = backlog{limit: limit, maxLimit: limit}
 	q.slots.maxCount = int64(n.cfg.QueueDepth)
 	q.slots.maxBytes = min(max(debug.SetMemoryLimit(-1)/inflightShare, minInflightBytes), maxInflightBytes)
 	q.stopped = make(chan struct{})
@@ -81,16 +91,40 @@ func newProposalQueue(n *node) *proposalQueue {
 	return q
 }
 
-// put queues proposals that were admitted. It does not block.
-func (q *proposalQueue) put(ps ...*proposal) {
-	now := time.Since(q.work.start)
-	for _, p := range ps {
-		p.queued = now
+// reserve takes a slot for p. If there is none, it refuses waiting proposals of larger owners. It
+// returns false if the owner of p has reached its share.
+func (q *proposalQueue) reserve(p *proposal) bool {
+	size := int64(len(p.data))
+	if q.slots.reserve(size) {
+		return true
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waiting = append(q.waiting, ps...)
-	if !q.inFlight && q.coalescer.enough(len(q.waiting)) {
+	// The slot is taken first, so that no other proposal gets what the victims release.
+	q.slots.add(size)
+	for q.slots.exceeded(size) {
+		victim := q.waiting.takeVictim(p)
+		if victim == nil {
+			q.slots.release(size)
+			return false
+		}
+		victim.err = errQueueFull
+		q.respond(victim, q.readClocks())
+		q.flush([]*proposal{victim})
+	}
+	return true
+}
+
+// put queues proposals that were admitted. It does not block.
+func (q *proposalQueue) put(ps ...*proposal) {
+	now := time.Since(q.work.start)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, p := range ps {
+		p.queued = now
+		q.waiting.add(p)
+	}
+	if !q.inFlight && q.coalescer.enough(q.waiting.len()) {
 		q.sendLocked(true)
 	}
 }
@@ -107,7 +141,7 @@ func (q *proposalQueue) wait(ctx context.Context, p *proposal) (*command.Result,
 	timingOf(ctx).add(p.timingAt(q.readClocks()))
 	abandoned := p.step.CompareAndSwap(proposalWaiting, proposalAbandoned)
 	if abandoned {
-		return nil, fmt.Errorf("%w: %w", errQueueFull, ctx.Err())
+		return nil, errWaitedTooLong(ctx)
 	}
 	return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
 }
@@ -120,21 +154,18 @@ func (q *proposalQueue) sendLocked(inTime bool) {
 	}
 	q.coalescer.sent(inTime)
 	q.late.Stop()
-	for len(q.waiting) > 0 {
-		n := min(len(q.waiting), q.limit)
-		batch := make([]*proposal, 0, n)
+	for q.waiting.len() > 0 {
+		taken := q.waiting.takeBatch()
+		batch := taken[:0]
 		now := time.Now()
 		last := q.raft.LastIndex()
 		clocks := q.readClocks()
-		for _, p := range q.waiting[:n] {
+		for _, p := range taken {
 			p.sent = clocks
 			if q.submit(p, now) {
 				batch = append(batch, p)
 			}
 		}
-		rest := copy(q.waiting, q.waiting[n:])
-		clear(q.waiting[rest:])
-		q.waiting = q.waiting[:rest]
 		if len(batch) > 0 {
 			q.inFlight = true
 			q.began = now
@@ -212,8 +243,13 @@ func (p *proposal) late(now time.Time) bool {
 
 // end waits for raft's result of a proposal and passes it on.
 func (q *proposalQueue) end(p *proposal, at reading) {
-	p.ended = at
 	p.result, p.err = q.resultOf(p.future)
+	q.respond(p, at)
+}
+
+// respond passes the result or the error of a proposal to its caller.
+func (q *proposalQueue) respond(p *proposal, at reading) {
+	p.ended = at
 	if p.remote == nil {
 		q.slots.release(int64(len(p.data)))
 		close(p.done)
@@ -237,7 +273,7 @@ func (q *proposalQueue) run() {
 			// The last future nearly always ends last, so this wakes up once.
 			_ = awaitUntil(q.stopped, batch[len(batch)-1].future)
 			clocks := q.readClocks()
-			q.next(len(batch))
+			q.next(len(batch), clocks.applied-batch[0].sent.applied)
 			for _, p := range batch {
 				q.end(p, clocks)
 			}
@@ -265,11 +301,12 @@ func (q *proposalQueue) flush(batch []*proposal) {
 }
 
 // next is called when a batch of size proposals has completed.
-func (q *proposalQueue) next(size int) {
+func (q *proposalQueue) next(size int, applyTime time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.inFlight = false
-	if wait := q.coalescer.completed(size, len(q.waiting), time.Since(q.began)); wait > 0 {
+	q.waiting.applied(size, applyTime)
+	if wait := q.coalescer.completed(size, q.waiting.len(), time.Since(q.began)); wait > 0 {
 		q.late.Reset(wait)
 		return
 	}

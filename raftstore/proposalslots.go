@@ -22,17 +22,23 @@ type proposalSlots struct {
 
 // reserve takes a slot for a proposal of size bytes. It returns false if there is none.
 func (s *proposalSlots) reserve(size int64) bool {
-	count := s.count.Add(1)
-	if count > s.maxCount {
-		s.count.Add(-1)
-		return false
-	}
-	bytes := s.bytes.Add(size)
-	if bytes > s.maxBytes && size > smallProposal {
+	s.add(size)
+	if s.exceeded(size) {
 		s.release(size)
 		return false
 	}
 	return true
+}
+
+// add takes a slot even beyond the bounds.
+func (s *proposalSlots) add(size int64) {
+	s.count.Add(1)
+	s.bytes.Add(size)
+}
+
+// exceeded reports whether the slots in use exceed a bound that applies to size bytes.
+func (s *proposalSlots) exceeded(size int64) bool {
+	return s.count.Load() > s.maxCount || (size > smallProposal && s.bytes.Load() > s.maxBytes)
 }
 
 func (s *proposalSlots) release(size int64) {

@@ -95,11 +95,8 @@ func (s *Store) newRemoteProposal(r *peer.Request) (*proposal, error) {
 	if err := s.checkForwarded(r.Body); err != nil {
 		return nil, err
 	}
-	p, err := s.newProposal(r.Body)
-	if err == nil {
-		p.remote = r
-	}
-	return p, err
+	p := &proposal{data: r.Body, remote: r}
+	return p, s.admitProposal(p)
 }
 
 // checkForwarded fully validates a command from another node, because a command that cannot be

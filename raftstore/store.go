@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/raftstore/internal/divergence"
 	"github.com/neogan74/konsul/raftstore/internal/snapstore"
@@ -34,6 +35,9 @@ type Store struct {
 	schedule *snapstore.Schedule
 	restorer *restore.Restorer
 	locks    *fsm.LockQueue
+
+	forwarding *fair.Pool // of maxForwardedBytes
+	contenders *fair.Pool // of maxContenderBytes
 
 	repair     *repair
 	logMatch   *divergence.LogMatch

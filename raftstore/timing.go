@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // SlowRequest is the duration from which a request is logged with its Timing.
@@ -35,9 +36,23 @@ var stageNames = [numStages]string{"queue", "fsync", "replication", "apply", "fo
 
 type timingKey struct{}
 
-// WithTiming makes Apply add the time of its stages to t before it returns.
-func WithTiming(ctx context.Context, t *Timing) context.Context {
-	return context.WithValue(ctx, timingKey{}, t)
+// callerContext has both values of WithCaller in one allocation.
+type callerContext struct {
+	fair.Context
+	timing *Timing
+}
+
+func (c *callerContext) Value(key any) any {
+	if key == (timingKey{}) {
+		return c.timing
+	}
+	return c.Context.Value(key)
+}
+
+// WithCaller makes Apply count a command for the share of an owner, and add the time of its stages
+// to t before it returns.
+func WithCaller(ctx context.Context, owner fair.Owner, t *Timing) context.Context {
+	return &callerContext{Context: fair.Context{Context: ctx, Owner: owner}, timing: t}
 }
 
 // timingOf returns nil if ctx has no Timing.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore"
@@ -40,7 +41,7 @@ func timedWrite(t *testing.T, n *raftstoretest.Node, timeout time.Duration) stag
 	return measure(t, func(timing *raftstore.Timing) {
 		ctx, cancel := context.WithTimeout(raftstore.WithRequestID(t.Context(), "r1"), timeout)
 		defer cancel()
-		_, err := n.Store.Apply(raftstore.WithTiming(ctx, timing), command.Type_TYPE_TXN, raftstoretest.Set("k", "v"), "")
+		_, err := n.Store.Apply(raftstore.WithCaller(ctx, fair.System, timing), command.Type_TYPE_TXN, raftstoretest.Set("k", "v"), "")
 		assert.Equal(t, ctx.Err() != nil, err != nil, "%v", err)
 	})
 }

@@ -45,6 +45,16 @@ func (q *Queue[T]) Next(held *Set[T]) T {
 	return q.waiting.Oldest(Owner{group, member})
 }
 
+// Victim returns the item that must leave a full queue so that o can add size: the newest one of
+// the owner that Set.Victim chooses. ok is false if o has reached its share.
+func (q *Queue[T]) Victim(o Owner, size int64) (item T, ok bool) {
+	victim, ok := q.waiting.Victim(o, size)
+	if !ok {
+		return item, false
+	}
+	return q.waiting.Newest(victim), true
+}
+
 // Served removes the item that Next has returned. Its owner goes behind all equal ones.
 func (q *Queue[T]) Served(item T) {
 	o := q.waiting.OwnerOf(item)

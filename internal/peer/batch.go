@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/binary"
 	"time"
+
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // BatchHandler handles requests that arrived together, without a goroutine and a timer for each. It
@@ -38,7 +40,10 @@ func (s *Server) HandleBatch(id uint16, b Bounds, h BatchHandler) {
 func (r *Request) From() string { return r.ss.from }
 
 // RequestID returns the id of the client's request; "" if the caller has sent none.
-func (r *Request) RequestID() string { return string(r.frame.requestID) }
+func (r *Request) RequestID() string { return r.frame.origin.requestID() }
+
+// Owner returns the owner of the caller's context; see fair.FromContext.
+func (r *Request) Owner() fair.Owner { return r.frame.origin.owner() }
 
 // Handle runs h for this request on a goroutine. Call it before the BatchHandler returns.
 func (r *Request) Handle(h Handler) { r.ss.begin(r.ctx, r.frame, r.m, h) }

@@ -135,7 +135,7 @@ func TestRequestIDsArrive(t *testing.T) {
 		}
 	})
 	for _, method := range []uint16{one, batch} {
-		for given, want := range map[string]string{"": "", "order-4711": "order-4711", strings.Repeat("x", maxRequestID+1): ""} {
+		for given, want := range map[string]string{"": "", "order-4711": "order-4711", strings.Repeat("x", maxOrigin+1): ""} {
 			ctx := testkit.Context(t)
 			if given != "" {
 				ctx = WithRequestID(ctx, given)

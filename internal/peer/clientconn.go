@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/nodetls"
 )
 
@@ -103,12 +104,13 @@ func (c *clientConn) call(ctx context.Context, method uint16, body []byte) ([]by
 	c.mu.Unlock()
 	left := leftMS(ctx)
 	requestID := RequestID(ctx)
-	c.w.put(item{size: 2*(lenSize+frameHeader) + len(requestID) + requestHead + len(body), encode: func(b []byte) []byte {
+	owner := fair.FromContext(ctx)
+	c.w.put(item{size: 2*(lenSize+frameHeader) + originSize(owner, requestID) + requestHead + len(body), encode: func(b []byte) []byte {
 		if !cl.state.CompareAndSwap(callQueued, callSent) {
 			return b
 		}
-		if requestID != "" {
-			b = appendRequestID(b, id, requestID)
+		if requestID != "" || owner != fair.System {
+			b = appendOrigin(b, id, owner, requestID)
 		}
 		return appendRequest(b, id, method, left, body)
 	}})

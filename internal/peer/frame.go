@@ -20,13 +20,13 @@ import (
 //
 // length counts the bytes that follow it. id is chosen by the dialler and repeated in the response.
 const (
-	frameRequest   = 1
-	frameResponse  = 2
-	frameFailure   = 3
-	frameCancel    = 4
-	framePing      = 5
-	framePong      = 6
-	frameRequestID = 7
+	frameRequest  = 1
+	frameResponse = 2
+	frameFailure  = 3
+	frameCancel   = 4
+	framePing     = 5
+	framePong     = 6
+	frameOrigin   = 7
 
 	lenSize     = 4
 	frameHeader = 1 + 8
@@ -47,8 +47,8 @@ type frame struct {
 	leftMS uint32
 	body   []byte
 	err    *Error
-	// requestID is the content of the request id frame before a request.
-	requestID []byte
+	// origin is the body of the frameOrigin before a request.
+	origin origin
 }
 
 // readFrame reads one frame. It allocates at most maxFrame bytes, whatever the length field
@@ -80,7 +80,7 @@ func parseFrame(b []byte) (frame, error) {
 		f.method = binary.BigEndian.Uint16(rest)
 		f.leftMS = binary.BigEndian.Uint32(rest[2:])
 		f.body = rest[requestHead:]
-	case frameResponse, frameRequestID:
+	case frameResponse, frameOrigin:
 		f.body = rest
 	case frameFailure:
 		if len(rest) < 4 {
@@ -109,11 +109,6 @@ func appendRequest(b []byte, id uint64, method uint16, leftMS uint32, body []byt
 	b = binary.BigEndian.AppendUint16(b, method)
 	b = binary.BigEndian.AppendUint32(b, leftMS)
 	return append(b, body...)
-}
-
-// appendRequestID goes before the request with the same id.
-func appendRequestID(b []byte, id uint64, requestID string) []byte {
-	return append(appendHead(b, frameRequestID, id, len(requestID)), requestID...)
 }
 
 func appendResponse(b []byte, id uint64, body []byte) []byte {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"sync"
+
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // maxInProgress bounds the requests in progress on one connection; further requests fail with
@@ -103,7 +105,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, h hello) {
 func (ss *session) read(ctx context.Context, conn net.Conn) error {
 	r := bufio.NewReaderSize(conn, 64<<10)
 	batch := pendingBatch{ss: ss}
-	var idFrame frame // the newest frameRequestID
+	var originFrame frame // the newest frameOrigin
 	for {
 		if !buffered(r) { // the next read may block, and the batch must not wait for it
 			batch.dispatch()
@@ -113,14 +115,14 @@ func (ss *session) read(ctx context.Context, conn net.Conn) error {
 			return err
 		}
 		switch f.typ {
-		case frameRequestID:
-			idFrame = f
-			if len(f.body) > maxRequestID {
-				idFrame = frame{}
+		case frameOrigin:
+			originFrame = f
+			if len(f.body) > maxOrigin {
+				originFrame = frame{}
 			}
 		case frameRequest:
-			if idFrame.id == f.id {
-				f.requestID = idFrame.body
+			if originFrame.id == f.id {
+				f.origin = originFrame.body
 			}
 			m := ss.srv.method(f.method, ss.kind)
 			switch err := ss.check(f, m); {
@@ -165,8 +167,9 @@ func (ss *session) begin(ctx context.Context, f frame, m *method, h Handler) {
 		ss.fail(f.id, &Error{Code: CodeBusy, Text: fmt.Sprintf("the requests in flight of method %d take more than %d bytes", f.method, m.InFlight)})
 		return
 	}
-	if len(f.requestID) > 0 {
-		ctx = WithRequestID(ctx, string(f.requestID))
+	if len(f.origin) > 0 {
+		ctx = WithRequestID(ctx, f.origin.requestID())
+		ctx = fair.NewContext(ctx, f.origin.owner())
 	}
 	ctx, stop := context.WithTimeout(ctx, m.time(f.leftMS))
 	ss.mu.Lock()

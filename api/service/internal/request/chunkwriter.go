@@ -8,6 +8,7 @@ import (
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -75,7 +76,7 @@ func (w *ChunkWriter) Apply(t command.Type, m proto.Message) (res *command.Resul
 		// w.ctx ends when the node drains, which would leave the outcome of this entry unknown.
 		ctx, cancel := context.WithTimeout(raftstore.WithRequestID(w.request, w.c.RequestID), b.cfg.WriteTimeout)
 		defer cancel()
-		res, err = w.c.submit(ctx, t, m, "", nil)
+		res, err = w.c.submit(fair.NewContext(ctx, w.c.Owner()), t, m, "", nil)
 		return err
 	})
 	if err != nil {

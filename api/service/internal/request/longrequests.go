@@ -7,6 +7,7 @@ import (
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 const (
@@ -150,7 +151,7 @@ func BeginWait(ctx context.Context, c *Caller) error {
 // drains, stops being readable or loses a leader that the request needs, when the token no longer
 // allows the request, and when the request must give way to a smaller owner.
 func LongContext(ctx context.Context, c *Caller) (context.Context, context.CancelFunc) {
-	ctx, cancel := c.backend.UntilDrained(ctx)
+	ctx, cancel := c.backend.UntilDrained(fair.NewContext(ctx, c.Owner()))
 	leave := c.backend.long.enter(c, cancel)
 	stop := c.ticket.OnRevoke(cancel)
 	return ctx, func() { stop(); leave(); cancel(nil) }

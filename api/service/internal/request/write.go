@@ -57,7 +57,7 @@ func ApplyAsOwner(ctx context.Context, c *Caller, b *command.Batch) (*command.Re
 }
 
 func (c *Caller) propose(ctx context.Context, t command.Type, m proto.Message, may func(proto.Message) error) (*command.Result, error) {
-	ctx = raftstore.WithTiming(raftstore.WithRequestID(ctx, c.RequestID), &c.timing)
+	ctx = raftstore.WithCaller(raftstore.WithRequestID(ctx, c.RequestID), c.Owner(), &c.timing)
 	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.WriteTimeout)
 	idem := IdempotencyKey(c)
 	if idem != "" {
@@ -170,9 +170,11 @@ func IdempotencyKey(c *Caller) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// client returns the token or the address for whose share an idempotency result counts.
+// client returns the token or the address for whose share an idempotency result counts. If tokens
+// are required, all callers without one have one share: each address could otherwise take half of
+// the free space.
 func (c *Caller) client() string {
-	if c.who.Token == nil {
+	if c.who.Token == nil && !c.backend.cfg.ACL {
 		return c.origin.Client()
 	}
 	client := "token:" + c.who.ID()

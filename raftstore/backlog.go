@@ -1,0 +1,108 @@
+package raftstore
+
+import (
+	"slices"
+	"time"
+
+	"github.com/neogan74/konsul/internal/fair"
+)
+
+// Every write and every tick waits for the batch in flight, so a batch must be short.
+const (
+	// maxBatchBytes ends a batch. Its last proposal may exceed the bound.
+	maxBatchBytes = 4 << 20
+	// batchApplyTime is how long applying a batch should take at most.
+	batchApplyTime = 100 * time.Millisecond
+	// minBatch proposals share the costs of a batch even if the engine is slow.
+	minBatch = 16
+)
+
+// backlog has the proposals that wait for a batch. Usually they all fit into the next one, and keep
+// their order of arrival. Otherwise their owners share each batch equally, and only the proposals
+// of one owner keep their order. It is not safe for concurrent use.
+type backlog struct {
+	// limit bounds the proposals of the next batch. It is at most maxLimit.
+	limit, maxLimit int
+
+	// arrived has the newest proposals, and arrivedBytes their size. They move to byOwner only if
+	// there is something to share, so that the usual write does not pay for the accounting.
+	arrived      []*proposal
+	arrivedBytes int
+	byOwner      fair.Queue[*proposal]
+}
+
+func (b *backlog) len() int { return len(b.arrived) + b.byOwner.Len() }
+
+func (b *backlog) add(p *proposal) {
+	b.arrived = append(b.arrived, p)
+	b.arrivedBytes += len(p.data)
+}
+
+// takeBatch removes and returns the proposals of the next batch.
+func (b *backlog) takeBatch() []*proposal {
+	if b.byOwner.Len() == 0 && len(b.arrived) <= b.limit && b.arrivedBytes <= maxBatchBytes {
+		batch := slices.Clone(b.arrived)
+		b.clearArrived()
+		return batch
+	}
+	b.sortByOwner()
+	var batch []*proposal
+	var shares fair.Set[*proposal]
+	bytes := 0
+	for b.byOwner.Len() > 0 && len(batch) < b.limit && bytes < maxBatchBytes {
+		p := b.byOwner.Next(&shares)
+		b.byOwner.Served(p)
+		shares.Add(p, p.owner(), p.weight())
+		batch = append(batch, p)
+		bytes += len(p.data)
+	}
+	return batch
+}
+
+// takeVictim removes and returns the proposal that gives way to p. It returns nil if the owner of p
+// has reached its share.
+func (b *backlog) takeVictim(p *proposal) *proposal {
+	b.sortByOwner()
+	victim, ok := b.byOwner.Victim(p.owner(), p.weight())
+	if !ok {
+		return nil
+	}
+	b.byOwner.Remove(victim)
+	return victim
+}
+
+// applied adapts the limit to the time that applying a batch of size proposals took. Bytes do not
+// predict that time: a transaction of 10 KiB can write a thousand keys.
+func (b *backlog) applied(size int, took time.Duration) {
+	switch {
+	case took > batchApplyTime:
+		b.limit = max(int(time.Duration(size)*batchApplyTime/took), minBatch)
+	case took < batchApplyTime/2 && size >= b.limit:
+		b.limit *= 2
+	}
+	b.limit = min(b.limit, b.maxLimit)
+}
+
+func (b *backlog) sortByOwner() {
+	for _, p := range b.arrived {
+		b.byOwner.Push(p, p.owner(), p.weight())
+	}
+	b.clearArrived()
+}
+
+func (b *backlog) clearArrived() {
+	clear(b.arrived)
+	b.arrived = b.arrived[:0]
+	b.arrivedBytes = 0
+}
+
+func (p *proposal) owner() fair.Owner {
+	if p.remote != nil {
+		return p.remote.Owner()
+	}
+	return p.localOwner
+}
+
+// weight is how much a proposal counts for its owner's share. Small ones count equally, because
+// their number is what fills the queue.
+func (p *proposal) weight() int64 { return int64(max(len(p.data), smallProposal)) }

@@ -1,0 +1,126 @@
+package raftstore_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/raftstoretest"
+)
+
+func ownedBy(t *testing.T, token string) context.Context {
+	return fair.NewContext(testkit.Context(t), fair.Owner{Group: token})
+}
+
+// beginPut returns when the write has ended or waits.
+func beginPut(ctx context.Context, n *raftstoretest.Node, key, value string) <-chan proposed {
+	done := make(chan proposed, 1)
+	go func() {
+		res, err := n.Store.Apply(ctx, command.Type_TYPE_TXN, raftstoretest.Set(key, value), "")
+		done <- proposed{res.GetIndex(), err}
+	}()
+	bubble.Tick()
+	return done
+}
+
+// Another token's write and the node's own enter a full queue, and are in the next batch.
+func TestAFloodOfWritesGivesWay(t *testing.T) {
+	for _, through := range []string{"leader", "follower"} {
+		bubble.Run(t, through, func(t *testing.T) {
+			const depth, batch = 12, 3
+			c := raftstoretest.New(t, 2, func(_ int, cfg *raftstore.Config) {
+				cfg.QueueDepth = depth
+				cfg.MaxAppendEntries = batch + 4
+			})
+			h := hold(t, c)
+			n := h.Node
+			if through == "follower" {
+				n = c.Followers()[0]
+			}
+			var flood []<-chan proposed
+			for i := range depth {
+				flood = append(flood, beginPut(ownedBy(t, "flooder"), n, fmt.Sprint("flood", i), "v"))
+			}
+			others := []<-chan proposed{beginPut(ownedBy(t, "app"), n, "app", "v"), beginPut(testkit.Context(t), n, "own", "v")}
+			h.release()
+			first := <-h.all[0]
+			for _, done := range others {
+				got := <-done
+				require.NoError(t, got.err)
+				require.LessOrEqual(t, got.index, first.index+batch)
+			}
+			for i, done := range flood {
+				got := <-done
+				if i < depth-1-len(others) {
+					require.NoError(t, got.err)
+					continue
+				}
+				require.ErrorIs(t, got.err, raftstore.ErrOverloaded)
+				require.Empty(t, n.MustGet(fmt.Sprint("flood", i)))
+			}
+			bubble.Tick()
+			require.Zero(t, h.Store.Proposals())
+		})
+	}
+}
+
+func TestLargeWritesWaitAtTheFollower(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := raftstoretest.New(t, 2)
+		h := hold(t, c)
+		follower := c.Followers()[0]
+		ctx, cancel := context.WithTimeout(ownedBy(t, "flooder"), 400*time.Millisecond)
+		defer cancel()
+		value := strings.Repeat("v", 500<<10)
+		for range 17 {
+			beginPut(ctx, follower, "flood", value)
+		}
+		small := beginPut(ownedBy(t, "app"), follower, "app", "v")
+		require.EqualValues(t, 1+16+1, h.Store.Proposals())
+		time.Sleep(400 * time.Millisecond) // the flood expires, so the test need not apply it
+		h.release()
+		require.NoError(t, (<-small).err)
+	})
+}
+
+func TestAFloodOfContendersGivesWay(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const places = 3
+		c := raftstoretest.New(t, 2)
+		leader, follower := c.Leader().Store, c.Followers()[0].Store
+		leader.LimitContenders(places)
+		for _, id := range []string{"holder", "flooder", "app"} {
+			_, err := follower.Apply(t.Context(), command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id}, "")
+			require.NoError(t, err)
+			acquire := &command.Op{Kind: command.Op_ACQUIRE, Key: []byte(id), Session: "holder"}
+			_, err = follower.Apply(t.Context(), command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{acquire}}, "")
+			require.NoError(t, err)
+		}
+		ended := make(chan error, places+2)
+		contend := func(name string) {
+			ctx := ownedBy(t, name)
+			go func() {
+				_, err := follower.AwaitLock(ctx, []byte(name), name)
+				ended <- err
+			}()
+			bubble.Tick()
+		}
+		for range places + 1 {
+			contend("flooder")
+		}
+		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
+		contend("app")
+		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
+		require.Equal(t, 1, leader.LockWaiters([]byte("app")))
+		require.Equal(t, places-1, leader.LockWaiters([]byte("flooder")))
+	})
+}
