@@ -3,9 +3,9 @@ package watch
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
+	"time"
 
-	"golang.org/x/sync/semaphore"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Subscriptions share the events of the ring, but each one that reads the history has copies of its
@@ -15,22 +15,11 @@ const (
 	maxPagesBytes = 96 << 20
 	// pageBytes is reserved for one read of the history, until its size is known.
 	pageBytes = 12 << 20
+	// stallTime is how long a consumer may keep a page while a smaller owner waits for memory.
+	stallTime = time.Second
 	// EventOverhead is the memory of an event besides its key and value, in bytes.
 	EventOverhead = 256
 )
-
-// share is the part of a limit that one subscription holds. Any goroutine may call shrink(0).
-type share struct {
-	of   *semaphore.Weighted
-	held atomic.Int64
-}
-
-// shrink releases all but n.
-func (s *share) shrink(n int64) {
-	if held := s.held.Load(); held > n && s.held.CompareAndSwap(held, n) {
-		s.of.Release(held - n)
-	}
-}
 
 // pageRead is one read of the history. It runs in its own goroutine and continues when the context
 // of Next ends. A watch calls Next with the interval of its keepalive as the deadline, so a read
@@ -45,12 +34,12 @@ type pageRead struct {
 
 // startRead starts to read the next events from the engine, up to index upTo. The read ends early
 // only if the watcher fails. The caller holds the hub's lock and has checked the watcher's error.
-func (s *Subscription) startRead(upTo uint64) {
+func (s *Subscription) startRead(owner fair.Owner, upTo uint64) {
 	if s.backlog == nil {
 		s.backlog = s.hub.db.Backlog(s.w.stored)
 		s.backlog.Reserve = s.reservePage
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(fair.NewContext(context.Background(), owner))
 	read := &pageRead{done: make(chan struct{})}
 	s.read, s.w.cancelRead = read, cancel
 	after := s.w.cursor
@@ -69,7 +58,7 @@ func (s *Subscription) readPage(ctx context.Context, after, upTo uint64) ([]Even
 	for _, c := range changes {
 		size += len(c.Key) + len(c.Value) + EventOverhead
 	}
-	s.page.shrink(int64(size))
+	s.keepPage(int64(size))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -115,9 +104,32 @@ func (s *Subscription) awaitRead(ctx context.Context) ([]Event, uint64, error) {
 }
 
 func (s *Subscription) reservePage(ctx context.Context) error {
-	err := s.page.of.Acquire(ctx, pageBytes)
-	if err == nil {
-		s.page.held.Store(pageBytes)
-	}
-	return err
+	page := &fair.Claim{Owner: fair.FromContext(ctx), Size: pageBytes}
+	s.page.Store(page)
+	return s.hub.pages.Wait(ctx, page)
 }
+
+// keepPage returns the reserved memory above size. From now on the consumer decides how long the
+// page is held.
+func (s *Subscription) keepPage(size int64) {
+	page := s.page.Load()
+	if page == nil { // the read has failed before it reserved memory
+		return
+	}
+	s.hub.pages.Shrink(page, size)
+	if s.onStall != nil {
+		time.AfterFunc(stallTime, func() { s.hub.pages.AllowRevoke(page, s.onStall) })
+	}
+}
+
+func (s *Subscription) releasePage() {
+	page := s.page.Swap(nil)
+	if page != nil {
+		s.hub.pages.Release(page)
+	}
+}
+
+// OnStall sets a function that makes the consumer drop its events and close the subscription. It is
+// called if the consumer keeps a page of the history for long while a smaller owner needs the
+// memory, and must not block. A consumer that can wait for a client calls OnStall before Next.
+func (s *Subscription) OnStall(disconnect func()) { s.onStall = disconnect }

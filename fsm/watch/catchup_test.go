@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/record"
@@ -16,7 +17,7 @@ import (
 
 // waitingForMemory returns a subscription whose read of the history has outlasted a call of Next.
 // The test holds all memory for pages. The history has one change, at index 1.
-func waitingForMemory(t *testing.T) (*Hub, *Subscription) {
+func waitingForMemory(t *testing.T) (*Hub, *Subscription, *fair.Claim) {
 	t.Helper()
 	db, err := mvcc.Open(mvcc.Options{InMemory: true}, nil)
 	require.NoError(t, err)
@@ -29,14 +30,15 @@ func waitingForMemory(t *testing.T) (*Hub, *Subscription) {
 	require.NoError(t, err)
 
 	h := NewHub(db, 0)
-	require.True(t, h.pages.TryAcquire(maxPagesBytes))
+	all := &fair.Claim{Size: maxPagesBytes}
+	require.NoError(t, h.pages.Take(t.Context(), all))
 	sub, err := h.Subscribe(Filter{}, 0)
 	require.NoError(t, err)
 	t.Cleanup(sub.Close)
 	_, err = nextWithKeepalive(sub)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Zero(t, sub.Progress())
-	return h, sub
+	return h, sub, all
 }
 
 func nextWithKeepalive(sub *Subscription) ([]Event, error) {
@@ -48,10 +50,10 @@ func nextWithKeepalive(sub *Subscription) ([]Event, error) {
 
 func TestAReadOfTheHistoryOutlastsTheKeepalive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h, sub := waitingForMemory(t)
-		h.pages.Release(pageBytes)
+		h, sub, all := waitingForMemory(t)
+		h.pages.Shrink(all, maxPagesBytes-pageBytes)
 		synctest.Wait()
-		require.True(t, h.pages.TryAcquire(pageBytes/2)) // too little is left for a new read
+		require.NoError(t, h.pages.Take(t.Context(), &fair.Claim{Size: pageBytes / 2})) // too little is left for a new read
 		events, err := nextWithKeepalive(sub)
 		require.NoError(t, err, "the keepalive has cancelled the read")
 		require.Len(t, events, 1)
@@ -61,14 +63,14 @@ func TestAReadOfTheHistoryOutlastsTheKeepalive(t *testing.T) {
 func TestCloseEndsAReadOfTheHistory(t *testing.T) {
 	for name, completes := range map[string]bool{"waiting": false, "complete": true} {
 		bubble.Run(t, name, func(t *testing.T) {
-			h, sub := waitingForMemory(t)
+			h, sub, all := waitingForMemory(t)
 			if !completes {
 				sub.Close()
 			}
-			h.pages.Release(maxPagesBytes)
+			h.pages.Release(all)
 			synctest.Wait()
 			sub.Close()
-			require.True(t, h.pages.TryAcquire(maxPagesBytes), "the subscription still holds memory")
+			require.Zero(t, h.pages.Used(), "the subscription still holds memory")
 		})
 	}
 }
@@ -76,13 +78,40 @@ func TestCloseEndsAReadOfTheHistory(t *testing.T) {
 // A read that overlaps the replacement of the state may have read either state.
 func TestAReadOfTheHistoryIsDroppedWhenTheStateIsReplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h, sub := waitingForMemory(t)
+		h, sub, all := waitingForMemory(t)
 		h.Suspend()
-		h.pages.Release(maxPagesBytes)
+		h.pages.Release(all)
 		_, err := nextWithKeepalive(sub)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		h.Resume(1)
 		_, err = nextWithKeepalive(sub)
 		require.ErrorIs(t, err, ErrGap)
+	})
+}
+
+func TestStalledConsumersGiveWay(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h, first, all := waitingForMemory(t)
+		first.Close()
+		flooder := fair.Owner{Group: "flooder"}
+		h.pages.Release(all)
+		require.NoError(t, h.pages.Take(t.Context(), &fair.Claim{Owner: flooder, Size: maxPagesBytes - pageBytes}))
+		stalled := make(chan struct{}, 10)
+		for range cap(stalled) { // the first one keeps its page, and the others wait
+			sub, err := h.Subscribe(Filter{}, 0)
+			require.NoError(t, err)
+			defer sub.Close()
+			sub.OnStall(func() { stalled <- struct{}{} })
+			go func() { _, _, _ = sub.Next(fair.NewContext(t.Context(), flooder)) }()
+		}
+		time.Sleep(2 * stallTime)
+		require.Empty(t, stalled, "no other owner needs the memory")
+
+		sub, err := h.Subscribe(Filter{}, 0)
+		require.NoError(t, err)
+		defer sub.Close()
+		_, err = nextWithKeepalive(sub)
+		require.NoError(t, err)
+		require.Len(t, stalled, 1)
 	})
 }

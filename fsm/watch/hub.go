@@ -6,8 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -22,7 +21,7 @@ const gapTime = 10 * time.Second
 type Hub struct {
 	db *mvcc.DB
 	// pages limits the subscriptions that read the history; see catchup.go.
-	pages *semaphore.Weighted
+	pages *fair.Pool
 
 	mu        sync.RWMutex
 	ring      ring
@@ -43,7 +42,7 @@ type Hub struct {
 func NewHub(db *mvcc.DB, restored uint64) *Hub {
 	return &Hub{
 		db:       db,
-		pages:    semaphore.NewWeighted(maxPagesBytes),
+		pages:    fair.NewPool(maxPagesBytes),
 		ring:     newRing(db.Published()),
 		index:    newWatchIndex(),
 		oldest:   restored,

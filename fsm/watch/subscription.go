@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -41,7 +43,9 @@ type Subscription struct {
 	// read is the read of the history whose result Next has not returned yet, or nil.
 	read    *pageRead
 	reading sync.WaitGroup
-	page    share
+	// page is the memory of the last read of the history, or nil.
+	page    atomic.Pointer[fair.Claim]
+	onStall func()
 }
 
 // Subscribe starts a subscription after index from, which may be one that this node has not
@@ -54,14 +58,14 @@ func (h *Hub) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 		return nil, err
 	}
 	w := h.register(filter.target(), from, make(chan struct{}, 1))
-	return &Subscription{hub: h, w: w, page: share{of: h.pages}}, nil
+	return &Subscription{hub: h, w: w}, nil
 }
 
 // Next waits for events and returns the events of one or more complete indexes, in order, with the
 // index up to which the subscription is now complete. An index with very many events comes in
 // several results; until the last of them, the subscription is complete up to the index before.
 // To report progress in between, call Next with a deadline and Progress when it has passed: no
-// event is lost, and a read of the history continues meanwhile.
+// event is lost, and a read of the history continues meanwhile. It counts for the owner of ctx.
 //
 // The error is that of ctx, ErrReset, ErrGap, ErrUnsubscribed, a *mvcc.CompactedError, or the error
 // passed to Hub.Close.
@@ -73,11 +77,11 @@ func (s *Subscription) Next(ctx context.Context) ([]Event, uint64, error) {
 				return events, complete, err
 			}
 		}
-		s.page.shrink(0)
+		s.releasePage()
 		if err := ctx.Err(); err != nil {
 			return nil, 0, err
 		}
-		slots, found, err := s.search()
+		slots, found, err := s.search(ctx)
 		switch {
 		case err != nil:
 			return nil, 0, err
@@ -105,7 +109,7 @@ func (s *Subscription) Progress() uint64 {
 func (s *Subscription) Close() {
 	s.hub.unwatch(s.w, ErrUnsubscribed)
 	s.reading.Wait()
-	s.page.shrink(0)
+	s.releasePage()
 }
 
 // searchResult is the location of the next events.
@@ -119,7 +123,7 @@ type searchResult struct {
 // search returns the next matching slots of the ring and moves the cursor. If the ring does not
 // have the next events, it starts a read of the history. It searches a bounded part of the ring at
 // a time, so the result may have neither idle nor events.
-func (s *Subscription) search() ([]*slot, searchResult, error) {
+func (s *Subscription) search(ctx context.Context) ([]*slot, searchResult, error) {
 	h, w := s.hub, s.w
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -129,13 +133,13 @@ func (s *Subscription) search() ([]*slot, searchResult, error) {
 	case !w.pending || h.suspended:
 		return nil, searchResult{idle: true}, nil
 	case w.cursor < h.ring.base:
-		s.startRead(h.ring.last)
+		s.startRead(fair.FromContext(ctx), h.ring.last)
 		return nil, searchResult{}, nil
 	}
 	slots, complete, all := collect(h.ring.after(w.cursor), w.target)
 	if complete == w.cursor && !all {
 		// The next index has the deletion of a prefix. The ring does not list the keys.
-		s.startRead(complete + 1)
+		s.startRead(fair.FromContext(ctx), complete+1)
 		return nil, searchResult{}, nil
 	}
 	if all {

@@ -96,6 +96,27 @@ func (p *Pool) Release(c *Claim) {
 	p.grant()
 }
 
+// Shrink returns the part of a claim above size. It does nothing unless the claim is held.
+func (p *Pool) Shrink(c *Claim, size int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.held.Has(c) {
+		return
+	}
+	before := p.sizeOf(c)
+	c.Size = min(c.Size, size)
+	p.held.Add(c, c.Owner, p.sizeOf(c)-before)
+	p.grant()
+}
+
+// AllowRevoke sets Claim.Revoke, for work that has not ended as soon as it usually does.
+func (p *Pool) AllowRevoke(c *Claim, revoke func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.Revoke = revoke
+	p.grant()
+}
+
 // The callers of the methods below hold mu.
 
 func (p *Pool) sizeOf(c *Claim) int64 { return min(max(c.Size, 1), p.capacity) }

@@ -106,6 +106,7 @@ func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *W
 		leave()
 		return nil, err
 	}
+	request.DisconnectOnStall(c, w.sub)
 	var cancel context.CancelFunc
 	w.ctx, cancel = request.LongContext(ctx, c)
 	w.end = func() { cancel(); leave() }

@@ -12,9 +12,12 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 const (
+	// maxScans bounds the scans of the history that run at the same time.
+	maxScans = 2
 	// maxChangeBytes bounds the size of one page of a Backlog, beyond a single index.
 	maxChangeBytes = 1 << 20
 	// maxRemembered and maxRememberedBytes bound the changes that one scan remembers. Each scan
@@ -222,16 +225,17 @@ func (v *historyView) valueAt(key []byte, index uint64) ([]byte, error) {
 }
 
 // enterHistory waits for one of the few slots for scans of the history, which read every table that
-// has something newer.
+// has something newer. The owners of the contexts take turns.
 func (db *DB) enterHistory(ctx context.Context) (leave func(), err error) {
-	select {
-	case db.scans <- struct{}{}:
-		return func() { <-db.scans }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-db.closing.Done():
-		return nil, ErrClosed
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(db.closing, cancel)
+	defer stop()
+	slot := &fair.Claim{Owner: fair.FromContext(ctx)}
+	if err := db.scans.Wait(wait, slot); err != nil {
+		return nil, cmp.Or(ctx.Err(), ErrClosed)
 	}
+	return func() { db.scans.Release(slot) }, nil
 }
 
 // historyView opens a view at upTo that also keeps the history since after; nil if there is nothing

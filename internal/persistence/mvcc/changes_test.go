@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -72,7 +73,7 @@ func TestReadersOfTheHistoryShareAScan(t *testing.T) {
 		t.Fatal(err)
 	}
 	read := len(page)
-	for range cap(db.scans) { // no other scan can begin
+	for range maxScans { // no other scan can begin
 		leave, err := db.enterHistory(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -101,9 +102,7 @@ func TestReadersOfTheHistoryShareAScan(t *testing.T) {
 func TestWaitingReadersShareAScan(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		db := filled(t, Options{InMemory: true, Badger: small}, 100)
-		for range cap(db.scans) {
-			db.scans <- struct{}{}
-		}
+		all := takeAllScans(t, db)
 		var readers sync.WaitGroup
 		for range 20 {
 			readers.Go(func() {
@@ -113,7 +112,7 @@ func TestWaitingReadersShareAScan(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		<-db.scans
+		db.scans.Shrink(all, maxScans-1)
 		readers.Wait()
 		scans := func() int {
 			cache := &db.engine.Load().scanned
@@ -169,7 +168,7 @@ func TestScansOfTheHistoryEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	// With every slot taken, other scans wait.
-	for range cap(db.scans) {
+	for range maxScans {
 		leave, err := db.enterHistory(context.Background())
 		if err != nil {
 			t.Fatal(err)
@@ -192,4 +191,34 @@ func TestABacklogEndsAtThePublished(t *testing.T) {
 	if err != nil || complete > 10 {
 		t.Errorf("complete up to %d (%v), but only 10 is published", complete, err)
 	}
+}
+
+func takeAllScans(t *testing.T, db *DB) *fair.Claim {
+	t.Helper()
+	all := &fair.Claim{Size: maxScans}
+	if err := db.scans.Take(t.Context(), all); err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+func TestOwnersTakeTurnsToScan(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := memoryDB(t)
+		all := takeAllScans(t, db)
+		entered := make(chan string, maxScans)
+		for _, group := range []string{"flooder", "flooder", "flooder", "other"} {
+			go func() {
+				if _, err := db.enterHistory(fair.NewContext(t.Context(), fair.Owner{Group: group})); err == nil {
+					entered <- group
+				}
+			}()
+			synctest.Wait()
+		}
+		db.scans.Release(all)
+		first, second := <-entered, <-entered
+		if first == second {
+			t.Errorf("%s has both slots", first)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // DB stores versions. Any goroutine may read. Only one at a time, the state machine, may use an
@@ -57,7 +58,7 @@ type DB struct {
 	// services nor history.
 	others atomic.Int64
 	// scans bounds how many scans of the history run at a time.
-	scans chan struct{}
+	scans *fair.Pool
 	// sweep has a token when there may be a range tombstone to sweep.
 	sweep chan struct{}
 	// unverified is the result of Unverified. After Open only the scrubber changes it.
@@ -84,7 +85,7 @@ func Open(o Options, log hclog.Logger) (*DB, error) {
 		return nil, fmt.Errorf("opening engine: %w", err)
 	}
 	o.Badger, o.History = o.Badger.withDefaults(), o.History.withDefaults()
-	db := &DB{opts: o, log: log, scans: make(chan struct{}, 2), compacting: make(chan struct{}, 1), sweep: make(chan struct{}, 1)}
+	db := &DB{opts: o, log: log, scans: fair.NewPool(maxScans), compacting: make(chan struct{}, 1), sweep: make(chan struct{}, 1)}
 	db.closing, db.startClosing = context.WithCancel(context.Background())
 	db.waiters.init()
 	if err := db.open(); err != nil {

@@ -43,3 +43,7 @@ func (c *Caller) waitVisibleEvent(ctx context.Context, f fsm.Filter, after uint6
 		}
 	}
 }
+
+// DisconnectOnStall disconnects the caller's client if it does not read the events of sub, and
+// other owners need their memory.
+func DisconnectOnStall(c *Caller, sub Subscription) { sub.OnStall(c.ticket.Client().Cut) }
