@@ -106,6 +106,7 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	if err != nil {
 		return fmt.Errorf("listening for the API: %w: stop the agent that uses the port, or choose another HOST:PORT with --http-addr; the machine of a server needs no host agent", err)
 	}
+	fair.DeferAccept(f.HTTP)
 	limitHeap(f.Logger)
 	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) > hostProcessors {
 		runtime.GOMAXPROCS(hostProcessors)

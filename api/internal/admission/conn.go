@@ -49,6 +49,10 @@ type conn struct {
 	secure bool // TLS is on top; set before the connection is served
 	http2  bool // counts for listener.http2; set in the handshake, under listener.mu
 
+	// unexamined is when the connection was accepted. It is unset once the node knows the owner,
+	// has responded, or has had to wait for the client. Until then any delay is the node's fault.
+	unexamined mono.Instant
+
 	// The state of an incomplete header. One goroutine reads from the connection; under HTTP/2 the
 	// server begins and ends headers on another one.
 	inHeader atomic.Bool
@@ -76,6 +80,7 @@ func newConn(l *listener, nc net.Conn) *conn {
 	c.owner.Store(&owner)
 	if sc, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = sc.SyscallConn()
+		c.unexamined.Set(time.Now())
 	}
 	c.send = c.sendSome
 	c.claim.reset(l.memory, c, owner)
@@ -215,6 +220,10 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.secure && c.inHeader.Load() && c.header.Load() > smallHeader {
 		c.awaitHeader()
 	}
+	// net/http reads a single byte during a request, only to notice a disconnection.
+	if len(p) > 1 && c.protected() && !c.hasInput() {
+		c.unexamined.Clear()
+	}
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.inHeader.Load() {
 		if !c.countHeader(p[:n]) {
@@ -222,6 +231,22 @@ func (c *conn) Read(p []byte) (int, error) {
 		}
 	}
 	return n, err
+}
+
+// protected reports whether the connection must not be displaced, because the node has not had time
+// to look at its first request.
+func (c *conn) protected() bool {
+	age, unexamined := c.unexamined.Since()
+	return unexamined && age < examineTimeout
+}
+
+// hasInput reports whether a read would return bytes at once.
+func (c *conn) hasInput() bool {
+	n := 0
+	_ = c.raw.Control(func(fd uintptr) {
+		n, _, _ = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
+	})
+	return n > 0
 }
 
 // countHeader takes the memory for a further part of a header, and reports whether there was any.
@@ -249,6 +274,7 @@ var errLargeHeader = errors.New("no memory for the request's header")
 // Write sends p. Only a limited number of large writes run at a time, and they yield the processor
 // between pieces, so that they do not delay the node's other work.
 func (c *conn) Write(p []byte) (int, error) {
+	c.unexamined.Clear()
 	if c.raw == nil {
 		return c.Conn.Write(p)
 	}

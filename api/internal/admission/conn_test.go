@@ -59,6 +59,33 @@ func wantDone(t *testing.T, what string, done chan error) {
 	}
 }
 
+func TestAFloodDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
+	l := listen(t)
+	l.max = 0
+	l.maxExtra = 2
+	buffer := make([]byte, 16)
+	good, client := pair(t, l)
+	wantDone(t, "the request", write(client, 1))
+	testkit.Until(t, "the request to arrive", good.hasInput)
+	silent, _ := pair(t, l)
+	for _, c := range []*conn{good, silent} {
+		c.unexamined.Set(time.Now().Add(time.Hour)) // examineTimeout never passes
+		_ = c.SetReadDeadline(time.Now().Add(time.Millisecond))
+		_, _ = c.Read(buffer)
+	}
+	if silent.protected() {
+		t.Fatal("a silent client can delay Accept")
+	}
+
+	time.AfterFunc(20*time.Millisecond, func() { good.setOwner(&fair.Owner{Group: "token"}) })
+	pair(t, l)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.extra.Has(good) || l.extra.Has(silent) {
+		t.Error("the new connection has not displaced the silent one")
+	}
+}
+
 // Large writes need a token. Small ones do not, and a client that does not read does not keep one.
 func TestLargeWritesTakeTurns(t *testing.T) {
 	l := listen(t)

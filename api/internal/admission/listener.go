@@ -22,6 +22,8 @@ const (
 	// minorGrace replaces both for a minor owner; see isMinor. Otherwise the largest owner could
 	// end every handshake and every download over a slow network.
 	minorGrace = 5 * time.Second
+	// examineTimeout bounds how long a new connection is protected; see conn.protected.
+	examineTimeout = 500 * time.Millisecond
 	// searchInterval is the interval between searches for a silent client.
 	searchInterval = 10 * time.Millisecond
 )
@@ -76,24 +78,41 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 	c := newConn(l, nc)
 	l.mu.Lock()
-	displaced, ok := l.add(c)
+	displaced := l.add(c)
 	l.mu.Unlock()
-	if ok {
+	if displaced != nil {
 		_ = displaced.Conn.Close()
 	}
 	return c, nil
 }
 
 // add counts a connection, as an extra one if it gets no slot. The caller holds mu, and closes the
-// displaced connection.
-func (l *listener) add(c *conn) (displaced *conn, ok bool) {
+// displaced connection unless that is nil.
+func (l *listener) add(c *conn) (displaced *conn) {
 	displaced = l.freeSilent()
 	if l.open.Len() < l.max {
 		l.open.Add(c, *c.owner.Load(), 1)
-		return displaced, displaced != nil
+		return displaced
 	}
 	c.extra.Store(true)
-	return l.extra.Displace(c, *c.owner.Load(), l.maxExtra)
+	l.extra.Add(c, *c.owner.Load(), 1)
+	return l.trimExtra()
+}
+
+// trimExtra removes and returns the oldest extra connection of the largest owner, if there are too
+// many. It releases mu while that connection is protected.
+func (l *listener) trimExtra() *conn {
+	for l.extra.Len() > l.maxExtra {
+		oldest := l.extra.Oldest(l.extra.Largest())
+		if !oldest.protected() {
+			l.extra.Remove(oldest)
+			return oldest
+		}
+		l.mu.Unlock()
+		time.Sleep(time.Millisecond)
+		l.mu.Lock()
+	}
+	return nil
 }
 
 // promote tries to give a slot to an extra connection. It takes the slot of a busy connection only
@@ -131,6 +150,7 @@ func (c *conn) awaitSlot(ctx context.Context, owner fair.Owner) bool {
 	if *c.owner.Load() != owner {
 		c.setOwner(new(owner))
 	}
+	c.unexamined.Clear()
 	if !c.extra.Load() {
 		return true
 	}
@@ -191,7 +211,7 @@ func (l *listener) search() []candidate {
 	var found []candidate
 	for c := range l.open.All() {
 		silent, _ := c.silent.Since()
-		if silent <= firstRequestGrace {
+		if silent <= firstRequestGrace || c.protected() {
 			continue
 		}
 		enough := silenceGrace
