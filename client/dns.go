@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,9 +23,15 @@ func (c *Client) ExchangeDNS(ctx context.Context, query []byte, udpSize int) ([]
 	brief := *c
 	brief.timeout = dnsTimeout
 	brief.failFast = true
+	// A query that hangs at a recursor times out at every node. So other calls follow this one to
+	// another node only if that one answers.
+	first := c.current.Load()
+	brief.current = new(atomic.Uint32)
+	brief.current.Store(first)
 	resp, err := brief.do(ctx, req)
 	if err != nil {
 		return nil, err
 	}
+	c.current.CompareAndSwap(first, brief.current.Load())
 	return resp.body, nil
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	wire "github.com/miekg/dns"
 
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -19,64 +21,77 @@ const maxPacket = 1232
 // handler answers queries from this node's state.
 type handler struct {
 	cfg       Config
-	zone      string          // the domain, as in messages
-	ctx       context.Context // of the server, or of a request over HTTP
+	zone      string // the domain, as in messages
 	discovery catalog.Discovery
 	worst     record.Status // of an instance in a response
-	recursors *recursors
+	recursors recursors
 }
 
-func newHandler(ctx context.Context, cfg Config, discovery catalog.Discovery, outside *recursors) *handler {
+func newHandler(cfg Config, discovery catalog.Discovery, outside recursors) *handler {
 	worst := record.Status_WARNING
 	if cfg.OnlyPassing {
 		worst = record.Status_PASSING
 	}
-	return &handler{cfg: cfg, zone: wire.CanonicalName(cfg.Domain), ctx: ctx, discovery: discovery, worst: worst, recursors: outside}
+	return &handler{cfg: cfg, zone: wire.CanonicalName(cfg.Domain), discovery: discovery, worst: worst, recursors: outside}
 }
 
 // NewHandler returns the handler that Start serves. Its background work ends with ctx.
 func NewHandler(ctx context.Context, cfg Config, discovery catalog.Discovery) wire.Handler {
-	return newFront(cfg, newHandler(ctx, cfg, discovery, newRecursors(ctx, cfg.Recursors)).respond)
+	return newFront(ctx, cfg, newHandler(cfg, discovery, newRecursors(cfg.Recursors)))
+}
+
+// responder is a handler or a forwarder.
+type responder interface {
+	// domain returns the domain, as in messages.
+	domain() string
+	// respond returns the response to a query, of at most its size.
+	respond(*query) *wire.Msg
 }
 
 // front bounds and measures the queries of UDP and TCP, for a server or a forwarder.
 type front struct {
+	responder
+	ctx     context.Context
 	cfg     Config
-	respond func(req *wire.Msg, udp bool, size int) *wire.Msg
 	metrics *metrics
-	slots   chan struct{} // one for each query over UDP
+	pools   pools
 }
 
-func newFront(cfg Config, respond func(req *wire.Msg, udp bool, size int) *wire.Msg) *front {
-	return &front{cfg: cfg, respond: respond, metrics: newMetrics(cfg.Registerer), slots: make(chan struct{}, maxQueries)}
+func newFront(ctx context.Context, cfg Config, r responder) *front {
+	return &front{responder: r, ctx: ctx, cfg: cfg, metrics: newMetrics(cfg.Registerer), pools: newPools()}
 }
 
 // ServeDNS implements wire.Handler.
 func (h *front) ServeDNS(w wire.ResponseWriter, req *wire.Msg) {
 	begin := time.Now()
-	from, udp := w.RemoteAddr().(*net.UDPAddr)
-	size := wire.MaxMsgSize
-	if udp {
-		size = h.packetSize(req.IsEdns0(), from.AddrPort().Addr())
-		select {
-		case h.slots <- struct{}{}:
-			defer func() { <-h.slots }()
-		default:
-			h.metrics.dropped.Inc()
-			return
-		}
+	client := fair.Address(w.RemoteAddr().String())
+	q := &query{Msg: req, size: wire.MaxMsgSize, owner: ownerOf(req, h.domain(), client)}
+	if from, ok := w.RemoteAddr().(*net.UDPAddr); ok {
+		q.udp = true
+		q.size = h.packetSize(req.IsEdns0(), from.AddrPort().Addr())
 	}
-	resp := h.respond(req, udp, size)
-	_ = w.WriteMsg(resp) // a response that does not arrive is asked for again
-	h.metrics.observe(resp, time.Since(begin))
+	admitted := h.pools.run(h.ctx, q, func() {
+		resp := h.respond(q)
+		_ = w.WriteMsg(resp) // a response that does not arrive is asked for again
+		h.metrics.observe(resp, time.Since(begin))
+	})
+	if admitted {
+		return
+	}
+	h.metrics.dropped.Inc()
+	if !q.udp { // the client would not ask again
+		_ = w.WriteMsg(q.failure())
+	}
 }
 
-// respond returns the response to a query, of at most size bytes.
-func (h *handler) respond(req *wire.Msg, udp bool, size int) *wire.Msg {
+func (h *handler) domain() string { return h.zone }
+
+func (h *handler) respond(req *query) *wire.Msg {
+	defer req.endTurn()
 	if len(req.Question) != 1 {
-		return new(wire.Msg).SetRcodeFormatError(req)
+		return new(wire.Msg).SetRcodeFormatError(req.Msg)
 	}
-	resp := new(wire.Msg).SetReply(req)
+	resp := new(wire.Msg).SetReply(req.Msg)
 	resp.RecursionAvailable = len(h.recursors.addrs) > 0
 	q := resp.Question[0]
 	opt := req.IsEdns0()
@@ -86,16 +101,17 @@ func (h *handler) respond(req *wire.Msg, udp bool, size int) *wire.Msg {
 	case opt != nil && opt.Version() != 0:
 		resp.Rcode = wire.RcodeBadVers
 	case !wire.IsSubDomain(h.zone, q.Name):
-		h.recursors.resolve(req, resp, udp)
+		h.recursors.resolve(req, resp)
+		h.replaceOwn(req, resp)
 	case q.Qclass != wire.ClassINET && q.Qclass != wire.ClassANY:
 		resp.Rcode = wire.RcodeRefused
 	default:
-		h.resolve(resp, udp, size)
+		h.resolve(req, resp)
 	}
 	if opt != nil {
 		resp.SetEdns0(maxPacket, opt.Do())
 	}
-	resp.Truncate(size)
+	resp.Truncate(req.size)
 	return resp
 }
 
@@ -116,20 +132,59 @@ func (h *front) packetSize(opt *wire.OPT, client netip.Addr) int {
 }
 
 // resolve answers a query for a name in the domain.
-func (h *handler) resolve(resp *wire.Msg, udp bool, size int) {
-	all, err := h.discovery.Open(h.ctx)
+func (h *handler) resolve(req *query, resp *wire.Msg) {
+	q := req.Question[0]
+	outside := h.lookUp(req, q, resp)
+	if outside == "" {
+		return
+	}
+	rest := &wire.Msg{Answer: h.recursors.records(req, outside, q.Qtype)}
+	h.replaceOwn(req, rest)
+	resp.Answer = append(resp.Answer, rest.Answer...)
+}
+
+// lookUp answers a question from the catalog. If the answer ends with an alias for a name outside
+// the domain, it returns that name.
+func (h *handler) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside string) {
+	all, err := h.discovery.Open(req.ctx)
 	if err != nil {
 		h.cfg.Logger.Debug("reading the catalog", "error", err)
 		resp.Rcode = wire.RcodeServerFailure
-		return
+		return ""
 	}
 	defer all.Close()
-	r := &response{Msg: resp, h: h, q: resp.Question[0], catalog: all, udp: udp, maxRecords: size / minRecord}
+	r := &response{Msg: resp, h: h, q: q, catalog: all, query: req, maxRecords: req.size / minRecord}
+	exists := r.find()
+	if r.err != nil {
+		r.Rcode = wire.RcodeServerFailure
+		r.Answer = nil
+		r.Extra = nil
+		return ""
+	}
 	r.Authoritative = true
-	if !r.find() {
+	if !exists {
 		r.Rcode = wire.RcodeNameError
 	}
 	if len(r.Answer) == 0 {
 		r.Ns = []wire.RR{r.soa()}
 	}
+	return r.outside
+}
+
+// replaceOwn replaces the records for names in the domain that a recursor has sent with those of
+// the catalog. Otherwise the target of one service's alias could put a false address for another
+// service into the caches of clients.
+func (h *handler) replaceOwn(req *query, got *wire.Msg) {
+	inDomain := func(rr wire.RR) bool { return wire.IsSubDomain(h.zone, rr.Header().Name) }
+	got.Ns = slices.DeleteFunc(got.Ns, inDomain)
+	got.Extra = slices.DeleteFunc(got.Extra, inDomain)
+	first := slices.IndexFunc(got.Answer, inDomain)
+	if first < 0 {
+		return
+	}
+	q := req.Question[0]
+	q.Name = got.Answer[first].Header().Name
+	own := new(wire.Msg)
+	h.lookUp(req, q, own)
+	got.Answer = slices.Insert(slices.DeleteFunc(got.Answer, inDomain), first, own.Answer...)
 }

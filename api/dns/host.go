@@ -20,6 +20,10 @@ type host struct {
 
 func (h host) valid() bool { return h != host{} }
 
+// maxName is the length of the longest name. The library sends slightly longer ones, and clients
+// then reject the whole response, with the records of all other instances.
+const maxName = 253
+
 var hostPattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
 
 // hostOf returns the zero value if address is neither an IP address nor a host name.
@@ -27,7 +31,8 @@ func hostOf(address string) host {
 	if ip, err := netip.ParseAddr(address); err == nil {
 		return host{ip: ip.WithZone("").Unmap()}
 	}
-	if _, ok := wire.IsDomainName(address); ok && hostPattern.MatchString(address) {
+	fits := len(strings.TrimSuffix(address, ".")) <= maxName
+	if _, ok := wire.IsDomainName(address); ok && fits && hostPattern.MatchString(address) {
 		return host{name: wire.CanonicalName(address)}
 	}
 	return host{}
@@ -62,6 +67,17 @@ func tagged(in registry.Instance, tag string) (has, below bool) {
 		below = below || strings.HasSuffix(t, "."+tag)
 	}
 	return has, below
+}
+
+// workOf estimates the work of tagged and addressOf; see freeWork.
+func workOf(in registry.Instance, tag string) int {
+	size := len(in.Address)
+	if tag != "" {
+		for _, t := range in.Tags {
+			size += 8 + len(t)
+		}
+	}
+	return 1 + size/128
 }
 
 // textOf returns the text of a TXT record as the library wants it: in pieces of at most 255 bytes,

@@ -61,6 +61,18 @@ func parse(labels []string, datacenter string) queryTarget {
 	return inKind(kinds[labels[n-2]], labels[:n-2])
 }
 
+// datacenterIn returns the label at the place of the datacenter.
+func datacenterIn(labels []string) string {
+	n := len(labels)
+	switch {
+	case n == 0:
+		return ""
+	case n > 1 && labels[n-1] == "dc":
+		return labels[n-2]
+	}
+	return labels[n-1]
+}
+
 // withKind adds the label "service" to a name of RFC 2782 that has no label for a kind.
 func withKind(labels []string) []string {
 	n := 0

@@ -3,10 +3,15 @@ package dns
 import (
 	"context"
 	"errors"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
 	wire "github.com/miekg/dns"
+
+	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/outbound"
 )
 
 const (
@@ -16,33 +21,33 @@ const (
 	maxForwarded = 128
 	// recursorTimeout bounds one question to one recursor.
 	recursorTimeout = 2 * time.Second
+	// maxExpanded bounds a recursor's response without its compression, in bytes. With compression,
+	// 2 bytes can stand for a name of 255.
+	maxExpanded = 256 << 10
 )
 
-var errBusy = errors.New("too many queries at the recursors")
-
-// recursors answer queries for names outside the domain.
+// recursors answer queries for names outside the domain. The zero value refuses them.
 type recursors struct {
-	ctx   context.Context
 	addrs []string
-	slots chan struct{}
+	slots *fair.Pool
 }
 
-func newRecursors(ctx context.Context, addrs []string) *recursors {
-	return &recursors{ctx: ctx, addrs: addrs, slots: make(chan struct{}, maxForwarded)}
+func newRecursors(addrs []string) recursors {
+	return recursors{addrs: addrs, slots: fair.NewPool(maxForwarded)}
 }
 
 // resolve completes the response to a query of a client.
-func (r *recursors) resolve(req, resp *wire.Msg, udp bool) {
+func (r *recursors) resolve(req *query, resp *wire.Msg) {
 	switch q := req.Question[0]; {
 	case len(r.addrs) == 0 || !req.RecursionDesired:
 		resp.Rcode = wire.RcodeRefused
 		return
-	case udp && q.Qtype == wire.TypeANY:
+	case req.udp && q.Qtype == wire.TypeANY:
 		resp.Truncated = true // prevents amplification through forged sender addresses
 		return
 	}
 	opt := req.IsEdns0()
-	got, err := r.ask(req.Question[0], req.CheckingDisabled, opt != nil && opt.Do(), udp)
+	got, err := r.ask(req, req.Question[0], req.CheckingDisabled, opt != nil && opt.Do(), req.udp)
 	if err != nil {
 		resp.Rcode = wire.RcodeServerFailure
 		return
@@ -52,15 +57,15 @@ func (r *recursors) resolve(req, resp *wire.Msg, udp bool) {
 	resp.AuthenticatedData = got.AuthenticatedData
 	resp.Answer = got.Answer
 	resp.Ns = got.Ns
-	resp.Extra = withoutOPT(got.Extra)
+	resp.Extra = slices.DeleteFunc(got.Extra, isHopByHop)
 }
 
 // records returns the records of a name; none after an error.
-func (r *recursors) records(name string, qtype uint16) []wire.RR {
+func (r *recursors) records(req *query, name string, qtype uint16) []wire.RR {
 	if len(r.addrs) == 0 {
 		return nil
 	}
-	got, err := r.ask(wire.Question{Name: name, Qtype: qtype, Qclass: wire.ClassINET}, false, false, true)
+	got, err := r.ask(req, wire.Question{Name: name, Qtype: qtype, Qclass: wire.ClassINET}, false, false, true)
 	if err != nil {
 		return nil
 	}
@@ -68,22 +73,23 @@ func (r *recursors) records(name string, qtype uint16) []wire.RR {
 }
 
 // ask asks one recursor after the other until one has a response.
-func (r *recursors) ask(q wire.Question, unchecked, do, udp bool) (*wire.Msg, error) {
-	select {
-	case r.slots <- struct{}{}:
-		defer func() { <-r.slots }()
-	default:
-		return nil, errBusy
+func (r *recursors) ask(req *query, q wire.Question, unchecked, do, udp bool) (*wire.Msg, error) {
+	ctx, cancel := context.WithCancel(req.ctx)
+	defer cancel()
+	slot := &fair.Claim{Owner: req.owner, Revoke: cancel}
+	if err := r.slots.Take(ctx, slot); err != nil {
+		return nil, err
 	}
+	defer r.slots.Release(slot)
 	m := &wire.Msg{MsgHdr: wire.MsgHdr{Id: wire.Id(), RecursionDesired: true, CheckingDisabled: unchecked}, Question: []wire.Question{q}}
 	m.SetEdns0(maxPacket, do)
-	client := &wire.Client{Net: "tcp", Timeout: recursorTimeout}
+	network := "tcp"
 	if udp {
-		client.Net = "udp"
+		network = "udp"
 	}
 	var errs []error
 	for _, addr := range r.addrs {
-		got, _, err := client.ExchangeContext(r.ctx, m, addr)
+		got, err := askOne(ctx, req, m, network, addr)
 		switch {
 		case err != nil:
 			errs = append(errs, err)
@@ -91,6 +97,8 @@ func (r *recursors) ask(q wire.Question, unchecked, do, udp bool) (*wire.Msg, er
 			errs = append(errs, errors.New("a response to another question"))
 		case got.Rcode == wire.RcodeServerFailure || got.Rcode == wire.RcodeRefused:
 			errs = append(errs, errors.New(wire.RcodeToString[got.Rcode]))
+		case got.Rcode >= wire.RcodeBadVers: // a client without EDNS could not get it
+			errs = append(errs, errors.New("an error of EDNS"))
 		default:
 			return got, nil
 		}
@@ -98,11 +106,55 @@ func (r *recursors) ask(q wire.Question, unchecked, do, udp bool) (*wire.Msg, er
 	return nil, errors.Join(errs...)
 }
 
-func withoutOPT(all []wire.RR) (rest []wire.RR) {
-	for _, rr := range all {
-		if rr.Header().Rrtype != wire.TypeOPT {
-			rest = append(rest, rr)
+// askOne sends m to one recursor, on behalf of req.
+func askOne(ctx context.Context, req *query, m *wire.Msg, network, addr string) (*wire.Msg, error) {
+	req.endTurn()
+	packed, err := roundTrip(ctx, m, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	// Only a few large responses are expanded at a time.
+	if err := req.spend(len(packed) / minRecord); err != nil {
+		return nil, err
+	}
+	got := new(wire.Msg)
+	if err := got.Unpack(packed); err != nil {
+		return nil, err
+	}
+	if got.Len() > maxExpanded {
+		return nil, outbound.ErrTooMuch
+	}
+	return got, nil
+}
+
+// roundTrip returns the packed response to m. Unlike the library's client, it stops when ctx ends.
+func roundTrip(ctx context.Context, m *wire.Msg, network, addr string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, recursorTimeout)
+	defer cancel()
+	raw, err := new(net.Dialer).DialContext(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	defer raw.Close()
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	defer stop()
+	conn := &wire.Conn{Conn: raw, UDPSize: maxPacket}
+	if err := conn.WriteMsg(m); err != nil {
+		return nil, err
+	}
+	// The late response to an earlier query from the same port may come first.
+	for range 4 {
+		var header wire.Header
+		packed, err := conn.ReadMsgHeader(&header)
+		if err != nil || header.Id == m.Id {
+			return packed, err
 		}
 	}
-	return rest
+	return nil, wire.ErrId
+}
+
+// isHopByHop reports whether a record concerns only the exchange with the recursor. The library
+// would not truncate a response with TSIG.
+func isHopByHop(rr wire.RR) bool {
+	return rr.Header().Rrtype == wire.TypeOPT || rr.Header().Rrtype == wire.TypeTSIG
 }

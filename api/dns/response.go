@@ -29,9 +29,12 @@ type response struct {
 	h          *handler
 	q          wire.Question
 	catalog    *catalog.Catalog
-	udp        bool
+	query      *query
 	maxRecords int // that fit
 	aliasDepth int // how many aliases led here
+
+	outside string // the target of an alias, if only a recursor has its addresses
+	err     error  // why the response is incomplete
 }
 
 // find adds the records, and reports whether the name exists.
@@ -102,6 +105,10 @@ func (r *response) service(at queryTarget) (exists bool) {
 	exists = at.tag == "" && strings.HasPrefix(at.name, "_")
 	selected := func(yield func(registry.Instance, host) bool) {
 		for in := range r.shuffled(at.name) {
+			r.err = r.query.spend(workOf(in, at.tag))
+			if r.err != nil {
+				return
+			}
 			has, below := tagged(in, at.tag)
 			if (!has && !below) || in.Status() > r.h.worst {
 				continue
@@ -181,7 +188,7 @@ func (r *response) node(name string) (exists bool) {
 	}
 	// ANY over UDP gets no metadata. The sender's address can be forged, and a large response would
 	// amplify an attack on that address.
-	wantsMeta := r.q.Qtype == wire.TypeTXT || (r.q.Qtype == wire.TypeANY && !r.udp)
+	wantsMeta := r.q.Qtype == wire.TypeTXT || (r.q.Qtype == wire.TypeANY && !r.query.udp)
 	if wantsMeta {
 		for _, p := range n.Meta {
 			r.Answer = append(r.Answer, &wire.TXT{Hdr: r.header(r.q.Name, wire.TypeTXT), Txt: textOf(p.Key, p.Value)})
@@ -223,11 +230,11 @@ func (r *response) hosts(all iter.Seq[host]) {
 // follow adds the addresses of alias, the target of the CNAME.
 func (r *response) follow(alias string) {
 	wantsAddress := r.q.Qtype == wire.TypeA || r.q.Qtype == wire.TypeAAAA
-	if !wantsAddress || r.aliasDepth == maxAliases {
+	if !wantsAddress || r.aliasDepth == maxAliases || r.err != nil {
 		return
 	}
 	if !wire.IsSubDomain(r.h.zone, alias) {
-		r.Answer = append(r.Answer, r.h.recursors.records(alias, r.q.Qtype)...)
+		r.outside = alias
 		return
 	}
 	next := *r
@@ -235,6 +242,8 @@ func (r *response) follow(alias string) {
 	next.q.Name = alias
 	next.aliasDepth = r.aliasDepth + 1
 	next.find()
+	r.outside = next.outside
+	r.err = next.err
 	r.Answer = append(r.Answer, next.Answer...)
 }
 

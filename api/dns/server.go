@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// maxQueries bounds the queries over UDP in progress. Others are dropped, and the client asks
-	// again.
+	// maxQueries bounds the queries in progress. Over UDP, those beyond their owner's share are
+	// dropped, and the client asks again.
 	maxQueries = 1024
 	// maxConnections bounds the TCP connections. Each has one query in progress.
 	maxConnections = 128
@@ -76,8 +76,8 @@ func start(cfg Config, handler func(context.Context) wire.Handler) (*Server, err
 	s.parts = []*wire.Server{
 		{PacketConn: packets, UDPSize: maxPacket, Handler: h},
 		{
-			Listener: fair.Limit(listener, maxConnections), Handler: h,
-			ReadTimeout: ioTimeout, WriteTimeout: ioTimeout, IdleTimeout: func() time.Duration { return idleTimeout },
+			Listener: timedListener{fair.Limit(listener, maxConnections)}, Handler: h,
+			ReadTimeout: ioTimeout, IdleTimeout: func() time.Duration { return idleTimeout },
 		},
 	}
 	for _, part := range s.parts {
@@ -91,6 +91,28 @@ func start(cfg Config, handler func(context.Context) wire.Handler) (*Server, err
 		<-started // Shutdown does nothing before
 	}
 	return s, nil
+}
+
+// timedListener closes a connection whose client does not read. The library ignores WriteTimeout.
+type timedListener struct{ net.Listener }
+
+func (l timedListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return timedConn{conn}, nil
+}
+
+type timedConn struct{ net.Conn }
+
+func (c timedConn) Write(b []byte) (int, error) {
+	_ = c.SetWriteDeadline(time.Now().Add(ioTimeout)) // Write reports a closed connection
+	n, err := c.Conn.Write(b)
+	if err != nil {
+		_ = c.Close()
+	}
+	return n, err
 }
 
 // listen opens the same port for UDP and TCP. If the system picks it, it may be free for UDP only.

@@ -1,0 +1,20 @@
+package dns
+
+import (
+	"context"
+
+	wire "github.com/miekg/dns"
+
+	"github.com/neogan74/konsul/internal/fair"
+)
+
+// NewForwarder returns the handler that StartForwarder serves.
+func NewForwarder(ctx context.Context, cfg Config, exchange Exchange) wire.Handler {
+	return newFront(ctx, cfg, newForwarder(exchange, cfg.Logger))
+}
+
+// PoolsOf returns the pools of a handler.
+func PoolsOf(h wire.Handler) (queries, turns *fair.Pool) {
+	p := h.(*front).pools
+	return p.queries, p.turns
+}
