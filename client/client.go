@@ -39,6 +39,11 @@ type Config struct {
 	// HTTPClient sends the requests; it excludes TLS. Redirects are never followed. Default: a new
 	// one with keep-alive connections.
 	HTTPClient *http.Client
+	// WrapTransport, if not nil, may change or wrap the transport of the default HTTPClient.
+	WrapTransport func(*http.Transport) http.RoundTripper
+	// MaxResponseSize bounds the body of a response, in bytes. It does not apply to streams:
+	// watches, downloads and Forward. Default: no limit.
+	MaxResponseSize int64
 	// Timeout bounds one attempt of a request; a blocking read gets its wait on top.
 	// Default: DefaultTimeout; negative = only the context bounds it.
 	Timeout time.Duration
@@ -62,6 +67,8 @@ type Client struct {
 	current         *atomic.Uint32
 	probes          *probes
 	http            *http.Client
+	transport       *http.Transport // below any wrapper; nil if unknown
+	maxResponse     int64
 	token           string
 	timeout         time.Duration
 	retryTimeout    time.Duration
@@ -84,6 +91,7 @@ func New(cfg Config) (*Client, error) {
 		current:         new(atomic.Uint32),
 		probes:          new(probes),
 		http:            cfg.HTTPClient,
+		maxResponse:     cfg.MaxResponseSize,
 		token:           cfg.Token,
 		timeout:         orDefault(cfg.Timeout, DefaultTimeout),
 		retryTimeout:    orDefault(cfg.RetryTimeout, DefaultRetryTimeout),
@@ -112,6 +120,10 @@ func New(cfg Config) (*Client, error) {
 	// A copy, because the caller's client may follow redirects, which could send a write twice.
 	own := *c.http
 	own.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	c.transport, _ = own.Transport.(*http.Transport)
+	if cfg.HTTPClient == nil && cfg.WrapTransport != nil {
+		own.Transport = cfg.WrapTransport(c.transport)
+	}
 	c.http = &own
 	return c, nil
 }

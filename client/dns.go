@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -23,6 +24,7 @@ func (c *Client) ExchangeDNS(ctx context.Context, query []byte, udpSize int) ([]
 	brief := *c
 	brief.timeout = dnsTimeout
 	brief.failFast = true
+	brief.maxResponse = math.MaxUint16
 	// A query that hangs at a recursor times out at every node. So other calls follow this one to
 	// another node only if that one answers.
 	first := c.current.Load()

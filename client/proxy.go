@@ -12,11 +12,11 @@ func (c *Client) nameProxy(e *Error, address *url.URL) {
 	if !e.foreign && e.Status != 0 {
 		return
 	}
-	transport, ok := c.http.Transport.(*http.Transport)
+	transport := c.transport
 	if c.http.Transport == nil {
-		transport, ok = http.DefaultTransport.(*http.Transport)
+		transport, _ = http.DefaultTransport.(*http.Transport)
 	}
-	if !ok || transport.Proxy == nil {
+	if transport == nil || transport.Proxy == nil {
 		return
 	}
 	proxy, err := transport.Proxy(&http.Request{URL: address, Host: address.Host})

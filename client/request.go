@@ -132,7 +132,7 @@ func (c *Client) do(ctx context.Context, req *request) (*response, error) {
 			return failed
 		}
 		defer httpResp.Body.Close()
-		resp, failed = readResponse(httpResp, address, req)
+		resp, failed = c.readResponse(httpResp, address, req)
 		if failed != nil {
 			failed.describeTimeout(time.Since(begin))
 		}
@@ -205,8 +205,8 @@ func (c *Client) build(ctx context.Context, address *url.URL, req *request) (*ht
 }
 
 // readResponse reads the body. An incomplete body counts as no response.
-func readResponse(resp *http.Response, address *url.URL, req *request) (*response, *Error) {
-	body, err := io.ReadAll(resp.Body)
+func (c *Client) readResponse(resp *http.Response, address *url.URL, req *request) (*response, *Error) {
+	body, err := c.readBody(resp.Body)
 	success := resp.StatusCode >= 200 && resp.StatusCode < 300
 	ok := success || (req.accept != nil && req.accept(resp.StatusCode))
 	if ok && err != nil {
@@ -226,6 +226,20 @@ func readResponse(resp *http.Response, address *url.URL, req *request) (*respons
 		return nil, failed
 	}
 	return &response{status: resp.StatusCode, body: body, address: address.Host, from: address}, nil
+}
+
+func (c *Client) readBody(r io.Reader) ([]byte, error) {
+	if c.maxResponse <= 0 {
+		return io.ReadAll(r)
+	}
+	body, err := io.ReadAll(io.LimitReader(r, c.maxResponse))
+	if err != nil {
+		return body, err
+	}
+	if more, _ := io.CopyN(io.Discard, r, 1); more > 0 {
+		return nil, fmt.Errorf("it has more than %d bytes", c.maxResponse)
+	}
+	return body, nil
 }
 
 func transportError(address *url.URL, req *request, maybeSent bool, err error) *Error {

@@ -102,7 +102,7 @@ func (c *Client) download(ctx context.Context, req *request, w io.Writer) (n int
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			_, failed := readResponse(resp, address, req)
+			_, failed := c.readResponse(resp, address, req)
 			if failed == nil {
 				failed = &Error{Status: resp.StatusCode, Code: fmt.Sprintf("http_%d", resp.StatusCode), Op: -1, Address: address.Host, foreign: true}
 			}

@@ -195,7 +195,7 @@ func (w *watcher) open(ctx context.Context, address *url.URL, resumed bool) (*ht
 	if resp.StatusCode != http.StatusOK {
 		defer cancel(nil)
 		defer resp.Body.Close()
-		_, failed = readResponse(resp, address, req)
+		_, failed = w.client.readResponse(resp, address, req)
 		if failed == nil {
 			failed = &Error{Status: resp.StatusCode, Code: "http_" + strconv.Itoa(resp.StatusCode), Op: -1, Message: "the response is not an event stream"}
 		}

@@ -17,11 +17,17 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/peer"
 )
 
-// maxBody bounds every response read from another node over HTTP.
-const maxBody = 1 << 20
+// The limits of a response from another node over HTTP. They allow for some 200 members. A node
+// asks up to maxRecords addresses at a time, and a value of 3 bytes can become a whole wire.Peer.
+const (
+	maxBody    = 128 << 10 // bytes
+	maxObjects = 512
+	maxValues  = 8192
+)
 
 // httpClient calls the HTTP API of other nodes. It is used before this node shares a cluster id
 // with them, which internal/peer requires.
@@ -81,9 +87,15 @@ func (h *httpClient) do(req *http.Request, ip string) (*http.Response, error) {
 			t.TLSClientConfig = h.tls()
 		}
 		defer t.CloseIdleConnections() // also ends a dial that has outlived the request
-		c.Transport = t
+		c.Transport = outbound.Transport(t)
 	}
-	return c.Do(req)
+	resp, err := c.Do(req)
+	// The error has the parsed certificates, and the callers keep an error for each address.
+	var untrusted *tls.CertificateVerificationError
+	if errors.As(err, &untrusted) {
+		*untrusted = tls.CertificateVerificationError{Err: errors.New(untrusted.Err.Error())}
+	}
+	return resp, err
 }
 
 // baseURL returns the address with a scheme and without a trailing slash.
@@ -159,9 +171,12 @@ func (h *httpClient) post(ctx context.Context, e endpoint, path string, in, out 
 // body.
 func readResponse(url string, resp *http.Response, out any) error {
 	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
+	b, err := outbound.ReadAll(resp.Body, maxBody)
 	if err != nil {
 		return fmt.Errorf("reading response of %s: %w", url, err)
+	}
+	if bytes.Count(b, []byte("{")) > maxObjects || bytes.Count(b, []byte(",")) > maxValues {
+		return fmt.Errorf("reading response of %s: %w", url, outbound.ErrTooMuch)
 	}
 	if resp.StatusCode/100 != 2 {
 		return httpError(url, resp.StatusCode, b)

@@ -84,8 +84,15 @@ func TestJoinAddresses(t *testing.T) {
 func TestStrangersAtAJoinAddress(t *testing.T) {
 	big := strings.Repeat(" ", 2*maxBody) + `{"node_id":"x"}`
 	for name, h := range map[string]http.HandlerFunc{
-		"not JSON":   func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) },
-		"too long":   func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(big)) },
+		"not JSON": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) },
+		"too long": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(big)) },
+		"too many values": func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write([]byte(`{"node_id":"x","peers":[{}` + strings.Repeat(",{}", maxObjects) + "]}"))
+		},
+		"a long header": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Padding", strings.Repeat("x", 32<<10))
+			_, _ = w.Write([]byte(`{"node_id":"x"}`))
+		},
 		"not a node": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) },
 		"a redirect": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) },
 		"an error":   func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusInternalServerError) },

@@ -1,6 +1,7 @@
 package forward_test
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"testing"
@@ -119,4 +120,23 @@ func TestDNSForwarder(t *testing.T) {
 	}
 	s.Close()
 	assert.Equal(t, wire.RcodeServerFailure, ask("udp", 0).Rcode)
+}
+
+// Otherwise one program could send the requests of all others from server to server.
+func TestAQueryThatNoServerAnswersKeepsTheCurrentServer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, first, second := startServers(t, service.Config{})
+		c := newClient(t, "", first, second, second, second)
+		first.hangs.Store(true)
+		second.hangs.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
+		defer cancel()
+		_, err := c.ExchangeDNS(ctx, []byte("query"), 0)
+		require.Error(t, err)
+
+		first.hangs.Store(false)
+		begin := time.Now()
+		resolve(t, c, "consul.")
+		assert.Zero(t, time.Since(begin))
+	})
 }

@@ -1,13 +1,11 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -20,13 +18,13 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/neogan74/konsul/internal/outbound"
 )
 
 const (
 	// requestTimeout bounds a listing and a removal.
 	requestTimeout = 10 * time.Minute
-	// maxPageBytes bounds one response of a listing, which has at most 1,000 names of 1 KiB.
-	maxPageBytes = 16 << 20
 	// abandonedAfter is the age at which Sweep removes an unfinished upload.
 	abandonedAfter = 24 * time.Hour
 )
@@ -45,6 +43,7 @@ type s3Store struct {
 	prefix     string             // empty, or ends with a slash
 	encryption encrypt.ServerSide // nil for the bucket's default
 	retryFor   time.Duration
+	maxFiles   int
 }
 
 // ParseS3 splits s3://bucket/prefix. The prefix is empty or ends with a slash. The error does not
@@ -88,7 +87,7 @@ func newS3(location string, o StoreOptions, dial func(ctx context.Context, netwo
 	if dial != nil {
 		transport.DialContext = dial
 	}
-	s := &s3Store{transport: &stallTransport{next: transport}, bucket: bucket, prefix: prefix, retryFor: o.RetryFor}
+	s := &s3Store{transport: &stallTransport{next: outbound.Transport(transport)}, bucket: bucket, prefix: prefix, retryFor: o.RetryFor, maxFiles: maxFiles}
 	s.encryption, err = serverSideEncryption(o)
 	if err != nil {
 		return nil, err
@@ -98,7 +97,7 @@ func newS3(location string, o StoreOptions, dial func(ctx context.Context, netwo
 			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
 		}),
 		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		Secure: secure, Transport: listingCheck{s.transport},
+		Secure: secure, Transport: documentCheck{s.transport},
 		MaxRetries: 2, // the library needs a second try to find the region; s3Store.retry does the rest
 	})
 	if err != nil {
@@ -124,14 +123,14 @@ func (s *s3Store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"
 func (s *s3Store) List(ctx context.Context, prefix string) ([]Info, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var found []Info
+	l := &listing{prefix: prefix}
 	var err error
 	for done := false; !done && err == nil; {
 		err = s.retry(ctx, func() error {
-			more, err := s.listAfter(ctx, prefix, Catalog(found).Last().Name)
-			found = append(found, more...)
+			before := len(l.found)
+			err := s.continueListing(ctx, l)
 			done = err == nil
-			if len(more) > 0 && s.isTemporary(err) {
+			if len(l.found) > before && s.isTemporary(err) {
 				return nil // progress renews the time for retries
 			}
 			return err
@@ -146,57 +145,44 @@ func (s *s3Store) List(ctx context.Context, prefix string) ([]Info, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listing %s at %s: %w", s, s.core.EndpointURL(), err)
 	}
-	return found, nil
+	return l.found, nil
 }
 
 var errRepeatedPage = errors.New("the server repeats a page: it must support the continuation tokens of ListObjectsV2")
 
-// listAfter lists the files after a name, or all for "". With an error it returns those so far.
-func (s *s3Store) listAfter(ctx context.Context, prefix, after string) (found []Info, err error) {
-	opts := minio.ListObjectsOptions{Prefix: s.prefix + prefix, FetchOwner: new(false)}
-	if after != "" {
+// listing is a listing in progress.
+type listing struct {
+	prefix string
+	found  []Info
+	count  int // for maxFiles
+}
+
+// continueListing adds the files after the last one of l. After an error, l has those so far.
+func (s *s3Store) continueListing(ctx context.Context, l *listing) error {
+	opts := minio.ListObjectsOptions{Prefix: s.prefix + l.prefix, FetchOwner: new(false), MaxKeys: pageSize}
+	if after := Catalog(l.found).Last().Name; after != "" {
 		opts.StartAfter = s.prefix + after
 	}
 	seen := map[string]bool{}
 	for o := range s.core.ListObjectsIter(ctx, s.bucket, opts) {
 		if o.Err != nil {
-			return found, o.Err
+			return o.Err
 		}
-		if seen[o.Key] { // the listing would grow until the timeout
-			return found, errRepeatedPage
+		l.count += 1 + (len(o.Key)+len(o.ETag))/listedSize
+		if l.count > s.maxFiles {
+			return errLongListing
+		}
+		if seen[o.Key] {
+			return errRepeatedPage
 		}
 		seen[o.Key] = !strings.HasSuffix(o.Key, "/") // some servers list a directory on several pages
 		// Not every server implements the delimiter.
 		isBelow := strings.Contains(strings.TrimPrefix(o.Key, opts.Prefix), "/")
 		if !isBelow && o.Key > opts.StartAfter && strings.HasSuffix(o.Key, extension) {
-			found = append(found, Info{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size, revision: o.ETag})
+			l.found = append(l.found, Info{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size, revision: o.ETag})
 		}
 	}
-	return found, ctx.Err() // the iterator ends without an error when ctx ends
-}
-
-// listingCheck fails a request for a listing if its response is something else, such as a proxy's
-// error page with the status 200. The library would take that for an empty last page, and a restore
-// would then miss the newest backups.
-type listingCheck struct{ next http.RoundTripper }
-
-// RoundTrip implements http.RoundTripper.
-func (c listingCheck) RoundTrip(req *http.Request) (*http.Response, error) {
-	resp, err := c.next.RoundTrip(req)
-	if err != nil || resp.StatusCode != http.StatusOK || !req.URL.Query().Has("list-type") {
-		return resp, err
-	}
-	defer resp.Body.Close()
-	page, err := io.ReadAll(io.LimitReader(resp.Body, maxPageBytes))
-	if err != nil {
-		return nil, err
-	}
-	// Servers name the root element ListBucketResult or ListObjectsV2Result.
-	if !bytes.Contains(page, []byte("<List")) {
-		return nil, errors.New("the response is not a listing of a bucket: check AWS_ENDPOINT_URL and proxies")
-	}
-	resp.Body = io.NopCloser(bytes.NewReader(page))
-	return resp, nil
+	return ctx.Err() // the iterator ends without an error when ctx ends
 }
 
 func (s *s3Store) Remove(ctx context.Context, name string) error {
@@ -210,7 +196,7 @@ func (s *s3Store) Remove(ctx context.Context, name string) error {
 func (s *s3Store) Sweep(ctx context.Context, log hclog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	list, err := s.core.ListMultipartUploads(ctx, s.bucket, s.prefix+scheduledPrefix, "", "", "", 1000)
+	list, err := s.core.ListMultipartUploads(ctx, s.bucket, s.prefix+scheduledPrefix, "", "", "", pageSize)
 	for _, u := range list.Uploads {
 		if err == nil && time.Since(u.Initiated) > abandonedAfter {
 			err = s.core.AbortMultipartUpload(ctx, s.bucket, u.Key, u.UploadID)

@@ -35,7 +35,8 @@ func (d *download) request() error {
 	if d.offset > 0 {
 		opts.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
 	}
-	body, info, header, err := d.store.core.GetObject(d.ctx, d.store.bucket, d.key, opts)
+	ctx := context.WithValue(d.ctx, downloadKey{}, d.key)
+	body, info, header, err := d.store.core.GetObject(ctx, d.store.bucket, d.key, opts)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/outbound"
 )
 
 const (
@@ -47,7 +48,7 @@ func (s *s3Store) retry(ctx context.Context, request func() error) error {
 
 // isTemporary reports whether the request that returned err may succeed if it is repeated.
 func (s *s3Store) isTemporary(err error) bool {
-	if err == nil || errors.Is(err, errRepeatedPage) {
+	if err == nil || errors.Is(err, errRepeatedPage) || errors.Is(err, outbound.ErrTooMuch) {
 		return false
 	}
 	response := minio.ToErrorResponse(err)

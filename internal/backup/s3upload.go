@@ -96,8 +96,9 @@ func (u *upload) complete(ctx context.Context) error {
 		return err
 	}
 	// An earlier try may have completed the upload, and lost only its response.
-	found, _ := u.listAfter(ctx, u.name, "")
-	if len(found) > 0 {
+	l := &listing{prefix: u.name}
+	_ = u.continueListing(ctx, l)
+	if len(l.found) > 0 {
 		return nil
 	}
 	return err

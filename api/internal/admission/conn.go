@@ -35,6 +35,8 @@ type conn struct {
 	net.Conn
 	raw syscall.RawConn // nil if the connection has none
 	l   *listener
+	// source is Conn, with a limit while a client sends its certificates.
+	source io.Reader
 	// owner is that of the last request, and has no token before the first. It is changed under
 	// listener.mu.
 	owner atomic.Pointer[fair.Owner]
@@ -75,7 +77,7 @@ type conn struct {
 }
 
 func newConn(l *listener, nc net.Conn) *conn {
-	c := &conn{Conn: nc, l: l}
+	c := &conn{Conn: nc, source: nc, l: l}
 	owner := fair.Client("", nc.RemoteAddr().String())
 	c.owner.Store(&owner)
 	if sc, ok := nc.(syscall.Conn); ok {
@@ -215,7 +217,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		// net/http would queue its responses to 10,000 frames of a client that does not read.
 		c.writing.Lock()
 		c.writing.Unlock() //nolint:staticcheck // waits for the write in progress
-		return c.Conn.Read(p)
+		return c.source.Read(p)
 	}
 	if c.secure && c.inHeader.Load() && c.header.Load() > smallHeader {
 		c.awaitHeader()
@@ -224,7 +226,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	if len(p) > 1 && c.protected() && !c.hasInput() {
 		c.unexamined.Clear()
 	}
-	n, err := c.Conn.Read(p)
+	n, err := c.source.Read(p)
 	if n > 0 && c.inHeader.Load() {
 		if !c.countHeader(p[:n]) {
 			return 0, errLargeHeader

@@ -1,8 +1,11 @@
 package admission
 
 import (
+	"cmp"
 	"crypto/tls"
 	"slices"
+
+	"github.com/neogan74/konsul/internal/outbound"
 )
 
 // Behind TLS, a conn cannot tell what net/http makes of the bytes that it reads. So the number of
@@ -19,7 +22,7 @@ const (
 )
 
 // Secure returns the configuration of TLS for the connections of a listener. It is cfg, but offers
-// only HTTP/1.1 while too many connections use HTTP/2.
+// only HTTP/1.1 while too many connections use HTTP/2, and bounds the certificates of clients.
 func Secure(cfg *tls.Config) *tls.Config {
 	limited := cfg.Clone()
 	limited.GetConfigForClient = func(hello *tls.ClientHelloInfo) (chosen *tls.Config, err error) {
@@ -33,16 +36,34 @@ func Secure(cfg *tls.Config) *tls.Config {
 		if c == nil {
 			return chosen, nil
 		}
+		if used := cmp.Or(chosen, cfg); used.ClientAuth != tls.NoClientCert {
+			chosen = c.limitCertificates(used)
+		}
 		offersHTTP2 := slices.Contains(hello.SupportedProtos, "h2")
 		if c.endHello(offersHTTP2) {
 			return chosen, nil
 		}
-		if chosen == nil {
-			chosen = cfg
-		}
-		chosen = chosen.Clone()
+		chosen = cmp.Or(chosen, cfg).Clone()
 		chosen.NextProtos = []string{"http/1.1"}
 		return chosen, nil
+	}
+	return limited
+}
+
+// limitCertificates bounds the handshake until the client's certificates are verified. It returns
+// the configuration for it.
+func (c *conn) limitCertificates(cfg *tls.Config) *tls.Config {
+	c.source = outbound.Limit(c.Conn, outbound.MaxHandshake)
+	limited := cfg.Clone()
+	if limited.VerifyPeerCertificate == nil {
+		limited.VerifyPeerCertificate = outbound.CheckUnused
+	}
+	limited.VerifyConnection = func(state tls.ConnectionState) error {
+		c.source = c.Conn
+		if cfg.VerifyConnection == nil {
+			return nil
+		}
+		return cfg.VerifyConnection(state)
 	}
 	return limited
 }

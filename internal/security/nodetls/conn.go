@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/outbound"
 )
 
 var (
@@ -94,10 +95,12 @@ func (c *Credentials) handshake(raw net.Conn, nodeID string, side func(net.Conn,
 	if err != nil {
 		return nil, err
 	}
-	secured := side(raw, cfg)
+	limited := outbound.Limit(raw, outbound.MaxHandshake)
+	secured := side(limited, cfg)
 	if err := secured.Handshake(); err != nil {
 		return nil, c.explain(fmt.Errorf("TLS handshake: %w", err))
 	}
+	limited.SetLimit(outbound.Unlimited)
 	conn := &Conn{Conn: secured, Peer: secured.ConnectionState().PeerCertificates[0].Subject.CommonName, creds: c, made: m}
 	conn.verifiedBy.Store(m)
 	return conn, nil

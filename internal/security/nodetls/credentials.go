@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/clock/mono"
+	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/security/encryption"
 	"github.com/neogan74/konsul/internal/security/secretfile"
 )
@@ -227,7 +228,8 @@ func (m *material) config(nodeID string) (*tls.Config, error) {
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own, nil },
 		RootCAs:              m.roots, ClientCAs: m.roots,
 		ServerName: Name, ClientAuth: tls.RequireAndVerifyClientCert,
-		VerifyConnection: func(s tls.ConnectionState) error { return namesNode(s.PeerCertificates[0]) },
+		VerifyPeerCertificate: outbound.CheckUnused,
+		VerifyConnection:      func(s tls.ConnectionState) error { return namesNode(s.PeerCertificates[0]) },
 		// A resumed session would keep using withdrawn certificates.
 		SessionTicketsDisabled: true,
 		// Small first records help browsers; here they only add overhead.

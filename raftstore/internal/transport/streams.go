@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/peer"
 )
 
@@ -69,7 +70,7 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	if err != nil {
 		return nil, err
 	}
-	d := &dialled{Conn: conn, s: s}
+	d := &dialled{Conn: outbound.Limit(conn, maxResponse), s: s}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -115,9 +116,13 @@ func (s *streams) dropDialled() {
 	}
 }
 
+// maxResponse bounds the response of one exchange, in bytes. It has a few numbers and addresses,
+// but raft would decode one of any size.
+const maxResponse = 16 << 10
+
 // dialled leaves the set when raft closes it. Its deadlines allow for the size of messages.
 type dialled struct {
-	net.Conn
+	*outbound.Conn
 	s *streams
 
 	mu               sync.Mutex
@@ -131,6 +136,7 @@ func (d *dialled) SetDeadline(t time.Time) error {
 	defer d.mu.Unlock()
 	d.responseDeadline = t
 	d.sending = 0
+	d.SetLimit(d.Received() + maxResponse)
 	return d.Conn.SetDeadline(t)
 }
 

@@ -4,6 +4,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/neogan74/konsul/internal/outbound"
 )
 
 // deadlines records the deadlines that are set on a connection.
@@ -22,7 +24,7 @@ func TestDeadlinesKnowTheSizeOfMessages(t *testing.T) {
 	const need = 10 * time.Second
 	message := make([]byte, slowest*int(need/time.Second))
 	conn := &deadlines{}
-	d := &dialled{Conn: conn}
+	d := &dialled{Conn: outbound.Limit(conn, maxResponse)}
 	for range 2 {
 		at := time.Now().Add(ioTimeout)
 		if err := d.SetDeadline(at); err != nil {

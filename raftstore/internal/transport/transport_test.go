@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 	"github.com/neogan74/konsul/raftstore/internal/raftlog"
@@ -198,5 +199,21 @@ func TestImpossibleTermsOfResponsesAreErrors(t *testing.T) {
 		if err := n1.RequestVote("n2", n2.LocalAddr(), m, &raft.RequestVoteResponse{}); err == nil {
 			t.Error("raft gets a response of term 2^63")
 		}
+	})
+}
+
+func TestEachResponseIsBounded(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var size atomic.Int64
+		n1, _, n2 := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.RequestVoteResponse{Peers: make([]byte, size.Load())}, nil) })
+		ask := func(bytes int64) error {
+			size.Store(bytes)
+			m := &raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
+			return n1.RequestVote("n2", n2.LocalAddr(), m, &raft.RequestVoteResponse{})
+		}
+		for range 3 {
+			require.NoError(t, ask(maxResponse/2))
+		}
+		require.ErrorContains(t, ask(maxResponse), outbound.ErrTooMuch.Error())
 	})
 }

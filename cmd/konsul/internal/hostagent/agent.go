@@ -30,6 +30,7 @@ import (
 	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -74,6 +75,8 @@ const (
 	// requestMemory is the budget for requests and responses. Half of it must hold the largest
 	// decoded registration.
 	requestMemory = 16 << 20
+	// maxResponse bounds the response to a request of the agent itself, in bytes.
+	maxResponse = 8 << 20
 	// settlePause lets a burst of changes finish before all checks are visited again.
 	settlePause = 50 * time.Millisecond
 )
@@ -111,6 +114,8 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, fmt.Errorf("the name, address or metadata of the host: %w", err)
 	}
 	cfg.Servers.Timeout, cfg.Servers.RetryTimeout = serverTimeout, serverTimeout
+	cfg.Servers.WrapTransport = outbound.Transport
+	cfg.Servers.MaxResponseSize = maxResponse
 	a.servers, err = client.New(cfg.Servers)
 	if err != nil {
 		return nil, err

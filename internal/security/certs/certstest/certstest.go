@@ -2,10 +2,13 @@
 package certstest
 
 import (
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -103,3 +106,24 @@ func (a *Authority) Trust(shown ...Files) *tls.Config {
 	}
 	return cfg
 }
+
+// Padded returns the certificate of f, followed by one that no authority has signed. That one has
+// a number of URIs, which take 3 bytes each in a handshake and much more when they are parsed.
+func (a *Authority) Padded(f Files, uris int) tls.Certificate {
+	a.t.Helper()
+	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	template := &x509.Certificate{URIs: slices.Repeat([]*url.URL{{Path: "a"}}, uris)}
+	padding, err := x509.CreateCertificate(rand.Reader, template, template, pair.Leaf.PublicKey, pair.PrivateKey)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	pair.Certificate = append(pair.Certificate, padding)
+	return pair
+}
+
+// Paddings has numbers of URIs for Padded, each with a part of the error that the other end of the
+// handshake must get. "" means that it must accept the certificates.
+var Paddings = map[int]string{1: "", 1000: "its chain does not need", 20000: "the limit is 32768 bytes"}
