@@ -17,14 +17,26 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Join adds a node to the cluster, or updates its addresses. Any node forwards it to the leader. A
-// new node starts without a vote and gets one when it has caught up, unless voter is false.
-// Repeating the call changes nothing.
+// Join handles POST /cluster/join: it adds a node to the cluster, or updates a member. Any node
+// forwards it to the leader. A new node starts without a vote and gets one when it has caught up,
+// unless voter is false. Repeating the call changes nothing.
+//
+// Clients send their tokens to the API addresses of members, so only a node's own request sets its
+// API address. If nodes authenticate each other, such a request cannot come through the API.
 //
 // Errors: raftstore.ErrWrongCluster; ErrNotFormed; ErrMemberExists; ErrNotAdmitted;
 // ErrAddressInUse; *InvalidError; those of raftstore.Store.Apply; and with voter false for a voter
 // those of Leave.
 func (m *Manager) Join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
+	if req.Incarnation != "" && m.cfg.requiresTLS() {
+		return JoinResponse{}, &InvalidError{Field: "incarnation", Why: "is not authenticated: the nodes of this cluster use TLS and join over " +
+			"their Raft port; give the node tls.cluster_key_file or a certificate, see docs/security.md"}
+	}
+	return m.join(ctx, req)
+}
+
+// join is Join for a caller that may speak for the node in req.
+func (m *Manager) join(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	if err := checkJoin(req); err != nil {
 		return JoinResponse{}, err
 	}
@@ -158,8 +170,12 @@ func (l *leader) admit(ctx context.Context, req JoinRequest, self *raftstore.Ser
 			return err
 		}
 	}
-	rec := &command.MemberSet{Id: req.NodeID, RaftAddress: req.Address, ApiAddress: req.APIAddress, WantVoter: want, Incarnation: req.Incarnation}
-	if rec.Incarnation == "" && self != nil { // a new member does not inherit the directory of a former one
+	rec := &command.MemberSet{Id: req.NodeID, RaftAddress: req.Address, WantVoter: want}
+	if req.Incarnation != "" { // the request of the node itself
+		rec.ApiAddress = req.APIAddress
+		rec.Incarnation = req.Incarnation
+	} else if self != nil { // a new member inherits nothing from a former one
+		rec.ApiAddress = have.GetApiAddress()
 		rec.Incarnation = l.members.directoryOf(req.NodeID, have)
 	}
 	wrote, err := l.members.setRecord(ctx, have, rec)

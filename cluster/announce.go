@@ -77,7 +77,7 @@ func (m *Manager) announce(ctx context.Context) (settled bool) {
 	if rec != nil && rec.RaftAddress == m.cfg.RaftAddr && rec.ApiAddress == m.cfg.APIAddr && rec.Incarnation == m.store.Incarnation() {
 		return true
 	}
-	resp, err := m.Join(ctx, m.announcement(true))
+	resp, err := m.join(ctx, m.announcement(true))
 	if err == nil && !resp.Removed {
 		m.notices.log(hclog.Info, "announced", "announced own addresses", "address", m.cfg.RaftAddr, "api_address", m.cfg.APIAddr)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/internal/logformat"
 	"github.com/neogan74/konsul/internal/peer"
 	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
@@ -210,5 +211,36 @@ func TestChangesOfMembershipAreAudited(t *testing.T) {
 		n.Wipe()
 		n.Start()
 		e.await(t, append(want, "replace "+old, "join "+n.ID(), "promote "+n.ID())...)
+	})
+}
+
+// Clients send their tokens to the API addresses of members.
+func TestOnlyANodeSetsItsAPIAddress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const forged = "stranger.example:8500"
+		c, _ := certified(t, 3, new(events))
+		leader, follower, down := c.Leader(), c.Followers()[0], c.Followers()[1]
+		want := map[string]string{leader.ID(): leader.API, follower.ID(): follower.API, down.ID(): down.API, "added": ""}
+		requests := []cluster.JoinRequest{
+			{NodeID: "added", Address: bubble.Addr(t), Incarnation: "any"},
+			{NodeID: down.ID(), Address: down.Raft, Incarnation: down.Store.Incarnation()},
+		}
+		down.Stop() // a running member would correct its record
+		for _, through := range []*clustertest.Node{leader, follower} {
+			for _, req := range requests {
+				req.APIAddress = forged
+				req.Format = logformat.Newest
+				_, err := through.Manager.Join(testkit.Context(t), req)
+				require.ErrorContains(t, err, "is not authenticated")
+				req.Incarnation = ""
+				_, err = through.Manager.Join(testkit.Context(t), req)
+				require.NoError(t, err)
+			}
+		}
+		got := map[string]string{}
+		for _, p := range leader.Manager.Peers(testkit.Context(t)) {
+			got[p.ID] = p.APIAddress
+		}
+		require.Equal(t, want, got)
 	})
 }

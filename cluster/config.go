@@ -129,3 +129,6 @@ func defaultTiming() timing {
 		unhealthyAfter: 3 * time.Second, behindAfter: 5 * time.Second,
 	}
 }
+
+// requiresTLS reports whether this node accepts only authenticated requests of other nodes.
+func (c Config) requiresTLS() bool { return c.TLS && !c.Permissive }

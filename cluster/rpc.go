@@ -104,7 +104,7 @@ func (m *Manager) joinOfOutsider(ctx context.Context, from string, body []byte) 
 func (m *Manager) registerForming(s *peer.Server) {
 	s.HandleForming(methodVote, peer.Small(longestCall), forItself(m.bootstrapper.agree, func(r BootstrapRequest) string { return r.From }))
 	s.HandleForming(methodStatus, peer.Small(longestCall), handler(func(context.Context, none) (Status, error) { return m.ownStatus(), nil }))
-	s.HandleForming(methodEnter, peer.Small(longestCall), forItself(byNode(m.Join), func(r JoinRequest) string { return r.NodeID }))
+	s.HandleForming(methodEnter, peer.Small(longestCall), forItself(byNode(m.join), func(r JoinRequest) string { return r.NodeID }))
 }
 
 // byNode refuses a join without a directory id, which would count as the request of an operator.

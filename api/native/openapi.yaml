@@ -2404,9 +2404,10 @@ components:
         join: {type: array, minItems: 1, items: {$ref: "#/components/schemas/ApiAddress"}}
     NewMember:
       type: object
-      description: Adds another node to this cluster, or changes its addresses.
+      description: Adds another node to this cluster, or changes its Raft address or its vote. `api_address` has an effect only
+        with `incarnation`, which nodes without TLS send for themselves. A node that requires TLS of other nodes refuses `incarnation`.
       additionalProperties: false
-      required: [node_id, address, api_address]
+      required: [node_id, address]
       properties:
         node_id: {$ref: "#/components/schemas/Name"}
         address: {$ref: "#/components/schemas/RaftAddress"}

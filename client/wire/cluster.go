@@ -101,9 +101,10 @@ type Digest struct {
 
 // JoinRequest is the body of POST /cluster/join. It adds a node or updates its addresses.
 type JoinRequest struct {
-	NodeID     string `json:"node_id"`
-	Address    string `json:"address"`
-	APIAddress string `json:"api_address"`
+	NodeID  string `json:"node_id"`
+	Address string `json:"address"`
+	// APIAddress has no effect in an operator's request: each node reports its own.
+	APIAddress string `json:"api_address,omitzero"`
 	// ClusterID, if not empty, must be the cluster's.
 	ClusterID string `json:"cluster_id,omitzero"`
 	// Voter defaults to true for a new node, and to the current value for a member.

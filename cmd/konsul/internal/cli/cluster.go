@@ -286,7 +286,7 @@ func join(ctx context.Context, c *client.Client, addr string) (client.JoinResult
 	if err != nil {
 		return joined, err
 	}
-	if _, err := there.Join(ctx, client.JoinRequest{NodeID: own.NodeID, Address: own.Address, APIAddress: own.APIAddress}); err != nil {
+	if _, err := there.Join(ctx, client.JoinRequest{NodeID: own.NodeID, Address: own.Address}); err != nil {
 		return joined, fmt.Errorf("admitting node %s: %w", own.NodeID, err)
 	}
 	return c.JoinTo(ctx, addr)

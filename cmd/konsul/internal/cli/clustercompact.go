@@ -101,6 +101,9 @@ func findMember(ctx context.Context, c *client.Client, clusterID string, p clien
 
 // memberAt returns a client for address if the member with these ids responds there.
 func memberAt(ctx context.Context, c *client.Client, address, clusterID, id string) (*client.Client, error) {
+	if address == "" {
+		return nil, errors.New("it has not reported its API address yet")
+	}
 	node, err := c.Node(address)
 	if err != nil {
 		return nil, err
