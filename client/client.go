@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -111,6 +112,9 @@ func New(cfg Config) (*Client, error) {
 		}
 		c.addresses = append(c.addresses, address)
 	}
+	if slices.ContainsFunc(c.addresses, func(u *url.URL) bool { return u.Scheme == "https" }) {
+		c.scheme = "https" // for Node
+	}
 	if strings.ContainsAny(cfg.Token, "\r\n") {
 		return nil, errors.New("the token has a line break in it")
 	}
@@ -128,7 +132,10 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Node returns a client of one address only, with the same settings and connections.
+// Node returns a client of one address only, with the same settings, token and connections.
+//
+// If c uses HTTPS for any of its addresses, an address without a scheme means HTTPS. So the token
+// does not go in plain text to the Peer.APIAddress of a member that speaks HTTP.
 func (c *Client) Node(address string) (*Client, error) {
 	parsed, err := parseAddress(address, c.scheme)
 	if err != nil {

@@ -41,8 +41,9 @@ func overviewPage(c *call) error {
 		newest = max(newest, p.AppliedIndex)
 	}
 	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Leader": s.LeaderID, "Charts": c.ui.samples.charts()}
+	fromHTTPS := c.HTTP().TLS != nil || c.HTTP().Header.Get("X-Forwarded-Proto") == "https"
 	for i, p := range s.Peers {
-		members[i] = member{Peer: p, Name: p.ID, Lag: newest - p.AppliedIndex, URL: c.ui.urlOf(p)}
+		members[i] = member{Peer: p, Name: p.ID, Lag: newest - p.AppliedIndex, URL: c.ui.urlOf(p, fromHTTPS)}
 	}
 	// The page must also work without a leader, and on a node that cannot read its data.
 	if v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true}); err == nil {
@@ -65,12 +66,17 @@ func overviewPage(c *call) error {
 	return c.page("overview", "Overview", d)
 }
 
-func (u *Console) urlOf(p wire.Peer) string {
+// urlOf returns the URL of a member, or "" if the page must not link to it. The user signs in there
+// with a token, so a page that came over HTTPS does not lead to an advertised address without it.
+func (u *Console) urlOf(p wire.Peer, fromHTTPS bool) string {
 	if link, ok := u.Links[p.ID]; ok {
 		return link
 	}
 	if strings.HasPrefix(p.APIAddress, "https://") {
 		return p.APIAddress
+	}
+	if fromHTTPS || p.APIAddress == "" {
+		return ""
 	}
 	return "http://" + p.APIAddress
 }

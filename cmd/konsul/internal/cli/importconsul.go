@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -63,7 +64,8 @@ func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
 	if err != nil {
 		return nil, usage(cmd, "certificates of Consul (CONSUL_CACERT, CONSUL_CLIENT_CERT): %w", err)
 	}
-	address, err := consulcopy.ParseAddress(i.address, settings != nil)
+	wantsHTTPS, _ := strconv.ParseBool(os.Getenv("CONSUL_HTTP_SSL"))
+	address, err := consulcopy.ParseAddress(i.address, wantsHTTPS || settings != nil)
 	if err != nil {
 		return nil, usage(cmd, "--from-consul: %w", err)
 	}
