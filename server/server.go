@@ -116,6 +116,7 @@ func Start(cfg Config) (*Server, error) {
 	}
 	s.failure, s.fail = context.WithCancelCause(context.Background())
 	if err := s.start(cfg.Metrics, cfg.Fatal); err != nil {
+		s.fail(err)
 		return nil, errors.Join(err, s.stop())
 	}
 	return s, nil
@@ -135,7 +136,8 @@ func (s *Server) ReloadCredentials() { s.creds.reload(s.log) }
 
 // Close stops the node and releases its ports and its data directory. The node first serves for
 // drain_delay. Then it takes up to 15 seconds to finish open requests and to transfer leadership,
-// or to leave the cluster if leave_on_terminate is set. Closing the files has no timeout.
+// or to leave the cluster if leave_on_terminate is set and the node has not failed. Closing the
+// files has no timeout.
 //
 // Acknowledged writes do not depend on Close. Further calls wait for the first one and return its
 // result.

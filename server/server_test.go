@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -52,6 +54,27 @@ func TestAFailedStartReleasesItsResources(t *testing.T) {
 	_, err = Start(Config{Options: opts})
 	require.ErrorIs(t, err, syscall.EADDRINUSE)
 	requireReleased(t, opts)
+}
+
+func TestAFailedNodeDoesNotLeaveItsCluster(t *testing.T) {
+	t.Parallel()
+	args := []string{"--data-dir=" + t.TempDir(), "--leave-on-terminate"}
+	const attempt = "(left|leaving) the cluster"
+	n := start(t, quickElection, args...)
+	n.fail(io.ErrUnexpectedEOF)
+	require.ErrorIs(t, n.Close(), io.ErrUnexpectedEOF)
+	assert.NotRegexp(t, attempt, n.output.String(), "after a part has failed")
+
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer taken.Close()
+	output := &testkit.Log{}
+	_, err = Start(Config{
+		Options: options(t, quickElection, append(args, "--dns-addr="+taken.Addr().String())...),
+		Logger:  hclog.New(&hclog.LoggerOptions{Output: output}),
+	})
+	require.ErrorIs(t, err, syscall.EADDRINUSE)
+	assert.NotRegexp(t, attempt, output.String(), "after a failed start")
 }
 
 // requireReleased checks that no node holds the data directory or the configured ports.

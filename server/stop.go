@@ -109,7 +109,8 @@ func (s *Server) stop() error {
 // handOver leaves the cluster if that is configured, or else transfers leadership if this node
 // leads. If it fails, the others elect a leader after their timeout.
 func (s *Server) handOver(ctx context.Context) {
-	if s.cfg.LeaveOnTerminate {
+	// A node that has failed stays a member: it will be started again, and a removal is final.
+	if s.cfg.LeaveOnTerminate && s.failure.Err() == nil {
 		err := s.cluster.LeaveSelf(ctx)
 		switch {
 		case err == nil:
