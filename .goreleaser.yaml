@@ -58,6 +58,12 @@ nfpms:
       preremove: deploy/debian/prerm
       postremove: deploy/debian/postrm
 
+# Syft lists the Go modules in the program. A package has the same program as the archive of its
+# architecture. Snapshots skip this step, so they need no Syft.
+sboms:
+  - artifacts: archive
+    documents: ["konsul_{{ .Version }}_linux_{{ .Arch }}.sbom.json"]
+
 checksum:
   name_template: checksums.txt
 

@@ -137,7 +137,7 @@ test-package: export ONLY_ARCH = $(shell $(GO) env GOARCH)
 test-package: dist ## the Debian package in a throw-away root: install, run, upgrade, purge; needs root, dpkg and systemd
 	deploy/test-package.sh bin/dist
 
-RELEASEFLAGS = --snapshot
+RELEASEFLAGS = --snapshot --skip=sbom
 dist: completions $(if $(shell goreleaser --version 2>/dev/null | grep -F '$(GORELEASER:v%=%)'),,bin/goreleaser) ## archives, Debian packages and checksums in bin/dist; publishes nothing
 	PATH="$(CURDIR)/bin:$$PATH" goreleaser release --clean $(RELEASEFLAGS)
 

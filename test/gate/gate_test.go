@@ -1,4 +1,5 @@
-// Package gate tests the scripts that run the tests, and the rules of test/DESIGN.md.
+// Package gate tests the scripts that run the tests, the workflows, and the rules of
+// test/DESIGN.md.
 package gate
 
 import (

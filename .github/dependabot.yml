@@ -1,0 +1,15 @@
+version: 2
+updates:
+  - package-ecosystem: gomod
+    directories: [/, /bench/etcdload, /bench/etcdserver, /test/consul, /test/helm]
+    schedule: {interval: weekly}
+    groups:
+      modules: {patterns: ["*"]}
+  - package-ecosystem: github-actions
+    directories: [/]
+    schedule: {interval: weekly}
+    groups:
+      actions: {patterns: ["*"]}
+  - package-ecosystem: docker
+    directories: [/deploy]
+    schedule: {interval: weekly}
