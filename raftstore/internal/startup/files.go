@@ -168,7 +168,7 @@ func openKeys(o Options) (*encryption.Directory, error) {
 	}
 	if replaced != "" {
 		failpoint.Hit("keys.after-replace")
-		o.Logger.Info("the master key was replaced; the old one can leave this node's key file unless backups need it",
+		o.Logger.Info("the master key was replaced, but not the data key; the old master key can leave this node's key file unless backups need it",
 			"old", replaced, "new", o.Encryption.ID())
 	}
 	return keys, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/security/encryption"
 )
 
-// clusterNote is the comment in the file of a cluster's secret, which looks like a data key.
+// clusterNote is the comment in the file of a cluster's secret, which looks like a master key.
 const clusterNote = "# The secret of a Konsul cluster (tls.cluster_key_file): anyone who has it can act as a node.\n"
 
 func keygenCommand() *cobra.Command {
@@ -25,7 +25,8 @@ func keygenCommand() *cobra.Command {
 			"Pass it to a node with --persistence-encryption-key-file FILE, from its first start. All nodes that read\n" +
 			"each other's backups need the same key. Keep a copy: without the key the data is lost.\n\n" +
 			"To replace a key, put a new line before the old one, restart the nodes one after the other, and remove the old\n" +
-			"line when no backup needs it any more.\n\n" +
+			"line when no backup needs it any more. That does not replace the data key, which encrypts a node's directory.\n" +
+			"If others may know the old key, follow \"Replace the data key\" in docs/operations.md instead.\n\n" +
 			"With --cluster, generate the secret with which the nodes of a cluster authenticate each other. Copy FILE to\n" +
 			"every node, and pass it with --tls-cluster-key-file FILE.",
 		Example: "  konsul keygen konsul.key\n  konsul agent --persistence-encryption-key-file konsul.key\n" +
