@@ -81,12 +81,14 @@ func (f *FSM) startClock() error {
 	if err != nil {
 		return fmt.Errorf("reading cluster time: %w", err)
 	}
-	swept, err := view.Swept()
-	if err != nil {
-		return fmt.Errorf("reading cluster time: %w", err)
-	}
 	f.clock.loaded(t, time.Now())
-	f.deadlines.restart(swept)
+	for q := range keys.DueQueues {
+		swept, err := view.Swept(q)
+		if err != nil {
+			return fmt.Errorf("reading cluster time: %w", err)
+		}
+		f.deadlines[q].restart(swept)
+	}
 	return nil
 }
 
@@ -97,11 +99,11 @@ const (
 	deadlineEvery = 20 * time.Millisecond
 )
 
-// deadlines keeps the earliest deadline up to date from the changes that are applied. NextDeadline
+// deadlines keeps the earliest deadline of a queue up to date from applied changes. NextDeadline
 // has to search only after the earliest deadline was removed; until then next is a lower bound.
 type deadlines struct {
 	mu sync.Mutex
-	// next is a lower bound of all deadlines in the state.
+	// next is a lower bound of all deadlines in the queue.
 	next  int64
 	known bool // there is a deadline at next
 	none  bool // there is no deadline
@@ -123,14 +125,14 @@ func (d *deadlines) restart(swept int64) {
 
 // note updates the earliest deadline from the changes of a batch, which are in
 // order.
-func (d *deadlines) note(changes []mvcc.Change) {
+func (d *deadlines) note(q keys.DueQueue, changes []mvcc.Change) {
 	locked := false
 	for i := range changes {
 		c := &changes[i]
-		at, _, ok := keys.DueAt(c.Key)
-		if !ok && !c.Prefix {
+		if !q.Has(c.Key) && !c.Prefix {
 			continue
 		}
+		at, _, _ := keys.DueAt(c.Key)
 		if !locked {
 			d.mu.Lock()
 			defer d.mu.Unlock()
@@ -153,9 +155,26 @@ func (d *deadlines) note(changes []mvcc.Change) {
 // NextDeadline returns the earliest deadline of the state, in cluster time; false if
 // there is none. While it searches for the next deadline it returns a lower bound, so
 // a caller that waits for the result is too early, never too late. It reads at most
-// 4,096 entries every 20 ms. Any goroutine may call it.
-func (f *FSM) NextDeadline() (int64, bool) {
-	d := &f.deadlines
+// 4,096 entries of each queue every 20 ms. Any goroutine may call it.
+func (f *FSM) NextDeadline() (next int64, found bool) {
+	for q := range keys.DueQueues {
+		at, ok := f.nextDeadlineOf(q)
+		if ok && (!found || at < next) {
+			next, found = at, true
+		}
+	}
+	return next, found
+}
+
+// noteDeadlines updates the earliest deadlines from the changes of a batch.
+func (f *FSM) noteDeadlines(changes []mvcc.Change) {
+	for q := range keys.DueQueues {
+		f.deadlines[q].note(q, changes)
+	}
+}
+
+func (f *FSM) nextDeadlineOf(q keys.DueQueue) (int64, bool) {
+	d := &f.deadlines[q]
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
@@ -170,16 +189,16 @@ func (f *FSM) NextDeadline() (int64, bool) {
 		return d.next, true // the engine is closing
 	}
 	defer view.Close()
-	swept, err := view.Swept()
+	swept, err := view.Swept(q)
 	if err == nil && swept >= d.next { // no deadline is left
 		d.next, d.from = swept+1, nil
 	}
 	if d.from == nil {
-		d.from = keys.DueKey(d.next, nil)
+		d.from = q.From(d.next)
 	}
 	var found []byte
 	if err == nil {
-		found, d.from, err = view.NextDue(d.from, deadlineBudget)
+		found, d.from, err = view.NextDue(q, d.from, deadlineBudget)
 	}
 	switch {
 	case err != nil:

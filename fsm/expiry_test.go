@@ -161,6 +161,24 @@ func TestTicksAreBounded(t *testing.T) {
 	wantNothingLeft(t, m)
 }
 
+func TestLeasesDoNotWaitForKeys(t *testing.T) {
+	m := New(t)
+	for txn := range 3 {
+		var ops []*command.Op
+		for i := range command.MaxExpiriesPerTick / 2 {
+			ops = append(ops, setTTL(fmt.Sprint(txn, "/", i), "v", time.Second))
+		}
+		txnAt(m, 1, ops...)
+	}
+	setService(m, 1, &record.Service{Name: "web", Id: "web", Ttl: int64(2 * time.Second)})
+	res := m.At(time.Minute, command.Type_TYPE_TICK, &command.Tick{})
+	if n := m.DB.Counts().Services; n != 0 || res.Count != command.MaxExpiriesPerTick || !res.More {
+		t.Fatalf("%d services are left after the first tick: %v", n, res)
+	}
+	m.Tick(time.Minute + keys.GoneFor)
+	wantNothingLeft(t, m)
+}
+
 // An entry without a stamp, or with one older than the state's time, gets the state's time.
 func TestTimeNeverGoesBack(t *testing.T) {
 	m := New(t)
@@ -367,11 +385,15 @@ func earliest(t *testing.T, m *Machine) (at int64, found bool) {
 		t.Fatal(err)
 	}
 	defer view.Close()
-	key, goOn, err := view.NextDue(keys.DueKey(0, nil), 1<<30)
-	if err != nil || goOn != nil {
-		t.Fatal(goOn, err)
+	for q := range keys.DueQueues {
+		key, goOn, err := view.NextDue(q, q.From(0), 1<<30)
+		if err != nil || goOn != nil {
+			t.Fatal(goOn, err)
+		}
+		if next, _, ok := keys.DueAt(key); ok && (!found || next < at) {
+			at, found = next, true
+		}
 	}
-	at, _, found = keys.DueAt(key)
 	return at, found
 }
 

@@ -12,10 +12,12 @@ func (f *FSM) RingBase() uint64 { return f.hub.RingBase() }
 func (f *FSM) Watchers() int { return f.hub.Watchers() }
 
 // DeadlineFound reports whether the search for the next deadline is done.
-func (f *FSM) DeadlineFound() bool {
-	f.deadlines.mu.Lock()
-	defer f.deadlines.mu.Unlock()
-	return f.deadlines.known || f.deadlines.none
+func (f *FSM) DeadlineFound() bool { return f.deadlines[0].found() && f.deadlines[1].found() }
+
+func (d *deadlines) found() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.known || d.none
 }
 
 // Bounds are those of one kind of entry.

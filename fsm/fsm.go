@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/watch"
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -53,7 +54,7 @@ type FSM struct {
 
 	format    atomic.Uint32
 	clock     clock
-	deadlines deadlines
+	deadlines [keys.DueQueues]deadlines
 	acl       aclState
 	registry  *registry.Follower
 
@@ -185,7 +186,7 @@ func (f *FSM) applyPart(logs []*raft.Log, results []any, start time.Time) {
 			f.die(fmt.Errorf("applying entries %d to %d: %w", logs[0].Index, logs[len(logs)-1].Index, err))
 		}
 		f.applied = logs[r.entries-1].Index
-		f.deadlines.note(r.changes)
+		f.noteDeadlines(r.changes)
 		f.noteChanges(r.changes)
 		if err := f.acl.update(r.changes); err != nil {
 			f.die(err)

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -24,7 +25,7 @@ import (
 type backupTimes struct {
 	snapshot.Source
 	now               int64 // the cluster time of the backup
-	earliest          int64 // the first entry in its index of deadlines
+	earliest          int64 // the earliest entry in its index of deadlines
 	locksDelayedUntil int64 // of its record.Reset
 }
 
@@ -36,8 +37,9 @@ func (b *backupTimes) Next() (snapshot.Record, error) {
 	}
 	kind, _ := keys.KindOf(r.Key)
 	switch {
-	case kind == keys.KindDue && b.earliest == 0:
-		b.earliest, _, _ = keys.DueAt(r.Key)
+	case kind == keys.KindDue:
+		deadline, _, _ := keys.DueAt(r.Key)
+		b.earliest = min(cmp.Or(b.earliest, deadline), deadline)
 	case kind == keys.KindTime:
 		var t record.Time
 		err = keys.DecodeAt(r.Key, r.Value, &t)

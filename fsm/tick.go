@@ -9,47 +9,69 @@ import (
 )
 
 // applyTick advances the state's time to the entry's stamp, if that is later, and ends the records
-// that are due by then, the earliest first, at most command.MaxExpiriesPerTick records. Its effects
-// are ordinary changes at its index.
+// that are due by then, at most command.MaxExpiriesPerTick. Leases go before keys, and within each
+// queue the earliest goes first. Its effects are ordinary changes at its index.
 //
-// The time record says up to which time the index of deadlines is empty (swept). New deadlines are
-// after the state's time, which is never before swept. So the index stays empty up to there, and
-// the search starts after it.
+// The time record says up to which time each queue is empty (swept). New deadlines are after the
+// state's time, which is never before swept. So the queue stays empty up to there, and the search
+// starts after it.
 func applyTick(tx *entryTx, _ *command.Tick) (*command.Result, error) {
 	t, err := tx.timeRecord()
 	if err != nil {
 		return nil, err
 	}
-	before, swept := t.Now, t.Swept
+	changed := tx.stamp > t.Now
 	t.Now = max(t.Now, tx.stamp)
-	due, err := tx.Due(t.Swept+1, t.Now, command.MaxExpiriesPerTick+1)
-	if err != nil {
-		return nil, fmt.Errorf("reading due deadlines: %w", err)
-	}
-	res := resultOf(tx, command.Result_OK)
-	t.Swept = t.Now
-	for i, work := 0, 0; i < len(due); i++ {
-		if work >= command.MaxExpiriesPerTick || tx.spent() {
-			res.More, t.Swept = true, due[i].Deadline-1
-			break
-		}
-		cost, ended, err := endDue(tx, due[i], t.Now)
+	run := tick{tx: tx, now: t.Now, left: command.MaxExpiriesPerTick, result: resultOf(tx, command.Result_OK)}
+	for q := range keys.DueQueues {
+		before := *q.Swept(t)
+		swept, err := run.sweep(q, before)
 		if err != nil {
-			return nil, fmt.Errorf("ending %q: %w", due[i].Subject, err)
+			return nil, err
 		}
-		work += cost
+		*q.Swept(t) = swept
+		changed = changed || swept != before
+	}
+	if !changed {
+		return run.result, nil
+	}
+	return run.result, tx.SetTime(t)
+}
+
+// tick is a Tick that is being applied.
+type tick struct {
+	tx     *entryTx
+	now    int64
+	left   int // how many more records it may change
+	result *command.Result
+}
+
+// sweep ends the due records of a queue that is empty up to the time after. It returns the time up
+// to which the queue is empty then.
+func (t *tick) sweep(q keys.DueQueue, after int64) (swept int64, err error) {
+	all, err := t.tx.Due(q, after+1, t.now, max(t.left, 0)+1)
+	if err != nil {
+		return 0, fmt.Errorf("reading due deadlines: %w", err)
+	}
+	for _, due := range all {
+		if t.left <= 0 || t.tx.spent() {
+			t.result.More = true
+			return due.Deadline - 1, nil
+		}
+		cost, ended, err := endDue(t.tx, due, t.now)
+		if err != nil {
+			return 0, fmt.Errorf("ending %q: %w", due.Subject, err)
+		}
+		t.left -= max(cost, 1)
 		if ended {
-			res.Count++
+			t.result.Count++
 		}
-		if tx.work.unfinished {
-			res.More, t.Swept = true, due[i].Deadline-1
-			break
+		if t.tx.work.unfinished {
+			t.result.More = true
+			return due.Deadline - 1, nil
 		}
 	}
-	if t.Now == before && t.Swept == swept {
-		return res, nil
-	}
-	return res, tx.SetTime(t)
+	return t.now, nil
 }
 
 // endDue handles one entry of the index of deadlines: it ends the subject, or moves

@@ -356,6 +356,10 @@ func (m *Model) tick(state map[string]KV, res *command.Result) {
 	}
 	due = slices.DeleteFunc(due, func(e entry) bool { return e.at > now })
 	slices.SortFunc(due, func(a, b entry) int {
+		queueOfA, queueOfB := keys.DueQueueOf([]byte(a.subject)), keys.DueQueueOf([]byte(b.subject))
+		if queueOfA != queueOfB {
+			return order(uint64(queueOfA), uint64(queueOfB))
+		}
 		if a.at != b.at {
 			return order(uint64(a.at), uint64(b.at))
 		}

@@ -119,8 +119,18 @@ type locks struct {
 // deadlines are those in the records that have one, and in the index of deadlines.
 type deadlines struct {
 	balance
-	earliest int64 // 0 = none
+	earliest [keys.DueQueues]int64 // 0 = none
 	latest   int64
+}
+
+// missed reports whether a deadline is in the part of its queue that ticks no longer search.
+func (d *deadlines) missed(t *record.Time) bool {
+	for q := range keys.DueQueues {
+		if d.earliest[q] != 0 && d.earliest[q] <= *q.Swept(t) {
+			return true
+		}
+	}
+	return false
 }
 
 // maxOverdue is far more than the time for which a deadline can be due without a tick.
@@ -130,8 +140,10 @@ const maxOverdue = 365 * 24 * time.Hour
 // deadline if that is overdue, because a restore may add the overdue time to all deadlines, and the
 // restored state must be valid, too.
 func (d *deadlines) limit(now int64) int64 {
-	if d.earliest != 0 {
-		now = min(now, d.earliest)
+	for _, earliest := range d.earliest {
+		if earliest != 0 {
+			now = min(now, earliest)
+		}
 	}
 	return now + int64(keys.MaxTTL+maxOverdue)
 }
@@ -214,7 +226,7 @@ func (c *checker) end() error {
 		{c.restore.read != c.restore.want, true, "the number of pieces of the restore in progress does not match its record"},
 		{c.acl.Policies != 0 || c.acl.Tokens != 0, false, "the number of policies or tokens does not match their record"},
 		{c.deadlines.latest > c.deadlines.limit(c.time.Now), true, "a deadline is later than any TTL allows"},
-		{c.deadlines.earliest != 0 && c.deadlines.earliest <= c.time.Swept, false, "a deadline is before the time up to which everything has expired"},
+		{c.deadlines.missed(&c.time), false, "a deadline is before the time up to which everything has expired"},
 		{c.locks.balance != balance{}, false, "the locked keys do not match the keys that the sessions hold"},
 		{c.locks.held > c.locks.counted, false, "the sessions hold more keys than their records count"},
 		{c.deadlines.balance != balance{}, false, "the index of deadlines does not match the records with a deadline"},

@@ -137,10 +137,14 @@ func checkDeletions(_ *checker, r snapshot.Record, _ []byte, _ proto.Message) er
 
 func checkTime(c *checker, _ snapshot.Record, _ []byte, m proto.Message) error {
 	t := m.(*record.Time)
-	c.time.Now, c.time.Swept = t.Now, t.Swept
-	if limit := maxTime(c.now); t.Swept < 0 || t.Now < t.Swept || t.Now > limit {
-		return fmt.Errorf("invalid cluster time %v with deadlines expired up to %v; the limit is %v",
-			time.Duration(t.Now), time.Duration(t.Swept), time.Duration(limit))
+	c.time.Now = t.Now
+	for q := range keys.DueQueues {
+		swept := *q.Swept(t)
+		*q.Swept(&c.time) = swept
+		if limit := maxTime(c.now); swept < 0 || t.Now < swept || t.Now > limit {
+			return fmt.Errorf("invalid cluster time %v with deadlines expired up to %v; the limit is %v",
+				time.Duration(t.Now), time.Duration(swept), time.Duration(limit))
+		}
 	}
 	return nil
 }
@@ -193,11 +197,12 @@ func checkDue(c *checker, r snapshot.Record, _ []byte, _ proto.Message) error {
 	if ok {
 		_, ok = keys.ParseSubject(subject)
 	}
-	if !ok || deadline == 0 || len(r.Value) > 1 {
+	q := keys.DueQueueOf(subject)
+	if !ok || !q.Has(r.Key) || deadline == 0 || len(r.Value) > 1 {
 		return errors.New("its key is not a deadline")
 	}
-	if c.deadlines.earliest == 0 {
-		c.deadlines.earliest = deadline // the deadlines are in order
+	if c.deadlines.earliest[q] == 0 {
+		c.deadlines.earliest[q] = deadline // each queue is in order
 	}
 	c.deadlines.latest = max(c.deadlines.latest, deadline)
 	c.add(&c.deadlines.balance, c.item(uint64(deadline), subject))

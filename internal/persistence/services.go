@@ -46,13 +46,13 @@ func (s *standalone) startServices() {
 	}
 	defer v.Close()
 	now, err := v.Time()
-	swept, serr := v.Swept()
+	swept, serr := v.Swept(keys.DueLeases)
 	if err := errors.Join(err, serr); err != nil {
 		s.log.Error("cannot read the time of services", "error", err)
 		return
 	}
 	s.base = now
-	found, resume, err := v.NextDue(keys.DueKey(swept, nil), maxTidied)
+	found, resume, err := v.NextDue(keys.DueLeases, keys.DueLeases.From(swept), maxTidied)
 	mayHaveDeadlines := found != nil || resume != nil
 	if err == nil && mayHaveDeadlines {
 		s.keepTidy()
@@ -126,7 +126,7 @@ func expireServices(tx *mvcc.Tx, now int64) error {
 	if err != nil {
 		return err
 	}
-	due, err := tx.Due(t.Swept+1, now, maxTidied+1)
+	due, err := tx.Due(keys.DueLeases, t.Swept+1, now, maxTidied+1)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ import (
 //	sys:time                       cluster time record.Time
 //	sys:registry                   the cost of the registry record.Registry
 //	sys:lease:<subject>            the deadline of a subject record.Lease
-//	sys:due:<deadline, 8 B BE><subject> the index of deadlines: nothing
+//	sys:due:<deadline, 8 B BE><subject> the index of deadlines, see DueQueue: nothing
 //	sys:gone:<name>/<id>           an instance that expired record.Lease
 //	sys:delay:<key>                the lock delay of a user's key record.Lease
 //	sys:held:<session>/<key>       a user's key that a session holds: nothing

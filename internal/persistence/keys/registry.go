@@ -2,8 +2,6 @@ package keys
 
 import (
 	"bytes"
-	"encoding/binary"
-	"math"
 	"strings"
 )
 
@@ -112,22 +110,6 @@ func LeaseKey(subject []byte) []byte {
 // isMarker reports whether a subject has no record besides its lease.
 func isMarker(subject []byte) bool {
 	return bytes.HasPrefix(subject, []byte(gonePrefix)) || bytes.HasPrefix(subject, []byte(delayPrefix))
-}
-
-// DueKey returns the stored key of a subject's entry in the index of deadlines.
-func DueKey(deadline int64, subject []byte) []byte {
-	b := make([]byte, 0, len(DuePrefix)+8+len(subject))
-	b = binary.BigEndian.AppendUint64(append(b, DuePrefix...), uint64(max(deadline, 0)))
-	return append(b, subject...)
-}
-
-// DueAt is the inverse of DueKey. The subject shares memory with stored.
-func DueAt(stored []byte) (deadline int64, subject []byte, ok bool) {
-	rest, ok := bytes.CutPrefix(stored, []byte(DuePrefix))
-	if !ok || len(rest) < 8 {
-		return 0, nil, false
-	}
-	return int64(min(binary.BigEndian.Uint64(rest), math.MaxInt64)), rest[8:], true
 }
 
 // cutPath splits prefix<name>/<id>.

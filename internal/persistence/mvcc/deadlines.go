@@ -9,20 +9,20 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// The index of deadlines is a queue on disk: entries are added at the end and
+// The index of deadlines has two queues on disk: entries are added at the end and
 // removed at the front, and removed ones stay as tombstones for as long as the
 // history. So every search has a given start and limits itself: Badger's own
 // iterator would step over all tombstones up to the next live entry.
 
-// NextDue finds the earliest entry of the index of deadlines at or after a stored key (see
-// keys.DueKey), in at most budget entries, deleted ones included. It returns the entry; or nil and
+// NextDue finds the earliest entry of a queue at or after a stored key (see keys.DueQueue.From),
+// in at most budget entries, deleted ones included. It returns the entry; or nil and
 // the key to continue from; or nil twice if there is none.
-func (v *View) NextDue(from []byte, budget int) (found, resume []byte, err error) {
+func (v *View) NextDue(q keys.DueQueue, from []byte, budget int) (found, resume []byte, err error) {
 	if v.engine == nil {
 		return nil, nil, ErrClosed
 	}
 	defer v.db.metrics.time(opScan)(&err)
-	err = endScan(v.engine.queue(v.txn, from, func(item *badger.Item, alive bool) error {
+	err = endScan(v.engine.queue(v.txn, q, from, func(item *badger.Item, alive bool) error {
 		if alive {
 			found = item.KeyCopy(nil)
 			return ErrStop
@@ -44,20 +44,20 @@ type Due struct {
 	Subject []byte
 }
 
-// Due lists the entries of the index of deadlines from one time to another, both inclusive, as Get
+// Due lists the entries of a queue of deadlines from one time to another, both inclusive, as Get
 // sees it: at most limit entries, the earliest first.
-func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
+func (t *Tx) Due(q keys.DueQueue, from, to int64, limit int) ([]Due, error) {
 	if t.u.err != nil {
 		return nil, t.u.err
 	}
 	var due []Due
 	overlay := t.overlay([]byte(keys.DuePrefix))
-	for len(overlay) > 0 && bytes.Compare(overlay[0].key, keys.DueKey(from, nil)) < 0 {
+	for len(overlay) > 0 && bytes.Compare(overlay[0].key, q.From(from)) < 0 {
 		overlay = overlay[1:]
 	}
 	add := func(key []byte) error {
-		deadline, subject, ok := keys.DueAt(key)
-		if !ok || deadline > to || len(due) == limit {
+		deadline, subject, _ := keys.DueAt(key)
+		if !q.Has(key) || deadline > to || len(due) == limit {
 			return ErrStop
 		}
 		due = append(due, Due{deadline, bytes.Clone(subject)})
@@ -79,7 +79,7 @@ func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
 		}
 		return false, nil
 	}
-	err := t.u.engine.queue(t.u.view, keys.DueKey(from, nil), func(item *badger.Item, alive bool) error {
+	err := t.u.engine.queue(t.u.view, q, q.From(from), func(item *badger.Item, alive bool) error {
 		if deadline, _, ok := keys.DueAt(item.Key()); !ok || deadline > to || len(due) == limit {
 			return ErrStop
 		}
@@ -96,14 +96,14 @@ func (t *Tx) Due(from, to int64, limit int) ([]Due, error) {
 	return due, endScan(err)
 }
 
-// queue calls fn for the newest version of each entry of the index of deadlines from a stored key
+// queue calls fn for the newest version of each entry of a queue of deadlines from a stored key
 // on. alive reports whether it exists.
-func (eng *engineDir) queue(view *badger.Txn, from []byte, fn func(item *badger.Item, alive bool) error) error {
+func (eng *engineDir) queue(view *badger.Txn, q keys.DueQueue, from []byte, fn func(item *badger.Item, alive bool) error) error {
 	ranges := eng.ranges.Load() // load before the read; sweep.go says why
 	it := eng.iterate(view, badger.IteratorOptions{Prefix: []byte(keys.DuePrefix), AllVersions: true})
 	defer it.Close()
 	var last []byte
-	for it.Seek(from); it.Valid(); it.Next() {
+	for it.Seek(from); it.Valid() && q.Has(it.Item().Key()); it.Next() {
 		item := it.Item()
 		if last != nil && bytes.Equal(last, item.Key()) {
 			continue // an older version
@@ -154,10 +154,10 @@ func (v *View) Time() (int64, error) {
 	return t.GetNow(), err
 }
 
-// Swept returns the cluster time up to which, inclusive, the index of deadlines is empty.
-func (v *View) Swept() (int64, error) {
+// Swept returns the cluster time up to which, inclusive, a queue of deadlines is empty.
+func (v *View) Swept(q keys.DueQueue) (int64, error) {
 	t, err := v.time()
-	return t.GetSwept(), err
+	return *q.Swept(t), err
 }
 
 func (v *View) time() (*record.Time, error) {

@@ -40,6 +40,7 @@ func TestDue(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for round := range testkit.Size(30, 60) {
 		db := memoryDB(t)
+		q := keys.DueQueue(round) % keys.DueQueues
 		live := map[string]bool{}
 		var u *Update
 		for index := uint64(1); index <= 40; index++ {
@@ -48,7 +49,7 @@ func TestDue(t *testing.T) {
 			}
 			tx := u.At(index)
 			for range r.IntN(4) {
-				at, subject := r.Int64N(20), []byte(fmt.Sprint("ses:", r.IntN(3)))
+				at, subject := r.Int64N(20), []byte(fmt.Sprint([]string{"ses:", "kv:"}[r.IntN(2)], r.IntN(3)))
 				if r.IntN(3) > 0 {
 					tx.SetDue(at, subject)
 					live[string(keys.DueKey(at, subject))] = true
@@ -60,13 +61,13 @@ func TestDue(t *testing.T) {
 			from, to, limit := r.Int64N(20), r.Int64N(22), 1+r.IntN(8)
 			var want []string
 			for key := range live {
-				if at, subject, _ := keys.DueAt([]byte(key)); at >= from && at <= to {
+				if at, subject, _ := keys.DueAt([]byte(key)); keys.DueQueueOf(subject) == q && at >= from && at <= to {
 					want = append(want, fmt.Sprintf("%04d %s", at, subject))
 				}
 			}
 			slices.Sort(want)
 			want = want[:min(len(want), limit)]
-			due, err := tx.Due(from, to, limit)
+			due, err := tx.Due(q, from, to, limit)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -89,22 +90,22 @@ func TestDue(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		checkNextDue(t, db, live)
+		checkNextDue(t, db, q, live)
 	}
 }
 
 // checkNextDue searches with a small budget, as often as it takes.
-func checkNextDue(t *testing.T, db *DB, live map[string]bool) {
+func checkNextDue(t *testing.T, db *DB, q keys.DueQueue, live map[string]bool) {
 	t.Helper()
 	v := openView(t, db)
 	want := ""
 	for key := range live {
-		if want == "" || key < want {
+		if q.Has([]byte(key)) && (want == "" || key < want) {
 			want = key
 		}
 	}
-	for from := keys.DueKey(0, nil); ; {
-		found, goOn, err := v.NextDue(from, 2)
+	for from := q.From(0); ; {
+		found, goOn, err := v.NextDue(q, from, 2)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1310,9 +1310,11 @@ type Time struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// now is the newest cluster time that an entry used, in nanoseconds since the cluster began.
 	Now int64 `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"`
-	// swept is the time up to which the index of deadlines is empty, inclusive. It is at most now. A
+	// swept is the time up to which the queue keys.DueLeases is empty, inclusive. It is at most now. A
 	// tick starts its search after it, and so skips the tombstones of expired entries.
-	Swept         int64 `protobuf:"varint,2,opt,name=swept,proto3" json:"swept,omitempty"`
+	Swept int64 `protobuf:"varint,2,opt,name=swept,proto3" json:"swept,omitempty"`
+	// swept_keys is the same for keys.DueKeys.
+	SweptKeys     int64 `protobuf:"varint,3,opt,name=swept_keys,json=sweptKeys,proto3" json:"swept_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,6 +1359,13 @@ func (x *Time) GetNow() int64 {
 func (x *Time) GetSwept() int64 {
 	if x != nil {
 		return x.Swept
+	}
+	return 0
+}
+
+func (x *Time) GetSweptKeys() int64 {
+	if x != nil {
+		return x.SweptKeys
 	}
 	return 0
 }
@@ -2461,10 +2470,12 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\bdeadline\x18\x01 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\aindexed\x18\x02 \x01(\x03R\aindexed\x12\x1b\n" +
 	"\x06output\x18\x03 \x01(\tH\x00R\x06output\x88\x01\x01B\t\n" +
-	"\a_output\".\n" +
+	"\a_output\"M\n" +
 	"\x04Time\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x14\n" +
-	"\x05swept\x18\x02 \x01(\x03R\x05swept\" \n" +
+	"\x05swept\x18\x02 \x01(\x03R\x05swept\x12\x1d\n" +
+	"\n" +
+	"swept_keys\x18\x03 \x01(\x03R\tsweptKeys\" \n" +
 	"\bRegistry\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\"\xc0\x01\n" +
 	"\x06Member\x12\x0e\n" +
