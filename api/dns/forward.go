@@ -121,7 +121,7 @@ func (f *forwarder) ask(ctx context.Context, q *query) (*wire.Msg, error) {
 // learnZone finds the domain from a name in it, unless it is known. The domain is the shortest
 // suffix of the name for which the servers are the authority.
 func (f *forwarder) learnZone(ctx context.Context, name string) {
-	if wire.IsSubDomain(f.domain(), name) {
+	if inZone(f.domain(), name) {
 		return
 	}
 	for _, start := range slices.Backward(wire.Split(name)) {

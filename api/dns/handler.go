@@ -100,7 +100,7 @@ func (h *handler) respond(req *query) *wire.Msg {
 		resp.Rcode = wire.RcodeNotImplemented
 	case opt != nil && opt.Version() != 0:
 		resp.Rcode = wire.RcodeBadVers
-	case !wire.IsSubDomain(h.zone, q.Name):
+	case !inZone(h.zone, q.Name):
 		h.recursors.resolve(req, resp)
 		h.replaceOwn(req, resp)
 	case q.Qclass != wire.ClassINET && q.Qclass != wire.ClassANY:
@@ -175,7 +175,7 @@ func (h *handler) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside s
 // the catalog. Otherwise the target of one service's alias could put a false address for another
 // service into the caches of clients.
 func (h *handler) replaceOwn(req *query, got *wire.Msg) {
-	inDomain := func(rr wire.RR) bool { return wire.IsSubDomain(h.zone, rr.Header().Name) }
+	inDomain := func(rr wire.RR) bool { return inZone(h.zone, rr.Header().Name) }
 	got.Ns = slices.DeleteFunc(got.Ns, inDomain)
 	got.Extra = slices.DeleteFunc(got.Extra, inDomain)
 	first := slices.IndexFunc(got.Answer, inDomain)

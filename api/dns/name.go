@@ -104,8 +104,21 @@ func inKind(k kind, labels []string) queryTarget {
 	return queryTarget{kind: k, name: labels[n-1], tag: strings.Join(labels[:n-1], ".")}
 }
 
+// inZone is wire.IsSubDomain, but allocates nothing for a name without escapes.
+func inZone(zone, name string) bool {
+	if strings.Contains(name, `\`) {
+		return wire.IsSubDomain(zone, name)
+	}
+	start := len(name) - len(zone)
+	atLabel := start == 0 || (start > 0 && name[start-1] == '.')
+	return atLabel && strings.EqualFold(name[start:], zone)
+}
+
 // labelsOf returns the labels of a name before the zone, as bytes in lower case.
 func labelsOf(name, zone string) []string {
+	if len(name) > len(zone) && !strings.Contains(name, `\`) { // the usual case
+		return strings.Split(strings.ToLower(name[:len(name)-len(zone)-1]), ".")
+	}
 	all := wire.SplitDomainName(name)
 	all = slices.Clone(all[:len(all)-wire.CountLabel(zone)])
 	for i, label := range all {

@@ -233,7 +233,7 @@ func (r *response) follow(alias string) {
 	if !wantsAddress || r.aliasDepth == maxAliases || r.err != nil {
 		return
 	}
-	if !wire.IsSubDomain(r.h.zone, alias) {
+	if !inZone(r.h.zone, alias) {
 		r.outside = alias
 		return
 	}

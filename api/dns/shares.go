@@ -44,7 +44,7 @@ func ownerOf(req *wire.Msg, zone, client string) fair.Owner {
 		return fair.Owner{Group: "zone", Member: client}
 	}
 	name := req.Question[0].Name
-	if !wire.IsSubDomain(zone, name) {
+	if !inZone(zone, name) {
 		// Names such as a.example.com and b.example.com usually hang together.
 		domain, _ := wire.PrevLabel(name, 2)
 		return fair.Owner{Group: "outside", Member: client + " " + strings.ToLower(name[domain:])}
