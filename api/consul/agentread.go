@@ -29,7 +29,7 @@ func (c *call) agentServices() error {
 
 // appendAgentService appends an instance as the agent shows it.
 func (c *call) appendAgentService(dst []byte, s *record.Service) []byte {
-	dst = c.surface.appendRegistration(dst, s, agentDefaults)
+	dst = c.surface.appendRegistration(dst, nil, s, agentDefaults)
 	return append(jsonwire.AppendStringField(dst, `,"Datacenter":`, c.surface.datacenter()), '}')
 }
 

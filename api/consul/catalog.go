@@ -220,7 +220,7 @@ func (c *call) servicesOfNode(missing string, byID bool) error {
 			l.asObject()
 		}
 		err := l.addInstances(v.on(n), func(dst []byte, s *record.Service) []byte {
-			return c.surface.appendService(dst, s, catalogDefaults)
+			return c.surface.appendService(dst, n, s, catalogDefaults)
 		})
 		l.close()
 		c.Out = append(c.Out, '}')

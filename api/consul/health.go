@@ -103,7 +103,7 @@ func (c *call) healthService() error {
 			return nil
 		}
 		element := c.surface.appendNode(append(l.element[:0], `{"Node":`...), n)
-		element = c.surface.appendService(append(element, `,"Service":`...), in.Service, catalogDefaults)
+		element = c.surface.appendService(append(element, `,"Service":`...), n, in.Service, catalogDefaults)
 		l.element, err = c.appendChecks(element, n, in, v.inheritedChecks(n, in))
 		if err != nil {
 			return err

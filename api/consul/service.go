@@ -55,28 +55,21 @@ func appendExtra(dst []byte, prefix string, s *record.Service, defaults fieldDef
 	return dst
 }
 
-// address returns the address that the instance was registered with.
-func address(s *record.Service) string {
-	if s.InheritsAddress {
-		return ""
-	}
-	return s.Address
-}
-
 // appendService appends an instance as most responses have it.
-func (f *surface) appendService(dst []byte, s *record.Service, defaults fieldDefaults) []byte {
-	dst = f.appendRegistration(dst, s, defaults)
+func (f *surface) appendService(dst []byte, n *record.Node, s *record.Service, defaults fieldDefaults) []byte {
+	dst = f.appendRegistration(dst, n, s, defaults)
 	return appendIndexes(dst, s.CreateIndex, s.ModifyIndex)
 }
 
-// appendRegistration appends the registered fields of an instance, without the closing brace.
-func (f *surface) appendRegistration(dst []byte, s *record.Service, defaults fieldDefaults) []byte {
+// appendRegistration appends the registered fields of an instance, without the closing brace. n is
+// its node, and may be nil for that of an agent.
+func (f *surface) appendRegistration(dst []byte, n *record.Node, s *record.Service, defaults fieldDefaults) []byte {
 	dst = jsonwire.AppendStringField(dst, `{"ID":`, registry.ServiceID(s))
 	dst = jsonwire.AppendStringField(dst, `,"Service":`, s.Name)
 	dst = appendStrings(dst, `,"Tags":`, s.Tags)
 	dst = appendPairs(dst, `,"Meta":`, s.Meta)
 	dst = jsonwire.AppendUintField(dst, `,"Port":`, uint64(s.Port))
-	dst = jsonwire.AppendStringField(dst, `,"Address":`, address(s))
+	dst = jsonwire.AppendStringField(dst, `,"Address":`, registry.OwnAddress(s, n))
 	return appendExtra(dst, "", s, defaults)
 }
 
@@ -93,7 +86,7 @@ func (f *surface) appendCatalogService(dst []byte, n *record.Node, s *record.Ser
 	dst = appendStrings(dst, `,"ServiceTags":`, s.Tags)
 	dst = appendPairs(dst, `,"ServiceMeta":`, s.Meta)
 	dst = jsonwire.AppendUintField(dst, `,"ServicePort":`, uint64(s.Port))
-	dst = jsonwire.AppendStringField(dst, `,"ServiceAddress":`, address(s))
+	dst = jsonwire.AppendStringField(dst, `,"ServiceAddress":`, registry.OwnAddress(s, n))
 	dst = appendExtra(dst, "Service", s, catalogDefaults)
 	return appendIndexes(dst, s.CreateIndex, s.ModifyIndex)
 }

@@ -97,7 +97,7 @@ func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpRes
 	case r.Kind == catalog.NodeRecord && n.Registered():
 		dst = c.surface.appendNode(dst, complete(n))
 	case r.Kind == catalog.InstanceRecord && instance != nil:
-		dst = c.surface.appendService(dst, instance, catalogDefaults)
+		dst = c.surface.appendService(dst, n, instance, catalogDefaults)
 	case r.Kind == catalog.CheckRecord && check != nil:
 		// In a transaction Consul has no list instead of an empty one.
 		dst = append(dst, bytes.Replace(c.appendCheck(nil, n, instance, check), []byte(`,"ServiceTags":[]`), nil, 1)...)

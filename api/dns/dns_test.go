@@ -233,6 +233,9 @@ func TestChangesAreInTheAnswers(t *testing.T) {
 
 	// The record of an instance without an address of its own has the one that its node had then.
 	r.addService(&record.Service{Name: "db", Id: "db", Node: "1", Address: "10.0.0.1", InheritsAddress: true, DependsOnNode: true})
+	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN A 10.0.0.1")
+	// It follows only a member.
+	r.addNode(&record.Node{Id: "1", Name: "alpha", Address: "10.0.0.7", Member: true})
 	r.want("db.service.consul. A", "NOERROR", "db.service.consul. 0 IN A 10.0.0.7")
 	// Services of a former member go on without it.
 	r.addNode(&record.Node{Id: "1", Name: "alpha", Address: "10.0.0.7", Lost: true})

@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"net/netip"
 	"regexp"
 	"strings"
@@ -43,7 +44,8 @@ func addressOf(v *catalog.Catalog, in registry.Instance) host {
 	if in.Address != "" && !in.InheritsAddress {
 		return hostOf(in.Address)
 	}
-	return hostOf(v.Node(in.Node).Address)
+	n := v.Node(in.Node)
+	return hostOf(cmp.Or(registry.OwnAddress(in.Service, n), n.Address))
 }
 
 // labelOf returns the name of a node for the target of an SRV record; "" if it is no DNS name.

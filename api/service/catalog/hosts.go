@@ -43,12 +43,19 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 	if err := request.Require(c, onHost(name)); err != nil {
 		return wire.HostState{}, err
 	}
+	c.IdempotencyKey = "" // a request may have several entries
 	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
 		return wire.HostState{Alive: true, Version: in.Version}, err
 	}
-	claim := func(e *registry.Edit) error { return claimHost(e, name, in) }
-	if err := r.proposeEdit(ctx, c, claim, request.ApplyAsOwner); err != nil {
-		return wire.HostState{}, err
+	claimed := false
+	claim := func(e *registry.Edit) (err error) {
+		claimed, err = claimHost(e, name, in)
+		return err
+	}
+	for !claimed {
+		if err := r.proposeEdit(ctx, c, claim, request.ApplyAsOwner); err != nil {
+			return wire.HostState{}, err
+		}
 	}
 	state, err := r.linearizable(ctx, c)
 	if err != nil {
@@ -109,7 +116,6 @@ func alive(state *registry.State, n *record.Node) bool {
 
 // renewLease reports false if the node or the status of its lease has changed since state.
 func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n *record.Node) (bool, error) {
-	c.IdempotencyKey = "" // a request may have two entries
 	res, err := request.ApplyAsOwner(ctx, c, &command.Batch{
 		Expect: []*command.Expect{
 			{Node: n.Id, ModifyIndex: n.ModifyIndex},
@@ -127,22 +133,33 @@ func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n
 }
 
 // claimHost writes the record of a host and the definition of its lease.
-func claimHost(e *registry.Edit, name string, in wire.HostRenewal) error {
+//
+// A node that passes to another agent or address first loses the instances that the caller may not
+// write. An agent that has their tokens registers them again. claimHost returns false if it has
+// only removed some, and must run again.
+func claimHost(e *registry.Edit, name string, in wire.HostRenewal) (claimed bool, err error) {
 	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
-		return apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
+		return false, apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
 	}
 	have := e.Node(name)
+	takesOver := have != nil && (have.Uuid != in.ID || have.Address != in.Address)
 	switch other := e.Before().NodeNamed(in.ID); {
 	case have.IsAgent(), record.NamesShared(name), have != nil && !keys.SameName(have.Name, name):
-		return hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
+		return false, hostConflict("the name %q belongs to a server or is the id of a node: choose another with --node-name", name)
 	case other != nil && other.Id != have.GetId():
-		return hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
-	case have != nil && alive(e.Before(), have) && (have.Uuid != in.ID || have.Address != in.Address):
-		return hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
+		return false, hostConflict("another node has the id %s: start the agent with an empty data directory", in.ID)
+	case takesOver && alive(e.Before(), have):
+		return false, hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
+	}
+	if takesOver {
+		removed := e.RemoveForeignInstances(have.Id, command.MaxParts)
+		if removed > 0 {
+			return false, nil
+		}
 	}
 	node := &record.Node{Name: name, Address: in.Address, Uuid: in.ID, Meta: record.PairsOf(in.Meta)}
 	e.SetHost(node, HostTTL, time.Duration(in.RemoveAfter))
-	return nil
+	return true, nil
 }
 
 // hostRecords lists a bounded number of records. An agent removes those that it does not have, and
@@ -247,6 +264,10 @@ func setHostCheck(e *registry.Edit, n *record.Node, check *record.Check) error {
 }
 
 func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *record.Service) error {
+	// Every reader knows the id of a host, so another agent may use it at another address.
+	if in.InheritsAddress && in.Address != "" && in.Address != n.Address {
+		return hostConflict("host %q is not registered with the address %.100q: renew its lease first", n.Name, in.Address)
+	}
 	// The request has a whole record, but an agent may choose only these fields.
 	s := proto.CloneOf(&record.Service{
 		Name: in.Name, Id: in.Id, Address: in.Address, InheritsAddress: in.InheritsAddress, Port: in.Port,

@@ -33,27 +33,61 @@ type Check struct {
 	*record.Check
 }
 
-// RegisterInCatalog writes a registration as one entry. It needs write access to each service that
-// it changes, and checks: write to change the node or its checks. Error:
-// registry.ErrServiceNotFound for the instance of a check.
+// maxMoved is how many instances one entry of RegisterInCatalog moves to a new address.
+const maxMoved = 32
+
+// RegisterInCatalog writes a registration as one entry. Further entries follow if a node with many
+// instances gets a new address. It needs write access to each service that it changes or moves, and
+// checks: write to change the node or its checks. Error: registry.ErrServiceNotFound for the
+// instance of a check.
 func (r *Registry) RegisterInCatalog(ctx context.Context, c *request.Caller, reg Registration) error {
-	return r.store.edit(ctx, c, func(e *registry.Edit) error {
+	var more bool
+	err := r.store.edit(ctx, c, func(e *registry.Edit) (err error) {
 		n := e.Node(reg.Node.Name)
 		if n == nil || !reg.KeepNode {
-			n = e.SetNode(reg.Node)
-		}
-		if reg.Instance != nil {
-			if err := setInstance(c, e, n, reg.Instance); err != nil {
+			n, more, err = setNode(e, reg.Node, maxMoved)
+			if err != nil {
 				return err
 			}
 		}
-		for _, check := range reg.Checks {
-			if err := setCheck(e, n, check); err != nil {
-				return err
-			}
-		}
-		return nil
+		return reg.setRecords(c, e, n)
 	})
+	for more && err == nil {
+		c.IdempotencyKey = "" // further entries would get the result of the first one
+		err = r.store.edit(ctx, c, func(e *registry.Edit) error {
+			more = false
+			if n := e.Node(reg.Node.Name); n != nil && n.Address == reg.Node.Address {
+				more = e.MoveInstances(n, maxMoved)
+			}
+			return nil
+		})
+	}
+	return err
+}
+
+// setNode writes a node, and moves up to limit instances with it. It reports whether more remain.
+func setNode(e *registry.Edit, node *record.Node, limit int) (n *record.Node, more bool, err error) {
+	before := e.Node(node.Name).GetAddress()
+	n, err = e.SetNode(node)
+	if err != nil || n.Address == before {
+		return n, false, err
+	}
+	return n, e.MoveInstances(n, limit), nil
+}
+
+// setRecords writes the instance and the checks.
+func (reg Registration) setRecords(c *request.Caller, e *registry.Edit, n *record.Node) error {
+	if reg.Instance != nil {
+		if err := setInstance(c, e, n, reg.Instance); err != nil {
+			return err
+		}
+	}
+	for _, check := range reg.Checks {
+		if err := setCheck(e, n, check); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func setInstance(c *request.Caller, e *registry.Edit, n *record.Node, instance *record.Service) error {

@@ -170,7 +170,14 @@ func (t *Txn) doOnNode(op *Op, n *record.Node) (*OpResult, string, error) {
 		}
 		return nil, "", err
 	case op.Writes():
-		n = t.edit.SetNode(op.Node)
+		written, more, err := setNode(t.edit, op.Node, command.MaxParts-1)
+		if more {
+			err = apierror.New("too_large", "transaction too large: the node has too many services; change its address with /v1/catalog/register")
+		}
+		if err != nil {
+			return nil, "", err
+		}
+		n = written
 	}
 	return &OpResult{Kind: NodeRecord, node: n.Id}, "", nil
 }

@@ -83,7 +83,7 @@ func (x *Exporter) instance(s *record.Service, n *record.Node) *record.Service {
 		s.Node = n.Name
 	}
 	if s.InheritsAddress {
-		s.Address = cmp.Or(n.Address, s.Address)
+		s.Address = cmp.Or(registry.OwnAddress(s, n), n.Address, s.Address)
 	}
 	secrets := x.c.Allows(permission.OnService(s.Name, acl.Write)) && x.c.Allows(permission.On(acl.Checks, acl.Write))
 	for _, check := range s.Checks {

@@ -113,7 +113,10 @@ func TestEdit(t *testing.T) {
 		return func(e *registry.Edit) error { return e.SetCheck("a", instance, c) }
 	}
 	setNode := func(name string) step {
-		return func(e *registry.Edit) error { e.SetNode(&record.Node{Name: name, Address: "new"}); return nil }
+		return func(e *registry.Edit) error {
+			_, err := e.SetNode(&record.Node{Name: name, Address: "new"})
+			return err
+		}
 	}
 	removeNode := func(name string, limit int) step {
 		return func(e *registry.Edit) error { _, err := e.RemoveNode(name, limit); return err }

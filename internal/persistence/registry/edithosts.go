@@ -30,6 +30,22 @@ func (e *Edit) SetHost(host *record.Node, ttl, removeAfter time.Duration) {
 	c.New = lease
 }
 
+// RemoveForeignInstances removes up to limit instances of a node whose services the caller may not
+// write, and returns their number.
+func (e *Edit) RemoveForeignInstances(node string, limit int) (removed int) {
+	for in := range e.state.InstancesOn(node) {
+		if removed == limit {
+			break
+		}
+		if !e.caller.CanWrite(in.Name) {
+			c, _ := e.storedInstance(in.Service)
+			c.New = nil
+			removed++
+		}
+	}
+	return removed
+}
+
 // SetHostInstance writes an instance of a host with the results of its checks. It reports whether
 // more than these results differs from the stored instance. Errors: those of Register.
 func (e *Edit) SetHostInstance(s *record.Service) (newDefinition bool, err error) {

@@ -16,6 +16,19 @@ func Place(s *record.Service, n *record.Node) {
 	}
 }
 
+// OwnAddress returns the address of an instance; "" if it has that of its node n.
+//
+// An instance follows a member to a new address. On any other node it keeps the address at which it
+// was placed, until a caller that may write its service places it again. So a change of the node
+// cannot redirect it, even if that change was authorized before the instance existed.
+func OwnAddress(s *record.Service, n *record.Node) string {
+	isOrWasMember := n.GetMember() || n.GetLost()
+	if s.InheritsAddress && (isOrWasMember || n.GetAddress() == "" || n.Address == s.Address) {
+		return ""
+	}
+	return s.Address
+}
+
 // Instance returns an instance; nil if it is missing or hidden.
 func (e *Edit) Instance(node, id string) *record.Service {
 	if s := e.instance(node, id).New; s != nil && e.caller.CanRead(s.Name) {

@@ -1,6 +1,13 @@
 package registry
 
-import "github.com/neogan74/konsul/internal/persistence/record"
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
 
 // Node returns the node with a name or a UUID; nil if there is none.
 func (e *Edit) Node(nameOrUUID string) *record.Node { return e.node(nameOrUUID).New }
@@ -8,12 +15,55 @@ func (e *Edit) Node(nameOrUUID string) *record.Node { return e.node(nameOrUUID).
 // SetNode creates or replaces the node with the name of n, and returns its record. It ignores the
 // id of n. Members, the shared node and the nodes of host agents stay as they are: with another
 // address or UUID, for example, a host could not renew its lease.
-func (e *Edit) SetNode(n *record.Node) *record.Node {
+//
+// Clients reach instances by the name and the addresses of their node, so a new one needs write
+// access to every service there. Call MoveInstances after a new address. Error: *DeniedError.
+func (e *Edit) SetNode(n *record.Node) (*record.Node, error) {
 	old := e.Node(n.Name)
 	if old != nil && (old.IsAgent() || e.state.HostLease(old.Id) != nil) {
-		return old
+		return old, nil
 	}
-	return e.replaceNode(n)
+	n = e.replaceNode(n)
+	if !redirects(e.state.Node(n.Id), n) {
+		return n, nil
+	}
+	for service := range e.state.ServicesOn(n.Id) {
+		if err := e.requireWrite(service, n.Name); err != nil {
+			return nil, err
+		}
+	}
+	return n, nil
+}
+
+// redirects reports whether n has a name or an address that old lacks.
+func redirects(old, n *record.Node) bool {
+	isNew := func(tagged *record.Pair) bool {
+		return !slices.ContainsFunc(old.Addresses, func(p *record.Pair) bool { return proto.Equal(p, tagged) })
+	}
+	return old.Address != n.Address || !keys.SameName(old.Name, n.Name) || slices.ContainsFunc(n.Addresses, isNew)
+}
+
+// MoveInstances gives the address of a node to the instances that have inherited an earlier one. If
+// those are more than limit, it moves only that many and returns true; a later edit can continue.
+func (e *Edit) MoveInstances(n *record.Node, limit int) (more bool) {
+	isBehind := func(s *record.Service) bool { return s.GetInheritsAddress() && OwnAddress(s, n) != "" }
+	for in := range e.state.InstancesOn(n.Id) {
+		if !isBehind(in.Service) {
+			continue
+		}
+		if limit == 0 {
+			more = true
+			break
+		}
+		e.storedInstance(in.Service)
+		limit--
+	}
+	for _, c := range e.instances {
+		if keys.SameName(c.Node, n.Id) && isBehind(c.New) {
+			Place(c.New, n)
+		}
+	}
+	return more
 }
 
 func (e *Edit) replaceNode(from *record.Node) *record.Node {

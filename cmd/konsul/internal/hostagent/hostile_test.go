@@ -118,7 +118,7 @@ func TestStatusesChangeWhileTheLeaderHasLittleDiskSpace(t *testing.T) {
 
 // change sends a change of the host with a name past its agent, and returns the status.
 func (f *fleet) change(name, field string) int {
-	id := decode[struct{ Node struct{ ID string } }](f.t, f.get("/v1/catalog/node/"+name)).Node.ID
+	id := f.nodeID(name)
 	return f.do("POST", "/hosts/"+name+"/changes", fmt.Sprintf(`{"id":%q,%s}`, id, field)).Status
 }
 
