@@ -85,6 +85,9 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	r.route = rt
 	r.r = hr
 	r.w = r.ticket.Open(w, hr, rt.Exempt)
+	if rt.Separate && (*origin)(r).Host() == "" {
+		r.ticket.Separate(rt.Pattern)
+	}
 	r.caller.Reset(s.service.Backend, &rt.action, (*origin)(r), r.ticket)
 	r.caller.RequestID = w.Header()[requestIDHeader][0]
 	w.Header()["X-Content-Type-Options"] = noSniff

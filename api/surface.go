@@ -50,6 +50,10 @@ type Route struct {
 	Local bool
 	// Exempt frees a route from the limits, so that health and metrics work on an overloaded node.
 	Exempt bool
+	// Separate marks a route that a host agent calls for itself. Its requests have their own rate
+	// and share, because the programs on the host send theirs from the same address, and maybe with
+	// the same token. A forwarded request does not get them.
+	Separate bool
 	// NoHead marks a GET that does not serve HEAD, because it streams.
 	NoHead bool
 }

@@ -16,10 +16,23 @@ func (c *Client) WithToken(secret string) *Client {
 	return &other
 }
 
+// WithOwnConnections returns a client with the same settings and current address, whose connections
+// the requests of c cannot occupy. That needs the default HTTPClient or an *http.Transport.
+func (c *Client) WithOwnConnections() *Client {
+	other := *c
+	if shared, ok := c.http.Transport.(*http.Transport); ok {
+		other.http = new(*c.http)
+		other.http.Transport = shared.Clone()
+	}
+	return &other
+}
+
 // Access returns the rules that apply to the client's requests, with or without a token. A cluster
-// without tokens responds with the rules of the policy management.
+// without tokens responds with the rules of the policy management. ErrOverloaded is not retried.
 func (c *Client) Access(ctx context.Context) (wire.Access, error) {
-	return fetch[wire.Access](ctx, c, getRequest("/acl/rules"))
+	req := getRequest("/acl/rules")
+	req.noBackoff = true
+	return fetch[wire.Access](ctx, c, req)
 }
 
 // RenewHost registers a host and renews its lease. It is for the host agent, and needs write access
@@ -28,8 +41,8 @@ func (c *Client) RenewHost(ctx context.Context, name string, in wire.HostRenewal
 	return fetch[wire.HostState](ctx, c, &request{method: http.MethodPut, path: "/hosts/" + url.PathEscape(name), document: in, harmless: true})
 }
 
-// ChangeHost writes or removes a record of a host. It is for the host agent. Error:
-// ErrHostConflict.
+// ChangeHost writes or removes a record of a host. It is for the host agent. Errors:
+// ErrHostConflict; ErrOverloaded and ErrDiskFull, which are not retried.
 func (c *Client) ChangeHost(ctx context.Context, name string, in wire.HostChange) error {
-	return c.call(ctx, &request{method: http.MethodPost, path: "/hosts/" + url.PathEscape(name) + "/changes", document: in, harmless: true}, nil)
+	return c.call(ctx, &request{method: http.MethodPost, path: "/hosts/" + url.PathEscape(name) + "/changes", document: in, harmless: true, noBackoff: true}, nil)
 }

@@ -34,6 +34,8 @@ type request struct {
 	keyable        bool
 	// harmless marks a write that may be applied twice, such as a heartbeat.
 	harmless bool
+	// noBackoff returns ErrOverloaded and ErrDiskFull at once, for a caller that has other work.
+	noBackoff bool
 	// spent is set when a body that cannot be sent again has begun.
 	spent atomic.Bool
 	// noResponseTimeout disables the timeout for the response after an upload.

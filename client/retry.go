@@ -96,6 +96,9 @@ func (a *attempts) mayRepeat(failed *Error) bool {
 	if a.req.spent.Load() {
 		return false
 	}
+	if a.req.noBackoff && (errors.Is(failed, ErrOverloaded) || errors.Is(failed, ErrDiskFull)) {
+		return false
+	}
 	if errors.Is(failed, ErrNotApplied) {
 		return true
 	}

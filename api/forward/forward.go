@@ -74,7 +74,11 @@ func (cfg Config) serve(r *api.Request) error {
 	}
 	defer resp.Body.Close()
 	// A watch is recognized only by its response.
-	if f.Read && !f.Waits && resp.Header.Get("Content-Type") == api.Events[0] {
+	isWatch := f.Read && resp.Header.Get("Content-Type") == api.Events[0]
+	if isWatch {
+		r.Caller().RelayWatch()
+	}
+	if isWatch && !f.Waits {
 		leave, err := r.Caller().WaitElsewhere(cancel)
 		if err != nil {
 			return err

@@ -24,7 +24,7 @@ var dnsMessage = api.ContentType{"application/dns-message"}
 // routes returns DNS over HTTP (RFC 8484). The resolver identifies the caller itself, so that it
 // needs no leader.
 func (resolve Resolver) routes() []api.Route {
-	return []api.Route{{Method: http.MethodPost, Pattern: "/dns-query", Serve: resolve.serve, Permission: permission.Open, ReadOnly: true}}
+	return []api.Route{{Method: http.MethodPost, Pattern: "/dns-query", Serve: resolve.serve, Permission: permission.Open, ReadOnly: true, Separate: true}}
 }
 
 func (resolve Resolver) serve(r *api.Request) error {

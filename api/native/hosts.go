@@ -26,8 +26,8 @@ type hostHandlers struct {
 
 func (h hostHandlers) routes() []api.Route {
 	return []api.Route{
-		{Method: http.MethodPut, Pattern: "/hosts/{name}", Serve: h.renew, Permission: permission.OnNamed(acl.Hosts, acl.Write)},
-		{Method: http.MethodPost, Pattern: "/hosts/{name}/changes", Serve: h.change, Permission: permission.OnEach(acl.Write, acl.Hosts, acl.Services)},
+		{Method: http.MethodPut, Pattern: "/hosts/{name}", Serve: h.renew, Permission: permission.OnNamed(acl.Hosts, acl.Write), Separate: true},
+		{Method: http.MethodPost, Pattern: "/hosts/{name}/changes", Serve: h.change, Permission: permission.OnEach(acl.Write, acl.Hosts, acl.Services), Separate: true},
 	}
 }
 

@@ -20,7 +20,7 @@ func (h tokenHandlers) routes() []api.Route {
 	return []api.Route{
 		{Method: http.MethodPost, Pattern: "/acl/bootstrap", Serve: h.bootstrap, Permission: permission.Open},
 		{Method: http.MethodGet, Pattern: "/acl/self", Serve: h.self, Permission: permission.AnyToken},
-		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: permission.Open},
+		{Method: http.MethodGet, Pattern: "/acl/rules", Serve: h.access, Permission: permission.Open, Separate: true},
 		{Method: http.MethodPost, Pattern: "/acl/check", Serve: h.check, Permission: permission.AnyToken, ReadOnly: true},
 		{Method: http.MethodGet, Pattern: "/acl/policies", Serve: h.listPolicies, Permission: read},
 		{Method: http.MethodGet, Pattern: "/acl/policies/{name}", Serve: h.getPolicy, Permission: read},

@@ -27,6 +27,7 @@ import (
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/security/secretfile"
 	"github.com/neogan74/konsul/server/config"
 )
 
@@ -114,7 +115,8 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	f.Metrics = prometheus.NewRegistry()
 	f.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	f.Version, f.Revision = programVersion(), revision()
-	f.API.MaxConnections = min(fair.MaxConnections(), hostConnections)
+	// A forwarded request has a second connection. The checks and the file need descriptors, too.
+	f.API.MaxConnections = min(fair.MaxConnections()/2, hostConnections)
 	defaults := config.Default().DNS
 	f.DNS.MaxUDPSize, f.DNS.MaxPublicUDPSize = defaults.MaxUDPSize, defaults.MaxPublicUDPSize
 	agent, err := hostagent.Start(f.Config, settings)
@@ -199,17 +201,13 @@ func (f *hostFlags) complete() (err error) {
 
 // settings reads the token files and the definition files.
 func (f *hostFlags) settings() (s hostagent.Settings, err error) {
-	if f.tokenFile != "" {
-		s.Tokens.Agent, err = cli.ReadSecret("--token-file", f.tokenFile)
-		if err != nil {
-			return s, err
-		}
+	s.Tokens.Agent, err = f.readToken("--token-file", f.tokenFile)
+	if err != nil {
+		return s, err
 	}
-	if f.defaultTokenFile != "" {
-		s.Tokens.Default, err = cli.ReadSecret("--default-token-file", f.defaultTokenFile)
-		if err != nil {
-			return s, err
-		}
+	s.Tokens.Default, err = f.readToken("--default-token-file", f.defaultTokenFile)
+	if err != nil {
+		return s, err
 	}
 	s.Definitions = new(consul.Definitions)
 	if f.configDir == "" {
@@ -223,6 +221,21 @@ func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 		f.Logger.Warn("these keys of the definition files have no effect", "keys", strings.Join(slices.Compact(ignored), ", "))
 	}
 	return s, nil
+}
+
+// readToken returns the secret in the file of a flag; "" if the flag is not set.
+func (f *hostFlags) readToken(flag, path string) (string, error) {
+	if path == "" {
+		return "", nil
+	}
+	secret, err := cli.ReadSecret(flag, path)
+	if err != nil {
+		return "", secretfile.Explain(err)
+	}
+	if err := secretfile.Check(path); err != nil {
+		f.Logger.Warn("other users can read or change a token file", "flag", flag, "error", err)
+	}
+	return secret, nil
 }
 
 // addressTowards returns the address from which this machine reaches a server. It sends nothing.

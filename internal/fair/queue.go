@@ -2,6 +2,7 @@ package fair
 
 import (
 	"container/list"
+	"iter"
 	"math"
 )
 
@@ -19,6 +20,9 @@ func (q *Queue[T]) Len() int { return q.waiting.Len() }
 
 // Has reports whether an item waits.
 func (q *Queue[T]) Has(item T) bool { return q.waiting.Has(item) }
+
+// All returns the items in no particular order.
+func (q *Queue[T]) All() iter.Seq[T] { return q.waiting.All() }
 
 // Push adds an item that waits for size.
 func (q *Queue[T]) Push(item T, o Owner, size int64) {

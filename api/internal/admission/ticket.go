@@ -122,6 +122,17 @@ func (t *Ticket) Client() Client { return t.client }
 // token. Call it before Accept, or such callers could get the request refused.
 func (t *Ticket) SetToken(id string) {
 	t.owner.Group = id
+	t.updateOwner()
+}
+
+// Separate makes the request count apart from the other kinds of requests from its address. They
+// still divide the share of their token. Call it before Accept. The client must not choose kind.
+func (t *Ticket) Separate(kind string) {
+	t.owner.Member += " " + kind
+	t.updateOwner()
+}
+
+func (t *Ticket) updateOwner() {
 	t.buffers.setOwner(t.owner)
 	t.decoded.setOwner(t.owner)
 	t.retained.setOwner(t.owner)

@@ -9,6 +9,7 @@ import (
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -17,11 +18,14 @@ import (
 type Agent interface {
 	request.Agent
 	// Update calls edit with the newest state and saves its changes, which are durable on return.
-	// No other change happens in between. secret is that of the request's token.
-	Update(ctx context.Context, secret string, edit func(*registry.State) (registry.Changes, error)) error
+	// No other change happens in between. by is the owner of the request, and secret its token.
+	Update(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) error
 	// Report stores the result of a check and renews its TTL. Error: apierror.ErrCheckNotFound.
 	Report(ctx context.Context, u *command.CheckUpdate) error
 }
+
+// IdentityAge is how long an Agent uses the rules of a token for new reads.
+const IdentityAge = request.IdentityAge
 
 // agentStore has the records of one host. The agent is their only writer, so its newest state
 // serves every kind of read, and edits cannot conflict.
@@ -46,15 +50,17 @@ func (s agentStore) openNewest(_ context.Context, reader request.Principal, name
 }
 
 func (agentStore) wait(ctx context.Context, c *request.Caller, limit time.Duration, await func(context.Context) error) error {
-	_, err := request.Block(ctx, c, limit, await)
-	return err
+	if _, err := request.Block(ctx, c, limit, await); err != nil {
+		return err
+	}
+	return request.Recheck(c)
 }
 
 func (s agentStore) edit(ctx context.Context, c *request.Caller, fn editFunc) error {
 	// On a server the log refuses the write of a token that has changed. An agent has no log, so it
 	// bypasses its cache of tokens instead.
 	secret := c.Origin().Secret()
-	who, err := s.agent.Identify(ctx, secret, true)
+	who, err := s.agent.Identify(ctx, secret, 0)
 	if err != nil {
 		return err
 	}
@@ -66,7 +72,7 @@ func (s agentStore) edit(ctx context.Context, c *request.Caller, fn editFunc) er
 		fn = confined(c, fn)
 	}
 	return s.write(c, func() error {
-		return s.agent.Update(ctx, secret, func(state *registry.State) (registry.Changes, error) {
+		return s.agent.Update(ctx, c.Owner(), secret, func(state *registry.State) (registry.Changes, error) {
 			return editOnAgent(c, state, fn)
 		})
 	})

@@ -28,6 +28,9 @@ const (
 	HostTTL = 12 * time.Second
 	// MaxHostRecords bounds the instances of a host agent, and the checks of its node.
 	MaxHostRecords = 1024
+	// MaxListedInstances bounds the instances in the response to a renewal. It is above the number
+	// that an agent can have with its reserve for small owners.
+	MaxListedInstances = 2 * MaxHostRecords
 	// renewalStep is the interval at which a server proposes the renewals of idle hosts.
 	renewalStep = 50 * time.Millisecond
 )
@@ -168,7 +171,7 @@ func hostRecords(state *registry.State, node string) *wire.HostRecords {
 	all := &wire.HostRecords{Instances: map[string]string{}, Checks: map[string]string{}}
 	for in := range state.InstancesOn(node) {
 		all.Instances[registry.ServiceID(in.Service)] = registry.InstanceFingerprint(in.Service)
-		if len(all.Instances) > MaxHostRecords {
+		if len(all.Instances) == MaxListedInstances {
 			break
 		}
 	}

@@ -164,6 +164,8 @@ func (c *Caller) LacksPermission() bool { return c.required.Stated() && !c.Allow
 type access struct {
 	tokens *acl.State // the state that who comes from; nil if the request needs no token
 	who    *acl.Identity
+	// credential takes the place of tokens on a host agent.
+	credential *credential
 	// required must hold for as long as the request takes.
 	required permission.Permission
 }
@@ -263,17 +265,19 @@ func (c *Caller) countForToken() {
 // Reauthorize is for a request whose body has arrived. The client may have taken long to send it,
 // and the token may have been deleted since Authorize.
 func (c *Caller) Reauthorize(ctx context.Context) error {
-	if c.tokens == nil {
-		return nil
-	}
-	if err := c.confirmTokens(ctx); err != nil {
-		return err
+	if c.tokens != nil {
+		if err := c.confirmTokens(ctx); err != nil {
+			return err
+		}
 	}
 	return Recheck(c)
 }
 
 // Recheck returns an error if the token no longer allows a request that has waited.
 func Recheck(c *Caller) error {
+	if c.credential != nil {
+		return c.recheckOnAgent()
+	}
 	if c.tokens == nil { // the request needs no token
 		return nil
 	}

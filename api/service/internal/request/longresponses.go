@@ -29,6 +29,8 @@ type source struct {
 	allowed *acl.Permissions // those for which a view was opened
 	state   *registry.State
 	shared  SharedMemory
+	// remoteWatch is set by Caller.RelayWatch.
+	remoteWatch bool
 }
 
 // SharedMemory has the responses that several requests send.

@@ -3,10 +3,6 @@ package request
 import (
 	"context"
 	"time"
-
-	"github.com/neogan74/konsul/internal/clock/sleep"
-	"github.com/neogan74/konsul/internal/persistence/registry"
-	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // role has the steps of a request that differ between a server and a host agent. A server has a
@@ -48,56 +44,4 @@ func (s serverRole) reached(ctx context.Context, index uint64) (bool, error) {
 func (serverRole) supervise(ctx context.Context, l *longRequests) {
 	go l.run(ctx)
 	go l.checkContact(ctx)
-}
-
-// Agent has the methods of a host agent that the shared steps use.
-type Agent interface {
-	// NodeID returns the id of the host's node.
-	NodeID() string
-	// State returns the newest state of the host's registry.
-	State() *registry.State
-	// Identify returns the permissions for a secret, which may be empty. Unless current is set,
-	// they may come from a cache.
-	Identify(ctx context.Context, secret string, current bool) (*acl.Identity, error)
-}
-
-type agentRole struct{ agent Agent }
-
-func (a agentRole) nodeID() string { return a.agent.NodeID() }
-
-func (a agentRole) authorize(ctx context.Context, c *Caller, name []byte) error {
-	p := c.action.Permission
-	if p.IsOpen() { // the agent forwards the request, and a server checks its token
-		c.who = unprivileged
-		return nil
-	}
-	who, err := a.agent.Identify(ctx, c.origin.Secret(), false)
-	if err != nil {
-		return err
-	}
-	c.who = who
-	return Require(c, p.For(name))
-}
-
-func (agentRole) leader() Leader { return Leader{} }
-
-func (a agentRole) reached(_ context.Context, index uint64) (bool, error) {
-	return index <= a.agent.State().Index(), nil
-}
-
-// supervise reviews only the memory of responses, because the agent has no replica to lose.
-func (agentRole) supervise(ctx context.Context, l *longRequests) {
-	go func() {
-		for ctx.Err() == nil {
-			l.reviewResponses()
-			_ = sleep.For(ctx, reviewEvery)
-		}
-	}()
-}
-
-// ReplaceIdentity gives the caller a newer version of its identity, and checks the required
-// permission again.
-func ReplaceIdentity(c *Caller, who *acl.Identity) error {
-	c.who = who
-	return Check(c, c.required)
 }

@@ -13,22 +13,26 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 const (
-	// identityAge is how long the rules of a token are used without a request to a server.
-	identityAge = 30 * time.Second
 	// maxIdentities bounds the cache. Only valid tokens enter it.
-	maxIdentities = 256
+	maxIdentities = 2 * catalog.MaxHostRecords
+	// maxLookups bounds the requests for the rules of tokens that are in progress.
+	maxLookups = 32
 	// identifyTimeout bounds a request for the rules of a token.
 	identifyTimeout = 4 * time.Second
 )
 
 // identities is a cache of the rules of tokens, by the hash of their secrets.
 type identities struct {
+	lookups  *fair.Pool
 	inFlight singleflight.Group
 	mu       sync.Mutex
 	known    map[[sha256.Size]byte]identity
@@ -37,40 +41,113 @@ type identities struct {
 type identity struct {
 	*acl.Identity
 	at time.Time
+	// enforced is false if the server required no tokens.
+	enforced bool
 }
+
+// owner returns for whom a lookup counts. All unknown secrets are one owner.
+func (id identity) owner() fair.Owner {
+	switch {
+	case id.Identity == nil:
+		return fair.Owner{Member: "unknown"}
+	case id.Token == nil:
+		return fair.Owner{}
+	}
+	return fair.Owner{Group: id.Token.ID}
+}
+
+func (ids *identities) get(key [sha256.Size]byte) (id identity, known bool) {
+	ids.mu.Lock()
+	defer ids.mu.Unlock()
+	id, known = ids.known[key]
+	return id, known
+}
+
+// HasDefaultToken implements catalog.Agent.
+func (a *Agent) HasDefaultToken() bool { return a.tokens.Load().Default != "" }
 
 // Identify implements catalog.Agent. While no server responds, a known token keeps its rules.
 // An agent that has no token and has never needed one then allows everything.
-func (a *Agent) Identify(ctx context.Context, secret string, current bool) (*acl.Identity, error) {
+func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duration) (*acl.Identity, error) {
 	tokens := a.tokens.Load()
-	ids := &a.identities
 	secret = cmp.Or(secret, tokens.Default)
 	key := sha256.Sum256([]byte(secret))
-	ids.mu.Lock()
-	have, known := ids.known[key]
-	ids.mu.Unlock()
-	if known && !current && time.Since(have.at) < identityAge {
+	have, known := a.identities.get(key)
+	if !have.enforced && maxAge > 0 { // no token can end, so frequent lookups are useless
+		maxAge = catalog.IdentityAge
+	}
+	if known && time.Since(have.at) < maxAge {
 		return have.Identity, nil
 	}
 	// If the syncer reaches no server, this request would only wait for its timeout.
 	_, err := a.syncer.status()
 	if !unreachable(err) {
-		var who any
-		who, err, _ = ids.inFlight.Do(string(key[:]), func() (any, error) { return a.askServers(context.WithoutCancel(ctx), secret, key) })
+		var who *acl.Identity
+		who, err = a.lookUp(ctx, have.owner(), secret, key)
 		if err == nil {
-			return who.(*acl.Identity), nil
+			return who, nil
 		}
 	}
+	have, known = a.identities.get(key) // another lookup may have found that the token is deleted
+	noResponse := unreachable(err) || errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case denied(err):
 		return nil, apierror.New("unauthenticated", "%v", acl.ErrUnknown)
-	case known && (unreachable(err) || !current):
+	case known && have.outlasts(err, maxAge):
 		return have.Identity, nil
-	case unreachable(err) && *tokens == Tokens{} && !a.store.file.needsTokens.Load():
+	case noResponse && *tokens == Tokens{} && !a.store.file.needsTokens.Load():
 		all, _ := acl.BuiltIn(acl.Management)
 		return &acl.Identity{Permissions: acl.Combine(all)}, nil
 	}
 	return nil, &apierror.Error{Code: "no_leader", RetryAfter: 1, Text: "no server can check the token: " + err.Error()}
+}
+
+// outlasts reports whether an identity is still used after its lookup has failed.
+func (id identity) outlasts(err error, maxAge time.Duration) bool {
+	if errors.Is(err, client.ErrOverloaded) {
+		// The holder of a deleted token can cause this error, by exceeding the rate of its lookups.
+		return id.Token == nil || (maxAge > 0 && time.Since(id.at) < catalog.IdentityAge)
+	}
+	return unreachable(err) || maxAge > 0
+}
+
+// lookUp waits for the rules of a secret. While the servers are overloaded it repeats the request,
+// and holds no slot in between.
+func (a *Agent) lookUp(ctx context.Context, owner fair.Owner, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
+	for begin := time.Now(); ; {
+		who, err := a.lookUpOnce(ctx, owner, secret, key)
+		if !errors.Is(err, client.ErrOverloaded) || time.Since(begin) >= serverTimeout {
+			return who, err
+		}
+		interrupted := sleep.For(ctx, retryEvery)
+		if interrupted != nil {
+			return nil, err
+		}
+	}
+}
+
+// lookUpOnce makes or joins one request. That continues after ctx has ended, to update the cache.
+func (a *Agent) lookUpOnce(ctx context.Context, owner fair.Owner, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
+	ids := &a.identities
+	slot := &fair.Claim{Owner: owner}
+	if err := ids.lookups.Wait(ctx, slot); err != nil {
+		return nil, err
+	}
+	if _, err := a.syncer.status(); unreachable(err) { // since this request began to wait
+		ids.lookups.Release(slot)
+		return nil, err
+	}
+	done := make(chan singleflight.Result, 1)
+	go func() {
+		defer ids.lookups.Release(slot)
+		done <- <-ids.inFlight.DoChan(string(key[:]), func() (any, error) { return a.askServers(a.running, secret, key) })
+	}()
+	select {
+	case result := <-done:
+		return result.Val.(*acl.Identity), result.Err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // unreachable reports whether no server has responded, or none that works.
@@ -106,7 +183,7 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 		}
 		delete(ids.known, other)
 	}
-	ids.known[key] = identity{who, time.Now()}
+	ids.known[key] = identity{who, time.Now(), access.Enabled}
 	return who, nil
 }
 

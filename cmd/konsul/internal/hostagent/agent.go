@@ -30,6 +30,7 @@ import (
 	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -88,21 +89,25 @@ type Agent struct {
 	tokens     atomic.Pointer[Tokens]
 	identities identities
 	syncer     *syncer
-	runner     *checks.Runner
-	api        *api.Server
-	http       *http.Server
-	dns        *dns.Server
-	log        hclog.Logger
+	// saving has one turn, which the requests that write the file share.
+	saving *fair.Pool
+	runner *checks.Runner
+	api    *api.Server
+	http   *http.Server
+	dns    *dns.Server
+	log    hclog.Logger
 
-	failed chan error
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	failed  chan error
+	running context.Context // ends with cancel
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
 }
 
 // Start loads the data directory and serves. It needs no server, but waits up to two seconds for
 // one, so that the first requests find the host in the catalog.
 func Start(cfg Config, settings Settings) (_ *Agent, err error) {
-	a := &Agent{log: cfg.Logger, failed: make(chan error, 2)}
+	a := &Agent{log: cfg.Logger, failed: make(chan error, 2), saving: fair.NewPool(1)}
+	a.identities.lookups = fair.NewPool(maxLookups)
 	a.identities.known = map[[32]byte]identity{}
 	node := &record.Node{Id: cfg.Name, Name: cfg.Name, Address: cfg.Address, Meta: record.PairsOf(cfg.Meta)}
 	defer func() {
@@ -128,7 +133,8 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.syncer = &syncer{
-		store: a.store, servers: a.servers, tokens: &a.tokens, log: a.log, refused: map[ref]refusal{}, ended: make(chan struct{}),
+		store: a.store, servers: a.servers.WithOwnConnections(), tokens: &a.tokens, log: a.log,
+		local: map[ref]local{}, refused: map[ref]refusal{}, ended: make(chan struct{}),
 		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}
 	a.runner, err = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics)
@@ -144,15 +150,14 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		}
 	}
 	a.registerMetrics(cfg.Metrics)
-	var ctx context.Context
-	ctx, a.cancel = context.WithCancel(context.Background())
-	a.wg.Go(func() { a.runChecks(ctx) })
+	a.running, a.cancel = context.WithCancel(context.Background())
+	a.wg.Go(func() { a.runChecks(a.running) })
 	a.wg.Go(func() {
-		if err := a.syncer.run(ctx); err != nil {
+		if err := a.syncer.run(a.running); err != nil {
 			a.failed <- err
 		}
 	})
-	a.syncer.flush(ctx)
+	a.syncer.flush(a.running)
 	a.serve(cfg)
 	return a, nil
 }
@@ -259,12 +264,23 @@ func (a *Agent) NodeID() string { return a.store.node.Id }
 func (a *Agent) State() *registry.State { return a.store.state.Load() }
 
 // Update implements catalog.Agent. It waits briefly until the servers have the changes.
-func (a *Agent) Update(ctx context.Context, secret string, edit func(*registry.State) (registry.Changes, error)) error {
-	changed, err := a.store.update(secret, edit)
-	if changed {
-		a.syncer.flush(ctx)
+func (a *Agent) Update(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) error {
+	changed, err := a.save(ctx, by, secret, edit)
+	if len(changed) > 0 {
+		a.syncer.flush(ctx, changed...)
 	}
 	return err
+}
+
+// save updates the store in the owner's turn. Each update syncs the file, so a long queue at the
+// store's lock would hold up other programs and the results of checks.
+func (a *Agent) save(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) ([]ref, error) {
+	turn := &fair.Claim{Owner: by}
+	if err := a.saving.Wait(ctx, turn); err != nil {
+		return nil, apierror.ErrClientGone
+	}
+	defer a.saving.Release(turn)
+	return a.store.update(secret, edit)
 }
 
 // Report implements catalog.Agent. It waits briefly until the servers have a new status.
@@ -273,8 +289,12 @@ func (a *Agent) Report(ctx context.Context, u *command.CheckUpdate) error {
 	if code == command.Result_CHECK_NOT_FOUND {
 		return apierror.ErrCheckNotFound
 	}
+	of := checkRef(u.Id)
+	if u.Service != "" {
+		of = instanceRef(u.Instance)
+	}
 	if urgent {
-		a.syncer.flush(ctx)
+		a.syncer.flush(ctx, of)
 	}
 	return nil
 }

@@ -301,11 +301,20 @@ func TestLimits(t *testing.T) {
 		h.cut.Store(true) // the limits are the agent's own
 		h.define(services(catalog.MaxHostRecords - 1)).start()
 		h.put("check/register", `{"Name":"disk","TTL":"1h"}`)
-		refused := h.Put("/v1/agent/service/register", definition("db", 80))
+		refused := h.Put("/v1/agent/service/register", definition("web", 80))
 		assert.Contains(t, string(refused.Body), "at most 1024", refused.Status)
-		h.Get("/v1/agent/service/db").Want(404)
+		h.Get("/v1/agent/service/web").Want(404)
 		h.put("service/deregister/web0", "")
-		h.register("db")
+		h.register("web")
+
+		// Smaller services have a reserve, of which one token cannot take all.
+		var invented strings.Builder
+		for i := range catalog.MaxHostRecords / 4 {
+			fmt.Fprintf(&invented, "service { name = \"s%d\" }\n", i)
+		}
+		require.NoError(t, h.define(services(catalog.MaxHostRecords-2)+invented.String()).reload())
+		assert.Contains(t, string(h.Put(register, definition("db", 80)).Body), "at most 1024")
+		h.register("db", as("other")...)
 
 		large := h.define(services(130)).settings.Definitions.Instances
 		for i := range large {

@@ -54,6 +54,7 @@ type fleet struct {
 type options struct {
 	servers int // default 1
 	acl     bool
+	rate    int    // api.Config.ClientRate of the servers
 	quota   uint64 // of the registry
 	minFree *int64 // raftstore.Config.MinFreeSpace at each start of a server
 	// scripts runs the test alone: until its exec, a child holds the file locks of all tests.
@@ -98,6 +99,7 @@ func (f *fleet) startServers() {
 		reconcilers := catalog.Start(n.Store, catalog.Config{Name: fmt.Sprint("server", i)}, hclog.NewNullLogger())
 		s := apitest.Start(f.t, apitest.Config{
 			Service:  service.Config{ACL: f.acl, RegistrationWait: time.Minute, Backups: backups.Config{SpoolDir: f.t.TempDir()}},
+			HTTP:     api.Config{ClientRate: f.rate},
 			Native:   native.Config{Datacenter: "east"},
 			Surfaces: []apitest.Surface{func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{Datacenter: "east"}) }},
 		}, service.NodeOf(n.Store), n.Manager)

@@ -12,8 +12,6 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/internal/disk/filesys"
 	"github.com/neogan74/konsul/internal/disk/statefile"
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -23,8 +21,6 @@ import (
 
 const (
 	fileFormat = 1
-	// maxDefinitions bounds the definitions and tokens of all records, in bytes.
-	maxDefinitions = 4 << 20
 	// maxDowntime is the longest stop after which the saved statuses still count. After a longer
 	// one, such as a reboot, the services may be gone.
 	maxDowntime = 30 * time.Second
@@ -97,6 +93,7 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 			return nil, fmt.Errorf("%s: %w: %w", f.path, statefile.ErrDamaged, err)
 		}
 	}
+	s.used = usageOf(s.records(d.State), d.sources)
 	s.sources.Store(&d.sources)
 	s.publish(d.Draft)
 	return s, nil
@@ -133,27 +130,21 @@ func discardResults(checks ...*record.Check) {
 	}
 }
 
-// save replaces the file. It refuses records beyond the limits of a host.
+// save replaces the file.
 func (f *stateFile) save(records map[ref]proto.Message, sources map[ref]source) error {
 	content := saved{Seed: f.seed, Datacenter: *f.datacenter.Load(), NeedsTokens: f.needsTokens.Load()}
-	size := 0
 	for of, m := range records {
 		b, err := proto.Marshal(m)
 		if err != nil {
 			return err
 		}
 		r := savedRecord{source: sources[of]}
-		if in, ok := m.(*record.Service); ok {
-			size += proto.Size(in.Definition()) + len(r.Token)
-			r.Instance = b
-		} else {
-			size += proto.Size(m.(*record.Check).Definition())
+		if of.check {
 			r.Check = b
+		} else {
+			r.Instance = b
 		}
 		content.Records = append(content.Records, r)
-	}
-	if len(records) > catalog.MaxHostRecords || size > maxDefinitions {
-		return apierror.New("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", catalog.MaxHostRecords, maxDefinitions)
 	}
 	return statefile.Write(f.path, fileFormat, content)
 }

@@ -40,7 +40,8 @@ type store struct {
 	state   atomic.Pointer[registry.State]
 	sources atomic.Pointer[map[ref]source]
 
-	mu sync.Mutex // held during a change
+	mu   sync.Mutex // held during a change
+	used *usage
 	// unsaved is the time of the first change of a status that the file does not have.
 	unsaved time.Time
 	// since has the time from which the TTL, or the time to deregistration, of a check counts.
@@ -82,9 +83,15 @@ func (s *store) next() *draft {
 // commit saves a draft and then publishes it. After an error nothing has changed. The caller holds
 // mu.
 func (s *store) commit(d *draft) error {
-	if err := s.file.save(s.records(d.State), d.sources); err != nil {
+	records := s.records(d.State)
+	used := usageOf(records, d.sources)
+	if err := used.check(s.used); err != nil {
 		return err
 	}
+	if err := s.file.save(records, d.sources); err != nil {
+		return err
+	}
+	s.used = used
 	s.unsaved = time.Time{}
 	s.sources.Store(&d.sources)
 	s.publish(d.Draft)
@@ -96,18 +103,22 @@ func (s *store) publish(d *registry.Draft) {
 	d.Notify()
 }
 
-// update saves the changes of a request, and reports whether there were any. secret becomes the
+// update saves the changes of a request, and returns the changed records. secret becomes the
 // token of the instance that the request registers.
-func (s *store) update(secret string, edit func(*registry.State) (registry.Changes, error)) (changed bool, err error) {
+func (s *store) update(secret string, edit func(*registry.State) (registry.Changes, error)) (changed []ref, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changes, err := edit(s.state.Load())
 	if err != nil || changes.Empty() {
-		return false, err
+		return nil, err
 	}
 	d := s.next()
 	d.apply(changes)
+	for _, c := range changes.NodeChecks {
+		changed = append(changed, checkRef(c.ID))
+	}
 	for _, c := range changes.Instances {
+		changed = append(changed, instanceRef(c.ID))
 		if c.Registered {
 			from := d.sources[instanceRef(c.ID)]
 			from.Token = secret
@@ -115,9 +126,9 @@ func (s *store) update(secret string, edit func(*registry.State) (registry.Chang
 		}
 	}
 	if err := s.commit(d); err != nil {
-		return false, err
+		return nil, err
 	}
-	return true, nil
+	return changed, nil
 }
 
 // apply writes changes, and forgets the sources of the records that they remove.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -12,7 +13,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/service/catalog"
@@ -20,7 +20,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/clock/sleep"
-	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
@@ -37,6 +37,11 @@ const (
 	outputEvery = 5*time.Minute - renewEvery
 	// refusedEvery is the pause before a record that the servers have refused is sent again.
 	refusedEvery = 30 * time.Second
+	// overloadPause is the pause before a change is repeated that overloaded servers have refused.
+	overloadPause = 100 * time.Millisecond
+	// A round ends after roundChanges changes or after roundTime, so that newer changes get a turn.
+	roundChanges = 16
+	roundTime    = 100 * time.Millisecond
 )
 
 // syncer keeps the lease of the host, and makes its records in the catalog equal to the store.
@@ -51,6 +56,9 @@ type syncer struct {
 	renewAt  time.Time
 	alive    bool
 	catalog  map[ref]copied
+	local    map[ref]local
+	queue    fair.Queue[ref] // the records that must be sent
+	removing bool            // the queue had a removal at the beginning of the round
 	refused  map[ref]refusal
 	conflict time.Time // since when the servers refuse the name
 
@@ -60,8 +68,19 @@ type syncer struct {
 	done  uint64
 	err   error
 	ended chan struct{}
+	// unsent has the local records that the last round has left in the queue.
+	unsent map[ref]bool
 	// refusals is the size of refused.
 	refusals int
+}
+
+// local is a record of the store at the beginning of the round. A removed one stays, with a nil
+// record, until it has left the catalog. The zero value stands for a record that only the catalog
+// has.
+type local struct {
+	record      proto.Message
+	fingerprint string
+	owner       fair.Owner
 }
 
 // copied is a record as it was sent to the servers, or found there.
@@ -85,6 +104,7 @@ type refusal struct {
 
 // run returns nil when ctx ends, and an error if the name of the host stays in use.
 func (s *syncer) run(ctx context.Context) error {
+	defer s.servers.CloseIdleConnections()
 	for {
 		state := s.store.state.Load()
 		err := s.round(ctx)
@@ -99,7 +119,9 @@ func (s *syncer) run(ctx context.Context) error {
 			_ = sleep.For(ctx, retryEvery/2+rand.N(retryEvery))
 			continue
 		}
-		waitForChange(ctx, state, s.renewAt)
+		if s.queue.Len() == 0 {
+			waitForChange(ctx, state, s.renewAt)
+		}
 	}
 }
 
@@ -126,6 +148,12 @@ func (s *syncer) report(index uint64, err error) {
 	s.done = index
 	s.err = err
 	s.refusals = len(s.refused)
+	s.unsent = map[ref]bool{}
+	for of := range s.local {
+		if s.queue.Has(of) {
+			s.unsent[of] = true
+		}
+	}
 	close(s.ended)
 	s.ended = make(chan struct{})
 }
@@ -156,14 +184,19 @@ func (s *syncer) status() (refused int, err error) {
 // flushTimeout bounds the wait of a request for the catalog.
 const flushTimeout = 2 * time.Second
 
-// flush waits until the catalog has the current state, because programs look themselves up right
-// after their registration. It does not wait while the servers fail.
-func (s *syncer) flush(ctx context.Context) {
+// flush waits until the catalog has the current state of some records, or of all if none is given.
+// Programs look themselves up right after their registration. It does not wait while the servers
+// fail.
+func (s *syncer) flush(ctx context.Context, records ...ref) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	for index := s.store.state.Load().Index(); ctx.Err() == nil; {
 		s.mu.Lock()
-		done := s.done >= index || s.err != nil
+		unsent := len(s.unsent) > 0
+		if len(records) > 0 {
+			unsent = slices.ContainsFunc(records, func(of ref) bool { return s.unsent[of] })
+		}
+		done := (s.done >= index && !unsent) || s.err != nil
 		ended := s.ended
 		s.mu.Unlock()
 		if done {
@@ -176,31 +209,27 @@ func (s *syncer) flush(ctx context.Context) {
 	}
 }
 
-// round sends the differences between the store and the catalog. A lease that has expired is
-// renewed only afterwards, so that outdated instances do not return to discovery.
+// round sends differences between the store and the catalog, for which their owners take turns. A
+// lease that has expired is renewed only after all of them, so outdated instances do not return
+// to discovery.
 func (s *syncer) round(ctx context.Context) error {
 	if err := s.renewIfDue(ctx); err != nil {
 		return err
 	}
-	want := s.store.records(s.store.state.Load()) // the renewal may have taken seconds
-	for of := range s.refused {
-		if _, exists := s.catalog[of]; want[of] == nil && !exists {
-			delete(s.refused, of)
+	s.readStore() // only now, because the renewal may have taken seconds
+	s.fillQueue()
+	var nothingHeld fair.Set[ref]
+	begin := time.Now()
+	for sent := 0; s.queue.Len() > 0; sent++ {
+		if s.alive && (sent >= roundChanges || time.Since(begin) > roundTime) {
+			break
 		}
-	}
-	var gone []ref
-	for of := range s.catalog {
-		if want[of] == nil {
-			gone = append(gone, of)
-		}
-	}
-	for _, of := range gone {
-		if err := s.update(ctx, of, nil); err != nil {
+		if err := s.renewIfDue(ctx); err != nil {
 			return err
 		}
-	}
-	for of, m := range want {
-		if err := s.update(ctx, of, m); err != nil {
+		of := s.queue.Next(&nothingHeld)
+		s.queue.Served(of)
+		if err := s.update(ctx, of); err != nil {
 			return err
 		}
 	}
@@ -208,6 +237,78 @@ func (s *syncer) round(ctx context.Context) error {
 		return nil
 	}
 	return s.renew(ctx, true)
+}
+
+// readStore updates s.local, and forgets the records that are gone on both sides.
+func (s *syncer) readStore() {
+	want := s.store.records(s.store.state.Load())
+	for of, m := range want {
+		if s.local[of].record != m {
+			s.local[of] = local{m, fingerprintOf(m), ownerOf(m, s.store.token(of))}
+		}
+	}
+	for of, l := range s.local {
+		if want[of] == nil {
+			s.local[of] = local{owner: l.owner}
+		}
+	}
+	isGone := func(of ref) bool {
+		_, exists := s.catalog[of]
+		return want[of] == nil && !exists
+	}
+	maps.DeleteFunc(s.local, func(of ref, _ local) bool { return isGone(of) })
+	maps.DeleteFunc(s.refused, func(of ref, _ refusal) bool { return isGone(of) })
+	for _, of := range slices.Collect(s.queue.All()) {
+		if isGone(of) {
+			s.queue.Remove(of)
+		}
+	}
+}
+
+// fillQueue adds the records that are due, the removals first.
+func (s *syncer) fillQueue() {
+	push := func(of ref) {
+		if !s.queue.Has(of) {
+			s.queue.Push(of, s.local[of].owner, 1)
+		}
+	}
+	s.removing = false
+	for of := range s.catalog {
+		if s.local[of].record == nil && s.isDue(of) {
+			s.removing = true
+			push(of)
+		}
+	}
+	for of := range s.local {
+		if !s.differs(of) {
+			delete(s.refused, of)
+		} else if s.isDue(of) {
+			push(of)
+		}
+	}
+}
+
+// differs reports whether the catalog needs a change of a record.
+func (s *syncer) differs(of ref) bool {
+	want := s.local[of]
+	have, exists := s.catalog[of]
+	if want.record == nil {
+		return exists
+	}
+	// With an equal fingerprint only outputs can differ, and those can wait.
+	canWait := have.fingerprint == want.fingerprint && time.Since(have.at) < outputEvery
+	return have.record != want.record && !canWait
+}
+
+// isDue reports whether a record differs, and the servers have not just refused it.
+func (s *syncer) isDue(of ref) bool {
+	last := s.refused[of]
+	paused := time.Now().Before(last.until) && last.attempt == s.attemptFor(of)
+	return s.differs(of) && !paused
+}
+
+func (s *syncer) attemptFor(of ref) attempt {
+	return attempt{s.local[of].fingerprint, s.store.token(of), *s.tokens.Load()}
 }
 
 func (s *syncer) renewIfDue(ctx context.Context) error {
@@ -240,6 +341,14 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	}
 	known := s.catalog
 	s.catalog = map[ref]copied{}
+	// Instances from elsewhere can fill the list. The agent must still remove its own ones.
+	if len(state.Records.Instances) >= catalog.MaxListedInstances {
+		for of := range s.local {
+			if have, exists := known[of]; exists && !of.check {
+				s.catalog[of] = have
+			}
+		}
+	}
 	add := func(of ref, fingerprint string) {
 		s.catalog[of] = known[of]
 		if known[of].fingerprint != fingerprint {
@@ -253,132 +362,4 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 		add(checkRef(id), fingerprint)
 	}
 	return nil
-}
-
-// update makes one record of the catalog equal to m, or removes it if m is nil. A record that the
-// servers refuse is no error, because it must not hold up the others.
-func (s *syncer) update(ctx context.Context, of ref, m proto.Message) error {
-	have, exists := s.catalog[of]
-	if m != nil && have.record == m {
-		return nil
-	}
-	change, fingerprint := s.describe(of, m)
-	// With an equal fingerprint only outputs can differ, and those can wait.
-	if exists && have.fingerprint == fingerprint && time.Since(have.at) < outputEvery {
-		delete(s.refused, of)
-		return nil
-	}
-	try := attempt{fingerprint, s.store.token(of), *s.tokens.Load()}
-	if last := s.refused[of]; last.attempt == try && time.Now().Before(last.until) {
-		return nil
-	}
-	if err := s.renewIfDue(ctx); err != nil {
-		return err
-	}
-	err := s.send(ctx, of, change)
-	// If the servers refuse a new version, their old one keeps its status. A failing instance could
-	// then stay in discovery, so the old version is removed.
-	oldMayMislead := denied(err) || (rejected(err) && critical(m))
-	if m != nil && exists && oldMayMislead {
-		removal, _ := s.describe(of, nil)
-		removalErr := s.send(ctx, of, removal)
-		if removalErr == nil {
-			delete(s.catalog, of)
-			err = s.send(ctx, of, change) // the id may have belonged to another service
-		}
-	}
-	failed, _ := errors.AsType[*client.Error](err)
-	switch {
-	case err == nil && m == nil:
-		delete(s.catalog, of)
-	case err == nil:
-		s.catalog[of] = copied{fingerprint, m, time.Now()}
-	case errors.Is(err, client.ErrHostConflict): // the catalog has lost the host
-		s.renewAt = time.Time{}
-		return err
-	case failed != nil && !unreachable(err):
-		if denied(err) && change.Instance != nil {
-			err = fmt.Errorf("%w: an instance needs a token for its service, from its request, its definition or --default-token-file", err)
-		}
-		s.log.Error("the servers refuse a service or a check of this host; retrying", "id", of.id, "error", err)
-		s.refused[of] = refusal{try, time.Now().Add(cmp.Or(failed.RetryAfter, refusedEvery))}
-		return nil
-	default: // the change may have been applied
-		s.catalog[of] = copied{}
-		return err
-	}
-	delete(s.refused, of)
-	return nil
-}
-
-// rejected reports whether the servers work, but do not accept a record.
-func rejected(err error) bool {
-	failed, _ := errors.AsType[*client.Error](err)
-	permanent := failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied)
-	return permanent || errors.Is(err, client.ErrDiskFull)
-}
-
-// critical reports whether m is an instance with a critical check.
-func critical(m proto.Message) bool {
-	in, _ := m.(*record.Service)
-	return slices.ContainsFunc(in.GetChecks(), func(c *record.Check) bool { return c.Status == record.Status_CRITICAL })
-}
-
-func denied(err error) bool {
-	return errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrUnauthenticated)
-}
-
-// send sends a change. An instance is first sent with the token that has registered it. The agent's
-// token can still report its statuses after that one has expired.
-func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error {
-	tokens := s.tokens.Load()
-	first, second := tokens.Agent, tokens.Agent
-	if change.Instance != nil {
-		first = cmp.Or(s.store.token(of), tokens.Default)
-		if first == "" {
-			first, second = tokens.Agent, "" // the policy anonymous may have allowed it
-		}
-	}
-	err := s.servers.WithToken(first).ChangeHost(ctx, s.store.node.Name, change)
-	if denied(err) && first != second {
-		if again := s.servers.WithToken(second).ChangeHost(ctx, s.store.node.Name, change); !denied(again) {
-			return again
-		}
-	}
-	return err
-}
-
-// describe returns the change that writes a record to the catalog, and the fingerprint there.
-func (s *syncer) describe(of ref, m proto.Message) (change wire.HostChange, fingerprint string) {
-	change.ID = s.store.node.Uuid
-	switch m := m.(type) {
-	case *record.Service:
-		in := proto.CloneOf(m)
-		for i, c := range in.Checks {
-			in.Checks[i] = passive(c)
-		}
-		change.Instance, _ = protojson.Marshal(in) // the store has only valid records
-		fingerprint = registry.InstanceFingerprint(in)
-	case *record.Check:
-		change.Check, _ = protojson.Marshal(passive(m))
-		fingerprint = registry.CheckFingerprint(passive(m))
-	case nil:
-		fingerprint = "removed"
-		if of.check {
-			change.RemoveCheck = of.id
-		} else {
-			change.RemoveInstance = of.id
-		}
-	}
-	return change, fingerprint
-}
-
-// passive returns a check as the catalog has it. Its target, headers and arguments stay on the
-// host.
-func passive(c *record.Check) *record.Check {
-	out := &record.Check{Id: c.Id, NodeScoped: true, Name: c.Name, Notes: c.Notes, Kind: record.Check_PASSIVE, Status: c.Status, Output: c.Output}
-	if c.Kind != record.Check_PASSIVE {
-		out.Extra = fmt.Appendf(nil, `{"Type":%q}`, c.Kind.Name())
-	}
-	return out
 }
