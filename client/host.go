@@ -16,14 +16,12 @@ func (c *Client) WithToken(secret string) *Client {
 	return &other
 }
 
-// WithOwnConnections returns a client with the same settings and current address, whose connections
-// the requests of c cannot occupy. That needs the default HTTPClient or an *http.Transport.
-func (c *Client) WithOwnConnections() *Client {
+// WithConnectionsOf returns a client with the settings and the current address of c, and the
+// connections of another client. The requests of c cannot occupy those.
+func (c *Client) WithConnectionsOf(owner *Client) *Client {
 	other := *c
-	if shared, ok := c.http.Transport.(*http.Transport); ok {
-		other.http = new(*c.http)
-		other.http.Transport = shared.Clone()
-	}
+	other.http, other.transport = owner.http, owner.transport
+	other.probes = owner.probes
 	return &other
 }
 

@@ -125,6 +125,10 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	if err != nil {
 		return nil, err
 	}
+	forLease, err := client.New(cfg.Servers) // programs may leave no port for a new connection
+	if err != nil {
+		return nil, err
+	}
 	a.store, err = openStore(cfg.DataDir, node)
 	if err != nil {
 		return nil, fmt.Errorf("opening the data directory, which each agent needs for itself (--data-dir): %w", err)
@@ -133,7 +137,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.syncer = &syncer{
-		store: a.store, servers: a.servers.WithOwnConnections(), tokens: &a.tokens, log: a.log,
+		store: a.store, servers: a.servers.WithConnectionsOf(forLease), tokens: &a.tokens, log: a.log,
 		local: map[ref]local{}, refused: map[ref]refusal{}, ended: make(chan struct{}),
 		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}
