@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net"
-	"net/url"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -164,7 +161,7 @@ func validateDetails(c *record.Check) error {
 	case !isHTTP && !c.Tls && (c.TlsSkipVerify || c.TlsServerName != ""):
 		return &InvalidError{Field: "tls_server_name and tls_skip_verify", Problem: "are only for an HTTP check and a check with tls"}
 	}
-	return checkText("tls_server_name", c.TlsServerName, maxHostLen)
+	return nil
 }
 
 func validateTTL(c *record.Check) error {
@@ -198,27 +195,7 @@ func validateActive(c *record.Check) error {
 		return &InvalidError{Field: "timeout",
 			Problem: fmt.Sprintf("is %v, must be %v to %v", timeout, MinCheckTimeout, MaxCheckTimeout)}
 	}
-	// In a request, the target's field is named after the check's kind.
-	if err := checkName(c.Kind.Name(), c.Target, MaxTargetLen); err != nil {
-		return err
-	}
-	if c.Kind != record.Check_HTTP {
-		return checkHostPort(c)
-	}
-	u, err := url.Parse(c.Target)
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
-		return &InvalidError{Field: "http", Problem: "must be a URL that begins with http:// or https:// and has a host"}
-	}
-	return nil
-}
-
-func checkHostPort(c *record.Check) error {
-	addr, _ := c.SplitTarget()
-	host, port, err := net.SplitHostPort(addr)
-	if n, perr := strconv.ParseUint(port, 10, 16); err != nil || host == "" || perr != nil || n == 0 {
-		return &InvalidError{Field: c.Kind.Name(), Problem: "must be host:port, the port from 1 to 65535"}
-	}
-	return nil
+	return validateRequest(c)
 }
 
 func (m *ServiceDelete) validate() error {
