@@ -19,6 +19,7 @@ import (
 	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/consul"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -153,6 +154,37 @@ func TestListsAreEmptyInsteadOfRefused(t *testing.T) {
 		}
 		require.Contains(t, string(s.Get("/v1/health/service/web?index=1", "X-Consul-Token", owner).Body), `"Service":"web"`)
 	})
+}
+
+// The runs of checks are shared among registrants, so a token gains nothing from many services.
+func TestChecksRecordTheirToken(t *testing.T) {
+	s, l := startWithTokens(t)
+	join(t, l, false)
+	one, _ := l.Token(t, `{"services":{"":"write"}}`, 0)
+	other, _ := l.Token(t, `{"services":{"":"write"}}`, 0)
+	register := func(name, token string) {
+		s.Put("/v1/agent/service/register", `{"Name":"`+name+`","Address":"h","Check":{"Interval":"1s","TCP":"h:1"}}`, "X-Consul-Token", token).Want(200)
+	}
+	register("a", one)
+	s.PutJSON("/services/b", `{"id":"b","address":"h","port":1,"checks":[{"tcp":"h:1"}]}`, "X-Konsul-Token", one).Want(200)
+	register("c", other)
+	before := l.Published()
+	register("c", one)
+	require.Equal(t, before, l.Published(), "another token alone is no change")
+
+	v, err := l.DB.View()
+	require.NoError(t, err)
+	defer v.Close()
+	state, err := registry.Load(v, "")
+	require.NoError(t, err)
+	registrants := map[string]uint64{}
+	for _, name := range []string{"a", "b", "c"} {
+		for in := range state.Instances(name) {
+			registrants[name] = in.Checks[0].Registrant
+		}
+	}
+	require.Equal(t, registrants["a"], registrants["b"])
+	require.NotEqual(t, registrants["a"], registrants["c"])
 }
 
 // A token without checks: write registers checks of its instance's address, and they are confined.

@@ -202,7 +202,7 @@ func TestRegisteredAnewAndRemoved(t *testing.T) {
 
 		r.set(web, here, nil, 0)
 		require.Zero(t, r.Count())
-		testkit.Until(t, "the end of runs under way", func() bool { return len(r.run) == 0 })
+		testkit.Until(t, "the end of runs under way", func() bool { return used(r, &r.quick) == 0 })
 	})
 }
 
@@ -243,7 +243,7 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 			c.Timeout = int64(time.Hour)
 			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{c}, 0)
 		}
-		testkit.Until(t, "a full house", func() bool { return len(r.run) == minSlots })
+		testkit.Until(t, "a full house", func() bool { return used(r, &r.quick) == minSlots })
 		r.Close()
 		r.set(web, here, []*record.Check{httpCheck("http", record.Status_PASSING)}, 0)
 		require.Zero(t, r.Count(), "a closed runner took a check")

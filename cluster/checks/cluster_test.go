@@ -37,7 +37,7 @@ func serve(t *testing.T, h http.Handler) string {
 // bubbleProbe sends HTTP checks to services in the bubble. TCP checks pass.
 func bubbleProbe() func(context.Context, *record.Check) result {
 	p := newProber()
-	p.dial = func(ctx context.Context, _ *record.Check, addr string) (net.Conn, error) {
+	p.dial = func(ctx context.Context, _ *net.Resolver, _ *record.Check, addr string) (net.Conn, error) {
 		return bubble.Network{}.DialContext(ctx, "tcp", addr)
 	}
 	return func(ctx context.Context, c *record.Check) result {

@@ -25,6 +25,11 @@ const (
 	// prefixLen is the length of a message's prefix: a flag for compression, and the length.
 	prefixLen = 5
 	serving   = 1
+	// maxMetadata bounds the headers after their decompression, and also the trailers. It is the
+	// usual limit of gRPC.
+	maxMetadata = 8 << 10
+	// maxFrame is the lowest limit that HTTP/2 allows. A frame is allocated before it arrives.
+	maxFrame = 16 << 10
 )
 
 var servingStatuses = map[int32]string{0: "UNKNOWN", serving: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
@@ -41,7 +46,9 @@ func (r *probe) runGRPC() result {
 	if err != nil {
 		return r.failed(err)
 	}
-	t := r.transport()
+	t := r.transport("h2")
+	t.MaxResponseHeaderBytes = maxMetadata
+	t.HTTP2 = &http.HTTP2Config{MaxReadFrameSize: maxFrame}
 	t.Protocols = new(http.Protocols)
 	t.Protocols.SetHTTP2(true)
 	t.Protocols.SetUnencryptedHTTP2(true)

@@ -4,16 +4,17 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -85,16 +86,33 @@ func TestAHangingNameServer(t *testing.T) {
 	for kind, target := range map[record.Check_Kind]string{record.Check_HTTP: "http://web.test/", record.Check_TCP: "web.test:80"} {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := newProber()
-		p.resolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-			cancel() // the timeout ends during the lookup
-			<-t.Context().Done()
-			return nil, net.ErrClosed
-		}}
+		p.preferGo = true
+		closed := make(chan struct{})
+		first := sync.OnceValue(func() net.Conn {
+			near, far := net.Pipe()
+			go func() {
+				_, _ = far.Read(make([]byte, 1))
+				cancel() // the timeout ends during the lookup
+				_, _ = io.Copy(io.Discard, far)
+				close(closed)
+			}()
+			return noDeadline{near}
+		})
+		p.dialNameServer = func(context.Context, string, string) (net.Conn, error) { return first(), nil }
 		res := p.run(timedOut{ctx}, &record.Check{Kind: kind, Target: target})
 		cancel()
 		require.Equal(t, record.Status(unknown), res.status, "%s", res.output)
+		select {
+		case <-closed:
+		case <-time.After(testkit.Timeout):
+			t.Fatal("the connection to the name server outlives the run")
+		}
 	}
 }
+
+type noDeadline struct{ net.Conn }
+
+func (noDeadline) SetDeadline(time.Time) error { return nil }
 
 func TestAnUnknownResultKeepsTheStatus(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -146,32 +164,6 @@ func TestAPauseIsSeen(t *testing.T) {
 	require.True(t, stopped())
 }
 
-// Slow checks wait for each other and do not occupy the slots of the others.
-func TestSlowChecksDoNotDelayTheOthers(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var quick atomic.Int64
-		r := newTestRunner(t, &fakeNode{}, func(ctx context.Context, c *record.Check) result {
-			if c.Id == "quick" {
-				quick.Add(1)
-				return result{status: record.Status_PASSING}
-			}
-			<-ctx.Done()
-			return result{status: record.Status_CRITICAL}
-		})
-		for i := range 4 * minSlots {
-			c := httpCheck("hangs", record.Status_CRITICAL)
-			c.Timeout = int64(slowRun + 100*time.Millisecond)
-			r.set(owner{service: "web", instance: fmt.Sprint(i)}, here, []*record.Check{c}, 0)
-		}
-		testkit.Until(t, "all slow checks among themselves", func() bool { return len(r.slow) == minSlots && len(r.run) == 0 })
-		r.set(web, here, []*record.Check{httpCheck("quick", record.Status_CRITICAL)}, 0)
-		time.Sleep(slowRun / 2)
-		require.Greater(t, quick.Load(), int64(10))
-		synctest.Wait()
-		require.Len(t, r.slow, minSlots)
-	})
-}
-
 // Only the node itself can reach its loopback interface. Heartbeats show whether the instance
 // is alive; without them it becomes critical with its node.
 func TestLoopbackTargetsOfAnAbsentNode(t *testing.T) {
@@ -198,9 +190,8 @@ func TestLoopbackTargetsOfAnAbsentNode(t *testing.T) {
 			r := newTestRunner(t, node, s.run)
 			check := httpCheck("http", record.Status_PASSING)
 			check.Target = c.target
-			task := &task{r: r, owner: web, home: home{"n2", c.heartbeats}, check: check, ctx: t.Context()}
-			task.setStored(check)
-			res, ran := task.probe()
+			task := &task{r: r, owner: web, home: home{"n2", c.heartbeats}, check: check}
+			res, ran := task.probe(t.Context())
 			require.True(t, ran)
 			require.Equal(t, c.want, res.status)
 		})

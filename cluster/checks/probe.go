@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"syscall"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -41,33 +41,17 @@ type result struct {
 
 // prober runs checks. It does not reuse connections.
 type prober struct {
-	resolver *net.Resolver // nil = the default
-	dial     func(ctx context.Context, c *record.Check, addr string) (net.Conn, error)
+	dial           func(ctx context.Context, resolver *net.Resolver, c *record.Check, addr string) (net.Conn, error)
+	dialNameServer func(ctx context.Context, network, addr string) (net.Conn, error)
+	preferGo       bool           // see net.Resolver
+	roots          *x509.CertPool // nil = those of the machine
 }
 
 func newProber() *prober {
 	// Read the root certificates now, while files can be opened. A process reads them only
 	// once.
 	_, _ = x509.SystemCertPool()
-	p := new(prober)
-	p.dial = p.dialTCP
-	return p
-}
-
-var errConfined = errors.New("a check connects to this address only if a token with checks: write has registered it")
-
-// dialTCP tests the addresses of a confined check after the host name is resolved.
-func (p *prober) dialTCP(ctx context.Context, c *record.Check, addr string) (net.Conn, error) {
-	d := net.Dialer{Resolver: p.resolver}
-	if c.Confined {
-		d.Control = func(_, resolved string, _ syscall.RawConn) error {
-			if to, err := netip.ParseAddrPort(resolved); err != nil || !command.MayConnect(c.Host(), to.Addr()) {
-				return errConfined
-			}
-			return nil
-		}
-	}
-	return d.DialContext(ctx, "tcp", addr)
+	return &prober{dial: dialTCP, dialNameServer: new(net.Dialer).DialContext}
 }
 
 // probe is one run of a check.
@@ -79,6 +63,8 @@ type probe struct {
 	// unresolved is set while the run waits for a name server. When ctx ends, the error of an HTTP
 	// client does not show that.
 	unresolved atomic.Bool
+	// These count what the run has used so far; see conn.go.
+	connections, received, memory atomic.Int64
 }
 
 // run runs a check once, until ctx ends at the latest.
@@ -103,25 +89,17 @@ func (p *prober) run(ctx context.Context, c *record.Check) result {
 	return critical(fmt.Sprintf("nodes do not run checks of kind %d", c.Kind))
 }
 
-// open returns a connection that ends with the run. It ignores the context of an HTTP transport,
-// with which a dial and a TLS handshake outlive their request.
-func (r *probe) open(_ context.Context, _, addr string) (net.Conn, error) {
-	conn, err := r.dial(r.ctx, r.check, addr)
-	if err == nil {
-		context.AfterFunc(r.ctx, func() { _ = conn.Close() })
-	}
-	return conn, err
-}
-
-func (r *probe) tlsConfig() *tls.Config {
-	return &tls.Config{ServerName: cmp.Or(r.check.TlsServerName, r.check.Host()), InsecureSkipVerify: r.check.TlsSkipVerify}
-}
-
-func (r *probe) transport() *http.Transport {
+// transport returns the transport of a run. Its dials ignore their contexts, with which they would
+// outlive their request.
+func (r *probe) transport(protocols ...string) *http.Transport {
 	return &http.Transport{
-		Proxy:                  nil, // the check tests the service, not this node's proxy
-		DialContext:            r.open,
-		TLSClientConfig:        r.tlsConfig(),
+		Proxy: nil, // the check tests the service, not this node's proxy
+		DialContext: func(_ context.Context, _, addr string) (net.Conn, error) {
+			return r.open(addr, false)
+		},
+		DialTLSContext: func(_ context.Context, _, addr string) (net.Conn, error) {
+			return r.open(addr, true, protocols...)
+		},
 		DisableKeepAlives:      true,
 		DisableCompression:     true,
 		MaxResponseHeaderBytes: maxHeaderBytes,
@@ -129,10 +107,11 @@ func (r *probe) transport() *http.Transport {
 }
 
 // checkRedirect follows a redirect only to the same host and port. The scheme implies a port.
+// The query is sent as it is, so it has the same rule as that of a check.
 func checkRedirect(req *http.Request, via []*http.Request) error {
 	first := via[0].URL
 	sameOrigin := req.URL.Host == first.Host && req.URL.Scheme == first.Scheme
-	if len(via) > maxRedirects || !sameOrigin {
+	if len(via) > maxRedirects || !sameOrigin || !command.OneWord(req.URL.RawQuery) {
 		return http.ErrUseLastResponse
 	}
 	return nil
@@ -167,6 +146,8 @@ func (r *probe) cause(err error) string {
 	switch {
 	case r.ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded):
 		return "no response within the check's timeout"
+	case errors.Is(err, outbound.ErrTooMuch):
+		return fmt.Sprintf("the target sends more than %d KiB in a TLS handshake or %d KiB in all", outbound.MaxHandshake>>10, maxReceived>>10)
 	case !r.check.Confined:
 		return err.Error()
 	case ofNetwork:
@@ -241,16 +222,9 @@ func httpStatus(code int) record.Status {
 
 func (r *probe) runTCP() result {
 	r.what = "connecting to " + r.check.Target
-	conn, err := r.open(r.ctx, "tcp", r.check.Target)
+	conn, err := r.open(r.check.Target, r.check.Tls)
 	if err != nil {
 		return r.failed(err)
-	}
-	if r.check.Tls {
-		secure := tls.Client(conn, r.tlsConfig())
-		if err := secure.HandshakeContext(r.ctx); err != nil {
-			return r.failed(err)
-		}
-		conn = secure
 	}
 	_ = conn.Close()
 	return result{status: record.Status_PASSING, output: command.CutOutput("connected to " + r.check.Target)}

@@ -89,7 +89,7 @@ func TestRedirectsStayWithinTheHost(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked = true }))
 	defer other.Close()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		to := map[string]string{"/near": "/there", "/away": other.URL, "/round": "/round"}[r.URL.Path]
+		to := map[string]string{"/near": "/there", "/away": other.URL, "/round": "/round", "/words": "/there?a b"}[r.URL.Path]
 		if to != "" {
 			http.Redirect(w, r, to, http.StatusFound)
 		}
@@ -99,6 +99,7 @@ func TestRedirectsStayWithinTheHost(t *testing.T) {
 	require.Equal(t, record.Status_CRITICAL, probeOnce(t, record.Check_HTTP, srv.URL+"/away", testkit.Timeout).status)
 	require.False(t, asked, "the check went elsewhere")
 	require.Equal(t, record.Status_CRITICAL, probeOnce(t, record.Check_HTTP, srv.URL+"/round", testkit.Timeout).status)
+	require.Contains(t, probeOnce(t, record.Check_HTTP, srv.URL+"/words", testkit.Timeout).output, "302 Found")
 	plain, secure := httptest.NewRequest(http.MethodGet, "http://h/", nil), httptest.NewRequest(http.MethodGet, "https://h/", nil)
 	require.ErrorIs(t, checkRedirect(secure, []*http.Request{plain}), http.ErrUseLastResponse, "from port 80 to 443")
 }
@@ -157,7 +158,8 @@ func TestNoProxy(t *testing.T) {
 	t.Setenv("HTTP_PROXY", proxy.URL)
 	t.Setenv("http_proxy", proxy.URL)
 	p := newProber()
-	p.resolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }}
+	p.preferGo = true
+	p.dialNameServer = func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
 	p.run(testkit.Context(t), &record.Check{Kind: record.Check_HTTP, Target: "http://konsul-check.invalid/"})
 	require.False(t, used)
 }
@@ -226,7 +228,7 @@ func TestConnectionsEndWithTheRun(t *testing.T) {
 	} {
 		near, far := net.Pipe()
 		ctx, cancel := context.WithCancel(t.Context())
-		p := &prober{dial: func(context.Context, *record.Check, string) (net.Conn, error) {
+		p := &prober{dial: func(context.Context, *net.Resolver, *record.Check, string) (net.Conn, error) {
 			cancel()
 			return near, nil
 		}}
@@ -263,7 +265,7 @@ func TestConfinedChecksRevealNothing(t *testing.T) {
 
 	// The name of a confined check has resolved to an address that it may not reach.
 	for _, addr := range []string{srv.Listener.Addr().String(), "169.254.169.254:80", "0.0.0.0:80"} {
-		_, err := newProber().dial(testkit.Context(t), &record.Check{Kind: record.Check_TCP, Target: "web.example:80", Confined: true}, addr)
+		_, err := dialTCP(testkit.Context(t), nil, &record.Check{Kind: record.Check_TCP, Target: "web.example:80", Confined: true}, addr)
 		require.ErrorIs(t, err, errConfined, addr)
 	}
 }

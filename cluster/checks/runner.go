@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -41,11 +42,6 @@ type Node interface {
 }
 
 const (
-	// minSlots and maxSlots bound how many checks run at the same time, separately for checks that
-	// were fast and checks that were slow in their last run. Further checks wait.
-	minSlots, maxSlots = 64, 512
-	// slowRun is the duration of a run from which its check counts as slow.
-	slowRun = time.Second
 	// proposals is the maximum number of status changes in flight.
 	proposals = 16
 	// proposalTime bounds the wait for one proposal.
@@ -66,15 +62,16 @@ type Runner struct {
 	ctx     context.Context // cancelled by Close
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	run     chan struct{} // a token for each running check
-	slow    chan struct{} // the same for checks that were slow in their last run
-	send    chan struct{} // a token for each proposal
+	send    *fair.Pool // of proposals
 
 	mu      sync.Mutex
 	closed  bool
 	tasks   map[owner]map[string]*task // by check id
 	members members
 	warned  time.Time // when this node last logged that it cannot run checks
+	// A check waits in the quick lane unless its last run was slow. Then it waits in the failed
+	// lane if it is critical, and otherwise in the slow one.
+	quick, slow, failed lane
 }
 
 // owner identifies the service instance or the node that checks belong to. node and service
@@ -89,8 +86,8 @@ type home struct {
 	heartbeats bool
 }
 
-// Start waits until the node is ready, follows the state and runs its checks. It opens at most
-// twice as many connections at a time as slots, which is limited to the range from 64 to 512.
+// Start waits until the node is ready, follows the state and runs its checks. Each of its three
+// lanes has the number of slots, which is limited to the range from 64 to 512.
 // Metrics are registered with reg if it is not nil.
 func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) (*Runner, error) {
 	r := newRunner(node, log, slots, newProber().run)
@@ -105,7 +102,7 @@ func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) (*
 
 // StartOnHost returns a runner for a host agent, which calls Assign after each change of its state.
 func StartOnHost(host Host, log hclog.Logger, reg prometheus.Registerer) (r *Runner, err error) {
-	r = newRunner(host, log, minSlots, newProber().run)
+	r = newRunner(host, log, hostSlots, newProber().run)
 	r.metrics, err = newMetrics(r, reg)
 	return r, err
 }
@@ -121,9 +118,10 @@ func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Contex
 		host:    host,
 		log:     log.Named("checks"),
 		probe:   probe,
-		run:     make(chan struct{}, slots),
-		slow:    make(chan struct{}, slots),
-		send:    make(chan struct{}, proposals),
+		quick:   lane{slots: int64(slots)},
+		slow:    lane{slots: int64(slots), revokes: true},
+		failed:  lane{slots: int64(slots), revokes: true},
+		send:    fair.NewPool(proposals),
 		tasks:   make(map[owner]map[string]*task),
 		members: members{keys.Fold(host.NodeID())},
 	}
@@ -137,6 +135,9 @@ func newRunner(host Host, log hclog.Logger, slots int, probe func(context.Contex
 func (r *Runner) Close() {
 	r.mu.Lock()
 	r.closed = true
+	for _, l := range []*lane{&r.quick, &r.slow, &r.failed} {
+		l.waiting = fair.Queue[*task]{} // no further run starts
+	}
 	for _, tasks := range r.tasks {
 		for _, t := range tasks {
 			t.end()
@@ -176,9 +177,9 @@ func (r *Runner) set(o owner, h home, list []*record.Check, spread time.Duration
 			continue
 		}
 		t := have[c.Id]
-		if t != nil && t.home == h && sameCheck(t.check, c) {
+		if t != nil && t.home == h && sameCheck(t.stored, c) {
 			delete(have, c.Id)
-			t.setStored(c)
+			t.stored = c
 		} else {
 			t = r.newTask(o, h, c, spread)
 		}
@@ -196,7 +197,7 @@ func (r *Runner) set(o owner, h home, list []*record.Check, spread time.Duration
 
 // sameCheck reports whether a running check can continue with the new definition.
 func sameCheck(a, b *record.Check) bool {
-	return a.CreateIndex == b.CreateIndex && a.SameDefinition(b)
+	return a == b || (a.CreateIndex == b.CreateIndex && a.SameDefinition(b))
 }
 
 // propose replicates a result.

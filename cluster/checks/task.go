@@ -2,109 +2,170 @@ package checks
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// task is one periodic check. The runner's lock guards its fields.
+// task is one periodic check. It waits for its timer, then in a lane, and then it runs.
 type task struct {
 	r     *Runner
 	owner owner
 	home  home
-	check *record.Check // immutable
-	// have is the status in the state, output the output stored with it.
-	have   record.Status
-	output string
-	streak streak
-	slow   bool // whether the last run was slow; only fire uses it
-	timer  *time.Timer
-	ctx    context.Context // cancelled when the task ends
-	cancel context.CancelFunc
+	share fair.Owner // for whom its slots and proposals count
+	check *record.Check
+
+	// The runner's lock guards the other fields.
+	stored  *record.Check // check with the status and the output that the state has now
+	streak  streak
+	timer   *time.Timer
+	ended   bool
+	slow    bool  // whether the last run was slow
+	lane    *lane // where it waits or runs, or did so last
+	slots   int64 // how many the run holds, or the next one starts with
+	needs   int64 // how many slots the run has needed so far
+	started time.Time
+	cancel  context.CancelFunc // ends the run and drops its result; nil between runs
 }
 
 // newTask makes a task and starts its timer; the lock is held.
 func (r *Runner) newTask(o owner, h home, c *record.Check, spread time.Duration) *task {
-	t := &task{r: r, owner: o, home: h, check: c}
-	t.setStored(c)
-	t.ctx, t.cancel = context.WithCancel(r.ctx)
-	t.timer = time.AfterFunc(jitter(min(spread, time.Duration(c.Interval))), t.fire)
+	t := &task{r: r, owner: o, home: h, check: c, stored: c, lane: &r.quick, slots: 1}
+	t.share = fair.Owner{Group: strconv.FormatUint(c.Registrant, 36), Member: o.service}
+	t.timer = time.AfterFunc(jitter(min(spread, time.Duration(c.Interval))), t.due)
 	return t
 }
 
-// setStored records the status and output that the state has for the check; the lock is held.
-func (t *task) setStored(c *record.Check) {
-	t.have, t.output = c.Status, c.Output
-}
-
-// end removes the task; the lock is held. A run in progress ends soon, and its result is
-// dropped.
+// end removes the task; the lock is held. A run in progress ends soon and releases its slots.
 func (t *task) end() {
-	t.cancel()
+	t.ended = true
 	t.timer.Stop()
+	if t.cancel != nil {
+		t.cancel()
+	} else {
+		t.lane.remove(t)
+	}
 }
 
-// begin reports whether the task is still active, and if so, makes Close wait for it.
-func (t *task) begin() bool {
+// due is the function of the timer.
+func (t *task) due() {
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
-	if t.ctx.Err() != nil {
-		return false
+	if !t.ended {
+		t.nextLane().enqueue(t)
 	}
-	t.r.wg.Add(1)
-	return true
 }
 
-// fire is one run, started by the timer. The next run starts one interval after this one
-// started.
-func (t *task) fire() {
-	if !t.begin() {
+// nextLane returns the lane in which the task belongs; the lock is held.
+func (t *task) nextLane() *lane {
+	switch {
+	case !t.slow:
+		return &t.r.quick
+	case t.stored.Status == record.Status_CRITICAL:
+		return &t.r.failed
+	}
+	return &t.r.slow
+}
+
+// start starts a run that has got its slots; the lock is held. The run keeps them until its result
+// is replicated, which bounds the results that wait.
+func (t *task) start() {
+	ctx, cancel := context.WithCancel(t.r.ctx)
+	t.cancel, t.started, t.needs = cancel, time.Now(), 1
+	t.r.wg.Go(func() {
+		res, ok := t.probe(ctx)
+		if ok {
+			ok = t.report(ctx, res)
+		}
+		t.finish(ok)
+	})
+}
+
+// finish releases the slots of a run. The next run is due one interval after this one started, or
+// soon if this one was not complete.
+func (t *task) finish(complete bool) {
+	t.r.mu.Lock()
+	defer t.r.mu.Unlock()
+	t.cancel()
+	t.cancel = nil
+	t.lane.remove(t)
+	if t.ended {
 		return
 	}
-	defer t.r.wg.Done()
-	next := time.Now().Add(time.Duration(t.check.Interval))
-	res, ok := t.probe()
-	if ok {
-		ok = t.report(res)
-	}
-	if !ok {
-		next = time.Now().Add(jitter(min(soon, time.Duration(t.check.Interval))))
-	}
-	t.r.mu.Lock()
-	defer t.r.mu.Unlock()
-	if t.ctx.Err() == nil {
-		t.timer.Reset(max(time.Until(next), 0))
+	interval := time.Duration(t.check.Interval)
+	if complete {
+		t.slots = t.needs
+		t.timer.Reset(interval - time.Since(t.started))
+	} else {
+		t.timer.Reset(jitter(min(soon, interval)))
 	}
 }
 
-// probe runs the check when a slot is free. It returns false if the task has ended or this node has
-// no leader. Slow checks have slots of their own.
-func (t *task) probe() (result, bool) {
-	slots := t.r.run
-	if t.slow {
-		slots = t.r.slow
+// reserve gives the run of ctx the slots for an amount of memory. If there are none, it ends the
+// run, and the next one starts with more. Runs that waited while they hold slots could deadlock.
+func (t *task) reserve(ctx context.Context, memory int64) bool {
+	t.r.mu.Lock()
+	defer t.r.mu.Unlock()
+	if ctx.Err() != nil {
+		return false
 	}
-	select {
-	case slots <- struct{}{}:
-	case <-t.ctx.Done():
-		return result{}, false
+	t.needs = max(t.needs, min((memory+slotMemory-1)/slotMemory, t.lane.slots))
+	if t.needs <= t.slots {
+		return true
 	}
-	defer func() { <-slots }()
+	if t.lane.take(t, t.needs-t.slots) {
+		t.slots = t.needs
+		return true
+	}
+	t.slots = min(2*t.needs, t.lane.slots)
+	t.slow = time.Since(t.started) >= slowRun // a target that has recovered leaves the failed lane
+	t.cancel()
+	return false
+}
+
+// leaveQuickLane moves the run of ctx to the lane of a slow check. If that has no room, it ends the
+// run, and the next one waits there.
+func (t *task) leaveQuickLane(ctx context.Context) {
+	t.r.mu.Lock()
+	defer t.r.mu.Unlock()
+	if ctx.Err() != nil || t.lane != &t.r.quick {
+		return
+	}
+	t.slow, t.slots = true, t.needs
+	next := t.nextLane()
+	if !next.admit(t, t.slots) {
+		t.cancel()
+		return
+	}
+	t.lane = next
+	t.r.quick.remove(t)
+}
+
+// probe runs the check. It returns false if the run was ended early or this node has no leader.
+func (t *task) probe(ctx context.Context) (result, bool) {
 	if !t.r.connected() {
 		return result{}, false
 	}
+	began, timeout := time.Now(), time.Duration(t.check.Timeout)
+	if timeout > slowRun {
+		timer := time.AfterFunc(slowRun, func() { t.leaveQuickLane(ctx) })
+		defer timer.Stop()
+	}
 	res, ok := t.unreachable()
 	if !ok {
-		began := time.Now()
-		res = t.runWithRetry()
-		t.slow = time.Since(began) > slowRun
+		res = t.runWithRetry(ctx)
 	}
-	if t.ctx.Err() != nil || !t.r.connected() {
+	if ctx.Err() != nil || !t.r.connected() {
 		return result{}, false
 	}
 	t.r.metrics.ran(res.status)
+	t.r.mu.Lock()
+	defer t.r.mu.Unlock()
+	t.slow = time.Since(began) >= min(slowRun, timeout)
 	return res, true
 }
 
@@ -123,15 +184,17 @@ const tries = 3
 
 // runWithRetry runs the check, and repeats it if there was no response and this process was paused
 // meanwhile.
-func (t *task) runWithRetry() (res result) {
+func (t *task) runWithRetry(ctx context.Context) (res result) {
+	reserve := func(memory int64) bool { return t.reserve(ctx, memory) }
+	metered := context.WithValue(ctx, reserveKey{}, reserveFunc(reserve))
 	timeout := time.Duration(t.check.Timeout)
 	for range tries {
-		ctx, cancel := context.WithTimeout(t.ctx, timeout)
+		attempt, cancel := context.WithTimeout(metered, timeout)
 		stopWatching := watchPauses(timeout / 20)
-		res = t.r.probe(ctx, t.check)
+		res = t.r.probe(attempt, t.check)
 		cancel()
 		wasPaused := stopWatching()
-		if !wasPaused || !res.noResponse || t.ctx.Err() != nil {
+		if !wasPaused || !res.noResponse || ctx.Err() != nil {
 			break
 		}
 	}
@@ -143,18 +206,19 @@ func (t *task) runWithRetry() (res result) {
 func (t *task) shouldReport(res *result) bool {
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
+	have, output := t.stored.Status, t.stored.Output
 	if res.status == unknown {
 		t.r.warnLocked(t, res.output)
 		// The status stays. A critical check without an output gets the reason as its output.
-		res.status = t.have
-		return t.output == "" && t.have == record.Status_CRITICAL
+		res.status = have
+		return output == "" && have == record.Status_CRITICAL
 	}
 	t.streak.add(res.status)
-	if t.have == res.status {
-		firstRealRun := strings.HasPrefix(t.output, notChecked) && !strings.HasPrefix(res.output, notChecked)
-		return res.output != "" && (t.output == "" || firstRealRun)
+	if have == res.status {
+		firstRealRun := strings.HasPrefix(output, notChecked) && !strings.HasPrefix(res.output, notChecked)
+		return res.output != "" && (output == "" || firstRealRun)
 	}
-	return t.streak.flips(t.have, res.status, t.check.PassingAfter, t.check.CriticalAfter)
+	return t.streak.flips(have, res.status, t.check.PassingAfter, t.check.CriticalAfter)
 }
 
 // warnLocked logs, at most once a minute, that this node cannot run checks.
@@ -168,20 +232,19 @@ func (r *Runner) warnLocked(t *task, why string) {
 
 // report replicates a result if shouldReport says so. It returns false if that failed. The check is
 // then run again soon, and the new result is reported instead.
-func (t *task) report(res result) bool {
+func (t *task) report(ctx context.Context, res result) bool {
 	if !t.shouldReport(&res) {
 		return true
 	}
-	select {
-	case t.r.send <- struct{}{}:
-	case <-t.ctx.Done():
-		return true
+	claim := &fair.Claim{Owner: t.share}
+	if err := t.r.send.Wait(ctx, claim); err != nil {
+		return false
 	}
-	defer func() { <-t.r.send }()
-	applied, err := t.r.propose(t.ctx, t.update(res))
+	defer t.r.send.Release(claim)
+	applied, err := t.r.propose(ctx, t.update(res))
 	switch {
-	case t.ctx.Err() != nil:
-		return true
+	case ctx.Err() != nil:
+		return false
 	case err != nil:
 		t.r.log.Warn("replicating the status of a check failed; retrying",
 			"service", t.owner.service, "instance", t.owner.instance, "check", t.check.Id, "status", res.status, "error", err)

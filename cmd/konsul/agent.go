@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	stdlog "log"
 	"os"
 	"reflect"
 	"runtime"
@@ -176,12 +177,17 @@ func (a *agent) reconfigure() {
 	}
 }
 
-// newLogger writes to out, which is standard error.
+// newLogger writes to out, which is standard error. It also takes the lines of the package log.
 func newLogger(cfg config.Log, out io.Writer) hclog.Logger {
-	return loglimit.New(hclog.LoggerOptions{
+	log := loglimit.New(hclog.LoggerOptions{
 		Name:       "konsul",
 		Level:      hclog.LevelFromString(cfg.Level),
 		Output:     out,
 		JSONFormat: cfg.Format == "json",
 	})
+	if out == os.Stderr { // tests run many agents in one process
+		stdlog.SetFlags(0)
+		stdlog.SetOutput(loglimit.Standard(log))
+	}
+	return log
 }

@@ -16,8 +16,8 @@ const (
 	// rest is for a certificate with hundreds of names, or a long list of authorities for clients.
 	MaxHandshake = 32 << 10
 	// HandshakeCost is the most memory, in bytes, that one byte of a handshake takes while the
-	// connection is open. A name of 3 bytes in a certificate becomes a url.URL.
-	HandshakeCost = 64
+	// connection is open. An empty name of 2 bytes in a certificate becomes a url.URL.
+	HandshakeCost = 80
 	// Unlimited is the limit for a connection whose reader has bounds of its own.
 	Unlimited = math.MaxInt64
 )

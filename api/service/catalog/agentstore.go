@@ -73,7 +73,7 @@ func (s agentStore) edit(ctx context.Context, c *request.Caller, fn editFunc) er
 	}
 	return s.write(c, func() error {
 		return s.agent.Update(ctx, c.Owner(), secret, func(state *registry.State) (registry.Changes, error) {
-			return editOnAgent(c, state, fn)
+			return editOnAgent(c, state, attributed(c, fn))
 		})
 	})
 }

@@ -34,6 +34,7 @@ func (r *Registry) Register(ctx context.Context, c *request.Caller, s *record.Se
 	if err := confineChecks(c, s, nil); err != nil {
 		return 0, err
 	}
+	setRegistrant(c, s, nil)
 	if state, err := r.newest(ctx); err == nil { // without a state the id may be ambiguous
 		setDistinctID(state, s)
 	}

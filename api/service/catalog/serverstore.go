@@ -56,7 +56,7 @@ func (s serverStore) edit(ctx context.Context, c *request.Caller, fn editFunc) e
 	if err := mayEdit(c); err != nil {
 		return err
 	}
-	return s.r.proposeEdit(ctx, c, confined(c, fn), applyBatch)
+	return s.r.proposeEdit(ctx, c, attributed(c, confined(c, fn)), applyBatch)
 }
 
 func (serverStore) report(ctx context.Context, c *request.Caller, u *command.CheckUpdate) error {

@@ -93,6 +93,9 @@ func TestExportAndImportKeepEveryFieldOfTheRegistry(t *testing.T) {
 		markFields(used, m.ProtoReflect())
 	}
 	for field, set := range used {
+		if strings.HasSuffix(field, "Check.registrant") { // an export has no tokens
+			continue
+		}
 		if !set && !strings.HasSuffix(field, "_index") && !strings.HasSuffix(field, "Node.lost") && !strings.HasSuffix(field, "Check.args") {
 			t.Errorf("%s has no value: set it in registerEverything, and add it to the format in api/native/document", field)
 		}

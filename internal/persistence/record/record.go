@@ -53,10 +53,11 @@ func (c *Check) Definition() *Check {
 
 func (c *Check) clearState() { c.Output, c.CreateIndex, c.ModifyIndex = "", 0, 0 }
 
-// SameDefinition reports whether two checks differ at most in status, output and indexes.
+// SameDefinition reports whether two checks differ at most in status, output, indexes and
+// registrant.
 func (c *Check) SameDefinition(other *Check) bool {
 	a, b := c.Definition(), other.Definition()
-	a.Status = b.Status
+	a.Status, a.Registrant = b.Status, b.Registrant
 	return proto.Equal(a, b)
 }
 
@@ -66,15 +67,15 @@ func (c *Check) CopyState(from *Check) {
 	c.CreateIndex, c.ModifyIndex = from.CreateIndex, from.ModifyIndex
 }
 
-// SameDefinition reports whether two instances differ at most in indexes and in the results of
-// their checks. other may be nil.
+// SameDefinition reports whether two instances differ at most in indexes and in the results and
+// registrants of their checks. other may be nil.
 func (s *Service) SameDefinition(other *Service) bool {
 	if other == nil {
 		return false
 	}
 	a, b := s.Definition(), other.Definition()
 	for _, check := range slices.Concat(a.Checks, b.Checks) {
-		check.Status = 0
+		check.Status, check.Registrant = 0, 0
 	}
 	return proto.Equal(a, b)
 }

@@ -594,7 +594,10 @@ type Check struct {
 	// shared node (SharedNode) have it.
 	Member string `protobuf:"bytes,30,opt,name=member,proto3" json:"member,omitempty"`
 	// args are the program of a SCRIPT check and its arguments. They may contain secrets.
-	Args          []string `protobuf:"bytes,31,rep,name=args,proto3" json:"args,omitempty"`
+	Args []string `protobuf:"bytes,31,rep,name=args,proto3" json:"args,omitempty"`
+	// registrant is a hash of the id of the token that registered an active check of an instance;
+	// 0 = none. The checks of one registrant have one share of a node's capacity for runs.
+	Registrant    uint64 `protobuf:"fixed64,32,opt,name=registrant,proto3" json:"registrant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -809,6 +812,13 @@ func (x *Check) GetArgs() []string {
 		return x.Args
 	}
 	return nil
+}
+
+func (x *Check) GetRegistrant() uint64 {
+	if x != nil {
+		return x.Registrant
+	}
+	return 0
 }
 
 // Header is a header of an HTTP request.
@@ -2384,7 +2394,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\awarning\x18\x02 \x01(\rR\awarning\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xf8\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\x98\a\n" +
 	"\x05Check\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -2413,7 +2423,10 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x0ftls_server_name\x18\x17 \x01(\tR\rtlsServerName\x12\x1a\n" +
 	"\bconfined\x18\x18 \x01(\bR\bconfined\x12\x16\n" +
 	"\x06member\x18\x1e \x01(\tR\x06member\x12\x12\n" +
-	"\x04args\x18\x1f \x03(\tR\x04args\"[\n" +
+	"\x04args\x18\x1f \x03(\tR\x04args\x12\x1e\n" +
+	"\n" +
+	"registrant\x18  \x01(\x06R\n" +
+	"registrant\"[\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\a\n" +
 	"\x03TTL\x10\x01\x12\b\n" +
