@@ -86,6 +86,26 @@ func TestTheNewestUserEventsAreKept(t *testing.T) {
 	}
 }
 
+func TestUserEventsOfOneNameLeaveTheOthers(t *testing.T) {
+	for _, c := range []struct{ others, kept int }{{10, 10}, {command.MaxUserEvents, command.MaxUserEvents - 32}} {
+		m := New(t)
+		for i := range c.others {
+			m.At(1, command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e", Name: fmt.Sprint("deploy", i)})
+		}
+		for i := range command.MaxUserEvents {
+			m.At(1, command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: "e", Name: []string{"flood", "FLOOD"}[i%2]})
+		}
+		v, err := m.Registry().Open()
+		require.NoError(t, err)
+		all, err := v.UserEvents()
+		v.Close()
+		require.NoError(t, err)
+		require.Len(t, all, command.MaxUserEvents)
+		require.Equal(t, fmt.Sprint("deploy", c.others-1), all[c.kept-1].Name)
+		require.EqualValues(t, c.others+c.kept+1, all[c.kept].Seq, "the flood keeps its newest events")
+	}
+}
+
 // A put of /v1 that writes what is there wakes no reader.
 func TestTheSameValueIsNoChange(t *testing.T) {
 	m := New(t)

@@ -2,25 +2,44 @@ package fsm
 
 import (
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
 // withinQuota makes a handler that charges the writes of h to the registry. It undoes and refuses
-// an entry that makes the registry grow beyond the quota in the entry's header.
+// an entry that does not fit the quota in the entry's header.
 func withinQuota(h handler) handler {
 	return func(tx *entryTx, payload []byte) (*command.Result, error) {
 		res, err := h(tx, payload)
 		if err != nil {
 			return nil, err
 		}
-		grownTo, err := tx.ChargeRegistry()
-		if err != nil || tx.quota == 0 || uint64(grownTo) <= tx.quota+tx.reserve {
+		grown, err := tx.ChargeRegistry()
+		if err != nil || fits(tx, grown) {
 			return res, err
 		}
 		tx.Rollback()
 		return &command.Result{Code: command.Result_REGISTRY_FULL, Index: tx.Index(), Limit: tx.quota}, nil
 	}
+}
+
+// fits reports whether the registry may grow as an entry has made it. Up to the quota any owner may
+// grow. A reserve of an eighth follows for small owners, so that the owner that has filled the
+// quota does not lock them out.
+//
+// Maintenance is open to large owners, and the token of a fleet can create any number of small
+// nodes. So maintenance ends at half of the reserve, and nodes at three quarters.
+func fits(tx *entryTx, grown mvcc.Growth) bool {
+	if tx.quota == 0 || uint64(grown.Total) <= tx.quota+tx.reserve {
+		return true
+	}
+	reserve := int64(tx.quota / 8)
+	free := int64(tx.quota) + reserve - grown.Total
+	if grown.Node > 0 && !fair.MayGrow(grown.Node, free-reserve/4) {
+		return false
+	}
+	return fair.MayGrow(grown.Service, free)
 }
 
 // fitOutput returns the output to store for a check. A result is never refused, so its output is

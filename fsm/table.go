@@ -52,11 +52,11 @@ var (
 	ofOne = bounds{records: 8, writes: 16 << 10, memory: 4 << 20, result: 256}
 	// ofService is for entries that change an instance, its checks and their
 	// leases.
-	ofService = bounds{records: 2 + 4*(command.MaxChecks+1), writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
+	ofService = bounds{records: 4 + 4*(command.MaxChecks+1), writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
 	// ofMany is for entries that end many records: MaxExpiriesPerTick of them, each with its
 	// leases, or as many as exceed MaxStoredBytes.
 	ofMany = bounds{
-		records: command.MaxExpiriesPerTick * (4 + 2*(command.MaxChecks+1)),
+		records: command.MaxExpiriesPerTick * (5 + 2*(command.MaxChecks+1)),
 		writes:  4 * command.MaxStoredBytes, memory: 256 << 20, result: 256,
 	}
 	// ofTxn is for transactions: the size of the entry, and MaxStoredBytes.
@@ -66,7 +66,7 @@ var (
 		except: "for the head of a large record the engine may have to read all of it",
 	}
 	// ofNode is for the record of a node, with its addresses and meta.
-	ofNode = bounds{records: 2, writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
+	ofNode = bounds{records: 3, writes: 4 * command.MaxServiceBytes, memory: 8 << 20, result: 256}
 	// ofBatch is for one transaction and instances of services, in one entry.
 	ofBatch = bounds{
 		records: ofTxn.records + command.MaxParts*ofService.records, writes: ofTxn.writes + command.MaxParts*ofService.writes,

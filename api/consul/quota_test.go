@@ -19,7 +19,8 @@ func TestAFullRegistry(t *testing.T) {
 	agent := `{"Name":"app","Check":{"CheckID":"beat","TTL":"1m"},"Meta":{"k":"` + strings.Repeat("v", 1000) + `","l":"` + strings.Repeat("v", 1000) + `"}}`
 	s.Put("/v1/agent/service/register", agent).Want(200)
 	full, _ := l.RegistryUsage()
-	l.Quota.Store(full)
+	quota := full * 8 / 9 // the reserve is used, too
+	l.Quota.Store(quota)
 
 	for _, c := range [][3]string{
 		{"PUT", "/services/new", `{"address":"10.0.0.4","port":80}`},
@@ -39,7 +40,7 @@ func TestAFullRegistry(t *testing.T) {
 	s.Get("/kv/k").Want(404)
 	s.Get("/services/new").Want(404)
 	health := s.Get("/health").Object()
-	if p := health["persistence"].(object); fmt.Sprintf("%v %v", p["registry_bytes"], p["registry_quota_bytes"]) != fmt.Sprint(full, full) || health["warnings"] == nil {
+	if p := health["persistence"].(object); fmt.Sprintf("%v %v", p["registry_bytes"], p["registry_quota_bytes"]) != fmt.Sprint(full, quota) || health["warnings"] == nil {
 		t.Errorf("%v", health)
 	}
 

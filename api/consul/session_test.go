@@ -187,10 +187,10 @@ func TestUserEvents(t *testing.T) {
 	for range 300 {
 		s.Do("PUT", "/v1/event/fire/many", "").Want(200)
 	}
-	if n := strings.Count(string(s.Get("/v1/event/list").Body), `"Payload":null`); n != 256 {
+	if n := strings.Count(string(s.Get("/v1/event/list").Body), `"Payload":null`); n != 255 {
 		t.Errorf("%d events", n)
 	}
-	ask(t, s, "GET", "/v1/event/list?name=deploy", "", 200, "[]")
+	ask(t, s, "GET", "/v1/event/list?name=deploy", "", 200, "["+want+"]")
 	if a := s.Do("PUT", "/v1/event/fire/big", strings.Repeat("x", 8<<10+1)); a.Status != 413 {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}

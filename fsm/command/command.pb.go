@@ -645,6 +645,7 @@ type Header struct {
 	Request []byte `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`
 	// registry_quota bounds the cost of the registry after this entry, if the entry increases it;
 	// 0 = no bound. It is an option of the proposing node.
+	// Small services and nodes may exceed it by up to an eighth.
 	RegistryQuota uint64 `protobuf:"varint,4,opt,name=registry_quota,json=registryQuota,proto3" json:"registry_quota,omitempty"`
 	// token and token_version name the identity that has authorized the command (acl.Identity);
 	// token is empty for a request without one. If either is set, the entry is applied only if the
@@ -2004,7 +2005,7 @@ func (x *NodeDelete) GetId() string {
 	return ""
 }
 
-// UserEvent is a message to all who watch for events. The state has the newest MaxUserEvents of them.
+// UserEvent is a message to all who watch for events. The state has up to MaxUserEvents of them.
 type UserEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// id is random; the proposer chooses it.

@@ -2,6 +2,7 @@ package fsmtest
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -26,6 +27,7 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	defer view.Close()
 	var lines []string
 	var cost int64
+	accounts := map[keys.Account]int64{}
 	for _, prefix := range []string{keys.ServicePrefix, keys.CheckPrefix, keys.SessionPrefix, keys.NodePrefix,
 		"sys:lease:", "sys:due:", "sys:gone:", "sys:delay:", "sys:held:", "sys:idem-share:", "sys:backups", "sys:acl"} {
 		err := view.Scan([]byte(prefix), nil, func(key, value []byte) error {
@@ -34,6 +36,9 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 				return err
 			}
 			cost += more
+			if more > 0 {
+				accounts[keys.AccountOf(key)] += more
+			}
 			line, err := dumpRecord(prefix, key, value)
 			lines = append(lines, line)
 			return err
@@ -45,8 +50,23 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	if stored, err := mvcc.RegistryBytes(view); err != nil || stored != cost {
 		t.Fatalf("the records at %d cost %d, and the stored sum is %d (%v)", index, cost, stored, err)
 	}
+	checkAccounts(t, view, accounts)
 	slices.Sort(lines)
 	return lines
+}
+
+func checkAccounts(t testing.TB, view *mvcc.View, want map[keys.Account]int64) {
+	t.Helper()
+	stored := map[keys.Account]int64{}
+	err := view.Scan([]byte(keys.AccountPrefix), nil, func(key, value []byte) error {
+		var r record.Registry
+		err := keys.DecodeAt(key, value, &r)
+		stored[keys.Account(key)] = r.Bytes
+		return err
+	})
+	if err != nil || !maps.Equal(stored, want) {
+		t.Fatalf("the records at %d cost %v, and the accounts have %v (%v)", view.Index(), want, stored, err)
+	}
 }
 
 func dumpRecord(prefix string, key, value []byte) (string, error) {

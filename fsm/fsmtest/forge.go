@@ -184,7 +184,7 @@ func Forgeries() []Forgery {
 		edit("a key with a deadline that is in no index", keys.KindKV, func(m proto.Message) { m.(*record.KV).Deadline = 90e9 }),
 		edit("a value too large", keys.KindKV, func(m proto.Message) { m.(*record.KV).Value = make([]byte, keys.MaxValueLen+1) }),
 		edit("a node of another id", keys.KindNode, func(m proto.Message) { m.(*record.Node).Id = "other" }),
-		put("an event in another slot", keys.UserEventKey(9), &record.UserEvent{Id: "e", Name: "e", Seq: 1, Index: 1}),
+		edit("a slot of events without an owner", keys.KindUserEvent, func(m proto.Message) { m.(*record.UserEvent).Slots = []byte{0, 1} }),
 		drop("no queue", keys.KindIdempotencyWindow),
 		drop("a queue entry missing", keys.KindIdempotencyQueue),
 		drop("a result missing", keys.KindIdempotency),

@@ -27,10 +27,13 @@ func checkNode(_ *checker, r snapshot.Record, id []byte, m proto.Message) error 
 
 func checkUserEvent(_ *checker, r snapshot.Record, slot []byte, m proto.Message) error {
 	e := m.(*record.UserEvent)
-	if len(slot) == 0 { // the number of the newest one
+	if len(slot) == 0 {
+		if len(e.Slots) != len(e.Owners) || len(e.Slots) > command.MaxUserEvents {
+			return fmt.Errorf("the events have %d slots and %d owners", len(e.Slots), len(e.Owners))
+		}
 		return nil
 	}
-	if len(slot) > 1 || uint64(slot[0]) != e.Seq%command.MaxUserEvents || e.Index > r.Version {
+	if len(slot) > 1 || e.Index > r.Version {
 		return fmt.Errorf("event %d of index %d is in slot %x", e.Seq, e.Index, slot)
 	}
 	return command.Validate(command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: e.Id, Name: e.Name, Payload: e.Payload,

@@ -86,6 +86,7 @@ var checks = [keys.KindEnd]check{
 	keys.KindRestoreChunk:      checkRestoreChunk,
 	keys.KindReset:             checkReset,
 	keys.KindRegistry:          checkRegistry,
+	keys.KindAccount:           checkRegistry,
 }
 
 type checker struct {

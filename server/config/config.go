@@ -34,7 +34,7 @@ type Config struct {
 	Datacenter    string        `koanf:"datacenter" env:"KONSUL_DATACENTER" doc:"name of the datacenter for programs written for Consul"`
 	Node          Node          `koanf:"node"`
 	SessionTTLMin time.Duration `koanf:"session_ttl_min" env:"KONSUL_SESSION_TTL_MIN" doc:"minimum TTL of sessions created through /v1; 1s to 24h"`
-	RegistryQuota Size          `koanf:"registry_quota" env:"KONSUL_REGISTRY_QUOTA" doc:"estimated memory of all instances, checks and nodes above which registrations are refused; the same on all nodes; at least 1MB"`
+	RegistryQuota Size          `koanf:"registry_quota" env:"KONSUL_REGISTRY_QUOTA" doc:"estimated memory of all instances, checks and nodes above which only small services and nodes may grow; the same on all nodes; at least 1MB"`
 	DNS           DNS           `koanf:"dns"`
 }
 

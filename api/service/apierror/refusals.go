@@ -76,8 +76,9 @@ func refusedByRegistry(res *command.Result) error {
 		return ErrCheckNotFound
 	case command.Result_REGISTRY_FULL:
 		return &Error{
-			Code:    "registry_full",
-			Text:    fmt.Sprintf("the registry is full: the registration would take it beyond its quota of %d bytes; %s", res.Limit, QuotaAdvice),
+			Code: "registry_full",
+			Text: fmt.Sprintf("the registry is full: the registration would take it beyond its quota of %d bytes, "+
+				"and the service or node has used its share of the reserve; %s", res.Limit, QuotaAdvice),
 			Numbers: []Number{{Name: "limit", Value: res.Limit}},
 		}
 	case command.Result_EXISTS:

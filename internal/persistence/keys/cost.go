@@ -2,6 +2,7 @@ package keys
 
 import (
 	"bytes"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -19,6 +20,9 @@ const (
 	elementCost = 32  // a tag, or the value of a header
 	partCost    = 100 // a pair, a header, the weights
 	markerCost  = 128 // an expired instance; less than the instance, so that an expiry always fits
+
+	indexedTagCost = 64  // an entry in the index of tags, without its texts
+	freeTagIndex   = 512 // the entries of a few usual tags, which most instances of a service share
 )
 
 var (
@@ -27,11 +31,30 @@ var (
 	nodeType    = (*record.Node)(nil).ProtoReflect().Descriptor()
 	leaseType   = (*record.Lease)(nil).ProtoReflect().Descriptor()
 
+	tagsField = serviceType.Fields().ByName("tags").Number()
+
 	fixedCost = map[protoreflect.MessageDescriptor]int64{serviceType: 700, checkType: 512, nodeType: 500, leaseType: 0}
 )
 
 // RegistryKey returns the stored key of the sum of the costs of all records.
 func RegistryKey() []byte { return []byte(registryKey) }
+
+// Account is the stored key of the cost of one owner's records. A service owns its instances with
+// their checks, also expired ones. A node owns its record and its own checks.
+type Account string
+
+// AccountOf returns the account of a record with a cost.
+func AccountOf(stored []byte) Account {
+	kind, rest := KindOf(bytes.TrimPrefix(stored, []byte(LeasePrefix)))
+	name, _, _ := bytes.Cut(rest, []byte("/"))
+	if kind == KindNode || kind == KindCheck {
+		return AccountPrefix + NodePrefix + Account(name)
+	}
+	return AccountPrefix + ServicePrefix + Account(name)
+}
+
+// OfNode reports whether the owner is a node.
+func (a Account) OfNode() bool { return strings.HasPrefix(string(a), AccountPrefix+NodePrefix) }
 
 // HasCost reports whether a stored key belongs to the registry.
 func HasCost(stored []byte) bool { return costType(stored) != nil }
@@ -67,7 +90,26 @@ func Cost(stored, value []byte) (int64, error) {
 			return 0, err
 		}
 	}
-	return messageCost(of, value[1:])
+	cost, err := messageCost(of, value[1:])
+	if err == nil && of == serviceType {
+		cost += tagIndexCost(stored, value[1:])
+	}
+	return cost, err
+}
+
+// tagIndexCost returns the cost of an instance's entries in the index of tags. Each entry has a
+// copy of the tag and of the service's name. b must be a valid message.
+func tagIndexCost(stored, b []byte) int64 {
+	name, _, _ := bytes.Cut(stored[len(ServicePrefix):], []byte("/"))
+	cost := 0
+	for len(b) > 0 {
+		number, _, n := protowire.ConsumeField(b)
+		if number == tagsField {
+			cost += indexedTagCost + len(name) + n
+		}
+		b = b[n:]
+	}
+	return int64(max(cost-freeTagIndex, 0))
 }
 
 // messageCost reads the encoded message by its descriptor, so that it also counts future fields.

@@ -14,7 +14,7 @@ import (
 //	ses:<id>                       a session          record.Session
 //	nod:<id>                       a node that services belong to record.Node
 //	evt:<slot, 1 B>                one of the newest user events record.UserEvent
-//	evt:                           the number of the newest one record.UserEvent
+//	evt:                           the order of the slots record.UserEvent
 //	sys:acl                        common ACL record  record.Acl
 //	sys:acl-policy:<name>          a policy           record.AclPolicy
 //	sys:acl-token:<id>             a token            record.AclToken
@@ -28,6 +28,7 @@ import (
 //	sys:idem-share:<client>        the size of a client's results record.IdempotencyShare
 //	sys:time                       cluster time record.Time
 //	sys:registry                   the cost of the registry record.Registry
+//	sys:cost:<svc:name or nod:id>  that of a service or a node record.Registry
 //	sys:lease:<subject>            the deadline of a subject record.Lease
 //	sys:due:<deadline, 8 B BE><subject> the index of deadlines, see DueQueue: nothing
 //	sys:gone:<name>/<id>           an instance that expired record.Lease
@@ -68,6 +69,7 @@ const (
 	idemSharePrefix   = SysPrefix + "idem-share:"
 	timeKey           = SysPrefix + "time"
 	registryKey       = SysPrefix + "registry"
+	AccountPrefix     = SysPrefix + "cost:"
 	LeasePrefix       = SysPrefix + "lease:"
 	DuePrefix         = SysPrefix + "due:"
 	gonePrefix        = SysPrefix + "gone:"

@@ -45,6 +45,7 @@ const (
 	KindRestoreChunk
 	KindReset
 	KindRegistry
+	KindAccount
 	// KindEnd is one more than the last kind.
 	KindEnd
 )
@@ -83,6 +84,7 @@ var kinds = [KindEnd]struct {
 	KindRestoreChunk:      {restoreChunkPrefix, nil},
 	KindReset:             {resetKey, func() proto.Message { return new(record.Reset) }},
 	KindRegistry:          {registryKey, func() proto.Message { return new(record.Registry) }},
+	KindAccount:           {AccountPrefix, func() proto.Message { return new(record.Registry) }},
 }
 
 // KindOf returns the kind of a stored key, and the rest of the key after the kind's prefix.

@@ -72,10 +72,10 @@ func SessionID(stored []byte) (string, bool) {
 // NodeKey returns the stored key of a node.
 func NodeKey(id string) []byte { return path(NodePrefix, Fold(id)) }
 
-// UserEventKey returns the stored key of a slot in the ring of user events.
+// UserEventKey returns the stored key of a slot for a user event.
 func UserEventKey(slot byte) []byte { return append([]byte(UserEventPrefix), slot) }
 
-// NewestUserEvent returns the stored key of the newest event's number.
+// NewestUserEvent returns the stored key of the newest event's number and the order of the slots.
 func NewestUserEvent() []byte { return []byte(UserEventPrefix) }
 
 // TimeKey returns the stored key of the cluster's time.

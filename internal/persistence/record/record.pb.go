@@ -1145,7 +1145,8 @@ func (x *Node) GetModifyIndex() uint64 {
 	return 0
 }
 
-// UserEvent is the value under "evt:" + its place in the ring.
+// UserEvent is the value under "evt:" + its slot. The value under "evt:" itself has only the seq of
+// the newest event, slots and owners.
 type UserEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1157,7 +1158,11 @@ type UserEvent struct {
 	// seq counts the events from 1 on.
 	Seq uint64 `protobuf:"varint,7,opt,name=seq,proto3" json:"seq,omitempty"`
 	// index is that of the entry.
-	Index         uint64 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"`
+	Index uint64 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"`
+	// slots has the slots that are in use, that of the oldest event first.
+	Slots []byte `protobuf:"bytes,9,opt,name=slots,proto3" json:"slots,omitempty"`
+	// owners has a hash of the event's name for each element of slots.
+	Owners        [][]byte `protobuf:"bytes,10,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1246,6 +1251,20 @@ func (x *UserEvent) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *UserEvent) GetSlots() []byte {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *UserEvent) GetOwners() [][]byte {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
 }
 
 // Lease is the value under "sys:lease:" + subject. It has the deadline of the subject, such as a
@@ -1380,10 +1399,10 @@ func (x *Time) GetSweptKeys() int64 {
 	return 0
 }
 
-// Registry is the value under "sys:registry".
+// Registry is the value under "sys:registry", and under "sys:cost:" + an owner.
 type Registry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// bytes is the sum of keys.Cost over all records.
+	// bytes is the sum of keys.Cost over all records, or over those of the owner.
 	Bytes         int64 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2467,7 +2486,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04lost\x18\b \x01(\bR\x04lost\x12!\n" +
 	"\fcreate_index\x18\t \x01(\x04R\vcreateIndex\x12!\n" +
 	"\fmodify_index\x18\n" +
-	" \x01(\x04R\vmodifyIndex\"\xd8\x01\n" +
+	" \x01(\x04R\vmodifyIndex\"\x86\x02\n" +
 	"\tUserEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2478,7 +2497,10 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\n" +
 	"tag_filter\x18\x06 \x01(\tR\ttagFilter\x12\x10\n" +
 	"\x03seq\x18\a \x01(\x04R\x03seq\x12\x14\n" +
-	"\x05index\x18\b \x01(\x04R\x05index\"e\n" +
+	"\x05index\x18\b \x01(\x04R\x05index\x12\x14\n" +
+	"\x05slots\x18\t \x01(\fR\x05slots\x12\x16\n" +
+	"\x06owners\x18\n" +
+	" \x03(\fR\x06owners\"e\n" +
 	"\x05Lease\x12\x1a\n" +
 	"\bdeadline\x18\x01 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\aindexed\x18\x02 \x01(\x03R\aindexed\x12\x1b\n" +

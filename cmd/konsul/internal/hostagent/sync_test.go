@@ -187,7 +187,7 @@ func TestARefusedInstanceIsSentAgain(t *testing.T) {
 	run(t, options{quota: 16 << 10}, func(t *testing.T, f *fleet) {
 		a, b := f.startHost("a"), f.startHost("b")
 		a.register("db")
-		large := `{"Name":"web","Tags":["` + strings.Repeat(strings.Repeat("x", 200)+`","`, 40) + `"]}`
+		large := `{"Name":"web","Tags":["` + strings.Repeat(strings.Repeat("x", 70)+`","`, 40) + `"]}`
 		b.put("service/register", large)
 		a.put("service/register", large)
 		require.Equal(t, "b/web", f.registered("web"))
