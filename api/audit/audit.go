@@ -24,6 +24,12 @@ const (
 	// maxQueue bounds the lines that wait for the file, in bytes. The second half is for the writes
 	// that were admitted while the first was not full: 4,096 of them with lines of MaxLine.
 	maxQueue = 16 << 20
+	// maxOptional bounds the optional lines, in bytes. They do not count for maxQueue, so refused
+	// requests cannot make writes fail.
+	maxOptional = 4 << 20
+	// writeSize is about the size of one write, in bytes. A long queue thus does not make a slow
+	// file count as hanging.
+	writeSize = 64 << 10
 	// maxAhead is the size of the queue from which WriteLong waits. A long line has at most 6 MiB,
 	// so these lines leave the second half of the queue free.
 	maxAhead = 1 << 20
@@ -60,10 +66,10 @@ type Log struct {
 
 	mu    sync.Mutex
 	queue []byte
-	taken int   // bytes that the goroutine is writing
-	lost  int   // lines that were dropped since the last write
-	err   error // of the last write
-	began mono.Instant
+	// The lines that are queued or being written, by kind.
+	regular, optional backlog
+	err               error // of the last write
+	began             mono.Instant
 
 	wake chan struct{} // capacity 1
 	stop chan struct{}
@@ -96,38 +102,41 @@ func Open(cfg Config) *Log {
 	return l
 }
 
-// Write queues a line, which ends with a newline. It does not wait. If the queue is full, the line
-// is dropped and counted. An optional line, such as one about a refused request, may use only half
-// of the queue.
-func (l *Log) Write(line []byte, optional bool) {
+// Write queues a line, which ends with a newline, for the token with an id; "" = none. It does not
+// wait. If the queue is full, the line is dropped and counted. An optional line, such as one about
+// a refused request, is dropped when the token has used its share, and its loss is no Trouble.
+func (l *Log) Write(token string, line []byte, optional bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	limit := maxQueue
+	kind := &l.regular
+	fits := kind.size+len(line) <= maxQueue // Ready has checked the share
 	if optional {
-		limit /= 2
+		kind = &l.optional
+		fits = kind.admits(token, len(line), maxOptional)
 	}
-	if len(l.queue)+l.taken+len(line) > limit {
+	if !fits {
 		l.dropped.Inc()
-		l.lost++
-		if l.lost == 1 {
+		kind.lost++
+		if kind.lost == 1 {
 			l.log.Error("lines are missing in the audit log, because writing the file is too slow", "file", l.cfg.Path)
 		}
 		return
 	}
 	l.queue = append(l.queue, line...)
+	kind.add(token, len(line))
 	l.signal()
 }
 
 // WriteLong queues a line that may exceed MaxLine. appendLine appends it. WriteLong waits until the
 // queue is short, so that long lines displace no others. While the file cannot be written, it
 // returns an error if the log is required, and otherwise treats the line as optional.
-func (l *Log) WriteLong(ctx context.Context, appendLine func([]byte) []byte) error {
-	for !l.appendIfShort(appendLine) {
+func (l *Log) WriteLong(ctx context.Context, token string, appendLine func([]byte) []byte) error {
+	for !l.appendIfShort(token, appendLine) {
 		if trouble := l.Trouble(); trouble != nil {
 			if l.cfg.Required {
 				return trouble
 			}
-			l.Write(appendLine(nil), true)
+			l.Write(token, appendLine(nil), true)
 			return nil
 		}
 		if err := sleep.For(ctx, pollEvery); err != nil {
@@ -137,13 +146,15 @@ func (l *Log) WriteLong(ctx context.Context, appendLine func([]byte) []byte) err
 	return nil
 }
 
-func (l *Log) appendIfShort(appendLine func([]byte) []byte) bool {
+func (l *Log) appendIfShort(token string, appendLine func([]byte) []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.queue)+l.taken >= maxAhead {
+	if l.regular.size >= maxAhead {
 		return false
 	}
+	before := len(l.queue)
 	l.queue = appendLine(l.queue)
+	l.regular.add(token, len(l.queue)-before)
 	l.signal()
 	return true
 }
@@ -159,7 +170,8 @@ func (l *Log) signal() {
 var errSlow = errors.New("the file is too slow for the request rate")
 
 // Ready returns an error if the log is required and the line about another write might be lost.
-func (l *Log) Ready() error {
+// The token with the most lines in the queue gets it first.
+func (l *Log) Ready(token string) error {
 	if l == nil || !l.cfg.Required {
 		return nil
 	}
@@ -168,7 +180,7 @@ func (l *Log) Ready() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.queue)+l.taken > maxQueue/2 {
+	if !l.regular.admits(token, 0, maxQueue/2) {
 		return l.explain(errSlow)
 	}
 	return nil
@@ -186,7 +198,7 @@ func (l *Log) Trouble() error {
 		return l.explain(l.err)
 	case l.began.Longer(stuckAfter):
 		return l.explain(errors.New("it hangs"))
-	case l.lost > 0:
+	case l.regular.lost > 0:
 		return l.explain(errSlow)
 	}
 	return nil
@@ -239,7 +251,8 @@ func (l *Log) take(used []byte) []byte {
 	defer l.mu.Unlock()
 	lines := l.queue
 	l.queue = used[:0]
-	l.taken = len(lines)
+	l.regular.beginWrite()
+	l.optional.beginWrite()
 	return lines
 }
 
@@ -251,13 +264,14 @@ func (l *Log) writeAll(lines []byte) bool {
 		if opened { // repeat a line that was only partly written to the previous file
 			at = bytes.LastIndexByte(lines[:at], '\n') + 1
 		}
-		if err == nil && at < len(lines) {
+		for err == nil && at < len(lines) {
+			l.began.Set(time.Now())
 			var n int
-			n, err = l.file.Write(lines[at:])
+			n, err = l.file.Write(firstLines(lines[at:]))
 			at += n
 		}
 		l.began.Clear()
-		l.wrote(len(lines)-at, err)
+		l.wrote(err)
 		if err == nil {
 			return true
 		}
@@ -269,15 +283,22 @@ func (l *Log) writeAll(lines []byte) bool {
 	}
 }
 
+// firstLines returns the lines that begin within writeSize bytes. A write never ends inside a line,
+// because the node's log may use the same file.
+func firstLines(lines []byte) []byte {
+	_, rest, _ := bytes.Cut(lines[min(len(lines), writeSize):], []byte("\n"))
+	return lines[:len(lines)-len(rest)]
+}
+
 // wrote records the result of a write, and logs when it differs from the last one.
-func (l *Log) wrote(left int, err error) {
+func (l *Log) wrote(err error) {
 	l.mu.Lock()
 	failed := l.err != nil
-	lost := l.lost
+	lost := l.regular.lost + l.optional.lost
 	l.err = err
-	l.taken = left
 	if err == nil {
-		l.lost = 0
+		l.regular.endWrite()
+		l.optional.endWrite()
 	}
 	l.mu.Unlock()
 	switch {

@@ -19,5 +19,5 @@ func (l *Log) Member(event, id, addr string, certain bool) {
 	if !certain {
 		line = append(line, `,"outcome":"unknown"`...)
 	}
-	l.Write(append(line, '}', '\n'), false)
+	l.Write("", append(line, '}', '\n'), false)
 }

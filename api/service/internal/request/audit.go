@@ -113,7 +113,7 @@ func (c *Caller) auditAhead(ctx context.Context, t command.Type, m proto.Message
 	if err := command.Validate(t, m); err != nil { // it bounds the line
 		return err
 	}
-	return auditFailed(c.backend.cfg.Audit.WriteLong(ctx, func(line []byte) []byte {
+	return auditFailed(c.backend.cfg.Audit.WriteLong(ctx, c.TokenID(), func(line []byte) []byte {
 		add := func(name []byte) { line = appendName(line, name, line[len(line)-1] == '[') }
 		line = append(c.beginLine(line, time.Now()), `,"proposed":[`...)
 		if txn, ok := m.(*command.Txn); ok && len(txn.Else) > 0 {
@@ -140,8 +140,9 @@ func SkipAudit(c *Caller) { c.unaudited = true }
 
 // MayAudit refuses a write if the audit log is required and does not take lines.
 func (c *Caller) MayAudit() error {
-	err := c.backend.cfg.Audit.Ready()
+	err := c.backend.cfg.Audit.Ready(c.TokenID())
 	c.unaudited = err != nil
+	c.admittedWrite = err == nil
 	return auditFailed(err)
 }
 
@@ -191,7 +192,7 @@ func (c *Caller) Audit(buf []byte, e AuditEntry) []byte {
 		number(`,"index":`, c.position.Index)
 	}
 	buf = append(buf, '}', '\n')
-	c.backend.cfg.Audit.Write(buf, e.Refused)
+	c.backend.cfg.Audit.Write(c.TokenID(), buf, e.Refused || !c.admittedWrite)
 	return buf
 }
 

@@ -74,6 +74,8 @@ type Caller struct {
 
 	subjects  subjects
 	unaudited bool
+	// admittedWrite is set if MayAudit has succeeded. The lines of all other requests are optional.
+	admittedWrite bool
 }
 
 // Reset prepares c for a request, so that callers can be pooled. Until Authorize has succeeded, an
