@@ -15,6 +15,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // ContentType is the value of the header Content-Type. Responses share it, so that setting it
@@ -80,13 +81,13 @@ func (r *Request) SendJSON(status int) error {
 // client, because the budget does not know its memory.
 func (r *Request) Delegate(h http.Handler) error {
 	w := &collector{r: r, status: http.StatusOK}
-	func() {
-		r.s.delegating.Lock()
-		defer r.s.delegating.Unlock()
-		if r.Context().Err() == nil {
-			h.ServeHTTP(w, r.r)
-		}
-	}()
+	turn := &fair.Claim{Owner: r.ticket.Owner()}
+	if err := r.s.delegating.Wait(r.Context(), turn); err != nil {
+		return apierror.ErrClientGone
+	}
+	defer r.s.delegating.Release(turn) // after a panic
+	h.ServeHTTP(w, r.r)
+	r.s.delegating.Release(turn)
 	err := r.Send(w.status, r.Header()["Content-Type"], r.Out)
 	if err != nil {
 		r.Header().Del("Content-Encoding")

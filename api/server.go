@@ -13,6 +13,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Limits of the listener.
@@ -55,7 +56,7 @@ type Server struct {
 	machine  machine
 
 	pools      *admission.Pools
-	delegating sync.Mutex // see Request.Delegate
+	delegating *fair.Pool // see Request.Delegate
 }
 
 var closeConnection = []string{"close"}
@@ -65,8 +66,9 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 	cfg = cfg.withDefaults()
 	s := &Server{
 		cfg: cfg, service: svc, log: svc.Config().Logger, mux: chi.NewRouter(),
-		ids:     newRequestIDs(),
-		headers: positionHeaders{node: []string{svc.NodeID()}},
+		ids:        newRequestIDs(),
+		delegating: fair.NewPool(1),
+		headers:    positionHeaders{node: []string{svc.NodeID()}},
 		pools: admission.New(admission.Config{
 			MaxConnections: cfg.MaxConnections,
 			MaxInFlight:    cfg.MaxInFlight,

@@ -152,10 +152,7 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 	l := c.list()
 	l.status = code
 	for in := range local {
-		l.element, err = v.appendHealth(l.element[:0], self, in)
-		if err != nil {
-			return err
-		}
+		l.element = v.appendHealth(l.element[:0], self, in)
 		if one {
 			c.Out = c.indented(l.element)
 			return c.Send(code, api.JSON, c.Out)
@@ -168,7 +165,7 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 }
 
 // appendHealth appends a service of the agent as /v1/agent/health has it.
-func (v *catalogView) appendHealth(dst []byte, self *record.Node, in registry.Instance) ([]byte, error) {
+func (v *catalogView) appendHealth(dst []byte, self *record.Node, in registry.Instance) []byte {
 	inherited := v.inheritedChecks(self, in)
 	dst = jsonwire.AppendStringField(dst, `{"AggregatedStatus":`, statuses[severity(in, inherited)].name)
 	dst = v.c.appendAgentService(append(dst, `,"Service":`...), in.Service)

@@ -147,6 +147,9 @@ func (v *catalogView) selectedTags(name string, wanted *selection, f *filter) (t
 		found = true
 		for _, tag := range in.Tags {
 			all[tag] = true
+			if len(all) == registry.MaxListedTags {
+				return slices.Sorted(maps.Keys(all)), true, nil
+			}
 		}
 	}
 	return slices.Sorted(maps.Keys(all)), found, nil

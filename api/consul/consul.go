@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -38,8 +39,8 @@ type surface struct {
 	cfg Config
 	// datacenter replaces cfg.Datacenter.
 	datacenter func() string
-	// Semaphores for the first and the second attempts of filters; see filter.go.
-	usualFilters, costlyFilters chan struct{}
+	// The turns for the first and the second attempts of filters; see filter.go.
+	usualFilters, costlyFilters *fair.Pool
 }
 
 // Surface returns the API for api.New.
@@ -63,7 +64,7 @@ func newSurface(svc *service.Service, cfg Config) *surface {
 	}
 	return &surface{
 		svc: svc, cfg: cfg, datacenter: func() string { return cfg.Datacenter },
-		usualFilters: make(chan struct{}, runtime.GOMAXPROCS(0)), costlyFilters: make(chan struct{}, 1),
+		usualFilters: fair.NewPool(int64(runtime.GOMAXPROCS(0))), costlyFilters: fair.NewPool(1),
 	}
 }
 

@@ -1,7 +1,6 @@
 package consul
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"github.com/hashicorp/go-bexpr/grammar"
 
 	"github.com/neogan74/konsul/api/internal/admission"
+	"github.com/neogan74/konsul/internal/fair"
 )
 
 // Parsing a filter, and testing an element with it, each have two attempts. The first has low
@@ -57,6 +57,7 @@ type filter struct {
 	steps      int  // that are left for the current attempt
 	keys       int  // of the current element
 	longest    int  // the length of the longest list or map in the current evaluation
+	tested     int  // bytes since the last pause
 	costly     bool // an element has needed a second attempt
 }
 
@@ -74,10 +75,10 @@ func (c *call) filter() (*filter, error) {
 	f := &filter{c: c, steps: usualSteps}
 	err := errComplexFilter
 	if len(text) <= usualFilterLen {
-		err = inTurn(c.Context(), c.surface.usualFilters, func() error { return f.parse(text, usualParse, usualRegexps) })
+		err = c.inTurn(c.surface.usualFilters, func() error { return f.parse(text, usualParse, usualRegexps) })
 	}
 	if err != nil {
-		err = inTurn(c.Context(), c.surface.costlyFilters, func() error { return f.parse(text, maxParse, maxRegexps) })
+		err = c.inTurn(c.surface.costlyFilters, func() error { return f.parse(text, maxParse, maxRegexps) })
 	}
 	if err != nil {
 		return nil, err
@@ -85,13 +86,13 @@ func (c *call) filter() (*filter, error) {
 	return f, c.Ticket().Take(admission.Retained, textMemory*len(text)+regexpMemory*f.regexps)
 }
 
-// inTurn runs work when the semaphore turns has capacity, unless the client leaves first.
-func inTurn(ctx context.Context, turns chan struct{}, work func() error) (err error) {
-	select {
-	case turns <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+// inTurn runs work when the caller gets one of turns, unless the client leaves first.
+func (c *call) inTurn(turns *fair.Pool, work func() error) (err error) {
+	turn := &fair.Claim{Owner: c.Caller().Owner()}
+	if err := turns.Wait(c.Context(), turn); err != nil {
+		return err
 	}
+	defer turns.Release(turn)
 	// The goroutine of a connection would keep the large stack of the parser.
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -103,7 +104,6 @@ func inTurn(ctx context.Context, turns chan struct{}, work func() error) (err er
 		err = work()
 	})
 	wg.Wait()
-	<-turns
 	return err
 }
 
@@ -203,8 +203,7 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 	if f == nil {
 		return true, nil
 	}
-	ctx := f.c.Context()
-	if err := ctx.Err(); err != nil {
+	if err := f.pause(len(element)); err != nil {
 		return false, err
 	}
 	f.steps = min(f.steps, usualSteps) + stepsPerByte*len(element)
@@ -221,13 +220,31 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 		}
 		f.costly = true
 		f.steps = maxSteps
-		return inTurn(ctx, f.c.surface.costlyFilters, func() (err error) {
+		return f.c.inTurn(f.c.surface.costlyFilters, func() (err error) {
 			takes, err = f.test(element)
 			return err
 		})
 	})
 	f.steps = 0
+	if errors.Is(err, errComplexFilter) { // an error would let one large instance break the list
+		return false, nil
+	}
 	return takes, err
+}
+
+// bytesPerTurn is the size of the elements that a filter tests before other requests get a turn.
+const bytesPerTurn = 256 << 10
+
+// pause precedes the test of n bytes. A request gives up its turn when it sends, but a filter that
+// matches nothing would keep the turn for the whole registry.
+func (f *filter) pause(n int) error {
+	ctx := f.c.Context()
+	f.tested += n
+	if f.tested < bytesPerTurn {
+		return ctx.Err()
+	}
+	f.tested = 0
+	return f.c.Ticket().WithoutTurn(ctx.Err)
 }
 
 // test is one attempt of takes. It returns errComplexFilter if it needs more than f.steps.

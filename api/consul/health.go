@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/api/internal/jsonwire"
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -104,31 +103,30 @@ func (c *call) healthService() error {
 		}
 		element := c.surface.appendNode(append(l.element[:0], `{"Node":`...), n)
 		element = c.surface.appendService(append(element, `,"Service":`...), n, in.Service, catalogDefaults)
-		l.element, err = c.appendChecks(element, n, in, v.inheritedChecks(n, in))
-		if err != nil {
-			return err
-		}
+		l.element = c.appendChecks(element, n, in, v.inheritedChecks(n, in))
 		return l.add(l.element)
 	})
 }
 
-// maxInstanceJSON bounds an instance with its checks, in bytes. Filters need it in one piece. Only
-// the checks of its node can exceed this.
-const maxInstanceJSON = 8 << 20
+// maxInheritedJSON is the size in bytes after which an instance lists no further checks of its
+// node. Each instance repeats them, so one host could otherwise make the lists of its services too
+// large for their clients.
+const maxInheritedJSON = 256 << 10
 
 // appendChecks ends the object of an instance with the inherited checks and its own.
-func (c *call) appendChecks(dst []byte, n *record.Node, in registry.Instance, inherited []*record.Check) ([]byte, error) {
+func (c *call) appendChecks(dst []byte, n *record.Node, in registry.Instance, inherited []*record.Check) []byte {
 	dst = append(dst, `,"Checks":[`...)
+	limit := len(dst) + maxInheritedJSON
 	for i, check := range inherited {
-		dst = c.appendCheck(append(dst, jsonwire.Comma(i)...), n, nil, check)
-		if len(dst) > maxInstanceJSON {
-			err := apierror.TooLarge("the checks of node "+n.Name+" together are", maxInstanceJSON)
-			err.Text += " bytes; deregister some of them, or shorten their output and notes"
-			return nil, err
+		dst = append(dst, jsonwire.Comma(i)...)
+		if len(dst) > limit {
+			dst = c.appendCheck(dst, n, nil, omittedChecks(registry.Worst(inherited[i:])))
+			break
 		}
+		dst = c.appendCheck(dst, n, nil, check)
 	}
 	for i, check := range in.Checks {
 		dst = c.appendCheck(append(dst, jsonwire.Comma(i+len(inherited))...), n, in.Service, check)
 	}
-	return append(dst, "]}"...), nil
+	return append(dst, "]}"...)
 }

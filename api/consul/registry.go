@@ -114,11 +114,14 @@ func (v *catalogView) inheritedChecks(n *record.Node, in registry.Instance) []*r
 		checks = slices.Insert(checks, 0, registry.MemberCheck(n))
 	}
 	if registry.Worst(checks) < in.NodeStatus {
-		checks = append(checks, &record.Check{
-			Id: "konsul:node-check", Name: "A check of the node", Kind: record.Check_PASSIVE, Status: in.NodeStatus,
-		})
+		checks = append(checks, omittedChecks(in.NodeStatus))
 	}
 	return checks
+}
+
+// omittedChecks returns the placeholder for the checks of a node that a response does not list.
+func omittedChecks(worst record.Status) *record.Check {
+	return &record.Check{Id: "konsul:node-check", Name: "A check of the node", Kind: record.Check_PASSIVE, Status: worst}
 }
 
 // instancesOf returns the instances of a service.

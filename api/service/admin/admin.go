@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -104,8 +105,8 @@ type Admin struct {
 	node    Node
 	cluster Cluster
 
-	// digests has an element while a digest is computed.
-	digests chan struct{}
+	// digests has a claim while a digest is computed.
+	digests *fair.Pool
 	// moving is set when Configure has allowed Sync.
 	moving atomic.Bool
 	// withdrawn is set by Withdraw.
@@ -118,7 +119,7 @@ func New(cfg Config, b *request.Backend, node Node, cl Cluster) *Admin {
 	cfg.HealthTimeout = max(cfg.HealthTimeout, minHealthTimeout)
 	cfg.Version = cmp.Or(cfg.Version, "unknown")
 	cfg.PersistenceType = cmp.Or(cfg.PersistenceType, "badger")
-	return &Admin{cfg: cfg, backend: b, node: node, cluster: cl, digests: make(chan struct{}, 1)}
+	return &Admin{cfg: cfg, backend: b, node: node, cluster: cl, digests: fair.NewPool(1)}
 }
 
 // Config returns the configuration with its defaults. The caller must not change it.

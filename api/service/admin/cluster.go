@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
 )
@@ -66,12 +67,11 @@ func (a *Admin) Digest(ctx context.Context, c *request.Caller, at *uint64) (wire
 			return wire.Digest{}, err
 		}
 	}
-	select {
-	case a.digests <- struct{}{}:
-		defer func() { <-a.digests }()
-	case <-ctx.Done():
-		return wire.Digest{}, ctx.Err()
+	turn := &fair.Claim{Owner: c.Owner()}
+	if err := a.digests.Wait(ctx, turn); err != nil {
+		return wire.Digest{}, err
 	}
+	defer a.digests.Release(turn)
 	index := *cmp.Or(at, new(a.backend.Published()))
 	sum, records, err := node.Digest(ctx, index)
 	return wire.Digest{Index: index, Digest: hex.EncodeToString(sum[:]), Records: records}, err

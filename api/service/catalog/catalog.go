@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/fsm"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -70,6 +71,9 @@ func (v *Catalog) AppliedAt(index uint64) time.Time { return v.view.AppliedAt(in
 // Catalog returns the catalog of a view. After an error it closes v.
 func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.StateView, q Query) (*Catalog, error) {
 	if q.At != 0 {
+		if c, ok := a.(*request.Caller); ok {
+			ctx = fair.NewContext(ctx, c.Owner())
+		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.backend.Config().ReadTimeout)
 		defer cancel()
@@ -158,7 +162,7 @@ func (v *Catalog) All() iter.Seq[registry.Instance] {
 	}
 }
 
-// Tags returns the tags of all instances of a service, sorted and without duplicates.
+// Tags returns the distinct tags of a service, sorted; at most registry.MaxListedTags.
 func (v *Catalog) Tags(name string) []string {
 	if !v.shows(name) {
 		return nil

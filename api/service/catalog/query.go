@@ -7,6 +7,7 @@ import (
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -26,6 +27,7 @@ type Query struct {
 	needs *permission.Permission // nil if that of the route is enough
 	// namesOnly is set if the response has only names of services, which need a lower level.
 	namesOnly bool
+	owner     fair.Owner // of the turns in which Encode runs
 }
 
 // level returns the level that the services in the response need.
@@ -53,6 +55,7 @@ type Result struct {
 // response differs from the one at index q.After, and equal blocking queries share one encoding of
 // their response. The result omits the services that the caller may not read.
 func (r *Registry) Query(ctx context.Context, c *request.Caller, q Query) (*Result, error) {
+	q.owner = c.Owner()
 	if q.needs != nil {
 		if err := request.Require(c, *q.needs); err != nil {
 			return nil, err

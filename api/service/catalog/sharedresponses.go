@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -33,9 +34,9 @@ var ErrTooLargeToShare = errors.New("the response is too large to share")
 // sharedResponses has the last response to each distinct blocking query. One change of a service
 // wakes all of its queries at once. The first one encodes the response, and the others wait for it.
 type sharedResponses struct {
-	// turns has a token for each shared response that is being encoded. Without this bound,
+	// turns has a claim for each shared response that is being encoded. Without this bound,
 	// thousands of runnable goroutines would delay Raft's heartbeats.
-	turns chan struct{}
+	turns *fair.Pool
 	seed  maphash.Seed
 	bytes atomic.Int64 // of all bodies that are in use
 
@@ -95,7 +96,7 @@ type sharedBody struct {
 }
 
 func (s *sharedResponses) init() {
-	s.turns = make(chan struct{}, runtime.GOMAXPROCS(0))
+	s.turns = fair.NewPool(int64(runtime.GOMAXPROCS(0)))
 	s.seed = maphash.MakeSeed()
 	s.queries = map[queryKey]*sharedQuery{}
 }
@@ -167,10 +168,11 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // encode returns a new response. Its body has one user. Without withBody it has a body only after a
 // change, because a query that begins to wait needs only the fingerprint.
 func (s *sharedResponses) encode(ctx context.Context, q *Query, withBody bool, newest func() (*Catalog, error)) (response, error) {
-	if err := take(ctx, s.turns); err != nil {
+	turn := &fair.Claim{Owner: q.owner}
+	if err := s.turns.Wait(ctx, turn); err != nil {
 		return response{}, err
 	}
-	defer func() { <-s.turns }()
+	defer s.turns.Release(turn)
 	v, err := newest()
 	if err != nil {
 		return response{}, err

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/neogan74/konsul/internal/failpoint"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
@@ -19,9 +20,9 @@ type Follower struct {
 	states atomic.Pointer[states]
 	// replacing is held while the engine is replaced and its state is loaded.
 	replacing failpoint.Mutex
-	// loading has a token while a reader has a large State of the past, which may take as much
+	// loading has a claim while a reader has a large State of the past, which may take as much
 	// memory as the present one.
-	loading chan struct{}
+	loading *fair.Pool
 	waiting atomic.Int32 // the readers that wait for loading
 	// written estimates the memory that all changes have allocated, in bytes.
 	written atomic.Int64
@@ -53,7 +54,7 @@ func (s *states) at(index uint64) *State {
 
 // Follow loads the state of an engine.
 func Follow(db *mvcc.DB) (*Follower, error) {
-	f := &Follower{db: db, loading: make(chan struct{}, 1)}
+	f := &Follower{db: db, loading: fair.NewPool(1)}
 	return f, f.load()
 }
 
@@ -162,8 +163,8 @@ type StateView struct {
 	View
 	f     *Follower
 	state *State // nil: it must be loaded
-	// loaded is set while the view has the token of Follower.loading.
-	loaded bool
+	// loaded is the view's claim of Follower.loading; nil = none.
+	loaded *fair.Claim
 }
 
 // At returns v together with its State. Closing the result closes v.
@@ -206,7 +207,8 @@ const smallPast = 64 << 10
 
 // State returns the state at the view's index. For the present that costs nothing. The past is
 // loaded from the engine: only one service if service is not empty (see Load). A large state of the
-// past first waits until no other view has one, or until ctx ends.
+// past first waits until no other view has one, or until ctx ends. The owners of the contexts that
+// wait take turns.
 func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 	if s.state != nil {
 		return s.state, nil
@@ -215,17 +217,16 @@ func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 	size := 0
 	err := w.load(s.View.View, service, func(stored, value []byte) error {
 		size += len(stored) + len(value)
-		if size > smallPast && !s.loaded {
+		if size > smallPast && s.loaded == nil {
 			s.f.waiting.Add(1)
 			defer s.f.waiting.Add(-1)
-			select {
-			case s.f.loading <- struct{}{}:
-				s.loaded = true
-				w.follower = s.f
-				w.past = true
-			case <-ctx.Done():
-				return fmt.Errorf("waiting for another large read of the past: %w", ctx.Err())
+			claim := &fair.Claim{Owner: fair.FromContext(ctx)}
+			if err := s.f.loading.Wait(ctx, claim); err != nil {
+				return fmt.Errorf("waiting for another large read of the past: %w", err)
 			}
+			s.loaded = claim
+			w.follower = s.f
+			w.past = true
 		}
 		return w.set(stored, value)
 	})
@@ -238,8 +239,8 @@ func (s *StateView) State(ctx context.Context, service string) (*State, error) {
 // Close releases the view. It may be called more than once.
 func (s *StateView) Close() {
 	s.View.Close()
-	if s.loaded {
-		s.loaded = false
-		<-s.f.loading
+	if s.loaded != nil {
+		s.f.loading.Release(s.loaded)
+		s.loaded = nil
 	}
 }

@@ -161,11 +161,19 @@ func (s *State) Services(from string) iter.Seq[Service] {
 	}
 }
 
-// Tags returns the tags of all instances of a service, sorted and without duplicates.
+// MaxListedTags bounds the distinct tags of one service in the list of all services. One service
+// can have millions, and each request for the list would need memory for them.
+const MaxListedTags = 1 << 17
+
+// Tags returns the tags of all instances of a service, sorted and without duplicates. It returns
+// only the first MaxListedTags.
 func (s *State) Tags(name string) []string {
 	tags := []string{}
 	for tag := range s.tags.prefix(under(name)) {
 		tags = append(tags, tag)
+		if len(tags) == MaxListedTags {
+			break
+		}
 	}
 	return tags
 }
