@@ -40,7 +40,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
-.PHONY: simulate test-package dist completions check-vulns
+.PHONY: test-isolation simulate test-package dist completions check-vulns
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -93,6 +93,9 @@ simulate: ## whole nodes under random faults, with new seeds for the time FOR; S
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
 	$(GOTEST) -tags cluster -parallel 6 $(TESTFLAGS) ./test/cluster
+
+test-isolation: build ## a well-behaved service beside hostile neighbours, on a server and on a host agent
+	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/isolation
 
 test-fault: build ## power cuts, full disks, broken networks; needs root
 	$(GOTEST) -tags fault -parallel 6 $(TESTFLAGS) ./test/fault

@@ -45,6 +45,14 @@ func NewClient(addr string) *Client {
 	}}
 }
 
+// WithoutReuse returns a client that opens a connection for each request. It shows every failure,
+// whereas net/http repeats a read that fails on a reused connection.
+func (c *Client) WithoutReuse() *Client {
+	other := NewClient(c.Addr).As(c.Token)
+	other.http.Transport.(*http.Transport).DisableKeepAlives = true
+	return other
+}
+
 // CloseIdle closes idle connections.
 func (c *Client) CloseIdle() { c.http.CloseIdleConnections() }
 

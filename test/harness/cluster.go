@@ -23,6 +23,8 @@ type Options struct {
 	DataDir func(i int) string   // default: a new directory below t.TempDir
 	Prefix  func(i int) []string // command before the binary ("ip", "netns", "exec", NAME)
 	Host    func(i int) string   // default: a separate loopback address
+
+	AgentPrefix []string // command before a host agent; default: the Prefix of the first node
 }
 
 // Cluster is a set of nodes with one configuration.
@@ -77,12 +79,15 @@ func (c *Cluster) AddNode() *Node {
 }
 
 // StartHostAgent starts a host agent of the cluster, and waits until it forwards requests. The
-// agent has the Prefix of the first node, and is not one of Nodes.
+// agent is not one of Nodes.
 func (c *Cluster) StartHostAgent(name string, flags ...string) *Node {
 	c.t.Helper()
 	n := &Node{
 		Name: name, HTTP: "127.0.0.1:" + testkit.Port(c.t), DNS: "127.0.0.1:" + testkit.Port(c.t), Dir: c.t.TempDir(),
-		t: c.t, binary: Binary(c.t, c.o.Variant), prefix: c.Nodes[0].prefix,
+		t: c.t, binary: Binary(c.t, c.o.Variant), prefix: c.o.AgentPrefix,
+	}
+	if n.prefix == nil {
+		n.prefix = c.Nodes[0].prefix
 	}
 	n.Client, n.DataDir, n.LogFile = NewClient(n.HTTP), filepath.Join(n.Dir, "data"), filepath.Join(n.Dir, "log")
 	n.args = append([]string{
