@@ -28,7 +28,8 @@ type Claim struct {
 	Size int64
 	// Revoke ends the holder's work, because its capacity has just passed to a smaller owner. Set
 	// it for work that can last, such as a watch. Without it, smaller owners wait for Release. It
-	// runs under the pool's lock, so it must not block or use the pool, and never runs after Release.
+	// runs under the pool's lock, so it must not block or use the pool, and never runs after
+	// Release.
 	Revoke func()
 
 	granted chan struct{} // closed when a waiting claim gets its capacity
