@@ -26,10 +26,7 @@ func (r *Request) ReadBody(subject string, limit int) error {
 	if r.r.ContentLength > int64(limit) {
 		return apierror.TooLarge(subject, limit)
 	}
-	r.ticket.Leave() // a GET is admitted before its body
-	r.ticket.Client().AwaitBody()
-	err := r.receive(subject, limit)
-	r.ticket.Client().EndWait()
+	err := r.awaitBody(subject, limit)
 	if err != nil {
 		return err
 	}
@@ -44,16 +41,22 @@ func (r *Request) ReadBody(subject string, limit int) error {
 // bytes, r.Body has only its start, which may be empty, and LongBody has the rest.
 func (r *Request) ReadStart(limit int) (complete bool, err error) {
 	if r.r.ContentLength <= int64(limit) {
-		r.ticket.Leave() // a GET is admitted before its body
-		r.ticket.Client().AwaitBody()
-		err = r.receive("body", limit)
-		r.ticket.Client().EndWait()
+		err = r.awaitBody("body", limit)
 		if len(r.Body) <= limit && err != nil {
 			return false, err
 		}
 		r.arrived = err == nil
 	}
 	return r.arrived, r.ticket.Admit()
+}
+
+// awaitBody receives the body. Meanwhile the client counts as silent, and the request does not
+// count as in progress.
+func (r *Request) awaitBody(subject string, limit int) error {
+	r.ticket.Leave() // a GET is admitted before its body
+	r.ticket.Client().AwaitBody()
+	defer r.ticket.Client().EndWait()
+	return r.receive(subject, limit)
 }
 
 // CheckEncoding refuses a compressed body.

@@ -85,7 +85,7 @@ func (s *Server) run(rt *route, w http.ResponseWriter, hr *http.Request, refused
 	r.route = rt
 	r.r = hr
 	r.w = r.ticket.Open(w, hr, rt.Exempt)
-	if rt.Separate && (*origin)(r).Host() == "" {
+	if rt.Separate && !r.forwardedByAgent() {
 		r.ticket.Separate(rt.Pattern)
 	}
 	r.caller.Reset(s.service.Backend, &rt.action, (*origin)(r), r.ticket)
@@ -123,8 +123,11 @@ func (r *Request) serve() error {
 	if malformed == nil {
 		refusal = r.authorize()
 	}
-	if err := cmp.Or(r.admit(), malformed); err != nil {
+	if err := r.admit(); err != nil {
 		return err
+	}
+	if malformed != nil {
+		return malformed
 	}
 	if refusal != nil {
 		return r.deny(refusal)
@@ -136,6 +139,9 @@ func (r *Request) serve() error {
 	}
 	return r.runHandler()
 }
+
+// forwardedByAgent reports whether a host agent has forwarded the request.
+func (r *Request) forwardedByAgent() bool { return (*origin)(r).Host() != "" }
 
 // admit counts the request for its owner. A request with a body counts as in progress only when the
 // body has arrived. Otherwise clients that send slowly could fill the limit.

@@ -85,7 +85,7 @@ func (r *Request) Delegate(h http.Handler) error {
 	if err := r.s.delegating.Wait(r.Context(), turn); err != nil {
 		return apierror.ErrClientGone
 	}
-	defer r.s.delegating.Release(turn) // after a panic
+	defer r.s.delegating.Release(turn) // in case h panics; a second Release does nothing
 	h.ServeHTTP(w, r.r)
 	r.s.delegating.Release(turn)
 	err := r.Send(w.status, r.Header()["Content-Type"], r.Out)

@@ -51,8 +51,8 @@ type Route struct {
 	// Exempt frees a route from the limits, so that health and metrics work on an overloaded node.
 	Exempt bool
 	// Separate marks a route that a host agent calls for itself. Its requests have their own rate
-	// and share, because the programs on the host send theirs from the same address, and maybe with
-	// the same token. A forwarded request does not get them.
+	// and share. Otherwise the programs on the host could use these up, because they have the same
+	// address and maybe the same token. It has no effect on a request that an agent forwards.
 	Separate bool
 	// NoHead marks a GET that does not serve HEAD, because it streams.
 	NoHead bool

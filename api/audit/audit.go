@@ -27,8 +27,8 @@ const (
 	// maxOptional bounds the optional lines, in bytes. They do not count for maxQueue, so refused
 	// requests cannot make writes fail.
 	maxOptional = 4 << 20
-	// writeSize is about the size of one write, in bytes. A long queue thus does not make a slow
-	// file count as hanging.
+	// writeSize is about the size of one write, in bytes. With the whole queue in one write, a file
+	// that is only slow would exceed stuckAfter.
 	writeSize = 64 << 10
 	// maxAhead is the size of the queue from which WriteLong waits. A long line has at most 6 MiB,
 	// so these lines leave the second half of the queue free.
@@ -102,17 +102,18 @@ func Open(cfg Config) *Log {
 	return l
 }
 
-// Write queues a line, which ends with a newline, for the token with an id; "" = none. It does not
-// wait. If the queue is full, the line is dropped and counted. An optional line, such as one about
-// a refused request, is dropped when the token has used its share, and its loss is no Trouble.
-func (l *Log) Write(token string, line []byte, optional bool) {
+// Write queues a line, which ends with a newline. It counts for the share of a token; "" = none.
+// Write does not wait. If the queue is full, the line is dropped and counted. An optional line,
+// such as one about a refused request, is dropped when the token has used its share, and Trouble
+// does not report that.
+func (l *Log) Write(tokenID string, line []byte, optional bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	kind := &l.regular
 	fits := kind.size+len(line) <= maxQueue // Ready has checked the share
 	if optional {
 		kind = &l.optional
-		fits = kind.admits(token, len(line), maxOptional)
+		fits = kind.admits(tokenID, len(line), maxOptional)
 	}
 	if !fits {
 		l.dropped.Inc()
@@ -123,20 +124,20 @@ func (l *Log) Write(token string, line []byte, optional bool) {
 		return
 	}
 	l.queue = append(l.queue, line...)
-	kind.add(token, len(line))
+	kind.add(tokenID, len(line))
 	l.signal()
 }
 
 // WriteLong queues a line that may exceed MaxLine. appendLine appends it. WriteLong waits until the
 // queue is short, so that long lines displace no others. While the file cannot be written, it
 // returns an error if the log is required, and otherwise treats the line as optional.
-func (l *Log) WriteLong(ctx context.Context, token string, appendLine func([]byte) []byte) error {
-	for !l.appendIfShort(token, appendLine) {
+func (l *Log) WriteLong(ctx context.Context, tokenID string, appendLine func([]byte) []byte) error {
+	for !l.appendIfShort(tokenID, appendLine) {
 		if trouble := l.Trouble(); trouble != nil {
 			if l.cfg.Required {
 				return trouble
 			}
-			l.Write(token, appendLine(nil), true)
+			l.Write(tokenID, appendLine(nil), true)
 			return nil
 		}
 		if err := sleep.For(ctx, pollEvery); err != nil {
@@ -146,7 +147,7 @@ func (l *Log) WriteLong(ctx context.Context, token string, appendLine func([]byt
 	return nil
 }
 
-func (l *Log) appendIfShort(token string, appendLine func([]byte) []byte) bool {
+func (l *Log) appendIfShort(tokenID string, appendLine func([]byte) []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.regular.size >= maxAhead {
@@ -154,7 +155,7 @@ func (l *Log) appendIfShort(token string, appendLine func([]byte) []byte) bool {
 	}
 	before := len(l.queue)
 	l.queue = appendLine(l.queue)
-	l.regular.add(token, len(l.queue)-before)
+	l.regular.add(tokenID, len(l.queue)-before)
 	l.signal()
 	return true
 }
@@ -170,8 +171,8 @@ func (l *Log) signal() {
 var errSlow = errors.New("the file is too slow for the request rate")
 
 // Ready returns an error if the log is required and the line about another write might be lost.
-// The token with the most lines in the queue gets it first.
-func (l *Log) Ready(token string) error {
+// As the queue fills, the token with the most bytes in it is refused first.
+func (l *Log) Ready(tokenID string) error {
 	if l == nil || !l.cfg.Required {
 		return nil
 	}
@@ -180,7 +181,7 @@ func (l *Log) Ready(token string) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.regular.admits(token, 0, maxQueue/2) {
+	if !l.regular.admits(tokenID, 0, maxQueue/2) {
 		return l.explain(errSlow)
 	}
 	return nil

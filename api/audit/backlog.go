@@ -10,16 +10,16 @@ type backlog struct {
 }
 
 // admits reports whether n more bytes are within a token's share of limit.
-func (b *backlog) admits(token string, n, limit int) bool {
-	held := b.queued[token] + b.writing[token]
+func (b *backlog) admits(tokenID string, n, limit int) bool {
+	held := b.queued[tokenID] + b.writing[tokenID]
 	return fair.MayGrow(int64(held+n), int64(limit-b.size-n))
 }
 
-func (b *backlog) add(token string, n int) {
+func (b *backlog) add(tokenID string, n int) {
 	if b.queued == nil {
 		b.queued = make(map[string]int)
 	}
-	b.queued[token] += n
+	b.queued[tokenID] += n
 	b.size += n
 }
 

@@ -57,7 +57,7 @@ type filter struct {
 	steps      int  // that are left for the current attempt
 	keys       int  // of the current element
 	longest    int  // the length of the longest list or map in the current evaluation
-	tested     int  // bytes since the last pause
+	tested     int  // bytes since the request last gave up its turn
 	costly     bool // an element has needed a second attempt
 }
 
@@ -203,7 +203,7 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 	if f == nil {
 		return true, nil
 	}
-	if err := f.pause(len(element)); err != nil {
+	if err := f.yield(len(element)); err != nil {
 		return false, err
 	}
 	f.steps = min(f.steps, usualSteps) + stepsPerByte*len(element)
@@ -235,9 +235,10 @@ func (f *filter) takes(element []byte) (takes bool, err error) {
 // bytesPerTurn is the size of the elements that a filter tests before other requests get a turn.
 const bytesPerTurn = 256 << 10
 
-// pause precedes the test of n bytes. A request gives up its turn when it sends, but a filter that
-// matches nothing would keep the turn for the whole registry.
-func (f *filter) pause(n int) error {
+// yield counts n bytes that are about to be tested, and gives up the request's turn after each
+// bytesPerTurn. A request also does that when it sends, but a filter that matches nothing would
+// keep the turn for the whole registry.
+func (f *filter) yield(n int) error {
 	ctx := f.c.Context()
 	f.tested += n
 	if f.tested < bytesPerTurn {

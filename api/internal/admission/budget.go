@@ -10,8 +10,8 @@ import (
 )
 
 // budget is an amount of memory, in bytes, that requests share. When it is exhausted, it revokes
-// the claims of silent clients, and then those of the largest owner. Unlike those of a fair.Pool,
-// its claims can grow and exceed it. It is safe for concurrent use.
+// the claims of silent clients, and then those of the largest owner. It is no fair.Pool, because
+// its claims can grow, and together can exceed its size. It is safe for concurrent use.
 type budget struct {
 	size int64
 
@@ -107,7 +107,7 @@ func (c *claim) take(n int64, p policy) bool {
 		return b.takeWithin(b.size, c, n, 0)
 	case overdraw:
 		return b.takeWithin(2*b.size, c, n, 0)
-	default:
+	default: // force
 		b.revokeSilent(c, n)
 		b.add(c, n)
 		c.forced = true
@@ -186,7 +186,7 @@ func (b *budget) queueOf(c *claim) *fair.Queue[*claim] {
 	return &b.queue
 }
 
-// dequeue reports whether the claim was waiting.
+// dequeue removes a claim from its queue, and reports whether it was waiting.
 func (b *budget) dequeue(c *claim) bool { return b.queue.Remove(c) || b.lowQueue.Remove(c) }
 
 // grant gives memory to the claims that wait, as far as the budget allows.
@@ -305,7 +305,8 @@ func (b *budget) add(c *claim, n int64) {
 	b.held.Add(c, c.owner, n)
 }
 
-// drop must be the last use of the claim: without bytes, it can be reset for another request.
+// drop returns the bytes of a claim. The caller must not use the claim afterwards: once it has no
+// bytes, its ticket can reset it for another request without taking mu.
 func (b *budget) drop(c *claim) {
 	b.held.Remove(c)
 	c.bytes.Store(0)

@@ -54,8 +54,9 @@ func (i *interrupter) interrupt(cause error) bool {
 	return true
 }
 
-// evict interrupts a request that must release its resources now. It reports whether the caller
-// must also cut off the client, because the request is not in a wait that has just ended.
+// evict interrupts a request that must release its resources now. An interrupt cannot end a request
+// that is working, or is blocked on its client. evict then returns true, and the caller must cut
+// off the client.
 func (i *interrupter) evict(client Client, cause error) (cut bool) {
 	wasWaiting := i.interrupt(cause)
 	return !wasWaiting || client.awaited()

@@ -16,20 +16,20 @@ type Ticket struct {
 	pools *Pools
 	// Other goroutines revoke claims, so Close must not overwrite these with the rest.
 	buffers, decoded, retained claim
-	inFlight, waiting, turn    place
+	inFlight, waiting, turn    poolSlot
 	ticketState
 }
 
-// place is a ticket's claim of one unit of a pool.
-type place struct {
+// poolSlot is a ticket's slot in a pool that counts requests.
+type poolSlot struct {
 	pool  *fair.Pool
 	claim fair.Claim
 	taken bool
 }
 
-// take takes the place unless the ticket has it. An owner beyond its share gets refusal, or waits
-// if that is nil.
-func (p *place) take(t *Ticket, refusal error) (err error) {
+// take takes the slot unless the ticket has it. If the pool is full and the owner has used its
+// share, take returns refusal. With a nil refusal it waits instead.
+func (p *poolSlot) take(t *Ticket, refusal error) (err error) {
 	if p.taken {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (p *place) take(t *Ticket, refusal error) (err error) {
 	return nil
 }
 
-func (p *place) release() {
+func (p *poolSlot) release() {
 	if p.taken {
 		p.taken = false
 		p.pool.Release(&p.claim)
@@ -119,14 +119,15 @@ func (t *Ticket) Owner() fair.Owner { return t.owner }
 func (t *Ticket) Client() Client { return t.client }
 
 // SetToken makes the request count for a verified token. Until then it counts as one without a
-// token. Call it before Accept, or such callers could get the request refused.
+// token. Call it before Accept, or a flood of requests without a token could get it refused.
 func (t *Ticket) SetToken(id string) {
 	t.owner.Group = id
 	t.updateOwner()
 }
 
-// Separate makes the request count apart from the other kinds of requests from its address. They
-// still divide the share of their token. Call it before Accept. The client must not choose kind.
+// Separate makes the requests of one kind an owner of their own, as if they came from another
+// address. So they have their own rate, and their own part of their token's share. Call it before
+// Accept. kind must not come from the client, which could otherwise invent owners.
 func (t *Ticket) Separate(kind string) {
 	t.owner.Member += " " + kind
 	t.updateOwner()
@@ -170,9 +171,9 @@ func (t *Ticket) Admit() error {
 // in progress cannot be revoked.
 func (t *Ticket) Leave() { t.inFlight.release() }
 
-// OnRevoke names the function that ends the request's wait or job, until stop is called. The pools
-// call it with an error for the client when the request must give way to a smaller owner. It must
-// not block.
+// OnRevoke registers the function that ends the request's wait or job, until stop is called. The
+// pools call it with an error for the client when the request must give way to a smaller owner. It
+// must not block.
 func (t *Ticket) OnRevoke(end context.CancelCauseFunc) (stop func()) {
 	previous := t.waits.swap(end)
 	return func() { t.waits.swap(previous) }

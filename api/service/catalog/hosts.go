@@ -46,7 +46,7 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 	if err := request.Require(c, onHost(name)); err != nil {
 		return wire.HostState{}, err
 	}
-	c.IdempotencyKey = "" // a request may have several entries
+	c.IdempotencyKey = "" // further entries would get the result of the first one
 	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
 		return wire.HostState{Alive: true, Version: in.Version}, err
 	}
@@ -267,7 +267,8 @@ func setHostCheck(e *registry.Edit, n *record.Node, check *record.Check) error {
 }
 
 func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *record.Service) error {
-	// Every reader knows the id of a host, so another agent may use it at another address.
+	// The id of a host is no secret, so another agent may have taken over the node with the same
+	// id. A delayed change of the former agent must not place its instance at the new address.
 	if in.InheritsAddress && in.Address != "" && in.Address != n.Address {
 		return hostConflict("host %q is not registered with the address %.100q: renew its lease first", n.Name, in.Address)
 	}

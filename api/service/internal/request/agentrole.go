@@ -17,7 +17,7 @@ type Agent interface {
 	// State returns the newest state of the host's registry.
 	State() *registry.State
 	// Identify returns the permissions for a secret, which may be empty. It asks a server unless it
-	// has done so within maxAge. Without a response before ctx ends, it returns the last ones.
+	// has done so within maxAge. If no server responds before ctx ends, it returns the cached ones.
 	Identify(ctx context.Context, secret string, maxAge time.Duration) (*acl.Identity, error)
 	// HasDefaultToken reports whether the empty secret stands for a token.
 	HasDefaultToken() bool
@@ -28,7 +28,8 @@ const IdentityAge = 30 * time.Second
 
 type agentRole struct{ agent Agent }
 
-// credential is the secret of a request on a host agent, with which the agent asks again.
+// credential is the secret of a request on a host agent. The request keeps it, so that the agent
+// can ask the servers whether the token is still valid.
 type credential struct {
 	agent  Agent
 	secret string
@@ -94,8 +95,9 @@ func (agentRole) supervise(ctx context.Context, l *longRequests) {
 	}()
 }
 
-// byCredential returns the requests whose tokens an agent must review. It leaves a forwarded watch
-// to its server while the client keeps up, or every host with an idle watch would poll.
+// byCredential returns the requests whose tokens an agent must review. It omits a forwarded watch
+// whose client reads its events, because the server ends that one. Otherwise every host with an
+// idle watch would poll the servers.
 func (l *longRequests) byCredential() map[credential][]*longRequest {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,5 +147,6 @@ func ReplaceIdentity(c *Caller, who *acl.Identity) error {
 	return Check(c, c.required)
 }
 
-// RelayWatch declares that the response is a watch of a server, which ends it with its token.
+// RelayWatch declares that the response is a forwarded watch, which its server ends when the token
+// does.
 func (c *Caller) RelayWatch() { c.source.remoteWatch = true }

@@ -251,7 +251,8 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 	return Require(c, p.For(name))
 }
 
-// countForToken lets a request that needs no token use the share of the one that it has anyway.
+// countForToken is for a route that needs no token. If the request has a valid one, it counts for
+// that token's share.
 func (c *Caller) countForToken() {
 	secret := c.origin.Secret()
 	if secret == "" {
