@@ -46,7 +46,9 @@ func NewResolver(cfg Config, discovery catalog.Discovery) func(ctx context.Conte
 		resp := q.failure()
 		pools.run(ctx, q, func() { resp = h.respond(q) })
 		answer, err := resp.Pack()
-		if err != nil { // because of a recursor's record; an agent would take an error for a failed server
+		if err != nil {
+			// A recursor has sent a record that cannot be encoded. After an HTTP error the agent
+			// would consider this server as failed.
 			return q.failure().Pack()
 		}
 		return answer, nil
@@ -83,7 +85,8 @@ func (f *forwarder) respond(q *query) *wire.Msg {
 	ctx, cancel := context.WithTimeout(q.ctx, forwardTimeout)
 	defer cancel()
 	resp, err := f.ask(ctx, q)
-	for errors.Is(err, fair.ErrShare) { // so a burst for one service is only delayed
+	// A query that has lost its slot waits for another, so a burst for one service is only delayed.
+	for errors.Is(err, fair.ErrShare) {
 		resp, err = f.ask(ctx, q)
 	}
 	if err != nil {
@@ -118,8 +121,9 @@ func (f *forwarder) ask(ctx context.Context, q *query) (*wire.Msg, error) {
 	return resp, nil
 }
 
-// learnZone finds the domain from a name in it, unless it is known. The domain is the shortest
-// suffix of the name for which the servers are the authority.
+// learnZone finds the domain from a name in it, unless it is known. An agent has no option for the
+// domain, but ownerOf needs it. It is the shortest suffix of the name for which the servers are the
+// authority.
 func (f *forwarder) learnZone(ctx context.Context, name string) {
 	if inZone(f.domain(), name) {
 		return

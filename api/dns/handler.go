@@ -42,7 +42,7 @@ func NewHandler(ctx context.Context, cfg Config, discovery catalog.Discovery) wi
 
 // responder is a handler or a forwarder.
 type responder interface {
-	// domain returns the domain, as in messages.
+	// domain returns the domain with its final dot, such as "consul.".
 	domain() string
 	// respond returns the response to a query, of at most its size.
 	respond(*query) *wire.Msg
@@ -102,7 +102,7 @@ func (h *handler) respond(req *query) *wire.Msg {
 		resp.Rcode = wire.RcodeBadVers
 	case !inZone(h.zone, q.Name):
 		h.recursors.resolve(req, resp)
-		h.replaceOwn(req, resp)
+		h.replaceZoneRecords(req, resp)
 	case q.Qclass != wire.ClassINET && q.Qclass != wire.ClassANY:
 		resp.Rcode = wire.RcodeRefused
 	default:
@@ -139,7 +139,7 @@ func (h *handler) resolve(req *query, resp *wire.Msg) {
 		return
 	}
 	rest := &wire.Msg{Answer: h.recursors.records(req, outside, q.Qtype)}
-	h.replaceOwn(req, rest)
+	h.replaceZoneRecords(req, rest)
 	resp.Answer = append(resp.Answer, rest.Answer...)
 }
 
@@ -171,10 +171,10 @@ func (h *handler) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside s
 	return r.outside
 }
 
-// replaceOwn replaces the records for names in the domain that a recursor has sent with those of
-// the catalog. Otherwise the target of one service's alias could put a false address for another
-// service into the caches of clients.
-func (h *handler) replaceOwn(req *query, got *wire.Msg) {
+// replaceZoneRecords is for the response of a recursor. It replaces the records for names in the
+// domain with those of the catalog. Otherwise the target of one service's alias could put a false
+// address for another service into the caches of clients.
+func (h *handler) replaceZoneRecords(req *query, got *wire.Msg) {
 	inDomain := func(rr wire.RR) bool { return inZone(h.zone, rr.Header().Name) }
 	got.Ns = slices.DeleteFunc(got.Ns, inDomain)
 	got.Extra = slices.DeleteFunc(got.Extra, inDomain)

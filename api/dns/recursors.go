@@ -97,7 +97,7 @@ func (r *recursors) ask(req *query, q wire.Question, unchecked, do, udp bool) (*
 			errs = append(errs, errors.New("a response to another question"))
 		case got.Rcode == wire.RcodeServerFailure || got.Rcode == wire.RcodeRefused:
 			errs = append(errs, errors.New(wire.RcodeToString[got.Rcode]))
-		case got.Rcode >= wire.RcodeBadVers: // a client without EDNS could not get it
+		case got.Rcode >= wire.RcodeBadVers: // such a code cannot be sent to a client without EDNS
 			errs = append(errs, errors.New("an error of EDNS"))
 		default:
 			return got, nil

@@ -16,8 +16,8 @@ import (
 // shared among the services that are asked for, and only then among the clients.
 
 const (
-	// freeWork is how much work a query may do without a turn. Visiting an instance counts 1, and
-	// about a microsecond. A response of 1232 bytes needs up to 77 instances.
+	// freeWork is how much work a query may do without a turn. The unit is the visit of one usual
+	// instance, which takes about a microsecond. A response of 1232 bytes has up to 77 instances.
 	freeWork = 256
 	// turnTimeout bounds the wait for a turn. By then the client has asked again.
 	turnTimeout = 2 * time.Second
@@ -45,7 +45,7 @@ func ownerOf(req *wire.Msg, zone, client string) fair.Owner {
 	}
 	name := req.Question[0].Name
 	if !inZone(zone, name) {
-		// Names such as a.example.com and b.example.com usually hang together.
+		// If the name servers of example.com hang, all names below it do. So they have one owner.
 		domain, _ := wire.PrevLabel(name, 2)
 		return fair.Owner{Group: "outside", Member: client + " " + strings.ToLower(name[domain:])}
 	}
