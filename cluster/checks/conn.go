@@ -39,7 +39,7 @@ var (
 	errNoSlots     = errors.New("no memory is free for the response")
 )
 
-// reserveFunc reports whether a run may use this many bytes of memory in all.
+// reserveFunc raises the memory of a run to a total in bytes, and reports whether it has succeeded.
 type reserveFunc func(memory int64) bool
 
 // reserveKey is the context key of a run's reserveFunc.
@@ -49,7 +49,11 @@ type reserveKey struct{}
 func (r *probe) charge(memory int64) error {
 	total := r.memory.Add(memory)
 	reserve, ok := r.ctx.Value(reserveKey{}).(reserveFunc)
-	if ok && !reserve(total) {
+	if !ok {
+		return nil
+	}
+	reserved := reserve(total)
+	if !reserved {
 		return errNoSlots
 	}
 	return nil
@@ -110,7 +114,8 @@ func (r *probe) openNameServer(ctx context.Context, network, addr string) (net.C
 // open returns a connection that ends with the run. With secure it completes a TLS handshake, in
 // which it offers the protocols.
 func (r *probe) open(addr string, secure bool, protocols ...string) (net.Conn, error) {
-	if r.connections.Add(1) > 1+maxRedirects { // HTTP/2 repeats a request that the target refuses
+	opened := r.connections.Add(1)
+	if opened > 1+maxRedirects { // HTTP/2 repeats a request that the target refuses
 		return nil, errConnections
 	}
 	if err := r.charge(connectionCost); err != nil {

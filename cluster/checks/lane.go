@@ -19,8 +19,8 @@ const (
 // task that waits has no goroutine, because there can be 400,000. The runner's lock guards it.
 type lane struct {
 	slots int64
-	// revokes says whether a run of a larger owner is ended to make room. If not, the smaller owner
-	// gets the next slot that is released.
+	// revokes says whether a run of a larger owner is ended to free its slots. If not, the smaller
+	// owner gets the next slot that is released.
 	revokes bool
 	running fair.Set[*task]
 	waiting fair.Queue[*task]
@@ -40,11 +40,12 @@ func (l *lane) remove(t *task) {
 	l.serve()
 }
 
-// serve starts the tasks that wait, as far as there is room.
+// serve starts the tasks that wait, as long as they get their slots.
 func (l *lane) serve() {
 	for l.waiting.Len() > 0 {
 		t := l.waiting.Next(&l.running)
-		if !l.take(t, t.slots) {
+		taken := l.take(t, t.slots)
+		if !taken {
 			return
 		}
 		l.waiting.Served(t)
@@ -77,8 +78,9 @@ func (l *lane) take(t *task, slots int64) bool {
 	return true
 }
 
-// newest returns the newest run in the group of o. Runs of owners that hold less than o do not
-// count. So the oldest runs reach their timeouts even if each belongs to another service.
+// newest returns the run to revoke: the newest one of o, or of another owner in its group that
+// holds as much. Among equal owners, Victim chooses the one with the oldest run. If each service
+// has one run, revoking that would keep all of them from reaching their timeouts.
 func (l *lane) newest(o fair.Owner) *task {
 	newest := l.running.Newest(o)
 	for t := range l.running.All() {

@@ -89,8 +89,8 @@ func (p *prober) run(ctx context.Context, c *record.Check) result {
 	return critical(fmt.Sprintf("nodes do not run checks of kind %d", c.Kind))
 }
 
-// transport returns the transport of a run. Its dials ignore their contexts, with which they would
-// outlive their request.
+// transport returns the transport of a run. It dials with the context of the run, because the one
+// that net/http passes lets a dial and a TLS handshake outlive their request.
 func (r *probe) transport(protocols ...string) *http.Transport {
 	return &http.Transport{
 		Proxy: nil, // the check tests the service, not this node's proxy

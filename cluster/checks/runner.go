@@ -86,9 +86,9 @@ type home struct {
 	heartbeats bool
 }
 
-// Start waits until the node is ready, follows the state and runs its checks. Each of its three
-// lanes has the number of slots, which is limited to the range from 64 to 512.
-// Metrics are registered with reg if it is not nil.
+// Start waits until the node is ready, follows the state and runs its checks. slots is the size of
+// each of the three lanes, and is clamped to the range from 64 to 512. Metrics are registered with
+// reg if it is not nil.
 func Start(node Node, log hclog.Logger, slots int, reg prometheus.Registerer) (*Runner, error) {
 	r := newRunner(node, log, slots, newProber().run)
 	var err error

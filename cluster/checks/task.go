@@ -75,7 +75,9 @@ func (t *task) nextLane() *lane {
 // is replicated, which bounds the results that wait.
 func (t *task) start() {
 	ctx, cancel := context.WithCancel(t.r.ctx)
-	t.cancel, t.started, t.needs = cancel, time.Now(), 1
+	t.cancel = cancel
+	t.started = time.Now()
+	t.needs = 1
 	t.r.wg.Go(func() {
 		res, ok := t.probe(ctx)
 		if ok {
@@ -106,7 +108,8 @@ func (t *task) finish(complete bool) {
 }
 
 // reserve gives the run of ctx the slots for an amount of memory. If there are none, it ends the
-// run, and the next one starts with more. Runs that waited while they hold slots could deadlock.
+// run, and the next one starts with more. It does not wait, because runs that hold slots and wait
+// for more could deadlock.
 func (t *task) reserve(ctx context.Context, memory int64) bool {
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
@@ -117,7 +120,8 @@ func (t *task) reserve(ctx context.Context, memory int64) bool {
 	if t.needs <= t.slots {
 		return true
 	}
-	if t.lane.take(t, t.needs-t.slots) {
+	taken := t.lane.take(t, t.needs-t.slots)
+	if taken {
 		t.slots = t.needs
 		return true
 	}
@@ -127,7 +131,7 @@ func (t *task) reserve(ctx context.Context, memory int64) bool {
 	return false
 }
 
-// leaveQuickLane moves the run of ctx to the lane of a slow check. If that has no room, it ends the
+// leaveQuickLane moves the run of ctx to the lane of a slow check. If that is full, it ends the
 // run, and the next one waits there.
 func (t *task) leaveQuickLane(ctx context.Context) {
 	t.r.mu.Lock()
@@ -135,9 +139,11 @@ func (t *task) leaveQuickLane(ctx context.Context) {
 	if ctx.Err() != nil || t.lane != &t.r.quick {
 		return
 	}
-	t.slow, t.slots = true, t.needs
+	t.slow = true
+	t.slots = t.needs
 	next := t.nextLane()
-	if !next.admit(t, t.slots) {
+	admitted := next.admit(t, t.slots)
+	if !admitted {
 		t.cancel()
 		return
 	}
@@ -150,7 +156,8 @@ func (t *task) probe(ctx context.Context) (result, bool) {
 	if !t.r.connected() {
 		return result{}, false
 	}
-	began, timeout := time.Now(), time.Duration(t.check.Timeout)
+	began := time.Now()
+	timeout := time.Duration(t.check.Timeout)
 	if timeout > slowRun {
 		timer := time.AfterFunc(slowRun, func() { t.leaveQuickLane(ctx) })
 		defer timer.Stop()
