@@ -25,8 +25,8 @@ func (c *Client) ExchangeDNS(ctx context.Context, query []byte, udpSize int) ([]
 	brief.timeout = dnsTimeout
 	brief.failFast = true
 	brief.maxResponse = math.MaxUint16
-	// A query that hangs at a recursor times out at every node. So other calls follow this one to
-	// another node only if that one answers.
+	// A query that hangs at a recursor times out at every node, although none has failed. So the
+	// query changes the client's current node only if it gets an answer.
 	first := c.current.Load()
 	brief.current = new(atomic.Uint32)
 	brief.current.Store(first)

@@ -16,8 +16,9 @@ func (c *Client) WithToken(secret string) *Client {
 	return &other
 }
 
-// WithConnectionsOf returns a client with the settings and the current address of c, and the
-// connections of another client. The requests of c cannot occupy those.
+// WithConnectionsOf returns a client with the settings and the current address of c that uses the
+// connections of another client. So its requests do not compete with those of c for a connection.
+// It is for the host agent.
 func (c *Client) WithConnectionsOf(owner *Client) *Client {
 	other := *c
 	other.http, other.transport = owner.http, owner.transport

@@ -102,7 +102,7 @@ func findMember(ctx context.Context, c *client.Client, clusterID string, p clien
 // memberAt returns a client for address if the member with these ids responds there.
 func memberAt(ctx context.Context, c *client.Client, address, clusterID, id string) (*client.Client, error) {
 	if address == "" {
-		return nil, errors.New("it has not reported its API address yet")
+		return nil, errors.New("it has not reported its API address yet: start it, and wait until it has joined")
 	}
 	node, err := c.Node(address)
 	if err != nil {

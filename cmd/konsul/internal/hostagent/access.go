@@ -105,7 +105,8 @@ func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duratio
 // outlasts reports whether an identity is still used after its lookup has failed.
 func (id identity) outlasts(err error, maxAge time.Duration) bool {
 	if errors.Is(err, client.ErrOverloaded) {
-		// The holder of a deleted token can cause this error, by exceeding the rate of its lookups.
+		// The holder of a deleted token can cause this error by exceeding the rate of its lookups.
+		// So the error must not keep a token valid for longer than usual.
 		return id.Token == nil || (maxAge > 0 && time.Since(id.at) < catalog.IdentityAge)
 	}
 	return unreachable(err) || maxAge > 0
@@ -133,14 +134,17 @@ func (a *Agent) lookUpOnce(ctx context.Context, owner fair.Owner, secret string,
 	if err := ids.lookups.Wait(ctx, slot); err != nil {
 		return nil, err
 	}
-	if _, err := a.syncer.status(); unreachable(err) { // since this request began to wait
+	// The servers may have failed during the wait.
+	if _, err := a.syncer.status(); unreachable(err) {
 		ids.lookups.Release(slot)
 		return nil, err
 	}
 	done := make(chan singleflight.Result, 1)
 	go func() {
 		defer ids.lookups.Release(slot)
-		done <- <-ids.inFlight.DoChan(string(key[:]), func() (any, error) { return a.askServers(a.running, secret, key) })
+		ask := func() (any, error) { return a.askServers(a.running, secret, key) }
+		who, err, _ := ids.inFlight.Do(string(key[:]), ask)
+		done <- singleflight.Result{Val: who, Err: err}
 	}()
 	select {
 	case result := <-done:

@@ -125,7 +125,8 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	if err != nil {
 		return nil, err
 	}
-	forLease, err := client.New(cfg.Servers) // programs may leave no port for a new connection
+	// The syncer keeps its own connection, because forwarded requests can use up the local ports.
+	forSyncer, err := client.New(cfg.Servers)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +138,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.syncer = &syncer{
-		store: a.store, servers: a.servers.WithConnectionsOf(forLease), tokens: &a.tokens, log: a.log,
+		store: a.store, servers: a.servers.WithConnectionsOf(forSyncer), tokens: &a.tokens, log: a.log,
 		local: map[ref]local{}, refused: map[ref]refusal{}, ended: make(chan struct{}),
 		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}

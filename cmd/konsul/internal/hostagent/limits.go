@@ -54,6 +54,8 @@ func (u *usage) check(before *usage) error {
 	return apierror.New("limit_reached", "a host has at most %d instances and checks of its node, with %d bytes: deregister some", catalog.MaxHostRecords, maxDefinitions)
 }
 
+// fits reports whether each owner that has grown stays within the limit and its part of the
+// reserve. A change that does not increase the total always fits.
 func fits(before, after *fair.Set[ref], limit int64) bool {
 	if after.Size() <= max(limit, before.Size()) {
 		return true

@@ -98,15 +98,17 @@ func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error
 	}
 	err := s.sendWith(ctx, first, change)
 	if first != second && (denied(err) || errors.Is(err, client.ErrOverloaded)) {
-		if again := s.sendWith(ctx, second, change); !denied(again) {
+		again := s.sendWith(ctx, second, change)
+		if !denied(again) {
 			return again
 		}
 	}
 	return err
 }
 
-// sendWith sends a change with one token. All owners share the rate of the agent's token, so a
-// change keeps its turn while that rate is exceeded. For any other token the others do not wait.
+// sendWith sends a change with one token. If the agent's own token is refused as overloaded, it
+// repeats the change for up to retryEvery: all owners share that token's rate, so the next change
+// would fail, too. With any other token it returns at once, so that other owners do not wait.
 func (s *syncer) sendWith(ctx context.Context, secret string, change wire.HostChange) error {
 	shared := secret == s.tokens.Load().Agent
 	for begin := time.Now(); ; {

@@ -341,7 +341,9 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	}
 	known := s.catalog
 	s.catalog = map[ref]copied{}
-	// Instances from elsewhere can fill the list. The agent must still remove its own ones.
+	// The list is cut if other callers have registered many instances on this node. An instance
+	// that the agent has sent may then be missing from it, but must still be removed when it is
+	// deregistered.
 	if len(state.Records.Instances) >= catalog.MaxListedInstances {
 		for of := range s.local {
 			if have, exists := known[of]; exists && !of.check {
