@@ -90,7 +90,8 @@ func (h *httpClient) do(req *http.Request, ip string) (*http.Response, error) {
 		c.Transport = outbound.Transport(t)
 	}
 	resp, err := c.Do(req)
-	// The error has the parsed certificates, and the callers keep an error for each address.
+	// Drop the parsed certificates from the error. They can take megabytes, and the callers keep an
+	// error for each address.
 	var untrusted *tls.CertificateVerificationError
 	if errors.As(err, &untrusted) {
 		*untrusted = tls.CertificateVerificationError{Err: errors.New(untrusted.Err.Error())}

@@ -24,12 +24,13 @@ func withinQuota(h handler) handler {
 	}
 }
 
-// fits reports whether the registry may grow as an entry has made it. Up to the quota any owner may
-// grow. A reserve of an eighth follows for small owners, so that the owner that has filled the
-// quota does not lock them out.
+// fits reports whether the growth that an entry has caused is allowed. Up to the quota any owner
+// may grow. Beyond it there is a reserve of an eighth for small owners, so that the owner that has
+// filled the quota does not lock them out.
 //
-// Maintenance is open to large owners, and the token of a fleet can create any number of small
-// nodes. So maintenance ends at half of the reserve, and nodes at three quarters.
+// Two kinds of entries could still use up the reserve, so they get only a part of it. Maintenance,
+// which even the largest service may enter, gets the first half (tx.reserve). Nodes get three
+// quarters, because the token of a fleet can create any number of small ones.
 func fits(tx *entryTx, grown mvcc.Growth) bool {
 	if tx.quota == 0 || uint64(grown.Total) <= tx.quota+tx.reserve {
 		return true

@@ -139,7 +139,8 @@ func mayRetry(err error) bool {
 }
 
 // maxForwardedBytes bounds the large commands for which a follower awaits the leader's response.
-// All its writes and reads use one connection, and would wait behind more.
+// All its requests use one connection, so more large commands would delay its reads and small
+// writes.
 const maxForwardedBytes = 2 * maxBatchBytes
 
 func (s *Store) tryApply(ctx context.Context, data []byte) (*command.Result, error) {
@@ -218,7 +219,8 @@ func (s *Store) admitProposal(p *proposal) error {
 	if restore.Pending(s.fsm, s.raft) {
 		return fmt.Errorf("%w: a restore is being completed", ErrNotReady)
 	}
-	if !s.queue.reserve(p) {
+	reserved := s.queue.reserve(p)
+	if !reserved {
 		return errQueueFull
 	}
 	// Checked after admission: Shutdown first refuses new work and then waits for admitted

@@ -13,7 +13,8 @@ const (
 	maxBatchBytes = 4 << 20
 	// batchApplyTime is how long applying a batch should take at most.
 	batchApplyTime = 100 * time.Millisecond
-	// minBatch proposals share the costs of a batch even if the engine is slow.
+	// minBatch is the lowest limit of a batch, so that proposals share a sync of the log even if
+	// the engine is slow.
 	minBatch = 16
 )
 

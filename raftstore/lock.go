@@ -21,7 +21,7 @@ const (
 	contenderBytes = 4 << 10
 )
 
-var errContenderShare = fmt.Errorf("%w: this caller has used its share of the leader's queue", ErrOverloaded)
+var errContenderShare = fmt.Errorf("%w: this caller has used its share of the leader's queue for locks: wait for fewer locks at a time", ErrOverloaded)
 
 // lockWaiters admits more than maxContenderBytes, so that the request of a small owner reaches the
 // handler while the queue is full.

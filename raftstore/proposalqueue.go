@@ -27,7 +27,7 @@ func errWaitedTooLong(ctx context.Context) error {
 // proposal is one command on its way through raft.
 type proposal struct {
 	data []byte
-	// localOwner is set unless remote is; see owner.
+	// localOwner is the owner of a proposal from this node. A forwarded one has it in remote.
 	localOwner fair.Owner
 	// step leaves proposalWaiting once: either the proposal queue takes the proposal, or its caller
 	// abandons it and it never reaches raft.
@@ -95,7 +95,8 @@ func newProposalQueue(n *node) *proposalQueue {
 // returns false if the owner of p has reached its share.
 func (q *proposalQueue) reserve(p *proposal) bool {
 	size := int64(len(p.data))
-	if q.slots.reserve(size) {
+	reserved := q.slots.reserve(size)
+	if reserved {
 		return true
 	}
 	q.mu.Lock()

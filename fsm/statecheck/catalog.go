@@ -27,7 +27,7 @@ func checkNode(_ *checker, r snapshot.Record, id []byte, m proto.Message) error 
 
 func checkUserEvent(_ *checker, r snapshot.Record, slot []byte, m proto.Message) error {
 	e := m.(*record.UserEvent)
-	if len(slot) == 0 {
+	if len(slot) == 0 { // the order of the slots
 		if len(e.Slots) != len(e.Owners) || len(e.Slots) > command.MaxUserEvents {
 			return fmt.Errorf("the events have %d slots and %d owners", len(e.Slots), len(e.Owners))
 		}

@@ -22,8 +22,10 @@ const (
 	// structure of 700. A file in a listing has up to 30.
 	maxTags = 40 * pageSize
 	// maxFiles bounds the files of one listing. A week with an increment every second has 604,800.
-	// A file counts once more for each listedSize bytes of its name and its ETag.
-	maxFiles, listedSize = 700_000, 256
+	maxFiles = 700_000
+	// listedSize makes maxFiles a bound of memory: a file counts once more for each listedSize
+	// bytes of its name and its ETag.
+	listedSize = 256
 )
 
 var errLongListing = fmt.Errorf("%w: the listing has more than %d files: move old backups to another prefix, and lower backup.keep", outbound.ErrTooMuch, maxFiles)

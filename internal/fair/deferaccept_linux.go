@@ -6,8 +6,8 @@ import (
 )
 
 // DeferAccept makes the kernel keep each new connection of l until its first bytes arrive, or for
-// about a second. The owner of a connection is unknown before these bytes, so a flood from the same
-// address could displace it.
+// about a second. Before these bytes a server cannot know the token of a connection, so a flood
+// from the same address could displace it.
 func DeferAccept(l net.Listener) {
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {

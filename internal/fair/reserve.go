@@ -1,9 +1,10 @@
 package fair
 
 // MayGrow is the rule for a pool that can neither revoke capacity nor wait for it, such as one of
-// stored records. Such a pool keeps a reserve beyond its limit. MayGrow reports whether an owner
-// may take a part of the reserve, after which it holds held in all and free remains.
+// stored records. It reports whether an owner may take more. held is the amount that the owner
+// would then have, and free the capacity that would remain.
 //
 // An owner may hold four times as much as remains. So the largest owner is refused first, and it
-// leaves a quarter of its own amount to smaller ones. The factor is part of the log's format.
+// leaves a quarter of its own amount to smaller ones. The state machine applies this rule, so
+// another factor needs a new format of the log.
 func MayGrow(held, free int64) bool { return held <= 4*free }

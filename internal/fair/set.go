@@ -74,8 +74,8 @@ func (s *Set[T]) Held(o Owner) (member, group int64) {
 	return s.members[o].total(), s.groups[o.Group].total()
 }
 
-// Compare returns the amounts that decide between two owners: those of their groups, or their own
-// if they are in one group.
+// Compare returns the amounts that decide which of two owners is larger: those of their groups, or
+// their own if they are in one group.
 func (s *Set[T]) Compare(a, b Owner) (ofA, ofB int64) {
 	if a.Group != b.Group {
 		return s.groups[a.Group].total(), s.groups[b.Group].total()

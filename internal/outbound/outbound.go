@@ -1,6 +1,9 @@
 // Package outbound bounds what the remote end of a connection can send. A limit on the body of a
 // response is not enough: certificates, headers and redirects arrive before it. Certificates cost
 // the most, because crypto/tls accepts 256 KiB of them and parses them before it verifies them.
+//
+// It is mostly for the connections that a node opens. Listeners use it for the certificates of
+// their clients.
 package outbound
 
 import (

@@ -46,20 +46,20 @@ func redirects(old, n *record.Node) bool {
 // MoveInstances gives the address of a node to the instances that have inherited an earlier one. If
 // those are more than limit, it moves only that many and returns true; a later edit can continue.
 func (e *Edit) MoveInstances(n *record.Node, limit int) (more bool) {
-	isBehind := func(s *record.Service) bool { return s.GetInheritsAddress() && OwnAddress(s, n) != "" }
+	hasOldAddress := func(s *record.Service) bool { return s.GetInheritsAddress() && OwnAddress(s, n) != "" }
 	for in := range e.state.InstancesOn(n.Id) {
-		if !isBehind(in.Service) {
+		if !hasOldAddress(in.Service) {
 			continue
 		}
 		if limit == 0 {
 			more = true
 			break
 		}
-		e.storedInstance(in.Service)
+		e.storedInstance(in.Service) // adds it to e.instances
 		limit--
 	}
 	for _, c := range e.instances {
-		if keys.SameName(c.Node, n.Id) && isBehind(c.New) {
+		if keys.SameName(c.Node, n.Id) && hasOldAddress(c.New) {
 			Place(c.New, n)
 		}
 	}
