@@ -83,7 +83,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The registry takes {{ $value | humanizePercentage }} of its quota; at 100% registrations are refused."
+          summary: "The registry takes {{ $value | humanizePercentage }} of its quota; above 100% only small services may grow."
           action: Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.
 
       - alert: KonsulNodeBehind

@@ -198,5 +198,5 @@ tests:
       - eval_time: 20m
         alertname: KonsulRegistryAlmostFull
         exp_alerts: [{exp_labels: {severity: warning, job: konsul}, exp_annotations: {
-          summary: 'The registry takes 90% of its quota; at 100% registrations are refused.',
+          summary: 'The registry takes 90% of its quota; above 100% only small services may grow.',
           action: 'Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.'}}]
