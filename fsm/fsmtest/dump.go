@@ -2,7 +2,6 @@ package fsmtest
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -26,18 +25,12 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	}
 	defer view.Close()
 	var lines []string
-	var cost int64
-	accounts := map[keys.Account]int64{}
+	costs := Costs{}
 	for _, prefix := range []string{keys.ServicePrefix, keys.CheckPrefix, keys.SessionPrefix, keys.NodePrefix,
 		"sys:lease:", "sys:due:", "sys:gone:", "sys:delay:", "sys:held:", "sys:idem-share:", "sys:backups", "sys:acl"} {
 		err := view.Scan([]byte(prefix), nil, func(key, value []byte) error {
-			more, err := keys.Cost(key, value)
-			if err != nil {
+			if err := costs.Add(key, value); err != nil {
 				return err
-			}
-			cost += more
-			if more > 0 {
-				accounts[keys.AccountOf(key)] += more
 			}
 			line, err := dumpRecord(prefix, key, value)
 			lines = append(lines, line)
@@ -47,26 +40,16 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 			t.Fatalf("reading %q at %d: %v", prefix, index, err)
 		}
 	}
-	if stored, err := mvcc.RegistryBytes(view); err != nil || stored != cost {
-		t.Fatalf("the records at %d cost %d, and the stored sum is %d (%v)", index, cost, stored, err)
+	for _, prefix := range [][]byte{keys.RegistryKey(), []byte(keys.AccountPrefix)} {
+		if err := view.Scan(prefix, nil, costs.Add); err != nil {
+			t.Fatal(err)
+		}
 	}
-	checkAccounts(t, view, accounts)
+	if err := costs.Check(); err != nil {
+		t.Fatalf("at index %d: %v", index, err)
+	}
 	slices.Sort(lines)
 	return lines
-}
-
-func checkAccounts(t testing.TB, view *mvcc.View, want map[keys.Account]int64) {
-	t.Helper()
-	stored := map[keys.Account]int64{}
-	err := view.Scan([]byte(keys.AccountPrefix), nil, func(key, value []byte) error {
-		var r record.Registry
-		err := keys.DecodeAt(key, value, &r)
-		stored[keys.Account(key)] = r.Bytes
-		return err
-	})
-	if err != nil || !maps.Equal(stored, want) {
-		t.Fatalf("the records at %d cost %v, and the accounts have %v (%v)", view.Index(), want, stored, err)
-	}
 }
 
 func dumpRecord(prefix string, key, value []byte) (string, error) {

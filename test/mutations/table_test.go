@@ -175,6 +175,16 @@ var mutations = []mutation{
 		faults: "restore", message: `a restore from the bucket fails`,
 	},
 	{
+		name: "a displaced write that is applied", file: "raftstore/proposalqueue.go",
+		old: "victim.err = errQueueFull", new: "victim.err = errQueueFull; go q.raft.Apply(append([]byte(nil), victim.data...), time.Second)",
+		faults: "slow-link", message: `a write that was refused is applied|a write is applied more often than it was sent`,
+	},
+	{
+		name: "a cost that never shrinks", file: "internal/persistence/mvcc/registrycost.go",
+		old: "t.addCost([]byte(account), change)", new: "t.addCost([]byte(account), max(change, 0))",
+		faults: "restore", message: `the stored cost \S+ differs from that of its records`,
+	},
+	{
 		name: "a stop without a last backup", file: "internal/backup/stop.go",
 		old: "s.Every == 0 || s.Increment == 0", new: "s.Every > 0",
 		faults: "bucket", message: `but a write was acknowledged at`,

@@ -41,7 +41,7 @@ type bubbleWorld struct {
 	logLevel         hclog.Level
 
 	net     *network
-	clients *sockets
+	clients []*sockets
 	bucket  *Bucket
 	nodes   []*node
 	running sync.WaitGroup
@@ -60,7 +60,9 @@ func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *b
 		t: t, seed: seed, begin: time.Now(), dir: t.TempDir(), timeline: timeline, detail: detail, logLevel: hclog.Info,
 		net: &network{latency: latency, healed: make(chan struct{})}, stalls: make(chan Node), processes: map[string]*process{},
 	}
-	w.clients = w.net.newSockets(clientIP)
+	for _, ip := range clientIPs {
+		w.clients = append(w.clients, w.net.newSockets(ip))
+	}
 	// Backups hold back the history and add entries, which could hide other defects.
 	if seed%3 != 0 {
 		w.bucket = &Bucket{files: map[string][]byte{}}
@@ -68,6 +70,15 @@ func newBubbleWorld(t *testing.T, seed uint64, timeline, detail func(string)) *b
 	failpoint.Intercept(w)
 	t.Cleanup(w.running.Wait)
 	return w
+}
+
+// queueDepth returns the size of the leader's queue; 0 = the default. In one run of four, the
+// clients can fill it, so that writes displace each other.
+func (w *bubbleWorld) queueDepth() int {
+	if w.seed%4 == 0 {
+		return 5
+	}
+	return 0
 }
 
 func (w *bubbleWorld) NewNode(s Settings, founding int) Node {
@@ -88,7 +99,8 @@ func (w *bubbleWorld) newDataDir() string {
 }
 
 func (w *bubbleWorld) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	return w.clients.DialContext(ctx, network, addr)
+	from := w.clients[rand.IntN(len(w.clients))]
+	return from.DialContext(ctx, network, addr)
 }
 
 func (w *bubbleWorld) Network() Network     { return w.net }

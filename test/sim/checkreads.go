@@ -36,6 +36,9 @@ func (c *checker) checkRead(r *read) {
 		c.report(r.call, "decoding the response: %v", err)
 		return
 	}
+	if r.backup {
+		c.checkRegistry(r.call)
+	}
 	var want []entry
 	state := c.at(r.index).keys
 	for _, key := range slices.Sorted(maps.Keys(state)) {
@@ -154,7 +157,7 @@ func (c *checker) checkStream(s *stream) {
 
 func (v *version) events(prefix string) (events []event) {
 	for _, change := range v.changes {
-		if !strings.HasPrefix(change.Key, prefix) {
+		if change.Service != "" || !strings.HasPrefix(change.Key, prefix) {
 			continue
 		}
 		e := event{index: v.index, deleted: change.Deleted, entry: entryOf(change.Key, v.keys[change.Key])}

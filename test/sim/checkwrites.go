@@ -114,6 +114,8 @@ var errorCodes = map[command.Result_Code][]string{
 	command.Result_LOCK_DELAY:        {"lock_delay"},
 	command.Result_NOT_HOLDER:        {"not_holder"},
 	command.Result_SESSION_NOT_FOUND: {"session_not_found"},
+	command.Result_SERVICE_NOT_FOUND: {"service_not_found"},
+	command.Result_SERVICE_EXPIRED:   {"service_expired"},
 }
 
 // checkResult compares a response with the model's result. txn is nil for other commands.

@@ -15,8 +15,9 @@ import (
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-// clientIP is the address of all clients. Each node has another one.
-const clientIP = "127.0.0.1"
+// clientIPs are the addresses from which clients connect, each equally often. So the pools of the
+// nodes have one large owner and two small ones. Each node has another address.
+var clientIPs = []string{"127.0.0.1", "127.0.0.1", "127.0.0.1", "127.0.0.2", "127.0.0.3"}
 
 // network adds delays and faults to the connections of a bubble. As with TCP, no byte is lost: the
 // receiver gets it late, or the connection breaks.

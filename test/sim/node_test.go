@@ -149,7 +149,7 @@ func (p *process) run(dir string, join []string) error {
 		NodeID: n.ID(), DataDir: dir, BindAddr: raftAddr, Network: p.sockets, SyncWrites: true,
 		Heartbeat: n.Timeout, Election: n.Timeout, LeaderLease: n.Timeout,
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
-		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries,
+		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.world.queueDepth(),
 		SegmentSize: 1 << 20, Badger: mvcc.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
 		Fatal: func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },
 	})

@@ -104,6 +104,9 @@ func (r *run) healAll() error {
 	if err := r.await(func() error { return r.sameDigests(members) }); err != nil {
 		return err
 	}
+	if err := r.await(func() error { return r.readWholeState(members[0]) }); err != nil {
+		return err
+	}
 	for _, m := range r.members {
 		if r.status(m).State == "diverged" {
 			return fmt.Errorf("%s calls itself diverged", m.ID())
@@ -168,11 +171,20 @@ func (r *run) awaitWatchers() error {
 }
 
 func (r *run) allExpired(m *member) error {
-	for _, target := range []string{"/kv?values=true", "/sessions"} {
+	for _, target := range []string{"/kv?values=true", "/sessions", "/services?detail=true"} {
 		c := r.send(m, request{method: http.MethodGet, target: target})
 		if c.status != http.StatusOK || strings.Contains(string(c.body), `"expires_in"`) {
 			return fmt.Errorf("not everything with a TTL has expired: %v", c)
 		}
+	}
+	return nil
+}
+
+// readWholeState takes a backup for the checker, because no other read shows the registry.
+func (r *run) readWholeState(m *member) error {
+	c := r.newClient().read(m, &read{backup: true})
+	if c.status != http.StatusOK {
+		return fmt.Errorf("%s serves no backup: %v", m.ID(), c)
 	}
 	return nil
 }

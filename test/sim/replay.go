@@ -14,6 +14,7 @@ import (
 
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/snapshot"
 )
 
@@ -26,6 +27,8 @@ type version struct {
 	now    int64
 	keys   map[string]fsmtest.KV
 	leases map[string]fsmtest.Lease
+	// services has the instances by "name/id".
+	services map[string]*record.Service
 	// changes are the events of the entry.
 	changes []fsmtest.Change
 	// restored is set if the entry has replaced the state by the backup with backupIndex.
@@ -174,7 +177,8 @@ func (r *replayer) apply(e logEntry) {
 	switch m := e.Message.(type) {
 	case *command.Restore:
 		r.restoreStep(e, m)
-	case *command.Txn, *command.SessionCreate, *command.SessionRenew, *command.SessionDestroy, *command.Tick:
+	case *command.Txn, *command.SessionCreate, *command.SessionRenew, *command.SessionDestroy, *command.Tick,
+		*record.Service, *command.Heartbeat, *command.ServiceDelete:
 		r.model.Index, r.model.Changes = e.index-1, nil
 		result := r.model.Apply(e.Command)
 		r.addVersion(e)
@@ -183,7 +187,7 @@ func (r *replayer) apply(e logEntry) {
 			r.addOutcome(identityOf(m, e.Key), outcome{e.index, result, r.model.Deleted[result.Index]})
 		}
 	}
-	// The other commands concern members and backups, and change no key and no session.
+	// The other commands concern members and backups, and change no key, session or instance.
 }
 
 // restoreGap must equal the unexported constant of package fsm, which is part of the log's format.
@@ -228,7 +232,8 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 func (r *replayer) addVersion(e logEntry) *version {
 	m := r.model
 	r.versions = append(r.versions, version{
-		index: m.Index, stamp: time.Duration(e.Stamp), now: m.Registry.Now, keys: m.Keys(), leases: maps.Clone(m.Registry.Leases), changes: m.Changes,
+		index: m.Index, stamp: time.Duration(e.Stamp), now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
+		leases: maps.Clone(m.Registry.Leases), services: maps.Clone(m.Registry.Services),
 	})
 	return &r.versions[len(r.versions)-1]
 }
