@@ -274,8 +274,8 @@ type Service struct {
 	Extra []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
 	// depends_on_node makes the health of the node a part of the health of the instance.
 	DependsOnNode bool `protobuf:"varint,15,opt,name=depends_on_node,json=dependsOnNode,proto3" json:"depends_on_node,omitempty"`
-	// inherits_address is set if the instance has no address of its own. Then address is the one that
-	// the node had at the registration.
+	// inherits_address is set if the instance was registered without an address. Then address is
+	// the one that its node had when the instance was last registered or moved.
 	InheritsAddress bool `protobuf:"varint,16,opt,name=inherits_address,json=inheritsAddress,proto3" json:"inherits_address,omitempty"`
 	// local_id identifies the instance on its node, if id does not (registry.ServiceID).
 	LocalId string `protobuf:"bytes,17,opt,name=local_id,json=localId,proto3" json:"local_id,omitempty"`
