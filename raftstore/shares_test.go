@@ -94,10 +94,10 @@ func TestLargeWritesWaitAtTheFollower(t *testing.T) {
 
 func TestAFloodOfContendersGivesWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const places = 3
+		const slots = 3
 		c := raftstoretest.New(t, 2)
 		leader, follower := c.Leader().Store, c.Followers()[0].Store
-		leader.LimitContenders(places)
+		leader.LimitContenders(slots)
 		for _, id := range []string{"holder", "flooder", "app"} {
 			_, err := follower.Apply(t.Context(), command.Type_TYPE_SESSION_CREATE, &command.SessionCreate{Id: id}, "")
 			require.NoError(t, err)
@@ -105,7 +105,7 @@ func TestAFloodOfContendersGivesWay(t *testing.T) {
 			_, err = follower.Apply(t.Context(), command.Type_TYPE_TXN, &command.Txn{Then: []*command.Op{acquire}}, "")
 			require.NoError(t, err)
 		}
-		ended := make(chan error, places+2)
+		ended := make(chan error, slots+2)
 		contend := func(name string) {
 			ctx := ownedBy(t, name)
 			go func() {
@@ -114,13 +114,13 @@ func TestAFloodOfContendersGivesWay(t *testing.T) {
 			}()
 			bubble.Tick()
 		}
-		for range places + 1 {
+		for range slots + 1 {
 			contend("flooder")
 		}
 		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
 		contend("app")
 		require.ErrorIs(t, <-ended, raftstore.ErrOverloaded)
 		require.Equal(t, 1, leader.LockWaiters([]byte("app")))
-		require.Equal(t, places-1, leader.LockWaiters([]byte("flooder")))
+		require.Equal(t, slots-1, leader.LockWaiters([]byte("flooder")))
 	})
 }

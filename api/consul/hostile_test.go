@@ -163,8 +163,9 @@ func TestTheTestOfAnElementIsBounded(t *testing.T) {
 		strings.Repeat(`"a",`, 1000), strings.Repeat("a", 1000))).Want(200)
 	target := func(filter string) string { return "/v1/catalog/service/web?filter=" + url.QueryEscape(filter) }
 	long := `ServiceMeta.m matches "` + strings.Repeat("b", 1000) + `"`
-	require.JSONEq(t, "[]", string(s.Get(target(`any ServiceTags as t { `+long+` }`)).Want(200).Body))
-	require.JSONEq(t, "[]", string(s.Get(target(`any ServiceTags as t { `+strings.Repeat("Ports==1 or ", 70)+`t==c }`)).Want(200).Body))
+	// Without the bound, both filters would match the last tag.
+	require.JSONEq(t, "[]", string(s.Get(target(`any ServiceTags as t { `+long+` or t==b }`)).Want(200).Body))
+	require.JSONEq(t, "[]", string(s.Get(target(`any ServiceTags as t { `+strings.Repeat("Ports==1 or ", 70)+`t==b }`)).Want(200).Body))
 	contains(t, s.Get(target(`any ServiceTags as t { t == b }`)).Want(200), `"ServiceName":"web"`)
 	for _, blocking := range []string{"", "&index=1"} { // one match is costly, but allowed
 		contains(t, s.Get(target("not "+long)+blocking).Want(200), `"ServiceName":"web"`)

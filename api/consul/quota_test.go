@@ -19,7 +19,7 @@ func TestAFullRegistry(t *testing.T) {
 	agent := `{"Name":"app","Check":{"CheckID":"beat","TTL":"1m"},"Meta":{"k":"` + strings.Repeat("v", 1000) + `","l":"` + strings.Repeat("v", 1000) + `"}}`
 	s.Put("/v1/agent/service/register", agent).Want(200)
 	full, _ := l.RegistryUsage()
-	quota := full * 8 / 9 // the reserve is used, too
+	quota := full * 8 / 9 // so the reserve of an eighth is full, too
 	l.Quota.Store(quota)
 
 	for _, c := range [][3]string{

@@ -107,7 +107,7 @@ func TestARunReservesWhatItAllocates(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		check  *record.Check
-		output string
+		output string // "" = any failure
 	}{
 		{"plain", target(t, nil, statusOK+end), "200 OK"},
 		{"names", target(t, withNames(15000), statusOK+end), "200 OK"},
@@ -134,6 +134,7 @@ func TestARunReservesWhatItAllocates(t *testing.T) {
 		t.Logf("%s: %d KiB allocated, %d KiB reserved", c.name, allocated>>10, reserved.Load()>>10)
 		require.NoError(t, ctx.Err(), c.name)
 		assert.Contains(t, res.output, c.output, c.name)
+		assert.Equal(t, c.output == "200 OK", res.status == record.Status_PASSING, c.name)
 		assert.Less(t, allocated, 3*reserved.Load(), c.name)
 		assert.LessOrEqual(t, reserved.Load(), int64(minSlots*slotMemory), c.name)
 	}

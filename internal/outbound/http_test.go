@@ -44,14 +44,7 @@ func get(t *testing.T, ca *certstest.Authority, cert tls.Certificate, header int
 
 func TestTransportBoundsCertificates(t *testing.T) {
 	ca := certstest.New(t)
-	for uris, refusal := range certstest.Paddings {
-		err := get(t, ca, ca.Padded(ca.Node("node"), uris), 0)
-		if refusal == "" {
-			require.NoError(t, err)
-		} else {
-			require.ErrorContains(t, err, refusal)
-		}
-	}
+	ca.RequireBounded(ca.Node("node"), func(cert tls.Certificate) error { return get(t, ca, cert, 0) })
 }
 
 func TestTransportBoundsHeaders(t *testing.T) {

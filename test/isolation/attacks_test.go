@@ -51,8 +51,7 @@ func unfinishedHeaders(a *attacker) {
 	a.repeat(400, []byte("GET /v1/status/leader HTTP/1.1\r\n"+strings.Repeat("a:\r\n", 4000)))
 }
 
-// inventedTokens makes the agent ask the server about each token. There are more of them than an
-// agent remembers.
+// inventedTokens sends a new secret with each request, so the agent must ask the server each time.
 func inventedTokens(a *attacker) {
 	targets := []string{"/v1/agent/services", "/v1/catalog/services?index=1"}
 	a.flood(a.tooMany(), func(client int) []byte {

@@ -39,12 +39,5 @@ func TestTheCertificatesOfClientsAreBounded(t *testing.T) {
 		return err
 	}
 	require.NoError(t, upload())
-	for uris, refusal := range certstest.Paddings {
-		err := upload(ca.Padded(ca.User("user", time.Hour), uris))
-		if refusal == "" {
-			require.NoError(t, err)
-		} else {
-			require.ErrorContains(t, err, refusal)
-		}
-	}
+	ca.RequireBounded(ca.User("user", time.Hour), func(cert tls.Certificate) error { return upload(cert) })
 }

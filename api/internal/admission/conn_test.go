@@ -86,7 +86,7 @@ func TestAFloodDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 	}
 }
 
-// Large writes need a token. Small ones do not, and a client that does not read does not keep one.
+// Large writes need a turn. Small ones do not, and a client that does not read does not keep one.
 func TestLargeWritesTakeTurns(t *testing.T) {
 	l := listen(t)
 	small, _ := pair(t, l)

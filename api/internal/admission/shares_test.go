@@ -26,9 +26,9 @@ func TestAFullPoolServesASmallerOwner(t *testing.T) {
 		return func(ticket *Ticket) error { return ticket.Take(use, maxMemory/16) }
 	}
 	for name, tt := range map[string]struct {
-		take   func(*Ticket) error
-		places int
-		waits  time.Duration
+		take  func(*Ticket) error
+		slots int
+		waits time.Duration
 	}{
 		"waits":     {func(ticket *Ticket) error { _, err := ticket.BeginWait(); return err }, 2, 0},
 		"jobs":      {func(ticket *Ticket) error { _, err := ticket.BeginJob(TransferJob); return err }, 4, 0},
@@ -40,7 +40,7 @@ func TestAFullPoolServesASmallerOwner(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			p := smallPools()
 			var causes []error
-			for i := range tt.places {
+			for i := range tt.slots {
 				stranger := open(t.Context(), p, strconv.Itoa(i))
 				stranger.OnRevoke(func(cause error) { causes = append(causes, cause) })
 				require.NoError(t, tt.take(stranger))

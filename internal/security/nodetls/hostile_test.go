@@ -17,29 +17,26 @@ func TestTheCertificatesOfTheOtherEndAreBounded(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer ln.Close()
-	for uris, refusal := range certstest.Paddings {
-		cfg := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{ca.Padded(ca.Node(nodetls.Name), uris)}}
-		// connect returns a connection whose other end has those certificates.
-		connect := func(side func(net.Conn, *tls.Config) *tls.Conn) net.Conn {
-			near, err := net.Dial("tcp", ln.Addr().String())
-			require.NoError(t, err)
-			t.Cleanup(func() { _ = near.Close() })
-			far, err := ln.Accept()
-			require.NoError(t, err)
-			go func() {
-				defer far.Close()
-				_, _ = io.Copy(io.Discard, side(far, cfg))
-			}()
-			return near
-		}
-		_, _, incoming := ca.Peer("n1").Server(connect(tls.Client), "n1")
-		_, outgoing := ca.Peer("n1").Client(connect(tls.Server), "n1")
-		for _, err := range []error{incoming, outgoing} {
-			if refusal == "" {
-				require.NoError(t, err)
-			} else {
-				require.ErrorContains(t, err, refusal)
-			}
-		}
+	// connect returns a connection whose other end presents cert.
+	connect := func(side func(net.Conn, *tls.Config) *tls.Conn, cert tls.Certificate) net.Conn {
+		near, err := net.Dial("tcp", ln.Addr().String())
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = near.Close() })
+		far, err := ln.Accept()
+		require.NoError(t, err)
+		cfg := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{cert}}
+		go func() {
+			defer far.Close()
+			_, _ = io.Copy(io.Discard, side(far, cfg))
+		}()
+		return near
 	}
+	ca.RequireBounded(ca.Node(nodetls.Name), func(cert tls.Certificate) error {
+		_, _, err := ca.Peer("n1").Server(connect(tls.Client, cert), "n1")
+		return err
+	})
+	ca.RequireBounded(ca.Node(nodetls.Name), func(cert tls.Certificate) error {
+		_, err := ca.Peer("n1").Client(connect(tls.Server, cert), "n1")
+		return err
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,6 +125,17 @@ func (a *Authority) Padded(f Files, uris int) tls.Certificate {
 	return pair
 }
 
-// Paddings has numbers of URIs for Padded, each with a part of the error that the other end of the
-// handshake must get. "" means that it must accept the certificates.
-var Paddings = map[int]string{1: "", 1000: "its chain does not need", 20000: "the limit is 32768 bytes"}
+// RequireBounded checks that one end of a handshake enforces the limits of package outbound.
+// handshake presents a certificate to that end, and returns its error.
+func (a *Authority) RequireBounded(f Files, handshake func(tls.Certificate) error) {
+	a.t.Helper()
+	if err := handshake(a.Padded(f, 1)); err != nil {
+		a.t.Fatalf("a small unused certificate: %v", err)
+	}
+	for uris, want := range map[int]string{1000: "its chain does not need", 20000: "the limit is 32768 bytes"} {
+		err := handshake(a.Padded(f, uris))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			a.t.Fatalf("an unused certificate with %d URIs: got the error %v, want %q", uris, err, want)
+		}
+	}
+}
