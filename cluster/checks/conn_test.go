@@ -18,6 +18,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -52,16 +53,19 @@ func target(t *testing.T, config *tls.Config, response string) *record.Check {
 	t.Cleanup(func() { _ = ln.Close() })
 	check := &record.Check{Kind: record.Check_HTTP, Target: "http://" + ln.Addr().String(), TlsSkipVerify: true}
 	endOfRequest := []byte("\r\n\r\n")
+	greeting := ""
 	if config != nil {
 		ln = tls.NewListener(ln, config)
 		check.Target = "https://" + ln.Addr().String()
 	} else if strings.HasPrefix(response, settings) {
 		check.Kind, check.Target = record.Check_GRPC, ln.Addr().String()+"/service"
 		endOfRequest = []byte("service")
+		greeting = settings
 	}
-	data := []byte(response)
+	data := []byte(response[len(greeting):])
 	serve := func(conn net.Conn) {
 		defer conn.Close()
+		_, _ = io.WriteString(conn, greeting)
 		var request bytes.Buffer
 		for !bytes.HasSuffix(request.Bytes(), endOfRequest) {
 			if _, err := io.CopyN(&request, conn, 1); err != nil {
@@ -162,4 +166,25 @@ func TestChains(t *testing.T) {
 	require.False(t, passes("", leaf, signed), "the address is not in the certificate")
 	require.False(t, passes(name, leaf, crossSigned))
 	require.False(t, passes(name, leaf, crossSigned, issue(t, "ca", "third", none), signed), "the search for a chain is bounded")
+}
+
+func TestAGRPCCheckSendsItsHostOnlyToServersOfHTTP2(t *testing.T) {
+	// The Huffman code of this name has a line with a command.
+	check := &record.Check{Kind: record.Check_GRPC, Target: "a_tv0md3-He7aec1A1s0.example.com:11211"}
+	for _, reply := range []string{"", "ERROR\r\n", settings} {
+		synctest.Test(t, func(t *testing.T) {
+			near, far := net.Pipe()
+			p := &prober{dial: func(context.Context, *net.Resolver, *record.Check, string) (net.Conn, error) {
+				return near, nil
+			}}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			go p.run(ctx, check)
+			go func() { _, _ = io.WriteString(far, reply) }()
+			sent, err := io.ReadAll(far)
+			require.NoError(t, err)
+			hasCommand := bytes.Contains(sent, []byte("\ndelete a\n"))
+			assert.Equal(t, reply == settings, hasCommand, "after %q: %q", reply, sent)
+		})
+	}
 }

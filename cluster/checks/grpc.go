@@ -1,11 +1,14 @@
 package checks
 
 import (
+	"bufio"
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 
@@ -47,6 +50,7 @@ func (r *probe) runGRPC() result {
 		return r.failed(err)
 	}
 	t := r.transport("h2")
+	t.DialContext = r.openHTTP2
 	t.MaxResponseHeaderBytes = maxMetadata
 	t.HTTP2 = &http.HTTP2Config{MaxReadFrameSize: maxFrame}
 	t.Protocols = new(http.Protocols)
@@ -109,4 +113,61 @@ func (r *probe) callResult(resp *http.Response, body []byte) result {
 		return r.responded(record.Status_PASSING, servingStatuses[serving], "")
 	}
 	return r.responded(record.Status_CRITICAL, cmp.Or(servingStatuses[status.Value], servingStatuses[0]), "")
+}
+
+// http2Conn is a connection without TLS that sends nothing after its first write, the preface,
+// until the target has responded in HTTP/2. Headers are compressed with a Huffman code, so a valid
+// host name can become a line with a command for another protocol. With TLS the handshake shows
+// the protocol.
+type http2Conn struct {
+	net.Conn
+	in          *bufio.Reader
+	sentPreface bool
+	examined    chan struct{} // closed when err is set
+	err         error         // nil if the target speaks HTTP/2
+}
+
+func (r *probe) openHTTP2(_ context.Context, _, addr string) (net.Conn, error) {
+	conn, err := r.open(addr, false)
+	if err != nil {
+		return nil, err
+	}
+	c := &http2Conn{Conn: conn, in: bufio.NewReader(conn), examined: make(chan struct{})}
+	go func() {
+		defer close(c.examined)
+		c.err = c.peekSettings()
+	}()
+	return c, nil
+}
+
+// peekSettings waits for the frame with which every server begins (RFC 9113, section 3.4).
+func (c *http2Conn) peekSettings() error {
+	const typeOffset, typeSettings = 3, 4
+	header, err := c.in.Peek(typeOffset + 1)
+	if err != nil {
+		return err
+	}
+	if header[typeOffset] != typeSettings {
+		return errors.New("the target does not speak HTTP/2 without TLS")
+	}
+	return nil
+}
+
+func (c *http2Conn) Read(b []byte) (int, error) {
+	<-c.examined
+	if c.err != nil {
+		return 0, c.err
+	}
+	return c.in.Read(b)
+}
+
+func (c *http2Conn) Write(b []byte) (int, error) {
+	if c.sentPreface {
+		<-c.examined
+		if c.err != nil {
+			return 0, c.err
+		}
+	}
+	c.sentPreface = true
+	return c.Conn.Write(b)
 }
