@@ -124,7 +124,7 @@ func (r *Request) serve() error {
 		refusal = r.authorize()
 	}
 	if err := r.admit(); err != nil {
-		return err
+		return r.preferUnknownToken(err)
 	}
 	if malformed != nil {
 		return malformed
@@ -153,6 +153,16 @@ func (r *Request) admit() error {
 		return r.ticket.Admit()
 	}
 	return nil
+}
+
+// preferUnknownToken returns the error for a request that was not admitted. A host agent keeps the
+// rules of a token until its lookup gets 401. A deleted token counts as none, so any caller could
+// otherwise hide the deletion behind 429.
+func (r *Request) preferUnknownToken(overload error) error {
+	if r.route.Separate && r.route.Permission.IsOpen() {
+		return cmp.Or(r.caller.RefuseUnknownToken(r.Context()), overload)
+	}
+	return overload
 }
 
 // authorize checks the permission of the route.

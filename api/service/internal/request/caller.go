@@ -265,6 +265,19 @@ func (c *Caller) countForToken() {
 	}
 }
 
+// RefuseUnknownToken returns an error only if the request has a secret that is certainly invalid.
+// It is for a server's routes that need no token, on which Authorize refuses none.
+func (c *Caller) RefuseUnknownToken(ctx context.Context) error {
+	if !c.backend.cfg.ACL {
+		return nil
+	}
+	err := Identify(ctx, c, c.origin.Secret())
+	if errors.Is(err, errUnknownToken) {
+		return err
+	}
+	return nil
+}
+
 // Reauthorize is for a request whose body has arrived. The client may have taken long to send it,
 // and the token may have been deleted since Authorize.
 func (c *Caller) Reauthorize(ctx context.Context) error {

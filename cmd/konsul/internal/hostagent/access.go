@@ -105,8 +105,8 @@ func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duratio
 // outlasts reports whether an identity is still used after its lookup has failed.
 func (id identity) outlasts(err error, maxAge time.Duration) bool {
 	if errors.Is(err, client.ErrOverloaded) {
-		// The holder of a deleted token can cause this error by exceeding the rate of its lookups.
-		// So the error must not keep a token valid for longer than usual.
+		// A token that has lost a permission can cause this by exceeding the rate of its lookups.
+		// So the error must not keep its old rules for longer than usual.
 		return id.Token == nil || (maxAge > 0 && time.Since(id.at) < catalog.IdentityAge)
 	}
 	return unreachable(err) || maxAge > 0

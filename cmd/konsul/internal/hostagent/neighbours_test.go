@@ -137,6 +137,25 @@ func TestWaitsEndWithTheirToken(t *testing.T) {
 	})
 }
 
+func TestAFloodOfLookupsDoesNotKeepADeletedToken(t *testing.T) {
+	run(t, options{acl: true, rate: 5}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		deleted, id := f.token(webRules, 0)
+		h.register("web", as(deleted)...)
+		hash := h.Get("/v1/agent/service/web", as(deleted)...).String("ContentHash")
+		status := h.begin("GET", "/v1/agent/service/web?wait=10s&hash="+hash, deleted)
+		for i := range 150 {
+			h.begin("GET", "/v1/agent/services", fmt.Sprint("invented-", i))
+			if i == 50 {
+				f.do("DELETE", "/acl/tokens/"+id, "").Want(200)
+			}
+			time.Sleep(13 * time.Millisecond)
+		}
+		require.Len(t, status, 1)
+		assert.Equal(t, 403, <-status)
+	})
+}
+
 func TestLongResponsesEndWithTheirToken(t *testing.T) {
 	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
 		h := f.startHost("a")
