@@ -22,6 +22,7 @@ import (
 // startWithToken starts a server whose keys anyone may use, and returns the header of a token. All
 // requests come from one address, as behind a host agent.
 func startWithToken(t *testing.T, cfg api.Config) (s *apitest.Server, node *apitest.Node, token []string) {
+	t.Helper()
 	l := apitest.NewLocal(t)
 	node = &apitest.Node{Node: l}
 	l.SetPolicy(t, "anonymous", `{"keys":{"":"write"},"cluster":"read"}`)

@@ -36,15 +36,15 @@ func (b *backupTimes) Next() (snapshot.Record, error) {
 		return r, err
 	}
 	kind, _ := keys.KindOf(r.Key)
-	switch {
-	case kind == keys.KindDue:
+	switch kind {
+	case keys.KindDue:
 		deadline, _, _ := keys.DueAt(r.Key)
 		b.earliest = min(cmp.Or(b.earliest, deadline), deadline)
-	case kind == keys.KindTime:
+	case keys.KindTime:
 		var t record.Time
 		err = keys.DecodeAt(r.Key, r.Value, &t)
 		b.now = t.Now
-	case kind == keys.KindReset:
+	case keys.KindReset:
 		var reset record.Reset
 		err = keys.DecodeAt(r.Key, r.Value, &reset)
 		b.locksDelayedUntil = reset.LocksDelayedUntil

@@ -18,6 +18,7 @@ import (
 )
 
 func ownedBy(t *testing.T, token string) context.Context {
+	t.Helper()
 	return fair.NewContext(testkit.Context(t), fair.Owner{Group: token})
 }
 

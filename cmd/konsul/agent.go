@@ -6,7 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	stdlog "log"
+	stdlog "log" //nolint:depguard // only to redirect what libraries log
 	"os"
 	"reflect"
 	"runtime"

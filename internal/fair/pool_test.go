@@ -13,6 +13,7 @@ var alice, bob, carol = Owner{Group: "alice"}, Owner{Group: "bob"}, Owner{Group:
 
 // fill takes claims that can be revoked until the owner is refused, and returns their number.
 func fill(t *testing.T, p *Pool, o Owner) int {
+	t.Helper()
 	for n := 0; ; n++ {
 		err := p.Take(t.Context(), &Claim{Owner: o, Revoke: func() {}})
 		if err != nil {

@@ -48,6 +48,7 @@ type attacker struct {
 }
 
 func newAttacker(t *testing.T, c *cluster, target, token string) *attacker {
+	t.Helper()
 	a := &attacker{t: t, cluster: c, target: c.server, outcomes: map[string]int{}}
 	if target == "agent" {
 		a.target = c.agent

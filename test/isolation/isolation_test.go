@@ -100,6 +100,7 @@ func TestAServiceBesideHostileNeighbours(t *testing.T) {
 
 // run starts a cluster, and runs the attacks on one of its processes in turn.
 func (n neighbour) run(t *testing.T, target string) {
+	t.Helper()
 	c := startCluster(t, n.settings)
 	services := []*service{startService(t, c, "direct", c.server), startService(t, c, "hosted", c.agent)}
 	if n.rules == fleetRules {

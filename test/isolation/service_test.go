@@ -57,6 +57,7 @@ var activities = map[string]func(*service, context.Context) error{
 
 // work repeats all activities of the services concurrently for a duration, each at least once.
 func work(t *testing.T, services []*service, duration time.Duration) {
+	t.Helper()
 	end := time.Now().Add(duration)
 	var running sync.WaitGroup
 	for _, s := range services {

@@ -15,6 +15,7 @@ import (
 // withToken returns the ticket of a request that has a token, from the address of the first
 // stranger.
 func withToken(t *testing.T, p *Pools) *Ticket {
+	t.Helper()
 	ticket := open(t.Context(), p, "0")
 	ticket.SetToken("app")
 	return ticket

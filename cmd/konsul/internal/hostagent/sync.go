@@ -109,7 +109,7 @@ func (s *syncer) run(ctx context.Context) error {
 		state := s.store.state.Load()
 		err := s.round(ctx)
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // the stop has interrupted the round
+			return nil // the stop has interrupted the round
 		}
 		s.report(state.Index(), err)
 		if !s.conflict.IsZero() && time.Since(s.conflict) > conflictTimeout {
