@@ -427,3 +427,35 @@ func (fullDisk) Put(_ context.Context, _ string, r io.Reader) error {
 	io.Copy(io.Discard, r)
 	return errors.New("no space")
 }
+
+// A new leader with another key begins an increment before it has found that it cannot read the
+// chain. No single key can restore that increment, so it must not become the newest backup.
+func TestANewChainBeginsAfterTheLastIncrementOfTheOldOne(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.keys = fileKeys(t)
+		_, depose := s.lead(time.Hour)
+		depose()
+		s.keys = fileKeys(t)
+		s.index.Add(10)
+		s.inject(func(ctx context.Context, op string, do func() error) error {
+			if op == "open" {
+				sleep.For(ctx, 100*time.Millisecond)
+			}
+			return do()
+		})
+		s.lead(time.Hour, func(schedule *Schedule) { schedule.Node = lateIncrements{s.model} })
+		s.has("100 100-111 111")
+	})
+}
+
+// lateIncrements is a Node whose increments begin after a pause, in which an entry is added.
+type lateIncrements struct{ *model }
+
+func (n lateIncrements) Backup(ctx context.Context, w io.Writer, o Options) (snapshot.Header, snapshot.Footer, error) {
+	if o.Since != 0 {
+		sleep.For(ctx, 500*time.Millisecond)
+		n.index.Add(1)
+	}
+	return n.model.Backup(ctx, w, o)
+}

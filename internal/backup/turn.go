@@ -234,6 +234,9 @@ func (t *turn) saveFull(ctx context.Context) error {
 	case t.extra.Tokens() < 1:
 		return errors.New("the chain breaks repeatedly, so a new one begins only once an hour: check the free space, persistence.history_share, and that the destination keeps its files")
 	}
+	if err := t.awaitIncrement(ctx); err != nil {
+		return err
+	}
 	saved, err := t.saveNewest(ctx, Options{})
 	if err != nil {
 		return err
@@ -248,6 +251,16 @@ func (t *turn) saveFull(ctx context.Context) error {
 		t.status.RecoveryPoint = saved.Time()
 	})
 	t.fullSaved(saved)
+	return nil
+}
+
+// awaitIncrement waits for the increment in progress. That of an abandoned chain must be older than
+// the new chain, or a restore of the newest state would choose it.
+func (t *turn) awaitIncrement(ctx context.Context) error {
+	if err := t.extending.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	t.extending.Release(1)
 	return nil
 }
 
