@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/raftstore"
 )
 
 // Registration has a node that need not be a member, an instance on it, and checks.
@@ -50,9 +51,15 @@ func (r *Registry) RegisterInCatalog(ctx context.Context, c *request.Caller, reg
 				return err
 			}
 		}
+		if reg.resumesMove(n) {
+			more = e.MoveInstances(n, maxMoved)
+		}
 		return reg.setRecords(c, e, n)
 	})
-	for more && err == nil {
+	if err != nil {
+		return err
+	}
+	for more {
 		c.IdempotencyKey = "" // further entries would get the result of the first one
 		err = r.store.edit(ctx, c, func(e *registry.Edit) error {
 			more = false
@@ -61,8 +68,19 @@ func (r *Registry) RegisterInCatalog(ctx context.Context, c *request.Caller, reg
 			}
 			return nil
 		})
+		if err != nil {
+			return raftstore.Unknown(fmt.Errorf("some instances may have the node's old address; register the node again without a service or checks: %w", err))
+		}
 	}
-	return err
+	return nil
+}
+
+// resumesMove reports whether the registration also moves the instances that an earlier change of
+// the node's address has left behind. Only that of the node alone does, because the search visits
+// all its instances.
+func (reg Registration) resumesMove(n *record.Node) bool {
+	onlyNode := !reg.KeepNode && reg.Instance == nil && len(reg.Checks) == 0
+	return onlyNode && n.Address == reg.Node.Address
 }
 
 // setNode writes a node, and moves up to limit instances with it. It reports whether more remain.

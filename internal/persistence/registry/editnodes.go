@@ -45,10 +45,13 @@ func redirects(old, n *record.Node) bool {
 
 // MoveInstances gives the address of a node to the instances that have inherited an earlier one. If
 // those are more than limit, it moves only that many and returns true; a later edit can continue.
+// It skips the instances that the caller may not write.
 func (e *Edit) MoveInstances(n *record.Node, limit int) (more bool) {
-	hasOldAddress := func(s *record.Service) bool { return s.GetInheritsAddress() && OwnAddress(s, n) != "" }
+	moves := func(s *record.Service) bool {
+		return s.GetInheritsAddress() && OwnAddress(s, n) != "" && e.caller.CanWrite(s.Name)
+	}
 	for in := range e.state.InstancesOn(n.Id) {
-		if !hasOldAddress(in.Service) {
+		if !moves(in.Service) {
 			continue
 		}
 		if limit == 0 {
@@ -59,7 +62,7 @@ func (e *Edit) MoveInstances(n *record.Node, limit int) (more bool) {
 		limit--
 	}
 	for _, c := range e.instances {
-		if keys.SameName(c.Node, n.Id) && hasOldAddress(c.New) {
+		if keys.SameName(c.Node, n.Id) && moves(c.New) {
 			Place(c.New, n)
 		}
 	}
@@ -84,6 +87,7 @@ func (e *Edit) replaceNode(from *record.Node) *record.Node {
 
 // RemoveNode removes a node that exists, with its checks and instances. If those are more than
 // limit, it removes only that many, keeps the node and returns true; a later edit can continue.
+// It skips the instances that the caller may not write.
 // Errors: *InvalidError, *DeniedError.
 func (e *Edit) RemoveNode(nameOrUUID string, limit int) (more bool, err error) {
 	c := e.node(nameOrUUID)

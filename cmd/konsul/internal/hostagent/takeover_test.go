@@ -96,6 +96,13 @@ func TestAnExternalNodeMovesOnlyWithThePermissionOfItsServices(t *testing.T) {
 		assert.Equal(t, "192.0.2.2", f.addresses("web"))
 		assert.NotContains(t, f.get("/services/web"), "192.0.2.1")
 
+		// An interrupted move leaves instances at the old address. A repetition completes it.
+		f.place("web", 40)
+		f.leader().Put("/v1/catalog/register", `{"Node":"a","Address":"192.0.2.2"}`, as(other)...).Want(200)
+		assert.Contains(t, f.get("/services/web"), "192.0.2.1")
+		f.do("PUT", "/v1/catalog/register", `{"Node":"a","Address":"192.0.2.2"}`).Want(200)
+		assert.NotContains(t, f.get("/services/web"), "192.0.2.1")
+
 		assert.Equal(t, 200, f.takeOver(id))
 		assert.Empty(t, f.addresses("web"))
 
