@@ -225,6 +225,11 @@ func (r *Request) finish(begin time.Time) {
 	incomplete := p != nil || r.broken
 	r.ticket.Finish()
 	took := time.Since(begin) - r.ticket.Waited() - r.discarding
+	// A revoked watch has sent 200 long ago, but the operator must see whom the node has refused. A
+	// write keeps its status, because it may have been applied.
+	if !r.route.action.Writes && r.ticket.Revoked() {
+		r.status = http.StatusTooManyRequests
+	}
 	status := r.status
 	if r.invalid { // otherwise any client could cause the alert for errors of the node
 		status = http.StatusBadRequest

@@ -206,6 +206,13 @@ func (t *Ticket) BeginJob(j Job) (end func(), err error) {
 	}, nil
 }
 
+// Revoked reports whether a pool has ended the request to serve another owner.
+func (t *Ticket) Revoked() bool {
+	t.waits.mu.Lock()
+	defer t.waits.mu.Unlock()
+	return t.waits.cause != nil
+}
+
 // SlotLost reports whether another job has replaced this one because its client was silent.
 func (t *Ticket) SlotLost() bool { return t.slot != nil && t.slot.lost.Load() }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/apitest"
 	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/service"
@@ -201,5 +202,24 @@ func TestAnEmptyListOfV1IsAuditedAsRefused(t *testing.T) {
 	testkit.Until(t, "the line in the audit log", func() bool {
 		text, _ := os.ReadFile(path)
 		return bytes.Contains(text, []byte(`"route":"/v1/catalog/services"`))
+	})
+}
+
+func TestARevokedWatchIsAuditedAsRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.log")
+		log := openAudit(path, false)
+		t.Cleanup(log.Close)
+		l := apitest.NewLocal(t)
+		large, largeID := l.Token(t, `{"keys":{"":"read"}}`, 0)
+		small, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
+		s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true, Audit: log}, HTTP: api.Config{MaxWaiting: 2}}, l, nil)
+		s.Watch("/watch?key=a", "X-Konsul-Token", large)
+		s.Watch("/watch?key=a", "X-Konsul-Token", large, "X-Request-Id", "newest")
+		s.Watch("/watch?key=a", "X-Konsul-Token", small)
+
+		lines, _ := auditLines(t, path, 1)
+		require.Equal(t, 429, lines["newest"].Status)
+		require.Equal(t, largeID, lines["newest"].Token)
 	})
 }
