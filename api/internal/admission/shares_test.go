@@ -120,3 +120,17 @@ func TestTheLargestOwnerDoesNotEndASlowUploadOfAMinorOne(t *testing.T) {
 		require.False(t, slow.MemoryLost())
 	})
 }
+
+// The timer of a blocking read can run when the ticket belongs to the next request already.
+func TestALateStopDoesNotAffectTheNextRequest(t *testing.T) {
+	ticket := open(t.Context(), smallPools(), "1")
+	stop := ticket.OnRevoke(func(error) {})
+	stop()
+	ticket.Close()
+
+	ctx, cancel := context.WithCancelCause(t.Context())
+	ticket.OnRevoke(cancel)
+	stop()
+	ticket.waiting.claim.Revoke()
+	require.ErrorIs(t, context.Cause(ctx), errTooManyWaiting)
+}

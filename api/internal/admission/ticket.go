@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/neogan74/konsul/api/service/apierror"
@@ -174,9 +175,11 @@ func (t *Ticket) Leave() { t.inFlight.release() }
 // OnRevoke registers the function that ends the request's wait or job, until stop is called. The
 // pools call it with an error for the client when the request must give way to a smaller owner. It
 // must not block.
+//
+// Call stop before Close; any goroutine may call it again, also after Close.
 func (t *Ticket) OnRevoke(end context.CancelCauseFunc) (stop func()) {
 	previous := t.waits.swap(end)
-	return func() { t.waits.swap(previous) }
+	return sync.OnceFunc(func() { t.waits.swap(previous) })
 }
 
 // BeginWait is for a watch or a blocking read, which uses only a connection and little memory while
