@@ -55,12 +55,22 @@ func TestOneClientCannotTakeAllRequests(t *testing.T) {
 }
 
 func TestAClientThatDoesNotReadIsNotInProgress(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s, _, _ := startWithToken(t, api.Config{MaxInFlight: 1})
-		s.Put("/kv/large", strings.Repeat("x", 1<<20))
-		apitest.Raw(t, s, "GET /kv/large HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		s.Get("/kv/a").Want(404)
-	})
+	const get = "GET /kv/value HTTP/1.1\r\nHost: localhost\r\n"
+	for name, tt := range map[string]struct {
+		size     int
+		requests string
+	}{
+		"a large response": {512 << 10, get + "\r\n"},
+		"small responses":  {3900, strings.Repeat(get+"\r\n", 100)},
+		"unread bodies":    {1000, strings.Repeat(get+"Content-Length: 1\r\n\r\nx", 300)},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			s, _, _ := startWithToken(t, api.Config{MaxInFlight: 1})
+			s.Put("/kv/value", strings.Repeat("x", tt.size)).Want(200)
+			apitest.Raw(t, s, tt.requests)
+			s.Get("/kv/a").Want(404)
+		})
+	}
 }
 
 func TestStrangersCannotTakeAllWatches(t *testing.T) {

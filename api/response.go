@@ -60,6 +60,7 @@ func (r *Request) send(status int, t ContentType, body []byte) {
 	}
 	r.Begin(status, t)
 	r.ticket.EndTurn()
+	r.ticket.Leave() // even a small write blocks if the client has not read earlier responses
 	if len(body) <= admission.SmallSize {
 		_, _ = r.w.Write(body)
 		return
@@ -255,10 +256,10 @@ func (r *Request) discardBody() {
 	if !r.bodyPending() {
 		return
 	}
-	rc := http.NewResponseController(r.w)
-	_ = rc.Flush()
 	// The client decides how long this takes, so the request must not hold anything meanwhile.
 	r.ticket.Leave()
+	rc := http.NewResponseController(r.w)
+	_ = rc.Flush()
 	r.Body = nil
 	r.Out = reusable(r.Out)
 	r.ticket.ReleaseBuffers()
