@@ -3,6 +3,7 @@ package api_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -110,6 +111,32 @@ func TestStrangersCannotTakeAllConnections(t *testing.T) {
 		s.Get("/kv/a").Want(429, "overloaded")
 		s.Get("/kv/a", token...).Want(404)
 	})
+}
+
+// Accept waits until a connection is examined, so that must not depend on another machine.
+func TestAConnectionIsExaminedWithoutTheLeader(t *testing.T) {
+	s, node, token := startWithToken(t, api.Config{MaxConnections: 1})
+	asked := make(chan struct{}, 16)
+	elected := make(chan struct{})
+	node.ViewFunc = func(context.Context, raftstore.ReadOptions) (service.StateView, raftstore.ReadInfo, error) {
+		asked <- struct{}{}
+		<-elected
+		return nil, raftstore.ReadInfo{}, raftstore.ErrNoLeader
+	}
+	send := func(secret string) net.Conn {
+		conn := apitest.Raw(t, s, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nX-Konsul-Token: "+secret+"\r\n\r\n")
+		<-asked
+		return conn
+	}
+	send("invented") // takes the only regular slot
+	own := send(token[1])
+	for range 8 {
+		send("invented")
+	}
+	s.Get("/health/live").Want(200)
+	close(elected)
+	_, err := own.Read(make([]byte, 1))
+	require.NoError(t, err, "the connection was not examined before its request waited")
 }
 
 func TestStrangersDoNotUseTheRateOfAToken(t *testing.T) {

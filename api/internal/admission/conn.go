@@ -26,6 +26,8 @@ const (
 	// usualHeader is the size up to which a request's header does not count for the memory budget,
 	// in bytes.
 	usualHeader = 8 << 10
+	// readBuffer is the size of net/http's buffer for a connection, in bytes.
+	readBuffer = 4 << 10
 	// lingerTimeout is how long a client may take to read why its TLS handshake failed.
 	lingerTimeout = 100 * time.Millisecond
 )
@@ -51,9 +53,11 @@ type conn struct {
 	secure bool // TLS is on top; set before the connection is served
 	http2  bool // counts for listener.http2; set in the handshake, under listener.mu
 
-	// unexamined is when the connection was accepted. It is unset once the node knows the owner,
-	// has responded, or has had to wait for the client. Until then any delay is the node's fault.
+	// unexamined is when the connection was accepted. It is unset once the node has looked at the
+	// token, has responded, or has had to wait for the client. Accept may wait for that, so until
+	// then the connection must wait for nothing but a processor.
 	unexamined mono.Instant
+	received   int64 // the bytes that Read has returned, except under HTTP/2
 
 	// The state of an incomplete header. One goroutine reads from the connection; under HTTP/2 the
 	// server begins and ends headers on another one.
@@ -97,6 +101,9 @@ type contextKey struct{}
 func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 	if c := unwrap(nc); c != nil {
 		_, c.secure = nc.(*tls.Conn)
+		if c.secure { // the handshake is expensive, and does not show the owner
+			c.unexamined.Clear()
+		}
 		return context.WithValue(ctx, contextKey{}, c)
 	}
 	return ctx
@@ -222,11 +229,14 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.secure && c.inHeader.Load() && c.header.Load() > smallHeader {
 		c.awaitHeader()
 	}
-	// net/http reads a single byte during a request, only to notice a disconnection.
-	if len(p) > 1 && c.protected() && !c.hasInput() {
+	// net/http reads a single byte during a request, only to notice a disconnection. But it also
+	// does so to fill the last byte of its buffer.
+	needsInput := len(p) > 1 || c.received >= readBuffer-1
+	if needsInput && c.protected() && !c.hasInput() {
 		c.unexamined.Clear()
 	}
 	n, err := c.source.Read(p)
+	c.received += int64(n)
 	if n > 0 && c.inHeader.Load() {
 		if !c.countHeader(p[:n]) {
 			return 0, errLargeHeader

@@ -1,9 +1,12 @@
 package admission
 
 import (
+	"bufio"
+	"crypto/tls"
 	"io"
 	"math"
 	"net"
+	"net/http"
 	"testing"
 	"time"
 
@@ -83,6 +86,25 @@ func TestAFloodDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 	defer l.mu.Unlock()
 	if !l.extra.Has(good) || l.extra.Has(silent) {
 		t.Error("the new connection has not displaced the silent one")
+	}
+}
+
+func TestAnIncompleteHeaderDoesNotDelayAccept(t *testing.T) {
+	for _, size := range []int{1, readBuffer - 1, readBuffer} {
+		c, client := pair(t, listen(t))
+		c.unexamined.Set(time.Now().Add(time.Hour)) // examineTimeout never passes
+		wantDone(t, "the header", write(client, size))
+		testkit.Until(t, "the header to arrive", c.hasInput)
+		go func() { _, _ = http.ReadRequest(bufio.NewReader(c)) }()
+		testkit.Until(t, "the end of the protection", func() bool { return !c.protected() })
+	}
+}
+
+func TestAHandshakeDoesNotDelayAccept(t *testing.T) {
+	c, _ := pair(t, listen(t))
+	ConnContext(t.Context(), tls.Server(c, nil))
+	if c.protected() {
+		t.Error("the connection is protected")
 	}
 }
 

@@ -147,10 +147,7 @@ func (c *conn) awaitSlot(ctx context.Context, owner fair.Owner) bool {
 	if c == nil {
 		return true
 	}
-	if *c.owner.Load() != owner {
-		c.setOwner(new(owner))
-	}
-	c.unexamined.Clear()
+	c.examined(owner)
 	if !c.extra.Load() {
 		return true
 	}
@@ -170,6 +167,14 @@ func (c *conn) awaitSlot(ctx context.Context, owner fair.Owner) bool {
 			return false
 		}
 	}
+}
+
+// examined counts the connection for an owner, and ends its protection.
+func (c *conn) examined(owner fair.Owner) {
+	if *c.owner.Load() != owner {
+		c.setOwner(new(owner))
+	}
+	c.unexamined.Clear()
 }
 
 func (c *conn) setOwner(o *fair.Owner) {

@@ -119,6 +119,16 @@ func (t *Ticket) Owner() fair.Owner { return t.owner }
 // Client returns the sender of the request. Unlike the ticket, other goroutines may use it.
 func (t *Ticket) Client() Client { return t.client }
 
+// Examine counts a connection that has no token yet for the one whose id knownToken returns. Call
+// it before the request waits for anything, because the listener may accept no other connection
+// until then. knownToken must not wait either.
+func (t *Ticket) Examine(knownToken func() string) {
+	c, _ := t.client.(*conn)
+	if c != nil && c.owner.Load().Group == "" {
+		c.examined(fair.Owner{Group: knownToken(), Member: t.owner.Member})
+	}
+}
+
 // SetToken makes the request count for a verified token. Until then it counts as one without a
 // token. Call it before Accept, or a flood of requests without a token could get it refused.
 func (t *Ticket) SetToken(id string) {

@@ -221,6 +221,7 @@ func (a *access) renew(tokens *acl.State, now int64) error {
 // Authorize identifies the caller and checks the permission of the route. name is the key or the
 // service in the path, for a permission of OnNamed.
 func (c *Caller) Authorize(ctx context.Context, name []byte) error {
+	c.ticket.Examine(c.knownToken)
 	err := c.backend.role.authorize(ctx, c, name)
 	if token := c.Token(); token != nil {
 		c.ticket.SetToken(token.ID)
@@ -236,7 +237,7 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 		return nil
 	case p.IsOpen():
 		c.who = unprivileged
-		c.countForToken()
+		c.ticket.SetToken(c.knownToken())
 		return nil
 	}
 	if err := c.confirmTokens(ctx); err != nil {
@@ -251,19 +252,9 @@ func (c *Caller) authorizeOnServer(ctx context.Context, name []byte) error {
 	return Require(c, p.For(name))
 }
 
-// countForToken is for a route that needs no token. If the request has a valid one, it counts for
-// that token's share.
-func (c *Caller) countForToken() {
-	secret := c.origin.Secret()
-	if secret == "" {
-		return
-	}
-	tokens, _ := c.backend.node.ACL()
-	who, err := tokens.Authenticate(secret, c.backend.node.ClusterTime())
-	if err == nil && who.Token != nil {
-		c.ticket.SetToken(who.Token.ID)
-	}
-}
+// knownToken returns the id of the request's token if this node knows it, and otherwise "". The
+// token may be out of date, so it decides only whose share the request uses.
+func (c *Caller) knownToken() string { return c.backend.role.knownToken(c) }
 
 // RefuseUnknownToken returns an error only if the request has a secret that is certainly invalid.
 // It is for a server's routes that need no token, on which Authorize refuses none.

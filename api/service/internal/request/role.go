@@ -14,6 +14,8 @@ type role interface {
 	authorize(ctx context.Context, c *Caller, name []byte) error
 	leader() Leader
 	reached(ctx context.Context, index uint64) (bool, error)
+	// knownToken implements Caller.knownToken. It asks no other machine.
+	knownToken(c *Caller) string
 	// supervise starts the goroutines that review long requests until ctx ends.
 	supervise(ctx context.Context, l *longRequests)
 }
@@ -24,6 +26,22 @@ func (s serverRole) nodeID() string { return s.node.NodeID() }
 
 func (serverRole) authorize(ctx context.Context, c *Caller, name []byte) error {
 	return c.authorizeOnServer(ctx, name)
+}
+
+func (s serverRole) knownToken(c *Caller) string {
+	if !c.backend.cfg.ACL {
+		return ""
+	}
+	secret := c.origin.Secret()
+	if secret == "" {
+		return ""
+	}
+	tokens, _ := s.node.ACL()
+	who, err := tokens.Authenticate(secret, s.node.ClusterTime())
+	if err != nil || who.Token == nil {
+		return ""
+	}
+	return who.Token.ID
 }
 
 func (s serverRole) leader() Leader {

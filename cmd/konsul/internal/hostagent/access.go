@@ -66,6 +66,13 @@ func (ids *identities) get(key [sha256.Size]byte) (id identity, known bool) {
 // HasDefaultToken implements catalog.Agent.
 func (a *Agent) HasDefaultToken() bool { return a.tokens.Load().Default != "" }
 
+// KnownToken implements catalog.Agent.
+func (a *Agent) KnownToken(secret string) string {
+	secret = cmp.Or(secret, a.tokens.Load().Default)
+	have, _ := a.identities.get(sha256.Sum256([]byte(secret)))
+	return have.owner().Group
+}
+
 // Identify implements catalog.Agent. While no server responds, a known token keeps its rules.
 // An agent that has no token and has never needed one then allows everything.
 func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duration) (*acl.Identity, error) {
