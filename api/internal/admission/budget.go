@@ -102,11 +102,11 @@ func (c *claim) take(n int64, p policy) bool {
 		if c.bytes.Load() == 0 && !b.isFirst(c) {
 			return false
 		}
-		return b.takeWithin(b.size, c, n, holdGrace)
+		return b.takeWithin(b.size, c, n, true)
 	case atOnce:
-		return b.takeWithin(b.size, c, n, 0)
+		return b.takeWithin(b.size, c, n, false)
 	case overdraw:
-		return b.takeWithin(2*b.size, c, n, 0)
+		return b.takeWithin(2*b.size, c, n, false)
 	default: // force
 		b.revokeSilent(c, n)
 		b.add(c, n)
@@ -192,7 +192,7 @@ func (b *budget) dequeue(c *claim) bool { return b.queue.Remove(c) || b.lowQueue
 // grant gives memory to the claims that wait, as far as the budget allows.
 func (b *budget) grant() {
 	for c := b.next(); c != nil; c = b.next() {
-		taken := b.takeWithin(b.size, c, c.wanted, holdGrace)
+		taken := b.takeWithin(b.size, c, c.wanted, true)
 		if !taken {
 			return
 		}
@@ -232,16 +232,16 @@ func (b *budget) passes(c, low *claim) bool {
 }
 
 // takeWithin adds n bytes to c if all claims then have at most limit. To that end it revokes the
-// claims of silent clients, and those that larger owners have held for minAge.
-func (b *budget) takeWithin(limit int64, c *claim, n int64, minAge time.Duration) bool {
+// claims of silent clients, and then those of larger owners; see victim.
+func (b *budget) takeWithin(limit int64, c *claim, n int64, canWait bool) bool {
 	if c.lost.Load() {
 		return false
 	}
 	n = min(n, b.size) // otherwise a request that is larger than the budget could never run
 	b.revokeSilent(c, n)
 	for b.held.Size()+n > limit {
-		victim := b.victim(c.owner, n)
-		if victim == nil || time.Since(victim.since) < minAge {
+		victim := b.victim(c.owner, n, canWait)
+		if victim == nil {
 			return false
 		}
 		b.revoke(victim)
@@ -250,18 +250,29 @@ func (b *budget) takeWithin(limit int64, c *claim, n int64, minAge time.Duration
 	return true
 }
 
-// victim returns the oldest claim of the owner that must give way to o; nil if there is none.
-func (b *budget) victim(o fair.Owner, n int64) *claim {
+// victim returns the oldest claim of the owner that must give way to o; nil if there is none. If o
+// can wait, it skips the claims that end soon.
+func (b *budget) victim(o fair.Owner, n int64, canWait bool) *claim {
 	larger, ok := b.held.Victim(o, n)
 	if !ok {
 		return nil
 	}
 	for c := range b.held.Of(larger) {
-		if !c.forced {
+		spared := c.forced || (canWait && c.endsSoon())
+		if !spared {
 			return c
 		}
 	}
 	return nil
+}
+
+// endsSoon reports whether a claim is young, or belongs to a write that waits only for the node.
+// Cutting off such a write would waste its work, and leave its outcome unknown.
+func (c *claim) endsSoon() bool {
+	if time.Since(c.since) < holdGrace {
+		return true
+	}
+	return c.waits != nil && c.waits.inWrite() && !c.client.awaited()
 }
 
 // revokeSilent revokes the claims of silent clients until n bytes are free or none is left.

@@ -129,8 +129,12 @@ func (t *Ticket) takeDecoded(n int) error {
 
 func (t *Ticket) takeResponse(use Use, n int) error {
 	total := t.sizes.source + n
+	if total <= smallResponse {
+		return nil
+	}
+	t.waits.writes.Store(false)
 	missing := int64(total - t.sizes.response)
-	if missing <= 0 || total <= smallResponse {
+	if missing <= 0 {
 		return nil
 	}
 	switch {
@@ -156,13 +160,17 @@ func (t *Ticket) takeOrWait(c *claim, n int) error {
 	}
 	ctx, cancel := context.WithTimeout(t.request.Context(), t.pools.cfg.MemoryTimeout)
 	defer cancel()
-	if c.wait(ctx, int64(n)) {
-		return nil
-	}
-	if c.lost.Load() {
+	// The request may lose its memory in another budget meanwhile.
+	stop := t.OnRevoke(func(error) { cancel() })
+	granted := c.wait(ctx, int64(n))
+	stop()
+	switch {
+	case c.lost.Load():
 		return ErrSlowBody
+	case !granted || t.MemoryLost() || t.decoded.lost.Load():
+		return errNoMemory
 	}
-	return errNoMemory
+	return nil
 }
 
 // DraftRefused reports whether a Draft has found no memory. It stays true after AwaitDraft.

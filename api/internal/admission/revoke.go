@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/neogan74/konsul/internal/fair"
@@ -40,6 +41,15 @@ type interrupter struct {
 	mu    sync.Mutex
 	end   context.CancelCauseFunc // nil while the request does not wait
 	cause error                   // nil until interrupt
+	// writes is set for a request that may change something, until it has a large response.
+	writes atomic.Bool
+}
+
+// inWrite reports whether the request may be changing something, outside a wait that can be ended.
+func (i *interrupter) inWrite() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.writes.Load() && i.end == nil
 }
 
 // interrupt ends the current wait and all later ones. It reports whether the request was waiting.

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"net/http"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -133,4 +134,31 @@ func TestALateStopDoesNotAffectTheNextRequest(t *testing.T) {
 	stop()
 	ticket.waiting.claim.Revoke()
 	require.ErrorIs(t, context.Cause(ctx), errTooManyWaiting)
+}
+
+func TestASmallerOwnerWaitsForAWriteInProgress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := smallPools()
+		write := openWith(t.Context(), p, "0", http.MethodPut)
+		require.NoError(t, write.Take(Body, maxMemory))
+		require.ErrorIs(t, withToken(t, p).Take(Body, 1), errNoMemory)
+		require.False(t, write.MemoryLost())
+
+		require.NoError(t, write.Take(Response, largeSize))
+		require.NoError(t, withToken(t, p).Take(Body, 1), "sending a large response can take long")
+		write.Close()
+	})
+}
+
+func TestAWriteThatWaitsForMemoryGivesWayWithAnError(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := smallPools()
+		require.NoError(t, open(t.Context(), p, "0").Take(Decoded, maxMemory))
+		write := openWith(t.Context(), p, "0", http.MethodPut)
+		require.NoError(t, write.Take(Body, maxMemory))
+		go func() { _ = withToken(t, p).Take(Body, 1) }()
+		begin := time.Now()
+		require.ErrorIs(t, write.Take(Decoded, largeSize), errNoMemory)
+		require.Equal(t, holdGrace, time.Since(begin))
+	})
 }

@@ -90,6 +90,7 @@ func (t *Ticket) Open(w http.ResponseWriter, r *http.Request, exempt bool) http.
 	t.request = r
 	t.exempt = exempt
 	t.owner = fair.Client("", r.RemoteAddr)
+	t.waits.writes.Store(r.Method != http.MethodGet && r.Method != http.MethodHead)
 	t.client, t.writer = clientOf(w, r)
 	t.buffers.reset(t.pools.buffers, t.client, t.owner)
 	t.decoded.reset(t.pools.decoded, t.client, t.owner)

@@ -25,7 +25,11 @@ func smallPools() *Pools {
 
 // open returns the ticket of an HTTP/2 request from 10.0.0.host.
 func open(ctx context.Context, p *Pools, host string) *Ticket {
-	r := httptest.NewRequestWithContext(ConnContext(ctx, new(conn)), http.MethodGet, "/", nil)
+	return openWith(ctx, p, host, http.MethodGet)
+}
+
+func openWith(ctx context.Context, p *Pools, host, method string) *Ticket {
+	r := httptest.NewRequestWithContext(ConnContext(ctx, new(conn)), method, "/", nil)
 	r.RemoteAddr = "10.0.0." + host + ":1"
 	r.ProtoMajor = 2
 	ticket := p.NewTicket()
