@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -62,7 +64,6 @@ func TestAClientThatDoesNotReadIsNotInProgress(t *testing.T) {
 		requests string
 	}{
 		"a large response": {512 << 10, get + "\r\n"},
-		"small responses":  {3900, strings.Repeat(get+"\r\n", 100)},
 		"unread bodies":    {1000, strings.Repeat(get+"Content-Length: 1\r\n\r\nx", 300)},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
@@ -72,6 +73,25 @@ func TestAClientThatDoesNotReadIsNotInProgress(t *testing.T) {
 			s.Get("/kv/a").Want(404)
 		})
 	}
+}
+
+// stalledWriter runs a function in each Write.
+type stalledWriter struct {
+	http.ResponseWriter
+	meanwhile func()
+}
+
+func (w stalledWriter) Write(b []byte) (int, error) {
+	w.meanwhile()
+	return w.ResponseWriter.Write(b)
+}
+
+func TestASmallResponseIsNotInProgressWhileItIsSent(t *testing.T) {
+	s, _, _ := startWithToken(t, api.Config{MaxInFlight: 1})
+	status := 0
+	w := stalledWriter{httptest.NewRecorder(), func() { status = s.Get("/kv/a").Status }}
+	s.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/kv/a", nil))
+	require.Equal(t, 404, status)
 }
 
 func TestStrangersCannotTakeAllWatches(t *testing.T) {
