@@ -251,29 +251,30 @@ func (b *budget) takeWithin(limit int64, c *claim, n int64, canWait bool) bool {
 }
 
 // victim returns the oldest claim of the owner that must give way to o; nil if there is none. If o
-// can wait, it skips the claims that end soon.
+// can wait, it waits for young claims and for writes in progress. Otherwise such a write is the
+// last choice: cutting it off wastes its work, and leaves its outcome unknown.
 func (b *budget) victim(o fair.Owner, n int64, canWait bool) *claim {
 	larger, ok := b.held.Victim(o, n)
 	if !ok {
 		return nil
 	}
+	var write *claim
 	for c := range b.held.Of(larger) {
-		spared := c.forced || (canWait && c.endsSoon())
-		if !spared {
+		if c.forced || (canWait && time.Since(c.since) < holdGrace) {
+			continue
+		}
+		if !c.inWrite() {
 			return c
 		}
+		if !canWait {
+			write = c
+		}
 	}
-	return nil
+	return write
 }
 
-// endsSoon reports whether a claim is young, or belongs to a write that waits only for the node.
-// Cutting off such a write would waste its work, and leave its outcome unknown.
-func (c *claim) endsSoon() bool {
-	if time.Since(c.since) < holdGrace {
-		return true
-	}
-	return c.waits != nil && c.waits.inWrite() && !c.client.awaited()
-}
+// inWrite reports whether the claim belongs to a write that waits only for the node.
+func (c *claim) inWrite() bool { return c.waits != nil && c.waits.inWrite() && !c.client.awaited() }
 
 // revokeSilent revokes the claims of silent clients until n bytes are free or none is left.
 func (b *budget) revokeSilent(except *claim, n int64) {

@@ -162,3 +162,19 @@ func TestAWriteThatWaitsForMemoryGivesWayWithAnError(t *testing.T) {
 		require.Equal(t, holdGrace, time.Since(begin))
 	})
 }
+
+func TestAWriteInProgressLosesItsMemoryLast(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := smallPools()
+		write, read := openWith(t.Context(), p, "0", http.MethodPut), open(t.Context(), p, "0")
+		defer write.Close()
+		defer read.Close()
+		require.NoError(t, write.Take(Header, maxMemory/8*3))
+		require.NoError(t, read.Take(Header, maxMemory/8))
+
+		require.NoError(t, withToken(t, p).Take(Header, maxMemory/8))
+		require.False(t, write.MemoryLost())
+		require.NoError(t, withToken(t, p).Take(Header, maxMemory/8))
+		require.True(t, write.MemoryLost())
+	})
+}
