@@ -1,7 +1,7 @@
 package loglimit
 
 import (
-	"log"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,9 +14,9 @@ func TestLinesOfTheStandardLoggerCountAsOneMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		limited := New(hclog.LoggerOptions{Output: &out})
-		library := log.New(Standard(limited), "", 0)
+		library := Standard(limited)
 		for i := range 2 * maxMessages {
-			library.Printf("unknown frame %d", i)
+			fmt.Fprintln(library, "unknown frame", i)
 		}
 		require.Contains(t, out.String(), `text="unknown frame 0"`)
 		require.Equal(t, maxLines, strings.Count(out.String(), "unknown frame"))
