@@ -77,35 +77,49 @@ func (r *read) entries() ([]entry, error) {
 	return []entry{e}, err
 }
 
-func entriesOfBackup(file []byte) (entries []entry, err error) {
+// eachRecord calls visit for each record of a backup, and returns its header.
+func eachRecord(file []byte, visit func(snapshot.Record) error) (snapshot.Header, error) {
 	reader, err := snapshot.NewReader(bytes.NewReader(file))
 	if err != nil {
-		return nil, err
+		return snapshot.Header{}, err
 	}
 	for {
 		r, err := reader.Next()
 		if errors.Is(err, io.EOF) {
-			if count := reader.Header().Keys; count != uint64(len(entries)) { // a restore would refuse it
-				return nil, fmt.Errorf("the backup has %d keys, and its header says %d", len(entries), count)
-			}
-			return entries, nil
+			return reader.Header(), nil
+		}
+		if err == nil {
+			err = visit(r)
 		}
 		if err != nil {
-			return nil, err
+			return snapshot.Header{}, err
 		}
+	}
+}
+
+func entriesOfBackup(file []byte) (entries []entry, err error) {
+	header, err := eachRecord(file, func(r snapshot.Record) error {
 		key, isKV := keys.UserKey(r.Key)
 		if !isKV {
-			continue
+			return nil
 		}
 		kv := new(record.KV)
 		if err := keys.DecodeRecord(r.Value, kv); err != nil {
-			return nil, err
+			return err
 		}
 		entries = append(entries, entry{
 			Key: string(key), Value: string(kv.Value), Flags: kv.Flags,
 			CreateIndex: kv.CreateIndex, ModifyIndex: kv.ModifyIndex, LockIndex: kv.LockIndex, Session: kv.Session,
 		})
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
+	if header.Keys != uint64(len(entries)) { // a restore would refuse it
+		return nil, fmt.Errorf("the backup has %d keys, and its header says %d", len(entries), header.Keys)
+	}
+	return entries, nil
 }
 
 func entryOf(key string, kv fsmtest.KV) entry {

@@ -1,10 +1,7 @@
 package sim
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -82,29 +79,19 @@ func (c *checker) checkRegistry(backup *call) {
 
 // instancesOfBackup also returns an error if a stored cost is wrong.
 func instancesOfBackup(file []byte) (instances []instance, err error) {
-	reader, err := snapshot.NewReader(bytes.NewReader(file))
+	costs := fsmtest.Costs{}
+	_, err = eachRecord(file, func(r snapshot.Record) error {
+		if kind, _ := keys.KindOf(r.Key); kind == keys.KindService {
+			s := new(record.Service)
+			if err := keys.DecodeRecord(r.Value, s); err != nil {
+				return err
+			}
+			instances = append(instances, instanceOf(s))
+		}
+		return costs.Add(r.Key, r.Value)
+	})
 	if err != nil {
 		return nil, err
 	}
-	costs := fsmtest.Costs{}
-	for {
-		r, err := reader.Next()
-		if errors.Is(err, io.EOF) {
-			return instances, costs.Check()
-		}
-		if err != nil {
-			return nil, err
-		}
-		if err := costs.Add(r.Key, r.Value); err != nil {
-			return nil, err
-		}
-		if kind, _ := keys.KindOf(r.Key); kind != keys.KindService {
-			continue
-		}
-		s := new(record.Service)
-		if err := keys.DecodeRecord(r.Value, s); err != nil {
-			return nil, err
-		}
-		instances = append(instances, instanceOf(s))
-	}
+	return instances, costs.Check()
 }
