@@ -87,7 +87,6 @@ func (e *Edit) replaceNode(from *record.Node) *record.Node {
 
 // RemoveNode removes a node that exists, with its checks and instances. If those are more than
 // limit, it removes only that many, keeps the node and returns true; a later edit can continue.
-// It skips the instances that the caller may not write.
 // Errors: *InvalidError, *DeniedError.
 func (e *Edit) RemoveNode(nameOrUUID string, limit int) (more bool, err error) {
 	c := e.node(nameOrUUID)
