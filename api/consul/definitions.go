@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/api/internal/conffile"
 	"github.com/neogan74/konsul/api/internal/convert"
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/internal/conffile"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
