@@ -35,6 +35,11 @@ type Definitions struct {
 	// Ignored names the keys that have no effect, without their values: "FILE: key" at the top
 	// level of a file, and "FILE:LINE: key" in a service or a check.
 	Ignored []string
+	// Hints say what replaces some of the ignored top-level keys: "FILE: key: hint".
+	Hints []string
+	// Problems describes the definitions that are not served as they are written:
+	// "FILE:LINE: effect: reason". If there are any, NodeChecks has a check that lists them.
+	Problems []string
 }
 
 // DefinedInstance is an instance with all its checks. It has no node, and an address only if its
@@ -49,6 +54,9 @@ type DefinedInstance struct {
 // symbolic links and skips subdirectories. A script check is an error unless scripts is set. Apart
 // from script checks, all records pass the validation of package service.
 //
+// A file that Consul would refuse is an error. A definition that only Konsul cannot serve, and a
+// repeated id, are in Definitions.Problems instead.
+//
 // An error in a file has the form "FILE:LINE: problem". An error about a whole file, such as its
 // size, has no line.
 func LoadDefinitions(dir string, scripts bool) (*Definitions, error) {
@@ -56,7 +64,7 @@ func LoadDefinitions(dir string, scripts bool) (*Definitions, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the definition files: %w", err)
 	}
-	l := newLoader(scripts)
+	l := &loader{scripts: scripts, services: map[string]*definedService{}}
 	var files, size int
 	for _, e := range entries {
 		name := filepath.Join(dir, e.Name())
@@ -119,10 +127,19 @@ var (
 type loader struct {
 	Definitions
 	scripts bool
-	places  map[string]conffile.Place // by "service ID" and "check ID"
-	// topLevel has the checks outside services. Their instances may be in later files.
-	topLevel []*definedCheck
-	programs map[*record.Check][]string
+	// services has the last definition of each id, and ids their order.
+	services map[string]*definedService
+	ids      []string
+	// nested has the checks inside services, and topLevel the others. The instance of a top-level
+	// check may be in a later file.
+	nested, topLevel []*definedCheck
+}
+
+// definedService is a service in a file.
+type definedService struct {
+	DefinedInstance
+	at      conffile.Place
+	refusal error // why Konsul cannot serve it; Service then has only the name and the id
 }
 
 // definedCheck is a check in a file. Until finish, a script check has the form of a TCP check with
@@ -131,11 +148,15 @@ type definedCheck struct {
 	checkBody
 	at      conffile.Place
 	program []string
+
+	// build sets these fields.
+	key     checkKey
+	check   *record.Check
+	refusal error // why Konsul cannot run it
 }
 
-func newLoader(scripts bool) *loader {
-	return &loader{scripts: scripts, places: map[string]conffile.Place{}, programs: map[*record.Check][]string{}}
-}
+// checkKey names a check of an instance, or of the node if instance is empty.
+type checkKey struct{ instance, id string }
 
 func (l *loader) file(name string, src []byte) error {
 	members, err := conffile.Parse(name, src)
@@ -160,6 +181,9 @@ func (l *loader) file(name string, src []byte) error {
 		case !ignored[m.Key]:
 			ignored[m.Key] = true
 			l.Ignored = append(l.Ignored, name+": "+m.Key)
+			if hint := settingHints[m.Key]; hint != "" {
+				l.Hints = append(l.Hints, name+": "+m.Key+": "+hint)
+			}
 		}
 	}
 	return nil
@@ -206,28 +230,43 @@ func (l *loader) service(n conffile.Node) error {
 	if err != nil {
 		return err
 	}
+	name, _ := fields["Name"].(string)
+	if name == "" {
+		return n.Errorf("Missing service name")
+	}
+	s := &definedService{at: n.Place}
+	s.Source = n.Place.String()
+	s.Token, _ = fields["Token"].(string)
+	s.Service, s.refusal = instanceOf(fields)
+	if s.refusal != nil {
+		id, _ := fields["ID"].(string)
+		s.Service = &record.Service{Name: name, Id: cmp.Or(id, name)}
+	}
+	for i, c := range checks {
+		if err := c.build(checkKey{s.Id, c.idIn(s.Service, i, len(checks))}); err != nil {
+			return err
+		}
+	}
+	l.nested = append(l.nested, checks...)
+	if earlier := l.services[s.Id]; earlier != nil {
+		l.report(earlier.at, "service %.100q is replaced: %s has the same id", s.Id, s.at)
+	} else {
+		l.ids = append(l.ids, s.Id)
+	}
+	l.services[s.Id] = s
+	return nil
+}
+
+// instanceOf returns the instance for the fields of a service, without checks.
+func instanceOf(fields map[string]any) (*record.Service, error) {
 	var r registration
 	if fields["Weights"] != nil {
 		r.Weights = weights{1, 1} // in a file, each weight has its own default
 	}
 	if err := decodeFields(fields, &r); err != nil {
-		return n.Errorf("%w", err)
+		return nil, err
 	}
-	s, err := r.record()
-	if err != nil {
-		return n.Errorf("%w", err)
-	}
-	if err := cmp.Or(validateInstance(n.Place, s), l.claim(n.Place, "service", s.Id)); err != nil {
-		return err
-	}
-	for i, c := range checks {
-		if err := l.add(s, c, c.idIn(s, i, len(checks))); err != nil {
-			return err
-		}
-	}
-	token, _ := fields["Token"].(string)
-	l.Instances = append(l.Instances, DefinedInstance{s, token, n.Place.String()})
-	return nil
+	return r.record()
 }
 
 // checks decodes the value of a key check or checks. It omits empty checks.
@@ -264,9 +303,7 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 	switch text := strings.Join(c.program, " "); {
 	case c.Script != "":
 		return errors.New(`"script" is not supported, as in Consul since 1.1; use args = ["sh", "-c", "..."]`)
-	case c.DockerContainerID != "":
-		return errors.New(`"docker_container_id" is not supported; use args = ["docker", "exec", ...]`)
-	case len(c.program) == 0:
+	case len(c.program) == 0, c.DockerContainerID != "":
 		return nil
 	case !allowed:
 		return errors.New("script checks are disabled; start the agent with --enable-local-script-checks")
@@ -285,70 +322,56 @@ func (c *definedCheck) takeProgram(allowed bool) error {
 	return nil
 }
 
-// add adds a check to an instance, or to the node if s is nil.
-func (l *loader) add(s *record.Service, c *definedCheck, id string) error {
-	if record.BuiltInCheck(id) || id == record.NodeMaintenance {
-		return c.at.Errorf("the check id %q is reserved; choose another id", id)
+// build makes the record of a check, or notes why Konsul cannot run it. It returns an error for a
+// malformed check.
+func (c *definedCheck) build(key checkKey) error {
+	c.key = key
+	if record.BuiltInCheck(key.id) || key.id == record.NodeMaintenance || key.id == problemsCheck {
+		return c.at.Errorf("the check id %q is reserved; choose another id", key.id)
 	}
-	check, err := c.record(id)
-	if err != nil {
-		return c.at.Errorf("%w", err)
+	c.refusal = c.unsupported()
+	if c.DockerContainerID != "" {
+		c.refusal = errors.New(`"docker_container_id" is not supported; use args = ["docker", "exec", ...]`)
 	}
-	if err := catalog.ValidateCheck(check); err != nil {
-		return c.at.Errorf("invalid check: %w", err)
-	}
-	if err := l.claim(c.at, "check", id); err != nil {
-		return err
-	}
-	if len(c.program) > 0 {
-		l.programs[check] = c.program
-	}
-	if s == nil {
-		l.NodeChecks = append(l.NodeChecks, check)
-		return nil
-	}
-	s.Checks = append(s.Checks, check)
-	return validateInstance(c.at, s)
-}
-
-func validateInstance(at conffile.Place, s *record.Service) error {
-	if err := catalog.ValidateInstance(s); err != nil {
-		return at.Errorf("invalid service: %w", err)
+	if c.refusal == nil {
+		check, err := c.record(key.id)
+		if err != nil {
+			return c.at.Errorf("%w", err)
+		}
+		c.check = check
+		c.refusal = catalog.ValidateCheck(check)
 	}
 	return nil
 }
 
-// claim returns an error if the id of a service or a check is in use.
-func (l *loader) claim(at conffile.Place, kind, id string) error {
-	if other, used := l.places[kind+" "+id]; used {
-		return at.Errorf("the %s id %q is also defined at %s; give one of them another id", kind, id, other)
-	}
-	l.places[kind+" "+id] = at
-	return nil
-}
-
+// finish joins the services and the checks of all files.
 func (l *loader) finish() (*Definitions, error) {
-	instances := map[string]*record.Service{}
-	for _, in := range l.Instances {
-		instances[in.Id] = in.Service
-	}
 	for _, c := range l.topLevel {
-		s := instances[c.ServiceID]
 		id := cmp.Or(c.CheckID, c.ID, c.Name)
 		switch {
 		case id == "":
 			return nil, c.at.Errorf("a check outside a service needs a name or an id")
-		case s == nil && c.ServiceID != "":
+		case c.ServiceID != "" && l.services[c.ServiceID] == nil:
 			return nil, c.at.Errorf("no file defines a service with the id %q", c.ServiceID)
 		}
-		if err := l.add(s, c, id); err != nil {
+		if err := c.build(checkKey{c.ServiceID, id}); err != nil {
 			return nil, err
 		}
 	}
-	for check, program := range l.programs {
-		check.Kind = record.Check_SCRIPT
-		check.Target = ""
-		check.Args = program
+	checks := l.resolveCheckIDs(slices.Concat(l.nested, l.topLevel)) // Consul's order
+	for _, c := range checks {
+		l.addCheck(c)
 	}
-	return &Definitions{l.Instances, l.NodeChecks, l.Ignored}, nil
+	for _, id := range l.ids {
+		l.addInstance(l.services[id])
+	}
+	for _, c := range checks {
+		if c.refusal == nil && len(c.program) > 0 {
+			c.check.Kind = record.Check_SCRIPT
+			c.check.Target = ""
+			c.check.Args = c.program
+		}
+	}
+	l.addProblemsCheck()
+	return new(l.Definitions), nil
 }

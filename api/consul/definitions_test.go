@@ -123,44 +123,37 @@ func TestDefinitionsOfADirectory(t *testing.T) {
 
 // badDefinitions has the start of the error for each content. "|" stands for a line break.
 var badDefinitions = map[string]string{
-	`service {|name = "a"|prot = 1 }`:                                          `x.hcl:3: unknown key "prot"`,
-	`service "a" {|port = 1 }`:                                                 `x.hcl:1: unknown key "a"`,
-	`service { name = "a"|check {|intervall = "1s" } }`:                        `x.hcl:3: unknown key "intervall"`,
-	`service { name = "a"|connect {|sidecar = 1 } }`:                           `x.hcl:3: unknown key "sidecar"`,
-	`{"service": {|"name": "a",|"prot": 1}}`:                                   `x.json:3: unknown key "prot"`,
-	`{"service": {|"port": "80"}}`:                                             `x.json:2: "port" must be a whole number`,
-	`{"service": {|"name": "a",|}}`:                                            `x.json:3: invalid JSON`,
-	`{"service": {}}|{}`:                                                       `x.json:2: invalid JSON`,
-	`{"services": [|"secret"]}`:                                                `x.json:2: "services" must be an object`,
-	`service {|port = 65536 }`:                                                 `x.hcl:2: "port" must be a whole number`,
-	`service {|token = ["secret"] }`:                                           `x.hcl:2: "token" must be a string`,
-	`check {|interval = 10 }`:                                                  `x.hcl:2: "interval" must be a duration`,
-	`|service { port = 1 }`:                                                    `x.hcl:2: Missing service name`,
-	`|service { name = "a/b" }`:                                                `x.hcl:2: invalid service: name may not contain a slash`,
-	`service { name = "a"|check { tcp = "h:1" } }`:                             `x.hcl:2: Invalid check "service:a": Interval`,
-	`|check { id = "c", tcp = "h", interval = "1s" }`:                          `x.hcl:2: invalid check: tcp must be host:port`,
-	`|check { ttl = "1s" }`:                                                    `x.hcl:2: a check outside a service needs a name`,
-	`|check { id = "serfHealth", ttl = "1s" }`:                                 `x.hcl:2: the check id "serfHealth" is reserved`,
-	`|check { id = "c", ttl = "1s", service_id = "a" }`:                        `x.hcl:2: no file defines a service with the id "a"`,
-	`|check { id = "c", alias_service = "a" }`:                                 `x.hcl:2: Konsul has no checks with`,
-	`|check { id = "c", script = "secret" }`:                                   `x.hcl:2: "script" is not supported`,
-	`|check { id = "c", args = ["a"] }`:                                        `x.hcl:2: a check with args needs an interval`,
-	`|check { id = "c", args = ["a"], ttl = "1s" }`:                            `x.hcl:2: a check with args may not have ttl`,
-	`|check { args = ["a"], docker_container_id = "d" }`:                       `x.hcl:2: "docker_container_id" is not supported`,
-	`|check { id = "c", args = [""], interval = "1s" }`:                        `x.hcl:2: args must begin with a program`,
-	`|service { name = "b", id = "first" }`:                                    `x.hcl:2: the service id "first" is also defined at a.hcl:1`,
-	`|check { id = "service:first", ttl = "1s" }`:                              `x.hcl:2: the check id "service:first" is also defined at a.hcl:2`,
-	`|encrypt = secret`:                                                        `x.hcl:2: invalid HCL: no value follows "="`,
-	`|service =`:                                                               `x.hcl:2: invalid HCL: no value follows "="`,
-	`|encrypt "secret"`:                                                        `x.hcl:2: invalid HCL: key expected start of object`,
-	`|service {|name = "a"|`:                                                   `x.hcl:2: invalid HCL: "{" is not closed`,
-	`services = [|{|tags = ["a" "secret"] }]`:                                  `x.hcl:3: invalid HCL: error parsing list`,
-	`|encrypt = "secret|`:                                                      `x.hcl:2: invalid HCL: literal not terminated`,
-	`|a = 99999999999999999999`:                                                `x.hcl:2: invalid HCL: a number or a string is malformed`,
-	`|a = ` + strings.Repeat("[", 1000):                                        `x.hcl:2: objects and lists are nested`,
-	`|` + strings.Repeat("a ", 1000) + "{}":                                    `x.hcl:2: objects and lists are nested`,
-	`{"a":|` + strings.Repeat("[", 99) + strings.Repeat("]", 99) + "}":         `x.json:2: objects and lists are nested`,
-	`service { name = "a"` + strings.Repeat(`|check { ttl = "1s" }`, 17) + "}": `x.hcl:18: invalid service: checks too large`,
+	`service {|name = "a"|prot = 1 }`:                                  `x.hcl:3: unknown key "prot"`,
+	`service "a" {|port = 1 }`:                                         `x.hcl:1: unknown key "a"`,
+	`service { name = "a"|check {|intervall = "1s" } }`:                `x.hcl:3: unknown key "intervall"`,
+	`service { name = "a"|connect {|sidecar = 1 } }`:                   `x.hcl:3: unknown key "sidecar"`,
+	`{"service": {|"name": "a",|"prot": 1}}`:                           `x.json:3: unknown key "prot"`,
+	`{"service": {|"port": "80"}}`:                                     `x.json:2: "port" must be a whole number`,
+	`{"service": {|"name": "a",|}}`:                                    `x.json:3: invalid JSON`,
+	`{"service": {}}|{}`:                                               `x.json:2: invalid JSON`,
+	`{"services": [|"secret"]}`:                                        `x.json:2: "services" must be an object`,
+	`service {|port = 65536 }`:                                         `x.hcl:2: "port" must be a whole number`,
+	`service {|token = ["secret"] }`:                                   `x.hcl:2: "token" must be a string`,
+	`check {|interval = 10 }`:                                          `x.hcl:2: "interval" must be a duration`,
+	`|service { port = 1 }`:                                            `x.hcl:2: Missing service name`,
+	`service { name = "a"|check { tcp = "h:1" } }`:                     `x.hcl:2: Invalid check "service:a": Interval`,
+	`|check { ttl = "1s" }`:                                            `x.hcl:2: a check outside a service needs a name`,
+	`|check { id = "serfHealth", ttl = "1s" }`:                         `x.hcl:2: the check id "serfHealth" is reserved`,
+	`|check { id = "c", ttl = "1s", service_id = "a" }`:                `x.hcl:2: no file defines a service with the id "a"`,
+	`|check { id = "c", script = "secret" }`:                           `x.hcl:2: "script" is not supported`,
+	`|check { id = "c", args = ["a"] }`:                                `x.hcl:2: a check with args needs an interval`,
+	`|check { id = "c", args = ["a"], ttl = "1s" }`:                    `x.hcl:2: a check with args may not have ttl`,
+	`|check { id = "c", args = [""], interval = "1s" }`:                `x.hcl:2: args must begin with a program`,
+	`|encrypt = secret`:                                                `x.hcl:2: invalid HCL: no value follows "="`,
+	`|service =`:                                                       `x.hcl:2: invalid HCL: no value follows "="`,
+	`|encrypt "secret"`:                                                `x.hcl:2: invalid HCL: key expected start of object`,
+	`|service {|name = "a"|`:                                           `x.hcl:2: invalid HCL: "{" is not closed`,
+	`services = [|{|tags = ["a" "secret"] }]`:                          `x.hcl:3: invalid HCL: error parsing list`,
+	`|encrypt = "secret|`:                                              `x.hcl:2: invalid HCL: literal not terminated`,
+	`|a = 99999999999999999999`:                                        `x.hcl:2: invalid HCL: a number or a string is malformed`,
+	`|a = ` + strings.Repeat("[", 1000):                                `x.hcl:2: objects and lists are nested`,
+	`|` + strings.Repeat("a ", 1000) + "{}":                            `x.hcl:2: objects and lists are nested`,
+	`{"a":|` + strings.Repeat("[", 99) + strings.Repeat("]", 99) + "}": `x.json:2: objects and lists are nested`,
 }
 
 func TestDefinitionErrors(t *testing.T) {
@@ -170,6 +163,44 @@ func TestDefinitionErrors(t *testing.T) {
 		_, err := consul.LoadDefinitions(".", true)
 		require.ErrorContains(t, err, want, text)
 		require.NotContains(t, err.Error(), "secret")
+	}
+}
+
+func TestDefinitionProblems(t *testing.T) {
+	const first = "first(service:first TTL)"
+	for _, tt := range []struct{ text, served, problem string }{
+		{`service { name = "a" check { alias_service = "first" status = "passing" } check { ttl = "1s" } }`,
+			first + " a(service:a:1 PASSIVE, service:a:2 TTL)", `x.hcl:1: check "service:a:1" stays critical: `},
+		{`check { id = "c" service_id = "first" args = ["a"] docker_container_id = "d" }`,
+			"first(service:first TTL, c PASSIVE)", `"docker_container_id" is not supported`},
+		{`check { id = "c" alias_node = "n" }`, first, `check "c" of the node is omitted`},
+		{`check { id = "c" http = "http://u:secret@h:x/?secret" interval = "1s" }`, first, `check "c" of the node is omitted`},
+		{`service { name = "a/b" } check { id = "c" service_id = "a/b" ttl = "1s" }`, first, `service "a/b" is omitted: name may not`},
+		{`service { name = "a"` + strings.Repeat(` check { ttl = "1s" }`, 17) + "}", first, `service "a" is omitted: checks too large`},
+		{`service { name = "b" id = "first" check { id = "c" ttl = "1s" } }`,
+			"b(service:first TTL, c TTL)", `a.hcl:1: service "first" is replaced: x.hcl:1 has the same id`},
+		{`service { name = "first" check { tcp = "h:1" interval = "1s" } }`, "first(service:first TCP)", `check "service:first" is replaced`},
+		{`service { name = "b" check { id = "service:first" ttl = "1s" } }`,
+			"first(service:first:first TTL) b(service:first TTL)", `is renamed to "service:first:first"`},
+		{strings.Repeat(`check { id = "c" udp = "h:1" } `, 5000), first, `check "c" is replaced`},
+	} {
+		inDirectory(t, "a.hcl", `service { name = "first" check { ttl = "1s" } }`, "x.hcl", tt.text)
+		d, err := consul.LoadDefinitions(".", false)
+		require.NoError(t, err, tt.problem)
+		var served []string
+		for _, in := range d.Instances {
+			var checks []string
+			for _, c := range in.Checks {
+				require.Equal(t, record.Status_CRITICAL, c.Status)
+				checks = append(checks, c.Id+" "+c.Kind.String())
+			}
+			served = append(served, in.Name+"("+strings.Join(checks, ", ")+")")
+		}
+		require.Equal(t, tt.served, strings.Join(served, " "), d.Problems[0])
+		require.Len(t, d.NodeChecks, 1)
+		require.Contains(t, d.NodeChecks[0].Output, tt.problem)
+		require.NotContains(t, d.NodeChecks[0].Output, "secret")
+		require.NoError(t, command.Validate(command.Type_TYPE_CHECK_SET, &command.CheckSet{Node: "n", Check: d.NodeChecks[0]}))
 	}
 }
 

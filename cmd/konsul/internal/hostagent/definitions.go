@@ -33,16 +33,18 @@ func (d *draft) define(files *consul.Definitions) error {
 	d.removeOrphanedScripts()
 	undefined := maps.Clone(d.sources)
 	for _, in := range files.Instances {
-		if err := d.defineInstance(proto.CloneOf(in.Service), in.Token); err != nil {
+		if err := d.defineInstance(in.Service, in.Token); err != nil {
 			return err
 		}
 		delete(undefined, instanceRef(in.Id))
 	}
 	for _, check := range files.NodeChecks {
 		e := d.newEdit()
-		if err := e.RegisterCheck(d.node.Id, "", proto.CloneOf(check)); err != nil {
+		registered := proto.CloneOf(check)
+		if err := e.RegisterCheck(d.node.Id, "", registered); err != nil {
 			return err
 		}
+		setFixedResult(registered, check)
 		d.finish(e)
 		d.sources[checkRef(check.Id)] = source{File: true}
 		delete(undefined, checkRef(check.Id))
@@ -57,7 +59,8 @@ func (d *draft) define(files *consul.Definitions) error {
 
 // defineInstance registers an instance of a file. It keeps the checks that requests have added,
 // including its maintenance.
-func (d *draft) defineInstance(in *record.Service, token string) error {
+func (d *draft) defineInstance(defined *record.Service, token string) error {
+	in := proto.CloneOf(defined)
 	of := instanceRef(in.Id)
 	from := source{Token: token, File: true}
 	for _, check := range in.Checks {
@@ -70,9 +73,20 @@ func (d *draft) defineInstance(in *record.Service, token string) error {
 	if err := e.Register(in, addedByRequest); err != nil {
 		return err
 	}
+	for i, check := range defined.Checks {
+		setFixedResult(in.Checks[i], check)
+	}
 	d.finish(e)
 	d.sources[of] = from
 	return nil
+}
+
+// setFixedResult gives a passive check the result in its definition. Such a check reports a problem
+// of the files, so it must not keep its previous result as other checks do.
+func setFixedResult(registered, defined *record.Check) {
+	if defined.Kind == record.Check_PASSIVE {
+		registered.Status, registered.Output = defined.Status, defined.Output
+	}
 }
 
 // removeOrphanedScripts removes the script checks of instances that come from no file. A request
