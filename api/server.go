@@ -89,8 +89,8 @@ func New(cfg Config, svc *service.Service, surfaces ...Surface) *Server {
 	return s
 }
 
-// Limit makes l accept at most Config.MaxConnections at a time. Call it once, and serve on the
-// listener that it returns.
+// Limit makes l accept at most Config.MaxConnections at a time, together with the listeners of
+// earlier calls. Serve on the listener that it returns.
 func (s *Server) Limit(l net.Listener) net.Listener { return s.pools.Listen(l) }
 
 // LimitTLS returns cfg with the limits of connections over TLS. Set it as TLSConfig of HTTPServer.

@@ -69,10 +69,21 @@ func (l *listener) count() int {
 	return l.open.Len() + l.extra.Len()
 }
 
-// Accept returns the next connection, a *conn. It never waits for a slot: the connections of one
+// Accept returns the next connection, a *conn.
+func (l *listener) Accept() (net.Conn, error) { return l.acceptFrom(l.Listener) }
+
+// sharingListener is a further address whose connections count for the limits of a listener.
+type sharingListener struct {
+	net.Listener
+	limits *listener
+}
+
+func (s sharingListener) Accept() (net.Conn, error) { return s.limits.acceptFrom(s.Listener) }
+
+// acceptFrom accepts and counts a connection. It never waits for a slot: the connections of one
 // address would then fill the kernel's queue before all others.
-func (l *listener) Accept() (net.Conn, error) {
-	nc, err := l.Listener.Accept()
+func (l *listener) acceptFrom(source net.Listener) (net.Conn, error) {
+	nc, err := source.Accept()
 	if err != nil {
 		return nil, err
 	}

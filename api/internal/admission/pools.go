@@ -68,8 +68,12 @@ func New(cfg Config) *Pools {
 }
 
 // Listen returns a listener on l with at most Config.MaxConnections open connections, and a few
-// more for health checks. Call it once. The http.Server must use [ConnContext] and [ConnState].
+// more for health checks. Several listeners share that limit. The first call must return before
+// any other use of p. The http.Server must use [ConnContext] and [ConnState].
 func (p *Pools) Listen(l net.Listener) net.Listener {
+	if p.listener != nil {
+		return sharingListener{l, p.listener}
+	}
 	p.listener = newListener(l, p.cfg.MaxConnections, p.buffers)
 	return p.listener
 }
