@@ -66,3 +66,11 @@ func (r *routeMetrics) add(status int) prometheus.Observer {
 	r.byStatus[status] = o
 	return o
 }
+
+// CertificateExpiry returns the metric for the time at which the API's certificate expires.
+func CertificateExpiry(expires func() time.Time) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "konsul", Subsystem: "tls", Name: "certificate_expiry_timestamp_seconds",
+		Help: "When the API's certificate (tls.cert_file) expires.",
+	}, func() float64 { return float64(expires().Unix()) }) //nolint:forbidigo // a date
+}

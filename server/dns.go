@@ -32,7 +32,7 @@ func (s *Server) startDNS(svc *service.Service, metrics prometheus.Registerer) (
 func (s *Server) dnsConfig(metrics prometheus.Registerer) dns.Config {
 	cfg := s.cfg.DNS
 	return dns.Config{
-		Addr:             cfg.Addr,
+		Addrs:            []string{cfg.Addr},
 		Domain:           cfg.Domain,
 		Datacenter:       s.cfg.Datacenter,
 		Recursors:        cfg.Servers(),

@@ -36,10 +36,7 @@ func (s *Server) registerExpiry(reg prometheus.Registerer) {
 	if s.creds.api == nil {
 		return
 	}
-	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "konsul", Subsystem: "tls", Name: "certificate_expiry_timestamp_seconds",
-		Help: "When the API's certificate (tls.cert_file) expires.",
-	}, func() float64 { return float64(s.creds.api.Expires().Unix()) })) //nolint:forbidigo // a date
+	reg.MustRegister(api.CertificateExpiry(s.creds.api.Expires))
 }
 
 // serveAPI serves the API until its server is stopped.

@@ -117,6 +117,7 @@ func (s *Server) newAPI(svc *service.Service, metrics *prometheus.Registry) *api
 	return api.New(cfg, svc,
 		native.Surface(svc, native.Config{
 			Datacenter: s.cfg.Datacenter,
+			DNSDomain:  s.cfg.DNS.Domain,
 			DNS:        dns.NewResolver(s.dnsConfig(metrics), svc.Registry.Discovery()),
 			Registerer: metrics,
 			Gatherer:   metrics,

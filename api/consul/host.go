@@ -1,10 +1,12 @@
 package consul
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -19,8 +21,21 @@ func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api
 	add := f.adder(&all)
 	add(http.MethodGet, "/agent/self", permission.On(acl.Cluster, acl.Read), (*call).hostSelf)
 	add(http.MethodGet, "/agent/metrics", permission.On(acl.Cluster, acl.Read), (*call).agentMetrics)
+	add(http.MethodPut, "/agent/reload", permission.OnEach(acl.Write, acl.Hosts), (*call).hostReload)
 	f.addAgent(add)
 	return describeSurface(all)
+}
+
+// hostReload is PUT /v1/agent/reload. Consul's response is empty, and its clients ignore a body.
+func (c *call) hostReload() error {
+	problems, err := c.registry().ReloadLocal(c.Context(), c.Caller())
+	if _, ok := errors.AsType[catalog.ReloadError](err); ok {
+		return refuse500("%v", err)
+	}
+	if err != nil {
+		return err
+	}
+	return c.reply(object{"Problems": append([]string{}, problems...)})
 }
 
 // hostSelf is GET /v1/agent/self on a host agent.

@@ -45,7 +45,7 @@ func startWith(t testing.TB, cfg dns.Config, svc service.Config) *resolver {
 	l := apitest.NewLocal(t)
 	reg := prometheus.NewRegistry()
 	cfg.MaxUDPSize = cmp.Or(cfg.MaxUDPSize, 1232)
-	cfg.Addr, cfg.Domain, cfg.Datacenter, cfg.Logger, cfg.Registerer = "127.0.0.1:0", "consul", "dc1", hclog.NewNullLogger(), reg
+	cfg.Addrs, cfg.Domain, cfg.Datacenter, cfg.Logger, cfg.Registerer = []string{"127.0.0.1:0"}, "consul", "dc1", hclog.NewNullLogger(), reg
 	s, err := dns.Start(cfg, service.New(svc, l, &apitest.Cluster{}).Registry.Discovery())
 	if err != nil {
 		t.Fatal(err)

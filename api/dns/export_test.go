@@ -10,7 +10,7 @@ import (
 
 // NewForwarder returns the handler that StartForwarder serves.
 func NewForwarder(ctx context.Context, cfg Config, exchange Exchange) wire.Handler {
-	return newFront(ctx, cfg, newForwarder(exchange, cfg.Logger))
+	return newFront(ctx, cfg, newForwarder(cfg, exchange, func() string { return cfg.Domain }))
 }
 
 // PoolsOf returns the pools of a handler.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,7 +20,7 @@ const forwardTimeout = 3 * time.Second
 
 // NewResolver returns the function with which a server answers queries over HTTP; see
 // catalog.Discovery.For for the permissions. udpSize is the size of the answer if the query has
-// reached a forwarder over UDP, and otherwise 0. Addr, the sizes and Registerer of cfg are unused.
+// reached a forwarder over UDP, and otherwise 0. Addrs, the sizes and Registerer of cfg are unused.
 func NewResolver(cfg Config, discovery catalog.Discovery) func(ctx context.Context, c *service.Caller, query []byte, udpSize int) ([]byte, error) {
 	shared := newRecursors(cfg.Recursors)
 	pools := newPools()
@@ -58,48 +56,79 @@ func NewResolver(cfg Config, discovery catalog.Discovery) func(ctx context.Conte
 // Exchange sends a query to a server and returns its answer, as client.Client.ExchangeDNS does.
 type Exchange func(ctx context.Context, query []byte, udpSize int) ([]byte, error)
 
-// StartForwarder is Start for a host agent: exchange answers all queries, and an error is SERVFAIL.
-// It uses only Addr, the sizes, Logger and Registerer of cfg.
-func StartForwarder(cfg Config, exchange Exchange) (*Server, error) {
-	return start(cfg, func(ctx context.Context) wire.Handler { return newFront(ctx, cfg, newForwarder(exchange, cfg.Logger)) })
+// StartForwarder is Start for a host agent: exchange answers the queries, and an error is SERVFAIL.
+// domain returns the domain of the servers. With cfg.Recursors, queries for other names need no
+// server. Domain, Datacenter, TTL and OnlyPassing of cfg are unused.
+func StartForwarder(cfg Config, exchange Exchange, domain func() string) (*Server, error) {
+	return start(cfg, func(ctx context.Context) wire.Handler { return newFront(ctx, cfg, newForwarder(cfg, exchange, domain)) })
 }
 
 // forwarder passes queries on to the servers.
 type forwarder struct {
-	exchange Exchange
-	slots    *fair.Pool // each query at a server takes a connection
-	// zone is the domain of the servers. It is the default one until an answer shows another.
-	zone atomic.Pointer[string]
-	log  hclog.Logger
+	exchange     Exchange
+	slots        *fair.Pool // each query at a server takes a connection
+	serverDomain func() string
+	recursors    recursors
+	log          hclog.Logger
 }
 
-func newForwarder(exchange Exchange, log hclog.Logger) *forwarder {
-	f := &forwarder{exchange: exchange, slots: fair.NewPool(maxForwarded), log: log}
-	f.zone.Store(new("consul."))
-	return f
+func newForwarder(cfg Config, exchange Exchange, domain func() string) *forwarder {
+	return &forwarder{
+		exchange: exchange, slots: fair.NewPool(maxForwarded), serverDomain: domain,
+		recursors: newRecursors(cfg.Recursors), log: cfg.Logger,
+	}
 }
 
-func (f *forwarder) domain() string { return *f.zone.Load() }
+func (f *forwarder) domain() string { return wire.CanonicalName(f.serverDomain()) }
 
 func (f *forwarder) respond(q *query) *wire.Msg {
+	if len(f.recursors.addrs) > 0 {
+		h := handler{zone: f.domain(), recursors: f.recursors, lookUp: f.lookUp}
+		return h.respond(q)
+	}
+	resp := f.forward(q, q.Msg)
+	resp.Truncate(q.size) // it also turns on the compression that the answer needs to fit
+	return resp
+}
+
+// lookUp implements handler.lookUp with the catalog of the servers.
+func (f *forwarder) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside string) {
+	req.endTurn()
+	got := f.forward(req, new(wire.Msg).SetQuestion(q.Name, q.Qtype))
+	resp.Rcode = got.Rcode
+	resp.Authoritative = got.Authoritative
+	resp.Truncated = got.Truncated
+	resp.Answer, resp.Ns, resp.Extra = got.Answer, got.Ns, got.Extra
+
+	wantsAddress := q.Qtype == wire.TypeA || q.Qtype == wire.TypeAAAA
+	if !wantsAddress || len(got.Answer) == 0 {
+		return ""
+	}
+	if alias, ok := got.Answer[len(got.Answer)-1].(*wire.CNAME); ok && !inZone(f.domain(), alias.Target) {
+		return alias.Target
+	}
+	return ""
+}
+
+// forward sends m to the servers on behalf of q, and returns their response or SERVFAIL.
+func (f *forwarder) forward(q *query, m *wire.Msg) *wire.Msg {
 	ctx, cancel := context.WithTimeout(q.ctx, forwardTimeout)
 	defer cancel()
-	resp, err := f.ask(ctx, q)
+	resp, err := f.ask(ctx, q, m)
 	// A query that has lost its slot waits for another, so a burst for one service is only delayed.
 	for errors.Is(err, fair.ErrShare) {
-		resp, err = f.ask(ctx, q)
+		resp, err = f.ask(ctx, q, m)
 	}
 	if err != nil {
 		f.log.Debug("forwarding a query", "error", err)
 		return q.failure()
 	}
-	resp.Truncate(q.size) // it also turns on the compression that the answer needs to fit
 	return resp
 }
 
 // ask waits for a slot and asks the servers. It returns fair.ErrShare if a smaller owner has taken
 // the slot meanwhile.
-func (f *forwarder) ask(ctx context.Context, q *query) (*wire.Msg, error) {
+func (f *forwarder) ask(ctx context.Context, q *query, m *wire.Msg) (*wire.Msg, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	slot := &fair.Claim{Owner: q.owner, Revoke: func() { cancel(fair.ErrShare) }}
@@ -111,36 +140,11 @@ func (f *forwarder) ask(ctx context.Context, q *query) (*wire.Msg, error) {
 	if q.udp {
 		udpSize = q.size
 	}
-	resp, err := f.send(ctx, q.Msg, udpSize)
+	resp, err := f.send(ctx, m, udpSize)
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	if resp.Authoritative && len(q.Question) == 1 {
-		f.learnZone(ctx, q.Question[0].Name)
-	}
 	return resp, nil
-}
-
-// learnZone finds the domain from a name in it, unless it is known. An agent has no option for the
-// domain, but ownerOf needs it. It is the shortest suffix of the name for which the servers are the
-// authority.
-func (f *forwarder) learnZone(ctx context.Context, name string) {
-	if inZone(f.domain(), name) {
-		return
-	}
-	for _, start := range slices.Backward(wire.Split(name)) {
-		suffix := name[start:]
-		req := new(wire.Msg).SetQuestion(suffix, wire.TypeSOA)
-		req.RecursionDesired = false
-		resp, err := f.send(ctx, req, 0)
-		if err != nil || resp.Rcode == wire.RcodeServerFailure {
-			return // the next query tries again
-		}
-		if resp.Authoritative {
-			f.zone.Store(&suffix)
-			return
-		}
-	}
 }
 
 func (f *forwarder) send(ctx context.Context, req *wire.Msg, udpSize int) (*wire.Msg, error) {

@@ -18,13 +18,16 @@ import (
 // network without fragments.
 const maxPacket = 1232
 
-// handler answers queries from this node's state.
+// handler answers queries for the domain with lookUp, and all others with recursors.
 type handler struct {
 	cfg       Config
 	zone      string // the domain, as in messages
 	discovery catalog.Discovery
 	worst     record.Status // of an instance in a response
 	recursors recursors
+	// lookUp answers a question for a name in the domain. If the answer ends with an alias whose
+	// addresses only a recursor has, it returns that name.
+	lookUp func(req *query, q wire.Question, resp *wire.Msg) (outside string)
 }
 
 func newHandler(cfg Config, discovery catalog.Discovery, outside recursors) *handler {
@@ -32,7 +35,9 @@ func newHandler(cfg Config, discovery catalog.Discovery, outside recursors) *han
 	if cfg.OnlyPassing {
 		worst = record.Status_PASSING
 	}
-	return &handler{cfg: cfg, zone: wire.CanonicalName(cfg.Domain), discovery: discovery, worst: worst, recursors: outside}
+	h := &handler{cfg: cfg, zone: wire.CanonicalName(cfg.Domain), discovery: discovery, worst: worst, recursors: outside}
+	h.lookUp = h.readCatalog
+	return h
 }
 
 // NewHandler returns the handler that Start serves. Its background work ends with ctx.
@@ -143,9 +148,8 @@ func (h *handler) resolve(req *query, resp *wire.Msg) {
 	resp.Answer = append(resp.Answer, rest.Answer...)
 }
 
-// lookUp answers a question from the catalog. If the answer ends with an alias for a name outside
-// the domain, it returns that name.
-func (h *handler) lookUp(req *query, q wire.Question, resp *wire.Msg) (outside string) {
+// readCatalog is the lookUp of a server.
+func (h *handler) readCatalog(req *query, q wire.Question, resp *wire.Msg) (outside string) {
 	all, err := h.discovery.Open(req.ctx)
 	if err != nil {
 		h.cfg.Logger.Debug("reading the catalog", "error", err)

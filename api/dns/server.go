@@ -22,7 +22,7 @@ const (
 	// maxQueries bounds the queries in progress. Over UDP, those beyond their owner's share are
 	// dropped, and the client asks again.
 	maxQueries = 1024
-	// maxConnections bounds the TCP connections. Each has one query in progress.
+	// maxConnections bounds the TCP connections of one address. Each has one query in progress.
 	maxConnections = 128
 	// ioTimeout bounds reading one query from a TCP connection and writing one response;
 	// idleTimeout the time between.
@@ -31,8 +31,9 @@ const (
 
 // Config configures a server.
 type Config struct {
-	// Addr is host:port for UDP and TCP.
-	Addr string
+	// Addrs has at least one host:port for UDP and TCP. Listen has the options of their sockets.
+	Addrs  []string
+	Listen net.ListenConfig
 	// Domain is the suffix of all names that the server answers, such as consul. Datacenter is the
 	// label that may precede it.
 	Domain, Datacenter string
@@ -55,42 +56,47 @@ type Config struct {
 // Server answers queries until Close.
 type Server struct {
 	parts []*wire.Server
-	addr  net.Addr
 	stop  context.CancelFunc
 }
 
-// Start listens on the address for UDP and TCP. The error is that of the listener.
+// Start listens on the addresses for UDP and TCP. The error is that of the listener.
 func Start(cfg Config, discovery catalog.Discovery) (*Server, error) {
 	return start(cfg, func(ctx context.Context) wire.Handler { return NewHandler(ctx, cfg, discovery) })
 }
 
 // start serves a handler. Its context ends with Close.
 func start(cfg Config, handler func(context.Context) wire.Handler) (*Server, error) {
-	packets, listener, err := listen(cfg.Addr)
-	if err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Server{addr: packets.LocalAddr(), stop: cancel}
-	h := handler(ctx)
-	s.parts = []*wire.Server{
-		{PacketConn: packets, UDPSize: maxPacket, Handler: h},
-		{
+	s := &Server{stop: cancel}
+	var h wire.Handler
+	for _, addr := range cfg.Addrs {
+		packets, listener, err := listen(ctx, cfg.Listen, addr)
+		if err != nil {
+			return nil, errors.Join(err, s.Close(context.Background()))
+		}
+		if h == nil { // a node without a DNS port has no metrics of it
+			h = handler(ctx)
+		}
+		s.serve(ctx, cfg.Logger, &wire.Server{PacketConn: packets, UDPSize: maxPacket, Handler: h})
+		s.serve(ctx, cfg.Logger, &wire.Server{
 			Listener: timedListener{fair.Limit(listener, maxConnections)}, Handler: h,
 			ReadTimeout: ioTimeout, IdleTimeout: func() time.Duration { return idleTimeout },
-		},
-	}
-	for _, part := range s.parts {
-		started := make(chan struct{})
-		part.NotifyStartedFunc = func() { close(started) }
-		go func() {
-			if err := part.ActivateAndServe(); err != nil && ctx.Err() == nil {
-				cfg.Logger.Error("DNS queries are not answered until the node is restarted", "error", err)
-			}
-		}()
-		<-started // Shutdown does nothing before
+		})
 	}
 	return s, nil
+}
+
+// serve runs the server of one socket until Close.
+func (s *Server) serve(ctx context.Context, log hclog.Logger, part *wire.Server) {
+	s.parts = append(s.parts, part)
+	started := make(chan struct{})
+	part.NotifyStartedFunc = func() { close(started) }
+	go func() {
+		if err := part.ActivateAndServe(); err != nil && ctx.Err() == nil {
+			log.Error("DNS queries are not answered until the node is restarted", "error", err)
+		}
+	}()
+	<-started // Shutdown does nothing before
 }
 
 // timedListener closes a connection whose client does not read. The library ignores WriteTimeout.
@@ -116,17 +122,17 @@ func (c timedConn) Write(b []byte) (int, error) {
 }
 
 // listen opens the same port for UDP and TCP. If the system picks it, it may be free for UDP only.
-func listen(addr string) (net.PacketConn, net.Listener, error) {
+func listen(ctx context.Context, lc net.ListenConfig, addr string) (net.PacketConn, net.Listener, error) {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, nil, fmt.Errorf("address %q: %w", addr, err)
 	}
 	for tries := 10; ; tries-- {
-		packets, err := net.ListenPacket("udp", addr)
+		packets, err := lc.ListenPacket(ctx, "udp", addr)
 		if err != nil {
 			return nil, nil, err
 		}
-		listener, err := net.Listen("tcp", packets.LocalAddr().String())
+		listener, err := lc.Listen(ctx, "tcp", packets.LocalAddr().String())
 		if err == nil {
 			return packets, listener, nil
 		}
@@ -137,8 +143,8 @@ func listen(addr string) (net.PacketConn, net.Listener, error) {
 	}
 }
 
-// Addr returns the address on which the server listens.
-func (s *Server) Addr() string { return s.addr.String() }
+// Addr returns the first address on which the server listens.
+func (s *Server) Addr() string { return s.parts[0].PacketConn.LocalAddr().String() }
 
 // Close waits for the queries in progress, but not longer than ctx.
 func (s *Server) Close(ctx context.Context) error {

@@ -159,8 +159,9 @@ func TestAForwarderServesOtherServicesDuringAFlood(t *testing.T) {
 		"N.slow.service.sd.example.com.": "sd.example.com.",
 	} {
 		bubble.Serial(t, func(t *testing.T) {
-			h := dns.NewForwarder(t.Context(), handlerConfig(), slowServers(zone))
-			addresses(h, "first.service."+zone)
+			cfg := handlerConfig()
+			cfg.Domain = zone
+			h := dns.NewForwarder(t.Context(), cfg, slowServers(zone))
 			flood(t, h, 1100, hostile)
 			synctest.Wait()
 			begin := time.Now()
@@ -185,6 +186,21 @@ func TestAForwarderRepeatsAQueryThatGaveWay(t *testing.T) {
 
 func TestARecursorCannotAnswerForTheDomain(t *testing.T) {
 	_, h := newHandler(t, answering(t, "udp", func(string) []wire.RR { return addressRecord("odd.service.consul.") }))
+	const genuine = "odd.service.consul. 0 IN A 10.0.0.3"
+	assert.Equal(t, []string{genuine}, addresses(h, "example.com."))
+	assert.Equal(t, []string{"db.service.consul. 0 IN CNAME db.example.com.", genuine}, addresses(h, "db.service.consul."))
+}
+
+func TestTheRecursorOfAForwarderCannotAnswerForTheDomain(t *testing.T) {
+	_, server := newHandler(t)
+	cfg := handlerConfig(answering(t, "udp", func(string) []wire.RR { return addressRecord("odd.service.consul.") }))
+	h := dns.NewForwarder(t.Context(), cfg, func(_ context.Context, packed []byte, _ int) ([]byte, error) {
+		req := new(wire.Msg)
+		require.NoError(t, req.Unpack(packed))
+		w := &sentFrom{ip: "127.0.0.1"}
+		server.ServeDNS(w, req)
+		return w.resp.Pack()
+	})
 	const genuine = "odd.service.consul. 0 IN A 10.0.0.3"
 	assert.Equal(t, []string{genuine}, addresses(h, "example.com."))
 	assert.Equal(t, []string{"db.service.consul. 0 IN CNAME db.example.com.", genuine}, addresses(h, "db.service.consul."))

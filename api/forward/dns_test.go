@@ -99,8 +99,8 @@ func TestDNSWithAHangingServerAndWithoutALeader(t *testing.T) {
 func TestDNSForwarder(t *testing.T) {
 	l, s, _ := startServers(t, service.Config{})
 	addInstances(t, l, "web", 100)
-	cfg := dns.Config{Addr: "127.0.0.1:0", MaxUDPSize: 1232, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()}
-	forwarder, err := dns.StartForwarder(cfg, newClient(t, "", s).ExchangeDNS)
+	cfg := dns.Config{Addrs: []string{"127.0.0.1:0"}, MaxUDPSize: 1232, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()}
+	forwarder, err := dns.StartForwarder(cfg, newClient(t, "", s).ExchangeDNS, func() string { return "consul" })
 	require.NoError(t, err)
 	defer func() { assert.NoError(t, forwarder.Close(testkit.Context(t))) }()
 	ask := func(protocol string, size uint16) *wire.Msg {

@@ -22,6 +22,7 @@ import (
 type hostHandlers struct {
 	registry   *catalog.Registry
 	datacenter string
+	dnsDomain  string
 }
 
 func (h hostHandlers) routes() []api.Route {
@@ -39,6 +40,7 @@ func (h hostHandlers) renew(r *api.Request) error {
 	}
 	state, err := h.registry.RenewHost(r.Context(), r.Caller(), name, in)
 	state.Datacenter = h.datacenter
+	state.DNSDomain = h.dnsDomain
 	return respond(r, state, err)
 }
 

@@ -18,6 +18,8 @@ import (
 type Config struct {
 	// Datacenter is the name that host agents show.
 	Datacenter string
+	// DNSDomain tells host agents which names the servers answer.
+	DNSDomain string
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
 	Keepalive time.Duration
 	// DNS answers POST /dns-query; nil = the route responds with 404.
@@ -45,7 +47,7 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 		document.Routes(svc, readOptions),
 		serviceHandlers{svc.Registry}.routes(),
 		checkHandlers{svc}.routes(),
-		hostHandlers{svc.Registry, cfg.Datacenter}.routes(),
+		hostHandlers{svc.Registry, cfg.Datacenter, cfg.DNSDomain}.routes(),
 		sessionHandlers{svc}.routes(),
 		tokenHandlers{svc.Tokens}.routes(),
 		backupHandlers{svc.Backups}.routes(),

@@ -2548,6 +2548,7 @@ components:
       properties:
         alive: {type: boolean, description: False if the lease has expired and was not renewed.}
         datacenter: {type: string}
+        dns_domain: {type: string, description: The option dns.domain of the server.}
         version: {type: integer, format: int64, description: Changes with the records of the host.}
         records: {$ref: "#/components/schemas/HostRecords"}
     HostRecords:

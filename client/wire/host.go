@@ -23,6 +23,8 @@ type HostState struct {
 	// Alive is false if the lease has expired and was not renewed.
 	Alive      bool   `json:"alive"`
 	Datacenter string `json:"datacenter"`
+	// DNSDomain is the option dns.domain of the server.
+	DNSDomain string `json:"dns_domain,omitempty"`
 	// Version changes with the records of the host.
 	Version uint64 `json:"version"`
 	// Records is nil if the request has the same version.

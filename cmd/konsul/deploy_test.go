@@ -29,6 +29,7 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 		"konsul_check_runs_total":                         true, // only after a check has run
 		"konsul_tls_certificate_expiry_timestamp_seconds": true, // only with HTTPS
 		"konsul_host_refused_records":                     true, // only on a host agent
+		"konsul_host_definition_problems":                 true,
 		"konsul_host_connected":                           true,
 	}
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (\S+)`).FindAllStringSubmatch(string(text), -1) {

@@ -27,6 +27,7 @@ import (
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/secretfile"
 	"github.com/neogan74/konsul/server/config"
 )
@@ -46,7 +47,9 @@ type hostFlags struct {
 	hostagent.Config
 	secure                      cli.Secure
 	log                         config.Log
-	httpAddr, configDir         string
+	httpAddrs, httpsAddrs       []string
+	https                       certs.Options
+	configDir                   string
 	tokenFile, defaultTokenFile string
 	scripts                     bool
 }
@@ -58,7 +61,8 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 		Short: "Run the agent of a host, for programs that expect Consul on localhost",
 		Long: "Run the agent of a host. Programs register their services with it, and it runs their checks.\n" +
 			"It forwards all other requests and DNS queries to the servers, and stores no other data.\n\n" +
-			"SIGHUP reloads the definition files and the token files. docs/host-agent.md has the details.",
+			"SIGHUP and `konsul host reload` reload the definition files, the token files and the certificates.\n" +
+			"docs/host-agent.md has the details.",
 		Example: "  konsul host-agent --servers 10.0.0.1,10.0.0.2,10.0.0.3\n" +
 			"  konsul host-agent --servers k1,k2,k3 --cacert ca.pem --token-file host.token --config-dir /etc/consul.d",
 		Args: cobra.NoArgs,
@@ -76,9 +80,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	flags.StringVar(&f.configDir, "config-dir", "", "directory with Consul's service definitions, in JSON or HCL")
 	flags.BoolVar(&f.scripts, "enable-local-script-checks", false, "run the script checks of the definition files")
 	flags.DurationVar(&f.RemoveAfter, "remove-after", 72*time.Hour, "time after which the servers remove this host if it is down; 0 = never")
-	flags.StringVar(&f.httpAddr, "http-addr", "127.0.0.1:8500", "address of the API for programs")
-	flags.StringSliceVar(&f.API.AllowedHosts, "http-allowed-hosts", nil, "further host names that requests may use")
-	flags.StringVar(&f.DNS.Addr, "dns-addr", "127.0.0.1:8600", "address for DNS queries; empty = no DNS")
+	f.registerListeners(flags)
 	flags.StringVar(&f.tokenFile, "token-file", "", "file with the agent's token, which needs hosts: {NAME: write}")
 	flags.StringVar(&f.defaultTokenFile, "default-token-file", "", "file with the token for requests and definitions that have none")
 	f.secure.Register(flags)
@@ -91,7 +93,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 func (f *hostFlags) run(ctx context.Context, p program) error {
 	f.Logger = newLogger(f.log, p.stderr)
 	settings, err := f.settings()
-	if err := cmp.Or(f.complete(), err); err != nil {
+	if err := cmp.Or(f.complete(), f.completeListeners(), err); err != nil {
 		return &cli.ExitError{Code: exitUsage, Err: err}
 	}
 	if f.Address == "" {
@@ -103,11 +105,9 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 			f.Logger.Warn("the services of this host get a loopback address, which other hosts cannot reach: set --advertise-addr", "address", f.Address)
 		}
 	}
-	f.HTTP, err = net.Listen("tcp", f.httpAddr)
-	if err != nil {
-		return fmt.Errorf("listening for the API: %w: stop the agent that uses the port, or choose another HOST:PORT with --http-addr; the machine of a server needs no host agent", err)
+	if err := f.listen(ctx); err != nil {
+		return err
 	}
-	fair.DeferAccept(f.HTTP)
 	limitHeap(f.Logger)
 	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) > hostProcessors {
 		runtime.GOMAXPROCS(hostProcessors)
@@ -119,13 +119,14 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	f.API.MaxConnections = min(fair.MaxConnections()/2, hostConnections)
 	defaults := config.Default().DNS
 	f.DNS.MaxUDPSize, f.DNS.MaxPublicUDPSize = defaults.MaxUDPSize, defaults.MaxPublicUDPSize
+	f.ReadSettings = f.settings
 	agent, err := hostagent.Start(f.Config, settings)
 	if err != nil {
 		return err
 	}
-	f.Logger.Info("serving", "http", f.HTTP.Addr(), "dns", f.DNS.Addr, "data_dir", f.DataDir)
+	f.Logger.Info("serving", "http", addressesOf(f.HTTP), "https", addressesOf(f.HTTPS), "dns", strings.Join(f.DNS.Addrs, ","), "data_dir", f.DataDir)
 	if p.started != nil {
-		p.started(f.HTTP.Addr().String())
+		p.started(addressesOf(slices.Concat(f.HTTP, f.HTTPS)))
 	}
 	err = f.wait(ctx, agent, p.signals)
 	ctx, cancel := context.WithTimeout(context.Background(), hostStopTimeout)
@@ -147,15 +148,7 @@ func (f *hostFlags) wait(ctx context.Context, agent *hostagent.Agent, signals <-
 				return nil
 			}
 		}
-		settings, err := f.settings()
-		if err == nil {
-			err = agent.Reload(settings)
-		}
-		if err != nil {
-			f.Logger.Error("reloading failed; the previous definitions and tokens stay", "error", err)
-		} else {
-			f.Logger.Info("reloaded", "services", len(settings.Definitions.Instances))
-		}
+		_, _ = agent.Reload(ctx) // it logs its result
 	}
 }
 
@@ -172,11 +165,6 @@ func (f *hostFlags) complete() (err error) {
 		return errors.New("--advertise-addr must be an IP address or a name that other hosts can reach, without a port")
 	case strings.ContainsAny(f.Name, "/ "):
 		return errors.New("--node-name has a slash or a space")
-	}
-	for _, addr := range []string{f.httpAddr, cmp.Or(f.DNS.Addr, f.httpAddr)} {
-		if _, _, err := net.SplitHostPort(addr); err != nil {
-			return fmt.Errorf("--http-addr and --dns-addr have the form HOST:PORT: %w", err)
-		}
 	}
 	f.Servers.TLS, err = f.secure.Config()
 	if err != nil {
@@ -214,13 +202,7 @@ func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 		return s, nil
 	}
 	s.Definitions, err = consul.LoadDefinitions(f.configDir, f.scripts)
-	if err != nil {
-		return s, err
-	}
-	if ignored := s.Definitions.Ignored; len(ignored) > 0 {
-		f.Logger.Warn("these keys of the definition files have no effect", "keys", strings.Join(slices.Compact(ignored), ", "))
-	}
-	return s, nil
+	return s, err
 }
 
 // readToken returns the secret in the file of a flag; "" if the flag is not set.

@@ -63,6 +63,12 @@ func launch(t *testing.T, env []string, args ...string) (*testNode, <-chan strin
 			args = append([]string{option + value}, args...)
 		}
 	}
+	return launchProgram(t, env, args...)
+}
+
+// launchProgram runs the program with exactly these arguments. It does not wait.
+func launchProgram(t *testing.T, env []string, args ...string) (*testNode, <-chan string) {
+	t.Helper()
 	n := &testNode{t: t, signals: make(chan os.Signal, 4), exit: make(chan int, 1), stderr: &testkit.Log{}}
 	started := make(chan string, 1)
 	ctx, cancel := context.WithCancel(context.Background())

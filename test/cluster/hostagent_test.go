@@ -92,8 +92,13 @@ func TestHostAgent(t *testing.T) {
 	write("default.token", own)
 
 	httpAddr, dnsAddr := testkit.Addr(t), testkit.Addr(t)
-	common := []string{"--servers", server.HTTP, "--cacert", ca.File, "--token-file", "host.token", "--node-name", "app", "--http-addr", httpAddr, "--dns-addr", dnsAddr}
-	start := func(args ...string) agentProcess { return startAgent(t, dir, slices.Concat(common, args)...) }
+	common := []string{"--servers", server.HTTP, "--cacert", ca.File, "--token-file", "host.token", "--node-name", "app"}
+	start := func(args ...string) agentProcess {
+		if !slices.Contains(args, "--http-addr") {
+			args = append([]string{"--http-addr", httpAddr, "--dns-addr", dnsAddr}, args...)
+		}
+		return startAgent(t, dir, slices.Concat(common, args)...)
+	}
 	elsewhere := []string{"--http-addr", "127.0.0.1:0", "--dns-addr", ""}
 	var refused agentProcess
 	if !testing.Short() { // it takes 15 s

@@ -22,6 +22,9 @@ type Agent interface {
 	Update(ctx context.Context, by fair.Owner, secret string, edit func(*registry.State) (registry.Changes, error)) error
 	// Report stores the result of a check and renews its TTL. Error: apierror.ErrCheckNotFound.
 	Report(ctx context.Context, u *command.CheckUpdate) error
+	// Reload reads the agent's files again, and returns the problems of definitions that did not
+	// prevent that.
+	Reload(ctx context.Context) (problems []string, err error)
 }
 
 // IdentityAge is how long an Agent uses the rules of a token for new reads.

@@ -35,7 +35,7 @@ const (
 func Commands(version string) []*cobra.Command {
 	return []*cobra.Command{
 		kvCommand(), txnCommand(), serviceCommand(), sessionCommand(), lockCommand(), exportCommand(), importCommand(),
-		clusterCommand(), debugCommand(), benchCommand(),
+		clusterCommand(), hostCommand(), debugCommand(), benchCommand(),
 		keygenCommand(), tlsCommand(), versionCommand(version), completionCommand(),
 	}
 }

@@ -44,7 +44,7 @@ var commandHints = map[string]string{
 var absent = map[string]string{
 	"login": "the secret of a token is in a file: name it with --token-file or in KONSUL_TOKEN_FILE",
 	"stop":  "send SIGTERM to the node's process", "shutdown": "send SIGTERM to the node's process",
-	"reload": "send SIGHUP to the node's process: it reads the log level again; other options need a restart",
+	"reload": "for a host agent, use `konsul host reload`; for a server, send SIGHUP to the node's process: it reads the log level again; other options need a restart",
 }
 
 // nearestCommand returns the subcommand of cmd that was probably meant, or "". Short words must be

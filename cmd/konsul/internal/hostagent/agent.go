@@ -6,10 +6,12 @@ package hostagent
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,6 +36,7 @@ import (
 	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/certs"
 )
 
 // Config configures an agent.
@@ -47,15 +50,26 @@ type Config struct {
 	DataDir     string
 	// Servers has the addresses of the servers and the TLS settings. The agent sets the timeouts.
 	Servers client.Config
-	// HTTP is the listener for programs. The agent closes it. API has its limits.
-	HTTP net.Listener
-	API  api.Config
-	// DNS has the address and the sizes for dns.StartForwarder. Without an address there is no DNS.
+	// HTTP and HTTPS are the listeners for programs. The agent closes them. API has their limits.
+	HTTP, HTTPS []net.Listener
+	API         api.Config
+	// Certificates are those for HTTPS; nil without it.
+	Certificates *certs.Files
+	// DNS is for dns.StartForwarder. Without an address there is no DNS.
 	DNS dns.Config
+	// ReadSettings returns the settings for Reload.
+	ReadSettings func() (Settings, error)
 
 	Version, Revision string
 	Logger            hclog.Logger
 	Metrics           *prometheus.Registry
+}
+
+// CloseListeners closes the listeners of an agent that does not start.
+func (c *Config) CloseListeners() {
+	for _, l := range slices.Concat(c.HTTP, c.HTTPS) {
+		_ = l.Close()
+	}
 }
 
 // Settings can change while the agent runs.
@@ -97,6 +111,11 @@ type Agent struct {
 	dns    *dns.Server
 	log    hclog.Logger
 
+	readSettings func() (Settings, error)
+	certificates *certs.Files
+	reloading    *fair.Pool // has one turn, so that older files never replace newer ones
+	problems     prometheus.Gauge
+
 	failed  chan error
 	running context.Context // ends with cancel
 	cancel  context.CancelFunc
@@ -106,13 +125,15 @@ type Agent struct {
 // Start loads the data directory and serves. It needs no server, but waits up to two seconds for
 // one, so that the first requests find the host in the catalog.
 func Start(cfg Config, settings Settings) (_ *Agent, err error) {
-	a := &Agent{log: cfg.Logger, failed: make(chan error, 2), saving: fair.NewPool(1)}
+	a := &Agent{log: cfg.Logger, failed: make(chan error, 1+len(cfg.HTTP)+len(cfg.HTTPS)), saving: fair.NewPool(1)}
+	a.prepareReloads(cfg)
 	a.identities.lookups = fair.NewPool(maxLookups)
 	a.identities.known = map[[32]byte]identity{}
 	node := &record.Node{Id: cfg.Name, Name: cfg.Name, Address: cfg.Address, Meta: record.PairsOf(cfg.Meta)}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, cfg.HTTP.Close(), a.Close(context.Background()))
+			cfg.CloseListeners()
+			err = errors.Join(err, a.Close(context.Background()))
 		}
 	}()
 	if err := command.Validate(command.Type_TYPE_NODE_SET, node); err != nil {
@@ -134,7 +155,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the data directory, which each agent needs for itself (--data-dir): %w", err)
 	}
-	if err := a.Reload(settings); err != nil {
+	if err := a.apply(settings); err != nil {
 		return nil, err
 	}
 	a.syncer = &syncer{
@@ -146,12 +167,12 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.DNS.Addr != "" {
+	if len(cfg.DNS.Addrs) > 0 {
 		cfg.DNS.Logger = a.log.Named("dns")
 		cfg.DNS.Registerer = cfg.Metrics
-		a.dns, err = dns.StartForwarder(cfg.DNS, a.resolve)
+		a.dns, err = dns.StartForwarder(cfg.DNS, a.resolve, a.dnsDomain)
 		if err != nil {
-			return nil, fmt.Errorf("listening on %s for DNS: %w: choose another address with --dns-addr, or an empty one for no DNS", cfg.DNS.Addr, err)
+			return nil, fmt.Errorf("listening for DNS: %w: choose another address with --dns-addr, or an empty one for no DNS", err)
 		}
 	}
 	a.registerMetrics(cfg.Metrics)
@@ -179,13 +200,28 @@ func (a *Agent) serve(cfg Config) {
 	cfg.API.Registerer = cfg.Metrics
 	a.api = api.New(cfg.API, svc, root, v1)
 	a.http = a.api.HTTPServer()
-	listener := a.api.Limit(cfg.HTTP)
+	for _, l := range cfg.HTTP {
+		a.serveOn(a.api.Limit(l))
+	}
+	for _, l := range cfg.HTTPS {
+		a.serveOn(tls.NewListener(a.api.Limit(l), api.LimitTLS(a.certificates.Server())))
+	}
+	if a.certificates != nil {
+		cfg.Metrics.MustRegister(api.CertificateExpiry(a.certificates.Expires))
+		a.wg.Go(func() { a.certificates.Watch(a.running) })
+	}
+}
+
+func (a *Agent) serveOn(listener net.Listener) {
 	a.wg.Go(func() {
 		if err := a.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			a.failed <- fmt.Errorf("serving the API: %w", err)
 		}
 	})
 }
+
+// dnsDomain returns the domain of the servers, or the default if none has ever responded.
+func (a *Agent) dnsDomain() string { return cmp.Or(*a.store.file.dnsDomain.Load(), "consul") }
 
 func (a *Agent) resolve(ctx context.Context, query []byte, udpSize int) ([]byte, error) {
 	tokens := a.tokens.Load()
@@ -222,15 +258,6 @@ func (a *Agent) runChecks(ctx context.Context) {
 		_ = sleep.For(ctx, settlePause)
 		waitForChange(ctx, state, next)
 	}
-}
-
-// Reload applies new settings. After an error the old ones stay.
-func (a *Agent) Reload(settings Settings) error {
-	if err := a.store.define(settings.Definitions); err != nil {
-		return fmt.Errorf("storing the definitions: %w", err)
-	}
-	a.tokens.Store(&settings.Tokens)
-	return nil
 }
 
 // Failed returns a channel that gets an error if the agent cannot continue.

@@ -267,6 +267,7 @@ func (f *fleet) newHost(name string) *host {
 	f.hosts++
 	h := &host{Server: *f.servers[0].Load().Server, f: f, settings: hostagent.Settings{Definitions: new(consul.Definitions)}}
 	h.cfg = hostagent.Config{Name: name, Address: fmt.Sprint("192.0.2.", f.hosts), DataDir: filepath.Join(f.t.TempDir(), "data")}
+	h.cfg.ReadSettings = func() (hostagent.Settings, error) { return h.settings, nil }
 	h.cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &h.log, Mutex: &h.mu})
 	h.cfg.Servers.HTTPClient = &http.Client{Transport: h}
 	for i := range f.servers {
@@ -291,8 +292,8 @@ func (f *fleet) startHost(name string) *host {
 }
 
 func (h *host) tryStart() (err error) {
-	h.cfg.HTTP, h.cfg.Metrics = bubble.Listen(h.f.t), prometheus.NewRegistry()
-	h.URL = "http://" + h.cfg.HTTP.Addr().String()
+	h.cfg.HTTP, h.cfg.Metrics = []net.Listener{bubble.Listen(h.f.t)}, prometheus.NewRegistry()
+	h.URL = "http://" + h.cfg.HTTP[0].Addr().String()
 	h.agent, err = hostagent.Start(h.cfg, h.settings)
 	h.f.t.Cleanup(h.stop)
 	return err
@@ -419,5 +420,6 @@ func (h *host) define(text string) *host {
 
 func (h *host) reload() error {
 	defer bubble.Tick()
-	return h.agent.Reload(h.settings)
+	_, err := h.agent.Reload(h.f.t.Context())
+	return err
 }

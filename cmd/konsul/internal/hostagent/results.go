@@ -97,7 +97,7 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 		}
 	})
 	s.since = kept
-	mustSave := len(overdue) > 0
+	mustSave := len(overdue) > 0 || s.file.savedDomain != *s.file.dnsDomain.Load()
 	if !mustSave && !s.unsaved.IsZero() {
 		mustSave = due(s.unsaved.Add(saveAfter))
 	}

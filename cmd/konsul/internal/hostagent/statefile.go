@@ -32,6 +32,7 @@ type saved struct {
 	// machine has another id.
 	Seed       uuid.UUID `json:"seed"`
 	Datacenter string    `json:"datacenter"`
+	DNSDomain  string    `json:"dns_domain,omitempty"`
 	// NeedsTokens is set if the servers required tokens when they were last asked.
 	NeedsTokens bool          `json:"needs_tokens"`
 	Records     []savedRecord `json:"records"`
@@ -53,6 +54,10 @@ type stateFile struct {
 	seed        uuid.UUID
 	datacenter  atomic.Pointer[string]
 	needsTokens atomic.Bool
+	// dnsDomain is that of the servers, and savedDomain that in the file. After a start without
+	// servers, the agent must still keep the names of services from its recursors.
+	dnsDomain   atomic.Pointer[string]
+	savedDomain string
 }
 
 // openStore loads the store of a node from a directory, and sets the UUID of the node.
@@ -77,6 +82,8 @@ func openStore(dir string, node *record.Node) (_ *store, err error) {
 	}
 	f.seed = content.Seed
 	f.datacenter.Store(&content.Datacenter)
+	f.dnsDomain.Store(&content.DNSDomain)
+	f.savedDomain = content.DNSDomain
 	f.needsTokens.Store(content.NeedsTokens)
 	node.Uuid = uuid.NewSHA1(f.seed, []byte(keys.Fold(node.Name))).String()
 
@@ -133,6 +140,7 @@ func discardResults(checks ...*record.Check) {
 // save replaces the file.
 func (f *stateFile) save(records map[ref]proto.Message, sources map[ref]source) error {
 	content := saved{Seed: f.seed, Datacenter: *f.datacenter.Load(), NeedsTokens: f.needsTokens.Load()}
+	content.DNSDomain = *f.dnsDomain.Load()
 	for of, m := range records {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -146,7 +154,11 @@ func (f *stateFile) save(records map[ref]proto.Message, sources map[ref]source) 
 		}
 		content.Records = append(content.Records, r)
 	}
-	return statefile.Write(f.path, fileFormat, content)
+	if err := statefile.Write(f.path, fileFormat, content); err != nil {
+		return err
+	}
+	f.savedDomain = content.DNSDomain
+	return nil
 }
 
 // touch records that the agent runs. After a failure the next start only discards the statuses.

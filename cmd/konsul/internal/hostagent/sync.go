@@ -336,6 +336,7 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	s.alive = state.Alive
 	s.renewal.Version = state.Version
 	s.store.file.datacenter.Store(&state.Datacenter)
+	s.store.file.dnsDomain.Store(&state.DNSDomain)
 	if state.Records == nil {
 		return nil
 	}

@@ -1,0 +1,36 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// ReloadHostAgent makes the host agent at the client's address read its files again. It returns the
+// problems of the definitions that the agent does not serve as they are written. It needs write
+// access to the host.
+func (c *Client) ReloadHostAgent(ctx context.Context) (problems []string, err error) {
+	var result struct{ Problems []string }
+	err = c.controlHostAgent(ctx, "reload", &result)
+	return result.Problems, err
+}
+
+// controlHostAgent calls an endpoint of /v1/agent, whose errors are plain text. out may be nil.
+func (c *Client) controlHostAgent(ctx context.Context, action string, out any) error {
+	codeOf := map[int]string{http.StatusForbidden: "forbidden", http.StatusNotFound: "not_found", http.StatusInternalServerError: "internal"}
+	req := &request{method: http.MethodPut, path: "/v1/agent/" + action}
+	req.accept = func(status int) bool { return codeOf[status] != "" }
+	resp, err := c.do(ctx, req)
+	if err != nil {
+		return err
+	}
+	if code := codeOf[resp.status]; code != "" {
+		text := strings.TrimSpace(fmt.Sprintf("%.1000s", resp.body))
+		return &Error{Status: resp.status, Code: code, Message: text, Op: -1, Address: resp.address}
+	}
+	if out == nil {
+		return nil
+	}
+	return resp.decode(req, out)
+}

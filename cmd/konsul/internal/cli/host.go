@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+)
+
+func hostCommand() *cobra.Command {
+	f := &kvFlags{}
+	cmd := group("host", "Control the running agent of a host",
+		"Control a running `konsul host-agent`, by default that of this machine. With tokens, the\n"+
+			"commands need hosts: {NAME: write}, which the agent's own token has.",
+		hostReload(f))
+	f.register(cmd, defaultTimeout)
+	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
+	return cmd
+}
+
+// onHostAgent is run for one agent. With several addresses the command could reach another host.
+func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error) error {
+	if len(f.config().Addresses) > 1 {
+		return usage(cmd, "the command is for one host agent: name it with --http-addr")
+	}
+	return f.run(cmd, "host "+cmd.Name(), fn)
+}
+
+func hostReload(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "reload",
+		Short: "Reload the definition files, token files and certificates",
+		Long: "Make the agent read its definition files, token files and certificates again, as SIGHUP does.\n" +
+			"The command fails if the agent refuses the files. A single definition that the agent cannot\n" +
+			"serve is a warning.",
+		Example: "  konsul host reload\n  konsul host reload --token-file /etc/konsul/host.token",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.onHostAgent(cmd, func(c *client.Client) error {
+				problems, err := c.ReloadHostAgent(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if !f.json {
+					for _, problem := range problems {
+						fmt.Fprintln(cmd.ErrOrStderr(), "warning:", oneLine(problem))
+					}
+				}
+				return f.done(cmd, map[string]any{"problems": problems}, "reloaded")
+			})
+		},
+	}
+}
