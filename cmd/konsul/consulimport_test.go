@@ -28,7 +28,7 @@ func (n *testNode) consul(method, path, body string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// TestMovingOver copies from a real node's /v1 to another one, in the steps of docs/consul.md.
+// TestMovingOver copies from a real node's /v1 to another one, in the steps of docs/migration.md.
 func TestMovingOver(t *testing.T) {
 	from, to := start(t, quickElection, "--data-dir="+t.TempDir()), start(t, quickElection, "--data-dir="+t.TempDir())
 	t.Setenv("KONSUL_HTTP_ADDR", to.url)
@@ -46,7 +46,8 @@ func TestMovingOver(t *testing.T) {
 	require.Zero(t, code, stderr)
 	from.consul("PUT", "kv/app/leader?acquire="+strings.TrimSpace(session), "node-7")
 
-	require.Equal(t, "would have copied 4 keys, 0 are unchanged\n1 locked in Consul (locks are not copied):\n  app/leader\n", copying(0, "--dry-run", "--state", state))
+	require.Regexp(t, `^would have copied 4 keys, 0 are unchanged\nleft behind in Consul:\n  sessions: unnamed on .*\n`+
+		`1 locked in Consul \(locks are not copied\):\n  app/leader\n$`, copying(0, "--dry-run", "--state", state))
 	require.NoFileExists(t, state)
 	require.Contains(t, copying(0, "--state", state), "copied 4 keys, 0 are unchanged\n")
 	require.Contains(t, to.consul("GET", "kv/app/a", ""), `"Flags":42,"Value":"MQ=="`)
@@ -111,20 +112,21 @@ func TestMovingServices(t *testing.T) {
 		"Service":{"ID":"db-1","Service":"db","Port":5432,"Tags":["main"],"Weights":{"Passing":3,"Warning":1}},
 		"Checks":[{"CheckID":"ping","Status":"passing"},{"CheckID":"up","Status":"warning","ServiceID":"db-1","Definition":{"TCP":"10.0.0.9:5432","Interval":"10s"}}]}`)
 	from.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80,"Check":{"TTL":"1h","Status":"passing"}}`)
-	copying("registered 2 instances of services, 0 are unchanged\n")
+	copying("registered 2 instances of services, 0 are unchanged\nregistered 1 nodes, 0 are unchanged\n")
 	require.Contains(t, same("health/service/db"), `"rack":"7"`)
 	require.Contains(t, to.consul("GET", "health/service/web?passing", ""), `"ID":"web-1"`)
-	copying("registered 0 instances of services, 2 are unchanged\n")
+	const sameNode = "registered 0 nodes, 1 are unchanged\n"
+	copying("registered 0 instances of services, 2 are unchanged\n" + sameNode)
 
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","CheckID":"up"}`)
 	from.consul("PUT", "agent/service/deregister/web-1", "")
-	copying("registered 1 instances of services, 0 are unchanged, 1 are no longer in Consul\n")
+	copying("registered 1 instances of services, 0 are unchanged, 1 are no longer in Consul\n" + sameNode)
 	require.NotContains(t, same("health/service/db"), `"up"`)
 
 	// Both nodes have the name of this machine. web-1 has moved from one to the other, and db-1 is
 	// gone.
 	to.consul("PUT", "agent/service/register", `{"ID":"web-1","Name":"web","Port":80}`)
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","ServiceID":"db-1"}`)
-	copying("registered 0 instances of services, 0 are unchanged, deregistered 1, 1 are no longer in Consul\n", "--delete")
+	copying("registered 0 instances of services, 0 are unchanged, deregistered 1, 1 are no longer in Consul\n"+sameNode, "--delete")
 	require.JSONEq(t, `{"consul":[],"web":[]}`, to.consul("GET", "catalog/services", ""))
 }

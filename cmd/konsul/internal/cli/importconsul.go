@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -121,10 +124,18 @@ func (c *connection) catalog(to *client.Client) (*consulcopy.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	address, err := consulcopy.ParseAddress(to.Addresses()[0], false)
+	var addresses []*url.URL
+	for _, text := range to.Addresses() {
+		address, err := consulcopy.ParseAddress(text, false)
+		if err != nil {
+			return nil, err
+		}
+		addresses = append(addresses, address)
+	}
 	return &consulcopy.Source{
-		Address: address, Token: secret, HTTP: consulcopy.NewHTTP(settings), Name: "Konsul", Advice: "`konsul acl self` shows what your token may do",
-	}, err
+		Address: addresses[0], Others: addresses[1:], Token: secret, HTTP: consulcopy.NewHTTP(settings),
+		Name: "Konsul", Advice: "`konsul acl self` shows what your token may do",
+	}, nil
 }
 
 // copy copies with the file of --state, if there is one.
@@ -172,13 +183,17 @@ func (i *consulImport) aboutState(err error) error {
 	return err
 }
 
-// printReport prints the report. Keys that cannot be copied are an error.
+// printReport prints the report. Keys and services that cannot be read or copied are an error.
 func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.Report, dry bool) error {
 	var err error
 	if f.json {
 		err = printJSON(cmd.OutOrStdout(), r)
 	} else {
 		_, err = io.WriteString(cmd.OutOrStdout(), describeCopy(r, dry))
+	}
+	if err == nil && r.Filtered {
+		err = errors.New("the copy is incomplete, because Consul omitted entries that the token may not read; " +
+			"give a token that may read everything, or copy only some keys with --prefix")
 	}
 	if err == nil && r.Refused.Count > 0 {
 		err = fmt.Errorf("%d keys or services cannot be copied", r.Refused.Count)
@@ -200,23 +215,15 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 	if r.Gone > 0 {
 		fmt.Fprintf(&text, "%d keys were deleted in Consul since they were copied; --delete deletes them here, too\n", r.Gone)
 	}
-	if s := r.Services; s != (consulcopy.Services{}) {
-		fmt.Fprintf(&text, "%sregistered %d instances of services, %d are unchanged", would, s.Copied, s.Unchanged)
-		if s.Deleted > 0 {
-			fmt.Fprintf(&text, ", %sderegistered %d", would, s.Deleted)
-		}
-		if s.Gone > 0 {
-			fmt.Fprintf(&text, ", %d are no longer in Consul", s.Gone)
-		}
-		text.WriteByte('\n')
-	}
-	if r.Filtered {
-		text.WriteString("Consul omitted entries that the token may not read\n")
-	}
+	describeRegistered(&text, would, "instances of services", r.Services)
+	describeRegistered(&text, would, "nodes", r.Nodes)
+	describeLeftBehind(&text, r.LeftBehind)
 	for _, list := range []struct {
 		what string
 		keys consulcopy.Named
 	}{
+		{"not checked, so more may be left behind", r.Unknown},
+		{"in Consul and not copied, because they have a host agent here", r.Moved},
 		{"locked in Consul (locks are not copied)", r.Locked},
 		{"changed here and in Consul since the last import, and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept},
 		{"cannot be copied", r.Refused},
@@ -237,4 +244,37 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 		}
 	}
 	return text.String()
+}
+
+func describeRegistered(text *strings.Builder, would, what string, s consulcopy.Services) {
+	if s == (consulcopy.Services{}) {
+		return
+	}
+	fmt.Fprintf(text, "%sregistered %d %s, %d are unchanged", would, s.Copied, what, s.Unchanged)
+	if s.Deleted > 0 {
+		fmt.Fprintf(text, ", %sderegistered %d", would, s.Deleted)
+	}
+	if s.Gone > 0 {
+		fmt.Fprintf(text, ", %d are no longer in Consul", s.Gone)
+	}
+	text.WriteByte('\n')
+}
+
+// describeLeftBehind writes one line for each kind, so that a thousand sidecars hide nothing else.
+func describeLeftBehind(text *strings.Builder, all map[string]consulcopy.Named) {
+	const maxNames = 10
+	if len(all) > 0 {
+		text.WriteString("left behind in Consul:\n")
+	}
+	for _, kind := range slices.Sorted(maps.Keys(all)) {
+		list := all[kind]
+		var names []string
+		for _, key := range list.Keys[:min(len(list.Keys), maxNames)] {
+			names = append(names, readable([]byte(key.Key)))
+		}
+		if list.Count > maxNames {
+			names = append(names, fmt.Sprintf("and %d more (see --json)", list.Count-maxNames))
+		}
+		fmt.Fprintf(text, "  %s: %s\n", kind, strings.Join(names, ", "))
+	}
 }

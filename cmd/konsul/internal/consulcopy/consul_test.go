@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -26,11 +27,9 @@ type fakeConsul struct {
 	index   uint64
 	asked   []string
 	largest int // keys in one response with values
-	// catalog has the instances of each service, as JSON. registered are the bodies sent to the
-	// catalog.
-	catalog    map[string]string
-	registered []string
-	nodeChecks string // of every node
+	// documents are the responses by their paths below /v1: JSON, "filtered JSON" or "STATUS text".
+	documents map[string]string
+	token     string // of the source
 	// before, if not nil, may serve a request itself.
 	before func(w http.ResponseWriter, r *http.Request) bool
 }
@@ -38,6 +37,14 @@ type fakeConsul struct {
 func newConsul(t *testing.T) *fakeConsul {
 	t.Helper()
 	f := &fakeConsul{keys: map[string]consulcopy.Entry{}, index: 100}
+	f.documents = map[string]string{
+		"acl/token/self":         "401 ACL support disabled",
+		"catalog/service/consul": `[{"ID":"s1","Datacenter":"dc1"},{"ID":"s2","Datacenter":"dc1"}]`,
+		"catalog/datacenters":    `["dc1"]`,
+		"catalog/nodes":          "[]",
+		"catalog/services":       `{"consul":[]}`,
+		"health/state/any":       "[]",
+	}
 	f.Server = bubble.NewServer(t, f)
 	return f
 }
@@ -50,7 +57,7 @@ func (f *fakeConsul) source(t *testing.T) *consulcopy.Source {
 	}
 	c := consulcopy.NewHTTP(nil)
 	c.Transport.(*http.Transport).DialContext = bubble.Network{}.DialContext
-	return &consulcopy.Source{Address: address, HTTP: c, RetryTimeout: 5 * time.Second, Name: "Consul", Advice: "see CONSUL_HTTP_TOKEN"}
+	return &consulcopy.Source{Address: address, Token: f.token, HTTP: c, RetryTimeout: 5 * time.Second, Name: "Consul", Advice: "see CONSUL_HTTP_TOKEN"}
 }
 
 func (f *fakeConsul) put(key, value string, flags uint64) {
@@ -85,7 +92,8 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (f *fakeConsul) serve(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.serveCatalog(w, r) {
+	w.Header().Set("X-Consul-Default-Acl-Policy", "deny") // also without ACLs
+	if f.serveDocument(w, r) {
 		return
 	}
 	key, ok := strings.CutPrefix(r.URL.Path, "/v1/kv/")
@@ -114,28 +122,26 @@ func (f *fakeConsul) serve(w http.ResponseWriter, r *http.Request) {
 	json.NewEncoder(w).Encode(found)
 }
 
-func (f *fakeConsul) serveCatalog(w http.ResponseWriter, r *http.Request) bool {
-	switch path := strings.TrimPrefix(r.URL.Path, "/v1/"); {
-	case path == "catalog/services" && r.Method == http.MethodGet:
-		w.Header().Set("X-Consul-Index", fmt.Sprint(f.index))
-		tags := map[string][]string{"consul": {}}
-		for name := range f.catalog {
-			tags[name] = []string{}
-		}
-		json.NewEncoder(w).Encode(tags)
-	case strings.HasPrefix(path, "health/service/") && r.Method == http.MethodGet:
-		w.Header().Set("X-Consul-Index", fmt.Sprint(f.index))
-		io.WriteString(w, "["+f.catalog[strings.TrimPrefix(path, "health/service/")]+"]")
-	case path == "agent/members", strings.HasPrefix(path, "health/node/"):
-		w.Header().Set("X-Consul-Index", fmt.Sprint(f.index))
-		io.WriteString(w, map[bool]string{true: `[{"Name":"konsul-1"}]`, false: f.nodeChecks}[path == "agent/members"])
-	case strings.HasPrefix(path, "catalog/") && r.Method == http.MethodPut:
-		body, _ := io.ReadAll(r.Body)
-		f.registered = append(f.registered, strings.TrimPrefix(path, "catalog/")+" "+string(body))
-		io.WriteString(w, "true")
-	default:
+func (f *fakeConsul) serveDocument(w http.ResponseWriter, r *http.Request) bool {
+	path := strings.TrimPrefix(r.URL.Path, "/v1/")
+	text, ok := f.documents[path]
+	if !ok {
 		return false
 	}
+	first, rest, _ := strings.Cut(text, " ")
+	if status, err := strconv.Atoi(first); err == nil {
+		http.Error(w, rest, status)
+		return true
+	}
+	if first == "filtered" {
+		w.Header().Set("X-Consul-Results-Filtered-By-ACLs", "true")
+		text = rest
+	}
+	if path != "catalog/datacenters" {
+		w.Header().Set("X-Consul-Index", fmt.Sprint(f.index))
+	}
+	w.Header().Set("Content-Type", "application/json")
+	io.WriteString(w, text)
 	return true
 }
 

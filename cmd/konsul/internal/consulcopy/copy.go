@@ -33,6 +33,8 @@ type Options struct {
 	// Delete also deletes the keys and instances that an earlier pass copied and Consul no longer
 	// has.
 	Delete bool
+	// WithACL means that the ACLs are copied, too, so the report does not list them as left behind.
+	WithACL bool
 	// DryRun changes nothing.
 	DryRun bool
 	// Last reads the state file of the previous pass; nil = there was none.
@@ -54,13 +56,20 @@ func Copy(ctx context.Context, from *Source, to *client.Client, o Options) (Repo
 	if err != nil {
 		return c.report, err
 	}
-	c.state, err = writeState(o.State, o.Cluster)
+	c.origin, err = from.identify(ctx, c.last.servers)
+	if err != nil {
+		return c.report, errors.Join(err, c.keepAll())
+	}
+	c.state, err = writeState(o.State, o.Cluster, c.origin.servers)
 	if err != nil {
 		return c.report, err
 	}
 	err = c.keys(ctx)
 	if err == nil && o.Catalog != nil && o.Prefix == "" {
 		err = c.services(ctx)
+		if err == nil {
+			c.survey(ctx)
+		}
 	}
 	c.report.Filtered = from.filtered
 	return c.report, errors.Join(err, c.keepRest())
@@ -75,8 +84,7 @@ type copier struct {
 	last   *stateReader
 	state  *stateWriter
 	report Report
-
-	members map[string]bool // names of the nodes that Konsul has itself
+	origin origin
 
 	batch []*item
 	bytes int // of the values in the batch
@@ -200,6 +208,9 @@ func (c *copier) gone(ctx context.Context, it *item) error {
 		it.entry = e
 		return nil
 	})
+	if err == nil && it.entry == nil {
+		err = c.from.requireIndex(it.last.From)
+	}
 	if errors.Is(err, errRedirected) {
 		it.ready = true
 		err = nil
@@ -251,6 +262,18 @@ func (c *copier) record() error {
 		}
 	}
 	return nil
+}
+
+// keepAll keeps the state as it is, for a pass that does not begin.
+func (c *copier) keepAll() (err error) {
+	if !c.last.exists {
+		return nil // the next pass is still the first
+	}
+	c.state, err = writeState(c.o.State, c.o.Cluster, c.last.servers)
+	if err != nil {
+		return err
+	}
+	return c.keepRest()
 }
 
 // keepRest keeps the records of the last pass that this one did not get to.

@@ -347,8 +347,8 @@ func TestStateOfAnotherCopy(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"kv":{}}`:                             "not a state file of konsul import",
 		"text":                                  "not a state file of konsul import",
-		`{"konsul_import":1,"cluster":"there"}`: "another cluster (there",
-		`{"konsul_import":2}`:                   "another version",
+		`{"konsul_import":2,"cluster":"there"}`: "another cluster (there",
+		`{"konsul_import":1}`:                   "another version",
 	} {
 		m.state.Reset()
 		m.state.WriteString(text)

@@ -23,12 +23,30 @@ type Report struct {
 	Refused Named `json:"refused"`
 	// Services are the instances of services.
 	Services Services `json:"services"`
+	// Nodes are the nodes, with or without instances.
+	Nodes Services `json:"nodes"`
+	// Moved nodes of Consul are not copied, because a host agent of Konsul has their name.
+	Moved Named `json:"moved"`
+	// LeftBehind has the other things in Consul that are not copied, by their kind.
+	LeftBehind map[string]Named `json:"left_behind,omitempty"`
+	// Unknown has the kinds for which LeftBehind may be incomplete.
+	Unknown Named `json:"unknown"`
 	// Filtered means that Consul omitted entries that the token may not read.
 	Filtered bool `json:"filtered,omitempty"`
 }
 
-// Services are numbers of instances: registered, the same as in the last pass, deregistered because
-// Consul no longer has them, and those that it no longer has but that are still registered here.
+// leave adds a thing to LeftBehind. kind is a plural, such as "prepared queries".
+func (r *Report) leave(kind, name string) {
+	if r.LeftBehind == nil {
+		r.LeftBehind = map[string]Named{}
+	}
+	list := r.LeftBehind[kind]
+	list.add(name, "")
+	r.LeftBehind[kind] = list
+}
+
+// Services are numbers of instances or of nodes: registered, the same as in the last pass,
+// deregistered because Consul no longer has them, and no longer in Consul but still registered.
 type Services struct {
 	Copied    uint64 `json:"copied"`
 	Unchanged uint64 `json:"unchanged"`

@@ -2,218 +2,266 @@ package consulcopy
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/fnv"
-	"io"
 	"maps"
 	"slices"
+	"strings"
 )
 
-// serverService is the service that Consul's servers register for themselves.
-const serverService = "consul"
+// errTakenOver means that a host agent has taken over a node during the pass.
+var errTakenOver = errors.New("the node has a new owner")
 
-// object is a part of a registration. Parts that this package does not know are copied as they are.
-type object map[string]json.RawMessage
-
-func (o object) text(name string) (s string) {
-	_ = json.Unmarshal(o[name], &s) // treat a value that is not a string as missing
-	return s
+// member is a server or a host agent of Konsul. The zero value is neither.
+type member struct {
+	Name   string
+	Status int
+	Tags   struct{ Role string }
 }
 
-// pick returns only the named fields that are set.
-func (o object) pick(names ...string) object {
-	out := object{}
-	for _, name := range names {
-		if value, set := o[name]; set && string(value) != "null" {
-			out[name] = value
-		}
-	}
-	return out
-}
+func (m member) isServer() bool { return m.Tags.Role == "consul" }
+func (m member) isHost() bool   { return m.Tags.Role == "node" }
+func (m member) isAlive() bool  { return m.Status == 1 }
 
-// omit returns the fields without the named ones, and without those that a registration cannot
-// have.
-func (o object) omit(names ...string) object {
-	out := maps.Clone(o)
-	for _, name := range append(names, "CreateIndex", "ModifyIndex", "Namespace", "Partition", "PeerName") {
-		delete(out, name)
-	}
-	return out
-}
-
-// instance is an instance of a service as /v1/health/service has it.
-type instance struct {
-	Node, Service object
-	Checks        []object
-}
-
-// registration returns the body for /v1/catalog/register: the instance with its checks and its
-// node.
-func (in *instance) registration() object {
-	out := in.Node.pick("ID", "Node", "Address", "TaggedAddresses")
-	if meta, set := in.Node["Meta"]; set {
-		out["NodeMeta"] = meta
-	}
-	checks := make([]object, len(in.Checks))
-	for i, check := range in.Checks {
-		checks[i] = check.omit("ServiceTags", "ExposedPort")
-	}
-	out["Service"], _ = json.Marshal(in.Service.omit()) // raw JSON can be encoded
-	out["Checks"], _ = json.Marshal(checks)
-	return out
-}
-
-// services copies the instances of all services. Their checks get the status that they have in
+// services copies the nodes and their instances. Their checks get the status that they have in
 // Consul; the next pass brings it up to date.
 func (c *copier) services(ctx context.Context) error {
 	last, err := c.last.instances()
 	if err != nil {
 		return err
 	}
-	rest := make(map[copiedInstance]bool, len(last)) // the instances that this pass has not found
+	sums := map[string]map[string]uint64{}
 	for _, r := range last {
-		rest[r] = true
-	}
-	c.members, err = c.membersOf(ctx)
-	if err != nil {
-		return err
-	}
-	err = c.eachInstance(ctx, func(in *instance) error { return c.instance(ctx, in, rest) })
-	if err == nil {
-		err = c.deregister(ctx, rest)
-	}
-	for r := range rest {
-		err = errors.Join(err, c.state.add(&copied{Instance: &r}))
-	}
-	return err
-}
-
-func (c *copier) eachInstance(ctx context.Context, fn func(*instance) error) error {
-	var names map[string][]string
-	err := c.from.get(ctx, "/v1/catalog/services", "", func(in io.Reader) error {
-		names = nil
-		return json.NewDecoder(in).Decode(&names)
-	})
-	if err != nil {
-		return fmt.Errorf("listing the services of Consul: %w", err)
-	}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if name == serverService {
-			continue
+		if sums[r.Node] == nil {
+			sums[r.Node] = map[string]uint64{}
 		}
-		var all []*instance
-		err := c.from.get(ctx, "/v1/health/service/"+name, "", func(in io.Reader) error {
-			all = nil
-			return json.NewDecoder(in).Decode(&all)
-		})
-		if err != nil {
-			return fmt.Errorf("reading service %q from Consul: %w", name, err)
-		}
-		for _, in := range all {
-			if err := fn(in); err != nil {
-				return err
+		sums[r.Node][r.ID] = r.Sum
+	}
+	failed := c.nodes(ctx, sums)
+	for name, ofNode := range sums {
+		for id, sum := range ofNode {
+			if err := c.state.add(&copied{Instance: &copiedInstance{name, id, sum}}); err != nil {
+				return errors.Join(failed, err)
 			}
 		}
 	}
-	return nil
+	return failed
 }
 
-// instance registers an instance unless the last pass has registered the same.
-func (c *copier) instance(ctx context.Context, in *instance, rest map[copiedInstance]bool) error {
-	if c.members[in.Node.text("Node")] {
-		in.Checks = slices.DeleteFunc(in.Checks, func(check object) bool { return check.text("ServiceID") == "" })
-		if address := in.Node["Address"]; in.Service != nil && in.Service.text("Address") == "" { // the member may have another
-			in.Service["Address"] = address
-		}
-	}
-	doc := in.registration()
-	text, err := json.Marshal(doc)
+// nodes copies each node. It updates sums, which has nodeCopy.sums for each name.
+func (c *copier) nodes(ctx context.Context, sums map[string]map[string]uint64) error {
+	// The members are read second. So a host agent that is not among them has changed the id of
+	// its node since the catalog was read, which nodeCopy.put detects.
+	have, err := c.o.Catalog.readCatalog(ctx, func(*instance) bool { return true })
 	if err != nil {
 		return err
 	}
-	sum := fnv.New64a()
-	sum.Write(text)
-	now := copiedInstance{in.Node.text("Node"), in.Service.text("ID"), sum.Sum64()}
-	if rest[now] {
-		c.report.Services.Unchanged++
-	} else {
-		if !c.o.DryRun {
-			err = c.o.Catalog.put(ctx, "/v1/catalog/register", doc)
-		}
-		if err == nil && !c.o.DryRun {
-			err = c.dropChecks(ctx, in, now)
-		}
-		var refused refusedError
-		if errors.As(err, &refused) {
-			c.report.Refused.add(fmt.Sprintf("service %s of node %s", now.ID, now.Node), refused.Error())
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("registering %q of node %q: %w", now.ID, now.Node, err)
-		}
-		c.report.Services.Copied++
-	}
-	maps.DeleteFunc(rest, func(r copiedInstance, _ bool) bool { return r.Node == now.Node && r.ID == now.ID })
-	return c.state.add(&copied{Instance: &now})
-}
-
-// membersOf returns the names of the nodes that Konsul has itself. One of them may be on the
-// machine of a node of Consul, and have its name. It then gets the services of that node, but not
-// the checks, because it has its own.
-func (c *copier) membersOf(ctx context.Context) (map[string]bool, error) {
-	var all []struct{ Name string }
-	err := c.o.Catalog.get(ctx, "/v1/agent/members", "", func(in io.Reader) error { return json.NewDecoder(in).Decode(&all) })
-	if err != nil {
-		return nil, fmt.Errorf("listing the members of the cluster: %w", err)
-	}
-	members := make(map[string]bool, len(all))
-	for _, m := range all {
-		members[m.Name] = true
-	}
-	return members, nil
-}
-
-// dropChecks removes the checks that an instance or its node has in Konsul and no longer in Consul:
-// a registration keeps them, and a critical one would keep the instance out of use.
-func (c *copier) dropChecks(ctx context.Context, in *instance, now copiedInstance) error {
-	var all []struct{ CheckID, ServiceID string }
-	err := c.o.Catalog.get(ctx, "/v1/health/node/"+now.Node, "", func(in io.Reader) error { return json.NewDecoder(in).Decode(&all) })
+	members, err := c.members(ctx)
 	if err != nil {
 		return err
 	}
-	for _, check := range all {
-		ours := check.ServiceID == now.ID || (check.ServiceID == "" && !c.members[now.Node])
-		if !ours || slices.ContainsFunc(in.Checks, func(o object) bool { return o.text("CheckID") == check.CheckID }) {
-			continue
+	want, err := c.from.readCatalog(ctx, func(in *instance) bool { return c.accept(in, members) })
+	if err != nil {
+		return err
+	}
+	for name := range want {
+		if sums[name] == nil {
+			sums[name] = map[string]uint64{}
 		}
-		if err := c.o.Catalog.put(ctx, "/v1/catalog/deregister", map[string]string{"Node": now.Node, "CheckID": check.CheckID}); err != nil {
+	}
+	for _, name := range slices.Sorted(maps.Keys(sums)) {
+		n := nodeCopy{copier: c, name: name, member: members[name], want: want[name], have: have[name], sums: sums[name]}
+		if err := n.run(ctx); err != nil && !errors.Is(err, errTakenOver) {
 			return err
 		}
 	}
 	return nil
 }
 
-// deregister handles the instances that Consul no longer has.
-func (c *copier) deregister(ctx context.Context, rest map[copiedInstance]bool) error {
-	if !c.o.Delete || c.from.filtered { // or that the token may no longer see
-		c.report.Services.Gone += uint64(len(rest))
-		return nil
+// members returns the members of Konsul by their names in lower case.
+func (c *copier) members(ctx context.Context) (map[string]member, error) {
+	var all []member
+	if err := c.o.Catalog.getJSON(ctx, "/v1/agent/members", &all); err != nil {
+		return nil, fmt.Errorf("listing the members of the cluster: %w", err)
 	}
-	for r := range rest {
-		if c.members[r.Node] { // the program may have moved over, and registered itself under the same id
-			c.report.Services.Gone++
+	if c.o.Catalog.filtered {
+		return nil, fmt.Errorf("the token for Konsul must read all members, nodes and services, to find the hosts that have moved; %s", c.o.Catalog.Advice)
+	}
+	members := make(map[string]member, len(all))
+	for _, m := range all {
+		members[strings.ToLower(m.Name)] = m
+	}
+	return members, nil
+}
+
+// accept prepares an instance of Consul, or reports it and returns false if it is part of the mesh.
+func (c *copier) accept(in *instance, members map[string]member) bool {
+	name := in.Node.text("Node")
+	if kind := in.Service.text("Kind"); kind != "" && kind != "typical" {
+		c.report.leave("proxies and gateways", in.Service.text("ID")+" on "+name)
+		return false
+	}
+	if members[strings.ToLower(name)].isServer() && in.Service.text("Address") == "" {
+		in.Service["Address"] = in.Node["Address"] // the server may have another
+	}
+	return true
+}
+
+// nodeCopy copies one node with its instances.
+type nodeCopy struct {
+	*copier
+	name   string
+	member member
+	// want is the node in Consul, and have that in Konsul; nil = there is none.
+	want, have node
+	// sums has the checksums of the registrations that were copied, by the same ids as want.
+	sums map[string]uint64
+	// verified means that put has checked the owner of the node.
+	verified bool
+}
+
+func (n *nodeCopy) run(ctx context.Context) error {
+	if n.member.isHost() {
+		// The agent owns all records on its node, whatever Consul still says about it.
+		clear(n.sums)
+		if !n.hasMovedBack() {
+			if n.want != nil {
+				n.report.Moved.add(n.member.Name, "")
+			}
+			return nil
+		}
+		if err := n.put(ctx, "deregister", map[string]string{"Node": n.name}); err != nil {
+			return fmt.Errorf("removing host %q, which has returned to Consul: %w", n.name, err)
+		}
+		n.have = nil
+	}
+	if n.member.isServer() {
+		delete(n.want, nodeItself) // a server has its own address and checks
+	}
+	if err := n.registerAll(ctx); err != nil {
+		return err
+	}
+	return n.deregisterRest(ctx)
+}
+
+// hasMovedBack reports whether the host agent has stopped without leaving, and Consul's agent runs.
+func (n *nodeCopy) hasMovedBack() bool {
+	inConsul := n.want[nodeItself]
+	return n.mayDelete() && !n.member.isAlive() && inConsul != nil && inConsul.statuses["serfHealth"] == "passing"
+}
+
+// mayDelete is false for a token that reads only a part: Consul may still have what is missing.
+func (n *nodeCopy) mayDelete() bool { return n.o.Delete && !n.from.filtered }
+
+// registerAll registers the node, whose id sorts first, and then its instances.
+func (n *nodeCopy) registerAll(ctx context.Context) error {
+	for _, id := range slices.Sorted(maps.Keys(n.want)) {
+		if n.isUnchanged(id) {
+			n.counts(id).Unchanged++
 			continue
 		}
-		if !c.o.DryRun {
-			err := c.o.Catalog.put(ctx, "/v1/catalog/deregister", map[string]string{"Node": r.Node, "ServiceID": r.ID})
-			if err != nil {
-				return fmt.Errorf("deregistering %q of node %q: %w", r.ID, r.Node, err)
-			}
+		switch err := n.register(ctx, id); {
+		case err == nil:
+			n.counts(id).Copied++
+		case !errors.As(err, new(refusedError)):
+			return fmt.Errorf("registering %s: %w", n.describe(id), err)
+		case id == nodeItself: // without its checks, the instances could seem healthy
+			n.report.Refused.add(n.describe(id)+" with its services", err.Error())
+			return nil
+		default:
+			n.report.Refused.add(n.describe(id), err.Error())
 		}
-		c.report.Services.Deleted++
-		delete(rest, r)
 	}
 	return nil
+}
+
+// isUnchanged reports whether the last pass has copied the same, and Konsul still has it. A restore
+// can have removed it, or a host agent that came and left.
+func (n *nodeCopy) isUnchanged(id string) bool {
+	want, have := n.want[id], n.have[id]
+	if n.sums[id] != want.sum() {
+		return false
+	}
+	// On a server, the program may have moved over and registered itself under the same id.
+	return n.member.isServer() || (have != nil && maps.Equal(have.statuses, want.statuses))
+}
+
+// register also removes the checks that Consul no longer has: a registration keeps them, and a
+// critical one would keep the instance out of use.
+func (n *nodeCopy) register(ctx context.Context, id string) error {
+	want, have := n.want[id], n.have[id]
+	if err := n.put(ctx, "register", want.body); err != nil {
+		return err
+	}
+	n.sums[id] = want.sum()
+	if have == nil {
+		return nil
+	}
+	for check := range have.statuses {
+		if _, exists := want.statuses[check]; exists {
+			continue
+		}
+		if err := n.put(ctx, "deregister", map[string]string{"Node": n.name, "CheckID": check}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deregisterRest handles the copied instances that Consul no longer has, and then the node.
+func (n *nodeCopy) deregisterRest(ctx context.Context) error {
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(n.sums))) {
+		hasInstances := id == nodeItself && len(n.have) > 1
+		switch {
+		case n.want[id] != nil:
+		case n.have[id] == nil:
+			delete(n.sums, id)
+		case !n.mayDelete(), hasInstances, n.member.isServer():
+			n.counts(id).Gone++
+		default:
+			if err := n.put(ctx, "deregister", map[string]string{"Node": n.name, "ServiceID": id}); err != nil {
+				return fmt.Errorf("deregistering %s: %w", n.describe(id), err)
+			}
+			n.counts(id).Deleted++
+			delete(n.sums, id)
+			delete(n.have, id)
+		}
+	}
+	return nil
+}
+
+// put changes the node in Konsul's catalog. Error: errTakenOver.
+//
+// A host agent typically starts just when its node disappears from Consul, so put looks at the node
+// again before its first change. An agent that starts even later repairs its records itself.
+func (n *nodeCopy) put(ctx context.Context, action string, body any) error {
+	if n.o.DryRun {
+		return nil
+	}
+	if !n.verified && !n.member.isServer() {
+		var now struct{ Node struct{ ID string } }
+		if err := n.o.Catalog.getJSON(ctx, "/v1/catalog/node/"+n.name, &now); err != nil {
+			return err
+		}
+		before := n.have[nodeItself]
+		if now.Node.ID != "" && (before == nil || before.nodeID != now.Node.ID) {
+			return errTakenOver
+		}
+		n.verified = true
+	}
+	return n.o.Catalog.put(ctx, "/v1/catalog/"+action, body)
+}
+
+func (n *nodeCopy) counts(id string) *Services {
+	if id == nodeItself {
+		return &n.report.Nodes
+	}
+	return &n.report.Services
+}
+
+func (n *nodeCopy) describe(id string) string {
+	if id == nodeItself {
+		return "node " + n.name
+	}
+	return "service " + id + " of node " + n.name
 }

@@ -2,71 +2,225 @@ package consulcopy_test
 
 import (
 	"fmt"
-	"net/http"
-	"slices"
+	"maps"
+	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/consul"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
-const (
-	web = `{"Node":{"ID":"40e4a748-2192-161a-0510-9bf59fe950b5","Node":"n1","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":{"lan":"10.0.0.1"},` +
-		`"Meta":{"rack":"7"},"CreateIndex":5,"ModifyIndex":6},"Service":{"ID":"web","Service":"web","Tags":["a"],"Address":"","Port":80,"Weights":{"Passing":10,"Warning":1},` +
-		`"Kind":"","CreateIndex":7,"ModifyIndex":%d,"PeerName":""},"Checks":[{"Node":"n1","CheckID":"serfHealth","Status":"passing","ServiceID":"","ServiceTags":[],"ModifyIndex":6},` +
-		`{"Node":"n1","CheckID":"service:web","Name":"up","Status":"%s","ServiceID":"web","ServiceName":"web","ServiceTags":["a"],"Type":"http","Definition":{},"ModifyIndex":9}]}`
-	webRegistered = `register {"Address":"10.0.0.1","Checks":[{"CheckID":"serfHealth","Node":"n1","ServiceID":"","Status":"passing"},` +
-		`{"CheckID":"service:web","Definition":{},"Name":"up","Node":"n1","ServiceID":"web","ServiceName":"web","Status":"%s","Type":"http"}],` +
-		`"ID":"40e4a748-2192-161a-0510-9bf59fe950b5","Node":"n1","NodeMeta":{"rack":"7"},` +
-		`"Service":{"Address":"","ID":"web","Kind":"","Port":80,"Service":"web","Tags":["a"],"Weights":{"Passing":10,"Warning":1}},"TaggedAddresses":{"lan":"10.0.0.1"}}`
-	db = `{"Node":{"Node":"n2","Address":"10.0.0.2"},"Service":{"ID":"db","Service":"db","Port":5432},"Checks":[]}`
-)
+// webInstance has the fields that Consul sends. Its arguments are a status and further checks.
+const webInstance = `[{
+	"Node":{"ID":"40e4a748-2192-161a-0510-9bf59fe950b5","Node":"N1","Address":"10.0.0.1","Datacenter":"dc1",
+		"TaggedAddresses":{"lan":"10.0.0.1"},"Meta":{"rack":"7"},"CreateIndex":5,"ModifyIndex":6},
+	"Service":{"ID":"web","Service":"web","Tags":["a"],"Address":"","Meta":null,"Port":80,"Weights":{"Passing":10,"Warning":1},
+		"EnableTagOverride":true,"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","ModifyIndex":7},
+	"Checks":[{"Node":"N1","CheckID":"serfHealth","Status":"passing","ServiceID":"","ServiceTags":[],"ModifyIndex":6},
+		{"Node":"N1","CheckID":"service:web","Name":"up","Status":%q,"ServiceID":"web","ServiceName":"web","ServiceTags":["a"],
+		"Type":"http","Interval":"10s","Timeout":"","ExposedPort":0,"Definition":{},"ModifyIndex":9}%s]}]`
+
+// withCatalog runs a test with a Consul that has the key a, web on N1, db on n2, and the node idle.
+func withCatalog(t *testing.T, test func(t *testing.T, m *move, konsul *apitest.Server)) {
+	t.Helper()
+	bubble.Test(t, func(t *testing.T) {
+		v1 := func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{Datacenter: "dc1"}) }
+		s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{v1}}, apitest.NewLocal(t), nil)
+		to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()})
+		require.NoError(t, err)
+		address, err := consulcopy.ParseAddress(s.HTTP.URL, false)
+		require.NoError(t, err)
+		m := &move{t: t, from: newConsul(t), to: to}
+		m.o.Catalog = &consulcopy.Source{Address: address, HTTP: s.HTTP.Client(), Name: "Konsul"}
+		m.from.put("a", "1", 0)
+		maps.Copy(m.from.documents, map[string]string{
+			"catalog/nodes":      `[{"Node":"idle","Address":"10.0.0.3"}]`,
+			"health/state/any":   `[{"Node":"idle","CheckID":"disk","Status":"warning"}]`,
+			"catalog/services":   `{"consul":[],"web":[],"db":[]}`,
+			"health/service/web": fmt.Sprintf(webInstance, "passing", ""),
+			"health/service/db":  `[{"Node":{"Node":"n2","Address":"10.0.0.2"},"Service":{"ID":"db","Service":"db","Port":5432}}]`,
+		})
+		test(t, m, s)
+	})
+}
+
+type counts = consulcopy.Services
+
+// registers runs one pass and checks the numbers of instances and nodes.
+func (m *move) registers(instances, nodes counts) consulcopy.Report {
+	m.t.Helper()
+	r, err := m.try(m.t.Context())
+	require.NoError(m.t, err)
+	require.Empty(m.t, r.Refused)
+	require.Equal(m.t, []counts{instances, nodes}, []counts{r.Services, r.Nodes})
+	return r
+}
+
+func read(s *apitest.Server, path string) string { return string(s.Get("/v1/" + path).Want(200).Body) }
 
 func TestServices(t *testing.T) {
-	m, konsul := newMove(t), newConsul(t)
-	m.o.Catalog = konsul.source(t)
-	konsul.nodeChecks = "[]"
-	m.from.catalog = map[string]string{"web": fmt.Sprintf(web, 9, "passing"), "db": db}
-	m.from.put("a", "1", 0)
-	services := func(copied, unchanged, deleted, gone uint64, requests ...string) {
-		t.Helper()
-		r, err := m.try(t.Context())
-		if got := r.Services; err != nil || got.Copied != copied || got.Unchanged != unchanged || got.Deleted != deleted || got.Gone != gone {
-			t.Fatalf("%+v, %v", got, err)
-		}
-		slices.Sort(konsul.registered)
-		slices.Sort(requests)
-		if !slices.Equal(konsul.registered, requests) {
-			t.Fatalf("%q\nwant %q", konsul.registered, requests)
-		}
-		konsul.registered = nil
-	}
-	m.o.DryRun = true
-	services(2, 0, 0, 0)
-	m.o.DryRun = false
-	services(2, 0, 0, 0, `register {"Address":"10.0.0.2","Checks":[],"Node":"n2","Service":{"ID":"db","Port":5432,"Service":"db"}}`, fmt.Sprintf(webRegistered, "passing"))
-	services(0, 2, 0, 0)
-	m.from.catalog = map[string]string{"web": fmt.Sprintf(web, 10, "critical")}
-	konsul.nodeChecks = `[{"CheckID":"serfHealth"},{"CheckID":"service:other","ServiceID":"other"},{"CheckID":"_service_maintenance:web","ServiceID":"web"},{"CheckID":"_node_maintenance"}]`
-	services(1, 0, 0, 1, fmt.Sprintf(webRegistered, "critical"), `deregister {"CheckID":"_node_maintenance","Node":"n1"}`, `deregister {"CheckID":"_service_maintenance:web","Node":"n1"}`)
-	m.o.Prefix = "b"
-	services(0, 0, 0, 0)
-	m.o.Prefix, m.o.Delete = "", true
-	services(0, 1, 1, 0, `deregister {"Node":"n2","ServiceID":"db"}`)
-	services(0, 1, 0, 0)
+	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
+		m.o.DryRun = true
+		m.registers(counts{Copied: 2}, counts{Copied: 3})
+		require.JSONEq(t, "{}", read(konsul, "catalog/services"))
+		m.o.DryRun = false
+		r := m.registers(counts{Copied: 2}, counts{Copied: 3})
+		require.Empty(t, r.LeftBehind)
+		require.Empty(t, r.Unknown)
+		require.Contains(t, read(konsul, "health/node/idle"), "warning")
+		m.registers(counts{Unchanged: 2}, counts{Unchanged: 3})
 
-	// An error ends the pass; the next one goes on.
-	konsul.nodeChecks = "[]"
-	m.from.catalog["db"] = db
-	m.from.catalog["web"] = fmt.Sprintf(web, 11, "warning")
-	konsul.before = func(w http.ResponseWriter, r *http.Request) bool {
-		refused := len(konsul.registered) > 0 && r.Method == http.MethodPut
-		if refused {
-			http.Error(w, "Permission denied", http.StatusForbidden)
+		const maintenance = `,{"CheckID":"_node_maintenance","Status":"critical"},{"CheckID":"_service_maintenance:web","Status":"critical","ServiceID":"web"}`
+		m.from.documents["health/service/web"] = fmt.Sprintf(webInstance, "warning", maintenance)
+		m.registers(counts{Copied: 1, Unchanged: 1}, counts{Copied: 1, Unchanged: 2})
+		require.JSONEq(t, "[]", read(konsul, "health/service/web?passing"))
+		m.from.documents["health/service/web"] = fmt.Sprintf(webInstance, "passing", "")
+		m.registers(counts{Copied: 1, Unchanged: 1}, counts{Copied: 1, Unchanged: 2})
+		require.Contains(t, read(konsul, "health/service/web?passing"), `"rack":"7"`)
+
+		// The state file does not hide that Konsul has lost something.
+		konsul.Put("/v1/catalog/deregister", `{"Node":"n2"}`).Want(200)
+		m.registers(counts{Copied: 1, Unchanged: 1}, counts{Copied: 1, Unchanged: 2})
+
+		// A node stays while it has an instance that was not copied.
+		konsul.Put("/v1/catalog/register", `{"Node":"idle","Address":"10.0.0.3","Service":{"Service":"own"}}`).Want(200)
+		m.from.documents["catalog/nodes"] = "[]"
+		m.from.documents["health/service/db"] = "[]"
+		m.registers(counts{Unchanged: 1, Gone: 1}, counts{Unchanged: 1, Gone: 2})
+		m.o.Delete = true
+		m.o.Prefix = "b"
+		m.registers(counts{}, counts{})
+		m.o.Prefix = ""
+		m.registers(counts{Unchanged: 1, Deleted: 1}, counts{Unchanged: 1, Deleted: 1, Gone: 1})
+		require.JSONEq(t, `{"own":[],"web":["a"]}`, read(konsul, "catalog/services"))
+	})
+}
+
+func TestServicesGoToTheNextServer(t *testing.T) {
+	withCatalog(t, func(t *testing.T, m *move, _ *apitest.Server) {
+		down := newConsul(t)
+		down.Close()
+		next := m.o.Catalog.Address
+		m.o.Catalog = down.source(t)
+		m.o.Catalog.Others = []*url.URL{next}
+		m.registers(counts{Copied: 2}, counts{Copied: 3})
+	})
+}
+
+func TestTheReportHasWhatIsLeftBehind(t *testing.T) {
+	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
+		const proxy = `[{"Node":{"Node":"n2","Address":"10.0.0.2"},"Service":{"ID":%[1]q,"Service":%[1]q,"Kind":%q}}]`
+		m.from.token = "secret"
+		maps.Copy(m.from.documents, map[string]string{
+			"acl/token/self":          `{"AccessorID":"1"}`,
+			"catalog/service/consul":  `[{"ID":"s1","Datacenter":"east"}]`,
+			"catalog/datacenters":     `["west","east"]`,
+			"catalog/services":        `{"db":[],"db-proxy":[],"edge":[]}`,
+			"health/service/db-proxy": fmt.Sprintf(proxy, "db-proxy", "connect-proxy"),
+			"health/service/edge":     fmt.Sprintf(proxy, "edge", "mesh-gateway"),
+			"query":                   `filtered [{"Name":"nearest"},{"ID":"secret","Service":{"Service":"db"}}]`,
+			"session/list":            `[{"ID":"secret","Name":"leader","Node":"n2"}]`,
+			"connect/intentions":      `[{"SourceName":"web","DestinationName":"db"}]`,
+			"config/mesh":             `[{"Kind":"mesh"}]`,
+			"config/service-defaults": `[{"Name":"db"}]`,
+			"config/tcp-route":        "null",
+			"config/jwt-provider":     "500 invalid config entry kind: jwt-provider",
+			"peerings":                `[{"Name":"partner"}]`,
+			"namespaces":              `[{"Name":"default"},{"Name":"team"}]`,
+			"partitions":              "403 Permission denied",
+		})
+		r := m.registers(counts{Copied: 1}, counts{Copied: 2})
+		require.JSONEq(t, `{"db":[]}`, read(konsul, "catalog/services"))
+		names := func(list consulcopy.Named) string {
+			var all []string
+			for _, k := range list.Keys {
+				all = append(all, k.Key)
+			}
+			return strings.Join(all, "; ")
 		}
-		return refused
+		got := map[string]string{}
+		for kind, list := range r.LeftBehind {
+			got[kind] = names(list)
+		}
+		require.Equal(t, map[string]string{
+			"ACLs":                   "all tokens, roles and policies (--with-acl copies them)",
+			"config entries":         "mesh; service-defaults/db",
+			"intentions":             "web to db",
+			"name of the datacenter": "east (set Konsul's option datacenter, which is dc1)",
+			"namespaces":             "team",
+			"other datacenters":      "west",
+			"peerings":               "partner",
+			"prepared queries":       "nearest; unnamed for service db",
+			"proxies and gateways":   "db-proxy on n2; edge on n2",
+			"sessions":               "leader on n2",
+		}, got)
+		require.Equal(t, "prepared queries; partitions", names(r.Unknown))
+		require.False(t, r.Filtered)
+	})
+}
+
+// In each case Consul shows no nodes and services, although nobody has deregistered them.
+func TestMissingDataIsNotDeleted(t *testing.T) {
+	const self, servers = "acl/token/self", "catalog/service/consul"
+	for name, c := range map[string]struct {
+		token, path, response string
+		wiped                 bool
+		want                  string // part of the error; "" = the report is marked as filtered
+	}{
+		"no token":        {path: self, response: "403 ACL not found", want: "without a token"},
+		"only the header": {path: self, response: "404 not found", want: "without a token"},
+		"default token":   {path: self, response: `{"AccessorID":"1"}`, want: "without a token"},
+		"anonymous token": {token: "anonymous", path: self, response: `{"AccessorID":"00000000-0000-0000-0000-000000000002"}`, want: "without a token"},
+		"deleted token":   {token: "old", path: self, response: "403 ACL not found", want: "ACL not found"},
+		"hidden servers":  {token: "weak", path: servers, response: "filtered []", want: "may not read the servers"},
+		"hidden services": {token: "weak", path: "catalog/services", response: "filtered {}"},
+		"another Consul":  {path: servers, response: `[{"ID":"s9"}]`, want: "from another Consul"},
+		"new Consul":      {path: servers, response: "[]", want: "from another Consul"},
+		"lost data":       {wiped: true, want: "has lost data"},
+		"failing Consul":  {path: "catalog/services", response: "500 No cluster leader", want: "No cluster leader"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCatalog(t, func(t *testing.T, m *move, _ *apitest.Server) {
+				m.o.Delete = true
+				m.registers(counts{Copied: 2}, counts{Copied: 3})
+				whole := m.from
+				m.from = newConsul(t)
+				m.from.token = c.token
+				m.from.documents[c.path] = c.response
+				if !c.wiped {
+					m.from.put("a", "1", 0)
+				}
+				r, err := m.try(t.Context())
+				if c.want == "" {
+					require.True(t, r.Filtered)
+				} else {
+					require.ErrorContains(t, err, c.want)
+				}
+				m.has("a=1#0")
+
+				m.from = whole
+				m.from.documents[servers] = `[{"ID":"s2"},{"ID":"s3"}]` // one was replaced
+				m.registers(counts{Unchanged: 2}, counts{Unchanged: 3})
+			})
+		})
 	}
-	if _, err := m.try(t.Context()); err == nil || !strings.Contains(err.Error(), `registering "web" of node "n1"`) {
-		t.Fatal(err)
-	}
-	konsul.before, konsul.registered = nil, nil
-	services(1, 1, 0, 0, fmt.Sprintf(webRegistered, "warning"))
+}
+
+func TestARefusedPassIsNotTheFirst(t *testing.T) {
+	m := newMove(t)
+	m.from.documents["acl/token/self"] = `{"AccessorID":"1"}`
+	m.from.put("a", "1", 0)
+	m.put("a", "old")
+	_, err := m.try(t.Context())
+	require.ErrorContains(t, err, "CONSUL_HTTP_TOKEN")
+	m.from.token = "secret"
+	m.pass("1 copied")
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +31,8 @@ const (
 type Source struct {
 	// Address is its API address: scheme, host and port, and the path before /v1 if there is one.
 	Address *url.URL
+	// Others are the addresses of further servers. Each retry goes to the next one.
+	Others []*url.URL
 	// Token is the secret that requests have; "" = none.
 	Token string
 	// HTTP sends the requests. It must not follow redirects: they lead to another key.
@@ -44,6 +47,21 @@ type Source struct {
 
 	// filtered means that the token may not read everything, and Consul has left out the rest.
 	filtered bool
+	// status and header are those of the last response.
+	status int
+	header http.Header
+	// isProbe accepts JSON without an index.
+	isProbe bool
+}
+
+// probe returns a source for requests about data that is not copied. Its filtered responses do not
+// count for s.
+func (s *Source) probe() *Source {
+	p := *s
+	p.filtered = false
+	p.status = 0
+	p.isProbe = true
+	return &p
 }
 
 // ParseAddress reads the address of Consul's API. One without a scheme means http, or https with
@@ -82,6 +100,12 @@ func (s *Source) get(ctx context.Context, path, query string, read func(io.Reade
 	return s.do(ctx, http.MethodGet, path, query, nil, read)
 }
 
+// getJSON decodes a response into v. The read is consistent, because an agent can be configured to
+// ask a server that is far behind.
+func (s *Source) getJSON(ctx context.Context, path string, v any) error {
+	return s.get(ctx, path, "consistent=", func(in io.Reader) error { return json.NewDecoder(in).Decode(v) })
+}
+
 // put sends a document. It may arrive more than once.
 func (s *Source) put(ctx context.Context, path string, doc any) error {
 	text, err := json.Marshal(doc)
@@ -111,6 +135,9 @@ func (s *Source) do(ctx context.Context, method, path, query string, doc []byte,
 			failing = time.Now()
 		case time.Since(failing) > retryTimeout:
 			return err
+		}
+		if len(s.Others) > 0 {
+			s.Address, s.Others = s.Others[0], slices.Concat(s.Others[1:], []*url.URL{s.Address})
 		}
 		if s.OnRetry != nil {
 			s.OnRetry(err)
@@ -170,12 +197,15 @@ func (s *Source) lost(ctx context.Context, err error) error {
 
 // check returns an error for a response without data.
 func (s *Source) check(resp *http.Response) error {
+	s.status = resp.StatusCode
+	s.header = resp.Header
 	if resp.Header.Get("X-Consul-Results-Filtered-By-ACLs") == "true" {
 		s.filtered = true
 	}
+	isJSON := strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json")
 	isConsul := resp.Header.Get("X-Consul-Index") != "" || (resp.Request.Method != http.MethodGet && resp.StatusCode == http.StatusOK)
 	switch {
-	case resp.StatusCode == http.StatusOK && isConsul:
+	case resp.StatusCode == http.StatusOK && (isConsul || (s.isProbe && isJSON)):
 		return nil
 	case resp.StatusCode == http.StatusNotFound && isConsul:
 		return finalError{errNotFound}
@@ -232,6 +262,8 @@ func eachElement[T any](in io.Reader, fn func(*T) error) error {
 	switch open, err := d.Token(); {
 	case err != nil:
 		return err
+	case open == nil: // Consul writes some empty lists as null
+		return nil
 	case open != json.Delim('['):
 		return finalError{errors.New("the response is not a JSON array")}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // stateFormat is the version of the file.
-const stateFormat = 1
+const stateFormat = 2
 
 // ErrState means that the state file of the last pass is unusable. The caller must not replace the
 // file.
@@ -20,6 +20,8 @@ type stateHead struct {
 	Format int `json:"konsul_import"`
 	// Cluster is the id of the cluster that has the keys.
 	Cluster string `json:"cluster"`
+	// Servers are the ids of the servers of the Consul that the keys are from.
+	Servers []string `json:"servers,omitempty"`
 }
 
 // copied is the record of a key, or of an instance of a service. The keys are in order, and the
@@ -35,7 +37,7 @@ type copied struct {
 	Instance *copiedInstance `json:"instance,omitempty"`
 }
 
-// copiedInstance is an instance of a service on a node of Consul.
+// copiedInstance is an instance of a service on a node of Consul, or the node itself.
 type copiedInstance struct {
 	Node string
 	ID   string
@@ -48,7 +50,8 @@ type stateReader struct {
 	in   *json.Decoder
 	next *copied // nil = there are no more
 	// exists is set if there was a previous pass.
-	exists bool
+	exists  bool
+	servers []string
 }
 
 func readState(r io.Reader, cluster string) (*stateReader, error) {
@@ -69,6 +72,7 @@ func readState(r io.Reader, cluster string) (*stateReader, error) {
 			"name", ErrState, head.Cluster, cluster)
 	}
 	s.exists = true
+	s.servers = head.Servers
 	return s, s.advance()
 }
 
@@ -108,12 +112,12 @@ func (s *stateReader) instances() (all []copiedInstance, err error) {
 // stateWriter writes the records of this pass. Without a writer it does nothing.
 type stateWriter struct{ out *json.Encoder }
 
-func writeState(w io.Writer, cluster string) (*stateWriter, error) {
+func writeState(w io.Writer, cluster string, servers []string) (*stateWriter, error) {
 	if w == nil {
 		return &stateWriter{}, nil
 	}
 	s := &stateWriter{json.NewEncoder(w)}
-	return s, s.out.Encode(stateHead{stateFormat, cluster})
+	return s, s.out.Encode(stateHead{stateFormat, cluster, servers})
 }
 
 func (s *stateWriter) add(r *copied) error {
