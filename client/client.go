@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -28,8 +29,12 @@ const (
 type Config struct {
 	// Addresses are API addresses of one cluster, "host", "host:port" or "http(s)://host:port".
 	// A host alone means port 8500; with a scheme, the scheme's port. Default: DefaultAddress,
-	// with TLS the same over https.
+	// with TLS the same over https. A DNS name stands for all its IP addresses.
 	Addresses []string
+	// LookupHost returns the IP addresses of a name in Addresses. Default: that of
+	// net.DefaultResolver. With HTTPClient there is no default, so a name is one address. If you
+	// set both, the client uses a clone of the *http.Transport for each name.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
 	// Token is the secret of a token, for a cluster that needs one. It is sent with every request,
 	// so use https outside of a machine.
 	Token string
@@ -40,7 +45,8 @@ type Config struct {
 	// HTTPClient sends the requests; it excludes TLS. Redirects are never followed. Default: a new
 	// one with keep-alive connections.
 	HTTPClient *http.Client
-	// WrapTransport, if not nil, may change or wrap the transport of the default HTTPClient.
+	// WrapTransport, if not nil, may change or wrap the transport of the default HTTPClient. Each
+	// name in Addresses has a further transport, for which it is called, too.
 	WrapTransport func(*http.Transport) http.RoundTripper
 	// MaxResponseSize bounds the body of a response, in bytes. It does not apply to streams:
 	// watches, downloads and Forward. Default: no limit.
@@ -64,11 +70,12 @@ type Config struct {
 // Client is a client of one cluster. It is safe for concurrent use and need not be closed;
 // CloseIdleConnections closes its idle connections.
 type Client struct {
-	addresses       []*url.URL // scheme and host only
-	current         *atomic.Uint32
+	endpoints       *endpoints
+	current         *atomic.Pointer[endpoint] // where calls begin
 	probes          *probes
 	http            *http.Client
-	transport       *http.Transport // below any wrapper; nil if unknown
+	byName          map[string]*http.Client // for endpoints with an IP address, by their Host
+	transport       *http.Transport         // below any wrapper; nil if unknown
 	maxResponse     int64
 	token           string
 	timeout         time.Duration
@@ -89,7 +96,6 @@ func New(cfg Config) (*Client, error) {
 		return nil, errors.New("Config.TLS has no effect together with Config.HTTPClient: set the TLS settings in its transport")
 	}
 	c := &Client{
-		current:         new(atomic.Uint32),
 		probes:          new(probes),
 		http:            cfg.HTTPClient,
 		maxResponse:     cfg.MaxResponseSize,
@@ -105,14 +111,16 @@ func New(cfg Config) (*Client, error) {
 	if cfg.TLS != nil {
 		c.scheme = "https"
 	}
+	var list []*endpoint
 	for _, text := range cfg.Addresses {
 		address, err := parseAddress(text, c.scheme)
 		if err != nil {
 			return nil, err
 		}
-		c.addresses = append(c.addresses, address)
+		list = append(list, newEndpoint(*address, netip.Addr{}))
 	}
-	if slices.ContainsFunc(c.addresses, func(u *url.URL) bool { return u.Scheme == "https" }) {
+	c.setEndpoints(list...)
+	if slices.ContainsFunc(list, func(e *endpoint) bool { return e.Scheme == "https" }) {
 		c.scheme = "https" // for Node
 	}
 	if strings.ContainsAny(cfg.Token, "\r\n") {
@@ -129,10 +137,14 @@ func New(cfg Config) (*Client, error) {
 		own.Transport = cfg.WrapTransport(c.transport)
 	}
 	c.http = &own
+	if err := c.setNames(cfg); err != nil {
+		return nil, err
+	}
 	return c, nil
 }
 
-// Node returns a client of one address only, with the same settings, token and connections.
+// Node returns a client of one address only, with the same settings, token and connections. A name
+// counts as one node here: the first of its IP addresses that accepts a connection.
 //
 // If c uses HTTPS for any of its addresses, an address without a scheme means HTTPS. So the token
 // does not go in plain text to the Peer.APIAddress of a member that speaks HTTP.
@@ -141,23 +153,47 @@ func (c *Client) Node(address string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return c.only(newEndpoint(*parsed, netip.Addr{})), nil
+}
+
+// Nodes returns a client like that of Node for each address, and for each IP address of a name. A
+// name counts as one node if its lookups have failed, or if ctx ends before the first one.
+func (c *Client) Nodes(ctx context.Context) []*Client {
+	if l := c.endpoints.refresh(lookupEvery); l != nil && l.awaited {
+		l.wait(ctx)
+	}
+	var nodes []*Client
+	for _, e := range c.endpoints.all() {
+		nodes = append(nodes, c.only(e))
+	}
+	return nodes
+}
+
+func (c *Client) only(e *endpoint) *Client {
 	one := *c
-	one.addresses = []*url.URL{parsed}
-	one.current = new(atomic.Uint32)
-	return &one, nil
+	one.setEndpoints(e)
+	return &one
 }
 
 // Addresses returns the addresses, with their scheme, in the order of the configuration.
 func (c *Client) Addresses() []string {
-	out := make([]string, len(c.addresses))
-	for i, address := range c.addresses {
+	out := make([]string, len(c.endpoints.addresses))
+	for i, address := range c.endpoints.addresses {
 		out[i] = address.String()
 	}
 	return out
 }
 
-// CloseIdleConnections closes connections that no request is using.
-func (c *Client) CloseIdleConnections() { c.http.CloseIdleConnections() }
+// CloseIdleConnections closes connections that no request is using, and cancels a running lookup.
+func (c *Client) CloseIdleConnections() {
+	if l := c.endpoints.last.Load(); l != nil {
+		l.cancel()
+	}
+	c.http.CloseIdleConnections()
+	for _, named := range c.byName {
+		named.CloseIdleConnections()
+	}
+}
 
 func parseAddress(text, scheme string) (*url.URL, error) {
 	full := strings.TrimSpace(text)

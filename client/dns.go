@@ -27,8 +27,8 @@ func (c *Client) ExchangeDNS(ctx context.Context, query []byte, udpSize int) ([]
 	brief.maxResponse = math.MaxUint16
 	// A query that hangs at a recursor times out at every node, although none has failed. So the
 	// query changes the client's current node only if it gets an answer.
-	first := c.current.Load()
-	brief.current = new(atomic.Uint32)
+	first := c.first(ctx)
+	brief.current = new(atomic.Pointer[endpoint])
 	brief.current.Store(first)
 	resp, err := brief.do(ctx, req)
 	if err != nil {

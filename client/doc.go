@@ -11,6 +11,11 @@
 // client uses one address until it fails, and then the next. [Client.Node] returns a client of one
 // node only, for requests about a node (its digest, its health).
 //
+// A DNS name stands for all its IP addresses, of which each client uses up to 16 in its own random
+// order. The certificates of the nodes must have the name. The client looks a name up again every
+// 30 s and after a failure, and keeps the last addresses while the resolver fails. A name is one
+// address behind a proxy, and with a Config.HTTPClient unless you set Config.LookupHost.
+//
 // Config.TLS has the certificate authorities to trust and a client certificate. A cluster can
 // change from http to https without downtime if its clients have both addresses of each node.
 //

@@ -50,7 +50,7 @@ func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 	req := &request{read: f.Read, harmless: f.Harmless, idempotencyKey: f.Header.Get("Idempotency-Key")}
 	var resp *http.Response
 	var last, unknown *Error // of the last attempt, and of the last one that may have been applied
-	err := brief.retry(ctx, req, func(address *url.URL) (failed *Error) {
+	err := brief.retry(ctx, req, func(address *endpoint) (failed *Error) {
 		if resp != nil {
 			resp.Body.Close()
 		}
@@ -80,7 +80,7 @@ func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 }
 
 // forward makes one attempt. It returns a response and an error if another node may do better.
-func (c *Client) forward(ctx context.Context, address *url.URL, req *request, f *Forwarded) (*http.Response, *Error) {
+func (c *Client) forward(ctx context.Context, address *endpoint, req *request, f *Forwarded) (*http.Response, *Error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopProbing := c.probeWhileWaiting(address, func(hangs error) {
 		c.leave(address)
@@ -121,12 +121,12 @@ func (c *Client) forward(ctx context.Context, address *url.URL, req *request, f 
 }
 
 // build returns the request of one attempt.
-func (f *Forwarded) build(ctx context.Context, address *url.URL, req *request) *http.Request {
-	u := &url.URL{Scheme: address.Scheme, Host: address.Host, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: f.URL.RawQuery}
+func (f *Forwarded) build(ctx context.Context, address *endpoint, req *request) *http.Request {
+	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: f.URL.RawQuery}
 	if u.RawPath != "" && u.RawPath != u.EscapedPath() { // net/http would encode it anew
-		u.Opaque = "//" + u.Host + u.RawPath
+		u.Opaque = "//" + address.Host + u.RawPath
 	}
-	out := (&http.Request{Method: f.Method, URL: u, Header: f.Header.Clone()}).WithContext(ctx)
+	out := (&http.Request{Method: f.Method, URL: u, Host: address.Host, Header: f.Header.Clone()}).WithContext(ctx)
 	out.Header.Del("X-Idempotency-Key") // net/http repeats a write that has it, and nodes ignore it
 	switch {
 	case f.Rest != nil:

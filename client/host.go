@@ -18,10 +18,11 @@ func (c *Client) WithToken(secret string) *Client {
 
 // WithConnectionsOf returns a client with the settings and the current address of c that uses the
 // connections of another client. So its requests do not compete with those of c for a connection.
-// It is for the host agent.
+// Both must have the same Config. It is for the host agent.
 func (c *Client) WithConnectionsOf(owner *Client) *Client {
 	other := *c
 	other.http, other.transport = owner.http, owner.transport
+	other.byName = owner.byName
 	other.probes = owner.probes
 	return &other
 }

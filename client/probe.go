@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -28,7 +27,7 @@ var errNodeHangs = errors.New("the node hangs: it does not respond to GET /healt
 // its probes.
 type probes struct {
 	mu    sync.Mutex
-	nodes map[string]*probed // by scheme and host
+	nodes map[endpoint]*probed
 }
 
 // probed is a node with at least one waiting request.
@@ -45,53 +44,53 @@ type waiting struct {
 
 // probeWhileWaiting calls cancel with errNodeHangs if the node at address hangs before the returned
 // function is called.
-func (c *Client) probeWhileWaiting(address *url.URL, cancel context.CancelCauseFunc) (done func()) {
+func (c *Client) probeWhileWaiting(address *endpoint, cancel context.CancelCauseFunc) (done func()) {
 	w := &waiting{cancel: cancel}
 	timer := time.AfterFunc(probeEvery, func() { c.probes.join(c, address, w) })
 	return func() {
 		if !timer.Stop() {
-			c.probes.leave(address.String(), w)
+			c.probes.leave(*address, w)
 		}
 	}
 }
 
-func (p *probes) join(c *Client, address *url.URL, w *waiting) {
+func (p *probes) join(c *Client, address *endpoint, w *waiting) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if w.over {
 		return
 	}
-	node := p.nodes[address.String()]
+	node := p.nodes[*address]
 	if node == nil {
 		ctx, stop := context.WithCancel(context.Background())
 		node = &probed{waiting: map[*waiting]struct{}{}, stop: stop}
 		if p.nodes == nil {
-			p.nodes = map[string]*probed{}
+			p.nodes = map[endpoint]*probed{}
 		}
-		p.nodes[address.String()] = node
+		p.nodes[*address] = node
 		go p.run(ctx, c, address)
 	}
 	node.waiting[w] = struct{}{}
 }
 
 // leave removes a request. It ends the probes of a node without waiting requests.
-func (p *probes) leave(name string, w *waiting) {
+func (p *probes) leave(address endpoint, w *waiting) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w.over = true
-	node := p.nodes[name]
+	node := p.nodes[address]
 	if node == nil {
 		return
 	}
 	delete(node.waiting, w)
 	if len(node.waiting) == 0 {
 		node.stop()
-		delete(p.nodes, name)
+		delete(p.nodes, address)
 	}
 }
 
 // run probes a node until it hangs or no request waits for it.
-func (p *probes) run(ctx context.Context, c *Client, address *url.URL) {
+func (p *probes) run(ctx context.Context, c *Client, address *endpoint) {
 	for !c.hangs(ctx, address) {
 		if !sleep(ctx, probeEvery) {
 			return
@@ -102,8 +101,8 @@ func (p *probes) run(ctx context.Context, c *Client, address *url.URL) {
 	if ctx.Err() != nil {
 		return // another goroutine probes the node by now, or none is needed
 	}
-	node := p.nodes[address.String()]
-	delete(p.nodes, address.String())
+	node := p.nodes[*address]
+	delete(p.nodes, *address)
 	node.stop()
 	for w := range node.waiting {
 		w.cancel(errNodeHangs)
@@ -114,7 +113,7 @@ func (p *probes) run(ctx context.Context, c *Client, address *url.URL) {
 // means that the node works. Other errors, such as a refused connection or no free file descriptor,
 // do not count: the waiting requests have their own connections, which break if the process has
 // ended.
-func (c *Client) hangs(ctx context.Context, address *url.URL) bool {
+func (c *Client) hangs(ctx context.Context, address *endpoint) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
 	var tried atomic.Bool
@@ -125,7 +124,7 @@ func (c *Client) hangs(ctx context.Context, address *url.URL) bool {
 	if err != nil {
 		return false
 	}
-	resp, err := c.http.Do(httpReq)
+	resp, err := c.httpFor(address).Do(httpReq)
 	if err == nil {
 		_, _ = io.CopyN(io.Discard, resp.Body, 1<<10) // read all of it, else the next probe needs a new connection
 		resp.Body.Close()

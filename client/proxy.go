@@ -6,20 +6,25 @@ import (
 	"net/url"
 )
 
-// nameProxy adds to e the proxy between the client and the node at address, if there is one and it
-// may be the cause: there was no connection, no response, or one that is not from Konsul.
-func (c *Client) nameProxy(e *Error, address *url.URL) {
-	if !e.foreign && e.Status != 0 {
-		return
-	}
+// proxyFor returns the proxy for the requests to address; nil if there is none, or it is unknown.
+func (c *Client) proxyFor(address *url.URL) (proxy *url.URL, err error) {
 	transport := c.transport
 	if c.http.Transport == nil {
 		transport, _ = http.DefaultTransport.(*http.Transport)
 	}
-	if transport == nil || transport.Proxy == nil {
+	if transport != nil && transport.Proxy != nil {
+		proxy, err = transport.Proxy(&http.Request{URL: address, Host: address.Host})
+	}
+	return proxy, err
+}
+
+// nameProxy adds to e the proxy between the client and the node at address, if there is one and it
+// may be the cause: there was no connection, no response, or one that is not from Konsul.
+func (c *Client) nameProxy(e *Error, address *endpoint) {
+	if !e.foreign && e.Status != 0 {
 		return
 	}
-	proxy, err := transport.Proxy(&http.Request{URL: address, Host: address.Host})
+	proxy, err := c.proxyFor(&address.URL)
 	if err != nil || proxy == nil {
 		return
 	}

@@ -56,7 +56,7 @@ type response struct {
 	status  int
 	body    []byte
 	address string
-	from    *url.URL
+	from    *endpoint
 }
 
 // decode reads the JSON of the response. After a write with invalid JSON in its response the
@@ -112,7 +112,7 @@ func getRequest(path string) *request {
 // do sends a request, with retries where that is safe, and reads the complete response.
 func (c *Client) do(ctx context.Context, req *request) (*response, error) {
 	var resp *response
-	err := c.retry(ctx, req, func(address *url.URL) *Error {
+	err := c.retry(ctx, req, func(address *endpoint) *Error {
 		attempt, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		stopProbing := func() {}
@@ -147,7 +147,7 @@ func (c *Client) do(ctx context.Context, req *request) (*response, error) {
 }
 
 // send makes one attempt. Its error says whether anything may have reached the node.
-func (c *Client) send(ctx context.Context, address *url.URL, req *request) (*http.Response, *Error) {
+func (c *Client) send(ctx context.Context, address *endpoint, req *request) (*http.Response, *Error) {
 	httpReq, err := c.build(ctx, address, req)
 	if err != nil {
 		return nil, badRequest("building the request: %v", err)
@@ -156,12 +156,12 @@ func (c *Client) send(ctx context.Context, address *url.URL, req *request) (*htt
 }
 
 // roundTrip is send for a request that is built already.
-func (c *Client) roundTrip(httpReq *http.Request, address *url.URL, req *request) (*http.Response, *Error) {
+func (c *Client) roundTrip(httpReq *http.Request, address *endpoint, req *request) (*http.Response, *Error) {
 	ctx := httpReq.Context()
 	begin := time.Now()
 	watch := &sentWatch{keyed: req.idempotencyKey != ""}
 	httpReq = httpReq.WithContext(httptrace.WithClientTrace(ctx, watch.trace()))
-	resp, err := c.http.Do(httpReq)
+	resp, err := c.httpFor(address).Do(httpReq)
 	if err == nil {
 		return resp, nil
 	}
@@ -173,14 +173,14 @@ func (c *Client) roundTrip(httpReq *http.Request, address *url.URL, req *request
 	return nil, failed
 }
 
-func (c *Client) build(ctx context.Context, address *url.URL, req *request) (*http.Request, error) {
+func (c *Client) build(ctx context.Context, address *endpoint, req *request) (*http.Request, error) {
 	path, err := url.PathUnescape(req.path)
 	if err != nil {
 		return nil, err
 	}
 	// Path and RawPath together make net/http send RawPath as it is: no cleaning, no
 	// re-encoding. The query must not be built by url.Parse, which would read the path anew.
-	u := &url.URL{Scheme: address.Scheme, Host: address.Host, Path: path, RawPath: req.path, RawQuery: req.query.Encode()}
+	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: path, RawPath: req.path, RawQuery: req.query.Encode()}
 	httpReq := (&http.Request{
 		Method: req.method, URL: u, Host: address.Host, Header: http.Header{},
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
@@ -207,7 +207,7 @@ func (c *Client) build(ctx context.Context, address *url.URL, req *request) (*ht
 }
 
 // readResponse reads the body. An incomplete body counts as no response.
-func (c *Client) readResponse(resp *http.Response, address *url.URL, req *request) (*response, *Error) {
+func (c *Client) readResponse(resp *http.Response, address *endpoint, req *request) (*response, *Error) {
 	body, err := c.readBody(resp.Body)
 	success := resp.StatusCode >= 200 && resp.StatusCode < 300
 	ok := success || (req.accept != nil && req.accept(resp.StatusCode))
@@ -244,7 +244,7 @@ func (c *Client) readBody(r io.Reader) ([]byte, error) {
 	return body, nil
 }
 
-func transportError(address *url.URL, req *request, maybeSent bool, err error) *Error {
+func transportError(address *endpoint, req *request, maybeSent bool, err error) *Error {
 	// *url.Error repeats the method and the URL, which callers know.
 	var outer *url.Error
 	if errors.As(err, &outer) {
@@ -254,20 +254,20 @@ func transportError(address *url.URL, req *request, maybeSent bool, err error) *
 	switch problem := tlsProblem(err); {
 	case problem != "":
 		e.Code = codeUnreachable
-		e.Message = "cannot communicate with " + address.Host + ": " + problem
+		e.Message = "cannot communicate with " + address.label() + ": " + problem
 		e.includesCause = problem == speaksHTTP
 		if inner := (*net.OpError)(nil); errors.As(err, &inner) {
 			e.cause = inner // without the prefix of net/http
 		}
 	case !maybeSent:
 		e.Code = codeUnreachable
-		e.Message = "cannot connect to " + address.Host
+		e.Message = "cannot connect to " + address.label()
 	case req.read:
 		e.Code = codeConnectionLost
-		e.Message = "no response from " + address.Host
+		e.Message = "no response from " + address.label()
 	default:
 		e.Code = codeOutcomeUnknown
-		e.Message = "no response from " + address.Host
+		e.Message = "no response from " + address.label()
 	}
 	return e
 }

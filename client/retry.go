@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -17,21 +16,21 @@ const (
 
 // retry calls try with one address after the other until it succeeds, fails with a permanent error,
 // or the context or RetryTimeout ends.
-func (c *Client) retry(ctx context.Context, req *request, try func(*url.URL) *Error) error {
+func (c *Client) retry(ctx context.Context, req *request, try func(*endpoint) *Error) error {
 	if req.keyable && req.idempotencyKey == "" && c.autoIdempotency {
 		req.idempotencyKey = cryptorand.Text()
 	}
-	run := &attempts{client: c, req: req, at: c.current.Load()}
+	run := &attempts{client: c, req: req, at: c.first(ctx)}
 	for {
 		if err := ctx.Err(); err != nil {
 			return run.result(&Error{Code: codeUnreachable, Message: "nothing was sent", Op: -1, cause: err})
 		}
-		address := c.addresses[int(run.at)%len(c.addresses)]
-		failed := try(address)
+		run.at = c.listed(run.at)
+		failed := try(run.at)
 		if failed == nil {
 			return nil
 		}
-		c.nameProxy(failed, address)
+		c.nameProxy(failed, run.at)
 		run.unknown = run.unknown || errors.Is(failed, ErrOutcomeUnknown)
 		wait, again := run.next(ctx, failed)
 		if !again {
@@ -53,9 +52,9 @@ type attempts struct {
 	req    *request
 	// RetryTimeout counts from firstFailure, because the first attempt may be a long blocking read.
 	firstFailure time.Time
-	at           uint32 // which address, modulo their number
-	inRound      int    // addresses that failed in this round
-	refused      int    // of those, how many accepted no connection or belong to removed nodes
+	at           *endpoint
+	inRound      int // addresses that failed in this round
+	refused      int // of those, how many accepted no connection or belong to removed nodes
 	rounds       int
 	unknown      bool // an earlier attempt may have been applied
 }
@@ -67,7 +66,7 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 	}
 	failOver := a.shouldFailOver(ctx, failed)
 	if failOver {
-		a.nextAddress()
+		a.at = a.client.leave(a.at)
 	}
 	if !a.mayRepeat(failed) || ctx.Err() != nil || a.client.retryTimeout == 0 {
 		return 0, false
@@ -77,11 +76,11 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 		if failed.Code == codeUnreachable || failed.removed() {
 			a.refused++
 		}
-		if a.inRound < len(a.client.addresses) {
+		if a.inRound < len(a.client.endpoints.all()) {
 			return 0, a.withinBudget(ctx, 0)
 		}
 	}
-	if a.client.failFast && a.refused == len(a.client.addresses) {
+	if a.client.failFast && a.refused >= len(a.client.endpoints.all()) {
 		return 0, false
 	}
 	a.inRound, a.refused = 0, 0
@@ -118,20 +117,6 @@ func (a *attempts) shouldFailOver(ctx context.Context, failed *Error) bool {
 		return true
 	}
 	return a.req.read && failed.Status >= 500
-}
-
-// leave makes later calls start at the next address, unless another call has done so already.
-func (c *Client) leave(address *url.URL) {
-	at := c.current.Load()
-	if c.addresses[int(at)%len(c.addresses)] == address {
-		c.current.CompareAndSwap(at, at+1)
-	}
-}
-
-// nextAddress moves all calls to the next address, unless another call has done so already.
-func (a *attempts) nextAddress() {
-	a.client.current.CompareAndSwap(a.at, a.at+1)
-	a.at++
 }
 
 func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"sync"
 	"time"
 
@@ -90,7 +89,7 @@ func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 // download copies a response of any length to w. An incomplete response is an error of the
 // connection.
 func (c *Client) download(ctx context.Context, req *request, w io.Writer) (n int64, err error) {
-	err = c.retry(ctx, req, func(address *url.URL) *Error {
+	err = c.retry(ctx, req, func(address *endpoint) *Error {
 		if n > 0 {
 			panic("client: a stream that has begun is not sent again")
 		}
@@ -144,21 +143,23 @@ func (s *sink) Write(p []byte) (int, error) {
 // as nothing of the body was read.
 func (c *Client) upload(ctx context.Context, req *request, body io.Reader) (*response, error) {
 	source := &source{r: body}
-	at := c.current.Load()
+	at := c.first(ctx)
 	for tried := 1; ; tried++ {
-		resp, failed := c.uploadOnce(ctx, c.addresses[int(at)%len(c.addresses)], req, source)
+		resp, failed := c.uploadOnce(ctx, at, req, source)
 		switch {
 		case failed == nil:
 			return resp, nil
-		case source.touched() || !IsUnreachable(failed) || tried >= len(c.addresses):
+		case source.touched() || !IsUnreachable(failed):
 			return resp, failed
 		}
-		c.current.CompareAndSwap(at, at+1)
-		at++
+		at = c.leave(at)
+		if tried >= len(c.endpoints.all()) {
+			return resp, failed
+		}
 	}
 }
 
-func (c *Client) uploadOnce(ctx context.Context, address *url.URL, req *request, body *source) (*response, *Error) {
+func (c *Client) uploadOnce(ctx context.Context, address *endpoint, req *request, body *source) (*response, *Error) {
 	attempt, idle := c.watchIdle(ctx)
 	defer idle.stop()
 	httpReq, err := c.build(attempt, address, req)
@@ -168,7 +169,7 @@ func (c *Client) uploadOnce(ctx context.Context, address *url.URL, req *request,
 	httpReq.Header.Set("Content-Type", req.contentType)
 	httpReq.Body = io.NopCloser(&movingReader{w: idle, r: body, last: req.noResponseTimeout})
 	httpReq.ContentLength = -1
-	httpResp, err := c.http.Do(httpReq)
+	httpResp, err := c.httpFor(address).Do(httpReq)
 	if err != nil {
 		if failure := body.failure(); failure != nil {
 			return nil, &Error{Code: "cannot_read", Message: "reading the data to send: " + failure.Error(), Op: -1, Address: address.Host, cause: failure, includesCause: true, write: !req.read}

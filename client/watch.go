@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"iter"
 	"net/http"
-	"net/url"
 	"strconv"
 	"time"
 )
@@ -102,7 +101,7 @@ func (w *watcher) run(ctx context.Context) error {
 		if errors.Is(err, ErrCompacted) {
 			// Each node has its own history, so the next address may still have the changes.
 			w.compacted++
-			if w.compacted < len(w.client.addresses) {
+			if w.compacted < len(w.client.endpoints.all()) {
 				continue
 			}
 		}
@@ -149,8 +148,8 @@ func (w *watcher) connection(ctx context.Context, resumed bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var resp *http.Response
-	var node *url.URL
-	err := w.client.retry(ctx, w.request(resumed), func(address *url.URL) *Error {
+	var node *endpoint
+	err := w.client.retry(ctx, w.request(resumed), func(address *endpoint) *Error {
 		opened, failed := w.open(ctx, address, resumed)
 		resp = opened
 		node = address
@@ -162,13 +161,13 @@ func (w *watcher) connection(ctx context.Context, resumed bool) error {
 	}
 	unavailable := errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNotReady)
 	// Each node has its own history, so another node may still have the compacted events.
-	if unavailable || errors.Is(err, ErrCompacted) {
+	if node != nil && (unavailable || errors.Is(err, ErrCompacted)) {
 		w.client.leave(node)
 	}
 	return err
 }
 
-func (w *watcher) open(ctx context.Context, address *url.URL, resumed bool) (*http.Response, *Error) {
+func (w *watcher) open(ctx context.Context, address *endpoint, resumed bool) (*http.Response, *Error) {
 	req := w.request(resumed)
 	// Only the headers are bounded in time, so the attempt's context must outlive them.
 	var timer *time.Timer
