@@ -49,7 +49,10 @@ func healthCommand() *cobra.Command {
 			if err != nil {
 				return &cli.ExitError{Code: exitUsage, Err: err}
 			}
-			c, err := client.New(client.Config{Addresses: []string{list}, FailFast: true, TLS: trust})
+			c, err := client.New(client.Config{FailFast: true, TLS: trust})
+			if err == nil {
+				c, err = c.Node(list) // a machine's name may have addresses on which the node does not listen
+			}
 			if err != nil {
 				return &cli.ExitError{Code: exitUsage, Err: err}
 			}

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -30,6 +32,12 @@ const (
 	defaultTimeout = 30 * time.Second
 	adminTimeout   = 90 * time.Second
 )
+
+// lookupTimeout bounds the wait for the addresses of names before a command begins.
+const lookupTimeout = 3 * time.Second
+
+// lookupHost resolves the names in --http-addr. Tests replace it.
+var lookupHost = net.DefaultResolver.LookupHost
 
 // Commands returns the client's commands, to be added to the root.
 func Commands(version string) []*cobra.Command {
@@ -78,18 +86,23 @@ func (c *connection) config() client.Config {
 	if addr == "" {
 		addr = os.Getenv(envAddr)
 	}
-	cfg := client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout)}
+	cfg := client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout), LookupHost: lookupHost}
 	for one := range strings.SplitSeq(addr, ",") {
 		one = strings.TrimSpace(one)
 		if one != "" {
 			cfg.Addresses = append(cfg.Addresses, one)
 		}
 	}
+	return c.forNodes(cfg, len(cfg.Addresses))
+}
+
+// forNodes returns cfg with the settings that depend on the number of nodes.
+func (c *connection) forNodes(cfg client.Config, nodes int) client.Config {
 	// With an idempotency key a write can be repeated at the next address if a node hangs. The
 	// cluster has to store the result, so there is no key if there is only one address.
-	cfg.AutoIdempotency = len(cfg.Addresses) > 1
+	cfg.AutoIdempotency = nodes > 1
 	// Leave time for the next address if one hangs.
-	share := c.timeout / time.Duration(max(len(cfg.Addresses), 1))
+	share := c.timeout / time.Duration(max(nodes, 1))
 	cfg.Timeout = min(c.timeout, max(share, client.DefaultTimeout))
 	return cfg
 }
@@ -104,6 +117,11 @@ func (c *connection) client(cmd *cobra.Command) (*client.Client, error) {
 	made, err := c.open(cfg)
 	if err != nil {
 		return nil, usage(cmd, "%w", err)
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), min(lookupTimeout, c.timeout))
+	defer cancel()
+	if nodes := len(made.Nodes(ctx)); nodes > len(made.Addresses()) {
+		return c.open(c.forNodes(cfg, nodes))
 	}
 	return made, nil
 }

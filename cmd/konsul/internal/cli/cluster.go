@@ -253,6 +253,9 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "cluster join "+args[0], func(c *client.Client) error {
+				if n := len(c.Nodes(cmd.Context())); n > len(c.Addresses()) {
+					return usage(cmd, "which of the nodes at the %d addresses is to join? Give its own name or IP address in --http-addr", n)
+				}
 				if status, ok := memberAlready(cmd.Context(), c, args[0]); ok {
 					return f.done(cmd, map[string]any{"cluster_id": status.ClusterID, "node_id": status.NodeID, "leader_id": status.LeaderID},
 						fmt.Sprintf("%s is a member of the cluster %s already", status.NodeID, status.ClusterID))
@@ -316,10 +319,10 @@ func clusterLeave(f *kvFlags) *cobra.Command {
 		Args:              args(0, 1),
 		ValidArgsFunction: completeNodes(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if n := len(f.config().Addresses); len(args) == 0 && n > 1 {
-				return usage(cmd, "which of the nodes at the %d addresses is to leave? Name it: %s ID", n, cmd.CommandPath())
-			}
 			return f.run(cmd, "cluster leave", func(c *client.Client) error {
+				if n := len(c.Nodes(cmd.Context())); len(args) == 0 && n > 1 {
+					return usage(cmd, "which of the nodes at the %d addresses is to leave? Name it: %s ID", n, cmd.CommandPath())
+				}
 				id, err := nodeArg(cmd, c, args)
 				if err != nil {
 					return err

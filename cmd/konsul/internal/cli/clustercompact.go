@@ -86,14 +86,14 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 
 // findMember finds a member at its advertised address or at one of the client's. Outside
 // the cluster's network the advertised address may be unreachable, or belong to another node.
-func findMember(ctx context.Context, c *client.Client, clusterID string, p client.Peer) (_ *client.Client, err error) {
-	for _, address := range append([]string{p.APIAddress}, c.Addresses()...) {
-		node, failed := memberAt(ctx, c, address, clusterID, p.ID)
-		if failed == nil {
+func findMember(ctx context.Context, c *client.Client, clusterID string, p client.Peer) (*client.Client, error) {
+	node, err := memberAt(ctx, c, p.APIAddress, clusterID, p.ID)
+	if err == nil {
+		return node, nil
+	}
+	for _, node := range c.Nodes(ctx) {
+		if found, _ := isMember(ctx, node, clusterID, p.ID); found {
 			return node, nil
-		}
-		if err == nil {
-			err = failed
 		}
 	}
 	return nil, err
@@ -108,11 +108,17 @@ func memberAt(ctx context.Context, c *client.Client, address, clusterID, id stri
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
-	defer cancel()
-	s, err := node.Status(ctx)
-	if err == nil && (s.ClusterID != clusterID || s.NodeID != id) {
+	found, err := isMember(ctx, node, clusterID, id)
+	if err == nil && !found {
 		err = errors.New("another node responds at " + address)
 	}
 	return node, err
+}
+
+// isMember reports whether node is the member with these ids.
+func isMember(ctx context.Context, node *client.Client, clusterID, id string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
+	defer cancel()
+	s, err := node.Status(ctx)
+	return err == nil && s.ClusterID == clusterID && s.NodeID == id, err
 }

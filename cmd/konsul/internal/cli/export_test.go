@@ -3,3 +3,6 @@ package cli
 import "github.com/neogan74/konsul/internal/testkit"
 
 func init() { completionTime = testkit.Timeout }
+
+// LookupHost points to the resolver of the commands.
+var LookupHost = &lookupHost

@@ -26,6 +26,9 @@ func (n noDefaultNode) Run() int {
 	if err := os.Setenv("KONSUL_HTTP_ADDR", "127.0.0.1:1"); err != nil {
 		panic(err)
 	}
+	if err := os.Setenv("NO_PROXY", "konsul.test"); err != nil { // net/http reads it only once
+		panic(err)
+	}
 	return n.m.Run()
 }
 

@@ -29,19 +29,16 @@ type survivors struct {
 // is not enough: it may not reach all members, or may not have their entries in its log.
 func survey(ctx context.Context, c *client.Client, first client.Status) []client.Status {
 	all := []client.Status{first}
-	if len(c.Addresses()) == 1 {
+	nodes := c.Nodes(ctx)
+	if len(nodes) == 1 {
 		return all
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, address := range c.Addresses() {
+	for _, one := range nodes {
 		wg.Go(func() {
-			one, err := c.Node(address)
-			if err != nil {
-				return
-			}
 			if s, err := one.Status(ctx); err == nil {
 				mu.Lock()
 				defer mu.Unlock()

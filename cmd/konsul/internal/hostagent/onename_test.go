@@ -1,0 +1,56 @@
+package hostagent_test
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/neogan74/konsul/client"
+)
+
+// lossyConn drops all writes while lost returns true.
+type lossyConn struct {
+	net.Conn
+	lost func() bool
+}
+
+func (c lossyConn) Write(b []byte) (int, error) {
+	if c.lost() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+func TestServersBehindOneName(t *testing.T) {
+	run(t, options{servers: 3}, func(t *testing.T, f *fleet) {
+		h := f.newHost("a")
+		var used, hanging atomic.Value
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := h.network.DialContext(ctx, network, addr)
+			used.Store(addr)
+			return lossyConn{conn, func() bool { return hanging.Load() == addr }}, err
+		}
+		h.cfg.Servers = client.Config{
+			Addresses:  []string{"konsul.localhost"}, // the servers allow this Host
+			HTTPClient: &http.Client{Transport: &http.Transport{DialContext: dial}},
+			LookupHost: func(context.Context, string) ([]string, error) {
+				return []string{"10.0.0.0", "10.0.0.1", "10.0.0.2"}, nil
+			},
+		}
+		h.start().register("web")
+		session := h.session()
+
+		hanging.Store(used.Load())
+		time.Sleep(14 * time.Second)
+		assert.Equal(t, "a/web", f.passing("web"))
+		assert.True(t, f.hasSession(session))
+		h.Do("PUT", "/v1/kv/k", "v").Want(200)
+		h.register("db")
+		assert.Equal(t, "a/db", f.passing("db"))
+	})
+}
