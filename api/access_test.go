@@ -55,6 +55,7 @@ var routeCases = map[string]routeCase{
 	"GET /": {}, "GET /openapi.json": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {}, "POST /dns-query": {},
 	"GET /acl/rules": {}, "PUT /hosts/{name}": {"hosts", "write", "", `{}`},
 	"POST /hosts/{name}/changes": {"hosts", "write", "", `{"id":"a","remove_check":"a"}`},
+	"POST /hosts/{name}/leave":   {"hosts", "write", "", `{}`},
 }
 
 var lower = map[string]string{"list": "deny", "read": "list", "write": "read"}

@@ -46,3 +46,9 @@ func (c *Client) RenewHost(ctx context.Context, name string, in wire.HostRenewal
 func (c *Client) ChangeHost(ctx context.Context, name string, in wire.HostChange) error {
 	return c.call(ctx, &request{method: http.MethodPost, path: "/hosts/" + url.PathEscape(name) + "/changes", document: in, harmless: true, noBackoff: true}, nil)
 }
+
+// LeaveHost takes a host out of discovery, after which the servers remove it. It is for the host
+// agent, and needs write access to the host. Error: ErrHostConflict.
+func (c *Client) LeaveHost(ctx context.Context, name string, in wire.HostLeave) error {
+	return c.call(ctx, &request{method: http.MethodPost, path: "/hosts/" + url.PathEscape(name) + "/leave", document: in, harmless: true}, nil)
+}

@@ -106,7 +106,7 @@ func (f *surface) addCatalog(add addRoute) {
 	add(http.MethodGet, "/agent/self", cluster, (*call).agentSelf)
 	add(http.MethodGet, "/agent/metrics", cluster, (*call).agentMetrics)
 	add(http.MethodGet, "/agent/members", cluster, (*call).agentMembers)
-	f.addAgent(add)
+	f.addAgent(add, acl.Services)
 	add(http.MethodGet, "/catalog/datacenters", permission.Open, (*call).catalogDatacenters)
 	add(http.MethodGet, "/catalog/nodes", nodes, (*call).catalogNodes)
 	add(http.MethodGet, "/catalog/node/{node}", nodes, (*call).catalogNode)
@@ -122,25 +122,27 @@ func (f *surface) addCatalog(add addRoute) {
 }
 
 // addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
-// and in the state, so the operations check the permissions for them.
-func (f *surface) addAgent(add addRoute) {
+// and in the state, so the operations check the permissions for them. A token needs access to one
+// of checkOwners to reach the endpoints for checks.
+func (f *surface) addAgent(add addRoute, checkOwners ...acl.Resource) {
+	readCheck, writeCheck := permission.OnEach(acl.Read, checkOwners...), permission.OnEach(acl.Write, checkOwners...)
 	write, checks := permission.OnEach(acl.Write, acl.Services), permission.On(acl.Checks, acl.Write)
 	read := permission.OnEach(acl.Read, acl.Services)
 	add(http.MethodGet, "/agent/services", read, (*call).agentServices)
 	add(http.MethodGet, "/agent/service/{service}", read, (*call).agentService)
-	add(http.MethodGet, "/agent/checks", read, (*call).agentChecks)
+	add(http.MethodGet, "/agent/checks", readCheck, (*call).agentChecks)
 	add(http.MethodGet, "/agent/health/service/id/{service}", read, (*call).agentHealthByID)
 	add(http.MethodGet, "/agent/health/service/name/{name}", read, (*call).agentHealthByName)
 	add(http.MethodPut, "/agent/service/register", write, (*call).serviceRegister)
 	add(http.MethodPut, "/agent/service/deregister/{service}", write, (*call).serviceDeregister)
 	add(http.MethodPut, "/agent/service/maintenance/{service}", write, (*call).serviceMaintenance)
 	add(http.MethodPut, "/agent/maintenance", checks, (*call).nodeMaintenance)
-	add(http.MethodPut, "/agent/check/register", write, (*call).checkRegister)
-	add(http.MethodPut, "/agent/check/deregister/{check}", write, (*call).checkDeregister)
-	add(http.MethodPut, "/agent/check/pass/{check}", write, checkStatus(record.Status_PASSING))
-	add(http.MethodPut, "/agent/check/warn/{check}", write, checkStatus(record.Status_WARNING))
-	add(http.MethodPut, "/agent/check/fail/{check}", write, checkStatus(record.Status_CRITICAL))
-	add(http.MethodPut, "/agent/check/update/{check}", write, (*call).checkUpdate)
+	add(http.MethodPut, "/agent/check/register", writeCheck, (*call).checkRegister)
+	add(http.MethodPut, "/agent/check/deregister/{check}", writeCheck, (*call).checkDeregister)
+	add(http.MethodPut, "/agent/check/pass/{check}", writeCheck, checkStatus(record.Status_PASSING))
+	add(http.MethodPut, "/agent/check/warn/{check}", writeCheck, checkStatus(record.Status_WARNING))
+	add(http.MethodPut, "/agent/check/fail/{check}", writeCheck, checkStatus(record.Status_CRITICAL))
+	add(http.MethodPut, "/agent/check/update/{check}", writeCheck, (*call).checkUpdate)
 }
 
 // addSessions adds the endpoints for sessions and user events.

@@ -21,8 +21,9 @@ func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api
 	add := f.adder(&all)
 	add(http.MethodGet, "/agent/self", permission.On(acl.Cluster, acl.Read), (*call).hostSelf)
 	add(http.MethodGet, "/agent/metrics", permission.On(acl.Cluster, acl.Read), (*call).agentMetrics)
+	add(http.MethodPut, "/agent/leave", permission.OnEach(acl.Write, acl.Hosts), (*call).hostLeave)
 	add(http.MethodPut, "/agent/reload", permission.OnEach(acl.Write, acl.Hosts), (*call).hostReload)
-	f.addAgent(add)
+	f.addAgent(add, acl.Services, acl.Hosts)
 	return describeSurface(all)
 }
 
@@ -47,4 +48,9 @@ func (c *call) hostSelf() error {
 	defer v.Close()
 	self := v.Node(c.agent())
 	return c.reply(c.surface.describeAgent(self, self, object{"consul": object{"server": "false"}}))
+}
+
+// hostLeave is PUT /v1/agent/leave on a host agent.
+func (c *call) hostLeave() error {
+	return c.done(c.registry().LeaveLocal(c.Context(), c.Caller()))
 }

@@ -1,12 +1,12 @@
 package consul
 
 import (
-	"net/netip"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
 // complete returns a node as responses have it. In Consul every member of a cluster has its
@@ -16,13 +16,8 @@ func complete(n *record.Node) *record.Node {
 		return n
 	}
 	n = proto.CloneOf(n)
-	family := "_ipv4"
-	if ip, err := netip.ParseAddr(n.Address); err == nil && ip.Is6() {
-		family = "_ipv6"
-	}
-	for _, network := range [...]string{"lan", "wan"} {
-		n.Addresses = withPair(n.Addresses, network, n.Address)
-		n.Addresses = withPair(n.Addresses, network+family, n.Address)
+	for _, tagged := range registry.TaggedAddresses(n.Address) {
+		n.Addresses = withPair(n.Addresses, tagged.Key, tagged.Value)
 	}
 	n.Meta = withPair(n.Meta, "consul-network-segment", "")
 	n.Meta = withPair(n.Meta, "consul-version", apiVersion)

@@ -29,6 +29,7 @@ func (h hostHandlers) routes() []api.Route {
 	return []api.Route{
 		{Method: http.MethodPut, Pattern: "/hosts/{name}", Serve: h.renew, Permission: permission.OnNamed(acl.Hosts, acl.Write), Separate: true},
 		{Method: http.MethodPost, Pattern: "/hosts/{name}/changes", Serve: h.change, Permission: permission.OnEach(acl.Write, acl.Hosts, acl.Services), Separate: true},
+		{Method: http.MethodPost, Pattern: "/hosts/{name}/leave", Serve: h.leave, Permission: permission.OnNamed(acl.Hosts, acl.Write), Separate: true},
 	}
 }
 
@@ -42,6 +43,15 @@ func (h hostHandlers) renew(r *api.Request) error {
 	state.Datacenter = h.datacenter
 	state.DNSDomain = h.dnsDomain
 	return respond(r, state, err)
+}
+
+func (h hostHandlers) leave(r *api.Request) error {
+	var in wire.HostLeave
+	name, err := pathParam(r, "name")
+	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
+		return err
+	}
+	return respond(r, struct{}{}, h.registry.LeaveHost(r.Context(), r.Caller(), name, in))
 }
 
 var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * catalog.MaxRegistrationBody, Elements: catalog.ListLimit("tags")}

@@ -603,6 +603,25 @@ paths:
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Failure"}
 
+  /hosts/{name}/leave:
+    parameters:
+      - *hostName
+    post:
+      operationId: leaveHost
+      tags: [hosts]
+      summary: End the lease of a host and have it removed
+      x-permission: "hosts: write for the name"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/HostLeave"}}}
+      responses:
+        "200":
+          description: Discovery has no host with this name and id.
+          headers: *writeHeaders
+          content: {application/json: {schema: {type: object}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
   /sessions:
     get:
       operationId: listSessions
@@ -2539,8 +2558,15 @@ components:
         address: {type: string}
         meta: {type: object, additionalProperties: {type: string}}
         remove_after: {type: string, description: How long the host stays in the catalog without a lease.}
-        version: {type: integer, format: int64, description: That of the last response.}
+        version: {type: integer, format: int64, description: That of the last response. Only a renewal without it registers a host.}
         revive: {type: boolean, description: Renew a lease that has expired.}
+    HostLeave:
+      type: object
+      additionalProperties: false
+      required: [id, address]
+      properties:
+        id: {type: string, description: The UUID of the host's node.}
+        address: {type: string}
     HostState:
       type: object
       additionalProperties: false

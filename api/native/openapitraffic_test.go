@@ -67,9 +67,12 @@ func serveNode(t *testing.T, cfg service.Config, n *clustertest.Node) *apitest.S
 func callHosts(c *checkedClient) {
 	const id = `"id":"0b0c0d0e-0000-4000-8000-000000000001"`
 	c.do(409, "POST /hosts/app1/changes", `{`+id+`,"remove_instance":"web"}`)
+	c.do(200, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.1"}`)
 	c.do(200, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.1","meta":{"a":"b"},"remove_after":"1h","version":1,"revive":true}`)
 	c.do(409, "PUT /hosts/app1", `{`+id+`,"address":"10.0.0.2"}`)
 	c.do(200, "POST /hosts/app1/changes", `{`+id+`,"instance":{"name":"on-host","id":"on-host"}}`)
+	c.do(409, "POST /hosts/app1/leave", `{`+id+`,"address":"10.0.0.2"}`)
+	c.do(200, "POST /hosts/app1/leave", `{`+id+`,"address":"10.0.0.1"}`)
 }
 
 func callTokens(c *checkedClient) {

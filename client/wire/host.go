@@ -12,7 +12,8 @@ type HostRenewal struct {
 	Meta    map[string]string `json:"meta,omitempty"`
 	// RemoveAfter is how long the host stays in the catalog without a lease; 0 = for ever.
 	RemoveAfter Duration `json:"remove_after,omitzero"`
-	// Version is that of the last response; 0 if the other fields have changed since.
+	// Version is that of the last response; 0 if the other fields have changed since. Only a
+	// renewal with 0 registers a host.
 	Version uint64 `json:"version,omitzero"`
 	// Revive renews a lease that has expired. The agent first brings its records up to date.
 	Revive bool `json:"revive,omitzero"`
@@ -46,6 +47,12 @@ type HostChange struct {
 	Check          json.RawMessage `json:"check,omitzero"`
 	RemoveInstance string          `json:"remove_instance,omitzero"`
 	RemoveCheck    string          `json:"remove_check,omitzero"`
+}
+
+// HostLeave is the body of POST /hosts/{name}/leave. Its fields are those of the HostRenewal.
+type HostLeave struct {
+	ID      string `json:"id"`
+	Address string `json:"address"`
 }
 
 // Access is the response to GET /acl/rules.

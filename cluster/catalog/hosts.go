@@ -5,8 +5,9 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// removeHost removes a host with its instances and checks, unless its lease is renewed first. If
-// they are too many for one entry, it removes some and keeps the host for the next run.
+// removeHost removes a host with its instances and checks, unless an agent claims it or renews its
+// lease first. If they are too many for one entry, it removes some and keeps the host for the next
+// run.
 func removeHost(v view, node string, lease *record.Check) proposal {
 	var parts []*command.Part
 	for in := range v.InstancesOn(node) {
@@ -23,6 +24,10 @@ func removeHost(v view, node string, lease *record.Check) proposal {
 		last = nil
 	}
 	return proposal{command.Type_TYPE_BATCH, &command.Batch{
-		Expect: []*command.Expect{{Node: node, Check: lease.Id, ModifyIndex: lease.ModifyIndex}}, Parts: append(parts, last...),
+		Expect: []*command.Expect{
+			{Node: node, ModifyIndex: v.Node(node).ModifyIndex},
+			{Node: node, Check: lease.Id, ModifyIndex: lease.ModifyIndex},
+		},
+		Parts: append(parts, last...),
 	}}
 }

@@ -59,7 +59,7 @@ func (o *overdue) plan(v view) (todo []proposal, next trigger, err error) {
 	}
 	for n := range v.FailingNodes() {
 		if lease := v.HostLease(n.Id); lease != nil && due(n.Id, "", lease) {
-			o.log.Info("removing a host whose agent has been unreachable for too long", "node", n.Name)
+			o.log.Info("removing a host whose agent has left or has been unreachable for too long", "node", n.Name)
 			todo = append(todo, removeHost(v, n.Id, lease))
 		}
 	}

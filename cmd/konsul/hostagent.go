@@ -51,6 +51,7 @@ type hostFlags struct {
 	https                       certs.Options
 	configDir                   string
 	tokenFile, defaultTokenFile string
+	leaveOnStop                 bool
 	scripts                     bool
 }
 
@@ -80,6 +81,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	flags.StringVar(&f.configDir, "config-dir", "", "directory with Consul's service definitions, in JSON or HCL")
 	flags.BoolVar(&f.scripts, "enable-local-script-checks", false, "run the script checks of the definition files")
 	flags.DurationVar(&f.RemoveAfter, "remove-after", 72*time.Hour, "time after which the servers remove this host if it is down; 0 = never")
+	flags.BoolVar(&f.leaveOnStop, "leave-on-stop", false, "at SIGTERM or SIGINT, leave the catalog and end the sessions of this host")
 	f.registerListeners(flags)
 	flags.StringVar(&f.tokenFile, "token-file", "", "file with the agent's token, which needs hosts: {NAME: write}")
 	flags.StringVar(&f.defaultTokenFile, "default-token-file", "", "file with the token for requests and definitions that have none")
@@ -96,8 +98,10 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	if err := cmp.Or(f.complete(), f.completeListeners(), err); err != nil {
 		return &cli.ExitError{Code: exitUsage, Err: err}
 	}
+	f.Network.Addresses = net.InterfaceAddrs
 	if f.Address == "" {
-		f.Address, err = addressTowards(f.Servers)
+		f.Network.Choose = func(ctx context.Context) (string, error) { return addressTowards(ctx, f.Servers) }
+		f.Address, err = f.Network.Choose(ctx)
 		if err != nil {
 			return fmt.Errorf("finding the address of this host: %w: correct --servers, or set --advertise-addr", err)
 		}
@@ -129,6 +133,9 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 		p.started(addressesOf(slices.Concat(f.HTTP, f.HTTPS)))
 	}
 	err = f.wait(ctx, agent, p.signals)
+	if err == nil && f.leaveOnStop {
+		_ = agent.Leave() // it logs a failure, after which the lease expires
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), hostStopTimeout)
 	defer cancel()
 	return errors.Join(err, agent.Close(ctx))
@@ -142,6 +149,8 @@ func (f *hostFlags) wait(ctx context.Context, agent *hostagent.Agent, signals <-
 			return nil
 		case err := <-agent.Failed():
 			return err
+		case <-agent.Left():
+			return nil
 		case sig := <-signals:
 			if sig != syscall.SIGHUP {
 				f.Logger.Info("stopping", "signal", sig.String())
@@ -221,15 +230,16 @@ func (f *hostFlags) readToken(flag, path string) (string, error) {
 }
 
 // addressTowards returns the address from which this machine reaches a server. It sends nothing.
-func addressTowards(servers client.Config) (string, error) {
+func addressTowards(ctx context.Context, servers client.Config) (string, error) {
 	c, err := client.New(servers)
 	if err != nil {
 		return "", err
 	}
+	dialer := net.Dialer{Timeout: 5 * time.Second}
 	for _, address := range slices.Sorted(slices.Values(c.Addresses())) {
 		u, _ := url.Parse(address) // the client has parsed it
 		var conn net.Conn
-		conn, err = net.DialTimeout("udp", net.JoinHostPort(u.Hostname(), client.DefaultPort), 5*time.Second)
+		conn, err = dialer.DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), client.DefaultPort))
 		if err == nil {
 			return conn.LocalAddr().(*net.UDPAddr).IP.String(), conn.Close()
 		}

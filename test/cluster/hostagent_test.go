@@ -163,3 +163,34 @@ func TestHostAgent(t *testing.T) {
 		refused.exits(1, "belongs to a server")
 	}
 }
+
+func TestAHostAgentLeaves(t *testing.T) {
+	harness.Parallel(t)
+	server := harness.New(t, harness.Options{}).Nodes[0]
+	server.Start()
+	dir, httpAddr := t.TempDir(), testkit.Addr(t)
+	local, remote := harness.NewClient(httpAddr), harness.NewClient(server.HTTP)
+	defer local.CloseIdle()
+	defer remote.CloseIdle()
+	start := func(args ...string) agentProcess {
+		agent := startAgent(t, dir, append(args, "--servers", server.HTTP, "--node-name", "app", "--http-addr", httpAddr, "--dns-addr=")...)
+		agent.logs("serving")
+		agent.logs("the host is in the catalog")
+		return agent
+	}
+	hasLease := func() bool { return statusOf(t, remote, "PUT", "/v1/session/create", `{"Node":"app"}`) == 200 }
+
+	require.NoError(t, start().Terminate(testkit.Timeout))
+	assert.True(t, hasLease())
+
+	agent := start()
+	assert.Equal(t, 200, statusOf(t, local, "PUT", "/v1/agent/leave", ""))
+	assert.False(t, hasLease())
+	agent.exits(0, "the host has left")
+
+	agent = start("--leave-on-stop")
+	assert.True(t, hasLease())
+	require.NoError(t, agent.Terminate(testkit.Timeout))
+	assert.False(t, hasLease())
+	agent.exits(0, "the host has left")
+}

@@ -24,6 +24,15 @@ func (r *Registry) ReloadLocal(ctx context.Context, c *request.Caller) (problems
 	return problems, nil
 }
 
+// LeaveLocal runs Agent.Leave. It exists only on a host agent, and needs write access to the host.
+func (r *Registry) LeaveLocal(ctx context.Context, c *request.Caller) error {
+	agent, err := r.controlAgent(ctx, c)
+	if err != nil {
+		return err
+	}
+	return agent.Leave()
+}
+
 // controlAgent admits a request that controls the host agent itself, and returns that agent. It
 // bypasses the cache of tokens, as a registration does.
 func (r *Registry) controlAgent(ctx context.Context, c *request.Caller) (Agent, error) {

@@ -25,6 +25,8 @@ type Agent interface {
 	// Reload reads the agent's files again, and returns the problems of definitions that did not
 	// prevent that.
 	Reload(ctx context.Context) (problems []string, err error)
+	// Leave takes the host out of the catalog, and makes the agent stop even after an error.
+	Leave() error
 }
 
 // IdentityAge is how long an Agent uses the rules of a token for new reads.

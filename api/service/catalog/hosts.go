@@ -41,7 +41,8 @@ func onHost(name string) permission.Permission {
 
 // RenewHost registers the node of a host agent and renews its lease. It takes over a node of that
 // name unless that is a server or another host with a valid lease. It needs write access to the
-// host. Error: host_conflict.
+// host. A renewal with a version registers nothing, so a delayed one cannot undo LeaveHost. Error:
+// host_conflict.
 func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string, in wire.HostRenewal) (wire.HostState, error) {
 	if err := request.Require(c, onHost(name)); err != nil {
 		return wire.HostState{}, err
@@ -56,7 +57,7 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 		return err
 	}
 	for !claimed {
-		if err := r.proposeEdit(ctx, c, claim, request.ApplyAsOwner); err != nil {
+		if err := r.editHost(ctx, c, name, claim, request.ApplyAsOwner); err != nil {
 			return wire.HostState{}, err
 		}
 	}
@@ -64,7 +65,7 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 	if err != nil {
 		return wire.HostState{}, err
 	}
-	n, err := hostNode(state, name, in.ID)
+	n, err := hostNodeAt(state, name, in.ID, in.Address)
 	if err != nil {
 		return wire.HostState{}, err
 	}
@@ -89,7 +90,7 @@ func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name s
 	if err != nil {
 		return false, nil //nolint:nilerr // the full renewal waits for the state
 	}
-	n, _ := hostNode(state, name, in.ID)
+	n, _ := hostNodeAt(state, name, in.ID, in.Address)
 	if n == nil || state.Version(registry.Scope{NodeID: n.Id}).Index != in.Version || !alive(state, n) {
 		return false, nil
 	}
@@ -100,6 +101,59 @@ func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name s
 	return renewed, err
 }
 
+// LeaveHost takes a host out of discovery. The leader then ends its sessions and removes it from
+// the catalog. LeaveHost does nothing if the node is gone or has another id. It needs write access
+// to the host. Error: host_conflict, if the node has a valid lease at another address.
+func (r *Registry) LeaveHost(ctx context.Context, c *request.Caller, name string, in wire.HostLeave) error {
+	if err := request.Require(c, onHost(name)); err != nil {
+		return err
+	}
+	if in.ID == "" || in.Address == "" {
+		return apierror.BadRequest("a host needs its id and its address to leave")
+	}
+	c.IdempotencyKey = "" // a retry after a conflict would get the result of the first entry
+	leave := func(e *registry.Edit) error {
+		n, _ := hostNode(e.Before(), name, in.ID)
+		if n == nil {
+			return nil
+		}
+		if n.Address != in.Address && alive(e.Before(), n) { // one agent may be a copy of the other
+			return hostConflict("the host at %s has the name %q and a valid lease", n.Address, name)
+		}
+		e.ReleaseHost(n)
+		return nil
+	}
+	return r.editHost(ctx, c, name, leave, request.ApplyAsOwner)
+}
+
+// editHost is proposeEdit for changes that are only right while the node and the lease of a host
+// stay as fn has seen them. Otherwise an instance could arrive after its host has left, and be
+// healthy for ever.
+func (r *Registry) editHost(ctx context.Context, c *request.Caller, name string, fn editFunc, apply applyFunc) error {
+	var before *registry.State
+	edit := func(e *registry.Edit) error {
+		before = e.Before()
+		return fn(e)
+	}
+	return r.proposeEdit(ctx, c, edit, func(ctx context.Context, c *request.Caller, b *command.Batch) (*command.Result, error) {
+		if n := before.NodeNamed(name); n != nil {
+			b.Expect = append(b.Expect, expectHost(before, n)...)
+		}
+		return apply(ctx, c, b)
+	})
+}
+
+// hostExpectations is the number of conditions that expectHost returns.
+const hostExpectations = 2
+
+// expectHost returns the conditions that a node and the status of its lease are those of state.
+func expectHost(state *registry.State, n *record.Node) []*command.Expect {
+	return []*command.Expect{
+		{Node: n.Id, ModifyIndex: n.ModifyIndex},
+		{Node: n.Id, Check: registry.SerfHealth, ModifyIndex: state.NodeCheck(n.Id, registry.SerfHealth).GetModifyIndex()},
+	}
+}
+
 func hostConflict(format string, args ...any) error {
 	return apierror.New("host_conflict", format, args...)
 }
@@ -107,10 +161,19 @@ func hostConflict(format string, args ...any) error {
 // hostNode returns the node that the agent with an id has registered.
 func hostNode(state *registry.State, name, id string) (*record.Node, error) {
 	n := state.NodeNamed(name)
-	if n == nil || n.Uuid != id || !keys.SameName(n.Name, name) || state.HostLease(n.Id) == nil {
-		return nil, hostConflict("host %q is not registered with the id %.40q: renew its lease first", name, id)
+	if n == nil || id == "" || n.Uuid != id || !keys.SameName(n.Name, name) || state.HostLease(n.Id) == nil {
+		return nil, hostConflict("host %q is not registered with the id %.40q: renew its lease without a version", name, id)
 	}
 	return n, nil
+}
+
+// hostNodeAt is hostNode for an agent with an address.
+func hostNodeAt(state *registry.State, name, id, address string) (*record.Node, error) {
+	n, err := hostNode(state, name, id)
+	if err == nil && n.Address != address {
+		return nil, hostConflict("host %q is not registered with the address %.100q: renew its lease without a version", name, address)
+	}
+	return n, err
 }
 
 func alive(state *registry.State, n *record.Node) bool {
@@ -120,10 +183,7 @@ func alive(state *registry.State, n *record.Node) bool {
 // renewLease reports false if the node or the status of its lease has changed since state.
 func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n *record.Node) (bool, error) {
 	res, err := request.ApplyAsOwner(ctx, c, &command.Batch{
-		Expect: []*command.Expect{
-			{Node: n.Id, ModifyIndex: n.ModifyIndex},
-			{Node: n.Id, Check: registry.SerfHealth, ModifyIndex: state.HostLease(n.Id).ModifyIndex},
-		},
+		Expect: expectHost(state, n),
 		Parts: []*command.Part{{CheckUpdate: &command.CheckUpdate{
 			Node: n.Id, Id: registry.SerfHealth, Status: record.Status_PASSING, Output: registry.AgentAlive,
 		}}},
@@ -144,6 +204,11 @@ func claimHost(e *registry.Edit, name string, in wire.HostRenewal) (claimed bool
 	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
 		return false, apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
 	}
+	if in.Version != 0 {
+		if _, err := hostNodeAt(e.Before(), name, in.ID, in.Address); err != nil {
+			return false, err
+		}
+	}
 	have := e.Node(name)
 	takesOver := have != nil && (have.Uuid != in.ID || have.Address != in.Address)
 	switch other := e.Before().NodeNamed(in.ID); {
@@ -155,7 +220,7 @@ func claimHost(e *registry.Edit, name string, in wire.HostRenewal) (claimed bool
 		return false, hostConflict("the host at %s has the name %q and a valid lease: stop its agent, or choose another name with --node-name", have.Address, name)
 	}
 	if takesOver {
-		removed := e.RemoveForeignInstances(have.Id, command.MaxParts)
+		removed := e.RemoveForeignInstances(have.Id, command.MaxParts-hostExpectations)
 		if removed > 0 {
 			return false, nil
 		}
@@ -224,7 +289,7 @@ func (r *Registry) ChangeHost(ctx context.Context, c *request.Caller, name strin
 	if err := request.Require(c, required); err != nil {
 		return err
 	}
-	return r.proposeEdit(ctx, c, func(e *registry.Edit) error { return changeHost(c, e, name, in) }, apply)
+	return r.editHost(ctx, c, name, func(e *registry.Edit) error { return changeHost(c, e, name, in) }, apply)
 }
 
 // refuseBuiltInCheck protects the lease of a host, which is a check with such an id.

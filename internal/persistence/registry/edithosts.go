@@ -16,6 +16,7 @@ import (
 // after its lease has expired; 0 = for ever.
 func (e *Edit) SetHost(host *record.Node, ttl, removeAfter time.Duration) {
 	n := e.replaceNode(host)
+	n.Addresses = TaggedAddresses(n.Address)
 	lease := &record.Check{
 		Id: SerfHealth, Name: SerfHealthName, Kind: record.Check_TTL, NodeScoped: true,
 		Ttl: int64(ttl), DeregisterAfter: int64(removeAfter), Status: record.Status_PASSING,
@@ -28,6 +29,18 @@ func (e *Edit) SetHost(host *record.Node, ttl, removeAfter time.Duration) {
 	c := e.nodeCheck(n.Id, lease.Id)
 	keepState(lease, c.Old)
 	c.New = lease
+}
+
+// ReleaseHost ends the lease of a host, and makes its removal due at once. The node loses its UUID,
+// so that no delayed request of its agent can revive it or add a record.
+func (e *Edit) ReleaseHost(host *record.Node) {
+	e.replaceNode(host).Uuid = ""
+	c := e.nodeCheck(host.Id, SerfHealth)
+	c.New = proto.CloneOf(c.Old)
+	c.New.Status = record.Status_CRITICAL
+	c.New.Output = "Agent has left"
+	c.New.DeregisterAfter = int64(time.Nanosecond)
+	e.useReserve = true
 }
 
 // RemoveForeignInstances removes up to limit instances of a node whose services the caller may not

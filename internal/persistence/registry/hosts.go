@@ -2,6 +2,7 @@ package registry
 
 import (
 	"hash/fnv"
+	"net/netip"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -16,6 +17,18 @@ func (s *State) HostLease(node string) *record.Check {
 		return c
 	}
 	return nil
+}
+
+// TaggedAddresses returns the tagged addresses that Consul gives an agent with one address.
+func TaggedAddresses(address string) []*record.Pair {
+	family := "_ipv4"
+	if ip, err := netip.ParseAddr(address); err == nil && ip.Is6() {
+		family = "_ipv6"
+	}
+	return []*record.Pair{
+		{Key: "lan", Value: address}, {Key: "lan" + family, Value: address},
+		{Key: "wan", Value: address}, {Key: "wan" + family, Value: address},
+	}
 }
 
 // InstanceFingerprint returns a hash by which a host agent compares its instance with that in the

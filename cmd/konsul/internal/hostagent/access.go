@@ -198,15 +198,20 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 	return who, nil
 }
 
-// identityOf returns the permissions on a host. A token for the host may change the checks of its
-// node.
+// identityOf returns the permissions on a host. They count only for the routes that the agent
+// serves itself. There checks stands for the checks of its node, and cluster for its description
+// and its metrics, so a token for the host gets both.
 func identityOf(access wire.Access, host string) (*acl.Identity, error) {
 	var rules []acl.Rules
 	text, err := json.Marshal(access.Rules)
 	if err := cmp.Or(err, json.Unmarshal(text, &rules)); err != nil {
 		return nil, err
 	}
-	if acl.Combine(rules...).AllowsName(acl.Hosts, []byte(host), acl.Write) {
+	given := acl.Combine(rules...)
+	if given.AllowsName(acl.Hosts, []byte(host), acl.Read) {
+		rules = append(rules, acl.Rules{Cluster: new(acl.Read)})
+	}
+	if given.AllowsName(acl.Hosts, []byte(host), acl.Write) {
 		rules = append(rules, acl.Rules{Checks: new(acl.Write)})
 	}
 	who := &acl.Identity{Permissions: acl.Combine(rules...)}

@@ -139,3 +139,39 @@ func TestTokensWhileTheServersAreDown(t *testing.T) {
 		assert.Equal(t, "a/web", f.registered("web"))
 	})
 }
+
+func TestTheTokenOfAHostManagesItsNode(t *testing.T) {
+	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		own := as(h.settings.Tokens.Agent)
+		reader, _ := f.token(`{"hosts":{"a":"read"}}`, 0)
+		other, _ := f.token(`{"hosts":{"b":"write"}}`, 0)
+		web, _ := f.token(webRules, 0)
+		h.register("web", as(web)...)
+
+		const disk = `{"Name":"disk","TTL":"1h"}`
+		h.put("check/register", disk, own...)
+		h.put("check/pass/disk", "", own...)
+		h.put("check/update/disk", `{"Status":"warning"}`, own...)
+		assert.Contains(t, h.get("/v1/agent/checks", own...), "disk")
+		assert.NotContains(t, h.get("/v1/agent/checks", own...), "web")
+		h.Put("/v1/agent/check/fail/service:web", "", own...).Want(404)
+		h.Put("/v1/agent/check/deregister/service:web", "", own...).Want(404)
+		for _, secret := range []string{reader, other} {
+			for _, path := range []string{"check/register", "check/pass/disk", "check/deregister/disk", "maintenance?enable=true"} {
+				h.Put("/v1/agent/"+path, disk, as(secret)...).Want(403)
+			}
+			assert.NotContains(t, h.get("/v1/agent/checks", as(secret)...), "disk")
+		}
+		assert.Equal(t, "warning", f.check("a", "disk").Status)
+		h.put("check/deregister/disk", "", own...)
+		assert.Zero(t, f.check("a", "disk"))
+
+		for _, path := range []string{"/v1/agent/self", "/v1/agent/metrics"} {
+			h.get(path, own...)
+			h.get(path, as(reader)...)
+			h.Get(path, as(other)...).Want(403)
+		}
+		h.Get("/cluster/status", as(reader)...).Want(403)
+	})
+}

@@ -44,6 +44,8 @@ type Config struct {
 	// Name, Address and Meta describe the host's node in the catalog.
 	Name, Address string
 	Meta          map[string]string
+	// Network lets the agent notice that the machine has lost Address.
+	Network Network
 	// RemoveAfter is how long the host stays in the catalog after its lease has expired; 0 = for
 	// ever.
 	RemoveAfter time.Duration
@@ -103,6 +105,7 @@ type Agent struct {
 	tokens     atomic.Pointer[Tokens]
 	identities identities
 	syncer     *syncer
+	leaving    leaving
 	// saving has one turn, which the requests that write the file share.
 	saving *fair.Pool
 	runner *checks.Runner
@@ -140,7 +143,11 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, fmt.Errorf("the name, address or metadata of the host: %w", err)
 	}
 	cfg.Servers.Timeout, cfg.Servers.RetryTimeout = serverTimeout, serverTimeout
-	cfg.Servers.WrapTransport = outbound.Transport
+	address := watchAddress(cfg.Address, cfg.Network, a.log)
+	cfg.Servers.WrapTransport = func(t *http.Transport) http.RoundTripper {
+		address.connections.track(t)
+		return outbound.Transport(t)
+	}
 	cfg.Servers.MaxResponseSize = maxResponse
 	a.servers, err = client.New(cfg.Servers)
 	if err != nil {
@@ -159,7 +166,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.syncer = &syncer{
-		store: a.store, servers: a.servers.WithConnectionsOf(forSyncer), tokens: &a.tokens, log: a.log,
+		store: a.store, servers: a.servers.WithConnectionsOf(forSyncer), tokens: &a.tokens, address: address, log: a.log,
 		local: map[ref]local{}, refused: map[ref]refusal{}, ended: make(chan struct{}),
 		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}
@@ -178,11 +185,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	a.registerMetrics(cfg.Metrics)
 	a.running, a.cancel = context.WithCancel(context.Background())
 	a.wg.Go(func() { a.runChecks(a.running) })
-	a.wg.Go(func() {
-		if err := a.syncer.run(a.running); err != nil {
-			a.failed <- err
-		}
-	})
+	a.startSyncer()
 	a.syncer.flush(a.running)
 	a.serve(cfg)
 	return a, nil
@@ -263,8 +266,8 @@ func (a *Agent) runChecks(ctx context.Context) {
 // Failed returns a channel that gets an error if the agent cannot continue.
 func (a *Agent) Failed() <-chan error { return a.failed }
 
-// Close waits for open requests until ctx ends, and stops the agent. The lease of the host stays
-// until it expires, so a restart does not disturb services and sessions.
+// Close waits for open requests until ctx ends, and stops the agent. Without Leave, the lease of
+// the host stays until it expires, so a restart does not disturb services and sessions.
 func (a *Agent) Close(ctx context.Context) (err error) {
 	if a.http != nil {
 		a.api.Drain()

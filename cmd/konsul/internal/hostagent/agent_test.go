@@ -350,6 +350,9 @@ func TestEveryRouteWorksWithoutAServer(t *testing.T) {
 		f.stopServers(f.cluster.Nodes...)
 		parameter := regexp.MustCompile(`\{.*\}`)
 		for _, route := range routes {
+			if route.Pattern == "/agent/leave" { // see TestALeaveWithoutServersStopsTheAgent
+				continue
+			}
 			for _, query := range []string{
 				"", "pretty&stale", "consistent&dc=east", "index=1&wait=1s", "index=99999&wait=10ms&cached", "hash=0&wait=10ms", "format=text",
 				"filter=ServiceID+!%3D+x", "filter=Port+%3D%3D+80&near=_agent&node-meta=a:b", "replace-existing-checks&dc=other",

@@ -34,6 +34,7 @@ type source struct {
 
 // store has the instances and checks of the host. It is safe for concurrent use.
 type store struct {
+	// node has the address at the start. The state has the present one.
 	node *record.Node
 	file *stateFile
 	// Readers take no lock, so the lease does not wait for the disk.
@@ -77,7 +78,8 @@ type draft struct {
 
 // next returns a draft with the present records. The caller holds mu.
 func (s *store) next() *draft {
-	return &draft{Draft: s.state.Load().Next(), node: s.node, sources: maps.Clone(*s.sources.Load())}
+	state := s.state.Load()
+	return &draft{Draft: state.Next(), node: state.Node(s.node.Id), sources: maps.Clone(*s.sources.Load())}
 }
 
 // commit saves a draft and then publishes it. After an error nothing has changed. The caller holds

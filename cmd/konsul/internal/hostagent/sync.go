@@ -52,6 +52,7 @@ type syncer struct {
 	log     hclog.Logger
 
 	// Only run uses these fields.
+	address  *addressWatch
 	renewal  wire.HostRenewal
 	renewAt  time.Time
 	alive    bool
@@ -143,7 +144,7 @@ func (s *syncer) report(index uint64, err error) {
 	case err != nil && (s.err == nil || err.Error() != s.err.Error()):
 		s.log.Error("the catalog does not get the changes of this host; retrying", "error", err, "advice", advice(err))
 	case err == nil && (s.err != nil || s.done == 0):
-		s.log.Info("the host is in the catalog", "node", s.store.node.Name, "address", s.store.node.Address)
+		s.log.Info("the host is in the catalog", "node", s.store.node.Name, "address", s.renewal.Address)
 	}
 	s.done = index
 	s.err = err
@@ -216,6 +217,7 @@ func (s *syncer) round(ctx context.Context) error {
 	if err := s.renewIfDue(ctx); err != nil {
 		return err
 	}
+	address := s.renewal.Address
 	s.readStore() // only now, because the renewal may have taken seconds
 	s.fillQueue()
 	var nothingHeld fair.Set[ref]
@@ -226,6 +228,9 @@ func (s *syncer) round(ctx context.Context) error {
 		}
 		if err := s.renewIfDue(ctx); err != nil {
 			return err
+		}
+		if s.renewal.Address != address {
+			return nil // the next round reads the moved instances
 		}
 		of := s.queue.Next(&nothingHeld)
 		s.queue.Served(of)
@@ -315,6 +320,10 @@ func (s *syncer) renewIfDue(ctx context.Context) error {
 	if time.Now().Before(s.renewAt) {
 		return nil
 	}
+	if err := s.followAddress(ctx); err != nil {
+		s.conflict = time.Time{}
+		return err
+	}
 	return s.renew(ctx, false)
 }
 
@@ -323,6 +332,10 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	s.renewal.Revive = revive
 	s.renewAt = begin // after a failure the renewal stays due
 	state, err := s.servers.WithToken(s.tokens.Load().Agent).RenewHost(ctx, s.store.node.Name, s.renewal)
+	if errors.Is(err, client.ErrHostConflict) && s.renewal.Version != 0 {
+		s.renewal.Version = 0 // the catalog has lost the host, so it must register again
+		return s.renew(ctx, false)
+	}
 	if !errors.Is(err, client.ErrHostConflict) {
 		s.conflict = time.Time{}
 	} else if s.conflict.IsZero() {
