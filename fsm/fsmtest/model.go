@@ -127,6 +127,8 @@ func (m *Model) apply(c Command) *command.Result {
 	switch msg := c.Message.(type) {
 	case *command.Txn:
 		return m.txn(msg)
+	case *command.Batch:
+		return m.batch(msg)
 	case *command.ClusterInit:
 		if m.Cluster == "" {
 			m.Cluster = msg.ClusterId

@@ -85,10 +85,10 @@ func (m *Model) registry(c Command) *command.Result {
 	case *command.CheckUpdate:
 		code = m.checkUpdate(msg, res)
 	case *record.Node:
-		n := &record.Node{Id: msg.Id, Name: msg.Name, Lost: msg.Lost, CreateIndex: m.Index, ModifyIndex: m.Index}
+		n := &record.Node{Id: msg.Id, Name: msg.Name, Address: msg.Address, Uuid: msg.Uuid, Lost: msg.Lost, CreateIndex: m.Index, ModifyIndex: m.Index}
 		if old := m.Registry.Nodes[msg.Id]; old != nil {
 			n.CreateIndex = old.CreateIndex
-			if old.Name == n.Name && old.Lost == n.Lost {
+			if old.Name == n.Name && old.Address == n.Address && old.Uuid == n.Uuid && old.Lost == n.Lost {
 				n.ModifyIndex = old.ModifyIndex
 			}
 		}

@@ -185,6 +185,16 @@ var mutations = []mutation{
 		faults: "restore", message: `the stored cost \S+ differs from that of its records`,
 	},
 	{
+		name: "a change that ignores a leave", file: "api/service/catalog/hosts.go",
+		old: "expectHost(before, n)...", new: "expectHost(before, n)[:0]...",
+		faults: "slow-link", message: `leaves an instance without an agent|takes over a host with a valid lease`,
+	},
+	{
+		name: "a renewal that undoes a leave", file: "api/service/catalog/hosts.go",
+		old: "if in.Version != 0 {", new: "if false {",
+		faults: "slow-link", message: `a host that has left is in the catalog`,
+	},
+	{
 		name: "a stop without a last backup", file: "internal/backup/stop.go",
 		old: "s.Every == 0 || s.Increment == 0", new: "s.Every > 0",
 		faults: "bucket", message: `but a write was acknowledged at`,

@@ -45,6 +45,10 @@ func check(journal []Applied, h *history) []problem {
 	}
 	c.checkWrites(h.writes)
 	c.checkClock(h.writes)
+	c.checkHost()
+	for _, l := range h.leaves {
+		c.checkLeave(l)
+	}
 	c.checkRestores()
 	c.checkRestoreClocks(journal)
 	for _, r := range h.reads {

@@ -46,6 +46,7 @@ func (r *run) startClients() {
 		(*client).writeKeys, (*client).writeKeys, (*client).writeKeys,
 		(*client).readKeys, (*client).readKeys, (*client).readKeys, (*client).readKeys,
 		(*client).useLocks, (*client).useLocks, (*client).useServices,
+		new(agent).step, new(agent).step,
 	} {
 		c := r.newClient()
 		r.wg.Go(func() {

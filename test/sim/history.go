@@ -19,6 +19,7 @@ type history struct {
 	writes  []*write
 	reads   []*read
 	streams []*stream
+	leaves  []leave
 }
 
 func (h *history) addCall(c *call)     { add(h, &h.calls, c) }

@@ -29,6 +29,8 @@ type version struct {
 	leases map[string]fsmtest.Lease
 	// services has the instances by "name/id".
 	services map[string]*record.Service
+	// host is the node hostName.
+	host host
 	// changes are the events of the entry.
 	changes []fsmtest.Change
 	// restored is set if the entry has replaced the state by the backup with backupIndex.
@@ -177,6 +179,12 @@ func (r *replayer) apply(e logEntry) {
 	switch m := e.Message.(type) {
 	case *command.Restore:
 		r.restoreStep(e, m)
+	case *command.Batch:
+		if concernsHost(m) {
+			r.model.Index, r.model.Changes = e.index-1, nil
+			r.model.Apply(e.Command)
+			r.addVersion(e)
+		}
 	case *command.Txn, *command.SessionCreate, *command.SessionRenew, *command.SessionDestroy, *command.Tick,
 		*record.Service, *command.Heartbeat, *command.ServiceDelete:
 		r.model.Index, r.model.Changes = e.index-1, nil
@@ -234,6 +242,7 @@ func (r *replayer) addVersion(e logEntry) *version {
 	r.versions = append(r.versions, version{
 		index: m.Index, stamp: time.Duration(e.Stamp), now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
 		leases: maps.Clone(m.Registry.Leases), services: maps.Clone(m.Registry.Services),
+		host: hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
 	})
 	return &r.versions[len(r.versions)-1]
 }

@@ -67,6 +67,7 @@ func (c *checker) checkRegistry(backup *call) {
 		c.report(backup, "the registry in a backup is invalid: %v", err)
 		return
 	}
+	c.checkHostOfBackup(backup)
 	var want []instance
 	services := c.at(backup.index).services
 	for _, name := range slices.Sorted(maps.Keys(services)) {
