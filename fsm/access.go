@@ -55,5 +55,5 @@ func readVersion(state keys.Getter, id string) (version uint64, expires int64, f
 	}
 	var hash [sha256.Size]byte
 	copy(hash[:], t.Sha256)
-	return acl.Version(hash, sum), t.Deadline, true, nil
+	return acl.Version(hash, t.ModifyIndex, sum), t.Deadline, true, nil
 }

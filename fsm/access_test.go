@@ -73,6 +73,9 @@ func TestEntriesDependOnTheirToken(t *testing.T) {
 		change(&command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "a"})
 		create("a", 3, 0)
 	})
+	ends("a", func() { // a built-in policy has no modify index
+		change(&command.Acl{Step: command.Acl_UPDATE_TOKEN, Id: "a", Policies: []string{"p", "q"}})
+	})
 	ends("a", func() { change(&command.Acl{Step: command.Acl_DELETE_TOKEN, Id: "a"}) })
 	ends("", func() { setPolicy(acl.Anonymous) })
 	ends("", func() { change(&command.Acl{Step: command.Acl_DELETE_POLICY, Id: acl.Anonymous}) })

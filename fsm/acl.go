@@ -30,6 +30,8 @@ func applyACL(tx *entryTx, m *command.Acl) (*command.Result, error) {
 		return deletePolicy(tx, all, m.Id)
 	case command.Acl_CREATE_TOKEN:
 		return createToken(tx, all, m)
+	case command.Acl_UPDATE_TOKEN:
+		return updateToken(tx, m)
 	case command.Acl_ROTATE_TOKEN:
 		return rotateToken(tx, m)
 	case command.Acl_DELETE_TOKEN:
@@ -123,13 +125,13 @@ func findToken(tx *entryTx, part []byte, is func(*record.AclToken) bool) (id str
 	return id, nil
 }
 
-func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, error) {
-	if res, err := takenToken(tx, m); res != nil || err != nil {
-		return res, err
-	}
-	if all.Tokens >= command.MaxTokens {
-		return limited(tx, command.MaxTokens), nil
-	}
+// findSecret returns the id of the token whose secret has a hash; "" if there is none.
+func findSecret(tx *entryTx, hash []byte) (id string, err error) {
+	return findToken(tx, hash, func(t *record.AclToken) bool { return bytes.Equal(t.Sha256, hash) })
+}
+
+// missingPolicy returns the refusal of a command that names a policy that does not exist, or nil.
+func missingPolicy(tx *entryTx, m *command.Acl) (*command.Result, error) {
 	for _, name := range m.Policies {
 		if _, builtIn := acl.BuiltIn(name); builtIn {
 			continue
@@ -140,9 +142,30 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 			return refuseACL(tx, command.Result_ACL_NOT_FOUND, name)
 		}
 	}
+	return nil, nil
+}
+
+func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result, error) {
+	if res, err := takenToken(tx, m); res != nil || err != nil {
+		return res, err
+	}
+	if all.Tokens >= command.MaxTokens {
+		return limited(tx, command.MaxTokens), nil
+	}
+	// A client can choose the secret. If two tokens had the same one, nodes could disagree on its
+	// permissions, and deleting a token would not end them.
+	same, err := findSecret(tx, m.Sha256)
+	if err != nil {
+		return nil, err
+	}
+	if same != "" {
+		return refuseACL(tx, command.Result_ACL_EXISTS, same)
+	}
+	if res, err := missingPolicy(tx, m); res != nil || err != nil {
+		return res, err
+	}
 	t := &record.AclToken{Description: m.Description, Sha256: m.Sha256, Policies: m.Policies}
 	if m.Ttl > 0 {
-		var err error
 		t.Deadline, err = tx.deadline(m.Ttl)
 		if err != nil {
 			return nil, err
@@ -179,16 +202,31 @@ func addToken(tx *entryTx, all *record.Acl, id string, t *record.AclToken) (*com
 	return res, setRecord(tx, keys.ACLTokenKey(id), t)
 }
 
+func updateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
+	if res, err := missingPolicy(tx, m); res != nil || err != nil {
+		return res, err
+	}
+	return changeToken(tx, m.Id, func(t *record.AclToken) {
+		t.Description = m.Description
+		t.Policies = m.Policies
+	})
+}
+
 func rotateToken(tx *entryTx, m *command.Acl) (*command.Result, error) {
-	stored, t := keys.ACLTokenKey(m.Id), new(record.AclToken)
+	return changeToken(tx, m.Id, func(t *record.AclToken) { t.Sha256 = m.Sha256 })
+}
+
+func changeToken(tx *entryTx, id string, change func(*record.AclToken)) (*command.Result, error) {
+	stored, t := keys.ACLTokenKey(id), new(record.AclToken)
 	found, err := tx.read(stored, t)
 	if err != nil {
 		return nil, err
 	}
 	if !found {
-		return refuseACL(tx, command.Result_ACL_NOT_FOUND, m.Id)
+		return refuseACL(tx, command.Result_ACL_NOT_FOUND, id)
 	}
-	t.Sha256, t.ModifyIndex = m.Sha256, tx.Index()
+	change(t)
+	t.ModifyIndex = tx.Index()
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = t.CreateIndex
 	return res, setRecord(tx, stored, t)
@@ -248,7 +286,7 @@ func bootstrapACL(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result
 	if all.Bootstrapped {
 		return resultOf(tx, command.Result_ACL_BOOTSTRAPPED), nil
 	}
-	same, err := findToken(tx, m.Sha256, func(t *record.AclToken) bool { return bytes.Equal(t.Sha256, m.Sha256) })
+	same, err := findSecret(tx, m.Sha256)
 	if err != nil {
 		return nil, err
 	}

@@ -370,7 +370,8 @@ const (
 	Acl_SET_POLICY Acl_Step = 1
 	// DELETE_POLICY fails with ACL_NOT_FOUND, or with ACL_IN_USE while a token has the policy.
 	Acl_DELETE_POLICY Acl_Step = 2
-	// CREATE_TOKEN fails with ACL_EXISTS, or with ACL_NOT_FOUND for a policy that does not exist.
+	// CREATE_TOKEN fails with ACL_EXISTS if another token has the id or the secret, or with
+	// ACL_NOT_FOUND for a policy that does not exist.
 	Acl_CREATE_TOKEN Acl_Step = 3
 	// ROTATE_TOKEN replaces only the secret of a token, or fails with ACL_NOT_FOUND.
 	Acl_ROTATE_TOKEN Acl_Step = 4
@@ -381,6 +382,9 @@ const (
 	Acl_BOOTSTRAP Acl_Step = 6
 	// RESET allows one more BOOTSTRAP. A RESET with the id of the last one has no effect.
 	Acl_RESET Acl_Step = 7
+	// UPDATE_TOKEN replaces the description and the policies of a token. It fails with
+	// ACL_NOT_FOUND for a token or a policy that does not exist.
+	Acl_UPDATE_TOKEN Acl_Step = 8
 )
 
 // Enum value maps for Acl_Step.
@@ -394,6 +398,7 @@ var (
 		5: "DELETE_TOKEN",
 		6: "BOOTSTRAP",
 		7: "RESET",
+		8: "UPDATE_TOKEN",
 	}
 	Acl_Step_value = map[string]int32{
 		"STEP_UNSPECIFIED": 0,
@@ -404,6 +409,7 @@ var (
 		"DELETE_TOKEN":     5,
 		"BOOTSTRAP":        6,
 		"RESET":            7,
+		"UPDATE_TOKEN":     8,
 	}
 )
 
@@ -2912,7 +2918,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"continuous\x18\x04 \x01(\bR\n" +
 	"continuous\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
-	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xd6\x02\n" +
+	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xe8\x02\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -2920,7 +2926,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05rules\x18\x04 \x01(\tR\x05rules\x12\x16\n" +
 	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x12\x1a\n" +
 	"\bpolicies\x18\x06 \x03(\tR\bpolicies\x12\x10\n" +
-	"\x03ttl\x18\a \x01(\x03R\x03ttl\"\x8f\x01\n" +
+	"\x03ttl\x18\a \x01(\x03R\x03ttl\"\xa1\x01\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -2930,7 +2936,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fROTATE_TOKEN\x10\x04\x12\x10\n" +
 	"\fDELETE_TOKEN\x10\x05\x12\r\n" +
 	"\tBOOTSTRAP\x10\x06\x12\t\n" +
-	"\x05RESET\x10\a\"%\n" +
+	"\x05RESET\x10\a\x12\x10\n" +
+	"\fUPDATE_TOKEN\x10\b\"%\n" +
 	"\vFormatRaise\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\"\xb4\x02\n" +
 	"\aRestore\x123\n" +

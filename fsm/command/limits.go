@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Limits of an entry. They are checked before the proposal and never when applying, because
@@ -94,7 +95,7 @@ const (
 	MaxPolicies       = 1000
 	MaxRulesBytes     = 64 << 10
 	MaxTokens         = 10_000
-	MaxTokenPolicies  = 64
+	MaxTokenPolicies  = acl.MaxTokenPolicies
 	MaxDescriptionLen = 1024
 )
 

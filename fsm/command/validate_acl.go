@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 
@@ -20,7 +21,9 @@ func (m *Acl) validate() error {
 	case Acl_DELETE_POLICY:
 		return m.checkChangeable()
 	case Acl_CREATE_TOKEN:
-		return m.validateToken()
+		return cmp.Or(m.checkPolicies(), checkTTL("ttl", m.Ttl), m.checkSecret())
+	case Acl_UPDATE_TOKEN:
+		return m.checkPolicies()
 	case Acl_ROTATE_TOKEN, Acl_BOOTSTRAP:
 		return m.checkSecret()
 	case Acl_DELETE_TOKEN, Acl_RESET:
@@ -51,7 +54,7 @@ func (m *Acl) checkChangeable() error {
 	return nil
 }
 
-func (m *Acl) validateToken() error {
+func (m *Acl) checkPolicies() error {
 	if n := len(m.Policies); n > MaxTokenPolicies {
 		return &LimitError{What: "policies", Limit: MaxTokenPolicies, Got: n}
 	}
@@ -60,10 +63,7 @@ func (m *Acl) validateToken() error {
 			return inList(err, "policies", i)
 		}
 	}
-	if err := checkTTL("ttl", m.Ttl); err != nil {
-		return err
-	}
-	return m.checkSecret()
+	return nil
 }
 
 func (m *Acl) checkSecret() error {

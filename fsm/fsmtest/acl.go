@@ -1,6 +1,7 @@
 package fsmtest
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -58,6 +59,13 @@ func (m *Model) access(c *command.Acl) *command.Result {
 		} else {
 			m.newToken(c, res)
 		}
+	case command.Acl_UPDATE_TOKEN:
+		if missing := m.missingPolicy(c.Policies); missing != "" || token == nil {
+			res.Code, res.Name = command.Result_ACL_NOT_FOUND, cmp.Or(missing, c.Id)
+			break
+		}
+		token.Description, token.Policies = c.Description, c.Policies
+		token.ModifyIndex, res.CreateIndex = m.Index, token.CreateIndex
 	case command.Acl_ROTATE_TOKEN:
 		if token == nil {
 			res.Code, res.Name = command.Result_ACL_NOT_FOUND, c.Id
@@ -85,23 +93,39 @@ func (m *Model) newToken(c *command.Acl, res *command.Result) {
 			return
 		}
 		t.Policies, m.ACL.Bootstrapped = []string{acl.Management}, true
-		for _, id := range slices.Sorted(maps.Keys(m.ACL.Tokens)) {
-			if string(m.ACL.Tokens[id].Sha256) == string(c.Sha256) {
-				delete(m.ACL.Tokens, id)
-				break
-			}
-		}
+		delete(m.ACL.Tokens, m.tokenWith(c.Sha256))
+	} else if same := m.tokenWith(c.Sha256); same != "" {
+		res.Code, res.Name = command.Result_ACL_EXISTS, same
+		return
 	}
-	for _, name := range t.Policies {
-		if _, builtIn := acl.BuiltIn(name); !builtIn && m.ACL.Policies[name] == nil {
-			res.Code, res.Name = command.Result_ACL_NOT_FOUND, name
-			return
-		}
+	if missing := m.missingPolicy(t.Policies); missing != "" {
+		res.Code, res.Name = command.Result_ACL_NOT_FOUND, missing
+		return
 	}
 	if c.Ttl > 0 {
 		t.Deadline = m.after(c.Ttl)
 	}
 	m.ACL.Tokens[c.Id], m.ACL.Used, res.CreateIndex = t, true, m.Index
+}
+
+// tokenWith returns the id of the first token whose secret has a hash, or "".
+func (m *Model) tokenWith(hash []byte) string {
+	for _, id := range slices.Sorted(maps.Keys(m.ACL.Tokens)) {
+		if string(m.ACL.Tokens[id].Sha256) == string(hash) {
+			return id
+		}
+	}
+	return ""
+}
+
+// missingPolicy returns the first of the names that no policy has, or "".
+func (m *Model) missingPolicy(names []string) string {
+	for _, name := range names {
+		if _, builtIn := acl.BuiltIn(name); !builtIn && m.ACL.Policies[name] == nil {
+			return name
+		}
+	}
+	return ""
 }
 
 // endTokens removes the tokens that have expired.
@@ -147,6 +171,8 @@ func (g *Generator) access() *command.Acl {
 		for range r.IntN(3) {
 			m.Policies = append(m.Policies, g.policy())
 		}
+	case p < 65:
+		m.Step, m.Policies = command.Acl_UPDATE_TOKEN, []string{acl.NodeIdentity + "n", g.policy()}
 	case p < 70:
 		m.Step, m.Sha256 = command.Acl_ROTATE_TOKEN, hash[:]
 	case p < 80:

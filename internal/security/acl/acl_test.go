@@ -20,7 +20,8 @@ func (m model) level(name string) Level {
 	best, found := -1, Deny // how specific the rule is that decides
 	for _, rule := range m {
 		about, exact := strings.CutPrefix(rule.pattern, "key:")
-		exact = exact || (about != "" && !strings.HasSuffix(about, "/"))
+		about, prefix := strings.CutPrefix(about, "prefix:")
+		exact = exact || (!prefix && about != "" && !strings.HasSuffix(about, "/"))
 		specific := len(about)
 		switch {
 		case exact && about == name:
@@ -37,6 +38,8 @@ func (m model) level(name string) Level {
 	}
 	return found
 }
+
+func unmarked(pattern string) string { return pattern[strings.IndexByte(pattern, ':')+1:] }
 
 // word makes short names of few letters, so that rules and names often meet.
 func word(r *rand.Rand, letters string) string {
@@ -58,10 +61,7 @@ func TestDecisionsAreThoseOfTheModel(t *testing.T) {
 		for range r.IntN(4) {
 			rules := map[string]Level{}
 			for range r.IntN(5) {
-				name := word(r, letters)
-				if r.IntN(4) == 0 {
-					name = "key:" + name
-				}
+				name := []string{"", "", "key:", "prefix:"}[r.IntN(4)] + word(r, letters)
 				rules[name] = Level(r.IntN(4))
 			}
 			for name, level := range rules {
@@ -77,7 +77,7 @@ func TestDecisionsAreThoseOfTheModel(t *testing.T) {
 		for i := range names {
 			names[i] = word(r, letters)
 			if len(m) > 0 && i%2 == 0 { // a name of a rule, or one beside it
-				names[i] = strings.TrimPrefix(m[r.IntN(len(m))].pattern, "key:") + strings.Repeat("a", i%4/2)
+				names[i] = unmarked(m[r.IntN(len(m))].pattern) + strings.Repeat("a", i%4/2)
 			}
 			want := m.level(names[i])
 			for level := Deny; level <= Write; level++ {
@@ -102,12 +102,12 @@ func TestDecisionsAreThoseOfTheModel(t *testing.T) {
 func checkBelow(t *testing.T, p *Permissions, m model, names []string, what string) {
 	t.Helper()
 	for _, rule := range m {
-		about := strings.TrimPrefix(rule.pattern, "key:")
-		names = append(names, about, about+"\x00", about+"a")
+		about := unmarked(rule.pattern)
+		names = append(names, about, about+"\x00", about+"z")
 	}
 	for _, prefix := range names[:5] {
 		lowest, highest := m.level(prefix), m.level(prefix)
-		for _, name := range append(names, prefix+"\x00\x00", prefix+"\xff\xff\xff") {
+		for _, name := range append(names, prefix+"z", prefix+"\xff\xff\xff") {
 			if l := m.level(name); strings.HasPrefix(name, prefix) {
 				lowest, highest = min(lowest, l), max(highest, l)
 			}
@@ -223,8 +223,8 @@ func TestTokens(t *testing.T) {
 func TestExplain(t *testing.T) {
 	write := Write
 	s := NewState(true, []*Policy{
-		{Name: "app", Rules: Rules{Keys: map[string]Level{"app/": Write, "app/x": Read}, Data: &write}},
-		{Name: "no", Rules: Rules{Keys: map[string]Level{"key:app/x": Deny}}},
+		{Name: "app", Rules: Rules{Keys: map[string]Level{"app/": Write, "app/x": Read}, Data: &write, Checks: &write}},
+		{Name: "no", Rules: Rules{Nodes: map[string]Level{"prefix:db": Read}, Keys: map[string]Level{"key:app/x": Deny}}},
 	}, nil)
 	for _, c := range []struct {
 		r          Resource
@@ -232,6 +232,8 @@ func TestExplain(t *testing.T) {
 	}{
 		{Keys, "app/x", `policy "no" has keys "key:app/x": deny`}, {Keys, "app/y", `policy "app" has keys "app/": write`},
 		{Keys, "b", "no rule matches it, and the default is deny"}, {Data, "", `policy "app" has data: write`},
+		{Nodes, "web1", `policy "app" has checks: write`}, {Hosts, "DB1", `policy "no" has nodes "prefix:db": read`},
+		{Checks, "", `policy "no" has nodes "prefix:db": read`},
 	} {
 		if got := s.Explain([]string{"app", "no", "gone"}, c.r, c.name); got != c.want {
 			t.Errorf("%v %q: %s, want %s", c.r, c.name, got, c.want)
@@ -282,9 +284,9 @@ func TestNamesOfServicesIgnoreCase(t *testing.T) {
 func TestParseRefusesNamesThatMatchNothing(t *testing.T) {
 	for text, hint := range map[string]string{
 		`{"keys":{"secret/*":"deny"}}`:      `use "secret/" for all keys with that prefix, or "key:secret/*"`,
-		`{"keys":{"a/b*/c/":"deny"}}`:       `use "a/"`,
-		`{"keys":{"a?":"deny"}}`:            `use ""`,
-		`{"services":{"web-*":"deny"}}`:     `use "" for all services, or "key:web-*"`,
+		`{"keys":{"a/b*/c/":"deny"}}`:       `use "prefix:a/b"`,
+		`{"keys":{"a?":"deny"}}`:            `use "prefix:a"`,
+		`{"services":{"web-*":"deny"}}`:     `use "prefix:web-" for all services with that prefix, or "key:web-*"`,
 		`{"services":{"web/":"deny"}}`:      "no slash",
 		`{"keys":{"key:secret/*":"deny"}}`:  "",
 		`{"services":{"key:web-*":"deny"}}`: "",
@@ -301,7 +303,7 @@ func TestReadOnlyTakesNothingAway(t *testing.T) {
 	if !Combine(management, readOnly).Equal(Combine(management)) {
 		t.Error("read-only restricts management")
 	}
-	want, err := Parse([]byte(`{"keys":{"":"read"},"services":{"":"read"},"checks":"read","cluster":"read"}`))
+	want, err := Parse([]byte(`{"keys":{"":"read"},"services":{"":"read"},"events":{"":"read"},"agents":{"":"read"},"checks":"read","cluster":"read"}`))
 	if err != nil || !Combine(readOnly).Equal(Combine(want)) {
 		t.Errorf("read-only is %+v, %v", readOnly, err)
 	}

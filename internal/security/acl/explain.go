@@ -2,62 +2,52 @@ package acl
 
 import "fmt"
 
-// ruling is a rule that applies to a name.
+// ruling is a rule with its policy.
 type ruling struct {
-	policy, text string
-	about        pattern
-	level        Level
-}
-
-// beats reports whether a decides, and not b.
-func (a *ruling) beats(b *ruling) bool {
-	switch {
-	case b == nil:
-		return true
-	case a.about.prefix != b.about.prefix:
-		return b.about.prefix
-	case a.about.name != b.about.name:
-		return len(a.about.name) > len(b.about.name)
-	}
-	return b.level != Deny && (a.level == Deny || a.level > b.level)
+	rule
+	policy string
 }
 
 // Explain says which rule of the policies decides the access to a resource, or to one of its names.
 func (s *State) Explain(policies []string, r Resource, name string) string {
-	var best *ruling
-	for _, policy := range policies {
-		p := s.Policy(policy)
-		if p == nil {
-			continue
-		}
-		for _, found := range p.Rules.about(r, name) {
-			found.policy = policy
-			if found.beats(best) {
-				best = &found
-			}
+	winners := s.winners(policies, r)
+	best, found := winners[everything]
+	name = string(folded(r, []byte(name)))
+	for at, candidate := range winners {
+		switch {
+		case !r.Named() && found && candidate.level < best.level: // see ruleSet.lowest
+			best = candidate
+		case r.Named() && at.matches(name) && (!found || at.narrower(best.pattern())):
+			best = candidate
+			found = true
 		}
 	}
 	switch {
-	case best == nil:
+	case !found:
 		return "no rule matches it, and the default is deny"
-	case !r.Named():
-		return fmt.Sprintf("policy %q has %s: %s", best.policy, r, best.level)
+	case !best.resource.Named():
+		return fmt.Sprintf("policy %q has %s: %s", best.policy, best.resource, best.level)
 	}
-	return fmt.Sprintf("policy %q has %s %q: %s", best.policy, r, best.text, best.level)
+	return fmt.Sprintf("policy %q has %s %q: %s", best.policy, best.resource, best.text, best.level)
 }
 
-// about returns the rules that apply to a name, or to a resource without names.
-func (r *Rules) about(res Resource, name string) (found []ruling) {
-	if !res.Named() {
-		if l := r.of(res); l != nil {
-			found = append(found, ruling{level: *l})
+// winners returns the rule that sets the level of each pattern.
+func (s *State) winners(policies []string, r Resource) map[pattern]ruling {
+	winners := map[pattern]ruling{}
+	for _, name := range policies {
+		policy := s.Policy(name)
+		if policy == nil {
+			continue
 		}
-		return found
-	}
-	for text, level := range r.named(res) {
-		if about := parseName(res, text); about.matches(string(folded(res, []byte(name)))) {
-			found = append(found, ruling{text: text, about: about, level: level})
+		for _, rule := range policy.Rules.deciding(r) {
+			have, ok := winners[rule.pattern()]
+			if !ok || have.level.merge(rule.level) != have.level {
+				winners[rule.pattern()] = ruling{rule, name}
+			}
 		}
 	}
-	return found
+	return winners
 }
+
+// narrower reports whether p is more specific than another pattern that matches the same name.
+func (p pattern) narrower(other pattern) bool { return !p.prefix || len(p.name) > len(other.name) }

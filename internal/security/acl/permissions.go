@@ -10,8 +10,9 @@ import (
 // Permissions are the rules of all policies of a token, prepared for decisions. They never change.
 // The zero value allows nothing.
 type Permissions struct {
-	names [Hosts + 1][]span
-	plain [resources]Level
+	names      [Hosts + 1][]span
+	plain      [resources]Level
+	hidesNodes bool
 }
 
 // span is the level of all names from one on up to the next span. The spans of a resource are
@@ -29,40 +30,44 @@ type span struct {
 func Combine(policies ...Rules) *Permissions {
 	p := new(Permissions)
 	for r := range resources {
-		denied := false
-		for _, rules := range policies {
-			if l := rules.of(r); l != nil {
-				denied = denied || *l == Deny
-				p.plain[r] = max(p.plain[r], *l)
-			}
-		}
-		if denied {
-			p.plain[r] = Deny
-		}
-	}
-	for r := range Hosts + 1 {
 		all := make(ruleSet)
 		for _, rules := range policies {
-			all.add(r, rules.named(r))
+			all.add(rules.deciding(r))
 		}
-		p.names[r] = all.spans()
+		if r.Named() {
+			p.names[r] = all.spans()
+		} else {
+			p.plain[r] = all.lowest()
+		}
 	}
+	byNode := slices.ContainsFunc(policies, func(r Rules) bool { return len(r.Nodes) > 0 })
+	p.hidesNodes = byNode && !p.Allows(Checks, Read)
 	return p
 }
 
-// ruleSet has the rules of all policies for one resource.
+// ruleSet has the rules of all policies for one resource. A rule without a name has the pattern
+// that matches everything.
 type ruleSet map[pattern]Level
 
-// add adds the rules of one policy. Of two rules for a pattern, Deny wins, then the higher level.
-func (all ruleSet) add(r Resource, rules map[string]Level) {
-	for text, level := range rules {
-		at := parseName(r, text)
-		have, ok := all[at]
-		wins := level == Deny || (have != Deny && level > have)
-		if !ok || wins {
-			all[at] = level
+var everything = pattern{prefix: true}
+
+func (all ruleSet) add(rules []rule) {
+	for _, r := range rules {
+		at := r.pattern()
+		if have, ok := all[at]; ok {
+			r.level = r.level.merge(have)
 		}
+		all[at] = r.level
 	}
+}
+
+// lowest returns the level that the rules give to all names.
+func (all ruleSet) lowest() Level {
+	lowest := all[everything]
+	for _, level := range all {
+		lowest = min(lowest, level)
+	}
+	return lowest
 }
 
 // spans converts the rules to ranges of names. For example, read on "a/" and write on "a/b/" give
@@ -95,16 +100,18 @@ func (all ruleSet) spans() (spans []span) {
 	return spans
 }
 
-// next returns the first name after the names that the pattern matches. If the pattern matches all
-// names, it returns the empty name, which changes nothing.
+// next returns the first name after the names that the pattern matches. If there is none, it
+// returns the empty name, which changes nothing.
 func (p pattern) next() string {
-	switch {
-	case !p.prefix:
+	if !p.prefix {
 		return p.name + "\x00"
-	case p.name == "":
-		return ""
 	}
-	return p.name[:len(p.name)-1] + "0" // a prefix ends in "/", and "0" comes after it
+	for i, b := range slices.Backward([]byte(p.name)) {
+		if b < 0xff {
+			return p.name[:i] + string([]byte{b + 1})
+		}
+	}
+	return ""
 }
 
 // through returns how many spans begin at or before a name.
@@ -122,7 +129,7 @@ func through(spans []span, name []byte) int {
 
 // Equal reports whether p and q allow the same.
 func (p *Permissions) Equal(q *Permissions) bool {
-	return p.plain == q.plain && slices.EqualFunc(p.names[:], q.names[:], slices.Equal)
+	return p.plain == q.plain && p.hidesNodes == q.hidesNodes && slices.EqualFunc(p.names[:], q.names[:], slices.Equal)
 }
 
 // KeepsLevels reports whether p allows all that q does on the resources without names.
@@ -138,9 +145,13 @@ func (p *Permissions) KeepsLevels(q *Permissions) bool {
 // Allows reports whether want is allowed on a resource without names.
 func (p *Permissions) Allows(r Resource, want Level) bool { return p.plain[r] >= want }
 
+// HidesNodes reports whether the token finds an instance only if it may read the instance's node,
+// and may not read all nodes. See Rules.Nodes.
+func (p *Permissions) HidesNodes() bool { return p.hidesNodes }
+
 // folded returns a name as the spans of a resource have it.
 func folded(r Resource, name []byte) []byte {
-	if r == Keys || !slices.ContainsFunc(name, keys.MayFold) {
+	if !r.inCatalog() || !slices.ContainsFunc(name, keys.MayFold) {
 		return name
 	}
 	return []byte(keys.Fold(string(name)))

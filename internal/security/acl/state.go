@@ -20,6 +20,14 @@ const (
 	DNS        = "dns"
 )
 
+// One of these prefixes and the name of a service or a node make the name of a further built-in
+// policy, such as "node-identity.app1". It has the rules of Consul's identity for that name. So a
+// fleet with a token for each host needs no stored policy for each.
+const (
+	ServiceIdentity = "service-identity."
+	NodeIdentity    = "node-identity."
+)
+
 // BuiltIn returns the rules of a built-in policy. They have no "deny", which would override the
 // other policies of a token.
 func BuiltIn(name string) (Rules, bool) {
@@ -27,10 +35,19 @@ func BuiltIn(name string) (Rules, bool) {
 	switch name {
 	case Management:
 		all := map[string]Level{"": Write}
-		return Rules{Keys: all, Services: all, Hosts: all, Sessions: &write, Checks: &write, Cluster: &write, Data: &write, ACL: &write}, true
+		return Rules{
+			Keys: all, Services: all, Events: all, Agents: all, Hosts: all,
+			Sessions: &write, Checks: &write, Cluster: &write, Data: &write, ACL: &write,
+		}, true
 	case ReadOnly:
 		all := map[string]Level{"": Read}
-		return Rules{Keys: all, Services: all, Checks: &read, Cluster: &read}, true
+		return Rules{Keys: all, Services: all, Events: all, Agents: all, Checks: &read, Cluster: &read}, true
+	}
+	if service, ok := strings.CutPrefix(name, ServiceIdentity); ok && service != "" {
+		return Rules{Services: map[string]Level{"": Read, service: Write, service + "-sidecar-proxy": Write}, Checks: &read}, true
+	}
+	if node, ok := strings.CutPrefix(name, NodeIdentity); ok && node != "" {
+		return Rules{Services: map[string]Level{"": Read}, Nodes: map[string]Level{node: Write}}, true
 	}
 	return Rules{}, false
 }
@@ -41,6 +58,9 @@ type Policy struct {
 	Rules             Rules
 	ModifyIndex       uint64
 }
+
+// MaxTokenPolicies bounds the number of policies that a token has.
+const MaxTokenPolicies = 64
 
 // Token is the record that a secret identifies. The secret itself is not stored.
 type Token struct {
@@ -66,15 +86,19 @@ type Identity struct {
 	// Token is nil for a request without one.
 	Token *Token
 	*Permissions
-	// Version changes with the token's secret and with each of its policies; see [Version].
+	// Version changes with the token and with each of its policies; see [Version].
 	Version uint64
 }
 
-// Version returns the version of an identity. hash is that of its secret, and zero if it has no
-// token. policies is the sum of the modify indexes of its policies, which grows with every change.
-// Log entries contain the result, so the function is part of the log's format.
-func Version(hash [sha256.Size]byte, policies uint64) uint64 {
-	return binary.BigEndian.Uint64(hash[:]) + policies
+// Version returns the version of an identity. hash is that of its secret and modified the modify
+// index of its token; both are zero without a token. policies is the sum of the modify indexes of
+// its policies, which grows with every change. Log entries contain the result, so the function is
+// part of the log's format.
+func Version(hash [sha256.Size]byte, modified, policies uint64) uint64 {
+	// Removing a policy from a token raises modified and lowers policies. The large odd factor
+	// keeps the two changes from cancelling each other.
+	const spread = 0x9e3779b97f4a7c15
+	return binary.BigEndian.Uint64(hash[:]) + modified*spread + policies
 }
 
 type contextKey struct{}
@@ -174,7 +198,7 @@ func (s *State) version(t *Token) uint64 {
 			sum += p.ModifyIndex
 		}
 	}
-	return Version(t.Hash, sum)
+	return Version(t.Hash, t.ModifyIndex, sum)
 }
 
 // VersionOf returns the version and the expiry of a token, or with "" those of requests without
