@@ -50,11 +50,20 @@ type (
 // Parse returns the top-level members of a file. The file is JSON if its name ends in ".json", and
 // otherwise HCL. The caller bounds the size of src.
 func Parse(name string, src []byte) (Object, error) {
-	start := Place{name, 1}
+	return parse(Place{name, 1}, src, strings.HasSuffix(name, ".json"))
+}
+
+// ParseText is Parse for a text whose name says nothing about its format. It is JSON if it begins
+// with a brace.
+func ParseText(name, src string) (Object, error) {
+	return parse(Place{name, 1}, []byte(src), strings.HasPrefix(strings.TrimSpace(src), "{"))
+}
+
+func parse(start Place, src []byte, isJSON bool) (Object, error) {
 	if len(bytes.TrimSpace(src)) == 0 {
 		return nil, nil
 	}
-	if !strings.HasSuffix(name, ".json") {
+	if !isJSON {
 		return parseHCL(start, src)
 	}
 	// The offsets in the errors of a Decoder do not count from the start of the input.

@@ -1,0 +1,240 @@
+// Package consulrules translates the rules of Consul's policies into those of package acl.
+// docs/consul-acl.md is the contract.
+//
+// A translation never allows more than the original. That must also hold together with any other
+// policy, because the rules of all policies of a token count together. So a rule that Konsul cannot
+// express is dropped only if it restricts nothing. For example, `session "db1"` with "deny" limits
+// another policy's `session_prefix ""`. Konsul has one level for all sessions, so it denies all.
+package consulrules
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/neogan74/konsul/internal/conffile"
+	"github.com/neogan74/konsul/internal/security/acl"
+)
+
+// Policy is the translation of a policy of Consul.
+type Policy struct {
+	Rules acl.Rules
+	// Warnings name the rules that allow less than in Consul, each with the reason.
+	Warnings []string
+	// Mistake is the error for the first unknown key, or nil. Consul ignores such a key, so Rules
+	// still match Consul's decisions. But the author of a misspelt "deny" must be told.
+	Mistake error
+}
+
+// Translate translates rules in HCL or JSON. Errors begin with source and the line. The caller
+// bounds the size of text.
+func Translate(source, text string) (Policy, error) {
+	var p Policy
+	members, err := conffile.ParseText(source, text)
+	if err != nil {
+		return Policy{}, err
+	}
+	for _, member := range members {
+		if err := p.addMember(member); err != nil {
+			return Policy{}, err
+		}
+	}
+	// Consul shows an instance only to a token that may read its node. Konsul does so for a token
+	// with a rule for nodes. This one shows no node, and every rule of another policy overrides it.
+	if len(p.Rules.Services) > 0 && len(p.Rules.Nodes) == 0 {
+		p.Rules.Add(acl.Nodes, acl.Prefix(""), acl.List)
+	}
+	slices.Sort(p.Warnings)
+	p.Warnings = slices.Compact(p.Warnings)
+	return p, nil
+}
+
+// Consul's kinds of rules. One with names is a block, and has a second form that ends in "_prefix".
+var (
+	kindsWithNames    = []string{"key", "service", "event", "agent", "node", "session", "query", "identity"}
+	kindsWithoutNames = []string{"acl", "operator", "keyring", "mesh", "peering"}
+	// Consul Enterprise nests rules in these blocks.
+	enterpriseBlocks = []string{"namespace", "partition"}
+)
+
+// startOfHCL matches comments, and then a key that is not followed by the colon of YAML.
+var startOfHCL = regexp.MustCompile(`^(\s|#.*\n|//.*\n|/\*(?s:.*?)\*/)*("\w+"|\w+)\s*(["={]|\s[\w.-]+\s*\{)`)
+
+// Recognize reports whether a text is meant as Consul's rules, and not as Konsul's in JSON or YAML.
+// The text need not be valid.
+func Recognize(text string) bool {
+	var members map[string]json.RawMessage
+	if json.Unmarshal([]byte(text), &members) != nil {
+		return startOfHCL.MatchString(text)
+	}
+	delete(members, "acl") // both languages have it
+	for key := range members {
+		kind := strings.TrimSuffix(key, "_prefix")
+		if slices.Contains(slices.Concat(kindsWithNames, kindsWithoutNames, enterpriseBlocks), kind) {
+			return true
+		}
+	}
+	return false
+}
+
+// rule is one rule of Consul.
+type rule struct {
+	kind, name string
+	isPrefix   bool
+	level      acl.Level
+}
+
+func (r rule) String() string {
+	switch {
+	case slices.Contains(kindsWithoutNames, r.kind):
+		return r.kind
+	case r.isPrefix:
+		return fmt.Sprintf("%s_prefix %q", r.kind, r.name)
+	}
+	return fmt.Sprintf("%s %q", r.kind, r.name)
+}
+
+// keyOf returns a key in lower case. Consul compares keys with strings.EqualFold.
+func keyOf(n conffile.Node) string { return strings.ToLower(strings.ToUpper(n.Key)) }
+
+// addMember adds the rules under one top-level key.
+func (p *Policy) addMember(n conffile.Node) error {
+	var r rule
+	r.kind, r.isPrefix = strings.CutSuffix(keyOf(n), "_prefix")
+	switch {
+	case slices.Contains(kindsWithNames, r.kind):
+		blocks, err := n.Members()
+		for _, block := range blocks {
+			err = cmp.Or(err, p.addBlock(r, block))
+		}
+		return err
+	case slices.Contains(enterpriseBlocks, r.kind):
+		return n.Errorf("Konsul has no %ss: move the rules that apply out of this block", r.kind)
+	case r.isPrefix || !slices.Contains(kindsWithoutNames, r.kind):
+		p.ignore(n)
+		return nil
+	case n.Value == "": // Consul takes it for no rule
+		return nil
+	}
+	return p.add(r, n)
+}
+
+// addBlock adds the rule for one name, such as `"app/" { policy = "read" }`.
+func (p *Policy) addBlock(r rule, block conffile.Node) error {
+	r.name = block.Key
+	if !utf8.ValidString(r.name) {
+		return block.Errorf("the name in %s is not UTF-8", r)
+	}
+	fields, _ := block.Members() // without members the policy is missing, which is reported below
+	var levels []conffile.Node
+	for _, field := range fields {
+		switch keyOf(field) {
+		case "policy":
+			levels = append(levels, field)
+		case "intentions":
+			p.warn(r, "its intentions have no effect, because Konsul has no service mesh")
+		case "sentinel":
+			return field.Errorf("Konsul cannot enforce the Sentinel code of %s: remove it", r)
+		default:
+			p.ignore(field)
+		}
+	}
+	if len(levels) != 1 {
+		return block.Errorf(`%s needs a block with one policy, such as { policy = "read" }`, r)
+	}
+	return p.add(r, levels[0])
+}
+
+// add translates a rule whose level is the value of n.
+func (p *Policy) add(r rule, n conffile.Node) (err error) {
+	r.level, err = parseLevel(r, n)
+	if err != nil {
+		return err
+	}
+	switch r.kind {
+	case "key":
+		p.addNamed(acl.Keys, r)
+	case "service":
+		p.addNamed(acl.Services, r)
+	case "event":
+		p.addNamed(acl.Events, r)
+	case "agent":
+		p.addNamed(acl.Agents, r)
+	case "node":
+		p.addNamed(acl.Nodes, r)
+		if r.level == acl.Write && r.name != "" {
+			p.warn(r, `it allows running the host agent, but /v1/catalog changes nodes only with node_prefix ""`)
+		}
+	case "session":
+		p.addSession(r)
+	case "operator":
+		return p.addOnce(acl.Cluster, p.Rules.Cluster, r, n)
+	case "acl":
+		if r.level != acl.Read { // Consul's snapshots need acl = "write"
+			p.Rules.Add(acl.Data, "", r.level)
+		}
+		return p.addOnce(acl.ACL, p.Rules.ACL, r, n)
+	default:
+		if r.level != acl.Deny {
+			p.warn(r, "it has no effect, because Konsul does not offer this feature")
+		}
+	}
+	return nil
+}
+
+func parseLevel(r rule, n conffile.Node) (acl.Level, error) {
+	text, _ := n.Value.(string)
+	level, err := acl.ParseLevel(strings.ToLower(text))
+	if err != nil || (level == acl.List && r.kind != "key") {
+		return acl.Deny, n.Errorf(`the policy of %s must be "read", "write" or "deny"; keys also have "list"`, r)
+	}
+	if level == acl.List { // Consul's "list" includes the values
+		return acl.Read, nil
+	}
+	return level, nil
+}
+
+func (p *Policy) addNamed(resource acl.Resource, r rule) {
+	name := acl.Exact(r.name)
+	if r.isPrefix {
+		name = acl.Prefix(r.name)
+	}
+	if acl.CheckName(resource, name) != nil {
+		p.warn(r, "it has no effect, because such names have no slash in Konsul")
+		return
+	}
+	p.Rules.Add(resource, name, r.level)
+}
+
+// addOnce adds a rule without a name. have is the level that the policy has for it so far. Versions
+// of Consul disagree on a repeated rule, so that is an error.
+func (p *Policy) addOnce(resource acl.Resource, have *acl.Level, r rule, n conffile.Node) error {
+	if have != nil && *have != r.level {
+		return n.Errorf("%s is set twice: remove one", r)
+	}
+	p.Rules.Add(resource, "", r.level)
+	return nil
+}
+
+func (p *Policy) addSession(r rule) {
+	const reason = `, because Konsul has one permission for the sessions of all nodes; use session_prefix ""`
+	switch {
+	case r.isPrefix && r.name == "":
+		p.Rules.Add(acl.Sessions, "", r.level)
+	case r.level == acl.Write, r.name == "": // no node has the empty name
+		p.warn(r, "it allows no session"+reason)
+	default:
+		p.Rules.Add(acl.Sessions, "", acl.Deny)
+		p.warn(r, "it denies all sessions"+reason)
+	}
+}
+
+func (p *Policy) warn(r rule, text string) { p.Warnings = append(p.Warnings, r.String()+": "+text) }
+
+func (p *Policy) ignore(n conffile.Node) {
+	p.Mistake = cmp.Or(p.Mistake, n.Errorf("unknown key %q", n.Key))
+}
