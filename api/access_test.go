@@ -50,6 +50,7 @@ var routeCases = map[string]routeCase{
 	"GET /acl/self": {"", "token", "", ""}, "POST /acl/check": {"", "token", "", `{"resource":"data","level":"read"}`},
 	"GET /acl/policies": {"acl", "read", "", ""}, "GET /acl/policies/{name}": {"acl", "read", "", ""}, "PUT /acl/policies/{name}": {"acl", "write", "", `{"rules":{}}`},
 	"DELETE /acl/policies/{name}": {"acl", "write", "", ""}, "GET /acl/tokens": {"acl", "read", "", ""}, "POST /acl/tokens": {"acl", "write", "", `{}`},
+	"PUT /acl/tokens/{id}": {"acl", "write", "", ""},
 	"GET /acl/tokens/{id}": {"acl", "read", "", ""}, "DELETE /acl/tokens/{id}": {"acl", "write", "", ""}, "POST /acl/tokens/{id}/rotate": {"acl", "write", "", ""},
 	"GET /health": {"cluster", "read", "", ""}, "GET /metrics": {"cluster", "read", "", ""},
 	"GET /": {}, "GET /openapi.json": {}, "GET /health/live": {}, "GET /health/ready": {}, "POST /acl/bootstrap": {}, "POST /dns-query": {},

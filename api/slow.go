@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // logIfSlow logs where the time of a slow request went. took is without the time that it waited for
@@ -16,7 +15,7 @@ func (r *Request) logIfSlow(took time.Duration) {
 		return
 	}
 	// Maintenance and changes of members are slow by nature. The server logs a forwarded request.
-	if r.route.Permission.About(acl.Cluster) || r.route.Method == anyMethod {
+	if r.route.Permission.AboutProcesses() || r.route.Method == anyMethod {
 		return
 	}
 	fields := []any{"request_id", r.caller.RequestID, "method", r.r.Method, "route", r.route.path, "status", r.status}

@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"net/http"
 	"time"
@@ -75,6 +77,9 @@ type TokenSpec struct {
 	Policies        []string
 	// ExpiresIn is how long the token is valid; 0 = until it is deleted.
 	ExpiresIn time.Duration
+	// Secret is a secret that programs have already, such as that of a token of Consul. It must be
+	// random. Only its hash is sent. "" = the cluster makes one.
+	Secret string
 }
 
 // Permissions describes the client's own token and its rules.
@@ -109,14 +114,30 @@ func (c *Client) CheckAccess(ctx context.Context, check AccessCheck) (AccessDeci
 	return fetch[AccessDecision](ctx, c, req)
 }
 
-// CreateToken creates a token. The result has the secret, which cannot be read again.
+// CreateToken creates a token. The result has the new secret, which cannot be read again. With
+// s.ID and s.Secret the call may be repeated: it succeeds without a change if that token exists.
 func (c *Client) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
 	body := wire.TokenRequest{ID: s.ID, Description: s.Description, Policies: s.Policies}
 	if s.ExpiresIn != 0 {
 		body.ExpiresIn = s.ExpiresIn.String()
 	}
-	req := &request{method: http.MethodPost, path: "/acl/tokens", document: body}
+	if s.Secret != "" {
+		hash := sha256.Sum256([]byte(s.Secret))
+		body.SecretSHA256 = hex.EncodeToString(hash[:])
+	}
+	req := &request{method: http.MethodPost, path: "/acl/tokens", document: body, harmless: s.ID != "" && s.Secret != ""}
 	return fetch[Token](ctx, c, req)
+}
+
+// UpdateToken replaces the description and the policies of a token; ErrNotFound. The token keeps
+// its secret and its expiry, so its programs are not interrupted.
+func (c *Client) UpdateToken(ctx context.Context, id, description string, policies []string) (Token, error) {
+	path, err := aclPath("/acl/tokens/", id)
+	if err != nil {
+		return Token{}, err
+	}
+	body := wire.TokenUpdate{Description: description, Policies: append([]string{}, policies...)}
+	return fetch[Token](ctx, c, &request{method: http.MethodPut, path: path, document: body, harmless: true})
 }
 
 // Tokens lists the tokens.
@@ -158,11 +179,21 @@ func (c *Client) DeleteToken(ctx context.Context, id string) error {
 
 // SetPolicy creates or replaces a policy. Its tokens have the new rules at once.
 func (c *Client) SetPolicy(ctx context.Context, name, description string, rules Rules) (Policy, error) {
+	return c.setPolicy(ctx, name, wire.PolicyRequest{Description: description, Rules: &rules})
+}
+
+// SetConsulPolicy is SetPolicy for rules in Consul's language, in HCL or JSON. The result has their
+// translation, and a warning for each rule that allows less than in Consul.
+func (c *Client) SetConsulPolicy(ctx context.Context, name, description, rules string) (Policy, error) {
+	return c.setPolicy(ctx, name, wire.PolicyRequest{Description: description, ConsulRules: rules})
+}
+
+func (c *Client) setPolicy(ctx context.Context, name string, body wire.PolicyRequest) (Policy, error) {
 	path, err := aclPath("/acl/policies/", name)
 	if err != nil {
 		return Policy{}, err
 	}
-	req := &request{method: http.MethodPut, path: path, document: wire.PolicyRequest{Description: description, Rules: &rules}, harmless: true}
+	req := &request{method: http.MethodPut, path: path, document: body, harmless: true}
 	return fetch[Policy](ctx, c, req)
 }
 

@@ -43,12 +43,12 @@ func documentedNeeds(t *testing.T) map[string]string {
 // rules returns the rules of a token with one level for a resource and another for all others.
 func rules(resource, level, others string) string {
 	var all []string
-	for _, r := range []string{"keys", "services", "sessions", "checks", "cluster", "data", "acl"} {
+	for _, r := range []string{"keys", "services", "events", "agents", "sessions", "checks", "cluster", "data", "acl"} {
 		l, form := others, "%q:%q"
-		if r == resource {
+		if strings.Contains(strings.ReplaceAll(resource, "nodes", "checks"), r) {
 			l = level
 		}
-		if r == "keys" || r == "services" {
+		if slices.Contains([]string{"keys", "services", "events", "agents"}, r) {
 			form = `%q:{"":%q}`
 		}
 		all = append(all, fmt.Sprintf(form, r, l))

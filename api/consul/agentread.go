@@ -22,6 +22,7 @@ import (
 func (c *call) agentServices() error {
 	agent := c.agent()
 	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
+		v.ShowAgent(agent)
 		l.asObject()
 		return l.addInstances(v.LocalInstances(agent), c.appendAgentService)
 	})
@@ -45,6 +46,7 @@ func (c *call) agentService() error {
 		if err != nil {
 			return err
 		}
+		v.ShowAgent(c.agent())
 		in := v.LocalInstance(c.agent(), id)
 		index := v.Index()
 		v.Close()
@@ -72,6 +74,7 @@ func (c *call) agentService() error {
 func (c *call) agentChecks() error {
 	agent := c.agent()
 	return c.respondList(registry.Scope{NodeID: agent}, func(v *catalogView, l *list) error {
+		v.ShowAgent(agent)
 		l.asObject()
 		self := v.Node(agent)
 		listed := map[string]bool{}
@@ -128,6 +131,7 @@ func (c *call) agentHealth(param string, find func(*catalogView, string) iter.Se
 		return err
 	}
 	defer v.Close()
+	v.ShowAgent(c.agent())
 	self := v.Node(c.agent())
 	found := false
 	worst := 0

@@ -71,6 +71,16 @@ func newSurface(svc *service.Service, cfg Config) *surface {
 // addRoute adds an endpoint.
 type addRoute func(method, pattern string, p permission.Permission, serve func(*call) error)
 
+// forAgent adds an endpoint that needs a level on the server or host agent that serves it.
+func (add addRoute) forAgent(method, pattern string, level acl.Level, serve func(*call) error) {
+	add(method, pattern, permission.OnEach(level, acl.Agents), func(c *call) error {
+		if err := c.registry().RequireAgent(c.Context(), c.Caller(), level); err != nil {
+			return err
+		}
+		return serve(c)
+	})
+}
+
 func (f *surface) adder(all *[]api.Route) addRoute {
 	return func(method, pattern string, p permission.Permission, serve func(*call) error) {
 		*all = append(*all, api.Route{Method: method, Pattern: pattern, Permission: p, Serve: f.with(serve), Denied: f.denied(method, pattern)})
@@ -83,7 +93,7 @@ func (f *surface) endpoints() []api.Route {
 	add(http.MethodGet, "/kv/{key}", permission.OnEach(acl.List, acl.Keys), withKey((*call).kvGet))
 	add(http.MethodPut, "/kv/{key}", permission.OnEach(acl.Write, acl.Keys), withKey((*call).kvPut))
 	add(http.MethodDelete, "/kv/{key}", permission.OnEach(acl.Write, acl.Keys), withKey((*call).kvDelete))
-	add(http.MethodPut, "/txn", permission.OnEach(acl.Read, acl.Keys), (*call).txn)
+	add(http.MethodPut, "/txn", permission.OnEach(acl.Read, acl.Keys, acl.Services, acl.Nodes), (*call).txn)
 	add(http.MethodGet, "/status/leader", permission.Open, (*call).statusLeader)
 	add(http.MethodGet, "/status/peers", permission.Open, (*call).statusPeers)
 	add(http.MethodGet, "/operator/raft/configuration", permission.On(acl.Cluster, acl.Read), (*call).raftConfiguration)
@@ -101,11 +111,11 @@ func (f *surface) endpoints() []api.Route {
 
 // addCatalog adds the endpoints for nodes, services and checks.
 func (f *surface) addCatalog(add addRoute) {
-	cluster, nodes := permission.On(acl.Cluster, acl.Read), permission.On(acl.Checks, acl.Read)
+	nodes := permission.OnEach(acl.Read, acl.Nodes)
 	services, named := permission.OnEach(acl.Read, acl.Services), permission.OnNamed(acl.Services, acl.Read)
-	add(http.MethodGet, "/agent/self", cluster, (*call).agentSelf)
-	add(http.MethodGet, "/agent/metrics", cluster, (*call).agentMetrics)
-	add(http.MethodGet, "/agent/members", cluster, (*call).agentMembers)
+	add.forAgent(http.MethodGet, "/agent/self", acl.Read, (*call).agentSelf)
+	add.forAgent(http.MethodGet, "/agent/metrics", acl.Read, (*call).agentMetrics)
+	add(http.MethodGet, "/agent/members", nodes, (*call).agentMembers)
 	f.addAgent(add, acl.Services)
 	add(http.MethodGet, "/catalog/datacenters", permission.Open, (*call).catalogDatacenters)
 	add(http.MethodGet, "/catalog/nodes", nodes, (*call).catalogNodes)
@@ -117,8 +127,8 @@ func (f *surface) addCatalog(add addRoute) {
 	add(http.MethodGet, "/health/state/{state}", nodes, (*call).healthState)
 	add(http.MethodGet, "/health/checks/{name}", named, (*call).healthChecks)
 	add(http.MethodGet, "/health/service/{name}", named, (*call).healthService)
-	add(http.MethodPut, "/catalog/register", permission.OnEach(acl.Write, acl.Services), (*call).catalogRegister)
-	add(http.MethodPut, "/catalog/deregister", permission.OnEach(acl.Write, acl.Services), (*call).catalogDeregister)
+	add(http.MethodPut, "/catalog/register", permission.OnEach(acl.Write, acl.Services, acl.Nodes), (*call).catalogRegister)
+	add(http.MethodPut, "/catalog/deregister", permission.OnEach(acl.Write, acl.Services, acl.Nodes), (*call).catalogDeregister)
 }
 
 // addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
@@ -154,8 +164,8 @@ func (f *surface) addSessions(add addRoute) {
 	add(http.MethodGet, "/session/info/{session}", read, (*call).sessionInfo)
 	add(http.MethodGet, "/session/node/{node}", read, (*call).sessionList)
 	add(http.MethodGet, "/session/list", read, (*call).sessionList)
-	add(http.MethodPut, "/event/fire/{event}", permission.OnEach(acl.Write, acl.Services), (*call).eventFire)
-	add(http.MethodGet, "/event/list", permission.OnEach(acl.Read, acl.Services), (*call).eventList)
+	add(http.MethodPut, "/event/fire/{event}", permission.OnEach(acl.Write, acl.Events), (*call).eventFire)
+	add(http.MethodGet, "/event/list", permission.OnEach(acl.Read, acl.Events), (*call).eventList)
 }
 
 // secretOf returns the secret of a request, which may have it in Konsul's or Consul's ways.

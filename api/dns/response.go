@@ -83,13 +83,10 @@ func (r *response) apex() {
 
 // servers returns the addresses of the healthy members.
 func (r *response) servers(yield func(host) bool) {
-	if !r.catalog.ShowsNodes() {
-		return
-	}
 	for n := range r.catalog.Members() {
 		at := hostOf(n.Address)
 		healthy := n.Member && r.catalog.NodeStatus(n.Id) <= r.h.worst
-		if !healthy || !at.valid() {
+		if !healthy || !at.valid() || !r.catalog.ShowsNode(n.Id) {
 			continue
 		}
 		if !yield(at) {
@@ -171,7 +168,7 @@ func (r *response) target(at host, n *record.Node) string {
 	switch {
 	case at.name != "":
 		return at.name
-	case r.catalog.ShowsNodes() && at == hostOf(n.Address) && labelOf(n) != "":
+	case r.catalog.ShowsNode(n.Id) && at == hostOf(n.Address) && labelOf(n) != "":
 		return labelOf(n) + ".node" + end
 	}
 	return hex.EncodeToString(at.ip.AsSlice()) + ".addr" + end
@@ -179,11 +176,8 @@ func (r *response) target(at host, n *record.Node) string {
 
 // node adds the records of a node.
 func (r *response) node(name string) (exists bool) {
-	if !r.catalog.ShowsNodes() {
-		return false
-	}
 	n := r.catalog.NodeNamed(name)
-	if n == nil || !keys.SameName(n.Name, name) { // a UUID is no name
+	if n == nil || !r.catalog.ShowsNode(n.Id) || !keys.SameName(n.Name, name) { // a UUID is no name
 		return r.catalog.HasDomain(name)
 	}
 	// ANY over UDP gets no metadata. The sender's address can be forged, and a large response would

@@ -1165,6 +1165,24 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Failure"}
+    put:
+      operationId: updateToken
+      tags: [acl]
+      summary: Replace the description and the policies of a token
+      x-permission: "acl: write"
+      security: *tokenRequired
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/TokenUpdate"}}}
+      responses:
+        "200":
+          description: The token, without its secret.
+          headers: *aclHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Failure"}
     delete:
       operationId: deleteToken
       tags: [acl]
@@ -2529,12 +2547,15 @@ components:
     Rules:
       type: object
       description: |
-        A name that is empty or ends in `/` is a prefix. Any other name, and any name after `key:`, is exact. The most
+        A name that is empty, ends in `/` or follows `prefix:` is a prefix. Any other name, and any name after `key:`, is exact. The most
         specific rule decides. Without a rule, access is denied. There are no wildcards: a name with `*` or `?` needs `key:`.
       additionalProperties: false
       properties:
         keys: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         services: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
+        events: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
+        agents: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
+        nodes: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         hosts: {type: object, additionalProperties: {$ref: "#/components/schemas/Level"}}
         sessions: {$ref: "#/components/schemas/Level"}
         checks: {$ref: "#/components/schemas/Level"}
@@ -2599,9 +2620,10 @@ components:
     PolicyDefinition:
       type: object
       additionalProperties: false
-      required: [rules]
+      description: It has either `rules` or `consul_rules`.
       properties:
         description: {type: string}
+        consul_rules: {type: string, description: "The text of a policy of Consul, in HCL or JSON."}
         rules: {$ref: "#/components/schemas/Rules"}
     Policy:
       type: object
@@ -2612,6 +2634,7 @@ components:
         description: {type: string}
         rules: {$ref: "#/components/schemas/Rules"}
         built_in: {type: boolean}
+        warnings: {type: array, items: {type: string}, description: The `consul_rules` that allow less than in Consul.}
         modify_index: {$ref: "#/components/schemas/Index"}
     PolicyList:
       type: object
@@ -2628,6 +2651,14 @@ components:
         description: {type: string}
         policies: {type: array, items: {type: string}}
         expires_in: {$ref: "#/components/schemas/Duration"}
+        secret_sha256: {type: string, description: "The SHA-256 of an existing secret, in hexadecimal. The response then has no secret."}
+    TokenUpdate:
+      type: object
+      additionalProperties: false
+      required: [policies]
+      properties:
+        description: {type: string}
+        policies: {type: array, items: {type: string}}
     Token:
       type: object
       additionalProperties: false
@@ -2663,7 +2694,7 @@ components:
       required: [resource, level]
       properties:
         token: {type: string, description: "The id of another token. This needs `acl: read`."}
-        resource: {type: string, enum: [keys, services, hosts, sessions, checks, cluster, data, acl]}
+        resource: {type: string, enum: [keys, services, events, agents, nodes, hosts, sessions, checks, cluster, data, acl]}
         name: {type: string, description: "Required for keys and services, and invalid for other resources."}
         level: {$ref: "#/components/schemas/Level"}
     Decision:

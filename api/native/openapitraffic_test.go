@@ -90,6 +90,7 @@ func callTokens(c *checkedClient) {
 	c.do(200, "GET /acl/tokens/app", "")
 	c.do(200, "POST /acl/check", `{"resource":"data","level":"read"}`)
 	c.do(200, "POST /acl/check", `{"token":"app","resource":"keys","name":"app/a","level":"write"}`)
+	c.do(200, "PUT /acl/tokens/app", `{"policies":["app"]}`, "Idempotency-Key", "update")
 	secret := c.do(200, "POST /acl/tokens/app/rotate", "").String("secret")
 	anonymous := c.on(c.server, "")
 	anonymous.do(200, "GET /acl/self", "", "X-Konsul-Token", secret)

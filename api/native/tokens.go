@@ -29,6 +29,7 @@ func (h tokenHandlers) routes() []api.Route {
 		{Method: http.MethodGet, Pattern: "/acl/tokens", Serve: h.list, Permission: read},
 		{Method: http.MethodPost, Pattern: "/acl/tokens", Serve: h.create, Permission: write},
 		{Method: http.MethodGet, Pattern: "/acl/tokens/{id}", Serve: h.get, Permission: read},
+		{Method: http.MethodPut, Pattern: "/acl/tokens/{id}", Serve: h.update, Permission: write},
 		{Method: http.MethodDelete, Pattern: "/acl/tokens/{id}", Serve: h.delete, Permission: write},
 		{Method: http.MethodPost, Pattern: "/acl/tokens/{id}/rotate", Serve: h.rotate, Permission: write},
 	}
@@ -99,6 +100,16 @@ func (h tokenHandlers) get(r *api.Request) error {
 		return err
 	}
 	token, err := h.tokens.Get(r.Context(), r.Caller(), id)
+	return respondPrivate(r, http.StatusOK, token, err)
+}
+
+func (h tokenHandlers) update(r *api.Request) error {
+	var in wire.TokenUpdate
+	id, err := pathParam(r, "id")
+	if err := cmp.Or(err, readAdmin(r, &in)); err != nil {
+		return err
+	}
+	token, err := h.tokens.Update(r.Context(), r.Caller(), id, in)
 	return respondPrivate(r, http.StatusOK, token, err)
 }
 

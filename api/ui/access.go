@@ -10,8 +10,10 @@ import (
 	"github.com/neogan74/konsul/api/internal/jsonbody"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/api/service/tokens"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/security/consulrules"
 )
 
 func accessPage(c *call) error {
@@ -56,20 +58,35 @@ func checkAccess(c *call) error {
 }
 
 func setPolicy(c *call) error {
-	text, err := decode(c.get("rules"), "json")
+	policy, err := policyOf(c)
 	if err != nil {
 		return err
 	}
 	name := c.get("name")
-	policy := wire.PolicyRequest{Description: c.get("description"), Rules: new(wire.Rules)}
-	if err := jsonbody.Unmarshal(text, maxForm, policy.Rules); err != nil {
-		return err
-	}
 	if replacesUnseen(c, name, policy) {
 		return apierror.BadRequest("policy %q exists in a version that this form does not show: copy your input and reload the page", name)
 	}
-	_, err = c.ui.svc.Tokens.SetPolicy(c.Context(), c.Caller(), name, policy)
-	return c.done(err, "/ui/access", "The policy is saved.")
+	saved, err := c.ui.svc.Tokens.SetPolicy(c.Context(), c.Caller(), name, policy)
+	message := "The policy is saved."
+	if len(saved.Warnings) > 0 {
+		message += " It allows less than in Consul: " + strings.Join(saved.Warnings, "; ") + "."
+	}
+	return c.done(err, "/ui/access", message)
+}
+
+// policyOf returns the policy in the form, whose rules are Konsul's or Consul's.
+func policyOf(c *call) (wire.PolicyRequest, error) {
+	policy := wire.PolicyRequest{Description: c.get("description")}
+	if consulrules.Recognize(c.get("rules")) {
+		policy.ConsulRules = c.get("rules")
+		return policy, nil
+	}
+	text, err := decode(c.get("rules"), "json")
+	if err != nil {
+		return policy, err
+	}
+	policy.Rules = new(wire.Rules)
+	return policy, jsonbody.Unmarshal(text, maxForm, policy.Rules)
 }
 
 // replacesUnseen reports whether the form would replace a version of a policy that the user has not
@@ -79,7 +96,8 @@ func replacesUnseen(c *call, name string, want wire.PolicyRequest) bool {
 	if err != nil || strconv.FormatUint(have.ModifyIndex, 10) == c.get("cas") {
 		return false
 	}
-	return !reflect.DeepEqual(have.Rules, *want.Rules) || have.Description != want.Description
+	rules, _, _ := tokens.RulesOf(want) // invalid rules differ from the stored ones
+	return !reflect.DeepEqual(have.Rules, rules) || have.Description != want.Description
 }
 
 func createToken(c *call) error {

@@ -49,7 +49,7 @@ func servicesPage(c *call) error {
 	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, func(name string) serviceRow {
 		s := v.Service(name)
 		t := failing[name]
-		t.Total = s.Instances
+		t.Total = v.Count(name)
 		return serviceRow{s.Name, t}
 	})})
 }
@@ -78,7 +78,7 @@ func servicePage(c *call) error {
 	if err := v.Exists(name); err != nil {
 		return err
 	}
-	d := newCatalogPage(c, v).instances(v.NotPassing(name), v.Instances(name), v.Service(name).Instances)
+	d := newCatalogPage(c, v).instances(v.NotPassing(name), v.Instances(name), v.Count(name))
 	return c.page("service", quote(name), d)
 }
 

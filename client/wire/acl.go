@@ -15,12 +15,15 @@ func (l *Level) UnmarshalText(text []byte) error {
 }
 
 // Rules say what a policy allows. Everything without a rule is denied. A name that ends in "/", or
-// is empty, is a prefix. Any other name is exact, and so is one after "key:". The most specific
-// rule decides. There are no wildcards: a name with "*" or "?" needs "key:".
+// is empty, is a prefix, and so is one after "prefix:". Any other name is exact, and so is one
+// after "key:". The most specific rule decides. There are no wildcards.
 type Rules struct {
 	Keys     map[string]Level `json:"keys,omitempty"`
 	Services map[string]Level `json:"services,omitempty"`
-	Hosts    map[string]Level `json:"hosts,omitempty"` // write: running the host agent
+	Events   map[string]Level `json:"events,omitempty"`
+	Agents   map[string]Level `json:"agents,omitempty"` // read: /v1/agent/self; write: reload, leave
+	Nodes    map[string]Level `json:"nodes,omitempty"`  // limits discovery to these nodes
+	Hosts    map[string]Level `json:"hosts,omitempty"`  // write: running the host agent
 	Sessions Level            `json:"sessions,omitempty"`
 	Checks   Level            `json:"checks,omitempty"`  // nodes, and checks of any address
 	Cluster  Level            `json:"cluster,omitempty"` // members and maintenance
@@ -36,13 +39,17 @@ type Policy struct {
 	// BuiltIn is set for a policy that always exists and cannot be changed.
 	BuiltIn     bool   `json:"built_in,omitzero"`
 	ModifyIndex uint64 `json:"modify_index"`
+	// Warnings name the ConsulRules that allow less than in Consul. They are not stored.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // PolicyRequest is the body of PUT /acl/policies/{name}.
 type PolicyRequest struct {
 	Description string `json:"description,omitzero"`
-	// Rules must not be nil.
-	Rules *Rules `json:"rules"`
+	// Either Rules or ConsulRules must be set.
+	Rules *Rules `json:"rules,omitzero"`
+	// ConsulRules is the text of a policy of Consul, in HCL or JSON. Its translation is stored.
+	ConsulRules string `json:"consul_rules,omitzero"`
 }
 
 // PolicyList is the response to GET /acl/policies.
@@ -71,6 +78,15 @@ type TokenRequest struct {
 	Policies    []string `json:"policies,omitzero"`
 	// ExpiresIn is the lifetime, such as "24h"; "" = unlimited.
 	ExpiresIn string `json:"expires_in,omitzero"`
+	// SecretSHA256 is the hash of an existing secret, in hexadecimal; "" = the node makes a secret.
+	SecretSHA256 string `json:"secret_sha256,omitzero"`
+}
+
+// TokenUpdate is the body of PUT /acl/tokens/{id}.
+type TokenUpdate struct {
+	Description string `json:"description,omitzero"`
+	// Policies must not be nil.
+	Policies []string `json:"policies"`
 }
 
 // TokenList is the response to GET /acl/tokens.
@@ -95,8 +111,7 @@ type ACLDeleted struct {
 type AccessCheck struct {
 	// Token is the id of a token; "" = the request's own.
 	Token string `json:"token,omitzero"`
-	// Resource is keys, services, hosts, sessions, checks, cluster, data or acl. Name is for the
-	// first three.
+	// Resource is the JSON name of a field of Rules. Name is for those that are maps.
 	Resource string `json:"resource"`
 	Name     string `json:"name,omitzero"`
 	Level    Level  `json:"level"`

@@ -134,9 +134,9 @@ func (a *Admin) engineReads() bool {
 }
 
 // Raft returns this node's part of the health report, without the failure tolerance. It sends no
-// request to another node. It needs cluster: read.
+// request to another node. It needs read access to an agent.
 func (a *Admin) Raft(c *request.Caller) (wire.RaftHealth, error) {
-	if err := request.Require(c, permission.On(acl.Cluster, acl.Read)); err != nil {
+	if err := request.Check(c, permission.OnEach(acl.Read, acl.Agents)); err != nil {
 		return wire.RaftHealth{}, err
 	}
 	return a.raftHealth(), nil

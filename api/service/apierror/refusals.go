@@ -2,6 +2,7 @@ package apierror
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -114,9 +115,12 @@ func lockDelay(res *command.Result) *Error {
 func refusedACL(change *command.Acl, res *command.Result) error {
 	switch res.Code {
 	case command.Result_ACL_EXISTS:
+		if res.Name != change.Id {
+			return &Error{Code: "exists", Text: fmt.Sprintf("token %s has this secret already", res.Name)}
+		}
 		return &Error{Code: "exists", Text: fmt.Sprintf("there is a token %s", res.Name)}
 	case command.Result_ACL_NOT_FOUND:
-		if change.Step == command.Acl_DELETE_TOKEN || change.Step == command.Acl_ROTATE_TOKEN {
+		if change.Step != command.Acl_DELETE_POLICY && !slices.Contains(change.Policies, res.Name) {
 			return NoToken(res.Name)
 		}
 		return NoPolicy(res.Name)

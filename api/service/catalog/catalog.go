@@ -19,7 +19,10 @@ import (
 
 // Catalog has the services, checks and nodes that a caller may read, all at one index. Its
 // methods are those of registry.State. Other readers share the records, so they must not be
-// modified. Nodes have no names in rules: the permission of the route decides on them.
+// modified.
+//
+// The permission of the route decides whether a response may describe nodes. Only for a token that
+// is limited to some nodes does the catalog omit the others, together with their instances.
 type Catalog struct {
 	state *registry.State
 	index uint64
@@ -29,6 +32,7 @@ type Catalog struct {
 	// level is the level that a service needs: acl.List if only names are sent.
 	level     acl.Level
 	responder *request.Caller // the caller that responds from it; nil = none
+	agent     string          // see ShowAgent
 }
 
 // Open is Backend.Read for the registry. The caller must close the result.
@@ -91,9 +95,41 @@ func (v *Catalog) shows(service string) bool {
 	return v.reader.Identity().AllowsName(acl.Services, []byte(service), v.level)
 }
 
+// ShowsNode reports whether the caller may read the node with an id, and the checks of that node.
+func (v *Catalog) ShowsNode(id string) bool {
+	who := v.reader.Identity()
+	return who.Allows(acl.Checks, acl.Read) || who.AllowsName(acl.Nodes, []byte(v.state.Node(id).Name), acl.Read)
+}
+
+// ShowAgent makes v show the instances on the caller's agent, even if it may not read that node. A
+// program must see its own registration with only the permission for its service.
+func (v *Catalog) ShowAgent(id string) { v.agent = id }
+
+// hides reports whether the caller finds neither the node with an id nor its instances.
+func (v *Catalog) hides(node string) bool {
+	isAgent := v.agent != "" && keys.SameName(node, v.agent)
+	return v.reader.Identity().HidesNodes() && !isAgent && !v.ShowsNode(node)
+}
+
+func (v *Catalog) showsInstance(in registry.Instance) bool {
+	return in.Service != nil && v.shows(in.Name) && !v.hides(in.Node)
+}
+
 // visible omits the instances that the caller may not read.
 func (v *Catalog) visible(all iter.Seq[registry.Instance]) iter.Seq[registry.Instance] {
-	return seq.Where(all, func(in registry.Instance) bool { return v.shows(in.Name) })
+	return seq.Where(all, v.showsInstance)
+}
+
+// onVisibleNodes is visible for the instances of a service that the caller may read.
+func (v *Catalog) onVisibleNodes(all iter.Seq[registry.Instance]) iter.Seq[registry.Instance] {
+	if !v.reader.Identity().HidesNodes() {
+		return all
+	}
+	return v.visible(all)
+}
+
+func (v *Catalog) visibleNodes(all iter.Seq[*record.Node]) iter.Seq[*record.Node] {
+	return seq.Where(all, func(n *record.Node) bool { return !v.hides(n.Id) })
 }
 
 func none[T any](func(T) bool) {}
@@ -103,15 +139,15 @@ func (v *Catalog) Instances(name string) iter.Seq[registry.Instance] {
 	if !v.shows(name) {
 		return none
 	}
-	return v.state.Instances(name)
+	return v.onVisibleNodes(v.state.Instances(name))
 }
 
 // Instance returns an instance by its id. Its field Service is nil if there is none.
 func (v *Catalog) Instance(name, id string) registry.Instance {
-	if !v.shows(name) {
-		return registry.Instance{}
+	if in := v.state.Instance(name, id); v.showsInstance(in) {
+		return in
 	}
-	return v.state.Instance(name, id)
+	return registry.Instance{}
 }
 
 // Shuffled returns the instances of a service in random order.
@@ -119,15 +155,27 @@ func (v *Catalog) Shuffled(name string) iter.Seq[registry.Instance] {
 	if !v.shows(name) {
 		return none
 	}
-	return v.state.Shuffled(name)
+	return v.onVisibleNodes(v.state.Shuffled(name))
 }
 
-// Service returns the summary of a service. It is zero if the service has no instance.
+// Service returns the summary of a service. It is zero if the service has no instance. It also
+// counts the instances on hidden nodes; Count does not.
 func (v *Catalog) Service(name string) registry.Service {
 	if !v.shows(name) {
 		return registry.Service{}
 	}
 	return v.state.Service(name)
+}
+
+// Count returns the number of instances that Instances returns.
+func (v *Catalog) Count(name string) (n int) {
+	if !v.reader.Identity().HidesNodes() {
+		return v.Service(name).Instances
+	}
+	for range v.Instances(name) {
+		n++
+	}
+	return n
 }
 
 // Services returns the services, ordered by their names in lower case. It skips each run of hidden
@@ -153,7 +201,7 @@ func (v *Catalog) Services() iter.Seq[registry.Service] {
 func (v *Catalog) All() iter.Seq[registry.Instance] {
 	return func(yield func(registry.Instance) bool) {
 		for s := range v.Services() {
-			for in := range v.state.Instances(s.Name) {
+			for in := range v.Instances(s.Name) {
 				if !yield(in) {
 					return
 				}
@@ -172,10 +220,7 @@ func (v *Catalog) Tags(name string) []string {
 
 // MemberInstances returns the instances of registry.MemberService, which are not stored.
 func (v *Catalog) MemberInstances() []registry.Instance {
-	if !v.shows(registry.MemberService) {
-		return nil
-	}
-	return v.state.MemberInstances()
+	return slices.Collect(v.visible(slices.Values(v.state.MemberInstances())))
 }
 
 // Failing returns the instances with a check of their own that does not pass, ordered by service
@@ -195,6 +240,9 @@ func (v *Catalog) NotPassingOn(node string) iter.Seq[registry.Instance] {
 
 // CountOn returns the number of instances on a node.
 func (v *Catalog) CountOn(node string) (n int) {
+	if v.hides(node) {
+		return 0
+	}
 	if v.reader.Identity().AllowsBelow(acl.Services, nil, v.level) {
 		return v.state.CountOn(node)
 	}
@@ -208,6 +256,9 @@ func (v *Catalog) CountOn(node string) (n int) {
 
 // InstancesOn returns the instances that are registered on a node, ordered by service and id.
 func (v *Catalog) InstancesOn(node string) iter.Seq[registry.Instance] {
+	if v.hides(node) {
+		return none
+	}
 	return func(yield func(registry.Instance) bool) {
 		for name := range v.state.ServicesOn(node) {
 			if !v.shows(name) {
@@ -239,7 +290,7 @@ func (v *Catalog) LocalInstances(node string) iter.Seq[registry.Instance] {
 // LocalInstance returns the instance with a node-local id. Its field Service is nil if there is
 // none.
 func (v *Catalog) LocalInstance(node, id string) registry.Instance {
-	if in := v.state.LocalInstance(node, id); in.Service != nil && v.shows(in.Name) {
+	if in := v.state.LocalInstance(node, id); v.showsInstance(in) {
 		return in
 	}
 	return registry.Instance{}
@@ -251,15 +302,21 @@ func (v *Catalog) Contested(node, id string) bool { return v.state.Contested(nod
 
 // NodeChecks returns the checks of a node, or of all nodes for "", with the ids of their nodes.
 func (v *Catalog) NodeChecks(node string) iter.Seq2[string, *record.Check] {
-	if !v.reader.Identity().Allows(acl.Checks, acl.Read) {
-		return func(func(string, *record.Check) bool) {}
+	return func(yield func(string, *record.Check) bool) {
+		if node != "" && !v.ShowsNode(node) {
+			return
+		}
+		for id, check := range v.state.NodeChecks(node) {
+			if v.ShowsNode(id) && !yield(id, check) {
+				return
+			}
+		}
 	}
-	return v.state.NodeChecks(node)
 }
 
 // FailingNodeChecks returns the checks of a node that do not pass, ordered by id.
 func (v *Catalog) FailingNodeChecks(node string) iter.Seq[*record.Check] {
-	if !v.reader.Identity().Allows(acl.Checks, acl.Read) {
+	if !v.ShowsNode(node) {
 		return none
 	}
 	return v.state.FailingNodeChecks(node)
@@ -267,21 +324,22 @@ func (v *Catalog) FailingNodeChecks(node string) iter.Seq[*record.Check] {
 
 // InheritedChecks returns the checks of a node that count for the instances which depend on it.
 func (v *Catalog) InheritedChecks(node string) []*record.Check {
-	if !v.reader.Identity().Allows(acl.Checks, acl.Read) {
+	if !v.ShowsNode(node) {
 		return nil
 	}
 	return v.state.InheritedChecks(node)
 }
 
-// ShowsNodes reports whether a response without a permission of its own may name and describe
-// nodes.
-func (v *Catalog) ShowsNodes() bool { return v.reader.Identity().Allows(acl.Checks, acl.Read) }
-
 // Node returns the node with an id, or a placeholder; see record.Node.Registered.
 func (v *Catalog) Node(id string) *record.Node { return v.state.Node(id) }
 
 // NodeNamed returns the node with a name or a UUID; nil if there is none.
-func (v *Catalog) NodeNamed(name string) *record.Node { return v.state.NodeNamed(name) }
+func (v *Catalog) NodeNamed(name string) *record.Node {
+	if n := v.state.NodeNamed(name); n != nil && !v.hides(n.Id) {
+		return n
+	}
+	return nil
+}
 
 // HasHostAgent reports whether a host agent has registered a node.
 func (v *Catalog) HasHostAgent(id string) bool { return v.state.HostLease(id) != nil }
@@ -290,16 +348,20 @@ func (v *Catalog) HasHostAgent(id string) bool { return v.state.HostLease(id) !=
 func (v *Catalog) NodeStatus(id string) record.Status { return v.state.NodeStatus(id) }
 
 // Nodes returns all nodes, ordered by name.
-func (v *Catalog) Nodes() iter.Seq[*record.Node] { return v.state.Nodes() }
+func (v *Catalog) Nodes() iter.Seq[*record.Node] { return v.visibleNodes(v.state.Nodes()) }
 
 // Members returns the members and former members of the cluster, ordered by id.
-func (v *Catalog) Members() iter.Seq[*record.Node] { return v.state.Members() }
+func (v *Catalog) Members() iter.Seq[*record.Node] { return v.visibleNodes(v.state.Members()) }
 
 // FailingNodes returns the nodes with a check that does not pass, ordered by id.
-func (v *Catalog) FailingNodes() iter.Seq[*record.Node] { return v.state.FailingNodes() }
+func (v *Catalog) FailingNodes() iter.Seq[*record.Node] {
+	return v.visibleNodes(v.state.FailingNodes())
+}
 
 // HasDomain reports whether the name of a node ends in a dot and domain.
-func (v *Catalog) HasDomain(domain string) bool { return v.state.HasDomain(domain) }
+func (v *Catalog) HasDomain(domain string) bool {
+	return v.reader.Identity().AllowsAny(acl.Nodes, nil, acl.Read) && v.state.HasDomain(domain)
+}
 
 // version returns the version of a scope. Its index omits the changes of hidden services, so that a
 // response does not show that they have changed.

@@ -353,7 +353,7 @@ func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *re
 
 // Hosts returns the nodes of host agents, and whether each is alive.
 func (v *Catalog) Hosts(yield func(n *record.Node, alive bool) bool) {
-	for n := range v.state.Nodes() {
+	for n := range v.Nodes() {
 		if v.state.HostLease(n.Id) != nil && !yield(n, alive(v.state, n)) {
 			return
 		}

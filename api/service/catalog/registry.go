@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -53,6 +54,21 @@ func NewAgentRegistry(b *request.Backend, agent Agent) *Registry {
 // member for a caller on its machine. For all others it is record.SharedNode, so that any member
 // can serve their next request. On a host agent it is the host.
 func (r *Registry) AgentOf(c *request.Caller) string { return r.store.agentOf(c) }
+
+// RequireAgent returns an error unless the caller has a level on this server or host agent, which
+// rules know by the name of its node.
+func (r *Registry) RequireAgent(ctx context.Context, c *request.Caller, level acl.Level) error {
+	// A server without the cluster's state has no name, and must still show its metrics.
+	if c.Allows(permission.OnAll(acl.Agents, level)) {
+		return nil
+	}
+	v, err := r.store.openNewest(ctx, c, false)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return request.Require(c, permission.OnAgent(v.Node(r.backend.NodeID()).Name, level))
+}
 
 // MaxRegistrationBody bounds a registration in JSON, in bytes. JSON can be six times as large as
 // its contents.

@@ -15,10 +15,10 @@ import (
 // MaxEventPayload bounds the payload of a user event, in bytes.
 const MaxEventPayload = command.MaxEventPayload
 
-// FireEvent stores a user event, and sets its id. It needs write access to the service that has the
-// event's name. The event is committed when FireEvent returns.
+// FireEvent stores a user event, and sets its id. It needs write access to the events with its
+// name. The event is committed when FireEvent returns.
 func (r *Registry) FireEvent(ctx context.Context, c *request.Caller, e *record.UserEvent) error {
-	if err := request.Require(c, permission.OnService(e.Name, acl.Write)); err != nil {
+	if err := request.Require(c, permission.OnEvent(e.Name, acl.Write)); err != nil {
 		return err
 	}
 	e.Id = newID(c, "event")
@@ -30,7 +30,7 @@ func (r *Registry) FireEvent(ctx context.Context, c *request.Caller, e *record.U
 }
 
 // Events returns the stored user events, the oldest first, and the index of the read. It omits an
-// event unless the caller may read the service that has the event's name.
+// event unless the caller may read the events with its name.
 func (r *Registry) Events(ctx context.Context, c *request.Caller, o request.ReadOptions) ([]*record.UserEvent, uint64, error) {
 	v, _, err := r.backend.Read(ctx, c, o, fsm.Filter{UserEvents: true})
 	if err != nil {
@@ -38,6 +38,6 @@ func (r *Registry) Events(ctx context.Context, c *request.Caller, o request.Read
 	}
 	defer v.Close()
 	all, err := v.UserEvents()
-	hidden := func(e *record.UserEvent) bool { return !c.Allows(permission.OnService(e.Name, acl.Read)) }
+	hidden := func(e *record.UserEvent) bool { return !c.Allows(permission.OnEvent(e.Name, acl.Read)) }
 	return slices.DeleteFunc(all, hidden), v.Index(), err
 }

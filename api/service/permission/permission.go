@@ -87,6 +87,10 @@ func (p *Permission) Named() bool { return p.scope == one }
 // About reports whether the first resource of p is r.
 func (p *Permission) About(r acl.Resource) bool { return len(p.of) > 0 && p.of[0] == r }
 
+// AboutProcesses reports whether p is for observing or managing servers and agents, and not for
+// their data.
+func (p *Permission) AboutProcesses() bool { return p.About(acl.Cluster) || p.About(acl.Agents) }
+
 // Resource returns the first resource of p, which must not be Open or AnyToken.
 func (p *Permission) Resource() acl.Resource { return p.of[0] }
 
@@ -160,6 +164,16 @@ func Refuse(who *acl.Identity, needed string) *apierror.Error {
 // OnService is the permission for one service.
 func OnService(name string, l acl.Level) Permission {
 	return OnNamed(acl.Services, l).For([]byte(name))
+}
+
+// OnEvent is the permission for the user events with a name.
+func OnEvent(name string, l acl.Level) Permission {
+	return OnNamed(acl.Events, l).For([]byte(name))
+}
+
+// OnAgent is the permission for the server or host agent whose node has a name.
+func OnAgent(name string, l acl.Level) Permission {
+	return OnNamed(acl.Agents, l).For([]byte(name))
 }
 
 // OnChecksOf is the permission for the checks of a service, or for those of nodes if name is empty.

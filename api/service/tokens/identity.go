@@ -75,7 +75,7 @@ func parsePermission(in wire.AccessCheck) (permission.Permission, error) {
 	case err != nil:
 		return permission.Permission{}, apierror.BadRequest("%s", err)
 	case resource.Named() != (in.Name != ""):
-		return permission.Permission{}, apierror.BadRequest("keys, services and hosts need a name, and the other resources have none")
+		return permission.Permission{}, apierror.BadRequest("keys, services, events, agents, nodes and hosts need a name, and the other resources have none")
 	case resource.Named():
 		return permission.OnNamed(resource, level).For([]byte(in.Name)), nil
 	}

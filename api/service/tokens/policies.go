@@ -1,6 +1,7 @@
 package tokens
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/security/acl"
+	"github.com/neogan74/konsul/internal/security/consulrules"
 )
 
 // Policies returns the built-in policies, and then the others by name. It needs acl: read.
@@ -47,10 +49,11 @@ func (t *Tokens) Policy(ctx context.Context, c *request.Caller, name string) (wi
 // SetPolicy creates or replaces a policy that is not built in. Its tokens get the new rules at
 // once. It needs acl: write. Errors: limit_reached, too_large.
 func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, in wire.PolicyRequest) (wire.Policy, error) {
-	if in.Rules == nil {
-		return wire.Policy{}, apierror.BadRequest(`rules are missing, such as {"keys":{"app/":"write"}}`)
+	parsed, warnings, err := RulesOf(in)
+	if err != nil {
+		return wire.Policy{}, err
 	}
-	rules, err := json.Marshal(in.Rules, json.Deterministic(true)) // the validation of the command checks the levels
+	rules, err := json.Marshal(parsed, json.Deterministic(true)) // the validation of the command checks the levels
 	if err != nil {
 		return wire.Policy{}, fmt.Errorf("encoding rules: %w", err)
 	}
@@ -59,7 +62,25 @@ func (t *Tokens) SetPolicy(ctx context.Context, c *request.Caller, name string, 
 	if err != nil {
 		return wire.Policy{}, err
 	}
-	return wire.Policy{Name: name, Description: in.Description, Rules: *in.Rules, ModifyIndex: res.Index}, nil
+	return wire.Policy{Name: name, Description: in.Description, Rules: parsed, Warnings: warnings, ModifyIndex: res.Index}, nil
+}
+
+// RulesOf returns the rules that a request would store, and the warnings of their translation from
+// Consul's language.
+func RulesOf(in wire.PolicyRequest) (rules wire.Rules, warnings []string, err error) {
+	switch {
+	case in.Rules == nil && in.ConsulRules == "":
+		return rules, nil, apierror.BadRequest(`rules are missing, such as {"keys":{"app/":"write"}}`)
+	case in.ConsulRules == "":
+		return *in.Rules, nil, nil
+	case in.Rules != nil:
+		return rules, nil, apierror.BadRequest("send either rules or consul_rules, not both")
+	}
+	policy, err := consulrules.Translate("rules", in.ConsulRules)
+	if err := cmp.Or(err, policy.Mistake); err != nil {
+		return rules, nil, apierror.BadRequest("%s", err)
+	}
+	return describeRules(policy.Rules), policy.Warnings, nil
 }
 
 // DeletePolicy deletes a policy. It needs acl: write. Errors: policy_not_found, policy_in_use.
@@ -75,7 +96,8 @@ func describePolicy(p *acl.Policy) wire.Policy {
 
 func describeRules(r acl.Rules) wire.Rules {
 	return wire.Rules{
-		Keys: describeLevels(r.Keys), Services: describeLevels(r.Services), Hosts: describeLevels(r.Hosts),
+		Keys: describeLevels(r.Keys), Services: describeLevels(r.Services), Events: describeLevels(r.Events),
+		Agents: describeLevels(r.Agents), Nodes: describeLevels(r.Nodes), Hosts: describeLevels(r.Hosts),
 		Sessions: describeLevel(r.Sessions), Checks: describeLevel(r.Checks), Cluster: describeLevel(r.Cluster),
 		Data: describeLevel(r.Data), ACL: describeLevel(r.ACL),
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"maps"
 	"slices"
@@ -57,12 +58,25 @@ func (t *Tokens) Create(ctx context.Context, c *request.Caller, in wire.TokenReq
 	}
 	id := cmp.Or(in.ID, newTokenID())
 	ttl, err := parseLifetime(in.ExpiresIn)
-	if err := cmp.Or(apierror.CheckName("id", id), err); err != nil {
+	hash, hashErr := parseHash(in.SecretSHA256)
+	if err := cmp.Or(apierror.CheckName("id", id), err, hashErr); err != nil {
 		return wire.Token{}, err
 	}
 	return t.create(ctx, c, &command.Acl{
-		Step: command.Acl_CREATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies, Ttl: int64(ttl),
+		Step: command.Acl_CREATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies, Ttl: int64(ttl), Sha256: hash,
 	})
+}
+
+// parseHash returns nil for "".
+func parseHash(text string) ([]byte, error) {
+	if text == "" {
+		return nil, nil
+	}
+	hash, err := hex.DecodeString(text)
+	if err != nil || len(hash) != sha256.Size {
+		return nil, apierror.BadRequest("secret_sha256 must be the SHA-256 of the secret, in 64 hexadecimal digits")
+	}
+	return hash, nil
 }
 
 func newTokenID() string {
@@ -84,7 +98,7 @@ func parseLifetime(text string) (time.Duration, error) {
 }
 
 func (t *Tokens) create(ctx context.Context, c *request.Caller, change *command.Acl) (wire.Token, error) {
-	secret, index, err := applyNewSecret(ctx, c, change)
+	secret, index, err := applyWithSecret(ctx, c, change)
 	if err != nil {
 		return wire.Token{}, err
 	}
@@ -98,19 +112,43 @@ func (t *Tokens) create(ctx context.Context, c *request.Caller, change *command.
 	return token, nil
 }
 
-// applyNewSecret applies a change with the hash of a new secret.
-func applyNewSecret(ctx context.Context, c *request.Caller, change *command.Acl) (secret string, index uint64, err error) {
+// applyWithSecret applies a change. If that has no hash yet, it makes a secret and returns it.
+func applyWithSecret(ctx context.Context, c *request.Caller, change *command.Acl) (secret string, index uint64, err error) {
 	if c.IdempotencyKey != "" {
 		return "", 0, apierror.BadRequest("a secret is shown once, so this request has no Idempotency-Key: " +
 			"if the response is lost, delete the token and create another one")
 	}
-	secret, hash := acl.NewSecret()
-	change.Sha256 = hash[:]
+	if change.Sha256 == nil {
+		var hash [sha256.Size]byte
+		secret, hash = acl.NewSecret()
+		change.Sha256 = hash[:]
+	}
 	res, err := request.Apply(ctx, c, command.Type_TYPE_ACL, change)
 	if err != nil {
 		return "", 0, err
 	}
 	return secret, res.Index, nil
+}
+
+// Update replaces the description and the policies of a token. Its secret and its expiry stay. It
+// needs acl: write. Errors: token_not_found, policy_not_found.
+func (t *Tokens) Update(ctx context.Context, c *request.Caller, id string, in wire.TokenUpdate) (wire.Token, error) {
+	token, err := t.find(ctx, c, acl.Write, id)
+	if err != nil {
+		return wire.Token{}, err
+	}
+	if in.Policies == nil {
+		return wire.Token{}, apierror.BadRequest("policies are missing; send [] to leave the token without any")
+	}
+	change := &command.Acl{Step: command.Acl_UPDATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies}
+	res, err := request.Apply(ctx, c, command.Type_TYPE_ACL, change)
+	if err != nil {
+		return wire.Token{}, err
+	}
+	token.Description = in.Description
+	token.Policies = in.Policies
+	token.ModifyIndex = res.Index
+	return token, nil
 }
 
 // Rotate replaces the secret of a token. It needs acl: write. Errors: token_not_found.
@@ -119,7 +157,7 @@ func (t *Tokens) Rotate(ctx context.Context, c *request.Caller, id string) (wire
 	if err != nil {
 		return wire.Token{}, err
 	}
-	token.Secret, token.ModifyIndex, err = applyNewSecret(ctx, c, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
+	token.Secret, token.ModifyIndex, err = applyWithSecret(ctx, c, &command.Acl{Step: command.Acl_ROTATE_TOKEN, Id: id})
 	return token, err
 }
 

@@ -21,6 +21,7 @@ func TestOperationsOnTokensNeedATokenEvenWhileTokensAreOff(t *testing.T) {
 	apitest.RefusedOnAnOpenRoute(t, service.Config{}, func(ctx context.Context, s *service.Service, c *service.Caller) map[string]error {
 		return map[string]error{
 			"Create":       apitest.ErrorOf(s.Tokens.Create(ctx, c, wire.TokenRequest{})),
+			"Update":       apitest.ErrorOf(s.Tokens.Update(ctx, c, "a", wire.TokenUpdate{})),
 			"Rotate":       apitest.ErrorOf(s.Tokens.Rotate(ctx, c, "a")),
 			"Get":          apitest.ErrorOf(s.Tokens.Get(ctx, c, "a")),
 			"List":         apitest.ErrorOf(s.Tokens.List(ctx, c)),

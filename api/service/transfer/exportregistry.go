@@ -68,7 +68,11 @@ func (x *Exporter) Services(fn func(n int, instances iter.Seq[*record.Service]) 
 				}
 			}
 		}
-		if err := cmp.Or(fn(service.Instances, all), x.Err()); err != nil {
+		n := x.catalog.Count(service.Name)
+		if n == 0 { // all are on hidden nodes
+			continue
+		}
+		if err := cmp.Or(fn(n, all), x.Err()); err != nil {
 			return err
 		}
 	}

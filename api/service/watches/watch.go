@@ -66,17 +66,27 @@ func (o *Options) filter(c *request.Caller) (fsm.Filter, error) {
 	case Prefix:
 		return fsm.Filter{Prefix: name}, cmp.Or(apierror.CheckPrefix("prefix", name), request.Require(c, permission.OnEach(acl.Read, acl.Keys).For(name)))
 	case Service:
-		return fsm.Filter{Service: o.Name}, request.Require(c, permission.OnNamed(acl.Services, acl.Read).For(name))
+		return fsm.Filter{Service: o.Name}, cmp.Or(request.Require(c, permission.OnService(o.Name, acl.Read)), requireAllNodes(c))
 	default:
-		return fsm.Filter{Services: true}, request.Require(c, permission.OnEach(acl.Read, acl.Services))
+		return fsm.Filter{Services: true}, cmp.Or(request.Require(c, permission.OnEach(acl.Read, acl.Services)), requireAllNodes(c))
 	}
+}
+
+// requireAllNodes refuses a token that finds instances only on some nodes. The events of instances
+// cannot be filtered for it, because they do not have the name of the node.
+func requireAllNodes(c *request.Caller) error {
+	if c.Identity().HidesNodes() {
+		return permission.Refuse(c.Identity(), "for a watch of services, read access to all nodes")
+	}
+	return nil
 }
 
 // Watch is a cursor over the changes that a caller may read. It is not safe for concurrent use.
 type Watch struct {
-	owner *Watches
-	c     *request.Caller
-	sub   request.Subscription
+	owner      *Watches
+	c          *request.Caller
+	sub        request.Subscription
+	ofServices bool
 	// ctx is the long context that derives from request.
 	ctx, request context.Context
 	end          func()
@@ -97,7 +107,7 @@ func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *W
 	if err != nil {
 		return nil, err
 	}
-	w := &Watch{owner: s, c: c, request: ctx}
+	w := &Watch{owner: s, c: c, request: ctx, ofServices: o.Subject == Service || o.Subject == Services}
 	w.complete, err = s.startIndex(ctx, c, o)
 	if err == nil {
 		w.sub, err = s.node.Subscribe(filter, w.complete)
@@ -205,7 +215,12 @@ func (w *Watch) Complete() uint64 { return w.complete }
 
 // Recheck returns an error if the token no longer allows the watch. A surface calls it while it
 // sends many events to a slow client.
-func (w *Watch) Recheck() error { return request.Recheck(w.c) }
+func (w *Watch) Recheck() error {
+	if err := request.Recheck(w.c); err != nil || !w.ofServices {
+		return err
+	}
+	return requireAllNodes(w.c)
+}
 
 // Previous returns an event with the record that an event of Next has replaced or deleted. ok is
 // false if there was none, or if the history no longer has it.

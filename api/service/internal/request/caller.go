@@ -295,7 +295,7 @@ func Recheck(c *Caller) error {
 // isLocalSetup reports whether the request manages a node that is in no cluster, and comes from the
 // node's machine. Such a node has no tokens yet: they come with the cluster's state.
 func (c *Caller) isLocalSetup() bool {
-	manages := c.action.Permission.About(acl.Cluster) || (c.action.Local && !c.action.Writes)
+	manages := c.action.Permission.AboutProcesses() || (c.action.Local && !c.action.Writes)
 	return manages && c.backend.node.Term() == 0 && c.origin.FromThisMachine()
 }
 
@@ -304,8 +304,8 @@ func (c *Caller) isLocalSetup() bool {
 // node serves no data.
 func (c *Caller) mayMonitor() bool {
 	p := &c.action.Permission
-	own := p.About(acl.Cluster) || c.action.Local
-	diagnoses := p.About(acl.Cluster) && c.action.Local
+	own := p.AboutProcesses() || c.action.Local
+	diagnoses := p.AboutProcesses() && c.action.Local
 	return ((own && p.Level() == acl.Read) || diagnoses) && Authenticate(c, c.origin.Secret()) == nil && p.MetBy(c.who)
 }
 
@@ -345,7 +345,7 @@ const (
 // such a request the node always asks the leader.
 func (c *Caller) confirmTokens(ctx context.Context) error {
 	a := c.action
-	administers := a.Writes && (a.Local || a.Permission.About(acl.Cluster))
+	administers := a.Writes && (a.Local || a.Permission.AboutProcesses())
 	if !administers && c.backend.stateAge() < maxStateAge {
 		return nil
 	}
@@ -375,7 +375,7 @@ func (c *Caller) readsOwnState() bool {
 	if a.Local {
 		return true
 	}
-	return a.Permission.Level() <= acl.Read && !a.Writes && (a.Permission.About(acl.Cluster) || c.origin.Stale())
+	return a.Permission.Level() <= acl.Read && !a.Writes && (a.Permission.AboutProcesses() || c.origin.Stale())
 }
 
 // stateAge returns for how long the leader has not confirmed this node's state.

@@ -83,7 +83,7 @@ func (f *follower) Restore(ctx context.Context, src snapshot.Source, o raftstore
 	})
 }
 
-const everything = `{"keys":{"":"write"},"services":{"":"write"},"sessions":"write","checks":"write","cluster":"write","data":"write","acl":"write"}`
+const everything = `{"keys":{"":"write"},"services":{"":"write"},"events":{"":"write"},"sessions":"write","checks":"write","cluster":"write","data":"write","acl":"write"}`
 
 // startFollower returns a follower with a key, a service, and a key that the first session holds.
 func startFollower(t *testing.T) (f *follower, s *apitest.Server, sessions [2]string) {
