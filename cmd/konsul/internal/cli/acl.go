@@ -98,29 +98,33 @@ func aclSelf(f *kvFlags) *cobra.Command {
 	}
 }
 
-// resources are the subjects of rules; the first three have names.
-var resources = []string{"keys", "services", "hosts", "sessions", "checks", "cluster", "data", "acl"}
+// The subjects of rules.
+var (
+	namedResources = []string{"keys", "services", "events", "agents", "nodes", "hosts"}
+	plainResources = []string{"sessions", "checks", "cluster", "data", "acl"}
+)
 
 func aclCheck(f *kvFlags) *cobra.Command {
 	var token string
 	cmd := &cobra.Command{
 		Use:   "check RESOURCE [NAME] LEVEL",
 		Short: "Check whether a token has a permission, and why",
-		Long: "Check whether a token has a permission, and show which rule decides. RESOURCE is one of " + strings.Join(resources, ", ") + ";\n" +
-			"keys, services and hosts have a NAME. LEVEL is list, read or write. Exits with 0 if it is allowed, 1 if not.",
+		Long: "Check whether a token has a permission, and show which rule decides. RESOURCE is one of\n" +
+			strings.Join(namedResources, ", ") + " with a NAME, or one of " + strings.Join(plainResources, ", ") + ".\n" +
+			"LEVEL is list, read or write. Exits with 0 if it is allowed, 1 if not.",
 		Example: "  konsul acl check keys app/config write\n  konsul acl check cluster read --id backup",
 		Args:    args(2, 3),
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 0 {
-				return resources, cobra.ShellCompDirectiveNoFileComp
+				return slices.Concat(namedResources, plainResources), cobra.ShellCompDirectiveNoFileComp
 			}
 			return []string{"list", "read", "write"}, cobra.ShellCompDirectiveNoFileComp
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			check := client.AccessCheck{Token: token, Resource: args[0], Level: client.Level(args[len(args)-1])}
-			named := slices.Contains(resources[:3], check.Resource)
+			named := slices.Contains(namedResources, check.Resource)
 			if named != (len(args) == 3) {
-				return usage(cmd, "NAME is required for keys, services and hosts, and not allowed for other resources")
+				return usage(cmd, "NAME is required for %s, and not allowed for other resources", strings.Join(namedResources, ", "))
 			}
 			if named {
 				check.Name = args[1]
@@ -146,9 +150,9 @@ func aclCheck(f *kvFlags) *cobra.Command {
 }
 
 func tokenCommand(f *kvFlags) *cobra.Command {
-	return group("token", "Create, list, rotate and delete tokens", "Create, list, rotate and delete tokens. Secrets are "+
+	return group("token", "Create, list, update, rotate and delete tokens", "Create, list, update, rotate and delete tokens. Secrets are "+
 		"shown once, when they are created.",
-		tokenCreate(f), tokenList(f), tokenGet(f), tokenRotate(f), tokenDelete(f))
+		tokenCreate(f), tokenList(f), tokenGet(f), tokenUpdate(f), tokenRotate(f), tokenDelete(f))
 }
 
 func tokenCreate(f *kvFlags) *cobra.Command {
@@ -235,13 +239,57 @@ func tokenGet(f *kvFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if f.json {
-					return printJSON(cmd.OutOrStdout(), token)
-				}
-				return printTokens(cmd.OutOrStdout(), []client.Token{token})
+				return f.printToken(cmd, token)
 			})
 		},
 	}
+}
+
+func tokenUpdate(f *kvFlags) *cobra.Command {
+	var policies []string
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "update ID --policy POLICY",
+		Short: "Replace the policies of a token",
+		Long: "Replace the policies of a token. It keeps its secret, so its programs are not interrupted. If no token may\n" +
+			"manage tokens afterwards, the command asks for confirmation; use --yes in scripts.",
+		Example:           "  konsul acl token update web-1 --policy app --policy locks",
+		Args:              args(1, 1),
+		ValidArgsFunction: completeTokens(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(policies) == 0 {
+				return usage(cmd, "--policy is required: name all policies that the token is to have")
+			}
+			id := args[0]
+			what := "acl token update " + readable([]byte(id))
+			if !yes {
+				if err := f.confirmLockout(cmd, what, func(m *managers) { m.setPolicies(id, policies) }); err != nil {
+					return err
+				}
+			}
+			return f.run(cmd, what, func(c *client.Client) error {
+				token, err := c.Token(cmd.Context(), id)
+				if err != nil {
+					return err
+				}
+				token, err = c.UpdateToken(cmd.Context(), id, token.Description, policies)
+				if err != nil {
+					return err
+				}
+				return f.printToken(cmd, token)
+			})
+		},
+	}
+	cmd.Flags().StringSliceVar(&policies, "policy", nil, "a policy of the token; may be repeated")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt, even if no token may manage tokens afterwards")
+	return cmd
+}
+
+func (f *kvFlags) printToken(cmd *cobra.Command, token client.Token) error {
+	if f.json {
+		return printJSON(cmd.OutOrStdout(), token)
+	}
+	return printTokens(cmd.OutOrStdout(), []client.Token{token})
 }
 
 func tokenRotate(f *kvFlags) *cobra.Command {
@@ -278,9 +326,7 @@ func tokenDelete(f *kvFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := "acl token delete " + readable([]byte(args[0]))
 			if !yes {
-				if err := f.confirmLockout(cmd, what, func(m *managers) {
-					m.tokens = slices.DeleteFunc(m.tokens, func(t client.Token) bool { return t.ID == args[0] })
-				}); err != nil {
+				if err := f.confirmLockout(cmd, what, func(m *managers) { m.setPolicies(args[0], nil) }); err != nil {
 					return err
 				}
 			}

@@ -42,12 +42,15 @@ func TestACL(t *testing.T) {
 		"set from YAML": {args: "acl policy set --yes app " + file, asked: "PUT /acl/policies/app", response: "200 " + policy, body: `{"rules":{"keys":{"":"read","app/":"write"},"sessions":"write"}}`, out: "app is set\n"},
 		"set from JSON": {args: "acl policy set --yes app - --description shop", stdin: `{"keys":{"app/":"write"}}`, asked: "PUT /acl/policies/app", response: "200 " + policy,
 			body: `{"description":"shop","rules":{"keys":{"app/":"write"}}}`, out: "app is set\n"},
-		"keys without names":  {args: "acl policy set app -", stdin: "keys: read", code: 2, says: "keys has the wrong form: keys, services and hosts take {NAME: LEVEL}"},
-		"a misspelt resource": {args: "acl policy set app -", stdin: "key: {app/: write}", code: 2, says: `unknown field "key"`},
-		"no rules":            {args: "acl policy set app -", stdin: "", code: 2, says: "no rules"},
-		"get a policy":        {args: "acl policy get app", asked: "GET /acl/policies/app", response: "200 " + policy, out: "keys:\n    \"\": read\n    app/: write\n    key:true: deny\nacl: deny\n"},
-		"list policies":       {args: "acl policy list", asked: "GET /acl/policies", response: `200 {"policies":[{"name":"read-only","built_in":true,"rules":{}}]}`, out: "NAME       BUILT IN  DESCRIPTION\nread-only  yes       \n"},
-		"delete a policy":     {args: "acl policy delete app", asked: "DELETE /acl/policies/app", response: "200 {}", out: "app is deleted\n"},
+		"set from HCL": {args: "acl policy set --yes app -", stdin: `key_prefix "app" { policy = "list" } mesh = "read"`, asked: "PUT /acl/policies/app",
+			response: "200 " + policy, body: `{"rules":{"keys":{"prefix:app":"read"}}}`, out: "app is set\n", says: "warning: mesh"},
+		"a misspelt rule in HCL": {args: "acl policy set app -", stdin: `key_prefx "app" { policy = "deny" }`, code: 2, says: `standard input:1: unknown key "key_prefx"`},
+		"keys without names":     {args: "acl policy set app -", stdin: "keys: read", code: 2, says: "keys has the wrong form: keys, services, events, agents, nodes, hosts take {NAME: LEVEL}"},
+		"a misspelt resource":    {args: "acl policy set app -", stdin: "key: {app/: write}", code: 2, says: `unknown field "key"`},
+		"no rules":               {args: "acl policy set app -", stdin: "", code: 2, says: "no rules"},
+		"get a policy":           {args: "acl policy get app", asked: "GET /acl/policies/app", response: "200 " + policy, out: "keys:\n    \"\": read\n    app/: write\n    key:true: deny\nacl: deny\n"},
+		"list policies":          {args: "acl policy list", asked: "GET /acl/policies", response: `200 {"policies":[{"name":"read-only","built_in":true,"rules":{}}]}`, out: "NAME       BUILT IN  DESCRIPTION\nread-only  yes       \n"},
+		"delete a policy":        {args: "acl policy delete app", asked: "DELETE /acl/policies/app", response: "200 {}", out: "app is deleted\n"},
 		"self": {args: "acl self", asked: "GET /acl/self", response: `200 {"id":"web-1","policies":["app"],"rules":{"app":{"data":"read"}}}`,
 			out: "ID     POLICIES  EXPIRES IN  DESCRIPTION\nweb-1  app       -           \n\n# app\ndata: read\n"},
 		"allowed": {args: "acl check keys app/x write --id web-1", asked: "POST /acl/check", response: `200 {"allowed":true,"because":"app: app/"}`,
@@ -82,6 +85,8 @@ func TestTheLastManagerIsNotDeletedByMistake(t *testing.T) {
 		"one of two":                       {tokens: tokens, args: "token delete root"},
 		"the last":                         {tokens: alone, args: "token delete lead", refused: true},
 		"the last, on purpose":             {tokens: alone, args: "token delete lead --yes"},
+		"the last loses its policy":        {tokens: alone, args: "token update lead --policy app", refused: true},
+		"the last gets another policy":     {tokens: alone, args: "token update lead --policy management"},
 		"another one":                      {tokens: alone, args: "token delete web"},
 		"the policy of one of two":         {tokens: tokens, args: "policy set leads -", stdin: "acl: read"},
 		"the policy of the last":           {tokens: alone, args: "policy set leads -", stdin: "acl: read", refused: true},
@@ -89,6 +94,7 @@ func TestTheLastManagerIsNotDeletedByMistake(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, map[string]string{"GET /acl/tokens": c.tokens, "GET /acl/policies": policies, "PUT /acl/policies/leads": "200 " + policy,
+				"GET /acl/tokens/lead": "200 " + listed, "PUT /acl/tokens/lead": "200 " + listed,
 				"DELETE /acl/tokens/root": "200 {}", "DELETE /acl/tokens/lead": "200 {}", "DELETE /acl/tokens/web": "200 {}"})
 			t.Setenv("KONSUL_HTTP_ADDR", n.URL)
 			o := run(t, c.stdin, strings.Fields("acl "+c.args)...)

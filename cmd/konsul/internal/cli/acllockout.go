@@ -31,6 +31,14 @@ func readManagers(cmd *cobra.Command, c *client.Client) (m managers, err error) 
 	return m, err
 }
 
+func (m *managers) setPolicies(id string, policies []string) {
+	for i := range m.tokens {
+		if m.tokens[i].ID == id {
+			m.tokens[i].Policies = policies
+		}
+	}
+}
+
 // none reports whether no token may manage tokens. Among the policies of a token deny wins.
 func (m *managers) none() bool {
 	return !slices.ContainsFunc(m.tokens, func(t client.Token) bool {

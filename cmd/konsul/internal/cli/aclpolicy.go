@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/security/consulrules"
 )
 
 func policyCommand(f *kvFlags) *cobra.Command {
@@ -30,14 +33,16 @@ func policySet(f *kvFlags) *cobra.Command {
 		Long: "Create or replace a policy by the rules in FILE, in JSON or YAML; - is standard input. Tokens that have the\n" +
 			"policy get the new rules at once. Levels are deny, list (names without values), read and write. Anything\n" +
 			"without a rule is denied. A name that ends in / is a prefix, \"\" is everything, and the most specific rule\n" +
-			"decides. There are no wildcards:\n\n" +
+			"decides. There are no wildcards; write prefix: before any other prefix:\n\n" +
 			"  keys: {app/: write, app/secret/: deny, shared/: read}\n" +
-			"  services: {web: write, \"\": read}\n" +
+			"  services: {web: write, \"prefix:api-\": read}\n" +
 			"  hosts: {app1: write}    # may run the host agent app1\n" +
 			"  sessions: write\n\n" +
 			"sessions, checks (nodes, checks of any host), cluster (members and maintenance), data (backup, restore, import)\n" +
 			"and acl (tokens and policies) have no names. The policy anonymous is for requests without a token,\n" +
 			"and the policy dns for DNS queries.\n\n" +
+			"FILE may also have the rules of a policy of Consul, in HCL or JSON. They are translated, with a warning\n" +
+			"for each rule that allows less than in Consul.\n\n" +
 			"If no token may manage tokens with the new rules, the command asks for confirmation; use --yes in scripts.",
 		Example: "  konsul acl policy set app app.yaml\n  echo 'keys: {app/: read}' | konsul acl policy set app-reader -",
 		Args:    args(2, 2),
@@ -73,7 +78,23 @@ func policySet(f *kvFlags) *cobra.Command {
 // maxRules bounds the file that is read; the cluster stores less.
 const maxRules = 1 << 20
 
-// readRules reads rules in YAML, which is a superset of JSON. An unknown field is an error.
+// translateRules reads rules in Consul's language, and prints the warnings of their translation.
+func translateRules(cmd *cobra.Command, path, text string) (client.Rules, error) {
+	if path == "-" {
+		path = "standard input"
+	}
+	policy, err := consulrules.Translate(path, text)
+	if err := cmp.Or(err, policy.Mistake); err != nil {
+		return client.Rules{}, err
+	}
+	for _, warning := range policy.Warnings {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
+	}
+	return consulcopy.ClientRules(policy.Rules), nil
+}
+
+// readRules reads Consul's rules, or Konsul's in YAML, which is a superset of JSON. An unknown
+// field is an error.
 func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	var rules client.Rules
 	in := cmd.InOrStdin()
@@ -88,6 +109,9 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 	text, err := io.ReadAll(io.LimitReader(in, maxRules))
 	if err != nil {
 		return rules, err
+	}
+	if consulrules.Recognize(string(text)) {
+		return translateRules(cmd, path, string(text))
 	}
 	var tree map[string]any
 	if err := yaml.Unmarshal(text, &tree); err != nil {
@@ -107,8 +131,8 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 		if e := (*json.UnmarshalTypeError)(nil); errors.As(err, &e) {
 			why = e.Field + " has the wrong form"
 		}
-		return rules, fmt.Errorf("rules are invalid: %s: keys, services and hosts take {NAME: LEVEL}; "+
-			"sessions, checks, cluster, data and acl take a level", why)
+		return rules, fmt.Errorf("rules are invalid: %s: %s take {NAME: LEVEL}; %s take a level",
+			why, strings.Join(namedResources, ", "), strings.Join(plainResources, ", "))
 	}
 	return rules, nil
 }

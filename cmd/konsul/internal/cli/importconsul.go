@@ -27,14 +27,15 @@ const (
 
 // consulImport has the flags of `konsul import --from-consul`.
 type consulImport struct {
-	address, state string
-	delete         bool
+	address, state  string
+	delete, withACL bool
 }
 
 func (i *consulImport) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&i.address, "from-consul", "", "copy from the Consul that has its API at this address, in place of a FILE")
 	cmd.Flags().StringVar(&i.state, "state", "", "with --from-consul: state file that records the copied keys, so that "+
 		"the next import copies only changes")
+	cmd.Flags().BoolVar(&i.withACL, "with-acl", false, "with --from-consul: also copy the policies, and the tokens with their secrets")
 	cmd.Flags().BoolVar(&i.delete, "delete", false, "with --state: also delete the keys and services that an earlier "+
 		"import copied and Consul no longer has")
 }
@@ -50,8 +51,8 @@ func (i *consulImport) args(cmd *cobra.Command, given []string) error {
 		}
 		return nil
 	}
-	if i.state != "" || i.delete {
-		return usage(cmd, "--state and --delete are for --from-consul")
+	if i.state != "" || i.delete || i.withACL {
+		return usage(cmd, "--with-acl, --state and --delete are for --from-consul")
 	}
 	return args(1, 1)(cmd, given)
 }
@@ -95,6 +96,7 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 	return f.stream(cmd, "import from "+from.Address.Host, func(c *client.Client) error {
 		line := newProgressLine(cmd.ErrOrStderr())
 		o.Delete = i.delete
+		o.WithACL = i.withACL
 		catalog, err := f.catalog(c)
 		if err != nil {
 			return err
@@ -106,7 +108,7 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 		if errors.Is(err, context.Canceled) {
 			err = errors.New("interrupted; import again to continue")
 		}
-		if err != nil && report.Keys+report.Unchanged+report.Deleted+report.Refused.Count == 0 {
+		if err != nil && report.Keys+report.Unchanged+report.Deleted+report.Refused.Count+report.Policies.Copied+report.Tokens.Copied == 0 {
 			return err
 		}
 		return errors.Join(err, i.printReport(cmd, f, report, o.DryRun))
@@ -196,7 +198,7 @@ func (i *consulImport) printReport(cmd *cobra.Command, f *kvFlags, r consulcopy.
 			"give a token that may read everything, or copy only some keys with --prefix")
 	}
 	if err == nil && r.Refused.Count > 0 {
-		err = fmt.Errorf("%d keys or services cannot be copied", r.Refused.Count)
+		err = fmt.Errorf("%d entries cannot be copied; the report names them", r.Refused.Count)
 	}
 	return err
 }
@@ -217,6 +219,8 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 	}
 	describeRegistered(&text, would, "instances of services", r.Services)
 	describeRegistered(&text, would, "nodes", r.Nodes)
+	describeACL(&text, would, "policies", r.Policies)
+	describeACL(&text, would, "tokens", r.Tokens)
 	describeLeftBehind(&text, r.LeftBehind)
 	for _, list := range []struct {
 		what string
@@ -224,6 +228,7 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 	}{
 		{"not checked, so more may be left behind", r.Unknown},
 		{"in Consul and not copied, because they have a host agent here", r.Moved},
+		{"differences in the ACLs", r.Differences},
 		{"locked in Consul (locks are not copied)", r.Locked},
 		{"changed here and in Consul since the last import, and left as they are here (--on-conflict overwrite takes Consul's values)", r.Kept},
 		{"cannot be copied", r.Refused},
@@ -256,6 +261,20 @@ func describeRegistered(text *strings.Builder, would, what string, s consulcopy.
 	}
 	if s.Gone > 0 {
 		fmt.Fprintf(text, ", %d are no longer in Consul", s.Gone)
+	}
+	text.WriteByte('\n')
+}
+
+func describeACL(text *strings.Builder, would, what string, s consulcopy.Services) {
+	if s == (consulcopy.Services{}) {
+		return
+	}
+	fmt.Fprintf(text, "%scopied %d %s, %d are unchanged", would, s.Copied, what, s.Unchanged)
+	if s.Deleted > 0 {
+		fmt.Fprintf(text, ", %sdeleted %d", would, s.Deleted)
+	}
+	if s.Gone > 0 {
+		fmt.Fprintf(text, ", %d were deleted in Consul and are still valid here (--delete deletes them)", s.Gone)
 	}
 	text.WriteByte('\n')
 }

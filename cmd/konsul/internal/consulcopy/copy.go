@@ -33,7 +33,7 @@ type Options struct {
 	// Delete also deletes the keys and instances that an earlier pass copied and Consul no longer
 	// has.
 	Delete bool
-	// WithACL means that the ACLs are copied, too, so the report does not list them as left behind.
+	// WithACL also copies the policies, and the tokens with their secrets.
 	WithACL bool
 	// DryRun changes nothing.
 	DryRun bool
@@ -47,8 +47,8 @@ type Options struct {
 	Progress func(done, all uint64)
 }
 
-// Copy copies the keys, and then the services. If it returns an error, the report and the state
-// cover the work up to the error.
+// Copy copies the ACLs, the keys, and then the services. If it returns an error, the report and the
+// state cover the work up to the error.
 func Copy(ctx context.Context, from *Source, to *client.Client, o Options) (Report, error) {
 	c := &copier{from: from, to: to, o: o}
 	var err error
@@ -57,10 +57,13 @@ func Copy(ctx context.Context, from *Source, to *client.Client, o Options) (Repo
 		return c.report, err
 	}
 	c.origin, err = from.identify(ctx, c.last.servers)
+	if err == nil && o.WithACL {
+		err = c.acl(ctx, c.last.acl)
+	}
 	if err != nil {
 		return c.report, errors.Join(err, c.keepAll())
 	}
-	c.state, err = writeState(o.State, o.Cluster, c.origin.servers)
+	c.state, err = writeState(o.State, o.Cluster, c.origin.servers, c.last.acl)
 	if err != nil {
 		return c.report, err
 	}
@@ -269,7 +272,7 @@ func (c *copier) keepAll() (err error) {
 	if !c.last.exists {
 		return nil // the next pass is still the first
 	}
-	c.state, err = writeState(c.o.State, c.o.Cluster, c.last.servers)
+	c.state, err = writeState(c.o.State, c.o.Cluster, c.last.servers, c.last.acl)
 	if err != nil {
 		return err
 	}

@@ -19,12 +19,17 @@ type Report struct {
 	// Kept keys have changed in Konsul since they were copied, and in Consul, too. They keep
 	// Konsul's value.
 	Kept Named `json:"kept"`
-	// Refused keys and services cannot be copied.
+	// Refused keys, services, policies and tokens cannot be copied.
 	Refused Named `json:"refused"`
 	// Services are the instances of services.
 	Services Services `json:"services"`
 	// Nodes are the nodes, with or without instances.
 	Nodes Services `json:"nodes"`
+	// Policies and Tokens count only with Options.WithACL.
+	Policies Services `json:"policies"`
+	Tokens   Services `json:"tokens"`
+	// Differences name the rules and settings of the ACLs that Konsul does not follow exactly.
+	Differences Named `json:"acl_differences"`
 	// Moved nodes of Consul are not copied, because a host agent of Konsul has their name.
 	Moved Named `json:"moved"`
 	// LeftBehind has the other things in Consul that are not copied, by their kind.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 )
 
 // stateFormat is the version of the file.
@@ -22,6 +23,8 @@ type stateHead struct {
 	Cluster string `json:"cluster"`
 	// Servers are the ids of the servers of the Consul that the keys are from.
 	Servers []string `json:"servers,omitempty"`
+	// ACL has the records of the policies and tokens.
+	ACL map[string]copiedACL `json:"acl,omitempty"`
 }
 
 // copied is the record of a key, or of an instance of a service. The keys are in order, and the
@@ -52,13 +55,15 @@ type stateReader struct {
 	// exists is set if there was a previous pass.
 	exists  bool
 	servers []string
+	acl     map[string]copiedACL
 }
 
 func readState(r io.Reader, cluster string) (*stateReader, error) {
+	s := &stateReader{acl: map[string]copiedACL{}}
 	if r == nil {
-		return &stateReader{}, nil
+		return s, nil
 	}
-	s := &stateReader{in: json.NewDecoder(bufio.NewReader(r))}
+	s.in = json.NewDecoder(bufio.NewReader(r))
 	var head stateHead
 	switch err := s.in.Decode(&head); {
 	case errors.Is(err, io.EOF):
@@ -73,6 +78,7 @@ func readState(r io.Reader, cluster string) (*stateReader, error) {
 	}
 	s.exists = true
 	s.servers = head.Servers
+	maps.Copy(s.acl, head.ACL)
 	return s, s.advance()
 }
 
@@ -112,12 +118,12 @@ func (s *stateReader) instances() (all []copiedInstance, err error) {
 // stateWriter writes the records of this pass. Without a writer it does nothing.
 type stateWriter struct{ out *json.Encoder }
 
-func writeState(w io.Writer, cluster string, servers []string) (*stateWriter, error) {
+func writeState(w io.Writer, cluster string, servers []string, acl map[string]copiedACL) (*stateWriter, error) {
 	if w == nil {
 		return &stateWriter{}, nil
 	}
 	s := &stateWriter{json.NewEncoder(w)}
-	return s, s.out.Encode(stateHead{stateFormat, cluster, servers})
+	return s, s.out.Encode(stateHead{stateFormat, cluster, servers, acl})
 }
 
 func (s *stateWriter) add(r *copied) error {
