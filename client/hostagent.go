@@ -16,6 +16,12 @@ func (c *Client) ReloadHostAgent(ctx context.Context) (problems []string, err er
 	return result.Problems, err
 }
 
+// LeaveHostAgent makes the host agent at the client's address leave the catalog and stop. It needs
+// write access to the host.
+func (c *Client) LeaveHostAgent(ctx context.Context) error {
+	return c.controlHostAgent(ctx, "leave", nil)
+}
+
 // controlHostAgent calls an endpoint of /v1/agent, whose errors are plain text. out may be nil.
 func (c *Client) controlHostAgent(ctx context.Context, action string, out any) error {
 	codeOf := map[int]string{http.StatusForbidden: "forbidden", http.StatusNotFound: "not_found", http.StatusInternalServerError: "internal"}

@@ -20,7 +20,7 @@ var commandHints = map[string]string{
 	"status": "cluster status", "info": "cluster status", "endpoint": "cluster status", "endpoint health": "health", "endpoint status": "cluster status",
 	"peers": "cluster peers", "members": "cluster peers", "nodes": "cluster peers", "member": "cluster peers", "member list": "cluster peers", "operator raft": "cluster peers",
 	"member add": "cluster join", "member remove": "cluster leave", "move-leader": "cluster transfer",
-	"join": "cluster join", "leave": "cluster leave", "transfer": "cluster transfer", "server": "agent", "start": "agent",
+	"join": "cluster join", "transfer": "cluster transfer", "server": "agent", "start": "agent",
 	"snapshot": "backup save", "snapshot save": "backup save", "snapshot restore": "backup restore", "snapshot inspect": "backup inspect", "snapshot status": "backup inspect",
 	"cluster save": "backup save", "restore": "backup restore", "backups": "backup list", "save": "backup save", "dump": "export",
 	"services": "service list", "catalog": "service list", "catalog services": "service list", "catalog nodes": "cluster peers",
@@ -44,6 +44,7 @@ var commandHints = map[string]string{
 var absent = map[string]string{
 	"login": "the secret of a token is in a file: name it with --token-file or in KONSUL_TOKEN_FILE",
 	"stop":  "send SIGTERM to the node's process", "shutdown": "send SIGTERM to the node's process",
+	"leave":  "for a host agent, use `konsul host leave`; for a server, `konsul cluster leave`",
 	"reload": "for a host agent, use `konsul host reload`; for a server, send SIGHUP to the node's process: it reads the log level again; other options need a restart",
 }
 

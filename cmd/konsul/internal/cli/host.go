@@ -13,7 +13,7 @@ func hostCommand() *cobra.Command {
 	cmd := group("host", "Control the running agent of a host",
 		"Control a running `konsul host-agent`, by default that of this machine. With tokens, the\n"+
 			"commands need hosts: {NAME: write}, which the agent's own token has.",
-		hostReload(f))
+		hostReload(f), hostLeave(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -48,6 +48,25 @@ func hostReload(f *kvFlags) *cobra.Command {
 					}
 				}
 				return f.done(cmd, map[string]any{"problems": problems}, "reloaded")
+			})
+		},
+	}
+}
+
+func hostLeave(f *kvFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "leave",
+		Short: "Take the host out of the catalog, and stop its agent",
+		Long: "Take the host out of discovery and the catalog, end its sessions, and stop its agent.\n" +
+			"The next start of the agent brings the host back with its registrations.",
+		Example: "  konsul host leave\n  konsul host leave --token-file /etc/konsul/host.token",
+		Args:    args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.onHostAgent(cmd, func(c *client.Client) error {
+				if err := c.LeaveHostAgent(cmd.Context()); err != nil {
+					return err
+				}
+				return f.done(cmd, map[string]any{"left": true}, "the host has left")
 			})
 		},
 	}
