@@ -21,6 +21,7 @@ type request struct {
 	method, target string
 	body           []byte
 	idempotencyKey string
+	secret         string // of the token; "" = none
 	// timeout is how long the client waits; 0 = longer than a node works on a read or a write.
 	timeout time.Duration
 }
@@ -124,6 +125,9 @@ func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadC
 		// With the usual spelling, net/http would repeat the request by itself after a broken
 		// connection, and hide that the outcome of the first attempt is unknown.
 		hr.Header["idempotency-key"] = []string{req.idempotencyKey}
+	}
+	if req.secret != "" {
+		hr.Header.Set("X-Konsul-Token", req.secret)
 	}
 	resp, err := r.http.Do(hr)
 	if err != nil {

@@ -45,7 +45,7 @@ func (r *run) startClients() {
 	for _, step := range []func(*client){
 		(*client).writeKeys, (*client).writeKeys, (*client).writeKeys,
 		(*client).readKeys, (*client).readKeys, (*client).readKeys, (*client).readKeys,
-		(*client).useLocks, (*client).useLocks, (*client).useServices,
+		(*client).useLocks, (*client).useLocks, (*client).useServices, (*client).useTokens,
 		new(agent).step, new(agent).step,
 	} {
 		c := r.newClient()

@@ -4,6 +4,7 @@ package sim
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -151,7 +152,8 @@ func (p *process) run(dir string, join []string) error {
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
 		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.world.queueDepth(),
 		SegmentSize: 1 << 20, Badger: mvcc.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
-		Fatal: func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },
+		BootstrapToken: sha256.Sum256([]byte(ManagementSecret)),
+		Fatal:          func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },
 	})
 	if err != nil {
 		return err
