@@ -78,6 +78,7 @@ func (c *copier) acl(ctx context.Context, records map[string]copiedACL) error {
 			return err
 		}
 	}
+	a.reportDNS(plan.policies[acl.Anonymous])
 	surveyList(ctx, c, "auth methods", "/v1/acl/auth-methods", func(l listed) string { return l.Name })
 	if err := a.removeGone(ctx, tokenLabel, &c.report.Tokens, c.to.DeleteToken); err != nil {
 		return err
@@ -98,6 +99,16 @@ func (a *aclCopier) readKonsul(ctx context.Context) error {
 		a.here[tokenLabel+t.ID] = sumOfPolicies(t.Policies)
 	}
 	return err
+}
+
+// reportDNS warns if DNS would find no service. In Consul its token is a setting of each agent,
+// which the import cannot read.
+func (a *aclCopier) reportDNS(anonymous *plannedPolicy) {
+	findsServices := anonymous != nil && acl.Combine(anonymous.rules).AllowsAny(acl.Services, nil, acl.Read)
+	if !findsServices && a.here[policyLabel+acl.DNS] == "" {
+		a.report.Differences.add("DNS", "the anonymous token may read no service, so set the policy of DNS: "+
+			`echo '{services: {"": read}, checks: read}' | konsul acl policy set dns -`)
+	}
 }
 
 func sumOfJSON(v any) string {

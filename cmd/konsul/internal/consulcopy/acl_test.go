@@ -377,7 +377,8 @@ func TestSecretsOfTokens(t *testing.T) {
 func TestSettingsOfTheACLsAreReported(t *testing.T) {
 	withACLs(t, func(t *testing.T, m *aclMove) {
 		m.from.documents["agent/self"] = `{"DebugConfig":{"ACLEnableKeyListPolicy":true,"ACLResolverSettings":{"ACLDefaultPolicy":"allow"}}}`
-		require.Subset(t, namesIn(m.copyACL().Differences), []string{`default_policy = "allow"`, "enable_key_list_policy"})
+		m.tokens[anonymous] = has("developer")
+		require.Subset(t, namesIn(m.copyACL().Differences), []string{`default_policy = "allow"`, "enable_key_list_policy", "DNS"})
 		m.konsul.Put("/v1/kv/x", "x").Want(http.StatusForbidden)
 	})
 }
