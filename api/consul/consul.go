@@ -116,7 +116,7 @@ func (f *surface) addCatalog(add addRoute) {
 	add.forAgent(http.MethodGet, "/agent/self", acl.Read, (*call).agentSelf)
 	add.forAgent(http.MethodGet, "/agent/metrics", acl.Read, (*call).agentMetrics)
 	add(http.MethodGet, "/agent/members", nodes, (*call).agentMembers)
-	f.addAgent(add, acl.Services)
+	f.addAgent(add)
 	add(http.MethodGet, "/catalog/datacenters", permission.Open, (*call).catalogDatacenters)
 	add(http.MethodGet, "/catalog/nodes", nodes, (*call).catalogNodes)
 	add(http.MethodGet, "/catalog/node/{node}", nodes, (*call).catalogNode)
@@ -132,10 +132,9 @@ func (f *surface) addCatalog(add addRoute) {
 }
 
 // addAgent adds the endpoints for the services and checks of this node. Their names are in bodies
-// and in the state, so the operations check the permissions for them. A token needs access to one
-// of checkOwners to reach the endpoints for checks.
-func (f *surface) addAgent(add addRoute, checkOwners ...acl.Resource) {
-	readCheck, writeCheck := permission.OnEach(acl.Read, checkOwners...), permission.OnEach(acl.Write, checkOwners...)
+// and in the state, so the operations check the permissions for them.
+func (f *surface) addAgent(add addRoute) {
+	readCheck, writeCheck := permission.OnEach(acl.Read, acl.Services, acl.Nodes), permission.OnEach(acl.Write, acl.Services, acl.Nodes)
 	write, checks := permission.OnEach(acl.Write, acl.Services), permission.On(acl.Checks, acl.Write)
 	read := permission.OnEach(acl.Read, acl.Services)
 	add(http.MethodGet, "/agent/services", read, (*call).agentServices)

@@ -19,11 +19,11 @@ func HostSurface(svc *service.Service, cfg Config, datacenter func() string) api
 	f.datacenter = datacenter
 	var all []api.Route
 	add := f.adder(&all)
-	add(http.MethodGet, "/agent/self", permission.On(acl.Cluster, acl.Read), (*call).hostSelf)
-	add(http.MethodGet, "/agent/metrics", permission.On(acl.Cluster, acl.Read), (*call).agentMetrics)
-	add(http.MethodPut, "/agent/leave", permission.OnEach(acl.Write, acl.Hosts), (*call).hostLeave)
-	add(http.MethodPut, "/agent/reload", permission.OnEach(acl.Write, acl.Hosts), (*call).hostReload)
-	f.addAgent(add, acl.Services, acl.Hosts)
+	add.forAgent(http.MethodGet, "/agent/self", acl.Read, (*call).hostSelf)
+	add.forAgent(http.MethodGet, "/agent/metrics", acl.Read, (*call).agentMetrics)
+	add(http.MethodPut, "/agent/leave", permission.OnEach(acl.Write, acl.Agents), (*call).hostLeave)
+	add(http.MethodPut, "/agent/reload", permission.OnEach(acl.Write, acl.Agents), (*call).hostReload)
+	f.addAgent(add)
 	return describeSurface(all)
 }
 

@@ -348,6 +348,12 @@ func TestTokens(t *testing.T) {
 	allow(`{"services":{"Web":"read"},"checks":"read"}`)
 	r.want("blue.web.service.consul. SRV", "NOERROR", "blue.web.service.consul. 0 IN SRV 1 1 80 Alpha.node.dc1.consul.", "+ Alpha.node.dc1.consul. 0 IN A 10.0.0.1")
 	r.want("alpha.node.consul. A", "NOERROR", "alpha.node.consul. 0 IN A 10.0.0.1")
+	allow(`{"services":{"Web":"read"},"checks":"read","nodes":{"alpha":"deny"}}`)
+	r.want("blue.web.service.consul. A", "NXDOMAIN")
+	r.want("alpha.node.consul. A", "NXDOMAIN")
+	allow(`{"services":{"Web":"read"},"nodes":{"alpha":"read"}}`)
+	r.want("blue.web.service.consul. A", "NOERROR", "blue.web.service.consul. 0 IN A 10.0.0.1")
+	r.want("alpha.node.consul. A", "NOERROR", "alpha.node.consul. 0 IN A 10.0.0.1")
 
 	allow(`{}`)
 	if got := r.send("udp", "web.service.consul.", "A", 0); got.Rcode != wire.RcodeNameError {

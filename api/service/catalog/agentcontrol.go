@@ -5,13 +5,14 @@ import (
 	"context"
 
 	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // ReloadError means that a host agent cannot use its files. Its text is for the client.
 type ReloadError struct{ error }
 
 // ReloadLocal runs Agent.Reload. It exists only on a host agent, and needs write access to the
-// host. Error: ReloadError.
+// agent. Error: ReloadError.
 func (r *Registry) ReloadLocal(ctx context.Context, c *request.Caller) (problems []string, err error) {
 	agent, err := r.controlAgent(ctx, c)
 	if err != nil {
@@ -24,7 +25,7 @@ func (r *Registry) ReloadLocal(ctx context.Context, c *request.Caller) (problems
 	return problems, nil
 }
 
-// LeaveLocal runs Agent.Leave. It exists only on a host agent, and needs write access to the host.
+// LeaveLocal runs Agent.Leave. It exists only on a host agent, and needs write access to the agent.
 func (r *Registry) LeaveLocal(ctx context.Context, c *request.Caller) error {
 	agent, err := r.controlAgent(ctx, c)
 	if err != nil {
@@ -41,7 +42,7 @@ func (r *Registry) controlAgent(ctx context.Context, c *request.Caller) (Agent, 
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(request.ReplaceIdentity(c, who), request.Require(c, onHost(agent.NodeID()))); err != nil {
+	if err := cmp.Or(request.ReplaceIdentity(c, who), r.RequireAgent(ctx, c, acl.Write)); err != nil {
 		return nil, err
 	}
 	return agent, c.Ticket().Admit()

@@ -135,6 +135,21 @@ func txnProbes() (all []string) {
 	return append(all, `[{"KV":{"Verb":"get-tree","Key":"probe"}}]`)
 }
 
+func routesOf(s *apitest.Member) (routes []string) {
+	svc := service.New(service.Config{}, s.Node, new(apitest.Cluster))
+	for _, surface := range []api.Surface{native.Surface(svc, native.Config{}), consul.Surface(svc, consul.Config{}), ui.New(svc).Surface()} {
+		for _, r := range surface.Routes {
+			// Streams have tests of their own, and responses about tokens have random secrets.
+			if !r.NoHead && r.Pattern != "/sign-out" && !strings.HasPrefix(r.Pattern, "/acl/") {
+				routes = append(routes, r.Method+" "+surface.Prefix+r.Pattern)
+			}
+		}
+	}
+	// Reads come before the routes that create sessions, whose order in a list is random.
+	slices.Sort(routes)
+	return routes
+}
+
 // hiding starts a node whose keys, instances and checks have a name that a token may not read. It
 // returns the routes, and a function that describes the response to a request of that token.
 func hiding(t *testing.T, name, rules string) (routes []string, ask func(method, target, body string) string) {
@@ -157,21 +172,10 @@ func hiding(t *testing.T, name, rules string) (routes []string, ask func(method,
 	}
 	s.Delete("/kv?prefix="+name+"/gone/", root...).Want(200)
 
-	svc := service.New(service.Config{}, s.Node, new(apitest.Cluster))
-	for _, surface := range []api.Surface{native.Surface(svc, native.Config{}), consul.Surface(svc, consul.Config{}), ui.New(svc).Surface()} {
-		for _, r := range surface.Routes {
-			// Streams have tests of their own, and responses about tokens have random secrets.
-			if !r.NoHead && r.Pattern != "/sign-out" && !strings.HasPrefix(r.Pattern, "/acl/") {
-				routes = append(routes, r.Method+" "+surface.Prefix+r.Pattern)
-			}
-		}
-	}
-	// Reads come before the routes that create sessions, whose order in a list is random.
-	slices.Sort(routes)
 	secret, id := s.Node.Token(t, rules, 0)
 	header := append(all.as(secret).header, "X-Request-Id", "r", "X-Konsul-Form", "f")
 	random := regexp.MustCompile(regexp.QuoteMeta(id) + `|[0-9a-f]{8}-[0-9a-f-]{27}`)
-	return routes, func(method, target, body string) string {
+	return routesOf(s), func(method, target, body string) string {
 		a := s.Do(method, target, body, header...)
 		a.Header.Del("Date")
 		return random.ReplaceAllString(fmt.Sprint(a.Status, a.Header, string(a.Body)), "")
@@ -197,6 +201,33 @@ func TestHiddenDataLooksLikeMissingData(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNoReadShowsAHiddenNode(t *testing.T) {
+	s := &apitest.Member{Node: apitest.NewLocal(t)}
+	all := serveSurfaces(t, service.Config{ACL: true}, s.Node, nil)
+	s.Server = all.Server
+	s.SetLost(false)
+	const registration = `/v1/catalog/register {"Node":%q,"Address":%q,"Service":{"Service":"probe"},
+		"Checks":[{"Name":"a","Output":%[2]q},{"Name":"b","ServiceID":"probe","Output":%[2]q}]}`
+	s.PutAll([]string{fmt.Sprintf(registration, "shown", "10.1.1.1"), fmt.Sprintf(registration, "hidden", "10.2.2.2")}, token(t, s, allRules)...)
+	secret, _ := s.Node.Token(t, `{"services":{"":"read"},"nodes":{"":"read","prefix:hid":"deny"},"cluster":"read"}`, 0)
+	shown := 0
+	for _, route := range append(routesOf(s), "GET /export") {
+		pattern, isRead := strings.CutPrefix(route, "GET ")
+		if !isRead {
+			continue
+		}
+		for _, name := range []string{"probe", "shown", "hidden", "any", "critical"} {
+			for _, query := range []string{"", "?detail=true", "?index=1&wait=1ms", "?name=" + name} {
+				target := pathParameter.ReplaceAllString(pattern, name) + query
+				body := string(s.Get(target, all.as(secret).header...).Body)
+				require.NotContains(t, body, "10.2.2.2", target)
+				shown += strings.Count(body, "10.1.1.1")
+			}
+		}
+	}
+	require.Greater(t, shown, 50)
 }
 
 var pathParameter = regexp.MustCompile(`\{\w+\}`)

@@ -12,7 +12,7 @@ func hostCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("host", "Control the running agent of a host",
 		"Control a running `konsul host-agent`, by default that of this machine. With tokens, the\n"+
-			"commands need hosts: {NAME: write}, which the agent's own token has.",
+			"commands need hosts: {NAME: write} or agents: {NAME: write}.",
 		hostReload(f), hostLeave(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")

@@ -199,22 +199,26 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 }
 
 // identityOf returns the permissions on a host. They count only for the routes that the agent
-// serves itself. There checks stands for the checks of its node, and cluster for its description
-// and its metrics, so a token for the host gets both.
+// serves itself. There checks stands for the checks of its node, so a token that may run the host
+// gets it, whatever its rules for other nodes are. A rule for the host also counts for its agent.
 func identityOf(access wire.Access, host string) (*acl.Identity, error) {
 	var rules []acl.Rules
 	text, err := json.Marshal(access.Rules)
 	if err := cmp.Or(err, json.Unmarshal(text, &rules)); err != nil {
 		return nil, err
 	}
-	given := acl.Combine(rules...)
-	if given.AllowsName(acl.Hosts, []byte(host), acl.Read) {
-		rules = append(rules, acl.Rules{Cluster: new(acl.Read)})
+	var all acl.Rules
+	for _, policy := range rules {
+		all.AddAll(policy)
 	}
-	if given.AllowsName(acl.Hosts, []byte(host), acl.Write) {
-		rules = append(rules, acl.Rules{Checks: new(acl.Write)})
+	for name, level := range all.Hosts {
+		all.Add(acl.Agents, name, level)
 	}
-	who := &acl.Identity{Permissions: acl.Combine(rules...)}
+	if acl.Combine(all).AllowsName(acl.Hosts, []byte(host), acl.Write) {
+		all.Nodes = nil
+		all.Add(acl.Checks, "", acl.Write)
+	}
+	who := &acl.Identity{Permissions: acl.Combine(all)}
 	if access.Token != "" {
 		who.Token = &acl.Token{ID: access.Token}
 	}

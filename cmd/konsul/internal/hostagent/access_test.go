@@ -1,6 +1,7 @@
 package hostagent_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"testing"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/security/consulrules"
 )
 
 const (
@@ -173,5 +176,35 @@ func TestTheTokenOfAHostManagesItsNode(t *testing.T) {
 			h.Get(path, as(other)...).Want(403)
 		}
 		h.Get("/cluster/status", as(reader)...).Want(403)
+	})
+}
+
+func TestConsulsRulesOnAHost(t *testing.T) {
+	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
+		token := func(rules string) []string {
+			policy, err := consulrules.Translate("rules", rules)
+			require.NoError(t, err)
+			text, _ := json.Marshal(policy.Rules)
+			secret, _ := f.token(string(text), 0)
+			return as(secret)
+		}
+		h := f.startHost("a")
+		node := token(`node "a" { policy = "write" } node "b" { policy = "deny" }`)
+		agent := token(`agent "a" { policy = "write" }`)
+		other := token(`agent "b" { policy = "write" } operator = "write"`)
+		web := token(`service_prefix "w" { policy = "write" }`)
+
+		h.register("web", web...)
+		assert.Contains(t, h.get("/v1/agent/services", web...), "web")
+		assert.Equal(t, "a/web", f.registered("web"))
+		h.put("maintenance?enable=true", "", node...)
+		h.Put("/v1/agent/maintenance?enable=false", "", agent...).Want(403)
+		h.get("/v1/agent/self", agent...)
+		h.put("reload", "", agent...)
+		for _, refused := range [][]string{node, other, web} {
+			h.Get("/v1/agent/self", refused...).Want(403)
+			h.Put("/v1/agent/reload", "", refused...).Want(403)
+			h.Put("/v1/agent/leave", "", refused...).Want(403)
+		}
 	})
 }
