@@ -195,6 +195,11 @@ var mutations = []mutation{
 		faults: "slow-link", message: `a host that has left is in the catalog`,
 	},
 	{
+		name: "an update that keeps the policies of a token", file: "fsm/acl.go",
+		old: "t.Policies = m.Policies", new: "",
+		faults: "slow-link", message: `a token gets a wrong decision`,
+	},
+	{
 		name: "a stop without a last backup", file: "internal/backup/stop.go",
 		old: "s.Every == 0 || s.Increment == 0", new: "s.Every > 0",
 		faults: "bucket", message: `but a write was acknowledged at`,
