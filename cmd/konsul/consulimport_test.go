@@ -1,6 +1,10 @@
 package main
 
 import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"crypto/rand"
 	"io"
 	"net/http"
 	"os"
@@ -129,4 +133,57 @@ func TestMovingServices(t *testing.T) {
 	from.consul("PUT", "catalog/deregister", `{"Node":"db-host","ServiceID":"db-1"}`)
 	copying("registered 0 instances of services, 0 are unchanged, deregistered 1, 1 are no longer in Consul\n"+sameNode, "--delete")
 	require.JSONEq(t, `{"consul":[],"web":[]}`, to.consul("GET", "catalog/services", ""))
+}
+
+// compressedArchive returns a tar archive of files with random content, compressed with gzip.
+func compressedArchive(t *testing.T, size int64, names ...string) []byte {
+	t.Helper()
+	var out bytes.Buffer
+	compressed := gzip.NewWriter(&out)
+	archive := tar.NewWriter(compressed)
+	for _, name := range names {
+		require.NoError(t, archive.WriteHeader(&tar.Header{Name: name, Size: size}))
+		_, err := io.CopyN(archive, rand.Reader, size)
+		require.NoError(t, err)
+	}
+	require.NoError(t, archive.Close())
+	require.NoError(t, compressed.Close())
+	return out.Bytes()
+}
+
+func TestASnapshotOfConsulIsRecognized(t *testing.T) {
+	t.Parallel()
+	const advice = "konsul import --from-consul"
+	n := start(t, quickElection, "--data-dir="+t.TempDir())
+	file := filepath.Join(t.TempDir(), "consul.snap")
+	for _, c := range []struct {
+		content  []byte
+		isConsul bool
+	}{
+		{compressedArchive(t, 10, "meta.json", "state.bin", "SHA256SUMS"), true},
+		{compressedArchive(t, 30_000, "meta.json", "state.bin", "SHA256SUMS"), true},
+		{compressedArchive(t, 10, "other"), false},
+	} {
+		require.NoError(t, os.WriteFile(file, c.content, 0o600))
+		for _, args := range [][]string{
+			{"import", "--http-addr", n.url},
+			{"backup", "inspect"},
+			{"backup", "restore", "--yes", "--http-addr", n.url},
+			{"backup", "restore", "--data-dir", t.TempDir()},
+		} {
+			code, stdout, stderr := command(t, nil, append(args, file)...)
+			require.NotZero(t, code, stderr)
+			require.Equal(t, c.isConsul, strings.Contains(stdout+stderr, advice), "%v: %s", args, stderr)
+		}
+		for path, method := range map[string]string{"/v1/snapshot": "PUT", "/snapshot": "PUT", "/import": "POST"} {
+			req, err := http.NewRequest(method, n.url+path, bytes.NewReader(c.content))
+			require.NoError(t, err)
+			resp, err := httpClient.Do(req)
+			require.NoError(t, err)
+			text, err := io.ReadAll(resp.Body)
+			require.NoError(t, err)
+			require.NoError(t, resp.Body.Close())
+			require.Equal(t, c.isConsul, strings.Contains(string(text), advice), "%s: %s", path, text)
+		}
+	}
 }

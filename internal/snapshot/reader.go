@@ -66,6 +66,9 @@ func (sr *Reader) readHeader() error {
 		if err != nil && !isEOF(err) {
 			return fmt.Errorf("reading snapshot: %w", err)
 		}
+		if IsConsul(io.MultiReader(bytes.NewReader(fixed[:n]), sr.in)) {
+			return fmt.Errorf("%w: %s", ErrNotSnapshot, ConsulAdvice)
+		}
 		return ErrNotSnapshot
 	}
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/snapshot"
 )
 
 const (
@@ -50,8 +51,8 @@ func (d *decoder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// skipByteOrderMark skips the mark that some editors on Windows write. It explains UTF-16, which
-// would otherwise be reported as a wrong first character.
+// skipByteOrderMark skips the mark that some editors on Windows write. It explains UTF-16 and
+// gzip, which would otherwise be reported as a wrong first character.
 func (d *decoder) skipByteOrderMark() error {
 	head, err := d.in.Peek(3)
 	switch {
@@ -59,6 +60,11 @@ func (d *decoder) skipByteOrderMark() error {
 		return err
 	case bytes.HasPrefix(head, []byte{0xff, 0xfe}), bytes.HasPrefix(head, []byte{0xfe, 0xff}):
 		return apierror.BadRequest("the document is UTF-16: convert it to UTF-8, for instance with iconv -f UTF-16 -t UTF-8")
+	case bytes.HasPrefix(head, []byte{0x1f, 0x8b}):
+		if snapshot.IsConsul(d.in) {
+			return apierror.BadRequest("%s", snapshot.ConsulAdvice)
+		}
+		return apierror.BadRequest("the document is compressed: unpack it with gunzip")
 	case string(head) == "\ufeff":
 		_, err = d.in.Discard(len(head))
 		return err
