@@ -36,7 +36,7 @@ func (i *consulImport) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&i.state, "state", "", "with --from-consul: state file that records the copied keys, so that "+
 		"the next import copies only changes")
 	cmd.Flags().BoolVar(&i.withACL, "with-acl", false, "with --from-consul: also copy the policies, and the tokens with their secrets")
-	cmd.Flags().BoolVar(&i.delete, "delete", false, "with --state: also delete the keys and services that an earlier "+
+	cmd.Flags().BoolVar(&i.delete, "delete", false, "with --state: also delete the keys, services and nodes that an earlier "+
 		"import copied and Consul no longer has")
 }
 

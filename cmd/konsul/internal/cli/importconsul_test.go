@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
 )
 
 // Consul's own commands send the token over HTTPS in this environment.
@@ -14,4 +17,13 @@ func TestAnImportHonorsConsulHTTPSSL(t *testing.T) {
 	source, err := i.source(new(cobra.Command))
 	require.NoError(t, err)
 	require.Equal(t, "https", source.Address.Scheme)
+}
+
+func TestAnImportFailsIfItsTokenReadsOnlyAPart(t *testing.T) {
+	var out strings.Builder
+	cmd := new(cobra.Command)
+	cmd.SetOut(&out)
+	err := new(consulImport).printReport(cmd, new(kvFlags), consulcopy.Report{Keys: 1, Filtered: true}, false)
+	require.ErrorContains(t, err, "the copy is incomplete")
+	require.Contains(t, out.String(), "copied 1 keys")
 }

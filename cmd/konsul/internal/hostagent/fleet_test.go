@@ -72,20 +72,23 @@ func run(t *testing.T, o options, test func(*testing.T, *fleet)) {
 	if !o.scripts {
 		t.Parallel()
 	}
-	bubble.Serial(t, func(t *testing.T) {
-		f := &fleet{t: t, options: o, servers: make([]atomic.Pointer[server], max(o.servers, 1))}
-		f.cluster = clustertest.Started(t, clustertest.Options{Nodes: len(f.servers), Store: func(cfg *raftstore.Config) {
-			cfg.RegistryQuota = o.quota
-			if o.minFree != nil {
-				cfg.MinFreeSpace = *o.minFree
-			}
-		}})
-		if o.acl {
-			f.admin, _ = f.tokenWith(acl.Management, 0)
+	bubble.Serial(t, func(t *testing.T) { test(t, newFleet(t, o)) })
+}
+
+func newFleet(t *testing.T, o options) *fleet {
+	t.Helper()
+	f := &fleet{t: t, options: o, servers: make([]atomic.Pointer[server], max(o.servers, 1))}
+	f.cluster = clustertest.Started(t, clustertest.Options{Nodes: len(f.servers), Store: func(cfg *raftstore.Config) {
+		cfg.RegistryQuota = o.quota
+		if o.minFree != nil {
+			cfg.MinFreeSpace = *o.minFree
 		}
-		f.startServers()
-		test(t, f)
-	})
+	}})
+	if o.acl {
+		f.admin, _ = f.tokenWith(acl.Management, 0)
+	}
+	f.startServers()
+	return f
 }
 
 // startServers starts the servers that do not run.
