@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"net/url"
 	"os"
 	"slices"
 	"strconv"
@@ -115,29 +114,13 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 	})
 }
 
-// catalog returns Konsul's /v1 API as the target for services, because that API accepts all their
-// fields.
+// catalog returns the target for services.
 func (c *connection) catalog(to *client.Client) (*consulcopy.Source, error) {
 	secret, err := c.secret()
 	if err != nil {
 		return nil, err
 	}
-	settings, err := c.secure.Config()
-	if err != nil {
-		return nil, err
-	}
-	var addresses []*url.URL
-	for _, text := range to.Addresses() {
-		address, err := consulcopy.ParseAddress(text, false)
-		if err != nil {
-			return nil, err
-		}
-		addresses = append(addresses, address)
-	}
-	return &consulcopy.Source{
-		Address: addresses[0], Others: addresses[1:], Token: secret, HTTP: consulcopy.NewHTTP(settings),
-		Name: "Konsul", Advice: "`konsul acl self` shows what your token may do",
-	}, nil
+	return consulcopy.CatalogOf(to, secret)
 }
 
 // copy copies with the file of --state, if there is one.

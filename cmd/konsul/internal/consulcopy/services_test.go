@@ -3,7 +3,6 @@ package consulcopy_test
 import (
 	"fmt"
 	"maps"
-	"net/url"
 	"strings"
 	"testing"
 
@@ -36,10 +35,10 @@ func withCatalog(t *testing.T, test func(t *testing.T, m *move, konsul *apitest.
 		s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{v1}}, apitest.NewLocal(t), nil)
 		to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()})
 		require.NoError(t, err)
-		address, err := consulcopy.ParseAddress(s.HTTP.URL, false)
+		catalog, err := consulcopy.CatalogOf(to, "")
 		require.NoError(t, err)
 		m := &move{t: t, from: newConsul(t), to: to}
-		m.o.Catalog = &consulcopy.Source{Address: address, HTTP: s.HTTP.Client(), Name: "Konsul"}
+		m.o.Catalog = catalog
 		m.from.put("a", "1", 0)
 		maps.Copy(m.from.documents, map[string]string{
 			"catalog/nodes":      `[{"Node":"idle","Address":"10.0.0.3"}]`,
@@ -105,12 +104,13 @@ func TestServices(t *testing.T) {
 }
 
 func TestServicesGoToTheNextServer(t *testing.T) {
-	withCatalog(t, func(t *testing.T, m *move, _ *apitest.Server) {
+	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
 		down := newConsul(t)
 		down.Close()
-		next := m.o.Catalog.Address
-		m.o.Catalog = down.source(t)
-		m.o.Catalog.Others = []*url.URL{next}
+		to, err := client.New(client.Config{Addresses: []string{down.URL, konsul.URL}, HTTPClient: konsul.HTTP.Client()})
+		require.NoError(t, err)
+		m.o.Catalog, err = consulcopy.CatalogOf(to, "")
+		require.NoError(t, err)
 		m.registers(counts{Copied: 2}, counts{Copied: 3})
 	})
 }

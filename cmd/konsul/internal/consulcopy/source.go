@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -31,8 +30,6 @@ const (
 type Source struct {
 	// Address is its API address: scheme, host and port, and the path before /v1 if there is one.
 	Address *url.URL
-	// Others are the addresses of further servers. Each retry goes to the next one.
-	Others []*url.URL
 	// Token is the secret that requests have; "" = none.
 	Token string
 	// HTTP sends the requests. It must not follow redirects: they lead to another key.
@@ -135,9 +132,6 @@ func (s *Source) do(ctx context.Context, method, path, query string, doc []byte,
 			failing = time.Now()
 		case time.Since(failing) > retryTimeout:
 			return err
-		}
-		if len(s.Others) > 0 {
-			s.Address, s.Others = s.Others[0], slices.Concat(s.Others[1:], []*url.URL{s.Address})
 		}
 		if s.OnRetry != nil {
 			s.OnRetry(err)
