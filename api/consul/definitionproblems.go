@@ -47,6 +47,7 @@ var settingHints = map[string]string{
 	"enable_script_checks":       "use --enable-local-script-checks",
 	"enable_local_script_checks": "use --enable-local-script-checks",
 	"data_dir":                   "use --data-dir, with another directory than Consul's",
+	"leave_on_terminate":         "use --leave-on-stop",
 	"log_level":                  "use --log-level",
 	"log_json":                   "use --log-format",
 }

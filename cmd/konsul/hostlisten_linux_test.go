@@ -126,6 +126,21 @@ func TestAHostAgentWithHTTPS(t *testing.T) {
 	agent.stop()
 }
 
+func TestHostLeaveCommand(t *testing.T) {
+	server := start(t, quickElection, "--node-name=server", "--data-dir="+t.TempDir())
+	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0")
+	agent.logs("the host is in the catalog")
+	code, _, _ := command(t, nil, "host", "leave", "--http-addr", agent.url+","+server.url)
+	assert.Equal(t, exitUsage, code)
+	code, _, _ = command(t, nil, "host", "leave", "--http-addr", server.url)
+	assert.NotZero(t, code)
+
+	code, _, stderr := command(t, nil, "host", "leave", "--http-addr", agent.url)
+	require.Zero(t, code, stderr)
+	assert.Zero(t, agent.wait())
+	assert.NotContains(t, server.body("/v1/health/node/a"), "passing")
+}
+
 func TestWrongListenersOfAHostAgent(t *testing.T) {
 	for flag, want := range map[string]string{
 		"--http-addr=":                   "no address",

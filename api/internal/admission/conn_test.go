@@ -17,7 +17,7 @@ import (
 func TestMain(m *testing.M) { testkit.Main(m) }
 
 // pair returns a connection accepted by l and the client's end of it.
-func pair(t *testing.T, l *listener) (*conn, net.Conn) {
+func pair(t *testing.T, l net.Listener) (*conn, net.Conn) {
 	t.Helper()
 	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
@@ -160,4 +160,14 @@ func TestHTTP2IsNotReadWhileItsClientDoesNotRead(t *testing.T) {
 	go func() { _, _ = io.Copy(io.Discard, client) }()
 	wantDone(t, "the write", written)
 	wantDone(t, "the read", read)
+}
+
+func TestListenersShareTheLimit(t *testing.T) {
+	p := New(Config{MaxConnections: 10, MaxMemory: 1 << 20})
+	for range 2 {
+		pair(t, p.Listen(listen(t).Listener))
+	}
+	if got := p.Connections(); got != 2 {
+		t.Errorf("%d connections count for the limit, want 2", got)
+	}
 }

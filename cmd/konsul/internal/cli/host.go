@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +26,13 @@ func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error)
 	if len(f.config().Addresses) > 1 {
 		return usage(cmd, "the command is for one host agent: name it with --http-addr")
 	}
-	return f.run(cmd, "host "+cmd.Name(), fn)
+	return f.run(cmd, "host "+cmd.Name(), func(c *client.Client) error {
+		err := fn(c)
+		if errors.Is(err, syscall.ECONNREFUSED) { // the usual advice is to start a server
+			return fmt.Errorf("%s; is `konsul host-agent` running there? Name its address with --http-addr", Reason(err))
+		}
+		return err
+	})
 }
 
 func hostReload(f *kvFlags) *cobra.Command {
