@@ -44,3 +44,10 @@ func TestTransactionsWithServices(t *testing.T) {
 	}
 	ask(t, s, "GET", "/v1/catalog/service/web", "", 200, "[]")
 }
+
+func TestATransactionNamesOneNodeInTwoWays(t *testing.T) {
+	s, _ := start(t)
+	s.Put("/v1/catalog/register", `{"Node":"n","ID":"1234","Address":"10.0.0.1"}`).Want(200)
+	s.Put("/v1/txn", `[{"Node":{"Verb":"delete","Node":{"Node":"1234"}}},{"Node":{"Verb":"delete","Node":{"Node":"n"}}}]`).Want(200)
+	ask(t, s, "GET", "/v1/catalog/node/n", "", 200, "null")
+}

@@ -122,7 +122,14 @@ func (e *Edit) node(nameOrUUID string) *Change[*record.Node] {
 			return c
 		}
 	}
-	return track(&e.nodes, "", nameOrUUID, e.state.NodeNamed(nameOrUUID))
+	// A transaction may name one node first by its UUID and then by its name, or the reverse.
+	stored := e.state.NodeNamed(nameOrUUID)
+	for _, c := range e.nodes {
+		if stored != nil && c.Old.GetId() == stored.Id {
+			return c
+		}
+	}
+	return track(&e.nodes, "", nameOrUUID, stored)
 }
 
 func find[R proto.Message](tracked []*Change[R], node, id string) *Change[R] {
