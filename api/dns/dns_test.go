@@ -521,3 +521,32 @@ func TestAnUnreadableNodeDoesNotUseItsCachedCatalog(t *testing.T) {
 		r.node.SetUnreadable(raftstore.ErrRemoved)
 	}
 }
+
+func TestTaggedAddresses(t *testing.T) {
+	r := start(t, dns.Config{})
+	r.addNode(&record.Node{Id: "n", Name: "n", Address: "10.0.0.1", Addresses: record.PairsOf(map[string]string{"lan_ipv6": "fd00::1", "wan": "192.0.2.1"})})
+	r.addService(&record.Service{Name: "inherits", Id: "1", Node: "n"})
+	r.addService(&record.Service{Name: "own", Id: "2", Node: "n", Address: "10.0.0.2"})
+	r.addService(&record.Service{Name: "both", Id: "3", Node: "n", Address: "10.0.0.3",
+		Extra: []byte(`{"TaggedAddresses":{"lan_ipv4":{"Address":"10.0.0.4"},"lan_ipv6":{"Address":"fd00::4"}}}`)})
+	for i := range 20 { // they must not hide the one with an IPv6 address
+		r.addService(&record.Service{Name: "both", Id: fmt.Sprint("plain", i), Node: "n", Address: "10.0.0.4"})
+	}
+	r.want("n.node.consul. A", "NOERROR", "n.node.consul. 0 IN A 10.0.0.1")
+	r.want("n.node.consul. AAAA", "NOERROR", "n.node.consul. 0 IN AAAA fd00::1")
+	r.want("inherits.service.consul. AAAA", "NOERROR", "inherits.service.consul. 0 IN AAAA fd00::1")
+	r.want("own.service.consul. AAAA", "NOERROR")
+	r.want("both.service.consul. A", "NOERROR", "both.service.consul. 0 IN A 10.0.0.4")
+	if got := texts(r.send("udp", "both.service.consul.", "AAAA", 0).Answer); !slices.Equal(got, []string{"both.service.consul. 0 IN AAAA fd00::4"}) {
+		t.Errorf("AAAA records: %q", got)
+	}
+}
+
+func TestNamesOfOtherCatalogsDoNotExist(t *testing.T) {
+	r := start(t, dns.Config{})
+	r.catalog()
+	for name := range strings.FieldsSeq(`web.service.dc2 web.service.dc2.dc web.service.dc1.peer web.service.a.ns web.service.a.ap.dc1.dc
+		web.service.a.sg web.service.a.dc1 _web._tcp.a.peer alpha.node.a.peer web.connect web.ingress web.virtual web.query`) {
+		r.want(name+".consul. A", "NXDOMAIN")
+	}
+}

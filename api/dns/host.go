@@ -1,7 +1,6 @@
 package dns
 
 import (
-	"cmp"
 	"net/netip"
 	"regexp"
 	"strings"
@@ -21,6 +20,14 @@ type host struct {
 
 func (h host) valid() bool { return h != host{} }
 
+// recordType returns the type of the record for an IP address.
+func (h host) recordType() uint16 {
+	if h.ip.Is4() {
+		return wire.TypeA
+	}
+	return wire.TypeAAAA
+}
+
 // maxName is the length of the longest name. The library sends slightly longer ones, and clients
 // then reject the whole response, with the records of all other instances.
 const maxName = 253
@@ -39,13 +46,36 @@ func hostOf(address string) host {
 	return host{}
 }
 
-// addressOf returns the address of an instance, which may be that of its node.
-func addressOf(v *catalog.Catalog, in registry.Instance) host {
+// familyTags names the tagged address that a type of query prefers. With these, one instance or
+// node has an address in both versions of IP.
+var familyTags = map[uint16]string{wire.TypeA: registry.LANIPv4, wire.TypeAAAA: registry.LANIPv6}
+
+// addressOf returns the address of an instance for a type of query. It may be that of its node.
+func addressOf(v *catalog.Catalog, in registry.Instance, qtype uint16) host {
+	if tag := familyTags[qtype]; tag != "" {
+		if address := registry.TaggedAddress(in.Service, tag); address != "" {
+			return hostOf(address)
+		}
+	}
 	if in.Address != "" && !in.InheritsAddress {
 		return hostOf(in.Address)
 	}
 	n := v.Node(in.Node)
-	return hostOf(cmp.Or(registry.OwnAddress(in.Service, n), n.Address))
+	if own := registry.OwnAddress(in.Service, n); own != "" {
+		return hostOf(own)
+	}
+	return addressOfNode(n, qtype)
+}
+
+// addressOfNode returns the address of a node for a type of query.
+func addressOfNode(n *record.Node, qtype uint16) host {
+	tag := familyTags[qtype]
+	for _, p := range n.Addresses {
+		if p.Key == tag && p.Value != "" {
+			return hostOf(p.Value)
+		}
+	}
+	return hostOf(n.Address)
 }
 
 // labelOf returns the name of a node for the target of an SRV record; "" if it is no DNS name.
@@ -73,7 +103,7 @@ func tagged(in registry.Instance, tag string) (has, below bool) {
 
 // workOf estimates the work of tagged and addressOf; see freeWork.
 func workOf(in registry.Instance, tag string) int {
-	size := len(in.Address)
+	size := len(in.Address) + len(in.Extra)
 	if tag != "" {
 		for _, t := range in.Tags {
 			size += 8 + len(t)

@@ -110,7 +110,7 @@ func (r *response) service(at queryTarget) (exists bool) {
 			if (!has && !below) || in.Status() > r.h.worst {
 				continue
 			}
-			if to := addressOf(r.catalog, in); to.valid() {
+			if to := addressOf(r.catalog, in, r.q.Qtype); to.valid() {
 				exists = true
 				if has && !yield(in, to) {
 					return
@@ -168,7 +168,7 @@ func (r *response) target(at host, n *record.Node) string {
 	switch {
 	case at.name != "":
 		return at.name
-	case r.catalog.ShowsNode(n.Id) && at == hostOf(n.Address) && labelOf(n) != "":
+	case r.catalog.ShowsNode(n.Id) && at == hostOf(n.Address) && at == addressOfNode(n, at.recordType()) && labelOf(n) != "":
 		return labelOf(n) + ".node" + end
 	}
 	return hex.EncodeToString(at.ip.AsSlice()) + ".addr" + end
@@ -189,7 +189,7 @@ func (r *response) node(name string) (exists bool) {
 		}
 	}
 	if r.q.Qtype != wire.TypeTXT {
-		r.hosts(slices.Values([]host{hostOf(n.Address)}))
+		r.hosts(slices.Values([]host{addressOfNode(n, r.q.Qtype)}))
 	}
 	return true
 }

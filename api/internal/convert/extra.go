@@ -2,7 +2,7 @@ package convert
 
 import "encoding/json"
 
-// Extra has the fields of an instance that Konsul only stores and returns. Their names and types
+// Extra has the fields of an instance that Konsul stores as JSON. Their names and types
 // are those of Consul's Go client, which fails on a whole list if one field has another type.
 type Extra struct {
 	Kind, SocketPath  string `json:",omitzero"`

@@ -214,7 +214,7 @@ func (w *writer) summarize(name string, was, now *record.Service) {
 			return
 		}
 		service.Instances += n
-		if ip, err := netip.ParseAddr(s.Address); err == nil && ip.Is4() && !s.InheritsAddress {
+		if ip, err := netip.ParseAddr(s.Address); err == nil && ip.Is4() && !s.InheritsAddress && TaggedAddress(s, LANIPv6) == "" {
 			service.IPv4 += n
 		}
 		if sameTags {
