@@ -2285,6 +2285,8 @@ components:
         method: {type: string}
         headers: {type: object, additionalProperties: {type: array, items: {type: string}}}
         body: {type: string}
+        warning_after: {type: integer, minimum: 0, description: The failures in a row that give a passing check a warning.}
+        disable_redirects: {type: boolean}
         confined: {type: boolean, description: "A token without `checks: write` has registered the check."}
         extra: {type: string, description: JSON that Konsul only stores and returns.}
     ExportedNode:
@@ -2608,13 +2610,14 @@ components:
         checks: {type: object, additionalProperties: {type: string}}
     HostChange:
       type: object
-      description: It has `id` and one other field.
+      description: It has `id`, and one record to write or to remove.
       additionalProperties: false
       required: [id]
       properties:
         id: {type: string, description: The UUID of the host's node.}
         instance: {type: object, description: A stored record in protobuf's JSON form. Its checks are passive.}
         check: {type: object, description: The same for a check of the node.}
+        keep_tags: {type: boolean, description: The instance keeps the tags that it has in the catalog.}
         remove_instance: {type: string}
         remove_check: {type: string}
     PolicyDefinition:

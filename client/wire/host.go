@@ -38,7 +38,7 @@ type HostRecords struct {
 	Checks    map[string]string `json:"checks"`
 }
 
-// HostChange is the body of POST /hosts/{name}/changes. It has ID and one other field.
+// HostChange is the body of POST /hosts/{name}/changes. It writes or removes one record.
 type HostChange struct {
 	// ID is that of the HostRenewal.
 	ID string `json:"id"`
@@ -47,6 +47,8 @@ type HostChange struct {
 	Check          json.RawMessage `json:"check,omitzero"`
 	RemoveInstance string          `json:"remove_instance,omitzero"`
 	RemoveCheck    string          `json:"remove_check,omitzero"`
+	// KeepTags leaves Instance the tags that it has in the catalog, if it is there.
+	KeepTags bool `json:"keep_tags,omitzero"`
 }
 
 // HostLeave is the body of POST /hosts/{name}/leave. Its fields are those of the HostRenewal.

@@ -252,14 +252,16 @@ func hostRecords(state *registry.State, node string) *wire.HostRecords {
 	return all
 }
 
-// HostChange is one change of a host's records. One field besides ID is set. All ids are
-// node-local, and all checks are passive.
+// HostChange writes or removes one record of a host. All ids are node-local, and all checks
+// are passive.
 type HostChange struct {
 	// ID is that of RenewHost.
 	ID                          string
 	Instance                    *record.Service
 	Check                       *record.Check
 	RemoveInstance, RemoveCheck string
+	// KeepTags leaves Instance the tags that it has in the catalog, if it is there.
+	KeepTags bool
 }
 
 // ChangeHost applies a change of a host agent. A new definition of an instance needs write access
@@ -306,7 +308,7 @@ func changeHost(c *request.Caller, e *registry.Edit, name string, in HostChange)
 	case err != nil:
 		return err
 	case in.Instance != nil:
-		return setHostInstance(c, e, n, in.Instance)
+		return setHostInstance(c, e, n, in.Instance, in.KeepTags)
 	case in.Check != nil:
 		return setHostCheck(e, n, in.Check)
 	case in.RemoveInstance != "":
@@ -331,7 +333,7 @@ func setHostCheck(e *registry.Edit, n *record.Node, check *record.Check) error {
 	return nil
 }
 
-func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *record.Service) error {
+func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *record.Service, keepTags bool) error {
 	// The id of a host is no secret, so another agent may have taken over the node with the same
 	// id. A delayed change of the former agent must not place its instance at the new address.
 	if in.InheritsAddress && in.Address != "" && in.Address != n.Address {
@@ -343,6 +345,9 @@ func setHostInstance(c *request.Caller, e *registry.Edit, n *record.Node, in *re
 		Tags: in.Tags, Meta: in.Meta, Weights: in.Weights, Extra: in.Extra, Checks: in.Checks,
 	})
 	s.DependsOnNode = true
+	if old := e.Before().LocalInstance(n.Id, s.Id).Service; keepTags && keys.SameName(old.GetName(), s.Name) {
+		s.Tags = old.GetTags()
+	}
 	registry.Place(s, n)
 	newDefinition, err := e.SetHostInstance(s)
 	if err != nil || !newDefinition {

@@ -32,10 +32,14 @@ func TaggedAddresses(address string) []*record.Pair {
 }
 
 // InstanceFingerprint returns a hash by which a host agent compares its instance with that in the
-// catalog. It covers the definition and the statuses, and whether each check has an output.
+// catalog. It covers the definition and the statuses, and whether each check has an output. It
+// omits tags that other clients may override.
 func InstanceFingerprint(s *record.Service) string {
 	plain := s.Definition()
 	plain.Id, plain.LocalId, plain.Node = ServiceID(s), "", ""
+	if AllowsTagOverride(s) {
+		plain.Tags = nil
+	}
 	for i, c := range s.Checks {
 		plain.Checks[i].Output = strconv.FormatBool(c.Output != "")
 	}

@@ -46,6 +46,9 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 		delete(s.catalog, of)
 	case err == nil:
 		s.catalog[of] = copied{try.fingerprint, m, time.Now()}
+		sent := s.local[of]
+		sent.resetsTags = false
+		s.local[of] = sent
 	case errors.Is(err, client.ErrHostConflict): // the catalog has lost the host
 		s.renewAt = time.Time{}
 		return err
@@ -126,6 +129,7 @@ func (s *syncer) describe(of ref, m proto.Message) wire.HostChange {
 	switch m := m.(type) {
 	case *record.Service:
 		change.Instance, _ = protojson.Marshal(withPassiveChecks(m)) // the store has only valid records
+		change.KeepTags = registry.AllowsTagOverride(m) && !s.local[of].resetsTags
 	case *record.Check:
 		change.Check, _ = protojson.Marshal(passive(m))
 	case nil:

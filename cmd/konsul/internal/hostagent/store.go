@@ -30,6 +30,9 @@ type source struct {
 	File bool `json:"file,omitempty"`
 	// Checks has the ids of the instance's checks in that file. Requests have added the others.
 	Checks []string `json:"checks,omitempty"`
+	// registered is the index at which a request last registered the instance; 0 if none has since
+	// the start.
+	registered uint64
 }
 
 // store has the instances and checks of the host. It is safe for concurrent use.
@@ -124,6 +127,7 @@ func (s *store) update(secret string, edit func(*registry.State) (registry.Chang
 		if c.Registered {
 			from := d.sources[instanceRef(c.ID)]
 			from.Token = secret
+			from.registered = d.Index()
 			d.sources[instanceRef(c.ID)] = from
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
@@ -82,6 +83,10 @@ type local struct {
 	record      proto.Message
 	fingerprint string
 	owner       fair.Owner
+	registered  uint64 // see source
+	// resetsTags is set until the catalog has got the tags of a new definition with
+	// EnableTagOverride. All other changes of such an instance leave the catalog's tags alone.
+	resetsTags bool
 }
 
 // copied is a record as it was sent to the servers, or found there.
@@ -249,7 +254,7 @@ func (s *syncer) readStore() {
 	want := s.store.records(s.store.state.Load())
 	for of, m := range want {
 		if s.local[of].record != m {
-			s.local[of] = local{m, fingerprintOf(m), ownerOf(m, s.store.token(of))}
+			s.local[of] = s.nextLocal(of, m)
 		}
 	}
 	for of, l := range s.local {
@@ -268,6 +273,19 @@ func (s *syncer) readStore() {
 			s.queue.Remove(of)
 		}
 	}
+}
+
+// nextLocal returns the entry of s.local for a record that has changed in the store.
+func (s *syncer) nextLocal(of ref, m proto.Message) local {
+	from := (*s.store.sources.Load())[of]
+	next := local{record: m, fingerprint: fingerprintOf(m), owner: ownerOf(m, from.Token), registered: from.registered}
+	if in, ok := m.(*record.Service); ok && registry.AllowsTagOverride(in) {
+		last, known := s.local[of]
+		old, _ := last.record.(*record.Service)
+		hasNewTags := known && !slices.Equal(old.GetTags(), in.Tags)
+		next.resetsTags = last.resetsTags || hasNewTags || next.registered > last.registered
+	}
+	return next
 }
 
 // fillQueue adds the records that are due, the removals first.
@@ -302,7 +320,7 @@ func (s *syncer) differs(of ref) bool {
 	}
 	// With an equal fingerprint only outputs can differ, and those can wait.
 	canWait := have.fingerprint == want.fingerprint && time.Since(have.at) < outputEvery
-	return have.record != want.record && !canWait
+	return want.resetsTags || (have.record != want.record && !canWait)
 }
 
 // isDue reports whether a record differs, and the servers have not just refused it.
