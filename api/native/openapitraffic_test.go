@@ -221,7 +221,7 @@ func callTransfer(c *checkedClient) {
 		"services":{"db":{"id":"ext/db","node":"ext","local_id":"db","depends_on_node":true,"inherits_address":true,
 		"address":"10.0.0.9","port":1,"weights":{"passing":2,"warning":1},"extra":"{}","checks":[
 		{"id":"h","node_scoped":true,"notes":"n","deregister_after":"1h","http":"https://10.0.0.9/","method":"POST",
-		"headers":{"A":["b"]},"body":"b","tls_skip_verify":true,"extra":"{}"}]}}}`)
+		"headers":{"A":["b"]},"body":"b","critical_after":2,"warning_after":1,"disable_redirects":true,"tls_skip_verify":true,"extra":"{}"}]}}}`)
 	c.do(200, "GET /services/db", "")
 	c.do(200, "GET /services/db/checks", "")
 	c.do(200, "GET /checks", "")

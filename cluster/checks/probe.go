@@ -193,7 +193,11 @@ func (r *probe) runHTTP() result {
 	if err != nil {
 		return r.failed(err)
 	}
-	resp, err := (&http.Client{Transport: r.transport(), CheckRedirect: checkRedirect}).Do(req)
+	client := &http.Client{Transport: r.transport(), CheckRedirect: checkRedirect}
+	if r.check.DisableRedirects {
+		client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	}
+	resp, err := client.Do(req)
 	if err != nil {
 		return r.failed(err)
 	}

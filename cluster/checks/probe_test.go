@@ -98,6 +98,8 @@ func TestRedirectsStayWithinTheHost(t *testing.T) {
 	require.Equal(t, record.Status_PASSING, probeOnce(t, record.Check_HTTP, srv.URL+"/near", testkit.Timeout).status)
 	require.Equal(t, record.Status_CRITICAL, probeOnce(t, record.Check_HTTP, srv.URL+"/away", testkit.Timeout).status)
 	require.False(t, asked, "the check went elsewhere")
+	direct := &record.Check{Kind: record.Check_HTTP, Target: srv.URL + "/near", DisableRedirects: true}
+	require.Equal(t, record.Status_CRITICAL, newProber().run(testkit.Context(t), direct).status)
 	require.Equal(t, record.Status_CRITICAL, probeOnce(t, record.Check_HTTP, srv.URL+"/round", testkit.Timeout).status)
 	require.Contains(t, probeOnce(t, record.Check_HTTP, srv.URL+"/words", testkit.Timeout).output, "302 Found")
 	plain, secure := httptest.NewRequest(http.MethodGet, "http://h/", nil), httptest.NewRequest(http.MethodGet, "https://h/", nil)

@@ -25,6 +25,11 @@ func (s *streak) add(got record.Status) {
 	}
 }
 
+// warns reports whether a check has failed often enough for a warning, but not yet to be critical.
+func (s *streak) warns(c *record.Check) bool {
+	return c.WarningAfter > 0 && c.WarningAfter <= s.critical && s.critical < c.CriticalAfter
+}
+
 // flips reports whether a check changes from status have to status got. A change to critical takes
 // criticalAfter results in a row, and a change to passing takes passingAfter. A warning is reported
 // at once, but a critical instance serves again only after passingAfter results that are not

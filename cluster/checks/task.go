@@ -221,6 +221,10 @@ func (t *task) shouldReport(res *result) bool {
 		return output == "" && have == record.Status_CRITICAL
 	}
 	t.streak.add(res.status)
+	// A failure must not turn a critical check into a warning, which counts as healthy.
+	if have == record.Status_PASSING && t.streak.warns(t.check) {
+		res.status = record.Status_WARNING
+	}
 	if have == res.status {
 		firstRealRun := strings.HasPrefix(output, notChecked) && !strings.HasPrefix(res.output, notChecked)
 		return res.output != "" && (output == "" || firstRealRun)

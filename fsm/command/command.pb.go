@@ -2018,10 +2018,11 @@ type UserEvent struct {
 	Id      string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name    string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Payload []byte `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
-	// The filters select the recipients. Only clients interpret them.
-	NodeFilter    string `protobuf:"bytes,4,opt,name=node_filter,json=nodeFilter,proto3" json:"node_filter,omitempty"`
-	ServiceFilter string `protobuf:"bytes,5,opt,name=service_filter,json=serviceFilter,proto3" json:"service_filter,omitempty"`
-	TagFilter     string `protobuf:"bytes,6,opt,name=tag_filter,json=tagFilter,proto3" json:"tag_filter,omitempty"`
+	// The proposer has selected the recipients with the filters, see record.UserEvent.
+	NodeFilter    string   `protobuf:"bytes,4,opt,name=node_filter,json=nodeFilter,proto3" json:"node_filter,omitempty"`
+	ServiceFilter string   `protobuf:"bytes,5,opt,name=service_filter,json=serviceFilter,proto3" json:"service_filter,omitempty"`
+	TagFilter     string   `protobuf:"bytes,6,opt,name=tag_filter,json=tagFilter,proto3" json:"tag_filter,omitempty"`
+	Recipients    []uint64 `protobuf:"fixed64,7,rep,packed,name=recipients,proto3" json:"recipients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2096,6 +2097,13 @@ func (x *UserEvent) GetTagFilter() string {
 		return x.TagFilter
 	}
 	return ""
+}
+
+func (x *UserEvent) GetRecipients() []uint64 {
+	if x != nil {
+		return x.Recipients
+	}
+	return nil
 }
 
 // BackupMark records that a backup begins or is complete, so that every member keeps the history
@@ -2899,7 +2907,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"nodeDelete\"\x1c\n" +
 	"\n" +
 	"NodeDelete\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\xb0\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xd0\x01\n" +
 	"\tUserEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2908,7 +2916,10 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"nodeFilter\x12%\n" +
 	"\x0eservice_filter\x18\x05 \x01(\tR\rserviceFilter\x12\x1d\n" +
 	"\n" +
-	"tag_filter\x18\x06 \x01(\tR\ttagFilter\"\xa0\x01\n" +
+	"tag_filter\x18\x06 \x01(\tR\ttagFilter\x12\x1e\n" +
+	"\n" +
+	"recipients\x18\a \x03(\x06R\n" +
+	"recipients\"\xa0\x01\n" +
 	"\n" +
 	"BackupMark\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +

@@ -84,6 +84,8 @@ const (
 	// bytes.
 	MaxUserEvents   = 256
 	MaxEventPayload = 8 << 10
+	// MaxEventRecipients bounds the agents that the filters of an event select.
+	MaxEventRecipients = 8192
 	// MaxSessionKeys is how many keys a session may hold. It depends on the state, so
 	// it is checked when applying: LIMIT.
 	MaxSessionKeys = 4096

@@ -41,6 +41,9 @@ func (m *UserEvent) validate() error {
 	if err := cmp.Or(checkSegment("id", m.Id), checkSegment("name", m.Name)); err != nil {
 		return err
 	}
+	if n := len(m.Recipients); n > MaxEventRecipients {
+		return &LimitError{What: "agents that the filters select", Limit: MaxEventRecipients, Got: n}
+	}
 	if n := len(m.Payload); n > MaxEventPayload {
 		return &LimitError{What: "payload", Limit: MaxEventPayload, Got: n}
 	}

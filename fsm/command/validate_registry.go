@@ -126,6 +126,9 @@ func validateCheck(c *record.Check) error {
 	if n := max(c.PassingAfter, c.CriticalAfter); n > MaxCheckThreshold {
 		return &LimitError{What: "passing_after or critical_after", Limit: MaxCheckThreshold, Got: int(n)}
 	}
+	if c.WarningAfter > 0 && c.WarningAfter >= c.CriticalAfter {
+		return &InvalidError{Field: "warning_after", Problem: "must be less than critical_after"}
+	}
 	if c.Kind == record.Check_SCRIPT || len(c.Args) > 0 { // a server must never run a program
 		return &InvalidError{Field: "args", Problem: "and script checks are only for the definition files of a host agent"}
 	}
@@ -156,6 +159,8 @@ func validateDetails(c *record.Check) error {
 	switch isHTTP := c.Kind == record.Check_HTTP; {
 	case !isHTTP && (c.Method != "" || len(c.Headers) > 0 || c.Body != ""):
 		return &InvalidError{Field: "method, headers and body", Problem: "are only for an HTTP check"}
+	case !isHTTP && c.DisableRedirects:
+		return &InvalidError{Field: "disable_redirects", Problem: "is only for an HTTP check"}
 	case c.Tls && (isHTTP || !c.Active()):
 		return &InvalidError{Field: "tls", Problem: "is only for a TCP or gRPC check"}
 	case !isHTTP && !c.Tls && (c.TlsSkipVerify || c.TlsServerName != ""):

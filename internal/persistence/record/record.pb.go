@@ -270,7 +270,7 @@ type Service struct {
 	// ttl is in nanoseconds of cluster time; 0 = until it is deregistered.
 	Ttl    int64    `protobuf:"varint,12,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Checks []*Check `protobuf:"bytes,13,rep,name=checks,proto3" json:"checks,omitempty"`
-	// extra is a JSON object with the fields that Konsul only stores and returns, such as Proxy.
+	// extra is a JSON object with further fields of Consul's registrations, such as Proxy.
 	Extra []byte `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`
 	// depends_on_node makes the health of the node a part of the health of the instance.
 	DependsOnNode bool `protobuf:"varint,15,opt,name=depends_on_node,json=dependsOnNode,proto3" json:"depends_on_node,omitempty"`
@@ -597,9 +597,14 @@ type Check struct {
 	Args []string `protobuf:"bytes,31,rep,name=args,proto3" json:"args,omitempty"`
 	// registrant is a hash of the id of the token that registered an active check of an instance;
 	// 0 = none. The checks of one registrant have one share of a node's capacity for runs.
-	Registrant    uint64 `protobuf:"fixed64,32,opt,name=registrant,proto3" json:"registrant,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Registrant uint64 `protobuf:"fixed64,32,opt,name=registrant,proto3" json:"registrant,omitempty"`
+	// warning_after is the number of consecutive failures that give a passing check a warning, before
+	// critical_after is reached; 0 = it keeps passing until then.
+	WarningAfter uint32 `protobuf:"varint,33,opt,name=warning_after,json=warningAfter,proto3" json:"warning_after,omitempty"`
+	// disable_redirects makes a redirect the result of an HTTP check, which is then critical.
+	DisableRedirects bool `protobuf:"varint,34,opt,name=disable_redirects,json=disableRedirects,proto3" json:"disable_redirects,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Check) Reset() {
@@ -819,6 +824,20 @@ func (x *Check) GetRegistrant() uint64 {
 		return x.Registrant
 	}
 	return 0
+}
+
+func (x *Check) GetWarningAfter() uint32 {
+	if x != nil {
+		return x.WarningAfter
+	}
+	return 0
+}
+
+func (x *Check) GetDisableRedirects() bool {
+	if x != nil {
+		return x.DisableRedirects
+	}
+	return false
 }
 
 // Header is a header of an HTTP request.
@@ -1162,7 +1181,10 @@ type UserEvent struct {
 	// slots has the slots that are in use, that of the oldest event first.
 	Slots []byte `protobuf:"bytes,9,opt,name=slots,proto3" json:"slots,omitempty"`
 	// owners has a hash of the event's name for each element of slots.
-	Owners        [][]byte `protobuf:"bytes,10,rep,name=owners,proto3" json:"owners,omitempty"`
+	Owners [][]byte `protobuf:"bytes,10,rep,name=owners,proto3" json:"owners,omitempty"`
+	// recipients has the agents that the filters selected when the event was fired, see
+	// registry.Recipient. An event without filters is for all agents.
+	Recipients    []uint64 `protobuf:"fixed64,11,rep,packed,name=recipients,proto3" json:"recipients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1263,6 +1285,13 @@ func (x *UserEvent) GetSlots() []byte {
 func (x *UserEvent) GetOwners() [][]byte {
 	if x != nil {
 		return x.Owners
+	}
+	return nil
+}
+
+func (x *UserEvent) GetRecipients() []uint64 {
+	if x != nil {
+		return x.Recipients
 	}
 	return nil
 }
@@ -2413,7 +2442,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\awarning\x18\x02 \x01(\rR\awarning\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x98\a\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xea\a\n" +
 	"\x05Check\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -2445,7 +2474,9 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04args\x18\x1f \x03(\tR\x04args\x12\x1e\n" +
 	"\n" +
 	"registrant\x18  \x01(\x06R\n" +
-	"registrant\"[\n" +
+	"registrant\x12#\n" +
+	"\rwarning_after\x18! \x01(\rR\fwarningAfter\x12+\n" +
+	"\x11disable_redirects\x18\" \x01(\bR\x10disableRedirects\"[\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\a\n" +
 	"\x03TTL\x10\x01\x12\b\n" +
@@ -2486,7 +2517,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04lost\x18\b \x01(\bR\x04lost\x12!\n" +
 	"\fcreate_index\x18\t \x01(\x04R\vcreateIndex\x12!\n" +
 	"\fmodify_index\x18\n" +
-	" \x01(\x04R\vmodifyIndex\"\x86\x02\n" +
+	" \x01(\x04R\vmodifyIndex\"\xa6\x02\n" +
 	"\tUserEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2500,7 +2531,10 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x05index\x18\b \x01(\x04R\x05index\x12\x14\n" +
 	"\x05slots\x18\t \x01(\fR\x05slots\x12\x16\n" +
 	"\x06owners\x18\n" +
-	" \x03(\fR\x06owners\"e\n" +
+	" \x03(\fR\x06owners\x12\x1e\n" +
+	"\n" +
+	"recipients\x18\v \x03(\x06R\n" +
+	"recipients\"e\n" +
 	"\x05Lease\x12\x1a\n" +
 	"\bdeadline\x18\x01 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\aindexed\x18\x02 \x01(\x03R\aindexed\x12\x1b\n" +
