@@ -80,7 +80,7 @@ func TestTheNewestUserEventsAreKept(t *testing.T) {
 	v, err := m.Registry().Open()
 	require.NoError(t, err)
 	defer v.Close()
-	all, err := v.UserEvents()
+	all, err := v.UserEvents("n1")
 	if err != nil || len(all) != command.MaxUserEvents || all[0].Id != fmt.Sprint(more) || all[len(all)-1].Id != fmt.Sprint(command.MaxUserEvents+more-1) {
 		t.Fatalf("%d events, %v", len(all), err)
 	}
@@ -97,7 +97,7 @@ func TestUserEventsOfOneNameLeaveTheOthers(t *testing.T) {
 		}
 		v, err := m.Registry().Open()
 		require.NoError(t, err)
-		all, err := v.UserEvents()
+		all, err := v.UserEvents("n1")
 		v.Close()
 		require.NoError(t, err)
 		require.Len(t, all, command.MaxUserEvents)

@@ -137,7 +137,7 @@ var heavy = map[command.Type][]struct {
 		return meta
 	}()}}},
 	command.Type_TYPE_NODE_DELETE: {{func(m *Machine) { m.At(1, command.Type_TYPE_NODE_SET, &record.Node{Id: "n", Name: "n"}) }, &command.NodeDelete{Id: "n"}}},
-	command.Type_TYPE_USER_EVENT:  {{m: &command.UserEvent{Id: "e", Name: "e", Payload: make([]byte, command.MaxEventPayload)}}},
+	command.Type_TYPE_USER_EVENT:  {{m: &command.UserEvent{Id: "e", Name: "e", Payload: make([]byte, command.MaxEventPayload), Recipients: make([]uint64, command.MaxEventRecipients)}}},
 	command.Type_TYPE_RESTORE: {{func(m *Machine) {
 		m.Do(Command{Type: command.Type_TYPE_RESTORE, Message: &command.Restore{Step: command.Restore_BEGIN, Id: "r", Node: "n"}})
 	}, &command.Restore{Step: command.Restore_CHUNK, Id: "r", Data: make([]byte, 512<<10)}}},

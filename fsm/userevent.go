@@ -24,7 +24,7 @@ func applyUserEvent(tx *entryTx, m *command.UserEvent) (*command.Result, error) 
 	}
 	return resultOf(tx, command.Result_OK), setRecord(tx, keys.UserEventKey(slot), &record.UserEvent{
 		Id: m.Id, Name: m.Name, Payload: m.Payload, NodeFilter: m.NodeFilter, ServiceFilter: m.ServiceFilter, TagFilter: m.TagFilter,
-		Seq: newest.Seq, Index: tx.Index(),
+		Recipients: m.Recipients, Seq: newest.Seq, Index: tx.Index(),
 	})
 }
 

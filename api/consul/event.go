@@ -39,6 +39,11 @@ func (c *call) eventFire() error {
 		Name: name, Payload: append([]byte(nil), payload...), // null in the response if it is empty
 		NodeFilter: c.query.Get("node"), ServiceFilter: c.query.Get("service"), TagFilter: c.query.Get("tag"),
 	}
+	for _, filter := range [...]string{e.NodeFilter, e.ServiceFilter, e.TagFilter} {
+		if len(filter) > catalog.MaxEventFilter || spendOnRegexp(filter, maxRegexps) < 0 {
+			return refuse("Invalid filter of the event: it is too long or too complex; fire several events with simpler ones")
+		}
+	}
 	if err := c.registry().FireEvent(c.Context(), c.Caller(), e); err != nil {
 		return err
 	}

@@ -155,16 +155,22 @@ func (f *filter) spend(tree any, left int, inLoop bool) int {
 			f.looped++
 		}
 		f.noteSelector(e.Selector)
-		if e.Operator != grammar.MatchMatches && e.Operator != grammar.MatchNotMatches {
-			break
+		if e.Operator == grammar.MatchMatches || e.Operator == grammar.MatchNotMatches {
+			return spendOnRegexp(e.Value.Raw, left)
 		}
-		left -= wideClassSize * len(wideClass.FindAllStringIndex(e.Value.Raw, -1))
-		if left < 0 {
-			break
-		}
-		if re, err := syntax.Parse(e.Value.Raw, syntax.Perl); err == nil { // the evaluation reports an error
-			left -= regexpSize(re)
-		}
+	}
+	return left
+}
+
+// spendOnRegexp subtracts the size of a regular expression from left. The result is negative if the
+// expression is larger.
+func spendOnRegexp(text string, left int) int {
+	left -= wideClassSize * len(wideClass.FindAllStringIndex(text, -1))
+	if left < 0 {
+		return left
+	}
+	if re, err := syntax.Parse(text, syntax.Perl); err == nil { // its later use reports an error
+		left -= regexpSize(re)
 	}
 	return left
 }

@@ -165,16 +165,18 @@ func TestBlockingQueriesOfSessionsAndEvents(t *testing.T) {
 }
 
 func TestUserEvents(t *testing.T) {
-	s, _ := start(t)
+	s, l := start(t)
+	join(t, l, false)
+	s.Put("/v1/agent/service/register", `{"Name":"s","Tags":["t"]}`).Want(200)
 	if got := index(t, ask(t, s, "GET", "/v1/event/list", "", 200, "[]")); got != 1 {
 		t.Errorf("index %d without events", got)
 	}
-	a := s.Do("PUT", "/v1/event/fire/deploy?node=web.*&service=s&tag=t", "v2")
+	a := s.Do("PUT", "/v1/event/fire/deploy?node=on.*&service=s&tag=t", "v2")
 	var fired struct{ ID string }
 	if err := json.Unmarshal(a.Body, &fired); err != nil || a.Status != 200 {
 		t.Fatalf("%d %s", a.Status, a.Body)
 	}
-	want := `{"ID":"` + fired.ID + `","Name":"deploy","Payload":"djI=","NodeFilter":"web.*","ServiceFilter":"s","TagFilter":"t","Version":1,"LTime":1}`
+	want := `{"ID":"` + fired.ID + `","Name":"deploy","Payload":"djI=","NodeFilter":"on.*","ServiceFilter":"s","TagFilter":"t","Version":1,"LTime":1}`
 	// The index is the id's two halves, combined with exclusive or.
 	var high, low uint64
 	hex := strings.ReplaceAll(fired.ID, "-", "")

@@ -37,7 +37,7 @@ func checkUserEvent(_ *checker, r snapshot.Record, slot []byte, m proto.Message)
 		return fmt.Errorf("event %d of index %d is in slot %x", e.Seq, e.Index, slot)
 	}
 	return command.Validate(command.Type_TYPE_USER_EVENT, &command.UserEvent{Id: e.Id, Name: e.Name, Payload: e.Payload,
-		NodeFilter: e.NodeFilter, ServiceFilter: e.ServiceFilter, TagFilter: e.TagFilter})
+		NodeFilter: e.NodeFilter, ServiceFilter: e.ServiceFilter, TagFilter: e.TagFilter, Recipients: e.Recipients})
 }
 
 // checkRegistry does not compare the cost with the records: a wrong one only shifts the quota.

@@ -11,6 +11,7 @@ import (
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -25,6 +26,8 @@ type Registry struct {
 	backend *request.Backend
 	store   store
 	shared  sharedResponses
+	// eventFilters has the one turn for recipientsOf; nil on a host agent.
+	eventFilters *fair.Pool
 
 	// registeredBy is until when requests wait for the record of this node.
 	registeredBy time.Time
@@ -35,7 +38,7 @@ type Registry struct {
 // NewRegistry returns the operations on the registry of a server. Requests wait for the record of
 // this node until registrationWait has passed.
 func NewRegistry(b *request.Backend, node Node, registrationWait time.Duration) *Registry {
-	r := &Registry{backend: b, registeredBy: time.Now().Add(registrationWait)}
+	r := &Registry{backend: b, registeredBy: time.Now().Add(registrationWait), eventFilters: fair.NewPool(1)}
 	r.store = serverStore{r: r, node: node}
 	r.shared.init()
 	return r

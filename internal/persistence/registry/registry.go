@@ -5,7 +5,6 @@
 package registry
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -201,20 +200,6 @@ func (v View) Sessions(fn func(s *record.Session, deadline int64) error) error {
 		}
 		return fn(s, deadline)
 	})
-}
-
-// UserEvents returns the newest user events, the oldest first.
-func (v View) UserEvents() (all []*record.UserEvent, err error) {
-	err = v.Scan([]byte(keys.UserEventPrefix), nil, func(stored, value []byte) error {
-		if len(stored) == len(keys.UserEventPrefix) {
-			return nil // the number of the newest one
-		}
-		e := new(record.UserEvent)
-		all = append(all, e)
-		return keys.DecodeAt(stored, value, e)
-	})
-	slices.SortFunc(all, func(a, b *record.UserEvent) int { return cmp.Compare(a.Seq, b.Seq) })
-	return all, err
 }
 
 // deadline returns the deadline of a subject's lease; 0 if it has none.

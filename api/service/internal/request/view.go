@@ -156,8 +156,10 @@ func (v *filteredView) NodeCheck(node, id string) (*record.Check, error) {
 }
 
 // Nodes and user events have no names of their own in rules: the permission of the route decides.
-func (v *filteredView) Node(id string) (*record.Node, error)     { return v.all.Node(id) }
-func (v *filteredView) UserEvents() ([]*record.UserEvent, error) { return v.all.UserEvents() }
+func (v *filteredView) Node(id string) (*record.Node, error) { return v.all.Node(id) }
+func (v *filteredView) UserEvents(agent string) ([]*record.UserEvent, error) {
+	return v.all.UserEvents(agent)
+}
 
 // OptionalKV returns nil for a key that does not exist.
 func OptionalKV(v View, key []byte) (*record.KV, error) {
