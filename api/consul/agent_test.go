@@ -125,7 +125,7 @@ func TestChecksOfTheAgent(t *testing.T) {
 		Checks: []*record.Check{{Id: "ttl", Kind: record.Check_TTL, Ttl: int64(time.Minute)}}}, command.Type_TYPE_SERVICE_SET)
 	ask(t, s, "PUT", "/v1/agent/check/register", `{"Name":"load","TTL":"15s","Status":"passing"}`, 200, "")
 	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"w","TCP":"127.0.0.1:1","Interval":"10s","DeregisterCriticalServiceAfter":"90m"}`, 200, "")
-	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"none","TTL":"15s"}`, 500, `ServiceID "none" does not exist`)
+	ask(t, s, "PUT", "/v1/agent/check/register", `{"ID":"up","ServiceID":"none","TTL":"15s"}`, 404, `ServiceID "none" does not exist`)
 	ask(t, s, "PUT", "/v1/agent/check/warn/load", "", 200, "")
 	ask(t, s, "PUT", "/v1/agent/check/update/service:w:ttl", `{"Status":"passing","Output":"ok"}`, 200, "") // a check without a node-local id
 	ask(t, s, "PUT", "/v1/agent/check/pass/up", "", 500, `CheckID "up" does not have associated TTL`)

@@ -26,7 +26,7 @@ func (c *call) checkRegister() error {
 	}
 	err = c.registry().RegisterLocalCheck(c.Context(), c.Caller(), b.ServiceID, check)
 	if errors.Is(err, registry.ErrServiceNotFound) {
-		return refuse500("ServiceID %q does not exist", b.ServiceID)
+		return notFound("ServiceID %q does not exist", b.ServiceID)
 	}
 	return c.done(err)
 }

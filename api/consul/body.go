@@ -19,7 +19,7 @@ var fieldNames = func() map[string]string {
 		Tags Port Ports Default Kind SocketPath EnableTagOverride Weights Passing Warning Proxy Connect Locality Region Zone Native SidecarService
 		Status Notes Output Type Definition TTL HTTP TCP UDP GRPC H2PING Interval Timeout Method Header Body TLSServerName TLSSkipVerify TCPUseTLS GRPCUseTLS
 		H2PingUseTLS OSService SessionName AliasNode AliasService Args Script ScriptArgs DockerContainerID Shell DeregisterCriticalServiceAfter
-		SuccessBeforePassing FailuresBeforeWarning FailuresBeforeCritical Namespace Partition Token ExposedPort
+		SuccessBeforePassing FailuresBeforeWarning FailuresBeforeCritical Namespace Partition Token ExposedPort DisableRedirects
 		Mode TransparentProxy OutboundListenerPort DialedDirectly MeshGateway Expose Paths Path Protocol ListenerPort LocalPathPort ParsedFromCheck AccessLogs
 		EnvoyExtensions DestinationServiceName DestinationServiceID LocalServiceAddress LocalServicePort LocalServiceSocketPath Upstreams Config
 		DestinationType DestinationName DestinationNamespace DestinationPartition DestinationPeer LocalBindAddress LocalBindPort LocalBindSocketPath

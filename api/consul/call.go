@@ -66,13 +66,8 @@ func (c *call) parse() error {
 	if raw := c.HTTP().URL.RawQuery; raw != "" {
 		c.query = c.HTTP().URL.Query()
 	}
-	if dc := c.query.Get("dc"); dc != "" && dc != c.surface.datacenter() {
-		return api.Fail(http.StatusInternalServerError, "bad_request", "No path to datacenter")
-	}
-	for _, name := range [...]string{"ns", "partition"} {
-		if v := c.query.Get(name); v != "" && v != "default" {
-			return refuse("Invalid query parameter: %q - %s are an Enterprise feature of Consul", name, map[string]string{"ns": "namespaces", "partition": "partitions"}[name])
-		}
+	if err := c.requireOwnCatalog(); err != nil {
+		return err
 	}
 	c.read.Stale = c.has("stale")
 	if c.read.Stale && c.has("consistent") {

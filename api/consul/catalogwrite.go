@@ -6,13 +6,15 @@ import (
 	"errors"
 
 	"github.com/neogan74/konsul/api/service/catalog"
+	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // nodeBody is a node in a body.
 type nodeBody struct {
-	ID, Node, Address     string
-	TaggedAddresses, Meta map[string]string
+	tenancy
+	ID, Node, Address, Datacenter string
+	TaggedAddresses, Meta         map[string]string
 }
 
 func (b *nodeBody) record() *record.Node {
@@ -30,6 +32,7 @@ func (b *nodeBody) validate() error {
 // catalogCheck is a check in the body of catalog/register or of a transaction. A client runs it, so
 // Konsul only stores the reported result.
 type catalogCheck struct {
+	tenancy
 	Node, CheckID, Name, Status, Notes, Output, ServiceID, ServiceName, Type string
 	Definition                                                               *definition
 	ModifyIndex                                                              uint64
@@ -39,6 +42,12 @@ type catalogCheck struct {
 func (b *catalogCheck) record() (check catalog.Check, err error) {
 	if b == nil || b.CheckID+b.Name == "" {
 		return check, refuse("Missing check ID")
+	}
+	if b.Definition != nil && b.Definition.SessionName != "" {
+		return check, refuse("Invalid check: Konsul has no checks that follow a session (SessionName); register a check with a TTL at /v1/agent")
+	}
+	if err := b.requireDefault(); err != nil {
+		return check, err
 	}
 	status, err := statusOf(b.Status)
 	if err != nil {
@@ -96,6 +105,9 @@ func (b *catalogRegistration) records() (reg catalog.Registration, err error) {
 		if err != nil {
 			return reg, err
 		}
+		if body.Node != "" && !keys.SameName(body.Node, b.Node) {
+			return reg, refuse("Invalid check: its Node %.200q does not match the node %.200q of the registration", body.Node, b.Node)
+		}
 		reg.Checks = append(reg.Checks, check)
 	}
 	return reg, nil
@@ -108,13 +120,16 @@ func (c *call) catalogRegister() error {
 	if err := c.decode("Registration", catalog.MaxRegistrationBody, &b); err != nil {
 		return err
 	}
+	if err := cmp.Or(c.surface.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {
+		return err
+	}
 	reg, err := b.records()
 	if err != nil {
 		return err
 	}
 	err = c.registry().RegisterInCatalog(c.Context(), c.Caller(), reg)
 	if unknown, ok := errors.AsType[*catalog.UnknownInstanceError](err); ok {
-		return refuse500("Unknown service ID %q for check ID %q", unknown.Instance, unknown.Check)
+		return notFound("Unknown service ID %q for check ID %q", unknown.Instance, unknown.Check)
 	}
 	if err != nil {
 		return err
@@ -125,8 +140,14 @@ func (c *call) catalogRegister() error {
 // catalogDeregister is PUT /v1/catalog/deregister: a service, a check, or a node with everything on
 // it. It succeeds if there is none.
 func (c *call) catalogDeregister() error {
-	var b struct{ Node, ServiceID, CheckID string }
+	var b struct {
+		tenancy
+		Datacenter, Node, ServiceID, CheckID string
+	}
 	if err := c.decode("Deregistration", catalog.MaxRegistrationBody, &b); err != nil {
+		return err
+	}
+	if err := cmp.Or(c.surface.requireOwnDatacenter(b.Datacenter), b.requireDefault()); err != nil {
 		return err
 	}
 	if b.Node == "" {

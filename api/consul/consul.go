@@ -49,7 +49,7 @@ func Surface(svc *service.Service, cfg Config) api.Surface {
 }
 
 func describeSurface(routes []api.Route) api.Surface {
-	return api.Surface{Prefix: "/v1", Routes: routes, Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
+	return api.Surface{Prefix: "/v1", Routes: routes, Fallback: &unknownEndpoint, Error: sendError, Secret: secretOf, Stale: wantsStale, LoosePaths: true}
 }
 
 func newSurface(svc *service.Service, cfg Config) *surface {

@@ -115,12 +115,13 @@ type serviceKeys struct {
 	Port                     uint16
 	Weights                  weights
 	convert.Extra
+	tenancy
 }
 
 // The keys that are valid in Consul and have no effect in Konsul.
 var (
-	unusedServiceKeys = strings.Fields("Namespace Partition SidecarService")
-	unusedCheckKeys   = strings.Fields("Namespace Partition Token Shell OutputMaxSize DisableRedirects FailuresBeforeWarning H2PingUseTLS")
+	unusedServiceKeys = strings.Fields("SidecarService")
+	unusedCheckKeys   = strings.Fields("Token Shell OutputMaxSize H2PingUseTLS")
 )
 
 // loader collects the definitions of several files.

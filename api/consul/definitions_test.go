@@ -99,7 +99,7 @@ func TestDefinitionForms(t *testing.T) {
 func TestDefinitionsOfADirectory(t *testing.T) {
 	inDirectory(t,
 		"a.json", `{"check": {"name": "ping", "service_id": "db1", "args": ["ping", "-c1"], "interval": "1s",
-			"failures_before_warning": 2}}`,
+			"output_max_size": 2}}`,
 		"b.hcl", "service { name = \"db\", id = \"db1\" }\nservice { name = \"cache\" }\ncheck { id = \"disk\", ttl = \"1s\" }",
 		"consul.hcl", "encrypt = \"secret\"\nacl { tokens { agent = \"secret\" } }\nacl { enabled = true }",
 		"empty.json", "", "notes.txt", "{", "old.hcl/bad.hcl", "{", "sub/linked", `service { name = "linked" }`)
@@ -111,7 +111,7 @@ func TestDefinitionsOfADirectory(t *testing.T) {
 		found = append(found, in.Id+" "+in.Source)
 	}
 	require.Equal(t, []string{"linked a.hcl:1", "db1 b.hcl:1", "cache b.hcl:2"}, found)
-	require.Equal(t, []string{"a.json:2: failures_before_warning", "consul.hcl: encrypt", "consul.hcl: acl"}, d.Ignored)
+	require.Equal(t, []string{"a.json:2: output_max_size", "consul.hcl: encrypt", "consul.hcl: acl"}, d.Ignored)
 	requireRecord(t, `name:"db" id:"db1" depends_on_node:true checks{id:"ping" name:"ping" node_scoped:true status:CRITICAL
 		kind:SCRIPT args:["ping","-c1"] interval:1000000000 timeout:30000000000}`, d.Instances[1].Service)
 	require.Len(t, d.NodeChecks, 1)

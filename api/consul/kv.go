@@ -2,6 +2,7 @@ package consul
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"net/http"
 	"strconv"
@@ -115,7 +116,8 @@ func (c *call) eachEntry(v service.View, prefix []byte, fn kv.ListFunc) error {
 // prefix.
 func (c *call) kvKeys() error {
 	prefix := c.Key
-	o := kv.ListOptions{Prefix: prefix, Separator: []byte(c.query.Get("separator"))}
+	separator := cmp.Or(c.query.Get("separator"), c.query.Get("seperator")) //nolint:misspell // old clients send this
+	o := kv.ListOptions{Prefix: prefix, Separator: []byte(separator)}
 	v, err := c.openPrefix(o)
 	if err != nil {
 		return err

@@ -101,6 +101,9 @@ func (p *plan) run(i int, op *kv.Op, returned, value bool) error {
 
 // add checks an operation of the request and adds what it does.
 func (p *plan) add(i int, op *kvOp) error {
+	if err := op.requireDefault(); err != nil {
+		return err
+	}
 	if op.Key == "" && op.Verb != "get-tree" && op.Verb != "delete-tree" {
 		return p.fail(i, "Missing key name")
 	}

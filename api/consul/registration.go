@@ -16,6 +16,7 @@ import (
 
 // registration is a service in a body.
 type registration struct {
+	tenancy
 	ID, Name, Service, Address string
 	Tags                       []string
 	Meta                       map[string]string
@@ -56,6 +57,9 @@ func (r *registration) record() (*record.Service, error) {
 	if s.Name == "" {
 		return nil, refuse("Missing service name")
 	}
+	if err := r.requireDefault(); err != nil {
+		return nil, err
+	}
 	if r.Weights != (weights{}) {
 		s.Weights = &record.Weights{Passing: r.Weights.Passing, Warning: r.Weights.Warning}
 	}
@@ -64,6 +68,7 @@ func (r *registration) record() (*record.Service, error) {
 
 // checkBody is a check in the body of a registration with the agent.
 type checkBody struct {
+	tenancy
 	ID, CheckID, Name, Notes, Status, ServiceID string
 
 	TTL, Interval, Timeout, DeregisterCriticalServiceAfter duration
@@ -71,8 +76,9 @@ type checkBody struct {
 	HTTP, TCP, GRPC, Method, Body, TLSServerName string
 	Header                                       map[string][]string
 	TCPUseTLS, GRPCUseTLS, TLSSkipVerify         bool
+	DisableRedirects                             bool
 
-	SuccessBeforePassing, FailuresBeforeCritical uint32
+	SuccessBeforePassing, FailuresBeforeWarning, FailuresBeforeCritical uint32
 
 	// Konsul does not offer these checks. The first two would make a node run programs for its
 	// clients.
@@ -89,8 +95,10 @@ func (b *checkBody) unsupported() error {
 			"or put the check into a definition file of `konsul host-agent --enable-local-script-checks`")
 	case b.UDP != "", b.H2PING != "", b.AliasNode != "", b.AliasService != "", b.OSService != "":
 		return refuse("Konsul has no checks with UDP, H2PING, AliasNode, AliasService or OSService; use a check with TTL, HTTP, TCP or GRPC")
+	case b.TTL != 0 && b.HTTP+b.TCP+b.GRPC != "":
+		return refuse("Invalid check: TTL cannot be combined with HTTP, TCP or GRPC; register two checks")
 	}
-	return nil
+	return b.requireDefault()
 }
 
 // record returns the check with an id.
@@ -119,6 +127,7 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 		check.Method = b.Method
 		check.Headers = record.HeadersOf(b.Header)
 		check.Body = b.Body
+		check.DisableRedirects = b.DisableRedirects
 	case b.TCP != "":
 		check.Kind = record.Check_TCP
 		check.Target = b.TCP
@@ -144,6 +153,9 @@ func (b *checkBody) record(id string) (*record.Check, error) {
 		check.Timeout = int64(max(timeout, catalog.MinCheckTimeout))
 		check.PassingAfter = b.SuccessBeforePassing
 		check.CriticalAfter = b.FailuresBeforeCritical
+		if b.FailuresBeforeWarning < b.FailuresBeforeCritical { // otherwise the check is critical first
+			check.WarningAfter = b.FailuresBeforeWarning
+		}
 	}
 	return check, nil
 }

@@ -30,6 +30,7 @@ const ttlFactor = 2
 
 // sessionRequest is the body of session/create.
 type sessionRequest struct {
+	tenancy
 	Name, Node, Behavior, TTL string
 
 	LockDelay json.RawMessage
@@ -38,7 +39,10 @@ type sessionRequest struct {
 	ServiceChecks      []serviceCheck
 }
 
-type serviceCheck struct{ ID string }
+type serviceCheck struct {
+	ID        string
+	Namespace string `json:",omitempty"`
+}
 
 // sessionCreate is PUT /v1/session/create.
 func (c *call) sessionCreate() error {
@@ -65,6 +69,13 @@ func (c *call) sessionCreate() error {
 // spec returns the session with Consul's defaults.
 func (in *sessionRequest) spec(minTTL time.Duration) (catalog.SessionSpec, error) {
 	spec := catalog.SessionSpec{Name: in.Name, DeleteKeys: in.Behavior == "delete", Binding: in.binding()}
+	err := in.requireDefault()
+	for _, check := range in.ServiceChecks {
+		err = cmp.Or(err, namespaces.check("field", "Namespace", check.Namespace))
+	}
+	if err != nil {
+		return spec, err
+	}
 	delay, err := readLockDelay(in.LockDelay)
 	if err != nil {
 		return spec, refuse("Invalid LockDelay %s: it must be a duration such as \"15s\", or a number of seconds", in.LockDelay)
@@ -276,7 +287,7 @@ func (c *call) session(n *record.Node, s *record.Session) session {
 		out.Behavior = "delete"
 	}
 	for _, id := range s.ServiceChecks {
-		out.ServiceChecks = append(out.ServiceChecks, serviceCheck{id})
+		out.ServiceChecks = append(out.ServiceChecks, serviceCheck{ID: id})
 	}
 	return out
 }

@@ -36,6 +36,7 @@ type txnOp struct {
 }
 
 type kvOp struct {
+	tenancy
 	Verb, Key, Session string
 	Value              []byte
 	Flags, Index       uint64
@@ -103,7 +104,7 @@ func (c *call) tryTxn(ops []txnOp) (done bool, err error) {
 		if op.KV != nil {
 			err = p.add(i, op.KV)
 		} else {
-			err = p.addRegistry(i, op)
+			err = p.addRegistry(c.surface, i, op)
 		}
 		if err != nil {
 			return false, err

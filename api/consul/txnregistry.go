@@ -2,6 +2,7 @@ package consul
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 
 	"github.com/neogan74/konsul/api/internal/jsonwire"
@@ -19,8 +20,8 @@ type registryOp struct {
 }
 
 // decodeRegistryOp decodes operation i of a transaction, which is not about a key.
-func decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
-	raw, decode := op.Node, (*registryOp).onNode
+func (f *surface) decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
+	raw, decode := op.Node, f.onNode
 	switch {
 	case given(op.Service):
 		raw, decode = op.Service, (*registryOp).onService
@@ -33,6 +34,9 @@ func decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
 	if err := decodeNamed(raw, &body); err != nil {
 		return nil, err
 	}
+	if err := cmp.Or(body.Service.requireDefault(), body.Check.requireDefault()); err != nil {
+		return nil, err
+	}
 	decoded := &catalog.Op{Verb: body.Verb}
 	return decoded, decode(&body, decoded)
 }
@@ -41,7 +45,7 @@ func decodeRegistryOp(i int, op txnOp) (*catalog.Op, error) {
 // null.
 func given(raw json.RawMessage) bool { return len(raw) > 0 && string(raw) != "null" }
 
-func (b *registryOp) onNode(op *catalog.Op) error {
+func (f *surface) onNode(b *registryOp, op *catalog.Op) error {
 	var node struct {
 		nodeBody
 		ModifyIndex uint64
@@ -49,10 +53,16 @@ func (b *registryOp) onNode(op *catalog.Op) error {
 	if err := json.Unmarshal(b.Node, &node); err != nil {
 		return refuse("Failed to parse body: %v", err)
 	}
+	if err := cmp.Or(f.requireOwnDatacenter(node.Datacenter), node.requireDefault()); err != nil {
+		return err
+	}
 	op.Node = node.record()
 	op.ModifyIndex = node.ModifyIndex
 	if op.Writes() {
 		return node.validate()
+	}
+	if op.Verb == "get" {
+		op.Node.Name = cmp.Or(node.Node, node.ID)
 	}
 	return nil
 }
@@ -108,8 +118,8 @@ func (c *call) appendRegistryResult(dst []byte, v service.View, r *catalog.OpRes
 }
 
 // addRegistry checks an operation on the registry against the state and adds its changes.
-func (p *plan) addRegistry(i int, op txnOp) error {
-	decoded, err := decodeRegistryOp(i, op)
+func (p *plan) addRegistry(f *surface, i int, op txnOp) error {
+	decoded, err := f.decodeRegistryOp(i, op)
 	if err != nil {
 		return err
 	}

@@ -88,7 +88,7 @@ func TestBlockingQueriesReturnOnlyForAnotherResponse(t *testing.T) {
 			{"/v1/catalog/deregister", `{"Node":"h1"}`},
 			{"/v1/agent/service/deregister/w2", ""},
 			{"/v1/catalog/register", `{"Node":"h4","Address":"10.0.0.4","ID":"` + uuid + `"}`},
-			{"/v1/catalog/register", `{"Node":"h3","Address":"10.0.0.4","ID":"` + uuid + `"}`},
+			{"/v1/txn", `[{"Node":{"Verb":"delete","Node":{"Node":"h4"}}},{"Node":{"Verb":"set","Node":{"Node":"h3","Address":"10.0.0.4","ID":"` + uuid + `"}}}]`},
 			{"/v1/catalog/deregister", `{"Node":"h3"}`},
 		} {
 			var queries sync.WaitGroup

@@ -20,12 +20,12 @@ import (
 
 // RegisterLocal registers an instance on the agent, or replaces the one with its id. An empty
 // address means the caller's host. Checks that are registered again keep their state. The other
-// checks of the old instance remain, unless replaceChecks is set; maintenance remains in any case.
+// checks of the old instance remain, and so does its maintenance, unless replaceChecks is set.
 func (r *Registry) RegisterLocal(ctx context.Context, c *request.Caller, instance *record.Service, replaceChecks bool) error {
 	if err := request.Require(c, permission.OnService(instance.Name, acl.Write)); err != nil {
 		return err
 	}
-	keep := func(check *record.Check) bool { return !replaceChecks || registry.IsMaintenance(check) }
+	keep := func(*record.Check) bool { return !replaceChecks }
 	var old, registered *record.Service
 	err := r.store.edit(ctx, c, func(e *registry.Edit) (err error) {
 		state := e.Before()

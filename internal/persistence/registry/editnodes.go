@@ -17,11 +17,20 @@ func (e *Edit) Node(nameOrUUID string) *record.Node { return e.node(nameOrUUID).
 // address or UUID, for example, a host could not renew its lease.
 //
 // Clients reach instances by the name and the addresses of their node, so a new one needs write
-// access to every service there. Call MoveInstances after a new address. Error: *DeniedError.
+// access to every service there. Call MoveInstances after a new address. Errors: *DeniedError,
+// *InvalidError.
 func (e *Edit) SetNode(n *record.Node) (*record.Node, error) {
 	old := e.Node(n.Name)
 	if old != nil && (old.IsAgent() || e.state.HostLease(old.Id) != nil) {
 		return old, nil
+	}
+	// Consul would take this for a new name, and remove the other node with its instances. To
+	// accept it and keep both would leave those instances in discovery.
+	if n.Uuid != "" && n.Uuid != old.GetUuid() && e.uuidTaken(n.Uuid) {
+		if err := e.requireWrite(NodesAndTheirChecks, n.Name); err != nil {
+			return nil, err
+		}
+		return nil, invalid("another node has the id %.40q: deregister that node first, or give node %.200q another id", n.Uuid, n.Name)
 	}
 	n = e.replaceNode(n)
 	if !redirects(e.state.Node(n.Id), n) {
@@ -33,6 +42,12 @@ func (e *Edit) SetNode(n *record.Node) (*record.Node, error) {
 		}
 	}
 	return n, nil
+}
+
+// uuidTaken reports whether a stored node has a UUID, and still has it after the edit so far.
+func (e *Edit) uuidTaken(uuid string) bool {
+	stored := e.state.NodeNamed(uuid)
+	return stored != nil && e.Node(stored.Name).GetUuid() == uuid
 }
 
 // redirects reports whether n has a name or an address that old lacks.
