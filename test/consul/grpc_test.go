@@ -41,8 +41,9 @@ func serveGRPC(t *testing.T, h *health.Server, options ...grpc.ServerOption) str
 	return ln.Addr().String()
 }
 
-// startNode starts a node that trusts the certificates in a file.
-func startNode(t *testing.T, roots string) *api.Client {
+// startNode starts a node that trusts the certificates in a file. It returns a client and the
+// address of the API.
+func startNode(t *testing.T, roots string) (*api.Client, string) {
 	t.Helper()
 	web, raft := listen(t), listen(t)
 	_, port, _ := net.SplitHostPort(web.Addr().String())
@@ -62,7 +63,7 @@ func startNode(t *testing.T, roots string) *api.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c
+	return c, web.Addr().String()
 }
 
 func eventually(t *testing.T, try func() error) {
@@ -89,7 +90,8 @@ func TestGRPCChecks(t *testing.T) {
 	h.SetServingStatus("shop.Down", healthpb.HealthCheckResponse_NOT_SERVING)
 	plain := serveGRPC(t, h)
 	secure := serveGRPC(t, h, grpc.Creds(credentials.NewTLS(&tls.Config{Certificates: issuer.TLS.Certificates})))
-	agent := startNode(t, roots).Agent()
+	client, _ := startNode(t, roots)
+	agent := client.Agent()
 	want := map[string][2]string{}
 	service := &api.AgentServiceRegistration{Name: "shop"}
 	add := func(status, output string, c api.AgentServiceCheck) {
