@@ -28,7 +28,7 @@ func registerEverything(t *testing.T, s *apitest.Member, header ...string) {
 		`/v1/agent/maintenance?enable=true&reason=repair`,
 		`/v1/agent/service/register {"Name":"web","Port":80,"Weights":{"Passing":7,"Warning":2},"Proxy":{"Config":{"a":null,"b":"<"}},
 			"Checks":[{"TTL":"1m","Notes":"a note"},{"HTTP":"https://h/","Method":"POST","Header":{"X-Key":["secret","2"]},"Body":"secret",
-			"TLSSkipVerify":true,"Interval":"1s","Timeout":"9s","SuccessBeforePassing":2,"FailuresBeforeCritical":3,"DeregisterCriticalServiceAfter":"1h"}]}`,
+			"TLSSkipVerify":true,"Interval":"1s","Timeout":"9s","SuccessBeforePassing":2,"DisableRedirects":true,"FailuresBeforeWarning":1,"FailuresBeforeCritical":3,"DeregisterCriticalServiceAfter":"1h"}]}`,
 		`/v1/agent/service/maintenance/web?enable=true`,
 		`/v1/catalog/register {"Node":"far","ID":"6e6f6465-0000-4000-8000-000000000002","Address":"10.9.9.9","TaggedAddresses":{"wan":"w"},
 			"NodeMeta":{"rack":"r"},"Service":{"Service":"web"},"Checks":[{"CheckID":"ping","Status":"passing","Output":"pong"},
