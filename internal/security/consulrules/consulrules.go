@@ -48,6 +48,9 @@ func Translate(source, text string) (Policy, error) {
 	if len(p.Rules.Services) > 0 && len(p.Rules.Nodes) == 0 {
 		p.Rules.Add(acl.Nodes, acl.Prefix(""), acl.List)
 	}
+	if p.Rules.Nodes[""] == acl.Write && !acl.Combine(p.Rules).Allows(acl.Checks, acl.Write) {
+		p.warn(rule{kind: "node", isPrefix: true}, "it allows no change of nodes through /v1/catalog, because another rule excludes some nodes")
+	}
 	slices.Sort(p.Warnings)
 	p.Warnings = slices.Compact(p.Warnings)
 	return p, nil
@@ -155,6 +158,21 @@ func (p *Policy) add(r rule, n conffile.Node) (err error) {
 	if err != nil {
 		return err
 	}
+	// Consul accepts a level in any case, but knows only lower case when it merges rules.
+	if text, _ := n.Value.(string); text != strings.ToLower(text) && r.level != acl.Deny {
+		if slices.Contains(kindsWithoutNames, r.kind) {
+			p.warn(r, "it has no effect, as in Consul, because its level is not in lower case")
+			return nil
+		}
+		if r.level == acl.Write {
+			r.level = acl.Read
+			p.warn(r, `it allows only reading, because in Consul another policy's "read" overrides it; write its level in lower case`)
+		}
+	}
+	return p.addRule(r, n)
+}
+
+func (p *Policy) addRule(r rule, n conffile.Node) error {
 	switch r.kind {
 	case "key":
 		p.addNamed(acl.Keys, r)

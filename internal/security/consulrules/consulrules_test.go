@@ -25,6 +25,9 @@ var examples = []struct{ text, rules, warning string }{
 	{text: `node "app1" { policy = "write" }`, rules: `{"nodes":{"app1":"write"}}`, warning: "/v1/catalog"},
 	{text: `session "app1" { policy = "write" }`, rules: `{}`, warning: `session "app1": it allows no session`},
 	{text: `session_prefix "db" { policy = "read" }`, rules: `{"sessions":"deny"}`, warning: "denies all sessions"},
+	{text: `acl = "WRITE" operator = "Deny"`, rules: `{"cluster":"deny"}`, warning: "acl: it has no effect"},
+	{text: `key "a" { policy = "Write" }`, rules: `{"keys":{"a":"read"}}`, warning: "lower case"},
+	{text: `node_prefix "" { policy = "write" } node "a" { policy = "read" }`, rules: `{"nodes":{"":"write","a":"read"}}`, warning: "excludes some nodes"},
 	{text: `acl = "write" mesh = "deny" keyring = ""`, rules: `{"acl":"write","data":"write"}`},
 	{text: `acl = "read" query_prefix "" { policy = "read" }`, rules: `{"acl":"read"}`, warning: `query_prefix "": it has no effect`},
 }
