@@ -45,6 +45,7 @@ func TestACL(t *testing.T) {
 		"set from HCL": {args: "acl policy set --yes app -", stdin: `key_prefix "app" { policy = "list" } mesh = "read"`, asked: "PUT /acl/policies/app",
 			response: "200 " + policy, body: `{"rules":{"keys":{"prefix:app":"read"}}}`, out: "app is set\n", says: "warning: mesh"},
 		"a misspelt rule in HCL": {args: "acl policy set app -", stdin: `key_prefx "app" { policy = "deny" }`, code: 2, says: `standard input:1: unknown key "key_prefx"`},
+		"too long":               {args: "acl policy set app -", stdin: `operator = "read" #` + strings.Repeat("x", 1<<20), code: 2, says: "more than 1048576 bytes"},
 		"keys without names":     {args: "acl policy set app -", stdin: "keys: read", code: 2, says: "keys has the wrong form: keys, services, events, agents, nodes, hosts take {NAME: LEVEL}"},
 		"a misspelt resource":    {args: "acl policy set app -", stdin: "key: {app/: write}", code: 2, says: `unknown field "key"`},
 		"no rules":               {args: "acl policy set app -", stdin: "", code: 2, says: "no rules"},

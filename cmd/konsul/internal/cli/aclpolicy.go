@@ -106,9 +106,12 @@ func readRules(cmd *cobra.Command, path string) (client.Rules, error) {
 		defer file.Close()
 		in = file
 	}
-	text, err := io.ReadAll(io.LimitReader(in, maxRules))
+	text, err := io.ReadAll(io.LimitReader(in, maxRules+1))
 	if err != nil {
 		return rules, err
+	}
+	if len(text) > maxRules { // the rest may have a "deny"
+		return rules, fmt.Errorf("the rules have more than %d bytes: divide them among several policies", maxRules)
 	}
 	if consulrules.Recognize(string(text)) {
 		return translateRules(cmd, path, string(text))
