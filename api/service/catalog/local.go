@@ -109,7 +109,7 @@ func (r *Registry) UpdateLocalCheck(ctx context.Context, c *request.Caller, id s
 
 // findLocalCheck is registry.Edit.Check for a state. It copies no record.
 func findLocalCheck(c *request.Caller, state *registry.State, node, id string) (CheckRef, *record.Check) {
-	if check := state.NodeCheck(node, id); check != nil && seesNodeChecks(c) {
+	if check := state.NodeCheck(node, id); check != nil && seesNode(c, state.Node(node)) {
 		return CheckRef{Node: node, ID: id}, check
 	}
 	if s := state.InstanceWithCheck(node, id).Service; sees(c, s) {

@@ -95,5 +95,7 @@ func sees(c *request.Caller, s *record.Service) bool {
 	return s != nil && c.Allows(permission.OnService(s.Name, acl.Read))
 }
 
-// seesNodeChecks is sees for the stored checks of nodes.
-func seesNodeChecks(c *request.Caller) bool { return c.Allows(permission.On(acl.Checks, acl.Read)) }
+// seesNode is sees for a node and its stored checks.
+func seesNode(c *request.Caller, n *record.Node) bool {
+	return n != nil && c.Allows(permission.OnNamed(acl.Nodes, acl.Read).For([]byte(n.Name)))
+}

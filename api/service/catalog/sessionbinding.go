@@ -54,7 +54,7 @@ func (s *Sessions) bind(ctx context.Context, c *request.Caller, b *SessionBindin
 	}
 	// The error names the first check that fails, whatever the reason is.
 	for _, id := range create.NodeChecks {
-		visible := record.BuiltInCheck(id) || seesNodeChecks(c)
+		visible := record.BuiltInCheck(id) || seesNode(c, state.Node(create.Node))
 		if !visible || !holds(&record.Session{NodeChecks: []string{id}}) {
 			return &FailingCheckError{id}
 		}

@@ -160,7 +160,7 @@ func (op *Op) failure(subject string, exists bool, modifyIndex uint64) string {
 
 func (t *Txn) doOnNode(op *Op, n *record.Node) (*OpResult, string, error) {
 	subject := fmt.Sprintf("node %q", op.Node.Name)
-	switch failure := op.failure(subject, n != nil && seesNodeChecks(t.caller), n.GetModifyIndex()); {
+	switch failure := op.failure(subject, seesNode(t.caller, n), n.GetModifyIndex()); {
 	case failure != "", op.deletes() && n == nil:
 		return nil, failure, nil
 	case op.deletes():
