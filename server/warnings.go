@@ -19,7 +19,7 @@ const ignoredTokens = "the cluster has tokens, but this node serves every reques
 	"on this node, too, and restart it"
 
 // emptyDNS is for the log and GET /health of a node whose DNS server may read no service.
-const emptyDNS = "DNS finds no service, because no policy allows it to read one: allow services in the policy dns " +
+const emptyDNS = "DNS finds no service, because no policy allows it to read one: allow services and their nodes in the policy dns " +
 	"(konsul acl policy set dns, docs/security.md), or turn DNS off with an empty dns.addr"
 
 // warnings returns the warnings of GET /health.
@@ -40,7 +40,7 @@ func (s *Server) tokenWarning(tokens *acl.State) string {
 		return ""
 	case !s.cfg.ACL.Enabled:
 		return ignoredTokens
-	case s.dns != nil && !tokens.ForDNS().AllowsAny(acl.Services, nil, acl.Read):
+	case s.dns != nil && !tokens.ForDNS().FindsInstances():
 		return emptyDNS
 	}
 	return ""

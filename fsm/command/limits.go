@@ -94,9 +94,9 @@ const (
 // Limits of policies and tokens. MaxPolicies and MaxTokens depend on the state, so they are
 // checked when applying: LIMIT.
 const (
-	MaxPolicies       = 1000
+	MaxPolicies       = acl.MaxPolicies
 	MaxRulesBytes     = 64 << 10
-	MaxTokens         = 10_000
+	MaxTokens         = acl.MaxTokens
 	MaxTokenPolicies  = acl.MaxTokenPolicies
 	MaxDescriptionLen = 1024
 )

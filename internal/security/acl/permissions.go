@@ -149,6 +149,11 @@ func (p *Permissions) Allows(r Resource, want Level) bool { return p.plain[r] >=
 // and may not read all nodes. See Rules.Nodes.
 func (p *Permissions) HidesNodes() bool { return p.hidesNodes }
 
+// FindsInstances reports whether the token may read the instances of some service on some node.
+func (p *Permissions) FindsInstances() bool {
+	return p.AllowsAny(Services, nil, Read) && (!p.hidesNodes || p.AllowsAny(Nodes, nil, Read))
+}
+
 // folded returns a name as the spans of a resource have it.
 func folded(r Resource, name []byte) []byte {
 	if !r.inCatalog() || !slices.ContainsFunc(name, keys.MayFold) {

@@ -59,8 +59,12 @@ type Policy struct {
 	ModifyIndex       uint64
 }
 
-// MaxTokenPolicies bounds the number of policies that a token has.
-const MaxTokenPolicies = 64
+// The limits for the stored policies, for the tokens, and for the policies of one token.
+const (
+	MaxPolicies      = 1000
+	MaxTokens        = 10_000
+	MaxTokenPolicies = 64
+)
 
 // Token is the record that a secret identifies. The secret itself is not stored.
 type Token struct {

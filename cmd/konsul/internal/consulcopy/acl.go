@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -78,6 +80,11 @@ func (c *copier) acl(ctx context.Context, records map[string]copiedACL) error {
 			return err
 		}
 	}
+	if c.o.DryRun { // otherwise Konsul has refused each one that is too many
+		a.reportLimit("policies", policyLabel, acl.MaxPolicies)
+		a.reportLimit("tokens", tokenLabel, acl.MaxTokens)
+	}
+	a.reportUnrecorded()
 	a.reportDNS(plan.policies[acl.Anonymous])
 	surveyList(ctx, c, "auth methods", "/v1/acl/auth-methods", func(l listed) string { return l.Name })
 	if err := a.removeGone(ctx, tokenLabel, &c.report.Tokens, c.to.DeleteToken); err != nil {
@@ -92,7 +99,9 @@ func (a *aclCopier) readKonsul(ctx context.Context) error {
 		return err
 	}
 	for _, p := range policies {
-		a.here[policyLabel+p.Name] = sumOfJSON(p.Rules)
+		if !p.BuiltIn {
+			a.here[policyLabel+p.Name] = sumOfJSON(p.Rules)
+		}
 	}
 	tokens, err := a.to.Tokens(ctx)
 	for _, t := range tokens {
@@ -101,12 +110,39 @@ func (a *aclCopier) readKonsul(ctx context.Context) error {
 	return err
 }
 
+// reportLimit reports if Konsul would have more policies or tokens than it can store.
+func (a *aclCopier) reportLimit(plural, kind string, limit int) {
+	count := 0
+	for label := range a.here {
+		if strings.HasPrefix(label, kind) {
+			count++
+		}
+	}
+	if count > limit {
+		a.report.Refused.add(plural, fmt.Sprintf("Konsul would have %d, and stores at most %d: delete some first", count, limit))
+	}
+}
+
+// reportUnrecorded names the tokens that may have been copied and then deleted in Consul. Their
+// records are missing after an interrupted pass, a restore, or with a new state file. Consul's ids
+// are UUIDs and Konsul's are not, but an operator can choose one, so these tokens are not deleted.
+func (a *aclCopier) reportUnrecorded() {
+	for _, label := range slices.Sorted(maps.Keys(a.here)) {
+		id, isToken := strings.CutPrefix(label, tokenLabel)
+		_, isKnown := a.records[label]
+		if isToken && !isKnown && !a.inConsul[label] && uuid.Validate(id) == nil {
+			a.report.Differences.add(label, "it is valid here, and neither Consul nor the state file has it; "+
+				"if it was deleted in Consul, run `konsul acl token delete "+id+"`")
+		}
+	}
+}
+
 // reportDNS warns if DNS would find no service. In Consul its token is a setting of each agent,
 // which the import cannot read.
 func (a *aclCopier) reportDNS(anonymous *plannedPolicy) {
-	findsServices := anonymous != nil && acl.Combine(anonymous.rules).AllowsAny(acl.Services, nil, acl.Read)
+	findsServices := anonymous != nil && acl.Combine(anonymous.rules).FindsInstances()
 	if !findsServices && a.here[policyLabel+acl.DNS] == "" {
-		a.report.Differences.add("DNS", "the anonymous token may read no service, so set the policy of DNS: "+
+		a.report.Differences.add("DNS", "the anonymous token may read no service or no node, so set the policy of DNS: "+
 			`echo '{services: {"": read}, checks: read}' | konsul acl policy set dns -`)
 	}
 }
@@ -213,9 +249,12 @@ func (a *aclCopier) reconcile(label string, want copiedACL, count *Services, wri
 	last, isKnown := a.records[label]
 	changedHere := a.here[label] != last.Sum && a.o.OnConflict != client.Overwrite
 	switch {
-	case want.Sum == a.here[label], want.Sum == last.Sum:
+	case want.Sum == a.here[label]:
 		a.records[label] = want
 		count.Unchanged++
+		return true, nil
+	case want.Sum == last.Sum:
+		a.report.Differences.add(label, "it was changed or deleted here, by an operator or a restore, and stays so")
 		return true, nil
 	case changedHere && isKnown:
 		a.report.Kept.add(label, "")

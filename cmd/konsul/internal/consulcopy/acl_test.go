@@ -17,6 +17,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -380,5 +381,53 @@ func TestSettingsOfTheACLsAreReported(t *testing.T) {
 		m.tokens[anonymous] = has("developer")
 		require.Subset(t, namesIn(m.copyACL().Differences), []string{`default_policy = "allow"`, "enable_key_list_policy", "DNS"})
 		m.konsul.Put("/v1/kv/x", "x").Want(http.StatusForbidden)
+	})
+}
+
+func TestDNSWithoutNodesIsReported(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		m.tokens[anonymous] = has("patroni")
+		require.Contains(t, namesIn(m.copyACL().Differences), "DNS")
+	})
+}
+
+func TestATokenForOneNodeCanUseThatNode(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		m.tokens["app1"] += "," + has("patroni")
+		m.copyACL()
+		m.decides(`
+			root PUT /v1/catalog/register {"Node":"app1","Address":"10.1.1.1","Check":{"Name":"disk","Status":"passing"}} => 200
+			root PUT /v1/catalog/register {"Node":"db1","Address":"10.2.2.2","Check":{"Name":"disk","Status":"passing"}} => 200
+			app1 PUT /v1/session/create {"Node":"app1","NodeChecks":["disk"]} => 200
+			app1 PUT /v1/session/create {"Node":"db1","NodeChecks":["disk"]} => 500
+			app1 PUT /v1/txn [{"Node":{"Verb":"get","Node":{"Node":"app1"}}}] => 200 +10.1.1.1
+			app1 PUT /v1/txn [{"Node":{"Verb":"get","Node":{"Node":"db1"}}}] => 409`)
+	})
+}
+
+// A kill or a restore leaves Konsul with other ACLs than the state file says.
+func TestACLsThatTheStateFileMissesAreReported(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		const revoked = "6a1253d2-1785-24fd-91c2-f8e78c745511"
+		want := append(namesIn(m.copyACL().Differences), "policy vault", "token "+revoked)
+		beforeKill := m.state
+		m.tokens[revoked] = has("vault")
+		m.policies["vault"] = `key_prefix "" { policy = "write" }`
+		m.copyACL()
+
+		m.state = beforeKill
+		delete(m.tokens, revoked)
+		m.policies["vault"] = typicalPolicies["vault"]
+		require.Equal(t, want, namesIn(m.copyACL().Differences))
+	})
+}
+
+func TestADryRunReportsTooManyTokens(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		m.o.DryRun = true
+		for i := range acl.MaxTokens {
+			m.tokens[fmt.Sprint(i)] = has("vault")
+		}
+		m.copyACL("tokens")
 	})
 }
