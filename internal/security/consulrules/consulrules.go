@@ -38,6 +38,9 @@ func Translate(source, text string) (Policy, error) {
 	if err != nil {
 		return Policy{}, err
 	}
+	if err := checkRepeats(members); err != nil {
+		return Policy{}, err
+	}
 	for _, member := range members {
 		if err := p.addMember(member); err != nil {
 			return Policy{}, err
@@ -104,6 +107,24 @@ func (r rule) String() string {
 // keyOf returns a key in lower case. Consul compares keys with strings.EqualFold.
 func keyOf(n conffile.Node) string { return strings.ToLower(strings.ToUpper(n.Key)) }
 
+// checkRepeats refuses two different values for acl or for operator, on which versions of Consul
+// disagree. An empty value counts, because it can cancel the one before it.
+func checkRepeats(members conffile.Object) error {
+	levels := map[string]string{}
+	for _, n := range members {
+		kind := keyOf(n)
+		if kind != "acl" && kind != "operator" {
+			continue
+		}
+		level, _ := n.Value.(string)
+		if have, ok := levels[kind]; ok && have != level {
+			return n.Errorf("%s is set twice: remove one", kind)
+		}
+		levels[kind] = level
+	}
+	return nil
+}
+
 // addMember adds the rules under one top-level key.
 func (p *Policy) addMember(n conffile.Node) error {
 	var r rule
@@ -169,10 +190,11 @@ func (p *Policy) add(r rule, n conffile.Node) (err error) {
 			p.warn(r, `it allows only reading, because in Consul another policy's "read" overrides it; write its level in lower case`)
 		}
 	}
-	return p.addRule(r, n)
+	p.addRule(r)
+	return nil
 }
 
-func (p *Policy) addRule(r rule, n conffile.Node) error {
+func (p *Policy) addRule(r rule) {
 	switch r.kind {
 	case "key":
 		p.addNamed(acl.Keys, r)
@@ -190,18 +212,17 @@ func (p *Policy) addRule(r rule, n conffile.Node) error {
 	case "session":
 		p.addSession(r)
 	case "operator":
-		return p.addOnce(acl.Cluster, p.Rules.Cluster, r, n)
+		p.Rules.Add(acl.Cluster, "", r.level)
 	case "acl":
 		if r.level != acl.Read { // Consul's snapshots need acl = "write"
 			p.Rules.Add(acl.Data, "", r.level)
 		}
-		return p.addOnce(acl.ACL, p.Rules.ACL, r, n)
+		p.Rules.Add(acl.ACL, "", r.level)
 	default:
 		if r.level != acl.Deny {
 			p.warn(r, "it has no effect, because Konsul does not offer this feature")
 		}
 	}
-	return nil
 }
 
 func parseLevel(r rule, n conffile.Node) (acl.Level, error) {
@@ -226,16 +247,6 @@ func (p *Policy) addNamed(resource acl.Resource, r rule) {
 		return
 	}
 	p.Rules.Add(resource, name, r.level)
-}
-
-// addOnce adds a rule without a name. have is the level that the policy has for it so far. Versions
-// of Consul disagree on a repeated rule, so that is an error.
-func (p *Policy) addOnce(resource acl.Resource, have *acl.Level, r rule, n conffile.Node) error {
-	if have != nil && *have != r.level {
-		return n.Errorf("%s is set twice: remove one", r)
-	}
-	p.Rules.Add(resource, "", r.level)
-	return nil
 }
 
 func (p *Policy) addSession(r rule) {

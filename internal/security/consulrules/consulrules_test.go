@@ -60,6 +60,7 @@ func TestRulesThatCouldAllowMoreAreRefused(t *testing.T) {
 		`key_prefix { policy = "deny" }`:                         "one policy",
 		`key_prefix = "deny"`:                                    "must be an object",
 		`key "\xff" { policy = "deny" }`:                         "not UTF-8",
+		`acl = "write" acl = ""`:                                 "twice",
 		`acl = "write" acl = "read"`:                             "twice",
 		`namespace "default" { key "a" { policy = "deny" } }`:    "no namespaces",
 		`key "a" { policy = "write" sentinel { code = "main" }}`: "Sentinel",
