@@ -35,7 +35,7 @@ func (i *consulImport) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&i.state, "state", "", "with --from-consul: state file that records the copied keys, so that "+
 		"the next import copies only changes")
 	cmd.Flags().BoolVar(&i.withACL, "with-acl", false, "with --from-consul: also copy the policies, and the tokens with their secrets")
-	cmd.Flags().BoolVar(&i.delete, "delete", false, "with --state: also delete the keys, services and nodes that an earlier "+
+	cmd.Flags().BoolVar(&i.delete, "delete", false, "with --state: also delete the keys, services, nodes and (with --with-acl) tokens and policies that an earlier "+
 		"import copied and Consul no longer has")
 }
 
@@ -200,10 +200,10 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 	if r.Gone > 0 {
 		fmt.Fprintf(&text, "%d keys were deleted in Consul since they were copied; --delete deletes them here, too\n", r.Gone)
 	}
-	describeRegistered(&text, would, "instances of services", r.Services)
-	describeRegistered(&text, would, "nodes", r.Nodes)
-	describeACL(&text, would, "policies", r.Policies)
-	describeACL(&text, would, "tokens", r.Tokens)
+	catalogWords.describe(&text, would, "instances of services", r.Services)
+	catalogWords.describe(&text, would, "nodes", r.Nodes)
+	aclWords.describe(&text, would, "policies", r.Policies)
+	aclWords.describe(&text, would, "tokens", r.Tokens)
 	describeLeftBehind(&text, r.LeftBehind)
 	for _, list := range []struct {
 		what string
@@ -234,30 +234,24 @@ func describeCopy(r consulcopy.Report, dry bool) string {
 	return text.String()
 }
 
-func describeRegistered(text *strings.Builder, would, what string, s consulcopy.Services) {
-	if s == (consulcopy.Services{}) {
-		return
-	}
-	fmt.Fprintf(text, "%sregistered %d %s, %d are unchanged", would, s.Copied, what, s.Unchanged)
-	if s.Deleted > 0 {
-		fmt.Fprintf(text, ", %sderegistered %d", would, s.Deleted)
-	}
-	if s.Gone > 0 {
-		fmt.Fprintf(text, ", %d are no longer in Consul", s.Gone)
-	}
-	text.WriteByte('\n')
-}
+// countWords are the words for the fields of consulcopy.Counts.
+type countWords struct{ copied, deleted, gone string }
 
-func describeACL(text *strings.Builder, would, what string, s consulcopy.Services) {
-	if s == (consulcopy.Services{}) {
+var (
+	catalogWords = countWords{"registered", "deregistered", "are no longer in Consul"}
+	aclWords     = countWords{"copied", "deleted", "were deleted in Consul and are still valid here (--delete deletes them)"}
+)
+
+func (w countWords) describe(text *strings.Builder, would, what string, n consulcopy.Counts) {
+	if n == (consulcopy.Counts{}) {
 		return
 	}
-	fmt.Fprintf(text, "%scopied %d %s, %d are unchanged", would, s.Copied, what, s.Unchanged)
-	if s.Deleted > 0 {
-		fmt.Fprintf(text, ", %sdeleted %d", would, s.Deleted)
+	fmt.Fprintf(text, "%s%s %d %s, %d are unchanged", would, w.copied, n.Copied, what, n.Unchanged)
+	if n.Deleted > 0 {
+		fmt.Fprintf(text, ", %s%s %d", would, w.deleted, n.Deleted)
 	}
-	if s.Gone > 0 {
-		fmt.Fprintf(text, ", %d were deleted in Consul and are still valid here (--delete deletes them)", s.Gone)
+	if n.Gone > 0 {
+		fmt.Fprintf(text, ", %d %s", n.Gone, w.gone)
 	}
 	text.WriteByte('\n')
 }

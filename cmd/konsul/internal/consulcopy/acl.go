@@ -245,7 +245,7 @@ func (a *aclCopier) writeToken(ctx context.Context, spec client.TokenSpec) (err 
 
 // reconcile compares a policy or a token in Consul, in Konsul and in the last pass, and calls write
 // if it is to be copied. ok is false if it is reported as refused.
-func (a *aclCopier) reconcile(label string, want copiedACL, count *Services, write func() error) (ok bool, err error) {
+func (a *aclCopier) reconcile(label string, want copiedACL, count *Counts, write func() error) (ok bool, err error) {
 	last, isKnown := a.records[label]
 	changedHere := a.here[label] != last.Sum && a.o.OnConflict != client.Overwrite
 	switch {
@@ -275,7 +275,7 @@ func (a *aclCopier) reconcile(label string, want copiedACL, count *Services, wri
 }
 
 // removeGone handles the records of one kind that Consul no longer has.
-func (a *aclCopier) removeGone(ctx context.Context, kind string, count *Services, remove func(context.Context, string) error) error {
+func (a *aclCopier) removeGone(ctx context.Context, kind string, count *Counts, remove func(context.Context, string) error) error {
 	for _, label := range slices.Sorted(maps.Keys(a.records)) {
 		name, isKind := strings.CutPrefix(label, kind)
 		switch {

@@ -1,5 +1,5 @@
-// Package consulcopy copies keys and services from a running Consul to Konsul, through the HTTP
-// APIs of both.
+// Package consulcopy copies keys, nodes, services and ACLs from a running Consul to Konsul, through
+// the HTTP APIs of both.
 //
 // A copy can be repeated, and interrupted at any time. With a state file, the next pass copies only
 // the keys that have changed in Consul since, and keeps keys that programs have changed in Konsul.
@@ -30,8 +30,8 @@ type Options struct {
 	// OnConflict says what happens to keys that exist with another value. Default: the first pass
 	// overwrites them, later ones keep and report them.
 	OnConflict client.Conflict
-	// Delete also deletes the keys and instances that an earlier pass copied and Consul no longer
-	// has.
+	// Delete also deletes everything that an earlier pass copied and Consul no longer has. For
+	// tokens and policies it needs WithACL.
 	Delete bool
 	// WithACL also copies the policies, and the tokens with their secrets.
 	WithACL bool

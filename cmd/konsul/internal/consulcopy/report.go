@@ -22,12 +22,12 @@ type Report struct {
 	// Refused keys, services, policies and tokens cannot be copied.
 	Refused Named `json:"refused"`
 	// Services are the instances of services.
-	Services Services `json:"services"`
+	Services Counts `json:"services"`
 	// Nodes are the nodes, with or without instances.
-	Nodes Services `json:"nodes"`
+	Nodes Counts `json:"nodes"`
 	// Policies and Tokens count only with Options.WithACL.
-	Policies Services `json:"policies"`
-	Tokens   Services `json:"tokens"`
+	Policies Counts `json:"policies"`
+	Tokens   Counts `json:"tokens"`
 	// Differences name the rules and settings of the ACLs that Konsul does not follow exactly.
 	Differences Named `json:"acl_differences"`
 	// Moved nodes of Consul are not copied, because a host agent of Konsul has their name.
@@ -50,9 +50,9 @@ func (r *Report) leave(kind, name string) {
 	r.LeftBehind[kind] = list
 }
 
-// Services are numbers of instances or of nodes: registered, the same as in the last pass,
-// deregistered because Consul no longer has them, and no longer in Consul but still registered.
-type Services struct {
+// Counts are the numbers of instances, nodes, policies or tokens in one pass. Consul no longer has
+// the Deleted and the Gone ones, and Konsul still has the Gone ones.
+type Counts struct {
 	Copied    uint64 `json:"copied"`
 	Unchanged uint64 `json:"unchanged"`
 	Deleted   uint64 `json:"deleted"`

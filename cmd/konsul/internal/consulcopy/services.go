@@ -252,7 +252,7 @@ func (n *nodeCopy) put(ctx context.Context, action string, body any) error {
 	return n.o.Catalog.put(ctx, "/v1/catalog/"+action, body)
 }
 
-func (n *nodeCopy) counts(id string) *Services {
+func (n *nodeCopy) counts(id string) *Counts {
 	if id == nodeItself {
 		return &n.report.Nodes
 	}

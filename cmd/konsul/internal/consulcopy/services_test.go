@@ -51,7 +51,7 @@ func withCatalog(t *testing.T, test func(t *testing.T, m *move, konsul *apitest.
 	})
 }
 
-type counts = consulcopy.Services
+type counts = consulcopy.Counts
 
 // registers runs one pass and checks the numbers of instances and nodes.
 func (m *move) registers(instances, nodes counts) consulcopy.Report {
