@@ -73,7 +73,8 @@ type endpoints struct {
 // lookup is one lookup of all names.
 type lookup struct {
 	begin time.Time
-	// awaited says that the known IP addresses are too old: they may belong to other machines.
+	// awaited makes calls wait for the lookup. It is set if no IP addresses are known, or if they
+	// are so old that they may belong to other machines.
 	awaited bool
 	cancel  context.CancelFunc
 	done    chan struct{}

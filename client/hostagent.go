@@ -9,7 +9,7 @@ import (
 
 // ReloadHostAgent makes the host agent at the client's address read its files again. It returns the
 // problems of the definitions that the agent does not serve as they are written. It needs write
-// access to the host.
+// access to the host or to its agent.
 func (c *Client) ReloadHostAgent(ctx context.Context) (problems []string, err error) {
 	var result struct{ Problems []string }
 	err = c.controlHostAgent(ctx, "reload", &result)
@@ -17,7 +17,7 @@ func (c *Client) ReloadHostAgent(ctx context.Context) (problems []string, err er
 }
 
 // LeaveHostAgent makes the host agent at the client's address leave the catalog and stop. It needs
-// write access to the host.
+// write access to the host or to its agent.
 func (c *Client) LeaveHostAgent(ctx context.Context) error {
 	return c.controlHostAgent(ctx, "leave", nil)
 }

@@ -54,7 +54,7 @@ type DefinedInstance struct {
 // symbolic links and skips subdirectories. A script check is an error unless scripts is set. Apart
 // from script checks, all records pass the validation of package service.
 //
-// A file that Consul would refuse is an error. A definition that only Konsul cannot serve, and a
+// A malformed file is an error, as in Consul. A definition that only Konsul cannot serve, and a
 // repeated id, are in Definitions.Problems instead.
 //
 // An error in a file has the form "FILE:LINE: problem". An error about a whole file, such as its

@@ -16,7 +16,7 @@ func complete(n *record.Node) *record.Node {
 		return n
 	}
 	n = proto.CloneOf(n)
-	for _, tagged := range registry.TaggedAddresses(n.Address) {
+	for _, tagged := range registry.AgentAddresses(n.Address) {
 		n.Addresses = withPair(n.Addresses, tagged.Key, tagged.Value)
 	}
 	n.Meta = withPair(n.Meta, "consul-network-segment", "")

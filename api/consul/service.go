@@ -11,8 +11,8 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
 
-// serviceExtra is the JSON in Service.extra: the fields of a registration that Konsul only stores
-// and returns, by Consul's names.
+// serviceExtra is the JSON in Service.extra: the fields of a registration that have no field of
+// their own in the record, by Consul's names.
 type serviceExtra map[string]json.RawMessage
 
 // weights are those of an instance in JSON.

@@ -59,7 +59,7 @@ func (c *call) requireOwnCatalog() error {
 	)
 }
 
-// requireOwnDatacenter returns Consul's error for an unknown datacenter. "" means the own one.
+// requireOwnDatacenter returns Consul's error for an unknown datacenter. "" means the local one.
 func (f *surface) requireOwnDatacenter(name string) error {
 	if name != "" && name != f.datacenter() {
 		return refuse500("No path to datacenter")

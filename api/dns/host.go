@@ -69,9 +69,9 @@ func addressOf(v *catalog.Catalog, in registry.Instance, qtype uint16) host {
 
 // addressOfNode returns the address of a node for a type of query.
 func addressOfNode(n *record.Node, qtype uint16) host {
-	tag := familyTags[qtype]
+	tag, hasTag := familyTags[qtype]
 	for _, p := range n.Addresses {
-		if p.Key == tag && p.Value != "" {
+		if hasTag && p.Key == tag && p.Value != "" {
 			return hostOf(p.Value)
 		}
 	}

@@ -47,7 +47,7 @@ type HostChange struct {
 	Check          json.RawMessage `json:"check,omitzero"`
 	RemoveInstance string          `json:"remove_instance,omitzero"`
 	RemoveCheck    string          `json:"remove_check,omitzero"`
-	// KeepTags leaves Instance the tags that it has in the catalog, if it is there.
+	// KeepTags ignores the tags of Instance if the catalog has that instance already.
 	KeepTags bool `json:"keep_tags,omitzero"`
 }
 

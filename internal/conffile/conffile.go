@@ -1,5 +1,6 @@
-// Package conffile reads Consul's configuration files, JSON and version 1 of HCL, into one kind of
-// tree with line numbers. Its errors quote no values, because the files contain secrets.
+// Package conffile reads Consul's configuration files and ACL rules, JSON and version 1 of HCL,
+// into one kind of tree with line numbers. Its errors quote no values, because the files contain
+// secrets.
 package conffile
 
 import (

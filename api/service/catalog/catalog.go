@@ -21,8 +21,8 @@ import (
 // methods are those of registry.State. Other readers share the records, so they must not be
 // modified.
 //
-// The permission of the route decides whether a response may describe nodes. Only for a token that
-// is limited to some nodes does the catalog omit the others, together with their instances.
+// The permission of the route decides whether a response may describe nodes. If a token is limited
+// to some nodes, the catalog also omits the other nodes and their instances.
 type Catalog struct {
 	state *registry.State
 	index uint64
@@ -120,7 +120,7 @@ func (v *Catalog) visible(all iter.Seq[registry.Instance]) iter.Seq[registry.Ins
 	return seq.Where(all, v.showsInstance)
 }
 
-// onVisibleNodes is visible for the instances of a service that the caller may read.
+// onVisibleNodes omits the instances on hidden nodes. The caller must have checked their service.
 func (v *Catalog) onVisibleNodes(all iter.Seq[registry.Instance]) iter.Seq[registry.Instance] {
 	if !v.reader.Identity().HidesNodes() {
 		return all

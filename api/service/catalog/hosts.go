@@ -260,7 +260,7 @@ type HostChange struct {
 	Instance                    *record.Service
 	Check                       *record.Check
 	RemoveInstance, RemoveCheck string
-	// KeepTags leaves Instance the tags that it has in the catalog, if it is there.
+	// KeepTags ignores the tags of Instance if the catalog has that instance already.
 	KeepTags bool
 }
 

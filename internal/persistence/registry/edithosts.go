@@ -16,7 +16,7 @@ import (
 // after its lease has expired; 0 = for ever.
 func (e *Edit) SetHost(host *record.Node, ttl, removeAfter time.Duration) {
 	n := e.replaceNode(host)
-	n.Addresses = TaggedAddresses(n.Address)
+	n.Addresses = AgentAddresses(n.Address)
 	lease := &record.Check{
 		Id: SerfHealth, Name: SerfHealthName, Kind: record.Check_TTL, NodeScoped: true,
 		Ttl: int64(ttl), DeregisterAfter: int64(removeAfter), Status: record.Status_PASSING,

@@ -16,7 +16,7 @@ const (
 	LANIPv6 = "lan_ipv6"
 )
 
-// TaggedAddress returns the address of an instance that has a tag; "" if there is none.
+// TaggedAddress returns one of the tagged addresses of an instance; "" if it lacks that one.
 func TaggedAddress(s *record.Service, tag string) string {
 	if !bytes.Contains(s.Extra, []byte(tag)) {
 		return ""
@@ -28,8 +28,8 @@ func TaggedAddress(s *record.Service, tag string) string {
 	return extra.TaggedAddresses[tag].Address
 }
 
-// AllowsTagOverride reports whether the host agent of an instance leaves the tags that other
-// clients give it in the catalog.
+// AllowsTagOverride reports whether other clients may change the tags of an instance in the
+// catalog. Otherwise its host agent restores them.
 func AllowsTagOverride(s *record.Service) bool {
 	if !bytes.Contains(s.Extra, []byte("EnableTagOverride")) {
 		return false

@@ -19,8 +19,8 @@ func (s *State) HostLease(node string) *record.Check {
 	return nil
 }
 
-// TaggedAddresses returns the tagged addresses that Consul gives an agent with one address.
-func TaggedAddresses(address string) []*record.Pair {
+// AgentAddresses returns the tagged addresses that Consul gives an agent with one address.
+func AgentAddresses(address string) []*record.Pair {
 	family := "_ipv4"
 	if ip, err := netip.ParseAddr(address); err == nil && ip.Is6() {
 		family = "_ipv6"

@@ -83,7 +83,7 @@ type Service struct {
 	// Name has the spelling of the first instance.
 	Name      string
 	Instances int
-	// IPv4 is the number of instances whose own address is an IPv4 address, without LANIPv6.
+	// IPv4 is the number of instances with an IPv4 address of their own and no tagged IPv6 address.
 	IPv4 int
 
 	version Version

@@ -75,7 +75,7 @@ type View interface {
 	Sessions(fn func(s *record.Session, deadline int64) error) error
 	// Held visits the keys that a session holds.
 	Held(session string, fn func(key []byte) error) error
-	// UserEvents returns the newest events, the oldest first.
+	// UserEvents returns the newest events for an agent, the oldest first.
 	UserEvents(agent string) ([]*record.UserEvent, error)
 	// Time is the newest cluster time that the state knows, in nanoseconds.
 	Time() (int64, error)

@@ -155,7 +155,7 @@ func (v *filteredView) NodeCheck(node, id string) (*record.Check, error) {
 	return v.all.NodeCheck(node, id)
 }
 
-// Nodes and user events have no names of their own in rules: the permission of the route decides.
+// Node and UserEvents do not filter: package catalog checks the permissions for their results.
 func (v *filteredView) Node(id string) (*record.Node, error) { return v.all.Node(id) }
 func (v *filteredView) UserEvents(agent string) ([]*record.UserEvent, error) {
 	return v.all.UserEvents(agent)

@@ -199,8 +199,8 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 }
 
 // identityOf returns the permissions on a host. They count only for the routes that the agent
-// serves itself. There checks stands for the checks of its node, so a token that may run the host
-// gets it, whatever its rules for other nodes are. A rule for the host also counts for its agent.
+// serves itself, which know no other node. So a token that may run the host gets "checks: write",
+// whatever its rules for other nodes are. A rule for the host also counts for its agent.
 func identityOf(access wire.Access, host string) (*acl.Identity, error) {
 	var rules []acl.Rules
 	text, err := json.Marshal(access.Rules)

@@ -27,8 +27,8 @@ func (a *Agent) prepareReloads(cfg Config) {
 }
 
 // Reload implements catalog.Agent. It logs its result, and waits briefly until the servers have the
-// changes. The certificates and the settings are independent: an error keeps only the old version
-// of the part that has it.
+// changes. The certificates and the settings are independent: an error in one of them does not
+// prevent the reload of the other.
 func (a *Agent) Reload(ctx context.Context) (problems []string, err error) {
 	turn := new(fair.Claim)
 	if err := a.reloading.Wait(ctx, turn); err != nil {

@@ -54,8 +54,8 @@ type stateFile struct {
 	seed        uuid.UUID
 	datacenter  atomic.Pointer[string]
 	needsTokens atomic.Bool
-	// dnsDomain is that of the servers, and savedDomain that in the file. After a start without
-	// servers, the agent must still keep the names of services from its recursors.
+	// dnsDomain is that of the servers, and savedDomain that in the file. It is saved so that an
+	// agent that starts without servers does not send the names of services to its recursors.
 	dnsDomain   atomic.Pointer[string]
 	savedDomain string
 }
