@@ -2316,7 +2316,7 @@ components:
           type: object
           additionalProperties: false
           properties: {passing: {type: integer, minimum: 0}, warning: {type: integer, minimum: 0}}
-        extra: {type: string, description: JSON that Konsul only stores and returns.}
+        extra: {type: string, description: JSON with further fields of a registration through /v1.}
     ExportedService:
       type: object
       description: A service is one instance, or it has `instances`. The other fields then repeat the first instance.
