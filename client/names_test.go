@@ -142,6 +142,19 @@ func TestCallsFailOverWithinAName(t *testing.T) {
 	}
 }
 
+func TestLaterCallsAvoidAnAddressThatRefusesEverything(t *testing.T) {
+	for name, refuses := range map[string]respondFunc{
+		"another program has the address": says(404, "no such page"),
+		"a node does not allow the name":  says(403, `{"code":"host_not_allowed"}`),
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			c := newZone(t, threeIPs, firstFails(refuses, says(200, `{}`))).client()
+			require.Error(t, c.Heartbeat(t.Context(), "web", ""))
+			require.NoError(t, c.Heartbeat(t.Context(), "web", ""))
+		})
+	}
+}
+
 func TestAnUnknownOutcomeIsNotRepeatedWithinAName(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newZone(t, threeIPs, firstFails(hangUp, says(200, `{}`))).client()

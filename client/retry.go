@@ -115,6 +115,8 @@ func (a *attempts) shouldFailOver(ctx context.Context, failed *Error) bool {
 		return false
 	case failed.Status == 0, errors.Is(failed, ErrNotApplied):
 		return true
+	case failed.foreign, failed.Code == "host_not_allowed": // every later call would fail there, too
+		return true
 	}
 	return a.req.read && failed.Status >= 500
 }
