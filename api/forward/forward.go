@@ -28,6 +28,9 @@ const (
 	maxWait = time.Hour
 )
 
+// errLoop refuses a request that this agent has forwarded, so that it goes to the next server.
+var errLoop = &apierror.Error{Code: "not_ready", RetryAfter: 1, Text: "an address in --servers is this host agent: name only servers"}
+
 // Config configures the route.
 type Config struct {
 	// Client has the servers and the TLS settings. Its token is not used.
@@ -94,6 +97,9 @@ func (cfg Config) outgoing(r *api.Request) (client.Forwarded, error) {
 	target, err := url.ParseRequestURI(in.RequestURI) // the router may have changed in.URL
 	if err != nil || !strings.HasPrefix(target.Path, "/") {
 		return client.Forwarded{}, apierror.BadRequest("the target of the request is not a path")
+	}
+	if cfg.HostID != "" && in.Header.Get("X-Konsul-Host") == cfg.HostID {
+		return client.Forwarded{}, errLoop
 	}
 	h := in.Header.Clone()
 	query := target.Query()

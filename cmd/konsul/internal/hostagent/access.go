@@ -105,6 +105,8 @@ func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duratio
 	case noResponse && *tokens == Tokens{} && !a.store.file.needsTokens.Load():
 		all, _ := acl.BuiltIn(acl.Management)
 		return &acl.Identity{Permissions: acl.Combine(all)}, nil
+	case rejected(err): // /v1 would hide the reason behind "No cluster leader"
+		return nil, &apierror.Error{Code: "not_ready", RetryAfter: 1, Text: "a server refuses this host agent: " + err.Error()}
 	}
 	return nil, &apierror.Error{Code: "no_leader", RetryAfter: 1, Text: "no server can check the token: " + err.Error()}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // lossyConn drops all writes while lost returns true.
@@ -52,5 +53,40 @@ func TestServersBehindOneName(t *testing.T) {
 		h.Do("PUT", "/v1/kv/k", "v").Want(200)
 		h.register("db")
 		assert.Equal(t, "a/db", f.passing("db"))
+	})
+}
+
+func TestServersThatRefuseTheirName(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		h := f.newHost("a")
+		h.cfg.Servers = client.Config{
+			Addresses:  []string{"konsul.example.com"},
+			HTTPClient: &http.Client{Transport: h.network},
+			LookupHost: func(context.Context, string) ([]string, error) { return []string{"10.0.0.0"}, nil },
+		}
+		refused := h.start().Put("/v1/agent/service/register", definition("web", 80)).Want(500)
+		assert.Contains(t, string(refused.Body), "http.allowed_hosts")
+		assert.Contains(t, h.logged(), "on each server")
+	})
+}
+
+// Beside a server, /etc/hosts may give that server's name the address of the agent.
+func TestAnAgentAmongItsOwnServers(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		h := f.newHost("a")
+		const itself = "127.0.0.1:8500"
+		h.cfg.Servers.Addresses = []string{itself, "10.0.0.0:8500"}
+		dial := h.network.DialContext
+		var loops atomic.Int32
+		h.network.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr != itself {
+				return dial(ctx, network, addr)
+			}
+			loops.Add(1)
+			return bubble.Network{}.DialContext(ctx, network, h.cfg.HTTP[0].Addr().String())
+		}
+		h.start().register("web")
+		assert.Equal(t, "a/web", f.passing("web"))
+		assert.Less(t, int(loops.Load()), 10)
 	})
 }

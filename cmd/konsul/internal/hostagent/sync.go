@@ -174,7 +174,9 @@ func advice(err error) string {
 		return "see the section Names in docs/host-agent.md"
 	case denied(err):
 		return "give the agent a token with write access to its host (--token-file)"
-	case client.IsUnreachable(err):
+	case failed.Code == "host_not_allowed":
+		return "allow the name of --servers on each server; the agent's own --http-allowed-hosts does not help"
+	case client.IsUnreachable(err), errors.Is(err, client.ErrNotKonsul):
 		return cmp.Or(cli.SecureAdvice(err, failed.Address), "check --servers, and that the servers listen on an address that this host reaches (http.host)")
 	}
 	return "see `konsul cluster status`"
