@@ -23,10 +23,10 @@ func hostCommand() *cobra.Command {
 
 // onHostAgent is run for one agent. With several addresses the command could reach another host.
 func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error) error {
-	if len(f.config().Addresses) > 1 {
-		return usage(cmd, "the command is for one host agent: name it with --http-addr")
-	}
 	return f.run(cmd, "host "+cmd.Name(), func(c *client.Client) error {
+		if len(c.Nodes(cmd.Context())) > 1 {
+			return usage(cmd, "the command is for one host agent: give its own name or IP address in --http-addr")
+		}
 		err := fn(c)
 		if errors.Is(err, syscall.ECONNREFUSED) { // the usual advice is to start a server
 			return fmt.Errorf("%s; is `konsul host-agent` running there? Name its address with --http-addr", Reason(err))

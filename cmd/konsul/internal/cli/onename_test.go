@@ -51,5 +51,6 @@ func TestNodesBehindOneName(t *testing.T) {
 
 	run(t, "", "cluster", "leave").check(t, 2, "")
 	run(t, "", "cluster", "join", "127.0.0.1:1").check(t, 2, "")
+	run(t, "", "host", "leave").check(t, 2, "")
 	assert.Empty(t, writes)
 }
