@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,7 +30,8 @@ func healthCommand() *cobra.Command {
 		Short: "Exit with 0 if the node is ready, 1 if not",
 		Long: "Ask one node whether it is ready: whether it knows a leader and is caught up. With --live, check only\n" +
 			"that its process responds. Orchestrators should use --live to decide on restarts, because a restart\n" +
-			"cannot bring back a leader. Exit with 0 if the check passes, and with 1 if not.\n\n" +
+			"cannot bring back a leader. Exit with 0 if the check passes, and with 1 if not. A name with several\n" +
+			"IP addresses passes if one of them does.\n\n" +
 			"Without --http-addr and KONSUL_HTTP_ADDR it asks the node whose data directory KONSUL_DATA_DIR\n" +
 			"names, as in a container, or the one that KONSUL_HOST and KONSUL_PORT name. That node is on the same\n" +
 			"machine, so the command does not verify its certificate, and uses it as the client certificate.",
@@ -49,18 +51,16 @@ func healthCommand() *cobra.Command {
 			if err != nil {
 				return &cli.ExitError{Code: exitUsage, Err: err}
 			}
-			c, err := client.New(client.Config{FailFast: true, TLS: trust})
-			if err == nil {
-				c, err = c.Node(list) // a machine's name may have addresses on which the node does not listen
-			}
+			c, err := client.New(client.Config{Addresses: []string{list}, FailFast: true, TLS: trust})
 			if err != nil {
 				return &cli.ExitError{Code: exitUsage, Err: err}
 			}
-			ask, state := c.Ready, "ready"
+			ask, state := (*client.Client).Ready, "ready"
 			if live {
-				ask, state = c.Live, "alive"
+				ask, state = (*client.Client).Live, "alive"
 			}
-			if err := ask(ctx); err != nil {
+			askOne := func(ctx context.Context, node *client.Client) error { return ask(node, ctx) }
+			if err := askAny(ctx, c, askOne); err != nil {
 				return &cli.ExitError{Code: exitFailed, Err: errors.New("not " + state + ": " + cli.Reason(err))}
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), state)
@@ -72,6 +72,29 @@ func healthCommand() *cobra.Command {
 	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Second, "how long to wait for the response")
 	cmd.Flags().BoolVar(&live, "live", false, "ask whether the process responds, not whether the node is ready")
 	return cmd
+}
+
+// askAny asks all IP addresses of c at once, and returns nil as soon as one passes.
+func askAny(ctx context.Context, c *client.Client, ask func(context.Context, *client.Client) error) (failure error) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	nodes := c.Nodes(ctx)
+	results := make(chan error, len(nodes))
+	for _, node := range nodes {
+		wg.Go(func() { results <- ask(ctx, node) })
+	}
+	for range nodes {
+		err := <-results
+		if err == nil {
+			return nil
+		}
+		if failure == nil || client.IsUnreachable(failure) { // the reason of a node says more
+			failure = err
+		}
+	}
+	return failure
 }
 
 // healthAddr returns the address to ask, and the TLS settings if it is an HTTPS node on this
