@@ -100,7 +100,7 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	}
 	f.Network.Addresses = net.InterfaceAddrs
 	if f.Address == "" {
-		f.Network.Choose = func(ctx context.Context) (string, error) { return addressTowards(ctx, f.Servers) }
+		f.Network.Choose = func(ctx context.Context) (string, error) { return f.chooseAddress(ctx, net.DefaultResolver) }
 		f.Address, err = f.Network.Choose(ctx)
 		if err != nil {
 			return fmt.Errorf("finding the address of this host: %w: correct --servers, or set --advertise-addr", err)
@@ -138,7 +138,16 @@ func (f *hostFlags) run(ctx context.Context, p program) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), hostStopTimeout)
 	defer cancel()
-	return errors.Join(err, agent.Close(ctx))
+	err = errors.Join(err, agent.Close(ctx))
+	select {
+	case <-agent.Left():
+		if err != nil {
+			f.Logger.Error("stopping after the leave failed", "error", err)
+		}
+		return nil // systemd restarts an agent that fails, which would bring the host back
+	default:
+		return err
+	}
 }
 
 // wait handles signals until the agent must stop.
@@ -229,20 +238,55 @@ func (f *hostFlags) readToken(flag, path string) (string, error) {
 	return secret, nil
 }
 
-// addressTowards returns the address from which this machine reaches a server. It sends nothing.
-func addressTowards(ctx context.Context, servers client.Config) (string, error) {
+// chooseAddress returns the address of the host. It also asks the recursors for the names of the
+// servers, because the system's resolver may be this agent, which does not answer yet.
+func (f *hostFlags) chooseAddress(ctx context.Context, system *net.Resolver) (string, error) {
+	address, err := addressTowards(ctx, f.Servers, system)
+	if err == nil {
+		return address, nil
+	}
+	for _, recursor := range f.DNS.Recursors {
+		if address, err := addressTowards(ctx, f.Servers, resolverAt(recursor)); err == nil {
+			return address, nil
+		}
+	}
+	return "", err
+}
+
+// resolverAt returns a resolver that asks one DNS server.
+func resolverAt(addr string) *net.Resolver {
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	return &net.Resolver{PreferGo: true, Dial: dial}
+}
+
+// addressTowards returns the address from which this machine reaches a server. It sends nothing to
+// the servers. A loopback address is the last choice: /etc/hosts often has one for the name of the
+// machine, which may be that of a server.
+func addressTowards(ctx context.Context, servers client.Config, resolver *net.Resolver) (string, error) {
 	c, err := client.New(servers)
 	if err != nil {
 		return "", err
 	}
-	dialer := net.Dialer{Timeout: 5 * time.Second}
+	dialer := net.Dialer{Timeout: 5 * time.Second, Resolver: resolver}
+	var local net.IP
+	var failure error
 	for _, address := range slices.Sorted(slices.Values(c.Addresses())) {
 		u, _ := url.Parse(address) // the client has parsed it
-		var conn net.Conn
-		conn, err = dialer.DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), client.DefaultPort))
-		if err == nil {
-			return conn.LocalAddr().(*net.UDPAddr).IP.String(), conn.Close()
+		conn, err := dialer.DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), client.DefaultPort))
+		if err != nil {
+			failure = err
+			continue
+		}
+		local = conn.LocalAddr().(*net.UDPAddr).IP
+		_ = conn.Close()
+		if !local.IsLoopback() {
+			return local.String(), nil
 		}
 	}
-	return "", err
+	if failure != nil {
+		return "", failure
+	}
+	return local.String(), nil
 }

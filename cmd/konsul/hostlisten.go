@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -43,14 +44,33 @@ func (f *hostFlags) completeListeners() error {
 	}
 	f.DNS.Recursors = config.DNS{Recursors: f.DNS.Recursors}.Servers()
 	for _, addr := range f.DNS.Recursors {
-		if _, err := netip.ParseAddrPort(addr); err != nil {
+		recursor, err := netip.ParseAddrPort(addr)
+		if err != nil {
 			return fmt.Errorf("--dns-recursors: %q is not an IP address, with or without a port", addr)
 		}
-		if slices.Contains(f.DNS.Addrs, addr) {
+		if slices.ContainsFunc(f.DNS.Addrs, func(own string) bool { return receives(own, recursor) }) {
 			return fmt.Errorf("--dns-recursors: %s is this agent (--dns-addr)", addr)
 		}
 	}
 	return f.openCertificates()
+}
+
+// receives reports whether a listener on addr gets the packets for target. Of the loopback network
+// only assigned addresses count, because Docker redirects 127.0.0.11 to its own resolver.
+func receives(addr string, target netip.AddrPort) bool {
+	host, port, _ := net.SplitHostPort(addr)
+	if port != strconv.Itoa(int(target.Port())) {
+		return false
+	}
+	ip := net.IP(target.Addr().AsSlice())
+	if host != "" && !net.ParseIP(host).IsUnspecified() {
+		return ip.Equal(net.ParseIP(host))
+	}
+	assigned, _ := net.InterfaceAddrs() // after an error nothing is refused
+	return slices.ContainsFunc(assigned, func(a net.Addr) bool {
+		own, ok := a.(*net.IPNet)
+		return ok && own.IP.Equal(ip)
+	})
 }
 
 func (f *hostFlags) openCertificates() (err error) {

@@ -28,14 +28,14 @@ func startHostAgent(t *testing.T, args ...string) (*testNode, []string) {
 	return n, addrs
 }
 
-// startRecursor starts a DNS server for which every name has the address 192.0.2.9.
-func startRecursor(t *testing.T) string {
+// startRecursor starts a DNS server for which every name has the address ip.
+func startRecursor(t *testing.T, ip string) string {
 	t.Helper()
 	started := make(chan struct{})
 	s := &dns.Server{Addr: "127.0.0.1:0", Net: "udp", NotifyStartedFunc: func() { close(started) }}
 	s.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, req *dns.Msg) {
 		resp := new(dns.Msg).SetReply(req)
-		address, _ := dns.NewRR(req.Question[0].Name + " A 192.0.2.9")
+		address, _ := dns.NewRR(req.Question[0].Name + " A " + ip)
 		resp.Answer = []dns.RR{address}
 		_ = w.WriteMsg(resp)
 	})
@@ -67,7 +67,7 @@ func TestAHostAgentBesideAServer(t *testing.T) {
 	agent, addrs := startHostAgent(t,
 		"--servers", server.url, "--node-name", "k1", "--advertise-addr", "192.0.2.1", "--config-dir", dir, "--data-dir", data,
 		"--http-addr", "127.0.85.2:"+port+",127.0.85.3:"+port, "--http-addr", missing,
-		"--dns-addr", strings.Join(dnsAddrs, ","), "--dns-addr", missing, "--dns-recursors", startRecursor(t))
+		"--dns-addr", strings.Join(dnsAddrs, ","), "--dns-addr", missing, "--dns-recursors", startRecursor(t, "192.0.2.9"))
 	for _, line := range []string{"`consul watch`", "recursors: use --dns-recursors", "no interface of this host"} {
 		agent.logs(line)
 	}
@@ -141,6 +141,16 @@ func TestHostLeaveCommand(t *testing.T) {
 	assert.NotContains(t, server.body("/v1/health/node/a"), "passing")
 }
 
+func TestAHostAgentThatCannotWriteLeavesWithSuccess(t *testing.T) {
+	server := start(t, quickElection, "--node-name=server", "--data-dir="+t.TempDir())
+	data := t.TempDir()
+	agent, _ := startHostAgent(t, "--servers", server.url, "--node-name", "a", "--dns-addr=", "--http-addr", "127.0.0.1:0",
+		"--data-dir", data, "--leave-on-stop")
+	require.NoError(t, os.Rename(data, data+".gone"))
+	agent.stop()
+	agent.logs("stopping after the leave failed")
+}
+
 func TestWrongListenersOfAHostAgent(t *testing.T) {
 	for flag, want := range map[string]string{
 		"--http-addr=":                   "no address",
@@ -154,4 +164,32 @@ func TestWrongListenersOfAHostAgent(t *testing.T) {
 		assert.Equal(t, exitUsage, code, flag)
 		assert.Contains(t, stderr, want)
 	}
+}
+
+func TestARecursorOnThePortOfAnAgentWithAllAddresses(t *testing.T) {
+	for recursor, loops := range map[string]bool{"127.0.0.1": true, "127.0.0.1:54": false, "127.0.0.11": false} {
+		f := hostFlags{httpAddrs: []string{":0"}}
+		f.DNS.Addrs = []string{"0.0.0.0:53"}
+		f.DNS.Recursors = []string{recursor}
+		assert.Equal(t, loops, f.completeListeners() != nil, recursor)
+	}
+}
+
+func TestTheAddressOfAHostWhoseResolverIsItsAgent(t *testing.T) {
+	var f hostFlags
+	f.Servers.Addresses = []string{"konsul.test"}
+	f.DNS.Recursors = []string{startRecursor(t, "127.0.0.1")}
+	address, err := f.chooseAddress(t.Context(), resolverAt("127.0.0.1:1"))
+	require.NoError(t, err)
+	assert.Equal(t, "127.0.0.1", address)
+}
+
+func TestTheAddressOfAHostWithAServerOnLoopback(t *testing.T) {
+	var f hostFlags
+	f.Servers.Addresses = []string{"192.0.2.9"}
+	want, noRoute := f.chooseAddress(t.Context(), nil)
+	f.Servers.Addresses = []string{"127.0.1.1", "192.0.2.9"}
+	got, err := f.chooseAddress(t.Context(), nil)
+	assert.Equal(t, noRoute, err)
+	assert.Equal(t, want, got)
 }
