@@ -220,6 +220,16 @@ func TestTokens(t *testing.T) {
 	}
 }
 
+func TestExplainAlwaysNamesTheSameRule(t *testing.T) {
+	rules := Rules{Nodes: map[string]Level{"": Read, "a": Deny, "b": Deny, "c": Deny}}
+	s := NewState(true, []*Policy{{Name: "p", Rules: rules}}, nil)
+	for range 20 {
+		if got := s.Explain([]string{"p"}, Checks, ""); got != `policy "p" has nodes "a": deny` {
+			t.Fatal(got)
+		}
+	}
+}
+
 func TestExplain(t *testing.T) {
 	write := Write
 	s := NewState(true, []*Policy{

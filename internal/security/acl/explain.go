@@ -1,6 +1,11 @@
 package acl
 
-import "fmt"
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
 
 // ruling is a rule with its policy.
 type ruling struct {
@@ -13,7 +18,10 @@ func (s *State) Explain(policies []string, r Resource, name string) string {
 	winners := s.winners(policies, r)
 	best, found := winners[everything]
 	name = string(folded(r, []byte(name)))
-	for at, candidate := range winners {
+	// Several rules can have the lowest level. The order makes each call name the same one.
+	byText := func(a, b ruling) int { return strings.Compare(a.text, b.text) }
+	for _, candidate := range slices.SortedFunc(maps.Values(winners), byText) {
+		at := candidate.pattern()
 		switch {
 		case !r.Named() && found && candidate.level < best.level: // see ruleSet.lowest
 			best = candidate
