@@ -48,7 +48,7 @@ type Options struct {
 }
 
 // Copy copies the ACLs, the keys, and then the services. If it returns an error, the report and the
-// state cover the work up to the error.
+// state cover the work up to the error. A first pass that fails before the keys writes no state.
 func Copy(ctx context.Context, from *Source, to *client.Client, o Options) (Report, error) {
 	c := &copier{from: from, to: to, o: o}
 	var err error
@@ -267,7 +267,7 @@ func (c *copier) record() error {
 	return nil
 }
 
-// keepAll keeps the state as it is, for a pass that does not begin.
+// keepAll writes the state of a pass that has failed before the keys. Only its ACLs can be new.
 func (c *copier) keepAll() (err error) {
 	if !c.last.exists {
 		return nil // the next pass is still the first
