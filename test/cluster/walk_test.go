@@ -257,6 +257,7 @@ func (v *victim) weakToken(t *testing.T) http.Header {
 	t.Helper()
 	v.must(t, v.asAdmin("PUT", "/acl/policies/seed", object{"rules": object{
 		"keys": object{"": "read", "own": "write", "own/": "write"}, "services": object{"": "read", "own": "write"},
+		"events": object{"": "read", "own": "write"}, "agents": object{"": "read"},
 		"sessions": "read", "checks": "read", "cluster": "read", "data": "read", "acl": "read",
 	}}))
 	var token issued
