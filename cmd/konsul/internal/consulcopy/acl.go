@@ -124,7 +124,7 @@ func (a *aclCopier) reportLimit(plural, kind string, limit int) {
 }
 
 // reportUnrecorded names the tokens that may have been copied and then deleted in Consul. Their
-// records are missing after an interrupted pass, a restore, or with a new state file. Consul's ids
+// records are missing after a killed pass, a restore, or with a new state file. Consul's ids
 // are UUIDs and Konsul's are not, but an operator can choose one, so these tokens are not deleted.
 func (a *aclCopier) reportUnrecorded() {
 	for _, label := range slices.Sorted(maps.Keys(a.here)) {

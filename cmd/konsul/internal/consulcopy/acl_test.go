@@ -1,10 +1,12 @@
 package consulcopy_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"strings"
 	"testing"
@@ -326,6 +328,29 @@ func TestLaterPassesUndoNoChangeOfTheACLsInKonsul(t *testing.T) {
 			web PUT /v1/kv/app x => 403
 			alice PUT /v1/kv/app x => 403
 			one-host PUT /v1/session/create => 200`)
+	})
+}
+
+func TestAnInterruptedFirstPassRecordsItsTokens(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		m.o.DryRun = true
+		m.copyACL() // fills the stand-in
+		m.o.DryRun = false
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GetConn: func(string) {
+			if state, _ := m.konsul.Node.ACL(); state.Tokens["alice"] != nil {
+				interrupt()
+			}
+		}})
+		_, err := m.try(ctx)
+		require.ErrorContains(t, err, "copying token")
+		require.Contains(t, m.state.String(), `"before_keys":true`)
+
+		delete(m.tokens, "alice")
+		m.o.Delete = true
+		m.copyACL()
+		m.decides(`alice PUT /v1/kv/app x => 403`)
 	})
 }
 

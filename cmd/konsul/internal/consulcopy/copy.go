@@ -63,7 +63,7 @@ func Copy(ctx context.Context, from *Source, to *client.Client, o Options) (Repo
 	if err != nil {
 		return c.report, errors.Join(err, c.keepAll())
 	}
-	c.state, err = writeState(o.State, o.Cluster, c.origin.servers, c.last.acl)
+	c.state, err = writeState(o.State, stateHead{Cluster: o.Cluster, Servers: c.origin.servers, ACL: c.last.acl})
 	if err != nil {
 		return c.report, err
 	}
@@ -267,12 +267,14 @@ func (c *copier) record() error {
 	return nil
 }
 
-// keepAll writes the state of a pass that has failed before the keys. Only its ACLs can be new.
+// keepAll writes the state of a pass that fails before the keys. It has the tokens that were copied
+// so far, so that a later pass can delete them.
 func (c *copier) keepAll() (err error) {
-	if !c.last.exists {
-		return nil // the next pass is still the first
+	if !c.last.exists && len(c.last.acl) == 0 {
+		return nil
 	}
-	c.state, err = writeState(c.o.State, c.o.Cluster, c.last.servers, c.last.acl)
+	head := stateHead{Cluster: c.o.Cluster, Servers: c.last.servers, ACL: c.last.acl, BeforeKeys: !c.last.exists}
+	c.state, err = writeState(c.o.State, head)
 	if err != nil {
 		return err
 	}

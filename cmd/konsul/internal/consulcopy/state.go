@@ -25,6 +25,8 @@ type stateHead struct {
 	Servers []string `json:"servers,omitempty"`
 	// ACL has the records of the policies and tokens.
 	ACL map[string]copiedACL `json:"acl,omitempty"`
+	// BeforeKeys is set if every pass so far has failed before it reached the keys.
+	BeforeKeys bool `json:"before_keys,omitempty"`
 }
 
 // copied is the record of a key, or of an instance of a service. The keys are in order, and the
@@ -52,7 +54,7 @@ type copiedInstance struct {
 type stateReader struct {
 	in   *json.Decoder
 	next *copied // nil = there are no more
-	// exists is set if there was a previous pass.
+	// exists is set if a previous pass has reached the keys.
 	exists  bool
 	servers []string
 	acl     map[string]copiedACL
@@ -76,7 +78,7 @@ func readState(r io.Reader, cluster string) (*stateReader, error) {
 		return nil, fmt.Errorf("%w: it belongs to a copy to another cluster (%s, and this one is %s); choose a new file "+
 			"name", ErrState, head.Cluster, cluster)
 	}
-	s.exists = true
+	s.exists = !head.BeforeKeys
 	s.servers = head.Servers
 	maps.Copy(s.acl, head.ACL)
 	return s, s.advance()
@@ -118,12 +120,13 @@ func (s *stateReader) instances() (all []copiedInstance, err error) {
 // stateWriter writes the records of this pass. Without a writer it does nothing.
 type stateWriter struct{ out *json.Encoder }
 
-func writeState(w io.Writer, cluster string, servers []string, acl map[string]copiedACL) (*stateWriter, error) {
+func writeState(w io.Writer, head stateHead) (*stateWriter, error) {
 	if w == nil {
 		return &stateWriter{}, nil
 	}
 	s := &stateWriter{json.NewEncoder(w)}
-	return s, s.out.Encode(stateHead{stateFormat, cluster, servers, acl})
+	head.Format = stateFormat
+	return s, s.out.Encode(head)
 }
 
 func (s *stateWriter) add(r *copied) error {
