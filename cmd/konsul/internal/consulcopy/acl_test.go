@@ -456,3 +456,13 @@ func TestADryRunReportsTooManyTokens(t *testing.T) {
 		m.copyACL("tokens")
 	})
 }
+
+func TestConsulsOwnPolicyIsNoDifference(t *testing.T) {
+	withACLs(t, func(t *testing.T, m *aclMove) {
+		before := m.copyACL().Differences
+		m.policies["builtin/global-read-only"] = `operator = "read" mesh = "read"`
+		r := m.copyACL()
+		require.EqualValues(t, 1, r.Policies.Copied)
+		require.Equal(t, before, r.Differences)
+	})
+}

@@ -16,6 +16,9 @@ import (
 // globalManagement is the id of Consul's policy that allows everything.
 const globalManagement = "00000000-0000-0000-0000-000000000001"
 
+// globalReadOnly is the name of Consul's policy that allows all reads.
+const globalReadOnly = "builtin/global-read-only"
+
 // aclPlan has the ACLs of Consul in Konsul's terms. Konsul has no roles, so a token gets the
 // policies of its roles. Identities become built-in policies.
 type aclPlan struct {
@@ -116,6 +119,9 @@ func (p *aclPlanner) translate(name, description, rules string) {
 		return
 	}
 	p.policies[name] = &plannedPolicy{description, translated.Rules}
+	if name == policyName(globalReadOnly) {
+		return // every Consul has it, and nobody can remove its rules for features that Konsul lacks
+	}
 	if translated.Mistake != nil {
 		p.report.Differences.add(policyLabel+name, translated.Mistake.Error()+", which Consul ignores, too")
 	}

@@ -25,6 +25,9 @@ var configKinds = []string{
 // notOffered are parts of the errors for a feature that is off, or that is newer than the Consul.
 var notOffered = []string{"must be enabled", "invalid config entry kind"}
 
+// unsupportedChecks are Consul's types of checks that Konsul does not run.
+var unsupportedChecks = []string{"alias", "docker", "h2ping", "os_service", "udp"}
+
 // listed has the fields that name an element of one of Consul's lists. It has no ID, because that
 // of a session or a prepared query gives access to it.
 type listed struct {
@@ -74,6 +77,17 @@ func (c *copier) surveyDatacenters(ctx context.Context) {
 		c.report.Unknown.add("name of the datacenter", err.Error())
 	case own != "" && !slices.Contains(here, own):
 		c.report.leave("name of the datacenter", fmt.Sprintf("%s (set Konsul's option datacenter, which is %s)", own, strings.Join(here, "")))
+	}
+}
+
+// surveyChecks reports the checks that would take an instance out of discovery when its host moves.
+func (c *copier) surveyChecks(in *instance) {
+	id := in.Service.text("ID")
+	for _, check := range in.Checks {
+		kind := check.text("Type")
+		if check.text("ServiceID") == id && slices.Contains(unsupportedChecks, kind) {
+			c.report.leave("checks that no host agent can run", kind+" check of "+id+" on "+in.Node.text("Node"))
+		}
 	}
 }
 

@@ -101,6 +101,7 @@ func (c *copier) accept(in *instance, members map[string]member) bool {
 		c.report.leave("proxies and gateways", in.Service.text("ID")+" on "+name)
 		return false
 	}
+	c.surveyChecks(in)
 	if members[strings.ToLower(name)].isServer() && in.Service.text("Address") == "" {
 		in.Service["Address"] = in.Node["Address"] // the server may have another
 	}

@@ -167,6 +167,15 @@ func TestTheReportHasWhatIsLeftBehind(t *testing.T) {
 	})
 }
 
+func TestTheReportHasChecksThatCannotRun(t *testing.T) {
+	withCatalog(t, func(t *testing.T, m *move, _ *apitest.Server) {
+		const alias = `,{"Node":"N1","CheckID":"far","Status":"passing","ServiceID":"web","Type":"alias"}`
+		m.from.documents["health/service/web"] = fmt.Sprintf(webInstance, "passing", alias)
+		r := m.registers(counts{Copied: 2}, counts{Copied: 3})
+		require.Equal(t, []string{"alias check of web on N1"}, namesIn(r.LeftBehind["checks that no host agent can run"]))
+	})
+}
+
 // In each case Consul shows no nodes and services, although nobody has deregistered them.
 func TestMissingDataIsNotDeleted(t *testing.T) {
 	const self, servers = "acl/token/self", "catalog/service/consul"
