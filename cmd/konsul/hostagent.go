@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -53,6 +54,7 @@ type hostFlags struct {
 	tokenFile, defaultTokenFile string
 	leaveOnStop                 bool
 	scripts                     bool
+	isSet                       func(flag string) bool
 }
 
 func hostAgentCommand(p program, notify func()) *cobra.Command {
@@ -73,6 +75,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
+	f.isSet = flags.Changed
 	flags.StringSliceVar(&f.Servers.Addresses, "servers", nil, "API addresses of the servers: host, host:port or a URL")
 	flags.StringVar(&f.Name, "node-name", "", "name of this host in the catalog (default: the host name)")
 	flags.StringVar(&f.Address, "advertise-addr", "", "address of this host in the catalog, without a port (default: the one from which it reaches the servers)")
@@ -83,7 +86,7 @@ func hostAgentCommand(p program, notify func()) *cobra.Command {
 	flags.DurationVar(&f.RemoveAfter, "remove-after", 72*time.Hour, "time after which the servers remove this host if it is down; 0 = never")
 	flags.BoolVar(&f.leaveOnStop, "leave-on-stop", false, "at SIGTERM or SIGINT, leave the catalog and end the sessions of this host")
 	f.registerListeners(flags)
-	flags.StringVar(&f.tokenFile, "token-file", "", "file with the agent's token, which needs hosts: {NAME: write}")
+	flags.StringVar(&f.tokenFile, "token-file", "", "file with the agent's token, which needs hosts: {NAME: write}, nodes: {NAME: write} or a node identity")
 	flags.StringVar(&f.defaultTokenFile, "default-token-file", "", "file with the token for requests and definitions that have none")
 	f.secure.Register(flags)
 	flags.StringVar(&f.log.Level, "log-level", "info", "trace, debug, info, warn or error")
@@ -220,7 +223,25 @@ func (f *hostFlags) settings() (s hostagent.Settings, err error) {
 		return s, nil
 	}
 	s.Definitions, err = consul.LoadDefinitions(f.configDir, f.scripts)
-	return s, err
+	if err != nil {
+		return s, err
+	}
+	s.Definitions.Hints = slices.DeleteFunc(s.Definitions.Hints, f.follows)
+	return s, nil
+}
+
+var flagInHint = regexp.MustCompile(` --([a-z-]+)`)
+
+// follows reports whether a hint names flags, and all of them are set. Such hints would bury those
+// that still need action.
+func (f *hostFlags) follows(hint string) bool {
+	matches := flagInHint.FindAllStringSubmatch(hint, -1)
+	for _, match := range matches {
+		if !f.isSet(match[1]) {
+			return false
+		}
+	}
+	return len(matches) > 0
 }
 
 // readToken returns the secret in the file of a flag; "" if the flag is not set.

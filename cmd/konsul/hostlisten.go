@@ -99,7 +99,7 @@ func (f *hostFlags) openCertificates() (err error) {
 func (f *hostFlags) listen(ctx context.Context) (err error) {
 	for _, addr := range slices.Concat(f.httpAddrs, f.httpsAddrs, f.DNS.Addrs) {
 		if isMissingAddress(addr) {
-			f.Logger.Warn("no interface of this host has an address that the agent must listen on", "address", addr)
+			f.Logger.Warn("no interface of this host has this address yet; the agent serves it as soon as one has", "address", addr)
 		}
 	}
 	f.DNS.Listen.Control = allowMissingAddress

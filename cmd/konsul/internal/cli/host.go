@@ -14,7 +14,7 @@ func hostCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("host", "Control the running agent of a host",
 		"Control a running `konsul host-agent`, by default that of this machine. With tokens, the\n"+
-			"commands need hosts: {NAME: write} or agents: {NAME: write}.",
+			"commands need hosts: {NAME: write} or agents: {NAME: write}. A node identity has neither.",
 		hostReload(f), hostLeave(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
@@ -30,6 +30,9 @@ func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error)
 		err := fn(c)
 		if errors.Is(err, syscall.ECONNREFUSED) { // the usual advice is to start a server
 			return fmt.Errorf("%s; is `konsul host-agent` running there? Name its address with --http-addr", Reason(err))
+		}
+		if errors.Is(err, client.ErrForbidden) { // the refused token may be the agent's default token
+			return fmt.Errorf("%s; use --token-file with a management token, or one with hosts: {NAME: write} or agents: {NAME: write}", Reason(err))
 		}
 		return err
 	})

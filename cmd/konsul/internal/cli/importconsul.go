@@ -79,9 +79,13 @@ func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
 			return nil, usage(cmd, "%w", err)
 		}
 	}
+	needed := "a token that may read everything"
+	if i.withACL {
+		needed = "a management token of Consul" // reading secrets needs acl = "write"
+	}
 	return &consulcopy.Source{
 		Address: address, Token: token, HTTP: consulcopy.NewHTTP(settings), OnRetry: retryReporter(cmd.ErrOrStderr()), Name: "Consul",
-		Advice: "give a token that may read everything in " + envConsulTokenFile + " or " + envConsulToken,
+		Advice: "give " + needed + " in " + envConsulTokenFile + " or " + envConsulToken,
 	}, nil
 }
 

@@ -92,7 +92,7 @@ func SecureAdvice(err error, address string) string {
 	case strings.Contains(text, "it speaks http,"):
 		return "use the address http://" + address
 	case strings.Contains(text, "it speaks https,"):
-		return "use the address https://" + address
+		return "use the address https://" + address + ", or give the certificate of that node's authority with --cacert or KONSUL_CACERT"
 	case errors.As(err, &unknown):
 		return "give the certificate of its authority with --cacert or KONSUL_CACERT"
 	case errors.As(err, &name):

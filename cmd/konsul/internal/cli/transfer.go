@@ -73,9 +73,11 @@ func importCommand() *cobra.Command {
 			"They are written in chunks, so a failed import is partly applied, and reports how much;\n" +
 			"importing again is harmless. --dry-run checks everything and changes nothing.\n" +
 			"--from-consul copies from a running Consul, whose token is in " + envConsulToken + "_FILE or\n" +
-			envConsulToken + ". With --state the next import copies only the changes.",
+			envConsulToken + ". With --state the next import copies only the changes.\n" +
+			"--http-addr, --token-file and the flags for TLS are for Konsul. docs/migration.md has all steps.",
 		Example: "  konsul import data.json\n  konsul import --dry-run --on-conflict fail data.json\n" +
 			"  konsul export --http-addr old:8500 | konsul import -\n  consul kv export | konsul import -\n" +
+			"  konsul import --from-consul http://consul:8500 --with-acl --dry-run\n" +
 			"  konsul import --from-consul http://consul:8500 --state copied.json",
 		Args: consul.args,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -173,7 +173,7 @@ func advice(err error) string {
 	case errors.Is(err, client.ErrHostConflict):
 		return "see the section Names in docs/host-agent.md"
 	case denied(err):
-		return "give the agent a token with write access to its host (--token-file)"
+		return "give the agent a token with write access to its host (--token-file), or the name that its token is for (--node-name)"
 	case failed.Code == "host_not_allowed":
 		return "allow the name of --servers on each server; the agent's own --http-allowed-hosts does not help"
 	case client.IsUnreachable(err), errors.Is(err, client.ErrNotKonsul):
