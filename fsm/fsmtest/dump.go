@@ -14,9 +14,9 @@ import (
 )
 
 // Dump lists the registry as it is stored at an index, without the time, one line for each record,
-// sorted: services, checks, sessions, policies, tokens, and the internal records of deadlines,
-// locks and the clients' shares of idempotency results. It also checks the stored cost of the
-// registry.
+// sorted: services, checks, sessions, user events, policies, tokens, and the internal records of
+// deadlines, locks and the clients' shares of idempotency results. It also checks the stored cost
+// of the registry.
 func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	t.Helper()
 	view, err := db.ViewAt(index)
@@ -26,9 +26,12 @@ func Dump(t testing.TB, db *mvcc.DB, index uint64) []string {
 	defer view.Close()
 	var lines []string
 	costs := Costs{}
-	for _, prefix := range []string{keys.ServicePrefix, keys.CheckPrefix, keys.SessionPrefix, keys.NodePrefix,
+	for _, prefix := range []string{keys.ServicePrefix, keys.CheckPrefix, keys.SessionPrefix, keys.NodePrefix, keys.UserEventPrefix,
 		"sys:lease:", "sys:due:", "sys:gone:", "sys:delay:", "sys:held:", "sys:idem-share:", "sys:backups", "sys:acl"} {
 		err := view.Scan([]byte(prefix), nil, func(key, value []byte) error {
+			if string(key) == keys.UserEventPrefix {
+				return nil // the order of the slots
+			}
 			if err := costs.Add(key, value); err != nil {
 				return err
 			}
@@ -63,6 +66,9 @@ func dumpRecord(prefix string, key, value []byte) (string, error) {
 		m = new(record.Node)
 	case keys.SessionPrefix:
 		m = new(record.Session)
+	case keys.UserEventPrefix:
+		m = new(record.UserEvent)
+		key = []byte(prefix)
 	case "sys:due:":
 		at, subject, _ := keys.DueAt(key)
 		return dumpDue(at, string(subject)), nil

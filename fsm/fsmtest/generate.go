@@ -14,6 +14,9 @@ import (
 // Generator makes random commands for few keys, so that they interact.
 type Generator struct {
 	Rand *rand.Rand
+	// variants makes choices that no later command depends on. They do not use Rand, because some
+	// tests have a seed that was chosen for its history.
+	variants *rand.Rand
 	// Keys is how many keys there are.
 	Keys int
 	sent []Command // the commands with an idempotency key
@@ -23,13 +26,16 @@ type Generator struct {
 
 // NewGenerator returns a generator that makes the same commands for the same seed.
 func NewGenerator(seed uint64, keys int) *Generator {
-	return &Generator{Rand: rand.New(rand.NewPCG(seed, 1)), Keys: keys}
+	return &Generator{Rand: rand.New(rand.NewPCG(seed, 1)), variants: rand.New(rand.NewPCG(seed, 2)), Keys: keys}
 }
 
 // Next makes a command. It reads the model, so that many conditions hold. Nearly all commands have
 // a stamp.
 func (g *Generator) Next(model *Model) Command {
 	c := g.next(model)
+	if c.Type == command.Type_TYPE_NODE_SET && g.variants.IntN(3) == 0 {
+		c = Command{Type: command.Type_TYPE_USER_EVENT, Message: g.userEvent()}
+	}
 	g.now += g.Rand.Int64N(int64(500 * time.Millisecond))
 	switch p := g.Rand.IntN(200); {
 	case p < 10: // by a leader that is not ready yet

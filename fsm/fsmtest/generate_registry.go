@@ -101,6 +101,13 @@ func (g *Generator) check(id string) *record.Check {
 	if g.Rand.IntN(3) == 0 {
 		c.Kind, c.Ttl, c.Target, c.Interval, c.Timeout = record.Check_TCP, 0, fmt.Sprint("h:", 1+g.Rand.IntN(2)), int64(1+g.Rand.IntN(2))*int64(time.Second), int64(time.Second)
 	}
+	if c.Target == "h:2" {
+		c.Kind = record.Check_HTTP
+		c.Target = "http://h"
+		c.CriticalAfter = 2
+		c.WarningAfter = g.variants.Uint32N(2)
+		c.DisableRedirects = g.variants.IntN(2) == 0
+	}
 	return c
 }
 

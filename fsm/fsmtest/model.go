@@ -138,6 +138,8 @@ func (m *Model) apply(c Command) *command.Result {
 		}
 	case *command.Acl:
 		return m.access(msg)
+	case *command.UserEvent:
+		m.userEvent(msg)
 	case *command.BackupMark:
 		m.markBackup(msg)
 	case *command.MemberSet:

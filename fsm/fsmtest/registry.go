@@ -27,6 +27,8 @@ type Registry struct {
 	Nodes    map[string]*record.Node
 	// Leases are indexed by subject. A marker has only a lease and no other record.
 	Leases map[string]Lease
+	// Events are all user events that were fired, the oldest first.
+	Events []*record.UserEvent
 }
 
 func newRegistry() Registry {
@@ -216,6 +218,7 @@ func (m *Model) continueCheck(subject string, have, c *record.Check) {
 
 func (m *Model) newCheck(def *record.Check) *record.Check {
 	c := &record.Check{Id: def.Id, Name: def.Name, Kind: def.Kind, Target: def.Target, Interval: def.Interval, Timeout: def.Timeout,
+		WarningAfter: def.WarningAfter, DisableRedirects: def.DisableRedirects,
 		Ttl: def.Ttl, PassingAfter: def.PassingAfter, CriticalAfter: def.CriticalAfter, Status: def.Status, CreateIndex: m.Index, ModifyIndex: m.Index}
 	if def.Status == record.Status_STATUS_UNSPECIFIED {
 		c.Status = record.Status_CRITICAL
@@ -235,7 +238,7 @@ func alike(a, b *record.Check) bool {
 	def := func(c *record.Check) string {
 		return fmt.Sprintf("%q %d %q %d %d %d %d %d", c.Name, c.Kind, c.Target, c.Interval, c.Timeout, c.Ttl, c.PassingAfter, c.CriticalAfter)
 	}
-	return def(a) == def(b)
+	return def(a) == def(b) && a.WarningAfter == b.WarningAfter && a.DisableRedirects == b.DisableRedirects
 }
 
 func (m *Model) serviceDelete(msg *command.ServiceDelete, res *command.Result) command.Result_Code {
@@ -440,7 +443,7 @@ func (m *Model) endSession(state map[string]KV, id string) {
 
 // Dump returns the expected output of the function Dump.
 func (m *Model) Dump() []string {
-	lines := append(m.dumpResults(), m.dumpACL()...)
+	lines := slices.Concat(m.dumpResults(), m.dumpACL(), m.dumpUserEvents())
 	for key, kv := range m.Keys() {
 		if kv.Deadline != 0 {
 			lines = append(lines, dumpDue(kv.Deadline, "kv:"+key))

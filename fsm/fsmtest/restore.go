@@ -29,7 +29,7 @@ func (b *Backup) clone() *Backup {
 	return &Backup{
 		keys: b.keys, // an entry replaces the map, and never changes it
 		registry: Registry{
-			Now: r.Now, Leases: maps.Clone(r.Leases),
+			Now: r.Now, Leases: maps.Clone(r.Leases), Events: slices.Clone(r.Events),
 			Services: cloneRecords(r.Services), Checks: cloneRecords(r.Checks),
 			Sessions: cloneRecords(r.Sessions), Nodes: cloneRecords(r.Nodes),
 		},
