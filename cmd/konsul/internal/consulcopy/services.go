@@ -69,7 +69,9 @@ func (c *copier) nodes(ctx context.Context, sums map[string]map[string]uint64) e
 			sums[name] = map[string]uint64{}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(sums)) {
+	// The nodes that Consul no longer has come first, because a renamed node needs its old id.
+	gone := slices.DeleteFunc(slices.Sorted(maps.Keys(sums)), func(name string) bool { return want[name] != nil })
+	for _, name := range slices.Concat(gone, slices.Sorted(maps.Keys(want))) {
 		n := nodeCopy{copier: c, name: name, member: members[name], want: want[name], have: have[name], sums: sums[name]}
 		if err := n.run(ctx); err != nil && !errors.Is(err, errTakenOver) {
 			return err

@@ -103,6 +103,16 @@ func TestServices(t *testing.T) {
 	})
 }
 
+func TestANodeWithANewName(t *testing.T) {
+	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
+		m.o.Delete = true
+		m.registers(counts{Copied: 2}, counts{Copied: 3})
+		m.from.documents["health/service/web"] = strings.ReplaceAll(m.from.documents["health/service/web"], "N1", "a1")
+		m.registers(counts{Copied: 1, Unchanged: 1, Deleted: 1}, counts{Copied: 1, Unchanged: 2, Deleted: 1})
+		require.Contains(t, read(konsul, "health/service/web?passing"), `"Node":"a1"`)
+	})
+}
+
 func TestServicesGoToTheNextServer(t *testing.T) {
 	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
 		down := newConsul(t)
