@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 
 	. "github.com/neogan74/konsul/fsm/fsmtest"
 )
@@ -80,7 +81,7 @@ func TestTheNewestUserEventsAreKept(t *testing.T) {
 	v, err := m.Registry().Open()
 	require.NoError(t, err)
 	defer v.Close()
-	all, err := v.UserEvents("n1")
+	all, err := v.UserEvents(new(registry.EventCache), "n1")
 	if err != nil || len(all) != command.MaxUserEvents || all[0].Id != fmt.Sprint(more) || all[len(all)-1].Id != fmt.Sprint(command.MaxUserEvents+more-1) {
 		t.Fatalf("%d events, %v", len(all), err)
 	}
@@ -97,13 +98,33 @@ func TestUserEventsOfOneNameLeaveTheOthers(t *testing.T) {
 		}
 		v, err := m.Registry().Open()
 		require.NoError(t, err)
-		all, err := v.UserEvents("n1")
+		all, err := v.UserEvents(new(registry.EventCache), "n1")
 		v.Close()
 		require.NoError(t, err)
 		require.Len(t, all, command.MaxUserEvents)
 		require.Equal(t, fmt.Sprint("deploy", c.others-1), all[c.kept-1].Name)
 		require.EqualValues(t, c.others+c.kept+1, all[c.kept].Seq, "the flood keeps its newest events")
 	}
+}
+
+func TestReadersShareTheDecodedUserEvents(t *testing.T) {
+	m := New(t)
+	var cache registry.EventCache
+	read := func(index uint64) []*record.UserEvent {
+		v, err := m.DB.ViewAt(index)
+		require.NoError(t, err)
+		defer v.Close()
+		all, err := registry.Of(v).UserEvents(&cache, "n1")
+		require.NoError(t, err)
+		return all
+	}
+	event := &command.UserEvent{Id: "e", Name: "e", NodeFilter: "n", Recipients: []uint64{0, registry.Recipient("n1")}}
+	first := m.At(1, command.Type_TYPE_USER_EVENT, event).Index
+	unrelated := m.At(1, command.Type_TYPE_TICK, &command.Tick{}).Index
+	second := m.At(1, command.Type_TYPE_USER_EVENT, event).Index
+	require.Same(t, read(first)[0], read(unrelated)[0])
+	require.Len(t, read(second), 2)
+	require.Len(t, read(first), 1, "an older view")
 }
 
 // A put of /v1 that writes what is there wakes no reader.

@@ -7,7 +7,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
@@ -79,7 +78,8 @@ func (c *call) shownEvents(all []*record.UserEvent) (events []userEvent, index u
 	events = []userEvent{}
 	index = 1
 	for _, e := range all {
-		if name := c.query.Get("name"); name != "" && !keys.SameName(name, e.Name) {
+		// Rules match the exact name, so another spelling must not reach the same watchers.
+		if name := c.query.Get("name"); name != "" && name != e.Name {
 			continue
 		}
 		events = append(events, userEventOf(e))

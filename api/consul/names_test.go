@@ -31,8 +31,6 @@ func TestNamesIgnoreCase(t *testing.T) {
 
 	id := s.Put("/v1/session/create", `{"Node":"far","NodeChecks":["disk"]}`).Want(200).String("ID")
 	has("/v1/session/node/FAR", id)
-	s.Put("/v1/event/fire/Deploy", "").Want(200)
-	has("/v1/event/list?name=deploy", `"Deploy"`)
 
 	// One transaction names the node in two ways, and a new spelling replaces the instance.
 	s.Put("/v1/txn", `[{"Check":{"Verb":"set","Check":{"Node":"fAr","CheckID":"disk","Status":"critical"}}},

@@ -44,6 +44,9 @@ func (m *UserEvent) validate() error {
 	if n := len(m.Recipients); n > MaxEventRecipients {
 		return &LimitError{What: "agents that the filters select", Limit: MaxEventRecipients, Got: n}
 	}
+	if !slices.IsSorted(m.Recipients) { // readers use a binary search
+		return &InvalidError{Field: "recipients", Problem: "must be sorted"}
+	}
 	if n := len(m.Payload); n > MaxEventPayload {
 		return &LimitError{What: "payload", Limit: MaxEventPayload, Got: n}
 	}

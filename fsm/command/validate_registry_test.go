@@ -138,6 +138,7 @@ func TestValidateRegistry(t *testing.T) {
 		"expect two":          &command.Batch{Expect: []*command.Expect{{Node: "n", Service: "s", Instance: "i"}}, Parts: []*command.Part{{Txn: &command.Txn{}}}},
 		"a node without id":   &record.Node{Name: "n"},
 		"a node's meta":       &record.Node{Id: "n", Name: "n", Meta: []*record.Pair{{Key: "b"}, {Key: "a"}}},
+		"unsorted recipients": &command.UserEvent{Id: "e", Name: "e", Recipients: []uint64{2, 1}},
 		"many recipients":     &command.UserEvent{Id: "e", Name: "e", Recipients: make([]uint64, command.MaxEventRecipients+1)},
 		"an event's payload":  &command.UserEvent{Id: "e", Name: "e", Payload: make([]byte, command.MaxEventPayload+1)},
 		"unless_same of get":  txn(&command.Op{Kind: command.Op_GET, Key: []byte("k"), UnlessSame: true}),

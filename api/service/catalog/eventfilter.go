@@ -65,7 +65,7 @@ func compileEventFilter(e *record.UserEvent) (eventFilter, error) {
 	return eventFilter{node, service, tag}, nil
 }
 
-// recipients returns the selected agents. The result is incomplete if ctx ends.
+// recipients returns the selected agents, sorted. The result is incomplete if ctx ends.
 func (f eventFilter) recipients(ctx context.Context, state *registry.State) (all []uint64) {
 	add := func(n *record.Node, agent string) {
 		if ctx.Err() == nil && f.node.MatchString(n.Name) && f.matchesInstanceOn(ctx, state, n.Id) {
@@ -80,6 +80,7 @@ func (f eventFilter) recipients(ctx context.Context, state *registry.State) (all
 			add(n, n.Uuid)
 		}
 	}
+	slices.Sort(all)
 	return all
 }
 

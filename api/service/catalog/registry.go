@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/fair"
 	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -26,6 +27,7 @@ type Registry struct {
 	backend *request.Backend
 	store   store
 	shared  sharedResponses
+	events  registry.EventCache
 	// eventFilters has the one turn for recipientsOf; nil on a host agent.
 	eventFilters *fair.Pool
 

@@ -34,7 +34,7 @@ func (r *Registry) FireEvent(ctx context.Context, c *request.Caller, e *record.U
 		return err
 	}
 	e.Id = newID(c, "event")
-	_, err = request.Apply(ctx, c, command.Type_TYPE_USER_EVENT, &command.UserEvent{
+	_, err = request.ApplyDerived(ctx, c, command.Type_TYPE_USER_EVENT, &command.UserEvent{
 		Id: e.Id, Name: e.Name, Payload: e.Payload,
 		NodeFilter: e.NodeFilter, ServiceFilter: e.ServiceFilter, TagFilter: e.TagFilter, Recipients: recipients,
 	})
@@ -42,14 +42,15 @@ func (r *Registry) FireEvent(ctx context.Context, c *request.Caller, e *record.U
 }
 
 // Events returns the user events of the caller's agent, the oldest first, and the index of the
-// read. It omits an event unless the caller may read the events with its name.
+// read. It omits an event unless the caller may read the events with its name. The records are
+// shared, and must not be changed.
 func (r *Registry) Events(ctx context.Context, c *request.Caller, o request.ReadOptions) ([]*record.UserEvent, uint64, error) {
 	v, _, err := r.backend.Read(ctx, c, o, fsm.Filter{UserEvents: true})
 	if err != nil {
 		return nil, 0, err
 	}
 	defer v.Close()
-	all, err := v.UserEvents(cmp.Or(c.Host(), r.AgentOf(c)))
+	all, err := v.UserEvents(&r.events, cmp.Or(c.Host(), r.AgentOf(c)))
 	hidden := func(e *record.UserEvent) bool { return !c.Allows(permission.OnEvent(e.Name, acl.Read)) }
 	return slices.DeleteFunc(all, hidden), v.Index(), err
 }

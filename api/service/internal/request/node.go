@@ -76,7 +76,7 @@ type View interface {
 	// Held visits the keys that a session holds.
 	Held(session string, fn func(key []byte) error) error
 	// UserEvents returns the newest events for an agent, the oldest first.
-	UserEvents(agent string) ([]*record.UserEvent, error)
+	UserEvents(cache *registry.EventCache, agent string) ([]*record.UserEvent, error)
 	// Time is the newest cluster time that the state knows, in nanoseconds.
 	Time() (int64, error)
 	// VerifyTables reads everything that a scan of the stored keys with prefix needs (nil = all

@@ -157,8 +157,8 @@ func (v *filteredView) NodeCheck(node, id string) (*record.Check, error) {
 
 // Node and UserEvents do not filter: package catalog checks the permissions for their results.
 func (v *filteredView) Node(id string) (*record.Node, error) { return v.all.Node(id) }
-func (v *filteredView) UserEvents(agent string) ([]*record.UserEvent, error) {
-	return v.all.UserEvents(agent)
+func (v *filteredView) UserEvents(cache *registry.EventCache, agent string) ([]*record.UserEvent, error) {
+	return v.all.UserEvents(cache, agent)
 }
 
 // OptionalKV returns nil for a key that does not exist.

@@ -155,3 +155,75 @@ func TestEachAgentGetsTheEventsThatSelectIt(t *testing.T) {
 		assert.Equal(t, "[{all} {node} {name} {own}]", events(<-woken))
 	})
 }
+
+func TestEventsWithTokensAndRestores(t *testing.T) {
+	run(t, options{acl: true}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		limited, _ := f.token(`{"events":{"":"write","deploy":"read"},"nodes":{"b":"read"}}`, 0)
+		events := func(query string) string {
+			return fmt.Sprint(decode[[]struct{ Name string }](t, h.get("/v1/event/list"+query, as(limited)...)))
+		}
+		h.register("web", as(f.admin)...) // waits for the catalog
+		empty := f.get("/v1/snapshot")
+		h.Put("/v1/event/fire/deploy", "", as(limited)...).Want(403)
+		h.Put("/v1/event/fire/DEPLOY?node=^a$", "", as(limited)...).Want(200)
+		assert.Equal(t, "[]", events("?name=deploy"), "the token may not reach these watchers")
+		assert.Equal(t, "[{DEPLOY}]", events(""), "filters select nodes that the token may not read")
+
+		saved := f.get("/v1/snapshot")
+		f.do("PUT", "/v1/snapshot", empty).Want(200)
+		assert.Equal(t, "[]", events(""))
+		f.do("PUT", "/v1/event/fire/later", "").Want(200)
+		assert.Equal(t, "[{later}]", events(""))
+		later := f.get("/v1/snapshot")
+		f.do("PUT", "/v1/snapshot", saved).Want(200)
+		assert.Equal(t, "[{DEPLOY}]", events(""))
+		f.do("PUT", "/v1/snapshot", later).Want(200)
+		assert.Equal(t, "[{later}]", events(""))
+	})
+}
+
+func TestRetryOfAnEventWhoseRecipientsHaveChanged(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		for _, name := range []string{"a", "b"} {
+			f.startHost(name).register("web")
+			f.leader().Put("/v1/event/fire/e?node=.", "", "Idempotency-Key", "0123456789abcdef").Want(200)
+		}
+		assert.Len(t, decode[[]any](t, f.get("/v1/event/list")), 1)
+	})
+}
+
+func TestEnableTagOverrideAfterFailures(t *testing.T) {
+	run(t, options{}, func(t *testing.T, f *fleet) {
+		h := f.startHost("a")
+		register := func(tag string) {
+			h.put("service/register", fmt.Sprintf(`{"Name":"db","Tags":[%q],"EnableTagOverride":true}`, tag))
+		}
+		tags := func() string {
+			time.Sleep(10 * time.Second)
+			return strings.Join(decode[map[string][]string](t, f.get("/v1/catalog/services"))["db"], " ")
+		}
+		duringOutage := func(act func()) {
+			f.stopServers(f.cluster.Nodes...)
+			act()
+			f.startServers()
+		}
+		register("replica")
+		f.do("PUT", "/v1/catalog/register", `{"Node":"a","SkipNodeUpdate":true,"Service":{"Service":"db","Tags":["primary"]}}`).Want(200)
+		duringOutage(func() { time.Sleep(20 * time.Second) })
+		assert.Equal(t, "primary", tags(), "after an outage")
+		saved := f.get("/v1/snapshot")
+
+		duringOutage(func() { register("spare") })
+		assert.Equal(t, "spare", tags(), "a registration during an outage")
+
+		f.do("PUT", "/v1/snapshot", saved).Want(200)
+		assert.Equal(t, "primary", tags(), "a restore counts as an override")
+
+		h.put("leave", "")
+		h.stop()
+		assert.Empty(t, tags())
+		h.start()
+		assert.Equal(t, "spare", tags(), "after a leave")
+	})
+}
