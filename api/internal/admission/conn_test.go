@@ -89,6 +89,27 @@ func TestAFloodDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
 	}
 }
 
+// Beside a flood from many addresses, a few new connections make their address the largest owner.
+func TestAPromotionDoesNotDisplaceARequestThatHasArrived(t *testing.T) {
+	l := listen(t)
+	l.max = 2
+	var arrived []*conn
+	for range l.max {
+		c, _ := pair(t, l)
+		c.unexamined.Set(time.Now().Add(time.Hour)) // examineTimeout never passes
+		arrived = append(arrived, c)
+	}
+	stranger, _ := pair(t, l)
+	stranger.examined(fair.Owner{Member: "another address"})
+	if l.promote(stranger) {
+		t.Fatal("a connection was displaced before its token was known")
+	}
+	arrived[0].examined(*arrived[0].owner.Load())
+	if !l.promote(stranger) {
+		t.Error("a connection without a token has kept more than its share")
+	}
+}
+
 func TestAnIncompleteHeaderDoesNotDelayAccept(t *testing.T) {
 	for _, size := range []int{1, readBuffer - 1, readBuffer} {
 		c, client := pair(t, listen(t))

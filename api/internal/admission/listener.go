@@ -127,14 +127,16 @@ func (l *listener) trimExtra() *conn {
 }
 
 // promote tries to give a slot to an extra connection. It takes the slot of a busy connection only
-// from an owner that keeps at least as many as that of c.
+// from an owner that keeps at least as many as that of c. It takes none from a protected
+// connection, whose owner is not known yet.
 func (l *listener) promote(c *conn) bool {
 	var displaced *conn
 	l.mu.Lock()
 	if l.extra.Has(c) {
 		displaced = l.freeSilent()
 		if l.open.Len() == l.max {
-			if victim, ok := l.open.Victim(*c.owner.Load(), 1); ok {
+			victim, found := l.open.Victim(*c.owner.Load(), 1)
+			if found && !l.open.Oldest(victim).protected() {
 				displaced = l.open.Oldest(victim)
 				l.open.Remove(displaced)
 			}
