@@ -72,6 +72,8 @@ var (
 		records: ofTxn.records + command.MaxParts*ofService.records, writes: ofTxn.writes + command.MaxParts*ofService.writes,
 		memory: 2 * ofTxn.memory, result: ofTxn.result + 256*command.MaxParts,
 	}
+	// ofUserEvent is for an event with its recipients, which take 8 bytes each.
+	ofUserEvent = bounds{records: ofOne.records, writes: ofOne.writes + 8*command.MaxEventRecipients, memory: ofOne.memory, result: ofOne.result}
 	// ofACL is for changes of policies and tokens. They may read all tokens.
 	ofACL = bounds{records: 8, writes: 2 * command.MaxRulesBytes, memory: 256 << 20, result: 512}
 
@@ -115,7 +117,7 @@ func newTable() table {
 	t.register(command.Type_TYPE_BATCH, decoded(applyBatch), ofBatch)
 	t.register(command.Type_TYPE_NODE_SET, decoded(applyNodeSet), ofNode)
 	t.register(command.Type_TYPE_NODE_DELETE, decoded(applyNodeDelete), ofOne)
-	t.register(command.Type_TYPE_USER_EVENT, decoded(applyUserEvent), ofOne)
+	t.register(command.Type_TYPE_USER_EVENT, decoded(applyUserEvent), ofUserEvent)
 	return t
 }
 
