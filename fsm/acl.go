@@ -152,20 +152,23 @@ func createToken(tx *entryTx, all *record.Acl, m *command.Acl) (*command.Result,
 	if all.Tokens >= command.MaxTokens {
 		return limited(tx, command.MaxTokens), nil
 	}
-	// A client can choose the secret. If two tokens had the same one, nodes could disagree on its
-	// permissions, and deleting a token would not end them.
-	same, err := findSecret(tx, m.Sha256)
-	if err != nil {
-		return nil, err
-	}
-	if same != "" {
-		return refuseACL(tx, command.Result_ACL_EXISTS, same)
+	// If two tokens had the same secret, nodes could disagree on its permissions, and deleting one
+	// token would not end them.
+	if m.GivenSecret {
+		same, err := findSecret(tx, m.Sha256)
+		if err != nil {
+			return nil, err
+		}
+		if same != "" {
+			return refuseACL(tx, command.Result_ACL_EXISTS, same)
+		}
 	}
 	if res, err := missingPolicy(tx, m); res != nil || err != nil {
 		return res, err
 	}
 	t := &record.AclToken{Description: m.Description, Sha256: m.Sha256, Policies: m.Policies}
 	if m.Ttl > 0 {
+		var err error
 		t.Deadline, err = tx.deadline(m.Ttl)
 		if err != nil {
 			return nil, err

@@ -370,7 +370,7 @@ const (
 	Acl_SET_POLICY Acl_Step = 1
 	// DELETE_POLICY fails with ACL_NOT_FOUND, or with ACL_IN_USE while a token has the policy.
 	Acl_DELETE_POLICY Acl_Step = 2
-	// CREATE_TOKEN fails with ACL_EXISTS if another token has the id or the secret, or with
+	// CREATE_TOKEN fails with ACL_EXISTS if another token has the id or the given secret, or with
 	// ACL_NOT_FOUND for a policy that does not exist.
 	Acl_CREATE_TOKEN Acl_Step = 3
 	// ROTATE_TOKEN replaces only the secret of a token, or fails with ACL_NOT_FOUND.
@@ -2211,7 +2211,10 @@ type Acl struct {
 	Sha256   []byte   `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Policies []string `protobuf:"bytes,6,rep,name=policies,proto3" json:"policies,omitempty"`
 	// ttl is how long a new token is valid, in nanoseconds of cluster time; 0 = until it is deleted.
-	Ttl           int64 `protobuf:"varint,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Ttl int64 `protobuf:"varint,7,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// given_secret means that a client has chosen the secret of a new token. Only such a secret is
+	// compared with those of all other tokens, because a new random one equals none.
+	GivenSecret   bool `protobuf:"varint,8,opt,name=given_secret,json=givenSecret,proto3" json:"given_secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2293,6 +2296,13 @@ func (x *Acl) GetTtl() int64 {
 		return x.Ttl
 	}
 	return 0
+}
+
+func (x *Acl) GetGivenSecret() bool {
+	if x != nil {
+		return x.GivenSecret
+	}
+	return false
 }
 
 // FormatRaise raises the format of the log (package logformat). It is proposed only when every
@@ -2929,7 +2939,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"continuous\x18\x04 \x01(\bR\n" +
 	"continuous\x12\x16\n" +
 	"\x06random\x18\x05 \x01(\rR\x06random\x12\x1a\n" +
-	"\btimeline\x18\x06 \x01(\rR\btimeline\"\xe8\x02\n" +
+	"\btimeline\x18\x06 \x01(\rR\btimeline\"\x8b\x03\n" +
 	"\x03Acl\x12/\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1b.konsul.command.v1.Acl.StepR\x04step\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -2937,7 +2947,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05rules\x18\x04 \x01(\tR\x05rules\x12\x16\n" +
 	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x12\x1a\n" +
 	"\bpolicies\x18\x06 \x03(\tR\bpolicies\x12\x10\n" +
-	"\x03ttl\x18\a \x01(\x03R\x03ttl\"\xa1\x01\n" +
+	"\x03ttl\x18\a \x01(\x03R\x03ttl\x12!\n" +
+	"\fgiven_secret\x18\b \x01(\bR\vgivenSecret\"\xa1\x01\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +

@@ -94,7 +94,7 @@ func (m *Model) newToken(c *command.Acl, res *command.Result) {
 		}
 		t.Policies, m.ACL.Bootstrapped = []string{acl.Management}, true
 		delete(m.ACL.Tokens, m.tokenWith(c.Sha256))
-	} else if same := m.tokenWith(c.Sha256); same != "" {
+	} else if same := m.tokenWith(c.Sha256); c.GivenSecret && same != "" {
 		res.Code, res.Name = command.Result_ACL_EXISTS, same
 		return
 	}
@@ -168,6 +168,7 @@ func (g *Generator) access() *command.Acl {
 		m.Step, m.Id = command.Acl_DELETE_POLICY, g.policy()
 	case p < 60:
 		m.Step, m.Sha256, m.Ttl = command.Acl_CREATE_TOKEN, hash[:], g.ttl(2)
+		m.GivenSecret = r.IntN(2) == 0
 		for range r.IntN(3) {
 			m.Policies = append(m.Policies, g.policy())
 		}

@@ -63,7 +63,8 @@ func (t *Tokens) Create(ctx context.Context, c *request.Caller, in wire.TokenReq
 		return wire.Token{}, err
 	}
 	return t.create(ctx, c, &command.Acl{
-		Step: command.Acl_CREATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies, Ttl: int64(ttl), Sha256: hash,
+		Step: command.Acl_CREATE_TOKEN, Id: id, Description: in.Description, Policies: in.Policies, Ttl: int64(ttl),
+		Sha256: hash, GivenSecret: hash != nil,
 	})
 }
 
