@@ -11,6 +11,12 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
+// ACL has the calls that manage tokens and policies. [Client.ACL] returns it.
+type ACL struct{ client *Client }
+
+// ACL returns the operators' calls for tokens and policies.
+func (c *Client) ACL() ACL { return ACL{c} }
+
 // The types of policies and of access checks.
 type (
 	// Level is how much a rule allows. Each level includes those before it.
@@ -19,9 +25,9 @@ type (
 	Rules = wire.Rules
 	// Policy is a named set of rules.
 	Policy = wire.Policy
-	// AccessCheck describes a token and a permission for CheckAccess.
+	// AccessCheck describes a token and a permission for ACL.Check.
 	AccessCheck = wire.AccessCheck
-	// AccessDecision is the result of CheckAccess.
+	// AccessDecision is the result of ACL.Check.
 	AccessDecision = wire.AccessDecision
 )
 
@@ -36,7 +42,7 @@ const (
 // Token grants permissions to the requests that carry its secret.
 type Token struct {
 	ID, Description string
-	// Secret goes into Config.Token. Only CreateToken, RotateToken and BootstrapACL set it: the
+	// Secret goes into Config.Token. Only CreateToken, RotateToken and ACL.Bootstrap set it: the
 	// cluster does not store it.
 	Secret   string
 	Policies []string
@@ -89,15 +95,15 @@ type Permissions struct {
 	Rules map[string]Rules
 }
 
-// BootstrapACL creates the first management token of a cluster. It works once, and only for a
+// Bootstrap creates the first management token of a cluster. It works once, and only for a
 // client on a node's own machine.
-func (c *Client) BootstrapACL(ctx context.Context) (Token, error) {
-	return fetch[Token](ctx, c, &request{method: http.MethodPost, path: "/acl/bootstrap"})
+func (a ACL) Bootstrap(ctx context.Context) (Token, error) {
+	return fetch[Token](ctx, a.client, &request{method: http.MethodPost, path: "/acl/bootstrap"})
 }
 
 // Self returns the permissions of the client's own token.
-func (c *Client) Self(ctx context.Context) (Permissions, error) {
-	return fetch[Permissions](ctx, c, getRequest("/acl/self"))
+func (a ACL) Self(ctx context.Context) (Permissions, error) {
+	return fetch[Permissions](ctx, a.client, getRequest("/acl/self"))
 }
 
 // UnmarshalJSON reads the fields of the token, and its rules beside them.
@@ -108,15 +114,15 @@ func (p *Permissions) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// CheckAccess reports whether a token may do something, and which rule decides.
-func (c *Client) CheckAccess(ctx context.Context, check AccessCheck) (AccessDecision, error) {
+// Check reports whether a token may do something, and which rule decides.
+func (a ACL) Check(ctx context.Context, check AccessCheck) (AccessDecision, error) {
 	req := &request{method: http.MethodPost, path: "/acl/check", document: check, read: true}
-	return fetch[AccessDecision](ctx, c, req)
+	return fetch[AccessDecision](ctx, a.client, req)
 }
 
 // CreateToken creates a token. The result has the new secret, which cannot be read again. With
 // s.ID and s.Secret the call may be repeated: it succeeds without a change if that token exists.
-func (c *Client) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
+func (a ACL) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
 	body := wire.TokenRequest{ID: s.ID, Description: s.Description, Policies: s.Policies}
 	if s.ExpiresIn != 0 {
 		body.ExpiresIn = s.ExpiresIn.String()
@@ -126,99 +132,99 @@ func (c *Client) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
 		body.SecretSHA256 = hex.EncodeToString(hash[:])
 	}
 	req := &request{method: http.MethodPost, path: "/acl/tokens", document: body, harmless: s.ID != "" && s.Secret != ""}
-	return fetch[Token](ctx, c, req)
+	return fetch[Token](ctx, a.client, req)
 }
 
 // UpdateToken replaces the description and the policies of a token; ErrNotFound. The token keeps
 // its secret and its expiry, so its programs are not interrupted.
-func (c *Client) UpdateToken(ctx context.Context, id, description string, policies []string) (Token, error) {
+func (a ACL) UpdateToken(ctx context.Context, id, description string, policies []string) (Token, error) {
 	path, err := aclPath("/acl/tokens/", id)
 	if err != nil {
 		return Token{}, err
 	}
 	body := wire.TokenUpdate{Description: description, Policies: append([]string{}, policies...)}
-	return fetch[Token](ctx, c, &request{method: http.MethodPut, path: path, document: body, harmless: true})
+	return fetch[Token](ctx, a.client, &request{method: http.MethodPut, path: path, document: body, harmless: true})
 }
 
 // Tokens lists the tokens.
-func (c *Client) Tokens(ctx context.Context) ([]Token, error) {
+func (a ACL) Tokens(ctx context.Context) ([]Token, error) {
 	var result struct {
 		Tokens []Token `json:"tokens"`
 	}
-	err := c.call(ctx, getRequest("/acl/tokens"), &result)
+	err := a.client.call(ctx, getRequest("/acl/tokens"), &result)
 	return result.Tokens, err
 }
 
 // Token reads a token by its id; ErrNotFound.
-func (c *Client) Token(ctx context.Context, id string) (Token, error) {
+func (a ACL) Token(ctx context.Context, id string) (Token, error) {
 	path, err := aclPath("/acl/tokens/", id)
 	if err != nil {
 		return Token{}, err
 	}
-	return fetch[Token](ctx, c, getRequest(path))
+	return fetch[Token](ctx, a.client, getRequest(path))
 }
 
 // RotateToken gives a token a new secret, which the result has. The old one is invalid from then
 // on.
-func (c *Client) RotateToken(ctx context.Context, id string) (Token, error) {
+func (a ACL) RotateToken(ctx context.Context, id string) (Token, error) {
 	path, err := aclPath("/acl/tokens/", id)
 	if err != nil {
 		return Token{}, err
 	}
-	return fetch[Token](ctx, c, &request{method: http.MethodPost, path: path + "/rotate"})
+	return fetch[Token](ctx, a.client, &request{method: http.MethodPost, path: path + "/rotate"})
 }
 
 // DeleteToken deletes a token. Its watches and waiting reads end.
-func (c *Client) DeleteToken(ctx context.Context, id string) error {
+func (a ACL) DeleteToken(ctx context.Context, id string) error {
 	path, err := aclPath("/acl/tokens/", id)
 	if err != nil {
 		return err
 	}
-	return c.call(ctx, &request{method: http.MethodDelete, path: path}, nil)
+	return a.client.call(ctx, &request{method: http.MethodDelete, path: path}, nil)
 }
 
 // SetPolicy creates or replaces a policy. Its tokens have the new rules at once.
-func (c *Client) SetPolicy(ctx context.Context, name, description string, rules Rules) (Policy, error) {
-	return c.setPolicy(ctx, name, wire.PolicyRequest{Description: description, Rules: &rules})
+func (a ACL) SetPolicy(ctx context.Context, name, description string, rules Rules) (Policy, error) {
+	return a.setPolicy(ctx, name, wire.PolicyRequest{Description: description, Rules: &rules})
 }
 
 // SetConsulPolicy is SetPolicy for rules in Consul's language, in HCL or JSON. The result has their
 // translation, and a warning for each rule that allows less than in Consul.
-func (c *Client) SetConsulPolicy(ctx context.Context, name, description, rules string) (Policy, error) {
-	return c.setPolicy(ctx, name, wire.PolicyRequest{Description: description, ConsulRules: rules})
+func (a ACL) SetConsulPolicy(ctx context.Context, name, description, rules string) (Policy, error) {
+	return a.setPolicy(ctx, name, wire.PolicyRequest{Description: description, ConsulRules: rules})
 }
 
-func (c *Client) setPolicy(ctx context.Context, name string, body wire.PolicyRequest) (Policy, error) {
+func (a ACL) setPolicy(ctx context.Context, name string, body wire.PolicyRequest) (Policy, error) {
 	path, err := aclPath("/acl/policies/", name)
 	if err != nil {
 		return Policy{}, err
 	}
 	req := &request{method: http.MethodPut, path: path, document: body, harmless: true}
-	return fetch[Policy](ctx, c, req)
+	return fetch[Policy](ctx, a.client, req)
 }
 
 // Policies lists the policies.
-func (c *Client) Policies(ctx context.Context) ([]Policy, error) {
-	list, err := fetch[wire.PolicyList](ctx, c, getRequest("/acl/policies"))
+func (a ACL) Policies(ctx context.Context) ([]Policy, error) {
+	list, err := fetch[wire.PolicyList](ctx, a.client, getRequest("/acl/policies"))
 	return list.Policies, err
 }
 
 // Policy reads a policy; ErrNotFound.
-func (c *Client) Policy(ctx context.Context, name string) (Policy, error) {
+func (a ACL) Policy(ctx context.Context, name string) (Policy, error) {
 	path, err := aclPath("/acl/policies/", name)
 	if err != nil {
 		return Policy{}, err
 	}
-	return fetch[Policy](ctx, c, getRequest(path))
+	return fetch[Policy](ctx, a.client, getRequest(path))
 }
 
 // DeletePolicy deletes a policy that no token has.
-func (c *Client) DeletePolicy(ctx context.Context, name string) error {
+func (a ACL) DeletePolicy(ctx context.Context, name string) error {
 	path, err := aclPath("/acl/policies/", name)
 	if err != nil {
 		return err
 	}
-	return c.call(ctx, &request{method: http.MethodDelete, path: path}, nil)
+	return a.client.call(ctx, &request{method: http.MethodDelete, path: path}, nil)
 }
 
 func aclPath(below, name string) (string, error) {

@@ -8,13 +8,20 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
+// Backups has the calls that copy the data and bring it back: backups, exports and rollbacks.
+// [Client.Backups] returns it.
+type Backups struct{ client *Client }
+
+// Backups returns the operators' calls for backups, exports and rollbacks.
+func (c *Client) Backups() Backups { return Backups{c} }
+
 // The results of backups and restores.
 type (
 	// BackupInfo is the header of a backup.
 	BackupInfo = wire.BackupInfo
 	// Backup is a backup in a node's backup directory.
 	Backup = wire.Backup
-	// BackupList is the result of Backups.
+	// BackupList is the result of Backups.List.
 	BackupList = wire.BackupList
 	// UnreadableBackup is a file whose header the node cannot read.
 	UnreadableBackup = wire.UnreadableBackup
@@ -22,7 +29,7 @@ type (
 	BackupDestination = wire.BackupDestination
 	// BackupRange is a full backup and the increments after it.
 	BackupRange = wire.BackupRange
-	// BackupResult is the result of SaveBackup.
+	// BackupResult is the result of Backups.Save.
 	BackupResult = wire.BackupResult
 	// RestoreResult is the result of a restore.
 	RestoreResult = wire.RestoreResult
@@ -36,10 +43,10 @@ type BackupOptions struct {
 	Since uint64
 	// Stale backs up the node's own state, which also works without a leader.
 	Stale bool
-	// Overwrite, for SaveBackup, replaces a file that has the path; without it that is an error
+	// Overwrite, for Backups.Save, replaces a file that has the path; without it that is an error
 	// with the code "exists".
 	Overwrite bool
-	// Meta, if not nil, receives the metadata of the response of ReadBackup.
+	// Meta, if not nil, receives the metadata of the response of Backups.Download.
 	Meta *Meta
 }
 
@@ -50,28 +57,28 @@ type RestoreOptions struct {
 	WithACL bool
 }
 
-// SaveBackup makes a node save a backup in its backup directory, as path or with a default name.
+// Save makes a node save a backup in its backup directory, as path or with a default name.
 // Only the context bounds its time.
-func (c *Client) SaveBackup(ctx context.Context, path string, o BackupOptions) (BackupResult, error) {
+func (b Backups) Save(ctx context.Context, path string, o BackupOptions) (BackupResult, error) {
 	body := wire.BackupRequest{Path: path, Since: o.Since, Stale: o.Stale, Overwrite: o.Overwrite}
 	var result BackupResult
-	err := c.postLong(ctx, "/backup", body, &result)
+	err := b.client.postLong(ctx, "/backup", body, &result)
 	return result, err
 }
 
-// Backups lists a node's backup directory and the destination of its schedule. It needs the
+// List lists a node's backup directory and the destination of its schedule. It needs the
 // permission data: read.
-func (c *Client) Backups(ctx context.Context) (BackupList, error) {
+func (b Backups) List(ctx context.Context) (BackupList, error) {
 	// The node waits for its destination longer than the default timeout.
-	return fetch[BackupList](ctx, c, &request{method: http.MethodGet, path: "/backups", read: true, extra: adminWait})
+	return fetch[BackupList](ctx, b.client, &request{method: http.MethodGet, path: "/backups", read: true, extra: adminWait})
 }
 
-// RestoreBackups replaces the cluster's data by a backup in a node's backup directory, or by a full
+// Restore replaces the cluster's data by a backup in a node's backup directory, or by a full
 // one and its increments, in order. Only the context bounds its time.
-func (c *Client) RestoreBackups(ctx context.Context, paths []string, o RestoreOptions) (RestoreResult, error) {
+func (b Backups) Restore(ctx context.Context, paths []string, o RestoreOptions) (RestoreResult, error) {
 	body := wire.RestoreRequest{Path: paths, WithACL: o.WithACL}
 	var result RestoreResult
-	err := c.postLong(ctx, "/restore", body, &result)
+	err := b.client.postLong(ctx, "/restore", body, &result)
 	return result, err
 }
 
@@ -83,9 +90,9 @@ func (c *Client) postLong(ctx context.Context, path string, body, out any) error
 	return untimed.call(ctx, req, out)
 }
 
-// ReadBackup streams a backup from a node to w. After an error w may have a part of a backup, which
+// Download streams a backup from a node to w. After an error w may have a part of a backup, which
 // cannot be restored. The client's Timeout bounds each wait for the next bytes.
-func (c *Client) ReadBackup(ctx context.Context, w io.Writer, o BackupOptions) error {
+func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) error {
 	req := &request{method: http.MethodGet, path: "/snapshot", read: true, meta: o.Meta}
 	if o.Since > 0 {
 		req.setUint("since", o.Since)
@@ -93,21 +100,21 @@ func (c *Client) ReadBackup(ctx context.Context, w io.Writer, o BackupOptions) e
 	if o.Stale {
 		req.set("consistency", "stale")
 	}
-	_, err := c.download(ctx, req, w)
+	_, err := b.client.download(ctx, req, w)
 	return err
 }
 
-// WriteBackup replaces the cluster's data by the complete backup in r. It tries another address
+// RestoreFrom replaces the cluster's data by the complete backup in r. It tries another address
 // only as long as nothing of r was read. The error is ErrOutcomeUnknown if the restore may have
 // taken effect. The client's Timeout bounds each wait while data is sent; only the context bounds
 // the restore that follows.
-func (c *Client) WriteBackup(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
+func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
 	var result RestoreResult
 	req := &request{method: http.MethodPut, path: "/snapshot", contentType: "application/octet-stream", noResponseTimeout: true}
 	if o.WithACL {
 		req.set("with_acl", "true")
 	}
-	resp, err := c.upload(ctx, req, r)
+	resp, err := b.client.upload(ctx, req, r)
 	if err != nil {
 		return result, err
 	}

@@ -132,7 +132,7 @@ func (c *Client) ServiceChecks(ctx context.Context, service string, options ...R
 }
 
 // RegisterNodeCheck registers or replaces a check of a node. For a client on the machine of the
-// member that it asks (see Client.Node) that is the member, and the check counts for the health of
+// member that it asks (see Cluster.Node) that is the member, and the check counts for the health of
 // its instances of /v1. For other clients it is the shared node "konsul-cluster".
 func (c *Client) RegisterNodeCheck(ctx context.Context, id string, spec CheckSpec, options ...WriteOption) error {
 	path, err := checkPath(id)

@@ -148,23 +148,23 @@ func New(cfg Config) (*Client, error) {
 //
 // If c uses HTTPS for any of its addresses, an address without a scheme means HTTPS. So the token
 // does not go in plain text to the Peer.APIAddress of a member that speaks HTTP.
-func (c *Client) Node(address string) (*Client, error) {
-	parsed, err := parseAddress(address, c.scheme)
+func (c Cluster) Node(address string) (*Client, error) {
+	parsed, err := parseAddress(address, c.client.scheme)
 	if err != nil {
 		return nil, err
 	}
-	return c.only(newEndpoint(*parsed, netip.Addr{})), nil
+	return c.client.only(newEndpoint(*parsed, netip.Addr{})), nil
 }
 
 // Nodes returns a client like that of Node for each address, and for each IP address of a name. A
 // name counts as one node if its lookups have failed, or if ctx ends before the first one.
-func (c *Client) Nodes(ctx context.Context) []*Client {
-	if l := c.endpoints.refresh(lookupEvery); l != nil && l.awaited {
+func (c Cluster) Nodes(ctx context.Context) []*Client {
+	if l := c.client.endpoints.refresh(lookupEvery); l != nil && l.awaited {
 		l.wait(ctx)
 	}
 	var nodes []*Client
-	for _, e := range c.endpoints.all() {
-		nodes = append(nodes, c.only(e))
+	for _, e := range c.client.endpoints.all() {
+		nodes = append(nodes, c.client.only(e))
 	}
 	return nodes
 }

@@ -21,9 +21,9 @@ type (
 	DiskUsage = wire.DiskUsage
 )
 
-// Compact frees unused disk space on one node; use Client.Node to choose it. It needs the
+// Compact frees unused disk space on one node; use Cluster.Node to choose it. It needs the
 // permission cluster: write.
-func (c *Client) Compact(ctx context.Context, o CompactOptions) (CompactResult, error) {
+func (a Admin) Compact(ctx context.Context, o CompactOptions) (CompactResult, error) {
 	req := &request{method: http.MethodPost, path: "/admin/compact", document: o, extra: compactWait}
-	return fetch[CompactResult](ctx, c, req)
+	return fetch[CompactResult](ctx, a.client, req)
 }

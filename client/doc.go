@@ -8,7 +8,7 @@
 // # Addresses
 //
 // A client knows one or more API addresses of the same cluster. Any node serves any request, so the
-// client uses one address until it fails, and then the next. [Client.Node] returns a client of one
+// client uses one address until it fails, and then the next. [Cluster.Node] returns a client of one
 // node only, for requests about a node (its digest, its health).
 //
 // A DNS name stands for all its IP addresses, of which each client uses up to 16 in its own random
@@ -23,7 +23,7 @@
 //
 // Config.Token is the secret of a token. A request without a valid one fails with
 // [ErrUnauthenticated], and [ErrForbidden] if the token does not allow the request. Lists and
-// watches omit entries that the token may not read. [Client.CreateToken] and [Client.SetPolicy]
+// watches omit entries that the token may not read. [ACL.CreateToken] and [ACL.SetPolicy]
 // manage tokens and policies.
 //
 // # Retries

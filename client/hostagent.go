@@ -10,16 +10,16 @@ import (
 // ReloadHostAgent makes the host agent at the client's address read its files again. It returns the
 // problems of the definitions that the agent does not serve as they are written. It needs write
 // access to the host or to its agent.
-func (c *Client) ReloadHostAgent(ctx context.Context) (problems []string, err error) {
+func (a Admin) ReloadHostAgent(ctx context.Context) (problems []string, err error) {
 	var result struct{ Problems []string }
-	err = c.controlHostAgent(ctx, "reload", &result)
+	err = a.client.controlHostAgent(ctx, "reload", &result)
 	return result.Problems, err
 }
 
 // LeaveHostAgent makes the host agent at the client's address leave the catalog and stop. It needs
 // write access to the host or to its agent.
-func (c *Client) LeaveHostAgent(ctx context.Context) error {
-	return c.controlHostAgent(ctx, "leave", nil)
+func (a Admin) LeaveHostAgent(ctx context.Context) error {
+	return a.client.controlHostAgent(ctx, "leave", nil)
 }
 
 // controlHostAgent calls an endpoint of /v1/agent, whose errors are plain text. out may be nil.

@@ -120,7 +120,7 @@ func TestKeysThatNoServerTakesAreNotSent(t *testing.T) {
 	if _, err := c.DeletePrefix(ctx, ""); err == nil {
 		t.Error("an empty prefix was taken")
 	}
-	if err := c.Leave(ctx, ""); err == nil {
+	if err := c.Cluster().Leave(ctx, ""); err == nil {
 		t.Error("leave without a node was taken")
 	}
 	if n := len(d.requests()); n != 0 {

@@ -171,7 +171,7 @@ func TestRequestsAndResponses(t *testing.T) {
 			want: client.Page{Entries: []client.Entry{entryK}, Meta: client.Meta{Index: 77, Node: "n1", Leader: "n2"}},
 		},
 		"status": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Status(ctx) },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Status(ctx) },
 			sent: "GET /cluster/status",
 			respond: `{"cluster_id":"c","node_id":"n1","state":"leader","leader_id":"n1","leader_addr":"h:7000","term":3,"commit_index":8,
 				"applied_index":7,"peers":[{"id":"n1","address":"h:7000","api_address":"h:8500","voter":true,"leader":true,"last_contact_ms":0,"applied_index":7,"healthy":true}]}`,
@@ -179,53 +179,53 @@ func TestRequestsAndResponses(t *testing.T) {
 				AppliedIndex: 7, Peers: []client.Peer{{ID: "n1", Address: "h:7000", APIAddress: "h:8500", Voter: true, Leader: true, AppliedIndex: 7, Healthy: true}}},
 		},
 		"peers": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Peers(ctx) },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Peers(ctx) },
 			sent: "GET /cluster/peers", respond: `{"peers":[{"id":"n1"}]}`, want: []client.Peer{{ID: "n1"}},
 		},
 		"leader": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Leader(ctx) },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Leader(ctx) },
 			sent: "GET /cluster/leader", respond: `{"leader_id":"n1","leader_addr":"a","api_address":"b"}`,
 			want: client.Leader{ID: "n1", Address: "a", APIAddress: "b"},
 		},
 		"digest": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Digest(ctx, 5) },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Digest(ctx, 5) },
 			sent: "GET /cluster/digest?at=5", respond: `{"index":5,"digest":"ab","records":2}`,
 			want: client.Digest{Index: 5, Digest: "ab", Records: 2},
 		},
 		"join": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
-				return c.Join(ctx, client.JoinRequest{NodeID: "n4", Address: "a", APIAddress: "b"})
+				return c.Cluster().Join(ctx, client.JoinRequest{NodeID: "n4", Address: "a", APIAddress: "b"})
 			},
 			sent: "POST /cluster/join", body: `{"node_id":"n4","address":"a","api_address":"b"}`,
 			respond: `{"cluster_id":"c","node_id":"n4","leader_id":"n1","voter":false}`,
 			want:    client.JoinResult{ClusterID: "c", NodeID: "n4", LeaderID: "n1"},
 		},
 		"join another": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.JoinTo(ctx, "h:8500") },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().JoinTo(ctx, "h:8500") },
 			sent: "POST /cluster/join", body: `{"join":["h:8500"]}`, respond: `{"node_id":"n4"}`,
 			want: client.JoinResult{NodeID: "n4"},
 		},
 		"leave": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Leave(ctx, "n/4") },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Cluster().Leave(ctx, "n/4") },
 			sent: "DELETE /cluster/leave/n%2F4", respond: `{}`,
 		},
 		"transfer": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Transfer(ctx, "n2") },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Transfer(ctx, "n2") },
 			sent: "POST /cluster/transfer", body: `{"to":"n2"}`, respond: `{"leader_id":"n2"}`, want: "n2",
 		},
 		"snapshot": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Snapshot(ctx) },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Snapshot(ctx) },
 			sent: "POST /cluster/snapshot", body: `{}`, respond: `{"index":44}`, want: uint64(44),
 		},
 		"health": {
 			call: func(ctx context.Context, c *client.Client) (any, error) {
-				h, err := c.Health(ctx)
+				h, err := c.Admin().Health(ctx)
 				return []any{h.Status, h.Persistence.NumKeys}, err
 			},
 			sent: "GET /health", respond: `{"status":"degraded","persistence":{"num_keys":3},"raft":{}}`, want: []any{"degraded", uint64(3)},
 		},
-		"live":  {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Live(ctx) }, sent: "GET /health/live"},
-		"ready": {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Ready(ctx) }, sent: "GET /health/ready"},
+		"live":  {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Admin().Live(ctx) }, sent: "GET /health/live"},
+		"ready": {call: func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Admin().Ready(ctx) }, sent: "GET /health/ready"},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			d := newDouble(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
@@ -344,7 +344,7 @@ func TestListEndsWithAnErrorOrABreak(t *testing.T) {
 
 func TestUnhealthyIsNotAnError(t *testing.T) {
 	d := newDouble(t, says(503, `{"status":"unhealthy","persistence":{}}`))
-	health, err := to(t, d).Health(testkit.Context(t))
+	health, err := to(t, d).Admin().Health(testkit.Context(t))
 	if err != nil || health.Status != "unhealthy" {
 		t.Errorf("%+v, %v", health, err)
 	}

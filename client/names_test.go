@@ -90,7 +90,7 @@ func identifies(ip string) respondFunc { return says(200, fmt.Sprintf(`{"node_id
 // nodeOf returns the IP address of the node that c uses.
 func nodeOf(t *testing.T, c *client.Client) string {
 	t.Helper()
-	status, err := c.Status(t.Context())
+	status, err := c.Cluster().Status(t.Context())
 	require.NoError(t, err)
 	return status.NodeID
 }
@@ -109,7 +109,7 @@ func firstFails(bad, good respondFunc) func(string) respondFunc {
 
 func TestCallsFailOverWithinAName(t *testing.T) {
 	for name, call := range map[string]func(context.Context, *client.Client) error{
-		"a read":      func(ctx context.Context, c *client.Client) error { return c.Live(ctx) },
+		"a read":      func(ctx context.Context, c *client.Client) error { return c.Admin().Live(ctx) },
 		"a heartbeat": func(ctx context.Context, c *client.Client) error { return c.Heartbeat(ctx, "web", "") },
 		"a watch": func(ctx context.Context, c *client.Client) error {
 			_, err := collect(ctx, c, client.WatchOptions{Key: "k"}, 1)
@@ -188,7 +188,7 @@ func TestTheAddressesOfANameChange(t *testing.T) {
 		z := newZone(t, threeIPs+" fd00::1", identifies)
 		z.records.Store("fail")
 		c := z.client()
-		require.True(t, client.IsUnreachable(c.Live(t.Context())))
+		require.True(t, client.IsUnreachable(c.Admin().Live(t.Context())))
 		assert.LessOrEqual(t, z.lookups.Load(), int32(16), "one lookup a second")
 		z.records.Store("10.0.0.1")
 		assert.Equal(t, "10.0.0.1", nodeOf(t, c), "after the resolver has returned")
@@ -256,7 +256,7 @@ func TestTheNodesOfAName(t *testing.T) {
 		z.records.Store(tc.records)
 		c := newClient(t, client.Config{Addresses: []string{tc.address}, LookupHost: z.lookup,
 			HTTPClient: &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(tc.proxy)}}})
-		assert.Len(t, c.Nodes(t.Context()), tc.nodes, name)
+		assert.Len(t, c.Cluster().Nodes(t.Context()), tc.nodes, name)
 	}
 	_, err := client.New(client.Config{LookupHost: new(zone).lookup, HTTPClient: new(http.Client)})
 	require.ErrorContains(t, err, "needs an *http.Transport")
@@ -276,7 +276,7 @@ func TestTheCertificateMustHaveTheName(t *testing.T) {
 				t.Proxy = nil
 				return t
 			}})
-		return c.Nodes(t.Context())[0].Ready(t.Context())
+		return c.Cluster().Nodes(t.Context())[0].Admin().Ready(t.Context())
 	}
 	require.NoError(t, ready("example.com"))
 	require.ErrorAs(t, ready("other.test"), new(x509.HostnameError))

@@ -198,19 +198,19 @@ func blockingRead(ctx context.Context, t *testing.T, c *client.Client) {
 
 func clusterCalls(ctx context.Context, t *testing.T, c *client.Client, cluster *harness.Cluster) {
 	t.Helper()
-	peers, err := c.Peers(ctx)
+	peers, err := c.Cluster().Peers(ctx)
 	if err != nil || len(peers) != 3 {
 		t.Fatalf("peers %+v, %v", peers, err)
 	}
-	leader, err := c.Leader(ctx)
+	leader, err := c.Cluster().Leader(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	to := peers[slices.IndexFunc(peers, func(p client.Peer) bool { return p.ID != leader.ID })]
-	if got, err := c.Transfer(ctx, to.ID); err != nil || got != to.ID {
+	if got, err := c.Cluster().Transfer(ctx, to.ID); err != nil || got != to.ID {
 		t.Errorf("transfer to %s: %s, %v", to.ID, got, err)
 	}
-	if _, err := c.Snapshot(ctx); err != nil {
+	if _, err := c.Cluster().Snapshot(ctx); err != nil {
 		t.Errorf("snapshot: %v", err)
 	}
 	var meta client.Meta
@@ -219,27 +219,27 @@ func clusterCalls(ctx context.Context, t *testing.T, c *client.Client, cluster *
 	}
 	digests := map[client.Digest]bool{}
 	for _, n := range cluster.Nodes {
-		one, err := c.Node(n.HTTP)
+		one, err := c.Cluster().Node(n.HTTP)
 		if err != nil {
 			t.Fatal(err)
 		}
-		digest, err := one.Digest(ctx, meta.Index)
+		digest, err := one.Cluster().Digest(ctx, meta.Index)
 		if err != nil {
 			t.Fatal(err)
 		}
 		digests[digest] = true
 		testkit.Eventually(t, "the health of "+n.Name, func() error {
-			health, err := one.Health(ctx)
+			health, err := one.Admin().Health(ctx)
 			if err == nil && health.Status != "healthy" {
 				err = fmt.Errorf("%+v", health)
 			}
-			return errors.Join(err, one.Ready(ctx))
+			return errors.Join(err, one.Admin().Ready(ctx))
 		})
 	}
 	if len(digests) != 1 {
 		t.Errorf("digests differ: %v", digests)
 	}
-	if err := c.Leave(ctx, "nobody"); !client.IsNotFound(err) {
+	if err := c.Cluster().Leave(ctx, "nobody"); !client.IsNotFound(err) {
 		t.Errorf("leave: %v", err)
 	}
 }

@@ -16,8 +16,8 @@ type Meta struct {
 	Node, Leader string
 	// Staleness is how old a stale response may be.
 	Staleness time.Duration
-	// EncryptedAtRest reports, for ReadBackup, whether the node encrypts its files. The backup in
-	// the response is never encrypted.
+	// EncryptedAtRest reports, for Backups.Download, whether the node encrypts its files. The
+	// backup in the response is never encrypted.
 	EncryptedAtRest bool
 }
 

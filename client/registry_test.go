@@ -179,7 +179,7 @@ func TestRegistryRequests(t *testing.T) {
 				{"op":"set","key":"m","value":"v","ttl":"1m0s"}]}`,
 		},
 		"status": {
-			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Status(ctx) },
+			call: func(ctx context.Context, c *client.Client) (any, error) { return c.Cluster().Status(ctx) },
 			sent: "GET /cluster/status", responded: `{"node_id":"n1","incarnation":"i-1"}`, want: client.Status{NodeID: "n1", Incarnation: "i-1"},
 		},
 	} {

@@ -125,11 +125,11 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 
 func nodeChecks(ctx context.Context, t *testing.T, c *client.Client) {
 	t.Helper()
-	one, err := c.Node(c.Addresses()[0])
+	one, err := c.Cluster().Node(c.Addresses()[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	status, err := one.Status(ctx)
+	status, err := one.Cluster().Status(ctx)
 	if err != nil || status.Incarnation == "" {
 		t.Fatalf("%+v, %v", status, err)
 	}

@@ -32,7 +32,7 @@ func TestWhatIsSentAgain(t *testing.T) {
 	update := func(ctx context.Context, c *client.Client) error {
 		return c.UpdateCheck(ctx, "web", "", "ttl", client.Passing, "")
 	}
-	transfer := func(ctx context.Context, c *client.Client) error { _, err := c.Transfer(ctx, ""); return err }
+	transfer := func(ctx context.Context, c *client.Client) error { _, err := c.Cluster().Transfer(ctx, ""); return err }
 	for name, tc := range map[string]struct {
 		call  func(context.Context, *client.Client) error
 		first respondFunc
@@ -122,7 +122,7 @@ func TestAutomaticKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := c.Snapshot(ctx); err != nil {
+		if _, err := c.Cluster().Snapshot(ctx); err != nil {
 			t.Fatal(err)
 		}
 		var keys []string
@@ -183,11 +183,11 @@ func TestFailOverSticksToAWorkingAddress(t *testing.T) {
 	if n := len(good.requests()); n != 3 {
 		t.Errorf("%d requests", n)
 	}
-	stuck, err := c.Node(good.URL)
+	stuck, err := c.Cluster().Node(good.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := stuck.Status(testkit.Context(t)); err != nil {
+	if _, err := stuck.Cluster().Status(testkit.Context(t)); err != nil {
 		t.Error(err)
 	}
 }
@@ -385,7 +385,7 @@ func TestConfigurationIsChecked(t *testing.T) {
 	if c, err := client.New(client.Config{}); err != nil || c.Addresses()[0] != client.DefaultAddress {
 		t.Errorf("default: %v, %v", c, err)
 	}
-	if _, err := c.Node("ftp://x"); err == nil {
+	if _, err := c.Cluster().Node("ftp://x"); err == nil {
 		t.Error("a bad address of a node was taken")
 	}
 }

@@ -43,9 +43,9 @@ type RollbackResult struct {
 // atomic: after an error a part may be written, the result has only From, and the call may be
 // repeated. A conflict is not an error. ErrCompacted means that the history does not reach back to
 // To.
-func (c *Client) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
+func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
 	if o.From == 0 { // a fixed index makes retries safe
-		page, err := c.ListKeys(ctx, ListOptions{Prefix: o.Prefix, PageSize: 1})
+		page, err := b.client.ListKeys(ctx, ListOptions{Prefix: o.Prefix, PageSize: 1})
 		if err != nil {
 			return RollbackResult{}, err
 		}
@@ -58,7 +58,7 @@ func (c *Client) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	req.setUint("from", o.From)
 	req.setUint("to", o.To)
 	var resp wire.RolledBack
-	if err := c.call(ctx, req, &resp); err != nil {
+	if err := b.client.call(ctx, req, &resp); err != nil {
 		if failed, ok := errors.AsType[*Error](err); ok {
 			failed.partly = !o.DryRun
 		}

@@ -18,8 +18,8 @@ func TestAClientOfOneNodeKeepsHTTPS(t *testing.T) {
 	defer member.Close()
 	c, err := client.New(client.Config{Addresses: []string{"https://konsul.example"}, Token: "secret", FailFast: true})
 	require.NoError(t, err)
-	one, err := c.Node(member.Listener.Addr().String())
+	one, err := c.Cluster().Node(member.Listener.Addr().String())
 	require.NoError(t, err)
-	_, err = one.Status(testkit.Context(t))
+	_, err = one.Cluster().Status(testkit.Context(t))
 	require.ErrorContains(t, err, "it speaks http")
 }

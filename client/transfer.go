@@ -48,13 +48,13 @@ type ImportResult = wire.ImportResult
 // document in w is incomplete. Options: At, Stale, WithMeta.
 //
 // The client's Timeout bounds each wait for the next bytes.
-func (c *Client) Export(ctx context.Context, w io.Writer, o ExportOptions, options ...ReadOption) (int64, error) {
+func (b Backups) Export(ctx context.Context, w io.Writer, o ExportOptions, options ...ReadOption) (int64, error) {
 	req := &request{method: http.MethodGet, path: "/export"}
 	if o.Prefix != "" {
 		req.set("prefix", o.Prefix)
 	}
 	req.applyRead(options)
-	return c.download(ctx, req, w)
+	return b.client.download(ctx, req, w)
 }
 
 // Import imports a document of Export, of any length, from r. It is not atomic: the result says how
@@ -62,7 +62,7 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o ExportOptions, optio
 // with Overwrite the caller may repeat it.
 //
 // The client's Timeout bounds each wait while data is sent, and the wait for the response.
-func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {
+func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (ImportResult, error) {
 	var result ImportResult
 	req := &request{method: http.MethodPost, path: "/import", contentType: "application/json"}
 	for name, value := range map[string]string{"prefix": o.Prefix, "on_conflict": string(o.OnConflict)} {
@@ -74,7 +74,7 @@ func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 		req.set("dry_run", "true")
 		req.read = true // it changes nothing
 	}
-	resp, err := c.upload(ctx, req, r)
+	resp, err := b.client.upload(ctx, req, r)
 	if err == nil {
 		return result, resp.decode(req, &result)
 	}

@@ -40,7 +40,7 @@ func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
 	}
 	require.Empty(t, warnings().Warnings)
 	require.NotContains(t, n.output.String(), ignoredTokens)
-	admin, err := n.client("").BootstrapACL(t.Context())
+	admin, err := n.client("").ACL().Bootstrap(t.Context())
 	require.NoError(t, err)
 	n.logs(ignoredTokens)
 	require.Equal(t, []string{ignoredTokens}, warnings().Warnings)
@@ -56,7 +56,7 @@ func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
 	n.logs(emptyDNS)
 	require.Equal(t, []string{emptyDNS}, warnings().Warnings)
 	rules := wire.Rules{Services: map[string]wire.Level{"web": "read"}}
-	_, err = n.client(admin.Secret).SetPolicy(t.Context(), "dns", "", rules)
+	_, err = n.client(admin.Secret).ACL().SetPolicy(t.Context(), "dns", "", rules)
 	require.NoError(t, err)
 	require.Empty(t, warnings().Warnings)
 }

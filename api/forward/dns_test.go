@@ -82,7 +82,7 @@ func TestDNSWithAHangingServerAndWithoutALeader(t *testing.T) {
 		cfg := service.Config{ACL: true}
 		first := startServer(t, cfg, service.NodeOf(nodes[1].Store), nodes[1].Manager)
 		second := startServer(t, cfg, service.NodeOf(nodes[0].Store), nodes[0].Manager)
-		token, err := newClient(t, "", second).BootstrapACL(t.Context())
+		token, err := newClient(t, "", second).ACL().Bootstrap(t.Context())
 		require.NoError(t, err)
 		first.hangs.Store(true)
 		nodes[1].Stop()

@@ -75,7 +75,7 @@ func saveFromFollower(ctx context.Context, s *konsul) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	made, err := c.SaveBackup(ctx, "backup-konsul", client.BackupOptions{Overwrite: true})
+	made, err := c.Backups().Save(ctx, "backup-konsul", client.BackupOptions{Overwrite: true})
 	return made.SizeBytes, err
 }
 

@@ -212,7 +212,7 @@ func (c *continuousRun) checkRestore(ctx context.Context) error {
 			return err
 		}
 		sum := sha256.New()
-		if _, err := api.Export(ctx, sum, client.ExportOptions{}); err != nil {
+		if _, err := api.Backups().Export(ctx, sum, client.ExportOptions{}); err != nil {
 			return err
 		}
 		sums = append(sums, string(sum.Sum(nil)))

@@ -55,11 +55,11 @@ func healthCommand() *cobra.Command {
 			if err != nil {
 				return &cli.ExitError{Code: exitUsage, Err: err}
 			}
-			ask, state := (*client.Client).Ready, "ready"
+			ask, state := client.Admin.Ready, "ready"
 			if live {
-				ask, state = (*client.Client).Live, "alive"
+				ask, state = client.Admin.Live, "alive"
 			}
-			askOne := func(ctx context.Context, node *client.Client) error { return ask(node, ctx) }
+			askOne := func(ctx context.Context, node *client.Client) error { return ask(node.Admin(), ctx) }
 			if err := askAny(ctx, c, askOne); err != nil {
 				return &cli.ExitError{Code: exitFailed, Err: errors.New("not " + state + ": " + cli.Reason(err))}
 			}
@@ -80,7 +80,7 @@ func askAny(ctx context.Context, c *client.Client, ask func(context.Context, *cl
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	nodes := c.Nodes(ctx)
+	nodes := c.Cluster().Nodes(ctx)
 	results := make(chan error, len(nodes))
 	for _, node := range nodes {
 		wg.Go(func() { results <- ask(ctx, node) })

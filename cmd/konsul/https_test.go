@@ -31,7 +31,7 @@ func startSecure(t *testing.T, dir string, files certstest.Files, trust *tls.Con
 	c, err := client.New(client.Config{Addresses: []string{strings.TrimPrefix(n.url, "https://")}, TLS: trust})
 	require.NoError(t, err)
 	t.Cleanup(c.CloseIdleConnections)
-	testkit.Until(t, "the node to be ready", func() bool { return c.Ready(t.Context()) == nil })
+	testkit.Until(t, "the node to be ready", func() bool { return c.Admin().Ready(t.Context()) == nil })
 	return n, c
 }
 

@@ -243,7 +243,7 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 		return err
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
-	status, err := c.Status(ctx)
+	status, err := c.Cluster().Status(ctx)
 	cancel()
 	if err != nil {
 		return cli.Explain("asking the cluster", err)
@@ -259,7 +259,7 @@ func runReset(cmd *cobra.Command, o *offlineFlags, c *client.Client, timeout tim
 	ctx, cancel = context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
 	// This needs a leader. The list of members above may be old.
-	if err := c.Leave(ctx, id); err != nil && !notAMember(err) {
+	if err := c.Cluster().Leave(ctx, id); err != nil && !notAMember(err) {
 		return explainLeave(id, err)
 	}
 	failpoint.Hit("reset.after-leave")

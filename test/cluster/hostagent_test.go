@@ -81,8 +81,8 @@ func TestHostAgent(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(admin.CloseIdleConnections)
 	token := func(name string, rules client.Rules) string {
-		testkit.Eventually(t, "a policy", func() error { _, err := admin.SetPolicy(t.Context(), name, "", rules); return err })
-		created, err := admin.CreateToken(testkit.Context(t), client.TokenSpec{Policies: []string{name}})
+		testkit.Eventually(t, "a policy", func() error { _, err := admin.ACL().SetPolicy(t.Context(), name, "", rules); return err })
+		created, err := admin.ACL().CreateToken(testkit.Context(t), client.TokenSpec{Policies: []string{name}})
 		require.NoError(t, err)
 		return created.Secret
 	}

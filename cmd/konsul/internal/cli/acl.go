@@ -63,7 +63,7 @@ func aclBootstrap(f *kvFlags, resetACL func(dataDir string) error) *cobra.Comman
 }
 
 func firstToken(cmd *cobra.Command, c *client.Client) (client.Token, error) {
-	token, err := c.BootstrapACL(cmd.Context())
+	token, err := c.ACL().Bootstrap(cmd.Context())
 	if errors.Is(err, client.ErrForbidden) { // the error is not about a token
 		text := "acl bootstrap: " + Reason(err) + "; run the command on that machine, with --http-addr localhost"
 		err = &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
@@ -79,7 +79,7 @@ func aclSelf(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd, "acl self", func(c *client.Client) error {
-				own, err := c.Self(cmd.Context())
+				own, err := c.ACL().Self(cmd.Context())
 				if err != nil {
 					return err
 				}
@@ -130,7 +130,7 @@ func aclCheck(f *kvFlags) *cobra.Command {
 				check.Name = args[1]
 			}
 			return f.run(cmd, "acl check", func(c *client.Client) error {
-				decision, err := c.CheckAccess(cmd.Context(), check)
+				decision, err := c.ACL().Check(cmd.Context(), check)
 				if err != nil {
 					return err
 				}
@@ -175,7 +175,7 @@ func tokenCreate(f *kvFlags) *cobra.Command {
 				return usage(cmd, "--expires-in %v: it must be more than 0", spec.ExpiresIn)
 			}
 			return f.run(cmd, "acl token create", func(c *client.Client) error {
-				return f.issue(cmd, out, func() (client.Token, error) { return c.CreateToken(cmd.Context(), spec) })
+				return f.issue(cmd, out, func() (client.Token, error) { return c.ACL().CreateToken(cmd.Context(), spec) })
 			})
 		},
 	}
@@ -198,7 +198,7 @@ func tokenList(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd, "acl token list", func(c *client.Client) error {
-				tokens, err := c.Tokens(cmd.Context())
+				tokens, err := c.ACL().Tokens(cmd.Context())
 				if err != nil {
 					return err
 				}
@@ -235,7 +235,7 @@ func tokenGet(f *kvFlags) *cobra.Command {
 		ValidArgsFunction: completeTokens(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "acl token get "+readable([]byte(args[0])), func(c *client.Client) error {
-				token, err := c.Token(cmd.Context(), args[0])
+				token, err := c.ACL().Token(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
@@ -268,11 +268,11 @@ func tokenUpdate(f *kvFlags) *cobra.Command {
 				}
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
-				token, err := c.Token(cmd.Context(), id)
+				token, err := c.ACL().Token(cmd.Context(), id)
 				if err != nil {
 					return err
 				}
-				token, err = c.UpdateToken(cmd.Context(), id, token.Description, policies)
+				token, err = c.ACL().UpdateToken(cmd.Context(), id, token.Description, policies)
 				if err != nil {
 					return err
 				}
@@ -305,7 +305,7 @@ func tokenRotate(f *kvFlags) *cobra.Command {
 		ValidArgsFunction: completeTokens(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "acl token rotate "+readable([]byte(args[0])), func(c *client.Client) error {
-				return f.issue(cmd, out, func() (client.Token, error) { return c.RotateToken(cmd.Context(), args[0]) })
+				return f.issue(cmd, out, func() (client.Token, error) { return c.ACL().RotateToken(cmd.Context(), args[0]) })
 			})
 		},
 	}
@@ -331,7 +331,7 @@ func tokenDelete(f *kvFlags) *cobra.Command {
 				}
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
-				if err := c.DeleteToken(cmd.Context(), args[0]); err != nil {
+				if err := c.ACL().DeleteToken(cmd.Context(), args[0]); err != nil {
 					return err
 				}
 				return f.done(cmd, map[string]any{"id": args[0]}, args[0]+" is deleted")
@@ -345,7 +345,7 @@ func tokenDelete(f *kvFlags) *cobra.Command {
 // completeTokens completes the ids of tokens.
 func completeTokens(f *kvFlags) cobra.CompletionFunc {
 	return completeFirst(f, func(ctx context.Context, c *client.Client) (ids []string, _ error) {
-		tokens, err := c.Tokens(ctx)
+		tokens, err := c.ACL().Tokens(ctx)
 		for _, t := range tokens {
 			ids = append(ids, cobra.CompletionWithDesc(t.ID, t.Description))
 		}

@@ -19,11 +19,11 @@ type managers struct {
 }
 
 func readManagers(cmd *cobra.Command, c *client.Client) (m managers, err error) {
-	m.tokens, err = c.Tokens(cmd.Context())
+	m.tokens, err = c.ACL().Tokens(cmd.Context())
 	if err != nil {
 		return m, err
 	}
-	policies, err := c.Policies(cmd.Context())
+	policies, err := c.ACL().Policies(cmd.Context())
 	m.levels = make(map[string]client.Level, len(policies))
 	for _, p := range policies {
 		m.levels[p.Name] = p.Rules.ACL

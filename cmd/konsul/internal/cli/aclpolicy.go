@@ -58,7 +58,7 @@ func policySet(f *kvFlags) *cobra.Command {
 				}
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
-				policy, err := c.SetPolicy(cmd.Context(), args[0], description, rules)
+				policy, err := c.ACL().SetPolicy(cmd.Context(), args[0], description, rules)
 				if err != nil {
 					return err
 				}
@@ -150,7 +150,7 @@ func policyGet(f *kvFlags) *cobra.Command {
 		ValidArgsFunction: completePolicies(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "acl policy get "+readable([]byte(args[0])), func(c *client.Client) error {
-				policy, err := c.Policy(cmd.Context(), args[0])
+				policy, err := c.ACL().Policy(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
@@ -206,7 +206,7 @@ func policyList(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd, "acl policy list", func(c *client.Client) error {
-				policies, err := c.Policies(cmd.Context())
+				policies, err := c.ACL().Policies(cmd.Context())
 				if err != nil {
 					return err
 				}
@@ -232,7 +232,7 @@ func policyDelete(f *kvFlags) *cobra.Command {
 		ValidArgsFunction: completePolicies(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "acl policy delete "+readable([]byte(args[0])), func(c *client.Client) error {
-				if err := c.DeletePolicy(cmd.Context(), args[0]); err != nil {
+				if err := c.ACL().DeletePolicy(cmd.Context(), args[0]); err != nil {
 					return err
 				}
 				return f.done(cmd, map[string]any{"name": args[0]}, args[0]+" is deleted")
@@ -244,7 +244,7 @@ func policyDelete(f *kvFlags) *cobra.Command {
 // completePolicies completes the names of policies.
 func completePolicies(f *kvFlags) cobra.CompletionFunc {
 	return completeFirst(f, func(ctx context.Context, c *client.Client) (names []string, _ error) {
-		policies, err := c.Policies(ctx)
+		policies, err := c.ACL().Policies(ctx)
 		for _, p := range policies {
 			names = append(names, cobra.CompletionWithDesc(p.Name, p.Description))
 		}

@@ -153,7 +153,7 @@ func backupSave(f *kvFlags, keys *keyFile) *cobra.Command {
 			defer interruptible(cmd)()
 			if onNode {
 				return f.onNode(cmd, "backup save", func(c *client.Client) error {
-					made, err := c.SaveBackup(cmd.Context(), path, o)
+					made, err := c.Backups().Save(cmd.Context(), path, o)
 					if err != nil {
 						return err
 					}
@@ -271,7 +271,7 @@ func receive(cmd *cobra.Command, c *client.Client, w io.Writer, keys *encryption
 	var meta client.Meta
 	o.Meta = &meta
 	h, footer, err := verified(func(check io.Writer) error {
-		return c.ReadBackup(cmd.Context(), io.MultiWriter(w, check), o)
+		return c.Backups().Download(cmd.Context(), io.MultiWriter(w, check), o)
 	})
 	if err == nil && meta.EncryptedAtRest && keys == nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "konsul: warning: the node encrypts its data, but this backup is not encrypted: give the key with --key-file")

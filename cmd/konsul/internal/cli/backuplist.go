@@ -26,7 +26,7 @@ func backupList(f *kvFlags, keys *keyFile) *cobra.Command {
 				return explain("backup list", f.listSource(cmd, keys, args[0]))
 			}
 			return f.run(cmd, "backup list", func(c *client.Client) error {
-				list, err := c.Backups(cmd.Context())
+				list, err := c.Backups().List(cmd.Context())
 				if err != nil {
 					return err
 				}

@@ -65,7 +65,7 @@ func backupRestore(f *kvFlags, keys *keyFile, offline LocalNode) *cobra.Command 
 			switch {
 			case onNode:
 				return f.onNode(cmd, "backup restore", func(c *client.Client) error {
-					result, err := c.RestoreBackups(cmd.Context(), args, o)
+					result, err := c.Backups().Restore(cmd.Context(), args, o)
 					if err != nil {
 						return err
 					}
@@ -117,11 +117,11 @@ func (f *kvFlags) confirm(cmd *cobra.Command, in *restoreInput) error {
 	}
 	defer cmd.SetContext(cmd.Context()) // run replaces it by one with a timeout
 	err := f.run(cmd, "backup restore", func(c *client.Client) error {
-		s, err := c.Status(cmd.Context())
+		s, err := c.Cluster().Status(cmd.Context())
 		if err != nil {
 			return err
 		}
-		h, err := c.Health(cmd.Context())
+		h, err := c.Admin().Health(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -205,7 +205,7 @@ func send(cmd *cobra.Command, c *client.Client, k *keyFile, in *restoreInput, o 
 		_ = pw.CloseWithError(err) // closing a pipe cannot fail
 	}()
 	defer pr.Close()
-	return c.WriteBackup(cmd.Context(), pr, o)
+	return c.Backups().RestoreFrom(cmd.Context(), pr, o)
 }
 
 func restoreOffline(cmd *cobra.Command, f *kvFlags, k *keyFile, offline LocalNode, dataDir, nodeID string, in *restoreInput) error {

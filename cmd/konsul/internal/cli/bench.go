@@ -113,7 +113,7 @@ func (f *benchFlags) nothingSucceeded(cmd *cobra.Command, result *loadgen.Result
 	if why == "" {
 		why = "none got a response"
 		if c, err := f.client(cmd); err == nil {
-			_, err = c.Leader(context.WithoutCancel(cmd.Context()))
+			_, err = c.Cluster().Leader(context.WithoutCancel(cmd.Context()))
 			if err != nil {
 				why = errorCode(err)
 			}

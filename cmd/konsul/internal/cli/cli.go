@@ -120,7 +120,7 @@ func (c *connection) client(cmd *cobra.Command) (*client.Client, error) {
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(lookupTimeout, c.timeout))
 	defer cancel()
-	if nodes := len(made.Nodes(ctx)); nodes > len(made.Addresses()) {
+	if nodes := len(made.Cluster().Nodes(ctx)); nodes > len(made.Addresses()) {
 		return c.open(c.forNodes(cfg, nodes))
 	}
 	return made, nil

@@ -36,7 +36,7 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd, "cluster status", func(c *client.Client) error {
-				status, err := c.Status(cmd.Context())
+				status, err := c.Cluster().Status(cmd.Context())
 				if err != nil {
 					return err
 				}
@@ -52,7 +52,7 @@ func clusterStatus(f *kvFlags) *cobra.Command {
 					return errors.Join(err, backupFailure(status))
 				}
 				var why string
-				if err := c.Ready(cmd.Context()); errors.Is(err, client.ErrNotReady) {
+				if err := c.Admin().Ready(cmd.Context()); errors.Is(err, client.ErrNotReady) {
 					why = Reason(err)
 				}
 				return errors.Join(printStatus(cmd.OutOrStdout(), status, why), left.print(cmd.OutOrStdout()), backupFailure(status))
@@ -190,7 +190,7 @@ func clusterPeers(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd, "cluster peers", func(c *client.Client) error {
-				peers, err := c.Peers(cmd.Context())
+				peers, err := c.Cluster().Peers(cmd.Context())
 				if err != nil {
 					return err
 				}
@@ -253,7 +253,7 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 		Args:    args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "cluster join "+args[0], func(c *client.Client) error {
-				if n := len(c.Nodes(cmd.Context())); n > len(c.Addresses()) {
+				if n := len(c.Cluster().Nodes(cmd.Context())); n > len(c.Addresses()) {
 					return usage(cmd, "which of the nodes at the %d addresses is to join? Give its own name or IP address in --http-addr", n)
 				}
 				if status, ok := memberAlready(cmd.Context(), c, args[0]); ok {
@@ -277,36 +277,36 @@ func clusterJoin(f *kvFlags) *cobra.Command {
 // join makes the node at --http-addr join through addr. If the cluster has to admit the node first,
 // join requests that with the operator's token.
 func join(ctx context.Context, c *client.Client, addr string) (client.JoinResult, error) {
-	joined, err := c.JoinTo(ctx, addr)
+	joined, err := c.Cluster().JoinTo(ctx, addr)
 	if e := (*client.Error)(nil); !errors.As(err, &e) || e.Code != "not_admitted" {
 		return joined, err
 	}
-	own, err := c.Status(ctx)
+	own, err := c.Cluster().Status(ctx)
 	if err != nil {
 		return joined, err
 	}
-	there, err := c.Node(addr)
+	there, err := c.Cluster().Node(addr)
 	if err != nil {
 		return joined, err
 	}
-	if _, err := there.Join(ctx, client.JoinRequest{NodeID: own.NodeID, Address: own.Address}); err != nil {
+	if _, err := there.Cluster().Join(ctx, client.JoinRequest{NodeID: own.NodeID, Address: own.Address}); err != nil {
 		return joined, fmt.Errorf("admitting node %s: %w", own.NodeID, err)
 	}
-	return c.JoinTo(ctx, addr)
+	return c.Cluster().JoinTo(ctx, addr)
 }
 
 // memberAlready reports whether the node at --http-addr belongs to the cluster of the node at addr.
 // It ignores errors, because the join returns them.
 func memberAlready(ctx context.Context, c *client.Client, addr string) (client.Status, bool) {
-	there, err := c.Node(addr)
+	there, err := c.Cluster().Node(addr)
 	if err != nil {
 		return client.Status{}, false
 	}
-	its, err := there.Status(ctx)
+	its, err := there.Cluster().Status(ctx)
 	if err != nil || its.ClusterID == "" {
 		return client.Status{}, false
 	}
-	own, err := c.Status(ctx)
+	own, err := c.Cluster().Status(ctx)
 	return own, err == nil && own.HasState && own.State != stateRemoved && own.ClusterID == its.ClusterID
 }
 
@@ -320,14 +320,14 @@ func clusterLeave(f *kvFlags) *cobra.Command {
 		ValidArgsFunction: completeNodes(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd, "cluster leave", func(c *client.Client) error {
-				if n := len(c.Nodes(cmd.Context())); len(args) == 0 && n > 1 {
+				if n := len(c.Cluster().Nodes(cmd.Context())); len(args) == 0 && n > 1 {
 					return usage(cmd, "which of the nodes at the %d addresses is to leave? Name it: %s ID", n, cmd.CommandPath())
 				}
 				id, err := nodeArg(cmd, c, args)
 				if err != nil {
 					return err
 				}
-				if err := c.Leave(cmd.Context(), id); err != nil {
+				if err := c.Cluster().Leave(cmd.Context(), id); err != nil {
 					return err
 				}
 				return f.done(cmd, map[string]any{"left": id}, id+" has left the cluster")
@@ -341,7 +341,7 @@ func nodeArg(cmd *cobra.Command, c *client.Client, args []string) (string, error
 	if len(args) == 1 {
 		return args[0], nil
 	}
-	status, err := c.Status(cmd.Context())
+	status, err := c.Cluster().Status(cmd.Context())
 	return status.NodeID, err
 }
 
@@ -360,7 +360,7 @@ func clusterTransfer(f *kvFlags) *cobra.Command {
 				to = args[0]
 			}
 			return f.run(cmd, "cluster transfer", func(c *client.Client) error {
-				leader, err := c.Transfer(cmd.Context(), to)
+				leader, err := c.Cluster().Transfer(cmd.Context(), to)
 				if err != nil {
 					return err
 				}
@@ -387,7 +387,7 @@ func clusterSnapshot(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd, "cluster snapshot", func(c *client.Client) error {
-				index, err := c.Snapshot(cmd.Context())
+				index, err := c.Cluster().Snapshot(cmd.Context())
 				if err != nil {
 					return err
 				}

@@ -26,7 +26,7 @@ func clusterCompact(f *kvFlags) *cobra.Command {
 		ValidArgsFunction: completeNodes(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.stream(cmd, "cluster compact", func(c *client.Client) error {
-				status, err := c.Status(cmd.Context())
+				status, err := c.Cluster().Status(cmd.Context())
 				if err != nil {
 					return err
 				}
@@ -59,7 +59,7 @@ func (f *kvFlags) compactMembers(cmd *cobra.Command, c *client.Client, s client.
 		var result client.CompactResult
 		node, err := findMember(cmd.Context(), c, s.ClusterID, p)
 		if err == nil {
-			result, err = node.Compact(cmd.Context(), o)
+			result, err = node.Admin().Compact(cmd.Context(), o)
 		}
 		if err != nil {
 			failures = append(failures, p.ID+": "+Reason(err))
@@ -91,7 +91,7 @@ func findMember(ctx context.Context, c *client.Client, clusterID string, p clien
 	if err == nil {
 		return node, nil
 	}
-	for _, node := range c.Nodes(ctx) {
+	for _, node := range c.Cluster().Nodes(ctx) {
 		if found, _ := isMember(ctx, node, clusterID, p.ID); found {
 			return node, nil
 		}
@@ -104,7 +104,7 @@ func memberAt(ctx context.Context, c *client.Client, address, clusterID, id stri
 	if address == "" {
 		return nil, errors.New("it has not reported its API address yet: start it, and wait until it has joined")
 	}
-	node, err := c.Node(address)
+	node, err := c.Cluster().Node(address)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +119,6 @@ func memberAt(ctx context.Context, c *client.Client, address, clusterID, id stri
 func isMember(ctx context.Context, node *client.Client, clusterID, id string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
 	defer cancel()
-	s, err := node.Status(ctx)
+	s, err := node.Cluster().Status(ctx)
 	return err == nil && s.ClusterID == clusterID && s.NodeID == id, err
 }

@@ -37,7 +37,7 @@ func completeKeys(f *kvFlags) cobra.CompletionFunc {
 // completeNodes completes the ids of the cluster's nodes.
 func completeNodes(f *kvFlags) cobra.CompletionFunc {
 	return completeFirst(f, func(ctx context.Context, c *client.Client) (ids []string, _ error) {
-		peers, err := c.Peers(ctx)
+		peers, err := c.Cluster().Peers(ctx)
 		for _, p := range peers {
 			ids = append(ids, cobra.CompletionWithDesc(p.ID, role(p)))
 		}

@@ -113,16 +113,16 @@ func (o *debugOptions) collect(ctx context.Context, c *client.Client, n clusterN
 			a.add("node-"+url.PathEscape(n.ID)+"/"+name, data) // an id must not lead out of the directory
 		}
 	}
-	add("status.json")(indented(node.Status(ctx)))
-	add("health.json")(indented(node.Health(ctx)))
-	add("config.yaml")(node.NodeConfig(ctx))
-	add("goroutine.pprof")(node.Profile(ctx, "goroutine", 0))
-	add("heap.pprof")(node.Profile(ctx, "heap", 0))
-	add("metrics-before.txt")(node.Metrics(ctx))
-	add("cpu.pprof")(node.Profile(ctx, "profile", o.seconds))
-	add("metrics-after.txt")(node.Metrics(ctx))
+	add("status.json")(indented(node.Cluster().Status(ctx)))
+	add("health.json")(indented(node.Admin().Health(ctx)))
+	add("config.yaml")(node.Admin().Config(ctx))
+	add("goroutine.pprof")(node.Admin().Profile(ctx, "goroutine", 0))
+	add("heap.pprof")(node.Admin().Profile(ctx, "heap", 0))
+	add("metrics-before.txt")(node.Admin().Metrics(ctx))
+	add("cpu.pprof")(node.Admin().Profile(ctx, "profile", o.seconds))
+	add("metrics-after.txt")(node.Admin().Metrics(ctx))
 	if o.trace {
-		add("trace.out")(node.Profile(ctx, "trace", 1))
+		add("trace.out")(node.Admin().Profile(ctx, "trace", 1))
 	}
 	return failures
 }
@@ -143,7 +143,7 @@ type clusterNode struct {
 // allNodes returns the nodes that respond at the client's addresses and their members, sorted by
 // id. It needs no leader.
 func allNodes(ctx context.Context, c *client.Client) (nodes []clusterNode, err error) {
-	first, err := c.Status(ctx)
+	first, err := c.Cluster().Status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -230,10 +230,10 @@ func (f *kvFlags) logLevels(cmd *cobra.Command, c *client.Client, nodes []cluste
 			case err != nil:
 				errs[i] = err
 			case level == "":
-				levels[i], errs[i] = node.LogLevel(cmd.Context())
+				levels[i], errs[i] = node.Admin().LogLevel(cmd.Context())
 			default:
 				levels[i] = level
-				errs[i] = node.SetLogLevel(cmd.Context(), level)
+				errs[i] = node.Admin().SetLogLevel(cmd.Context(), level)
 			}
 		})
 	}

@@ -24,7 +24,7 @@ func hostCommand() *cobra.Command {
 // onHostAgent is run for one agent. With several addresses the command could reach another host.
 func (f *kvFlags) onHostAgent(cmd *cobra.Command, fn func(*client.Client) error) error {
 	return f.run(cmd, "host "+cmd.Name(), func(c *client.Client) error {
-		if len(c.Nodes(cmd.Context())) > 1 {
+		if len(c.Cluster().Nodes(cmd.Context())) > 1 {
 			return usage(cmd, "the command is for one host agent: give its own name or IP address in --http-addr")
 		}
 		err := fn(c)
@@ -49,7 +49,7 @@ func hostReload(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.onHostAgent(cmd, func(c *client.Client) error {
-				problems, err := c.ReloadHostAgent(cmd.Context())
+				problems, err := c.Admin().ReloadHostAgent(cmd.Context())
 				if err != nil {
 					return err
 				}
@@ -74,7 +74,7 @@ func hostLeave(f *kvFlags) *cobra.Command {
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.onHostAgent(cmd, func(c *client.Client) error {
-				if err := c.LeaveHostAgent(cmd.Context()); err != nil {
+				if err := c.Admin().LeaveHostAgent(cmd.Context()); err != nil {
 					return err
 				}
 				return f.done(cmd, map[string]any{"left": true}, "the host has left")

@@ -132,7 +132,7 @@ func (i *consulImport) copy(cmd *cobra.Command, from *consulcopy.Source, to *cli
 	if i.state == "" {
 		return consulcopy.Copy(cmd.Context(), from, to, o)
 	}
-	status, err := to.Status(cmd.Context())
+	status, err := to.Cluster().Status(cmd.Context())
 	if err != nil {
 		return report, fmt.Errorf("asking for the id of the cluster, for --state: %w", err)
 	}

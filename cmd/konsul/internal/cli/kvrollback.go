@@ -73,7 +73,7 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 	line := newProgressLine(cmd.ErrOrStderr())
 	line.show("comparing with index %d ...", o.To)
 	defer line.clear()
-	result, err := c.Rollback(cmd.Context(), o)
+	result, err := c.Backups().Rollback(cmd.Context(), o)
 	var text string
 	switch failed, ok := errors.AsType[*client.Error](err); {
 	case ok && client.IsCompacted(err):

@@ -29,7 +29,7 @@ type survivors struct {
 // is not enough: it may not reach all members, or may not have their entries in its log.
 func survey(ctx context.Context, c *client.Client, first client.Status) []client.Status {
 	all := []client.Status{first}
-	nodes := c.Nodes(ctx)
+	nodes := c.Cluster().Nodes(ctx)
 	if len(nodes) == 1 {
 		return all
 	}
@@ -39,7 +39,7 @@ func survey(ctx context.Context, c *client.Client, first client.Status) []client
 	var wg sync.WaitGroup
 	for _, one := range nodes {
 		wg.Go(func() {
-			if s, err := one.Status(ctx); err == nil {
+			if s, err := one.Cluster().Status(ctx); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				all = append(all, s)

@@ -42,7 +42,7 @@ func exportCommand() *cobra.Command {
 				n, err := writeTo(cmd, file, true, func(w io.Writer) (int64, error) {
 					m := newGauge(cmd.ErrOrStderr(), "exported", 0)
 					defer m.done()
-					return c.Export(cmd.Context(), io.MultiWriter(w, m), o, options...)
+					return c.Backups().Export(cmd.Context(), io.MultiWriter(w, m), o, options...)
 				})
 				if err != nil || file == "-" {
 					return err
@@ -104,7 +104,7 @@ func importCommand() *cobra.Command {
 				doc, err := importDocument(io.TeeReader(in, m))
 				var result client.ImportResult
 				if err == nil {
-					result, err = c.Import(cmd.Context(), doc, o)
+					result, err = c.Backups().Import(cmd.Context(), doc, o)
 				}
 				m.done()
 				if err != nil {

@@ -87,14 +87,14 @@ func (c *copier) acl(ctx context.Context, records map[string]copiedACL) error {
 	a.reportUnrecorded()
 	a.reportDNS(plan.policies[acl.Anonymous])
 	surveyList(ctx, c, "auth methods", "/v1/acl/auth-methods", func(l listed) string { return l.Name })
-	if err := a.removeGone(ctx, tokenLabel, &c.report.Tokens, c.to.DeleteToken); err != nil {
+	if err := a.removeGone(ctx, tokenLabel, &c.report.Tokens, c.to.ACL().DeleteToken); err != nil {
 		return err
 	}
-	return a.removeGone(ctx, policyLabel, &c.report.Policies, c.to.DeletePolicy)
+	return a.removeGone(ctx, policyLabel, &c.report.Policies, c.to.ACL().DeletePolicy)
 }
 
 func (a *aclCopier) readKonsul(ctx context.Context) error {
-	policies, err := a.to.Policies(ctx)
+	policies, err := a.to.ACL().Policies(ctx)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (a *aclCopier) readKonsul(ctx context.Context) error {
 			a.here[policyLabel+p.Name] = sumOfJSON(p.Rules)
 		}
 	}
-	tokens, err := a.to.Tokens(ctx)
+	tokens, err := a.to.ACL().Tokens(ctx)
 	for _, t := range tokens {
 		a.here[tokenLabel+t.ID] = sumOfPolicies(t.Policies)
 	}
@@ -167,7 +167,7 @@ func (a *aclCopier) copyPolicy(ctx context.Context, name string, p *plannedPolic
 		return nil // Konsul needs no policy to deny everything, and an operator may have set one
 	}
 	ok, err := a.reconcile(label, copiedACL{Sum: sumOfJSON(rules)}, &a.report.Policies, func() error {
-		_, err := a.to.SetPolicy(ctx, name, clipDescription(p.description), rules)
+		_, err := a.to.ACL().SetPolicy(ctx, name, clipDescription(p.description), rules)
 		return err
 	})
 	a.usable[label] = ok && a.here[label] != ""
@@ -218,14 +218,14 @@ func (a *aclCopier) matchSecret(ctx context.Context, spec client.TokenSpec, crea
 	exists := a.here[label] != "" && !a.o.DryRun
 	if !isKnown && exists {
 		// This changes nothing, and fails if the token has another secret.
-		_, err := a.to.CreateToken(ctx, spec)
+		_, err := a.to.ACL().CreateToken(ctx, spec)
 		return err
 	}
 	if !isKnown || last.Created == created {
 		return nil
 	}
 	if exists {
-		if err := a.to.DeleteToken(ctx, spec.ID); err != nil {
+		if err := a.to.ACL().DeleteToken(ctx, spec.ID); err != nil {
 			return err
 		}
 	}
@@ -236,9 +236,9 @@ func (a *aclCopier) matchSecret(ctx context.Context, spec client.TokenSpec, crea
 
 func (a *aclCopier) writeToken(ctx context.Context, spec client.TokenSpec) (err error) {
 	if a.here[tokenLabel+spec.ID] == "" {
-		_, err = a.to.CreateToken(ctx, spec)
+		_, err = a.to.ACL().CreateToken(ctx, spec)
 	} else {
-		_, err = a.to.UpdateToken(ctx, spec.ID, spec.Description, spec.Policies)
+		_, err = a.to.ACL().UpdateToken(ctx, spec.ID, spec.Description, spec.Policies)
 	}
 	return err
 }

@@ -314,7 +314,7 @@ func TestLaterPassesUndoNoChangeOfTheACLsInKonsul(t *testing.T) {
 			root DELETE /acl/tokens/vault => 200
 			root POST /acl/tokens/web/rotate => 200
 			root PUT /acl/tokens/alice {"policies":[]} => 200`)
-		set, err := m.to.SetConsulPolicy(t.Context(), "one-host", "", `session_prefix "" { policy = "write" } mesh = "read"`)
+		set, err := m.to.ACL().SetConsulPolicy(t.Context(), "one-host", "", `session_prefix "" { policy = "write" } mesh = "read"`)
 		require.NoError(t, err)
 		require.Len(t, set.Warnings, 1)
 		require.Zero(t, m.copyACL().Kept)
@@ -385,7 +385,7 @@ func TestSecretsOfTokens(t *testing.T) {
 		m.tokens["web"] += `,"SecretID":""` // an older Consul
 		m.from.documents["acl/token/web"] = `{"SecretID":"secret-web"}`
 		for _, taken := range []client.TokenSpec{{ID: "mine", Secret: "secret-alice"}, {ID: "west"}} {
-			_, err = m.to.CreateToken(t.Context(), taken)
+			_, err = m.to.ACL().CreateToken(t.Context(), taken)
 			require.NoError(t, err)
 		}
 		m.copyACL("token alice", "token west")

@@ -7,6 +7,13 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
+// Admin has the calls that inspect and maintain one node or host agent. [Client.Admin] returns it.
+// A client with several addresses calls any of them, so choose one with [Cluster.Node].
+type Admin struct{ client *Client }
+
+// Admin returns the operators' calls for the health, the diagnosis and the disk of one node.
+func (c *Client) Admin() Admin { return Admin{c} }
+
 // The types of the health report.
 type (
 	// Health is the health of a node.
@@ -16,21 +23,21 @@ type (
 )
 
 // Health returns the health of a node. An unhealthy node is not an error.
-func (c *Client) Health(ctx context.Context) (Health, error) {
+func (a Admin) Health(ctx context.Context) (Health, error) {
 	req := &request{method: http.MethodGet, path: "/health", read: true,
 		accept: func(status int) bool { return status == http.StatusServiceUnavailable }}
-	return fetch[Health](ctx, c, req)
+	return fetch[Health](ctx, a.client, req)
 }
 
 // Live reports whether a node's process responds.
-func (c *Client) Live(ctx context.Context) error {
-	return c.call(ctx, getRequest("/health/live"), nil)
+func (a Admin) Live(ctx context.Context) error {
+	return a.client.call(ctx, getRequest("/health/live"), nil)
 }
 
 // Ready returns nil if a node knows a leader, is caught up and does not wait for its vote, else
 // ErrNotReady or ErrNoLeader. It does not wait.
-func (c *Client) Ready(ctx context.Context) error {
-	once := *c
+func (a Admin) Ready(ctx context.Context) error {
+	once := *a.client
 	once.retryTimeout = 0
 	return once.call(ctx, getRequest("/health/ready"), nil)
 }
