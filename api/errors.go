@@ -50,7 +50,7 @@ var Statuses = func() map[string]int {
 		http.StatusNotFound: "not_found key_not_found service_not_found session_not_found check_not_found " +
 			"member_not_found token_not_found policy_not_found",
 		http.StatusMethodNotAllowed: "method_not_allowed",
-		http.StatusConflict: "cas_conflict exists limit_reached registry_full lock_held lock_delay not_holder policy_in_use acl_bootstrapped " +
+		http.StatusConflict: "cas_conflict exists not_integer overflow limit_reached registry_full lock_held lock_delay not_holder policy_in_use acl_bootstrapped " +
 			"wrong_cluster wrong_state already_running removed last_voter would_lose_quorum not_voter address_in_use member_exists not_admitted host_conflict",
 		http.StatusGone:                  "compacted reset service_expired",
 		http.StatusRequestEntityTooLarge: "too_large",

@@ -44,6 +44,8 @@
 // into the request's path with every byte percent-encoded that is neither unreserved
 // (RFC 3986, section 2.3) nor '/', so "a//b", "../x" and "%2F" arrive as they are.
 //
+// [Client.Add] changes a counter atomically, and [Client.Txn] several keys.
+//
 // [Client.WatchKey] yields the value of one key, now and after each change. [Client.Watch] yields
 // every change of many keys.
 //
@@ -61,10 +63,16 @@
 //
 //	konsul lock leader/api --ttl 10s -- ./serve --as-leader
 //
-// A lock cannot stop a process that was paused for longer than its TTL and continues. So send the
-// fencing token, Lock.Index, with every change under the lock, and let the receiver refuse tokens
-// that are smaller than the largest it has seen. For changes of Konsul's own keys, use a
-// transaction that compares the create or modify index of the lock's key.
+// A lock cannot stop a process that was paused for longer than its TTL and continues. So change
+// Konsul's keys in a transaction with [Lock.Guard], which writes nothing once the lock is lost:
+//
+//	result, err := c.Txn().If(lock.Guard()).Then(client.OpSet("report", report)).Commit(ctx)
+//	if err == nil && !result.Succeeded {
+//		err = lock.Err()
+//	}
+//
+// Send the fencing token, Lock.Index, with every change of another system, and let that system
+// refuse tokens that are smaller than the largest it has seen.
 //
 // # Errors
 //

@@ -46,6 +46,10 @@ var (
 	// ErrCASConflict: a condition on a modify index did not hold; Error.ModifyIndex is the current
 	// one.
 	ErrCASConflict = errors.New("cas conflict")
+	// ErrNotInteger: an addition has found a value that is not a signed 64-bit decimal integer.
+	ErrNotInteger = errors.New("not an integer")
+	// ErrOverflow: the sum of an addition does not fit an int64.
+	ErrOverflow = errors.New("integer overflow")
 	// ErrCompacted: the index is older than the history; Error.OldestIndex is the oldest one that
 	// can be read.
 	ErrCompacted = errors.New("index compacted")
@@ -109,6 +113,8 @@ var codes = map[string]struct {
 	"member_not_found":  {is(ErrNotFound), false},
 	"cas_conflict":      {is(ErrCASConflict), false},
 	"exists":            {is(ErrCASConflict), false}, // the condition was that the key does not exist
+	"not_integer":       {is(ErrNotInteger), false},
+	"overflow":          {is(ErrOverflow), false},
 	"lock_held":         {is(ErrLockHeld), false},
 	"lock_delay":        {is(ErrLockDelay), false},
 	"not_holder":        {is(ErrNotHolder), false},

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/http"
+	"strconv"
 
 	"github.com/neogan74/konsul/client/wire"
 )
@@ -37,6 +38,27 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, options ...W
 		value = []byte{}
 	}
 	return c.put(ctx, key, value, options)
+}
+
+// Add atomically adds delta, which may be negative, to the decimal integer in a key, and returns
+// the sum. A missing key counts as 0. The key keeps its flags, its lock and its TTL. The errors
+// ErrNotInteger and ErrOverflow change nothing. Options: TTL, CAS, IdempotencyKey, WithMeta.
+//
+// The option TTL applies only if the key has none, so this counts the requests of one minute:
+//
+//	n, err := c.Add(ctx, "rate/"+user, 1, client.TTL(time.Minute))
+//
+// After ErrOutcomeUnknown, another call may add twice. With IdempotencyKey or
+// Config.AutoIdempotency, the client repeats the request safely and returns the first sum.
+func (c *Client) Add(ctx context.Context, key string, delta int64, options ...WriteOption) (int64, error) {
+	if err := checkKey(key); err != nil {
+		return 0, err
+	}
+	req := &request{method: http.MethodPost, path: "/add"}
+	req.set("key", key)
+	req.set("delta", strconv.FormatInt(delta, 10))
+	result, err := fetch[OpResult](ctx, c, req.applyWrite(options))
+	return result.Sum, err
 }
 
 // Acquire writes a key and makes the session its holder. Errors: ErrLockHeld, ErrLockDelay and

@@ -47,9 +47,9 @@ type LockOptions struct {
 // session, or if the TTL has passed since the last successful renewal was sent, measured on this
 // machine.
 //
-// A lock cannot stop a process that was paused and continues after the loss. So send Index with
-// changes of other systems, and let them refuse an Index that is smaller than the largest they have
-// seen.
+// A lock cannot stop a process that was paused and continues after the loss. So write Konsul's
+// keys in transactions with [Lock.Guard]. Send Index with changes of other systems, and let them
+// refuse an Index that is smaller than the largest they have seen.
 type Lock struct {
 	// Key is the locked key, Session the session that holds it.
 	Key, Session string
@@ -77,7 +77,7 @@ type Lock struct {
 //		return err
 //	}
 //	defer lock.Unlock(context.WithoutCancel(ctx))
-//	return cleanup(lock.Context(ctx), lock.Index)
+//	return cleanup(lock.Context(ctx), lock.Guard())
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -101,6 +101,29 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 	go l.monitor(held.ModifyIndex)
 	return l, nil
 }
+
+// Guard returns the condition that this lock is still held. The cluster tests it in the same step
+// as it applies the transaction, so a former holder cannot write, however long it was paused.
+// A guard that fails is not an error of Commit, so check Succeeded:
+//
+//	result, err := c.Txn().If(lock.Guard()).Then(client.OpSet("report", report)).Commit(ctx)
+//	if err != nil {
+//		return err
+//	}
+//	if !result.Succeeded {
+//		return lock.Err() // nothing was written
+//	}
+//
+// Changes of the key's value do not affect the guard. It fails after Unlock, after every loss of
+// the lock, and after the restore of a backup. It then never holds again, so Commit ends the lock:
+// Lost is closed, and Err is not nil.
+func (l *Lock) Guard() Compare {
+	guard := CompareLockIndex(l.Key, "=", l.Index)
+	guard.guarded = l
+	return guard
+}
+
+var errGuardFailed = errors.New("the cluster has refused its fencing token")
 
 // Lost is closed when the lock has ended: lost, or unlocked.
 func (l *Lock) Lost() <-chan struct{} { return l.keeper.ctx.Done() }

@@ -14,6 +14,8 @@ type OpResult struct {
 	Entry Entry
 	// Deleted is how many keys a delete or delete_prefix removed.
 	Deleted int
+	// Sum is the value of the key after an add.
+	Sum int64
 
 	raw json.RawMessage
 }
@@ -31,6 +33,7 @@ func (r *OpResult) UnmarshalJSON(b []byte) error {
 	var j struct {
 		Found   *bool           `json:"found"`
 		Value   *string         `json:"value"`
+		Sum     *int64          `json:"sum"`
 		Deleted json.RawMessage `json:"deleted"`
 	}
 	if err := json.Unmarshal(b, &j); err != nil {
@@ -40,7 +43,10 @@ func (r *OpResult) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	r.raw = bytes.Clone(b)
-	r.Found = j.Value != nil
+	r.Found = j.Value != nil && j.Sum == nil
+	if j.Sum != nil {
+		r.Sum = *j.Sum
+	}
 	if j.Found != nil {
 		r.Found = *j.Found
 	}

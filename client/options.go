@@ -99,7 +99,7 @@ func Wait(index uint64, wait time.Duration) ReadOption {
 }
 
 // CAS writes only if the key's ModifyIndex is index; 0 = only if the key is absent.
-// Otherwise the error is ErrCASConflict. For Put and Delete.
+// Otherwise the error is ErrCASConflict. For Put, Add and Delete.
 func CAS(index uint64) WriteOption {
 	return writeOption(func(r *request) { r.setUint("cas", index) })
 }
@@ -110,7 +110,7 @@ func Flags(flags uint64) WriteOption {
 }
 
 // TTL is how long the key exists; without it, until it is deleted. Each put sets or removes it. For
-// Put and Acquire.
+// Put and Acquire, and for Add if the key has no TTL.
 func TTL(d time.Duration) WriteOption {
 	return writeOption(func(r *request) { r.set("ttl", d.String()) })
 }

@@ -47,11 +47,12 @@ func (t *Txn) Else(ops ...Op) *Txn {
 }
 
 // Compare is a condition on one key; see CompareValue, CompareModifyIndex,
-// CompareCreateIndex, CompareExists.
+// CompareCreateIndex, CompareExists, CompareSession, CompareLockIndex and [Lock.Guard].
 type Compare struct {
 	key, target, op string
 	value           any
 	encoding        string
+	guarded         *Lock // ends if the condition fails; nil for other conditions than a guard
 }
 
 // CompareValue compares the key's value; op is =, !=, < or > in byte order. An absent
@@ -76,7 +77,21 @@ func CompareExists(key string, exists bool) Compare {
 	return Compare{key: key, target: "exists", op: "=", value: exists}
 }
 
-// Op is one operation of a transaction; see OpSet, OpGet, OpDelete, OpDeletePrefix,
+// CompareSession compares the id of the session that holds the key; op is = or !=, and "" means no
+// holder. The token needs sessions: write. A session can lose a lock and acquire it again, so guard
+// writes with CompareLockIndex.
+func CompareSession(key, op, session string) Compare {
+	return Compare{key: key, target: "session", op: op, value: session}
+}
+
+// CompareLockIndex compares the fencing token of the key's holder. A key without a holder has 0,
+// and so has a lock from before a restore. With "=" it is the condition of [Lock.Guard], for a
+// token from Acquire or from another process.
+func CompareLockIndex(key, op string, token uint64) Compare {
+	return Compare{key: key, target: "lock_index", op: op, value: token}
+}
+
+// Op is one operation of a transaction; see OpSet, OpGet, OpAdd, OpDelete, OpDeletePrefix,
 // OpAcquire, OpRelease.
 type Op struct {
 	kind, key string
@@ -85,6 +100,7 @@ type Op struct {
 	flags     uint64
 	ttl       time.Duration
 	session   string
+	delta     *int64
 }
 
 // OpSet writes a key.
@@ -107,6 +123,10 @@ func OpAcquire(key string, value []byte, session string) Op {
 // OpRelease releases a key that the session holds. ErrNotHolder fails the whole transaction.
 func OpRelease(key, session string) Op { return Op{kind: "release", key: key, session: session} }
 
+// OpAdd adds to the integer in a key, as [Client.Add] does. OpResult.Sum has the new value.
+// ErrNotInteger or ErrOverflow fail the whole transaction.
+func OpAdd(key string, delta int64) Op { return Op{kind: "add", key: key, delta: &delta} }
+
 // OpGet reads a key.
 func OpGet(key string) Op { return Op{kind: "get", key: key} }
 
@@ -128,7 +148,8 @@ func (o Op) WithFlags(flags uint64) Op {
 	return o
 }
 
-// WithTTL sets the TTL of the key that a set or acquire writes.
+// WithTTL sets the TTL of the key that a set or acquire writes. An add sets it only if the key has
+// none.
 func (o Op) WithTTL(d time.Duration) Op {
 	o.ttl = d
 	return o
@@ -138,19 +159,32 @@ func (o Op) WithTTL(d time.Duration) Op {
 type TxnResult struct {
 	// Succeeded is true if the conditions held and Then ran, and false if Else ran.
 	Succeeded bool `json:"succeeded"`
+	// FailedCompare is the number of the first condition that did not hold, from 0, if Else ran.
+	FailedCompare int `json:"failed_compare,omitempty"`
 	// Index is the index of the transaction.
 	Index uint64 `json:"index"`
 	// Results has one per operation that ran, in order.
 	Results []OpResult `json:"results"`
 }
 
-// Commit runs the transaction. Options: IdempotencyKey, WithMeta.
+// Commit runs the transaction. A condition that does not hold is not an error: check
+// TxnResult.Succeeded. Options: IdempotencyKey, WithMeta.
 func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, error) {
 	doc, err := t.document()
 	if err != nil {
 		return TxnResult{}, err
 	}
-	return t.client.CommitJSON(ctx, doc, options...)
+	result, err := t.client.CommitJSON(ctx, doc, options...)
+	if err != nil || result.Succeeded {
+		return result, err
+	}
+	// A guard that has failed never holds again. After a restore, nothing else shows that.
+	for i, cmp := range t.compare {
+		if i == result.FailedCompare && cmp.guarded != nil {
+			cmp.guarded.keeper.lose(errGuardFailed)
+		}
+	}
+	return result, nil
 }
 
 // CommitJSON runs a transaction given as a JSON document of the HTTP API.
@@ -193,7 +227,7 @@ func opsJSON(ops []Op) ([]wire.Op, error) {
 		}
 		out = append(out, wire.Op{
 			Op: op.kind, EncodedKey: wire.KeyOf([]byte(op.key)), EncodedValue: wire.ValueOf(op.value),
-			CAS: op.cas, Flags: op.flags, TTL: wire.Duration(op.ttl), Session: op.session,
+			CAS: op.cas, Flags: op.flags, TTL: wire.Duration(op.ttl), Session: op.session, Delta: op.delta,
 		})
 	}
 	return out, nil

@@ -62,7 +62,7 @@ func (d *deletions) countOwnWrites(ops []*command.Op) {
 	alive := map[string]bool{}
 	for i, op := range ops {
 		switch op.Kind {
-		case command.Op_SET, command.Op_ACQUIRE, command.Op_RELEASE, command.Op_DELETE:
+		case command.Op_SET, command.Op_ACQUIRE, command.Op_RELEASE, command.Op_ADD, command.Op_DELETE:
 			if _, known := d.named[string(op.Key)]; !known {
 				d.named[string(op.Key)] = i
 			}

@@ -78,19 +78,27 @@ func kvSame(tx *entryTx, stored []byte, kv *record.KV, length int, op *command.O
 // kvPut writes a record with the value, flags and TTL of an operation.
 func kvPut(tx *entryTx, stored []byte, kv *record.KV, op *command.Op, out *command.OpResult) error {
 	kv.Value, kv.Flags = op.Value, op.Flags
+	if err := kvSetTTL(tx, stored, kv, op.Ttl); err != nil {
+		return err
+	}
+	return kvStore(tx, stored, kv, out)
+}
+
+// kvSetTTL replaces the deadline of a record; a ttl of 0 removes it. The caller writes the record.
+func kvSetTTL(tx *entryTx, stored []byte, kv *record.KV, ttl int64) error {
 	if kv.Deadline != 0 {
 		tx.DropDue(kv.Deadline, stored)
 		kv.Deadline = 0
 	}
-	if op.Ttl > 0 {
-		deadline, err := tx.deadline(op.Ttl)
+	if ttl > 0 {
+		deadline, err := tx.deadline(ttl)
 		if err != nil {
 			return err
 		}
 		kv.Deadline = deadline
 		tx.SetDue(deadline, stored)
 	}
-	return kvStore(tx, stored, kv, out)
+	return nil
 }
 
 // kvStore writes a record with its value.

@@ -140,6 +140,38 @@ func kvRelease(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Res
 	return nil, err
 }
 
+// liveHolder returns the session that holds a key, or "". A session that is ending has lost all its
+// locks, although some keys still name it. kv may be nil.
+func liveHolder(tx *entryTx, kv *record.KV) (string, error) {
+	if kv.GetSession() == "" {
+		return "", nil
+	}
+	ses, found, err := readSession(tx, kv.Session)
+	if err != nil || !found || ses.Ending {
+		return "", err
+	}
+	return kv.Session, nil
+}
+
+// validToken returns the fencing token that allows guarded writes under a key's lock, or 0. The
+// record's lock index is not enough: it stays after a release, and a restore can bring back a
+// holder that had lost the lock. kv may be nil.
+func validToken(tx *entryTx, kv *record.KV) (uint64, error) {
+	holder, err := liveHolder(tx, kv)
+	if err != nil || holder == "" {
+		return 0, err
+	}
+	var reset record.Reset
+	if _, err := tx.read(keys.ResetKey(), &reset); err != nil {
+		return 0, err
+	}
+	isRestored := kv.LockIndex <= reset.Index
+	if isRestored {
+		return 0, nil
+	}
+	return kv.LockIndex, nil
+}
+
 // recountHeld makes a session's count of keys exact. It may be too high after a deletion by
 // prefix, which does not read the keys. That matters only at the limit.
 func recountHeld(tx *entryTx, ses *record.Session) error {

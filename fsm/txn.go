@@ -11,9 +11,9 @@ import (
 
 // applyTxn applies every change of keys, from a single put to a transaction. The
 // compares read the state before the entry, then the operations of one branch run in
-// order. If a cas does not hold or a lock cannot be acquired, the entry has no effect.
+// order. If an operation is refused, for example by its cas, the entry has no effect.
 func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
-	holds, err := compareAll(tx, txn.Compare)
+	holds, failed, err := compareAll(tx, txn.Compare)
 	if err != nil {
 		return nil, err
 	}
@@ -27,6 +27,7 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 	res := newResult(len(ops))
 	res.Index = tx.Index()
 	res.Succeeded = holds
+	res.FailedCompare = uint32(failed)
 	returned := 0
 	for i, op := range ops {
 		out := res.Results[i]
@@ -71,6 +72,8 @@ func applyOp(tx *entryTx, op *command.Op, out *command.OpResult) (*command.Resul
 		return kvAcquire(tx, op, out)
 	case command.Op_RELEASE:
 		return kvRelease(tx, op, out)
+	case command.Op_ADD:
+		return kvAdd(tx, op, out)
 	default:
 		return nil, fmt.Errorf("%w: operation kind %d", command.ErrUndecodable, op.Kind)
 	}
@@ -120,17 +123,18 @@ func newResult(n int) *command.Result {
 	return res
 }
 
-func compareAll(tx *entryTx, compares []*command.Compare) (bool, error) {
+// compareAll reports whether all compares hold, and otherwise the position of the first that fails.
+func compareAll(tx *entryTx, compares []*command.Compare) (all bool, failed int, err error) {
 	for i, c := range compares {
 		holds, err := compare(tx, c)
 		if err != nil {
-			return false, fmt.Errorf("compare %d: %w", i, err)
+			return false, 0, fmt.Errorf("compare %d: %w", i, err)
 		}
 		if !holds {
-			return false, nil
+			return false, i, nil
 		}
 	}
-	return true, nil
+	return true, 0, nil
 }
 
 // compare evaluates one condition. A missing key has the indexes 0 and no
@@ -162,6 +166,18 @@ func compare(tx *entryTx, c *command.Compare) (bool, error) {
 		return ordered(c.Operator, cmp.Compare(kv.GetModifyIndex(), c.Number))
 	case command.Compare_CREATE_INDEX:
 		return ordered(c.Operator, cmp.Compare(kv.GetCreateIndex(), c.Number))
+	case command.Compare_SESSION:
+		holder, err := liveHolder(tx, kv)
+		if err != nil {
+			return false, err
+		}
+		return ordered(c.Operator, bytes.Compare([]byte(holder), c.Value))
+	case command.Compare_LOCK_INDEX:
+		token, err := validToken(tx, kv)
+		if err != nil {
+			return false, err
+		}
+		return ordered(c.Operator, cmp.Compare(token, c.Number))
 	case command.Compare_EXISTS:
 		switch c.Operator {
 		case command.Compare_EQUAL:

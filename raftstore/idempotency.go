@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"google.golang.org/protobuf/proto"
 
@@ -89,7 +90,7 @@ func (s *Store) readValues(ops []*command.Op, res *command.Result) error {
 		if i >= len(ops) || ops[i].Kind != command.Op_GET || !out.Found {
 			continue
 		}
-		if value, written := writtenBefore(ops[:i], ops[i].Key); written {
+		if value, written := writtenBefore(ops[:i], res.Results, ops[i].Key); written {
 			out.Value = value
 			continue
 		}
@@ -103,9 +104,12 @@ func (s *Store) readValues(ops []*command.Op, res *command.Result) error {
 }
 
 // writtenBefore is the value that the last of some operations wrote to a key.
-func writtenBefore(ops []*command.Op, key []byte) (value []byte, written bool) {
+func writtenBefore(ops []*command.Op, results []*command.OpResult, key []byte) (value []byte, written bool) {
 	for i := len(ops) - 1; i >= 0; i-- {
 		op := ops[i]
+		if op.Kind == command.Op_ADD && bytes.Equal(op.Key, key) {
+			return strconv.AppendInt(nil, results[i].Sum, 10), true
+		}
 		writes := op.Kind == command.Op_SET || op.Kind == command.Op_ACQUIRE || (op.Kind == command.Op_RELEASE && op.HasValue)
 		if writes && bytes.Equal(op.Key, key) {
 			return op.Value, true

@@ -28,6 +28,7 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodDelete, Pattern: api.KeyPattern, Serve: h.delete, Permission: writeKey},
 		{Method: http.MethodGet, Pattern: "/kv", Serve: h.list, Permission: permission.OnEach(acl.List, acl.Keys)},
 		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write},
+		{Method: http.MethodPost, Pattern: "/add", Serve: h.add, Permission: write},
 		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write},
 		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write},
 		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},

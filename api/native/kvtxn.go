@@ -20,11 +20,12 @@ import (
 var (
 	opKinds = map[string]kv.OpKind{
 		"set": kv.OpSet, "get": kv.OpGet, "delete": kv.OpDelete, "delete_prefix": kv.OpDeletePrefix,
-		"acquire": kv.OpAcquire, "release": kv.OpRelease,
+		"acquire": kv.OpAcquire, "release": kv.OpRelease, "add": kv.OpAdd,
 	}
 	compareTargets = map[string]kv.CompareTarget{
 		"value": kv.CompareValue, "modify_index": kv.CompareModifyIndex,
 		"create_index": kv.CompareCreateIndex, "exists": kv.CompareExists,
+		"session": kv.CompareSession, "lock_index": kv.CompareLockIndex,
 	}
 	compareOperators = map[string]kv.CompareOperator{
 		"=": kv.Equal, "!=": kv.NotEqual, "<": kv.Less, ">": kv.Greater,
@@ -62,6 +63,9 @@ func (h kvHandlers) txn(r *api.Request) (err error) {
 		ran = in.Else
 	}
 	r.Out = jsonwire.AppendBoolField(r.Out, `{"succeeded":`, res.Succeeded)
+	if !res.Succeeded {
+		r.Out = jsonwire.AppendUintField(r.Out, `,"failed_compare":`, uint64(res.FailedCompare))
+	}
 	r.Out = append(jsonwire.AppendUintField(r.Out, `,"index":`, res.Index), `,"results":[`...)
 	for i, op := range txn.Branch(res) {
 		r.Out = jsonwire.AppendStringField(append(r.Out, jsonwire.Comma(i)...), `{"op":`, ran[i].Op)
@@ -85,6 +89,8 @@ func pushOpResult(r *api.Request, op *kv.Op, res *kv.OpResult) error {
 				return err
 			}
 		}
+	case kv.OpAdd:
+		r.Out = kvjson.AppendAdded(r.Out, r.Caller(), res)
 	case kv.OpDelete:
 		r.Out = jsonwire.AppendBoolField(r.Out, `,"deleted":`, res.GetFound())
 	case kv.OpDeletePrefix:
@@ -115,12 +121,18 @@ func decodeEach[In, Out any](field string, all []In, decode func(*In) (Out, erro
 func decodeOp(in *wire.Op) (op *kv.Op, err error) {
 	kind, ok := opKinds[in.Op]
 	if !ok {
-		return nil, apierror.BadRequest("op must be set, get, delete, delete_prefix, acquire or release")
+		return nil, apierror.BadRequest("op must be set, get, add, delete, delete_prefix, acquire or release")
 	}
 	op = &kv.Op{Kind: kind, Flags: in.Flags, Cas: in.CAS, Ttl: int64(in.TTL), Session: in.Session}
 	op.Key, err = decodeKey(in.EncodedKey)
 	if err != nil {
 		return nil, err
+	}
+	switch {
+	case in.Delta != nil:
+		op.Delta = *in.Delta
+	case kind == kv.OpAdd:
+		return nil, apierror.BadRequest("delta is missing: it is the integer to add")
 	}
 	op.HasValue = kind == kv.OpRelease && in.Value != nil
 	switch {
@@ -135,7 +147,7 @@ func decodeOp(in *wire.Op) (op *kv.Op, err error) {
 func decodeCompare(in *wire.Compare) (c *kv.Compare, err error) {
 	target, ok := compareTargets[in.Target]
 	if !ok {
-		return nil, apierror.BadRequest("target must be value, modify_index, create_index or exists")
+		return nil, apierror.BadRequest("target must be value, modify_index, create_index, exists, session or lock_index")
 	}
 	operator, ok := compareOperators[in.Op]
 	if !ok {
@@ -153,7 +165,7 @@ func decodeCompare(in *wire.Compare) (c *kv.Compare, err error) {
 		text = wire.Text(in.Value)
 	}
 	switch target {
-	case kv.CompareValue:
+	case kv.CompareValue, kv.CompareSession:
 		if !isString {
 			return nil, apierror.BadRequest("value must be a string")
 		}

@@ -187,6 +187,39 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/PrefixDeleted"}}}
         default: {$ref: "#/components/responses/Failure"}
 
+  /add:
+    post:
+      operationId: add
+      tags: [keys]
+      summary: Add to the integer in a key atomically
+      description: >-
+        A missing key counts as 0. The key keeps its flags, its lock and its TTL. The errors `not_integer` and
+        `overflow` change nothing. Repeat a request whose outcome is unknown only with an `Idempotency-Key`.
+      x-permission: "keys: write for each name"
+      parameters:
+        - {name: key, in: query, required: true, schema: {type: string}, description: The key of the counter.}
+        - name: delta
+          in: query
+          required: true
+          description: The amount, which may be negative.
+          schema: {type: integer, format: int64}
+        - name: ttl
+          in: query
+          description: The key's lifetime, unless it has one already.
+          schema: {$ref: "#/components/schemas/Duration"}
+        - name: cas
+          in: query
+          description: Add only if the key has this `modify_index`; with 0, only if it does not exist.
+          schema: {$ref: "#/components/schemas/Index"}
+        - $ref: "#/components/parameters/IdempotencyKey"
+      responses:
+        "200":
+          description: The key has the sum.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Added"}}}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Failure"}
+
   /rollback:
     post:
       operationId: rollback
@@ -1636,7 +1669,7 @@ components:
         | 404 | not_found, key_not_found, service_not_found, check_not_found, session_not_found |
         | 404 | member_not_found, token_not_found, policy_not_found |
         | 405 | method_not_allowed |
-        | 409 | cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full |
+        | 409 | cas_conflict, exists, not_integer, overflow, lock_held, not_holder, lock_delay, limit_reached, registry_full |
         | 409 | wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict |
         | 409 | acl_bootstrapped, policy_in_use, wrong_state, already_running |
         | 410 | service_expired, compacted, reset |
@@ -1652,7 +1685,7 @@ components:
         unauthenticated, forbidden, host_not_allowed,
         not_found, key_not_found, service_not_found, check_not_found, session_not_found,
         member_not_found, token_not_found, policy_not_found, method_not_allowed,
-        cas_conflict, exists, lock_held, not_holder, lock_delay, limit_reached, registry_full,
+        cas_conflict, exists, not_integer, overflow, lock_held, not_holder, lock_delay, limit_reached, registry_full,
         wrong_cluster, member_exists, not_admitted, address_in_use, removed, last_voter, would_lose_quorum, not_voter, host_conflict,
         acl_bootstrapped, policy_in_use, wrong_state, already_running,
         service_expired, compacted, reset, too_large, unsupported_media_type, overloaded, client_gone,
@@ -1720,6 +1753,19 @@ components:
         message: {type: string}
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
+        modify_index: {$ref: "#/components/schemas/Index"}
+        create_index: {$ref: "#/components/schemas/Index"}
+        lock_index: {$ref: "#/components/schemas/LockIndex"}
+        session: {$ref: "#/components/schemas/Holder"}
+    Added:
+      type: object
+      additionalProperties: false
+      required: [key, sum, value, modify_index, create_index]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        sum: {type: integer, format: int64}
+        value: {type: string, description: "The sum as text, for languages that round large numbers."}
         modify_index: {$ref: "#/components/schemas/Index"}
         create_index: {$ref: "#/components/schemas/Index"}
         lock_index: {$ref: "#/components/schemas/LockIndex"}
@@ -1853,18 +1899,24 @@ components:
       properties:
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
-        target: {type: string, enum: [value, modify_index, create_index, exists]}
+        target:
+          type: string
+          description: >-
+            `lock_index` is the fencing token of the key's holder, and 0 without a holder or for a lock from before a
+            restore. Compare it with `=` to guard writes under a lock. `session` is the id of the holder, or empty,
+            and needs `sessions: write`. `exists` and `session` take only `=` and `!=`.
+          enum: [value, modify_index, create_index, exists, session, lock_index]
         op: {type: string, enum: ["=", "!=", "<", ">"], x-enum-varnames: [Equal, NotEqual, Less, Greater]}
         value:
-          description: A string for the target `value`, a boolean for `exists`, and otherwise an index.
+          description: A string for the targets `value` and `session`, a boolean for `exists`, and otherwise an index.
           oneOf: [{type: string}, {type: boolean}, {$ref: "#/components/schemas/Index"}]
         encoding: {$ref: "#/components/schemas/Encoding"}
-    OperationKind: {type: string, enum: [set, get, delete, delete_prefix, acquire, release]}
+    OperationKind: {type: string, enum: [set, get, add, delete, delete_prefix, acquire, release]}
     Operation:
       type: object
       description: |
         `set` and `acquire` take `value`, `encoding`, `flags` and `ttl`. `acquire` and `release` take `session`. All
-        writes of one key take `cas`.
+        writes of one key take `cas`. `add` requires `delta` and takes `ttl`.
       additionalProperties: false
       required: [op, key]
       properties:
@@ -1876,6 +1928,7 @@ components:
         cas: {$ref: "#/components/schemas/Index"}
         flags: {$ref: "#/components/schemas/Flags"}
         ttl: {$ref: "#/components/schemas/Duration"}
+        delta: {type: integer, format: int64}
         session: {type: string}
     TxnResult:
       type: object
@@ -1883,11 +1936,14 @@ components:
       required: [succeeded, index, results]
       properties:
         succeeded: {type: boolean, description: Whether all comparisons held.}
+        failed_compare: {type: integer, minimum: 0, description: "The first comparison that did not hold, from 0."}
         index: {$ref: "#/components/schemas/Index"}
         results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
     OperationResult:
       type: object
-      description: A `get` has `found` and the entry, a deletion has `deleted`, and other writes have the indexes.
+      description: >-
+        A `get` has `found` and the entry, a deletion has `deleted`, and other writes have the indexes. An `add` also has
+        the new value, in `sum` and `value`.
       additionalProperties: false
       required: [op, key]
       properties:
@@ -1895,6 +1951,7 @@ components:
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
         found: {type: boolean}
+        sum: {type: integer, format: int64}
         value: {type: string}
         encoding: {$ref: "#/components/schemas/Encoding"}
         create_index: {$ref: "#/components/schemas/Index"}

@@ -152,6 +152,12 @@ func callBatches(c *checkedClient) {
 	],"else":[{"op":"get","key":"b/1"}]}`)
 	c.do(409, "POST /txn", `{"then":[{"op":"set","key":"app/PUT","value":"v","cas":0}]}`)
 	c.do(200, "POST /batch/delete", `{"keys":["b/1"]}`)
+	c.do(200, "POST /add?key=%FE&delta=-2&ttl=1h&cas=0", "")
+	c.do(409, "POST /add?key=app/PUT&delta=1", "")
+	c.do(200, "POST /txn", `{"compare":[
+		{"key":"count","target":"session","op":"=","value":""},
+		{"key":"count","target":"lock_index","op":"=","value":7}
+	],"else":[{"op":"add","key":"count","delta":1}]}`)
 }
 
 func callSessions(c *checkedClient) {
@@ -167,6 +173,8 @@ func callSessions(c *checkedClient) {
 	locked := c.do(200, "POST /txn", fmt.Sprintf(`{"then":[{"op":"acquire","key":"lock","value":"v","session":%[1]q},
 		{"op":"release","key":"lock","session":%[1]q},{"op":"acquire","key":"lock","value":"v","session":%[1]q}]}`, id)).Index()
 	c.do(200, "GET /kv/lock", "")
+	c.do(200, "PUT /kv/count?acquire="+id, "1", asBytes...)
+	c.do(200, "POST /add?key=count&delta=1", "")
 	c.do(200, "POST /rollback?prefix=lock&to="+fmt.Sprint(locked-1), "") // skips the held key
 	c.read("GET /sessions", "")
 	c.read("GET /sessions/"+id, "")

@@ -61,6 +61,7 @@ type Op struct {
 	Flags   uint64   `json:"flags,omitzero"`
 	TTL     Duration `json:"ttl,omitzero"`
 	Session string   `json:"session,omitempty"`
+	Delta   *int64   `json:"delta,omitempty"`
 }
 
 // RolledBack is the response to POST /rollback. client.RollbackResult describes the fields.

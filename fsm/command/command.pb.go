@@ -155,6 +155,9 @@ const (
 	// NOT_HOLDER.
 	Op_ACQUIRE Op_Kind = 5
 	Op_RELEASE Op_Kind = 6
+	// ADD adds `delta` to the decimal integer in the key; an absent key counts as 0. It can fail
+	// with NOT_INTEGER or OVERFLOW.
+	Op_ADD Op_Kind = 7
 )
 
 // Enum value maps for Op_Kind.
@@ -167,6 +170,7 @@ var (
 		4: "DELETE_PREFIX",
 		5: "ACQUIRE",
 		6: "RELEASE",
+		7: "ADD",
 	}
 	Op_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
@@ -176,6 +180,7 @@ var (
 		"DELETE_PREFIX":    4,
 		"ACQUIRE":          5,
 		"RELEASE":          6,
+		"ADD":              7,
 	}
 )
 
@@ -214,6 +219,11 @@ const (
 	Compare_MODIFY_INDEX       Compare_Target = 2
 	Compare_CREATE_INDEX       Compare_Target = 3
 	Compare_EXISTS             Compare_Target = 4
+	// SESSION is the id of the key's holder; empty = none. It is only equal or not equal.
+	Compare_SESSION Compare_Target = 5
+	// LOCK_INDEX is the fencing token of the key's holder. It is 0 if there is no holder, or if the
+	// token is from before the last restore.
+	Compare_LOCK_INDEX Compare_Target = 6
 )
 
 // Enum value maps for Compare_Target.
@@ -224,6 +234,8 @@ var (
 		2: "MODIFY_INDEX",
 		3: "CREATE_INDEX",
 		4: "EXISTS",
+		5: "SESSION",
+		6: "LOCK_INDEX",
 	}
 	Compare_Target_value = map[string]int32{
 		"TARGET_UNSPECIFIED": 0,
@@ -231,6 +243,8 @@ var (
 		"MODIFY_INDEX":       2,
 		"CREATE_INDEX":       3,
 		"EXISTS":             4,
+		"SESSION":            5,
+		"LOCK_INDEX":         6,
 	}
 )
 
@@ -550,6 +564,10 @@ const (
 	// ACCESS_CHANGED: the token of the header was deleted or rotated, has expired, or one of its
 	// policies has changed; nothing was changed or stored.
 	Result_ACCESS_CHANGED Result_Code = 24
+	// NOT_INTEGER: the value that an ADD found is not a signed 64-bit decimal integer. OVERFLOW:
+	// the sum is not one. Nothing was changed.
+	Result_NOT_INTEGER Result_Code = 25
+	Result_OVERFLOW    Result_Code = 26
 )
 
 // Enum value maps for Result_Code.
@@ -580,6 +598,8 @@ var (
 		22: "RESTORE_REFUSED",
 		23: "REGISTRY_FULL",
 		24: "ACCESS_CHANGED",
+		25: "NOT_INTEGER",
+		26: "OVERFLOW",
 	}
 	Result_Code_value = map[string]int32{
 		"OK":                0,
@@ -607,6 +627,8 @@ var (
 		"RESTORE_REFUSED":   22,
 		"REGISTRY_FULL":     23,
 		"ACCESS_CHANGED":    24,
+		"NOT_INTEGER":       25,
+		"OVERFLOW":          26,
 	}
 )
 
@@ -745,7 +767,7 @@ type Op struct {
 	// cas, if set, is the modify_index that the key must have; 0 = the key must not exist.
 	Cas *uint64 `protobuf:"varint,5,opt,name=cas,proto3,oneof" json:"cas,omitempty"`
 	// ttl is how long the key lives, in nanoseconds of cluster time; 0 = until it is deleted.
-	// For SET and ACQUIRE.
+	// For SET and ACQUIRE, and for ADD if the key has no deadline.
 	Ttl int64 `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// session is the one that acquires or releases the key.
 	Session string `protobuf:"bytes,7,opt,name=session,proto3" json:"session,omitempty"`
@@ -753,7 +775,9 @@ type Op struct {
 	HasValue bool `protobuf:"varint,8,opt,name=has_value,json=hasValue,proto3" json:"has_value,omitempty"`
 	// unless_same: SET and ACQUIRE change nothing, not even the modify_index, if the key has the value,
 	// the flags and the holder already, and no deadline.
-	UnlessSame    bool `protobuf:"varint,9,opt,name=unless_same,json=unlessSame,proto3" json:"unless_same,omitempty"`
+	UnlessSame bool `protobuf:"varint,9,opt,name=unless_same,json=unlessSame,proto3" json:"unless_same,omitempty"`
+	// delta is the amount of an ADD.
+	Delta         int64 `protobuf:"zigzag64,10,opt,name=delta,proto3" json:"delta,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -851,13 +875,20 @@ func (x *Op) GetUnlessSame() bool {
 	return false
 }
 
+func (x *Op) GetDelta() int64 {
+	if x != nil {
+		return x.Delta
+	}
+	return 0
+}
+
 // Compare is a condition of a Txn on the state before the entry.
 type Compare struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Key      []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Target   Compare_Target         `protobuf:"varint,2,opt,name=target,proto3,enum=konsul.command.v1.Compare_Target" json:"target,omitempty"`
 	Operator Compare_Operator       `protobuf:"varint,3,opt,name=operator,proto3,enum=konsul.command.v1.Compare_Operator" json:"operator,omitempty"`
-	// value is compared for VALUE; number for the indexes (an absent key has 0);
+	// value is compared for VALUE and SESSION; number for the indexes (an absent key has 0);
 	// exists for EXISTS. An absent key has no value: VALUE compares as false, NOT_EQUAL as true.
 	Value         []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	Number        uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
@@ -2505,7 +2536,10 @@ type Result struct {
 	Name string `protobuf:"bytes,16,opt,name=name,proto3" json:"name,omitempty"`
 	// parts are the results of the parts of a Batch. If a part was refused, its result is the last.
 	// If an expectation failed, parts is empty and failed_op is the position of that expectation.
-	Parts         []*Result `protobuf:"bytes,17,rep,name=parts,proto3" json:"parts,omitempty"`
+	Parts []*Result `protobuf:"bytes,17,rep,name=parts,proto3" json:"parts,omitempty"`
+	// failed_compare is the position of the first compare that did not hold, counted from 0. It is
+	// set if `else` was applied.
+	FailedCompare uint32 `protobuf:"varint,18,opt,name=failed_compare,json=failedCompare,proto3" json:"failed_compare,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2659,6 +2693,13 @@ func (x *Result) GetParts() []*Result {
 	return nil
 }
 
+func (x *Result) GetFailedCompare() uint32 {
+	if x != nil {
+		return x.FailedCompare
+	}
+	return 0
+}
+
 // OpResult is the result of one Op.
 type OpResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2676,7 +2717,9 @@ type OpResult struct {
 	LockCount uint64 `protobuf:"varint,10,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
 	// uncounted: a DELETE_PREFIX took effect, and deleted is not known. The proposer counts the
 	// keys in the state before the entry.
-	Uncounted     bool `protobuf:"varint,9,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	Uncounted bool `protobuf:"varint,9,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// sum is the value after an ADD. Unlike `value`, it is stored with an idempotency result.
+	Sum           int64 `protobuf:"zigzag64,11,opt,name=sum,proto3" json:"sum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2781,6 +2824,13 @@ func (x *OpResult) GetUncounted() bool {
 	return false
 }
 
+func (x *OpResult) GetSum() int64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
 var File_fsm_command_command_proto protoreflect.FileDescriptor
 
 const file_fsm_command_command_proto_rawDesc = "" +
@@ -2792,7 +2842,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\arequest\x18\x03 \x01(\fR\arequest\x12%\n" +
 	"\x0eregistry_quota\x18\x04 \x01(\x04R\rregistryQuota\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\tR\x05token\x12#\n" +
-	"\rtoken_version\x18\x06 \x01(\x06R\ftokenVersion\"\xe4\x02\n" +
+	"\rtoken_version\x18\x06 \x01(\x06R\ftokenVersion\"\x83\x03\n" +
 	"\x02Op\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.konsul.command.v1.Op.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -2803,7 +2853,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\asession\x18\a \x01(\tR\asession\x12\x1b\n" +
 	"\thas_value\x18\b \x01(\bR\bhasValue\x12\x1f\n" +
 	"\vunless_same\x18\t \x01(\bR\n" +
-	"unlessSame\"g\n" +
+	"unlessSame\x12\x14\n" +
+	"\x05delta\x18\n" +
+	" \x01(\x12R\x05delta\"p\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\a\n" +
 	"\x03SET\x10\x01\x12\a\n" +
@@ -2812,22 +2864,26 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x06DELETE\x10\x03\x12\x11\n" +
 	"\rDELETE_PREFIX\x10\x04\x12\v\n" +
 	"\aACQUIRE\x10\x05\x12\v\n" +
-	"\aRELEASE\x10\x06B\x06\n" +
-	"\x04_cas\"\x91\x03\n" +
+	"\aRELEASE\x10\x06\x12\a\n" +
+	"\x03ADD\x10\aB\x06\n" +
+	"\x04_cas\"\xae\x03\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x129\n" +
 	"\x06target\x18\x02 \x01(\x0e2!.konsul.command.v1.Compare.TargetR\x06target\x12?\n" +
 	"\boperator\x18\x03 \x01(\x0e2#.konsul.command.v1.Compare.OperatorR\boperator\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x16\n" +
 	"\x06number\x18\x05 \x01(\x04R\x06number\x12\x16\n" +
-	"\x06exists\x18\x06 \x01(\bR\x06exists\"[\n" +
+	"\x06exists\x18\x06 \x01(\bR\x06exists\"x\n" +
 	"\x06Target\x12\x16\n" +
 	"\x12TARGET_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05VALUE\x10\x01\x12\x10\n" +
 	"\fMODIFY_INDEX\x10\x02\x12\x10\n" +
 	"\fCREATE_INDEX\x10\x03\x12\n" +
 	"\n" +
-	"\x06EXISTS\x10\x04\"U\n" +
+	"\x06EXISTS\x10\x04\x12\v\n" +
+	"\aSESSION\x10\x05\x12\x0e\n" +
+	"\n" +
+	"LOCK_INDEX\x10\x06\"U\n" +
 	"\bOperator\x12\x18\n" +
 	"\x14OPERATOR_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05EQUAL\x10\x01\x12\r\n" +
@@ -2978,7 +3034,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x05CHUNK\x10\x02\x12\n" +
 	"\n" +
 	"\x06COMMIT\x10\x03\x12\t\n" +
-	"\x05ABORT\x10\x04\"\xd8\a\n" +
+	"\x05ABORT\x10\x04\"\x9e\b\n" +
 	"\x06Result\x122\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1e.konsul.command.v1.Result.CodeR\x04code\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
@@ -2997,7 +3053,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\x03ttl\x18\x0e \x01(\x03R\x03ttl\x12%\n" +
 	"\x0ewithout_values\x18\x0f \x01(\bR\rwithoutValues\x12\x12\n" +
 	"\x04name\x18\x10 \x01(\tR\x04name\x12/\n" +
-	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\"\xc7\x03\n" +
+	"\x05parts\x18\x11 \x03(\v2\x19.konsul.command.v1.ResultR\x05parts\x12%\n" +
+	"\x0efailed_compare\x18\x12 \x01(\rR\rfailedCompare\"\xe6\x03\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x10\n" +
 	"\fCAS_CONFLICT\x10\x01\x12\x0e\n" +
@@ -3030,7 +3087,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\fRESTORE_LOST\x10\x15\x12\x13\n" +
 	"\x0fRESTORE_REFUSED\x10\x16\x12\x11\n" +
 	"\rREGISTRY_FULL\x10\x17\x12\x12\n" +
-	"\x0eACCESS_CHANGED\x10\x18\"\xa2\x02\n" +
+	"\x0eACCESS_CHANGED\x10\x18\x12\x0f\n" +
+	"\vNOT_INTEGER\x10\x19\x12\f\n" +
+	"\bOVERFLOW\x10\x1a\"\xb4\x02\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -3044,7 +3103,8 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\n" +
 	"lock_count\x18\n" +
 	" \x01(\x04R\tlockCount\x12\x1c\n" +
-	"\tuncounted\x18\t \x01(\bR\tuncounted*\xe8\x03\n" +
+	"\tuncounted\x18\t \x01(\bR\tuncounted\x12\x10\n" +
+	"\x03sum\x18\v \x01(\x12R\x03sum*\xe8\x03\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bTYPE_TXN\x10\x01\x12\x15\n" +

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -118,14 +119,14 @@ func (c *Compare) validate() error {
 	switch c.Operator {
 	case Compare_EQUAL, Compare_NOT_EQUAL:
 	case Compare_LESS, Compare_GREATER:
-		if c.Target == Compare_EXISTS {
-			return &InvalidError{Field: "operator", Problem: "must be equal or not equal for exists"}
+		if c.Target == Compare_EXISTS || c.Target == Compare_SESSION {
+			return &InvalidError{Field: "operator", Problem: "must be equal or not equal for exists and session"}
 		}
 	default:
 		return &InvalidError{Field: "operator", Problem: "is missing or unknown"}
 	}
 	switch c.Target {
-	case Compare_VALUE, Compare_MODIFY_INDEX, Compare_CREATE_INDEX, Compare_EXISTS:
+	case Compare_VALUE, Compare_MODIFY_INDEX, Compare_CREATE_INDEX, Compare_EXISTS, Compare_SESSION, Compare_LOCK_INDEX:
 		return nil
 	default:
 		return &InvalidError{Field: "target", Problem: "is missing or unknown"}
@@ -138,6 +139,9 @@ func (o *Op) validate() error {
 	}
 	if o.UnlessSame && o.Kind != Op_SET && o.Kind != Op_ACQUIRE {
 		return &InvalidError{Field: "unless_same", Problem: "is only for set and acquire"}
+	}
+	if o.Delta != 0 && o.Kind != Op_ADD {
+		return &InvalidError{Field: "delta", Problem: "is only for add"}
 	}
 	switch o.Kind {
 	case Op_SET:
@@ -152,6 +156,8 @@ func (o *Op) validate() error {
 		return o.validateWrite()
 	case Op_RELEASE:
 		return o.validateRelease()
+	case Op_ADD:
+		return cmp.Or(o.refuse(false), checkTTL("ttl", o.Ttl), checkKey(o.Key))
 	case Op_GET, Op_DELETE:
 		if err := o.refuse(o.Kind == Op_GET); err != nil {
 			return err
@@ -187,7 +193,7 @@ func (o *Op) validateRelease() error {
 	}
 	switch {
 	case o.Ttl != 0:
-		return &InvalidError{Field: "ttl", Problem: "is only for set and acquire"}
+		return &InvalidError{Field: "ttl", Problem: "is only for set, acquire and add"}
 	case len(o.Value) > MaxValueLen:
 		return &LimitError{What: "value", Limit: MaxValueLen, Got: len(o.Value)}
 	case !o.HasValue && (len(o.Value) > 0 || o.Flags != 0):
@@ -204,8 +210,8 @@ func (o *Op) refuse(cas bool) error {
 		return &InvalidError{Field: "value", Problem: "is only for set, acquire and release"}
 	case o.Flags != 0:
 		return &InvalidError{Field: "flags", Problem: "are only for set, acquire and release"}
-	case o.Ttl != 0:
-		return &InvalidError{Field: "ttl", Problem: "is only for set and acquire"}
+	case o.Ttl != 0 && o.Kind != Op_ADD:
+		return &InvalidError{Field: "ttl", Problem: "is only for set, acquire and add"}
 	case o.Session != "":
 		return &InvalidError{Field: "session", Problem: "is only for acquire and release"}
 	case cas && o.Cas != nil:

@@ -2,6 +2,7 @@ package fsmtest
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -146,13 +147,18 @@ func (g *Generator) ops(model *Model, n int) []*command.Op {
 func (g *Generator) op(model *Model) *command.Op {
 	r, key := g.Rand, g.Key()
 	switch p := r.IntN(100); {
+	case p < 10:
+		deltas := []int64{1, 1, -3, 0, math.MaxInt64, math.MinInt64}
+		op := Add(key, deltas[r.IntN(len(deltas))])
+		op.Ttl = g.ttl(2)
+		return g.cas(model, op)
 	case p < 40:
-		op := Set(key, fmt.Sprintf("%x", r.Uint64()))
+		op := Set(key, g.value())
 		op.Flags = uint64(r.IntN(3))
 		op.Ttl = g.ttl(2)
 		return g.cas(model, g.again(model, op))
 	case p < 52:
-		op := Set(g.lockKey(model), fmt.Sprintf("%x", r.Uint64()))
+		op := Set(g.lockKey(model), g.value())
 		op.Kind, op.Session, op.Ttl = command.Op_ACQUIRE, g.session(model), g.ttl(4)
 		return g.cas(model, g.again(model, op))
 	case p < 60:
@@ -171,6 +177,12 @@ func (g *Generator) op(model *Model) *command.Op {
 	default:
 		return DeletePrefix(key[:r.IntN(len(key)+1)])
 	}
+}
+
+// value makes a value. Half of them are integers, to which later operations can add.
+func (g *Generator) value() string {
+	formats := []string{"%x", "%x", "%d", "%+021d\n"}
+	return fmt.Sprintf(formats[g.Rand.IntN(len(formats))], int64(g.Rand.Uint64()))
 }
 
 // again makes some operations write the key's current value, with UnlessSame set.
@@ -199,6 +211,9 @@ func (g *Generator) cas(model *Model, op *command.Op) *command.Op {
 
 func (g *Generator) compare(model *Model) *command.Compare {
 	r, key := g.Rand, g.Key()
+	if r.IntN(3) == 0 {
+		return g.compareLock(model)
+	}
 	have := model.Keys()[key]
 	c := &command.Compare{
 		Key:      []byte(key),
@@ -215,4 +230,18 @@ func (g *Generator) compare(model *Model) *command.Compare {
 		c.Operator = command.Compare_Operator(1 + r.IntN(2))
 	}
 	return c
+}
+
+// compareLock compares the holder of a key, or its last fencing token, which may have ended.
+func (g *Generator) compareLock(model *Model) *command.Compare {
+	key := g.lockKey(model)
+	if g.Rand.IntN(3) > 0 {
+		return Guard(key, model.Keys()[key].Lock)
+	}
+	return &command.Compare{
+		Key:      []byte(key),
+		Target:   command.Compare_SESSION,
+		Operator: command.Compare_Operator(1 + g.Rand.IntN(2)),
+		Value:    []byte(g.session(model)),
+	}
 }

@@ -215,6 +215,16 @@ func Get(key string) *command.Op { return &command.Op{Kind: command.Op_GET, Key:
 // Delete makes a deletion of one key.
 func Delete(key string) *command.Op { return &command.Op{Kind: command.Op_DELETE, Key: []byte(key)} }
 
+// Add is an operation that adds to a key.
+func Add(key string, delta int64) *command.Op {
+	return &command.Op{Kind: command.Op_ADD, Key: []byte(key), Delta: delta}
+}
+
+// Guard is the comparison that holds while a key is locked with a fencing token.
+func Guard(key string, token uint64) *command.Compare {
+	return &command.Compare{Key: []byte(key), Target: command.Compare_LOCK_INDEX, Operator: command.Compare_EQUAL, Number: token}
+}
+
 // DeletePrefix makes a deletion of all keys with a prefix.
 func DeletePrefix(prefix string) *command.Op {
 	return &command.Op{Kind: command.Op_DELETE_PREFIX, Key: []byte(prefix)}

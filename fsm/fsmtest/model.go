@@ -3,6 +3,7 @@ package fsmtest
 import (
 	"bytes"
 	"maps"
+	"math/big"
 	"slices"
 	"strings"
 
@@ -157,8 +158,10 @@ func (m *Model) txn(txn *command.Txn) *command.Result {
 	before := m.Keys()
 	state := maps.Clone(before)
 	res := &command.Result{Index: m.Index, Succeeded: true}
-	for _, c := range txn.Compare {
-		res.Succeeded = res.Succeeded && compare(before, c)
+	for i, c := range txn.Compare {
+		if res.Succeeded && !m.compare(before, c) {
+			res.Succeeded, res.FailedCompare = false, uint32(i)
+		}
 	}
 	ops := txn.Then
 	if !res.Succeeded {
@@ -242,6 +245,19 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 			put()
 		}
 		store()
+	case command.Op_ADD:
+		if !exists {
+			kv = KV{Value: "0", Create: m.Index}
+		}
+		sum, code := add(kv.Value, op.Delta)
+		if code != command.Result_OK {
+			return &command.Result{Code: code}
+		}
+		kv.Value, out.Sum = sum.String(), sum.Int64()
+		if kv.Deadline == 0 && op.Ttl > 0 {
+			kv.Deadline = m.after(op.Ttl)
+		}
+		store()
 	case command.Op_GET:
 		if exists {
 			*out = command.OpResult{Found: true, Value: []byte(kv.Value), Flags: kv.Flags, CreateIndex: kv.Create, ModifyIndex: kv.Modify,
@@ -266,6 +282,19 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 		out.Deleted, out.Uncounted = 0, true
 	}
 	return nil
+}
+
+// add computes with integers of any size, so it shares no test for an overflow with the machine.
+func add(value string, delta int64) (*big.Int, command.Result_Code) {
+	n, ok := new(big.Int).SetString(strings.Trim(value, " \t\r\n"), 10)
+	if !ok || !n.IsInt64() || len(value) > 64 {
+		return nil, command.Result_NOT_INTEGER
+	}
+	n.Add(n, big.NewInt(delta))
+	if !n.IsInt64() {
+		return nil, command.Result_OVERFLOW
+	}
+	return n, command.Result_OK
 }
 
 func (m *Model) checkAcquire(state map[string]KV, key, session string) *command.Result {
@@ -342,7 +371,7 @@ func (m *Model) note(before, after map[string]KV) {
 	slices.SortStableFunc(m.Changes[m.firstOfIndex():], func(a, b Change) int { return strings.Compare(a.stored(), b.stored()) })
 }
 
-func compare(state map[string]KV, c *command.Compare) bool {
+func (m *Model) compare(state map[string]KV, c *command.Compare) bool {
 	kv, exists := state[string(c.Key)]
 	sign := 0
 	switch c.Target {
@@ -357,6 +386,13 @@ func compare(state map[string]KV, c *command.Compare) bool {
 		sign = order(kv.Modify, c.Number)
 	case command.Compare_CREATE_INDEX:
 		sign = order(kv.Create, c.Number)
+	case command.Compare_SESSION:
+		sign = strings.Compare(kv.Session, string(c.Value))
+	case command.Compare_LOCK_INDEX:
+		if kv.Session == "" || kv.Lock <= m.restored {
+			kv.Lock = 0
+		}
+		sign = order(kv.Lock, c.Number)
 	}
 	switch c.Operator {
 	case command.Compare_EQUAL:

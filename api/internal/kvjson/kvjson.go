@@ -6,6 +6,7 @@
 package kvjson
 
 import (
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -65,6 +66,14 @@ func AppendWritten(dst []byte, c *service.Caller, res *kv.OpResult) []byte {
 	dst = jsonwire.AppendUintField(dst, `,"modify_index":`, res.GetModifyIndex())
 	dst = jsonwire.AppendUintField(dst, `,"create_index":`, res.GetCreateIndex())
 	return appendLock(dst, c, res)
+}
+
+// AppendAdded appends the state of a key after an addition. It has the sum also as a string,
+// because JavaScript rounds numbers above 2^53.
+func AppendAdded(dst []byte, c *service.Caller, res *kv.OpResult) []byte {
+	dst = strconv.AppendInt(append(dst, `,"sum":`...), res.GetSum(), 10)
+	dst = jsonwire.AppendStringField(dst, `,"value":`, strconv.FormatInt(res.GetSum(), 10))
+	return AppendWritten(dst, c, res)
 }
 
 // appendLock appends the fencing token and the holder of a key that was ever locked.

@@ -17,6 +17,10 @@ func OfResult(m proto.Message, res *command.Result) error {
 	case command.Result_CAS_CONFLICT:
 		txn, _ := m.(*command.Txn)
 		return casConflict(txn, res)
+	case command.Result_NOT_INTEGER:
+		return New("not_integer", "nothing was changed: the key's value is not a signed 64-bit decimal integer; set it to one, or delete the key")
+	case command.Result_OVERFLOW:
+		return New("overflow", "nothing was changed: the sum is outside the range of a signed 64-bit integer")
 	case command.Result_KEY_REUSED:
 		return BadRequest("this Idempotency-Key was used for another request")
 	case command.Result_IDEMPOTENCY_FULL:

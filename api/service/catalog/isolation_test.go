@@ -115,6 +115,7 @@ var probes = map[string][]string{
 	"PUT /v1/agent/service/maintenance/{service}": {"?enable=true"},
 	"GET /kv":            {"?prefix=probe", "?prefix=probe/gone/", "?after=probe"},
 	"DELETE /kv":         {"?prefix=probe"},
+	"POST /add":          {"?key=probe-count&delta=1"},
 	"POST /rollback":     {"?prefix=probe&to=1"},
 	"POST /batch/get":    {`{"keys":["probe"]}`},
 	"POST /batch/delete": {`{"keys":["probe"]}`},

@@ -38,6 +38,7 @@ const (
 	OpDeletePrefix = command.Op_DELETE_PREFIX
 	OpAcquire      = command.Op_ACQUIRE
 	OpRelease      = command.Op_RELEASE
+	OpAdd          = command.Op_ADD
 )
 
 // The targets of a Compare.
@@ -46,6 +47,8 @@ const (
 	CompareModifyIndex = command.Compare_MODIFY_INDEX
 	CompareCreateIndex = command.Compare_CREATE_INDEX
 	CompareExists      = command.Compare_EXISTS
+	CompareSession     = command.Compare_SESSION
+	CompareLockIndex   = command.Compare_LOCK_INDEX
 )
 
 // The operators of a Compare.
@@ -58,7 +61,8 @@ const (
 
 // Txn applies a transaction as one log entry, which is durable on a majority when Txn returns. The
 // caller needs read permission for each key that it compares or gets, and write permission for all
-// others, in both branches. The result has one OpResult for each operation of the branch that ran.
+// others, in both branches. To compare a holder, it needs write permission for sessions. The result
+// has one OpResult for each operation of the branch that ran.
 //
 // If an operation is refused, nothing is applied. Txn then returns a result with FailedOp, and an
 // error that has the same number as "op".
@@ -72,7 +76,7 @@ func (k *KV) Txn(ctx context.Context, c *request.Caller, txn *Txn) (*TxnResult, 
 	res, err := applyTxn(ctx, c, txn)
 	switch res.GetCode() {
 	case command.Result_CAS_CONFLICT, command.Result_RESULT_TOO_LARGE, command.Result_LOCK_HELD, command.Result_LOCK_DELAY,
-		command.Result_NOT_HOLDER, command.Result_SESSION_NOT_FOUND, command.Result_LIMIT:
+		command.Result_NOT_HOLDER, command.Result_SESSION_NOT_FOUND, command.Result_LIMIT, command.Result_NOT_INTEGER, command.Result_OVERFLOW:
 		e := apierror.Of(ctx, err)
 		e.Numbers = append(e.Numbers, apierror.Number{Name: "op", Value: uint64(res.FailedOp)})
 		return res, e

@@ -63,6 +63,28 @@ func (k *KV) Put(ctx context.Context, c *request.Caller, p Put) (*OpResult, erro
 	return res.Results[0], nil
 }
 
+// Addition is a change of the decimal integer in one key.
+type Addition struct {
+	Key   []byte
+	Delta int64
+	CAS   CAS
+	// TTL is how long the key lives, unless it has a TTL already; 0 = no change.
+	TTL time.Duration
+}
+
+// Add adds to a key, for which the caller needs write permission. A missing key counts as 0. The
+// result has the sum and the key's indexes. Errors: not_integer, overflow, cas_conflict, exists.
+func (k *KV) Add(ctx context.Context, c *request.Caller, a Addition) (*OpResult, error) {
+	one := newSingle(OpAdd, a.Key, a.CAS)
+	one.op.Delta = a.Delta
+	one.op.Ttl = int64(a.TTL)
+	res, err := applyTxn(ctx, c, &one.txn)
+	if err != nil {
+		return nil, err
+	}
+	return res.Results[0], nil
+}
+
 // Delete deletes a key, for which the caller needs write permission. It reports whether the key
 // existed, also if the condition fails with cas_conflict or exists.
 func (k *KV) Delete(ctx context.Context, c *request.Caller, key []byte, cas CAS) (existed bool, err error) {
