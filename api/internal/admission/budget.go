@@ -298,12 +298,12 @@ func (b *budget) revoke(c *claim) {
 	if c.waits != nil {
 		cut = c.waits.evict(c.client, errNoMemory)
 	}
-	if cut {
-		b.toCut = append(b.toCut, c.client)
-	}
 	wasWaiting := b.dequeue(c)
 	if wasWaiting {
+		// The request responds with an error now. A cut would come later, and hit that response.
 		close(c.ready)
+	} else if cut {
+		b.toCut = append(b.toCut, c.client)
 	}
 	b.drop(c)
 }

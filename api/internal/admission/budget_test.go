@@ -44,9 +44,18 @@ func TestASilentClientLosesItsMemory(t *testing.T) {
 	})
 }
 
-func TestAClaimThatIsRevokedWhileItWaitsGetsNoMemory(t *testing.T) {
+// uncutClient fails the test if it is cut off.
+type uncutClient struct {
+	Client
+	t *testing.T
+}
+
+func (c uncutClient) Cut() { c.t.Error("the client is cut off, so it may not get its response") }
+
+func TestAClaimThatIsRevokedWhileItWaitsGetsNoMemoryButKeepsItsClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m, stream := newBudget(10), newStream(new(conn), nil)
+		m := newBudget(10)
+		stream := uncutClient{newStream(new(conn), nil), t}
 		var body, other claim
 		body.reset(m, stream, fair.Owner{})
 		other.reset(m, new(conn), fair.Owner{})
