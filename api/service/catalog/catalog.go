@@ -101,6 +101,9 @@ func (v *Catalog) ShowsNode(id string) bool {
 	return who.Allows(acl.Checks, acl.Read) || who.AllowsName(acl.Nodes, []byte(v.state.Node(id).Name), acl.Read)
 }
 
+// showsAnyNode reports whether ShowsNode can be true for some node.
+func (v *Catalog) showsAnyNode() bool { return v.reader.Identity().AllowsAny(acl.Nodes, nil, acl.Read) }
+
 // ShowAgent makes v show the instances on the caller's agent, even if it may not read that node. A
 // program must see its own registration with only the permission for its service.
 func (v *Catalog) ShowAgent(id string) { v.agent = id }
@@ -220,7 +223,10 @@ func (v *Catalog) Tags(name string) []string {
 
 // MemberInstances returns the instances of registry.MemberService, which are not stored.
 func (v *Catalog) MemberInstances() []registry.Instance {
-	return slices.Collect(v.visible(slices.Values(v.state.MemberInstances())))
+	if !v.shows(registry.MemberService) {
+		return nil
+	}
+	return slices.Collect(v.onVisibleNodes(slices.Values(v.state.MemberInstances())))
 }
 
 // Failing returns the instances with a check of their own that does not pass, ordered by service
@@ -303,7 +309,7 @@ func (v *Catalog) Contested(node, id string) bool { return v.state.Contested(nod
 // NodeChecks returns the checks of a node, or of all nodes for "", with the ids of their nodes.
 func (v *Catalog) NodeChecks(node string) iter.Seq2[string, *record.Check] {
 	return func(yield func(string, *record.Check) bool) {
-		if node != "" && !v.ShowsNode(node) {
+		if !v.showsAnyNode() || (node != "" && !v.ShowsNode(node)) {
 			return
 		}
 		for id, check := range v.state.NodeChecks(node) {
@@ -360,7 +366,7 @@ func (v *Catalog) FailingNodes() iter.Seq[*record.Node] {
 
 // HasDomain reports whether the name of a node ends in a dot and domain.
 func (v *Catalog) HasDomain(domain string) bool {
-	return v.reader.Identity().AllowsAny(acl.Nodes, nil, acl.Read) && v.state.HasDomain(domain)
+	return v.showsAnyNode() && v.state.HasDomain(domain)
 }
 
 // version returns the version of a scope. Its index omits the changes of hidden services, so that a
