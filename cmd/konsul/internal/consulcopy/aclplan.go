@@ -120,7 +120,7 @@ func (p *aclPlanner) translate(name, description, rules string) {
 	}
 	p.policies[name] = &plannedPolicy{description, translated.Rules}
 	if name == policyName(globalReadOnly) {
-		return // every Consul has it, and nobody can remove its rules for features that Konsul lacks
+		return // every Consul has it, and no operator can remove its rules for features that Konsul lacks
 	}
 	if translated.Mistake != nil {
 		p.report.Differences.add(policyLabel+name, translated.Mistake.Error()+", which Consul ignores, too")

@@ -186,7 +186,7 @@ func TestTheReportHasChecksThatCannotRun(t *testing.T) {
 	})
 }
 
-// In each case Consul shows no nodes and services, although nobody has deregistered them.
+// In each case Consul shows no nodes and services, although they are still registered.
 func TestMissingDataIsNotDeleted(t *testing.T) {
 	const self, servers = "acl/token/self", "catalog/service/consul"
 	for name, c := range map[string]struct {
