@@ -218,13 +218,17 @@ linters:
           deny:
             - {pkg: github.com/neogan74/konsul/api/service, desc: no subject imports another}
         client:
-          files: ["**/client/*.go", "**/client/wire/*.go", "!$test"]
+          files: ["**/client/*.go", "**/client/wire/*.go", "**/internal/apicall/*.go", "**/internal/clientenv/*.go", "!$test"]
           list-mode: strict
-          allow: [$gostd, github.com/neogan74/konsul/client/wire]
+          allow:
+            - $gostd
+            - github.com/neogan74/konsul/client/wire
+            - github.com/neogan74/konsul/internal/apicall
+            - github.com/neogan74/konsul/internal/clientenv
         internal:
           files: ["${base-path}/internal/**", "!$test"]
           list-mode: lax
-          allow: [github.com/neogan74/konsul/internal]
+          allow: [github.com/neogan74/konsul/internal, github.com/neogan74/konsul/client/wire] # wire imports nothing
           deny:
             - {pkg: github.com/neogan74/konsul, desc: internal imports nothing above it}
         logging:

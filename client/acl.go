@@ -98,7 +98,7 @@ type Permissions struct {
 // Bootstrap creates the first management token of a cluster. It works once, and only for a
 // client on a node's own machine.
 func (a ACL) Bootstrap(ctx context.Context) (Token, error) {
-	return fetch[Token](ctx, a.client, &request{method: http.MethodPost, path: "/acl/bootstrap"})
+	return fetch[Token](ctx, a.client, &request{Method: http.MethodPost, Path: "/acl/bootstrap"})
 }
 
 // Self returns the permissions of the client's own token.
@@ -116,7 +116,7 @@ func (p *Permissions) UnmarshalJSON(b []byte) error {
 
 // Check reports whether a token may do something, and which rule decides.
 func (a ACL) Check(ctx context.Context, check AccessCheck) (AccessDecision, error) {
-	req := &request{method: http.MethodPost, path: "/acl/check", document: check, read: true}
+	req := &request{Method: http.MethodPost, Path: "/acl/check", Document: check, Read: true}
 	return fetch[AccessDecision](ctx, a.client, req)
 }
 
@@ -131,7 +131,7 @@ func (a ACL) CreateToken(ctx context.Context, s TokenSpec) (Token, error) {
 		hash := sha256.Sum256([]byte(s.Secret))
 		body.SecretSHA256 = hex.EncodeToString(hash[:])
 	}
-	req := &request{method: http.MethodPost, path: "/acl/tokens", document: body, harmless: s.ID != "" && s.Secret != ""}
+	req := &request{Method: http.MethodPost, Path: "/acl/tokens", Document: body, Harmless: s.ID != "" && s.Secret != ""}
 	return fetch[Token](ctx, a.client, req)
 }
 
@@ -143,7 +143,7 @@ func (a ACL) UpdateToken(ctx context.Context, id, description string, policies [
 		return Token{}, err
 	}
 	body := wire.TokenUpdate{Description: description, Policies: append([]string{}, policies...)}
-	return fetch[Token](ctx, a.client, &request{method: http.MethodPut, path: path, document: body, harmless: true})
+	return fetch[Token](ctx, a.client, &request{Method: http.MethodPut, Path: path, Document: body, Harmless: true})
 }
 
 // Tokens lists the tokens.
@@ -171,7 +171,7 @@ func (a ACL) RotateToken(ctx context.Context, id string) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
-	return fetch[Token](ctx, a.client, &request{method: http.MethodPost, path: path + "/rotate"})
+	return fetch[Token](ctx, a.client, &request{Method: http.MethodPost, Path: path + "/rotate"})
 }
 
 // DeleteToken deletes a token. Its watches and waiting reads end.
@@ -180,7 +180,7 @@ func (a ACL) DeleteToken(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return a.client.call(ctx, &request{method: http.MethodDelete, path: path}, nil)
+	return a.client.call(ctx, &request{Method: http.MethodDelete, Path: path}, nil)
 }
 
 // SetPolicy creates or replaces a policy. Its tokens have the new rules at once.
@@ -199,7 +199,7 @@ func (a ACL) setPolicy(ctx context.Context, name string, body wire.PolicyRequest
 	if err != nil {
 		return Policy{}, err
 	}
-	req := &request{method: http.MethodPut, path: path, document: body, harmless: true}
+	req := &request{Method: http.MethodPut, Path: path, Document: body, Harmless: true}
 	return fetch[Policy](ctx, a.client, req)
 }
 
@@ -224,7 +224,7 @@ func (a ACL) DeletePolicy(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return a.client.call(ctx, &request{method: http.MethodDelete, path: path}, nil)
+	return a.client.call(ctx, &request{Method: http.MethodDelete, Path: path}, nil)
 }
 
 func aclPath(below, name string) (string, error) {

@@ -24,8 +24,8 @@ type (
 
 // Health returns the health of a node. An unhealthy node is not an error.
 func (a Admin) Health(ctx context.Context) (Health, error) {
-	req := &request{method: http.MethodGet, path: "/health", read: true,
-		accept: func(status int) bool { return status == http.StatusServiceUnavailable }}
+	req := &request{Method: http.MethodGet, Path: "/health", Read: true,
+		Accept: func(status int) bool { return status == http.StatusServiceUnavailable }}
 	return fetch[Health](ctx, a.client, req)
 }
 
@@ -37,7 +37,7 @@ func (a Admin) Live(ctx context.Context) error {
 // Ready returns nil if a node knows a leader, is caught up and does not wait for its vote, else
 // ErrNotReady or ErrNoLeader. It does not wait.
 func (a Admin) Ready(ctx context.Context) error {
-	once := *a.client
-	once.retryTimeout = 0
-	return once.call(ctx, getRequest("/health/ready"), nil)
+	req := getRequest("/health/ready")
+	req.NoRetry = true
+	return a.client.call(ctx, req, nil)
 }

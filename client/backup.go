@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Backups has the calls that copy the data and bring it back: backups, exports and rollbacks.
@@ -70,7 +71,7 @@ func (b Backups) Save(ctx context.Context, path string, o BackupOptions) (Backup
 // permission data: read.
 func (b Backups) List(ctx context.Context) (BackupList, error) {
 	// The node waits for its destination longer than the default timeout.
-	return fetch[BackupList](ctx, b.client, &request{method: http.MethodGet, path: "/backups", read: true, extra: adminWait})
+	return fetch[BackupList](ctx, b.client, &request{Method: http.MethodGet, Path: "/backups", Read: true, Extra: adminWait})
 }
 
 // Restore replaces the cluster's data by a backup in a node's backup directory, or by a full
@@ -84,16 +85,14 @@ func (b Backups) Restore(ctx context.Context, paths []string, o RestoreOptions) 
 
 // postLong sends a request whose time depends on the size of the data.
 func (c *Client) postLong(ctx context.Context, path string, body, out any) error {
-	req := &request{method: http.MethodPost, path: path, document: body}
-	untimed := *c
-	untimed.timeout = 0
-	return untimed.call(ctx, req, out)
+	req := &request{Method: http.MethodPost, Path: path, Document: body, NoTimeout: true}
+	return c.call(ctx, req, out)
 }
 
 // Download streams a backup from a node to w. After an error w may have a part of a backup, which
 // cannot be restored. The client's Timeout bounds each wait for the next bytes.
 func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) error {
-	req := &request{method: http.MethodGet, path: "/snapshot", read: true, meta: o.Meta}
+	req := &request{Method: http.MethodGet, Path: "/snapshot", Read: true, Meta: (*apicall.Meta)(o.Meta)}
 	if o.Since > 0 {
 		req.setUint("since", o.Since)
 	}
@@ -110,7 +109,7 @@ func (b Backups) Download(ctx context.Context, w io.Writer, o BackupOptions) err
 // the restore that follows.
 func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions) (RestoreResult, error) {
 	var result RestoreResult
-	req := &request{method: http.MethodPut, path: "/snapshot", contentType: "application/octet-stream", noResponseTimeout: true}
+	req := &request{Method: http.MethodPut, Path: "/snapshot", ContentType: "application/octet-stream", NoResponseTimeout: true}
 	if o.WithACL {
 		req.set("with_acl", "true")
 	}
@@ -118,5 +117,5 @@ func (b Backups) RestoreFrom(ctx context.Context, r io.Reader, o RestoreOptions)
 	if err != nil {
 		return result, err
 	}
-	return result, resp.decode(req, &result)
+	return result, req.decode(resp, &result)
 }

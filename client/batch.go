@@ -24,7 +24,7 @@ func (c *Client) BatchSet(ctx context.Context, items map[string][]byte, options 
 	for i, key := range keys {
 		doc.Items[names[i]] = items[key]
 	}
-	req := &request{method: http.MethodPost, path: "/batch/set", document: doc}
+	req := &request{Method: http.MethodPost, Path: "/batch/set", Document: doc}
 	result, err := fetch[wire.BatchSet](ctx, c, req.applyWrite(options))
 	return result.ModifyIndex, err
 }
@@ -72,7 +72,7 @@ func keysRequest(path string, keys []string) (*request, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &request{method: http.MethodPost, path: path, document: wire.BatchKeys{Keys: names, KeysEncoding: encoding}}, nil
+	return &request{Method: http.MethodPost, Path: path, Document: wire.BatchKeys{Keys: names, KeysEncoding: encoding}}, nil
 }
 
 // jsonKeys returns the keys as text, or all of them in base64 if one is not UTF-8, because names in

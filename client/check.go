@@ -117,7 +117,7 @@ func (c *Client) UpdateCheck(ctx context.Context, service, id, check string, sta
 		return badRequest("the check id is empty")
 	}
 	result := wire.CheckResult{Status: string(status), Output: output}
-	req := &request{method: http.MethodPut, path: path + "/checks/" + escape(check, false), document: result}
+	req := &request{Method: http.MethodPut, Path: path + "/checks/" + escape(check, false), Document: result}
 	req.setID(id)
 	return c.call(ctx, req, nil)
 }
@@ -140,7 +140,7 @@ func (c *Client) RegisterNodeCheck(ctx context.Context, id string, spec CheckSpe
 		return err
 	}
 	spec.ID = "" // it is in the path
-	req := &request{method: http.MethodPut, path: path, document: spec}
+	req := &request{Method: http.MethodPut, Path: path, Document: spec}
 	return c.call(ctx, req.applyWrite(options), nil)
 }
 
@@ -150,13 +150,13 @@ func (c *Client) UpdateNodeCheck(ctx context.Context, id string, status CheckSta
 	if err != nil {
 		return err
 	}
-	req := &request{method: http.MethodPut, path: path + "/status", document: wire.CheckResult{Status: string(status), Output: output}}
+	req := &request{Method: http.MethodPut, Path: path + "/status", Document: wire.CheckResult{Status: string(status), Output: output}}
 	return c.call(ctx, req, nil)
 }
 
 // NodeChecks lists the checks of a node; "" = of all nodes.
 func (c *Client) NodeChecks(ctx context.Context, node string, options ...ReadOption) ([]Check, error) {
-	req := &request{method: http.MethodGet, path: "/checks"}
+	req := &request{Method: http.MethodGet, Path: "/checks"}
 	if node != "" {
 		req.set("node", node)
 	}
@@ -169,7 +169,7 @@ func (c *Client) DeregisterNodeCheck(ctx context.Context, node, id string, optio
 	if err != nil {
 		return err
 	}
-	req := &request{method: http.MethodDelete, path: path}
+	req := &request{Method: http.MethodDelete, Path: path}
 	if node != "" {
 		req.set("node", node)
 	}

@@ -36,6 +36,29 @@ type (
 // adminWait is added to the timeout of operations on members.
 const adminWait = time.Minute
 
+// Node returns a client of one address only, with the same settings, token and connections. A name
+// counts as one node here: the first of its IP addresses that accepts a connection.
+//
+// If the client uses HTTPS for any of its addresses, an address without a scheme means HTTPS. So
+// the token does not go in plain text to the Peer.APIAddress of a member that speaks HTTP.
+func (c Cluster) Node(address string) (*Client, error) {
+	node, err := c.client.caller.Node(address)
+	if err != nil {
+		return nil, err
+	}
+	return c.client.with(node), nil
+}
+
+// Nodes returns a client like that of Node for each address, and for each IP address of a name. A
+// name counts as one node if its lookups have failed, or if ctx ends before the first one.
+func (c Cluster) Nodes(ctx context.Context) []*Client {
+	var nodes []*Client
+	for _, node := range c.client.caller.Nodes(ctx) {
+		nodes = append(nodes, c.client.with(node))
+	}
+	return nodes
+}
+
 // Status returns the cluster's status as a node sees it.
 func (c Cluster) Status(ctx context.Context) (Status, error) {
 	return fetch[Status](ctx, c.client, getRequest("/cluster/status"))
@@ -55,7 +78,7 @@ func (c Cluster) Leader(ctx context.Context) (Leader, error) {
 // Digest returns the digest of a node's state at an index, for which it waits; 0 = the newest. Use
 // Cluster.Node to choose the node.
 func (c Cluster) Digest(ctx context.Context, at uint64) (Digest, error) {
-	req := &request{method: http.MethodGet, path: "/cluster/digest", read: true, extra: adminWait}
+	req := &request{Method: http.MethodGet, Path: "/cluster/digest", Read: true, Extra: adminWait}
 	if at > 0 {
 		req.setUint("at", at)
 	}
@@ -77,7 +100,7 @@ func (c Cluster) Leave(ctx context.Context, nodeID string) error {
 	if nodeID == "" {
 		return badRequest("the id of the node to remove is empty")
 	}
-	req := &request{method: http.MethodDelete, path: "/cluster/leave/" + escape(nodeID, false), extra: adminWait}
+	req := &request{Method: http.MethodDelete, Path: "/cluster/leave/" + escape(nodeID, false), Extra: adminWait}
 	return c.client.call(ctx, req, nil)
 }
 
@@ -96,5 +119,5 @@ func (c Cluster) Snapshot(ctx context.Context) (uint64, error) {
 
 // adminRequest returns an operation on members.
 func adminRequest(path string, document any) *request {
-	return &request{method: http.MethodPost, path: path, document: document, extra: adminWait}
+	return &request{Method: http.MethodPost, Path: path, Document: document, Extra: adminWait}
 }

@@ -24,6 +24,6 @@ type (
 // Compact frees unused disk space on one node; use Cluster.Node to choose it. It needs the
 // permission cluster: write.
 func (a Admin) Compact(ctx context.Context, o CompactOptions) (CompactResult, error) {
-	req := &request{method: http.MethodPost, path: "/admin/compact", document: o, extra: compactWait}
+	req := &request{Method: http.MethodPost, Path: "/admin/compact", Document: o, Extra: compactWait}
 	return fetch[CompactResult](ctx, a.client, req)
 }

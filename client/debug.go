@@ -15,8 +15,8 @@ import (
 // with 1 to 60 seconds. It needs the permission cluster: write, and no leader.
 func (a Admin) Profile(ctx context.Context, name string, seconds int) ([]byte, error) {
 	req := getRequest("/debug/pprof/" + url.PathEscape(name))
-	req.query = url.Values{"seconds": {strconv.Itoa(seconds)}}
-	req.extra = time.Duration(seconds) * time.Second
+	req.Query = url.Values{"seconds": {strconv.Itoa(seconds)}}
+	req.Extra = time.Duration(seconds) * time.Second
 	return a.client.fetchBytes(ctx, req)
 }
 
@@ -39,7 +39,7 @@ func (a Admin) LogLevel(ctx context.Context) (string, error) {
 // SetLogLevel sets the level of one node's log to trace, debug, info, warn or error, until the node
 // restarts or reloads its configuration. It needs cluster: write, and no leader.
 func (a Admin) SetLogLevel(ctx context.Context, level string) error {
-	return a.client.call(ctx, &request{method: http.MethodPut, path: "/debug/log-level", document: wire.LogLevel{Level: level}, harmless: true}, nil)
+	return a.client.call(ctx, &request{Method: http.MethodPut, Path: "/debug/log-level", Document: wire.LogLevel{Level: level}, Harmless: true}, nil)
 }
 
 func (c *Client) fetchBytes(ctx context.Context, req *request) ([]byte, error) {
@@ -47,5 +47,5 @@ func (c *Client) fetchBytes(ctx context.Context, req *request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return resp.body, nil
+	return resp.Body, nil
 }

@@ -1,145 +1,83 @@
 package client
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // The kinds of failure, for errors.Is. One *Error may be several of them.
 var (
 	// ErrNotFound: the key (or the member, the service, the session, the check, the route) does not
 	// exist.
-	ErrNotFound = errors.New("not found")
+	ErrNotFound = apicall.ErrNotFound
 	// ErrServiceNotFound: no such service, or no such instance of it. It is ErrNotFound, too.
-	ErrServiceNotFound = errors.New("service not found")
+	ErrServiceNotFound = apicall.ErrServiceNotFound
 	// ErrServiceExpired: it was registered, and its TTL has passed: register again. It is
 	// ErrNotFound, too.
-	ErrServiceExpired = errors.New("service expired")
+	ErrServiceExpired = apicall.ErrServiceExpired
 	// ErrSessionNotFound: no such session, because it was destroyed or its TTL has passed. It is
 	// ErrNotFound, too.
-	ErrSessionNotFound = errors.New("session not found")
+	ErrSessionNotFound = apicall.ErrSessionNotFound
 	// ErrCheckNotFound: no such check. It is ErrNotFound, too.
-	ErrCheckNotFound = errors.New("check not found")
+	ErrCheckNotFound = apicall.ErrCheckNotFound
 	// ErrLockHeld: another session holds the key; Error.Session is that session.
-	ErrLockHeld = errors.New("lock held")
+	ErrLockHeld = apicall.ErrLockHeld
 	// ErrLockDelay: the session that held the key has ended, and the key cannot be acquired yet;
 	// Error.Wait is the rest of the lock delay.
-	ErrLockDelay = errors.New("lock delay")
+	ErrLockDelay = apicall.ErrLockDelay
 	// ErrNotHolder: the session does not hold the key; Error.Session is the one that does, if any.
-	ErrNotHolder = errors.New("not the holder")
+	ErrNotHolder = apicall.ErrNotHolder
 	// ErrLimitReached: the session holds as many keys as it may: Error.Limit.
-	ErrLimitReached = errors.New("limit reached")
+	ErrLimitReached = apicall.ErrLimitReached
 	// ErrRegistryFull: the registration would take the registry beyond its quota, Error.Limit.
-	ErrRegistryFull = errors.New("registry full")
-	// ErrHostConflict: another node has the name or the id of a host, or the host is not
-	// registered.
-	ErrHostConflict = errors.New("host conflict")
+	ErrRegistryFull = apicall.ErrRegistryFull
 	// ErrCASConflict: a condition on a modify index did not hold; Error.ModifyIndex is the current
 	// one.
-	ErrCASConflict = errors.New("cas conflict")
+	ErrCASConflict = apicall.ErrCASConflict
 	// ErrNotInteger: an addition has found a value that is not a signed 64-bit decimal integer.
-	ErrNotInteger = errors.New("not an integer")
+	ErrNotInteger = apicall.ErrNotInteger
 	// ErrOverflow: the sum of an addition does not fit an int64.
-	ErrOverflow = errors.New("integer overflow")
+	ErrOverflow = apicall.ErrOverflow
 	// ErrCompacted: the index is older than the history; Error.OldestIndex is the oldest one that
 	// can be read.
-	ErrCompacted = errors.New("index compacted")
+	ErrCompacted = apicall.ErrCompacted
 	// ErrReset: the data was replaced under a watch (a restore). Read everything again, then watch
 	// from that index.
-	ErrReset = errors.New("data was replaced")
+	ErrReset = apicall.ErrReset
 	// ErrOutcomeUnknown: a write may or may not have been applied.
-	ErrOutcomeUnknown = errors.New("outcome unknown")
+	ErrOutcomeUnknown = apicall.ErrOutcomeUnknown
 	// ErrNotApplied: a write was certainly not applied, now or later.
-	ErrNotApplied = errors.New("not applied")
+	ErrNotApplied = apicall.ErrNotApplied
 	// ErrUnreachable: no connection to any address.
-	ErrUnreachable = errors.New("unreachable")
+	ErrUnreachable = apicall.ErrUnreachable
 	// ErrOverloaded: a queue of the node is full, or the key is overwritten too fast.
-	ErrOverloaded = errors.New("overloaded")
+	ErrOverloaded = apicall.ErrOverloaded
 	// ErrNoLeader: the cluster has no leader at the moment, or the node cannot reach it.
-	ErrNoLeader = errors.New("no leader")
+	ErrNoLeader = apicall.ErrNoLeader
 	// ErrNotReady: the node is starting or catching up.
-	ErrNotReady = errors.New("not ready")
+	ErrNotReady = apicall.ErrNotReady
 	// ErrShuttingDown: the node is stopping.
-	ErrShuttingDown = errors.New("shutting down")
+	ErrShuttingDown = apicall.ErrShuttingDown
 	// ErrDiskFull: the node is short of disk space.
-	ErrDiskFull = errors.New("disk full")
+	ErrDiskFull = apicall.ErrDiskFull
 	// ErrTooLarge: a value, a batch or a transaction is over a limit; Error.Limit is that limit.
-	ErrTooLarge = errors.New("too large")
+	ErrTooLarge = apicall.ErrTooLarge
 	// ErrBadRequest: the request is invalid. This package or the server has refused it.
-	ErrBadRequest = errors.New("bad request")
+	ErrBadRequest = apicall.ErrBadRequest
 	// ErrUnauthenticated: the token is missing, unknown or expired. ErrForbidden: the token does
 	// not allow this; the message names the missing permission. A key that exists and one that does
 	// not have the same error.
-	ErrUnauthenticated = errors.New("unauthenticated")
-	ErrForbidden       = errors.New("forbidden")
+	ErrUnauthenticated = apicall.ErrUnauthenticated
+	ErrForbidden       = apicall.ErrForbidden
 	// ErrBootstrapped: the cluster has had its first management token already.
-	ErrBootstrapped = errors.New("bootstrapped already")
+	ErrBootstrapped = apicall.ErrBootstrapped
 	// ErrNotKonsul: the response is not from Konsul's API. After a write without an
 	// error status it is ErrOutcomeUnknown, too.
-	ErrNotKonsul = errors.New("not a Konsul response")
+	ErrNotKonsul = apicall.ErrNotKonsul
 )
-
-// Codes made by this package; all others are the server's.
-const (
-	codeBadRequest     = "bad_request"
-	codeUnreachable    = "unreachable"
-	codeConnectionLost = "connection_lost"
-	codeOutcomeUnknown = "outcome_unknown"
-)
-
-// codes maps the API's codes to sentinels, and says whether nothing was applied and the same
-// request may succeed later (docs/http-api.md: 429 and 503).
-var codes = map[string]struct {
-	sentinels  []error
-	notApplied bool
-}{
-	"key_not_found":     {is(ErrNotFound), false},
-	"service_not_found": {is(ErrServiceNotFound, ErrNotFound), false},
-	"service_expired":   {is(ErrServiceExpired, ErrNotFound), false},
-	"session_not_found": {is(ErrSessionNotFound, ErrNotFound), false},
-	"check_not_found":   {is(ErrCheckNotFound, ErrNotFound), false},
-	"token_not_found":   {is(ErrNotFound), false},
-	"policy_not_found":  {is(ErrNotFound), false},
-	"not_found":         {is(ErrNotFound), false},
-	"member_not_found":  {is(ErrNotFound), false},
-	"cas_conflict":      {is(ErrCASConflict), false},
-	"exists":            {is(ErrCASConflict), false}, // the condition was that the key does not exist
-	"not_integer":       {is(ErrNotInteger), false},
-	"overflow":          {is(ErrOverflow), false},
-	"lock_held":         {is(ErrLockHeld), false},
-	"lock_delay":        {is(ErrLockDelay), false},
-	"not_holder":        {is(ErrNotHolder), false},
-	"limit_reached":     {is(ErrLimitReached), false},
-	"registry_full":     {is(ErrRegistryFull), false},
-	"host_conflict":     {is(ErrHostConflict), false},
-	"compacted":         {is(ErrCompacted), false},
-	"reset":             {is(ErrReset), false},
-	"too_large":         {is(ErrTooLarge), false},
-	"unauthenticated":   {is(ErrUnauthenticated), false},
-	"forbidden":         {is(ErrForbidden), false},
-	"acl_bootstrapped":  {is(ErrBootstrapped), false},
-	codeBadRequest:      {is(ErrBadRequest), false},
-	codeOutcomeUnknown:  {is(ErrOutcomeUnknown), false},
-	codeUnreachable:     {is(ErrUnreachable), true},
-	"overloaded":        {is(ErrOverloaded), true},
-	"no_leader":         {is(ErrNoLeader), true},
-	"not_ready":         {is(ErrNotReady), true},
-	"shutting_down":     {is(ErrShuttingDown), true},
-	"disk_full":         {is(ErrDiskFull), true},
-	"not_formed":        {is(ErrNotReady), true},
-	"transfer_failed":   {nil, true},
-}
-
-func is(sentinels ...error) []error { return sentinels }
 
 // Error is the error of a request: an error response of the server, or the reason why there is no
 // response.
@@ -172,58 +110,24 @@ type Error struct {
 	// RetryAfter is the server's Retry-After; 0 = none.
 	RetryAfter time.Duration
 
-	cause         error
-	write         bool
-	foreign       bool // ErrNotKonsul
-	partly        bool // a part of the request was applied, whatever the code says
-	includesCause bool // Message includes the text of cause
+	origin apicall.Error
 }
 
 // Error returns the message, without the request, which callers know.
-func (e *Error) Error() string {
-	text := e.Message
-	if text == "" {
-		text = strings.ReplaceAll(e.Code, "_", " ")
-	}
-	if e.Status != 0 {
-		text += fmt.Sprintf(" (%s, HTTP %d)", e.Code, e.Status)
-	}
-	if e.cause != nil && !e.includesCause {
-		text += ": " + e.cause.Error()
-	}
-	return text
-}
+func (e *Error) Error() string { return e.internal().Error() }
 
 // Unwrap returns the error of the network or the context, if there is one.
-func (e *Error) Unwrap() error { return e.cause }
+func (e *Error) Unwrap() error { return e.origin.Unwrap() }
 
 // Is matches the sentinels of this package.
-func (e *Error) Is(target error) bool {
-	kind := codes[e.Code]
-	switch target {
-	case ErrNotKonsul:
-		return e.foreign
-	case ErrNotApplied:
-		return kind.notApplied && !e.partly
-	case ErrOutcomeUnknown:
-		// A 5xx status may come from a proxy after the node has applied the write. Only a code of
-		// the API proves that nothing has changed.
-		unchanged := kind.notApplied || e.isFileError()
-		failedWrite := e.write && e.Status >= 500
-		return e.Code == codeOutcomeUnknown || (failedWrite && !unchanged)
-	default:
-		return slices.Contains(kind.sentinels, target)
-	}
-}
+func (e *Error) Is(target error) bool { return e.internal().Is(target) }
 
-// isFileError reports whether the node could not read or write a file. The cluster's data is
-// unchanged.
-func (e *Error) isFileError() bool { return e.Code == "permission" || e.Code == "file_error" }
-
-// removed reports whether the node was removed from its cluster, so retries are useless. The API
-// has no separate code for it.
-func (e *Error) removed() bool {
-	return errors.Is(e, ErrNotReady) && strings.Contains(e.Message, "removed from the cluster")
+// internal returns e in the form that package apicall classifies. It uses the exported fields, so
+// that an Error which a test builds from a code matches the sentinels of that code.
+func (e *Error) internal() *apicall.Error {
+	in := e.origin
+	in.Status, in.Code, in.Message = e.Status, e.Code, e.Message
+	return &in
 }
 
 // IsNotFound reports whether a key, a service, a session, a check or a route does not exist.
@@ -252,33 +156,35 @@ func IsUnreachable(err error) bool { return errors.Is(err, ErrUnreachable) }
 
 // badRequest returns the error of a request that this package does not send.
 func badRequest(format string, args ...any) *Error {
-	return &Error{Code: codeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
+	return &Error{Code: apicall.CodeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
 }
 
-// decodeError returns the *Error for an error response. If the body is not the server's JSON
-// (such as a proxy's page), the message is the text of the status.
-func decodeError(status int, header http.Header, body []byte) *Error {
-	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own response
-		return &Error{Code: codeUnreachable, Message: "nothing was sent: it speaks https, and not http", Op: -1}
+// publicError converts an error of package apicall to an *Error. It returns nil for nil.
+func publicError(err error) error {
+	if failed, ok := errors.AsType[*apicall.Error](err); ok {
+		return errorOf(failed)
 	}
-	var b wire.Error
-	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code
-	e := &Error{Status: status, Op: -1, RetryAfter: retryAfter(header)}
-	if b.Code == "" {
-		e.Code = fmt.Sprintf("http_%d", status)
-		e.foreign = true
-		e.Message = http.StatusText(status)
-		return e
+	return err
+}
+
+func errorOf(in *apicall.Error) *Error {
+	e := &Error{
+		Status:      in.Status,
+		Code:        in.Code,
+		Message:     in.Message,
+		ModifyIndex: orZero(in.Body.ModifyIndex),
+		Limit:       int64(orZero(in.Body.Limit)),
+		OldestIndex: orZero(in.Body.OldestIndex),
+		Session:     in.Body.Session,
+		Op:          -1,
+		Address:     in.Address,
+		Proxy:       in.Proxy,
+		RetryAfter:  in.RetryAfter,
+		origin:      *in,
 	}
-	e.Code = b.Code
-	e.Message = b.Text
-	e.Session = b.Session
-	e.ModifyIndex = orZero(b.ModifyIndex)
-	e.Limit = int64(orZero(b.Limit))
-	e.OldestIndex = orZero(b.OldestIndex)
-	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
-	if b.Op != nil {
-		e.Op = int(*b.Op)
+	e.Wait, _ = time.ParseDuration(in.Body.Wait) // 0 if it is missing
+	if in.Body.Op != nil {
+		e.Op = int(*in.Body.Op)
 	}
 	return e
 }
@@ -288,13 +194,4 @@ func orZero(n *uint64) uint64 {
 		return 0
 	}
 	return *n
-}
-
-// retryAfter reads the header's seconds; the date form is not used by Konsul.
-func retryAfter(header http.Header) time.Duration {
-	seconds, err := strconv.ParseUint(header.Get("Retry-After"), 10, 16)
-	if err != nil {
-		return 0
-	}
-	return time.Duration(seconds) * time.Second
 }

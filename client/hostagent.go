@@ -25,18 +25,18 @@ func (a Admin) LeaveHostAgent(ctx context.Context) error {
 // controlHostAgent calls an endpoint of /v1/agent, whose errors are plain text. out may be nil.
 func (c *Client) controlHostAgent(ctx context.Context, action string, out any) error {
 	codeOf := map[int]string{http.StatusForbidden: "forbidden", http.StatusNotFound: "not_found", http.StatusInternalServerError: "internal"}
-	req := &request{method: http.MethodPut, path: "/v1/agent/" + action}
-	req.accept = func(status int) bool { return codeOf[status] != "" }
+	req := &request{Method: http.MethodPut, Path: "/v1/agent/" + action}
+	req.Accept = func(status int) bool { return codeOf[status] != "" }
 	resp, err := c.do(ctx, req)
 	if err != nil {
 		return err
 	}
-	if code := codeOf[resp.status]; code != "" {
-		text := strings.TrimSpace(fmt.Sprintf("%.1000s", resp.body))
-		return &Error{Status: resp.status, Code: code, Message: text, Op: -1, Address: resp.address}
+	if code := codeOf[resp.Status]; code != "" {
+		text := strings.TrimSpace(fmt.Sprintf("%.1000s", resp.Body))
+		return &Error{Status: resp.Status, Code: code, Message: text, Op: -1, Address: resp.Address}
 	}
 	if out == nil {
 		return nil
 	}
-	return resp.decode(req, out)
+	return req.decode(resp, out)
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // DefaultServiceTTL is the TTL of a service that KeepAlive registers without one.
@@ -112,7 +114,7 @@ func (r *Registration) every() time.Duration {
 // run sends heartbeats at a third of the TTL, and sooner after a failure.
 func (r *Registration) run(sent time.Time) {
 	wait := time.Until(sent.Add(r.every()))
-	for failures := 0; sleep(r.ctx, wait); {
+	for failures := 0; apicall.Sleep(r.ctx, wait); {
 		sent = time.Now()
 		every := r.every()
 		again, err := r.beat(every)
@@ -125,7 +127,7 @@ func (r *Registration) run(sent time.Time) {
 			wait = time.Until(sent.Add(every))
 		case r.ctx.Err() == nil:
 			r.options.OnTrouble(err)
-			wait = min(backoff(failures), every)
+			wait = min(apicall.Backoff(failures), every)
 			failures++
 		}
 	}

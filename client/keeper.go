@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // keeper renews a session and knows until when it is certainly valid: for its TTL from when the
@@ -48,7 +50,7 @@ func (k *keeper) run(sent time.Time) {
 	defer close(k.done)
 	defer k.timer.Stop()
 	wait := time.Until(sent.Add(k.ttl / 3))
-	for failures := 0; sleep(k.ctx, wait); {
+	for failures := 0; apicall.Sleep(k.ctx, wait); {
 		sent = time.Now()
 		// Leave time for another node if one hangs.
 		ctx, cancel := context.WithTimeout(k.ctx, k.ttl/3)
@@ -63,7 +65,7 @@ func (k *keeper) run(sent time.Time) {
 			k.lose(err)
 		case k.ctx.Err() == nil:
 			k.trouble(err)
-			wait = min(backoff(failures), k.ttl/10)
+			wait = min(apicall.Backoff(failures), k.ttl/10)
 			failures++
 		}
 	}
@@ -113,7 +115,7 @@ func retryUnknown(ctx context.Context, do func() error) error {
 		if unknown != nil && errors.Is(err, ErrNotApplied) {
 			return unknown
 		}
-		if !errors.Is(err, ErrOutcomeUnknown) || !sleep(ctx, backoff(failures)) {
+		if !errors.Is(err, ErrOutcomeUnknown) || !apicall.Sleep(ctx, apicall.Backoff(failures)) {
 			return err
 		}
 		unknown = err

@@ -54,7 +54,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, options ...Wr
 	if err := checkKey(key); err != nil {
 		return 0, err
 	}
-	req := &request{method: http.MethodPost, path: "/add"}
+	req := &request{Method: http.MethodPost, Path: "/add"}
 	req.set("key", key)
 	req.set("delta", strconv.FormatInt(delta, 10))
 	result, err := fetch[OpResult](ctx, c, req.applyWrite(options))
@@ -103,7 +103,7 @@ func (c *Client) put(ctx context.Context, key string, value []byte, options []Wr
 		return PutResult{}, err
 	}
 	req := (&request{
-		method: http.MethodPut, path: keyPath(key), body: value, contentType: "application/octet-stream",
+		Method: http.MethodPut, Path: keyPath(key), Body: value, ContentType: "application/octet-stream",
 	}).applyWrite(options)
 	return fetch[PutResult](ctx, c, req)
 }
@@ -113,7 +113,7 @@ func (c *Client) Delete(ctx context.Context, key string, options ...WriteOption)
 	if err := checkKey(key); err != nil {
 		return false, err
 	}
-	req := (&request{method: http.MethodDelete, path: keyPath(key)}).applyWrite(options)
+	req := (&request{Method: http.MethodDelete, Path: keyPath(key)}).applyWrite(options)
 	var result struct {
 		Deleted bool `json:"deleted"`
 	}
@@ -127,14 +127,14 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string, options ...Wri
 	if prefix == "" {
 		return 0, badRequest("an empty prefix matches every key: use DeleteAll")
 	}
-	req := &request{method: http.MethodDelete, path: "/kv"}
+	req := &request{Method: http.MethodDelete, Path: "/kv"}
 	req.set("prefix", prefix)
 	return c.deleteMany(ctx, req.applyWrite(options))
 }
 
 // DeleteAll removes all keys atomically and returns their number.
 func (c *Client) DeleteAll(ctx context.Context, options ...WriteOption) (int, error) {
-	req := &request{method: http.MethodDelete, path: "/kv"}
+	req := &request{Method: http.MethodDelete, Path: "/kv"}
 	req.set("all", "true")
 	return c.deleteMany(ctx, req.applyWrite(options))
 }

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"net/http"
 	"strconv"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // ListOptions select the keys of a list.
@@ -103,7 +105,7 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 		return Page{}, badRequest("a separator is for lists of keys, without values")
 	}
 	var page Page
-	req := &request{method: http.MethodGet, path: "/kv"}
+	req := &request{Method: http.MethodGet, Path: "/kv"}
 	for name, value := range map[string]string{"prefix": o.Prefix, "after": o.After, "separator": o.Separator} {
 		if value != "" {
 			req.set(name, value)
@@ -116,8 +118,8 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 		req.set("values", "true")
 	}
 	req.applyRead(options)
-	asked := req.meta
-	req.meta = &page.Meta
+	asked := (*Meta)(req.Meta)
+	req.Meta = (*apicall.Meta)(&page.Meta)
 	var resp struct {
 		Keys         []string `json:"keys"`
 		KeysEncoding string   `json:"keys_encoding"`

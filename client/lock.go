@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // DefaultLockTTL is the TTL of a lock's session if LockOptions has none.
@@ -222,7 +224,7 @@ func (l *Lock) monitor(index uint64) {
 			index = max(index, meta.Index, entry.ModifyIndex)
 		case ctx.Err() == nil:
 			l.keeper.trouble(err)
-			sleep(ctx, backoff(failures))
+			apicall.Sleep(ctx, apicall.Backoff(failures))
 			failures++
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	cryptorand "crypto/rand"
 	"errors"
 	"time"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // abandonTimeout bounds the clean-up after a failed attempt to get a lock.
@@ -66,14 +68,14 @@ func (w *lockWait) acquire(ctx context.Context) (PutResult, error) {
 // key is taken, so that the caller gets the reason. The session keeps its place between requests.
 func (w *lockWait) inQueue(r *request) {
 	if w.refused != nil {
-		r.extra = monitorWait
+		r.Extra = monitorWait
 	}
-	r.set("wait", r.extra.String())
+	r.set("wait", r.Extra.String())
 	if w.options.Value == nil {
 		r.set("keep_value", "true")
 	}
-	r.keyable = false
-	r.harmless = true // the holder can acquire again
+	r.Keyable = false
+	r.Harmless = true // the holder can acquire again
 }
 
 // newSession also replaces a session that has ended while waiting.
@@ -109,7 +111,7 @@ func (w *lockWait) waitToRetry(ctx context.Context, err error) bool {
 		return false
 	}
 	w.failures++
-	return sleep(ctx, backoff(w.failures-1))
+	return apicall.Sleep(ctx, apicall.Backoff(w.failures-1))
 }
 
 // failure returns the error for the caller of Lock: the reason why the lock is not free, if there

@@ -2,13 +2,10 @@ package client_test
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -20,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -67,19 +66,19 @@ func (z *zone) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	return bubble.Network{}.DialContext(ctx, network, z.nodes[ip].Listener.Addr().String())
 }
 
+func (z *zone) httpClient() *http.Client {
+	proxy := func(r *http.Request) (proxy *url.URL, _ error) { // NO_PROXY has only the name
+		if r.URL.Hostname() != "konsul.test" {
+			proxy = &url.URL{Scheme: "http", Host: "proxy.test"}
+		}
+		return proxy, nil
+	}
+	return &http.Client{Transport: &http.Transport{DialContext: z.dial, Proxy: proxy}}
+}
+
 func (z *zone) client() *client.Client {
 	z.t.Helper()
-	c, err := client.New(client.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup,
-		WrapTransport: func(t *http.Transport) http.RoundTripper {
-			t.DialContext = z.dial
-			t.Proxy = func(r *http.Request) (proxy *url.URL, _ error) { // NO_PROXY has only the name
-				if r.URL.Hostname() != "konsul.test" {
-					proxy = &url.URL{Scheme: "http", Host: "proxy.test"}
-				}
-				return proxy, nil
-			}
-			return t
-		}})
+	c, err := client.New(client.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()})
 	require.NoError(z.t, err)
 	z.t.Cleanup(c.CloseIdleConnections)
 	return c
@@ -115,17 +114,6 @@ func TestCallsFailOverWithinAName(t *testing.T) {
 			_, err := collect(ctx, c, client.WatchOptions{Key: "k"}, 1)
 			return err
 		},
-		"a DNS query": func(ctx context.Context, c *client.Client) error {
-			_, err := c.ExchangeDNS(ctx, []byte("query"), 0)
-			return err
-		},
-		"a forwarded read": func(ctx context.Context, c *client.Client) error {
-			resp, err := c.Forward(ctx, client.Forwarded{Method: "GET", URL: &url.URL{Path: "/{", RawPath: "/{"}, Header: http.Header{}, Read: true})
-			if err != nil {
-				return err
-			}
-			return resp.Body.Close()
-		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			good := says(200, `{}`)
@@ -133,6 +121,34 @@ func TestCallsFailOverWithinAName(t *testing.T) {
 				good = stream("4", put(6, "k", "2"))
 			}
 			c := newZone(t, threeIPs, firstFails(hangs, good)).client()
+			for _, limit := range []time.Duration{5 * time.Second, 0} {
+				begin := time.Now()
+				require.NoError(t, call(t.Context(), c))
+				assert.LessOrEqual(t, time.Since(begin), limit)
+			}
+		})
+	}
+}
+
+func TestCallsOfAHostAgentFailOverWithinAName(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *hostapi.Client) error{
+		"a DNS query": func(ctx context.Context, c *hostapi.Client) error {
+			_, err := c.ExchangeDNS(ctx, []byte("query"), 0)
+			return err
+		},
+		"a forwarded read": func(ctx context.Context, c *hostapi.Client) error {
+			resp, err := c.Forward(ctx, apicall.Forwarded{Method: "GET", URL: &url.URL{Path: "/{", RawPath: "/{"}, Header: http.Header{}, Read: true})
+			if err != nil {
+				return err
+			}
+			return resp.Body.Close()
+		},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			z := newZone(t, threeIPs, firstFails(hangs, says(200, `{}`)))
+			c, err := hostapi.New(apicall.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()})
+			require.NoError(t, err)
+			defer c.CloseIdleConnections()
 			for _, limit := range []time.Duration{5 * time.Second, 0} {
 				begin := time.Now()
 				require.NoError(t, call(t.Context(), c))
@@ -260,26 +276,4 @@ func TestTheNodesOfAName(t *testing.T) {
 	}
 	_, err := client.New(client.Config{LookupHost: new(zone).lookup, HTTPClient: new(http.Client)})
 	require.ErrorContains(t, err, "needs an *http.Transport")
-}
-
-func TestTheCertificateMustHaveTheName(t *testing.T) {
-	// Its certificate has example.com and 127.0.0.1.
-	node := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer node.Close()
-	trust := &tls.Config{RootCAs: x509.NewCertPool()}
-	trust.RootCAs.AddCert(node.Certificate())
-	z := new(zone)
-	z.records.Store("127.0.0.1")
-	ready := func(name string) error {
-		c := newClient(t, client.Config{Addresses: []string{strings.Replace(node.URL, "127.0.0.1", name, 1)}, TLS: trust, LookupHost: z.lookup,
-			WrapTransport: func(t *http.Transport) http.RoundTripper {
-				t.Proxy = nil
-				return t
-			}})
-		return c.Cluster().Nodes(t.Context())[0].Admin().Ready(t.Context())
-	}
-	require.NoError(t, ready("example.com"))
-	require.ErrorAs(t, ready("other.test"), new(x509.HostnameError))
-	trust.ServerName = "example.com"
-	require.NoError(t, ready("other.test"))
 }

@@ -1,11 +1,11 @@
 package client
 
 import (
-	"math"
-	"net/http"
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Meta has the information in the headers of a response.
@@ -19,21 +19,6 @@ type Meta struct {
 	// EncryptedAtRest reports, for Backups.Download, whether the node encrypts its files. The
 	// backup in the response is never encrypted.
 	EncryptedAtRest bool
-}
-
-func metaOf(h http.Header) Meta {
-	number := func(name string) uint64 {
-		n, _ := strconv.ParseUint(h.Get(name), 10, 64)
-		return n
-	}
-	return Meta{
-		Index:  number("X-Konsul-Index"),
-		Node:   h.Get("X-Konsul-Node"),
-		Leader: h.Get("X-Konsul-Leader"),
-		// A node without any contact with a leader returns the largest number.
-		Staleness:       time.Duration(min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)) * time.Millisecond,
-		EncryptedAtRest: h.Get("X-Konsul-Encrypted-At-Rest") == "true",
-	}
 }
 
 // ReadOption changes how something is read; see Stale, MaxStale, At, Wait, Healthy,
@@ -63,7 +48,7 @@ func (o option) read(r *request)  { o(r) }
 func (o option) write(r *request) { o(r) }
 
 // WithMeta stores the information of the response's headers in m, on success and for ErrNotFound.
-func WithMeta(m *Meta) Option { return option(func(r *request) { r.meta = m }) }
+func WithMeta(m *Meta) Option { return option(func(r *request) { r.Meta = (*apicall.Meta)(m) }) }
 
 // Stale reads the node's own state, without a request to the leader.
 func Stale() ReadOption {
@@ -91,10 +76,10 @@ func Wait(index uint64, wait time.Duration) ReadOption {
 		r.setUint("index", index)
 		if wait > 0 {
 			r.set("wait", wait.String())
-			r.extra = wait
+			r.Extra = wait
 			return
 		}
-		r.extra = 5 * time.Minute
+		r.Extra = 5 * time.Minute
 	})
 }
 
@@ -118,21 +103,21 @@ func TTL(d time.Duration) WriteOption {
 // IdempotencyKey identifies the write: another write with the same key within 10 minutes has no
 // effect and returns the first result. Use a new key for each write.
 func IdempotencyKey(key string) WriteOption {
-	return writeOption(func(r *request) { r.idempotencyKey = key })
+	return writeOption(func(r *request) { r.IdempotencyKey = key })
 }
 
 func (r *request) set(name, value string) {
-	if r.query == nil {
-		r.query = url.Values{}
+	if r.Query == nil {
+		r.Query = url.Values{}
 	}
-	r.query.Set(name, value)
+	r.Query.Set(name, value)
 }
 
 func (r *request) add(name, value string) {
-	if r.query == nil {
-		r.query = url.Values{}
+	if r.Query == nil {
+		r.Query = url.Values{}
 	}
-	r.query.Add(name, value)
+	r.Query.Add(name, value)
 }
 
 func (r *request) setUint(name string, value uint64) {
@@ -140,7 +125,7 @@ func (r *request) setUint(name string, value uint64) {
 }
 
 func (r *request) applyRead(options []ReadOption) *request {
-	r.read = true
+	r.Read = true
 	for _, o := range options {
 		o.read(r)
 	}
@@ -149,7 +134,7 @@ func (r *request) applyRead(options []ReadOption) *request {
 
 // applyWrite applies the options of a write to data.
 func (r *request) applyWrite(options []WriteOption) *request {
-	r.keyable = true
+	r.Keyable = true
 	for _, o := range options {
 		o.write(r)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -159,8 +160,11 @@ func TestUnknownStaysUnknown(t *testing.T) {
 func TestAForwardedUnknownStaysUnknown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		d := newDouble(t, script(hangUp, failure(429, "overloaded")))
-		c := newClient(t, client.Config{Addresses: []string{d.URL}, RetryTimeout: time.Second})
-		write := client.Forwarded{Method: http.MethodPut, URL: &url.URL{Path: "/kv/k"}, Header: http.Header{"Idempotency-Key": {"once"}}}
+		c, err := apicall.New(apicall.Config{Addresses: []string{d.URL}, HTTPClient: d.Client(), RetryTimeout: time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		write := apicall.Forwarded{Method: http.MethodPut, URL: &url.URL{Path: "/kv/k"}, Header: http.Header{"Idempotency-Key": {"once"}}}
 		resp, err := c.Forward(testkit.Context(t), write)
 		if err == nil {
 			resp.Body.Close()

@@ -51,7 +51,7 @@ func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 		}
 		o.From = page.Meta.Index
 	}
-	req := &request{method: http.MethodPost, path: "/rollback", read: o.DryRun, harmless: true, extra: time.Hour}
+	req := &request{Method: http.MethodPost, Path: "/rollback", Read: o.DryRun, Harmless: true, Extra: time.Hour}
 	req.set("prefix", o.Prefix)
 	req.set("all", strconv.FormatBool(o.All))
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
@@ -60,7 +60,7 @@ func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	var resp wire.RolledBack
 	if err := b.client.call(ctx, req, &resp); err != nil {
 		if failed, ok := errors.AsType[*Error](err); ok {
-			failed.partly = !o.DryRun
+			failed.origin.Partly = !o.DryRun
 		}
 		return RollbackResult{From: o.From}, err
 	}

@@ -90,7 +90,7 @@ func (c *Client) register(ctx context.Context, s Service, options ...WriteOption
 	if err != nil {
 		return RegisterResult{}, err
 	}
-	req := &request{method: http.MethodPut, path: path, document: s.wire()}
+	req := &request{Method: http.MethodPut, Path: path, Document: s.wire()}
 	return fetch[RegisterResult](ctx, c, req.applyWrite(options))
 }
 
@@ -102,7 +102,7 @@ func (c *Client) Heartbeat(ctx context.Context, name, id string) error {
 	if err != nil {
 		return err
 	}
-	req := &request{method: http.MethodPut, path: path + "/heartbeat", harmless: true}
+	req := &request{Method: http.MethodPut, Path: path + "/heartbeat", Harmless: true}
 	req.setID(id)
 	return c.call(ctx, req, nil)
 }
@@ -122,7 +122,7 @@ func (c *Client) deregister(ctx context.Context, name, id string, options ...Wri
 	if err != nil {
 		return err
 	}
-	req := &request{method: http.MethodDelete, path: path}
+	req := &request{Method: http.MethodDelete, Path: path}
 	req.setID(id)
 	return c.call(ctx, req.applyWrite(options), nil)
 }

@@ -53,7 +53,7 @@ func (c *Client) CreateSession(ctx context.Context, s SessionSpec, options ...Wr
 	if s.LockDelay != 0 {
 		doc.LockDelay = new(wire.Duration(max(s.LockDelay, 0)))
 	}
-	req := &request{method: http.MethodPost, path: "/sessions", document: doc}
+	req := &request{Method: http.MethodPost, Path: "/sessions", Document: doc}
 	return fetch[Session](ctx, c, req.applyWrite(options))
 }
 
@@ -63,7 +63,7 @@ func (c *Client) RenewSession(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return c.call(ctx, &request{method: http.MethodPut, path: path + "/renew", harmless: true}, nil)
+	return c.call(ctx, &request{Method: http.MethodPut, Path: path + "/renew", Harmless: true}, nil)
 }
 
 // DestroySession ends a session: its keys are released or deleted, and the lock delay
@@ -73,7 +73,7 @@ func (c *Client) DestroySession(ctx context.Context, id string, options ...Write
 	if err != nil {
 		return err
 	}
-	return c.call(ctx, (&request{method: http.MethodDelete, path: path}).applyWrite(options), nil)
+	return c.call(ctx, (&request{Method: http.MethodDelete, Path: path}).applyWrite(options), nil)
 }
 
 // Session reads one session; ErrSessionNotFound.

@@ -189,7 +189,7 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 
 // CommitJSON runs a transaction given as a JSON document of the HTTP API.
 func (c *Client) CommitJSON(ctx context.Context, doc []byte, options ...WriteOption) (TxnResult, error) {
-	req := &request{method: "POST", path: "/txn", body: doc, contentType: "application/json"}
+	req := &request{Method: "POST", Path: "/txn", Body: doc, ContentType: "application/json"}
 	return fetch[TxnResult](ctx, c, req.applyWrite(options))
 }
 

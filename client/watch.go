@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // streamIdleTimeout is how long a stream may have no data. The server sends a comment every 2 s.
@@ -101,7 +103,7 @@ func (w *watcher) run(ctx context.Context) error {
 		if errors.Is(err, ErrCompacted) {
 			// Each node has its own history, so the next address may still have the changes.
 			w.compacted++
-			if w.compacted < len(w.client.endpoints.all()) {
+			if w.compacted < w.client.caller.NumNodes() {
 				continue
 			}
 		}
@@ -116,7 +118,7 @@ func (w *watcher) run(ctx context.Context) error {
 		if w.options.OnDisconnect != nil {
 			w.options.OnDisconnect(err)
 		}
-		if !sleep(ctx, backoff(w.failures)) {
+		if !apicall.Sleep(ctx, apicall.Backoff(w.failures)) {
 			return ctx.Err()
 		}
 		w.failures++
@@ -130,7 +132,7 @@ func resumable(err error) bool {
 	if !errors.As(err, &e) {
 		return false
 	}
-	noResponse := (e.Status == 0 && e.Code == codeUnreachable) || e.Code == codeConnectionLost
+	noResponse := (e.Status == 0 && e.Code == apicall.CodeUnreachable) || e.Code == apicall.CodeConnectionLost
 	return noResponse || e.Status >= 500 || errors.Is(e, ErrNotApplied)
 }
 
@@ -147,66 +149,22 @@ func (s *streamLost) Unwrap() error { return s.cause }
 func (w *watcher) connection(ctx context.Context, resumed bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var resp *http.Response
-	var node *endpoint
-	err := w.client.retry(ctx, w.request(resumed), func(address *endpoint) *Error {
-		opened, failed := w.open(ctx, address, resumed)
-		resp = opened
-		node = address
-		return failed
-	})
+	resp, leave, err := w.client.openStream(ctx, w.request(resumed))
 	if err == nil {
 		defer resp.Body.Close()
 		err = w.consume(ctx, cancel, resp)
 	}
 	unavailable := errors.Is(err, errQuiet) || errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNotReady)
 	// Each node has its own history, so another node may still have the compacted events.
-	if node != nil && (unavailable || errors.Is(err, ErrCompacted)) {
-		w.client.leave(node)
+	if unavailable || errors.Is(err, ErrCompacted) {
+		leave()
 	}
 	return err
 }
 
-func (w *watcher) open(ctx context.Context, address *endpoint, resumed bool) (*http.Response, *Error) {
-	req := w.request(resumed)
-	// Only the headers are bounded in time, so the attempt's context must outlive them.
-	var timer *time.Timer
-	open, cancel := context.WithCancelCause(ctx)
-	if w.client.timeout > 0 {
-		timer = time.AfterFunc(w.client.timeout, func() { cancel(context.DeadlineExceeded) })
-	}
-	stopProbing := w.client.probeWhileWaiting(address, cancel)
-	resp, failed := w.client.send(open, address, req)
-	stopProbing()
-	timedOut := false
-	if timer != nil {
-		timedOut = !timer.Stop()
-	}
-	if timedOut && failed == nil {
-		// The headers have arrived, but the timer cancels the body.
-		resp.Body.Close()
-		failed = transportError(address, req, true, context.DeadlineExceeded)
-	}
-	if failed != nil {
-		cancel(nil)
-		return nil, failed
-	}
-	if resp.StatusCode != http.StatusOK {
-		defer cancel(nil)
-		defer resp.Body.Close()
-		_, failed = w.client.readResponse(resp, address, req)
-		if failed == nil {
-			failed = &Error{Status: resp.StatusCode, Code: "http_" + strconv.Itoa(resp.StatusCode), Op: -1, Message: "the response is not an event stream"}
-		}
-		return nil, failed
-	}
-	context.AfterFunc(ctx, func() { cancel(nil) })
-	return resp, nil
-}
-
 func (w *watcher) request(resumed bool) *request {
-	req := &request{method: http.MethodGet, path: "/watch", read: true,
-		header: http.Header{"Accept": {"text/event-stream"}}}
+	req := &request{Method: http.MethodGet, Path: "/watch", Read: true,
+		Header: http.Header{"Accept": {"text/event-stream"}}}
 	switch {
 	case w.options.Key != "":
 		req.set("key", w.options.Key)
@@ -222,7 +180,7 @@ func (w *watcher) request(resumed bool) *request {
 	}
 	switch {
 	case resumed && w.known:
-		req.header.Set("Last-Event-ID", strconv.FormatUint(w.complete, 10))
+		req.Header.Set("Last-Event-ID", strconv.FormatUint(w.complete, 10))
 	case w.known:
 		req.setUint("from", w.complete)
 	}
@@ -231,7 +189,7 @@ func (w *watcher) request(resumed bool) *request {
 
 // consume reads one stream. It returns *streamLost if the stream can be resumed.
 func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response) error {
-	if start := metaOf(resp.Header).Index; !w.known && start > 0 {
+	if start := apicall.MetaOf(resp.Header).Index; !w.known && start > 0 {
 		w.complete, w.known = start, true
 	}
 	quiet := time.AfterFunc(streamIdleTimeout, func() { cancel(errQuiet) })
@@ -311,7 +269,7 @@ func (w *watcher) deliver(event Event) {
 
 // errorFrame returns the error with which the server has ended a stream.
 func (w *watcher) errorFrame(fr *frame) error {
-	e := decodeError(0, nil, fr.data)
+	e := errorOf(apicall.DecodeError(0, nil, fr.data))
 	if e.Code == "http_0" {
 		return &streamLost{errors.New("the server ended the watch: " + string(fr.data))}
 	}

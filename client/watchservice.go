@@ -6,6 +6,8 @@ import (
 	"iter"
 	"reflect"
 	"slices"
+
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // WatchService yields the live instances of a service, first the current ones and then the new ones
@@ -45,7 +47,7 @@ func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOp
 				yield(none, ctx.Err())
 				return
 			case err != nil && index > 0 && resumable(err):
-				sleep(ctx, backoff(failures))
+				apicall.Sleep(ctx, apicall.Backoff(failures))
 				failures++
 				continue
 			case err != nil:

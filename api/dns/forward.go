@@ -53,7 +53,7 @@ func NewResolver(cfg Config, discovery catalog.Discovery) func(ctx context.Conte
 	}
 }
 
-// Exchange sends a query to a server and returns its answer, as client.Client.ExchangeDNS does.
+// Exchange sends a query to a server and returns its answer, as hostapi.Client.ExchangeDNS does.
 type Exchange func(ctx context.Context, query []byte, udpSize int) ([]byte, error)
 
 // StartForwarder is Start for a host agent: exchange answers the queries, and an error is SERVFAIL.

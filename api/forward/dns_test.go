@@ -19,13 +19,15 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cluster/clustertest"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
 // resolve asks for the addresses of a name over HTTP.
-func resolve(t *testing.T, c *client.Client, name string) *wire.Msg {
+func resolve(t *testing.T, c *hostapi.Client, name string) *wire.Msg {
 	t.Helper()
 	query, err := new(wire.Msg).SetQuestion(name, wire.TypeA).Pack()
 	require.NoError(t, err)
@@ -73,7 +75,7 @@ func TestDNSPermissions(t *testing.T) {
 		assert.Equal(t, want, [3]int{len(resolve(t, c, "web.service.consul.").Answer), len(resolve(t, c, "db.service.consul.").Answer), resp.Rcode})
 	}
 	_, err = newClient(t, "unknown", s).ExchangeDNS(t.Context(), outside, 0)
-	assert.ErrorIs(t, err, client.ErrUnauthenticated)
+	assert.ErrorIs(t, err, apicall.ErrUnauthenticated)
 }
 
 func TestDNSWithAHangingServerAndWithoutALeader(t *testing.T) {
@@ -82,7 +84,9 @@ func TestDNSWithAHangingServerAndWithoutALeader(t *testing.T) {
 		cfg := service.Config{ACL: true}
 		first := startServer(t, cfg, service.NodeOf(nodes[1].Store), nodes[1].Manager)
 		second := startServer(t, cfg, service.NodeOf(nodes[0].Store), nodes[0].Manager)
-		token, err := newClient(t, "", second).ACL().Bootstrap(t.Context())
+		operator, err := client.New(client.Config{Addresses: []string{second.URL}, HTTPClient: second.Client()})
+		require.NoError(t, err)
+		token, err := operator.ACL().Bootstrap(t.Context())
 		require.NoError(t, err)
 		first.hangs.Store(true)
 		nodes[1].Stop()

@@ -17,7 +17,8 @@ import (
 	"github.com/neogan74/konsul/api/internal/admission"
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/hostapi"
 )
 
 const (
@@ -34,7 +35,7 @@ var errLoop = &apierror.Error{Code: "not_ready", RetryAfter: 1, Text: "an addres
 // Config configures the route.
 type Config struct {
 	// Client has the servers and the TLS settings. Its token is not used.
-	Client *client.Client
+	Client *hostapi.Client
 	// DefaultToken returns the secret for a request without one; nil or "" = none.
 	DefaultToken func() string
 	// HostID is the UUID of the agent's node, for the header X-Konsul-Host.
@@ -92,14 +93,14 @@ func (cfg Config) serve(r *api.Request) error {
 }
 
 // outgoing returns the request for the server, without its body.
-func (cfg Config) outgoing(r *api.Request) (client.Forwarded, error) {
+func (cfg Config) outgoing(r *api.Request) (apicall.Forwarded, error) {
 	in := r.HTTP()
 	target, err := url.ParseRequestURI(in.RequestURI) // the router may have changed in.URL
 	if err != nil || !strings.HasPrefix(target.Path, "/") {
-		return client.Forwarded{}, apierror.BadRequest("the target of the request is not a path")
+		return apicall.Forwarded{}, apierror.BadRequest("the target of the request is not a path")
 	}
 	if cfg.HostID != "" && in.Header.Get("X-Konsul-Host") == cfg.HostID {
-		return client.Forwarded{}, errLoop
+		return apicall.Forwarded{}, errLoop
 	}
 	h := in.Header.Clone()
 	query := target.Query()
@@ -119,7 +120,7 @@ func (cfg Config) outgoing(r *api.Request) (client.Forwarded, error) {
 		matches, _ := path.Match(pattern, target.Path)
 		return matches && in.Method == method
 	}
-	return client.Forwarded{
+	return apicall.Forwarded{
 		Method: in.Method, URL: target, Header: h,
 		Read: in.Method == http.MethodGet || in.Method == http.MethodHead ||
 			is(http.MethodPost, "/batch/get") || is(http.MethodPost, "/dns-query"),
@@ -143,7 +144,7 @@ func dropHopByHop(h http.Header) {
 
 // attachBody gives f the body of r. net/http may read a body after the response has arrived, but r
 // is pooled: after stop, nothing uses r.
-func attachBody(ctx context.Context, r *api.Request, f *client.Forwarded) (stop func(), err error) {
+func attachBody(ctx context.Context, r *api.Request, f *apicall.Forwarded) (stop func(), err error) {
 	complete, err := r.ReadStart(maxBuffered)
 	f.Body = r.Body
 	r.Body = nil // the next request must not reuse the buffer
@@ -179,7 +180,7 @@ func failure(ctx context.Context, r *api.Request, err error) error {
 	switch {
 	case r.Context().Err() != nil:
 		return apierror.ErrClientGone
-	case client.IsUnknownOutcome(err):
+	case errors.Is(err, apicall.ErrOutcomeUnknown):
 		return apierror.New("outcome_unknown", "the write may or may not have been applied: %v", err)
 	case apierror.Ended(ctx) != nil:
 		return apierror.Ended(ctx)

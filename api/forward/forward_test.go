@@ -23,8 +23,9 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/admin"
 	"github.com/neogan74/konsul/api/ui"
-	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cluster/clustertest"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -73,13 +74,13 @@ func startServers(t *testing.T, cfg service.Config) (l *apitest.Local, first, se
 	return l, startServer(t, cfg, l, nil), startServer(t, cfg, l, nil)
 }
 
-func newClient(t *testing.T, token string, servers ...*server) *client.Client {
+func newClient(t *testing.T, token string, servers ...*server) *hostapi.Client {
 	t.Helper()
-	cfg := client.Config{Token: token, HTTPClient: servers[0].Client()}
+	cfg := apicall.Config{Token: token, HTTPClient: servers[0].Client()}
 	for _, s := range servers {
 		cfg.Addresses = append(cfg.Addresses, s.URL)
 	}
-	c, err := client.New(cfg)
+	c, err := hostapi.New(cfg)
 	require.NoError(t, err)
 	t.Cleanup(c.CloseIdleConnections)
 	return c

@@ -13,7 +13,7 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -34,7 +34,7 @@ func (h hostHandlers) routes() []api.Route {
 }
 
 func (h hostHandlers) renew(r *api.Request) error {
-	var in wire.HostRenewal
+	var in hostapi.HostRenewal
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (h hostHandlers) renew(r *api.Request) error {
 }
 
 func (h hostHandlers) leave(r *api.Request) error {
-	var in wire.HostLeave
+	var in hostapi.HostLeave
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readBody(r, jsonbody.Small, &in)); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (h hostHandlers) leave(r *api.Request) error {
 var hostChangeLimits = jsonbody.Limits{Subject: "change", Bytes: 2 * catalog.MaxRegistrationBody, Elements: catalog.ListLimit("tags")}
 
 func (h hostHandlers) change(r *api.Request) error {
-	var in wire.HostChange
+	var in hostapi.HostChange
 	name, err := pathParam(r, "name")
 	if err := cmp.Or(err, readBody(r, hostChangeLimits, &in)); err != nil {
 		return err

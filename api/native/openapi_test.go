@@ -141,7 +141,7 @@ func TestOpenAPIHasTheWireFields(t *testing.T) {
 		schemas = slices.AppendSeq(append(schemas, schema), maps.Values(schema.Value.Properties))
 	}
 	var files []string
-	for _, pattern := range []string{"../../client/wire/*.go", "document/*.go"} {
+	for _, pattern := range []string{"../../client/wire/*.go", "../../internal/hostapi/bodies.go", "document/*.go"} {
 		more, err := filepath.Glob(pattern)
 		require.NoError(t, err)
 		require.NotEmpty(t, more, pattern)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/internal/clientenv"
 	"github.com/neogan74/konsul/internal/localapi"
 )
 
@@ -100,7 +101,7 @@ func askAny(ctx context.Context, c *client.Client, ask func(context.Context, *cl
 // healthAddr returns the address to ask, and the TLS settings if it is an HTTPS node on this
 // machine.
 func healthAddr(flag string) (addr string, own *tls.Config) {
-	addr = cmp.Or(flag, os.Getenv("KONSUL_HTTP_ADDR"))
+	addr = cmp.Or(flag, os.Getenv(clientenv.AddrVar))
 	if addr != "" {
 		return addr, nil
 	}

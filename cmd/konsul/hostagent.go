@@ -24,10 +24,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/api/consul"
-	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
 	"github.com/neogan74/konsul/cmd/konsul/internal/hostagent"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clientenv"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/secretfile"
 	"github.com/neogan74/konsul/server/config"
@@ -191,7 +193,7 @@ func (f *hostFlags) complete() (err error) {
 	if err != nil {
 		return err
 	}
-	if _, err := client.New(f.Servers); err != nil {
+	if _, err := hostapi.New(f.Servers); err != nil {
 		return fmt.Errorf("--servers: %w", err)
 	}
 	// The agents of a fleet have the same list, and each begins with its first server.
@@ -249,7 +251,7 @@ func (f *hostFlags) readToken(flag, path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	secret, err := cli.ReadSecret(flag, path)
+	secret, err := clientenv.ReadSecret(clientenv.Flag(flag, path))
 	if err != nil {
 		return "", secretfile.Explain(err)
 	}
@@ -285,8 +287,8 @@ func resolverAt(addr string) *net.Resolver {
 // addressTowards returns the address from which this machine reaches a server. It sends nothing to
 // the servers. A loopback address is the last choice: /etc/hosts often has one for the name of the
 // machine, which may be that of a server.
-func addressTowards(ctx context.Context, servers client.Config, resolver *net.Resolver) (string, error) {
-	c, err := client.New(servers)
+func addressTowards(ctx context.Context, servers apicall.Config, resolver *net.Resolver) (string, error) {
+	c, err := hostapi.New(servers)
 	if err != nil {
 		return "", err
 	}
@@ -295,7 +297,7 @@ func addressTowards(ctx context.Context, servers client.Config, resolver *net.Re
 	var failure error
 	for _, address := range slices.Sorted(slices.Values(c.Addresses())) {
 		u, _ := url.Parse(address) // the client has parsed it
-		conn, err := dialer.DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), client.DefaultPort))
+		conn, err := dialer.DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), apicall.DefaultPort))
 		if err != nil {
 			failure = err
 			continue

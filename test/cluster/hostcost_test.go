@@ -18,8 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -134,13 +135,13 @@ type fleet struct{ idle, renewals, disturbed atomic.Int64 }
 // runHost sends the requests of a host agent with three instances until ctx ends.
 func (f *fleet) runHost(ctx context.Context, i int, servers []string) error {
 	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
-	c, err := client.New(client.Config{Addresses: servers, Timeout: 3 * time.Second, RetryTimeout: 3 * time.Second})
+	c, err := hostapi.New(apicall.Config{Addresses: servers, Timeout: 3 * time.Second, RetryTimeout: 3 * time.Second})
 	if err != nil {
 		return err
 	}
 	defer c.CloseIdleConnections()
 	name, registered, idle := fmt.Sprint("host", i), 0, false
-	renewal := wire.HostRenewal{ID: uuid.NewString(), Address: fmt.Sprintf("10.0.%d.%d", i/250, i%250+1), RemoveAfter: wire.Duration(72 * time.Hour)}
+	renewal := hostapi.HostRenewal{ID: uuid.NewString(), Address: fmt.Sprintf("10.0.%d.%d", i/250, i%250+1), RemoveAfter: wire.Duration(72 * time.Hour)}
 	for ctx.Err() == nil {
 		next := time.Now().Add(4*time.Second - rand.N(time.Second/2))
 		state, err := c.RenewHost(ctx, name, renewal)
@@ -159,7 +160,7 @@ func (f *fleet) runHost(ctx context.Context, i int, servers []string) error {
 		renewal.Version, renewal.Revive = state.Version, !state.Alive
 		for ; registered < 3; registered++ {
 			instance := fmt.Appendf(nil, `{"name":"s%d","id":"s%[1]d","port":80,"checks":[{"id":"service:s%[1]d","kind":"PASSIVE","status":"PASSING"}]}`, i%50*3+registered)
-			if err := c.ChangeHost(ctx, name, wire.HostChange{ID: renewal.ID, Instance: instance}); err != nil {
+			if err := c.ChangeHost(ctx, name, hostapi.HostChange{ID: renewal.ID, Instance: instance}); err != nil {
 				break
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -27,7 +27,7 @@ const (
 
 // agent sends the requests of a host agent. It takes a new id after each leave.
 type agent struct {
-	renewal wire.HostRenewal
+	renewal hostapi.HostRenewal
 	// mayRegister is set if a first renewal has an unknown outcome, and so may still arrive.
 	mayRegister bool
 }
@@ -69,7 +69,7 @@ func (a *agent) renewalRequest() request {
 
 func (a *agent) instanceRequest(c *client) request {
 	instance := fmt.Appendf(nil, `{"name":"hosted","id":"hosted%d","address":%q}`, c.rand.IntN(4), c.unique())
-	return post(hostPath+"/changes", wire.HostChange{ID: a.renewal.ID, Instance: instance})
+	return post(hostPath+"/changes", hostapi.HostChange{ID: a.renewal.ID, Instance: instance})
 }
 
 func (a *agent) renew(c *client) {
@@ -77,7 +77,7 @@ func (a *agent) renew(c *client) {
 	response := c.run.send(c.anyNode(), a.renewalRequest())
 	switch {
 	case response.status == http.StatusOK:
-		var state wire.HostState
+		var state hostapi.HostState
 		_ = json.Unmarshal(response.body, &state) // without a version the agent registers again
 		a.renewal.Version = state.Version
 	case response.status == http.StatusConflict:
@@ -97,7 +97,7 @@ func (a *agent) leave(c *client) {
 			}
 		})
 	}
-	response := c.run.send(c.anyNode(), post(hostPath+"/leave", wire.HostLeave{ID: a.renewal.ID, Address: a.renewal.Address}))
+	response := c.run.send(c.anyNode(), post(hostPath+"/leave", hostapi.HostLeave{ID: a.renewal.ID, Address: a.renewal.Address}))
 	if response.status != http.StatusOK {
 		return
 	}

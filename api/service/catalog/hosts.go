@@ -10,9 +10,9 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -43,13 +43,13 @@ func onHost(name string) permission.Permission {
 // name unless that is a server or another host with a valid lease. It needs write access to the
 // host. A renewal with a version registers nothing, so a delayed one cannot undo LeaveHost. Error:
 // host_conflict.
-func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string, in wire.HostRenewal) (wire.HostState, error) {
+func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (hostapi.HostState, error) {
 	if err := request.Require(c, onHost(name)); err != nil {
-		return wire.HostState{}, err
+		return hostapi.HostState{}, err
 	}
 	c.IdempotencyKey = "" // further entries would get the result of the first one
 	if renewed, err := r.renewUnchanged(ctx, c, name, in); renewed || err != nil {
-		return wire.HostState{Alive: true, Version: in.Version}, err
+		return hostapi.HostState{Alive: true, Version: in.Version}, err
 	}
 	claimed := false
 	claim := func(e *registry.Edit) (err error) {
@@ -58,18 +58,18 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 	}
 	for !claimed {
 		if err := r.editHost(ctx, c, name, claim, request.ApplyAsOwner); err != nil {
-			return wire.HostState{}, err
+			return hostapi.HostState{}, err
 		}
 	}
 	state, err := r.linearizable(ctx, c)
 	if err != nil {
-		return wire.HostState{}, err
+		return hostapi.HostState{}, err
 	}
 	n, err := hostNodeAt(state, name, in.ID, in.Address)
 	if err != nil {
-		return wire.HostState{}, err
+		return hostapi.HostState{}, err
 	}
-	out := wire.HostState{Version: state.Version(registry.Scope{NodeID: n.Id}).Index}
+	out := hostapi.HostState{Version: state.Version(registry.Scope{NodeID: n.Id}).Index}
 	if alive(state, n) || in.Revive {
 		out.Alive, err = renewLease(ctx, c, state, n)
 	}
@@ -79,7 +79,7 @@ func (r *Registry) RenewHost(ctx context.Context, c *request.Caller, name string
 
 // renewUnchanged renews the lease if this node's own state has the version that the agent knows.
 // Most renewals end here.
-func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name string, in wire.HostRenewal) (bool, error) {
+func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name string, in hostapi.HostRenewal) (bool, error) {
 	if in.Version == 0 {
 		return false, nil
 	}
@@ -104,7 +104,7 @@ func (r *Registry) renewUnchanged(ctx context.Context, c *request.Caller, name s
 // LeaveHost takes a host out of discovery. The leader then ends its sessions and removes it from
 // the catalog. LeaveHost does nothing if the node is gone or has another id. It needs write access
 // to the host. Error: host_conflict, if the node has a valid lease at another address.
-func (r *Registry) LeaveHost(ctx context.Context, c *request.Caller, name string, in wire.HostLeave) error {
+func (r *Registry) LeaveHost(ctx context.Context, c *request.Caller, name string, in hostapi.HostLeave) error {
 	if err := request.Require(c, onHost(name)); err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func renewLease(ctx context.Context, c *request.Caller, state *registry.State, n
 // A node that passes to another agent or address first loses the instances that the caller may not
 // write. An agent that has their tokens registers them again. claimHost returns false if it has
 // only removed some, and must run again.
-func claimHost(e *registry.Edit, name string, in wire.HostRenewal) (claimed bool, err error) {
+func claimHost(e *registry.Edit, name string, in hostapi.HostRenewal) (claimed bool, err error) {
 	if id, err := uuid.Parse(in.ID); err != nil || id.String() != in.ID || in.Address == "" {
 		return false, apierror.BadRequest("a host needs an address, and a UUID in lower case as its id")
 	}
@@ -232,8 +232,8 @@ func claimHost(e *registry.Edit, name string, in wire.HostRenewal) (claimed bool
 
 // hostRecords lists a bounded number of records. An agent removes those that it does not have, and
 // then gets further ones.
-func hostRecords(state *registry.State, node string) *wire.HostRecords {
-	all := &wire.HostRecords{Instances: map[string]string{}, Checks: map[string]string{}}
+func hostRecords(state *registry.State, node string) *hostapi.HostRecords {
+	all := &hostapi.HostRecords{Instances: map[string]string{}, Checks: map[string]string{}}
 	for in := range state.InstancesOn(node) {
 		all.Instances[registry.ServiceID(in.Service)] = registry.InstanceFingerprint(in.Service)
 		if len(all.Instances) == MaxListedInstances {

@@ -7,6 +7,7 @@ import (
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -84,18 +85,18 @@ func parsePermission(in wire.AccessCheck) (permission.Permission, error) {
 
 // Access returns the rules that apply to the caller, so that a host agent can authorize it. Anyone
 // may call it. Errors: unauthenticated.
-func (t *Tokens) Access(ctx context.Context, c *request.Caller) (wire.Access, error) {
+func (t *Tokens) Access(ctx context.Context, c *request.Caller) (hostapi.Access, error) {
 	if !t.backend.Config().ACL {
 		all, _ := acl.BuiltIn(acl.Management)
-		return wire.Access{Rules: []wire.Rules{describeRules(all)}}, nil
+		return hostapi.Access{Rules: []wire.Rules{describeRules(all)}}, nil
 	}
 	if err := t.backend.Readable(); err != nil {
-		return wire.Access{}, err
+		return hostapi.Access{}, err
 	}
 	if err := request.RequireToken(ctx, c, permission.Open); err != nil {
-		return wire.Access{}, err
+		return hostapi.Access{}, err
 	}
-	out, policies := wire.Access{Enabled: true, Token: c.Identity().ID(), Rules: []wire.Rules{}}, []string{acl.Anonymous}
+	out, policies := hostapi.Access{Enabled: true, Token: c.Identity().ID(), Rules: []wire.Rules{}}, []string{acl.Anonymous}
 	if c.Identity().Token != nil {
 		policies = c.Identity().Token.Policies
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/clientenv"
 )
 
 // ACLCommand returns `konsul acl`. resetACL lets a stopped node allow one more bootstrap; nil =
@@ -19,7 +20,7 @@ func ACLCommand(resetACL func(dataDir string) error) *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("acl", "Manage tokens and policies",
 		"Manage tokens and policies, for clusters with acl.enabled. A policy is a named set of rules. A token has\n"+
-			"policies, and a secret that clients send, from a file that --token-file or "+envTokenFile+" names.",
+			"policies, and a secret that clients send, from a file that --token-file or "+clientenv.TokenFileVar+" names.",
 		aclBootstrap(f, resetACL), aclSelf(f), aclCheck(f), tokenCommand(f), policyCommand(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")

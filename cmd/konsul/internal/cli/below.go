@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/clientenv"
 )
 
 // Helpers for subcommands that another package adds to a command of this package.
@@ -36,7 +37,7 @@ func Connect(cmd *cobra.Command) (*client.Client, time.Duration, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	if len(c.config().Addresses) == 0 {
+	if addresses, err := clientenv.Addresses(c.addr); err == nil && len(addresses) == 0 {
 		return nil, 0, usage(cmd, "--http-addr is required")
 	}
 	made, err := c.client(cmd)

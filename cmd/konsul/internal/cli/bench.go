@@ -138,11 +138,11 @@ func (f *benchFlags) target(cmd *cobra.Command) (*loadgen.HTTPTarget, error) {
 	if f.consistency != "linearizable" && f.consistency != "stale" {
 		return nil, usage(cmd, "--consistency %q: it must be linearizable or stale", f.consistency)
 	}
-	secure, err := f.secure.Config()
+	cfg, err := f.config()
 	if err != nil {
 		return nil, err
 	}
-	target := &loadgen.HTTPTarget{Addresses: c.Addresses(), Token: f.config().Token, TLS: secure,
+	target := &loadgen.HTTPTarget{Addresses: c.Addresses(), Token: cfg.Token, TLS: cfg.TLS,
 		Prefix: "bench/", Stale: f.consistency == "stale"}
 	if cmd.Flags().Changed("timeout") {
 		target.Timeout = f.timeout

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -13,13 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/client"
-)
-
-// The environment variables of the connection flags.
-const (
-	envAddr      = "KONSUL_HTTP_ADDR"
-	envToken     = "KONSUL_TOKEN"
-	envTokenFile = "KONSUL_TOKEN_FILE"
+	"github.com/neogan74/konsul/internal/clientenv"
 )
 
 // retryTimeout is how long a command retries a request that was not applied. An election takes
@@ -73,27 +66,28 @@ func (c *connection) register(cmd *cobra.Command, timeout time.Duration) {
 
 func (c *connection) registerOn(flags *pflag.FlagSet, timeout time.Duration) {
 	flags.StringVar(&c.addr, "http-addr", "",
-		"API address (a host alone means port "+client.DefaultPort+"), or several separated by commas for fail-over ["+envAddr+"] (default "+client.DefaultAddress+")")
-	flags.StringVar(&c.tokenFile, "token-file", "", "file with the secret of a token, for nodes that need one ["+envTokenFile+"] (default: the secret in "+envToken+")")
+		"API address (a host alone means port "+client.DefaultPort+"), or several separated by commas for fail-over ["+clientenv.AddrVar+"] (default "+client.DefaultAddress+")")
+	flags.StringVar(&c.tokenFile, "token-file", "", "file with the secret of a token, for nodes that need one ["+clientenv.TokenFileVar+"] (default: the secret in "+clientenv.TokenVar+")")
 	c.secure.Register(flags)
 	flags.DurationVar(&c.timeout, "timeout", timeout, "how long to wait for a response")
 }
 
 // config returns the client's configuration from flags, environment and defaults, in this order of
 // precedence.
-func (c *connection) config() client.Config {
-	addr := c.addr
-	if addr == "" {
-		addr = os.Getenv(envAddr)
+func (c *connection) config() (cfg client.Config, err error) {
+	cfg = client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout), LookupHost: lookupHost}
+	cfg.Addresses, err = clientenv.Addresses(c.addr)
+	if err != nil {
+		return cfg, err
 	}
-	cfg := client.Config{FailFast: true, RetryTimeout: min(retryTimeout, c.timeout), LookupHost: lookupHost}
-	for one := range strings.SplitSeq(addr, ",") {
-		one = strings.TrimSpace(one)
-		if one != "" {
-			cfg.Addresses = append(cfg.Addresses, one)
+	if !c.noToken {
+		cfg.Token, err = clientenv.Token(c.tokenFile)
+		if err != nil {
+			return cfg, err
 		}
 	}
-	return c.forNodes(cfg, len(cfg.Addresses))
+	cfg.TLS, err = c.secure.Config()
+	return c.forNodes(cfg, len(cfg.Addresses)), err
 }
 
 // forNodes returns cfg with the settings that depend on the number of nodes.
@@ -112,60 +106,26 @@ func (c *connection) client(cmd *cobra.Command) (*client.Client, error) {
 	if c.timeout <= 0 {
 		return nil, usage(cmd, "--timeout %v: it must be more than 0", c.timeout)
 	}
-	cfg := c.config()
+	cfg, err := c.config()
+	if err != nil {
+		return nil, usage(cmd, "%w", err)
+	}
 	cfg.OnRetry = retryReporter(cmd.ErrOrStderr())
-	made, err := c.open(cfg)
+	made, err := client.New(cfg)
 	if err != nil {
 		return nil, usage(cmd, "%w", err)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(lookupTimeout, c.timeout))
 	defer cancel()
 	if nodes := len(made.Cluster().Nodes(ctx)); nodes > len(made.Addresses()) {
-		return c.open(c.forNodes(cfg, nodes))
+		return client.New(c.forNodes(cfg, nodes))
 	}
 	return made, nil
 }
 
-// secret returns the secret of a token, which is never an argument: every user of the machine can
-// see arguments.
-func (c *connection) secret() (string, error) {
-	if c.noToken {
-		return "", nil
-	}
-	file, source := c.tokenFile, "--token-file"
-	if file == "" {
-		file, source = os.Getenv(envTokenFile), envTokenFile
-	}
-	if file == "" {
-		return os.Getenv(envToken), nil
-	}
-	return ReadSecret(source, file)
-}
-
-// ReadSecret reads the secret of a token from a file; source is the flag or variable that named the
-// file.
-func ReadSecret(source, file string) (string, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", source, err)
-	}
-	secret := strings.TrimSpace(string(text))
-	if secret == "" {
-		return "", fmt.Errorf("%s: %s is empty", source, file)
-	}
-	if strings.ContainsAny(secret, "\r\n") { // client.New would not name the file
-		return "", fmt.Errorf("%s: %s has more than one line", source, file)
-	}
-	return secret, nil
-}
-
-// open returns a client with the token and the TLS settings of c.
-func (c *connection) open(cfg client.Config) (_ *client.Client, err error) {
-	cfg.Token, err = c.secret()
-	if err != nil {
-		return nil, err
-	}
-	cfg.TLS, err = c.secure.Config()
+// quietClient returns a client for completions. It reports no retries and waits for no lookup.
+func (c *connection) quietClient() (*client.Client, error) {
+	cfg, err := c.config()
 	if err != nil {
 		return nil, err
 	}

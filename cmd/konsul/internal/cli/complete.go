@@ -19,7 +19,7 @@ func completeKeys(f *kvFlags) cobra.CompletionFunc {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveDefault // the value of a put may be a file
 		}
-		c, err := f.open(f.config())
+		c, err := f.quietClient()
 		if err != nil {
 			return nil, none
 		}
@@ -67,7 +67,7 @@ func completeSessions(f *kvFlags) cobra.CompletionFunc {
 func completeFirst(f *kvFlags, ask func(context.Context, *client.Client) ([]string, error)) cobra.CompletionFunc {
 	return func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		const none = cobra.ShellCompDirectiveNoFileComp
-		c, err := f.open(f.config())
+		c, err := f.quietClient()
 		if err != nil || len(args) > 0 {
 			return nil, none
 		}

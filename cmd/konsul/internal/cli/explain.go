@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/clientenv"
 )
 
 // explain turns an error into one line: what failed, why, and what to do next.
@@ -137,7 +138,7 @@ func advice(err error) string {
 	case errors.Is(err, client.ErrDiskFull):
 		return "nothing was changed; `konsul cluster status` names the nodes"
 	case errors.Is(err, client.ErrUnauthenticated):
-		return "name the file with the secret of a token with --token-file or in " + envTokenFile + "; `konsul acl token create` " +
+		return "name the file with the secret of a token with --token-file or in " + clientenv.TokenFileVar + "; `konsul acl token create` " +
 			"creates one, and `konsul acl bootstrap` the first"
 	case errors.Is(err, client.ErrForbidden):
 		return "`konsul acl self` shows what your token may do"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/neogan74/konsul/internal/clientenv"
 	"github.com/neogan74/konsul/internal/spelling"
 )
 
@@ -81,7 +82,7 @@ func flagHint(cmd *cobra.Command, name string) string {
 	case "endpoints", "endpoint":
 		return "the node's address is --http-addr"
 	case "token":
-		return "every user of this machine could see the secret: put it into a file, and name that with --token-file or in " + envTokenFile
+		return "every user of this machine could see the secret: put it into a file, and name that with --token-file or in " + clientenv.TokenFileVar
 	case "lease":
 		return "--ttl sets the lifetime of a key; --acquire locks a key for a session"
 	case "modify-index":

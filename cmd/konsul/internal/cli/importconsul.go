@@ -16,6 +16,7 @@ import (
 
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cmd/konsul/internal/consulcopy"
+	"github.com/neogan74/konsul/internal/clientenv"
 )
 
 // The environment variables for the secret of Consul's token, as Consul's own commands have them.
@@ -59,13 +60,12 @@ func (i *consulImport) args(cmd *cobra.Command, given []string) error {
 // source returns the Consul to copy from, with the settings that its own commands take from the
 // environment.
 func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
-	secure := Secure{
-		authority: os.Getenv("CONSUL_CACERT"), cert: os.Getenv("CONSUL_CLIENT_CERT"), key: os.Getenv("CONSUL_CLIENT_KEY"),
-		serverName: os.Getenv("CONSUL_TLS_SERVER_NAME"),
-	}
-	settings, err := secure.load()
+	settings, err := clientenv.LoadTLS(
+		clientenv.Var("CONSUL_CACERT"), clientenv.Var("CONSUL_CLIENT_CERT"), clientenv.Var("CONSUL_CLIENT_KEY"),
+		clientenv.Var("CONSUL_TLS_SERVER_NAME"),
+	)
 	if err != nil {
-		return nil, usage(cmd, "certificates of Consul (CONSUL_CACERT, CONSUL_CLIENT_CERT): %w", err)
+		return nil, usage(cmd, "certificates of Consul: %w", err)
 	}
 	wantsHTTPS, _ := strconv.ParseBool(os.Getenv("CONSUL_HTTP_SSL"))
 	address, err := consulcopy.ParseAddress(i.address, wantsHTTPS || settings != nil)
@@ -73,8 +73,8 @@ func (i *consulImport) source(cmd *cobra.Command) (*consulcopy.Source, error) {
 		return nil, usage(cmd, "--from-consul: %w", err)
 	}
 	token := os.Getenv(envConsulToken)
-	if file := os.Getenv(envConsulTokenFile); file != "" {
-		token, err = ReadSecret(envConsulTokenFile, file)
+	if os.Getenv(envConsulTokenFile) != "" {
+		token, err = clientenv.ReadSecret(clientenv.Var(envConsulTokenFile))
 		if err != nil {
 			return nil, usage(cmd, "%w", err)
 		}
@@ -100,7 +100,7 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 		line := newProgressLine(cmd.ErrOrStderr())
 		o.Delete = i.delete
 		o.WithACL = i.withACL
-		catalog, err := f.catalog(c)
+		catalog, err := f.catalog()
 		if err != nil {
 			return err
 		}
@@ -119,12 +119,12 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 }
 
 // catalog returns the target for services.
-func (c *connection) catalog(to *client.Client) (*consulcopy.Source, error) {
-	secret, err := c.secret()
+func (c *connection) catalog() (*consulcopy.Source, error) {
+	cfg, err := c.config()
 	if err != nil {
 		return nil, err
 	}
-	return consulcopy.CatalogOf(to, secret)
+	return consulcopy.CatalogOf(cfg)
 }
 
 // copy copies with the file of --state, if there is one.

@@ -1,32 +1,30 @@
 package cli
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/clientenv"
 )
 
 // Secure has the flags of a command for https.
-type Secure struct{ authority, cert, key, serverName string }
+type Secure clientenv.TLSFlags
 
 // secureFlags are the flags of Secure, with their environment variables.
 var secureFlags = []struct {
 	name, env, doc string
 	field          func(*Secure) *string
 }{
-	{"cacert", "KONSUL_CACERT", "file with the certificate authorities that sign the nodes' certificates (default: the " +
-		"system's)", func(s *Secure) *string { return &s.authority }},
-	{"client-cert", "KONSUL_CLIENT_CERT", "file with a client certificate, for nodes that ask for one", func(s *Secure) *string { return &s.cert }},
-	{"client-key", "KONSUL_CLIENT_KEY", "file with the private key of that certificate", func(s *Secure) *string { return &s.key }},
-	{"tls-server-name", "KONSUL_TLS_SERVER_NAME", "name in the nodes' certificates, if it differs from the address", func(s *Secure) *string { return &s.serverName }},
+	{"cacert", clientenv.CACertVar, "file with the certificate authorities that sign the nodes' certificates (default: the " +
+		"system's)", func(s *Secure) *string { return &s.CACert }},
+	{"client-cert", clientenv.ClientCertVar, "file with a client certificate, for nodes that ask for one", func(s *Secure) *string { return &s.ClientCert }},
+	{"client-key", clientenv.ClientKeyVar, "file with the private key of that certificate", func(s *Secure) *string { return &s.ClientKey }},
+	{"tls-server-name", clientenv.ServerNameVar, "name in the nodes' certificates, if it differs from the address", func(s *Secure) *string { return &s.ServerName }},
 }
 
 // Register adds the flags.
@@ -38,46 +36,7 @@ func (s *Secure) Register(flags *pflag.FlagSet) {
 
 // Config returns the TLS settings from flags and environment; nil if there are none.
 func (s *Secure) Config() (*tls.Config, error) {
-	given := *s
-	for _, f := range secureFlags {
-		value := f.field(&given)
-		*value = cmp.Or(*value, os.Getenv(f.env))
-	}
-	return given.load()
-}
-
-// load returns the TLS settings; nil if there are none.
-func (s *Secure) load() (*tls.Config, error) {
-	given := *s
-	if given == (Secure{}) {
-		return nil, nil
-	}
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: given.serverName}
-	if given.authority != "" {
-		text, err := os.ReadFile(given.authority)
-		if err != nil {
-			return nil, fmt.Errorf("--cacert: %w", err)
-		}
-		cfg.RootCAs = x509.NewCertPool()
-		if !cfg.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("--cacert: %s has no certificate in PEM", given.authority)
-		}
-	}
-	if (given.cert == "") != (given.key == "") {
-		return nil, errors.New("--client-cert and --client-key must be used together")
-	}
-	if given.cert != "" {
-		if _, err := tls.LoadX509KeyPair(given.cert, given.key); err != nil {
-			return nil, fmt.Errorf("--client-cert: %w", err)
-		}
-		// Read it for each connection, because a command may run for longer than the certificate is
-		// valid.
-		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			pair, err := tls.LoadX509KeyPair(given.cert, given.key)
-			return &pair, err
-		}
-	}
-	return cfg, nil
+	return clientenv.TLS(clientenv.TLSFlags(*s))
 }
 
 // SecureAdvice says what to do about an error of a TLS connection; "" for any other error.

@@ -33,9 +33,10 @@ func withCatalog(t *testing.T, test func(t *testing.T, m *move, konsul *apitest.
 	bubble.Test(t, func(t *testing.T) {
 		v1 := func(svc *service.Service) api.Surface { return consul.Surface(svc, consul.Config{Datacenter: "dc1"}) }
 		s := apitest.Start(t, apitest.Config{Surfaces: []apitest.Surface{v1}}, apitest.NewLocal(t), nil)
-		to, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()})
+		cfg := client.Config{Addresses: []string{s.HTTP.URL}, HTTPClient: s.HTTP.Client()}
+		to, err := client.New(cfg)
 		require.NoError(t, err)
-		catalog, err := consulcopy.CatalogOf(to, "")
+		catalog, err := consulcopy.CatalogOf(cfg)
 		require.NoError(t, err)
 		m := &move{t: t, from: newConsul(t), to: to}
 		m.o.Catalog = catalog
@@ -117,10 +118,9 @@ func TestServicesGoToTheNextServer(t *testing.T) {
 	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
 		down := newConsul(t)
 		down.Close()
-		to, err := client.New(client.Config{Addresses: []string{down.URL, konsul.URL}, HTTPClient: konsul.HTTP.Client()})
+		catalog, err := consulcopy.CatalogOf(client.Config{Addresses: []string{down.URL, konsul.URL}, HTTPClient: konsul.HTTP.Client()})
 		require.NoError(t, err)
-		m.o.Catalog, err = consulcopy.CatalogOf(to, "")
-		require.NoError(t, err)
+		m.o.Catalog = catalog
 		m.registers(counts{Copied: 2}, counts{Copied: 3})
 	})
 }

@@ -5,29 +5,37 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
-// CatalogOf returns Options.Catalog for the cluster of a client with a token. It uses the /v1 API,
-// which accepts all fields of Consul's services, and changes its server when the client does.
-func CatalogOf(to *client.Client, token string) (*Source, error) {
+// CatalogOf returns Options.Catalog for the cluster of a client's configuration. It uses the /v1
+// API, which accepts all fields of Consul's services, and fails over like the client.
+func CatalogOf(cfg client.Config) (*Source, error) {
+	to, err := apicall.New(apicall.Config{
+		Addresses: cfg.Addresses, LookupHost: cfg.LookupHost, TLS: cfg.TLS, HTTPClient: cfg.HTTPClient,
+		RetryTimeout: cfg.RetryTimeout, FailFast: cfg.FailFast,
+	})
+	if err != nil {
+		return nil, err
+	}
 	address, err := ParseAddress(to.Addresses()[0], false)
 	return &Source{
-		Address: address, Token: token, HTTP: &http.Client{Transport: throughClient{to}},
+		Address: address, Token: cfg.Token, HTTP: &http.Client{Transport: anyServer{to}},
 		Name: "Konsul", Advice: "`konsul acl self` shows what your token may do",
 	}, err
 }
 
-// throughClient sends requests that may be repeated to any server of a client.
-type throughClient struct{ to *client.Client }
+// anyServer sends requests that may be repeated to any server of a cluster.
+type anyServer struct{ to *apicall.Caller }
 
 // RoundTrip implements http.RoundTripper.
-func (t throughClient) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t anyServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer r.Body.Close()
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, err
 	}
-	return t.to.Forward(r.Context(), client.Forwarded{
+	return t.to.Forward(r.Context(), apicall.Forwarded{
 		Method: r.Method, URL: r.URL, Header: r.Header, Body: body, Read: r.Method == http.MethodGet, Harmless: true,
 	})
 }

@@ -14,10 +14,10 @@ import (
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
@@ -113,7 +113,7 @@ func (a *Agent) Identify(ctx context.Context, secret string, maxAge time.Duratio
 
 // outlasts reports whether an identity is still used after its lookup has failed.
 func (id identity) outlasts(err error, maxAge time.Duration) bool {
-	if errors.Is(err, client.ErrOverloaded) {
+	if errors.Is(err, apicall.ErrOverloaded) {
 		// A token that has lost a permission can cause this by exceeding the rate of its lookups.
 		// So the error must not keep its old rules for longer than usual.
 		return id.Token == nil || (maxAge > 0 && time.Since(id.at) < catalog.IdentityAge)
@@ -126,7 +126,7 @@ func (id identity) outlasts(err error, maxAge time.Duration) bool {
 func (a *Agent) lookUp(ctx context.Context, owner fair.Owner, secret string, key [sha256.Size]byte) (*acl.Identity, error) {
 	for begin := time.Now(); ; {
 		who, err := a.lookUpOnce(ctx, owner, secret, key)
-		if !errors.Is(err, client.ErrOverloaded) || time.Since(begin) >= serverTimeout {
+		if !errors.Is(err, apicall.ErrOverloaded) || time.Since(begin) >= serverTimeout {
 			return who, err
 		}
 		interrupted := sleep.For(ctx, retryEvery)
@@ -165,7 +165,7 @@ func (a *Agent) lookUpOnce(ctx context.Context, owner fair.Owner, secret string,
 
 // unreachable reports whether no server has responded, or none that works.
 func unreachable(err error) bool {
-	failed, ok := errors.AsType[*client.Error](err)
+	failed, ok := errors.AsType[*apicall.Error](err)
 	return ok && (failed.Status == 0 || failed.Status == http.StatusServiceUnavailable || failed.Status == http.StatusGatewayTimeout)
 }
 
@@ -203,7 +203,7 @@ func (a *Agent) askServers(ctx context.Context, secret string, key [sha256.Size]
 // identityOf returns the permissions on a host. They count only for the routes that the agent
 // serves itself, which know no other node. So a token that may run the host gets "checks: write",
 // whatever its rules for other nodes are. A rule for the host also counts for its agent.
-func identityOf(access wire.Access, host string) (*acl.Identity, error) {
+func identityOf(access hostapi.Access, host string) (*acl.Identity, error) {
 	var rules []acl.Rules
 	text, err := json.Marshal(access.Rules)
 	if err := cmp.Or(err, json.Unmarshal(text, &rules)); err != nil {

@@ -27,12 +27,13 @@ import (
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/outbound"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -51,7 +52,7 @@ type Config struct {
 	RemoveAfter time.Duration
 	DataDir     string
 	// Servers has the addresses of the servers and the TLS settings. The agent sets the timeouts.
-	Servers client.Config
+	Servers apicall.Config
 	// HTTP and HTTPS are the listeners for programs. The agent closes them. API has their limits.
 	HTTP, HTTPS []net.Listener
 	API         api.Config
@@ -101,7 +102,7 @@ const (
 // Agent runs from Start to Close.
 type Agent struct {
 	store      *store
-	servers    *client.Client
+	servers    *hostapi.Client
 	tokens     atomic.Pointer[Tokens]
 	identities identities
 	syncer     *syncer
@@ -149,12 +150,12 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 		return outbound.Transport(t)
 	}
 	cfg.Servers.MaxResponseSize = maxResponse
-	a.servers, err = client.New(cfg.Servers)
+	a.servers, err = hostapi.New(cfg.Servers)
 	if err != nil {
 		return nil, err
 	}
 	// The syncer keeps its own connection, because forwarded requests can use up the local ports.
-	forSyncer, err := client.New(cfg.Servers)
+	forSyncer, err := hostapi.New(cfg.Servers)
 	if err != nil {
 		return nil, err
 	}
@@ -168,7 +169,7 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	a.syncer = &syncer{
 		store: a.store, servers: a.servers.WithConnectionsOf(forSyncer), tokens: &a.tokens, address: address, log: a.log,
 		local: map[ref]local{}, refused: map[ref]refusal{}, ended: make(chan struct{}),
-		renewal: wire.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
+		renewal: hostapi.HostRenewal{ID: node.Uuid, Address: cfg.Address, Meta: cfg.Meta, RemoveAfter: wire.Duration(cfg.RemoveAfter)},
 	}
 	a.runner, err = checks.StartOnHost(results{a.store}, a.log, cfg.Metrics)
 	if err != nil {

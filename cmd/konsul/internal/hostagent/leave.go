@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service/apierror"
-	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/hostapi"
 )
 
 // leaveTimeout leaves time to try a second server after one that hangs.
@@ -65,6 +65,6 @@ func (s *syncer) leave(ctx context.Context) error {
 	defer s.servers.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	host := wire.HostLeave{ID: s.renewal.ID, Address: s.renewal.Address}
+	host := hostapi.HostLeave{ID: s.renewal.ID, Address: s.renewal.Address}
 	return s.servers.WithToken(s.tokens.Load().Agent).LeaveHost(ctx, s.store.node.Name, host)
 }

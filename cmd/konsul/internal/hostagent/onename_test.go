@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
 
@@ -36,7 +36,7 @@ func TestServersBehindOneName(t *testing.T) {
 			used.Store(addr)
 			return lossyConn{conn, func() bool { return hanging.Load() == addr }}, err
 		}
-		h.cfg.Servers = client.Config{
+		h.cfg.Servers = apicall.Config{
 			Addresses:  []string{"konsul.localhost"}, // the servers allow this Host
 			HTTPClient: &http.Client{Transport: &http.Transport{DialContext: dial}},
 			LookupHost: func(context.Context, string) ([]string, error) {
@@ -59,7 +59,7 @@ func TestServersBehindOneName(t *testing.T) {
 func TestServersThatRefuseTheirName(t *testing.T) {
 	run(t, options{}, func(t *testing.T, f *fleet) {
 		h := f.newHost("a")
-		h.cfg.Servers = client.Config{
+		h.cfg.Servers = apicall.Config{
 			Addresses:  []string{"konsul.example.com"},
 			HTTPClient: &http.Client{Transport: h.network},
 			LookupHost: func(context.Context, string) ([]string, error) { return []string{"10.0.0.0"}, nil },

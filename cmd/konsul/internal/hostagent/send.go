@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/clock/sleep"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -40,7 +40,7 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 			err = s.send(ctx, of, change) // the id may have belonged to another service
 		}
 	}
-	failed, _ := errors.AsType[*client.Error](err)
+	failed, _ := errors.AsType[*apicall.Error](err)
 	switch {
 	case err == nil && m == nil:
 		delete(s.catalog, of)
@@ -49,7 +49,7 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 		sent := s.local[of]
 		sent.resetsTags = false
 		s.local[of] = sent
-	case errors.Is(err, client.ErrHostConflict): // the catalog has lost the host
+	case errors.Is(err, apicall.ErrHostConflict): // the catalog has lost the host
 		s.renewAt = time.Time{}
 		return err
 	case failed != nil && (!unreachable(err) || rejected(err)):
@@ -73,9 +73,9 @@ func (s *syncer) update(ctx context.Context, of ref) error {
 
 // rejected reports whether the servers work, but do not accept a record.
 func rejected(err error) bool {
-	failed, _ := errors.AsType[*client.Error](err)
-	permanent := failed != nil && failed.Status/100 == 4 && !errors.Is(err, client.ErrNotApplied)
-	return permanent || errors.Is(err, client.ErrDiskFull)
+	failed, _ := errors.AsType[*apicall.Error](err)
+	permanent := failed != nil && failed.Status/100 == 4 && !errors.Is(err, apicall.ErrNotApplied)
+	return permanent || errors.Is(err, apicall.ErrDiskFull)
 }
 
 // critical reports whether m is an instance with a critical check.
@@ -85,12 +85,12 @@ func critical(m proto.Message) bool {
 }
 
 func denied(err error) bool {
-	return errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrUnauthenticated)
+	return errors.Is(err, apicall.ErrForbidden) || errors.Is(err, apicall.ErrUnauthenticated)
 }
 
 // send sends a change. An instance is first sent with the token that has registered it. The agent's
 // token can still report its statuses after that one has expired or has exceeded its rate.
-func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error {
+func (s *syncer) send(ctx context.Context, of ref, change hostapi.HostChange) error {
 	tokens := s.tokens.Load()
 	first, second := tokens.Agent, tokens.Agent
 	if change.Instance != nil {
@@ -100,7 +100,7 @@ func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error
 		}
 	}
 	err := s.sendWith(ctx, first, change)
-	if first != second && (denied(err) || errors.Is(err, client.ErrOverloaded)) {
+	if first != second && (denied(err) || errors.Is(err, apicall.ErrOverloaded)) {
 		again := s.sendWith(ctx, second, change)
 		if !denied(again) {
 			return again
@@ -112,11 +112,11 @@ func (s *syncer) send(ctx context.Context, of ref, change wire.HostChange) error
 // sendWith sends a change with one token. If the agent's own token is refused as overloaded, it
 // repeats the change for up to retryEvery: all owners share that token's rate, so the next change
 // would fail, too. With any other token it returns at once, so that other owners do not wait.
-func (s *syncer) sendWith(ctx context.Context, secret string, change wire.HostChange) error {
+func (s *syncer) sendWith(ctx context.Context, secret string, change hostapi.HostChange) error {
 	shared := secret == s.tokens.Load().Agent
 	for begin := time.Now(); ; {
 		err := s.servers.WithToken(secret).ChangeHost(ctx, s.store.node.Name, change)
-		if !shared || !errors.Is(err, client.ErrOverloaded) || time.Since(begin) > retryEvery {
+		if !shared || !errors.Is(err, apicall.ErrOverloaded) || time.Since(begin) > retryEvery {
 			return err
 		}
 		_ = sleep.For(ctx, overloadPause) // if ctx ends, the next attempt fails
@@ -124,8 +124,8 @@ func (s *syncer) sendWith(ctx context.Context, secret string, change wire.HostCh
 }
 
 // describe returns the change that writes a record to the catalog, or removes it if m is nil.
-func (s *syncer) describe(of ref, m proto.Message) wire.HostChange {
-	change := wire.HostChange{ID: s.store.node.Uuid}
+func (s *syncer) describe(of ref, m proto.Message) hostapi.HostChange {
+	change := hostapi.HostChange{ID: s.store.node.Uuid}
 	switch m := m.(type) {
 	case *record.Service:
 		change.Instance, _ = protojson.Marshal(withPassiveChecks(m)) // the store has only valid records

@@ -16,11 +16,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/service/catalog"
-	"github.com/neogan74/konsul/client"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cmd/konsul/internal/cli"
+	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 	"github.com/neogan74/konsul/internal/fair"
+	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 )
@@ -48,13 +48,13 @@ const (
 // syncer keeps the lease of the host, and makes its records in the catalog equal to the store.
 type syncer struct {
 	store   *store
-	servers *client.Client
+	servers *hostapi.Client
 	tokens  *atomic.Pointer[Tokens]
 	log     hclog.Logger
 
 	// Only run uses these fields.
 	address  *addressWatch
-	renewal  wire.HostRenewal
+	renewal  hostapi.HostRenewal
 	renewAt  time.Time
 	alive    bool
 	catalog  map[ref]copied
@@ -166,17 +166,17 @@ func (s *syncer) report(index uint64, err error) {
 
 // advice returns the usual remedy for an error of the lease.
 func advice(err error) string {
-	failed, ok := errors.AsType[*client.Error](err)
+	failed, ok := errors.AsType[*apicall.Error](err)
 	switch {
 	case !ok:
 		return ""
-	case errors.Is(err, client.ErrHostConflict):
+	case errors.Is(err, apicall.ErrHostConflict):
 		return "see the section Names in docs/host-agent.md"
 	case denied(err):
 		return "give the agent a token with write access to its host (--token-file), or the name that its token is for (--node-name)"
 	case failed.Code == "host_not_allowed":
 		return "allow the name of --servers on each server; the agent's own --http-allowed-hosts does not help"
-	case client.IsUnreachable(err), errors.Is(err, client.ErrNotKonsul):
+	case errors.Is(err, apicall.ErrUnreachable), errors.Is(err, apicall.ErrNotKonsul):
 		return cmp.Or(cli.SecureAdvice(err, failed.Address), "check --servers, and that the servers listen on an address that this host reaches (http.host)")
 	}
 	return "see `konsul cluster status`"
@@ -352,11 +352,11 @@ func (s *syncer) renew(ctx context.Context, revive bool) error {
 	s.renewal.Revive = revive
 	s.renewAt = begin // after a failure the renewal stays due
 	state, err := s.servers.WithToken(s.tokens.Load().Agent).RenewHost(ctx, s.store.node.Name, s.renewal)
-	if errors.Is(err, client.ErrHostConflict) && s.renewal.Version != 0 {
+	if errors.Is(err, apicall.ErrHostConflict) && s.renewal.Version != 0 {
 		s.renewal.Version = 0 // the catalog has lost the host, so it must register again
 		return s.renew(ctx, false)
 	}
-	if !errors.Is(err, client.ErrHostConflict) {
+	if !errors.Is(err, apicall.ErrHostConflict) {
 		s.conflict = time.Time{}
 	} else if s.conflict.IsZero() {
 		s.conflict = begin

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 func TestADeadHostLeavesDiscoveryAndIsRemoved(t *testing.T) {
@@ -238,7 +238,7 @@ func TestANameInUseIsRefused(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		for h, reason := range refused {
 			err := h.failure()
-			assert.ErrorIs(t, err, client.ErrHostConflict)
+			assert.ErrorIs(t, err, apicall.ErrHostConflict)
 			assert.ErrorContains(t, err, reason)
 		}
 		assert.Equal(t, "a/web", f.passing("web"))

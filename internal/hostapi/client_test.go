@@ -1,4 +1,4 @@
-package client_test
+package hostapi_test
 
 import (
 	"io"
@@ -8,7 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/hostapi"
 )
 
 func TestWithConnectionsOf(t *testing.T) {
@@ -18,11 +19,11 @@ func TestWithConnectionsOf(t *testing.T) {
 		_, _ = io.WriteString(w, "{}")
 	}))
 	defer server.Close()
-	first, err := client.New(client.Config{Addresses: []string{server.URL}})
+	first, err := hostapi.New(apicall.Config{Addresses: []string{server.URL}})
 	require.NoError(t, err)
-	owner, err := client.New(client.Config{})
+	owner, err := hostapi.New(apicall.Config{})
 	require.NoError(t, err)
-	for _, c := range []*client.Client{first, first.WithConnectionsOf(owner)} {
+	for _, c := range []*hostapi.Client{first, first.WithConnectionsOf(owner)} {
 		_, err := c.Access(t.Context())
 		require.NoError(t, err)
 	}

@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"cmp"
@@ -98,7 +98,7 @@ func (l *lookup) wait(ctx context.Context) {
 }
 
 // setEndpoints gives c its own list, without names to look up, and begins at the first endpoint.
-func (c *Client) setEndpoints(list ...*endpoint) {
+func (c *Caller) setEndpoints(list ...*endpoint) {
 	s := &endpoints{seed: maphash.MakeSeed()}
 	for _, e := range list {
 		s.addresses = append(s.addresses, e.URL)
@@ -111,7 +111,7 @@ func (c *Client) setEndpoints(list ...*endpoint) {
 }
 
 // first returns the endpoint for the first attempt of a call.
-func (c *Client) first(ctx context.Context) *endpoint {
+func (c *Caller) first(ctx context.Context) *endpoint {
 	s := c.endpoints
 	l := s.refresh(lookupEvery)
 	if l == nil {
@@ -126,7 +126,7 @@ func (c *Client) first(ctx context.Context) *endpoint {
 }
 
 // listed returns e, or its replacement if a lookup has removed e.
-func (c *Client) listed(e *endpoint) *endpoint {
+func (c *Caller) listed(e *endpoint) *endpoint {
 	if slices.Contains(c.endpoints.all(), e) {
 		return e
 	}
@@ -134,14 +134,14 @@ func (c *Client) listed(e *endpoint) *endpoint {
 }
 
 // leave is moveOn for an endpoint that has failed, maybe because its node has been replaced.
-func (c *Client) leave(e *endpoint) *endpoint {
+func (c *Caller) leave(e *endpoint) *endpoint {
 	c.endpoints.refresh(lookupAfterFailure)
 	return c.moveOn(e)
 }
 
 // moveOn returns the endpoint after e, or the first one of its name if a lookup has removed e.
 // Later calls start there, unless another call has moved them already.
-func (c *Client) moveOn(e *endpoint) *endpoint {
+func (c *Caller) moveOn(e *endpoint) *endpoint {
 	list := c.endpoints.all()
 	i := slices.Index(list, e)
 	if i >= 0 {

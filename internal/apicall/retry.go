@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"context"
@@ -16,14 +16,14 @@ const (
 
 // retry calls try with one address after the other until it succeeds, fails with a permanent error,
 // or the context or RetryTimeout ends.
-func (c *Client) retry(ctx context.Context, req *request, try func(*endpoint) *Error) error {
-	if req.keyable && req.idempotencyKey == "" && c.autoIdempotency {
-		req.idempotencyKey = cryptorand.Text()
+func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *Error) error {
+	if req.Keyable && req.IdempotencyKey == "" && c.autoIdempotency {
+		req.IdempotencyKey = cryptorand.Text()
 	}
-	run := &attempts{client: c, req: req, at: c.first(ctx)}
+	run := &attempts{caller: c, req: req, at: c.first(ctx)}
 	for {
 		if err := ctx.Err(); err != nil {
-			return run.result(&Error{Code: codeUnreachable, Message: "nothing was sent", Op: -1, cause: err})
+			return run.result(&Error{Code: CodeUnreachable, Message: "nothing was sent", cause: err})
 		}
 		run.at = c.listed(run.at)
 		failed := try(run.at)
@@ -39,7 +39,7 @@ func (c *Client) retry(ctx context.Context, req *request, try func(*endpoint) *E
 		if wait > 0 && c.onRetry != nil {
 			c.onRetry(failed)
 		}
-		if !sleep(ctx, wait) {
+		if !Sleep(ctx, wait) {
 			failed.cause = errors.Join(failed.cause, ctx.Err())
 			return run.result(failed)
 		}
@@ -48,8 +48,8 @@ func (c *Client) retry(ctx context.Context, req *request, try func(*endpoint) *E
 
 // attempts is the state of one call.
 type attempts struct {
-	client *Client
-	req    *request
+	caller *Caller
+	req    *Request
 	// RetryTimeout counts from firstFailure, because the first attempt may be a long blocking read.
 	firstFailure time.Time
 	at           *endpoint
@@ -66,25 +66,25 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 	}
 	failOver := a.shouldFailOver(ctx, failed)
 	if failOver {
-		a.at = a.client.leave(a.at)
+		a.at = a.caller.leave(a.at)
 	}
-	if !a.mayRepeat(failed) || ctx.Err() != nil || a.client.retryTimeout == 0 {
+	if !a.mayRepeat(failed) || ctx.Err() != nil || a.caller.retryTimeout == 0 {
 		return 0, false
 	}
 	if failOver {
 		a.inRound++
-		if failed.Code == codeUnreachable || failed.removed() {
+		if failed.Code == CodeUnreachable || failed.removed() {
 			a.refused++
 		}
-		if a.inRound < len(a.client.endpoints.all()) {
+		if a.inRound < len(a.caller.endpoints.all()) {
 			return 0, a.withinBudget(ctx, 0)
 		}
 	}
-	if a.client.failFast && a.refused >= len(a.client.endpoints.all()) {
+	if a.caller.failFast && a.refused >= len(a.caller.endpoints.all()) {
 		return 0, false
 	}
 	a.inRound, a.refused = 0, 0
-	wait := max(backoff(a.rounds), failed.RetryAfter)
+	wait := max(Backoff(a.rounds), failed.RetryAfter)
 	a.rounds++
 	return wait, a.withinBudget(ctx, wait)
 }
@@ -92,17 +92,17 @@ func (a *attempts) next(ctx context.Context, failed *Error) (time.Duration, bool
 // mayRepeat reports whether a failed request may be repeated: it was certainly not applied, or
 // repeating it is harmless.
 func (a *attempts) mayRepeat(failed *Error) bool {
-	if a.req.spent.Load() {
+	if a.req.NoRetry || a.req.spent.Load() {
 		return false
 	}
-	if a.req.noBackoff && (errors.Is(failed, ErrOverloaded) || errors.Is(failed, ErrDiskFull)) {
+	if a.req.NoBackoff && (errors.Is(failed, ErrOverloaded) || errors.Is(failed, ErrDiskFull)) {
 		return false
 	}
 	if errors.Is(failed, ErrNotApplied) {
 		return true
 	}
-	if a.req.read {
-		return failed.Code == codeConnectionLost || failed.Status >= 500
+	if a.req.Read {
+		return failed.Code == CodeConnectionLost || failed.Status >= 500
 	}
 	return a.req.repeatable() && errors.Is(failed, ErrOutcomeUnknown)
 }
@@ -118,7 +118,7 @@ func (a *attempts) shouldFailOver(ctx context.Context, failed *Error) bool {
 	case failed.foreign, failed.Code == "host_not_allowed": // every later call would fail there, too
 		return true
 	}
-	return a.req.read && failed.Status >= 500
+	return a.req.Read && failed.Status >= 500
 }
 
 func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
@@ -126,15 +126,15 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && at.After(deadline) {
 		return false
 	}
-	return at.Sub(a.firstFailure) <= a.client.retryTimeout
+	return at.Sub(a.firstFailure) <= a.caller.retryTimeout
 }
 
 // result returns the error for the caller. If an earlier attempt may have been applied, the outcome
 // is unknown, unless the last attempt has a result of the write itself.
 func (a *attempts) result(failed *Error) error {
 	if a.unknown && !errors.Is(failed, ErrOutcomeUnknown) && !hasResult(failed.Status) {
-		return &Error{Code: codeOutcomeUnknown, Message: "an earlier attempt had no response",
-			Op: -1, Address: failed.Address, cause: failed.withoutKind(), write: true}
+		return &Error{Code: CodeOutcomeUnknown, Message: "an earlier attempt had no response",
+			Address: failed.Address, cause: failed.withoutKind(), write: true}
 	}
 	return failed
 }
@@ -159,8 +159,8 @@ type lastAttempt struct{ last *Error }
 func (l *lastAttempt) Error() string { return l.last.Error() }
 func (l *lastAttempt) Unwrap() error { return l.last.cause }
 
-// backoff grows from backoffMin to backoffMax, each with up to half of it in jitter.
-func backoff(round int) time.Duration {
+// Backoff grows from backoffMin to backoffMax, each with up to half of it in jitter.
+func Backoff(round int) time.Duration {
 	d := backoffMax
 	if round < 6 {
 		d = min(backoffMin<<round, backoffMax)
@@ -168,8 +168,8 @@ func backoff(round int) time.Duration {
 	return d/2 + rand.N(d/2+1)
 }
 
-// sleep waits, and reports whether the whole time has passed.
-func sleep(ctx context.Context, d time.Duration) bool {
+// Sleep waits, and reports whether the whole time has passed.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
 	}

@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ const (
 	maxFailureBody = 4 << 10
 )
 
-// Forwarded is the request of another program, for Client.Forward.
+// Forwarded is the request of another program, for Caller.Forward.
 type Forwarded struct {
 	Method string
 	// URL has the path and the query, which are sent unchanged.
@@ -44,10 +44,10 @@ type Forwarded struct {
 // For up to 3 s after the first failure, Forward tries other nodes if that is safe: the request is
 // a read, is harmless, has the header Idempotency-Key, or was certainly not applied. The error is
 // an *Error, and ErrOutcomeUnknown if a write may have been applied.
-func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, error) {
+func (c *Caller) Forward(ctx context.Context, f Forwarded) (*http.Response, error) {
 	brief := *c
 	brief.retryTimeout = min(c.retryTimeout, forwardRetries)
-	req := &request{read: f.Read, harmless: f.Harmless, idempotencyKey: f.Header.Get("Idempotency-Key")}
+	req := &Request{Read: f.Read, Harmless: f.Harmless, IdempotencyKey: f.Header.Get("Idempotency-Key")}
 	var resp *http.Response
 	var last, unknown *Error // of the last attempt, and of the last one that may have been applied
 	err := brief.retry(ctx, req, func(address *endpoint) (failed *Error) {
@@ -80,7 +80,7 @@ func (c *Client) Forward(ctx context.Context, f Forwarded) (*http.Response, erro
 }
 
 // forward makes one attempt. It returns a response and an error if another node may do better.
-func (c *Client) forward(ctx context.Context, address *endpoint, req *request, f *Forwarded) (*http.Response, *Error) {
+func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f *Forwarded) (*http.Response, *Error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopProbing := c.probeWhileWaiting(address, func(hangs error) {
 		c.leave(address)
@@ -107,13 +107,13 @@ func (c *Client) forward(ctx context.Context, address *endpoint, req *request, f
 	}
 	body.Reader = io.MultiReader(bytes.NewReader(text), body.body)
 	// The errors of /v1 have no code, and it has the status 500 for some invalid requests, too.
-	failed = &Error{Status: resp.StatusCode, Op: -1, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.read}
+	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read}
 	switch {
 	case failed.RetryAfter > 0:
 		failed.Code = "not_ready"
 	case failed.Status == http.StatusBadGateway, failed.Status == http.StatusGatewayTimeout,
 		bytes.HasPrefix(text, []byte("rpc error: outcome unknown")):
-		failed.Code = codeConnectionLost
+		failed.Code = CodeConnectionLost
 	default:
 		return resp, nil
 	}
@@ -121,7 +121,7 @@ func (c *Client) forward(ctx context.Context, address *endpoint, req *request, f
 }
 
 // build returns the request of one attempt.
-func (f *Forwarded) build(ctx context.Context, address *endpoint, req *request) *http.Request {
+func (f *Forwarded) build(ctx context.Context, address *endpoint, req *Request) *http.Request {
 	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: f.URL.Path, RawPath: f.URL.RawPath, RawQuery: f.URL.RawQuery}
 	if u.RawPath != "" && u.RawPath != u.EscapedPath() { // net/http would encode it anew
 		u.Opaque = "//" + address.Host + u.RawPath

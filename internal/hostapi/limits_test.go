@@ -1,4 +1,4 @@
-package client_test
+package hostapi_test
 
 import (
 	"io"
@@ -9,7 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/hostapi"
 )
 
 func TestResponsesCanBeBounded(t *testing.T) {
@@ -17,10 +18,10 @@ func TestResponsesCanBeBounded(t *testing.T) {
 		_, _ = io.WriteString(w, "{}"+strings.Repeat(" ", 69998))
 	}))
 	defer s.Close()
-	access := func(cfg client.Config) error {
+	access := func(cfg apicall.Config) error {
 		cfg.Addresses = []string{s.URL}
 		cfg.RetryTimeout = -1
-		c, err := client.New(cfg)
+		c, err := hostapi.New(cfg)
 		require.NoError(t, err)
 		defer c.CloseIdleConnections()
 		_, err = c.ExchangeDNS(t.Context(), []byte("query"), 0)
@@ -28,11 +29,11 @@ func TestResponsesCanBeBounded(t *testing.T) {
 		_, err = c.Access(t.Context())
 		return err
 	}
-	require.NoError(t, access(client.Config{MaxResponseSize: 70000}))
-	require.ErrorContains(t, access(client.Config{MaxResponseSize: 69999}), "more than 69999 bytes")
+	require.NoError(t, access(apicall.Config{MaxResponseSize: 70000}))
+	require.ErrorContains(t, access(apicall.Config{MaxResponseSize: 69999}), "more than 69999 bytes")
 	shortHeaders := func(tr *http.Transport) http.RoundTripper {
 		tr.MaxResponseHeaderBytes = 20
 		return tr
 	}
-	require.ErrorContains(t, access(client.Config{WrapTransport: shortHeaders}), "headers exceeded")
+	require.ErrorContains(t, access(apicall.Config{WrapTransport: shortHeaders}), "headers exceeded")
 }

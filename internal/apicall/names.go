@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"cmp"
@@ -11,13 +11,13 @@ import (
 )
 
 // setNames decides which addresses the client looks up, and gives each of them a transport.
-func (c *Client) setNames(cfg Config) error {
+func (c *Caller) setNames(cfg Config) error {
 	if cfg.HTTPClient != nil {
 		if cfg.LookupHost == nil {
 			return nil // its dialer may give names another meaning, as a tunnel does
 		}
 		if c.transport == nil || c.transport.DialTLSContext != nil {
-			return errors.New("Config.LookupHost needs an *http.Transport without DialTLSContext in Config.HTTPClient: use Config.WrapTransport instead of HTTPClient")
+			return errors.New("Config.LookupHost needs an *http.Transport without DialTLSContext in Config.HTTPClient: set only one of the two")
 		}
 	}
 	s := c.endpoints
@@ -44,7 +44,7 @@ func (c *Client) setNames(cfg Config) error {
 
 // transportFor returns the transport to the IP addresses of a name. The URL of a request has the IP
 // address, so that each node has its own connections. The certificate must still have the name.
-func (c *Client) transportFor(cfg Config, name string) http.RoundTripper {
+func (c *Caller) transportFor(cfg Config, name string) http.RoundTripper {
 	t := newTransport(cfg.TLS)
 	if cfg.HTTPClient != nil {
 		t = c.transport.Clone()
@@ -60,7 +60,7 @@ func (c *Client) transportFor(cfg Config, name string) http.RoundTripper {
 }
 
 // httpFor returns the HTTP client for the requests to e.
-func (c *Client) httpFor(e *endpoint) *http.Client {
+func (c *Caller) httpFor(e *endpoint) *http.Client {
 	if e.ip.IsValid() {
 		return c.byName[e.Host]
 	}

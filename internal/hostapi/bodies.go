@@ -1,8 +1,10 @@
-package wire
+package hostapi
 
-import "encoding/json"
+import (
+	"encoding/json"
 
-// The bodies in this file are those between a host agent and the servers.
+	"github.com/neogan74/konsul/client/wire"
+)
 
 // HostRenewal is the body of PUT /hosts/{name}, which registers a host and renews its lease.
 type HostRenewal struct {
@@ -11,7 +13,7 @@ type HostRenewal struct {
 	Address string            `json:"address"`
 	Meta    map[string]string `json:"meta,omitempty"`
 	// RemoveAfter is how long the host stays in the catalog without a lease; 0 = for ever.
-	RemoveAfter Duration `json:"remove_after,omitzero"`
+	RemoveAfter wire.Duration `json:"remove_after,omitzero"`
 	// Version is that of the last response; 0 if the other fields have changed since. Only a
 	// renewal with 0 registers a host.
 	Version uint64 `json:"version,omitzero"`
@@ -64,5 +66,5 @@ type Access struct {
 	// Token is the id of the request's token; "" = it has none, or the cluster needs none.
 	Token string `json:"token,omitzero"`
 	// Rules are those of all policies that apply to the request.
-	Rules []Rules `json:"rules"`
+	Rules []wire.Rules `json:"rules"`
 }

@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"errors"
@@ -7,7 +7,7 @@ import (
 )
 
 // proxyFor returns the proxy for the requests to address; nil if there is none, or it is unknown.
-func (c *Client) proxyFor(address *url.URL) (proxy *url.URL, err error) {
+func (c *Caller) proxyFor(address *url.URL) (proxy *url.URL, err error) {
 	transport := c.transport
 	if c.http.Transport == nil {
 		transport, _ = http.DefaultTransport.(*http.Transport)
@@ -20,7 +20,7 @@ func (c *Client) proxyFor(address *url.URL) (proxy *url.URL, err error) {
 
 // nameProxy adds to e the proxy between the client and the node at address, if there is one and it
 // may be the cause: there was no connection, no response, or one that is not from Konsul.
-func (c *Client) nameProxy(e *Error, address *endpoint) {
+func (c *Caller) nameProxy(e *Error, address *endpoint) {
 	if !e.foreign && e.Status != 0 {
 		return
 	}

@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"context"
@@ -44,7 +44,7 @@ type waiting struct {
 
 // probeWhileWaiting calls cancel with errNodeHangs if the node at address hangs before the returned
 // function is called.
-func (c *Client) probeWhileWaiting(address *endpoint, cancel context.CancelCauseFunc) (done func()) {
+func (c *Caller) probeWhileWaiting(address *endpoint, cancel context.CancelCauseFunc) (done func()) {
 	w := &waiting{cancel: cancel}
 	timer := time.AfterFunc(probeEvery, func() { c.probes.join(c, address, w) })
 	return func() {
@@ -54,7 +54,7 @@ func (c *Client) probeWhileWaiting(address *endpoint, cancel context.CancelCause
 	}
 }
 
-func (p *probes) join(c *Client, address *endpoint, w *waiting) {
+func (p *probes) join(c *Caller, address *endpoint, w *waiting) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if w.over {
@@ -90,9 +90,9 @@ func (p *probes) leave(address endpoint, w *waiting) {
 }
 
 // run probes a node until it hangs or no request waits for it.
-func (p *probes) run(ctx context.Context, c *Client, address *endpoint) {
+func (p *probes) run(ctx context.Context, c *Caller, address *endpoint) {
 	for !c.hangs(ctx, address) {
-		if !sleep(ctx, probeEvery) {
+		if !Sleep(ctx, probeEvery) {
 			return
 		}
 	}
@@ -113,14 +113,14 @@ func (p *probes) run(ctx context.Context, c *Client, address *endpoint) {
 // means that the node works. Other errors, such as a refused connection or no free file descriptor,
 // do not count: the waiting requests have their own connections, which break if the process has
 // ended.
-func (c *Client) hangs(ctx context.Context, address *endpoint) bool {
+func (c *Caller) hangs(ctx context.Context, address *endpoint) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
 	var tried atomic.Bool
 	httpReq, err := c.build(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		ConnectStart: func(string, string) { tried.Store(true) },
 		GotConn:      func(httptrace.GotConnInfo) { tried.Store(true) },
-	}), address, &request{method: http.MethodGet, path: "/health/live", read: true})
+	}), address, &Request{Method: http.MethodGet, Path: "/health/live", Read: true})
 	if err != nil {
 		return false
 	}

@@ -1,0 +1,203 @@
+package apicall
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// The kinds of failure, for errors.Is. Package client exports and documents those that its calls
+// return.
+var (
+	ErrNotFound        = errors.New("not found")
+	ErrServiceNotFound = errors.New("service not found")
+	ErrServiceExpired  = errors.New("service expired")
+	ErrSessionNotFound = errors.New("session not found")
+	ErrCheckNotFound   = errors.New("check not found")
+	ErrLockHeld        = errors.New("lock held")
+	ErrLockDelay       = errors.New("lock delay")
+	ErrNotHolder       = errors.New("not the holder")
+	ErrLimitReached    = errors.New("limit reached")
+	ErrRegistryFull    = errors.New("registry full")
+	ErrHostConflict    = errors.New("host conflict")
+	ErrCASConflict     = errors.New("cas conflict")
+	ErrNotInteger      = errors.New("not an integer")
+	ErrOverflow        = errors.New("integer overflow")
+	ErrCompacted       = errors.New("index compacted")
+	ErrReset           = errors.New("data was replaced")
+	ErrOutcomeUnknown  = errors.New("outcome unknown")
+	ErrNotApplied      = errors.New("not applied")
+	ErrUnreachable     = errors.New("unreachable")
+	ErrOverloaded      = errors.New("overloaded")
+	ErrNoLeader        = errors.New("no leader")
+	ErrNotReady        = errors.New("not ready")
+	ErrShuttingDown    = errors.New("shutting down")
+	ErrDiskFull        = errors.New("disk full")
+	ErrTooLarge        = errors.New("too large")
+	ErrBadRequest      = errors.New("bad request")
+	ErrUnauthenticated = errors.New("unauthenticated")
+	ErrForbidden       = errors.New("forbidden")
+	ErrBootstrapped    = errors.New("bootstrapped already")
+	ErrNotKonsul       = errors.New("not a Konsul response")
+)
+
+// Codes made by this package; all others are the server's.
+const (
+	CodeBadRequest     = "bad_request"
+	CodeUnreachable    = "unreachable"
+	CodeConnectionLost = "connection_lost"
+	CodeOutcomeUnknown = "outcome_unknown"
+)
+
+// codes maps the API's codes to sentinels, and says whether nothing was applied and the same
+// request may succeed later (docs/http-api.md: 429 and 503).
+var codes = map[string]struct {
+	sentinels  []error
+	notApplied bool
+}{
+	"key_not_found":     {is(ErrNotFound), false},
+	"service_not_found": {is(ErrServiceNotFound, ErrNotFound), false},
+	"service_expired":   {is(ErrServiceExpired, ErrNotFound), false},
+	"session_not_found": {is(ErrSessionNotFound, ErrNotFound), false},
+	"check_not_found":   {is(ErrCheckNotFound, ErrNotFound), false},
+	"token_not_found":   {is(ErrNotFound), false},
+	"policy_not_found":  {is(ErrNotFound), false},
+	"not_found":         {is(ErrNotFound), false},
+	"member_not_found":  {is(ErrNotFound), false},
+	"cas_conflict":      {is(ErrCASConflict), false},
+	"exists":            {is(ErrCASConflict), false}, // the condition was that the key does not exist
+	"not_integer":       {is(ErrNotInteger), false},
+	"overflow":          {is(ErrOverflow), false},
+	"lock_held":         {is(ErrLockHeld), false},
+	"lock_delay":        {is(ErrLockDelay), false},
+	"not_holder":        {is(ErrNotHolder), false},
+	"limit_reached":     {is(ErrLimitReached), false},
+	"registry_full":     {is(ErrRegistryFull), false},
+	"host_conflict":     {is(ErrHostConflict), false},
+	"compacted":         {is(ErrCompacted), false},
+	"reset":             {is(ErrReset), false},
+	"too_large":         {is(ErrTooLarge), false},
+	"unauthenticated":   {is(ErrUnauthenticated), false},
+	"forbidden":         {is(ErrForbidden), false},
+	"acl_bootstrapped":  {is(ErrBootstrapped), false},
+	CodeBadRequest:      {is(ErrBadRequest), false},
+	CodeOutcomeUnknown:  {is(ErrOutcomeUnknown), false},
+	CodeUnreachable:     {is(ErrUnreachable), true},
+	"overloaded":        {is(ErrOverloaded), true},
+	"no_leader":         {is(ErrNoLeader), true},
+	"not_ready":         {is(ErrNotReady), true},
+	"shutting_down":     {is(ErrShuttingDown), true},
+	"disk_full":         {is(ErrDiskFull), true},
+	"not_formed":        {is(ErrNotReady), true},
+	"transfer_failed":   {nil, true},
+}
+
+func is(sentinels ...error) []error { return sentinels }
+
+// Error is the error of a request: an error response of the server, or the reason why there is no
+// response. Package client returns it as a client.Error, which documents the common fields.
+type Error struct {
+	Status         int
+	Code, Message  string
+	Address, Proxy string
+	RetryAfter     time.Duration
+	// Body is the error response of the server, with the details for its code.
+	Body wire.Error
+	// Partly means that a part of the request was applied, whatever the code says.
+	Partly bool
+
+	cause         error
+	write         bool
+	foreign       bool // ErrNotKonsul
+	includesCause bool // Message includes the text of cause
+}
+
+// Error returns the message, without the request, which callers know.
+func (e *Error) Error() string {
+	text := e.Message
+	if text == "" {
+		text = strings.ReplaceAll(e.Code, "_", " ")
+	}
+	if e.Status != 0 {
+		text += fmt.Sprintf(" (%s, HTTP %d)", e.Code, e.Status)
+	}
+	if e.cause != nil && !e.includesCause {
+		text += ": " + e.cause.Error()
+	}
+	return text
+}
+
+// Unwrap returns the error of the network or the context, if there is one.
+func (e *Error) Unwrap() error { return e.cause }
+
+// Is matches the sentinels of this package.
+func (e *Error) Is(target error) bool {
+	kind := codes[e.Code]
+	switch target {
+	case ErrNotKonsul:
+		return e.foreign
+	case ErrNotApplied:
+		return kind.notApplied && !e.Partly
+	case ErrOutcomeUnknown:
+		// A 5xx status may come from a proxy after the node has applied the write. Only a code of
+		// the API proves that nothing has changed.
+		unchanged := kind.notApplied || e.isFileError()
+		failedWrite := e.write && e.Status >= 500
+		return e.Code == CodeOutcomeUnknown || (failedWrite && !unchanged)
+	default:
+		return slices.Contains(kind.sentinels, target)
+	}
+}
+
+// isFileError reports whether the node could not read or write a file. The cluster's data is
+// unchanged.
+func (e *Error) isFileError() bool { return e.Code == "permission" || e.Code == "file_error" }
+
+// removed reports whether the node was removed from its cluster, so retries are useless. The API
+// has no separate code for it.
+func (e *Error) removed() bool {
+	return errors.Is(e, ErrNotReady) && strings.Contains(e.Message, "removed from the cluster")
+}
+
+// badRequest returns the error of a request that this package does not send.
+func badRequest(format string, args ...any) *Error {
+	return &Error{Code: CodeBadRequest, Message: fmt.Sprintf(format, args...)}
+}
+
+// DecodeError returns the *Error for an error response. If the body is not the server's JSON
+// (such as a proxy's page), the message is the text of the status.
+func DecodeError(status int, header http.Header, body []byte) *Error {
+	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own response
+		return &Error{Code: CodeUnreachable, Message: "nothing was sent: it speaks https, and not http"}
+	}
+	var b wire.Error
+	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code
+	e := &Error{Status: status, RetryAfter: retryAfter(header)}
+	if b.Code == "" {
+		e.Code = fmt.Sprintf("http_%d", status)
+		e.foreign = true
+		e.Message = http.StatusText(status)
+		return e
+	}
+	e.Code = b.Code
+	e.Message = b.Text
+	e.Body = b
+	return e
+}
+
+// retryAfter reads the header's seconds; the date form is not used by Konsul.
+func retryAfter(header http.Header) time.Duration {
+	seconds, err := strconv.ParseUint(header.Get("Retry-After"), 10, 16)
+	if err != nil {
+		return 0
+	}
+	return time.Duration(seconds) * time.Second
+}

@@ -1,0 +1,33 @@
+package apicall
+
+import (
+	"math"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+// Meta has the information in the headers of a response. client.Meta has the same fields, and
+// documents them.
+type Meta struct {
+	Index           uint64
+	Node, Leader    string
+	Staleness       time.Duration
+	EncryptedAtRest bool
+}
+
+// MetaOf reads the headers of a response.
+func MetaOf(h http.Header) Meta {
+	number := func(name string) uint64 {
+		n, _ := strconv.ParseUint(h.Get(name), 10, 64)
+		return n
+	}
+	return Meta{
+		Index:  number("X-Konsul-Index"),
+		Node:   h.Get("X-Konsul-Node"),
+		Leader: h.Get("X-Konsul-Leader"),
+		// A node without any contact with a leader returns the largest number.
+		Staleness:       time.Duration(min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)) * time.Millisecond,
+		EncryptedAtRest: h.Get("X-Konsul-Encrypted-At-Rest") == "true",
+	}
+}

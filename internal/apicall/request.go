@@ -1,0 +1,327 @@
+package apicall
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Request is one call of the API, before it has an address.
+type Request struct {
+	Method      string
+	Path        string // percent-encoded, with the leading slash
+	Query       url.Values
+	Header      http.Header
+	ContentType string
+	Body        []byte
+	// Document, if not nil, is sent as JSON instead of Body. Only Caller.Call encodes it.
+	Document any
+	// Read marks a request that changes nothing, so it may always be repeated.
+	Read bool
+	// IdempotencyKey makes a write safe to repeat; Keyable says that the server accepts a key for
+	// this kind of write.
+	IdempotencyKey string
+	Keyable        bool
+	// Harmless marks a write that may be applied twice, such as a heartbeat.
+	Harmless bool
+	// NoBackoff returns ErrOverloaded and ErrDiskFull at once, for a caller that has other work.
+	NoBackoff bool
+	// NoRetry returns the error of the first attempt.
+	NoRetry bool
+	// NoTimeout lets only the context bound an attempt of Call or Do.
+	NoTimeout bool
+	// NoResponseTimeout disables the timeout for the response after an upload.
+	NoResponseTimeout bool
+	// Extra is added to the timeout of an attempt: the wait of a blocking read.
+	Extra time.Duration
+	// Accept lists statuses that count as success although they are not 2xx.
+	Accept func(status int) bool
+	// Meta receives the response's headers, if not nil.
+	Meta *Meta
+
+	// spent is set when a body that cannot be sent again has begun.
+	spent atomic.Bool
+}
+
+// repeatable reports whether it may be repeated although it may have been applied.
+func (r *Request) repeatable() bool { return r.Read || r.Harmless || r.IdempotencyKey != "" }
+
+// Response is a complete response.
+type Response struct {
+	Status  int
+	Body    []byte
+	Address string
+	from    *endpoint
+}
+
+// Decode reads the JSON of the response. After a write with invalid JSON in its response the
+// outcome counts as unknown.
+func (r *Response) Decode(req *Request, into any) error {
+	err := json.Unmarshal(r.Body, into)
+	if err == nil {
+		return nil
+	}
+	code := CodeConnectionLost
+	if !req.Read {
+		code = CodeOutcomeUnknown
+	}
+	return &Error{Status: r.Status, Code: code, Message: "the response is not the expected JSON",
+		Address: r.Address, cause: err, write: !req.Read, foreign: true}
+}
+
+// Call sends a request, with retries where that is safe, and decodes the response into out.
+func (c *Caller) Call(ctx context.Context, req *Request, out any) (err error) {
+	if req.Document != nil {
+		req.ContentType = "application/json"
+		req.Body, err = json.Marshal(req.Document)
+		if err != nil {
+			return badRequest("encoding the request: %v", err)
+		}
+	}
+	resp, err := c.Do(ctx, req)
+	if err != nil {
+		return err
+	}
+	if out == nil {
+		return nil
+	}
+	err = resp.Decode(req, out)
+	var failed *Error
+	if errors.As(err, &failed) {
+		c.nameProxy(failed, resp.from)
+	}
+	return err
+}
+
+// Do sends a request, with retries where that is safe, and reads the complete response.
+func (c *Caller) Do(ctx context.Context, req *Request) (*Response, error) {
+	var resp *Response
+	err := c.retry(ctx, req, func(address *endpoint) *Error {
+		attempt, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		stopProbing := func() {}
+		if req.repeatable() {
+			stopProbing = c.probeWhileWaiting(address, cancel)
+		}
+		if c.timeout > 0 && !req.NoTimeout {
+			var stop context.CancelFunc
+			attempt, stop = context.WithTimeout(attempt, c.timeout+req.Extra)
+			defer stop()
+		}
+		begin := time.Now()
+		httpResp, failed := c.send(attempt, address, req)
+		stopProbing()
+		if httpResp != nil && httpResp.Close {
+			c.leave(address) // a stopping node closes the connection with its last response
+		}
+		if failed != nil {
+			return failed
+		}
+		defer httpResp.Body.Close()
+		resp, failed = c.readResponse(httpResp, address, req)
+		if failed != nil {
+			failed.describeTimeout(time.Since(begin))
+		}
+		return failed
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// DoBriefly is Do with another timeout for each attempt, another bound on the bytes of the
+// response, and FailFast. Such a request may time out at every node although none has failed, so it
+// changes the current node only if it succeeds.
+func (c *Caller) DoBriefly(ctx context.Context, req *Request, timeout time.Duration, maxResponse int64) (*Response, error) {
+	brief := *c
+	brief.timeout = timeout
+	brief.failFast = true
+	brief.maxResponse = maxResponse
+	first := c.first(ctx)
+	brief.current = new(atomic.Pointer[endpoint])
+	brief.current.Store(first)
+	resp, err := brief.Do(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	c.current.CompareAndSwap(first, brief.current.Load())
+	return resp, nil
+}
+
+// send makes one attempt. Its error says whether anything may have reached the node.
+func (c *Caller) send(ctx context.Context, address *endpoint, req *Request) (*http.Response, *Error) {
+	httpReq, err := c.build(ctx, address, req)
+	if err != nil {
+		return nil, badRequest("building the request: %v", err)
+	}
+	return c.roundTrip(httpReq, address, req)
+}
+
+// roundTrip is send for a request that is built already.
+func (c *Caller) roundTrip(httpReq *http.Request, address *endpoint, req *Request) (*http.Response, *Error) {
+	ctx := httpReq.Context()
+	begin := time.Now()
+	watch := &sentWatch{keyed: req.IdempotencyKey != ""}
+	httpReq = httpReq.WithContext(httptrace.WithClientTrace(ctx, watch.trace()))
+	resp, err := c.httpFor(address).Do(httpReq)
+	if err == nil {
+		return resp, nil
+	}
+	if errors.Is(context.Cause(ctx), errNodeHangs) {
+		err = errNodeHangs
+	}
+	failed := transportError(address, req, watch.maybeSent(), err)
+	failed.describeTimeout(time.Since(begin))
+	return nil, failed
+}
+
+func (c *Caller) build(ctx context.Context, address *endpoint, req *Request) (*http.Request, error) {
+	path, err := url.PathUnescape(req.Path)
+	if err != nil {
+		return nil, err
+	}
+	// Path and RawPath together make net/http send RawPath as it is: no cleaning, no
+	// re-encoding. The query must not be built by url.Parse, which would read the path anew.
+	u := &url.URL{Scheme: address.Scheme, Host: address.target, Path: path, RawPath: req.Path, RawQuery: req.Query.Encode()}
+	httpReq := (&http.Request{
+		Method: req.Method, URL: u, Host: address.Host, Header: http.Header{},
+		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+	}).WithContext(ctx)
+	for name, values := range req.Header {
+		httpReq.Header[name] = values
+	}
+	if req.Body != nil {
+		httpReq.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(req.Body)), nil }
+		httpReq.Body, _ = httpReq.GetBody()
+		httpReq.ContentLength = int64(len(req.Body))
+		if len(req.Body) == 0 {
+			httpReq.Body = http.NoBody
+		}
+		httpReq.Header.Set("Content-Type", req.ContentType)
+	}
+	if req.IdempotencyKey != "" {
+		httpReq.Header.Set("Idempotency-Key", req.IdempotencyKey)
+	}
+	if c.token != "" {
+		httpReq.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	return httpReq, nil
+}
+
+// readResponse reads the body. An incomplete body counts as no response.
+func (c *Caller) readResponse(resp *http.Response, address *endpoint, req *Request) (*Response, *Error) {
+	body, err := c.readBody(resp.Body)
+	success := resp.StatusCode >= 200 && resp.StatusCode < 300
+	ok := success || (req.Accept != nil && req.Accept(resp.StatusCode))
+	if ok && err != nil {
+		return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
+	}
+	var failed *Error
+	if !ok {
+		failed = DecodeError(resp.StatusCode, resp.Header, body)
+		failed.Address = address.Host
+		failed.write = !req.Read
+	}
+	// A "not found" also has an index, from which a blocking read can continue.
+	if req.Meta != nil && (ok || errors.Is(failed, ErrNotFound)) {
+		*req.Meta = MetaOf(resp.Header)
+	}
+	if !ok {
+		return nil, failed
+	}
+	return &Response{Status: resp.StatusCode, Body: body, Address: address.Host, from: address}, nil
+}
+
+func (c *Caller) readBody(r io.Reader) ([]byte, error) {
+	if c.maxResponse <= 0 {
+		return io.ReadAll(r)
+	}
+	body, err := io.ReadAll(io.LimitReader(r, c.maxResponse))
+	if err != nil {
+		return body, err
+	}
+	if more, _ := io.CopyN(io.Discard, r, 1); more > 0 {
+		return nil, fmt.Errorf("it has more than %d bytes", c.maxResponse)
+	}
+	return body, nil
+}
+
+func transportError(address *endpoint, req *Request, maybeSent bool, err error) *Error {
+	// *url.Error repeats the method and the URL, which callers know.
+	var outer *url.Error
+	if errors.As(err, &outer) {
+		err = outer.Err
+	}
+	e := &Error{Address: address.Host, cause: err, write: !req.Read}
+	switch problem := tlsProblem(err); {
+	case problem != "":
+		e.Code = CodeUnreachable
+		e.Message = "cannot communicate with " + address.label() + ": " + problem
+		e.includesCause = problem == speaksHTTP
+		if inner := (*net.OpError)(nil); errors.As(err, &inner) {
+			e.cause = inner // without the prefix of net/http
+		}
+	case !maybeSent:
+		e.Code = CodeUnreachable
+		e.Message = "cannot connect to " + address.label()
+	case req.Read:
+		e.Code = CodeConnectionLost
+		e.Message = "no response from " + address.label()
+	default:
+		e.Code = CodeOutcomeUnknown
+		e.Message = "no response from " + address.label()
+	}
+	return e
+}
+
+// describeTimeout replaces "deadline exceeded" by the timeout of the attempt.
+func (e *Error) describeTimeout(took time.Duration) {
+	if errors.Is(e.cause, context.DeadlineExceeded) {
+		step := 100 * time.Millisecond
+		if took < time.Second {
+			step = 10 * time.Millisecond
+		}
+		e.Message += " within " + took.Round(step).String()
+		e.includesCause = true
+	}
+}
+
+// sentWatch records whether one http.Client.Do may have sent anything. The transport may use
+// several connections for one call. Without an idempotency key it only moves a write to another
+// connection if nothing was written to the first, so only the last connection counts. With a key it
+// also repeats what was written, so every connection counts.
+type sentWatch struct {
+	mu    sync.Mutex
+	keyed bool
+	sent  bool
+}
+
+func (s *sentWatch) trace() *httptrace.ClientTrace {
+	return &httptrace.ClientTrace{
+		GetConn: func(string) { s.set(s.keyed && s.maybeSent()) },
+		GotConn: func(httptrace.GotConnInfo) { s.set(true) },
+	}
+}
+
+func (s *sentWatch) set(sent bool) {
+	s.mu.Lock()
+	s.sent = sent
+	s.mu.Unlock()
+}
+
+func (s *sentWatch) maybeSent() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sent
+}

@@ -1,0 +1,221 @@
+package apicall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Download copies a response of any length to w. An incomplete response is an error of the
+// connection.
+func (c *Caller) Download(ctx context.Context, req *Request, w io.Writer) (n int64, err error) {
+	err = c.retry(ctx, req, func(address *endpoint) *Error {
+		if n > 0 {
+			panic("apicall: a stream that has begun is not sent again")
+		}
+		attempt, idle := c.watchIdle(ctx)
+		defer idle.stop()
+		resp, failed := c.send(attempt, address, req)
+		if failed != nil {
+			return idle.explain(failed)
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			_, failed := c.readResponse(resp, address, req)
+			if failed == nil {
+				failed = &Error{Status: resp.StatusCode, Code: fmt.Sprintf("http_%d", resp.StatusCode), Address: address.Host, foreign: true}
+			}
+			return failed
+		}
+		if req.Meta != nil {
+			*req.Meta = MetaOf(resp.Header)
+		}
+		out := &sink{w: w}
+		n, err = io.Copy(out, idle.reader(resp.Body))
+		if err == nil {
+			return nil
+		}
+		// A separate code, so that it is not retried.
+		failed = &Error{Code: "broken_off", Message: fmt.Sprintf("the response from %s was cut off after %d bytes", address.Host, n), Address: address.Host, cause: err}
+		if out.err != nil {
+			failed.Code = "cannot_write"
+			failed.Message = "writing the received data: " + out.err.Error()
+			failed.includesCause = true
+		}
+		return idle.explain(failed)
+	})
+	return n, err
+}
+
+// sink records whether a failed copy was an error of the writer.
+type sink struct {
+	w   io.Writer
+	err error
+}
+
+func (s *sink) Write(p []byte) (int, error) {
+	n, err := s.w.Write(p)
+	s.err = err
+	return n, err
+}
+
+// Upload sends a body of any length and reads the response. It tries another address only as long
+// as nothing of the body was read.
+func (c *Caller) Upload(ctx context.Context, req *Request, body io.Reader) (*Response, error) {
+	source := &source{r: body}
+	at := c.first(ctx)
+	for tried := 1; ; tried++ {
+		resp, failed := c.uploadOnce(ctx, at, req, source)
+		switch {
+		case failed == nil:
+			return resp, nil
+		case source.touched() || !errors.Is(failed, ErrUnreachable):
+			return resp, failed
+		}
+		at = c.leave(at)
+		if tried >= len(c.endpoints.all()) {
+			return resp, failed
+		}
+	}
+}
+
+func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request, body *source) (*Response, *Error) {
+	attempt, idle := c.watchIdle(ctx)
+	defer idle.stop()
+	httpReq, err := c.build(attempt, address, req)
+	if err != nil {
+		return nil, badRequest("building the request: %v", err)
+	}
+	httpReq.Header.Set("Content-Type", req.ContentType)
+	httpReq.Body = io.NopCloser(&movingReader{w: idle, r: body, last: req.NoResponseTimeout})
+	httpReq.ContentLength = -1
+	httpResp, err := c.httpFor(address).Do(httpReq)
+	if err != nil {
+		if failure := body.failure(); failure != nil {
+			return nil, &Error{Code: "cannot_read", Message: "reading the data to send: " + failure.Error(), Address: address.Host, cause: failure, includesCause: true, write: !req.Read}
+		}
+		return nil, idle.explain(transportError(address, req, body.touched(), err))
+	}
+	defer httpResp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(httpResp.Body, 1<<20))
+	resp := &Response{Status: httpResp.StatusCode, Body: text, Address: address.Host}
+	if httpResp.StatusCode == http.StatusOK {
+		if err != nil {
+			return nil, transportError(address, req, true, fmt.Errorf("reading the response: %w", err))
+		}
+		return resp, nil
+	}
+	failed := DecodeError(httpResp.StatusCode, httpResp.Header, text)
+	failed.Address = address.Host
+	failed.write = !req.Read
+	return resp, failed
+}
+
+// source is the body of an upload. It records whether anything was read.
+type source struct {
+	mu  sync.Mutex
+	r   io.Reader
+	any bool
+	err error
+}
+
+func (s *source) Read(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.any = true
+	n, err := s.r.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		s.err = err
+	}
+	return n, err
+}
+
+func (s *source) touched() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.any
+}
+
+func (s *source) failure() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err
+}
+
+// idleWatch ends an attempt when nothing was sent or received for the client's timeout.
+type idleWatch struct {
+	timeout time.Duration
+	timer   *time.Timer
+	cancel  context.CancelFunc
+	mu      sync.Mutex
+	expired bool
+}
+
+func (c *Caller) watchIdle(ctx context.Context) (context.Context, *idleWatch) {
+	ctx, cancel := context.WithCancel(ctx)
+	w := &idleWatch{timeout: c.timeout, cancel: cancel}
+	if w.timeout > 0 {
+		w.timer = time.AfterFunc(w.timeout, func() {
+			w.mu.Lock()
+			w.expired = true
+			w.mu.Unlock()
+			cancel()
+		})
+	}
+	return ctx, w
+}
+
+func (w *idleWatch) stop() {
+	if w.timer != nil {
+		w.timer.Stop()
+	}
+	w.cancel()
+}
+
+// rest ends the watch without ending the attempt.
+func (w *idleWatch) rest() {
+	if w.timer != nil {
+		w.timer.Stop()
+	}
+}
+
+// moved records that something was sent or received.
+func (w *idleWatch) moved() {
+	if w.timer != nil {
+		w.timer.Reset(w.timeout)
+	}
+}
+
+// explain adds to an error that the attempt ended because nothing was sent or received.
+func (w *idleWatch) explain(e *Error) *Error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.expired {
+		e.Message += fmt.Sprintf(": no data was sent or received for %v", w.timeout)
+		e.includesCause = true
+	}
+	return e
+}
+
+// reader returns a reader on r that calls moved after every read.
+func (w *idleWatch) reader(r io.Reader) io.Reader { return &movingReader{w: w, r: r} }
+
+type movingReader struct {
+	w    *idleWatch
+	r    io.Reader
+	last bool // at its end the watch ends
+}
+
+func (m *movingReader) Read(p []byte) (int, error) {
+	n, err := m.r.Read(p)
+	if m.last && errors.Is(err, io.EOF) {
+		m.w.rest()
+		return n, err
+	}
+	m.w.moved()
+	return n, err
+}

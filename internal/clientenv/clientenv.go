@@ -1,0 +1,176 @@
+// Package clientenv reads the addresses, the token and the TLS settings of a client from the
+// environment. The command line and client.ConfigFromEnv both use it, so they follow the same
+// rules: a flag overrides its variable, and an empty value counts as none.
+//
+// Programs import it through package client, so it must not depend on other modules.
+package clientenv
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/neogan74/konsul/internal/apicall"
+)
+
+// The names of the variables.
+const (
+	AddrVar       = "KONSUL_HTTP_ADDR"
+	TokenVar      = "KONSUL_TOKEN"
+	TokenFileVar  = "KONSUL_TOKEN_FILE"
+	CACertVar     = "KONSUL_CACERT"
+	ClientCertVar = "KONSUL_CLIENT_CERT"
+	ClientKeyVar  = "KONSUL_CLIENT_KEY"
+	ServerNameVar = "KONSUL_TLS_SERVER_NAME"
+)
+
+// Setting is the value of a flag or a variable, with its name for errors.
+type Setting struct {
+	name, value string
+	isFlag      bool
+}
+
+// Flag returns the setting of a flag. The name includes the dashes.
+func Flag(name, value string) Setting { return Setting{name: name, value: value, isFlag: true} }
+
+// Var returns the setting of an environment variable.
+func Var(name string) Setting { return Setting{name: name, value: os.Getenv(name)} }
+
+// or returns s if it has a value, and otherwise the variable.
+func (s Setting) or(variable string) Setting {
+	if s.value != "" {
+		return s
+	}
+	return Var(variable)
+}
+
+// readFile returns the content of the file that s names. The error omits the value of a variable,
+// because a common mistake is to set it to a secret instead of the path of its file.
+func (s Setting) readFile() ([]byte, error) {
+	content, err := os.ReadFile(s.value)
+	if failed, ok := errors.AsType[*fs.PathError](err); ok && !s.isFlag {
+		return nil, fmt.Errorf("%s: %s: %w; set it to the path of a readable file", s.name, failed.Op, failed.Err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.name, err)
+	}
+	return content, nil
+}
+
+// Addresses returns the addresses in the value of --http-addr or in its variable, which commas
+// separate; nil if there are none.
+func Addresses(flag string) ([]string, error) {
+	list := Flag("--http-addr", flag).or(AddrVar)
+	var addresses []string
+	for address := range strings.SplitSeq(list.value, ",") {
+		address = strings.TrimSpace(address)
+		if address == "" {
+			continue
+		}
+		if err := apicall.CheckAddress(address); err != nil {
+			return nil, fmt.Errorf("%s: %w", list.name, err)
+		}
+		addresses = append(addresses, address)
+	}
+	return addresses, nil
+}
+
+// Token returns the secret in the file that --token-file or its variable names, or else the one in
+// TokenVar. No flag has the secret itself, because every user of the machine can see arguments.
+func Token(fileFlag string) (string, error) {
+	file := Flag("--token-file", fileFlag).or(TokenFileVar)
+	if file.value != "" {
+		return ReadSecret(file)
+	}
+	secret := os.Getenv(TokenVar)
+	if strings.ContainsAny(secret, "\r\n") {
+		return "", fmt.Errorf("%s: the token has a line break in it", TokenVar)
+	}
+	return secret, nil
+}
+
+// ReadSecret reads the secret of a token from a file with one line.
+func ReadSecret(file Setting) (string, error) {
+	text, err := file.readFile()
+	if err != nil {
+		return "", err
+	}
+	secret := strings.TrimSpace(string(text))
+	if secret == "" {
+		return "", fmt.Errorf("%s: %s is empty", file.name, file.value)
+	}
+	if strings.ContainsAny(secret, "\r\n") {
+		return "", fmt.Errorf("%s: %s has more than one line", file.name, file.value)
+	}
+	return secret, nil
+}
+
+// TLSFlags has the values of the flags for HTTPS.
+type TLSFlags struct{ CACert, ClientCert, ClientKey, ServerName string }
+
+// TLS returns the TLS settings from the flags and their variables; nil if there are none.
+func TLS(flags TLSFlags) (*tls.Config, error) {
+	return LoadTLS(
+		Flag("--cacert", flags.CACert).or(CACertVar),
+		Flag("--client-cert", flags.ClientCert).or(ClientCertVar),
+		Flag("--client-key", flags.ClientKey).or(ClientKeyVar),
+		Flag("--tls-server-name", flags.ServerName).or(ServerNameVar),
+	)
+}
+
+// LoadTLS returns the TLS settings for three PEM files and a server name; nil if all are empty.
+func LoadTLS(authority, cert, key, serverName Setting) (*tls.Config, error) {
+	if cmp.Or(authority.value, cert.value, key.value, serverName.value) == "" {
+		return nil, nil
+	}
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName.value}
+	if authority.value != "" {
+		text, err := authority.readFile()
+		if err != nil {
+			return nil, err
+		}
+		cfg.RootCAs = x509.NewCertPool()
+		found := cfg.RootCAs.AppendCertsFromPEM(text)
+		if !found {
+			return nil, fmt.Errorf("%s: %s has no certificate in PEM", authority.name, authority.value)
+		}
+	}
+	if (cert.value == "") != (key.value == "") {
+		if cert.isFlag || key.isFlag {
+			return nil, errors.New("--client-cert and --client-key must be used together")
+		}
+		return nil, fmt.Errorf("%s and %s must be used together", cert.name, key.name)
+	}
+	if cert.value != "" {
+		if _, err := loadPair(cert, key); err != nil {
+			return nil, err
+		}
+		// Read it for each connection, because a program may run for longer than the certificate is
+		// valid.
+		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return loadPair(cert, key)
+		}
+	}
+	return cfg, nil
+}
+
+func loadPair(cert, key Setting) (*tls.Certificate, error) {
+	certPEM, err := cert.readFile()
+	if err != nil {
+		return nil, err
+	}
+	keyPEM, err := key.readFile()
+	if err != nil {
+		return nil, err
+	}
+	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s: %w", cert.name, key.name, err)
+	}
+	return &pair, nil
+}
