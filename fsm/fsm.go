@@ -84,7 +84,7 @@ func WithFatal(fn func(error)) Option {
 }
 
 // New returns the state machine of an open engine. Readers and watchers start
-// at the engine's published index; entries up to it may be applied again.
+// at the engine's published index; entries up to it may be applied again. reg may be nil.
 func New(db *mvcc.DB, log hclog.Logger, reg prometheus.Registerer, opts ...Option) (*FSM, error) {
 	f := &FSM{
 		db:    db,

@@ -38,6 +38,9 @@ func newMetrics(reg prometheus.Registerer, f *FSM) (*metrics, error) {
 			Name: "konsul_fsm_restore_duration_seconds", Help: "Time to replace the state by a snapshot.",
 			Buckets: prometheus.ExponentialBuckets(0.005, 2.5, 12)}),
 	}
+	if reg == nil {
+		return m, nil
+	}
 	collectors := []prometheus.Collector{
 		m.applies, m.batchSize, m.applyDuration, m.events, m.snapshotDuration, m.snapshotSize, m.restoreDuration,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{

@@ -29,8 +29,8 @@ type metrics struct {
 	expiryDelay   prometheus.Histogram
 }
 
-func newMetrics(s *Store) (*metrics, error) {
-	m := &metrics{reg: s.cfg.Registerer}
+func newMetrics(s *Store) *metrics {
+	m := &metrics{}
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "konsul", Subsystem: "raft", Name: name, Help: help})
 		m.all = append(m.all, c)
@@ -66,17 +66,23 @@ func newMetrics(s *Store) (*metrics, error) {
 			func() float64 { used, _ := s.RegistryUsage(); return float64(used) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "konsul_registry_quota_bytes", Help: "Size of the registry above which registrations are refused."},
 			func() float64 { return float64(s.cfg.RegistryQuota) }))
-	if m.reg == nil {
-		return m, nil
+	return m
+}
+
+// register exposes the metrics. The parts that they read must exist, because a scrape may follow at
+// once. After an error the caller must call unregister.
+func (m *metrics) register(reg prometheus.Registerer) error {
+	if reg == nil {
+		return nil
 	}
+	m.reg = reg
 	for i, c := range m.all {
-		if err := m.reg.Register(c); err != nil {
+		if err := reg.Register(c); err != nil {
 			m.all = m.all[:i]
-			m.unregister()
-			return nil, err
+			return err
 		}
 	}
-	return m, nil
+	return nil
 }
 
 func (m *metrics) unregister() {

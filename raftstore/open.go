@@ -57,11 +57,8 @@ func (s *Store) makeParts() {
 }
 
 // open builds the node from the disk up. Each step needs the ones before it.
-func (s *Store) open() (err error) {
-	s.metrics, err = newMetrics(s)
-	if err != nil {
-		return err
-	}
+func (s *Store) open() error {
+	s.metrics = newMetrics(s)
 	s.disk = newDiskWatch(s.cfg.dir(), s.cfg.MinFreeSpace, s.cfg.Badger.Reserve(), s.log)
 	o := s.cfg.Files()
 	o.Logger = s.log
@@ -81,6 +78,9 @@ func (s *Store) open() (err error) {
 		return err
 	}
 	s.makeParts()
+	if err := s.metrics.register(s.cfg.Registerer); err != nil {
+		return err
+	}
 	s.logs.Hooks = raftlog.Hooks{
 		Covered: s.fsm.SnapshotIndex, Damaged: s.repair.logDamaged, SnapshotTerm: s.snaps.TermAt,
 		DiskFull: s.disk.belowReserve, Applied: s.logMatch.Applied,

@@ -53,8 +53,8 @@ type Config struct {
 	Path string // or Stdout
 	// Required makes Ready return an error while the file cannot be written.
 	Required   bool
-	Logger     hclog.Logger
-	Registerer prometheus.Registerer
+	Logger     hclog.Logger          // nil for none
+	Registerer prometheus.Registerer // nil for none
 }
 
 // Log is an open audit log. A nil Log discards all lines, and is always ready. Its methods may be
@@ -81,6 +81,12 @@ type Log struct {
 // Open returns a log and starts its goroutine. A file that cannot be opened is not an error: the
 // log keeps retrying, and Trouble returns the reason.
 func Open(cfg Config) *Log {
+	if cfg.Logger == nil {
+		cfg.Logger = hclog.NewNullLogger()
+	}
+	if cfg.Registerer == nil {
+		cfg.Registerer = prometheus.NewRegistry()
+	}
 	l := &Log{
 		cfg: cfg, log: cfg.Logger.Named("audit"),
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{

@@ -75,7 +75,7 @@ type forwarder struct {
 func newForwarder(cfg Config, exchange Exchange, domain func() string) *forwarder {
 	return &forwarder{
 		exchange: exchange, slots: fair.NewPool(maxForwarded), serverDomain: domain,
-		recursors: newRecursors(cfg.Recursors), log: cfg.Logger,
+		recursors: newRecursors(cfg.Recursors), log: cfg.logger(),
 	}
 }
 

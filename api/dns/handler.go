@@ -152,7 +152,7 @@ func (h *handler) resolve(req *query, resp *wire.Msg) {
 func (h *handler) readCatalog(req *query, q wire.Question, resp *wire.Msg) (outside string) {
 	all, err := h.discovery.Open(req.ctx)
 	if err != nil {
-		h.cfg.Logger.Debug("reading the catalog", "error", err)
+		h.cfg.logger().Debug("reading the catalog", "error", err)
 		resp.Rcode = wire.RcodeServerFailure
 		return ""
 	}

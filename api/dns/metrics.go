@@ -24,7 +24,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Name: "konsul_dns_dropped_total", Help: "DNS queries that were not answered because too many were in progress.",
 		}),
 	}
-	reg.MustRegister(m.seconds, m.dropped)
+	if reg != nil {
+		reg.MustRegister(m.seconds, m.dropped)
+	}
 	return m
 }
 

@@ -49,8 +49,15 @@ type Config struct {
 	// client with a public address. Every client gets 512 bytes.
 	MaxUDPSize, MaxPublicUDPSize int
 
-	Logger     hclog.Logger
-	Registerer prometheus.Registerer
+	Logger     hclog.Logger          // nil for none
+	Registerer prometheus.Registerer // nil for none
+}
+
+func (c Config) logger() hclog.Logger {
+	if c.Logger == nil {
+		return hclog.NewNullLogger()
+	}
+	return c.Logger
 }
 
 // Server answers queries until Close.
@@ -77,8 +84,8 @@ func start(cfg Config, handler func(context.Context) wire.Handler) (*Server, err
 		if h == nil { // a node without a DNS port has no metrics of it
 			h = handler(ctx)
 		}
-		s.serve(ctx, cfg.Logger, &wire.Server{PacketConn: packets, UDPSize: maxPacket, Handler: h})
-		s.serve(ctx, cfg.Logger, &wire.Server{
+		s.serve(ctx, cfg.logger(), &wire.Server{PacketConn: packets, UDPSize: maxPacket, Handler: h})
+		s.serve(ctx, cfg.logger(), &wire.Server{
 			Listener: timedListener{fair.Limit(listener, maxConnections)}, Handler: h,
 			ReadTimeout: ioTimeout, IdleTimeout: func() time.Duration { return idleTimeout },
 		})

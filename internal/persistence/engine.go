@@ -1,6 +1,6 @@
-// Package persistence has the engine API for programs that embed Konsul: Engine, Transaction and
-// Config, and the two engines that work without a cluster, in memory and in a directory. They are
-// thin: package mvcc stores the data.
+// Package persistence implements the engines of the users' guide that work without a cluster, in
+// memory and in a directory. They are thin: package mvcc stores the data. Other modules import them
+// from server/persistence, which documents the contract.
 package persistence
 
 import (
@@ -12,53 +12,34 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 )
 
-// Engine is a store of keys and services. MemoryEngine, BadgerEngine and the
-// replicated store of raftstore implement it, and pass the same tests: enginetest.
-//
-// Keys are 1 to MaxKeyLen bytes of any kind, values 0 to MaxValueLen. Slices given
-// to an Engine are copied before the call returns; slices that it returns belong
-// to the caller. Any goroutine may call all methods.
+// Engine is Engine of server/persistence, for the layers below that package. MemoryEngine,
+// BadgerEngine and raftstore/engine implement it, and pass the same tests: enginetest.
 type Engine interface {
-	// Get returns the value of key, not nil, or ErrKeyNotFound.
 	Get(key string) ([]byte, error)
 	Set(key string, value []byte) error
-	// Delete removes key; an absent key is no error.
 	Delete(key string) error
-	// List returns the keys that begin with prefix, in byte order.
 	List(prefix string) ([]string, error)
 
-	// GetService returns the data of a service, or ErrServiceNotFound or ErrServiceExpired.
 	GetService(name string) ([]byte, error)
 	SetService(name string, data []byte, ttl time.Duration) error
 	DeleteService(name string) error
 	ListServices() ([]string, error)
 
-	// BatchSet and BatchDelete are atomic, for readers and after a crash; they take
-	// at most MaxOps keys and MaxEntryBytes.
 	BatchSet(items map[string][]byte) error
 	BatchDelete(keys []string) error
-
-	Close() error
-	// Backup saves the state of one moment in a file, which it replaces if it exists,
-	// while reads and writes continue. The file is durable on return. path must lie in
-	// the backup directory, if the engine has one.
-	Backup(path string) error
-	// Restore replaces everything with the content of a backup of this engine or of another. A file
-	// that is damaged or not a backup changes nothing.
-	Restore(path string) error
-
 	BeginTx() (Transaction, error)
+
+	Backup(path string) error
+	Restore(path string) error
+	Close() error
 }
 
-// Transaction collects writes that Commit applies together, in order, or not at all. Nothing is
-// read or locked before. It is not safe for concurrent use.
-type Transaction interface {
+// Transaction is Transaction of server/persistence. Both are aliases of an unnamed interface, so
+// they are the same type, and an engine implements both Engine interfaces without a wrapper.
+type Transaction = interface {
 	Set(key string, value []byte) error
 	Delete(key string) error
-	// Commit applies the writes and ends the transaction.
 	Commit() error
-	// Rollback drops the writes. It may be called at any time, even after Commit, and more than
-	// once; it has no effect on committed writes.
 	Rollback() error
 }
 
@@ -69,7 +50,7 @@ type Config struct {
 	DataDir    string // where BadgerEngine keeps its files
 	BackupDir  string // where backups go
 	SyncWrites bool   // fsync each write
-	WALEnabled bool   // must be true with TypeBadger
+	WALEnabled bool   // no effect: Badger always writes its log
 }
 
 // The values of Config.Type.
@@ -87,9 +68,6 @@ func NewEngine(cfg Config, log hclog.Logger) (Engine, error) {
 		e := NewMemoryEngine()
 		e.backupDir = cfg.BackupDir
 		return e, nil
-	case !cfg.WALEnabled:
-		return nil, fmt.Errorf("%w: wal_enabled=false is not supported with type %q: Badger always writes its log; "+
-			"for speed without durability use sync_writes=false", mvcc.ErrBadConfig, TypeBadger)
 	case cfg.DataDir == "":
 		return nil, fmt.Errorf("%w: type %q needs a data directory", mvcc.ErrBadConfig, TypeBadger)
 	}

@@ -116,12 +116,11 @@ func TestSecondInstanceIsRefused(t *testing.T) {
 
 func TestNewEngineChecksItsConfig(t *testing.T) {
 	dir := t.TempDir()
-	good := persistence.Config{Enabled: true, Type: "badger", DataDir: dir, SyncWrites: true, WALEnabled: true}
+	good := persistence.Config{Enabled: true, Type: "badger", DataDir: dir, SyncWrites: true}
 	for name, change := range map[string]func(*persistence.Config){
-		"unknown type":       func(c *persistence.Config) { c.Type = "sqlite" },
-		"no type":            func(c *persistence.Config) { c.Type = "" },
-		"no write-ahead log": func(c *persistence.Config) { c.WALEnabled = false },
-		"no directory":       func(c *persistence.Config) { c.DataDir = "" },
+		"unknown type": func(c *persistence.Config) { c.Type = "sqlite" },
+		"no type":      func(c *persistence.Config) { c.Type = "" },
+		"no directory": func(c *persistence.Config) { c.DataDir = "" },
 	} {
 		cfg := good
 		change(&cfg)
