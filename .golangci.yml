@@ -94,7 +94,7 @@ linters:
           deny:
             - {pkg: github.com/knadh/koanf, desc: only server/config reads configuration}
         below-server:
-          files: ["!**/cmd/konsul/*.go", "!${base-path}/server/*.go", "!${base-path}/server/config/*_test.go", "!${base-path}/test/**"]
+          files: ["!**/cmd/konsul/*.go", "!${base-path}/server/*.go", "!${base-path}/server/*/*_test.go", "!${base-path}/server/servertest/*.go", "!${base-path}/test/**"]
           deny:
             - {pkg: github.com/neogan74/konsul/server, desc: imports go down only}
         server:
@@ -103,6 +103,11 @@ linters:
             - {pkg: os/signal, desc: the process belongs to the program that embeds the node}
             - {pkg: github.com/hashicorp/go-metrics, desc: the global sink belongs to the program that embeds the node}
             - {pkg: github.com/KimMachineGun/automemlimit, desc: the memory limit belongs to the program that embeds the node}
+        servertest:
+          files: ["${base-path}/server/servertest/*.go", "!$test"]
+          deny:
+            - {pkg: github.com/neogan74/konsul/internal/testkit, desc: the tests of other modules import servertest}
+            - {pkg: github.com/stretchr/testify, desc: the tests of other modules import servertest}
         # The command imports raftstore for the files of a stopped node, and api/consul for the host agent.
         command:
           files: ["**/cmd/konsul/*.go", "!$test"]

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/server"
 	"github.com/neogan74/konsul/server/config"
 )
@@ -16,21 +15,13 @@ func Example() {
 	cfg.Persistence.Enabled = false
 	cfg.HTTP.Port = 0
 	cfg.DNS.Addr = ""
-	options, err := config.New(cfg)
-	if err != nil {
-		panic(err)
-	}
-	node, err := server.Start(server.Config{Options: options})
+	node, err := server.Start(server.Config{Options: cfg})
 	if err != nil {
 		panic(err)
 	}
 	defer node.Close()
 
-	c, err := client.New(client.Config{Addresses: []string{node.Addr()}})
-	if err != nil {
-		panic(err)
-	}
-	defer c.CloseIdleConnections()
+	c := node.Client()
 	// The client retries until the node has become the leader.
 	ctx := context.Background()
 	if _, err := c.Put(ctx, "color", []byte("blue")); err != nil {

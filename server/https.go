@@ -1,8 +1,10 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"net/http"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,13 +41,23 @@ func (s *Server) registerExpiry(reg prometheus.Registerer) {
 	reg.MustRegister(api.CertificateExpiry(s.creds.api.Expires))
 }
 
-// serveAPI serves the API until its server is stopped.
-func (s *Server) serveAPI(limited net.Listener) error {
-	if s.creds.api == nil {
-		return s.http.Serve(limited)
+// serveAPI serves the API on the port and for the node's own client, until its server is stopped.
+func (s *Server) serveAPI() {
+	s.http = s.api.HTTPServer()
+	servePort := s.http.Serve
+	if s.creds.api != nil {
+		s.http.TLSConfig = api.LimitTLS(s.creds.api.Server())
+		// Without this, Serve turns HTTP/2 off for both listeners if it runs before ServeTLS.
+		s.http.TLSConfig.NextProtos = []string{"h2", "http/1.1"}
+		servePort = func(l net.Listener) error { return s.http.ServeTLS(l, "", "") }
 	}
-	s.http.TLSConfig = api.LimitTLS(s.creds.api.Server())
-	return s.http.ServeTLS(limited, "", "")
+	run := func(serve func(net.Listener) error, l net.Listener) {
+		if err := serve(l); !errors.Is(err, http.ErrServerClosed) {
+			s.fail(fmt.Errorf("serving the API: %w", err))
+		}
+	}
+	go run(servePort, s.api.Limit(s.listener))
+	go run(s.http.Serve, s.api.Limit(s.local))
 }
 
 // scheme returns the prefix for the API's address: "https://", or "" without HTTPS.

@@ -20,6 +20,7 @@ import (
 func TestConnectionsAreBounded(t *testing.T) {
 	var was syscall.Rlimit
 	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was))
+	defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was) // if the start fails
 	few := was
 	few.Cur = 600
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &few))

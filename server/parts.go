@@ -37,7 +37,7 @@ func (s *Server) name() string {
 	return cmp.Or(s.cfg.Node.Name, host)
 }
 
-func (s *Server) storeConfig(keys *encryption.Keys, metrics *prometheus.Registry, fatal func(error)) raftstore.Config {
+func (s *Server) storeConfig(keys *encryption.Keys, metrics prometheus.Registerer, fatal func(error)) raftstore.Config {
 	raft := s.cfg.Raft
 	data := s.cfg.Persistence
 	return raftstore.Config{
@@ -97,7 +97,7 @@ func (s *Server) clusterConfig() cluster.Config {
 }
 
 // newAPI returns the HTTP server with the native API, the console and Consul's API.
-func (s *Server) newAPI(svc *service.Service, metrics *prometheus.Registry) *api.Server {
+func (s *Server) newAPI(svc *service.Service, metrics *nodeMetrics) *api.Server {
 	cfg := api.Config{
 		MaxConnections: fair.MaxConnections(),
 		AllowedHosts:   s.allowedHosts(),
@@ -141,6 +141,7 @@ func (s *Server) serviceConfig() service.Config {
 		Options:       options.String(),
 		MetricsPublic: s.cfg.Metrics.Public,
 		HealthTimeout: s.store.MinTimeout(),
+		SharedProcess: !s.allowDebug,
 		Warnings:      s.warnings,
 		Trouble:       s.trouble,
 		BackupDir:     s.cfg.Persistence.BackupDir,

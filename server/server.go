@@ -1,9 +1,12 @@
 // Package server runs a Konsul node in the calling process. The konsul command uses it, and so can
 // any Go program on Linux or macOS.
 //
-// [Start] starts a node, package client connects to it at [Server.Addr], and [Server.Close] stops
-// it. The package installs no signal handler, sets no memory limit, registers no global metric and
+// [Start] starts a node, alone or as a member of a cluster, and [Server.Close] stops it. The
+// program uses it through [Server.Client] or [Server.Engine]. Tests use package servertest instead.
+//
+// The package installs no signal handler, sets no memory limit, registers no global metric and
 // never exits. Several nodes can run in one process if they have separate ports and directories.
+// docs/embedding.md is the introduction.
 package server
 
 import (
@@ -14,6 +17,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,28 +27,43 @@ import (
 	"github.com/neogan74/konsul/api/dns"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/ui"
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/cluster/catalog"
 	"github.com/neogan74/konsul/cluster/checks"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/raftstore"
+	"github.com/neogan74/konsul/raftstore/engine"
 	"github.com/neogan74/konsul/server/config"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
-// Config has the options of a node, and the things that its process provides. Only Options is
-// required.
+// Options is a [config.Config] that the program has built from [config.Default], or the result of
+// [config.Load].
+type Options interface {
+	Check() (*config.Result, error)
+}
+
+// Config has the options of a node, and the things that its process provides. The zero value starts
+// a single node on 127.0.0.1:8500 that stores its data in ./data.
 type Config struct {
-	// Options is the result of [config.New] or [config.Load]. The caller must not modify it.
-	Options *config.Result
+	// Options has the node's addresses, directories and other options; nil means [config.Default].
+	Options Options
+	// ClientToken is the secret of the token that [Server.Client] sends. Without it, the client of
+	// a node with acl.enabled has the permissions of the policy anonymous.
+	ClientToken string
 	// Logger receives the node's log; nil discards it. The options log.level and log.format do not
 	// affect it.
 	Logger hclog.Logger
-	// Metrics receives the node's metrics, and GET /metrics serves all its contents. Each call of
-	// Start needs its own registry; nil creates one.
+	// Metrics receives the node's metrics, and GET /metrics serves all its contents. Close removes
+	// them again. Two running nodes cannot share a registry; nil creates one.
 	Metrics *prometheus.Registry
+	// AllowDebug lets clients take profiles and change the level of Logger. Both affect the whole
+	// program, so the node refuses them by default.
+	AllowDebug bool
 	// Fatal is called when the replica cannot continue, for example because it cannot apply a log
 	// entry. It must not return, and the process must end without calling Close. If Fatal is nil,
-	// the node panics.
+	// the node panics in one of its own goroutines, which ends the process.
 	Fatal func(error)
 	// Version is the version that the node reports to clients and members. The default is "dev".
 	Version string
@@ -54,14 +73,18 @@ type Config struct {
 
 // Server is a running node. Its methods are safe for concurrent use.
 type Server struct {
-	cfg      *config.Result
-	creds    credentials
-	log      hclog.Logger
-	version  string
-	revision string
+	cfg        *config.Result
+	creds      credentials
+	log        hclog.Logger
+	version    string
+	revision   string
+	metrics    *nodeMetrics
+	allowDebug bool
 
 	// The parts, in the order of their start. A part is nil until it has started.
 	listener net.Listener
+	local    *localListener // for client
+	client   *client.Client
 	audit    *audit.Log   // nil without audit.file
 	backups  *backup.Dir  // for backups that clients request
 	backupTo backup.Store // for scheduled backups
@@ -76,9 +99,10 @@ type Server struct {
 	checks   *checks.Runner
 	catalog  *catalog.Catalog
 
-	stopBackground context.CancelFunc // ends cluster.Run, schedule.Run and the watchers
-	clusterDone    chan struct{}      // closed when cluster.Run has returned
-	scheduleDone   chan struct{}      // closed when schedule.Run has returned
+	background     context.Context // of cluster.Run, schedule.Run, the watchers and the engines
+	stopBackground context.CancelFunc
+	clusterDone    chan struct{} // closed when cluster.Run has returned
+	scheduleDone   chan struct{} // closed when schedule.Run has returned
 
 	// A part that fails calls fail. The first error becomes the cause of failure.
 	failure context.Context
@@ -89,13 +113,18 @@ type Server struct {
 }
 
 // Start opens the data directory and starts a node. It returns when the API accepts requests. The
-// node forms or joins its cluster in the background, so it may not have a leader yet.
+// node forms or joins its cluster in the background, so it may not have a leader yet; see
+// [Server.WaitReady].
 //
 // If Start fails, it releases the ports and the data directory. The error wraps [config.ErrInvalid]
 // if an option must be changed.
 func Start(cfg Config) (*Server, error) {
 	if cfg.Options == nil {
-		return nil, fmt.Errorf("%w: Config.Options is nil: get it from config.New or config.Load", config.ErrInvalid)
+		cfg.Options = config.Default()
+	}
+	options, err := cfg.Options.Check()
+	if err != nil {
+		return nil, err
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
@@ -103,24 +132,84 @@ func Start(cfg Config) (*Server, error) {
 	if cfg.Metrics == nil {
 		cfg.Metrics = prometheus.NewRegistry()
 	}
-	creds, err := openCredentials(cfg.Options, cfg.Logger)
+	creds, err := openCredentials(options, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{
-		cfg:      cfg.Options,
-		creds:    creds,
-		log:      cfg.Logger,
-		version:  cmp.Or(cfg.Version, "dev"),
-		revision: cfg.Revision,
+		cfg:        options,
+		creds:      creds,
+		log:        cfg.Logger,
+		version:    cmp.Or(cfg.Version, "dev"),
+		revision:   cfg.Revision,
+		metrics:    &nodeMetrics{Registry: cfg.Metrics},
+		allowDebug: cfg.AllowDebug,
 	}
 	s.failure, s.fail = context.WithCancelCause(context.Background())
-	if err := s.start(cfg.Metrics, cfg.Fatal); err != nil {
+	if err := s.start(cfg.ClientToken, cfg.Fatal); err != nil {
 		s.fail(err)
-		return nil, errors.Join(err, s.stop())
+		return nil, errors.Join(err, s.stop(context.Background()))
 	}
 	return s, nil
 }
+
+// readyInterval is the pause between the checks of WaitReady.
+const readyInterval = 10 * time.Millisecond
+
+// WaitReady waits until the node is in a cluster with a leader and has all committed writes, as GET
+// /health/ready reports. It returns an error if the node fails or stops. If ctx ends first, the
+// error wraps that of ctx and says why the node is not ready.
+func (s *Server) WaitReady(ctx context.Context) error {
+	for {
+		reason := s.service.Admin.Ready(ctx)
+		if reason == nil {
+			return nil
+		}
+		select {
+		case <-time.After(readyInterval):
+		case <-s.Failed():
+			return context.Cause(s.failure)
+		case <-s.background.Done():
+			return errClosed
+		case <-ctx.Done():
+			return fmt.Errorf("waiting for node %s: %w: %w", s.NodeID(), ctx.Err(), reason)
+		}
+	}
+}
+
+var errClosed = errors.New("the embedded node is closed")
+
+// Client returns the client of this node, which sends [Config.ClientToken]. Its requests stay in
+// the process, so it needs no certificate. Permissions, limits and the audit log apply as to a
+// client on 127.0.0.1. It does not fail over to other members: after Close its calls fail.
+func (s *Server) Client() *client.Client { return s.client }
+
+// Engine returns the cluster's keys and services as an engine. It works on every member: reads are
+// linearizable, and a write returns when a majority has it. A read or a write waits up to 5 seconds
+// for a leader. After [persistence.ErrOutcomeUnknown] a write may or may not take effect.
+//
+// The engine needs no token, and its writes are not in the audit log. Its backups must be in
+// persistence.backup_dir, and are encrypted if the node's data is. Restore replaces the data of the
+// whole cluster, except for tokens and policies.
+//
+// Each call returns a new engine, whose Close is optional and does not stop the node. After the
+// node has stopped, the methods return [persistence.ErrClosed].
+func (s *Server) Engine() persistence.Engine {
+	return engine.New(s.store, engine.Options{
+		Context:        s.background,
+		BackupDir:      s.cfg.Persistence.BackupDir,
+		Keys:           s.backups.Keys(),
+		CheckFreeSpace: s.backupSpaceCheck(),
+		MayWrite:       s.cluster.Fault,
+	})
+}
+
+// NodeID returns the node's id in the cluster.
+func (s *Server) NodeID() string { return s.store.NodeID() }
+
+// IsLeader reports whether the node leads the cluster. That can change at any time, so use a lock
+// of the client for work that only one program may do.
+func (s *Server) IsLeader() bool { return s.store.IsLeader() }
 
 // Addr returns the host:port on which the API listens. If http.port is 0, it has the port that the
 // system has chosen.
@@ -141,10 +230,14 @@ func (s *Server) ReloadCredentials() { s.creds.reload(s.log) }
 //
 // Acknowledged writes do not depend on Close. Further calls wait for the first one and return its
 // result.
-func (s *Server) Close() error {
+func (s *Server) Close() error { return s.Shutdown(context.Background()) }
+
+// Shutdown is like Close, but stops waiting for requests and for other members when ctx ends. That
+// is not an error: open writes then have an unknown outcome, and the others elect a new leader.
+func (s *Server) Shutdown(ctx context.Context) error {
 	s.closeOnce.Do(func() {
-		failure := s.drain()
-		s.closeErr = errors.Join(failure, s.stop())
+		failure := s.drain(ctx)
+		s.closeErr = errors.Join(failure, s.stop(ctx))
 	})
 	return s.closeErr
 }

@@ -43,8 +43,9 @@ func TestTwoNodesInOneProcess(t *testing.T) {
 
 func TestAFailedStartReleasesItsResources(t *testing.T) {
 	t.Parallel()
-	_, err := Start(Config{})
+	_, err := Start(Config{Options: config.Config{HTTP: config.HTTP{Port: 1}}})
 	require.ErrorIs(t, err, config.ErrInvalid)
+	require.ErrorContains(t, err, "call config.Default")
 
 	// DNS starts after the API's listener and the store.
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

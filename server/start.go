@@ -2,11 +2,7 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/neogan74/konsul/api/audit"
 	"github.com/neogan74/konsul/api/service"
@@ -19,9 +15,10 @@ import (
 
 // start starts the parts, each after the parts that it uses. After an error the caller must call
 // stop.
-func (s *Server) start(metrics *prometheus.Registry, fatal func(error)) error {
+func (s *Server) start(clientToken string, fatal func(error)) error {
 	cfg := s.cfg
 	log := s.log
+	metrics := s.metrics
 	s.logConfigWarnings()
 
 	// 1. Make the data directory private before anything is written to it.
@@ -38,9 +35,16 @@ func (s *Server) start(metrics *prometheus.Registry, fatal func(error)) error {
 	if err != nil {
 		return err
 	}
+	s.local = newLocalListener()
+	s.client, err = s.newClient(clientToken)
+	if err != nil {
+		return err
+	}
 
 	// 3. Open the audit log, and register the metrics about security.
-	registerOpen(cfg, metrics)
+	if err := registerOpen(cfg, metrics); err != nil {
+		return fmt.Errorf("registering metrics: %w: give each running node its own Config.Metrics", err)
+	}
 	if cfg.Audit.File != "" {
 		s.audit = audit.Open(audit.Config{Path: cfg.Audit.File, Required: cfg.Audit.Required, Logger: log, Registerer: metrics})
 	}
@@ -79,16 +83,11 @@ func (s *Server) start(metrics *prometheus.Registry, fatal func(error)) error {
 	// it.
 	s.api = s.newAPI(s.service, metrics)
 	s.console.Start(s.api.Traffic(), s.store.AppendTimes())
-	s.http = s.api.HTTPServer()
-	limited := s.api.Limit(s.listener)
-	go func() {
-		if err := s.serveAPI(limited); !errors.Is(err, http.ErrServerClosed) {
-			s.fail(fmt.Errorf("serving the API: %w", err))
-		}
-	}()
+	s.serveAPI()
 
 	// 8. Form a cluster, join one, or continue in the existing one.
 	ctx, cancel := context.WithCancel(context.Background())
+	s.background = ctx
 	s.stopBackground = cancel
 	s.clusterDone = make(chan struct{})
 	go func() {

@@ -19,7 +19,7 @@ const (
 
 // drain reports the node as not ready but keeps serving for drain_delay, because load balancers
 // notice the change late. If a part has failed or fails meanwhile, drain returns its error at once.
-func (s *Server) drain() error {
+func (s *Server) drain(ctx context.Context) error {
 	if err := context.Cause(s.failure); err != nil {
 		return err
 	}
@@ -30,6 +30,8 @@ func (s *Server) drain() error {
 	select {
 	case <-time.After(s.cfg.DrainDelay):
 		return nil
+	case <-ctx.Done():
+		return nil
 	case <-s.Failed():
 		return context.Cause(s.failure)
 	}
@@ -37,13 +39,16 @@ func (s *Server) drain() error {
 
 // stop stops the parts that have started, each after the parts that use it. A timeout loses no
 // data, because acknowledged writes are on disk already.
-func (s *Server) stop() error {
-	ctx, cancel := context.WithTimeout(context.Background(), gracefulTimeout)
+func (s *Server) stop(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, gracefulTimeout)
 	defer cancel()
+	defer s.metrics.unregisterAll()
 
 	// 1. Become not ready, end watches, and close each connection with its next response, so that
 	// clients connect to other nodes.
 	if s.api != nil {
+		_ = s.local.Close()
+		s.client.CloseIdleConnections()
 		s.api.Drain()
 		s.api.Settle(ctx)
 		s.console.Close()
@@ -58,6 +63,7 @@ func (s *Server) stop() error {
 	// node forwards them to the next leader.
 	served := make(chan error, 1)
 	if s.http != nil {
+		s.client.CloseIdleConnections() // Shutdown would wait for one that has had no request
 		go func() { served <- s.http.Shutdown(ctx) }()
 	} else {
 		served <- s.closeListener()
@@ -74,6 +80,7 @@ func (s *Server) stop() error {
 		s.log.Warn("some requests were cut off", "error", err)
 		_ = s.http.Close()
 	}
+	_ = s.closeListener() // Shutdown misses it if the goroutine of serveAPI has not run yet
 	s.audit.Close()
 
 	// 5. Stop the catalog, the checks and the membership, which write through the store.

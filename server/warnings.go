@@ -72,7 +72,7 @@ func configWarnings(cfg *config.Result) []string {
 }
 
 // registerOpen registers a metric for openWarning.
-func registerOpen(cfg *config.Result, reg prometheus.Registerer) {
+func registerOpen(cfg *config.Result, reg prometheus.Registerer) error {
 	open := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "konsul_peer_plaintext_allowed",
 		Help: "1 if other machines can act as nodes, because traffic between nodes may be plain text.",
@@ -80,7 +80,7 @@ func registerOpen(cfg *config.Result, reg prometheus.Registerer) {
 	if cfg.PeerOpen() {
 		open.Set(1)
 	}
-	reg.MustRegister(open)
+	return reg.Register(open)
 }
 
 // trouble returns a problem that does not keep the node from serving.

@@ -120,12 +120,13 @@ func (a *agent) serve(started chan<- *server.Server, asked <-chan struct{}) erro
 		return err
 	}
 	node, err := server.Start(server.Config{
-		Options:  a.cfg,
-		Logger:   a.log,
-		Metrics:  metrics,
-		Fatal:    a.die,
-		Version:  programVersion(),
-		Revision: revision(),
+		Options:    a.cfg,
+		Logger:     a.log,
+		Metrics:    metrics,
+		AllowDebug: true,
+		Fatal:      a.die,
+		Version:    programVersion(),
+		Revision:   revision(),
 	})
 	if err != nil {
 		return err

@@ -1,52 +1,22 @@
 package testkit
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"net"
 	"strconv"
 	"testing"
-)
 
-// The ports of tests lie below the range that the system gives to outgoing connections.
-const firstPort, ports = 12000, 10000
+	"github.com/neogan74/konsul/internal/freeport"
+)
 
 // Port reserves a port until the test ends. No other test gets it, in this process or another one,
 // so a server can stop and return to its address. A server that never restarts can use port 0.
 func Port(t testing.TB) string {
 	t.Helper()
-	var err error
-	for range 100 {
-		port := firstPort + rand.N(ports)
-		var lock net.PacketConn
-		lock, err = reserve(port)
-		if err == nil {
-			t.Cleanup(func() { _ = lock.Close() })
-			return strconv.Itoa(port)
-		}
-	}
-	t.Fatalf("reserving a port: %v", err)
-	return ""
+	return strconv.Itoa(freeport.Reserve(t))
 }
 
 // Addr is Port on 127.0.0.1.
 func Addr(t testing.TB) string {
 	t.Helper()
 	return net.JoinHostPort("127.0.0.1", Port(t))
-}
-
-// reserve binds a UDP port in a second range as a lock, which the system releases with the process.
-//
-// It dials the port to detect other programs. A listener would be no safe test: a child process
-// that another test starts at that moment keeps the socket open until its exec.
-func reserve(port int) (net.PacketConn, error) {
-	lock, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port+ports))
-	if err != nil {
-		return nil, err
-	}
-	if conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
-		_, _ = conn.Close(), lock.Close()
-		return nil, fmt.Errorf("another program listens on port %d", port)
-	}
-	return lock, nil
 }

@@ -3,16 +3,13 @@ package testkit
 import (
 	"errors"
 	"fmt"
-	"net"
 	"runtime"
-	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 )
 
 // recorder is a test that records its failure.
@@ -73,16 +70,6 @@ func TestOnlyThePerformanceSuiteChecksBounds(t *testing.T) {
 	assert.Empty(t, failure(t, bounds))
 	t.Setenv("KONSUL_TEST_PERF", "1")
 	assert.Equal(t, "b: 3, want at most 2 d: 1, want at least 2", failure(t, bounds))
-}
-
-func TestAReservedPortIsNotGivenOutAgain(t *testing.T) {
-	port, err := strconv.Atoi(Port(t))
-	require.NoError(t, err)
-	_, err = reserve(port)
-	assert.Error(t, err)
-	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
-	require.NoError(t, err)
-	require.NoError(t, ln.Close())
 }
 
 func TestALeakedGoroutineIsFound(t *testing.T) {

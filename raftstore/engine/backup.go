@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"io"
 
 	"github.com/neogan74/konsul/internal/backup"
@@ -12,25 +11,29 @@ import (
 
 // Backup implements persistence.Engine; the file is this node's.
 func (e *Engine) Backup(path string) error {
-	if e.closed.Load() {
+	if e.isClosed() {
 		return mvcc.ErrClosed
 	}
 	dir, name, err := backup.Locate(e.opts.BackupDir, path)
 	if err != nil {
 		return err
 	}
+	as := backup.Name{Path: name, Replace: true}
+	if err := dir.CheckAvailable(as); err != nil {
+		return err
+	}
 	dir.Encrypt(e.opts.Keys)
 	dir.SetSpaceCheck(e.opts.CheckFreeSpace)
 	_, err = dir.Save(func(w io.Writer) (snapshot.Header, snapshot.Footer, error) {
-		return e.store.Backup(context.Background(), w, raftstore.BackupOptions{})
-	}, backup.Name{Path: name, Replace: true})
-	return convert(err)
+		return e.store.Backup(e.opts.Context, w, raftstore.BackupOptions{})
+	}, as)
+	return e.convert(err)
 }
 
 // Restore implements persistence.Engine, for the whole cluster.
 func (e *Engine) Restore(path string) error {
-	if e.closed.Load() {
-		return mvcc.ErrClosed
+	if err := e.writable(); err != nil {
+		return err
 	}
 	dir, name, err := backup.Locate(e.opts.BackupDir, path)
 	if err != nil {
@@ -42,7 +45,7 @@ func (e *Engine) Restore(path string) error {
 		return err
 	}
 	defer f.Close()
-	ctx := context.Background()
+	ctx := e.opts.Context
 	chain, err := backup.NewChain(ctx, dir.Keys(), []backup.File{f}, []string{path}, e.store.CheckFreeSpaceFor)
 	if err != nil {
 		return err
@@ -52,5 +55,5 @@ func (e *Engine) Restore(path string) error {
 		return err
 	}
 	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{})
-	return convert(err)
+	return e.convert(err)
 }

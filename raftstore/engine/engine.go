@@ -21,8 +21,15 @@ import (
 	"github.com/neogan74/konsul/raftstore"
 )
 
-// Options configure the backups of an Engine.
+// ErrUnavailable wraps the reasons for which the cluster has not applied a valid call.
+var ErrUnavailable = errors.New("cluster is unavailable")
+
+// Options configure an Engine. All are optional.
 type Options struct {
+	// Context closes the Engine when it ends, and cancels the calls in progress.
+	Context context.Context
+	// MayWrite returns an error while the node must refuse writes.
+	MayWrite func() error
 	// BackupDir is the only directory in which backups are put; "" = anywhere.
 	BackupDir string
 	// Keys encrypt backups; nil for none.
@@ -48,6 +55,9 @@ var (
 
 // New returns an Engine on a node.
 func New(store *raftstore.Store, o Options) *Engine {
+	if o.Context == nil {
+		o.Context = context.Background()
+	}
 	e := &Engine{store: store, opts: o}
 	// The node's clock decides when a service expires, so no deadline that is still stored has
 	// passed.
@@ -55,17 +65,32 @@ func New(store *raftstore.Store, o Options) *Engine {
 	return e
 }
 
+func (e *Engine) isClosed() bool { return e.closed.Load() || e.opts.Context.Err() != nil }
+
+func (e *Engine) writable() error {
+	if e.isClosed() {
+		return mvcc.ErrClosed
+	}
+	if e.opts.MayWrite == nil {
+		return nil
+	}
+	if err := e.opts.MayWrite(); err != nil {
+		return fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
+	return nil
+}
+
 func (e *Engine) view() (*mvcc.View, error) {
-	if e.closed.Load() {
+	if e.isClosed() {
 		return nil, mvcc.ErrClosed
 	}
-	v, _, err := e.store.View(context.Background(), raftstore.ReadOptions{})
-	return v, convert(err)
+	v, _, err := e.store.View(e.opts.Context, raftstore.ReadOptions{})
+	return v, e.convert(err)
 }
 
 // apply proposes ops as one entry.
 func (e *Engine) apply(ops ...persistence.Op) error {
-	if len(ops) == 0 && !e.closed.Load() {
+	if len(ops) == 0 && !e.isClosed() {
 		return nil
 	}
 	txn := &command.Txn{}
@@ -81,12 +106,12 @@ func (e *Engine) apply(ops ...persistence.Op) error {
 
 // propose applies a command; any other result than OK or one of also is an error.
 func (e *Engine) propose(t command.Type, m proto.Message, also ...command.Result_Code) error {
-	if e.closed.Load() {
-		return mvcc.ErrClosed
+	if err := e.writable(); err != nil {
+		return err
 	}
-	res, err := e.store.Apply(context.Background(), t, m, "")
+	res, err := e.store.Apply(e.opts.Context, t, m, "")
 	if err != nil {
-		return convert(err)
+		return e.convert(err)
 	}
 	if res.Code != command.Result_OK && !slices.Contains(also, res.Code) {
 		return fmt.Errorf("write refused: %v", res.Code)
@@ -95,13 +120,17 @@ func (e *Engine) propose(t command.Type, m proto.Message, also ...command.Result
 }
 
 // convert converts an error to the engine's own, where it has one.
-func convert(err error) error {
+func (e *Engine) convert(err error) error {
 	var limit *command.LimitError
 	switch {
+	case err == nil, errors.Is(err, raftstore.ErrOutcomeUnknown):
+		return err
 	case errors.As(err, &limit):
 		return fmt.Errorf("%w: %w", keys.ErrEntryTooLarge, err)
-	case errors.Is(err, raftstore.ErrShuttingDown):
+	case errors.Is(err, raftstore.ErrShuttingDown), e.isClosed():
 		return fmt.Errorf("%w: %w", mvcc.ErrClosed, err)
+	case raftstore.NotApplied(err):
+		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return err
 }

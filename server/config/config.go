@@ -1,8 +1,8 @@
 // Package config defines and checks the options of a node.
 //
 // [Load] combines a YAML file, the environment and flags. A program that sets the options in code
-// changes the fields of [Default] and calls [New]. Both return a [Result], which package server
-// accepts. docs/configuration.md describes each option.
+// changes the fields of [Default] instead. Package server accepts both. docs/configuration.md
+// describes each option.
 package config
 
 import (
@@ -223,7 +223,7 @@ const (
 const BackupByLeader = "leader"
 
 // Default returns the configuration without any settings: a durable single node on the loopback
-// interface. [Load] and [New] adjust the defaults that depend on other options.
+// interface. [Load] and [Config.Check] adjust the defaults that depend on other options.
 func Default() Config {
 	engine := mvcc.DefaultBadgerOptions()
 	return Config{

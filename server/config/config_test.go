@@ -374,14 +374,14 @@ func TestDurationsPrintShort(t *testing.T) {
 func TestNewDerivesDefaultsAndChecks(t *testing.T) {
 	c := config.Default()
 	c.Raft.Join = []string{"node1:8500"}
-	r, err := config.New(c)
+	r, err := c.Check()
 	require.NoError(t, err)
 	require.Zero(t, r.Raft.BootstrapExpect)
 	require.True(t, r.IsSet("raft.join"))
 	require.False(t, r.IsSet("dns.addr"))
 
 	c.ACL.Enabled = true
-	_, err = config.New(c)
+	_, err = c.Check()
 	require.ErrorIs(t, err, config.ErrInvalid)
 	require.ErrorContains(t, err, "acl.enabled (set by the program): needs a secret")
 }

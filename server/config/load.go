@@ -13,8 +13,8 @@ import (
 	"github.com/knadh/koanf/v2"
 )
 
-// ErrInvalid is wrapped by every error of [Load] and [New]: the configuration must be changed
-// before the node can start.
+// ErrInvalid is wrapped by every error of [Load] and [Config.Check]: the configuration must be
+// changed before the node can start.
 var ErrInvalid = errors.New("configuration error")
 
 // Input has the sources of a configuration.
@@ -54,12 +54,16 @@ func Load(in Input) (*Result, error) {
 	return r, problems.err()
 }
 
-// New checks a configuration that a program has built from [Default]. It reads no file and no
+// Check checks a configuration that a program has built from [Default]. It reads no file and no
 // environment variable, and reports problems as [Load] does.
 //
 // An option counts as set if it differs from its default. The others may get a default that depends
 // on it: with Raft.Join, for example, Raft.BootstrapExpect becomes 0.
-func New(c Config) (*Result, error) {
+func (c Config) Check() (*Result, error) {
+	// A literal would silently turn off persistence and fsync, whose zero values are false.
+	if c.Persistence.Badger == (Badger{}) {
+		return nil, fmt.Errorf("%w: the options lack their defaults: call config.Default and change the fields of its result", ErrInvalid)
+	}
 	r := &Result{Config: c, sources: map[string]string{}}
 	defaults := Default()
 	for _, o := range Options() {
@@ -72,6 +76,18 @@ func New(c Config) (*Result, error) {
 	var problems problems
 	r.check(&problems)
 	return r, problems.err()
+}
+
+// Check returns a checked copy of r, whose fields the program may have changed since [Load]. A nil
+// Result stands for [Default].
+func (r *Result) Check() (*Result, error) {
+	if r == nil {
+		return Default().Check()
+	}
+	checked := *r
+	var problems problems
+	checked.check(&problems)
+	return &checked, problems.err()
 }
 
 // LoadPartial is [Load] for commands that work on a node's files. They do not have the node's

@@ -18,6 +18,9 @@ import (
 
 // Config configures an Admin. Zero values mean the defaults.
 type Config struct {
+	// SharedProcess refuses profiles and changes of the log level, because the process and the
+	// logger belong to a program that embeds the node.
+	SharedProcess bool
 	// Timeout bounds joining, leaving, transfers, snapshots and digests. Default 60 s.
 	Timeout time.Duration
 	// HealthTimeout bounds the checks of readiness and health. It is at least 800 ms.

@@ -33,6 +33,18 @@ const (
 	fullProfile, maxProfile = 8 << 20, 16 << 20
 )
 
+// requireProcess authorizes an operation that affects the whole process.
+func (a *Admin) requireProcess(c *request.Caller) error {
+	if err := request.Require(c, Diagnosis); err != nil {
+		return err
+	}
+	if a.cfg.SharedProcess {
+		return apierror.New("not_found", "this node is embedded in another program, which must set server.Config.AllowDebug "+
+			"to offer profiles and changes of the log level")
+	}
+	return nil
+}
+
 // ProfileOptions selects a profile of this process.
 type ProfileOptions struct {
 	// Name is profile (the CPU), trace, heap, allocs or goroutine.
@@ -59,7 +71,7 @@ var recorders = map[string]struct {
 // A profile has names of functions and numbers, but no contents of memory. For that reason there is
 // no dump of goroutines with their arguments, which could be parts of keys or secrets.
 func (a *Admin) Profile(ctx context.Context, c *request.Caller, o ProfileOptions, send func([]byte) error) error {
-	if err := request.Require(c, Diagnosis); err != nil {
+	if err := a.requireProcess(c); err != nil {
 		return err
 	}
 	_, records := recorders[o.Name]
@@ -149,7 +161,7 @@ func (a *Admin) LogLevel(c *request.Caller) (wire.LogLevel, error) {
 // SetLogLevel sets the level of Config.Logger, which all loggers of the node share. It needs
 // Diagnosis, and no leader.
 func (a *Admin) SetLogLevel(c *request.Caller, in wire.LogLevel) error {
-	if err := request.Require(c, Diagnosis); err != nil {
+	if err := a.requireProcess(c); err != nil {
 		return err
 	}
 	if !slices.Contains(wire.LogLevels, in.Level) {
