@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,10 @@ func exampleNode() *httptest.Server {
 		case "GET /kv":
 			io.WriteString(w, `{"keys":["app/config","app/name"],"next":null}`)
 		case "POST /txn":
+			if body, _ := io.ReadAll(r.Body); bytes.Contains(body, []byte("lock_index")) {
+				io.WriteString(w, `{"succeeded":true,"index":22,"results":[{"op":"set","key":"api/plan"}]}`)
+				return
+			}
 			io.WriteString(w, `{"succeeded":false,"index":13,"results":[{"op":"get","key":"lock","found":true,"value":"you","create_index":4,"modify_index":4,"flags":0}]}`)
 		case "GET /watch":
 			w.Header().Set("X-Konsul-Index", "9")
@@ -136,15 +141,23 @@ func ExampleClient_Watch() {
 }
 
 // Leader election: every machine runs this, and one at a time leads. The work ends when the lock is
-// lost. Its writes to other systems include the fencing token, so that they can refuse those of a
-// leader that was paused and has been replaced.
+// lost. Its writes have the lock's guard, so the cluster refuses those of a leader that was paused
+// and has been replaced. Writes to other systems would include the fencing token, lock.Index.
 func ExampleClient_Lock() {
 	node := exampleNode()
 	defer node.Close()
 	c, _ := client.New(client.Config{Addresses: []string{node.URL}})
 
-	lead := func(ctx context.Context, token uint64) {
-		fmt.Println("leading with token", token, "-", ctx.Err())
+	lead := func(ctx context.Context, lock *client.Lock) error {
+		result, err := c.Txn().If(lock.Guard()).Then(client.OpSet("api/plan", []byte("A"))).Commit(ctx)
+		if err != nil {
+			return err
+		}
+		if !result.Succeeded {
+			return lock.Err() // the lock is lost, and nothing was written
+		}
+		fmt.Println("wrote with token", lock.Index)
+		return nil
 	}
 	ctx := context.Background()
 	for range 1 { // a real program continues until ctx ends
@@ -153,12 +166,14 @@ func ExampleClient_Lock() {
 			fmt.Println(err) // ctx has ended, or the cluster does not respond: wait, and try again
 			continue
 		}
-		lead(lock.Context(ctx), lock.Index)
+		if err := lead(lock.Context(ctx), lock); err != nil {
+			fmt.Println(err)
+		}
 		if err := lock.Unlock(context.WithoutCancel(ctx)); errors.Is(err, client.ErrLockLost) {
 			fmt.Println("another process may have been leading at the end")
 		}
 	}
-	// Output: leading with token 21 - <nil>
+	// Output: wrote with token 21
 }
 
 // The holder of the key is the leader, and the value is what the leader has written.

@@ -37,6 +37,9 @@ func TestRealCluster(t *testing.T) {
 	t.Run("checks of nodes", func(t *testing.T) { nodeChecks(testkit.Context(t), t, c) })
 	t.Run("sessions and locks", func(t *testing.T) { sessionsAndLocks(testkit.Context(t), t, c) })
 	t.Run("a lock on a key in use", func(t *testing.T) { lockKeepsTheRest(testkit.Context(t), t, c) })
+	t.Run("a counter with 20 workers", func(t *testing.T) { counter(testkit.Context(t), t, cluster) })
+	t.Run("repeated additions", func(t *testing.T) { repeatedAdditions(testkit.Context(t), t, c) })
+	t.Run("guards", func(t *testing.T) { guards(testkit.Context(t), t, c, cluster.Leader()) })
 	t.Run("planned restarts", func(t *testing.T) {
 		testkit.Costly(t)
 		plannedRestarts(testkit.Context(t), t, c, cluster)

@@ -278,3 +278,24 @@ func TestDeletingAPrefixFreesLocks(t *testing.T) {
 		view.Close()
 	}
 }
+
+// A session with many keys ends in several entries. Its guards fail from the first one on.
+func TestTheGuardOfAnEndingSessionFails(t *testing.T) {
+	m := New(t)
+	session(m, 1, &command.SessionCreate{Id: "a"})
+	var ops []*command.Op
+	for i := range command.MaxExpiriesPerTick {
+		ops = append(ops, acquire(fmt.Sprint(i), "a"))
+	}
+	m.Txn(ops...)
+	guarded := &command.Txn{Compare: []*command.Compare{Guard("last", m.Txn(acquire("last", "a")).Index)}}
+	if !m.At(1, command.Type_TYPE_TXN, guarded).Succeeded {
+		t.Fatal("the guard of the holder fails")
+	}
+	if !destroy(m, 1, "a").More {
+		t.Fatal("the session has ended in one entry")
+	}
+	if m.At(1, command.Type_TYPE_TXN, guarded).Succeeded {
+		t.Fatal("the guard of an ending session holds")
+	}
+}

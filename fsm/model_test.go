@@ -341,7 +341,7 @@ func restorable(t *testing.T, sink *fsmtest.Sink) {
 
 func TestSnapshotAndRestoreInTheMiddle(t *testing.T) {
 	const n, middle = 900, 450
-	h := newHistory(t, 20, n) // with this seed the middle has every kind of record
+	h := newHistory(t, 5, n) // with this seed the middle has every kind of record
 	m := fsmtest.New(t)
 	m.ApplyIn(h.logs[:middle], h.sizes(1, 16))
 	snap, err := m.Snapshot()

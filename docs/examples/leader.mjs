@@ -48,9 +48,24 @@ class Election {
   }
 }
 
-const election = new Election(process.argv[2]);
+// guardedPut writes a key only while the lock is held with this token, and returns whether it did.
+async function guardedPut(lock, token, key, value) {
+  const guard = {key: lock, target: 'lock_index', op: '=', value: token};
+  const txn = {compare: [guard], then: [{op: 'set', key, value}]};
+  return (await call('POST', '/txn', JSON.stringify(txn), 'application/json')).succeeded;
+}
+
+const lock = process.argv[2];
+const election = new Election(lock);
 for (;;) {
   const token = election.token(); // ask before every step
-  if (token) console.log(`${(Date.now() / 1000).toFixed(3)} working with token ${token}`);
+  if (token) {
+    const step = `${(Date.now() / 1000).toFixed(3)} working with token ${token}`;
+    try {
+      if (await guardedPut(lock, token, `${lock}/step`, step)) console.log(step);
+    } catch (error) { // the election moves to the next node
+      console.error(`the step may not be written: ${error.message}`);
+    }
+  }
   await sleep(500);
 }

@@ -52,9 +52,22 @@ class Election:
             time.sleep(max(sent + TTL / 10 - time.monotonic(), 0))
 
 
+def guarded_put(lock, token, key, value):
+    """Writes a key only while the lock is held with this token, and returns whether it did."""
+    guard = {"key": lock, "target": "lock_index", "op": "=", "value": token}
+    txn = {"compare": [guard], "then": [{"op": "set", "key": key, "value": value}]}
+    return call("POST", "/txn", json.dumps(txn))["succeeded"]
+
+
 if __name__ == "__main__":
-    election = Election(sys.argv[1])
+    lock = sys.argv[1]
+    election = Election(lock)
     while True:
         if token := election.token():  # ask before every step
-            print(f"{time.time():.3f} working with token {token}", flush=True)
+            step = f"{time.time():.3f} working with token {token}"
+            try:
+                if guarded_put(lock, token, lock + "/step", step):
+                    print(step, flush=True)
+            except FAILURES as error:  # the election moves to the next node
+                print(f"the step may not be written: {error}", file=sys.stderr)
         time.sleep(0.5)

@@ -260,6 +260,21 @@ var mutations = []mutation{
 		pkg: "raftstore/restore", test: "TestAnUnknownOutcomeStaysUnknown", message: `became a refusal`,
 	},
 	{
+		name: "a guard that outlives its lock", file: "fsm/txn.go",
+		old: "validToken(tx, kv)", new: "kv.GetLockIndex(), error(nil)",
+		faults: "transfer", message: `a former holder has written`,
+	},
+	{
+		name: "a guard that a restore revives", file: "fsm/lock.go",
+		old: "if isRestored {", new: "if isRestored && false {",
+		faults: "restore", message: `a former holder has written|the model, which has succeeded: false, \[\]`,
+	},
+	{
+		name: "an addition that wraps around", file: "fsm/add.go",
+		old: "if overflows {", new: "if overflows && false {",
+		faults: "transfer", message: `the result differs from the model, which has OVERFLOW`,
+	},
+	{
 		name: "a restore that commits later entries", file: "fsm/restorecommit.go",
 		old: "return f.committed.Load()", new: "return f.db.Published()",
 		pkg: "fsm", test: "TestARestoreCommitsNoLaterEntry", message: `count as committed`,

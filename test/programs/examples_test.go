@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/test/harness"
 )
@@ -217,5 +218,28 @@ func TestExamplesElectOneLeader(t *testing.T) {
 		require.Less(t, last.at.Sub(renewed), ttl, e.key)
 		require.True(t, next.at.After(last.at), e.key)
 		require.Greater(t, next.token, last.token, e.key)
+	}
+}
+
+// A leader notices the end of its session only at its next renewal, and takes two steps between
+// renewals. The guard refuses them.
+func TestExamplesGuardTheirWrites(t *testing.T) {
+	node := harness.Start(t, harness.Options{}).Leader()
+	c, err := client.New(client.Config{Addresses: []string{node.HTTP}})
+	require.NoError(t, err)
+	ctx := testkit.Context(t)
+	for extension := range interpreters {
+		key := "jobs/guarded" + extension
+		startExample(t, "leader"+extension, key, node.HTTP).await(t, "working", 0)
+		lock, err := c.Get(ctx, key)
+		require.NoError(t, err)
+		_, err = c.Get(ctx, key, client.Wait(lock.ModifyIndex, 0)) // returns at a renewal
+		require.NoError(t, err)
+		require.NoError(t, c.DestroySession(ctx, lock.Session))
+		lost, err := c.Get(ctx, key)
+		require.NoError(t, err)
+		last, err := c.Get(ctx, key+"/step", client.Wait(lost.ModifyIndex, 2*time.Second))
+		require.NoError(t, err)
+		require.Less(t, last.ModifyIndex, lost.ModifyIndex, "the former leader of %s has written", key)
 	}
 }

@@ -22,7 +22,12 @@ type change struct {
 // single returns the change that uses the endpoint of one key.
 func single(op *command.Op) change {
 	req, query := request{method: http.MethodPut, body: op.Value}, url.Values{}
+	path := "/kv/" + string(op.Key)
 	switch op.Kind {
+	case command.Op_ADD:
+		req.method, path = http.MethodPost, "/add"
+		query.Set("key", string(op.Key))
+		query.Set("delta", fmt.Sprint(op.Delta))
 	case command.Op_DELETE:
 		req.method = http.MethodDelete
 	case command.Op_ACQUIRE:
@@ -39,7 +44,7 @@ func single(op *command.Op) change {
 	if op.Ttl != 0 {
 		query.Set("ttl", time.Duration(op.Ttl).String())
 	}
-	req.target = withQuery("/kv/"+string(op.Key), query)
+	req.target = withQuery(path, query)
 	return change{&command.Txn{Then: []*command.Op{op}}, req}
 }
 
@@ -53,7 +58,10 @@ func transaction(txn *command.Txn) change {
 	body := wire.Txn{Then: encodeOps(txn.Then), Else: encodeOps(txn.Else)}
 	for _, c := range txn.Compare {
 		compare := wire.Compare{Target: "exists", Op: "=", Value: fmt.Append(nil, c.Exists)}
-		if c.Target == command.Compare_MODIFY_INDEX {
+		switch c.Target {
+		case command.Compare_LOCK_INDEX:
+			compare = wire.Compare{Target: "lock_index", Op: "=", Value: fmt.Append(nil, c.Number)}
+		case command.Compare_MODIFY_INDEX:
 			compare = wire.Compare{Target: "modify_index", Op: ">", Value: fmt.Append(nil, c.Number)}
 		}
 		compare.Key = c.Key
@@ -66,6 +74,9 @@ func encodeOps(ops []*command.Op) (encoded []wire.Op) {
 	for _, op := range ops {
 		e := wire.Op{Op: strings.ToLower(op.Kind.String()), TTL: wire.Duration(op.Ttl)}
 		e.Key, e.Value = op.Key, op.Value
+		if op.Kind == command.Op_ADD {
+			e.Delta = &op.Delta
+		}
 		encoded = append(encoded, e)
 	}
 	return encoded

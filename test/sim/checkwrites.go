@@ -110,6 +110,8 @@ func (c *checker) checkRefusedAcquisition(op *command.Op, attempt *call) {
 var errorCodes = map[command.Result_Code][]string{
 	command.Result_OK:                {""},
 	command.Result_CAS_CONFLICT:      {"cas_conflict", "exists"},
+	command.Result_NOT_INTEGER:       {"not_integer"},
+	command.Result_OVERFLOW:          {"overflow"},
 	command.Result_LOCK_HELD:         {"lock_held"},
 	command.Result_LOCK_DELAY:        {"lock_delay"},
 	command.Result_NOT_HOLDER:        {"not_holder"},
@@ -140,9 +142,29 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 	for i := range got.Results {
 		got.Results[i].Key = ""
 	}
+	for _, compare := range txn.Compare {
+		if got.Succeeded && compare.Target == command.Compare_LOCK_INDEX {
+			c.checkGuard(compare, attempt)
+		}
+	}
 	want := expectedResults(txn, o)
 	if err != nil || got.Succeeded != o.result.Succeeded || !slices.Equal(got.Results, want) {
 		c.report(attempt, "the result differs from the model, which has succeeded: %t, %.600s", o.result.Succeeded, fmt.Sprintf("%+v", want))
+	}
+}
+
+// checkGuard checks that a lock was held without a break from its acquisition to a guarded write.
+// It does not use the model's comparison, which could have the same mistake as that of the nodes.
+func (c *checker) checkGuard(guard *command.Compare, attempt *call) {
+	for _, v := range c.versions[c.after(guard.Number-1):] {
+		if v.index >= attempt.index {
+			return
+		}
+		lock := v.keys[string(guard.Key)]
+		if lock.Session == "" || lock.Lock != guard.Number {
+			c.report(attempt, "a former holder has written: token %d lost its lock at index %d", guard.Number, v.index)
+			return
+		}
 	}
 }
 
@@ -157,6 +179,8 @@ func expectedResults(txn *command.Txn, o outcome) []entry {
 	for i, r := range o.result.Results {
 		e := entry{Value: string(r.Value), Flags: r.Flags, CreateIndex: r.CreateIndex, ModifyIndex: r.ModifyIndex, LockIndex: r.LockIndex, Session: r.Session}
 		switch ops[i].Kind {
+		case command.Op_ADD:
+			e.Value = fmt.Sprint(r.Sum)
 		case command.Op_DELETE:
 			e.Deleted = r.Found
 		case command.Op_DELETE_PREFIX:

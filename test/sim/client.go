@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/fsm/fsmtest"
 	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
@@ -31,6 +33,8 @@ type client struct {
 	indexes  []uint64
 	modified map[string]uint64
 	session  string
+	// guards has a comparison for each fencing token that the client has read, the newest last.
+	guards []*command.Compare
 }
 
 func (r *run) newClient() *client {
@@ -46,6 +50,7 @@ func (r *run) startClients() {
 		(*client).writeKeys, (*client).writeKeys, (*client).writeKeys,
 		(*client).readKeys, (*client).readKeys, (*client).readKeys, (*client).readKeys,
 		(*client).useLocks, (*client).useLocks, (*client).useServices, (*client).useTokens,
+		(*client).useCounters, (*client).useGuards,
 		new(agent).step, new(agent).step,
 	} {
 		c := r.newClient()
@@ -244,6 +249,41 @@ func (c *client) useLocks() {
 	if c.write(c.anyNode(), ch, retry).failure.Code == "session_not_found" {
 		c.session = ""
 	}
+}
+
+// useGuards writes with the fencing token that a lock shows now, or with an earlier one. So it acts
+// for holders, and for former holders that have not noticed their loss.
+func (c *client) useGuards() {
+	key := pick(c.rand, "locks/1", "locks/2")
+	var lock entry
+	_ = json.Unmarshal(c.read(c.anyNode(), &read{key: key}).body, &lock) // an error leaves no token
+	if lock.LockIndex == 0 {
+		return
+	}
+	c.guards = append(c.guards, fsmtest.Guard(key, lock.LockIndex))
+	recent := c.guards[max(0, len(c.guards)-pick(c.rand, 1, 1, 20)):]
+	txn := &command.Txn{
+		Compare: []*command.Compare{pick(c.rand, recent...)},
+		Then:    []*command.Op{fsmtest.Set("b/guarded", c.unique())},
+	}
+	c.write(c.anyNode(), transaction(txn), c.rand.IntN(3) == 0)
+}
+
+// useCounters adds to a key, alone or twice in a transaction. The amounts are random, so that the
+// checker can tell the requests apart. Some overflow, and some find a value that is not an integer.
+func (c *client) useCounters() {
+	add := func() *command.Op {
+		key := pick(c.rand, "a/count", "a/count", "b/count", "b/count", "b/1")
+		limit := pick[int64](c.rand, 1<<40, math.MaxInt64)
+		op := fsmtest.Add(key, c.rand.Int64N(limit)-limit/4)
+		op.Ttl = int64(c.ttl())
+		return op
+	}
+	ch := single(add())
+	if c.rand.IntN(2) == 0 {
+		ch = transaction(&command.Txn{Then: []*command.Op{add(), fsmtest.Get("a/count"), add()}})
+	}
+	c.write(c.anyNode(), ch, c.rand.IntN(2) == 0)
 }
 
 func (c *client) createSession() {

@@ -26,7 +26,7 @@ func kvCommand() *cobra.Command {
 	f := &kvFlags{}
 	cmd := group("kv", "Read, write, list and watch keys",
 		"Read, write, list and watch keys. A key is any bytes; \"/\" has no meaning of its own.",
-		kvGet(f), kvPut(f), kvDelete(f), kvRollback(f), kvList(f), kvHistory(f), kvWatch(f))
+		kvGet(f), kvPut(f), kvAdd(f), kvDelete(f), kvRollback(f), kvList(f), kvHistory(f), kvWatch(f))
 	f.register(cmd, defaultTimeout)
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -133,6 +133,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 	var cas, flags uint64
 	var ttl time.Duration
 	var acquire, release string
+	var guarded bool
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE|-|@FILE",
 		Short: "Write a key",
@@ -169,11 +170,21 @@ func kvPut(f *kvFlags) *cobra.Command {
 			if acquire != "" && release != "" {
 				return usage(cmd, "--acquire and --release exclude each other")
 			}
+			if guarded && (acquire != "" || release != "") {
+				return usage(cmd, "--guard excludes --acquire and --release")
+			}
 			name := readable([]byte(args[0]))
 			return f.run(cmd, "kv put "+name, func(c *client.Client) error {
 				put := func() (client.PutResult, error) { return c.Put(cmd.Context(), args[0], value, options...) }
 				done := "set"
 				switch {
+				case guarded:
+					op := withCAS(cmd, client.OpSet(args[0], value).WithFlags(flags).WithTTL(ttl), cas)
+					put = func() (client.PutResult, error) {
+						result, err := commitOp(cmd, c, op, guarded)
+						e := result.Entry
+						return client.PutResult{ModifyIndex: e.ModifyIndex, CreateIndex: e.CreateIndex, LockIndex: e.LockIndex}, err
+					}
 				case acquire != "":
 					done = "set and held"
 					put = func() (client.PutResult, error) { return c.Acquire(cmd.Context(), args[0], value, acquire, options...) }
@@ -203,6 +214,7 @@ func kvPut(f *kvFlags) *cobra.Command {
 	cmd.Flags().StringVar(&acquire, "acquire", "", "write only if this session can hold the key, and make it the holder")
 	cmd.Flags().StringVar(&release, "release", "", "write only if this session holds the key, and release it")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "a number kept with the entry, for your own use")
+	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
 	return cmd
 }
 
@@ -223,7 +235,7 @@ func readValue(cmd *cobra.Command, arg string) ([]byte, error) {
 }
 
 func kvDelete(f *kvFlags) *cobra.Command {
-	var prefix, yes bool
+	var prefix, yes, guarded bool
 	var cas uint64
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
@@ -243,11 +255,21 @@ func kvDelete(f *kvFlags) *cobra.Command {
 				}
 				options = append(options, client.CAS(cas))
 			}
+			if guarded && prefix {
+				return usage(cmd, "--guard and --prefix exclude each other")
+			}
 			what := "kv delete " + readable([]byte(args[0]))
 			if prefix {
 				return f.stream(cmd, what, func(c *client.Client) error { return deletePrefix(cmd, f, c, args[0], yes) })
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
+				if guarded {
+					result, err := commitOp(cmd, c, withCAS(cmd, client.OpDelete(args[0]), cas), guarded)
+					if err != nil {
+						return err
+					}
+					return printDeleted(cmd, f, args[0], result.Deleted > 0)
+				}
 				return deleteKey(cmd, f, c, args[0], options)
 			})
 		},
@@ -255,6 +277,7 @@ func kvDelete(f *kvFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "remove every key that starts with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "remove the key only if its modify_index is this")
+	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
 	return cmd
 }
 
@@ -263,6 +286,10 @@ func deleteKey(cmd *cobra.Command, f *kvFlags, c *client.Client, key string, opt
 	if err != nil {
 		return err
 	}
+	return printDeleted(cmd, f, key, deleted)
+}
+
+func printDeleted(cmd *cobra.Command, f *kvFlags, key string, deleted bool) error {
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), struct {
 			wire.EncodedKey
@@ -273,7 +300,7 @@ func deleteKey(cmd *cobra.Command, f *kvFlags, c *client.Client, key string, opt
 	if !deleted {
 		text = "%s did not exist\n"
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), text, readable([]byte(key)))
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), text, readable([]byte(key)))
 	return err
 }
 

@@ -78,7 +78,7 @@ func printTxn(out io.Writer, result client.TxnResult, asJSON bool) error {
 
 func describeResult(r client.OpResult) string {
 	switch {
-	case r.Found:
+	case r.Found, len(r.Entry.Value) > 0: // a get or an add
 		return fmt.Sprintf("%s = %s", readable([]byte(r.Entry.Key)), readable(r.Entry.Value))
 	case r.Deleted > 0:
 		return fmt.Sprintf("%d deleted", r.Deleted)

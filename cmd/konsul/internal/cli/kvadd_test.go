@@ -1,0 +1,63 @@
+package cli_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api/apitest"
+)
+
+// exits runs a command, and checks its exit status and a part of its output.
+func exits(t *testing.T, command string, code int, text string) {
+	t.Helper()
+	o := run(t, "", strings.Fields(command)...)
+	require.Equal(t, code, o.code, "%s: %+v", command, o)
+	require.Contains(t, o.stdout+o.stderr, text, command)
+}
+
+func TestKVAdd(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	run(t, "", "kv", "add", "n", "-5", "--http-addr", s.URL).check(t, 0, "-5\n")
+	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
+	exits(t, "kv add n 7", 0, "2\n")
+	exits(t, "kv add --json n -- -1", 0, `"sum":1`)
+	exits(t, "kv add n --ttl 1h +2 --json", 0, `"sum":3`)
+	exits(t, "kv get n --detail", 0, "expires in")
+	exits(t, "kv add n 1 --cas 0", 1, "exists")
+	exits(t, "kv add n 9223372036854775807", 1, "outside the range")
+	exits(t, "kv add n -1.5", 2, "64-bit integer")
+	exits(t, "kv add n 1 --tl 1h", 2, "did you mean --ttl")
+	exits(t, "kv add n 1 --help", 0, "Concurrent additions")
+	for _, command := range []string{"kv add", "kv add n", "kv add n 1 2"} {
+		exits(t, command, 2, "")
+	}
+	run(t, "", "kv", "get", "n").check(t, 0, "3")
+	require.Contains(t, run(t, `{"then":[{"op":"add","key":"n","delta":1}]}`, "txn", "-").stdout, "n = 4")
+}
+
+func TestGuardedWrites(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
+	t.Setenv("KONSUL_LOCK_KEY", "job")
+	for _, token := range []string{"", "0"} {
+		t.Setenv("KONSUL_LOCK_INDEX", token)
+		exits(t, "kv put n 1 --guard", 2, "konsul lock")
+	}
+	id := s.Post("/sessions", "").Want(201).String("id")
+	t.Setenv("KONSUL_LOCK_INDEX", fmt.Sprint(s.Put("/kv/job?acquire="+id, "").Want(200).Uint("lock_index")))
+	exits(t, "kv put n 1 --guard", 0, "n is set (index ")
+	exits(t, "kv put n 1 --guard --cas 0", 1, "exists")
+	exits(t, "kv put n 1 --guard --acquire "+id, 2, "--guard")
+	exits(t, "kv delete n --guard --prefix", 2, "--guard")
+	exits(t, "kv delete n --guard", 0, "n is deleted")
+	exits(t, "kv add n 2 --guard", 0, "2\n")
+
+	s.Put("/kv/job?release="+id, "").Want(200)
+	for _, command := range []string{"kv put n 1", "kv add n 1", "kv delete n"} {
+		exits(t, command+" --guard", 125, "the lock job was lost")
+	}
+	run(t, "", "kv", "get", "n").check(t, 0, "2")
+}
