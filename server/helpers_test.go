@@ -1,7 +1,6 @@
 package server
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -69,16 +68,8 @@ func launch(t *testing.T, env []string, args ...string) *testNode {
 func start(t *testing.T, env []string, args ...string) *testNode {
 	t.Helper()
 	n := launch(t, env, args...)
-	n.awaitReadiness(http.StatusOK)
+	require.NoError(t, n.WaitReady(testkit.Context(t)))
 	return n
-}
-
-func (n *testNode) awaitReadiness(want int) {
-	n.t.Helper()
-	testkit.Until(n.t, fmt.Sprint("status ", want, " from /health/ready"), func() bool {
-		status, _ := n.send("GET", "/health/ready", "")
-		return status == want
-	})
 }
 
 func (n *testNode) stop() {
@@ -101,8 +92,8 @@ func (n *testNode) send(method, path, body string) (int, string) {
 
 func (n *testNode) put(key, value string) {
 	n.t.Helper()
-	status, body := n.send("PUT", "/kv/"+key, value)
-	require.Equal(n.t, http.StatusOK, status, body)
+	_, err := n.Client().Put(n.t.Context(), key, []byte(value))
+	require.NoError(n.t, err)
 }
 
 func (n *testNode) get(key string) string {

@@ -181,7 +181,8 @@ var errClosed = errors.New("the embedded node is closed")
 
 // Client returns the client of this node, which sends [Config.ClientToken]. Its requests stay in
 // the process, so it needs no certificate. Permissions, limits and the audit log apply as to a
-// client on 127.0.0.1. It does not fail over to other members: after Close its calls fail.
+// client on 127.0.0.1. It does not fail over to other members: after Close its requests fail, and
+// its watches retry until their context ends.
 func (s *Server) Client() *client.Client { return s.client }
 
 // Engine returns the cluster's keys and services as an engine. It works on every member: reads are

@@ -20,6 +20,7 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/raftstore/datadir"
 	"github.com/neogan74/konsul/server/config"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
 // The test is serial, so that all new goroutines are its own.
@@ -27,9 +28,9 @@ func TestTwoNodesInOneProcess(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	first := start(t, nil, "--data-dir="+t.TempDir(), "--port="+testkit.Port(t))
 	second := start(t, nil, "--data-dir="+t.TempDir(), "--port="+testkit.Port(t), "--join="+first.Addr())
-	_, err := second.client("").Put(t.Context(), "a", []byte("1"), client.IdempotencyKey("a"))
+	_, err := second.Client().Put(t.Context(), "a", []byte("1"), client.IdempotencyKey("a"))
 	require.NoError(t, err)
-	entry, err := first.client("").Get(t.Context(), "a")
+	entry, err := first.Client().Get(t.Context(), "a")
 	require.NoError(t, err)
 	require.Equal(t, "1", string(entry.Value))
 
@@ -97,7 +98,10 @@ func TestANodeServesDuringTheDrainDelay(t *testing.T) {
 	defer n.fail(nil) // ends the delay if the test fails
 	closed := make(chan error, 1)
 	go func() { closed <- n.Close() }()
-	n.awaitReadiness(http.StatusServiceUnavailable)
+	testkit.Until(t, "the end of readiness", func() bool {
+		status, _ := n.send("GET", "/health/ready", "")
+		return status == http.StatusServiceUnavailable
+	})
 	n.put("a", "b")
 	require.Equal(t, "b", n.body("/v1/kv/a?raw&index=1000000&wait=10ms"), "a blocking read")
 	n.fail(io.ErrUnexpectedEOF)
@@ -113,6 +117,12 @@ func TestWatchesEndAndRequestsFinishWhenTheNodeStops(t *testing.T) {
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusOK, resp.StatusCode)
+	own, err := n.local.dial()
+	require.NoError(t, err)
+	defer own.Close()
+	fmt.Fprint(own, "GET /watch?prefix=a HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	_, err = own.Read(make([]byte, 1))
+	require.NoError(t, err)
 	before := time.Now()
 	n.stop()
 	testkit.AtMost(t, "stop with an open watch", time.Since(before), 5*time.Second)
@@ -138,5 +148,6 @@ func TestANodeConfiguredToJoinAnotherClusterTakesNoWrites(t *testing.T) {
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	require.ErrorIs(t, own.Engine().Set("a", []byte("lost")), persistence.ErrUnavailable)
 	testkit.Until(t, "the old value", func() bool { return own.body("/kv/a?raw=true") == "kept" })
 }

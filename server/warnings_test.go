@@ -40,7 +40,7 @@ func TestANodeThatIgnoresTheTokensSaysSo(t *testing.T) {
 	}
 	require.Empty(t, warnings().Warnings)
 	require.NotContains(t, n.output.String(), ignoredTokens)
-	admin, err := n.client("").ACL().Bootstrap(t.Context())
+	admin, err := n.Client().ACL().Bootstrap(t.Context())
 	require.NoError(t, err)
 	n.logs(ignoredTokens)
 	require.Equal(t, []string{ignoredTokens}, warnings().Warnings)
