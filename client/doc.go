@@ -1,42 +1,16 @@
 // Package client is the Go client of Konsul, a clustered key-value store with services,
 // sessions and locks.
 //
-//	c, err := client.New(client.Config{Addresses: []string{"127.0.0.1:8501", "127.0.0.1:8502"}})
+//	c, err := client.NewFromEnv()
 //	put, err := c.Put(ctx, "app/config", []byte("on"))
 //	entry, err := c.Get(ctx, "app/config")
 //
-// # Addresses
+// [NewFromEnv] takes the addresses, the token and the TLS settings from the variables of the konsul
+// command, such as KONSUL_HTTP_ADDR. [New] takes them from the program:
 //
-// A client knows one or more API addresses of the same cluster. Any node serves any request, so the
-// client uses one address until it fails, and then the next. [Cluster.Node] returns a client of one
-// node only, for requests about a node (its digest, its health).
+//	c, err := client.New(client.Config{Addresses: []string{"127.0.0.1:8501", "127.0.0.1:8502"}})
 //
-// A DNS name stands for all its IP addresses, of which each client uses up to 16 in its own random
-// order. The certificates of the nodes must have the name. The client looks a name up again every
-// 30 s and after a failure, and keeps the last addresses while the resolver fails. A name is one
-// address behind a proxy, and with a Config.HTTPClient unless you set Config.LookupHost.
-//
-// Config.TLS has the certificate authorities to trust and a client certificate. A cluster can
-// change from http to https without downtime if its clients have both addresses of each node.
-//
-// # Tokens
-//
-// Config.Token is the secret of a token. A request without a valid one fails with
-// [ErrUnauthenticated], and [ErrForbidden] if the token does not allow the request. Lists and
-// watches omit entries that the token may not read. [ACL.CreateToken] and [ACL.SetPolicy]
-// manage tokens and policies.
-//
-// # Retries
-//
-// A write ends in one of three ways: done, certainly not applied, unknown. The client only repeats
-// a write that was certainly not applied: after the errors overloaded, no_leader, not_ready,
-// shutting_down and disk_full, and if there was no connection. A write whose response was lost
-// returns [ErrOutcomeUnknown], and the caller has to decide. With an idempotency key
-// ([IdempotencyKey], or Config.AutoIdempotency) the server stores the first result, so the client
-// repeats such a write, too. Reads, heartbeats and renewals of sessions are always repeated.
-//
-// Retries end with the context, after Config.RetryTimeout or, with Config.FailFast, as soon as no
-// address accepts a connection. The client respects the server's Retry-After.
+// Create one client and share it between goroutines. It moves to another node when one fails.
 //
 // # Keys and values
 //
@@ -78,4 +52,46 @@
 //
 // Errors of the server are of type [*Error]. Compare them with the sentinels of this package with
 // errors.Is, or use the helpers ([IsNotFound], [IsCASConflict], ...).
+//
+// # Retries
+//
+// A write ends in one of three ways: done, certainly not applied, unknown. The client only repeats
+// a write that was certainly not applied: after the errors overloaded, no_leader, not_ready,
+// shutting_down and disk_full, and if there was no connection. A write whose response was lost
+// returns [ErrOutcomeUnknown], and the caller has to decide. With an idempotency key
+// ([IdempotencyKey], or Config.AutoIdempotency) the server stores the first result, so the client
+// repeats such a write, too. Reads, heartbeats and renewals of sessions are always repeated.
+//
+// Retries end with the context, after Config.RetryTimeout or, with Config.FailFast, as soon as no
+// address accepts a connection. The client respects the server's Retry-After.
+//
+// # Addresses
+//
+// A client knows one or more API addresses of the same cluster. Any node serves any request, so the
+// client uses one address until it fails, and then the next. [Cluster.Node] returns a client of one
+// node only, for requests about a node (its digest, its health).
+//
+// A DNS name stands for all its IP addresses, of which each client uses up to 16 in its own random
+// order. The certificates of the nodes must have the name. The client looks a name up again every
+// 30 s and after a failure, and keeps the last addresses while the resolver fails. A name is one
+// address behind a proxy, and with a Config.HTTPClient unless you set Config.LookupHost.
+//
+// Config.TLS has the certificate authorities to trust and a client certificate. A cluster can
+// change from http to https without downtime if its clients have both addresses of each node.
+//
+// # Tokens
+//
+// Config.Token is the secret of a token. A request without a valid one fails with
+// [ErrUnauthenticated], and [ErrForbidden] if the token does not allow the request. Lists and
+// watches omit entries that the token may not read. [ACL.CreateToken] and [ACL.SetPolicy]
+// manage tokens and policies.
+//
+// # Operators
+//
+// The methods of [Client] are those of an application. Tools for operators use four groups:
+//
+//   - [Client.ACL] manages tokens and policies.
+//   - [Client.Cluster] lists, adds and removes members, and transfers leadership.
+//   - [Client.Backups] saves, restores, exports, imports and rolls back data.
+//   - [Client.Admin] has the health, profiles, log level and compaction of one node.
 package client

@@ -71,6 +71,40 @@ func Example() {
 	// true key not found (key_not_found, HTTP 404)
 }
 
+// Take the addresses, the token and the TLS settings from the environment, and add a setting.
+func ExampleConfigFromEnv() {
+	cfg, err := client.ConfigFromEnv()
+	if err != nil {
+		panic(err)
+	}
+	cfg.AutoIdempotency = true
+	c, err := client.New(cfg)
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(c.Addresses())
+}
+
+// Check the health of each member.
+func ExampleCluster_Node() {
+	ctx := context.Background()
+	c, err := client.NewFromEnv()
+	if err != nil {
+		panic(err)
+	}
+	peers, err := c.Cluster().Peers(ctx)
+	if err != nil {
+		panic(err)
+	}
+	for _, peer := range peers {
+		node, err := c.Cluster().Node(peer.APIAddress)
+		if err != nil {
+			panic(err)
+		}
+		fmt.Println(peer.APIAddress, node.Admin().Ready(ctx))
+	}
+}
+
 // Read a key, change its value, and write it only if it has not changed in between.
 func ExampleCAS() {
 	node := exampleNode()
