@@ -290,6 +290,9 @@ func (n *positionHeaders) set(h http.Header, p service.Position) {
 	if p.Stale {
 		h["X-Konsul-Staleness-Ms"] = []string{staleness(p.Staleness)}
 	}
+	if p.Permissions != "" {
+		h["X-Konsul-Permissions"] = []string{p.Permissions}
+	}
 	if p.Leader == "" {
 		return
 	}

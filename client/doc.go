@@ -20,8 +20,9 @@
 //
 // [Client.Add] changes a counter atomically, and [Client.Txn] several keys.
 //
-// [Client.WatchKey] yields the value of one key, now and after each change. [Client.Watch] yields
-// every change of many keys.
+// [Client.WatchKey] yields the value of one key, and [Client.WatchPrefix] all keys of a prefix, now
+// and after changes. [Client.Watch] yields every change, with the events of one index together.
+// Neither a watch nor a list ever shows a part of a transaction.
 //
 // # Services
 //

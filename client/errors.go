@@ -96,6 +96,8 @@ type Error struct {
 	Limit int64
 	// OldestIndex is the oldest index that can be read, for compacted.
 	OldestIndex uint64
+	// NewestIndex is the cluster's newest index, for the bad_request about an index above it.
+	NewestIndex uint64
 	// Session is the session that holds the key, for lock_held and not_holder; "" = none.
 	Session string
 	// Wait is the rest of the lock delay, for lock_delay.
@@ -175,6 +177,7 @@ func errorOf(in *apicall.Error) *Error {
 		ModifyIndex: orZero(in.Body.ModifyIndex),
 		Limit:       int64(orZero(in.Body.Limit)),
 		OldestIndex: orZero(in.Body.OldestIndex),
+		NewestIndex: orZero(in.Body.NewestIndex),
 		Session:     in.Body.Session,
 		Op:          -1,
 		Address:     in.Address,

@@ -22,6 +22,11 @@ func exampleNode() *httptest.Server {
 		case "PUT /kv/app/config":
 			io.WriteString(w, `{"message":"key set","key":"app/config","modify_index":12,"create_index":7}`)
 		case "GET /kv":
+			w.Header().Set("X-Konsul-Index", "9")
+			if r.URL.Query().Has("values") {
+				io.WriteString(w, `{"entries":[{"key":"db/password","value":"secret"},{"key":"db/user","value":"shop"}],"next":null}`)
+				return
+			}
 			io.WriteString(w, `{"keys":["app/config","app/name"],"next":null}`)
 		case "POST /txn":
 			if body, _ := io.ReadAll(r.Body); bytes.Contains(body, []byte("lock_index")) {
@@ -31,7 +36,7 @@ func exampleNode() *httptest.Server {
 			io.WriteString(w, `{"succeeded":false,"index":13,"results":[{"op":"get","key":"lock","found":true,"value":"you","create_index":4,"modify_index":4,"flags":0}]}`)
 		case "GET /watch":
 			w.Header().Set("X-Konsul-Index", "9")
-			io.WriteString(w, "id: 12\nevent: put\ndata: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\n")
+			io.WriteString(w, "event: put\ndata: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\nevent: commit\ndata: {\"index\":12}\nid: 12\n\n")
 		case "POST /sessions":
 			w.WriteHeader(http.StatusCreated)
 			io.WriteString(w, `{"id":"a1b2","ttl":"10s","modify_index":20}`)
@@ -164,14 +169,32 @@ func ExampleClient_Watch() {
 	defer node.Close()
 	c, _ := client.New(client.Config{Addresses: []string{node.URL}})
 
-	for event, err := range c.Watch(context.Background(), client.WatchOptions{Prefix: "app/"}) {
+	for change, err := range c.Watch(context.Background(), client.WatchOptions{Prefix: "app/"}) {
 		if err != nil {
 			panic(err)
 		}
-		fmt.Printf("%d %s %s = %s\n", event.Index, event.Type, event.Key, event.Entry.Value)
+		for _, event := range change.Events { // all of one transaction
+			fmt.Printf("%d %s %s = %s\n", change.Index, event.Type, event.Key, event.Entry.Value)
+		}
 		break
 	}
 	// Output: 12 put app/config = on
+}
+
+// If one transaction changes the user and the password, no state has only one of them.
+func ExampleClient_WatchPrefix() {
+	node := exampleNode()
+	defer node.Close()
+	c, _ := client.New(client.Config{Addresses: []string{node.URL}})
+
+	for state, err := range c.WatchPrefix(context.Background(), "db/") {
+		if err != nil {
+			panic(err)
+		}
+		fmt.Printf("%s:%s\n", state.Entries["db/user"].Value, state.Entries["db/password"].Value)
+		break
+	}
+	// Output: shop:secret
 }
 
 // Leader election: every machine runs this, and one at a time leads. The work ends when the lock is
@@ -211,18 +234,18 @@ func ExampleClient_Lock() {
 }
 
 // The holder of the key is the leader, and the value is what the leader has written.
-func ExampleClient_Watch_leader() {
+func ExampleClient_WatchKey_leader() {
 	node := exampleNode()
 	defer node.Close()
 	c, _ := client.New(client.Config{Addresses: []string{node.URL}})
 
 	follow := func(ctx context.Context) error {
-		for event, err := range c.Watch(ctx, client.WatchOptions{Key: "leader/api"}) {
+		for entry, err := range c.WatchKey(ctx, "leader/api") {
 			switch {
 			case err != nil:
 				return err
-			case event.Type == client.EventPut && event.Entry.Session != "":
-				fmt.Printf("%s leads, with token %d\n", event.Entry.Value, event.Entry.LockIndex)
+			case entry.Session != "":
+				fmt.Printf("%s leads, with token %d\n", entry.Value, entry.LockIndex)
 			default:
 				fmt.Println("nobody leads")
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/neogan74/konsul/internal/apicall"
@@ -21,9 +22,6 @@ type ListOptions struct {
 	// PageSize is how many keys one request returns; 0 = the server's default (1,000), at most
 	// 10,000.
 	PageSize int
-	// OneVersion reads every page at the index of the first, so that a long list is consistent. It
-	// fails with ErrCompacted if the list takes longer than the history reaches back.
-	OneVersion bool
 }
 
 // Page is a part of a list, at one consistent version.
@@ -50,7 +48,7 @@ func (c *Client) ListEntries(ctx context.Context, o ListOptions, options ...Read
 	return c.page(ctx, o, true, options)
 }
 
-// Keys yields all keys. It ends after an error.
+// Keys yields all keys at one index, as List does.
 func (c *Client) Keys(ctx context.Context, o ListOptions, options ...ReadOption) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for page, err := range c.pages(ctx, o, false, options) {
@@ -67,7 +65,10 @@ func (c *Client) Keys(ctx context.Context, o ListOptions, options ...ReadOption)
 	}
 }
 
-// List yields all entries. It ends after an error.
+// List yields all entries in the order of their keys. It reads every page at the index of the
+// first, so it never shows a part of a transaction. It ends after an error. That is ErrCompacted if
+// the loop takes longer than the history reaches back, usually at least 10 minutes; a new list with
+// ListOptions.After then continues at the newest index.
 func (c *Client) List(ctx context.Context, o ListOptions, options ...ReadOption) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		for page, err := range c.pages(ctx, o, true, options) {
@@ -86,18 +87,26 @@ func (c *Client) List(ctx context.Context, o ListOptions, options ...ReadOption)
 
 func (c *Client) pages(ctx context.Context, o ListOptions, values bool, options []ReadOption) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
+		next, nextOptions := o, options
 		for {
-			page, err := c.page(ctx, o, values, options)
+			page, err := c.page(ctx, next, values, nextOptions)
 			if !yield(page, err) || err != nil || !page.More {
 				return
 			}
-			if o.OneVersion {
-				options = append(options[:len(options):len(options)], At(page.Meta.Index))
-				o.OneVersion = false
-			}
-			o.After = page.Next
+			next.After = page.Next
+			nextOptions = append(slices.Clip(options), continueAt(page.Meta.Index))
 		}
 	}
+}
+
+// continueAt is At for the further pages of a list. It cancels Wait, which is for the first page.
+func continueAt(index uint64) ReadOption {
+	return readOption(func(r *request) {
+		r.setUint("at", index)
+		r.Query.Del("index")
+		r.Query.Del("wait")
+		r.Extra = 0
+	})
 }
 
 func (c *Client) page(ctx context.Context, o ListOptions, values bool, options []ReadOption) (Page, error) {

@@ -305,7 +305,7 @@ func TestListGoesThroughAllPages(t *testing.T) {
 			reply(w, 200, []string{`{"keys":["a","b"],"next":"b"}`, `{"keys":["c"],"next":"c"}`, `{"keys":[],"next":null}`}[n])
 		})
 		var keys []string
-		for key, err := range to(t, d).Keys(testkit.Context(t), client.ListOptions{PageSize: 2, OneVersion: true}) {
+		for key, err := range to(t, d).Keys(testkit.Context(t), client.ListOptions{PageSize: 2}) {
 			if err != nil {
 				t.Fatal(err)
 			}

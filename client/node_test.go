@@ -82,7 +82,7 @@ func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
 		}
 	}
 	got := map[string][]byte{}
-	for entry, err := range c.List(ctx, client.ListOptions{Prefix: "odd/", PageSize: 3, OneVersion: true}) {
+	for entry, err := range c.List(ctx, client.ListOptions{Prefix: "odd/", PageSize: 3}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,11 +105,13 @@ func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
 	}
 	same("batch get", got)
 	got = map[string][]byte{}
-	for event, err := range c.Watch(ctx, client.WatchOptions{Prefix: "odd/", From: start.Index}) {
+	for change, err := range c.Watch(ctx, client.WatchOptions{Prefix: "odd/", From: start.Index}) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got[event.Key] = event.Entry.Value
+		for _, event := range change.Events {
+			got[event.Key] = event.Entry.Value
+		}
 		if len(got) == len(want) {
 			break
 		}
@@ -278,10 +280,11 @@ func killedLeader(ctx context.Context, t *testing.T, c *client.Client, cluster *
 		written <- nil
 	}()
 	seen := 0
-	for event, err := range c.Watch(ctx, client.WatchOptions{Prefix: "kill/", From: start.Index}) {
+	for change, err := range c.Watch(ctx, client.WatchOptions{Prefix: "kill/", From: start.Index}) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		event := change.Events[0]
 		if want := fmt.Sprintf("kill/%04d", seen); event.Key != want {
 			t.Fatalf("event of %s, want %s", event.Key, want)
 		}

@@ -19,6 +19,9 @@ type Meta struct {
 	// EncryptedAtRest reports, for Backups.Download, whether the node encrypts its files. The
 	// backup in the response is never encrypted.
 	EncryptedAtRest bool
+	// Permissions is, for a list of keys, a text that changes with the token's permissions; "" if
+	// tokens are off.
+	Permissions string
 }
 
 // ReadOption changes how something is read; see Stale, MaxStale, At, Wait, Healthy,

@@ -106,11 +106,13 @@ func services(ctx context.Context, t *testing.T, c *client.Client) {
 		t.Error(err)
 	}
 	var events []string
-	for event, err := range c.Watch(ctx, client.WatchOptions{Service: "web", From: start.Index}) {
+	for change, err := range c.Watch(ctx, client.WatchOptions{Service: "web", From: start.Index}) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		events = append(events, fmt.Sprint(event.Type, " ", event.Key, " ", event.Instance.Healthy))
+		for _, event := range change.Events {
+			events = append(events, fmt.Sprint(event.Type, " ", event.Key, " ", event.Instance.Healthy))
+		}
 		if len(events) == 6 {
 			break
 		}

@@ -58,40 +58,56 @@ type Event struct {
 	Previous []byte
 }
 
-// Watch yields changes in the order of their indexes, and of the keys within one index, each
-// exactly once, until the context ends or the loop breaks. After the loss of a connection it
-// resumes without a gap, if necessary at the next address, and tries to until the context ends.
-// These errors end it: ErrCompacted if the history no longer reaches back at any address (also for
-// a consumer that is too slow), ErrReset if a restore replaced the data, an error of the first
-// connection, and that of the context.
-func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {
-	return func(yield func(Event, error) bool) {
-		w := &watcher{client: c, options: o, complete: o.From, known: o.From > 0, yield: yield}
-		if err := w.run(ctx); err != nil && !w.stopped {
-			yield(Event{}, err)
+// Change has all events of one index that the watch selects and the token may read. A transaction,
+// a batch and the deletion of a prefix each have one index.
+type Change struct {
+	// Index is that of the log entry. A watch with this From continues after the change.
+	Index uint64
+	// Events has at least one event, in the order of their keys. It belongs to the caller.
+	Events []Event
+}
+
+// Watch yields changes in the order of their indexes, each complete and exactly once, until the
+// context ends or the loop breaks. Use WatchPrefix if you need the current keys and not every step.
+// A change takes about 200 bytes of memory for each event besides its key and value, and the
+// deletion of a prefix has an event for each key.
+//
+// After the loss of a connection Watch resumes without a gap, if necessary at the next address, and
+// tries to until the context ends. These errors end it: ErrCompacted if the history no longer
+// reaches back at any address (also for a consumer that is too slow), ErrReset if a restore
+// replaced the data, a refusal of the token, an error of the first connection, and that of the
+// context.
+func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Change, error] {
+	return func(yield func(Change, error) bool) {
+		w := &watcher{client: c, options: o, complete: o.From, known: o.From > 0}
+		w.yield = func(change Change) bool { return yield(change, nil) }
+		if err := w.run(ctx); err != nil {
+			yield(Change{}, err)
 		}
 	}
 }
 
-// watcher is one Watch. Its position is exact in the middle of an index too: everything up to
-// complete was yielded, and of the index current everything up to the key last. A resumed stream
-// starts after complete and skips the events that were already yielded.
+// watcher is one Watch.
 type watcher struct {
-	client   *Client
-	options  WatchOptions
-	complete uint64
-	known    bool // complete is set
-	current  uint64
-	last     string
-	yield    func(Event, error) bool
-	stopped  bool // the consumer has left the loop
-	failures int  // connections in a row without a frame
+	client  *Client
+	options WatchOptions
+	yield   func(Change) bool
+	// list, if not nil, describes the list that the watch continues. The watch then retries its
+	// first connection, too, and ends with errPermissionsChanged if the permissions differ.
+	list *Meta
+
+	complete uint64  // all changes up to this index were yielded
+	known    bool    // complete is set
+	pending  []Event // of the current stream, since its last commit
+	stopped  bool    // the consumer has left the loop
+	failures int     // connections in a row without a frame
 	// compacted counts the responses ErrCompacted since complete last changed.
 	compacted int
 }
 
+// run returns the error that ends the watch; nil if the consumer has left the loop.
 func (w *watcher) run(ctx context.Context) error {
-	connected := false
+	connected := w.list != nil
 	for {
 		err := w.connection(ctx, connected)
 		if w.stopped {
@@ -189,9 +205,14 @@ func (w *watcher) request(resumed bool) *request {
 
 // consume reads one stream. It returns *streamLost if the stream can be resumed.
 func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response) error {
-	if start := apicall.MetaOf(resp.Header).Index; !w.known && start > 0 {
-		w.complete, w.known = start, true
+	start := apicall.MetaOf(resp.Header)
+	if !w.known && start.Index > 0 {
+		w.progress(start.Index)
 	}
+	if w.list != nil && w.list.Permissions != start.Permissions {
+		return errPermissionsChanged
+	}
+	w.pending = nil // this stream repeats an index that the last one has not completed
 	quiet := time.AfterFunc(streamIdleTimeout, func() { cancel(errQuiet) })
 	defer quiet.Stop()
 	frames := &frameReader{r: bufio.NewReader(&aliveReader{resp.Body, func() { quiet.Reset(streamIdleTimeout) }})}
@@ -214,32 +235,41 @@ func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, r
 }
 
 func (w *watcher) frame(fr *frame) error {
-	if fr.event == "error" {
+	switch fr.event {
+	case "put", "delete":
+		return w.collect(fr)
+	case "commit":
+		return w.commit(fr)
+	case "start", "":
+		if index, err := strconv.ParseUint(fr.id, 10, 64); err == nil {
+			w.progress(index)
+		}
+		return nil
+	case "permissions":
+		if w.list != nil {
+			return errPermissionsChanged
+		}
+		return nil
+	case "error":
 		return w.errorFrame(fr)
 	}
-	index, err := strconv.ParseUint(fr.id, 10, 64)
-	if err != nil {
-		if !fr.hasData {
-			return nil
-		}
-		return fmt.Errorf("watching: the server sent an event with the id %q", fr.id)
-	}
-	if !fr.hasData {
-		w.progress(index)
-		return nil
-	}
+	return fmt.Errorf("watching: unknown kind of event %q", fr.event)
+}
+
+// collect keeps an event until the commit of its index.
+func (w *watcher) collect(fr *frame) error {
 	decode := decodeEvent
 	if w.options.Service != "" || w.options.Services {
 		decode = decodeServiceEvent
 	}
-	event, err := decode(fr, index)
+	event, err := decode(fr)
 	if err != nil {
-		return fmt.Errorf("watching: decoding an event of index %d: %w", index, err)
+		return fmt.Errorf("watching: decoding an event after index %d: %w", w.complete, err)
 	}
 	if w.options.Key != "" {
 		event.Key, event.Entry.Key = w.options.Key, w.options.Key
 	}
-	w.deliver(event)
+	w.pending = append(w.pending, event)
 	return nil
 }
 
@@ -251,20 +281,22 @@ func (w *watcher) progress(index uint64) {
 	}
 }
 
-// deliver yields an event unless it was yielded before the stream was resumed.
-func (w *watcher) deliver(event Event) {
-	if w.known && event.Index <= w.complete {
-		return
+// commit yields the pending events.
+func (w *watcher) commit(fr *frame) error {
+	index, err := strconv.ParseUint(fr.id, 10, 64)
+	if err != nil || index <= w.complete {
+		return fmt.Errorf("watching: the server sent a commit with the id %q after index %d", fr.id, w.complete)
 	}
-	// A resumed stream repeats the incomplete index from its first key.
-	seen := event.Index < w.current || (event.Index == w.current && event.Key <= w.last)
-	if w.current > 0 && seen {
-		return
+	events := w.pending
+	w.pending = nil
+	for i := range events {
+		events[i].Index = index
 	}
-	// The first event of an index completes all before it.
-	w.progress(event.Index - 1)
-	w.current, w.last = event.Index, event.Key
-	w.stopped = !w.yield(event, nil)
+	w.progress(index)
+	if len(events) > 0 {
+		w.stopped = !w.yield(Change{Index: index, Events: events})
+	}
+	return nil
 }
 
 // errorFrame returns the error with which the server has ended a stream.
@@ -279,8 +311,8 @@ func (w *watcher) errorFrame(fr *frame) error {
 	return e
 }
 
-func decodeEvent(fr *frame, index uint64) (Event, error) {
-	event := Event{Type: EventType(fr.event), Index: index}
+func decodeEvent(fr *frame) (Event, error) {
+	event := Event{Type: EventType(fr.event)}
 	var previous struct {
 		Prev *Entry `json:"prev"`
 	}
@@ -288,9 +320,7 @@ func decodeEvent(fr *frame, index uint64) (Event, error) {
 		return event, err
 	}
 	event.Key = event.Entry.Key
-	switch event.Type {
-	case EventPut:
-	case EventDelete:
+	if event.Type == EventDelete {
 		if err := json.Unmarshal(fr.data, &previous); err != nil {
 			return event, err
 		}
@@ -298,18 +328,13 @@ func decodeEvent(fr *frame, index uint64) (Event, error) {
 			event.Previous = previous.Prev.Value
 		}
 		event.Entry = Entry{Key: event.Key}
-	default:
-		return event, fmt.Errorf("unknown kind of event %q", fr.event)
 	}
 	return event, nil
 }
 
 // decodeServiceEvent is decodeEvent for a watch of services.
-func decodeServiceEvent(fr *frame, index uint64) (Event, error) {
-	event := Event{Type: EventType(fr.event), Index: index, Instance: new(Instance)}
-	if event.Type != EventPut && event.Type != EventDelete {
-		return event, fmt.Errorf("unknown kind of event %q", fr.event)
-	}
+func decodeServiceEvent(fr *frame) (Event, error) {
+	event := Event{Type: EventType(fr.event), Instance: new(Instance)}
 	err := json.Unmarshal(fr.data, event.Instance)
 	event.Key = event.Instance.Name + "/" + event.Instance.ID
 	return event, err

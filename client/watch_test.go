@@ -29,12 +29,17 @@ func stream(index string, frames ...string) respondFunc {
 	}
 }
 
+// put and del return an index with one event.
 func put(index int, key, value string) string {
-	return fmt.Sprintf("id: %d\nevent: put\ndata: {\"key\":%q,\"value\":%q,\"create_index\":1,\"modify_index\":%d,\"flags\":0}\n\n", index, key, value, index)
+	return fmt.Sprintf("event: put\ndata: {\"key\":%q,\"value\":%q,\"create_index\":1,\"modify_index\":%d,\"flags\":0}\n\n", key, value, index) + commit(index)
 }
 
 func del(index int, key, rest string) string {
-	return fmt.Sprintf("id: %d\nevent: delete\ndata: {\"key\":%q%s}\n\n", index, key, rest)
+	return fmt.Sprintf("event: delete\ndata: {\"key\":%q%s}\n\n", key, rest) + commit(index)
+}
+
+func commit(index int) string {
+	return fmt.Sprintf("event: commit\ndata: {\"index\":%d}\nid: %[1]d\n\n", index)
 }
 
 func errorEvent(code string) string {
@@ -43,18 +48,20 @@ func errorEvent(code string) string {
 
 // collect watches until an error or until want events were seen.
 func collect(ctx context.Context, c *client.Client, o client.WatchOptions, want int) (events []string, err error) {
-	for event, err := range c.Watch(ctx, o) {
+	for change, err := range c.Watch(ctx, o) {
 		if err != nil {
 			return events, err
 		}
-		line := fmt.Sprintf("%d %s %s", event.Index, event.Type, event.Key)
-		if event.Type == client.EventPut {
-			line += "=" + string(event.Entry.Value)
+		for _, event := range change.Events {
+			line := fmt.Sprintf("%d %s %s", event.Index, event.Type, event.Key)
+			if event.Type == client.EventPut {
+				line += "=" + string(event.Entry.Value)
+			}
+			if event.Previous != nil {
+				line += " was " + string(event.Previous)
+			}
+			events = append(events, line)
 		}
-		if event.Previous != nil {
-			line += " was " + string(event.Previous)
-		}
-		events = append(events, line)
 		if len(events) == want {
 			break
 		}
@@ -72,7 +79,7 @@ func sameLines(t *testing.T, got []string, want ...string) {
 func TestWatchYieldsEvents(t *testing.T) {
 	d := newDouble(t, stream("4",
 		put(5, "a", "1"), ": a comment\n\n", del(6, "a", ""), del(7, "b", `,"prev":{"key":"b","value":"old"}`),
-		"id:8\r\nevent:put\r\ndata:{\"key\":\"/w==\",\"key_encoding\":\"base64\",\r\ndata:\"value\":\"x\"}\r\n\r\n"))
+		"event:put\r\ndata:{\"key\":\"/w==\",\"key_encoding\":\"base64\",\r\ndata:\"value\":\"x\"}\r\n\r\n", commit(8)))
 	got, err := collect(testkit.Context(t), to(t, d), client.WatchOptions{Prefix: "a b", Previous: true}, 4)
 	if err != nil {
 		t.Fatal(err)
@@ -110,20 +117,10 @@ func TestWatchResumes(t *testing.T) {
 			options: client.WatchOptions{From: 3},
 			streams: []respondFunc{stream("9"), stream("9", put(5, "a", "1"))}, resumed: "3", want: []string{"5 put a=1"},
 		},
-		"after an event, its index perhaps not complete": {
-			streams: []respondFunc{stream("4", put(5, "a", "1"), put(6, "a", "2")),
-				stream("9", put(6, "a", "2"), put(6, "b", "2"), put(7, "a", "3"))},
-			resumed: "5", want: []string{"5 put a=1", "6 put a=2", "6 put b=2", "7 put a=3"},
-		},
-		"in the middle of an event": {
-			streams: []respondFunc{stream("4", put(5, "a", "1"), "id: 6\nevent: put\ndata: {\"key\":\"a\",\"val"),
-				stream("9", put(5, "a", "1"), put(6, "a", "2"))},
-			resumed: "4", want: []string{"5 put a=1", "6 put a=2"},
-		},
-		"in the middle of an event, at the end of a line": {
-			streams: []respondFunc{stream("4", put(5, "a", "1"), strings.TrimSuffix(put(6, "a", "2"), "\n")),
-				stream("9", put(5, "a", "1"), put(6, "a", "2"))},
-			resumed: "4", want: []string{"5 put a=1", "6 put a=2"},
+		"before the commit": {
+			streams: []respondFunc{stream("4", put(5, "a", "1"), strings.TrimSuffix(put(6, "a", "2"), commit(6))),
+				stream("9", put(6, "a", "2"), put(7, "a", "3"))},
+			resumed: "5", want: []string{"5 put a=1", "6 put a=2", "7 put a=3"},
 		},
 		"after a progress mark": {
 			streams: []respondFunc{stream("4", put(5, "a", "1"), "id: 8\n\n"), stream("9", put(9, "a", "2"))},
@@ -131,8 +128,8 @@ func TestWatchResumes(t *testing.T) {
 		},
 		"by a node that stops": {
 			streams: []respondFunc{stream("4", put(5, "a", "1"), errorEvent("shutting_down")),
-				stream("9", put(5, "a", "1"), put(6, "a", "2"))},
-			resumed: "4", want: []string{"5 put a=1", "6 put a=2"},
+				stream("9", put(6, "a", "2"))},
+			resumed: "5", want: []string{"5 put a=1", "6 put a=2"},
 		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
@@ -158,7 +155,7 @@ func TestWatchResumes(t *testing.T) {
 func TestWatchMovesToAnotherNodeAndWaitsForTheCluster(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		first := newDouble(t, script(stream("4", put(5, "a", "1")), failure(503, "not_ready")))
-		second := newDouble(t, script(failure(503, "no_leader"), failure(503, "no_leader"), stream("9", put(5, "a", "1"), put(6, "a", "2"))))
+		second := newDouble(t, script(failure(503, "no_leader"), failure(503, "no_leader"), stream("9", put(6, "a", "2"))))
 		got, err := collect(testkit.Context(t), to(t, first, second), client.WatchOptions{}, 2)
 		if err != nil {
 			t.Fatal(err)
@@ -170,7 +167,7 @@ func TestWatchMovesToAnotherNodeAndWaitsForTheCluster(t *testing.T) {
 func TestWatchLeavesANodeWithoutALeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		cutOff := newDouble(t, stream("4", put(5, "a", "1"), errorEvent("no_leader")))
-		other := newDouble(t, stream("9", put(5, "a", "1"), put(6, "a", "2")))
+		other := newDouble(t, stream("9", put(6, "a", "2")))
 		got, err := collect(testkit.Context(t), to(t, cutOff, other), client.WatchOptions{}, 2)
 		if err != nil {
 			t.Fatal(err)
@@ -187,7 +184,7 @@ func TestWatchResumesAtANodeWithTheHistory(t *testing.T) {
 		"compacted when resumed":  {stream("4", put(5, "a", "1")), failure(410, "compacted")},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			other := newDouble(t, stream("9", put(5, "a", "1"), put(6, "a", "2")))
+			other := newDouble(t, stream("9", put(6, "a", "2")))
 			got, err := collect(testkit.Context(t), to(t, newDouble(t, script(streams...)), other), client.WatchOptions{}, 2)
 			if err != nil {
 				t.Fatal(err)
@@ -214,7 +211,8 @@ func TestWatchEndsWithAnError(t *testing.T) {
 		"data replaced":              {[]respondFunc{stream("4", put(5, "a", "1"), errorEvent("reset"))}, client.ErrReset},
 		"forbidden":                  {[]respondFunc{failure(403, "forbidden")}, client.ErrForbidden},
 		"bad request":                {[]respondFunc{failure(400, "bad_request")}, client.ErrBadRequest},
-		"an event without an index":  {[]respondFunc{stream("4", "event: put\ndata: {}\n\n")}, errAny},
+		"a repeated index":           {[]respondFunc{stream("4", put(4, "a", "1"))}, errAny},
+		"a commit without an index":  {[]respondFunc{stream("4", "event: commit\ndata: {}\n\n")}, errAny},
 		"an event that is not JSON":  {[]respondFunc{stream("4", "id: 5\nevent: put\ndata: <\n\n")}, errAny},
 		"an event of another kind":   {[]respondFunc{stream("4", "id: 5\nevent: moved\ndata: {}\n\n")}, errAny},
 		"a status that is no stream": {[]respondFunc{says(204, "")}, errAny},

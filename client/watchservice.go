@@ -10,6 +10,8 @@ import (
 	"github.com/neogan74/konsul/internal/apicall"
 )
 
+var errNoIndex = errors.New("watching: the response has no X-Konsul-Index")
+
 // WatchService yields the live instances of a service, first the current ones and then the new ones
 // after every change; an empty list if there are none. Unlike Watch it may skip intermediate
 // states, so it cannot fail because it is slow. It ends with the context, the loop, or an error
@@ -54,7 +56,7 @@ func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOp
 				yield(none, err)
 				return
 			case meta.Index == 0:
-				yield(none, errors.New("watching: the response has no X-Konsul-Index"))
+				yield(none, errNoIndex)
 				return
 			}
 			// If nothing has changed, the blocking read has timed out.

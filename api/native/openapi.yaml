@@ -167,7 +167,13 @@ paths:
       responses:
         "200":
           description: One page.
-          headers: *readHeaders
+          headers: &filteredHeaders
+            X-Request-Id: {$ref: "#/components/headers/RequestId"}
+            X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
+            X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
+            X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
+            X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
+            X-Konsul-Permissions: {$ref: "#/components/headers/PermissionsDigest"}
           content: {application/json: {schema: {$ref: "#/components/schemas/Page"}}}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
@@ -356,18 +362,21 @@ paths:
       responses:
         "200":
           description: |
-            Server-sent events, each change once and in order. `id` is the index of the change, `event` its kind, and
-            `data` JSON with the schema that `x-events` names. The stream has a comment at least every 2 s. An event
-            `error` ends it.
+            Server-sent events, each change once and in order. `event` is the kind, and `data` JSON with the schema that
+            `x-events` names. The stream begins with `start`, has a comment at least every 2 s, and ends with `error`.
 
-            Events with one index belong to one write. To resume, send the last `id` whose events have all arrived.
-          headers: *writeHeaders
+            The events `put` and `delete` of one index are followed by `commit`. Apply them together when it arrives.
+            To resume, drop the events without a `commit` and send the last `id`.
+          headers: *filteredHeaders
           content:
             text/event-stream:
               schema: {type: string}
               x-events:
+                start: {$ref: "#/components/schemas/IndexEvent"}
                 put: {$ref: "#/components/schemas/PutEvent"}
                 delete: {$ref: "#/components/schemas/DeleteEvent"}
+                commit: {$ref: "#/components/schemas/IndexEvent"}
+                permissions: {$ref: "#/components/schemas/PermissionsEvent"}
                 error: {$ref: "#/components/schemas/Error"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1565,6 +1574,7 @@ components:
     RespondingNode: {description: The id of the node that responds., required: true, schema: {type: string}}
     LeaderId: {description: "The id of the leader, if one is known.", schema: {type: string}}
     Staleness: {description: The age of a stale read's state in milliseconds., schema: {type: integer, format: int64}}
+    PermissionsDigest: {description: "With tokens, a text that changes with the caller's permissions.", schema: {type: string}}
     NoStore: {required: true, schema: {type: string, enum: [no-store]}}
     RetryAfter: {description: The seconds after which the same request may succeed., schema: {type: integer}}
 
@@ -1966,6 +1976,20 @@ components:
     # Events
     PutEvent:
       oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Instance"}]
+    IndexEvent:
+      type: object
+      description: The stream is complete up to this index.
+      additionalProperties: false
+      required: [index]
+      properties:
+        index: {$ref: "#/components/schemas/Index"}
+    PermissionsEvent:
+      type: object
+      description: The caller's permissions have changed, so a list may now return other keys.
+      additionalProperties: false
+      required: [permissions]
+      properties:
+        permissions: {type: string, description: The new value of `X-Konsul-Permissions`.}
     DeleteEvent:
       type: object
       description: The deletion of a key has `key`. That of an instance has `name` and `id`.

@@ -241,11 +241,13 @@ func (w *watcher) position(ctx context.Context) (uint64, error) {
 // stream watches until the end (nil), or until the watch fails.
 func (w *watcher) stream(ctx context.Context, from uint64) error {
 	o := client.WatchOptions{Prefix: w.audience.target.Prefix, From: from, OnDisconnect: func(error) { w.disconnects++ }}
-	for event, err := range w.client.Watch(ctx, o) {
+	for change, err := range w.client.Watch(ctx, o) {
 		if err != nil {
 			return err
 		}
-		w.take(&event)
+		for i := range change.Events {
+			w.take(&change.Events[i])
+		}
 		if w.ended {
 			return nil
 		}

@@ -67,22 +67,24 @@ func TestBatchesOnANode(t *testing.T) {
 	if _, err := c.Put(t.Context(), "bench/end", nil); err != nil {
 		t.Fatal(err)
 	}
-	keys, indexes := 0, map[uint64]int{}
-	for event, err := range c.Watch(testkit.Context(t), client.WatchOptions{Prefix: "bench/", From: page.Meta.Index}) {
+	keys, indexes := 0, 0
+	for change, err := range c.Watch(testkit.Context(t), client.WatchOptions{Prefix: "bench/", From: page.Meta.Index}) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if event.Key == "bench/end" {
+		if change.Events[0].Key == "bench/end" {
 			break
 		}
-		keys++
-		indexes[event.Index]++
-		if len(event.Entry.Value) != 64 {
-			t.Fatalf("%s has %d bytes", event.Key, len(event.Entry.Value))
+		keys += len(change.Events)
+		indexes++
+		for _, event := range change.Events {
+			if len(event.Entry.Value) != 64 {
+				t.Fatalf("%s has %d bytes", event.Key, len(event.Entry.Value))
+			}
 		}
 	}
-	if keys != 200*30 || len(indexes) != 200 {
-		t.Errorf("%d keys in %d writes", keys, len(indexes))
+	if keys != 200*30 || indexes != 200 {
+		t.Errorf("%d keys in %d writes", keys, indexes)
 	}
 }
 
@@ -187,12 +189,11 @@ func TestWrongEvents(t *testing.T) {
 	}{
 		"lost": {change: func(_, next string) (string, bool) { return next, true }, broken: true,
 			check: func(w *loadgen.WatchResult) bool { return w.Missing == 1 && w.Events == 299 }},
-		// a higher key, otherwise the client drops it
-		"twice": {change: func(frame, next string) (string, bool) { return frame + higher(frame) + next, true }, broken: true,
+		"twice": {change: func(frame, next string) (string, bool) { return eventOf(frame) + frame + next, true }, broken: true,
 			check: func(w *loadgen.WatchResult) bool { return w.Duplicates == 1 && w.Events == 300 }},
-		"twice, as it was": {change: func(frame, next string) (string, bool) { return frame + frame + next, true },
-			check: func(w *loadgen.WatchResult) bool { return w.Events == 300 }},
-		"swapped with the next": {change: func(frame, next string) (string, bool) { return id(frame) + data(next) + id(next) + data(frame), true }, broken: true,
+		"swapped with the next": {change: func(frame, next string) (string, bool) {
+			return eventOf(next) + commitOf(frame) + eventOf(frame) + commitOf(next), true
+		}, broken: true,
 			check: func(w *loadgen.WatchResult) bool { return w.OutOfOrder == 1 && w.Missing == 0 && w.Events == 300 }},
 		"cut off": {change: func(frame, next string) (string, bool) { return frame[:len(frame)/2], false },
 			check: func(w *loadgen.WatchResult) bool { return w.Events == 300 && w.Disconnects > 0 }},
@@ -208,11 +209,16 @@ func TestWrongEvents(t *testing.T) {
 			}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, held := 0, "" // one watcher has one stream at a time
+			n, held, event := 0, "", "" // one watcher has one stream at a time
 			proxy := harness.EventProxy(t, strings.TrimPrefix(address, "http://"), func(frame string) (string, bool) {
-				if !strings.Contains(frame, "event: put") {
+				if strings.Contains(frame, "event: put") {
+					event = frame
+					return "", true
+				}
+				if !strings.Contains(frame, "event: commit") {
 					return frame, true
 				}
+				frame = event + frame
 				n++
 				switch n {
 				case middle:
@@ -233,11 +239,9 @@ func TestWrongEvents(t *testing.T) {
 	}
 }
 
-func id(frame string) string   { line, _, _ := strings.Cut(frame, "data: "); return line }
-func data(frame string) string { return frame[len(id(frame)):] }
-
-// higher returns the frame with a key that sorts after its own.
-func higher(frame string) string { return strings.Replace(frame, `","value"`, `~","value"`, 1) }
+// eventOf and commitOf return the two frames of a write.
+func eventOf(write string) string  { return write[:strings.Index(write, "event: commit")] }
+func commitOf(write string) string { return write[len(eventOf(write)):] }
 
 func refusal(code string) string {
 	return "event: error\ndata: {\"error\":\"it is " + code + "\",\"code\":\"" + code + "\"}\n\n"

@@ -4,28 +4,30 @@ import {setTimeout as sleep} from 'node:timers/promises';
 import {nextNode, refused, request} from './konsul.mjs';
 
 const get = (path, query, options) => request('GET', `${path}?${new URLSearchParams(query)}`, options);
+const valueOf = ({value, encoding}) => encoding === 'base64' ? Buffer.from(value, 'base64') : value;
 
-// load returns the keys at one index, by default the newest, and that index.
-async function load(prefix, at) {
+// load returns the present keys, their index, and the permissions with which they were read.
+async function load(prefix) {
   const config = new Map(), query = {prefix, values: true};
+  let permissions;
   for (;;) {
-    const response = await get('/kv', at ? {...query, at} : query);
-    at ??= Number(response.headers.get('X-Konsul-Index')); // further pages show the same state
+    const response = await get('/kv', query);
+    query.at ??= response.headers.get('X-Konsul-Index'); // further pages show the same state
+    permissions ??= response.headers.get('X-Konsul-Permissions');
     const page = await response.json();
-    for (const {key, value, encoding} of page.entries) {
-      config.set(key, encoding === 'base64' ? Buffer.from(value, 'base64') : value);
-    }
-    if (!page.next) return [config, at];
+    for (const entry of page.entries) config.set(entry.key, valueOf(entry));
+    if (!page.next) return [config, query.at, permissions];
     query.after = page.next;
   }
 }
 
 // watch yields the fields of each server-sent event after the index, until the stream ends.
-async function* watch(prefix, from) {
+async function* watch(prefix, from, permissions) {
   const abort = new AbortController();
   const silence = setTimeout(() => abort.abort(new Error('the watch is silent')), 5000);
   try {
     const response = await get('/watch', {prefix, from}, {signal: abort.signal});
+    if (response.headers.get('X-Konsul-Permissions') !== permissions) yield {event: 'permissions'};
     let rest = '';
     for await (const text of response.body.pipeThrough(new TextDecoderStream())) {
       silence.refresh();
@@ -36,32 +38,36 @@ async function* watch(prefix, from) {
       }
     }
   } finally {
-    clearTimeout(silence); // leaving the loop has closed the stream
+    clearTimeout(silence);
+    abort.abort();
   }
 }
 
 // follow yields the keys below the prefix as a Map: first the present ones, then after each write.
 async function* follow(prefix) {
-  let config, index; // every write up to this index was yielded
+  let config, permissions, index; // every write up to this index was yielded
   for (;;) {
     try {
       if (index === undefined) {
-        [config, index] = await load(prefix);
-        yield config;
+        [config, index, permissions] = await load(prefix);
+        yield new Map(config);
       }
-      for await (const {id, event, data} of watch(prefix, index)) {
-        if (event === 'error') {
-          throw refused(['compacted', 'reset'].includes(JSON.parse(data).code) ? 410 : 503, data);
+      const draft = new Map(config); // may have half a transaction, until its commit
+      for await (const {id, event, data: text} of watch(prefix, index, permissions)) {
+        const data = JSON.parse(text ?? '{}');
+        if (event === 'error') throw refused(['compacted', 'reset'].includes(data.code) ? 410 : 503, text);
+        if (event === 'permissions') throw refused(410, 'the permissions have changed');
+        if (event === 'put') draft.set(data.key, valueOf(data));
+        if (event === 'delete') draft.delete(data.key);
+        if (event === 'commit') {
+          config = new Map(draft);
+          yield new Map(config);
         }
-        if (Number(id) > index) {
-          // One write may have many events: read its result.
-          if (event) yield (await load(prefix, Number(id)))[0];
-          index = Number(id);
-        }
+        index = id ?? index;
       }
       throw new Error('the watch has ended');
     } catch (error) {
-      // The history does not have the index: start from the present.
+      // The watch cannot resume: start from the present.
       if (error.status === 400 || error.status === 410) index = undefined;
       nextNode(error);
       await sleep(1000);

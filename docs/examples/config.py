@@ -9,26 +9,30 @@ from urllib.parse import urlencode
 from konsul import FAILURES, Refused, next_node, request
 
 
-def load(prefix, at=None):
-    """Returns the keys at one index, by default the newest, and that index."""
+def value_of(entry):
+    return base64.b64decode(entry["value"]) if entry.get("encoding") == "base64" else entry["value"]
+
+
+def load(prefix):
+    """Returns the present keys, their index, and the permissions with which they were read."""
     config, query = {}, {"prefix": prefix, "values": "true"}
     while True:
-        with request("GET", "/kv?" + urlencode(query | ({"at": at} if at else {}))) as response:
-            at = at or int(response.headers["X-Konsul-Index"])  # further pages show the same state
+        with request("GET", "/kv?" + urlencode(query)) as response:
+            if "at" not in query:  # further pages show the same state
+                query["at"] = response.headers["X-Konsul-Index"]
+                permissions = response.headers["X-Konsul-Permissions"]
             page = json.load(response)
-        for entry in page["entries"]:
-            value = entry["value"]
-            if entry.get("encoding") == "base64":
-                value = base64.b64decode(value)
-            config[entry["key"]] = value
+        config.update((entry["key"], value_of(entry)) for entry in page["entries"])
         if not page["next"]:
-            return config, at
+            return config, query["at"], permissions
         query["after"] = page["next"]
 
 
-def watch(prefix, index):
+def watch(prefix, index, permissions):
     """Yields the fields of each server-sent event after the index, until the stream ends."""
     with request("GET", "/watch?" + urlencode({"prefix": prefix, "from": index})) as response:
+        if response.headers["X-Konsul-Permissions"] != permissions:
+            yield {"event": "permissions"}
         fields = {}
         for line in response:
             if line == b"\n":
@@ -45,20 +49,29 @@ def follow(prefix):
     while True:
         try:
             if index is None:
-                config, index = load(prefix)
-                yield config
-            for fields in watch(prefix, index):
-                if fields.get("event") == "error":
-                    gone = json.loads(fields["data"])["code"] in ("compacted", "reset")
-                    raise Refused(410 if gone else 503, fields["data"])
-                if int(fields.get("id", 0)) > index:
-                    if "event" in fields:  # one write may have many events: read its result
-                        yield load(prefix, int(fields["id"]))[0]
-                    index = int(fields["id"])
+                config, index, permissions = load(prefix)
+                yield dict(config)
+            draft = dict(config)  # may have half a transaction, until its commit
+            for fields in watch(prefix, index, permissions):
+                data = json.loads(fields.get("data", "{}"))
+                match fields.get("event"):
+                    case "put":
+                        draft[data["key"]] = value_of(data)
+                    case "delete":
+                        draft.pop(data["key"], None)
+                    case "commit":
+                        config = dict(draft)
+                        yield dict(config)
+                    case "permissions":
+                        raise Refused(410, "the permissions have changed")
+                    case "error":
+                        gone = data["code"] in ("compacted", "reset")
+                        raise Refused(410 if gone else 503, fields["data"])
+                index = fields.get("id", index)
             raise ConnectionError("the watch has ended")
         except FAILURES as error:
             if isinstance(error, Refused) and error.status in (400, 410):
-                index = None  # the history does not have the index: start from the present
+                index = None  # the watch cannot resume: start from the present
             next_node(error)
             time.sleep(1)
 

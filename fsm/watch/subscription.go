@@ -46,6 +46,8 @@ type Subscription struct {
 	// page is the memory of the last read of the history, or nil.
 	page    atomic.Pointer[fair.Claim]
 	onStall func()
+	// unfinished is an index of which Next has returned only a part, or 0.
+	unfinished uint64
 }
 
 // Subscribe starts a subscription after index from, which may be one that this node has not
@@ -64,6 +66,8 @@ func (h *Hub) Subscribe(filter Filter, from uint64) (*Subscription, error) {
 // Next waits for events and returns the events of one or more complete indexes, in order, with the
 // index up to which the subscription is now complete. An index with very many events comes in
 // several results; until the last of them, the subscription is complete up to the index before.
+// That last result may have no events.
+//
 // To report progress in between, call Next with a deadline and Progress when it has passed: no
 // event is lost, and a read of the history continues meanwhile. It counts for the owner of ctx.
 //
@@ -73,8 +77,18 @@ func (s *Subscription) Next(ctx context.Context) ([]Event, uint64, error) {
 	for {
 		if s.read != nil {
 			events, complete, err := s.awaitRead(ctx)
-			if err != nil || len(events) > 0 {
-				return events, complete, err
+			if err != nil {
+				return nil, 0, err
+			}
+			finishes := s.unfinished != 0 && s.unfinished <= complete
+			if finishes {
+				s.unfinished = 0
+			}
+			if n := len(events); n > 0 && events[n-1].Index > complete {
+				s.unfinished = events[n-1].Index
+			}
+			if len(events) > 0 || finishes {
+				return events, complete, nil
 			}
 		}
 		s.releasePage()

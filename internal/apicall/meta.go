@@ -14,6 +14,7 @@ type Meta struct {
 	Node, Leader    string
 	Staleness       time.Duration
 	EncryptedAtRest bool
+	Permissions     string
 }
 
 // MetaOf reads the headers of a response.
@@ -29,5 +30,6 @@ func MetaOf(h http.Header) Meta {
 		// A node without any contact with a leader returns the largest number.
 		Staleness:       time.Duration(min(number("X-Konsul-Staleness-Ms"), math.MaxInt64/1_000_000)) * time.Millisecond,
 		EncryptedAtRest: h.Get("X-Konsul-Encrypted-At-Rest") == "true",
+		Permissions:     h.Get("X-Konsul-Permissions"),
 	}
 }

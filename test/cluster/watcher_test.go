@@ -70,12 +70,10 @@ func (w *watcher) end() {
 	<-w.done
 }
 
-// connection reads one stream until it breaks. The server sends the events of the last,
-// incomplete index again. Those already seen are skipped here, so that any other duplicate is
-// detected.
+// connection reads one stream until it breaks.
 func (w *watcher) connection(ctx context.Context, n *harness.Node) {
 	w.mu.Lock()
-	last, skip := w.complete, w.newer(w.complete)
+	last := w.complete
 	w.mu.Unlock()
 	query := w.query
 	if last == 0 {
@@ -101,33 +99,19 @@ func (w *watcher) connection(ctx context.Context, n *harness.Node) {
 			}
 			return
 		}
-		if e.Type == "put" || e.Type == "delete" {
-			skip = w.book(e, skip)
-		}
+		w.book(e)
 	}
 }
 
-// newer returns the changes seen after index complete; mu is held.
-func (w *watcher) newer(complete uint64) []change {
-	i, _ := slices.BinarySearchFunc(w.seen, complete+1, func(c change, i uint64) int { return int(int64(c.index) - int64(i)) })
-	return slices.Clone(w.seen[i:])
-}
-
-func (w *watcher) book(e harness.Event, skip []change) []change {
+func (w *watcher) book(e harness.Event) {
 	c := change{e.ID, e.Type, e.Entry.Key, string(e.Entry.Bytes())}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(skip) > 0 && skip[0] == c {
-		return skip[1:]
-	}
-	if n := len(w.seen); n > 0 && w.seen[n-1].index < c.index {
-		w.complete = w.seen[n-1].index
-	}
+	w.complete = c.index
 	w.seen = append(w.seen, c)
 	if w.hook != nil {
 		w.hook(c)
 	}
-	return nil
 }
 
 func (w *watcher) connected() {

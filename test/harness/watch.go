@@ -13,8 +13,8 @@ import (
 
 // Event is one event of a watch stream.
 type Event struct {
-	ID    uint64 // 0 if the event had no id line
-	Type  string // put, delete, error, ...
+	ID    uint64 // the index of a put or a delete, from its commit
+	Type  string // put, delete or error
 	Data  string
 	Entry Entry // of a put or a delete
 }
@@ -24,6 +24,8 @@ type Stream struct {
 	Header http.Header
 	body   io.ReadCloser
 	r      *bufio.Reader
+	// committed has the events that Next has read, but not returned yet.
+	committed []Event
 }
 
 // Watch opens a watch; query is the whole query ("prefix=a&from=7"). A response other than 200
@@ -46,7 +48,7 @@ func (c *Client) Watch(ctx context.Context, query string, lastID uint64) (*Strea
 		resp.Body.Close()
 		return nil, fmt.Errorf("watch: content type %q", ct)
 	}
-	return &Stream{resp.Header, resp.Body, bufio.NewReader(resp.Body)}, nil
+	return &Stream{Header: resp.Header, body: resp.Body, r: bufio.NewReader(resp.Body)}, nil
 }
 
 // Close ends the watch.
@@ -55,9 +57,32 @@ func (s *Stream) Close() { _ = s.body.Close() }
 // Discard reads and discards the stream until it ends.
 func (s *Stream) Discard() { _, _ = io.Copy(io.Discard, s.body) }
 
-// Next returns the next event, skipping comments. It drops an event that is truncated by the
-// end of the connection, as the standard for event streams requires.
+// Next returns the next put, delete or error. It returns all events of an index or none.
 func (s *Stream) Next() (Event, error) {
+	var pending []Event
+	for len(s.committed) == 0 {
+		e, err := s.read()
+		if err != nil || e.Type == "error" {
+			return e, err
+		}
+		switch e.Type {
+		case "put", "delete":
+			pending = append(pending, e)
+		case "commit":
+			for i := range pending {
+				pending[i].ID = e.ID
+			}
+			s.committed = pending
+		}
+	}
+	next := s.committed[0]
+	s.committed = s.committed[1:]
+	return next, nil
+}
+
+// read returns the next event, skipping comments. It drops an event that is truncated by the
+// end of the connection, as the standard for event streams requires.
+func (s *Stream) read() (Event, error) {
 	var e Event
 	var data []string
 	for {

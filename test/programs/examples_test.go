@@ -127,6 +127,30 @@ func TestExamplesFollowAConfiguration(t *testing.T) {
 	}
 }
 
+// A stream that breaks between the two keys of a write shows neither of them.
+func TestExamplesShowWholeWrites(t *testing.T) {
+	n := harness.Start(t, harness.Options{Nodes: 1}).Leader()
+	var programs []example
+	for extension := range interpreters {
+		var wasCut atomic.Bool
+		proxy := harness.EventProxy(t, n.HTTP, func(frame string) (string, bool) {
+			cuts := strings.Contains(frame, "event: put") && !wasCut.Swap(true)
+			return frame, !cuts
+		})
+		p := startExample(t, "config"+extension, "app/", proxy)
+		p.await(t, "{}", 0)
+		programs = append(programs, p)
+	}
+	_, err := n.Do(testkit.Context(t), http.MethodPost, "/batch/set", []byte(`{"items":{"app/a":"1","app/b":"1"}}`))
+	require.NoError(t, err)
+	_, err = n.Do(testkit.Context(t), http.MethodDelete, "/kv?prefix=app/", nil)
+	require.NoError(t, err)
+	for _, p := range programs {
+		p.await(t, "{}", 1)
+		require.Equal(t, []string{`{"app/a":"1","app/b":"1"}`}, p.lines(`{"app/`))
+	}
+}
+
 // link connects a program to the nodes, until it is cut. Requests hang from then on.
 type link struct {
 	addresses []string

@@ -1,5 +1,9 @@
 // Package sse sends the changes of a watch as server-sent events
 // (https://html.spec.whatwg.org/#server-sent-events), for the native API and the console.
+//
+// A stream begins with the event start. The events put and delete of each index are followed by the
+// event commit. They have no id, so the last id that a client has received is always that of a
+// complete index, and its automatic resumption repeats an index that was cut off.
 package sse
 
 import (
@@ -37,7 +41,7 @@ func (s *Sender) Send(r *api.Request, w *watches.Watch, prev bool) {
 	r.Header()["Cache-Control"] = []string{"no-cache"}
 	r.Header()["X-Accel-Buffering"] = []string{"no"}
 	r.Begin(http.StatusOK, api.Events)
-	st := &stream{Sender: s, r: r, w: w, prev: prev}
+	st := &stream{Sender: s, r: r, w: w, prev: prev, permissions: w.Permissions()}
 	if err := st.run(); !errors.Is(err, apierror.ErrClientGone) {
 		r.Out = jsonbody.AppendError(append(r.Out, "event: error\ndata: "...), apierror.Of(r.Context(), err), "")
 		r.Out = append(r.Out, "\n\n"...)
@@ -52,19 +56,25 @@ type stream struct {
 	w    *watches.Watch
 	prev bool
 	sent uint64 // the last id
+	// uncommitted is the index of the events since the last commit; 0 if there are none.
+	uncommitted uint64
+	// permissions is the digest that the client has.
+	permissions string
 }
 
 // run returns the reason why the stream ends.
 func (s *stream) run() error {
-	s.comment("watching")
+	s.mark("start", s.w.Complete()) // an event, because some libraries ignore an id without one
 	for s.r.Flush() == nil {
 		events, err := s.w.Next(cmp.Or(s.Keepalive, 2*time.Second))
 		if err != nil {
 			return err
 		}
+		s.reportPermissions()
 		if len(events) == 0 {
 			s.r.Ticket().TrimEvents() // this watch may be waiting for memory to read the history
-			s.comment("alive")
+			s.commitUpTo(s.w.Complete())
+			s.keepalive()
 		} else if err := s.events(events); err != nil {
 			return err
 		}
@@ -72,10 +82,42 @@ func (s *stream) run() error {
 	return apierror.ErrClientGone
 }
 
-// comment appends a comment and, if it has changed, the index to resume from. An id without data
+// commitUpTo appends the commit of the preceding events, unless their index is above complete.
+func (s *stream) commitUpTo(complete uint64) {
+	if s.uncommitted != 0 && s.uncommitted <= complete {
+		s.mark("commit", s.uncommitted)
+		s.uncommitted = 0
+	}
+}
+
+// mark appends an event with an index to resume from. The id comes last, because some libraries
+// store it before the event is complete.
+func (s *stream) mark(name string, index uint64) {
+	s.append("event: ")
+	s.append(name)
+	s.append("\ndata: ")
+	s.r.Out = jsonwire.AppendUintField(s.r.Out, `{"index":`, index)
+	s.append("}\n")
+	s.id(index)
+	s.append("\n")
+}
+
+// reportPermissions appends an event if the caller's permissions have changed. It must precede the
+// events that the new permissions have filtered.
+func (s *stream) reportPermissions() {
+	if s.w.Permissions() == s.permissions {
+		return
+	}
+	s.permissions = s.w.Permissions()
+	s.append("event: permissions\ndata: ")
+	s.r.Out = jsonwire.AppendStringField(s.r.Out, `{"permissions":`, s.permissions)
+	s.append("}\n\n")
+}
+
+// keepalive appends a comment and, if it has changed, the index to resume from. An id without data
 // sets Last-Event-ID without an event.
-func (s *stream) comment(text string) {
-	s.append(": " + text + "\n")
+func (s *stream) keepalive() {
+	s.append(": alive\n")
 	if s.w.Complete() != s.sent {
 		s.id(s.w.Complete())
 	}
@@ -99,24 +141,23 @@ func (s *stream) events(events []fsm.Event) error {
 		}
 	}
 	for i := range events {
+		s.commitUpTo(events[i].Index - 1)
 		if err := s.event(&events[i]); err != nil {
 			return err
-		}
-		if events[i].Index > s.w.Complete() { // a client that resumes must get the rest of this index
-			s.id(s.w.Complete())
-			s.append("\n")
 		}
 		if len(s.r.Out) >= api.ChunkSize {
 			if err := cmp.Or(s.r.WriteOut(), s.w.Recheck()); err != nil {
 				return err
 			}
+			s.reportPermissions()
 		}
 	}
+	s.commitUpTo(s.w.Complete())
 	return nil
 }
 
 func (s *stream) event(e *fsm.Event) (err error) {
-	s.id(e.Index)
+	s.uncommitted = e.Index
 	if e.Deleted {
 		s.append("event: delete\ndata: ")
 		err = s.deletion(e)

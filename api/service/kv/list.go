@@ -77,6 +77,7 @@ func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptio
 		return nil, err
 	}
 	defer v.Close()
+	request.ReportPermissions(c)
 	return Walk(c, v, o, visit)
 }
 

@@ -92,6 +92,7 @@ type Watch struct {
 	end          func()
 
 	complete uint64
+	last     uint64       // the index of the last event of Next
 	past     request.View // the state before the last event of Previous
 }
 
@@ -116,6 +117,7 @@ func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *W
 		leave()
 		return nil, err
 	}
+	request.ReportPermissions(c)
 	request.DisconnectOnStall(c, w.sub)
 	var cancel context.CancelFunc
 	w.ctx, cancel = request.LongContext(ctx, c)
@@ -166,8 +168,9 @@ func (s *Watches) newestIndex(ctx context.Context) (uint64, error) {
 	return info.Index, nil
 }
 
-// Next returns the next events in order, or none after timeout. They belong to complete indexes, or
-// are a part of one large index. Other watches share their records, which must not be changed.
+// Next returns the next events in order. They belong to complete indexes, or are a part of one
+// large index. Other watches share their records, which must not be changed. Next returns no events
+// after timeout, if the rest of a large index has none, and if only Permissions has changed.
 //
 // An error ends the watch. It is ErrClientGone if the context of the request has ended.
 func (w *Watch) Next(timeout time.Duration) ([]fsm.Event, error) {
@@ -184,7 +187,7 @@ func (w *Watch) Next(timeout time.Duration) ([]fsm.Event, error) {
 		return nil, context.Cause(w.ctx)
 	case errors.Is(err, context.DeadlineExceeded):
 		w.complete = w.sub.Progress()
-		return nil, nil
+		return nil, w.Recheck()
 	case apierror.Of(w.request, err).Code == "internal":
 		w.owner.backend.Config().Logger.Error("watch failed", "request_id", w.c.RequestID, "error", err)
 	}
@@ -192,6 +195,7 @@ func (w *Watch) Next(timeout time.Duration) ([]fsm.Event, error) {
 }
 
 func (w *Watch) nextVisible(ctx context.Context) ([]fsm.Event, error) {
+	permissions := w.Permissions()
 	for {
 		events, complete, err := w.sub.Next(ctx)
 		if err != nil {
@@ -205,13 +209,23 @@ func (w *Watch) nextVisible(ctx context.Context) ([]fsm.Event, error) {
 		}
 		if len(events) > 0 {
 			w.complete = complete
+			w.last = events[len(events)-1].Index
 			return events, nil
+		}
+		// Hidden events alone do not end the wait, because that would show when they happen.
+		finishesIndex := w.complete < w.last && w.last <= complete
+		if finishesIndex || w.Permissions() != permissions {
+			w.complete = complete
+			return nil, nil
 		}
 	}
 }
 
 // Complete returns the index up to which Next has returned all events.
 func (w *Watch) Complete() uint64 { return w.complete }
+
+// Permissions returns the digest of the caller's permissions. Next and Recheck update it.
+func (w *Watch) Permissions() string { return w.c.Identity().Digest() }
 
 // Recheck returns an error if the token no longer allows the watch. A surface calls it while it
 // sends many events to a slow client.

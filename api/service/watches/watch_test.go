@@ -80,8 +80,8 @@ func TestWatchSaysItIsAlive(t *testing.T) {
 		l := apitest.NewLocal(t)
 		s := apitest.Start(t, apitest.Config{}, l, nil)
 		w := s.Watch("/watch?key=a")
-		if f, ok := w.Frame(); !ok || f.Comment == "" {
-			t.Fatalf("no comment first: %+v", f)
+		if f, ok := w.Frame(); !ok || f.Event != "start" {
+			t.Fatalf("no start first: %+v", f)
 		}
 		i := s.Put("/kv/other", "x").Want(200).Index()
 		for range 3 {

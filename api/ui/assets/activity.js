@@ -4,9 +4,8 @@ const [rows, state, filter, pause] = ['changes', 'state', 'filter', 'pause'].map
 const maxRows = 500;
 const maxText = 200;
 
-// A stream can end within an index. The next one repeats that index, and skips the events that were seen.
-let index = Number(rows.dataset.from) + 1;
-let seen = 0;
+// The table has the changes up to this index.
+let index = rows.dataset.from;
 let source, timer;
 let paused = false;
 
@@ -59,15 +58,18 @@ async function reconnect(event) {
 }
 
 function connect() {
-  let skip = seen;
+  // A write appears as a whole. If the stream ends before its commit, the next one repeats it.
+  const pending = [];
   const change = event => {
-    const e = JSON.parse(event.data);
-    if (e.modify_index !== index) [index, seen, skip] = [e.modify_index, 0, 0];
-    if (skip-- > 0) return;
-    seen++;
-    add(event.type, e);
+    pending.push(event);
+    if (pending.length > maxRows) pending.shift();
   };
-  source = new EventSource(`/ui/activity/events?prefix=${rows.dataset.prefix}&from=${index - 1}`);
+  const commit = event => {
+    for (const {type, data} of pending.splice(0)) add(type, JSON.parse(data));
+    index = event.lastEventId;
+  };
+  source = new EventSource(`/ui/activity/events?prefix=${rows.dataset.prefix}&from=${index}`);
+  source.addEventListener('commit', commit);
   source.addEventListener('put', change);
   source.addEventListener('delete', change);
   source.onopen = () => { state.textContent = 'Live. Changes appear below, the newest first.'; };

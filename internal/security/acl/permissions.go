@@ -1,7 +1,11 @@
 package acl
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/neogan74/konsul/internal/persistence/keys"
@@ -13,6 +17,7 @@ type Permissions struct {
 	names      [Hosts + 1][]span
 	plain      [resources]Level
 	hidesNodes bool
+	digest     string
 }
 
 // span is the level of all names from one on up to the next span. The spans of a resource are
@@ -42,7 +47,29 @@ func Combine(policies ...Rules) *Permissions {
 	}
 	byNode := slices.ContainsFunc(policies, func(r Rules) bool { return len(r.Nodes) > 0 })
 	p.hidesNodes = byNode && !p.Allows(Checks, Read)
+	p.digest = p.computeDigest()
 	return p
+}
+
+// Digest returns a short text that differs between permissions that are not Equal. It is the same
+// on every node.
+func (p *Permissions) Digest() string { return p.digest }
+
+func (p *Permissions) computeDigest() string {
+	text := strconv.AppendBool(nil, p.hidesNodes)
+	for _, level := range p.plain {
+		text = append(text, byte(level))
+	}
+	for _, spans := range p.names {
+		text = binary.AppendUvarint(text, uint64(len(spans)))
+		for _, s := range spans {
+			text = binary.AppendUvarint(text, uint64(len(s.from)))
+			text = append(text, s.from...)
+			text = append(text, byte(s.level))
+		}
+	}
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:8])
 }
 
 // ruleSet has the rules of all policies for one resource. A rule without a name has the pattern

@@ -102,6 +102,9 @@ type Position struct {
 	// Stale is set for a stale read. Staleness is its upper bound; negative = unknown.
 	Stale     bool
 	Staleness time.Duration
+	// Permissions is the digest of the permissions that filter a list of keys or a watch; see
+	// ReportPermissions.
+	Permissions string
 }
 
 // Position returns the position of the last read or write; ok is false if there was none.
@@ -109,6 +112,15 @@ func (c *Caller) Position() (p Position, ok bool) { return c.position, c.positio
 
 // SetPosition records the state that the request has read or written, for its response.
 func SetPosition(c *Caller, p Position) { c.position, c.positioned = p, true }
+
+// ReportPermissions adds the caller's permissions to its position. A client that combines several
+// filtered responses compares them, because a change of permissions adds and hides keys without a
+// write.
+func ReportPermissions(c *Caller) {
+	if c.backend.cfg.ACL {
+		c.position.Permissions = c.who.Digest()
+	}
+}
 
 // Now returns the cluster time, in nanoseconds, from which the rest of a TTL is computed: the time
 // of the last view of the past, or else the present.

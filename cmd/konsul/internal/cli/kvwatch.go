@@ -20,7 +20,8 @@ func kvWatch(f *kvFlags) *cobra.Command {
 		Use:   "watch [PREFIX]",
 		Short: "Print changes as they happen",
 		Long: "Print every change of a key that starts with PREFIX, or of any key, until you\n" +
-			"interrupt it: index, put or delete, key and value. With --json one document per line.\n" +
+			"interrupt it: index, put or delete, key and value. The changes of one transaction are\n" +
+			"printed together. With --json they are one line, with \"index\" and \"events\".\n" +
 			"With --key follow one key: print it as it is now, if it exists, and then every change.\n" +
 			"A lost connection is resumed without a gap or a repeat.",
 		Example: "  konsul kv watch\n  konsul kv watch app/\n  konsul kv watch --key app/config\n" +
@@ -44,7 +45,7 @@ func kvWatch(f *kvFlags) *cobra.Command {
 				if key != "" && from == 0 {
 					return followKey(cmd, c, o, f.json)
 				}
-				return watch(cmd, c, o, f.json)
+				return watch(cmd, c, o, keyFormat, f.json)
 			})
 		},
 	}
@@ -61,14 +62,15 @@ func followKey(cmd *cobra.Command, c *client.Client, o client.WatchOptions, asJS
 	switch {
 	case err == nil:
 		now := client.Event{Type: client.EventPut, Index: entry.ModifyIndex, Key: o.Key, Entry: entry}
-		if err := eventWriter(asJSON)(cmd.OutOrStdout(), now); err != nil {
+		change := client.Change{Index: now.Index, Events: []client.Event{now}}
+		if err := keyFormat.write(cmd.OutOrStdout(), change, asJSON); err != nil {
 			return fmt.Errorf("writing the output: %w", err)
 		}
 	case !client.IsNotFound(err):
 		return err
 	}
 	o.From = meta.Index
-	return watch(cmd, c, o, asJSON)
+	return watch(cmd, c, o, keyFormat, asJSON)
 }
 
 // lossReporter reports that the connection is lost.
@@ -90,56 +92,69 @@ func troubleReporter(out io.Writer, what, next string) func(error) {
 	}
 }
 
-func watch(cmd *cobra.Command, c *client.Client, o client.WatchOptions, asJSON bool) error {
-	return watchWith(cmd, c, o, eventWriter(asJSON))
+// eventFormat converts an event to a line of text, and to a value for JSON.
+type eventFormat struct {
+	text func(client.Event) string
+	json func(client.Event) any
 }
 
-func eventWriter(asJSON bool) func(io.Writer, client.Event) error {
+var keyFormat = eventFormat{text: keyEventText, json: keyEventJSON}
+
+// write prints a change with one write. In JSON it is one line, so that a script which reads lines
+// acts once for each transaction.
+func (f eventFormat) write(out io.Writer, change client.Change, asJSON bool) error {
 	if asJSON {
-		return writeEventJSON
+		line := struct {
+			Index  uint64 `json:"index"`
+			Events []any  `json:"events"`
+		}{Index: change.Index}
+		for _, event := range change.Events {
+			line.Events = append(line.Events, f.json(event))
+		}
+		return printJSON(out, line)
 	}
-	return writeEvent
+	var lines []byte
+	for _, event := range change.Events {
+		lines = fmt.Appendf(lines, "%d  %s  %s\n", change.Index, event.Type, f.text(event))
+	}
+	_, err := out.Write(lines)
+	return err
 }
 
-// watchWith writes events until the command is interrupted.
-func watchWith(cmd *cobra.Command, c *client.Client, o client.WatchOptions, write func(io.Writer, client.Event) error) error {
+// watch prints changes until the command is interrupted.
+func watch(cmd *cobra.Command, c *client.Client, o client.WatchOptions, format eventFormat, asJSON bool) error {
 	ctx := cmd.Context()
 	out := cmd.OutOrStdout()
-	for event, err := range c.Watch(ctx, o) {
+	for change, err := range c.Watch(ctx, o) {
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil // an interrupt is the normal end
 			}
 			return err
 		}
-		if err := write(out, event); err != nil {
+		if err := format.write(out, change, asJSON); err != nil {
 			return fmt.Errorf("writing the output: %w", err)
 		}
 	}
 	return nil
 }
 
-func writeEvent(out io.Writer, event client.Event) error {
-	if event.Type == client.EventDelete {
-		_, err := fmt.Fprintf(out, "%d  delete  %s\n", event.Index, readable([]byte(event.Key)))
-		return err
-	}
-	_, err := fmt.Fprintf(out, "%d  %s  %s  %s\n", event.Index, event.Type, readable([]byte(event.Key)), readable(event.Entry.Value))
-	return err
-}
-
-// eventLine is the JSON of an event.
-type eventLine struct {
-	Type  client.EventType `json:"type"`
-	Index uint64           `json:"index"`
-	wire.EncodedKey
-	Entry *client.Entry `json:"entry,omitempty"`
-}
-
-func writeEventJSON(out io.Writer, event client.Event) error {
-	line := eventLine{Type: event.Type, Index: event.Index, EncodedKey: wire.KeyOf([]byte(event.Key))}
+func keyEventText(event client.Event) string {
+	text := readable([]byte(event.Key))
 	if event.Type == client.EventPut {
-		line.Entry = &event.Entry
+		text += "  " + readable(event.Entry.Value)
 	}
-	return printJSON(out, line)
+	return text
+}
+
+func keyEventJSON(event client.Event) any {
+	object := struct {
+		Type client.EventType `json:"type"`
+		wire.EncodedKey
+		Entry *client.Entry `json:"entry,omitempty"`
+	}{Type: event.Type, EncodedKey: wire.KeyOf([]byte(event.Key))}
+	if event.Type == client.EventPut {
+		object.Entry = &event.Entry
+	}
+	return object
 }

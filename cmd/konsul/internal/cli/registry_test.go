@@ -147,16 +147,16 @@ func TestRegistryFailures(t *testing.T) {
 }
 
 func TestServiceWatch(t *testing.T) {
-	frames := "id: 5\nevent: put\ndata: {\"name\":\"web\"," + instance[1:] + "\n\nid: 6\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\n"
+	frames := "event: put\ndata: {\"name\":\"web\"," + instance[1:] + "\n\nevent: commit\ndata: {\"index\":5}\nid: 5\n\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\nevent: commit\ndata: {\"index\":6}\nid: 6\n\n"
 	for flag, want := range map[string]string{
 		"":       "5  put  web/web-1  10.0.0.7:80  unhealthy (http critical)\n6  delete  web/web-1\n",
-		"--json": `{"type":"put","index":5,"name":"web","id":"web-1","instance":{"name":"web",` + strings.Replace(instance[1:], `"y":"2"`, "", 1),
+		"--json": `{"index":5,"events":[{"type":"put","name":"web","id":"web-1","instance":{"name":"web",` + strings.Replace(instance[1:], `"y":"2"`, "", 1),
 	} {
 		n := newNode(t, map[string]string{"GET /watch?from=4&service=web": "200 " + frames, "GET /watch?service=web": `410 {"error":"too old","code":"compacted","oldest_index":9}`})
 		o := run(t, "", strings.Fields("service watch web --from 4 --http-addr "+n.URL+" "+flag)...)
 		if flag == "" {
 			o.check(t, 1, want)
-		} else if o.code != 1 || !strings.HasPrefix(o.stdout, want[:70]) || !strings.HasSuffix(o.stdout, `{"type":"delete","index":6,"name":"web","id":"web-1"}`+"\n") {
+		} else if o.code != 1 || !strings.HasPrefix(o.stdout, want[:70]) || !strings.HasSuffix(o.stdout, `{"index":6,"events":[{"type":"delete","name":"web","id":"web-1"}]}`+"\n") {
 			t.Errorf("%+v", o)
 		}
 	}

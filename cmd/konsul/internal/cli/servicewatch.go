@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,8 +15,8 @@ func serviceWatch(f *kvFlags) *cobra.Command {
 		Short: "Print changes of services as they happen",
 		Long: "Print every change of an instance of the service, or of any service, until you\n" +
 			"interrupt it: index, put or delete, instance, address and health. An expiry is a delete;\n" +
-			"a heartbeat is not a change. With --json one document per line. A lost connection is\n" +
-			"resumed without a gap or a repeat.",
+			"a heartbeat is not a change. With --json the changes of one index are one line, with\n" +
+			"\"index\" and \"events\". A lost connection is resumed without a gap or a repeat.",
 		Example:           "  konsul service watch\n  konsul service watch web\n  konsul service watch web --from 1042 --json",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeServices(f),
@@ -28,37 +26,33 @@ func serviceWatch(f *kvFlags) *cobra.Command {
 				o.Services = false
 				o.Service = args[0]
 			}
-			write := writeServiceEvent
-			if f.json {
-				write = writeServiceEventJSON
-			}
 			what := strings.TrimSpace("service watch " + readable([]byte(o.Service)))
-			return f.stream(cmd, what, func(c *client.Client) error { return watchWith(cmd, c, o, write) })
+			return f.stream(cmd, what, func(c *client.Client) error { return watch(cmd, c, o, serviceFormat, f.json) })
 		},
 	}
 	cmd.Flags().Uint64Var(&from, "from", 0, "start with the changes after this index (default: from now on)")
 	return cmd
 }
 
-func writeServiceEvent(out io.Writer, event client.Event) error {
-	line := fmt.Sprintf("%d  %s  %s", event.Index, event.Type, readable([]byte(event.Key)))
+var serviceFormat = eventFormat{text: serviceEventText, json: serviceEventJSON}
+
+func serviceEventText(event client.Event) string {
+	text := readable([]byte(event.Key))
 	if event.Type == client.EventPut {
-		line += "  " + readable([]byte(address(*event.Instance))) + "  " + health(*event.Instance)
+		text += "  " + readable([]byte(address(*event.Instance))) + "  " + health(*event.Instance)
 	}
-	_, err := fmt.Fprintln(out, line)
-	return err
+	return text
 }
 
-func writeServiceEventJSON(out io.Writer, event client.Event) error {
-	line := struct {
+func serviceEventJSON(event client.Event) any {
+	object := struct {
 		Type     client.EventType `json:"type"`
-		Index    uint64           `json:"index"`
 		Name     string           `json:"name"`
 		ID       string           `json:"id"`
 		Instance *client.Instance `json:"instance,omitempty"`
-	}{Type: event.Type, Index: event.Index, Name: event.Instance.Name, ID: event.Instance.ID}
+	}{Type: event.Type, Name: event.Instance.Name, ID: event.Instance.ID}
 	if event.Type == client.EventPut {
-		line.Instance = event.Instance
+		object.Instance = event.Instance
 	}
-	return printJSON(out, line)
+	return object
 }

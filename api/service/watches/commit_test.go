@@ -1,0 +1,154 @@
+package watches_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/native"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/internal/testkit/bubble"
+)
+
+// startWithTokens returns a node that needs tokens, and a client that may write all keys. The node
+// sends no keepalives, so a commit cannot wait for one.
+func startWithTokens(t *testing.T) (*apitest.Server, *apitest.Local, *client.Client) {
+	t.Helper()
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}, Native: native.Config{Keepalive: time.Hour}}, l, nil)
+	secret, _ := l.Token(t, `{"keys":{"":"write"}}`, 0)
+	return s, l, clientOf(t, s, secret, nil)
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// clientOf returns a client that passes each response to onResponse, if that is not nil.
+func clientOf(t *testing.T, s *apitest.Server, token string, onResponse func(*http.Response)) *client.Client {
+	t.Helper()
+	transport := roundTripper(func(r *http.Request) (*http.Response, error) {
+		resp, err := s.HTTP.Client().Transport.RoundTrip(r)
+		if err == nil && onResponse != nil {
+			onResponse(resp)
+		}
+		return resp, err
+	})
+	c, err := client.New(client.Config{Addresses: []string{s.HTTP.URL}, Token: token, HTTPClient: &http.Client{Transport: transport}})
+	require.NoError(t, err)
+	return c
+}
+
+// set gives all keys the same value with one write, and returns its index.
+func set(t *testing.T, c *client.Client, value string, keys ...string) uint64 {
+	t.Helper()
+	items := map[string][]byte{}
+	for _, key := range keys {
+		items[key] = []byte(value)
+	}
+	index, err := c.BatchSet(t.Context(), items)
+	require.NoError(t, err)
+	return index
+}
+
+func manyKeys(prefix string, n int) (keys []string) {
+	for i := range n {
+		keys = append(keys, fmt.Sprint(prefix, i))
+	}
+	return keys
+}
+
+// wantFrames compares the kinds and ids of the next frames with a text such as "put, commit 7".
+func wantFrames(t *testing.T, w *apitest.Events, format string, indexes ...any) {
+	t.Helper()
+	for want := range strings.SplitSeq(fmt.Sprintf(format, indexes...), ", ") {
+		f, _ := w.Frame()
+		require.Equal(t, want, strings.TrimSpace(f.Event+" "+f.ID), "%+v", f)
+	}
+}
+
+func TestOnlyVisibleIndexesHaveACommit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l, writer := startWithTokens(t)
+		secret, _ := l.Token(t, `{"keys":{"":"read","hidden":"deny"}}`, 0)
+		from := l.Published()
+		target := fmt.Sprint("/watch?prefix=&from=", from)
+		live := s.Watch(target, "X-Konsul-Token", secret)
+		first := set(t, writer, "1", "a", "b", "hidden")
+		set(t, writer, "2", "hidden")
+		synctest.Wait()
+		last := set(t, writer, "3", "a", "hidden")
+		for _, w := range []*apitest.Events{live, s.Watch(target, "X-Konsul-Token", secret)} {
+			wantFrames(t, w, "start %d, put, put, commit %d, put, commit %d", from, first, last)
+		}
+	})
+}
+
+// The node reads a deletion of more than 4 MiB of keys from the history, in pieces.
+func TestAnIndexInPiecesHasOneCommit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l, writer := startWithTokens(t)
+		all, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
+		firstOnly, _ := l.Token(t, `{"keys":{"":"read","a/":"deny"}}`, 0)
+		for i := range 6 {
+			set(t, writer, "", manyKeys(fmt.Sprint("a/", i, strings.Repeat("x", 4000)), 200)...)
+		}
+		from := set(t, writer, "", "a")
+		deletions := map[*apitest.Events]int{
+			s.Watch("/watch?prefix=a", "X-Konsul-Token", all):       1201,
+			s.Watch("/watch?prefix=a", "X-Konsul-Token", firstOnly): 1,
+			s.Watch("/watch?key=a", "X-Konsul-Token", all):          1,
+		}
+		_, err := writer.DeletePrefix(t.Context(), "a")
+		require.NoError(t, err)
+		for w, n := range deletions {
+			wantFrames(t, w, "start %d, "+strings.Repeat("delete, ", n)+"commit %d", from, from+1)
+		}
+	})
+}
+
+func TestAWatchSurvivesACutAtEveryByte(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, _ := apitest.StartLocal(t)
+		writer := clientOf(t, s, "", nil)
+		from := set(t, writer, "0", "other")
+		set(t, writer, "1", "a/1", "a/2")
+		s.Delete("/kv?prefix=a/").Want(200)
+		last := set(t, writer, "3", "a/3")
+
+		// The loop ends when the first connection is long enough for all changes.
+		for length, connections := int64(0), 0; connections != 1; length++ {
+			connections = 0
+			c := clientOf(t, s, "", func(resp *http.Response) {
+				connections++
+				if connections == 1 {
+					resp.Body = struct {
+						io.Reader
+						io.Closer
+					}{io.LimitReader(resp.Body, length), resp.Body}
+				}
+			})
+			got := ""
+			for change, err := range c.Watch(testkit.Context(t), client.WatchOptions{Prefix: "a/", From: from}) {
+				require.NoError(t, err)
+				for _, event := range change.Events {
+					got += fmt.Sprintf("%s %s, ", event.Type, event.Key)
+				}
+				got += fmt.Sprintf("end %d; ", change.Index-from)
+				if change.Index == last {
+					break
+				}
+			}
+			require.Equal(t, "put a/1, put a/2, end 1; delete a/1, delete a/2, end 2; put a/3, end 3; ", got, "cut after %d bytes", length)
+		}
+	})
+}
