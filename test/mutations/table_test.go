@@ -66,6 +66,26 @@ var mutations = []mutation{
 		faults: "crash", message: `a watch differs from the model.*`,
 	},
 	{
+		name: "a commit within an index", file: "api/internal/sse/sse.go",
+		old: "s.commitUpTo(events[i].Index - 1)", new: "s.commitUpTo(events[i].Index)",
+		faults: "crash", message: `a watch differs from the model.*`,
+	},
+	{
+		name: "a client that keeps the events of a cut index", file: "client/watch.go",
+		old: "w.pending = nil // this stream", new: "// this stream",
+		faults: "crash", message: `a watch differs from the model.*`,
+	},
+	{
+		name: "a state with half a transaction", file: "client/watchprefix.go",
+		old: "range change.Events {", new: "range change.Events[:1] {",
+		faults: "crash", message: `a state of WatchPrefix differs from the model.*`,
+	},
+	{
+		name: "pages of different indexes", file: "client/list.go",
+		old: `r.setUint("at", index)`, new: "",
+		faults: "restore,crash", message: `a state of WatchPrefix differs from the model.*`,
+	},
+	{
 		name: "an early TTL", file: "fsm/entry.go",
 		old: "now + min(ttl, ", new: "now + min(ttl-ttl/10, ",
 		pkg: "test/cluster", tag: "cluster", test: "TestTTLWithoutFaults",

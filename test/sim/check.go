@@ -57,6 +57,9 @@ func check(journal []Applied, h *history) []problem {
 	for _, s := range h.streams {
 		c.checkStream(s)
 	}
+	for _, p := range h.states {
+		c.checkStates(p)
+	}
 	slices.SortStableFunc(c.problems, func(a, b problem) int { return cmp.Compare(a.at, b.at) })
 	return c.problems
 }

@@ -39,12 +39,9 @@ func (c *checker) checkRead(r *read) {
 	if r.backup {
 		c.checkRegistry(r.call)
 	}
-	var want []entry
-	state := c.at(r.index).keys
-	for _, key := range slices.Sorted(maps.Keys(state)) {
-		if key == r.key || ((r.list || r.backup) && strings.HasPrefix(key, r.key)) {
-			want = append(want, entryOf(key, state[key]))
-		}
+	want := c.at(r.index).list(r.key)
+	if !r.list && !r.backup {
+		want = slices.DeleteFunc(want, func(e entry) bool { return e.Key != r.key })
 	}
 	if !slices.Equal(got, want) {
 		c.report(r.call, "a read differs from the model at index %d: %s", r.index, firstDifference(got, want))
@@ -140,7 +137,8 @@ func firstDifference[T comparable](got, want []T) string {
 	return fmt.Sprintf("it has %s where the model has %s", first(got), first(want))
 }
 
-// checkStream checks that a watch has sent exactly the changes of its prefix, in order.
+// checkStream checks that a watch has sent exactly the changes of its prefix, in order, with a
+// commit after those of each index.
 func (c *checker) checkStream(s *stream) {
 	last := s.complete
 	var got []event
@@ -180,5 +178,34 @@ func (v *version) events(prefix string) (events []event) {
 		}
 		events = append(events, e)
 	}
+	if len(events) > 0 {
+		events = append(events, event{index: v.index, commit: true})
+	}
 	return events
+}
+
+// checkStates checks that WatchPrefix has yielded only states of the model, in order.
+func (c *checker) checkStates(p *prefixStates) {
+	var last uint64
+	for _, s := range p.states {
+		if s.index < last {
+			c.report(p.call, "WatchPrefix has gone back from index %d to %d", last, s.index)
+		}
+		last = s.index
+		want := c.at(s.index).list(p.prefix)
+		if !slices.Equal(s.entries, want) {
+			c.report(p.call, "a state of WatchPrefix differs from the model at index %d: %s", s.index, firstDifference(s.entries, want))
+			return
+		}
+	}
+}
+
+// list returns the entries with a prefix, in the order of their keys.
+func (v *version) list(prefix string) (entries []entry) {
+	for _, key := range slices.Sorted(maps.Keys(v.keys)) {
+		if strings.HasPrefix(key, prefix) {
+			entries = append(entries, entryOf(key, v.keys[key]))
+		}
+	}
+	return entries
 }

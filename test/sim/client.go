@@ -65,6 +65,7 @@ func (r *run) startClients() {
 		r.watchers = append(r.watchers, w)
 		r.wg.Go(w.watch)
 	}
+	r.startFollowers()
 }
 
 func (c *client) anyNode() *member { return c.run.anyMember(c.rand) }

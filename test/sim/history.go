@@ -20,6 +20,8 @@ type history struct {
 	reads   []*read
 	streams []*stream
 	leaves  []leave
+	// states has the results of each call of WatchPrefix.
+	states []*prefixStates
 }
 
 func (h *history) addCall(c *call)     { add(h, &h.calls, c) }
@@ -34,7 +36,7 @@ func add[T any](h *history, list *[]T, item T) {
 }
 
 func (h *history) summary() string {
-	var acknowledged, unknown, served, events int
+	var acknowledged, unknown, served, events, states int
 	for _, w := range h.writes {
 		if last := w.attempts[len(w.attempts)-1]; last.index != 0 {
 			acknowledged++
@@ -50,8 +52,11 @@ func (h *history) summary() string {
 	for _, s := range h.streams {
 		events += len(s.events)
 	}
-	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, %d reads served, %d events",
-		len(h.calls), acknowledged, unknown, served, events)
+	for _, p := range h.states {
+		states += len(p.states)
+	}
+	return fmt.Sprintf("%d requests, %d writes with a result, %d with an unknown outcome, %d reads served, %d events, %d states",
+		len(h.calls), acknowledged, unknown, served, events, states)
 }
 
 // write is a change that a client has requested. It has several attempts only with an idempotency
@@ -120,22 +125,22 @@ func withQuery(path string, query url.Values) string {
 	return path + "?" + query.Encode()
 }
 
-// stream is one connection of a watcher.
+// stream is one connection of a watcher, or one call of the Go client's Watch.
 type stream struct {
 	*call
 	prefix string
 	// The stream began after the index from, and claims to have sent all changes up to complete.
 	from, complete uint64
 	events         []event
-	lastID         uint64
 	// ending is the code of the error that has ended the stream, if the node sent one.
 	ending string
 }
 
-// event is a change in a stream.
+// event is a change in a stream, or the commit of its index.
 type event struct {
 	index    uint64
 	deleted  bool
+	commit   bool
 	entry    entry
 	received time.Duration
 }

@@ -160,10 +160,31 @@ func (r *run) awaitService(members []*member) error {
 // awaitWatchers waits until each watcher has all changes up to the newest index of this moment.
 func (r *run) awaitWatchers() error {
 	goal := r.newest.Load()
-	return r.await(func() error {
+	err := r.await(func() error {
 		for _, w := range r.watchers {
 			if at := w.position.Load(); at < goal {
 				return fmt.Errorf("the watch of %q is at index %d, and does not reach %d", w.prefix, at, goal)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.awaitFollowers()
+}
+
+// awaitFollowers waits until each follower has the last change that a watcher of its prefix has
+// received. The newest index is no goal for them, because they report only changes.
+func (r *run) awaitFollowers() error {
+	goals := map[string]uint64{}
+	for _, w := range r.watchers {
+		goals[w.prefix] = max(goals[w.prefix], w.committed.Load())
+	}
+	return r.await(func() error {
+		for _, f := range r.followers {
+			if at := f.position.Load(); at < goals[f.prefix] {
+				return fmt.Errorf("WatchPrefix of %q is at index %d, and does not reach %d", f.prefix, at, goals[f.prefix])
 			}
 		}
 		return nil

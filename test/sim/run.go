@@ -39,9 +39,10 @@ type run struct {
 	ctx context.Context
 	wg  sync.WaitGroup
 
-	history  history
-	watchers []*watcher
-	active   []*activeFault
+	history   history
+	watchers  []*watcher
+	followers []*follower
+	active    []*activeFault
 	// newest is the highest index in a response, and leader the id in the last response with one.
 	newest atomic.Uint64
 	leader atomic.Value

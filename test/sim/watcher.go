@@ -2,11 +2,11 @@ package sim
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -27,6 +27,8 @@ type watcher struct {
 	prefix string
 	// position is the index up to which the watcher has all changes.
 	position atomic.Uint64
+	// committed is the index of the last commit.
+	committed atomic.Uint64
 }
 
 func (w *watcher) watch() {
@@ -52,11 +54,20 @@ func (w *watcher) watch() {
 
 // nextNode returns a random node. While the run waits for the watchers it returns a healed one,
 // because a watcher could otherwise choose silent nodes until the time is over.
-func (w *watcher) nextNode() *member {
-	if serving := w.run.serving.Load(); serving != nil {
-		return pick(w.rand, *serving...)
+func (c *client) nextNode() *member {
+	if serving := c.run.serving.Load(); serving != nil {
+		return pick(c.rand, *serving...)
 	}
-	return w.anyNode()
+	return c.anyNode()
+}
+
+// streamLength returns the number of bytes after which a connection breaks. Faults rarely cut a
+// stream within an index, because a node sends small indexes in one piece.
+func (c *client) streamLength() int64 {
+	if c.rand.IntN(4) == 0 {
+		return math.MaxInt64
+	}
+	return c.rand.Int64N(8 << 10)
 }
 
 // stream resumes the watch at a node. It returns the code of the error that has ended it, if any.
@@ -73,7 +84,7 @@ func (w *watcher) stream(m *member) string {
 	if body != nil {
 		defer body.Close()
 		if c.status == http.StatusOK {
-			w.readEvents(s, body, silence)
+			w.readEvents(s, io.LimitReader(body, w.streamLength()), silence)
 		} else {
 			c.readBody(body)
 			s.ending = c.failure.Code
@@ -95,6 +106,9 @@ func (w *watcher) readEvents(s *stream, body io.Reader, silence *time.Timer) {
 		if lines.Text() == "" {
 			s.receive(fields, w.run.now())
 			w.position.Store(s.complete)
+			if fields["event"] == "commit" {
+				w.committed.Store(s.complete)
+			}
 			clear(fields)
 		}
 	}
@@ -106,19 +120,19 @@ func (s *stream) receive(fields map[string]string, now time.Duration) {
 	data := []byte(fields["data"])
 	switch kind := fields["event"]; kind {
 	case "put", "delete":
-		e := event{index: id, deleted: kind == "delete", received: now}
+		e := event{deleted: kind == "delete", received: now}
 		_ = json.Unmarshal(data, &e.entry) // the checker reports an empty entry
+		e.index = e.entry.ModifyIndex
 		s.events = append(s.events, e)
-		s.complete = max(s.complete, id-1) // this index may have further events
+	case "commit":
+		s.events = append(s.events, event{index: id, commit: true, received: now})
 	case "error":
 		var failure wire.Error
 		_ = json.Unmarshal(data, &failure)
 		s.ending = failure.Code
-	default:
-		// A comment has no id if the last id is still the one to resume from.
-		s.complete = max(s.complete, cmp.Or(id, s.lastID))
 	}
+	// Like an EventSource, the watcher resumes from the last id, whichever event had it.
 	if id != 0 {
-		s.lastID = id
+		s.complete = id
 	}
 }
