@@ -241,7 +241,7 @@ func TestWaitsAndStreams(t *testing.T) {
 		agent.Put("/kv/a", "second").Want(200)
 		s.hangs.Store(true)
 		text, err := io.ReadAll(events)
-		assert.Contains(t, string(text), "second")
+		assert.Regexp(t, `"second".*\n\nevent: commit\n`, string(text))
 		assert.ErrorIs(t, err, io.ErrUnexpectedEOF)
 
 		s.hangs.Store(false)
