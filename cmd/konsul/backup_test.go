@@ -137,7 +137,7 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 	started := make(chan string, 1)
 	a := newTestAgent(t, func(addr string) { started <- addr })
 	a.cfg.Persistence.Enabled, a.cfg.Persistence.DataDir, a.cfg.Persistence.BackupDir = true, dir+"/data", dir+"/backups"
-	a.cfg.Backup.Schedule = 10 * time.Second // less than the option allows: the schedule checks each second
+	a.cfg.Backup.Schedule = time.Minute
 	ended := make(chan error, 1)
 	go func() { ended <- a.run(t.Context()) }()
 	t.Cleanup(func() { require.NoError(t, <-ended) })
@@ -151,7 +151,7 @@ func TestFailedScheduledBackupsAreSeen(t *testing.T) {
 		})
 	}
 	shows("/health", `"status":"degraded"`, "scheduled backup")
-	shows("/metrics", "konsul_backup_interval_seconds 10", "konsul_backup_last_success_timestamp_seconds 0\n", "konsul_backup_failing 1")
+	shows("/metrics", "konsul_backup_interval_seconds 60", "konsul_backup_last_success_timestamp_seconds 0\n", "konsul_backup_failing 1")
 	shows("/ui/backups", "Scheduled backups in", "scheduled backups fail")
 	for _, format := range []string{"--json=false", "--json"} {
 		code, out, errs := command(t, nil, "cluster", "status", format, "--http-addr", n.url)
