@@ -96,9 +96,11 @@ func (q *Query) Texts(name string) (values []string) {
 	return values
 }
 
-// Flag returns a boolean parameter; "?raw" is the same as "?raw=true".
+// Flag returns a boolean parameter; "?raw" is the same as "?raw=true". It ignores case, because
+// Python programs send "True".
 func (q *Query) Flag(name string) (bool, error) {
 	v, ok := q.Text(name)
+	v = strings.ToLower(v)
 	switch {
 	case !ok || v == "false" || v == "0":
 		return false, nil
@@ -158,7 +160,7 @@ var paramHints = map[string]string{
 	"stale":      "; a stale read has consistency=stale",
 	"consistent": "; reads are linearizable unless they have consistency=stale",
 	"passing":    "; healthy services have healthy=true",
-	"wait":       "; only a blocking read (index=N) and an acquisition (acquire=SESSION) wait",
+	"wait":       "; only a blocking read (index=N), a watch and an acquisition (acquire=SESSION) wait",
 }
 
 const inList = "; keys that start with P are listed by GET /kv?prefix=P"

@@ -43,11 +43,15 @@ func (h kvHandlers) get(r *api.Request) error {
 	if err := cmp.Or(apierror.CheckKey("key", r.Key), err); err != nil {
 		return err
 	}
+	limit, err := readLimit(r, 20, 1000) // a single entry meets every limit
+	if err != nil {
+		return err
+	}
 	switch history, err := r.Query.Flag("history"); {
 	case err != nil:
 		return err
 	case history:
-		return h.history(r, o)
+		return h.history(r, o, limit)
 	}
 	raw, err := r.Query.Flag("raw")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
@@ -72,9 +76,8 @@ func (h kvHandlers) get(r *api.Request) error {
 }
 
 // history handles GET /kv/{key}?history=true.
-func (h kvHandlers) history(r *api.Request, o service.ReadOptions) error {
-	limit, err := readLimit(r, 20, 1000)
-	if err := cmp.Or(err, r.Query.Done()); err != nil {
+func (h kvHandlers) history(r *api.Request, o service.ReadOptions, limit int) error {
+	if err := r.Query.Done(); err != nil {
 		return err
 	}
 	page, err := h.keys.History(r.Context(), r.Caller(), o, r.Key, limit)

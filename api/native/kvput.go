@@ -51,19 +51,25 @@ func (h kvHandlers) put(r *api.Request) error {
 // put is a write while it is decoded.
 type put struct {
 	kv.Put
-	hasFlags bool
+	hasFlags, hasTTL bool
 }
 
 // readLock makes the put an acquisition or a release, if the query says so.
 func (p *put) readLock(r *api.Request) error {
 	acquire, acquires := r.Query.Text("acquire")
 	release, releases := r.Query.Text("release")
+	keepValue, err := r.Query.Flag("keep_value")
 	switch {
+	case err != nil:
+		return err
+	case keepValue && !acquires:
+		return apierror.BadRequest("parameter keep_value needs acquire and wait")
 	case acquires && releases:
 		return apierror.BadRequest("parameters acquire and release exclude each other")
 	case acquires:
 		p.Kind = kv.OpAcquire
 		p.Session = acquire
+		p.KeepValue = keepValue
 		return cmp.Or(apierror.CheckName("the session id in parameter acquire", acquire), p.readWait(r))
 	case releases:
 		p.Kind = kv.OpRelease
@@ -73,14 +79,10 @@ func (p *put) readLock(r *api.Request) error {
 	return nil
 }
 
-// readWait reads the parameters that only an acquisition has.
+// readWait reads the parameter that only an acquisition has.
 func (p *put) readWait(r *api.Request) (err error) {
 	p.Wait, p.Queued, err = r.Query.Duration("wait")
-	if err != nil {
-		return err
-	}
 	p.Wait = min(p.Wait, maxWait)
-	p.KeepValue, err = r.Query.Flag("keep_value")
 	return err
 }
 
@@ -93,7 +95,7 @@ func (p *put) readQuery(r *api.Request) (err error) {
 	if err != nil {
 		return err
 	}
-	p.TTL, _, err = r.Query.Duration("ttl")
+	p.TTL, p.hasTTL, err = r.Query.Duration("ttl")
 	return cmp.Or(err, r.Query.Done())
 }
 
@@ -113,8 +115,8 @@ func (p *put) readBody(r *api.Request) error {
 	isPost := r.HTTP().Method == http.MethodPost
 	unspecified := jsonbody.IsUnspecified(contentType)
 	switch {
-	case (p.Kind == kv.OpRelease || p.KeepValue) && len(r.Body) == 0:
-		p.KeepValue = true
+	case len(r.Body) == 0: // generated clients send the content type of JSON also without a body
+		p.KeepValue = p.KeepValue || p.Kind == kv.OpRelease
 	case isJSON, isPost && unspecified && isEnvelope(r.Body, true):
 		return p.decode(r)
 	case unspecified && contentType != "" && isEnvelope(r.Body, false):
@@ -146,16 +148,20 @@ func isEnvelope(body []byte, unknownFields bool) bool {
 	return err == nil && fields.Value != nil
 }
 
-// decode reads an envelope.
+// decode reads an envelope. Its fields may repeat the parameters, but not contradict them.
 func (p *put) decode(r *api.Request) (err error) {
-	for _, name := range [...]string{"cas", "flags", "ttl"} {
-		if _, given := r.Query.Text(name); given {
-			return apierror.BadRequest("with a JSON body, %s is a field of the body and not a parameter", name)
-		}
-	}
+	query := *p
 	var value wire.EncodedValue
 	if err := jsonbody.Fields(r.Body, func(f jsonbody.Field) error { return p.decodeField(f, &value) }); err != nil {
 		return apierror.BadRequest("%s; %s", err, envelopeHint)
+	}
+	switch {
+	case query.CAS.Given && query.CAS != p.CAS:
+		return contradiction("cas", query.CAS.Index, p.CAS.Index)
+	case query.hasFlags && query.Flags != p.Flags:
+		return contradiction("flags", query.Flags, p.Flags)
+	case query.hasTTL && query.TTL != p.TTL:
+		return contradiction("ttl", query.TTL, p.TTL)
 	}
 	if value.Value == nil && (p.Kind == kv.OpRelease || p.KeepValue) {
 		p.KeepValue = true
@@ -163,6 +169,10 @@ func (p *put) decode(r *api.Request) (err error) {
 	}
 	p.Value, err = decodeValue(value)
 	return err
+}
+
+func contradiction(name string, inQuery, inBody any) error {
+	return apierror.BadRequest("%s is %v in the query and %v in the body: send only one of them", name, inQuery, inBody)
 }
 
 func (p *put) decodeField(f jsonbody.Field, value *wire.EncodedValue) (err error) {

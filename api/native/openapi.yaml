@@ -1,5 +1,10 @@
 # The native API. Nodes serve this document as JSON at /openapi.json. It is written by hand, and
 # openapi_test.go checks it against the routes and against real requests and responses.
+#
+# OpenAPI cannot say that parameters depend on each other. The descriptions say it in these forms,
+# which openapicalls_test.go reads. The node must accept every other combination.
+#   `a` needs `b` or `c`        `a` excludes `b` and `c`    exactly one of `a` and `b`
+#   `a` with `b` needs `c`      `a` and `b` need `c`        at least one of `a` and `b`
 openapi: 3.0.3
 info:
   title: Konsul
@@ -13,6 +18,9 @@ info:
       client should accept both.
     - Indexes need 64 bits. They can exceed 2^32 at once, because a restore continues at the time in microseconds.
     - Keys and values are bytes. In JSON, bytes that are not UTF-8 are in base64, and a field beside them says so.
+    - To follow changes, repeat a blocking read: send the header `X-Konsul-Index` of each response as the next `index`.
+      An empty list and a 404 also have this header. Set the client's timeout to 10 s more than `wait`.
+    - Some parameters need or exclude others, as their descriptions say. A flag that is false counts as absent.
     - A write is applied after a status of 2xx. It is not applied after 4xx or 503. After 504 or a broken connection
       its outcome is unknown: send it again with the same `Idempotency-Key`.
     - `x-permission` of an operation is the permission that its token needs if the node has `acl.enabled`.
@@ -48,9 +56,11 @@ paths:
       operationId: getKey
       tags: [keys]
       summary: Read a key, or its versions
+      description: |
+        A value that is not UTF-8 is in base64, and the entry then has `encoding`. Clients such as curl can get only
+        the value's bytes with `?raw=true`. That parameter is not listed, because generated code expects JSON.
       x-permission: "keys: read for the name"
       parameters:
-        - {name: raw, in: query, schema: {type: boolean}, description: Return only the value's bytes.}
         - {name: history, in: query, schema: {type: boolean}, description: "Return the versions, the newest first."}
         - name: limit
           in: query
@@ -63,16 +73,14 @@ paths:
         - $ref: "#/components/parameters/Wait"
       responses:
         "200":
-          description: The entry; with `history` its versions; with `raw` its value.
+          description: The entry; with `history` its versions.
           headers: &readHeaders
             X-Request-Id: {$ref: "#/components/headers/RequestId"}
             X-Konsul-Index: {$ref: "#/components/headers/ResponseIndex"}
             X-Konsul-Node: {$ref: "#/components/headers/RespondingNode"}
             X-Konsul-Leader: {$ref: "#/components/headers/LeaderId"}
             X-Konsul-Staleness-Ms: {$ref: "#/components/headers/Staleness"}
-          content:
-            application/json: {schema: {$ref: "#/components/schemas/EntryOrVersions"}}
-            application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/EntryOrVersions"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
@@ -85,21 +93,31 @@ paths:
         - $ref: "#/components/parameters/Cas"
         - name: flags
           in: query
-          description: A number that is stored with the entry. A JSON body has it as a field.
+          description: A number that is stored with the entry.
           schema: {type: integer, format: uint64, minimum: 0}
         - name: ttl
           in: query
-          description: The key's lifetime; without it the key is permanent. A JSON body has it as a field.
+          description: The key's lifetime, from 100ms on. Without it the key is permanent.
           schema: {$ref: "#/components/schemas/Duration"}
         - {name: acquire, in: query, schema: {type: string}, description: The session that is to hold the key.}
         - name: wait
           in: query
           description: |
-            With `acquire`: wait in the key's queue, and fail only if the key is still taken after this time, at most 10m.
-            The value has at most 4 KiB. It excludes `cas` and an idempotency key.
+            Wait in the key's queue, and fail only if the key is still taken after this time, at most 10m.
+            The value has at most 4 KiB. `wait` needs `acquire`. `wait` excludes `cas` and `Idempotency-Key`.
           schema: {$ref: "#/components/schemas/Duration"}
-        - {name: keep_value, in: query, schema: {type: boolean}, description: "With `acquire` and `wait`: the key keeps its value, flags and TTL."}
-        - {name: release, in: query, schema: {type: string}, description: The session that releases the key.}
+        - name: keep_value
+          in: query
+          description: |
+            The acquired key keeps its value, flags and TTL. `keep_value` needs `wait`.
+            `keep_value` excludes `body`, `flags` and `ttl`.
+          schema: {type: boolean}
+        - name: release
+          in: query
+          description: |
+            The session that releases the key. `release` excludes `acquire` and `ttl`.
+            `release` with `flags` needs `body`.
+          schema: {type: string}
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody: {$ref: "#/components/requestBodies/PutBody"}
       responses: &putResponses
@@ -240,7 +258,7 @@ paths:
           in: query
           required: true
           description: The index whose state is restored.
-          schema: {$ref: "#/components/schemas/Index"}
+          schema: {$ref: "#/components/schemas/PastIndex"}
         - name: from
           in: query
           description: Writes after this index are kept. The default is the newest index.
@@ -338,6 +356,9 @@ paths:
       tags: [keys]
       summary: Stream the changes of keys or services
       description: >-
+        Most generated clients cannot stream: they return the events as one text when `wait` has passed. Use blocking
+        reads with them, which are `getKey`, `listKeys`, `getService` and `listServices` with `index`.
+
         The request has exactly one of `key`, `prefix`, `service` and `services`.
         `healthy` in an event covers only the instance's own checks, because a change of its node causes no event.
       x-permission: "keys: read or services: read for each name"
@@ -354,6 +375,13 @@ paths:
           in: query
           description: Send the changes after this index. The default is the newest index.
           schema: {$ref: "#/components/schemas/Index"}
+        - name: wait
+          in: query
+          required: true
+          description: |
+            The stream ends after this time. Clients that can stream, such as curl and EventSource, may omit it to get
+            a stream without an end.
+          schema: {$ref: "#/components/schemas/Duration"}
         - {name: prev, in: query, schema: {type: boolean}, description: Add the previous state to deletions.}
         - name: Last-Event-ID
           in: header
@@ -1074,8 +1102,7 @@ paths:
       operationId: getAccess
       tags: [acl]
       summary: Get the rules that apply to the request, with or without a token
-      x-permission: "nothing"
-      security: []
+      x-permission: nothing
       responses:
         "200":
           description: The rules. Without `acl.enabled` they allow everything.
@@ -1288,6 +1315,7 @@ paths:
       operationId: getProfile
       tags: [maintenance]
       summary: Take a profile of this node
+      description: Clients such as curl can get `heap`, `allocs` and `goroutine` as text with `?debug=1`.
       x-permission: "cluster: write"
       parameters:
         - name: name
@@ -1297,19 +1325,13 @@ paths:
           schema: {type: string, enum: [profile, trace, heap, allocs, goroutine]}
         - name: seconds
           in: query
-          description: The duration of `profile` (default 30) or `trace` (default 1). 0 means the default.
+          description: The duration of `profile` (default 30) or `trace` (default 1). 0 means the default. Other kinds take only 0.
           schema: {type: integer, minimum: 0, maximum: 60}
-        - name: debug
-          in: query
-          description: With 1, `heap`, `allocs` and `goroutine` are text.
-          schema: {type: integer, minimum: 0, maximum: 1}
       responses:
         "200":
           description: The profile for `go tool pprof`, or the trace for `go tool trace`.
           headers: *plainHeaders
-          content:
-            application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}
-            text/plain: {schema: {type: string}}
+          content: {application/octet-stream: {schema: {$ref: "#/components/schemas/Bytes"}}}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Failure"}
@@ -1411,7 +1433,6 @@ paths:
         The answer has the records that the caller may read. A token with write on a host gets those
         of the policy `dns`, and may use the recursors. This needs no leader.
       x-permission: nothing
-      security: []
       parameters:
         - name: udp_size
           in: query
@@ -1486,11 +1507,9 @@ paths:
       security: []
       responses:
         "200":
-          description: JSON, or a page if the request accepts `text/html`.
+          description: The version. A browser gets a page instead.
           headers: *plainHeaders
-          content:
-            application/json: {schema: {$ref: "#/components/schemas/Welcome"}}
-            text/html: {schema: {type: string}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Welcome"}}}
         default: {$ref: "#/components/responses/Failure"}
 
 components:
@@ -1519,24 +1538,24 @@ components:
     InstanceId: {name: id, in: query, schema: {type: string}, description: The instance. The default is the service's name.}
     NodeId: {name: node, in: query, schema: {type: string}, description: "The id of a node. The default is this member for a caller on its machine, else konsul-cluster."}
     Prefix: {name: prefix, in: query, schema: {type: string}, description: Select the keys that start with this text.}
-    All: {name: all, in: query, schema: {type: boolean}, description: Select all keys. Either this or `prefix` is required.}
+    All: {name: all, in: query, schema: {type: boolean}, description: Select all keys. The request has exactly one of `prefix` and `all`.}
     DryRun: {name: dry_run, in: query, schema: {type: boolean}, description: "Check and count, but change nothing."}
     Healthy: {name: healthy, in: query, schema: {type: boolean}, description: Select the healthy instances.}
+    # A request has at most 16 parameters, so 10 are left for tags and pairs.
     WithTag:
       name: tag
       in: query
       description: Select the instances that have all these tags.
-      schema: {type: array, items: {type: string}}
+      schema: {type: array, maxItems: 5, items: {type: string}}
     WithMeta:
       name: meta
       in: query
       description: Select the instances that have all these pairs, each as `KEY:VALUE`.
-      schema: {type: array, items: {type: string}}
+      schema: {type: array, maxItems: 5, items: {type: string, pattern: "^[^:]+:"}}
     Cas:
       name: cas
       in: query
-      description: |
-        Write only if the key has this `modify_index`; with 0, only if it does not exist. A JSON body has it as a field.
+      description: Write only if the key has this `modify_index`; with 0, only if it does not exist.
       schema: {$ref: "#/components/schemas/Index"}
     Consistency:
       name: consistency
@@ -1546,18 +1565,20 @@ components:
     MaxStale:
       name: max_stale
       in: query
-      description: A stale read becomes linearizable if the node's state is older than this.
+      description: With `consistency=stale`, the read becomes linearizable if the node's state is older than this.
       schema: {$ref: "#/components/schemas/Duration"}
-    At: {name: at, in: query, schema: {$ref: "#/components/schemas/Index"}, description: Read the state at this index.}
+    At: {name: at, in: query, schema: {$ref: "#/components/schemas/PastIndex"}, description: Read the state at this index.}
     BlockingIndex:
       name: index
       in: query
-      description: Block until the result changes after this index, or until `wait` has passed. This excludes `at`.
+      description: |
+        Block until the result changes after this index, or until `wait` has passed. Send the header `X-Konsul-Index`
+        of the previous response, which a 404 also has. `index` excludes `at`.
       schema: {$ref: "#/components/schemas/Index"}
     Wait:
       name: wait
       in: query
-      description: With `index`, the longest wait. The default is 5m, the maximum 10m.
+      description: The longest wait; by default 5m, at most 10m. A read without `index` does not wait.
       schema: {$ref: "#/components/schemas/Duration"}
     IdempotencyKey:
       name: Idempotency-Key
@@ -1632,11 +1653,13 @@ components:
       content: {application/json: {schema: {$ref: "#/components/schemas/Probe"}}}
 
   schemas:
-    Index: {type: integer, format: uint64, minimum: 0, description: The position of a write in the cluster's log.}
-    Count: {type: integer, format: uint64, minimum: 0}
+    # Only flags have the format uint64. A generator that does not know a format may use 32 bits.
+    Index: {type: integer, format: int64, minimum: 0, description: The position of a write in the cluster's log.}
+    PastIndex: {type: integer, format: int64, minimum: 1, description: An index that the cluster has reached.}
+    Count: {type: integer, format: int64, minimum: 0}
     Flags: {type: integer, format: uint64, minimum: 0, description: A number that is stored with an entry for the client.}
     Bytes: {type: string, format: binary}
-    Duration: {type: string, pattern: "^(0|([0-9.]+(ns|us|µs|ms|s|m|h))+)$", example: 1m30s}
+    Duration: {type: string, pattern: "^(0|([0-9]+([.][0-9]+)?(ns|us|µs|ms|s|m|h))+)$", example: 1m30s}
     Name: {type: string, minLength: 1, maxLength: 128, description: Printable text without a slash.}
     Id: {type: string, minLength: 1, maxLength: 512, description: Printable text.}
     Encoding:
@@ -1720,7 +1743,7 @@ components:
         expires_in: {$ref: "#/components/schemas/Duration"}
     LockIndex:
       type: integer
-      format: uint64
+      format: int64
       minimum: 1
       description: The fencing token of a key that is or was a lock. It grows from holder to holder.
     Holder: {type: string, description: "The session that holds the key. Only a token with `sessions: write` sees it."}
@@ -1747,8 +1770,9 @@ components:
         deleted: {type: boolean}
     Put:
       type: object
-      description: Only a release may omit `value`.
+      description: A field that the request also has as a parameter must have the same value.
       additionalProperties: false
+      required: [value]
       properties:
         value: {type: string}
         encoding: {$ref: "#/components/schemas/Encoding"}
@@ -1896,7 +1920,9 @@ components:
         index: {$ref: "#/components/schemas/Index"}
     Txn:
       type: object
-      description: If all comparisons hold, `then` is applied, otherwise `else`. Both have at most 1,024 operations in all.
+      description: |
+        If all comparisons hold, `then` is applied, otherwise `else`. Both have at most 1,024 operations in all.
+        A transaction has items in at least one of `compare`, `then` and `else`.
       additionalProperties: false
       properties:
         compare: {type: array, maxItems: 1024, items: {$ref: "#/components/schemas/Comparison"}}
@@ -2095,6 +2121,9 @@ components:
       description: |
         A check has exactly one of `ttl`, `http`, `tcp`, `grpc` and `passive`, and the default `id` is the name of that field.
         `status` is the first status, by default `critical`. The default `interval` is 10s, the default `timeout` 5s.
+
+        `interval`, `timeout`, `passing_after` and `critical_after` need `http`, `tcp` or `grpc`.
+        `tls` needs `tcp` or `grpc`. `tls_server_name` and `tls_skip_verify` need `tls` or `http`.
       additionalProperties: false
       properties: &checkDefinition
         id: {$ref: "#/components/schemas/Id"}
@@ -2107,7 +2136,7 @@ components:
         tls: {type: boolean, description: A `tcp` or `grpc` check uses TLS.}
         tls_server_name: {type: string, description: "The name that the certificate must have, by default the target's host."}
         tls_skip_verify: {type: boolean, description: Any certificate is accepted.}
-        passive: {type: boolean, description: The check keeps the status that was reported last. Only true is valid.}
+        passive: {type: boolean, description: The check keeps the status that was reported last.}
         interval: {$ref: "#/components/schemas/Duration"}
         timeout: {$ref: "#/components/schemas/Duration"}
         passing_after: {type: integer, minimum: 0, maximum: 100, description: The successes in a row that pass the check.}
@@ -2418,7 +2447,7 @@ components:
         nodes: {$ref: "#/components/schemas/Count"}
 
     # Cluster
-    Term: {type: integer, format: uint64, minimum: 0, description: A term of Raft.}
+    Term: {type: integer, format: int64, minimum: 0, description: A term of Raft.}
     NodeState: {type: string, enum: [leader, follower, candidate, shutdown, removed, diverged]}
     RaftAddress: {type: string, description: "The `host:port` for traffic between nodes."}
     ApiAddress: {type: string, description: "`host:port`, or `https://host:port` if the API uses HTTPS."}
@@ -2691,7 +2720,7 @@ components:
         checks: {type: object, additionalProperties: {type: string}}
     HostChange:
       type: object
-      description: It has `id`, and one record to write or to remove.
+      description: It has exactly one of `instance`, `check`, `remove_instance` and `remove_check`.
       additionalProperties: false
       required: [id]
       properties:
@@ -2704,7 +2733,7 @@ components:
     PolicyDefinition:
       type: object
       additionalProperties: false
-      description: It has either `rules` or `consul_rules`.
+      description: It has exactly one of `rules` and `consul_rules`.
       properties:
         description: {type: string}
         consul_rules: {type: string, description: "The text of a policy of Consul, in HCL or JSON."}
@@ -2774,12 +2803,15 @@ components:
         id: {type: string}
     PermissionQuery:
       type: object
+      description: |
+        Keys, services, events, agents, nodes and hosts have names. So a query has exactly one of `name`,
+        `resource=sessions`, `resource=checks`, `resource=cluster`, `resource=data` and `resource=acl`.
       additionalProperties: false
       required: [resource, level]
       properties:
         token: {type: string, description: "The id of another token. This needs `acl: read`."}
         resource: {type: string, enum: [keys, services, events, agents, nodes, hosts, sessions, checks, cluster, data, acl]}
-        name: {type: string, description: "Required for keys and services, and invalid for other resources."}
+        name: {type: string, minLength: 1}
         level: {$ref: "#/components/schemas/Level"}
     Decision:
       type: object

@@ -82,7 +82,12 @@ func checkOperation(t *testing.T, doc *openapi3.T, op *openapi3.Operation, p per
 	assert.True(t, id != "" && op.Summary != "" && op.Responses.Default() != nil, "%q lacks an id, a summary or errors", id)
 	assert.True(t, len(op.Tags) == 1 && doc.Tags.Get(op.Tags[0]) != nil, "%s has the tags %q", id, op.Tags)
 	assert.Equal(t, strings.ReplaceAll(describe(p), "`", ""), op.Extensions["x-permission"], id)
+	for status, response := range op.Responses.Map() {
+		assert.Len(t, response.Value.Content, 1, "%s %s: generated code decodes only one media type", id, status)
+	}
 	switch {
+	case id == "getAccess", id == "queryDNS":
+		assert.Nil(t, op.Security, "the result of %s depends on the token, so generated code must send it", id)
 	case p.String() == permission.Open.String():
 		assert.Equal(t, &openapi3.SecurityRequirements{}, op.Security, "%s needs no token", id)
 	case p.String() == permission.AnyToken.String(), p.About(acl.ACL):

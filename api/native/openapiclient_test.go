@@ -3,7 +3,6 @@ package native_test
 import (
 	"bytes"
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,7 +24,7 @@ import (
 )
 
 func init() {
-	for _, text := range []string{"text/html", "text/event-stream", "application/dns-message"} {
+	for _, text := range []string{"text/event-stream", "application/dns-message"} {
 		openapi3filter.RegisterBodyDecoder(text, openapi3filter.PlainBodyDecoder)
 	}
 }
@@ -76,25 +75,11 @@ func (c *checkedClient) do(status int, request, body string, header ...string) *
 	return a
 }
 
-// read sends a read as it is, and with each of the common parameters that its operation has.
-func (c *checkedClient) read(request, body string) {
-	c.t.Helper()
-	index := c.do(200, request, body).Index()
-	separator := "?"
-	if strings.Contains(request, "?") {
-		separator = "&"
-	}
-	c.do(200, request+separator+"consistency=stale&max_stale=1m", body)
-	c.do(200, request+separator+fmt.Sprint("at=", index), body)
-	if c.request(request, body).Route.Operation.Parameters.GetByInAndName("query", "index") != nil {
-		c.do(200, request+separator+"index=1&wait=1s", body)
-	}
-}
-
 // watch opens a watch. The function that it returns validates the next events. The changes and
 // errors among them must have these kinds.
 func (c *checkedClient) watch(target string, header ...string) func(kinds ...string) {
 	c.t.Helper()
+	target += "&wait=1h"
 	in := c.request("GET "+target, "", header...)
 	events := c.server.Watch(target, pairs(in.Request.Header)...)
 	assert.NoError(c.t, c.checkResponse(in, 200, events.Header, nil), target)
@@ -121,7 +106,7 @@ func (c *checkedClient) watch(target string, header ...string) func(kinds ...str
 	}
 }
 
-// request builds and validates a request. It has an idempotency key if its operation takes one.
+// request builds and validates a request.
 func (c *checkedClient) request(request, body string, header ...string) *openapi3filter.RequestValidationInput {
 	c.t.Helper()
 	method, target, _ := strings.Cut(request, " ")
@@ -140,14 +125,12 @@ func (c *checkedClient) request(request, body string, header ...string) *openapi
 	if c.secret != "" {
 		r.Header.Set("Authorization", "Bearer "+c.secret)
 	}
-	if route.Operation.Parameters.GetByInAndName("header", "Idempotency-Key") != nil && !r.URL.Query().Has("wait") { // it excludes a key
-		r.Header.Set("Idempotency-Key", rand.Text())
-	}
 	for name := range r.URL.Query() {
 		assert.NotNil(c.t, route.Operation.Parameters.GetByInAndName("query", name), "%s: openapi.yaml lacks the parameter %s", request, name)
 	}
 	in := &openapi3filter.RequestValidationInput{Request: r, PathParams: params, Route: route, Options: &openapi3filter.Options{
 		AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, SkipSettingDefaults: true,
+		ExcludeRequestBody: body == "" && r.Header.Get("Content-Type") != "", // it would decode nothing as JSON
 	}}
 	assert.NoError(c.t, openapi3filter.ValidateRequest(c.t.Context(), in), "%s %s", request, body)
 	return in

@@ -53,6 +53,7 @@ func TestOpenAPIDescribesRealTraffic(t *testing.T) {
 		callBackups(c, backupDir)
 		callMaintenance(c, nodes.Nodes[0])
 		callMoveToDisk(c)
+		callAllCombinations(c, nodes.Nodes[0])
 		callCluster(c, nodes)
 		callNode(c, nodes.Nodes[0])
 		assert.Empty(t, c.untested(), "add a request for each of these statuses and parameters")
@@ -110,12 +111,11 @@ func callKeys(c *checkedClient) {
 	}
 	c.do(413, "PUT /kv/large", strings.Repeat("x", 512<<10+1), asBytes...)
 	first := c.do(200, "PUT /kv/app/dir/a", `{"value":"1"}`).Index()
-	c.read("GET /kv/app/PUT", "")
+	c.do(200, "GET /kv/app/PUT", "")
 	c.do(200, "GET /kv/app%2F%FFPUT", "")
-	c.do(200, "GET /kv/app/%FFPUT?raw=true", "")
 	c.do(404, "GET /kv/none", "")
 	c.do(400, "GET /kv/app/PUT?at=1000000", "")
-	c.read("GET /kv?prefix=app/", "")
+	c.do(200, "GET /kv?prefix=app/", "")
 	c.do(200, "GET /kv?limit=1&after=app/POST", "")
 	c.do(200, "GET /kv?prefix=app/&values=true&separator=/", "")
 
@@ -127,6 +127,9 @@ func callKeys(c *checkedClient) {
 	events("delete", "put")
 	c.watch(fmt.Sprint("/watch?prefix=app/&from=", first))("delete", "put")
 	c.watch("/watch?prefix=", "Last-Event-ID", "1")("put", "put")
+	ended := string(c.do(200, fmt.Sprint("GET /watch?prefix=app/&wait=5s&from=", first), "").Body)
+	assert.Contains(c.t, ended, "event: put")
+	assert.NotContains(c.t, ended, "event: error")
 	c.do(200, "GET /kv/app/dir/a?history=true&limit=2", "")
 
 	last := c.do(200, "DELETE /kv?prefix=app/dir/", "").Index()
@@ -138,7 +141,7 @@ func callKeys(c *checkedClient) {
 func callBatches(c *checkedClient) {
 	c.do(200, "POST /batch/set", `{"items":{"b/1":"text","b/2":{"value":"/w==","encoding":"base64"}}}`)
 	c.do(200, "POST /batch/set", `{"items":{"/w==":"text"},"keys_encoding":"base64"}`)
-	c.read("POST /batch/get", `{"keys":["b/1","b/2","none"]}`)
+	c.do(200, "POST /batch/get", `{"keys":["b/1","b/2","none"]}`)
 	c.do(200, "POST /batch/get", `{"keys":["/w=="],"keys_encoding":"base64"}`)
 	c.do(200, "POST /txn", `{"compare":[
 		{"key":"b/2","target":"value","op":"=","value":"/w==","encoding":"base64"},
@@ -176,8 +179,8 @@ func callSessions(c *checkedClient) {
 	c.do(200, "PUT /kv/count?acquire="+id, "1", asBytes...)
 	c.do(200, "POST /add?key=count&delta=1", "")
 	c.do(200, "POST /rollback?prefix=lock&to="+fmt.Sprint(locked-1), "") // skips the held key
-	c.read("GET /sessions", "")
-	c.read("GET /sessions/"+id, "")
+	c.do(200, "GET /sessions", "")
+	c.do(200, "GET /sessions/"+id, "")
 	c.do(200, "PUT /sessions/"+id+"/renew", "")
 	time.Sleep(5 * time.Second)
 	c.do(404, "PUT /sessions/"+id+"/renew", "")
@@ -199,11 +202,11 @@ func callServices(c *checkedClient) {
 	c.do(200, "PUT /services/web/heartbeat?id=web/1", "")
 	c.do(200, "PUT /services/web/checks/c%2F1?id=web/1", `{"status":"warning","output":"slow"}`)
 	c.do(404, "PUT /services/web/checks/none?id=web/1", `{"status":"passing"}`)
-	c.read("GET /services", "")
+	c.do(200, "GET /services", "")
 	c.do(200, "GET /services?detail=true&tag=a&meta=zone:a&healthy=true", "")
-	c.read("GET /services/web?tag=a&meta=zone:a&healthy=true", "")
+	c.do(200, "GET /services/web?tag=a&meta=zone:a&healthy=true", "")
 	c.do(200, "GET /services/web?tag=a&tag=none", "")
-	c.read("GET /services/web/checks", "")
+	c.do(200, "GET /services/web/checks", "")
 	c.do(200, "PUT /services/job", `{"address":"10.0.0.3","port":80,"ttl":"1s"}`)
 	time.Sleep(5 * time.Second)
 	for _, request := range []string{"GET /services/%s", "GET /services/%s/checks", "PUT /services/%s/heartbeat"} {
@@ -216,7 +219,7 @@ func callNodeChecks(c *checkedClient, node string) {
 	c.do(200, "PUT /checks/disk", `{"ttl":"1h"}`)
 	c.do(400, "PUT /checks/disk", `{}`)
 	c.do(200, "PUT /checks/disk/status?node="+node, `{"status":"passing"}`)
-	c.read("GET /checks?node="+node, "")
+	c.do(200, "GET /checks?node="+node, "")
 	c.do(200, "DELETE /checks/disk?node="+node, "")
 	c.do(404, "PUT /checks/disk/status", `{"status":"passing"}`)
 }
@@ -233,7 +236,7 @@ func callTransfer(c *checkedClient) {
 	c.do(200, "GET /services/db", "")
 	c.do(200, "GET /services/db/checks", "")
 	c.do(200, "GET /checks", "")
-	c.read("GET /export?prefix=app/", "")
+	c.do(200, "GET /export?prefix=app/", "")
 	document := string(c.do(200, "GET /export", "").Body)
 	c.do(200, "POST /import?on_conflict=skip", document)
 	c.do(200, "POST /import?prefix=app/&dry_run=true", document)
@@ -260,7 +263,7 @@ func callBackups(c *checkedClient, dir string) {
 	c.do(200, "PUT /snapshot?with_acl=true", full, asBytes...)
 	c.do(400, "PUT /snapshot", "no backup", asBytes...)
 	c.do(410, "GET /kv/later?at=1", "")
-	c.do(410, "GET /watch?key=later&from=1", "")
+	c.do(410, "GET /watch?key=later&from=1&wait=1s", "")
 }
 
 // slowNode is a node whose maintenance takes longer than a request may wait.
@@ -276,7 +279,6 @@ func (slowNode) CollectGarbage(context.Context) (mvcc.Maintained, error) {
 
 func callMaintenance(c *checkedClient, n *clustertest.Node) {
 	c.do(200, "GET /debug/pprof/heap?seconds=0", "")
-	c.do(200, "GET /debug/pprof/goroutine?debug=1", "")
 	c.do(200, "GET /debug/config", "")
 	c.do(200, "GET /debug/log-level", "")
 	c.do(200, "PUT /debug/log-level", `{"level":"warn"}`)
@@ -327,13 +329,13 @@ func callCluster(c *checkedClient, nodes *clustertest.Cluster) {
 	nodes.WaitVoters(1, first)
 }
 
+const soaQuery = "\x00\x01\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x06consul\x00\x00\x06\x00\x01"
+
 func callNode(c *checkedClient, n *clustertest.Node) {
 	for _, path := range []string{"/", "/openapi.json", "/metrics", "/health", "/health/live", "/health/ready"} {
 		c.do(200, "GET "+path, "")
 	}
-	c.do(200, "GET /", "", "Accept", "text/html")
-	soa := "\x00\x01\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x06consul\x00\x00\x06\x00\x01"
-	c.do(200, "POST /dns-query?udp_size=512", soa, "Content-Type", "application/dns-message")
+	c.do(200, "POST /dns-query?udp_size=512", soaQuery, "Content-Type", "application/dns-message")
 	c.do(400, "POST /dns-query", "x", "Content-Type", "application/dns-message")
 	c = c.on(serveNode(c.t, service.Config{}, n), "")
 	n.Stop()

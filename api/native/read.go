@@ -38,14 +38,12 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 	switch {
 	case err != nil:
 		return o, err
-	case waits && !blocking:
-		return o, apierror.BadRequest("parameter wait is only for reads with index")
 	case past && blocking:
 		return o, apierror.BadRequest("parameters at and index exclude each other: the past does not change")
 	case !waits:
 		wait = defaultWait
 	}
-	if blocking {
+	if blocking { // the first read of a loop has wait, but no index yet
 		o.Wait = r.WaitTime(min(max(wait, 1), maxWait))
 	}
 	return o, nil
@@ -64,8 +62,8 @@ func readConsistency(r *api.Request, o *service.ReadOptions) error {
 	if err != nil {
 		return err
 	}
-	if given && !o.Stale {
-		return apierror.BadRequest("parameter max_stale is only for consistency=stale")
+	if !o.Stale {
+		return nil // a linearizable read meets every bound
 	}
 	if given && bound == 0 {
 		bound = 1 // raftstore takes 0 for no bound

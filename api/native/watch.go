@@ -2,6 +2,7 @@ package native
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"strconv"
 	"time"
@@ -43,6 +44,10 @@ func (h watchHandlers) watch(r *api.Request) error {
 	if err != nil {
 		return err
 	}
+	wait, ends, err := r.Query.Duration("wait")
+	if err != nil {
+		return err
+	}
 	prev, err := r.Query.Flag("prev")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
@@ -55,11 +60,17 @@ func (h watchHandlers) watch(r *api.Request) error {
 		}
 		o.Resume = true
 	}
-	w, err := h.svc.Watches.Start(r.Context(), r.Caller(), o)
+	ctx, end := context.WithCancel(r.Context())
+	defer end()
+	w, err := h.svc.Watches.Start(ctx, r.Caller(), o)
 	if err != nil {
 		return err
 	}
 	defer w.Close()
+	if ends { // for clients that return only a complete response, as most generated ones do
+		timer := time.AfterFunc(wait, end)
+		defer timer.Stop()
+	}
 	h.sender.Send(r, w, prev)
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 )
 
 var malformed = []request{
-	{"PUT", "/kv/m", "application/json", []byte(``), 400},
+	{"PUT", "/kv/m", "application/json", []byte(`{}`), 400},
 	{"PUT", "/kv/m", "application/json", []byte(`{`), 400},
 	{"PUT", "/kv/m", "application/json", []byte(`null`), 400},
 	{"PUT", "/kv/m", "application/json", []byte(`[]`), 400},

@@ -53,13 +53,10 @@ func ParseCheck(path string, spec wire.CheckSpec) (*record.Check, error) {
 }
 
 func kindOf(path string, f wire.CheckFields) (record.Check_Kind, error) {
-	if f.Passive != nil && !*f.Passive {
-		return 0, apierror.BadRequest("%spassive must be true or omitted", path)
-	}
 	var kinds []record.Check_Kind
 	for kind, given := range [...]bool{
 		record.Check_TTL: f.TTL != 0, record.Check_HTTP: f.HTTP != "", record.Check_TCP: f.TCP != "", record.Check_GRPC: f.GRPC != "",
-		record.Check_PASSIVE: f.Passive != nil,
+		record.Check_PASSIVE: valueOr(f.Passive, false),
 	} {
 		if given {
 			kinds = append(kinds, record.Check_Kind(kind))

@@ -423,7 +423,7 @@ func TestBadServices(t *testing.T) {
 	}
 	for _, target := range []string{
 		"/services?tags=a", "/services?meta=a", "/services?healthy=maybe", "/services?detail=2", "/services?limit=3", "/services/web?detail", "/services/web?at=0",
-		"/services/web?index=x", "/services/web?wait=1s", "/services/web?consistency=maybe", "/services/web/checks?node=a", "/services/web?healthy&healthy",
+		"/services/web?index=x", "/services/web?wait=1", "/services/web?consistency=maybe", "/services/web/checks?node=a", "/services/web?healthy&healthy",
 		"/watch?services=true&prefix=a", "/watch?service=a&key=a", "/watch?services=maybe", "/watch?services=false", "/watch?service=",
 		"/services?" + strings.Repeat("tag=a&", 17),
 	} {

@@ -49,7 +49,7 @@ func TestHistoryOfAKey(t *testing.T) {
 		require.Equal(t, want, got)
 	}
 	require.Empty(t, s.Get("/kv/a/?history").Want(200).Object()["versions"])
-	for _, query := range []string{"history&raw", "history&limit=0", "history&limit=1001", "limit=1"} {
+	for _, query := range []string{"history&raw", "history&limit=0", "history&limit=1001", "limit=0"} {
 		s.Get("/kv/a/k?"+query).Want(400, "bad_request")
 	}
 }

@@ -116,7 +116,7 @@ func TestPutJSON(t *testing.T) {
 		"no value": `{}`, "null": `null`, "null value": `{"value":null}`, "unknown field": `{"value":"a","x":1}`, "wrong case": `{"Value":"a"}`,
 		"trailing data": `{"value":"a"}{}`, "twice": `{"value":"a","value":"b"}`, "bad base64": `{"value":"?","encoding":"base64"}`,
 		"bad encoding": `{"value":"a","encoding":"hex"}`, "negative cas": `{"value":"a","cas":-1}`, "text cas": `{"value":"a","cas":"1"}`,
-		"ttl": `{"value":"a","ttl":"10"}`, "number": `{"value":1}`, "invalid UTF-8": "{\"value\":\"\xff\"}", "empty": ``, "array": `[]`,
+		"ttl": `{"value":"a","ttl":"10"}`, "number": `{"value":1}`, "invalid UTF-8": "{\"value\":\"\xff\"}", "array": `[]`,
 		"null ttl": `{"value":"a","ttl":null}`, "lone surrogate": `{"value":"\ud800"}`, "unfinished": `{"value":"a"`, "comma": `{"value":"a",}`,
 	} {
 		if a := s.PutJSON("/kv/b", body); a.Status != 400 || a.String("code") != "bad_request" {
@@ -124,7 +124,13 @@ func TestPutJSON(t *testing.T) {
 		}
 	}
 	s.Get("/kv/b").Want(404)
-	s.PutJSON("/kv/b?cas=0", `{"value":"a"}`).Want(400, "bad_request")
+	s.PutJSON("/kv/b?cas=0&flags=7&ttl=1h", `{"value":"a"}`).Want(200)
+	s.PutJSON("/kv/b?cas=0", `{"value":"b","cas":0}`).Want(409, "exists")
+	entry := s.Get("/kv/b?raw=False").Want(200)
+	require.EqualValues(t, 7, entry.Uint("flags"))
+	require.NotEmpty(t, entry.String("expires_in"))
+	s.PutJSON("/kv/b", "").Want(200)
+	require.Empty(t, s.Get("/kv/b?raw=True").Want(200).Body)
 }
 
 func TestCAS(t *testing.T) {
@@ -244,5 +250,5 @@ func TestPutWithoutAJSONContentType(t *testing.T) {
 		require.Equal(t, c.want, string(s.Get(target+"?raw").Want(200).Body), c)
 	}
 	s.Do(http.MethodPost, "/kv/0", `{"value":"x","cas":0}`).Want(409, "exists")
-	s.Do(http.MethodPost, "/kv/0?cas=0", `{"value":"x"}`).Want(400, "bad_request")
+	s.Do(http.MethodPost, "/kv/0?cas=0", `{"value":"x"}`).Want(409, "exists")
 }

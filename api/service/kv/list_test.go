@@ -144,7 +144,7 @@ func TestListRefuses(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
 	for _, q := range []string{
 		"limit=0", "limit=10001", "limit=x", "limit=-1", "values=maybe", "prefix=%zz", "prefix=a&prefix=b", "consistency=eventual",
-		"max_stale=5s", "wait=5s", "at=0", "at=1&index=1", "index=x", "index=1&wait=-1s", "index=1&wait=5", "unknown=1",
+		"max_stale=5", "wait=5", "at=0", "at=1&index=1", "index=x", "index=1&wait=-1s", "index=1&wait=5", "unknown=1",
 		"prefix=" + strings.Repeat("p", 4097), strings.Repeat("a=1&", 20),
 	} {
 		s.Get("/kv?"+q).Want(400, "bad_request")
