@@ -40,7 +40,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
-.PHONY: test-isolation simulate test-package dist completions check-vulns
+.PHONY: test-openapi test-isolation simulate test-package dist completions check-vulns
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -115,6 +115,9 @@ test-perf: build ## bounds on latency, CPU time, memory and disk use, one test a
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
 
+test-openapi: build ## clients that are generated from /openapi.json; the one in Python needs openapi-python-client
+	$(GOTEST) -C test/openapi -v $(TESTFLAGS)
+
 test-programs: build bin/consul-template ## programs written for Consul and the examples, through kills; needs root, curl, dig, Node.js, HAProxy, RabbitMQ, Patroni and PostgreSQL
 	$(GOTEST) -tags programs -p 1 $(TESTFLAGS) ./test/programs/...
 
@@ -184,6 +187,8 @@ check-sources: ## the modules are tidy, and the files that the linter does not l
 	$(GO) -C bench/etcdload mod tidy -diff
 	$(GO) -C test/consul mod tidy -diff
 	$(GO) -C test/consul vet ./...
+	$(GO) -C test/openapi mod tidy -diff
+	$(GO) -C test/openapi vet ./...
 	$(GO) vet -tags failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc ./test/sim
 	! gofmt -l . | grep .
 
