@@ -391,7 +391,8 @@ paths:
         "200":
           description: |
             Server-sent events, each change once and in order. `event` is the kind, and `data` JSON with the schema that
-            `x-events` names. The stream begins with `start`, has a comment at least every 2 s, and ends with `error`.
+            `x-events` names. The stream begins with `start`, has a comment at least every 2 s, and ends with `error`
+            or after `wait`.
 
             The events `put` and `delete` of one index are followed by `commit`. Apply them together when it arrives.
             To resume, drop the events without a `commit` and send the last `id`.

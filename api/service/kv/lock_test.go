@@ -265,7 +265,7 @@ func TestBadSessionsAndLocks(t *testing.T) {
 	s.PutJSON("/kv/a?acquire="+id, `{}`).Want(400, "bad_request")
 	s.PutJSON("/kv/a?release="+id, `{"flags":1}`).Want(400, "bad_request")
 	s.PutJSON("/kv/a?release="+id, `{"value":"x","ttl":"1s"}`).Want(400, "bad_request")
-	s.PutJSON("/kv/a?ttl=1s", `{"value":"x"}`).Want(400, "bad_request")
+	s.PutJSON("/kv/a?ttl=1s", `{"value":"x","ttl":"2s"}`).Want(400, "bad_request")
 	s.Delete("/kv/a?ttl=1s").Want(400, "bad_request")
 	s.Delete("/kv/a?acquire="+id).Want(400, "bad_request")
 	s.Delete("/sessions/"+id+"?x=1").Want(400, "bad_request")

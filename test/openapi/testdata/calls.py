@@ -26,12 +26,12 @@ assert put_key.sync_detailed(key, client=c, body=Put(value="2"), cas=0).status_c
 entry = get_key.sync(key, client=c, index=index, wait="10m")
 assert (entry.value, entry.flags) == ("1", 2**64 - 1) and entry.expires_in, entry
 assert len(get_key.sync(key, client=c, history=True).versions) == 1
-assert watch.sync(client=c, prefix="", wait="10ms").startswith(": watching")
+assert "event: start" in watch.sync(client=c, prefix="", wait="10ms")
 
 put_key.sync("bytes", client=c, body=File(io.BytesIO(b"\x00\xff")))
 assert base64.b64decode(get_key.sync("bytes", client=c).value) == b"\x00\xff"
 assert [type(e) for e in list_keys.sync(client=c, values=True, separator="/").entries] == [Folder, Entry]
-assert add.sync(client=c, key="n", delta=-7).sum == -7
+assert add.sync(client=c, key="n", delta=-7).sum_ == -7
 
 session = create_session.sync(client=c).id
 assert put_key.sync("lock", client=c, body=Put(value="me"), acquire=session, wait="1m").lock_index
