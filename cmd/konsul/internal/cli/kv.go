@@ -255,12 +255,9 @@ func kvDelete(f *kvFlags) *cobra.Command {
 				}
 				options = append(options, client.CAS(cas))
 			}
-			if guarded && prefix {
-				return usage(cmd, "--guard and --prefix exclude each other")
-			}
 			what := "kv delete " + readable([]byte(args[0]))
 			if prefix {
-				return f.stream(cmd, what, func(c *client.Client) error { return deletePrefix(cmd, f, c, args[0], yes) })
+				return f.stream(cmd, what, func(c *client.Client) error { return deletePrefix(cmd, f, c, args[0], yes, guarded) })
 			}
 			return f.run(cmd, what, func(c *client.Client) error {
 				if guarded {
@@ -304,7 +301,7 @@ func printDeleted(cmd *cobra.Command, f *kvFlags, key string, deleted bool) erro
 	return err
 }
 
-func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string, yes bool) error {
+func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix string, yes, guarded bool) error {
 	if prefix == "" {
 		return usage(cmd, "an empty prefix would delete every key")
 	}
@@ -315,8 +312,9 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), f.timeout)
 	defer cancel()
+	cmd.SetContext(ctx)
 	var meta client.Meta
-	n, err := c.DeletePrefix(ctx, prefix, client.WithMeta(&meta))
+	n, err := commitDeletePrefix(cmd, c, prefix, guarded, client.WithMeta(&meta))
 	if err != nil {
 		return err
 	}
@@ -325,6 +323,14 @@ func deletePrefix(cmd *cobra.Command, f *kvFlags, c *client.Client, prefix strin
 		doc["undo"] = undoCommand(cmd, prefix, meta.Index-1)
 	}
 	return f.doneWithUndo(cmd, doc, fmt.Sprintf("%d keys are deleted", n))
+}
+
+func commitDeletePrefix(cmd *cobra.Command, c *client.Client, prefix string, guarded bool, options ...client.WriteOption) (int, error) {
+	if !guarded {
+		return c.DeletePrefix(cmd.Context(), prefix, options...)
+	}
+	result, err := commitOp(cmd, c, client.OpDeletePrefix(prefix), guarded, options...)
+	return result.Deleted, err
 }
 
 // confirmDeletion counts the keys with a prefix, and asks for confirmation if there are any.

@@ -51,13 +51,25 @@ func TestGuardedWrites(t *testing.T) {
 	exits(t, "kv put n 1 --guard", 0, "n is set (index ")
 	exits(t, "kv put n 1 --guard --cas 0", 1, "exists")
 	exits(t, "kv put n 1 --guard --acquire "+id, 2, "--guard")
-	exits(t, "kv delete n --guard --prefix", 2, "--guard")
+	exits(t, "kv delete n --guard --prefix", 0, "1 keys are deleted")
+	const add = `"then":[{"op":"add","key":"n","delta":1}]`
+	txn := func(doc string, code int, text string) {
+		t.Helper()
+		o := run(t, doc, "txn", "-", "--guard")
+		require.Equal(t, code, o.code, "%s: %+v", doc, o)
+		require.Contains(t, o.stdout+o.stderr, text, doc)
+	}
+	txn(`{`+add+`}`, 0, "n = 1")
+	txn(`{"compare":[{"key":"n","target":"exists","op":"=","value":false}],`+add+`}`, 0, `"else" ran`)
+	txn(`{"else":[{"op":"delete","key":"n"}]}`, 2, "--guard excludes")
+	txn(`null`, 2, "must be an object")
 	exits(t, "kv delete n --guard", 0, "n is deleted")
 	exits(t, "kv add n 2 --guard", 0, "2\n")
 
 	s.Put("/kv/job?release="+id, "").Want(200)
-	for _, command := range []string{"kv put n 1", "kv add n 1", "kv delete n"} {
+	for _, command := range []string{"kv put n 1", "kv add n 1", "kv delete n", "kv delete n --prefix"} {
 		exits(t, command+" --guard", 125, "the lock job was lost")
 	}
+	txn(`{"compare":[{"key":"n","target":"exists","op":"=","value":true}],`+add+`}`, 125, "the lock job was lost")
 	run(t, "", "kv", "get", "n").check(t, 0, "2")
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -9,23 +10,83 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 const guardHelp = "in a command that konsul lock runs: write only while that lock is held, else exit with 125"
 
-// commitOp runs one operation as a transaction. If guarded is set, it runs only while the lock in
-// the environment is held.
-func commitOp(cmd *cobra.Command, c *client.Client, op client.Op, guarded bool) (client.OpResult, error) {
-	txn := c.Txn().Then(op)
-	lockKey := os.Getenv(envLockKey)
-	if guarded {
-		token, err := strconv.ParseUint(os.Getenv(envLockIndex), 10, 64)
-		if err != nil || token == 0 || lockKey == "" { // 0 would match a lock without a holder
-			return client.OpResult{}, usage(cmd, "--guard needs %s and %s: run this command under `konsul lock`", envLockKey, envLockIndex)
-		}
-		txn.If(client.CompareLockIndex(lockKey, "=", token))
+// envLock is the lock that `konsul lock` names in the environment of its command.
+type envLock struct {
+	key   string
+	token uint64
+}
+
+func lockFromEnv(cmd *cobra.Command) (envLock, error) {
+	key := os.Getenv(envLockKey)
+	token, err := strconv.ParseUint(os.Getenv(envLockIndex), 10, 64)
+	if err != nil || token == 0 || key == "" { // 0 would match a lock without a holder
+		return envLock{}, usage(cmd, "--guard needs %s and %s: run this command under `konsul lock`", envLockKey, envLockIndex)
 	}
-	result, err := txn.Commit(cmd.Context())
+	return envLock{key: key, token: token}, nil
+}
+
+// lost returns the error for a guard that has failed.
+func (l envLock) lost() error {
+	err := fmt.Errorf("nothing was written: the lock %s was lost; stop the work, and acquire the lock again", readable([]byte(l.key)))
+	return &ExitError{Code: exitLockLost, Err: err}
+}
+
+// commitDocument runs a transaction in JSON. If guarded is set, it runs only while the lock in the
+// environment is held. The guard is the last comparison, so that the others keep their numbers.
+func commitDocument(cmd *cobra.Command, c *client.Client, doc []byte, guarded bool) (client.TxnResult, error) {
+	if !guarded {
+		return c.CommitJSON(cmd.Context(), doc)
+	}
+	lock, err := lockFromEnv(cmd)
+	if err != nil {
+		return client.TxnResult{}, err
+	}
+	var txn map[string][]json.RawMessage // the node validates the elements
+	if err := json.Unmarshal(doc, &txn); err != nil || txn == nil {
+		return client.TxnResult{}, usage(cmd, `the transaction must be an object with the arrays "compare" and "then"`)
+	}
+	for field := range txn {
+		if field != "compare" && field != "then" {
+			return client.TxnResult{}, usage(cmd, `--guard excludes the field %q: only "then" runs under the lock`, field)
+		}
+	}
+	guard, err := json.Marshal(wire.Compare{
+		EncodedKey: wire.KeyOf([]byte(lock.key)), Target: "lock_index", Op: "=", Value: json.RawMessage(number(lock.token)),
+	})
+	if err != nil {
+		return client.TxnResult{}, err
+	}
+	position := len(txn["compare"])
+	txn["compare"] = append(txn["compare"], guard)
+	doc, err = json.Marshal(txn)
+	if err != nil {
+		return client.TxnResult{}, err
+	}
+	result, err := c.CommitJSON(cmd.Context(), doc)
+	if err == nil && !result.Succeeded && result.FailedCompare == position {
+		return result, lock.lost()
+	}
+	return result, err
+}
+
+// commitOp is commitDocument for one operation.
+func commitOp(cmd *cobra.Command, c *client.Client, op client.Op, guarded bool, options ...client.WriteOption) (client.OpResult, error) {
+	txn := c.Txn().Then(op)
+	var lock envLock
+	if guarded {
+		var err error
+		lock, err = lockFromEnv(cmd)
+		if err != nil {
+			return client.OpResult{}, err
+		}
+		txn.If(client.CompareLockIndex(lock.key, "=", lock.token))
+	}
+	result, err := txn.Commit(cmd.Context(), options...)
 	if refusal, ok := errors.AsType[*client.Error](err); ok {
 		refusal.Op = -1 // the user has not written a transaction
 	}
@@ -33,8 +94,7 @@ func commitOp(cmd *cobra.Command, c *client.Client, op client.Op, guarded bool) 
 	case err != nil:
 		return client.OpResult{}, err
 	case !result.Succeeded:
-		lost := fmt.Errorf("nothing was written: the lock %s was lost; stop the work, and acquire the lock again", readable([]byte(lockKey)))
-		return client.OpResult{}, &ExitError{Code: exitLockLost, Err: lost}
+		return client.OpResult{}, lock.lost()
 	case len(result.Results) != 1:
 		return client.OpResult{}, fmt.Errorf("the response has %d results for one operation", len(result.Results))
 	}

@@ -48,7 +48,7 @@ func lockCommand() *cobra.Command {
 			"  " + envLockKey + "      the key\n" +
 			"  " + envLockIndex + "    the fencing token: larger for each holder than for all before\n" +
 			"  " + envLockSession + "  the session that holds it\n\n" +
-			"With --guard, `konsul kv put`, `add` and `delete` in COMMAND write only while the lock is held.\n" +
+			"With --guard, `konsul kv put`, `kv add`, `kv delete` and `txn` write only while the lock is held.\n" +
 			"An existing key keeps its value, unless --value is given.\n\n" +
 			"The lock protects COMMAND and all it starts. Processes that still run one second after COMMAND has\n" +
 			"ended get SIGTERM, and SIGKILL after --kill-after. Only then is the lock released. With --leave they\n" +

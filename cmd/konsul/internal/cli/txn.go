@@ -13,6 +13,7 @@ import (
 
 func txnCommand() *cobra.Command {
 	f := &kvFlags{}
+	var guarded bool
 	cmd := &cobra.Command{
 		Use:   "txn FILE|-",
 		Short: "Run a transaction",
@@ -30,7 +31,7 @@ func txnCommand() *cobra.Command {
 				return err
 			}
 			return f.run(cmd, "txn "+args[0], func(c *client.Client) error {
-				result, err := c.CommitJSON(cmd.Context(), doc)
+				result, err := commitDocument(cmd, c, doc, guarded)
 				if err != nil {
 					return err
 				}
@@ -40,6 +41,7 @@ func txnCommand() *cobra.Command {
 	}
 	f.register(cmd, defaultTimeout)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&guarded, "guard", false, guardHelp)
 	return cmd
 }
 
