@@ -175,6 +175,19 @@ func TestAWriteWithAnUnknownOutcomeIsNotRepeated(t *testing.T) {
 	})
 }
 
+func TestAnAdditionWithALostResponseCountsOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, first, second := startServers(t, service.Config{})
+		agent := agentOf(t, first, second)
+		agent.Get("/health/ready").Want(200) // net/http repeats only on a connection that was used
+		first.loses.Store(true)
+		agent.Post("/add?key=n&delta=1", "").Want(504, "outcome_unknown")
+		repeated := agentOf(t, first, second).Post("/add?key=n&delta=10", "", "Idempotency-Key", "k").Want(200)
+		assert.EqualValues(t, 11, repeated.Uint("sum"))
+		assert.Equal(t, "11", agent.Get("/kv/n").String("value"))
+	})
+}
+
 func TestAHangingServer(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, first, second := startServers(t, service.Config{})

@@ -27,7 +27,11 @@ func (h kvHandlers) add(r *api.Request) error {
 }
 
 func readAddition(r *api.Request) (a kv.Addition, err error) {
-	if r.HTTP().ContentLength > 0 { // a cas or a ttl in it would be ignored
+	isEmpty, err := r.ReadStart(0)
+	if err != nil {
+		return a, err
+	}
+	if !isEmpty { // a cas or a ttl in it would be ignored
 		return a, apierror.BadRequest("this request takes no body: send POST /add?key=KEY&delta=N")
 	}
 	key, _ := r.Query.Text("key")

@@ -19,6 +19,7 @@ func TestGrows(t *testing.T) {
 	}{
 		{"put", Type_TYPE_TXN, &Txn{Then: []*Op{put}}, true},
 		{"put in a branch", Type_TYPE_TXN, &Txn{Then: []*Op{del}, Else: []*Op{get, put}}, true},
+		{"add", Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_ADD}}}, true},
 		{"acquire", Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_ACQUIRE}}}, true},
 		{"release with a value", Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_RELEASE, HasValue: true}}}, true},
 		{"release", Type_TYPE_TXN, &Txn{Then: []*Op{{Kind: Op_RELEASE}}}, false},

@@ -53,6 +53,12 @@ func TestAddRefusesInvalidRequests(t *testing.T) {
 		s.Post("/add?"+query, "").Want(400, "bad_request")
 	}
 	s.Post("/add?key=n&delta=1", `{"ttl":"1m"}`).Want(400, "bad_request")
+	chunked := s.Request("POST", "/add?key=n&delta=1", strings.NewReader(`{"cas":7}`))
+	chunked.ContentLength = -1
+	resp, err := s.HTTP.Client().Do(chunked)
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	require.Equal(t, 400, resp.StatusCode)
 	for _, op := range []string{
 		`"add"`, `"add","delta":1.5`, `"add","delta":1,"value":"1"`, `"add","delta":1,"flags":1`, `"set","value":"1","delta":1`,
 	} {

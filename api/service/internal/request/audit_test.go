@@ -78,6 +78,7 @@ func TestAudit(t *testing.T) {
 		s.PutJSON("/kv/app/y", `{"value":"`+value+`"}`, as("put json")...).Want(200) // no valid id
 		s.Post("/txn", `{"then":[{"op":"set","key":"app/\u0000","value":"`+value+`"},{"op":"get","key":"app/read"}],"else":[{"op":"delete","key":"app/else"}]}`, as("txn")...).Want(200)
 		s.Post("/batch/set", `{"items":{"`+strings.Repeat("k", 900)+`":"`+value+`","`+strings.Repeat("l", 900)+`":"`+value+`"}}`, as("batch")...).Want(200)
+		s.Post("/add?key=app/n&delta=1", "", as("add")...).Want(200)
 		s.Delete("/kv?prefix=app/", as("prefix")...).Want(200)
 		s.PutJSON("/services/web", `{"address":"`+value+`","port":1,"meta":{"password":"`+value+`"}}`, as("service")...).Want(200)
 		session := s.Post("/sessions", "", as("session")...).Want(201).String("id")
@@ -92,13 +93,13 @@ func TestAudit(t *testing.T) {
 		s.Get("/services/web", "X-Request-Id", "unknown", "X-Konsul-Token", value).Want(401)
 		s.Get("/kv?prefix=app/", "X-Request-Id", "none").Want(401)
 
-		lines, text := auditLines(t, path, 16)
+		lines, text := auditLines(t, path, 17)
 		for _, hidden := range []string{value, secret, made, session} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("the audit log has %q:\n%s", hidden, text)
 			}
 		}
-		if len(lines) != 15 || strings.Contains(text, "read") {
+		if len(lines) != 16 || strings.Contains(text, "read") {
 			t.Errorf("%d lines:\n%s", len(lines), text)
 		}
 		management := first.String("id")
@@ -107,6 +108,7 @@ func TestAudit(t *testing.T) {
 			"put":       {Method: "PUT", Route: "/kv/{key}", What: []string{"app/x"}, Status: 200, Token: management, Index: put.Uint("modify_index")},
 			"txn":       {Method: "POST", Route: "/txn", What: []string{"app/\x00"}, Status: 200, Token: management},
 			"batch":     {Method: "POST", Route: "/batch/set", What: []string{strings.Repeat("k", 900)}, Omitted: 1, Status: 200, Token: management},
+			"add":       {Method: "POST", Route: "/add", What: []string{"app/n"}, Status: 200, Token: management},
 			"prefix":    {Method: "DELETE", Route: "/kv", What: []string{"app/"}, Status: 200, Token: management},
 			"service":   {Method: "PUT", Route: "/services/{name}", What: []string{"web"}, Status: 200, Token: management},
 			"renew":     {Method: "PUT", Route: "/sessions/{session}/renew", Status: 200, Token: management},
