@@ -116,9 +116,12 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 //		return lock.Err() // nothing was written
 //	}
 //
-// Changes of the key's value do not affect the guard. It fails after Unlock, after every loss of
-// the lock, and after the restore of a backup. It then never holds again, so Commit ends the lock:
-// Lost is closed, and Err is not nil.
+// The guard fails after Unlock and after every loss of the lock in the cluster. Changes of the
+// key's value do not affect it. A restore returns the guard, like the data, to its state in the
+// backup.
+//
+// If the guard is the first condition that fails, Commit ends the lock: Lost is closed, and Err is
+// not nil. So put the guard before other conditions; a nil Err then means that one of those failed.
 func (l *Lock) Guard() Compare {
 	guard := CompareLockIndex(l.Key, "=", l.Index)
 	guard.guarded = l

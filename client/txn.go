@@ -84,9 +84,8 @@ func CompareSession(key, op, session string) Compare {
 	return Compare{key: key, target: "session", op: op, value: session}
 }
 
-// CompareLockIndex compares the fencing token of the key's holder. A key without a holder has 0,
-// and so has a lock from before a restore. With "=" it is the condition of [Lock.Guard], for a
-// token from Acquire or from another process.
+// CompareLockIndex compares the fencing token of the key's holder. A key without a holder has 0.
+// With "=" it is the condition of [Lock.Guard], for a token from Acquire or from another process.
 func CompareLockIndex(key, op string, token uint64) Compare {
 	return Compare{key: key, target: "lock_index", op: op, value: token}
 }
@@ -178,7 +177,7 @@ func (t *Txn) Commit(ctx context.Context, options ...WriteOption) (TxnResult, er
 	if err != nil || result.Succeeded {
 		return result, err
 	}
-	// A guard that has failed never holds again. After a restore, nothing else shows that.
+	// The caller reads Lock.Err next, and the lock's monitor may not have seen the loss yet.
 	for i, cmp := range t.compare {
 		if i == result.FailedCompare && cmp.guarded != nil {
 			cmp.guarded.keeper.lose(errGuardFailed)

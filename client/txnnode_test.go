@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -61,7 +62,7 @@ func repeatedAdditions(ctx context.Context, t *testing.T, c *client.Client) {
 func guards(ctx context.Context, t *testing.T, c *client.Client, node *harness.Node) {
 	t.Helper()
 	lock := func(key string) *client.Lock {
-		l, err := c.Lock(ctx, key, client.LockOptions{})
+		l, err := c.Lock(ctx, key, client.LockOptions{TTL: time.Minute, LockDelay: time.Minute})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = l.Unlock(context.WithoutCancel(ctx)) })
 		return l
@@ -86,12 +87,16 @@ func guards(ctx context.Context, t *testing.T, c *client.Client, node *harness.N
 	require.NoError(t, err)
 	require.NoError(t, restored.Want(http.StatusOK))
 	require.True(t, writes(client.CompareSession(former.Key, "=", former.Session)))
-	require.False(t, writes(former.Guard()), "the restore has revived a former holder")
+	require.False(t, writes(former.Guard()), "the lock delay of the successor runs")
 	require.False(t, writes(successor.Guard()))
-	require.False(t, writes(kept.Guard()))
-	require.ErrorIs(t, kept.Err(), client.ErrLockLost)
+	require.ErrorIs(t, successor.Err(), client.ErrLockLost)
+	require.True(t, writes(kept.Guard()), "the lock is held, but its holder cannot write")
 
+	// The session gets a new token, so it still holds the key when the guard fails.
 	again, err := c.Acquire(ctx, kept.Key, nil, kept.Session)
 	require.NoError(t, err)
-	require.True(t, writes(client.CompareLockIndex(kept.Key, "=", again.LockIndex)))
+	require.False(t, writes(client.CompareLockIndex(kept.Key, "=", again.LockIndex), kept.Guard()))
+	require.ErrorIs(t, kept.Err(), client.ErrLockLost)
+	require.ErrorIs(t, kept.Unlock(ctx), client.ErrLockLost)
+	require.True(t, writes(client.CompareSession(kept.Key, "=", "")), "Unlock has not released the key")
 }

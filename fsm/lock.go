@@ -154,9 +154,8 @@ func liveHolder(tx *entryTx, kv *record.KV) (string, error) {
 }
 
 // validToken returns the fencing token that allows guarded writes under a key's lock, or 0. The
-// record's lock index is not enough: it stays after a release, and a restore can bring back a
-// holder that had lost the lock. kv may be nil.
-func validToken(tx *entryTx, kv *record.KV) (uint64, error) {
+// record's lock index is not enough, because it stays after a release. kv may be nil.
+func validToken(tx *entryTx, key []byte, kv *record.KV) (uint64, error) {
 	holder, err := liveHolder(tx, kv)
 	if err != nil || holder == "" {
 		return 0, err
@@ -166,8 +165,10 @@ func validToken(tx *entryTx, kv *record.KV) (uint64, error) {
 		return 0, err
 	}
 	isRestored := kv.LockIndex <= reset.Index
-	if isRestored {
-		return 0, nil
+	if isRestored { // the restore may have taken the lock from a later holder, which still works
+		if refusal, err := checkDelay(tx, key, &reset); refusal != nil || err != nil {
+			return 0, err
+		}
 	}
 	return kv.LockIndex, nil
 }

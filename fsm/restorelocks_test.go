@@ -82,6 +82,28 @@ func TestARestoreKeepsLockDelays(t *testing.T) {
 	}
 }
 
+// A restored holder renews its session. If its guard failed forever, no client could do the work.
+func TestGuardsAfterARestore(t *testing.T) {
+	const s = time.Second
+	m := New(t)
+	holds := func(at time.Duration, key string, token uint64) bool {
+		return m.At(at, command.Type_TYPE_TXN, &command.Txn{Compare: []*command.Compare{Guard(key, token)}}).Succeeded
+	}
+	for _, id := range []string{"first", "second"} {
+		session(m, s, &command.SessionCreate{Id: id, LockDelay: int64(10 * s)})
+	}
+	first := txnAt(m, s, acquire("kept", "first"), acquire("passed", "first")).Index
+	file := checkedBackup(t, m)
+	second := txnAt(m, s, release("passed", "first"), acquire("passed", "second")).Index
+
+	restoreAt(t, m, 2*s, file)
+	require.True(t, holds(2*s, "kept", first))
+	require.False(t, holds(2*s, "passed", second))
+	require.False(t, holds(11*s, "passed", first), "during the lock delay")
+	require.True(t, holds(12*s, "passed", first))
+	require.False(t, holds(12*s, "passed", second))
+}
+
 // The backup's cluster time is an hour ahead. A second restore keeps the rest of the delays, and
 // so does a restore of the result into another cluster.
 func TestLockDelaysSurviveFurtherRestores(t *testing.T) {

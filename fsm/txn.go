@@ -173,7 +173,7 @@ func compare(tx *entryTx, c *command.Compare) (bool, error) {
 		}
 		return ordered(c.Operator, bytes.Compare([]byte(holder), c.Value))
 	case command.Compare_LOCK_INDEX:
-		token, err := validToken(tx, kv)
+		token, err := validToken(tx, c.Key, kv)
 		if err != nil {
 			return false, err
 		}

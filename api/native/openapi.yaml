@@ -1939,8 +1939,8 @@ components:
         target:
           type: string
           description: >-
-            `lock_index` is the fencing token of the key's holder, and 0 without a holder or for a lock from before a
-            restore. Compare it with `=` to guard writes under a lock. `session` is the id of the holder, or empty,
+            `lock_index` is the fencing token of the key's holder, and 0 without a holder.
+            Compare it with `=` to guard writes under a lock. `session` is the id of the holder, or empty,
             and needs `sessions: write`. `exists` and `session` take only `=` and `!=`.
           enum: [value, modify_index, create_index, exists, session, lock_index]
         op: {type: string, enum: ["=", "!=", "<", ">"], x-enum-varnames: [Equal, NotEqual, Less, Greater]}

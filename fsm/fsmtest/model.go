@@ -389,7 +389,7 @@ func (m *Model) compare(state map[string]KV, c *command.Compare) bool {
 	case command.Compare_SESSION:
 		sign = strings.Compare(kv.Session, string(c.Value))
 	case command.Compare_LOCK_INDEX:
-		if kv.Session == "" || kv.Lock <= m.restored {
+		if kv.Session == "" || m.checkDelay(string(c.Key)) != nil {
 			kv.Lock = 0
 		}
 		sign = order(kv.Lock, c.Number)

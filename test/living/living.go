@@ -168,6 +168,9 @@ func (p *Programs) Check() {
 	after, err := p.records()
 	require.NoError(p.t, err)
 	assert.Equal(p.t, p.before, after)
+	guarded, err := p.client.Txn().If(p.lock.Guard()).Commit(p.ctx)
+	require.NoError(p.t, err)
+	assert.True(p.t, guarded.Succeeded, "the guard of a held lock fails")
 	assert.NoError(p.t, p.lock.Err())
 	for _, process := range p.processes {
 		assert.True(p.t, process.Running(), "a program has ended")

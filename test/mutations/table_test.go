@@ -281,13 +281,13 @@ var mutations = []mutation{
 	},
 	{
 		name: "a guard that outlives its lock", file: "fsm/txn.go",
-		old: "validToken(tx, kv)", new: "kv.GetLockIndex(), error(nil)",
+		old: "validToken(tx, c.Key, kv)", new: "kv.GetLockIndex(), error(nil)",
 		faults: "transfer", message: `a former holder has written`,
 	},
 	{
-		name: "a guard that a restore revives", file: "fsm/lock.go",
+		name: "a guard that ignores the lock delay of a restore", file: "fsm/lock.go",
 		old: "if isRestored {", new: "if isRestored && false {",
-		faults: "restore", message: `a former holder has written|the model, which has succeeded: false, \[\]`,
+		pkg: "fsm", test: "TestGuardsAfterARestore", message: `during the lock delay`,
 	},
 	{
 		name: "an addition that wraps around", file: "fsm/add.go",

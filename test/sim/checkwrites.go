@@ -154,16 +154,19 @@ func (c *checker) checkResult(txn *command.Txn, o outcome, attempt *call) {
 }
 
 // checkGuard checks that a lock was held without a break from its acquisition to a guarded write.
-// It does not use the model's comparison, which could have the same mistake as that of the nodes.
+// It skips the entries that a restore has undone. It does not use the model's comparison, which
+// could have the same mistake as that of the nodes.
 func (c *checker) checkGuard(guard *command.Compare, attempt *call) {
-	for _, v := range c.versions[c.after(guard.Number-1):] {
-		if v.index >= attempt.index {
-			return
-		}
+	for index := attempt.index - 1; index >= guard.Number; {
+		v := c.at(index)
 		lock := v.keys[string(guard.Key)]
 		if lock.Session == "" || lock.Lock != guard.Number {
-			c.report(attempt, "a former holder has written: token %d lost its lock at index %d", guard.Number, v.index)
+			c.report(attempt, "a former holder has written: token %d has no lock at index %d", guard.Number, v.index)
 			return
+		}
+		index = v.index - 1
+		if v.restored {
+			index = v.backupIndex
 		}
 	}
 }
