@@ -54,7 +54,9 @@ func (c *Client) KeepAlive(ctx context.Context, s Service, o KeepAliveOptions) (
 		o.OnRegister = func(RegisterResult) {}
 	}
 	sent := time.Now()
-	result, err := c.Register(ctx, s)
+	// With an idempotency key the request is repeated if its node fails, so a program that starts
+	// during an election need not handle an unknown outcome.
+	result, err := c.Register(ctx, s, IdempotencyKey(randomKey()))
 	if err != nil {
 		return nil, err
 	}

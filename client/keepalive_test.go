@@ -325,3 +325,16 @@ func TestWatchOfServices(t *testing.T) {
 		}
 	})
 }
+
+func TestKeepAliveRepeatsARegistrationWhoseResponseWasLost(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDouble(t, script(hangUp, says(200, registered)))
+		r, err := to(t, d).KeepAlive(testkit.Context(t), client.Service{Name: "web"}, client.KeepAliveOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := r.Close(testkit.Context(t)); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
