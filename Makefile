@@ -39,7 +39,7 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
-.PHONY: test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
+.PHONY: test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
 .PHONY: test-openapi test-isolation simulate test-package dist completions check-vulns
 
 help: ## this list
@@ -93,6 +93,10 @@ simulate: ## whole nodes under random faults, with new seeds for the time FOR; S
 
 test-cluster: build ## real processes: kills, pauses, joins, watches, backups
 	$(GOTEST) -tags cluster -parallel 6 $(TESTFLAGS) ./test/cluster
+
+test-examples: build ## the module examples: its tests, and its programs through the kill of the leader
+	$(GOTEST) -C examples $(TESTFLAGS) ./...
+	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/examples
 
 test-isolation: build ## a well-behaved service beside hostile neighbours, on a server and on a host agent
 	$(GOTEST) -tags cluster -parallel 4 $(TESTFLAGS) ./test/isolation
@@ -184,6 +188,8 @@ bin/golangci-lint:
 
 check-sources: ## the modules are tidy, and the files that the linter does not load pass vet and gofmt
 	$(GO) mod tidy -diff
+	$(GO) -C examples mod tidy -diff
+	$(GO) -C examples vet ./...
 	$(GO) -C bench/etcdload mod tidy -diff
 	$(GO) -C test/consul mod tidy -diff
 	$(GO) -C test/consul vet ./...
