@@ -5,6 +5,7 @@ package catalog
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -75,8 +76,28 @@ func newCatalog(node Node, cfg Config, log hclog.Logger) *Catalog {
 }
 
 func (c *Catalog) start() {
-	c.wg.Go(func() { c.runReconciler(c.ctx, reconciler{name: "registering this node", plan: c.register}) })
+	c.wg.Go(func() {
+		c.awaitMembership()
+		c.runReconciler(c.ctx, reconciler{name: "registering this node", plan: c.register})
+	})
 	c.wg.Go(c.watchLeadership)
+}
+
+// awaitMembership waits until this node is a member, or until Close. It notices a new cluster at
+// its first election. The reconciler would pause for c.every, while requests to the catalog wait.
+func (c *Catalog) awaitMembership() {
+	for c.ctx.Err() == nil {
+		changed := c.node.LeaderChanges()
+		members, _ := c.members() // none after an error
+		if slices.Contains(members, c.node.NodeID()) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-time.After(c.every):
+		case <-c.ctx.Done():
+		}
+	}
 }
 
 // Close stops the reconcilers and waits for them. Call it before the node is closed.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -89,6 +90,21 @@ func sessions(t *testing.T, n *raftstoretest.Node) (ids []string) {
 		}))
 	})
 	return ids
+}
+
+func TestANewNodeRegistersAtItsFirstElection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := raftstoretest.Start(t, raftstoretest.Config(t, "n1"))
+		c := newCatalog(n.Store, Config{Name: "host"}, hclog.NewNullLogger())
+		c.every = time.Hour
+		c.start()
+		t.Cleanup(c.Close)
+		synctest.Wait() // the catalog finds no cluster
+
+		self := raftstore.Server{ID: n.ID, Address: n.Store.Addr(), Voter: true}
+		require.NoError(t, n.Store.Bootstrap(raftstoretest.ClusterID, []raftstore.Server{self}))
+		nodes(t, n, "the node's record", func(all []*record.Node) bool { return len(all) == 1 })
+	})
 }
 
 func TestMembersRegisterThemselves(t *testing.T) {
