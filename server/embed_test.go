@@ -16,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/client"
 	"github.com/neogan74/konsul/internal/security/certs/certstest"
 	"github.com/neogan74/konsul/internal/testkit"
+	"github.com/neogan74/konsul/server/persistence"
 )
 
 func TestTheZeroConfigHasTheDefaults(t *testing.T) {
@@ -107,4 +108,27 @@ func TestARegistryOutlivesItsNode(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, left)
 	}
+}
+
+func TestTheEngineDoesNotFillTheDisk(t *testing.T) {
+	t.Parallel()
+	opts := options(t, quickElection, "--data-dir="+t.TempDir())
+	opts.Persistence.BackupDir = t.TempDir()
+	node, err := Start(Config{Options: opts})
+	require.NoError(t, err)
+	defer node.Close()
+	require.NoError(t, node.WaitReady(testkit.Context(t)))
+	require.NoError(t, node.Engine().Backup("a.snap"))
+	require.NoError(t, node.Close())
+
+	opts.Persistence.MinFreeSpace = 1 << 60
+	full, err := Start(Config{Options: opts})
+	require.NoError(t, err)
+	defer full.Close()
+	testkit.Until(t, "a leader", full.IsLeader)
+	require.ErrorIs(t, full.Engine().Set("a", nil), persistence.ErrDiskFull)
+	require.ErrorIs(t, full.Engine().Backup("b.snap"), persistence.ErrDiskFull)
+	files, err := os.ReadDir(opts.Persistence.BackupDir)
+	require.NoError(t, err)
+	require.Len(t, files, 1, "the failed backup leaves no file")
 }

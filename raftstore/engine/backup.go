@@ -35,6 +35,10 @@ func (e *Engine) Restore(path string) error {
 	if err := e.writable(); err != nil {
 		return err
 	}
+	return e.convert(e.restore(path))
+}
+
+func (e *Engine) restore(path string) error {
 	dir, name, err := backup.Locate(e.opts.BackupDir, path)
 	if err != nil {
 		return err
@@ -55,5 +59,5 @@ func (e *Engine) Restore(path string) error {
 		return err
 	}
 	_, err = e.store.Restore(ctx, src, raftstore.RestoreOptions{})
-	return e.convert(err)
+	return err
 }

@@ -127,7 +127,7 @@ func (e *Engine) convert(err error) error {
 		return err
 	case errors.As(err, &limit):
 		return fmt.Errorf("%w: %w", keys.ErrEntryTooLarge, err)
-	case errors.Is(err, raftstore.ErrShuttingDown), e.isClosed():
+	case e.isClosed(): // ErrShuttingDown is no proof of that: it may come from the leader
 		return fmt.Errorf("%w: %w", mvcc.ErrClosed, err)
 	case raftstore.NotApplied(err):
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
@@ -143,10 +143,7 @@ func (e *Engine) ImportData(data map[string]any) error { return persistence.Impo
 
 // SetService implements persistence.Engine.
 func (e *Engine) SetService(name string, data []byte, ttl time.Duration) error {
-	if err := keys.CheckName(name); err != nil {
-		return err
-	}
-	if err := keys.CheckTTL(ttl); err != nil {
+	if err := keys.CheckService(name, data, ttl); err != nil {
 		return err
 	}
 	return e.propose(command.Type_TYPE_SERVICE_SET, &record.Service{Name: name, Id: name, Ttl: int64(ttl), Data: data})

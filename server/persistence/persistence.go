@@ -32,7 +32,7 @@ type Engine interface {
 	// GetService returns the data of a service, ErrServiceNotFound or ErrServiceExpired.
 	GetService(name string) ([]byte, error)
 	// SetService stores a service that expires after ttl, or never if ttl is 0. It does not
-	// interpret data.
+	// interpret data, which may have up to 65,024 bytes.
 	SetService(name string, data []byte, ttl time.Duration) error
 	// DeleteService removes a service. An absent service is not an error.
 	DeleteService(name string) error

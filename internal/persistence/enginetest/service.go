@@ -137,7 +137,6 @@ func testServiceLimits(t *testing.T, e persistence.Engine) {
 		"an empty name":    e.SetService("", nil, 0),
 		"a slash":          e.SetService("a/b", nil, 0),
 		"a long name":      e.SetService(strings.Repeat("n", keys.MaxNameLen+1), nil, 0),
-		"large data":       e.SetService("a", make([]byte, keys.MaxServiceBytes), 0),
 		"a negative ttl":   e.SetService("a", nil, -time.Second),
 		"a tiny ttl":       e.SetService("a", nil, time.Millisecond),
 		"a huge ttl":       e.SetService("a", nil, keys.MaxTTL+1),
@@ -147,6 +146,10 @@ func testServiceLimits(t *testing.T, e persistence.Engine) {
 		if err == nil || errors.Is(err, registry.ErrServiceNotFound) {
 			t.Errorf("%s: %v, want it refused", name, err)
 		}
+	}
+	// The data alone would fit, but every engine reserves space for the longest name.
+	if err := e.SetService("a", make([]byte, keys.MaxServiceBytes-100), 0); !errors.Is(err, keys.ErrValueTooLarge) {
+		t.Errorf("large data: %v, want %v", err, keys.ErrValueTooLarge)
 	}
 	wantServices(t, e)
 	mustSetService(t, e, strings.Repeat("n", keys.MaxNameLen), "x", keys.MaxTTL)
