@@ -235,6 +235,7 @@ func (s *Server) Close() error { return s.Shutdown(context.Background()) }
 
 // Shutdown is like Close, but stops waiting for requests and for other members when ctx ends. That
 // is not an error: open writes then have an unknown outcome, and the others elect a new leader.
+// With backup.increment_interval, the node still takes up to 5 seconds to save a last backup.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.closeOnce.Do(func() {
 		failure := s.drain(ctx)

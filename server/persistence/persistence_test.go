@@ -40,9 +40,6 @@ func TestTheEngineOfAFollower(t *testing.T) {
 	backups := t.TempDir()
 	cluster := servertest.NewCluster(t, servertest.WithConfig(func(c *config.Config) {
 		c.Persistence.BackupDir = backups
-		c.Raft.HeartbeatTimeout *= 4 // the suite does not expect an election
-		c.Raft.ElectionTimeout *= 4
-		c.Raft.LeaderLeaseTimeout = c.Raft.HeartbeatTimeout
 	}))
 	follower := cluster.Followers()[0]
 	t.Setenv("GOTMPDIR", backups) // the suite saves backups in the TempDir of its subtests

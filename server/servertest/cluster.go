@@ -27,7 +27,9 @@ type Cluster struct {
 // remote (http.local_proxy), so that registrations and sessions do not depend on one node.
 func NewCluster(t testing.TB, options ...Option) *Cluster {
 	t.Helper()
-	return newCluster(t, 3, 300*time.Millisecond, options)
+	// A shorter timeout would speed up the start. But each longer pause of a busy machine deposes
+	// the leader, and the test's writes then fail with an unknown outcome.
+	return newCluster(t, 3, time.Second, options)
 }
 
 func newCluster(t testing.TB, size int, heartbeat time.Duration, options []Option) *Cluster {
