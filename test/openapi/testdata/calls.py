@@ -6,14 +6,14 @@ import io
 import os
 import pathlib
 
-from konsul_client import AuthenticatedClient, Client
-from konsul_client.api.acl import create_first_token
-from konsul_client.api.data import download_backup, export_data, import_data, upload_backup
-from konsul_client.api.keys import add, get_key, list_keys, put_key, watch
-from konsul_client.api.services import get_service, list_services, register_instance
-from konsul_client.api.sessions import create_session
-from konsul_client.models import CheckDefinition, Entry, Folder, Put, Registration
-from konsul_client.types import File
+from konsulapi import AuthenticatedClient, Client
+from konsulapi.api.acl import create_first_token
+from konsulapi.api.data import download_backup, export_data, import_data, upload_backup
+from konsulapi.api.keys import add, get_key, list_keys, put_key, watch
+from konsulapi.api.services import get_service, list_services, register_instance
+from konsulapi.api.sessions import create_session
+from konsulapi.models import CheckDefinition, Entry, Folder, Put, Registration
+from konsulapi.types import File
 
 url = os.environ["KONSUL_HTTP_ADDR"]
 c = AuthenticatedClient(url, token=create_first_token.sync(client=Client(url)).secret, timeout=60)
@@ -43,8 +43,8 @@ assert get_service.sync("web", client=c, tag=["a", "b"]).instances[0].port == 80
 assert list_services.sync(client=c, detail=True).services[0].name == "web"
 
 # Every module can be imported, and every read without required arguments decodes its response.
-for file in pathlib.Path(__file__).parent.glob("konsul_client/api/*/[a-z]*.py"):
-    call = importlib.import_module(f"konsul_client.api.{file.parent.name}.{file.stem}").sync_detailed
+for file in pathlib.Path(__file__).parent.glob("konsulapi/api/*/[a-z]*.py"):
+    call = importlib.import_module(f"konsulapi.api.{file.parent.name}.{file.stem}").sync_detailed
     required = [p.name for p in inspect.signature(call).parameters.values() if p.default is p.empty]
     if file.stem.startswith(("get_", "list_")) and required == ["client"]:
         assert call(client=c).status_code == 200, file.stem
