@@ -36,7 +36,7 @@ func exampleNode() *httptest.Server {
 			io.WriteString(w, `{"succeeded":false,"index":13,"results":[{"op":"get","key":"lock","found":true,"value":"you","create_index":4,"modify_index":4,"flags":0}]}`)
 		case "GET /watch":
 			w.Header().Set("X-Konsul-Index", "9")
-			io.WriteString(w, "event: put\ndata: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\nevent: commit\ndata: {\"index\":12}\nid: 12\n\n")
+			io.WriteString(w, "id: 12\nevent: put\ndata: {\"key\":\"app/config\",\"value\":\"on\",\"create_index\":7,\"modify_index\":12,\"flags\":0}\n\n")
 		case "POST /sessions":
 			w.WriteHeader(http.StatusCreated)
 			io.WriteString(w, `{"id":"a1b2","ttl":"10s","modify_index":20}`)

@@ -305,8 +305,8 @@ func TestWatchService(t *testing.T) {
 
 func TestWatchOfServices(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		d := newDouble(t, script(stream("4", "event: put\ndata: {\"name\":\"web\","+strings.ReplaceAll(instanceJSON[1:], "\n", "")+"\n\nevent: commit\ndata: {\"index\":5}\nid: 5\n\n"+
-			"event: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\nevent: commit\ndata: {\"index\":6}\nid: 6\n\n"), failure(410, "compacted")))
+		d := newDouble(t, script(stream("4", "id: 5\nevent: put\ndata: {\"name\":\"web\","+strings.ReplaceAll(instanceJSON[1:], "\n", "")+"\n\n"+
+			"id: 6\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\n"), failure(410, "compacted")))
 		var events []client.Event
 		for change, err := range to(t, d).Watch(testkit.Context(t), client.WatchOptions{Services: true}) {
 			if err == nil {

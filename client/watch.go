@@ -98,7 +98,7 @@ type watcher struct {
 
 	complete uint64  // all changes up to this index were yielded
 	known    bool    // complete is set
-	pending  []Event // of the current stream, since its last commit
+	pending  []Event // the events of an index that is not complete yet
 	stopped  bool    // the consumer has left the loop
 	failures int     // connections in a row without a frame
 	// compacted counts the responses ErrCompacted since complete last changed.
@@ -238,9 +238,7 @@ func (w *watcher) frame(fr *frame) error {
 	switch fr.event {
 	case "put", "delete":
 		return w.collect(fr)
-	case "commit":
-		return w.commit(fr)
-	case "start", "":
+	case "":
 		if index, err := strconv.ParseUint(fr.id, 10, 64); err == nil {
 			w.progress(index)
 		}
@@ -256,7 +254,7 @@ func (w *watcher) frame(fr *frame) error {
 	return fmt.Errorf("watching: unknown kind of event %q", fr.event)
 }
 
-// collect keeps an event until the commit of its index.
+// collect keeps an event until its index is complete. Only the last event of an index has an id.
 func (w *watcher) collect(fr *frame) error {
 	decode := decodeEvent
 	if w.options.Service != "" || w.options.Services {
@@ -270,6 +268,9 @@ func (w *watcher) collect(fr *frame) error {
 		event.Key, event.Entry.Key = w.options.Key, w.options.Key
 	}
 	w.pending = append(w.pending, event)
+	if fr.hasID {
+		return w.finishIndex(fr)
+	}
 	return nil
 }
 
@@ -281,11 +282,11 @@ func (w *watcher) progress(index uint64) {
 	}
 }
 
-// commit yields the pending events.
-func (w *watcher) commit(fr *frame) error {
+// finishIndex yields the pending events.
+func (w *watcher) finishIndex(fr *frame) error {
 	index, err := strconv.ParseUint(fr.id, 10, 64)
 	if err != nil || index <= w.complete {
-		return fmt.Errorf("watching: the server sent a commit with the id %q after index %d", fr.id, w.complete)
+		return fmt.Errorf("watching: the server sent an event with the id %q after index %d", fr.id, w.complete)
 	}
 	events := w.pending
 	w.pending = nil
@@ -293,9 +294,7 @@ func (w *watcher) commit(fr *frame) error {
 		events[i].Index = index
 	}
 	w.progress(index)
-	if len(events) > 0 {
-		w.stopped = !w.yield(Change{Index: index, Events: events})
-	}
+	w.stopped = !w.yield(Change{Index: index, Events: events})
 	return nil
 }
 

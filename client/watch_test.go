@@ -31,15 +31,11 @@ func stream(index string, frames ...string) respondFunc {
 
 // put and del return an index with one event.
 func put(index int, key, value string) string {
-	return fmt.Sprintf("event: put\ndata: {\"key\":%q,\"value\":%q,\"create_index\":1,\"modify_index\":%d,\"flags\":0}\n\n", key, value, index) + commit(index)
+	return fmt.Sprintf("id: %d\nevent: put\ndata: {\"key\":%q,\"value\":%q,\"create_index\":1,\"modify_index\":%d,\"flags\":0}\n\n", index, key, value, index)
 }
 
 func del(index int, key, rest string) string {
-	return fmt.Sprintf("event: delete\ndata: {\"key\":%q%s}\n\n", key, rest) + commit(index)
-}
-
-func commit(index int) string {
-	return fmt.Sprintf("event: commit\ndata: {\"index\":%d}\nid: %[1]d\n\n", index)
+	return fmt.Sprintf("id: %d\nevent: delete\ndata: {\"key\":%q%s}\n\n", index, key, rest)
 }
 
 func errorEvent(code string) string {
@@ -79,7 +75,7 @@ func sameLines(t *testing.T, got []string, want ...string) {
 func TestWatchYieldsEvents(t *testing.T) {
 	d := newDouble(t, stream("4",
 		put(5, "a", "1"), ": a comment\n\n", del(6, "a", ""), del(7, "b", `,"prev":{"key":"b","value":"old"}`),
-		"event:put\r\ndata:{\"key\":\"/w==\",\"key_encoding\":\"base64\",\r\ndata:\"value\":\"x\"}\r\n\r\n", commit(8)))
+		"id:8\r\nevent:put\r\ndata:{\"key\":\"/w==\",\"key_encoding\":\"base64\",\r\ndata:\"value\":\"x\"}\r\n\r\n"))
 	got, err := collect(testkit.Context(t), to(t, d), client.WatchOptions{Prefix: "a b", Previous: true}, 4)
 	if err != nil {
 		t.Fatal(err)
@@ -117,8 +113,8 @@ func TestWatchResumes(t *testing.T) {
 			options: client.WatchOptions{From: 3},
 			streams: []respondFunc{stream("9"), stream("9", put(5, "a", "1"))}, resumed: "3", want: []string{"5 put a=1"},
 		},
-		"before the commit": {
-			streams: []respondFunc{stream("4", put(5, "a", "1"), strings.TrimSuffix(put(6, "a", "2"), commit(6))),
+		"within an index": {
+			streams: []respondFunc{stream("4", put(5, "a", "1"), strings.TrimPrefix(put(6, "a", "2"), "id: 6\n")),
 				stream("9", put(6, "a", "2"), put(7, "a", "3"))},
 			resumed: "5", want: []string{"5 put a=1", "6 put a=2", "7 put a=3"},
 		},
@@ -212,7 +208,7 @@ func TestWatchEndsWithAnError(t *testing.T) {
 		"forbidden":                  {[]respondFunc{failure(403, "forbidden")}, client.ErrForbidden},
 		"bad request":                {[]respondFunc{failure(400, "bad_request")}, client.ErrBadRequest},
 		"a repeated index":           {[]respondFunc{stream("4", put(4, "a", "1"))}, errAny},
-		"a commit without an index":  {[]respondFunc{stream("4", "event: commit\ndata: {}\n\n")}, errAny},
+		"an id that is not an index": {[]respondFunc{stream("4", "id: x\nevent: put\ndata: {}\n\n")}, errAny},
 		"an event that is not JSON":  {[]respondFunc{stream("4", "id: 5\nevent: put\ndata: <\n\n")}, errAny},
 		"an event of another kind":   {[]respondFunc{stream("4", "id: 5\nevent: moved\ndata: {}\n\n")}, errAny},
 		"a status that is no stream": {[]respondFunc{says(204, "")}, errAny},

@@ -24,8 +24,6 @@ type Events struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	t      testing.TB
-	// committed has the events that Next has read, but not returned yet.
-	committed []Frame
 }
 
 // Watch opens a watch. It ends with the test, or after testkit.Timeout.
@@ -86,31 +84,18 @@ func (e *Events) Frame() (f Frame, ok bool) {
 	return f, ok
 }
 
-// Next returns the next put, delete or error. It waits for the commit of a change, and gives the
-// change the ID of that commit.
+// Next returns the next event.
 func (e *Events) Next() Frame {
 	e.t.Helper()
-	var pending []Frame
-	for len(e.committed) == 0 {
+	for {
 		f, ok := e.Frame()
 		if !ok {
 			e.t.Fatal("the stream ended")
 		}
-		switch f.Event {
-		case "error":
+		if f.Event != "" {
 			return f
-		case "put", "delete":
-			pending = append(pending, f)
-		case "commit":
-			for i := range pending {
-				pending[i].ID = f.ID
-			}
-			e.committed = pending
 		}
 	}
-	next := e.committed[0]
-	e.committed = e.committed[1:]
-	return next
 }
 
 // Close ends the watch from the client's side.

@@ -391,20 +391,17 @@ paths:
         "200":
           description: |
             Server-sent events, each change once and in order. `event` is the kind, and `data` JSON with the schema that
-            `x-events` names. The stream begins with `start`, has a comment at least every 2 s, and ends with `error`
-            or after `wait`.
+            `x-events` names. The stream has a comment at least every 2 s, and ends with `error` or after `wait`.
 
-            The events `put` and `delete` of one index are followed by `commit`. Apply them together when it arrives.
-            To resume, drop the events without a `commit` and send the last `id`.
+            Events with one index belong to one write. Only the last of them has `last` and an `id`. Apply them together
+            when it arrives. To resume, drop the events of an incomplete index and send the last `id`.
           headers: *filteredHeaders
           content:
             text/event-stream:
               schema: {type: string}
               x-events:
-                start: {$ref: "#/components/schemas/IndexEvent"}
                 put: {$ref: "#/components/schemas/PutEvent"}
                 delete: {$ref: "#/components/schemas/DeleteEvent"}
-                commit: {$ref: "#/components/schemas/IndexEvent"}
                 permissions: {$ref: "#/components/schemas/PermissionsEvent"}
                 error: {$ref: "#/components/schemas/Error"}
         "410": {$ref: "#/components/responses/Gone"}
@@ -1742,6 +1739,7 @@ components:
         lock_index: {$ref: "#/components/schemas/LockIndex"}
         session: {$ref: "#/components/schemas/Holder"}
         expires_in: {$ref: "#/components/schemas/Duration"}
+        last: {$ref: "#/components/schemas/Last"}
     LockIndex:
       type: integer
       format: int64
@@ -2003,13 +2001,7 @@ components:
     # Events
     PutEvent:
       oneOf: [{$ref: "#/components/schemas/Entry"}, {$ref: "#/components/schemas/Instance"}]
-    IndexEvent:
-      type: object
-      description: The stream is complete up to this index.
-      additionalProperties: false
-      required: [index]
-      properties:
-        index: {$ref: "#/components/schemas/Index"}
+    Last: {type: boolean, description: "Only in a watch: true in the last event of an index, and omitted in the others."}
     PermissionsEvent:
       type: object
       description: The caller's permissions have changed, so a list may now return other keys.
@@ -2029,6 +2021,7 @@ components:
         id: {type: string}
         index: {$ref: "#/components/schemas/Index"}
         modify_index: {$ref: "#/components/schemas/Index"}
+        last: {$ref: "#/components/schemas/Last"}
         prev:
           description: With `prev`, the state before the deletion; null if the history no longer has it.
           nullable: true
@@ -2072,6 +2065,7 @@ components:
           data_encoding: {$ref: "#/components/schemas/Encoding"}
           healthy: {type: boolean, description: "Whether no check is critical. For an instance of /v1, its node also counts."}
         checks: {type: array, items: {$ref: "#/components/schemas/Check"}}
+        last: {$ref: "#/components/schemas/Last"}
     Service:
       type: object
       description: The fields beside `name` and `instances` repeat the first instance, if there is one.

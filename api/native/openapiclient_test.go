@@ -75,8 +75,8 @@ func (c *checkedClient) do(status int, request, body string, header ...string) *
 	return a
 }
 
-// watch opens a watch. The function that it returns validates the next events. The changes and
-// errors among them must have these kinds.
+// watch opens a watch. The function that it returns validates the next events, which must have
+// these kinds.
 func (c *checkedClient) watch(target string, header ...string) func(kinds ...string) {
 	c.t.Helper()
 	target += "&wait=1h"
@@ -87,17 +87,9 @@ func (c *checkedClient) watch(target string, header ...string) func(kinds ...str
 	return func(kinds ...string) {
 		c.t.Helper()
 		defer events.Close()
-		for len(kinds) > 0 {
-			event, ok := events.Frame()
-			require.True(c.t, ok, "the stream has ended before %v", kinds)
-			kind := event.Event
-			switch kind {
-			case "":
-				continue
-			case "put", "delete", "error":
-				require.Equal(c.t, kinds[0], kind, event.Data)
-				kinds = kinds[1:]
-			}
+		for _, kind := range kinds {
+			event := events.Next()
+			require.Equal(c.t, kind, event.Event, event.Data)
 			name := strings.TrimPrefix(schemas[kind].(map[string]any)["$ref"].(string), "#/components/schemas/")
 			var data any
 			require.NoError(c.t, json.Unmarshal([]byte(event.Data), &data))

@@ -189,11 +189,9 @@ func TestWrongEvents(t *testing.T) {
 	}{
 		"lost": {change: func(_, next string) (string, bool) { return next, true }, broken: true,
 			check: func(w *loadgen.WatchResult) bool { return w.Missing == 1 && w.Events == 299 }},
-		"twice": {change: func(frame, next string) (string, bool) { return eventOf(frame) + frame + next, true }, broken: true,
+		"twice": {change: func(frame, next string) (string, bool) { return "event: put\n" + data(frame) + frame + next, true }, broken: true,
 			check: func(w *loadgen.WatchResult) bool { return w.Duplicates == 1 && w.Events == 300 }},
-		"swapped with the next": {change: func(frame, next string) (string, bool) {
-			return eventOf(next) + commitOf(frame) + eventOf(frame) + commitOf(next), true
-		}, broken: true,
+		"swapped with the next": {change: func(frame, next string) (string, bool) { return id(frame) + data(next) + id(next) + data(frame), true }, broken: true,
 			check: func(w *loadgen.WatchResult) bool { return w.OutOfOrder == 1 && w.Missing == 0 && w.Events == 300 }},
 		"cut off": {change: func(frame, next string) (string, bool) { return frame[:len(frame)/2], false },
 			check: func(w *loadgen.WatchResult) bool { return w.Events == 300 && w.Disconnects > 0 }},
@@ -209,16 +207,11 @@ func TestWrongEvents(t *testing.T) {
 			}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, held, event := 0, "", "" // one watcher has one stream at a time
+			n, held := 0, "" // one watcher has one stream at a time
 			proxy := harness.EventProxy(t, strings.TrimPrefix(address, "http://"), func(frame string) (string, bool) {
-				if strings.Contains(frame, "event: put") {
-					event = frame
-					return "", true
-				}
-				if !strings.Contains(frame, "event: commit") {
+				if !strings.Contains(frame, "event: put") {
 					return frame, true
 				}
-				frame = event + frame
 				n++
 				switch n {
 				case middle:
@@ -239,9 +232,8 @@ func TestWrongEvents(t *testing.T) {
 	}
 }
 
-// eventOf and commitOf return the two frames of a write.
-func eventOf(write string) string  { return write[:strings.Index(write, "event: commit")] }
-func commitOf(write string) string { return write[len(eventOf(write)):] }
+func id(frame string) string   { line, _, _ := strings.Cut(frame, "data: "); return line }
+func data(frame string) string { return frame[len(id(frame)):] }
 
 func refusal(code string) string {
 	return "event: error\ndata: {\"error\":\"it is " + code + "\",\"code\":\"" + code + "\"}\n\n"

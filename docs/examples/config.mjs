@@ -52,14 +52,14 @@ async function* follow(prefix) {
         [config, index, permissions] = await load(prefix);
         yield new Map(config);
       }
-      const draft = new Map(config); // may have half a transaction, until its commit
+      const draft = new Map(config); // may have half a transaction, until its last event
       for await (const {id, event, data: text} of watch(prefix, index, permissions)) {
         const data = JSON.parse(text ?? '{}');
         if (event === 'error') throw refused(['compacted', 'reset'].includes(data.code) ? 410 : 503, text);
         if (event === 'permissions') throw refused(410, 'the permissions have changed');
         if (event === 'put') draft.set(data.key, valueOf(data));
         if (event === 'delete') draft.delete(data.key);
-        if (event === 'commit') {
+        if (data.last) {
           config = new Map(draft);
           yield new Map(config);
         }

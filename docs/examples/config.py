@@ -51,7 +51,7 @@ def follow(prefix):
             if index is None:
                 config, index, permissions = load(prefix)
                 yield dict(config)
-            draft = dict(config)  # may have half a transaction, until its commit
+            draft = dict(config)  # may have half a transaction, until its last event
             for fields in watch(prefix, index, permissions):
                 data = json.loads(fields.get("data", "{}"))
                 match fields.get("event"):
@@ -59,14 +59,14 @@ def follow(prefix):
                         draft[data["key"]] = value_of(data)
                     case "delete":
                         draft.pop(data["key"], None)
-                    case "commit":
-                        config = dict(draft)
-                        yield dict(config)
                     case "permissions":
                         raise Refused(410, "the permissions have changed")
                     case "error":
                         gone = data["code"] in ("compacted", "reset")
                         raise Refused(410 if gone else 503, fields["data"])
+                if data.get("last"):
+                    config = dict(draft)
+                    yield dict(config)
                 index = fields.get("id", index)
             raise ConnectionError("the watch has ended")
         except FAILURES as error:

@@ -13,7 +13,7 @@ import (
 
 // Event is one event of a watch stream.
 type Event struct {
-	ID    uint64 // the index of a put or a delete, from its commit
+	ID    uint64 // the index of a put or a delete
 	Type  string // put, delete or error
 	Data  string
 	Entry Entry // of a put or a delete
@@ -24,8 +24,8 @@ type Stream struct {
 	Header http.Header
 	body   io.ReadCloser
 	r      *bufio.Reader
-	// committed has the events that Next has read, but not returned yet.
-	committed []Event
+	// complete has the events that Next has read, but not returned yet.
+	complete []Event
 }
 
 // Watch opens a watch; query is the whole query ("prefix=a&from=7"). A response other than 200
@@ -60,23 +60,23 @@ func (s *Stream) Discard() { _, _ = io.Copy(io.Discard, s.body) }
 // Next returns the next put, delete or error. It returns all events of an index or none.
 func (s *Stream) Next() (Event, error) {
 	var pending []Event
-	for len(s.committed) == 0 {
+	for len(s.complete) == 0 {
 		e, err := s.read()
 		if err != nil || e.Type == "error" {
 			return e, err
 		}
-		switch e.Type {
-		case "put", "delete":
+		if e.Type == "put" || e.Type == "delete" {
 			pending = append(pending, e)
-		case "commit":
+		}
+		if e.ID != 0 { // the last event of its index
 			for i := range pending {
 				pending[i].ID = e.ID
 			}
-			s.committed = pending
+			s.complete = pending
 		}
 	}
-	next := s.committed[0]
-	s.committed = s.committed[1:]
+	next := s.complete[0]
+	s.complete = s.complete[1:]
 	return next, nil
 }
 

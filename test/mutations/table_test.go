@@ -66,8 +66,8 @@ var mutations = []mutation{
 		faults: "crash", message: `a watch differs from the model.*`,
 	},
 	{
-		name: "a commit within an index", file: "api/internal/sse/sse.go",
-		old: "s.commitUpTo(events[i].Index - 1)", new: "s.commitUpTo(events[i].Index)",
+		name: "a last event within an index", file: "api/internal/sse/sse.go",
+		old: "next[0].Index != e.Index", new: "true",
 		faults: "crash", message: `a watch differs from the model.*`,
 	},
 	{

@@ -35,8 +35,7 @@ func newExample(t *testing.T) *example {
 		put := exchange(at, index, fmt.Sprintf(`{"key":"k","create_index":1,"modify_index":%d}`, index))
 		e.writes = append(e.writes, &write{identity: identityOf(txn, ""), txn: txn, attempts: []*call{put}})
 		written := entry{Key: "k", Value: value, CreateIndex: 1, ModifyIndex: index}
-		watch.events = append(watch.events,
-			event{index: index, entry: written, received: put.received}, event{index: index, commit: true, received: put.received})
+		watch.events = append(watch.events, event{index: index, last: true, entry: written, received: put.received})
 		e.states[0].states = append(e.states[0].states, prefixState{index, []entry{written}})
 		e.addCall(put)
 	}
@@ -77,7 +76,7 @@ func TestTheCheckerJudges(t *testing.T) {
 		{"an unknown outcome that was applied", func(e *example) { fail(e.secondPut(), 504, "outcome_unknown") }, ""},
 		{"a stale read that may be stale", func(e *example) { e.readFirstValue(true, 0) }, ""},
 		{"a stale read within its bound", func(e *example) { e.readFirstValue(true, time.Second) }, ""},
-		{"a watch that is behind", func(e *example) { e.streams[0].events, e.streams[0].complete = e.streams[0].events[:3], 1 }, ""},
+		{"a watch that is behind", func(e *example) { e.streams[0].events, e.streams[0].complete = e.streams[0].events[:1], 1 }, ""},
 
 		{"a lost write", func(e *example) { e.journal = e.journal[:1] }, "not in the log at index 2"},
 		{"a refused write that was applied", func(e *example) { fail(e.secondPut(), 503, "no_leader") }, "refused is applied"},
@@ -102,10 +101,9 @@ func TestTheCheckerJudges(t *testing.T) {
 		{"a wrong value", func(e *example) { e.reads[0].body = []byte(firstValue) }, "a read differs"},
 		{"a missing key", func(e *example) { e.reads[0].status, e.reads[0].failure.Code = 404, "key_not_found" }, "a read differs"},
 		{"a missing event", func(e *example) { e.streams[0].events = e.streams[0].events[1:] }, "a watch differs"},
-		{"a missing last event", func(e *example) { e.streams[0].events = e.streams[0].events[:2] }, "a watch differs"},
-		{"a repeated event", func(e *example) { e.streams[0].events = append(e.streams[0].events, e.streams[0].events[2]) }, "a watch differs"},
-		{"a missing commit", func(e *example) { e.streams[0].events = e.streams[0].events[:3] }, "a watch differs"},
-		{"an early commit", func(e *example) { slices.Reverse(e.streams[0].events[2:]) }, "a watch differs"},
+		{"a missing last event", func(e *example) { e.streams[0].events = e.streams[0].events[:1] }, "a watch differs"},
+		{"a repeated event", func(e *example) { e.streams[0].events = append(e.streams[0].events, e.streams[0].events[1]) }, "a watch differs"},
+		{"a last event without its mark", func(e *example) { e.streams[0].events[1].last = false }, "a watch differs"},
 		{"an incomplete state", func(e *example) { e.states[0].states[1].entries = nil }, "a state of WatchPrefix differs"},
 		{"an older state", func(e *example) { slices.Reverse(e.states[0].states) }, "has gone back"},
 		{"a reset without a restore", func(e *example) { e.streams[0].ending = "reset" }, "there is no restore"},

@@ -138,7 +138,7 @@ func firstDifference[T comparable](got, want []T) string {
 }
 
 // checkStream checks that a watch has sent exactly the changes of its prefix, in order, with a
-// commit after those of each index.
+// mark on the last of each index.
 func (c *checker) checkStream(s *stream) {
 	last := s.complete
 	var got []event
@@ -179,7 +179,7 @@ func (v *version) events(prefix string) (events []event) {
 		events = append(events, e)
 	}
 	if len(events) > 0 {
-		events = append(events, event{index: v.index, commit: true})
+		events[len(events)-1].last = true
 	}
 	return events
 }

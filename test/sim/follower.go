@@ -108,7 +108,7 @@ func (f *follower) followChanges() {
 			}
 			s.events = append(s.events, event{index: e.Index, deleted: deleted, entry: entryFromClient(e.Entry), received: now})
 		}
-		s.events = append(s.events, event{index: change.Index, commit: true, received: now})
+		s.events[len(s.events)-1].last = true
 		s.complete = change.Index
 	}
 	s.received = f.run.now()

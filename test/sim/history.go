@@ -136,11 +136,11 @@ type stream struct {
 	ending string
 }
 
-// event is a change in a stream, or the commit of its index.
+// event is a change in a stream.
 type event struct {
 	index    uint64
 	deleted  bool
-	commit   bool
+	last     bool // of its index
 	entry    entry
 	received time.Duration
 }

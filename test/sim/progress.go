@@ -179,7 +179,7 @@ func (r *run) awaitWatchers() error {
 func (r *run) awaitFollowers() error {
 	goals := map[string]uint64{}
 	for _, w := range r.watchers {
-		goals[w.prefix] = max(goals[w.prefix], w.committed.Load())
+		goals[w.prefix] = max(goals[w.prefix], w.changed.Load())
 	}
 	return r.await(func() error {
 		for _, f := range r.followers {

@@ -27,8 +27,8 @@ type watcher struct {
 	prefix string
 	// position is the index up to which the watcher has all changes.
 	position atomic.Uint64
-	// committed is the index of the last commit.
-	committed atomic.Uint64
+	// changed is the index of the last complete change.
+	changed atomic.Uint64
 }
 
 func (w *watcher) watch() {
@@ -106,8 +106,8 @@ func (w *watcher) readEvents(s *stream, body io.Reader, silence *time.Timer) {
 		if lines.Text() == "" {
 			s.receive(fields, w.run.now())
 			w.position.Store(s.complete)
-			if fields["event"] == "commit" {
-				w.committed.Store(s.complete)
+			if fields["event"] != "" && fields["id"] != "" {
+				w.changed.Store(s.complete)
 			}
 			clear(fields)
 		}
@@ -123,9 +123,8 @@ func (s *stream) receive(fields map[string]string, now time.Duration) {
 		e := event{deleted: kind == "delete", received: now}
 		_ = json.Unmarshal(data, &e.entry) // the checker reports an empty entry
 		e.index = e.entry.ModifyIndex
+		e.last = strings.HasSuffix(fields["data"], `,"last":true}`)
 		s.events = append(s.events, e)
-	case "commit":
-		s.events = append(s.events, event{index: id, commit: true, received: now})
 	case "error":
 		var failure wire.Error
 		_ = json.Unmarshal(data, &failure)

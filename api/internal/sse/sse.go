@@ -1,12 +1,13 @@
 // Package sse sends the changes of a watch as server-sent events
 // (https://html.spec.whatwg.org/#server-sent-events), for the native API and the console.
 //
-// A stream begins with the event start. The events put and delete of each index are followed by the
-// event commit. They have no id, so the last id that a client has received is always that of a
-// complete index, and its automatic resumption repeats an index that was cut off.
+// Only the last event of an index has an id and the field "last". So the last id that a client has
+// received is always that of a complete index, and its automatic resumption repeats an index that
+// was cut off.
 package sse
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"net/http"
@@ -56,15 +57,18 @@ type stream struct {
 	w    *watches.Watch
 	prev bool
 	sent uint64 // the last id
-	// uncommitted is the index of the events since the last commit; 0 if there are none.
-	uncommitted uint64
+	// held is the newest event of an index that comes in pieces, or nil. It waits for the next
+	// piece, because it is the last event if the rest of the index is hidden.
+	held *fsm.Event
 	// permissions is the digest that the client has.
 	permissions string
 }
 
 // run returns the reason why the stream ends.
 func (s *stream) run() error {
-	s.mark("start", s.w.Complete()) // an event, because some libraries ignore an id without one
+	s.append(": watching\n")
+	s.id(s.w.Complete())
+	s.append("\n")
 	for s.r.Flush() == nil {
 		events, err := s.w.Next(cmp.Or(s.Keepalive, 2*time.Second))
 		if err != nil {
@@ -73,7 +77,9 @@ func (s *stream) run() error {
 		s.reportPermissions()
 		if len(events) == 0 {
 			s.r.Ticket().TrimEvents() // this watch may be waiting for memory to read the history
-			s.commitUpTo(s.w.Complete())
+			if err := s.sendHeld(nil); err != nil {
+				return err
+			}
 			s.keepalive()
 		} else if err := s.events(events); err != nil {
 			return err
@@ -82,24 +88,28 @@ func (s *stream) run() error {
 	return apierror.ErrClientGone
 }
 
-// commitUpTo appends the commit of the preceding events, unless their index is above complete.
-func (s *stream) commitUpTo(complete uint64) {
-	if s.uncommitted != 0 && s.uncommitted <= complete {
-		s.mark("commit", s.uncommitted)
-		s.uncommitted = 0
+// sendHeld sends the held event, if there is one. next has the events after it.
+func (s *stream) sendHeld(next []fsm.Event) error {
+	e := s.held
+	if e == nil {
+		return nil
 	}
+	s.held = nil
+	return s.sendOrHold(e, next)
 }
 
-// mark appends an event with an index to resume from. The id comes last, because some libraries
-// store it before the event is complete.
-func (s *stream) mark(name string, index uint64) {
-	s.append("event: ")
-	s.append(name)
-	s.append("\ndata: ")
-	s.r.Out = jsonwire.AppendUintField(s.r.Out, `{"index":`, index)
-	s.append("}\n")
-	s.id(index)
-	s.append("\n")
+// sendOrHold sends e if it is known whether e is the last event of its index, and else holds it.
+func (s *stream) sendOrHold(e *fsm.Event, next []fsm.Event) error {
+	switch {
+	case len(next) > 0:
+		return s.event(e, next[0].Index != e.Index)
+	case e.Index <= s.w.Complete():
+		return s.event(e, true)
+	}
+	held := *e // a copy does not keep the whole piece in memory
+	held.Key = bytes.Clone(e.Key)
+	s.held = &held
+	return nil
 }
 
 // reportPermissions appends an event if the caller's permissions have changed. It must precede the
@@ -140,9 +150,11 @@ func (s *stream) events(events []fsm.Event) error {
 			return err
 		}
 	}
+	if err := s.sendHeld(events); err != nil {
+		return err
+	}
 	for i := range events {
-		s.commitUpTo(events[i].Index - 1)
-		if err := s.event(&events[i]); err != nil {
+		if err := s.sendOrHold(&events[i], events[i+1:]); err != nil {
 			return err
 		}
 		if len(s.r.Out) >= api.ChunkSize {
@@ -152,18 +164,23 @@ func (s *stream) events(events []fsm.Event) error {
 			s.reportPermissions()
 		}
 	}
-	s.commitUpTo(s.w.Complete())
 	return nil
 }
 
-func (s *stream) event(e *fsm.Event) (err error) {
-	s.uncommitted = e.Index
+func (s *stream) event(e *fsm.Event, last bool) (err error) {
+	if last {
+		s.id(e.Index)
+	}
 	if e.Deleted {
 		s.append("event: delete\ndata: ")
 		err = s.deletion(e)
 	} else {
 		s.append("event: put\ndata: ")
 		err = s.put(e)
+	}
+	if last && err == nil {
+		s.r.Out = bytes.TrimSuffix(s.r.Out, []byte("}"))
+		s.append(`,"last":true}`)
 	}
 	s.append("\n\n")
 	return err

@@ -258,22 +258,23 @@ func TestWatchServices(t *testing.T) {
 		return fmt.Sprintf(`{"name":%q,"id":%q,"address":"10.0.0.1","port":8080,"tags":["prod","v2"],"meta":{"arch":"arm","zone":"a"},"ttl":"30s",`+
 			`"create_index":%d,"modify_index":%d,"node":"konsul-cluster","healthy":true,"checks":[]}`, name, name, index, index)
 	}
+	last := func(data string) string { return strings.TrimSuffix(data, "}") + `,"last":true}` }
 	deleted := func(name, prev string) string {
 		return fmt.Sprintf(`{"name":%q,"id":%q,"index":%d,"modify_index":%d%s}`, name, name, gone, gone, prev)
 	}
 	for _, want := range []apitest.Frame{
-		{ID: fmt.Sprint(i1), Event: "put", Data: shown("web", i1)},
-		{ID: fmt.Sprint(gone), Event: "delete", Data: deleted("web", `,"prev":`+shown("web", i1))},
+		{ID: fmt.Sprint(i1), Event: "put", Data: last(shown("web", i1))},
+		{ID: fmt.Sprint(gone), Event: "delete", Data: last(deleted("web", `,"prev":`+shown("web", i1)))},
 	} {
 		if got := one.Next(); got != want {
 			t.Fatalf("got  %+v\nwant %+v", got, want)
 		}
 	}
 	for _, want := range []apitest.Frame{
-		{ID: fmt.Sprint(i1), Event: "put", Data: shown("web", i1)},
-		{ID: fmt.Sprint(i2), Event: "put", Data: shown("webb", i2)},
-		{ID: fmt.Sprint(gone), Event: "delete", Data: deleted("web", "")},
-		{ID: fmt.Sprint(gone), Event: "delete", Data: deleted("webb", "")},
+		{ID: fmt.Sprint(i1), Event: "put", Data: last(shown("web", i1))},
+		{ID: fmt.Sprint(i2), Event: "put", Data: last(shown("webb", i2))},
+		{Event: "delete", Data: deleted("web", "")},
+		{ID: fmt.Sprint(gone), Event: "delete", Data: last(deleted("webb", ""))},
 	} {
 		if got := all.Next(); got != want {
 			t.Fatalf("got  %+v\nwant %+v", got, want)
@@ -307,7 +308,7 @@ func TestEveryExpiryIsSeen(t *testing.T) {
 		at := l.DB.Published()
 		for (s.Get("/services/s").Status == 200 && len(deleted) < n-len(instances(t, s.Get("/services/s")))) || (len(deleted) < n && s.Get("/services/s").Status == 410) {
 			f := w.Next()
-			if f.Event != "delete" || f.ID != fmt.Sprint(at) || deleted[f.Data] {
+			if f.Event != "delete" || !strings.Contains(f.Data, fmt.Sprintf(`"index":%d,`, at)) || deleted[f.Data] {
 				t.Fatalf("%+v, want a deletion at %d", f, at)
 			}
 			deleted[f.Data] = true

@@ -141,7 +141,7 @@ func TestLostSessions(t *testing.T) {
 	at := fmt.Sprint(l.DB.Published())
 	for _, want := range []struct{ event, key string }{{"put", "a"}, {"put", "b"}, {"delete", "da"}, {"delete", "db"}} {
 		f := w.Next()
-		if f.Event != want.event || f.ID != at || !strings.HasPrefix(f.Data, `{"key":"`+want.key+`"`) || strings.Contains(f.Data, `"session"`) {
+		if f.Event != want.event || !strings.Contains(f.Data, `"modify_index":`+at) || !strings.HasPrefix(f.Data, `{"key":"`+want.key+`"`) || strings.Contains(f.Data, `"session"`) {
 			t.Fatalf("%+v, want %+v at %s", f, want, at)
 		}
 	}

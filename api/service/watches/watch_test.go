@@ -29,10 +29,10 @@ func TestWatchPrefix(t *testing.T) {
 	i2 := s.Delete("/kv/a/1").Want(200).Index()
 	i3 := s.Post("/batch/set", `{"items":{"a/3":"3","b":"0","a/2":"2"}}`).Want(200).Index()
 	want := []apitest.Frame{
-		{ID: fmt.Sprint(i1), Event: "put", Data: fmt.Sprintf(`{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0}`, i1, i1)},
-		{ID: fmt.Sprint(i2), Event: "delete", Data: fmt.Sprintf(`{"key":"a/1","index":%d,"modify_index":%d,"prev":{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0}}`, i2, i2, i1, i1)},
-		{ID: fmt.Sprint(i3), Event: "put", Data: fmt.Sprintf(`{"key":"a/2","value":"2","create_index":%d,"modify_index":%d,"flags":0}`, i3, i3)},
-		{ID: fmt.Sprint(i3), Event: "put", Data: fmt.Sprintf(`{"key":"a/3","value":"3","create_index":%d,"modify_index":%d,"flags":0}`, i3, i3)},
+		{ID: fmt.Sprint(i1), Event: "put", Data: fmt.Sprintf(`{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0,"last":true}`, i1, i1)},
+		{ID: fmt.Sprint(i2), Event: "delete", Data: fmt.Sprintf(`{"key":"a/1","index":%d,"modify_index":%d,"prev":{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0},"last":true}`, i2, i2, i1, i1)},
+		{Event: "put", Data: fmt.Sprintf(`{"key":"a/2","value":"2","create_index":%d,"modify_index":%d,"flags":0}`, i3, i3)},
+		{ID: fmt.Sprint(i3), Event: "put", Data: fmt.Sprintf(`{"key":"a/3","value":"3","create_index":%d,"modify_index":%d,"flags":0,"last":true}`, i3, i3)},
 	}
 	for _, f := range want {
 		if got := w.Next(); got != f {
@@ -69,7 +69,7 @@ func TestWatchKeyIsExact(t *testing.T) {
 	s.Put("/kv/a", "no").Want(200)
 	s.Put("/kv/a%FFb", "no").Want(200)
 	i := s.Put("/kv/a%FF", "yes").Want(200).Index()
-	want := fmt.Sprintf(`{"key":"Yf8=","key_encoding":"base64","value":"yes","create_index":%d,"modify_index":%d,"flags":0}`, i, i)
+	want := fmt.Sprintf(`{"key":"Yf8=","key_encoding":"base64","value":"yes","create_index":%d,"modify_index":%d,"flags":0,"last":true}`, i, i)
 	if got := w.Next(); got.Data != want {
 		t.Fatalf("%+v", got)
 	}
@@ -80,8 +80,8 @@ func TestWatchSaysItIsAlive(t *testing.T) {
 		l := apitest.NewLocal(t)
 		s := apitest.Start(t, apitest.Config{}, l, nil)
 		w := s.Watch("/watch?key=a")
-		if f, ok := w.Frame(); !ok || f.Event != "start" {
-			t.Fatalf("no start first: %+v", f)
+		if f, ok := w.Frame(); !ok || f.Comment == "" {
+			t.Fatalf("no comment first: %+v", f)
 		}
 		i := s.Put("/kv/other", "x").Want(200).Index()
 		for range 3 {

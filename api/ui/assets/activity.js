@@ -58,18 +58,16 @@ async function reconnect(event) {
 }
 
 function connect() {
-  // A write appears as a whole. If the stream ends before its commit, the next one repeats it.
+  // A write appears as a whole. If the stream ends before its last event, the next one repeats it.
   const pending = [];
   const change = event => {
     pending.push(event);
     if (pending.length > maxRows) pending.shift();
-  };
-  const commit = event => {
+    if (!JSON.parse(event.data).last) return;
     for (const {type, data} of pending.splice(0)) add(type, JSON.parse(data));
     index = event.lastEventId;
   };
   source = new EventSource(`/ui/activity/events?prefix=${rows.dataset.prefix}&from=${index}`);
-  source.addEventListener('commit', commit);
   source.addEventListener('put', change);
   source.addEventListener('delete', change);
   source.onopen = () => { state.textContent = 'Live. Changes appear below, the newest first.'; };

@@ -26,7 +26,7 @@ assert put_key.sync_detailed(key, client=c, body=Put(value="2"), cas=0).status_c
 entry = get_key.sync(key, client=c, index=index, wait="10m")
 assert (entry.value, entry.flags) == ("1", 2**64 - 1) and entry.expires_in, entry
 assert len(get_key.sync(key, client=c, history=True).versions) == 1
-assert "event: start" in watch.sync(client=c, prefix="", wait="10ms")
+assert ": watching" in watch.sync(client=c, prefix="", wait="10ms")
 
 put_key.sync("bytes", client=c, body=File(io.BytesIO(b"\x00\xff")))
 assert base64.b64decode(get_key.sync("bytes", client=c).value) == b"\x00\xff"

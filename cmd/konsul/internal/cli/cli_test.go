@@ -368,8 +368,8 @@ func TestFlagsBeforeEnvironment(t *testing.T) {
 func TestWatch(t *testing.T) {
 	t.Parallel()
 	const frames = "event: put\ndata: " + `{"key":"a b","value":"x\ny","create_index":5,"modify_index":5,"flags":0}` + "\n\n" +
-		"event: delete\ndata: {\"key\":\"a c\"}\n\nevent: commit\ndata: {\"index\":5}\nid: 5\n\n" +
-		"event: delete\ndata: {\"key\":\"a without a commit\"}\n\n"
+		"id: 5\nevent: delete\ndata: {\"key\":\"a c\"}\n\n" +
+		"event: delete\ndata: {\"key\":\"a of an incomplete index\"}\n\n"
 	for flag, want := range map[string]string{
 		"":       "5  put  a b  \"x\\ny\"\n5  delete  a c\n",
 		"--json": `{"index":5,"events":[{"type":"put","key":"a b","entry":{"key":"a b","value":"x\ny","create_index":5,"modify_index":5,"flags":0}},{"type":"delete","key":"a c"}]}` + "\n",
@@ -397,7 +397,7 @@ func TestWatchOfAKey(t *testing.T) {
 		case "/kv/k":
 			io.WriteString(w, entry)
 		case "/watch?from=12&key=k":
-			io.WriteString(w, "event: delete\ndata: {\"key\":\"k\"}\n\nevent: commit\ndata: {\"index\":13}\nid: 13\n\n")
+			io.WriteString(w, "id: 13\nevent: delete\ndata: {\"key\":\"k\"}\n\n")
 		default:
 			w.WriteHeader(http.StatusGone)
 			io.WriteString(w, `{"error":"too old","code":"compacted","oldest_index":99}`)

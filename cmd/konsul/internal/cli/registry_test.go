@@ -147,7 +147,7 @@ func TestRegistryFailures(t *testing.T) {
 }
 
 func TestServiceWatch(t *testing.T) {
-	frames := "event: put\ndata: {\"name\":\"web\"," + instance[1:] + "\n\nevent: commit\ndata: {\"index\":5}\nid: 5\n\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\nevent: commit\ndata: {\"index\":6}\nid: 6\n\n"
+	frames := "id: 5\nevent: put\ndata: {\"name\":\"web\"," + instance[1:] + "\n\nid: 6\nevent: delete\ndata: {\"name\":\"web\",\"id\":\"web-1\"}\n\n"
 	for flag, want := range map[string]string{
 		"":       "5  put  web/web-1  10.0.0.7:80  unhealthy (http critical)\n6  delete  web/web-1\n",
 		"--json": `{"index":5,"events":[{"type":"put","name":"web","id":"web-1","instance":{"name":"web",` + strings.Replace(instance[1:], `"y":"2"`, "", 1),

@@ -20,7 +20,7 @@ import (
 )
 
 // startWithTokens returns a node that needs tokens, and a client that may write all keys. The node
-// sends no keepalives, so a commit cannot wait for one.
+// sends no keepalives, so a held event cannot wait for one.
 func startWithTokens(t *testing.T) (*apitest.Server, *apitest.Local, *client.Client) {
 	t.Helper()
 	l := apitest.NewLocal(t)
@@ -67,16 +67,18 @@ func manyKeys(prefix string, n int) (keys []string) {
 	return keys
 }
 
-// wantFrames compares the kinds and ids of the next frames with a text such as "put, commit 7".
+// wantFrames compares the kinds and ids of the next frames with a text such as "put, put 7".
+// A comment counts as a kind.
 func wantFrames(t *testing.T, w *apitest.Events, format string, indexes ...any) {
 	t.Helper()
 	for want := range strings.SplitSeq(fmt.Sprintf(format, indexes...), ", ") {
 		f, _ := w.Frame()
-		require.Equal(t, want, strings.TrimSpace(f.Event+" "+f.ID), "%+v", f)
+		require.Equal(t, want, strings.TrimSpace(f.Comment+f.Event+" "+f.ID), "%+v", f)
+		require.Equal(t, f.Event != "" && f.ID != "", strings.HasSuffix(f.Data, `,"last":true}`), "%+v", f)
 	}
 }
 
-func TestOnlyVisibleIndexesHaveACommit(t *testing.T) {
+func TestTheLastVisibleEventEndsAnIndex(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, l, writer := startWithTokens(t)
 		secret, _ := l.Token(t, `{"keys":{"":"read","hidden":"deny"}}`, 0)
@@ -88,13 +90,13 @@ func TestOnlyVisibleIndexesHaveACommit(t *testing.T) {
 		synctest.Wait()
 		last := set(t, writer, "3", "a", "hidden")
 		for _, w := range []*apitest.Events{live, s.Watch(target, "X-Konsul-Token", secret)} {
-			wantFrames(t, w, "start %d, put, put, commit %d, put, commit %d", from, first, last)
+			wantFrames(t, w, "watching %d, put, put %d, put %d", from, first, last)
 		}
 	})
 }
 
 // The node reads a deletion of more than 4 MiB of keys from the history, in pieces.
-func TestAnIndexInPiecesHasOneCommit(t *testing.T) {
+func TestAnIndexInPiecesHasOneLastEvent(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, l, writer := startWithTokens(t)
 		all, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
@@ -111,7 +113,7 @@ func TestAnIndexInPiecesHasOneCommit(t *testing.T) {
 		_, err := writer.DeletePrefix(t.Context(), "a")
 		require.NoError(t, err)
 		for w, n := range deletions {
-			wantFrames(t, w, "start %d, "+strings.Repeat("delete, ", n)+"commit %d", from, from+1)
+			wantFrames(t, w, "watching %d, "+strings.Repeat("delete, ", n-1)+"delete %d", from, from+1)
 		}
 	})
 }
