@@ -1,7 +1,7 @@
 package client_test
 
 import (
-	"io"
+	"os"
 	"os/exec"
 	"reflect"
 	"strings"
@@ -33,17 +33,13 @@ func TestClientDependsOnNoOtherModule(t *testing.T) {
 	assert.Empty(t, string(out))
 }
 
-func TestEveryKindOfCallReturnsThePublicError(t *testing.T) {
-	var retried error
-	d := newDouble(t, script(failure(503, "no_leader"), failure(403, "forbidden")))
-	c := newClient(t, client.Config{Addresses: []string{d.URL}, OnRetry: func(err error) { retried = err }})
-	_, call := c.Get(t.Context(), "k")
-	_, text := c.Admin().Metrics(t.Context())
-	_, download := c.Backups().Export(t.Context(), io.Discard, client.ExportOptions{})
-	_, upload := c.Backups().Import(t.Context(), strings.NewReader("{}"), client.ImportOptions{})
-	_, watch := collect(t.Context(), c, client.WatchOptions{}, 1)
-	for i, err := range []error{retried, call, text, download, upload, watch} {
-		assert.ErrorAs(t, err, new(*client.Error), "error %d", i)
+// go doc does not show the fields of an alias.
+func TestTheCommentOfErrorListsItsFields(t *testing.T) {
+	source, err := os.ReadFile("errors.go")
+	require.NoError(t, err)
+	for field := range reflect.TypeFor[client.Error]().Fields() {
+		if field.IsExported() {
+			assert.Regexp(t, "//\t"+field.Name+" +"+field.Type.String(), string(source))
+		}
 	}
-	assert.ErrorIs(t, &client.Error{Code: "no_leader"}, client.ErrNotApplied)
 }

@@ -63,21 +63,7 @@ type Client struct {
 // New returns a client. It checks the configuration, but sends no request. It ignores the
 // variables that [NewFromEnv] reads.
 func New(cfg Config) (*Client, error) {
-	settings := apicall.Config{
-		Addresses:       cfg.Addresses,
-		LookupHost:      cfg.LookupHost,
-		Token:           cfg.Token,
-		TLS:             cfg.TLS,
-		HTTPClient:      cfg.HTTPClient,
-		Timeout:         cfg.Timeout,
-		RetryTimeout:    cfg.RetryTimeout,
-		FailFast:        cfg.FailFast,
-		AutoIdempotency: cfg.AutoIdempotency,
-	}
-	if cfg.OnRetry != nil {
-		settings.OnRetry = func(err error) { cfg.OnRetry(publicError(err)) }
-	}
-	caller, err := apicall.New(settings)
+	caller, err := apicall.New(apicall.Config(cfg))
 	if err != nil {
 		return nil, err
 	}

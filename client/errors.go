@@ -3,7 +3,6 @@ package client
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/neogan74/konsul/internal/apicall"
 )
@@ -80,57 +79,27 @@ var (
 )
 
 // Error is the error of a request: an error response of the server, or the reason why there is no
-// response.
-type Error struct {
-	// Status is the HTTP status; 0 = no response, or one from inside a watch.
-	Status int
-	// Code is the machine-readable reason, as in the HTTP API, or "unreachable"
-	// (nothing was sent) or "connection_lost" (a read without a response).
-	Code string
-	// Message is the text of the error.
-	Message string
-	// ModifyIndex is the key's current one, for cas_conflict and errors of locks; 0 = the key does
-	// not exist.
-	ModifyIndex uint64
-	// Limit is the limit that was exceeded, for too_large, limit_reached and registry_full.
-	Limit int64
-	// OldestIndex is the oldest index that can be read, for compacted.
-	OldestIndex uint64
-	// NewestIndex is the cluster's newest index, for the bad_request about an index above it.
-	NewestIndex uint64
-	// Session is the session that holds the key, for lock_held and not_holder; "" = none.
-	Session string
-	// Wait is the rest of the lock delay, for lock_delay.
-	Wait time.Duration
-	// Op is the number of the failed operation of a transaction; -1 = none.
-	Op int
-	// Address is the node that responded, or failed to.
-	Address string
-	// Proxy is the proxy between the client and the node, if the failure may be its own: no
-	// connection, no response, or one that is not Konsul's.
-	Proxy string
-	// RetryAfter is the server's Retry-After; 0 = none.
-	RetryAfter time.Duration
-
-	origin apicall.Error
-}
-
-// Error returns the message, without the request, which callers know.
-func (e *Error) Error() string { return e.internal().Error() }
-
-// Unwrap returns the error of the network or the context, if there is one.
-func (e *Error) Unwrap() error { return e.origin.Unwrap() }
-
-// Is matches the sentinels of this package.
-func (e *Error) Is(target error) bool { return e.internal().Is(target) }
-
-// internal returns e in the form that package apicall classifies. It uses the exported fields, so
-// that an Error which a test builds from a code matches the sentinels of that code.
-func (e *Error) internal() *apicall.Error {
-	in := e.origin
-	in.Status, in.Code, in.Message = e.Status, e.Code, e.Message
-	return &in
-}
+// response. errors.Is matches it with the sentinels of this package, and with the error of the
+// network or the context that caused it. It has these fields:
+//
+//	Status      int            the HTTP status; 0 = no response, or an error inside a watch
+//	Code        string         the code of the HTTP API, or "unreachable" (nothing was sent),
+//	                           or "connection_lost" (a read without a response)
+//	Message     string         the text of the error
+//	Address     string         the node that responded, or failed to
+//	Proxy       string         the proxy before the node, if it may have caused the failure
+//	RetryAfter  time.Duration  the server's Retry-After; 0 = none
+//	Op          int            the failed operation of a transaction, from 0; -1 = none
+//
+// The other fields belong to certain codes:
+//
+//	ModifyIndex uint64         cas_conflict, errors of locks: that of the key; 0 = no such key
+//	Limit       int64          too_large, limit_reached, registry_full: the exceeded limit
+//	OldestIndex uint64         compacted: the oldest index that can be read
+//	NewestIndex uint64         bad_request about a future index: the cluster's newest index
+//	Session     string         lock_held, not_holder: the holder of the key; "" = none
+//	Wait        time.Duration  lock_delay: the rest of the lock delay
+type Error = apicall.Error
 
 // IsNotFound reports whether a key, a service, a session, a check or a route does not exist.
 func IsNotFound(err error) bool { return errors.Is(err, ErrNotFound) }
@@ -159,42 +128,4 @@ func IsUnreachable(err error) bool { return errors.Is(err, ErrUnreachable) }
 // badRequest returns the error of a request that this package does not send.
 func badRequest(format string, args ...any) *Error {
 	return &Error{Code: apicall.CodeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
-}
-
-// publicError converts an error of package apicall to an *Error. It returns nil for nil.
-func publicError(err error) error {
-	if failed, ok := errors.AsType[*apicall.Error](err); ok {
-		return errorOf(failed)
-	}
-	return err
-}
-
-func errorOf(in *apicall.Error) *Error {
-	e := &Error{
-		Status:      in.Status,
-		Code:        in.Code,
-		Message:     in.Message,
-		ModifyIndex: orZero(in.Body.ModifyIndex),
-		Limit:       int64(orZero(in.Body.Limit)),
-		OldestIndex: orZero(in.Body.OldestIndex),
-		NewestIndex: orZero(in.Body.NewestIndex),
-		Session:     in.Body.Session,
-		Op:          -1,
-		Address:     in.Address,
-		Proxy:       in.Proxy,
-		RetryAfter:  in.RetryAfter,
-		origin:      *in,
-	}
-	e.Wait, _ = time.ParseDuration(in.Body.Wait) // 0 if it is missing
-	if in.Body.Op != nil {
-		e.Op = int(*in.Body.Op)
-	}
-	return e
-}
-
-func orZero(n *uint64) uint64 {
-	if n == nil {
-		return 0
-	}
-	return *n
 }

@@ -146,7 +146,7 @@ func TestCallsOfAHostAgentFailOverWithinAName(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			z := newZone(t, threeIPs, firstFails(hangs, says(200, `{}`)))
-			c, err := hostapi.New(apicall.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()})
+			c, err := hostapi.New(apicall.Config{Addresses: []string{"konsul.test"}, LookupHost: z.lookup, HTTPClient: z.httpClient()}, apicall.Limits{})
 			require.NoError(t, err)
 			defer c.CloseIdleConnections()
 			for _, limit := range []time.Duration{5 * time.Second, 0} {

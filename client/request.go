@@ -8,13 +8,13 @@ import (
 	"github.com/neogan74/konsul/internal/apicall"
 )
 
-// request is one call of the API. The functions in this file send it with package apicall, and
-// convert its errors to *Error.
+// request is one call of the API. It is not an alias, because options.go gives it methods. The
+// functions in this file pass it to package apicall.
 type request apicall.Request
 
 // call sends a request, with retries where that is safe, and decodes the response into out.
 func (c *Client) call(ctx context.Context, req *request, out any) error {
-	return publicError(c.caller.Call(ctx, (*apicall.Request)(req), out))
+	return c.caller.Call(ctx, (*apicall.Request)(req), out)
 }
 
 // fetch is Client.call for a response of type T.
@@ -30,26 +30,22 @@ func getRequest(path string) *request {
 
 // do is call for a response that need not be JSON.
 func (c *Client) do(ctx context.Context, req *request) (*apicall.Response, error) {
-	resp, err := c.caller.Do(ctx, (*apicall.Request)(req))
-	return resp, publicError(err)
+	return c.caller.Do(ctx, (*apicall.Request)(req))
 }
 
 func (c *Client) download(ctx context.Context, req *request, w io.Writer) (int64, error) {
-	n, err := c.caller.Download(ctx, (*apicall.Request)(req), w)
-	return n, publicError(err)
+	return c.caller.Download(ctx, (*apicall.Request)(req), w)
 }
 
 func (c *Client) upload(ctx context.Context, req *request, body io.Reader) (*apicall.Response, error) {
-	resp, err := c.caller.Upload(ctx, (*apicall.Request)(req), body)
-	return resp, publicError(err)
+	return c.caller.Upload(ctx, (*apicall.Request)(req), body)
 }
 
 func (c *Client) openStream(ctx context.Context, req *request) (resp *http.Response, leave func(), err error) {
-	resp, leave, err = c.caller.OpenStream(ctx, (*apicall.Request)(req))
-	return resp, leave, publicError(err)
+	return c.caller.OpenStream(ctx, (*apicall.Request)(req))
 }
 
 // decode reads the JSON of the response to r.
 func (r *request) decode(resp *apicall.Response, into any) error {
-	return publicError(resp.Decode((*apicall.Request)(r), into))
+	return resp.Decode((*apicall.Request)(r), into)
 }

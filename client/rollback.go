@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // RollbackOptions select the keys and the target of a rollback.
@@ -59,8 +60,8 @@ func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	req.setUint("to", o.To)
 	var resp wire.RolledBack
 	if err := b.client.call(ctx, req, &resp); err != nil {
-		if failed, ok := errors.AsType[*Error](err); ok {
-			failed.origin.Partly = !o.DryRun
+		if !o.DryRun {
+			apicall.MarkPartlyApplied(err)
 		}
 		return RollbackResult{From: o.From}, err
 	}

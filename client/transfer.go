@@ -3,11 +3,11 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Conflict selects how an import treats a key, a service or a node that exists.
@@ -76,9 +76,9 @@ func (b Backups) Import(ctx context.Context, r io.Reader, o ImportOptions) (Impo
 		return result, req.decode(resp, &result)
 	}
 	// Errors also have the counts, if something was imported.
-	var failed *Error
-	if resp != nil && json.Unmarshal(resp.Body, &result) == nil && errors.As(err, &failed) {
-		failed.origin.Partly = result.Keys+result.Services+result.Nodes > 0
+	hasCounts := resp != nil && json.Unmarshal(resp.Body, &result) == nil
+	if hasCounts && result.Keys+result.Services+result.Nodes > 0 {
+		apicall.MarkPartlyApplied(err)
 	}
 	return result, err
 }

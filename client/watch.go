@@ -300,7 +300,7 @@ func (w *watcher) finishIndex(fr *frame) error {
 
 // errorFrame returns the error with which the server has ended a stream.
 func (w *watcher) errorFrame(fr *frame) error {
-	e := errorOf(apicall.DecodeError(0, nil, fr.data))
+	e := apicall.DecodeError(0, nil, fr.data)
 	if e.Code == "http_0" {
 		return &streamLost{errors.New("the server ended the watch: " + string(fr.data))}
 	}

@@ -80,7 +80,7 @@ func newClient(t *testing.T, token string, servers ...*server) *hostapi.Client {
 	for _, s := range servers {
 		cfg.Addresses = append(cfg.Addresses, s.URL)
 	}
-	c, err := hostapi.New(cfg)
+	c, err := hostapi.New(cfg, apicall.Limits{})
 	require.NoError(t, err)
 	t.Cleanup(c.CloseIdleConnections)
 	return c

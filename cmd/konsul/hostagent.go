@@ -29,7 +29,6 @@ import (
 	"github.com/neogan74/konsul/internal/apicall"
 	"github.com/neogan74/konsul/internal/clientenv"
 	"github.com/neogan74/konsul/internal/fair"
-	"github.com/neogan74/konsul/internal/hostapi"
 	"github.com/neogan74/konsul/internal/security/certs"
 	"github.com/neogan74/konsul/internal/security/secretfile"
 	"github.com/neogan74/konsul/server/config"
@@ -193,7 +192,7 @@ func (f *hostFlags) complete() (err error) {
 	if err != nil {
 		return err
 	}
-	if _, err := hostapi.New(f.Servers); err != nil {
+	if _, err := apicall.New(f.Servers); err != nil {
 		return fmt.Errorf("--servers: %w", err)
 	}
 	// The agents of a fleet have the same list, and each begins with its first server.
@@ -288,7 +287,7 @@ func resolverAt(addr string) *net.Resolver {
 // the servers. A loopback address is the last choice: /etc/hosts often has one for the name of the
 // machine, which may be that of a server.
 func addressTowards(ctx context.Context, servers apicall.Config, resolver *net.Resolver) (string, error) {
-	c, err := hostapi.New(servers)
+	c, err := apicall.New(servers)
 	if err != nil {
 		return "", err
 	}

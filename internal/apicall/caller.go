@@ -24,7 +24,8 @@ const (
 	DefaultRetryTimeout = 15 * time.Second
 )
 
-// Config configures a Caller. client.Config documents the fields without a comment.
+// Config configures a Caller. client.Config documents the fields. Package client converts one type
+// to the other, so the compiler keeps them equal.
 type Config struct {
 	Addresses       []string
 	LookupHost      func(ctx context.Context, host string) ([]string, error)
@@ -36,9 +37,12 @@ type Config struct {
 	FailFast        bool
 	AutoIdempotency bool
 	OnRetry         func(err error)
+}
 
+// Limits protect a host agent from the responses of a faulty server. The zero value has none.
+type Limits struct {
 	// WrapTransport, if not nil, may change or wrap the transport of the default HTTPClient. Each
-	// name in Addresses has a further transport, for which it is called, too.
+	// name in Config.Addresses has a further transport, for which it is called, too.
 	WrapTransport func(*http.Transport) http.RoundTripper
 	// MaxResponseSize bounds the body of a response, in bytes. It does not apply to streams:
 	// watches, downloads and Forward. Default: no limit.
@@ -64,7 +68,10 @@ type Caller struct {
 }
 
 // New returns a Caller. It checks the configuration, but sends no request.
-func New(cfg Config) (*Caller, error) {
+func New(cfg Config) (*Caller, error) { return NewLimited(cfg, Limits{}) }
+
+// NewLimited is New with limits.
+func NewLimited(cfg Config, limits Limits) (*Caller, error) {
 	if len(cfg.Addresses) == 0 {
 		cfg.Addresses = []string{defaultHost}
 	}
@@ -74,7 +81,7 @@ func New(cfg Config) (*Caller, error) {
 	c := &Caller{
 		probes:          new(probes),
 		http:            cfg.HTTPClient,
-		maxResponse:     cfg.MaxResponseSize,
+		maxResponse:     limits.MaxResponseSize,
 		token:           cfg.Token,
 		timeout:         orDefault(cfg.Timeout, DefaultTimeout),
 		retryTimeout:    orDefault(cfg.RetryTimeout, DefaultRetryTimeout),
@@ -108,11 +115,11 @@ func New(cfg Config) (*Caller, error) {
 	own := *c.http
 	own.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	c.transport, _ = own.Transport.(*http.Transport)
-	if cfg.HTTPClient == nil && cfg.WrapTransport != nil {
-		own.Transport = cfg.WrapTransport(c.transport)
+	if cfg.HTTPClient == nil && limits.WrapTransport != nil {
+		own.Transport = limits.WrapTransport(c.transport)
 	}
 	c.http = &own
-	if err := c.setNames(cfg); err != nil {
+	if err := c.setNames(cfg, limits); err != nil {
 		return nil, err
 	}
 	return c, nil

@@ -103,19 +103,41 @@ var codes = map[string]struct {
 func is(sentinels ...error) []error { return sentinels }
 
 // Error is the error of a request: an error response of the server, or the reason why there is no
-// response. Package client returns it as a client.Error, which documents the common fields.
+// response. It is public as client.Error, whose comment lists the exported fields.
 type Error struct {
-	Status         int
-	Code, Message  string
-	Address, Proxy string
-	RetryAfter     time.Duration
-	// Body is the error response of the server, with the details for its code.
-	Body wire.Error
-	// Partly means that a part of the request was applied, whatever the code says.
-	Partly bool
+	// Status is the HTTP status; 0 = no response, or one from inside a watch.
+	Status int
+	// Code is the machine-readable reason, as in the HTTP API, or "unreachable"
+	// (nothing was sent) or "connection_lost" (a read without a response).
+	Code string
+	// Message is the text of the error.
+	Message string
+	// ModifyIndex is the key's current one, for cas_conflict and errors of locks; 0 = the key does
+	// not exist.
+	ModifyIndex uint64
+	// Limit is the limit that was exceeded, for too_large, limit_reached and registry_full.
+	Limit int64
+	// OldestIndex is the oldest index that can be read, for compacted.
+	OldestIndex uint64
+	// NewestIndex is the cluster's newest index, for the bad_request about an index above it.
+	NewestIndex uint64
+	// Session is the session that holds the key, for lock_held and not_holder; "" = none.
+	Session string
+	// Wait is the rest of the lock delay, for lock_delay.
+	Wait time.Duration
+	// Op is the number of the failed operation of a transaction; -1 = none.
+	Op int
+	// Address is the node that responded, or failed to.
+	Address string
+	// Proxy is the proxy between the client and the node, if the failure may be its own: no
+	// connection, no response, or one that is not Konsul's.
+	Proxy string
+	// RetryAfter is the server's Retry-After; 0 = none.
+	RetryAfter time.Duration
 
 	cause         error
 	write         bool
+	partly        bool // see MarkPartlyApplied
 	foreign       bool // ErrNotKonsul
 	includesCause bool // Message includes the text of cause
 }
@@ -145,7 +167,7 @@ func (e *Error) Is(target error) bool {
 	case ErrNotKonsul:
 		return e.foreign
 	case ErrNotApplied:
-		return kind.notApplied && !e.Partly
+		return kind.notApplied && !e.partly
 	case ErrOutcomeUnknown:
 		// A 5xx status may come from a proxy after the node has applied the write. Only a code of
 		// the API proves that nothing has changed.
@@ -154,6 +176,14 @@ func (e *Error) Is(target error) bool {
 		return e.Code == CodeOutcomeUnknown || (failedWrite && !unchanged)
 	default:
 		return slices.Contains(kind.sentinels, target)
+	}
+}
+
+// MarkPartlyApplied records that a failed request, such as an import, may have changed some data.
+// Then err does not match ErrNotApplied, whatever its code.
+func MarkPartlyApplied(err error) {
+	if failed, ok := errors.AsType[*Error](err); ok {
+		failed.partly = true
 	}
 }
 
@@ -169,18 +199,18 @@ func (e *Error) removed() bool {
 
 // badRequest returns the error of a request that this package does not send.
 func badRequest(format string, args ...any) *Error {
-	return &Error{Code: CodeBadRequest, Message: fmt.Sprintf(format, args...)}
+	return &Error{Code: CodeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
 }
 
 // DecodeError returns the *Error for an error response. If the body is not the server's JSON
 // (such as a proxy's page), the message is the text of the status.
 func DecodeError(status int, header http.Header, body []byte) *Error {
 	if status == http.StatusBadRequest && bytes.Contains(body, []byte("HTTP request to an HTTPS server")) { // net/http's own response
-		return &Error{Code: CodeUnreachable, Message: "nothing was sent: it speaks https, and not http"}
+		return &Error{Code: CodeUnreachable, Message: "nothing was sent: it speaks https, and not http", Op: -1}
 	}
 	var b wire.Error
 	_ = json.Unmarshal(body, &b) // a detail of the wrong type must not hide the code
-	e := &Error{Status: status, RetryAfter: retryAfter(header)}
+	e := &Error{Status: status, RetryAfter: retryAfter(header), Op: -1}
 	if b.Code == "" {
 		e.Code = fmt.Sprintf("http_%d", status)
 		e.foreign = true
@@ -189,8 +219,23 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 	}
 	e.Code = b.Code
 	e.Message = b.Text
-	e.Body = b
+	e.Session = b.Session
+	e.ModifyIndex = orZero(b.ModifyIndex)
+	e.Limit = int64(orZero(b.Limit))
+	e.OldestIndex = orZero(b.OldestIndex)
+	e.NewestIndex = orZero(b.NewestIndex)
+	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
+	if b.Op != nil {
+		e.Op = int(*b.Op)
+	}
 	return e
+}
+
+func orZero(n *uint64) uint64 {
+	if n == nil {
+		return 0
+	}
+	return *n
 }
 
 // retryAfter reads the header's seconds; the date form is not used by Konsul.

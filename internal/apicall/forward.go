@@ -107,7 +107,7 @@ func (c *Caller) forward(ctx context.Context, address *endpoint, req *Request, f
 	}
 	body.Reader = io.MultiReader(bytes.NewReader(text), body.body)
 	// The errors of /v1 have no code, and it has the status 500 for some invalid requests, too.
-	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read}
+	failed = &Error{Status: resp.StatusCode, Address: address.Host, RetryAfter: retryAfter(resp.Header), write: !req.Read, Op: -1}
 	switch {
 	case failed.RetryAfter > 0:
 		failed.Code = "not_ready"

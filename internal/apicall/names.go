@@ -11,7 +11,7 @@ import (
 )
 
 // setNames decides which addresses the client looks up, and gives each of them a transport.
-func (c *Caller) setNames(cfg Config) error {
+func (c *Caller) setNames(cfg Config, limits Limits) error {
 	if cfg.HTTPClient != nil {
 		if cfg.LookupHost == nil {
 			return nil // its dialer may give names another meaning, as a tunnel does
@@ -36,7 +36,7 @@ func (c *Caller) setNames(cfg Config) error {
 		}
 		s.names = append(s.names, address)
 		named := *c.http
-		named.Transport = c.transportFor(cfg, host)
+		named.Transport = c.transportFor(cfg, limits, host)
 		c.byName[address.Host] = &named
 	}
 	return nil
@@ -44,14 +44,14 @@ func (c *Caller) setNames(cfg Config) error {
 
 // transportFor returns the transport to the IP addresses of a name. The URL of a request has the IP
 // address, so that each node has its own connections. The certificate must still have the name.
-func (c *Caller) transportFor(cfg Config, name string) http.RoundTripper {
+func (c *Caller) transportFor(cfg Config, limits Limits, name string) http.RoundTripper {
 	t := newTransport(cfg.TLS)
 	if cfg.HTTPClient != nil {
 		t = c.transport.Clone()
 	}
 	var wrapped http.RoundTripper = t
-	if cfg.HTTPClient == nil && cfg.WrapTransport != nil {
-		wrapped = cfg.WrapTransport(t)
+	if cfg.HTTPClient == nil && limits.WrapTransport != nil {
+		wrapped = limits.WrapTransport(t)
 	}
 	t.Proxy = nil // NO_PROXY may have the name, but not its IP addresses
 	t.TLSClientConfig = cmp.Or(t.TLSClientConfig.Clone(), new(tls.Config))

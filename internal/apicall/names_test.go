@@ -22,7 +22,7 @@ func TestTheCertificateMustHaveTheName(t *testing.T) {
 	trust.RootCAs.AddCert(node.Certificate())
 	lookup := func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
 	ready := func(name string) error {
-		c, err := apicall.New(apicall.Config{Addresses: []string{strings.Replace(node.URL, "127.0.0.1", name, 1)}, TLS: trust, LookupHost: lookup,
+		c, err := apicall.NewLimited(apicall.Config{Addresses: []string{strings.Replace(node.URL, "127.0.0.1", name, 1)}, TLS: trust, LookupHost: lookup}, apicall.Limits{
 			WrapTransport: func(t *http.Transport) http.RoundTripper {
 				t.Proxy = nil
 				return t

@@ -76,7 +76,7 @@ func (r *Response) Decode(req *Request, into any) error {
 		code = CodeOutcomeUnknown
 	}
 	return &Error{Status: r.Status, Code: code, Message: "the response is not the expected JSON",
-		Address: r.Address, cause: err, write: !req.Read, foreign: true}
+		Address: r.Address, cause: err, write: !req.Read, foreign: true, Op: -1}
 }
 
 // Call sends a request, with retries where that is safe, and decodes the response into out.
@@ -263,7 +263,7 @@ func transportError(address *endpoint, req *Request, maybeSent bool, err error) 
 	if errors.As(err, &outer) {
 		err = outer.Err
 	}
-	e := &Error{Address: address.Host, cause: err, write: !req.Read}
+	e := &Error{Address: address.Host, cause: err, write: !req.Read, Op: -1}
 	switch problem := tlsProblem(err); {
 	case problem != "":
 		e.Code = CodeUnreachable

@@ -23,7 +23,7 @@ func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *E
 	run := &attempts{caller: c, req: req, at: c.first(ctx)}
 	for {
 		if err := ctx.Err(); err != nil {
-			return run.result(&Error{Code: CodeUnreachable, Message: "nothing was sent", cause: err})
+			return run.result(&Error{Code: CodeUnreachable, Message: "nothing was sent", cause: err, Op: -1})
 		}
 		run.at = c.listed(run.at)
 		failed := try(run.at)
@@ -134,7 +134,7 @@ func (a *attempts) withinBudget(ctx context.Context, wait time.Duration) bool {
 func (a *attempts) result(failed *Error) error {
 	if a.unknown && !errors.Is(failed, ErrOutcomeUnknown) && !hasResult(failed.Status) {
 		return &Error{Code: CodeOutcomeUnknown, Message: "an earlier attempt had no response",
-			Address: failed.Address, cause: failed.withoutKind(), write: true}
+			Address: failed.Address, cause: failed.withoutKind(), write: true, Op: -1}
 	}
 	return failed
 }

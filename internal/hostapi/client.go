@@ -21,8 +21,8 @@ const dnsTimeout = time.Second
 type Client struct{ *apicall.Caller }
 
 // New returns a client. It checks the configuration, but sends no request.
-func New(cfg apicall.Config) (*Client, error) {
-	caller, err := apicall.New(cfg)
+func New(cfg apicall.Config, limits apicall.Limits) (*Client, error) {
+	caller, err := apicall.NewLimited(cfg, limits)
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,9 @@ func TestWithConnectionsOf(t *testing.T) {
 		_, _ = io.WriteString(w, "{}")
 	}))
 	defer server.Close()
-	first, err := hostapi.New(apicall.Config{Addresses: []string{server.URL}})
+	first, err := hostapi.New(apicall.Config{Addresses: []string{server.URL}}, apicall.Limits{})
 	require.NoError(t, err)
-	owner, err := hostapi.New(apicall.Config{})
+	owner, err := hostapi.New(apicall.Config{}, apicall.Limits{})
 	require.NoError(t, err)
 	for _, c := range []*hostapi.Client{first, first.WithConnectionsOf(owner)} {
 		_, err := c.Access(t.Context())

@@ -18,10 +18,8 @@ func TestResponsesCanBeBounded(t *testing.T) {
 		_, _ = io.WriteString(w, "{}"+strings.Repeat(" ", 69998))
 	}))
 	defer s.Close()
-	access := func(cfg apicall.Config) error {
-		cfg.Addresses = []string{s.URL}
-		cfg.RetryTimeout = -1
-		c, err := hostapi.New(cfg)
+	access := func(limits apicall.Limits) error {
+		c, err := hostapi.New(apicall.Config{Addresses: []string{s.URL}, RetryTimeout: -1}, limits)
 		require.NoError(t, err)
 		defer c.CloseIdleConnections()
 		_, err = c.ExchangeDNS(t.Context(), []byte("query"), 0)
@@ -29,11 +27,11 @@ func TestResponsesCanBeBounded(t *testing.T) {
 		_, err = c.Access(t.Context())
 		return err
 	}
-	require.NoError(t, access(apicall.Config{MaxResponseSize: 70000}))
-	require.ErrorContains(t, access(apicall.Config{MaxResponseSize: 69999}), "more than 69999 bytes")
+	require.NoError(t, access(apicall.Limits{MaxResponseSize: 70000}))
+	require.ErrorContains(t, access(apicall.Limits{MaxResponseSize: 69999}), "more than 69999 bytes")
 	shortHeaders := func(tr *http.Transport) http.RoundTripper {
 		tr.MaxResponseHeaderBytes = 20
 		return tr
 	}
-	require.ErrorContains(t, access(apicall.Config{WrapTransport: shortHeaders}), "headers exceeded")
+	require.ErrorContains(t, access(apicall.Limits{WrapTransport: shortHeaders}), "headers exceeded")
 }

@@ -135,7 +135,7 @@ type fleet struct{ idle, renewals, disturbed atomic.Int64 }
 // runHost sends the requests of a host agent with three instances until ctx ends.
 func (f *fleet) runHost(ctx context.Context, i int, servers []string) error {
 	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
-	c, err := hostapi.New(apicall.Config{Addresses: servers, Timeout: 3 * time.Second, RetryTimeout: 3 * time.Second})
+	c, err := hostapi.New(apicall.Config{Addresses: servers, Timeout: 3 * time.Second, RetryTimeout: 3 * time.Second}, apicall.Limits{})
 	if err != nil {
 		return err
 	}

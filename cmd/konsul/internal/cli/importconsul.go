@@ -100,7 +100,7 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 		line := newProgressLine(cmd.ErrOrStderr())
 		o.Delete = i.delete
 		o.WithACL = i.withACL
-		catalog, err := f.catalog()
+		catalog, err := f.catalog(cmd)
 		if err != nil {
 			return err
 		}
@@ -119,11 +119,12 @@ func (i *consulImport) run(cmd *cobra.Command, f *kvFlags, o consulcopy.Options)
 }
 
 // catalog returns the target for services.
-func (c *connection) catalog() (*consulcopy.Source, error) {
+func (c *connection) catalog(cmd *cobra.Command) (*consulcopy.Source, error) {
 	cfg, err := c.config()
 	if err != nil {
 		return nil, err
 	}
+	cfg.OnRetry = retryReporter(cmd.ErrOrStderr())
 	return consulcopy.CatalogOf(cfg)
 }
 

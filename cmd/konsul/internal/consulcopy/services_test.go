@@ -125,6 +125,22 @@ func TestServicesGoToTheNextServer(t *testing.T) {
 	})
 }
 
+// The command line takes its advice and its notice about retries from a *client.Error.
+func TestTheCatalogReportsFailuresLikeTheClient(t *testing.T) {
+	withCatalog(t, func(t *testing.T, _ *move, konsul *apitest.Server) {
+		down := newConsul(t)
+		down.Close()
+		var retried error
+		catalog, err := consulcopy.CatalogOf(client.Config{
+			Addresses: []string{down.URL}, HTTPClient: konsul.HTTP.Client(), OnRetry: func(err error) { retried = err },
+		})
+		require.NoError(t, err)
+		_, err = catalog.HTTP.Post(down.URL, "application/json", strings.NewReader("{}"))
+		require.ErrorAs(t, err, new(*client.Error))
+		require.ErrorIs(t, retried, client.ErrUnreachable)
+	})
+}
+
 func TestTheReportHasWhatIsLeftBehind(t *testing.T) {
 	withCatalog(t, func(t *testing.T, m *move, konsul *apitest.Server) {
 		const proxy = `[{"Node":{"Node":"n2","Address":"10.0.0.2"},"Service":{"ID":%[1]q,"Service":%[1]q,"Kind":%q}}]`

@@ -9,12 +9,9 @@ import (
 )
 
 // CatalogOf returns Options.Catalog for the cluster of a client's configuration. It uses the /v1
-// API, which accepts all fields of Consul's services, and fails over like the client.
+// API, which accepts all fields of Consul's services, and has its own connections.
 func CatalogOf(cfg client.Config) (*Source, error) {
-	to, err := apicall.New(apicall.Config{
-		Addresses: cfg.Addresses, LookupHost: cfg.LookupHost, TLS: cfg.TLS, HTTPClient: cfg.HTTPClient,
-		RetryTimeout: cfg.RetryTimeout, FailFast: cfg.FailFast,
-	})
+	to, err := apicall.New(apicall.Config(cfg))
 	if err != nil {
 		return nil, err
 	}

@@ -145,17 +145,17 @@ func Start(cfg Config, settings Settings) (_ *Agent, err error) {
 	}
 	cfg.Servers.Timeout, cfg.Servers.RetryTimeout = serverTimeout, serverTimeout
 	address := watchAddress(cfg.Address, cfg.Network, a.log)
-	cfg.Servers.WrapTransport = func(t *http.Transport) http.RoundTripper {
+	limits := apicall.Limits{MaxResponseSize: maxResponse}
+	limits.WrapTransport = func(t *http.Transport) http.RoundTripper {
 		address.connections.track(t)
 		return outbound.Transport(t)
 	}
-	cfg.Servers.MaxResponseSize = maxResponse
-	a.servers, err = hostapi.New(cfg.Servers)
+	a.servers, err = hostapi.New(cfg.Servers, limits)
 	if err != nil {
 		return nil, err
 	}
 	// The syncer keeps its own connection, because forwarded requests can use up the local ports.
-	forSyncer, err := hostapi.New(cfg.Servers)
+	forSyncer, err := hostapi.New(cfg.Servers, limits)
 	if err != nil {
 		return nil, err
 	}
