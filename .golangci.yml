@@ -230,6 +230,7 @@ linters:
             - github.com/neogan74/konsul/client/wire
             - github.com/neogan74/konsul/internal/apicall
             - github.com/neogan74/konsul/internal/clientenv
+            - github.com/neogan74/konsul/internal/clock/sleep
         internal:
           files: ["${base-path}/internal/**", "!$test"]
           list-mode: lax

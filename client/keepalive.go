@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // DefaultServiceTTL is the TTL of a service that KeepAlive registers without one.
@@ -116,7 +117,7 @@ func (r *Registration) every() time.Duration {
 // run sends heartbeats at a third of the TTL, and sooner after a failure.
 func (r *Registration) run(sent time.Time) {
 	wait := time.Until(sent.Add(r.every()))
-	for failures := 0; apicall.Sleep(r.ctx, wait); {
+	for failures := 0; sleep.For(r.ctx, wait) == nil; {
 		sent = time.Now()
 		every := r.every()
 		again, err := r.beat(every)

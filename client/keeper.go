@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // keeper renews a session and knows until when it is certainly valid: for its TTL from when the
@@ -50,7 +51,7 @@ func (k *keeper) run(sent time.Time) {
 	defer close(k.done)
 	defer k.timer.Stop()
 	wait := time.Until(sent.Add(k.ttl / 3))
-	for failures := 0; apicall.Sleep(k.ctx, wait); {
+	for failures := 0; sleep.For(k.ctx, wait) == nil; {
 		sent = time.Now()
 		// Leave time for another node if one hangs.
 		ctx, cancel := context.WithTimeout(k.ctx, k.ttl/3)
@@ -115,7 +116,7 @@ func retryUnknown(ctx context.Context, do func() error) error {
 		if unknown != nil && errors.Is(err, ErrNotApplied) {
 			return unknown
 		}
-		if !errors.Is(err, ErrOutcomeUnknown) || !apicall.Sleep(ctx, apicall.Backoff(failures)) {
+		if !errors.Is(err, ErrOutcomeUnknown) || sleep.For(ctx, apicall.Backoff(failures)) != nil {
 			return err
 		}
 		unknown = err

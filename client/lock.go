@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // DefaultLockTTL is the TTL of a lock's session if LockOptions has none.
@@ -227,7 +228,7 @@ func (l *Lock) monitor(index uint64) {
 			index = max(index, meta.Index, entry.ModifyIndex)
 		case ctx.Err() == nil:
 			l.keeper.trouble(err)
-			apicall.Sleep(ctx, apicall.Backoff(failures))
+			_ = sleep.For(ctx, apicall.Backoff(failures)) // the loop checks ctx
 			failures++
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // abandonTimeout bounds the clean-up after a failed attempt to get a lock.
@@ -111,7 +112,7 @@ func (w *lockWait) waitToRetry(ctx context.Context, err error) bool {
 		return false
 	}
 	w.failures++
-	return apicall.Sleep(ctx, apicall.Backoff(w.failures-1))
+	return sleep.For(ctx, apicall.Backoff(w.failures-1)) == nil
 }
 
 // failure returns the error for the caller of Lock: the reason why the lock is not free, if there

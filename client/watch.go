@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // streamIdleTimeout is how long a stream may have no data. The server sends a comment every 2 s.
@@ -134,7 +135,7 @@ func (w *watcher) run(ctx context.Context) error {
 		if w.options.OnDisconnect != nil {
 			w.options.OnDisconnect(err)
 		}
-		if !apicall.Sleep(ctx, apicall.Backoff(w.failures)) {
+		if sleep.For(ctx, apicall.Backoff(w.failures)) != nil {
 			return ctx.Err()
 		}
 		w.failures++

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // After WatchPrefix has copied a state, it waits copyPauseFactor times as long before the next
@@ -67,7 +68,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string) iter.Seq2[Prefi
 			if !yield(state, nil) {
 				return
 			}
-			if !apicall.Sleep(ctx, time.Until(nextCopy)) {
+			if sleep.For(ctx, time.Until(nextCopy)) != nil {
 				yield(PrefixState{}, ctx.Err())
 				return
 			}
@@ -106,7 +107,7 @@ func (m *mirror) run(ctx context.Context) error {
 		if !retries {
 			return err
 		}
-		apicall.Sleep(ctx, apicall.Backoff(m.failures))
+		_ = sleep.For(ctx, apicall.Backoff(m.failures)) // the loop checks ctx
 		m.failures++
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/neogan74/konsul/internal/apicall"
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 var errNoIndex = errors.New("watching: the response has no X-Konsul-Index")
@@ -49,7 +50,7 @@ func follow[T any](ctx context.Context, options []ReadOption, read func([]ReadOp
 				yield(none, ctx.Err())
 				return
 			case err != nil && index > 0 && resumable(err):
-				apicall.Sleep(ctx, apicall.Backoff(failures))
+				_ = sleep.For(ctx, apicall.Backoff(failures)) // the loop checks ctx
 				failures++
 				continue
 			case err != nil:

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 // While a request has no response, its node is probed every probeEvery. A node that does not
@@ -92,7 +94,7 @@ func (p *probes) leave(address endpoint, w *waiting) {
 // run probes a node until it hangs or no request waits for it.
 func (p *probes) run(ctx context.Context, c *Caller, address *endpoint) {
 	for !c.hangs(ctx, address) {
-		if !Sleep(ctx, probeEvery) {
+		if sleep.For(ctx, probeEvery) != nil {
 			return
 		}
 	}

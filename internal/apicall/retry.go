@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"time"
+
+	"github.com/neogan74/konsul/internal/clock/sleep"
 )
 
 const (
@@ -39,8 +41,8 @@ func (c *Caller) retry(ctx context.Context, req *Request, try func(*endpoint) *E
 		if wait > 0 && c.onRetry != nil {
 			c.onRetry(failed)
 		}
-		if !Sleep(ctx, wait) {
-			failed.cause = errors.Join(failed.cause, ctx.Err())
+		if err := sleep.For(ctx, wait); err != nil {
+			failed.cause = errors.Join(failed.cause, err)
 			return run.result(failed)
 		}
 	}
@@ -166,19 +168,4 @@ func Backoff(round int) time.Duration {
 		d = min(backoffMin<<round, backoffMax)
 	}
 	return d/2 + rand.N(d/2+1)
-}
-
-// Sleep waits, and reports whether the whole time has passed.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -8,6 +8,9 @@ import (
 
 // For returns nil after d, or the context's error as soon as that ends.
 func For(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return ctx.Err() // select would choose at random between the timer and an ended context
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
