@@ -20,7 +20,7 @@ import (
 // client certificate that the node does not have.
 func (s *Server) newClient(token string) (*client.Client, error) {
 	own := s.localAPI()
-	// Client.Node shares the transport, so other addresses need real connections.
+	// Cluster.Node shares the transport, so other addresses need real connections.
 	dialer := &net.Dialer{Timeout: 5 * time.Second}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == own {
