@@ -40,10 +40,10 @@ QUICK       := ^Test(ThreeNodesForm|AWriteIsReadable|ASingleNodeKeeps|AllKilledA
 .DEFAULT_GOAL := help
 .PHONY: FORCE help build run test test-all test-soak test-unit test-quick-cluster test-long-cluster test-race test-bulky test-cluster test-fault test-engine test-perf test-consul test-helm
 .PHONY: test-examples test-mutations test-programs test-browser test-compose fuzz bench lint check-sources check-proto check-bench check-platforms fmt proto cluster up down clean
-.PHONY: test-openapi test-isolation simulate test-package dist completions check-vulns
+.PHONY: test-openapi test-openapi-python test-isolation simulate test-package dist completions check-vulns
 
 help: ## this list
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@echo; echo '  SHORT=1 selects the short form of a suite, and RUN=REGEXP some of its tests. NOPERF=1 skips those of test-perf.'
 
 build: bin/konsul ## one static binary: bin/konsul
@@ -61,7 +61,7 @@ run: build ## a durable single node in ./data on 127.0.0.1:8500
 test: ## the short form of the unit tests, and a few real clusters; needs only Go and make
 	@$(MAKE) --no-print-directory --keep-going -j2 SHORT=1 test-unit test-quick-cluster
 
-test-all: ## every check and every suite, except the soak tests; as root it installs its tools
+test-all: ## every check and every suite, except test-soak and test-openapi-python; as root it installs its tools
 	.ci/run all
 
 test-soak: ## the long forms that test-all leaves out, and more fuzzing: hours; needs an idle machine and root
@@ -119,8 +119,12 @@ test-perf: build ## bounds on latency, CPU time, memory and disk use, one test a
 test-consul: build ## the tests of Consul's own Go client (RUN=Lock for those about locks)
 	$(GOTEST) -C test/consul -count=1 -timeout 20m $(if $(RUN),-run TestClient -only '$(RUN)')
 
-test-openapi: build ## clients that are generated from /openapi.json; the one in Python needs openapi-python-client
-	$(GOTEST) -C test/openapi -v $(TESTFLAGS)
+test-openapi: build ## a Go client that is generated from /openapi.json
+	$(GOTEST) -C test/openapi $(TESTFLAGS)
+
+test-openapi-python: RUN = Python
+test-openapi-python: build ## the same in Python; needs openapi-python-client
+	$(GOTEST) -C test/openapi -tags python $(TESTFLAGS)
 
 test-programs: build bin/consul-template ## programs written for Consul and the examples, through kills; needs root, curl, dig, Node.js, HAProxy, RabbitMQ, Patroni and PostgreSQL
 	$(GOTEST) -tags programs -p 1 $(TESTFLAGS) ./test/programs/...
@@ -194,7 +198,7 @@ check-sources: ## the modules are tidy, and the files that the linter does not l
 	$(GO) -C test/consul mod tidy -diff
 	$(GO) -C test/consul vet ./...
 	$(GO) -C test/openapi mod tidy -diff
-	$(GO) -C test/openapi vet ./...
+	$(GO) -C test/openapi vet -tags python ./...
 	$(GO) vet -tags failpoints ./cmd/konsul ./internal/failpoint ./internal/persistence/mvcc ./test/sim
 	! gofmt -l . | grep .
 

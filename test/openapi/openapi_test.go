@@ -1,6 +1,6 @@
 // Package openapi generates clients from the /openapi.json of a real node, and runs the programs
-// in testdata with them: `make test-openapi`. It is a module of its own, so that Konsul does not
-// depend on the generator.
+// in testdata with them: `make test-openapi` and `make test-openapi-python`. It is a module of its
+// own, so that Konsul does not depend on the generator.
 package openapi
 
 import (
@@ -28,17 +28,6 @@ func TestGeneratedGoClient(t *testing.T) {
 		"github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen",
 		"-generate", "types,client", "-package", "konsul", "-o", client, startNode(t)+"/openapi.json")
 	run(t, "go", "test", "-count=1", "-vet=off", "-timeout=2m", "-gcflags="+fast, client, filepath.Join(dir, "calls_test.go"))
-}
-
-func TestGeneratedPythonClient(t *testing.T) {
-	if _, err := exec.LookPath("openapi-python-client"); err != nil {
-		t.Skip("openapi-python-client is not installed")
-	}
-	dir := t.TempDir()
-	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
-	client := filepath.Join(dir, "konsulapi")
-	run(t, "openapi-python-client", "generate", "--meta", "none", "--output-path", client, "--url", startNode(t)+"/openapi.json")
-	run(t, "python3", filepath.Join(dir, "calls.py"))
 }
 
 func run(t *testing.T, name string, args ...string) {
