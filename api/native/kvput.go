@@ -115,8 +115,10 @@ func (p *put) readBody(r *api.Request) error {
 	isPost := r.HTTP().Method == http.MethodPost
 	unspecified := jsonbody.IsUnspecified(contentType)
 	switch {
-	case len(r.Body) == 0: // generated clients send the content type of JSON also without a body
-		p.KeepValue = p.KeepValue || p.Kind == kv.OpRelease
+	case (p.Kind == kv.OpRelease || p.KeepValue) && len(r.Body) == 0:
+		p.KeepValue = true
+	case isJSON && len(r.Body) == 0: // an unset shell variable must not erase the value
+		return apierror.BadRequest("the body is empty: %s", envelopeHint)
 	case isJSON, isPost && unspecified && isEnvelope(r.Body, true):
 		return p.decode(r)
 	case unspecified && contentType != "" && isEnvelope(r.Body, false):

@@ -1600,8 +1600,9 @@ components:
   requestBodies:
     PutBody:
       description: |
-        A value of at most 512 KiB, as bytes or in a JSON object. An empty body is the empty value, but a release
-        then keeps the value and the flags. With curl's default content type, POST reads a JSON object that has the field `value` as
+        A value of at most 512 KiB, as bytes or in a JSON object. A release with an empty body keeps the value and
+        the flags. Otherwise an empty body is the empty value, unless its content type is JSON.
+        With curl's default content type, POST reads a JSON object that has the field `value` as
         JSON, and PUT refuses one that has only the fields of a put. Other bodies are bytes.
       content:
         application/json: {schema: {$ref: "#/components/schemas/Put"}}
@@ -1769,7 +1770,9 @@ components:
         deleted: {type: boolean}
     Put:
       type: object
-      description: A field that the request also has as a parameter must have the same value.
+      description: |
+        A field that the request also has as a parameter must have the same value.
+        A request with the content type of JSON has at least one of `body`, `release` and `keep_value`.
       additionalProperties: false
       required: [value]
       properties:

@@ -171,11 +171,11 @@ func (s samples) forms(route *routers.Route) (all []form) {
 	for _, contentType := range slices.Sorted(maps.Keys(body.Content)) {
 		f := bare
 		f.contentType = contentType
+		schema := body.Content[contentType].Schema.Value
+		f.rules = slices.Concat(f.rules, parseRules(schema.Description))
 		if !body.Required {
 			all = append(all, f)
 		}
-		schema := body.Content[contentType].Schema.Value
-		f.rules = slices.Concat(f.rules, parseRules(schema.Description))
 		add(&f, "body", "body", schema, true)
 		for _, name := range slices.Sorted(maps.Keys(schema.Properties)) {
 			add(&f, "field", name, schema.Properties[name].Value, slices.Contains(schema.Required, name))

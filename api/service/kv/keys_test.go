@@ -129,8 +129,8 @@ func TestPutJSON(t *testing.T) {
 	entry := s.Get("/kv/b?raw=False").Want(200)
 	require.EqualValues(t, 7, entry.Uint("flags"))
 	require.NotEmpty(t, entry.String("expires_in"))
-	s.PutJSON("/kv/b", "").Want(200)
-	require.Empty(t, s.Get("/kv/b?raw=True").Want(200).Body)
+	s.PutJSON("/kv/b", "").Want(400, "bad_request")
+	require.Equal(t, "a", string(s.Get("/kv/b?raw=True").Want(200).Body))
 }
 
 func TestCAS(t *testing.T) {

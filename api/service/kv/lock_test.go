@@ -263,6 +263,7 @@ func TestBadSessionsAndLocks(t *testing.T) {
 		s.PutJSON("/kv/a", body).Want(400, "bad_request")
 	}
 	s.PutJSON("/kv/a?acquire="+id, `{}`).Want(400, "bad_request")
+	s.PutJSON("/kv/a?acquire="+id, ``).Want(400, "bad_request")
 	s.PutJSON("/kv/a?release="+id, `{"flags":1}`).Want(400, "bad_request")
 	s.PutJSON("/kv/a?release="+id, `{"value":"x","ttl":"1s"}`).Want(400, "bad_request")
 	s.PutJSON("/kv/a?ttl=1s", `{"value":"x","ttl":"2s"}`).Want(400, "bad_request")
