@@ -155,6 +155,7 @@ func (c *Common) BeginTx() (Transaction, error) {
 type transaction struct {
 	commit func(...Op) error
 	ops    []Op
+	err    error // of the first refused write
 	done   bool
 }
 
@@ -170,11 +171,13 @@ func (t *transaction) add(o Op) error {
 	if t.done {
 		return ErrTxDone
 	}
-	if err := checkOps([]Op{o}); err != nil {
-		return err
-	}
+	err := checkOps([]Op{o})
 	if len(t.ops) == keys.MaxOps {
-		return fmt.Errorf("%w: at most %d", keys.ErrTooManyOps, keys.MaxOps)
+		err = fmt.Errorf("%w: at most %d", keys.ErrTooManyOps, keys.MaxOps)
+	}
+	if err != nil {
+		t.err = cmp.Or(t.err, err)
+		return err
 	}
 	t.ops = append(t.ops, o)
 	return nil
@@ -186,6 +189,9 @@ func (t *transaction) Commit() error {
 		return ErrTxDone
 	}
 	t.done = true
+	if t.err != nil { // the users' guide does not check the errors of Set and Delete
+		return fmt.Errorf("nothing was committed: %w", t.err)
+	}
 	return t.commit(t.ops...)
 }
 

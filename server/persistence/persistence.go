@@ -63,7 +63,8 @@ type Transaction = interface {
 	Set(key string, value []byte) error
 	// Delete adds a deletion of key.
 	Delete(key string) error
-	// Commit applies the writes. It ends the transaction even if it fails.
+	// Commit applies the writes. If a Set or Delete has failed, it applies none and returns that
+	// error. It ends the transaction even if it fails.
 	Commit() error
 	// Rollback discards the writes. It has no effect after Commit or another Rollback.
 	Rollback() error

@@ -101,24 +101,28 @@ func testTxLimits(t *testing.T, e persistence.Engine) {
 	}
 	mustCommit(t, tx)
 
-	tx = mustBegin(t, e)
-	// Refused at once or at Commit, but never written in part.
-	if err := errors.Join(tx.Set("", nil), tx.Commit()); err == nil {
-		t.Fatal("an empty key was accepted")
+	// A refused write fails the whole transaction, even if the caller ignores its error.
+	for _, c := range []struct {
+		accepted int // writes before the refused one
+		key      string
+		want     error
+	}{
+		{1, "", keys.ErrEmptyKey},
+		{1, strings.Repeat("k", keys.MaxKeyLen+1), keys.ErrKeyTooLong},
+		{keys.MaxOps, "last", keys.ErrTooManyOps},
+	} {
+		tx := mustBegin(t, e)
+		for i := range c.accepted {
+			must(t, tx.Set(fmt.Sprintf("l%04d", i), nil))
+		}
+		if err := tx.Set(c.key, nil); !errors.Is(err, c.want) {
+			t.Errorf("Set: %v, want %v", err, c.want)
+		}
+		if err := tx.Commit(); !errors.Is(err, c.want) {
+			t.Errorf("Commit: %v, want %v", err, c.want)
+		}
+		wantList(t, e, "l")
 	}
-	tx = mustBegin(t, e)
-	if err := errors.Join(tx.Set(strings.Repeat("k", keys.MaxKeyLen+1), nil), tx.Commit()); err == nil {
-		t.Fatal("a long key was accepted")
-	}
-	tx = mustBegin(t, e)
-	var err error
-	for i := range keys.MaxOps + 1 {
-		err = errors.Join(err, tx.Set(fmt.Sprintf("l%04d", i), nil))
-	}
-	if errors.Join(err, tx.Commit()) == nil {
-		t.Fatal("more than MaxOps were accepted")
-	}
-	_ = tx.Rollback()
 }
 
 func testTxEmpty(t *testing.T, e persistence.Engine) {
