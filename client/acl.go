@@ -21,7 +21,7 @@ func (c *Client) ACL() ACL { return ACL{c} }
 type (
 	// Level is how much a rule allows. Each level includes those before it.
 	Level = wire.Level
-	// Rules say what a policy allows.
+	// Rules say what a policy allows. [wire.Rules] describes the fields.
 	Rules = wire.Rules
 	// Policy is a named set of rules.
 	Policy = wire.Policy

@@ -12,8 +12,8 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// BatchSet writes all items atomically and returns the index of the write. At most 1,024 items and
-// 1 MiB.
+// BatchSet writes all items atomically and returns the index of the write. It takes 1 to 1,024
+// items and at most 1 MiB. Options: IdempotencyKey, WithMeta. For a CAS or a TTL, use [Client.Txn].
 func (c *Client) BatchSet(ctx context.Context, items map[string][]byte, options ...WriteOption) (uint64, error) {
 	keys := slices.Collect(maps.Keys(items))
 	names, encoding, err := jsonKeys(keys)
@@ -29,7 +29,7 @@ func (c *Client) BatchSet(ctx context.Context, items map[string][]byte, options 
 	return result.ModifyIndex, err
 }
 
-// BatchDelete removes all keys atomically and returns how many existed.
+// BatchDelete removes all keys atomically and returns how many existed. It takes 1 to 1,024 keys.
 func (c *Client) BatchDelete(ctx context.Context, keys []string, options ...WriteOption) (int, error) {
 	req, err := keysRequest("/batch/delete", keys)
 	if err != nil {
@@ -39,7 +39,7 @@ func (c *Client) BatchDelete(ctx context.Context, keys []string, options ...Writ
 	return result.Deleted, err
 }
 
-// BatchGet reads the keys at one consistent version. notFound has the keys that do not exist.
+// BatchGet reads one or more keys at one index. notFound has the keys that do not exist.
 func (c *Client) BatchGet(ctx context.Context, keys []string, options ...ReadOption) (found map[string][]byte, notFound []string, err error) {
 	req, err := keysRequest("/batch/get", keys)
 	if err != nil {
@@ -71,6 +71,9 @@ func keysRequest(path string, keys []string) (*request, error) {
 	names, encoding, err := jsonKeys(keys)
 	if err != nil {
 		return nil, err
+	}
+	if names == nil {
+		names = []string{} // null would get an error about malformed JSON
 	}
 	return &request{Method: http.MethodPost, Path: path, Document: wire.BatchKeys{Keys: names, KeysEncoding: encoding}}, nil
 }

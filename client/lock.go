@@ -30,7 +30,8 @@ type LockOptions struct {
 	// loses it after the same time. 0 = DefaultLockTTL.
 	TTL time.Duration
 	// LockDelay is the time after the loss of the holder in which the lock cannot be acquired, so
-	// that operations of the holder can finish. As in SessionSpec; there is none after Unlock.
+	// that operations of the holder can finish. 0 = 15 s; negative = none, which is safe if
+	// [Lock.Guard] protects all work. There is no delay after Unlock.
 	LockDelay time.Duration
 	// Behavior: DeleteKeys removes the key when the holder is lost.
 	Behavior Behavior
@@ -73,7 +74,8 @@ type Lock struct {
 
 // Lock acquires the key, and waits for it until ctx ends. Callers get the lock in the order of
 // their calls. ctx only bounds the wait; the lock lasts until Unlock. If ctx ends first, the error
-// wraps that of ctx and, if the lock was not free, ErrLockHeld or ErrLockDelay.
+// wraps that of ctx and, if the lock was not free, ErrLockHeld or ErrLockDelay. The token needs
+// write permission for the key, and sessions: write.
 //
 //	lock, err := c.Lock(ctx, "jobs/cleanup", client.LockOptions{})
 //	if err != nil {

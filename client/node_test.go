@@ -141,6 +141,9 @@ func oddKeys(ctx context.Context, t *testing.T, c *client.Client) {
 	if n, err := c.BatchDelete(ctx, keys[:3]); err != nil || n != 3 {
 		t.Errorf("batch delete: %d, %v", n, err)
 	}
+	if _, err := c.BatchDelete(ctx, nil); err == nil || !strings.Contains(err.Error(), "empty") {
+		t.Errorf("batch delete without keys: %v", err)
+	}
 	if deleted, err := c.Delete(ctx, keys[3]); err != nil || !deleted {
 		t.Errorf("delete: %v, %v", deleted, err)
 	}

@@ -58,7 +58,8 @@ func Stale() ReadOption {
 	return readOption(func(r *request) { r.set("consistency", "stale") })
 }
 
-// MaxStale is Stale with a bound: a node whose state is older refuses the read.
+// MaxStale is Stale with a bound: a node whose state is older reads linearizably instead, which
+// fails with ErrNoLeader if there is no leader.
 func MaxStale(d time.Duration) ReadOption {
 	return readOption(func(r *request) {
 		r.set("consistency", "stale")
