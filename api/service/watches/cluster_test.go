@@ -193,3 +193,19 @@ func TestAWatchResumesElsewhereAfterASnapshot(t *testing.T) {
 		}
 	})
 }
+
+// Behind a load balancer, the next page of a stale list may come from a node that is behind.
+func TestAStaleListContinuesAtANodeThatIsBehind(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := startLossyCluster(t, 3, func(*raftstore.Config) {})
+		lagging := c.Followers()[0]
+		leader, follower := c.servers[c.Leader()], c.servers[lagging]
+		follower.Get("/kv").Want(200)
+		c.partition(split(lagging.Raft))
+		page := fmt.Sprint("/kv?consistency=stale&at=", leader.Put("/kv/k", "v").Want(200).Index())
+		follower.Get(page).Want(503, "no_leader") // a client retries this error, but not bad_request
+		c.heal()
+		testkit.Until(t, "the page", func() bool { return follower.Get(page).Status == 200 })
+		follower.Get("/kv?consistency=stale&at=1000000").Want(400, "bad_request")
+	})
+}

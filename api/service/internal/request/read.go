@@ -96,7 +96,10 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 		}
 	}
 	opts := raftstore.ReadOptions{At: o.At, Timing: &c.timing}
-	if o.Stale {
+	// An index that this node lacks may come from another node, as for the next page of a list.
+	// The linearizable read waits for it.
+	behind := o.At != 0 && o.At > c.backend.Published()
+	if o.Stale && !behind {
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.ReadTimeout)
