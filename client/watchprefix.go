@@ -46,7 +46,8 @@ type PrefixState struct {
 // It resumes after the loss of a connection or a leader. It lists the keys again if the history no
 // longer reaches back, after a restore, and within about 2 s of a change of the token's
 // permissions; the next state may then equal the last. Index never decreases, unless the cluster is
-// rebuilt from older data. It ends as WatchService does.
+// rebuilt from older data. It ends as WatchService does. While no node is available it yields
+// nothing, so the last state may be out of date.
 func (c *Client) WatchPrefix(ctx context.Context, prefix string) iter.Seq2[PrefixState, error] {
 	return func(yield func(PrefixState, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)

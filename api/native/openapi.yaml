@@ -379,8 +379,8 @@ paths:
           in: query
           required: true
           description: |
-            The stream ends after this time. Clients that can stream, such as curl and EventSource, may omit it to get
-            a stream without an end.
+            The stream ends after this time, but never within an index. Clients that can stream, such as curl and
+            EventSource, may omit it to get a stream without an end.
           schema: {$ref: "#/components/schemas/Duration"}
         - {name: prev, in: query, schema: {type: boolean}, description: Add the previous state to deletions.}
         - name: Last-Event-ID

@@ -2,7 +2,6 @@ package native
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"strconv"
 	"time"
@@ -60,18 +59,16 @@ func (h watchHandlers) watch(r *api.Request) error {
 		}
 		o.Resume = true
 	}
-	ctx, end := context.WithCancel(r.Context())
-	defer end()
-	w, err := h.svc.Watches.Start(ctx, r.Caller(), o)
+	w, err := h.svc.Watches.Start(r.Context(), r.Caller(), o)
 	if err != nil {
 		return err
 	}
 	defer w.Close()
+	stream := sse.Options{Prev: prev}
 	if ends { // for clients that return only a complete response, as most generated ones do
-		timer := time.AfterFunc(wait, end)
-		defer timer.Stop()
+		stream.End = time.Now().Add(wait)
 	}
-	h.sender.Send(r, w, prev)
+	h.sender.Send(r, w, stream)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package ui
 import (
 	"net/url"
 
+	"github.com/neogan74/konsul/api/internal/sse"
 	"github.com/neogan74/konsul/api/service/watches"
 )
 
@@ -27,6 +28,6 @@ func events(c *call) error {
 		return err
 	}
 	defer w.Close()
-	c.ui.events.Send(c.Request, w, false)
+	c.ui.events.Send(c.Request, w, sse.Options{})
 	return nil
 }

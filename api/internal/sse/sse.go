@@ -25,6 +25,9 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
+// endCheckInterval is how often a stream checks whether it can end, once Options.End has passed.
+const endCheckInterval = 100 * time.Millisecond
+
 // Sender sends the watches of one surface. It is safe for concurrent use.
 type Sender struct {
 	// Keepalive is the pause after which a watch sends a comment. Default 2 s.
@@ -35,15 +38,23 @@ type Sender struct {
 	pieces kvjson.Pieces
 }
 
-// Send responds with the events of w until the client leaves or reads too slowly, or the watch
-// ends. In the last case the last event has the reason. prev adds the old record to deletions.
-func (s *Sender) Send(r *api.Request, w *watches.Watch, prev bool) {
+// Options are the settings of one stream.
+type Options struct {
+	// Prev adds the old record to deletions.
+	Prev bool
+	// End is the time after which the stream ends without an error; zero = never.
+	End time.Time
+}
+
+// Send responds with the events of w until the client leaves or reads too slowly, o.End has passed,
+// or the watch ends. In the last case the last event has the reason.
+func (s *Sender) Send(r *api.Request, w *watches.Watch, o Options) {
 	r.Ticket().ExtendDeadlines(0)
 	r.Header()["Cache-Control"] = []string{"no-cache"}
 	r.Header()["X-Accel-Buffering"] = []string{"no"}
 	r.Begin(http.StatusOK, api.Events)
-	st := &stream{Sender: s, r: r, w: w, prev: prev, permissions: w.Permissions()}
-	if err := st.run(); !errors.Is(err, apierror.ErrClientGone) {
+	st := &stream{Sender: s, r: r, w: w, Options: o, permissions: w.Permissions()}
+	if err := st.run(); err != nil && !errors.Is(err, apierror.ErrClientGone) {
 		r.Out = jsonbody.AppendError(append(r.Out, "event: error\ndata: "...), apierror.Of(r.Context(), err), "")
 		r.Out = append(r.Out, "\n\n"...)
 		_ = r.Flush()
@@ -53,9 +64,9 @@ func (s *Sender) Send(r *api.Request, w *watches.Watch, prev bool) {
 // stream is the response to one watch.
 type stream struct {
 	*Sender
+	Options
 	r    *api.Request
 	w    *watches.Watch
-	prev bool
 	sent uint64 // the last id
 	// held is the newest event of an index that comes in pieces, or nil. It waits for the next
 	// piece, because it is the last event if the rest of the index is hidden.
@@ -64,13 +75,16 @@ type stream struct {
 	permissions string
 }
 
-// run returns the reason why the stream ends.
+// run returns the reason why the stream ends; nil after End.
 func (s *stream) run() error {
 	s.append(": watching\n")
 	s.id(s.w.Complete())
 	s.append("\n")
 	for s.r.Flush() == nil {
-		events, err := s.w.Next(cmp.Or(s.Keepalive, 2*time.Second))
+		if s.finished() {
+			return nil
+		}
+		events, err := s.w.Next(s.timeout())
 		if err != nil {
 			return err
 		}
@@ -86,6 +100,26 @@ func (s *stream) run() error {
 		}
 	}
 	return apierror.ErrClientGone
+}
+
+// finished reports whether End has passed and the stream can end. It does not end within an index
+// or before its first progress, because the client would repeat the same request forever.
+func (s *stream) finished() bool {
+	due := !s.End.IsZero() && !time.Now().Before(s.End)
+	return due && s.held == nil && !s.w.AtStartOfBacklog()
+}
+
+// timeout returns how long the stream waits for the next events.
+func (s *stream) timeout() time.Duration {
+	keepalive := cmp.Or(s.Keepalive, 2*time.Second)
+	if s.End.IsZero() {
+		return keepalive
+	}
+	left := time.Until(s.End)
+	if left <= 0 {
+		return endCheckInterval
+	}
+	return min(left, keepalive)
 }
 
 // sendHeld sends the held event, if there is one. next has the events after it.
@@ -207,7 +241,7 @@ func (s *stream) deletion(e *fsm.Event) (err error) {
 	}
 	out = jsonwire.AppendUintField(out, `,"index":`, e.Index)
 	s.r.Out = jsonwire.AppendUintField(out, `,"modify_index":`, e.Index)
-	if s.prev {
+	if s.Prev {
 		s.append(`,"prev":`)
 		err = s.previous(e)
 	}

@@ -1,6 +1,7 @@
 package watches_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"github.com/neogan74/konsul/api/native"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/testkit"
 	"github.com/neogan74/konsul/internal/testkit/bubble"
 )
@@ -152,5 +154,37 @@ func TestAWatchSurvivesACutAtEveryByte(t *testing.T) {
 			}
 			require.Equal(t, "put a/1, put a/2, end 1; delete a/1, delete a/2, end 2; put a/3, end 3; ", got, "cut after %d bytes", length)
 		}
+	})
+}
+
+// A client that polls with a short wait must advance with each request.
+func TestAWatchWithWaitMakesProgress(t *testing.T) {
+	bubble.Run(t, "without time", func(t *testing.T) {
+		s, _ := apitest.StartLocal(t)
+		index := s.Put("/kv/a", "v").Want(200).Index()
+		poll := func(query string) string { return string(s.Get("/watch?" + query).Want(200).Body) }
+		require.Contains(t, poll("key=a&from=0&wait=0s"), "event: put")
+		require.Contains(t, poll("key=other&from=0&wait=1s"), fmt.Sprintln("id:", index))
+		require.NotContains(t, poll("key=a&wait=0s"), "event:")
+		s.Get("/watch?key=a&wait=-1s").Want(400, "bad_request")
+	})
+	bubble.Run(t, "within an index", func(t *testing.T) {
+		piece := func(complete uint64) func(context.Context) ([]fsm.Event, uint64, error) {
+			return func(ctx context.Context) ([]fsm.Event, uint64, error) {
+				if err := ctx.Err(); err != nil {
+					return nil, 0, err
+				}
+				time.Sleep(time.Second)
+				return []fsm.Event{{Index: 9, Key: []byte("a"), Deleted: true}}, complete, nil
+			}
+		}
+		sub := new(scripted)
+		sub.responses = append(sub.responses, piece(8), ends(context.DeadlineExceeded), piece(8), piece(9))
+		node := &apitest.Node{Node: apitest.NewLocal(t)}
+		node.SubscribeFunc = func(fsm.Filter, uint64) (service.Subscription, error) { return sub, nil }
+		w := apitest.Start(t, apitest.Config{}, node, nil).Watch("/watch?prefix=&from=0&wait=10ms")
+		wantFrames(t, w, "watching 0, alive, delete, delete, delete 9")
+		_, more := w.Frame()
+		require.False(t, more)
 	})
 }

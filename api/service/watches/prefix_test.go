@@ -148,3 +148,25 @@ func TestWatchPrefixFollowsPermissions(t *testing.T) {
 		require.Equal(t, "a/2=x", text(w.next()))
 	})
 }
+
+func TestWatchPrefixEnds(t *testing.T) {
+	bubble.Run(t, "with its context, although a state is pending", func(t *testing.T) {
+		_, _, c := startWithTokens(t)
+		ctx, cancel := context.WithCancel(testkit.Context(t))
+		w := watchStates(ctx, t, c)
+		w.next()
+		set(t, c, "x", "a/1")
+		synctest.Wait()
+		cancel()
+		w.wantEnd(context.Canceled)
+	})
+	bubble.Run(t, "with its token", func(t *testing.T) {
+		s, l, _ := startWithTokens(t)
+		secret, _ := l.Token(t, `{"keys":{"":"read"}}`, time.Hour)
+		w := watchStates(testkit.Context(t), t, clientOf(t, s, secret, nil))
+		w.next()
+		synctest.Wait()
+		l.Advance(2 * time.Hour)
+		w.wantEnd(client.ErrUnauthenticated)
+	})
+}

@@ -91,6 +91,7 @@ type Watch struct {
 	ctx, request context.Context
 	end          func()
 
+	from     uint64 // the index after which the watch has started
 	complete uint64
 	last     uint64       // the index of the last event of Next
 	past     request.View // the state before the last event of Previous
@@ -117,6 +118,7 @@ func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *W
 		leave()
 		return nil, err
 	}
+	w.from = w.complete
 	request.ReportPermissions(c)
 	request.DisconnectOnStall(c, w.sub)
 	var cancel context.CancelFunc
@@ -223,6 +225,12 @@ func (w *Watch) nextVisible(ctx context.Context) ([]fsm.Event, error) {
 
 // Complete returns the index up to which Next has returned all events.
 func (w *Watch) Complete() uint64 { return w.complete }
+
+// AtStartOfBacklog reports whether Complete has not advanced yet, although the node has later
+// indexes.
+func (w *Watch) AtStartOfBacklog() bool {
+	return w.complete == w.from && w.from < w.owner.backend.Published()
+}
 
 // Permissions returns the digest of the caller's permissions. Next and Recheck update it.
 func (w *Watch) Permissions() string { return w.c.Identity().Digest() }
