@@ -1,4 +1,4 @@
-package cli_test
+package main
 
 import (
 	"fmt"
@@ -10,17 +10,25 @@ import (
 	"github.com/neogan74/konsul/api/apitest"
 )
 
-// exits runs a command, and checks its exit status and a part of its output.
-func exits(t *testing.T, command string, code int, text string) {
+// exits runs a command, checks its exit status and a part of its output, and returns the output.
+func exits(t *testing.T, line string, code int, text string) string {
 	t.Helper()
-	o := run(t, "", strings.Fields(command)...)
-	require.Equal(t, code, o.code, "%s: %+v", command, o)
-	require.Contains(t, o.stdout+o.stderr, text, command)
+	return exitsWithInput(t, "", line, code, text)
+}
+
+func exitsWithInput(t *testing.T, stdin, line string, code int, text string) string {
+	t.Helper()
+	var stdout, stderr strings.Builder
+	got := run(t.Context(), strings.Fields(line), program{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr}, func() {})
+	output := stdout.String() + stderr.String()
+	require.Equal(t, code, got, "%s %s: %s", line, stdin, output)
+	require.Contains(t, output, text, "%s %s", line, stdin)
+	return output
 }
 
 func TestKVAdd(t *testing.T) {
 	s, _ := apitest.StartLocal(t)
-	run(t, "", "kv", "add", "n", "-5", "--http-addr", s.URL).check(t, 0, "-5\n")
+	require.Equal(t, "-5\n", exits(t, "kv add n -5 --http-addr "+s.URL, 0, ""))
 	t.Setenv("KONSUL_HTTP_ADDR", s.URL)
 	exits(t, "kv add n 7", 0, "2\n")
 	exits(t, "kv add --json n -- -1", 0, `"sum":1`)
@@ -34,8 +42,8 @@ func TestKVAdd(t *testing.T) {
 	for _, command := range []string{"kv add", "kv add n", "kv add n 1 2"} {
 		exits(t, command, 2, "")
 	}
-	run(t, "", "kv", "get", "n").check(t, 0, "3")
-	require.Contains(t, run(t, `{"then":[{"op":"add","key":"n","delta":1}]}`, "txn", "-").stdout, "n = 4")
+	require.Equal(t, "3", exits(t, "kv get n", 0, ""))
+	exitsWithInput(t, `{"then":[{"op":"add","key":"n","delta":1}]}`, "txn -", 0, "n = 4")
 }
 
 func TestGuardedWrites(t *testing.T) {
@@ -55,9 +63,7 @@ func TestGuardedWrites(t *testing.T) {
 	const add = `"then":[{"op":"add","key":"n","delta":1}]`
 	txn := func(doc string, code int, text string) {
 		t.Helper()
-		o := run(t, doc, "txn", "-", "--guard")
-		require.Equal(t, code, o.code, "%s: %+v", doc, o)
-		require.Contains(t, o.stdout+o.stderr, text, doc)
+		exitsWithInput(t, doc, "txn - --guard", code, text)
 	}
 	txn(`{`+add+`}`, 0, "n = 1")
 	txn(`{"compare":[{"key":"n","target":"exists","op":"=","value":false}],`+add+`}`, 0, `"else" ran`)
@@ -71,5 +77,5 @@ func TestGuardedWrites(t *testing.T) {
 		exits(t, command+" --guard", 125, "the lock job was lost")
 	}
 	txn(`{"compare":[{"key":"n","target":"exists","op":"=","value":true}],`+add+`}`, 125, "the lock job was lost")
-	run(t, "", "kv", "get", "n").check(t, 0, "2")
+	require.Equal(t, "2", exits(t, "kv get n", 0, ""))
 }
