@@ -17,6 +17,14 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
+func TestAServerStartsWithinASecond(t *testing.T) {
+	testkit.PerfOnly(t)
+	begin := time.Now()
+	_, err := servertest.New(t).Client().Put(t.Context(), "a", nil)
+	require.NoError(t, err)
+	testkit.AtMost(t, "the start and the first write", time.Since(begin), time.Second)
+}
+
 func TestAServerIsReadyAndEndsWithItsTest(t *testing.T) {
 	t.Setenv("KONSUL_ACL_ENABLED", "true")
 	var dir string
