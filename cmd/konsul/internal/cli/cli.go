@@ -54,6 +54,8 @@ type connection struct {
 	noToken         bool // the command needs no token
 	secure          Secure
 	timeout         time.Duration
+	// token is kept for the further clients of a command, because its file may be a pipe.
+	token string
 }
 
 // register adds the flags that all client commands have, to cmd and those below it.
@@ -80,12 +82,13 @@ func (c *connection) config() (cfg client.Config, err error) {
 	if err != nil {
 		return cfg, err
 	}
-	if !c.noToken {
-		cfg.Token, err = clientenv.Token(c.tokenFile)
+	if !c.noToken && c.token == "" {
+		c.token, err = clientenv.Token(c.tokenFile)
 		if err != nil {
 			return cfg, err
 		}
 	}
+	cfg.Token = c.token
 	cfg.TLS, err = c.secure.Config()
 	return c.forNodes(cfg, len(cfg.Addresses)), err
 }
