@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // ACL has the calls that manage tokens and policies. [Client.ACL] returns it.
@@ -229,7 +230,7 @@ func (a ACL) DeletePolicy(ctx context.Context, name string) error {
 
 func aclPath(below, name string) (string, error) {
 	if name == "" {
-		return "", badRequest("the token id or policy name is empty")
+		return "", apicall.BadRequest("the token id or policy name is empty")
 	}
 	return below + escape(name, false), nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // CheckStatus is passing, warning or critical.
@@ -114,7 +115,7 @@ func (c *Client) UpdateCheck(ctx context.Context, service, id, check string, sta
 		return err
 	}
 	if check == "" {
-		return badRequest("the check id is empty")
+		return apicall.BadRequest("the check id is empty")
 	}
 	result := wire.CheckResult{Status: string(status), Output: output}
 	req := &request{Method: http.MethodPut, Path: path + "/checks/" + escape(check, false), Document: result}
@@ -186,7 +187,7 @@ func (c *Client) checks(ctx context.Context, req *request) ([]Check, error) {
 
 func checkPath(id string) (string, error) {
 	if id == "" {
-		return "", badRequest("the check id is empty")
+		return "", apicall.BadRequest("the check id is empty")
 	}
 	return "/checks/" + escape(id, false), nil
 }

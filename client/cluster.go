@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Cluster has the calls that inspect and change the members of the cluster. [Client.Cluster]
@@ -98,7 +99,7 @@ func (c Cluster) JoinTo(ctx context.Context, addresses ...string) (JoinResult, e
 // Leave removes a node from the cluster. A leader transfers leadership first.
 func (c Cluster) Leave(ctx context.Context, nodeID string) error {
 	if nodeID == "" {
-		return badRequest("the id of the node to remove is empty")
+		return apicall.BadRequest("the id of the node to remove is empty")
 	}
 	req := &request{Method: http.MethodDelete, Path: "/cluster/leave/" + escape(nodeID, false), Extra: adminWait}
 	return c.client.call(ctx, req, nil)

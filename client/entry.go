@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // MaxKeyLen is the length of the longest key, in bytes.
@@ -103,10 +104,10 @@ func (v *textValue) UnmarshalJSON(b []byte) (err error) {
 // empty key would be the complete collection.
 func checkKey(key string) error {
 	if key == "" {
-		return badRequest("the key is empty")
+		return apicall.BadRequest("the key is empty")
 	}
 	if len(key) > MaxKeyLen {
-		return badRequest("the key has %d bytes, at most %d are allowed", len(key), MaxKeyLen)
+		return apicall.BadRequest("the key has %d bytes, at most %d are allowed", len(key), MaxKeyLen)
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/neogan74/konsul/internal/apicall"
 )
@@ -124,8 +123,3 @@ func IsReset(err error) bool { return errors.Is(err, ErrReset) }
 
 // IsUnreachable reports whether no connection could be made.
 func IsUnreachable(err error) bool { return errors.Is(err, ErrUnreachable) }
-
-// badRequest returns the error of a request that this package does not send.
-func badRequest(format string, args ...any) *Error {
-	return &Error{Code: apicall.CodeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
-}

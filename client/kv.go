@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // PutResult is the result of a put.
@@ -67,7 +68,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, options ...Wr
 // also waits for the key and renews the session.
 func (c *Client) Acquire(ctx context.Context, key string, value []byte, session string, options ...WriteOption) (PutResult, error) {
 	if session == "" {
-		return PutResult{}, badRequest("acquiring a key requires a session id")
+		return PutResult{}, apicall.BadRequest("acquiring a key requires a session id")
 	}
 	hold := writeOption(func(r *request) { r.set("acquire", session) })
 	return c.Put(ctx, key, value, append(options[:len(options):len(options)], hold)...)
@@ -84,14 +85,14 @@ func (c *Client) Release(ctx context.Context, key, session string, options ...Wr
 // release that keeps the value.
 func (c *Client) PutAndRelease(ctx context.Context, key string, value []byte, session string, options ...WriteOption) (PutResult, error) {
 	if len(value) == 0 {
-		return PutResult{}, badRequest("the value is empty: use Release to keep the current value")
+		return PutResult{}, apicall.BadRequest("the value is empty: use Release to keep the current value")
 	}
 	return c.releaseWith(ctx, key, value, session, options)
 }
 
 func (c *Client) releaseWith(ctx context.Context, key string, value []byte, session string, options []WriteOption) (PutResult, error) {
 	if session == "" {
-		return PutResult{}, badRequest("releasing a key requires a session id")
+		return PutResult{}, apicall.BadRequest("releasing a key requires a session id")
 	}
 	release := writeOption(func(r *request) { r.set("release", session) })
 	return c.put(ctx, key, value, append(options[:len(options):len(options)], release))
@@ -125,7 +126,7 @@ func (c *Client) Delete(ctx context.Context, key string, options ...WriteOption)
 // is refused: see DeleteAll.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string, options ...WriteOption) (int, error) {
 	if prefix == "" {
-		return 0, badRequest("an empty prefix matches every key: use DeleteAll")
+		return 0, apicall.BadRequest("an empty prefix matches every key: use DeleteAll")
 	}
 	req := &request{Method: http.MethodDelete, Path: "/kv"}
 	req.set("prefix", prefix)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Service is the registration of an instance of a service.
@@ -242,7 +243,7 @@ func (i *Instance) UnmarshalJSON(b []byte) (err error) {
 // server checks the rest.
 func servicePath(name string) (string, error) {
 	if name == "" {
-		return "", badRequest("the service name is empty")
+		return "", apicall.BadRequest("the service name is empty")
 	}
 	return "/services/" + escape(name, false), nil
 }

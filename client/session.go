@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
 )
 
 // Behavior says what happens to the keys of a session that ends.
@@ -119,7 +120,7 @@ func (s *Session) UnmarshalJSON(b []byte) error {
 
 func sessionPath(id string) (string, error) {
 	if id == "" {
-		return "", badRequest("the session id is empty")
+		return "", apicall.BadRequest("the session id is empty")
 	}
 	return "/sessions/" + escape(id, false), nil
 }

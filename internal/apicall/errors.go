@@ -51,7 +51,7 @@ var (
 
 // Codes made by this package; all others are the server's.
 const (
-	CodeBadRequest     = "bad_request"
+	codeBadRequest     = "bad_request"
 	CodeUnreachable    = "unreachable"
 	CodeConnectionLost = "connection_lost"
 	CodeOutcomeUnknown = "outcome_unknown"
@@ -88,7 +88,7 @@ var codes = map[string]struct {
 	"unauthenticated":   {is(ErrUnauthenticated), false},
 	"forbidden":         {is(ErrForbidden), false},
 	"acl_bootstrapped":  {is(ErrBootstrapped), false},
-	CodeBadRequest:      {is(ErrBadRequest), false},
+	codeBadRequest:      {is(ErrBadRequest), false},
 	CodeOutcomeUnknown:  {is(ErrOutcomeUnknown), false},
 	CodeUnreachable:     {is(ErrUnreachable), true},
 	"overloaded":        {is(ErrOverloaded), true},
@@ -197,9 +197,9 @@ func (e *Error) removed() bool {
 	return errors.Is(e, ErrNotReady) && strings.Contains(e.Message, "removed from the cluster")
 }
 
-// badRequest returns the error of a request that this package does not send.
-func badRequest(format string, args ...any) *Error {
-	return &Error{Code: CodeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
+// BadRequest returns the error of an invalid request, which is not sent.
+func BadRequest(format string, args ...any) *Error {
+	return &Error{Code: codeBadRequest, Message: fmt.Sprintf(format, args...), Op: -1}
 }
 
 // DecodeError returns the *Error for an error response. If the body is not the server's JSON

@@ -85,7 +85,7 @@ func (c *Caller) Call(ctx context.Context, req *Request, out any) (err error) {
 		req.ContentType = "application/json"
 		req.Body, err = json.Marshal(req.Document)
 		if err != nil {
-			return badRequest("encoding the request: %v", err)
+			return BadRequest("encoding the request: %v", err)
 		}
 	}
 	resp, err := c.Do(ctx, req)
@@ -163,7 +163,7 @@ func (c *Caller) DoBriefly(ctx context.Context, req *Request, timeout time.Durat
 func (c *Caller) send(ctx context.Context, address *endpoint, req *Request) (*http.Response, *Error) {
 	httpReq, err := c.build(ctx, address, req)
 	if err != nil {
-		return nil, badRequest("building the request: %v", err)
+		return nil, BadRequest("building the request: %v", err)
 	}
 	return c.roundTrip(httpReq, address, req)
 }

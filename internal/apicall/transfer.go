@@ -88,7 +88,7 @@ func (c *Caller) uploadOnce(ctx context.Context, address *endpoint, req *Request
 	defer idle.stop()
 	httpReq, err := c.build(attempt, address, req)
 	if err != nil {
-		return nil, badRequest("building the request: %v", err)
+		return nil, BadRequest("building the request: %v", err)
 	}
 	httpReq.Header.Set("Content-Type", req.ContentType)
 	httpReq.Body = io.NopCloser(&movingReader{w: idle, r: body, last: req.NoResponseTimeout})
