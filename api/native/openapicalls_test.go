@@ -214,7 +214,7 @@ func (f form) calls() (all []call) {
 	return all
 }
 
-// complete adds arguments as long as one of them mends a broken rule.
+// complete adds arguments as long as one of them satisfies a rule that the call breaks.
 func (f form) complete(c call) call {
 	for _, allows := range f.rules {
 		for _, a := range f.arguments {
