@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // maxParams bounds the parameters of a request: no endpoint has so many.
@@ -121,6 +122,20 @@ func (q *Query) Number(name string) (n uint64, given bool, err error) {
 		return 0, false, apierror.BadRequest("parameter %s must be a whole number from 0 to 18446744073709551615", name)
 	}
 	return n, true, nil
+}
+
+// Point returns a parameter that selects a state of the history; the zero Point if it is missing.
+func (q *Query) Point(name string) (wire.Point, error) {
+	v, ok := q.Text(name)
+	if !ok {
+		return wire.Point{}, nil
+	}
+	// The plus sign of a time zone becomes a space unless the client has escaped it.
+	p, err := wire.ParsePoint(strings.ReplaceAll(v, " ", "+"))
+	if err != nil {
+		return p, apierror.BadRequest("parameter %s %v", name, err)
+	}
+	return p, nil
 }
 
 // Duration returns a parameter that is a Go duration ("30s") and not negative.

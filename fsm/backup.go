@@ -104,7 +104,7 @@ func (f *FSM) LastChange() uint64 {
 // f.mu is held.
 func (f *FSM) noteChanges(changes []mvcc.Change) {
 	for _, c := range changes {
-		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) {
+		if !bytes.Equal(c.Key, keys.TimeKey()) && !bytes.Equal(c.Key, keys.BackupsKey()) && !keys.IsLabel(c.Key) {
 			f.changed = max(f.changed, f.applied)
 			return
 		}

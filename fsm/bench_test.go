@@ -116,7 +116,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 	beats := make([][]byte, services)
 	entry := func(data []byte) *raft.Log {
 		index++
-		return &raft.Log{Index: index, Data: data, Extensions: command.EncodeStamp(now)}
+		return &raft.Log{Index: index, Data: data, Extensions: command.Stamp{Cluster: now}.Encode()}
 	}
 	for i := range beats {
 		id := fmt.Sprintf("web-%05d", i)
@@ -160,7 +160,7 @@ func BenchmarkExpiry(b *testing.B) {
 	index, now := uint64(0), int64(time.Second)
 	apply := func(c Command) *command.Result {
 		index++
-		return m.Apply(&raft.Log{Index: index, Data: MustEncode(b, c), Extensions: command.EncodeStamp(now)}).(*command.Result)
+		return m.Apply(&raft.Log{Index: index, Data: MustEncode(b, c), Extensions: command.Stamp{Cluster: now}.Encode()}).(*command.Result)
 	}
 	var worst time.Duration
 	for n := 0; n < b.N; n += services {

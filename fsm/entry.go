@@ -16,11 +16,11 @@ import (
 // and its time.
 //
 // The time of an entry is its own stamp, or the time in the state if that is
-// later. Only entries that use the time write it, so a plain put reads and writes
-// nothing but its key.
+// later. Only entries that use the time write it, so a plain put does not.
 type entryTx struct {
 	*mvcc.Tx
-	stamp  int64
+	stamp  command.Stamp
+	author string       // of the keys that the entry changes; see record.KV
 	time   *record.Time // the time as this entry sees it; nil = not read yet
 	work   work
 	access bool   // the entry may have changed policies or tokens
@@ -59,7 +59,7 @@ func (tx *entryTx) excessive() bool {
 	return tx.work.bytes > command.MaxStoredBytes
 }
 
-func (tx *entryTx) begin(t *mvcc.Tx, stamp int64) {
+func (tx *entryTx) begin(t *mvcc.Tx, stamp command.Stamp) {
 	*tx = entryTx{Tx: t, stamp: stamp}
 }
 
@@ -69,12 +69,23 @@ func (tx *entryTx) Rollback() {
 	tx.time, tx.deleted = nil, nil
 }
 
-// end stores the entry's deletions, all in one write.
+// end stores the entry's deletions, all in one write, and its label.
 func (tx *entryTx) end() error {
 	if len(tx.deleted) == 0 {
-		return nil
+		// Without an author, the writes of different tokens can share a label.
+		return tx.Label(tx.stamp.Wall, "")
 	}
-	return keys.AddDeletions(tx, tx.Set, tx.deleted)
+	if err := keys.AddDeletions(tx, tx.Set, tx.deleted); err != nil {
+		return err
+	}
+	return tx.Label(tx.stamp.Wall, tx.author)
+}
+
+// markModified records in kv that this entry is its last change.
+func (tx *entryTx) markModified(kv *record.KV) {
+	kv.ModifyIndex = tx.Index()
+	kv.Time = tx.stamp.Wall
+	kv.Author = tx.author
 }
 
 // timeRecord reads the time record, once.
@@ -96,7 +107,7 @@ func (tx *entryTx) now() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return max(t.Now, tx.stamp), nil
+	return max(t.Now, tx.stamp.Cluster), nil
 }
 
 // deadline returns the entry's time plus ttl nanoseconds. It also moves the state's

@@ -273,7 +273,7 @@ func (h history) checkNeverEarly(t *testing.T, m *Machine) {
 	}
 	for i, l := range h.logs {
 		stamp, _ := command.DecodeStamp(l.Extensions)
-		newest = max(newest, stamp)
+		newest = max(newest, stamp.Cluster)
 		if h.want[i].GetCode() != command.Result_OK || h.want[i].GetIndex() != l.Index {
 			continue
 		}

@@ -80,7 +80,7 @@ func TestAnEntryThatCannotBeAppliedEndsTheProcess(t *testing.T) {
 }
 
 func TestAStampThatIsNotKnownEndsTheProcess(t *testing.T) {
-	for _, stamp := range [][]byte{{9, 9}, {1}, append(command.EncodeStamp(1), 0), {2, 0, 0, 0, 0, 0, 0, 0, 1}} {
+	for _, stamp := range [][]byte{{9, 9}, {1}, append(command.Stamp{Cluster: 1}.Encode(), 0), {2, 0, 0, 0, 0, 0, 0, 0, 1}} {
 		cause := dies(t, func(f *fsm.FSM) {
 			f.Apply(&raft.Log{Index: 1, Extensions: stamp,
 				Data: MustEncode(t, Command{Type: command.Type_TYPE_TXN, Message: &command.Txn{Then: []*command.Op{Set("a", "b")}}})})

@@ -210,8 +210,9 @@ type run struct {
 // their results.
 func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run, err error) {
 	var update *mvcc.Update
-	var stamp, stateTime int64 // of the last command, and of the last one that has read the time
-	var access uint64          // the first entry that may have changed policies or tokens
+	var stamp command.Stamp // of the last command
+	var stateTime int64     // of the last command that has read the time
+	var access uint64       // the first entry that may have changed policies or tokens
 	tokens := f.acl.before(logs[0].Index)
 	tx := &f.tx
 	for i, l := range logs {
@@ -251,7 +252,7 @@ func (f *FSM) applySome(logs []*raft.Log, results []any, start time.Time) (r run
 		}
 	}
 	// The clock moves first. With an earlier time, a reader would see lifetimes above their TTL.
-	f.clock.applied(stamp, stateTime, start)
+	f.clock.applied(stamp.Cluster, stateTime, start)
 	last := logs[r.entries-1].Index
 	if update == nil {
 		f.db.Publish(last)

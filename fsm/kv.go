@@ -103,7 +103,7 @@ func kvSetTTL(tx *entryTx, stored []byte, kv *record.KV, ttl int64) error {
 
 // kvStore writes a record with its value.
 func kvStore(tx *entryTx, stored []byte, kv *record.KV, out *command.OpResult) error {
-	kv.ModifyIndex = tx.Index()
+	tx.markModified(kv)
 	if err := setRecord(tx, stored, kv); err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func kvStore(tx *entryTx, stored []byte, kv *record.KV, out *command.OpResult) e
 
 // kvSetHead writes a record without its value, which stays as it is.
 func kvSetHead(tx *entryTx, stored []byte, kv *record.KV) error {
-	kv.ModifyIndex = tx.Index()
+	tx.markModified(kv)
 	if err := tx.SetHead(stored, kv); err != nil {
 		return fmt.Errorf("writing %q: %w", stored, err)
 	}

@@ -151,7 +151,7 @@ type restoreCommit struct {
 	*command.Restore
 	by     *command.Header // has the identity that authorized the restore
 	entry  uint64          // the index of the entry
-	stamp  int64
+	stamp  command.Stamp
 	format uint32      // the format of the log at the entry
 	view   *mvcc.View  // the state before the entry
 	times  backupTimes // set by check
@@ -160,7 +160,7 @@ type restoreCommit struct {
 // now returns the time of the entry.
 func (c *restoreCommit) now() (int64, error) {
 	now, err := c.view.Time()
-	return max(now, c.stamp), err
+	return max(now, c.stamp.Cluster), err
 }
 
 // check verifies all pieces of the restore. It returns the backup's header, or
@@ -293,6 +293,12 @@ func (c *restoreCommit) newState(h snapshot.Header) (snapshot.Source, error) {
 		return nil, err
 	}
 	own = append(own, snapshot.Record{Key: keys.TimeKey(), Version: at, Value: clusterTime})
+	// The history begins here, so an earlier time selects no state.
+	label, err := keys.EncodeRecord(&record.Label{Time: c.stamp.Wall, SortedFrom: at})
+	if err != nil {
+		return nil, err
+	}
+	own = append(own, snapshot.Record{Key: keys.LabelKey(at), Version: at, Value: label})
 	backup, err := c.backup(now)
 	if err != nil {
 		return nil, err

@@ -148,6 +148,7 @@ func (t table) applyEntry(tx *entryTx, data []byte, tokens *acl.State) (*command
 	if ok, err := authorized(entry.Header, tx, tokens, tx.now); err != nil || !ok {
 		return &command.Result{Code: command.Result_ACCESS_CHANGED, Index: tx.Index()}, err
 	}
+	tx.author = entry.Header.GetToken()
 	tx.quota = entry.Header.GetRegistryQuota()
 	if key := entry.Header.GetIdempotencyKey(); key != "" {
 		return applyWithKey(tx, key, entry, op.apply)

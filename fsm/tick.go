@@ -16,12 +16,13 @@ import (
 // state's time, which is never before swept. So the queue stays empty up to there, and the search
 // starts after it.
 func applyTick(tx *entryTx, _ *command.Tick) (*command.Result, error) {
+	tx.author = command.AuthorExpiry
 	t, err := tx.timeRecord()
 	if err != nil {
 		return nil, err
 	}
-	changed := tx.stamp > t.Now
-	t.Now = max(t.Now, tx.stamp)
+	changed := tx.stamp.Cluster > t.Now
+	t.Now = max(t.Now, tx.stamp.Cluster)
 	run := tick{tx: tx, now: t.Now, left: command.MaxExpiriesPerTick, result: resultOf(tx, command.Result_OK)}
 	for q := range keys.DueQueues {
 		before := *q.Swept(t)

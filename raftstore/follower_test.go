@@ -93,7 +93,7 @@ func follower(t *testing.T) (*Store, *raft.NetworkTransport, sender) {
 		t.Helper()
 		m.RPCHeader = headOf("n2")
 		for i := m.PrevLogEntry + 1; i <= last; i++ {
-			m.Entries = append(m.Entries, &raft.Log{Index: i, Term: term, Data: command.Empty(), Extensions: command.EncodeStamp(1)})
+			m.Entries = append(m.Entries, &raft.Log{Index: i, Term: term, Data: command.Empty(), Extensions: command.Stamp{Cluster: 1}.Encode()})
 		}
 		var resp raft.AppendEntriesResponse
 		if err := trans.AppendEntries("n1", raft.ServerAddress(s.Addr()), m, &resp); err != nil || !resp.Success {

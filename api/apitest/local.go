@@ -37,13 +37,16 @@ type Local struct {
 	// Quota is that of the registry; 0 = none.
 	Quota atomic.Uint64
 
+	// Wall is the wall clock that labels entries. A test may replace it while no write runs.
+	Wall func() time.Time
+
 	unreadable atomic.Value // error
 }
 
 // NewLocal makes a Local, closed at the end of the test.
 func NewLocal(t testing.TB) *Local {
 	t.Helper()
-	l := &Local{Machine: fsmtest.New(t)}
+	l := &Local{Machine: fsmtest.New(t), Wall: time.Now}
 	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)
 	l.now.Store(int64(time.Minute)) // the cluster is not new
 	l.Apply0(&command.ClusterInit{ClusterId: "test"}, command.Type_TYPE_CLUSTER_INIT)
@@ -60,7 +63,7 @@ func (l *Local) Apply0(m proto.Message, t command.Type) *command.Result {
 // do applies a command stamped with the cluster's time; mu is held.
 func (l *Local) do(c fsmtest.Command) *command.Result {
 	entry := l.Entry(c)
-	entry.Extensions = command.EncodeStamp(l.now.Load())
+	entry.Extensions = command.Stamp{Cluster: l.now.Load(), Wall: l.Wall().UnixMicro()}.Encode()
 	return l.FSM.Apply(entry).(*command.Result)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/keys"
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
@@ -144,7 +145,7 @@ func (c *call) txnApplied(p *plan, res *kv.TxnResult) (err error) {
 	var views [2]service.View // before and after the entry
 	if slices.ContainsFunc(p.results, func(r result) bool { return r.tree || r.shown != nil }) {
 		for i, at := range [...]uint64{res.Index - 1, res.Index} {
-			views[i], _, err = c.surface.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: at})
+			views[i], _, err = c.surface.svc.Read(c.Context(), c.Caller(), service.ReadOptions{At: wire.Point{Index: at}})
 			if err != nil {
 				return refuse500("the transaction was applied at index %d, but reading its results failed: %v", res.Index, err)
 			}

@@ -21,12 +21,9 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 	if err := readConsistency(r, &o); err != nil {
 		return o, err
 	}
-	at, past, err := r.Query.Number("at")
+	at, err := r.Query.Point("at")
 	if err != nil {
 		return o, err
-	}
-	if past && at == 0 {
-		return o, apierror.BadRequest("parameter at must be an index, from 1 on")
 	}
 	o.At = at
 	var blocking bool
@@ -38,7 +35,7 @@ func readOptions(r *api.Request) (o service.ReadOptions, err error) {
 	switch {
 	case err != nil:
 		return o, err
-	case past && blocking:
+	case !at.IsZero() && blocking:
 		return o, apierror.BadRequest("parameters at and index exclude each other: the past does not change")
 	case !waits:
 		wait = defaultWait

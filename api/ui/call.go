@@ -13,6 +13,7 @@ import (
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 const (
@@ -77,7 +78,7 @@ func (c *call) get(name string) string { return c.params.Get(name) }
 
 // readOptions selects the state that the page shows.
 func (c *call) readOptions() service.ReadOptions {
-	return service.ReadOptions{Stale: c.stale, At: c.at}
+	return service.ReadOptions{Stale: c.stale, At: wire.Point{Index: c.at}}
 }
 
 // writer returns the caller with an idempotency key. The same form of the same page is applied

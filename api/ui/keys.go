@@ -10,6 +10,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -59,7 +60,7 @@ type entry struct {
 }
 
 func readEntry(c *call, key string, at uint64) (entry, error) {
-	v, err := c.ui.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: at}, []byte(key))
+	v, err := c.ui.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: wire.Point{Index: at}}, []byte(key))
 	if err != nil {
 		return entry{}, err
 	}

@@ -66,7 +66,7 @@ func (s *session) readLocks(v service.View) error {
 		}
 		rec, err := v.KV(key)
 		if err == nil {
-			s.Locks = append(s.Locks, lock{string(key), rec.LockIndex, v.AppliedAt(rec.LockIndex)})
+			s.Locks = append(s.Locks, lock{string(key), rec.LockIndex, record.WallTime(rec.Time)})
 		}
 		return err
 	})

@@ -40,6 +40,10 @@ type Entry struct {
 	Payload []byte
 }
 
+// AuthorExpiry is the author of the changes of a Tick. No token has this id, because the id of a
+// token has no slash.
+const AuthorExpiry = "konsul/expiry"
+
 // HasIdentity reports whether the entry depends on a token, or on the policy anonymous.
 func (h *Header) HasIdentity() bool { return h.GetToken() != "" || h.GetTokenVersion() != 0 }
 

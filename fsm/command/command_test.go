@@ -226,18 +226,19 @@ func messages() map[command.Type]proto.Message {
 
 func TestStamps(t *testing.T) {
 	for _, ns := range []int64{0, 1, 1 << 40, math.MaxInt64} {
-		b := command.EncodeStamp(ns)
-		if got, err := command.DecodeStamp(b); err != nil || got != ns || len(b) != 9 {
+		want := command.Stamp{Cluster: ns, Wall: -ns / 2}
+		b := want.Encode()
+		if got, err := command.DecodeStamp(b); err != nil || got != want || len(b) != 17 {
 			t.Errorf("%d became %x became %d, %v", ns, b, got, err)
 		}
 	}
-	if ns, err := command.DecodeStamp(nil); ns != 0 || err != nil {
+	if ns, err := command.DecodeStamp(nil); ns != (command.Stamp{}) || err != nil {
 		t.Errorf("no stamp is %d, %v", ns, err)
 	}
-	good := command.EncodeStamp(7)
+	good := command.Stamp{Cluster: 7}.Encode()
 	for name, b := range map[string][]byte{
 		"short": good[:8], "long": append(bytes.Clone(good), 0), "version alone": {1},
-		"another version": append([]byte{2}, good[1:]...), "negative": {1, 0x80, 0, 0, 0, 0, 0, 0, 0},
+		"another version": append([]byte{2}, good[1:]...), "negative": command.Stamp{Cluster: -1}.Encode(),
 	} {
 		if _, err := command.DecodeStamp(b); !errors.Is(err, command.ErrUndecodable) {
 			t.Errorf("%s: %v", name, err)

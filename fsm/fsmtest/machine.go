@@ -85,7 +85,7 @@ func (m *Machine) Entry(c Command) *raft.Log {
 
 // Raw returns a log entry with the next index and a stamp.
 func (m *Machine) Raw(b []byte, stamp int64) *raft.Log {
-	l := &raft.Log{Index: m.nextIndex(), Term: 1, Type: raft.LogCommand, Data: b, Extensions: command.EncodeStamp(stamp)}
+	l := &raft.Log{Index: m.nextIndex(), Term: 1, Type: raft.LogCommand, Data: b, Extensions: command.Stamp{Cluster: stamp}.Encode()}
 	m.Log = append(m.Log, l)
 	return l
 }
@@ -164,14 +164,16 @@ type Command struct {
 	TokenVersion uint64
 	// Stamp is the entry's cluster time; 0 = it has none.
 	Stamp int64
+	// Wall is the entry's wall-clock time, in microseconds since 1970.
+	Wall int64
 }
 
 // Extensions returns the extensions of the command's entry.
 func (c Command) Extensions() []byte {
-	if c.Stamp == 0 {
+	if c.Stamp == 0 && c.Wall == 0 {
 		return nil
 	}
-	return command.EncodeStamp(c.Stamp)
+	return command.Stamp{Cluster: c.Stamp, Wall: c.Wall}.Encode()
 }
 
 // MustEncode validates a command and makes its bytes.

@@ -81,6 +81,7 @@ var checks = [keys.KindEnd]check{
 	keys.KindGone:              checkGone,
 	keys.KindDelay:             checkDelay,
 	keys.KindHeld:              checkHeld,
+	keys.KindLabel:             checkLabel,
 	keys.KindDeletions:         checkDeletions,
 	keys.KindRestore:           checkRestore,
 	keys.KindRestoreChunk:      checkRestoreChunk,

@@ -27,6 +27,8 @@ func checkKV(c *checker, r snapshot.Record, key []byte, _ proto.Message) error {
 		return errors.New("its fields are not in the canonical encoding")
 	case kv.ValueLen > keys.MaxValueLen:
 		return fmt.Errorf("a value of %d bytes, at most %d", kv.ValueLen, keys.MaxValueLen)
+	case len(kv.Author) > keys.MaxNameLen:
+		return fmt.Errorf("an author of %d bytes, at most %d", len(kv.Author), keys.MaxNameLen)
 	case kv.LockIndex > r.Version:
 		return fmt.Errorf("it was locked at %d and written at %d", kv.LockIndex, r.Version)
 	case kv.Deadline < 0:

@@ -1,6 +1,7 @@
 package statecheck
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -124,6 +125,17 @@ func checkRestoreChunk(c *checker, r snapshot.Record, rest []byte, _ proto.Messa
 	c.restore.read++
 	if len(r.Value) == 0 || len(r.Value) > command.MaxRestoreChunk {
 		return fmt.Errorf("a piece of %d bytes, must be 1 to %d", len(r.Value), command.MaxRestoreChunk)
+	}
+	return nil
+}
+
+func checkLabel(_ *checker, r snapshot.Record, _ []byte, m proto.Message) error {
+	rec := m.(*record.Label)
+	if rec.SortedFrom > r.Version {
+		return fmt.Errorf("its times are sorted from %d, and it was written at %d", rec.SortedFrom, r.Version)
+	}
+	if !bytes.Equal(r.Key, keys.LabelKey(rec.SortedFrom)) {
+		return errOtherKey
 	}
 	return nil
 }

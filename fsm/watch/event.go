@@ -21,6 +21,8 @@ type Event struct {
 	Deleted bool
 	// Record is the new record of a key; nil if Deleted.
 	Record *record.KV
+	// Label has the time and the author of the deletion of a key.
+	Label *record.Label
 
 	// Name and ID identify the instance of a service; they are empty for a key. Name and Node are
 	// folded (keys.Fold), so that a deletion has the same ones as the registration.
@@ -42,6 +44,7 @@ func newEvent(c *mvcc.Change) (*Event, error) {
 			ev.Record = new(record.KV)
 			return ev, decodeChange(c, ev.Record)
 		}
+		ev.Label = c.Label
 		return ev, nil
 	}
 	if node, id, ok := keys.NodeCheckName(c.Key); ok {

@@ -31,7 +31,7 @@ func newExample(t *testing.T) *example {
 		txn := &command.Txn{Then: []*command.Op{{Kind: command.Op_SET, Key: []byte("k"), Value: []byte(value)}}}
 		data, err := command.Encode(nil, command.Type_TYPE_TXN, txn)
 		require.NoError(t, err)
-		e.journal = append(e.journal, Applied{failpoint.Entry{Index: index, Data: data, Stamp: command.EncodeStamp(int64(at))}, "n1"})
+		e.journal = append(e.journal, Applied{failpoint.Entry{Index: index, Data: data, Stamp: command.Stamp{Cluster: int64(at)}.Encode()}, "n1"})
 		put := exchange(at, index, fmt.Sprintf(`{"key":"k","create_index":1,"modify_index":%d}`, index))
 		e.writes = append(e.writes, &write{identity: identityOf(txn, ""), txn: txn, attempts: []*call{put}})
 		written := entry{Key: "k", Value: value, CreateIndex: 1, ModifyIndex: index}
@@ -95,7 +95,7 @@ func TestTheCheckerJudges(t *testing.T) {
 		{"a wrong result", func(e *example) { e.secondPut().body = []byte(`{"create_index":2,"modify_index":2}`) }, "result differs"},
 		{"a wrong refusal", func(e *example) { e.secondPut().status, e.secondPut().failure.Code = 409, "exists" }, "result differs"},
 		{"an internal error", func(e *example) { fail(e.reads[0].call, 500, "internal") }, "no such error"},
-		{"a fast clock", func(e *example) { e.journal[1].Stamp = command.EncodeStamp(int64(3 * time.Second)) }, "TTLs end early"},
+		{"a fast clock", func(e *example) { e.journal[1].Stamp = command.Stamp{Cluster: int64(3 * time.Second)}.Encode() }, "TTLs end early"},
 		{"a stale linearizable read", func(e *example) { e.readFirstValue(false, 0) }, "a read is stale"},
 		{"a stale read beyond its bound", func(e *example) { e.readFirstValue(true, 500*time.Millisecond) }, "a read is stale"},
 		{"a wrong value", func(e *example) { e.reads[0].body = []byte(firstValue) }, "a read differs"},

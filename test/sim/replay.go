@@ -108,11 +108,13 @@ func decodeCommand(data, stamp []byte) (fsmtest.Command, error) {
 	c := fsmtest.Command{
 		Type: e.Type, Message: command.New(e.Type),
 		Key: e.Header.GetIdempotencyKey(), Client: e.Header.GetClient(), Request: e.Header.GetRequest(),
+		Token: e.Header.GetToken(),
 	}
-	c.Stamp, err = command.DecodeStamp(stamp)
+	times, err := command.DecodeStamp(stamp)
 	if err != nil {
 		return c, err
 	}
+	c.Stamp, c.Wall = times.Cluster, times.Wall
 	return c, proto.Unmarshal(e.Payload, c.Message)
 }
 

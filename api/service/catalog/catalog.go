@@ -70,11 +70,14 @@ func (v *Catalog) Index() uint64 { return v.index }
 
 // AppliedAt returns about when this node applied an index; zero if it does not know. It needs the
 // catalog of a server.
-func (v *Catalog) AppliedAt(index uint64) time.Time { return v.view.AppliedAt(index) }
+func (v *Catalog) AppliedAt(index uint64) time.Time {
+	label, _ := v.view.Label(index)
+	return record.WallTime(label.GetTime())
+}
 
 // Catalog returns the catalog of a view. After an error it closes v.
 func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.StateView, q Query) (*Catalog, error) {
-	if q.At != 0 {
+	if !q.At.IsZero() {
 		if c, ok := a.(*request.Caller); ok {
 			ctx = fair.NewContext(ctx, c.Owner())
 		}

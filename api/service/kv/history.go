@@ -18,8 +18,9 @@ const maxVersionBytes = 2 << 20
 // Version is one change of a key.
 type Version struct {
 	Index uint64
-	// Time is about when this node applied the change; zero if it does not know.
-	Time time.Time
+	// Time is when the leader logged the change, and Author is the id of its token, if it had one.
+	Time   time.Time
+	Author string
 	// KV is the record without its deadline; nil for a deletion.
 	KV *record.KV
 }
@@ -54,7 +55,6 @@ func (k *KV) History(ctx context.Context, c *request.Caller, o request.ReadOptio
 			h.Next = h.Versions[len(h.Versions)-1].Index - 1
 			break
 		}
-		one.Time = v.AppliedAt(one.Index)
 		h.Versions = append(h.Versions, one)
 		size += len(one.KV.GetValue())
 	}
@@ -74,10 +74,14 @@ func newestVersion(v request.View, key []byte) (Version, error) {
 	}
 	if kv == nil {
 		index, err := v.DeletedAt(key)
-		return Version{Index: index}, err
+		if err != nil || index == 0 {
+			return Version{}, err
+		}
+		label, err := v.Label(index)
+		return Version{Index: index, Time: record.WallTime(label.GetTime()), Author: label.GetAuthor()}, err
 	}
 	kv.Deadline = 0 // a version that was replaced does not expire
-	return Version{Index: kv.ModifyIndex, KV: kv}, nil
+	return Version{Index: kv.ModifyIndex, Time: record.WallTime(kv.Time), Author: kv.Author, KV: kv}, nil
 }
 
 // versionBefore returns the last change of a key before an index, if the history has it.

@@ -99,7 +99,7 @@ type rollback struct {
 
 func (r *rollback) run(ctx context.Context) (err error) {
 	to := r.options.To
-	r.from, _, err = r.backend.Read(ctx, r.c, request.ReadOptions{At: r.options.From})
+	r.from, _, err = r.backend.Read(ctx, r.c, request.ReadOptions{At: wire.Point{Index: r.options.From}})
 	if err != nil {
 		return err
 	}

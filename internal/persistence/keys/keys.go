@@ -35,6 +35,7 @@ import (
 //	sys:delay:<key>                the lock delay of a user's key record.Lease
 //	sys:held:<session>/<key>       a user's key that a session holds: nothing
 //	sys:deletions:<level, 1 B>     where and when users' keys were deleted: a list of Deletion
+//	sys:label:<number, 1 B>        the time of an entry and the author of its deletions record.Label
 //	sys:restore                    the restore in progress record.Restore
 //	sys:restore-chunk:<seq, 8 B BE> a chunk of its backup
 //	sys:reset                      the last restore   record.Reset

@@ -41,6 +41,7 @@ const (
 	KindDelay
 	KindHeld
 	KindDeletions
+	KindLabel
 	KindRestore
 	KindRestoreChunk
 	KindReset
@@ -80,6 +81,7 @@ var kinds = [KindEnd]struct {
 	KindDelay:             {delayPrefix, func() proto.Message { return new(record.Lease) }},
 	KindHeld:              {HeldPrefix, nil},
 	KindDeletions:         {deletionsPrefix, nil},
+	KindLabel:             {labelPrefix, func() proto.Message { return new(record.Label) }},
 	KindRestore:           {restoreKey, func() proto.Message { return new(record.Restore) }},
 	KindRestoreChunk:      {restoreChunkPrefix, nil},
 	KindReset:             {resetKey, func() proto.Message { return new(record.Reset) }},

@@ -26,8 +26,8 @@ func KVBounds(b []byte) (deadline int64, session string, err error) {
 type KVFields struct {
 	CreateIndex, ModifyIndex, LockIndex uint64
 	Deadline                            int64
-	// Session shares memory with the stored value.
-	Session []byte
+	// Session and Author share memory with the stored value.
+	Session, Author []byte
 	// ValueLen is the length of the user's value in bytes.
 	ValueLen int
 	// Headless means that the value is not where EncodeRecord puts it, or the rest is larger than
@@ -66,9 +66,12 @@ func ReadKV(b []byte) (f KVFields, err error) {
 				head -= tag + n
 			case kvSessionField:
 				f.Session = v
-				if !utf8.Valid(v) {
-					return KVFields{}, fmt.Errorf("decoding record: %w: the session is not UTF-8", errRecord)
-				}
+			case kvAuthorField:
+				f.Author = v
+			}
+			isText := num == kvSessionField || num == kvAuthorField
+			if isText && !utf8.Valid(v) {
+				return KVFields{}, fmt.Errorf("decoding record: %w: field %d is not UTF-8", errRecord, num)
 			}
 		default:
 			n = protowire.ConsumeFieldValue(num, typ, b)
@@ -181,4 +184,5 @@ const (
 	kvLockField     = 5
 	kvSessionField  = 6
 	kvDeadlineField = 7
+	kvAuthorField   = 10
 )

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -124,26 +123,6 @@ func (a *ages) before(now time.Time, d time.Duration) (s ageSample, known bool) 
 		s, known = sample, true
 	}
 	return s, known
-}
-
-// timeOf returns the time of the first sample that includes a published index, or now if there is
-// none yet. It returns zero if that may be more than a minute late, and for the first step, in
-// which a node replays old entries.
-func (a *ages) timeOf(index uint64, now time.Time) time.Time {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	i := sort.Search(len(a.samples), func(i int) bool { return a.samples[i].index >= index })
-	if i == 0 {
-		return time.Time{}
-	}
-	from, to := a.samples[i-1].at, now
-	if i < len(a.samples) {
-		to = a.samples[i].at
-	}
-	if from.Sub(a.samples[0].at) < ageStep || to.Sub(from) > time.Minute {
-		return time.Time{}
-	}
-	return to
 }
 
 func (a *ages) reset() {

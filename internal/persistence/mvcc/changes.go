@@ -68,7 +68,15 @@ func (b *Backlog) Next(ctx context.Context, after, upTo uint64, limit int) (chan
 		return nil, after, err
 	}
 	defer v.Close()
-	limit = max(limit, 1)
+	changes, complete, err = b.read(ctx, v, after, max(limit, 1))
+	if err != nil {
+		return nil, after, err
+	}
+	return changes, complete, v.engine.labelDeletions(changes)
+}
+
+// read is Next in an open view, without labels.
+func (b *Backlog) read(ctx context.Context, v *historyView, after uint64, limit int) (changes []Change, complete uint64, err error) {
 	if b.big > 0 {
 		return b.piece(ctx, v, limit)
 	}

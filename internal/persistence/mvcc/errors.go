@@ -3,6 +3,7 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 )
@@ -34,7 +35,11 @@ var (
 )
 
 // CompactedError has the oldest index that can still be read.
-type CompactedError struct{ Oldest uint64 }
+type CompactedError struct {
+	Oldest uint64
+	// OldestTime is the time at which the history begins. Only View.IndexAt sets it, if it is known.
+	OldestTime time.Time
+}
 
 func (e *CompactedError) Error() string {
 	return fmt.Sprintf("%v: the oldest is %d", ErrCompacted, e.Oldest)

@@ -99,6 +99,15 @@ func (eng *engineDir) raiseFloor(target uint64) (moved bool) {
 	return true
 }
 
+// pinFloor keeps the whole history until unpin is called with the result, which is the floor.
+func (eng *engineDir) pinFloor() uint64 {
+	eng.pinMu.Lock()
+	defer eng.pinMu.Unlock()
+	floor := eng.floor.Load()
+	eng.pins[floor]++
+	return floor
+}
+
 // keepFrom returns the oldest index that the history rule keeps.
 func (db *DB) keepFrom(eng *engineDir) uint64 {
 	h, published := db.opts.History, eng.published.Load()

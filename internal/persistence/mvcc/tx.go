@@ -134,6 +134,9 @@ func (u *Update) recordWrite(index uint64, c *cell) {
 	c.written = true
 	c.next = content{}
 	w := write{index: index, key: c.key, content: c.content, del: !c.found, oldBlob: oldBlob}
+	if w.del {
+		w.label = u.label
+	}
 	u.bytes += w.size()
 	u.writes = append(u.writes, w)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/neogan74/konsul/internal/persistence/badgerfiles"
 	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 // Change is one key's change at one index: the stored key, and the stored value
@@ -26,6 +27,9 @@ type Change struct {
 	// same index writes. Backlog lists them one by one. It comes before the other changes of its
 	// index.
 	Prefix bool
+	// Label has the time and the author of a deletion, which has no record for them. It is shared
+	// between changes, and may be nil.
+	Label *record.Label
 }
 
 // Update applies a run of entries. Each entry reads the state at its index minus one: the engine's
@@ -51,6 +55,8 @@ type Update struct {
 	svcs    int64
 	bytes   int64
 	err     error
+	// label is that of the newest entry of the run that has one.
+	label *record.Label
 }
 
 // cell is an Update's cached state of one key.
@@ -81,6 +87,8 @@ type write struct {
 	key   []byte
 	content
 	del bool
+	// label is that of the entry, for a deletion.
+	label *record.Label
 	// oldBlob is the version of the blob of the record that is replaced or deleted; 0 = none.
 	oldBlob uint64
 }
@@ -156,6 +164,7 @@ func (u *Update) reset() {
 	u.engine, u.view, u.err = nil, nil, nil
 	u.keys, u.svcs, u.bytes = 0, 0, 0
 	u.ranges, u.rangeAt = nil, 0
+	u.label = nil
 }
 
 // At begins the next entry. Indexes must not decrease. The Tx of the entry before must not be used
@@ -402,7 +411,7 @@ func (u *Update) changes() []Change {
 	changes := make([]Change, len(u.writes), len(u.writes)+len(u.ranges))
 	first := len(u.writes) // of the entry that has left range tombstones
 	for i, w := range u.writes {
-		changes[i] = Change{Index: w.index, Key: w.key, Deleted: w.del, Large: w.omitted > 0}
+		changes[i] = Change{Index: w.index, Key: w.key, Deleted: w.del, Large: w.omitted > 0, Label: w.label}
 		if w.omitted == 0 {
 			changes[i].Value = w.value
 		}

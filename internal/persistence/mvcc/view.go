@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"sort"
-	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -197,10 +196,6 @@ func (v *View) DeletedAt(key []byte) (uint64, error) {
 
 // Deletions calls fn for each range in which users' keys were deleted, also before the history.
 func (v *View) Deletions(fn func(keys.Deletion)) error { return keys.ReadDeletions(v, fn) }
-
-// AppliedAt returns about when this node applied an index up to the view's, by its own clock; zero
-// if it does not know.
-func (v *View) AppliedAt(index uint64) time.Time { return v.db.ages.timeOf(index, time.Now()) }
 
 // Restoring reads the restore in progress; nil if there is none.
 func (v *View) Restoring() (*record.Restore, error) {

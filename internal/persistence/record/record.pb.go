@@ -135,7 +135,7 @@ func (x Check_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Check_Kind.Descriptor instead.
 func (Check_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4, 0}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // KV is the value under "kv:" + key.
@@ -157,7 +157,12 @@ type KV struct {
 	// deadline is when the key expires, in nanoseconds of cluster time; 0 = never.
 	Deadline int64 `protobuf:"varint,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// lock_count is how often sessions have acquired the key since it was created.
-	LockCount     uint64 `protobuf:"varint,8,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
+	LockCount uint64 `protobuf:"varint,8,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"`
+	// time is when the leader logged the entry at modify_index, in microseconds since 1970 by its
+	// wall clock; 0 = unknown.
+	Time int64 `protobuf:"varint,9,opt,name=time,proto3" json:"time,omitempty"`
+	// author is the id of the token of that entry; empty for an entry without a token.
+	Author        string `protobuf:"bytes,10,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +253,86 @@ func (x *KV) GetLockCount() uint64 {
 	return 0
 }
 
+func (x *KV) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *KV) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+// Label is a value under "sys:label:". It describes the entry that wrote it, and the following
+// entries up to the next label.
+type Label struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// time and author are as in KV. Only an entry that deletes keys has an author, because the
+	// record of a written key has its own.
+	Time   int64  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
+	Author string `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
+	// sorted_from is an index from which the times up to this label never decrease. It is the index
+	// of the first label in this block (keys.LabelBlock), or of the last one whose clock went back.
+	SortedFrom    uint64 `protobuf:"varint,3,opt,name=sorted_from,json=sortedFrom,proto3" json:"sorted_from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Label) Reset() {
+	*x = Label{}
+	mi := &file_internal_persistence_record_record_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Label) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Label) ProtoMessage() {}
+
+func (x *Label) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_persistence_record_record_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Label.ProtoReflect.Descriptor instead.
+func (*Label) Descriptor() ([]byte, []int) {
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Label) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Label) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+func (x *Label) GetSortedFrom() uint64 {
+	if x != nil {
+		return x.SortedFrom
+	}
+	return 0
+}
+
 // Service is the value under "svc:" + name + "/" + id: one instance of a service. Its deadline is in
 // its Lease, so that a heartbeat does not change it. It is also the command that registers the
 // instance; apply then sets the indexes.
@@ -287,7 +372,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[1]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +384,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[1]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -312,7 +397,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{1}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Service) GetData() []byte {
@@ -445,7 +530,7 @@ type Weights struct {
 
 func (x *Weights) Reset() {
 	*x = Weights{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +542,7 @@ func (x *Weights) String() string {
 func (*Weights) ProtoMessage() {}
 
 func (x *Weights) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[2]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,7 +555,7 @@ func (x *Weights) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Weights.ProtoReflect.Descriptor instead.
 func (*Weights) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{2}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Weights) GetPassing() uint32 {
@@ -499,7 +584,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -511,7 +596,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[3]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -524,7 +609,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{3}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Pair) GetKey() string {
@@ -609,7 +694,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +706,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[4]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +719,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{4}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Check) GetId() string {
@@ -851,7 +936,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +948,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[5]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +961,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{5}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Header) GetName() string {
@@ -921,7 +1006,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1018,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[6]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1031,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{6}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Session) GetId() string {
@@ -1066,7 +1151,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1163,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[7]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1176,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{7}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Node) GetId() string {
@@ -1191,7 +1276,7 @@ type UserEvent struct {
 
 func (x *UserEvent) Reset() {
 	*x = UserEvent{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1288,7 @@ func (x *UserEvent) String() string {
 func (*UserEvent) ProtoMessage() {}
 
 func (x *UserEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[8]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1301,7 @@ func (x *UserEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserEvent.ProtoReflect.Descriptor instead.
 func (*UserEvent) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{8}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UserEvent) GetId() string {
@@ -1314,7 +1399,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1411,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[9]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1424,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{9}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Lease) GetDeadline() int64 {
@@ -1379,7 +1464,7 @@ type Time struct {
 
 func (x *Time) Reset() {
 	*x = Time{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1476,7 @@ func (x *Time) String() string {
 func (*Time) ProtoMessage() {}
 
 func (x *Time) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[10]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1489,7 @@ func (x *Time) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Time.ProtoReflect.Descriptor instead.
 func (*Time) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{10}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Time) GetNow() int64 {
@@ -1439,7 +1524,7 @@ type Registry struct {
 
 func (x *Registry) Reset() {
 	*x = Registry{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1536,7 @@ func (x *Registry) String() string {
 func (*Registry) ProtoMessage() {}
 
 func (x *Registry) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[11]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1549,7 @@ func (x *Registry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registry.ProtoReflect.Descriptor instead.
 func (*Registry) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{11}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Registry) GetBytes() int64 {
@@ -1494,7 +1579,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1591,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[12]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1604,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{12}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Member) GetId() string {
@@ -1575,7 +1660,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1672,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[13]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1685,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{13}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Cluster) GetId() string {
@@ -1627,7 +1712,7 @@ type Format struct {
 
 func (x *Format) Reset() {
 	*x = Format{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1724,7 @@ func (x *Format) String() string {
 func (*Format) ProtoMessage() {}
 
 func (x *Format) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[14]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1737,7 @@ func (x *Format) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Format.ProtoReflect.Descriptor instead.
 func (*Format) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{14}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Format) GetFormat() uint32 {
@@ -1686,7 +1771,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1783,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[15]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1796,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{15}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Backups) GetFull() uint64 {
@@ -1778,7 +1863,7 @@ type Idempotency struct {
 
 func (x *Idempotency) Reset() {
 	*x = Idempotency{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1875,7 @@ func (x *Idempotency) String() string {
 func (*Idempotency) ProtoMessage() {}
 
 func (x *Idempotency) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[16]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1888,7 @@ func (x *Idempotency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Idempotency.ProtoReflect.Descriptor instead.
 func (*Idempotency) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{16}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Idempotency) GetRequestHash() []byte {
@@ -1844,7 +1929,7 @@ type IdempotencyQueue struct {
 
 func (x *IdempotencyQueue) Reset() {
 	*x = IdempotencyQueue{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +1941,7 @@ func (x *IdempotencyQueue) String() string {
 func (*IdempotencyQueue) ProtoMessage() {}
 
 func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[17]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1954,7 @@ func (x *IdempotencyQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyQueue.ProtoReflect.Descriptor instead.
 func (*IdempotencyQueue) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{17}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *IdempotencyQueue) GetKey() string {
@@ -1916,7 +2001,7 @@ type IdempotencyWindow struct {
 
 func (x *IdempotencyWindow) Reset() {
 	*x = IdempotencyWindow{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2013,7 @@ func (x *IdempotencyWindow) String() string {
 func (*IdempotencyWindow) ProtoMessage() {}
 
 func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[18]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2026,7 @@ func (x *IdempotencyWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyWindow.ProtoReflect.Descriptor instead.
 func (*IdempotencyWindow) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{18}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *IdempotencyWindow) GetCount() uint64 {
@@ -1983,7 +2068,7 @@ type IdempotencyShare struct {
 
 func (x *IdempotencyShare) Reset() {
 	*x = IdempotencyShare{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2080,7 @@ func (x *IdempotencyShare) String() string {
 func (*IdempotencyShare) ProtoMessage() {}
 
 func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[19]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2093,7 @@ func (x *IdempotencyShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdempotencyShare.ProtoReflect.Descriptor instead.
 func (*IdempotencyShare) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{19}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *IdempotencyShare) GetBytes() uint64 {
@@ -2032,7 +2117,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2129,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[20]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2142,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{20}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Restore) GetId() string {
@@ -2103,7 +2188,7 @@ type Reset struct {
 
 func (x *Reset) Reset() {
 	*x = Reset{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2115,7 +2200,7 @@ func (x *Reset) String() string {
 func (*Reset) ProtoMessage() {}
 
 func (x *Reset) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[21]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2128,7 +2213,7 @@ func (x *Reset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reset.ProtoReflect.Descriptor instead.
 func (*Reset) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{21}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Reset) GetIndex() uint64 {
@@ -2189,7 +2274,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2286,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[22]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2299,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{22}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Acl) GetBootstrapped() bool {
@@ -2259,7 +2344,7 @@ type AclPolicy struct {
 
 func (x *AclPolicy) Reset() {
 	*x = AclPolicy{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2356,7 @@ func (x *AclPolicy) String() string {
 func (*AclPolicy) ProtoMessage() {}
 
 func (x *AclPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[23]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2369,7 @@ func (x *AclPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclPolicy.ProtoReflect.Descriptor instead.
 func (*AclPolicy) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{23}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AclPolicy) GetDescription() string {
@@ -2332,7 +2417,7 @@ type AclToken struct {
 
 func (x *AclToken) Reset() {
 	*x = AclToken{}
-	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2344,7 +2429,7 @@ func (x *AclToken) String() string {
 func (*AclToken) ProtoMessage() {}
 
 func (x *AclToken) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_persistence_record_record_proto_msgTypes[24]
+	mi := &file_internal_persistence_record_record_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2357,7 +2442,7 @@ func (x *AclToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclToken.ProtoReflect.Descriptor instead.
 func (*AclToken) Descriptor() ([]byte, []int) {
-	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{24}
+	return file_internal_persistence_record_record_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AclToken) GetDescription() string {
@@ -2406,7 +2491,7 @@ var File_internal_persistence_record_record_proto protoreflect.FileDescriptor
 
 const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\n" +
-	"(internal/persistence/record/record.proto\x12\x10konsul.record.v1\"\xea\x01\n" +
+	"(internal/persistence/record/record.proto\x12\x10konsul.record.v1\"\x96\x02\n" +
 	"\x02KV\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x14\n" +
 	"\x05flags\x18\x02 \x01(\x04R\x05flags\x12!\n" +
@@ -2417,7 +2502,15 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\asession\x18\x06 \x01(\tR\asession\x12\x1a\n" +
 	"\bdeadline\x18\a \x01(\x03R\bdeadline\x12\x1d\n" +
 	"\n" +
-	"lock_count\x18\b \x01(\x04R\tlockCount\"\x85\x04\n" +
+	"lock_count\x18\b \x01(\x04R\tlockCount\x12\x12\n" +
+	"\x04time\x18\t \x01(\x03R\x04time\x12\x16\n" +
+	"\x06author\x18\n" +
+	" \x01(\tR\x06author\"T\n" +
+	"\x05Label\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06author\x18\x02 \x01(\tR\x06author\x12\x1f\n" +
+	"\vsorted_from\x18\x03 \x01(\x04R\n" +
+	"sortedFrom\"\x85\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcreate_index\x18\x02 \x01(\x04R\vcreateIndex\x12!\n" +
@@ -2634,45 +2727,46 @@ func file_internal_persistence_record_record_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_persistence_record_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_internal_persistence_record_record_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_internal_persistence_record_record_proto_goTypes = []any{
 	(Status)(0),               // 0: konsul.record.v1.Status
 	(Check_Kind)(0),           // 1: konsul.record.v1.Check.Kind
 	(*KV)(nil),                // 2: konsul.record.v1.KV
-	(*Service)(nil),           // 3: konsul.record.v1.Service
-	(*Weights)(nil),           // 4: konsul.record.v1.Weights
-	(*Pair)(nil),              // 5: konsul.record.v1.Pair
-	(*Check)(nil),             // 6: konsul.record.v1.Check
-	(*Header)(nil),            // 7: konsul.record.v1.Header
-	(*Session)(nil),           // 8: konsul.record.v1.Session
-	(*Node)(nil),              // 9: konsul.record.v1.Node
-	(*UserEvent)(nil),         // 10: konsul.record.v1.UserEvent
-	(*Lease)(nil),             // 11: konsul.record.v1.Lease
-	(*Time)(nil),              // 12: konsul.record.v1.Time
-	(*Registry)(nil),          // 13: konsul.record.v1.Registry
-	(*Member)(nil),            // 14: konsul.record.v1.Member
-	(*Cluster)(nil),           // 15: konsul.record.v1.Cluster
-	(*Format)(nil),            // 16: konsul.record.v1.Format
-	(*Backups)(nil),           // 17: konsul.record.v1.Backups
-	(*Idempotency)(nil),       // 18: konsul.record.v1.Idempotency
-	(*IdempotencyQueue)(nil),  // 19: konsul.record.v1.IdempotencyQueue
-	(*IdempotencyWindow)(nil), // 20: konsul.record.v1.IdempotencyWindow
-	(*IdempotencyShare)(nil),  // 21: konsul.record.v1.IdempotencyShare
-	(*Restore)(nil),           // 22: konsul.record.v1.Restore
-	(*Reset)(nil),             // 23: konsul.record.v1.Reset
-	(*Acl)(nil),               // 24: konsul.record.v1.Acl
-	(*AclPolicy)(nil),         // 25: konsul.record.v1.AclPolicy
-	(*AclToken)(nil),          // 26: konsul.record.v1.AclToken
+	(*Label)(nil),             // 3: konsul.record.v1.Label
+	(*Service)(nil),           // 4: konsul.record.v1.Service
+	(*Weights)(nil),           // 5: konsul.record.v1.Weights
+	(*Pair)(nil),              // 6: konsul.record.v1.Pair
+	(*Check)(nil),             // 7: konsul.record.v1.Check
+	(*Header)(nil),            // 8: konsul.record.v1.Header
+	(*Session)(nil),           // 9: konsul.record.v1.Session
+	(*Node)(nil),              // 10: konsul.record.v1.Node
+	(*UserEvent)(nil),         // 11: konsul.record.v1.UserEvent
+	(*Lease)(nil),             // 12: konsul.record.v1.Lease
+	(*Time)(nil),              // 13: konsul.record.v1.Time
+	(*Registry)(nil),          // 14: konsul.record.v1.Registry
+	(*Member)(nil),            // 15: konsul.record.v1.Member
+	(*Cluster)(nil),           // 16: konsul.record.v1.Cluster
+	(*Format)(nil),            // 17: konsul.record.v1.Format
+	(*Backups)(nil),           // 18: konsul.record.v1.Backups
+	(*Idempotency)(nil),       // 19: konsul.record.v1.Idempotency
+	(*IdempotencyQueue)(nil),  // 20: konsul.record.v1.IdempotencyQueue
+	(*IdempotencyWindow)(nil), // 21: konsul.record.v1.IdempotencyWindow
+	(*IdempotencyShare)(nil),  // 22: konsul.record.v1.IdempotencyShare
+	(*Restore)(nil),           // 23: konsul.record.v1.Restore
+	(*Reset)(nil),             // 24: konsul.record.v1.Reset
+	(*Acl)(nil),               // 25: konsul.record.v1.Acl
+	(*AclPolicy)(nil),         // 26: konsul.record.v1.AclPolicy
+	(*AclToken)(nil),          // 27: konsul.record.v1.AclToken
 }
 var file_internal_persistence_record_record_proto_depIdxs = []int32{
-	5, // 0: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
-	6, // 1: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
-	4, // 2: konsul.record.v1.Service.weights:type_name -> konsul.record.v1.Weights
+	6, // 0: konsul.record.v1.Service.meta:type_name -> konsul.record.v1.Pair
+	7, // 1: konsul.record.v1.Service.checks:type_name -> konsul.record.v1.Check
+	5, // 2: konsul.record.v1.Service.weights:type_name -> konsul.record.v1.Weights
 	1, // 3: konsul.record.v1.Check.kind:type_name -> konsul.record.v1.Check.Kind
 	0, // 4: konsul.record.v1.Check.status:type_name -> konsul.record.v1.Status
-	7, // 5: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
-	5, // 6: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
-	5, // 7: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
+	8, // 5: konsul.record.v1.Check.headers:type_name -> konsul.record.v1.Header
+	6, // 6: konsul.record.v1.Node.addresses:type_name -> konsul.record.v1.Pair
+	6, // 7: konsul.record.v1.Node.meta:type_name -> konsul.record.v1.Pair
 	8, // [8:8] is the sub-list for method output_type
 	8, // [8:8] is the sub-list for method input_type
 	8, // [8:8] is the sub-list for extension type_name
@@ -2685,14 +2779,14 @@ func file_internal_persistence_record_record_proto_init() {
 	if File_internal_persistence_record_record_proto != nil {
 		return
 	}
-	file_internal_persistence_record_record_proto_msgTypes[9].OneofWrappers = []any{}
+	file_internal_persistence_record_record_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_persistence_record_record_proto_rawDesc), len(file_internal_persistence_record_record_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

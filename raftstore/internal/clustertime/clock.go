@@ -23,7 +23,7 @@ type State interface {
 }
 
 // Clock measures cluster time while this node leads: the last stamp in its log when its
-// term began, plus the time on its monotonic clock since then. Wall clocks are not used.
+// term began, plus the time on its monotonic clock since then. Wall clocks do not affect it.
 //
 // A clock is valid for one term only. A node that leads again must not continue its earlier clock:
 // that has counted the time without a leader, in which cluster time stood still, so deadlines set
@@ -45,6 +45,8 @@ type Clock struct {
 	Published func() uint64
 	// Now reads the monotonic clock.
 	Now func() time.Time
+	// Wall reads the wall clock, which only labels entries.
+	Wall func() time.Time
 
 	termClock atomic.Pointer[termClock]
 }
@@ -108,8 +110,8 @@ func (c *Clock) At(term uint64) (int64, bool) {
 	}
 }
 
-// Stamp sets the cluster time of the commands among entries, which raft on this leader is about to
-// append.
+// Stamp sets the cluster time and the wall-clock time of the commands among entries, which raft on
+// this leader is about to append.
 //
 // All of the following hold only here: the entries' term is known, and so whether the clock is
 // valid for them (raft may carry a proposal from one term into the next); the entries are in order,
@@ -125,7 +127,7 @@ func (c *Clock) Stamp(entries []*raft.Log) error {
 			continue
 		}
 		if ext == nil {
-			ext = command.EncodeStamp(now)
+			ext = command.Stamp{Cluster: now, Wall: c.Wall().UnixMicro()}.Encode()
 		}
 		l.Extensions = ext
 	}
@@ -177,7 +179,7 @@ func (c *Clock) lastStamp(last uint64) (int64, error) {
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", i, err)
 		}
-		return stamp, nil
+		return stamp.Cluster, nil
 	}
 	applied, _ := c.State.Clock()
 	return applied, nil

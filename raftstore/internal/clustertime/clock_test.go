@@ -82,17 +82,18 @@ func TestWhereATermStarts(t *testing.T) {
 	} {
 		now := time.Now()
 		c := &Clock{State: tc.state, Now: func() time.Time { return now }}
+		c.Wall = func() time.Time { return time.UnixMicro(42) }
 		c.GetLog = func(index uint64, entry *raft.Log) error {
 			stamp, ok := tc.stamps[index]
 			if !ok {
 				return raft.ErrLogNotFound
 			}
-			entry.Extensions = command.EncodeStamp(stamp)
+			entry.Extensions = command.Stamp{Cluster: stamp}.Encode()
 			return nil
 		}
 		entry := &raft.Log{Index: 10, Term: 2}
 		require.NoError(t, c.Stamp([]*raft.Log{entry}), name)
-		require.Equal(t, command.EncodeStamp(tc.first), entry.Extensions, name)
+		require.Equal(t, command.Stamp{Cluster: tc.first, Wall: 42}.Encode(), entry.Extensions, name)
 		now = now.Add(5)
 		later, _ := c.At(2)
 		require.Equal(t, tc.later, later, name)

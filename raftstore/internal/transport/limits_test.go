@@ -13,7 +13,7 @@ import (
 func TestRaftsMessagesHaveLimits(t *testing.T) {
 	full := make([]*raft.Log, mostEntries)
 	for i := range full {
-		full[i] = &raft.Log{Data: make([]byte, 16), Extensions: command.EncodeStamp(1)}
+		full[i] = &raft.Log{Data: make([]byte, 16), Extensions: command.Stamp{Cluster: 1}.Encode()}
 	}
 	huge := &raft.Log{Data: make([]byte, command.MaxEntryBytes+entryHead)}
 	over := make([]*raft.Log, mostEntries+1) // one entry, many times

@@ -56,8 +56,11 @@ type View interface {
 	// DeletedAt returns the index at which a key was deleted; 0 if it exists, or if the history has
 	// no deletion.
 	DeletedAt(key []byte) (uint64, error)
-	// AppliedAt returns about when this node applied an index; zero if it does not know.
-	AppliedAt(index uint64) time.Time
+	// Label returns the time of an index and the author of its deletions; nil outside the history.
+	// Show the author only with a deleted key that the caller may read.
+	Label(index uint64) (*record.Label, error)
+	// IndexAt returns the index that a time selects; see mvcc.View.IndexAt.
+	IndexAt(t time.Time) (uint64, error)
 	// Deletions visits the ranges in which keys were deleted, also before the history.
 	Deletions(fn func(keys.Deletion)) error
 	// LastReset returns the last restore; an empty record if there was none.

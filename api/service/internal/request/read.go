@@ -1,12 +1,14 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/persistence/mvcc"
 	"github.com/neogan74/konsul/raftstore"
@@ -17,8 +19,8 @@ type ReadOptions struct {
 	// Stale accepts this node's state if it is not older than MaxStale; 0 = any age.
 	Stale    bool
 	MaxStale time.Duration
-	// At is an index of the history; 0 = the newest.
-	At uint64
+	// At is a state of the history; zero = the newest.
+	At wire.Point
 	// Wait, if not 0, makes a blocking read: it first waits that long for a change after index
 	// After.
 	Wait  time.Duration
@@ -95,31 +97,58 @@ func ReadUnfiltered(ctx context.Context, c *Caller, o ReadOptions, filters []fsm
 			return nil, false, err
 		}
 	}
-	opts := raftstore.ReadOptions{At: o.At, Timing: &c.timing}
+	opts := raftstore.ReadOptions{At: o.At.Index, Timing: &c.timing}
 	// An index that this node lacks may come from another node, as for the next page of a list.
 	// The linearizable read waits for it.
-	behind := o.At != 0 && o.At > c.backend.Published()
+	behind := o.At.Index != 0 && o.At.Index > c.backend.Published()
 	if o.Stale && !behind {
 		opts.Consistency, opts.MaxStale = raftstore.Stale, o.MaxStale
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.backend.cfg.ReadTimeout)
 	v, info, err := c.backend.node.View(ctx, opts)
+	if err == nil && o.At.IsTime() {
+		v, err = c.backend.rewind(ctx, v, o.At)
+	}
 	cancel()
 	if err != nil {
 		return nil, false, err
 	}
 	err = Recheck(c)
-	if err == nil && o.At != 0 {
+	if err == nil && !o.At.IsZero() {
 		c.now, err = v.Time()
 	}
 	if err != nil {
 		v.Close()
 		return nil, false, err
 	}
-	c.nowKnown = o.At != 0
+	c.nowKnown = !o.At.IsZero()
 	c.source.allowed = c.who.Permissions
 	SetPosition(c, Position{Index: v.Index(), Leader: info.Leader, Stale: o.Stale, Staleness: info.Staleness})
 	return v, changed, nil
+}
+
+// rewind closes the view of the newest state, and opens the state that p selects.
+func (b *Backend) rewind(ctx context.Context, newest View, p wire.Point) (StateView, error) {
+	defer newest.Close()
+	index, err := Resolve(newest, p)
+	if err != nil {
+		return nil, err
+	}
+	// The first view has already met the consistency of the read.
+	v, _, err := b.node.View(ctx, raftstore.ReadOptions{At: index, Consistency: raftstore.Stale})
+	return v, err
+}
+
+// Resolve returns the index that p selects in the history up to v. It returns an index in p without
+// checking it. The error is mvcc.CompactedError for a time before the history.
+func Resolve(v View, p wire.Point) (uint64, error) {
+	switch {
+	case p.Ago != 0:
+		return v.IndexAt(time.Now().Add(-p.Ago))
+	case !p.Time.IsZero():
+		return v.IndexAt(p.Time)
+	}
+	return cmp.Or(p.Index, v.Index()), nil
 }
 
 // Wait runs the wait of a blocking read, and ends it after limit. await returns nil after a change.

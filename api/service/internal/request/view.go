@@ -65,7 +65,9 @@ func (v *filteredView) Deletions(fn func(keys.Deletion)) error {
 
 func (v *filteredView) LastReset() (*record.Reset, error) { return v.all.LastReset() }
 
-func (v *filteredView) AppliedAt(index uint64) time.Time { return v.all.AppliedAt(index) }
+func (v *filteredView) Label(index uint64) (*record.Label, error) { return v.all.Label(index) }
+
+func (v *filteredView) IndexAt(t time.Time) (uint64, error) { return v.all.IndexAt(t) }
 
 func (v *filteredView) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
 	return v.scan(start, acl.Read, func(start []byte, allowed func([]byte) bool) error {

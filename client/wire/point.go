@@ -1,0 +1,54 @@
+package wire
+
+import (
+	"errors"
+	"strconv"
+	"time"
+)
+
+// Point selects a state of the history, by an index or by a time. Set at most one field. The zero
+// Point selects the newest state.
+type Point struct {
+	// Index is the index of the state.
+	Index uint64
+	// Time selects the newest state whose last write has a time up to this one.
+	Time time.Time
+	// Ago is a Time that counts back from the present, by the clock of the node that responds.
+	Ago time.Duration
+}
+
+var errPoint = errors.New("must be an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m")
+
+// ParsePoint parses an index, a time in RFC 3339, or a positive duration. The text of its error
+// continues a sentence that begins with the name of the parameter.
+func ParsePoint(text string) (Point, error) {
+	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
+		return Point{Index: index}, nil
+	}
+	if t, err := time.Parse(time.RFC3339, text); err == nil && !t.IsZero() {
+		return Point{Time: t}, nil
+	}
+	if age, err := time.ParseDuration(text); err == nil && age > 0 {
+		return Point{Ago: age}, nil
+	}
+	return Point{}, errPoint
+}
+
+// IsZero reports whether p selects the newest state.
+func (p Point) IsZero() bool { return p.Index == 0 && !p.IsTime() }
+
+// IsTime reports whether p has a Time or an Ago.
+func (p Point) IsTime() bool { return !p.Time.IsZero() || p.Ago != 0 }
+
+// String returns the text that ParsePoint reads, or "" for the zero Point.
+func (p Point) String() string {
+	switch {
+	case !p.Time.IsZero():
+		return p.Time.UTC().Format(time.RFC3339Nano)
+	case p.Ago != 0:
+		return p.Ago.String()
+	case p.Index != 0:
+		return strconv.FormatUint(p.Index, 10)
+	}
+	return ""
+}
