@@ -133,6 +133,7 @@ func kvGet(tx *entryTx, op *command.Op, out *command.OpResult) error {
 	}
 	out.Found = true
 	out.Value, out.Flags = kv.Value, kv.Flags
+	out.Time, out.Author = kv.Time, kv.Author
 	report(kv, out)
 	return nil
 }

@@ -38,7 +38,7 @@ func applyTxn(tx *entryTx, txn *command.Txn) (*command.Result, error) {
 		if refusal != nil {
 			return refuse(tx, refusal, i, op.Key, holds)
 		}
-		returned += len(out.Value) + len(out.Session)
+		returned += len(out.Value) + len(out.Session) + len(out.Author)
 		if returned > command.MaxResultBytes {
 			tx.Rollback()
 			return &command.Result{Code: command.Result_RESULT_TOO_LARGE, Index: tx.Index(), Succeeded: holds, FailedOp: uint32(i)}, nil

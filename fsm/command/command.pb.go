@@ -2719,7 +2719,10 @@ type OpResult struct {
 	// keys in the state before the entry.
 	Uncounted bool `protobuf:"varint,9,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// sum is the value after an ADD. Unlike `value`, it is stored with an idempotency result.
-	Sum           int64 `protobuf:"zigzag64,11,opt,name=sum,proto3" json:"sum,omitempty"`
+	Sum int64 `protobuf:"zigzag64,11,opt,name=sum,proto3" json:"sum,omitempty"`
+	// time and author are those of the key's record, for GET.
+	Time          int64  `protobuf:"varint,12,opt,name=time,proto3" json:"time,omitempty"`
+	Author        string `protobuf:"bytes,13,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2829,6 +2832,20 @@ func (x *OpResult) GetSum() int64 {
 		return x.Sum
 	}
 	return 0
+}
+
+func (x *OpResult) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *OpResult) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
 }
 
 var File_fsm_command_command_proto protoreflect.FileDescriptor
@@ -3089,7 +3106,7 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\rREGISTRY_FULL\x10\x17\x12\x12\n" +
 	"\x0eACCESS_CHANGED\x10\x18\x12\x0f\n" +
 	"\vNOT_INTEGER\x10\x19\x12\f\n" +
-	"\bOVERFLOW\x10\x1a\"\xb4\x02\n" +
+	"\bOVERFLOW\x10\x1a\"\xe0\x02\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -3104,7 +3121,9 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"lock_count\x18\n" +
 	" \x01(\x04R\tlockCount\x12\x1c\n" +
 	"\tuncounted\x18\t \x01(\bR\tuncounted\x12\x10\n" +
-	"\x03sum\x18\v \x01(\x12R\x03sum*\xe8\x03\n" +
+	"\x03sum\x18\v \x01(\x12R\x03sum\x12\x12\n" +
+	"\x04time\x18\f \x01(\x03R\x04time\x12\x16\n" +
+	"\x06author\x18\r \x01(\tR\x06author*\xe8\x03\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bTYPE_TXN\x10\x01\x12\x15\n" +

@@ -22,6 +22,8 @@ type KV struct {
 	LockCount      uint64
 	Session        string
 	Deadline       int64
+	Time           int64
+	Author         string
 }
 
 // Change is an event that a watcher must get.
@@ -51,7 +53,9 @@ type Model struct {
 	Times []int64
 	// Dumps are those after entries whose index is a multiple of DumpEvery.
 	Dumps map[uint64][]string
-	stamp int64 // of the entry being applied
+	// stamp, wall and author are those of the entry being applied.
+	stamp, wall int64
+	author      string
 	// Deleted has the counts of deleted keys that the proposer has to compute, by index.
 	Deleted map[uint64][]uint64
 	// unheld is how many keys of a session were deleted by prefix and are still counted in its
@@ -104,7 +108,10 @@ func (m *Model) end() {
 func (m *Model) Apply(c Command) *command.Result {
 	m.begin()
 	defer m.end()
-	m.stamp = c.Stamp
+	m.stamp, m.wall, m.author = c.Stamp, c.Wall, c.Token
+	if c.Type == command.Type_TYPE_TICK {
+		m.author = command.AuthorExpiry
+	}
 	request, _ := proto.MarshalOptions{Deterministic: true}.Marshal(c.Message)
 	request = append(request, byte(c.Type))
 	if len(c.Request) > 0 {
@@ -208,7 +215,7 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 		out.CreateIndex, out.ModifyIndex, out.LockIndex, out.LockCount, out.Session = kv.Create, kv.Modify, kv.Lock, kv.LockCount, kv.Session
 	}
 	store := func() {
-		kv.Modify = m.Index
+		m.markModified(&kv)
 		state[key] = kv
 		report()
 	}
@@ -261,7 +268,7 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 	case command.Op_GET:
 		if exists {
 			*out = command.OpResult{Found: true, Value: []byte(kv.Value), Flags: kv.Flags, CreateIndex: kv.Create, ModifyIndex: kv.Modify,
-				LockIndex: kv.Lock, LockCount: kv.LockCount, Session: kv.Session}
+				LockIndex: kv.Lock, LockCount: kv.LockCount, Session: kv.Session, Time: kv.Time, Author: kv.Author}
 		}
 	case command.Op_DELETE:
 		if exists {
@@ -282,6 +289,11 @@ func (m *Model) op(state map[string]KV, op *command.Op, out *command.OpResult) *
 		out.Deleted, out.Uncounted = 0, true
 	}
 	return nil
+}
+
+// markModified records in kv that the current entry is its last change.
+func (m *Model) markModified(kv *KV) {
+	kv.Modify, kv.Time, kv.Author = m.Index, m.wall, m.author
 }
 
 // add computes with integers of any size, so it shares no test for an overflow with the machine.

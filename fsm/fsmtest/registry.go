@@ -428,7 +428,8 @@ func (m *Model) endSession(state map[string]KV, id string) {
 		if s.Behavior == uint32(command.SessionCreate_DELETE) {
 			delete(state, key)
 		} else {
-			kv.Session, kv.Modify = "", m.Index
+			kv.Session = ""
+			m.markModified(&kv)
 			state[key] = kv
 		}
 		if s.LockDelay > 0 {
