@@ -67,11 +67,11 @@ func (h kvHandlers) rollback(r *api.Request) (err error) {
 	if err != nil {
 		return err
 	}
-	o.From, _, err = r.Query.Number("from")
+	o.From, err = r.Query.Point("from")
 	if err != nil {
 		return err
 	}
-	o.To, _, err = r.Query.Number("to")
+	o.To, err = r.Query.Point("to")
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+
+	"github.com/aymanbagabas/go-udiff/lcs"
 )
 
 // Bounds of a diff.
@@ -61,32 +63,21 @@ func firstLines(s string) (lines []string, more bool) {
 	return lines, false
 }
 
-// align marks the lines that are not in the longest common subsequence.
+// align marks the lines that only a or only b has.
 func align(a, b []string) (lines []line) {
-	// common[i][j] is the length of the longest common subsequence of a[i:] and b[j:].
-	var common [diffLines + 1][diffLines + 1]uint8
-	for i := range slices.Backward(a) {
-		for j := range slices.Backward(b) {
-			common[i][j] = max(common[i+1][j], common[i][j+1])
-			if a[i] == b[j] {
-				common[i][j] = common[i+1][j+1] + 1
-			}
+	add := func(kind string, texts []string) {
+		for _, text := range texts {
+			lines = append(lines, lineOf(kind, text))
 		}
 	}
-	for i, j := 0, 0; i < len(a) || j < len(b); {
-		switch {
-		case i < len(a) && j < len(b) && a[i] == b[j]:
-			lines = append(lines, lineOf("same", a[i]))
-			i++
-			j++
-		case j == len(b) || (i < len(a) && common[i+1][j] >= common[i][j+1]):
-			lines = append(lines, lineOf("del", a[i]))
-			i++
-		default:
-			lines = append(lines, lineOf("ins", b[j]))
-			j++
-		}
+	done := 0 // lines of a
+	for _, d := range lcs.DiffLines(a, b) {
+		add("same", a[done:d.Start])
+		add("del", a[d.Start:d.End])
+		add("ins", b[d.ReplStart:d.ReplEnd])
+		done = d.End
 	}
+	add("same", a[done:])
 	return lines
 }
 

@@ -67,6 +67,7 @@ type Op struct {
 // RolledBack is the response to POST /rollback. client.RollbackResult describes the fields.
 type RolledBack struct {
 	From         uint64       `json:"from"`
+	To           uint64       `json:"to"`
 	Restored     uint64       `json:"restored"`
 	Reverted     uint64       `json:"reverted"`
 	Deleted      uint64       `json:"deleted"`

@@ -8,6 +8,7 @@ import (
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/watches"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {
@@ -26,7 +27,7 @@ func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {
 			"Delete":       apitest.ErrorOf(s.KV.Delete(ctx, c, key, kv.CAS{})),
 			"DeletePrefix": deletePrefix,
 			"Txn":          apitest.ErrorOf(s.KV.Txn(ctx, c, &kv.Txn{Else: []*kv.Op{{Kind: kv.OpGet, Key: key}}})),
-			"Rollback":     apitest.ErrorOf(s.KV.Rollback(ctx, c, kv.RollbackOptions{To: 1})),
+			"Rollback":     apitest.ErrorOf(s.KV.Rollback(ctx, c, kv.RollbackOptions{To: wire.Point{Index: 1}})),
 			"Watch":        apitest.ErrorOf(s.Watches.Start(ctx, c, watches.Options{Subject: watches.Prefix})),
 		}
 	})

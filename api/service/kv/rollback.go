@@ -35,7 +35,7 @@ type RollbackOptions struct {
 	Prefix []byte
 	// To is the index whose state the keys get. From is the index whose state is replaced; 0 = the
 	// newest. Writes after From are kept.
-	To, From uint64
+	To, From wire.Point
 	// DryRun only counts the keys.
 	DryRun bool
 }
@@ -74,7 +74,7 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 
 func (o *RollbackOptions) check(c *request.Caller) error {
 	switch {
-	case o.To == 0:
+	case o.To.IsZero():
 		return apierror.BadRequest("to must be an index, from 1 on")
 	case c.IdempotencyKey != "":
 		return apierror.BadRequest("a rollback has no Idempotency-Key, because it is many writes; it may be repeated without one")
@@ -98,13 +98,17 @@ type rollback struct {
 }
 
 func (r *rollback) run(ctx context.Context) (err error) {
-	to := r.options.To
-	r.from, _, err = r.backend.Read(ctx, r.c, request.ReadOptions{At: wire.Point{Index: r.options.From}})
+	r.from, _, err = r.backend.Read(ctx, r.c, request.ReadOptions{At: r.options.From})
 	if err != nil {
 		return err
 	}
 	defer r.from.Close()
 	r.result.From = r.from.Index()
+	to, err := request.Resolve(r.from, r.options.To)
+	if err != nil {
+		return err
+	}
+	r.result.To = to
 	if to > r.result.From {
 		return apierror.BadRequest("cannot roll back from index %d to the later index %d", r.result.From, to)
 	}
