@@ -23,6 +23,7 @@ func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {
 			"GetMany":      apitest.ErrorOf(s.KV.GetMany(ctx, c, read, [][]byte{key})),
 			"List":         apitest.ErrorOf(s.KV.List(ctx, c, read, kv.ListOptions{}, nil)),
 			"History":      apitest.ErrorOf(s.KV.History(ctx, c, read, key, 1)),
+			"Log":          apitest.ErrorOf(s.KV.Log(ctx, c, read, kv.LogOptions{})),
 			"Put":          apitest.ErrorOf(s.KV.Put(ctx, c, kv.Put{Kind: kv.OpSet, Key: key})),
 			"Delete":       apitest.ErrorOf(s.KV.Delete(ctx, c, key, kv.CAS{})),
 			"DeletePrefix": deletePrefix,

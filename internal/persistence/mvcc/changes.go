@@ -219,7 +219,7 @@ func (v *historyView) page(ctx context.Context, next []Change, upTo uint64, limi
 }
 
 // valueAt returns the value that was written to a key at index.
-func (v *historyView) valueAt(key []byte, index uint64) ([]byte, error) {
+func (v *View) valueAt(key []byte, index uint64) ([]byte, error) {
 	txn := v.engine.bdb.NewTransactionAt(index, false)
 	defer txn.Discard()
 	item, err := v.engine.read(txn, key)

@@ -76,6 +76,12 @@ func (r *ranges) hides(stored []byte, version, at uint64) bool {
 	return false
 }
 
+// hiddenFrom returns the first index up to at for which hides is true; at+1 if there is none.
+func (r *ranges) hiddenFrom(stored []byte, version, at uint64) uint64 {
+	hidden := func(i int) bool { return r.hides(stored, version, version+uint64(i)) }
+	return version + uint64(sort.Search(int(at-version)+1, hidden))
+}
+
 // touches reports whether a range tombstone after one index and up to another may have deleted a
 // key with a stored prefix.
 func (r *ranges) touches(stored []byte, after, upTo uint64) bool {

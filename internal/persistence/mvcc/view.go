@@ -3,7 +3,6 @@ package mvcc
 import (
 	"errors"
 	"fmt"
-	"sort"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -185,8 +184,8 @@ func (v *View) DeletedAt(key []byte) (uint64, error) {
 	}
 	version := it.Item().Version()
 	index := version
-	if !it.Item().IsDeletedOrExpired() { // find the first index at which a range tombstone hides it
-		index += uint64(sort.Search(int(v.index-version)+1, func(i int) bool { return ranges.hides(stored, version, version+uint64(i)) }))
+	if !it.Item().IsDeletedOrExpired() {
+		index = ranges.hiddenFrom(stored, version, v.index)
 	}
 	if index > v.index || index <= v.engine.floor.Load() {
 		return 0, nil

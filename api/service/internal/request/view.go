@@ -69,6 +69,24 @@ func (v *filteredView) Label(index uint64) (*record.Label, error) { return v.all
 
 func (v *filteredView) IndexAt(t time.Time) (uint64, error) { return v.all.IndexAt(t) }
 
+func (v *filteredView) Log(ctx context.Context, o mvcc.LogOptions) (mvcc.LogPage, error) {
+	o.Allowed = func(key []byte) (bool, []byte) { return v.allows(key, acl.Read) }
+	return v.all.Log(ctx, o)
+}
+
+// allows reports whether the reader has a level on a key. If not, next is the next key on which it
+// may have the level; nil if there is none.
+func (v *filteredView) allows(key []byte, want acl.Level) (ok bool, next []byte) {
+	who := v.reader.Identity()
+	if who.AllowsName(acl.Keys, key, want) {
+		return true, nil
+	}
+	if name, more := who.NextAllowed(acl.Keys, key, want); more {
+		return false, []byte(name)
+	}
+	return false, nil
+}
+
 func (v *filteredView) Scan(prefix, start []byte, fn func(key, value []byte) error) error {
 	return v.scan(start, acl.Read, func(start []byte, allowed func([]byte) bool) error {
 		return v.all.Scan(prefix, start, func(stored, value []byte) error {
@@ -98,18 +116,15 @@ func (v *filteredView) scan(start []byte, want acl.Level, part func(start []byte
 		var next []byte
 		err := part(start, func(stored []byte) bool {
 			key, ok := keys.UserKey(stored)
-			if !ok || v.reader.Identity().AllowsName(acl.Keys, key, want) {
-				return ok
+			if ok {
+				ok, next = v.allows(key, want)
 			}
-			if name, more := v.reader.Identity().NextAllowed(acl.Keys, key, want); more {
-				next = keys.KVKey([]byte(name))
-			}
-			return false
+			return ok
 		})
 		if err != nil || next == nil {
 			return err
 		}
-		start = next
+		start = keys.KVKey(next)
 	}
 }
 
