@@ -1,18 +1,15 @@
 package ui
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
-	"strconv"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/service"
-	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/client/wire"
 )
 
@@ -38,9 +35,9 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 	return func(r *api.Request) (err error) {
 		protect(r.Header())
 		c := &call{Request: r, ui: u, params: r.HTTP().URL.Query(), stale: u.stale(r.HTTP())}
-		c.at, err = strconv.ParseUint(cmp.Or(c.get("at"), "0"), 10, 64)
+		c.at, err = c.selectedIndex()
 		if err != nil {
-			return apierror.BadRequest("the index must be a whole number")
+			return c.explainCompacted(err)
 		}
 		if r.HTTP().Method == http.MethodPost {
 			if err := c.readForm(); err != nil {
@@ -51,7 +48,7 @@ func (u *Console) with(serve func(*call) error) func(*api.Request) error {
 		if err != nil && !r.Caller().HasSubject() {
 			c.addSubjects()
 		}
-		return err
+		return c.explainCompacted(err)
 	}
 }
 

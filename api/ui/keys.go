@@ -104,12 +104,14 @@ func keyPage(c *call) error {
 	return c.page("key", quote(key), data{
 		"Key": key, "KV": e.KV, "TTL": e.TTL, "Format": format, "Text": encode(e.KV.Value, format), "Size": int64(len(e.KV.Value)),
 		"Writes": c.at == 0 && mayWrite(c, key), "SeesSessions": c.Caller().SeesSessions(),
+		"Changed": record.WallTime(e.KV.Time), "By": c.author(e.KV.Author),
 	})
 }
 
 // version is a version of a key, and its difference from the one before.
 type version struct {
 	kv.Version
+	By   author
 	Diff []line
 	At   uint64 // an index in the history at which the key has this version
 }
@@ -128,7 +130,7 @@ func historyPage(c *call) error {
 	all := make([]version, len(h.Versions))
 	var before []byte
 	for i, v := range slices.Backward(h.Versions) {
-		all[i] = version{v, diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}
+		all[i] = version{v, c.author(v.Author), diff(before, v.KV.GetValue()), max(v.Index, h.Oldest)}
 		before = v.KV.GetValue()
 	}
 	if last := len(all) - 1; h.Next != 0 { // the last one was only read for the diff

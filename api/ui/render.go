@@ -30,7 +30,7 @@ func parsePages() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented,
 		"fields": strings.Fields, "hasSuffix": strings.HasSuffix, "trimPrefix": strings.TrimPrefix, "crumbs": crumbs, "base": path.Base,
-		"expiry": expiry, "excerpt": excerpt, "pieces": pieces,
+		"expiry": expiry, "excerpt": excerpt, "pieces": pieces, "formatTime": formatTime,
 	}).ParseFS(files, "pages/*.html"))
 }
 
@@ -61,8 +61,12 @@ func (c *call) page(name, title string, d data) error {
 	d["At"] = c.at
 	d["Stale"] = c.stale
 	d["Params"] = c.params
-	if oldest, err := c.ui.svc.KV.OldestIndex(); err == nil {
-		d["Oldest"] = max(oldest, 1)
+	if c.at != 0 {
+		d["AtTime"] = c.ui.svc.KV.TimeOf(c.at)
+	}
+	if oldest, at, err := c.ui.svc.KV.HistoryStart(); err == nil {
+		d["Oldest"] = oldest
+		d["OldestTime"] = at
 		d["Newest"] = c.ui.svc.Published()
 	}
 	return c.render(http.StatusOK, name, d)
@@ -97,9 +101,9 @@ func (u *Console) execute(w io.Writer, req *api.Request, name string, d data) er
 	r := req.HTTP()
 	d["ACL"] = u.svc.Config().ACL
 	d["Tabs"] = u.tabs(req.Caller())
-	d["Section"], _, _ = strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
+	d["Section"] = sectionOf(r)
 	d["Who"] = u.logins.of(r).tokenID
-	d["Path"] = r.URL.Path
+	d["Present"] = presentLink(r)
 	return u.pages.ExecuteTemplate(w, name, d)
 }
 

@@ -1,7 +1,9 @@
 package ui
 
 import (
+	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/permission"
@@ -38,3 +40,14 @@ func (u *Console) tabs(c *service.Caller) []tab {
 
 // home returns the path of the first page that the caller may open.
 func (u *Console) home(c *service.Caller) string { return "/ui/" + u.tabs(c)[0].Section }
+
+// sectionOf returns the Section of the tab to which a request belongs.
+func sectionOf(r *http.Request) string {
+	section, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/ui/"), "/")
+	return section
+}
+
+// showsPast reports whether the requested page can show an earlier index.
+func showsPast(r *http.Request) bool {
+	return slices.ContainsFunc(allTabs, func(t tab) bool { return t.Past && t.Section == sectionOf(r) })
+}

@@ -100,13 +100,6 @@ func round(d time.Duration) string {
 	return max((d + time.Second - 1).Truncate(time.Second), time.Second).String()
 }
 
-func ago(t time.Time) string {
-	if t.IsZero() {
-		return "time unknown"
-	}
-	return "about " + round(time.Since(t)) + " ago"
-}
-
 func indented(v any) (string, error) {
 	b, err := json.MarshalIndent(v, "", "  ")
 	return string(b), err

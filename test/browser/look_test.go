@@ -14,16 +14,22 @@ import (
 	"github.com/neogan74/konsul/internal/testkit"
 )
 
-// look checks what every page must have, wide and narrow. With KONSUL_TEST_PICTURES it saves
-// pictures there.
+// cutElements is a script that returns the elements which are wider than their box or the window.
+const cutElements = `return all('html, .table, .card, .notice, .diff, td')
+	.filter(e => e.checkVisibility() && (e.scrollWidth > e.clientWidth + 1 || e.getBoundingClientRect().right > innerWidth))
+	.map(e => e.outerHTML.slice(0, 200))`
+
+// look checks what every page must have: on a phone, in the narrowest window that has columns, and
+// in a wide one. With KONSUL_TEST_PICTURES it saves pictures there.
 func (c *console) look(name string) {
 	c.Helper()
-	for _, width := range []int64{375, 1200} {
+	for _, width := range []int64{390, 900, 1200} {
 		c.ok(run(c, chromedp.EmulateViewport(width, 760)))
-		c.js(`if (innerWidth != a || document.documentElement.scrollWidth > innerWidth) throw Error('wider than the window')`, fmt.Sprint(width))
-		if dir := os.Getenv("KONSUL_TEST_PICTURES"); dir != "" {
+		c.js(`if (innerWidth != a) throw 'not resized yet'`, fmt.Sprint(width))
+		if dir := os.Getenv("KONSUL_TEST_PICTURES"); dir != "" && width != 900 {
 			c.pictures(filepath.Join(dir, fmt.Sprint(name, "-", width)))
 		}
+		require.Empty(c, c.js(cutElements), "%s at %d px", name, width)
 	}
 	require.Empty(c, c.js(`return all('input:not([type=hidden]), select, textarea').filter(e => !e.labels.length).map(e => e.outerHTML)`))
 	require.Empty(c, c.js(`return all('a, button, summary, th').filter(e => !e.textContent.trim()).map(e => e.outerHTML)`))

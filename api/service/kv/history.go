@@ -100,8 +100,40 @@ func (k *KV) versionBefore(index uint64, key []byte) (Version, error) {
 	return newestVersion(v, key)
 }
 
-// OldestIndex returns the oldest index of this node's history.
-func (k *KV) OldestIndex() (uint64, error) {
+// TimeOf returns the time of the last write up to an index. It is zero if this node's history does
+// not have it. It needs no permission and no leader.
+func (k *KV) TimeOf(index uint64) time.Time {
+	v, err := k.node.ViewAt(index)
+	if err != nil {
+		return time.Time{}
+	}
+	defer v.Close()
+	label, _ := v.Label(index) // nil after an error
+	return record.WallTime(label.GetTime())
+}
+
+// HistoryStart returns the oldest index of this node's history, and the oldest time, which is zero
+// before the first write. It needs no permission and no leader.
+func (k *KV) HistoryStart() (index uint64, at time.Time, err error) {
 	history, err := k.node.History()
-	return history.Oldest, err
+	if err != nil {
+		return 0, at, err
+	}
+	index = max(history.Oldest, 1)
+	at = k.TimeOf(index)
+	if !at.IsZero() {
+		return index, at, nil
+	}
+	// The first entries of a cluster write nothing, and so have no time. A search for a time that
+	// is too early finds the first entry that has one.
+	v, err := k.node.ViewAt(k.backend.Published())
+	if err != nil {
+		return 0, at, err
+	}
+	defer v.Close()
+	_, err = v.IndexAt(time.Unix(0, 0))
+	if tooEarly, ok := errors.AsType[*mvcc.CompactedError](err); ok {
+		return index, tooEarly.OldestTime, nil
+	}
+	return index, at, err
 }

@@ -181,6 +181,19 @@ func (t *Tokens) find(ctx context.Context, c *request.Caller, level acl.Level, i
 	return t.describe(state.Tokens[id]), nil
 }
 
+// Description returns the description of a token from this node's own state, so it needs no leader.
+// The result is empty if the token does not exist, or if the caller has no token with acl: read.
+func (t *Tokens) Description(c *request.Caller, id string) string {
+	if c.Token() == nil || !c.Allows(permission.On(acl.ACL, acl.Read)) {
+		return ""
+	}
+	token := request.Tokens(c).Tokens[id]
+	if token == nil {
+		return ""
+	}
+	return token.Description
+}
+
 // List returns all tokens, sorted by id and without secrets. It needs acl: read.
 func (t *Tokens) List(ctx context.Context, c *request.Caller) ([]wire.Token, error) {
 	state, err := t.newest(ctx, c, acl.Read)

@@ -67,15 +67,28 @@ addEventListener('pageshow', event => { if (event.persisted) location.reload(); 
 addEventListener('input', event => { unsaved ||= Boolean(event.target.closest('[data-guard]')); });
 addEventListener('beforeunload', event => { if (unsaved) event.preventDefault(); });
 
+// labelCells copies the heading of each column to its cells, for the cards of a narrow window.
+function labelCells() {
+  for (const table of document.querySelectorAll('table')) {
+    const [headings, ...rows] = table.rows;
+    for (const row of rows) {
+      let column = 0;
+      for (const cell of row.cells) {
+        if (column > 0 && cell.colSpan === 1 && cell.textContent.trim()) cell.dataset.label = headings.cells[column].textContent.trim();
+        column += cell.colSpan;
+      }
+    }
+  }
+}
+
 async function refresh() {
   const live = document.getElementById('live');
   const inUse = live.contains(document.activeElement) || !getSelection().isCollapsed;
   if (document.hidden || inUse || !document.getElementById('refresh').checked) return;
   try {
     const response = await fetch(location.href, {signal: AbortSignal.timeout(4500)});
-    const scrolled = live.querySelector('.table').scrollLeft;
     live.replaceChildren(...parse(await response.text()).querySelector('#live').childNodes);
-    live.querySelector('.table').scrollLeft = scrolled;
+    labelCells();
   } catch {
     live.querySelector('.notice').replaceWith(element('p', {
       className: 'notice bad',
@@ -84,6 +97,7 @@ async function refresh() {
   }
 }
 
+labelCells();
 if (document.getElementById('live')) setInterval(refresh, 5000);
 flash.textContent = sessionStorage.getItem('flash');
 sessionStorage.removeItem('flash');

@@ -1,0 +1,115 @@
+package ui
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/mvcc"
+)
+
+// timeLayout is the format of all times in the console. They are in UTC, as in the API.
+const timeLayout = "2006-01-02 15:04:05 UTC"
+
+func formatTime(t time.Time) string { return t.UTC().Format(timeLayout) }
+
+// ago returns the age of a time by this node's clock.
+func ago(t time.Time) string {
+	const day = 24 * time.Hour
+	switch age := time.Since(t); {
+	case t.IsZero():
+		return "time unknown"
+	case age < -time.Minute:
+		return "ahead of this node's clock"
+	case age < time.Second:
+		return "just now"
+	case age < time.Minute:
+		return fmt.Sprintf("%d s ago", age/time.Second)
+	case age < time.Hour:
+		return fmt.Sprintf("%d min ago", age/time.Minute)
+	case age < 2*day:
+		return fmt.Sprintf("%d h %d min ago", age/time.Hour, age%time.Hour/time.Minute)
+	default:
+		return fmt.Sprintf("%d days ago", age/day)
+	}
+}
+
+// parsePoint is wire.ParsePoint that also accepts a time as pages show it. That selects the end of
+// its second, so that the state includes the change from which the user has copied the time.
+func parsePoint(text string) (wire.Point, error) {
+	if t, err := time.Parse(timeLayout, text); err == nil {
+		return wire.Point{Time: t.Add(time.Second - time.Microsecond)}, nil
+	}
+	return wire.ParsePoint(text)
+}
+
+// selectedIndex returns the index that the parameter at selects; 0 = the newest. A time is resolved
+// once, so that all reads and links of a page refer to the same state.
+func (c *call) selectedIndex() (uint64, error) {
+	text := strings.TrimSpace(c.get("at"))
+	if text == "" || !showsPast(c.HTTP()) {
+		return 0, nil
+	}
+	point, err := parsePoint(text)
+	if err != nil {
+		return 0, apierror.BadRequest("“As of” %v", err)
+	}
+	if !point.IsTime() {
+		return point.Index, nil
+	}
+	v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: point})
+	if err != nil {
+		return 0, err
+	}
+	defer v.Close()
+	c.Ticket().EndTurn() // the handler may wait for memory
+	return v.Index(), nil
+}
+
+// explainCompacted replaces the error for a state before the history by one that names the start of
+// the history. It returns other errors unchanged.
+func (c *call) explainCompacted(err error) error {
+	if !errors.Is(err, mvcc.ErrCompacted) {
+		return err
+	}
+	index, at, startErr := c.ui.svc.KV.HistoryStart()
+	if startErr != nil {
+		return err
+	}
+	text := fmt.Sprint("this node's history does not go back that far. It begins at index ", index)
+	if !at.IsZero() {
+		text += fmt.Sprintf(", %s (%s)", formatTime(at), ago(at))
+	}
+	failure := c.FailureOf(err)
+	return api.Fail(failure.Status, failure.Code, text)
+}
+
+// presentLink returns the URL of the requested page for the newest state.
+func presentLink(r *http.Request) string {
+	q := r.URL.Query()
+	return link(r.URL.Path, "key", q.Get("key"), "prefix", q.Get("prefix"), "name", q.Get("name"), "id", q.Get("id"), "q", q.Get("q"))
+}
+
+// author is the origin of a change.
+type author struct {
+	// Token is the id of the token; empty if the change had none.
+	Token string
+	// Description is that of the token, if it still exists and the viewer may read it.
+	Description string
+	// Expiry is set if the cluster made the change at the end of a TTL.
+	Expiry bool
+}
+
+func (c *call) author(id string) author {
+	if id == command.AuthorExpiry {
+		return author{Expiry: true}
+	}
+	return author{Token: id, Description: c.ui.svc.Tokens.Description(c.Caller(), id)}
+}
