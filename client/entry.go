@@ -28,6 +28,12 @@ type Entry struct {
 	Session   string
 	// ExpiresIn is the rest of the key's TTL; 0 = it has none.
 	ExpiresIn time.Duration
+	// Time is when the key was last changed, in UTC by the leader's clock. Clocks can step back, so
+	// order changes by ModifyIndex.
+	Time time.Time
+	// Author is the id of the token that made the change: "" without a token, and "konsul/expiry"
+	// for the end of a TTL.
+	Author string
 }
 
 // entryJSON is an entry in the HTTP API.
@@ -41,6 +47,8 @@ type entryJSON struct {
 	LockIndex   uint64        `json:"lock_index,omitempty"`
 	Session     string        `json:"session,omitempty"`
 	ExpiresIn   wire.Duration `json:"expires_in,omitempty"`
+	Time        time.Time     `json:"time,omitzero"`
+	Author      string        `json:"author,omitempty"`
 }
 
 // MarshalJSON encodes the entry as the HTTP API does: a value that is not UTF-8 is in base64, and
@@ -48,7 +56,7 @@ type entryJSON struct {
 func (e Entry) MarshalJSON() ([]byte, error) {
 	value, encoding := wire.Encode(e.Value)
 	return marshalPlain(entryJSON{wire.KeyOf([]byte(e.Key)), value, encoding,
-		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, wire.Duration(e.ExpiresIn)})
+		e.CreateIndex, e.ModifyIndex, e.Flags, e.LockIndex, e.Session, wire.Duration(e.ExpiresIn), e.Time, e.Author})
 }
 
 // marshalPlain does not escape <, > and &. The encoder that calls MarshalJSON does, if configured.
@@ -74,7 +82,8 @@ func (e *Entry) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return fmt.Errorf("decoding the value of %q: %w", key, err)
 	}
-	*e = Entry{string(key), value, j.CreateIndex, j.ModifyIndex, j.Flags, j.LockIndex, j.Session, time.Duration(j.ExpiresIn)}
+	*e = Entry{string(key), value, j.CreateIndex, j.ModifyIndex, j.Flags, j.LockIndex, j.Session,
+		time.Duration(j.ExpiresIn), j.Time, j.Author}
 	return nil
 }
 

@@ -95,6 +95,7 @@ var (
 //	ModifyIndex uint64         cas_conflict, errors of locks: that of the key; 0 = no such key
 //	Limit       int64          too_large, limit_reached, registry_full: the exceeded limit
 //	OldestIndex uint64         compacted: the oldest index that can be read
+//	OldestTime  time.Time      compacted, for a request with a time: the oldest time
 //	NewestIndex uint64         bad_request about a future index: the cluster's newest index
 //	Session     string         lock_held, not_holder: the holder of the key; "" = none
 //	Wait        time.Duration  lock_delay: the rest of the lock delay

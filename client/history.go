@@ -9,8 +9,9 @@ import (
 // Version is one change of a key.
 type Version struct {
 	Index uint64 `json:"index"`
-	// Time is about when the responding node applied the change; zero if it does not know.
+	// Time and Author are as in Entry. A deletion has them, too.
 	Time    time.Time `json:"time,omitzero"`
+	Author  string    `json:"author,omitempty"`
 	Deleted bool      `json:"deleted,omitempty"`
 	// Entry is the written entry, without ExpiresIn; zero for a deletion.
 	Entry Entry `json:"entry,omitzero"`

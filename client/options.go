@@ -24,7 +24,7 @@ type Meta struct {
 	Permissions string
 }
 
-// ReadOption changes how something is read; see Stale, MaxStale, At, Wait, Healthy,
+// ReadOption changes how something is read; see Stale, MaxStale, At, AsOf, Wait, Healthy,
 // WithMeta.
 type ReadOption interface{ read(*request) }
 
@@ -70,6 +70,19 @@ func MaxStale(d time.Duration) ReadOption {
 // At reads an earlier state: the one right after the entry with this index.
 func At(index uint64) ReadOption {
 	return readOption(func(r *request) { r.setUint("at", index) })
+}
+
+// AsOf is At for an index, a time or an age. Meta.Index has the index that p has selected: pass it
+// to At for further reads of the same state. The error is ErrCompacted for a time before the
+// history.
+//
+//	entry, err := c.Get(ctx, "app/config", client.AsOf(client.Point{Ago: 10 * time.Minute}))
+func AsOf(p Point) ReadOption {
+	return readOption(func(r *request) {
+		if !p.IsZero() {
+			r.set("at", p.String())
+		}
+	})
 }
 
 // Wait makes the read block until something that it reads has changed after index, or until wait

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,12 @@ type WatchOptions struct {
 	Services    bool
 	// From selects changes with an index greater than this; 0 = from now on.
 	From uint64
+	// Since is From for an index, a time or an age. It is used if From is 0. The first connection
+	// turns a time into an index, and the watch resumes by index.
+	Since Point
+	// OnStart is called once with the index after which the watch starts, unless the options have
+	// that index. May be nil.
+	OnStart func(index uint64)
 	// Previous asks for the value before a delete.
 	Previous bool
 	// OnDisconnect is called with the error when a stream has ended or cannot be resumed yet. May
@@ -57,6 +64,9 @@ type Event struct {
 	Entry Entry
 	// Previous is the value before a delete, if it was asked for.
 	Previous []byte
+	// Time and Author are as in Entry, also for a delete. They are zero in a watch of services.
+	Time   time.Time
+	Author string
 }
 
 // Change has all events of one index that the watch selects and the token may read. A transaction,
@@ -70,7 +80,7 @@ type Change struct {
 
 // Watch yields changes in the order of their indexes, each complete and exactly once, until the
 // context ends or the loop breaks. Use WatchPrefix if you need the current keys and not every step.
-// A change takes about 200 bytes of memory for each event besides its key and value, and the
+// A change takes about 300 bytes of memory for each event besides its key and value, and the
 // deletion of a prefix has an event for each key.
 //
 // After the loss of a connection Watch resumes without a gap, if necessary at the next address, and
@@ -80,7 +90,8 @@ type Change struct {
 // context.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		w := &watcher{client: c, options: o, complete: o.From, known: o.From > 0}
+		from := cmp.Or(o.From, o.Since.Index)
+		w := &watcher{client: c, options: o, complete: from, known: from > 0}
 		w.yield = func(change Change) bool { return yield(change, nil) }
 		if err := w.run(ctx); err != nil {
 			yield(Change{}, err)
@@ -200,6 +211,8 @@ func (w *watcher) request(resumed bool) *request {
 		req.Header.Set("Last-Event-ID", strconv.FormatUint(w.complete, 10))
 	case w.known:
 		req.setUint("from", w.complete)
+	case w.options.Since.IsTime():
+		req.set("from", w.options.Since.String())
 	}
 	return req
 }
@@ -209,6 +222,9 @@ func (w *watcher) consume(ctx context.Context, cancel context.CancelCauseFunc, r
 	start := apicall.MetaOf(resp.Header)
 	if !w.known && start.Index > 0 {
 		w.progress(start.Index)
+		if w.options.OnStart != nil {
+			w.options.OnStart(start.Index)
+		}
 	}
 	if w.list != nil && w.list.Permissions != start.Permissions {
 		return errPermissionsChanged
@@ -320,6 +336,7 @@ func decodeEvent(fr *frame) (Event, error) {
 		return event, err
 	}
 	event.Key = event.Entry.Key
+	event.Time, event.Author = event.Entry.Time, event.Entry.Author
 	if event.Type == EventDelete {
 		if err := json.Unmarshal(fr.data, &previous); err != nil {
 			return event, err

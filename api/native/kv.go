@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"net/http"
-	"time"
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/jsonwire"
@@ -101,9 +100,7 @@ func (h kvHandlers) history(r *api.Request, o service.ReadOptions, limit int) er
 
 func pushVersion(r *api.Request, v kv.Version) error {
 	r.Out = jsonwire.AppendUintField(r.Out, `{"index":`, v.Index)
-	if !v.Time.IsZero() {
-		r.Out = jsonwire.AppendStringField(r.Out, `,"time":`, v.Time.UTC().Format(time.RFC3339))
-	}
+	r.Out = kvjson.AppendLabel(r.Out, v.Time, v.Author)
 	if v.KV == nil {
 		r.Out = append(r.Out, `,"deleted":true}`...)
 		return nil

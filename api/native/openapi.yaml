@@ -373,8 +373,8 @@ paths:
         - {name: services, in: query, schema: {type: boolean}, description: Watch all services.}
         - name: from
           in: query
-          description: Send the changes after this index. The default is the newest index.
-          schema: {$ref: "#/components/schemas/Index"}
+          description: Send the changes after this state, or with 0 all changes. The default is the newest index.
+          schema: {$ref: "#/components/schemas/Point"}
         - name: wait
           in: query
           required: true
@@ -966,7 +966,7 @@ paths:
       summary: Hash this node's replicated state
       x-permission: "cluster: read"
       parameters:
-        - $ref: "#/components/parameters/At"
+        - {name: at, in: query, schema: {$ref: "#/components/schemas/PastIndex"}, description: Hash the state at this index.}
       responses:
         "200":
           description: The digest. All nodes have the same one at one index.
@@ -1565,7 +1565,11 @@ components:
       in: query
       description: With `consistency=stale`, the read becomes linearizable if the node's state is older than this.
       schema: {$ref: "#/components/schemas/Duration"}
-    At: {name: at, in: query, schema: {$ref: "#/components/schemas/PastIndex"}, description: Read the state at this index.}
+    At:
+      name: at
+      in: query
+      description: Read this state of the history. The header `X-Konsul-Index` has its index.
+      schema: {$ref: "#/components/schemas/Point"}
     BlockingIndex:
       name: index
       in: query
@@ -1655,6 +1659,11 @@ components:
     # Only flags have the format uint64. A generator that does not know a format may use 32 bits.
     Index: {type: integer, format: int64, minimum: 0, description: The position of a write in the cluster's log.}
     PastIndex: {type: integer, format: int64, minimum: 1, description: An index that the cluster has reached.}
+    Point:
+      type: string
+      minLength: 1
+      example: "1"
+      description: A state of the history, as an index, a time such as `2026-03-01T09:30:00Z`, or an age such as `10m`.
     Count: {type: integer, format: int64, minimum: 0}
     Flags: {type: integer, format: uint64, minimum: 0, description: A number that is stored with an entry for the client.}
     Bytes: {type: string, format: binary}
@@ -1676,6 +1685,7 @@ components:
         request_id: {type: string, description: With a status of 500 or more.}
         modify_index: {$ref: "#/components/schemas/Index"}
         oldest_index: {$ref: "#/components/schemas/Index"}
+        oldest_time: {type: string, format: date-time, description: "The start of the history, for a time before it."}
         newest_index: {$ref: "#/components/schemas/Index"}
         limit: {type: integer, format: int64, description: The limit that the request exceeds.}
         session: {type: string, description: The session that holds the key.}
@@ -1740,7 +1750,16 @@ components:
         lock_index: {$ref: "#/components/schemas/LockIndex"}
         session: {$ref: "#/components/schemas/Holder"}
         expires_in: {$ref: "#/components/schemas/Duration"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
         last: {$ref: "#/components/schemas/Last"}
+    ChangeTime:
+      type: string
+      format: date-time
+      description: When a key was changed, by the leader's clock. Only the index gives the order of changes.
+    Author:
+      type: string
+      description: The id of the token that changed a key, or `konsul/expiry` for a TTL. A change without a token has none.
     LockIndex:
       type: integer
       format: int64
@@ -1765,7 +1784,8 @@ components:
       required: [index]
       properties:
         index: {$ref: "#/components/schemas/Index"}
-        time: {type: string, format: date-time, description: "When this node applied the change, approximately."}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
         entry: {$ref: "#/components/schemas/Entry"}
         deleted: {type: boolean}
     Put:
@@ -1997,6 +2017,8 @@ components:
         flags: {$ref: "#/components/schemas/Flags"}
         lock_index: {$ref: "#/components/schemas/LockIndex"}
         session: {$ref: "#/components/schemas/Holder"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
         deleted:
           description: For `delete`, whether the key existed. For `delete_prefix`, the number of keys.
           oneOf: [{type: boolean}, {$ref: "#/components/schemas/Count"}]
@@ -2014,7 +2036,7 @@ components:
         permissions: {type: string, description: The new value of `X-Konsul-Permissions`.}
     DeleteEvent:
       type: object
-      description: The deletion of a key has `key`. That of an instance has `name` and `id`.
+      description: The deletion of a key has `key`, `time` and `author`. That of an instance has `name` and `id`.
       additionalProperties: false
       required: [index, modify_index]
       properties:
@@ -2024,6 +2046,8 @@ components:
         id: {type: string}
         index: {$ref: "#/components/schemas/Index"}
         modify_index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
         last: {$ref: "#/components/schemas/Last"}
         prev:
           description: With `prev`, the state before the deletion; null if the history no longer has it.

@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/api/service/watches"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -39,7 +40,7 @@ func (h watchHandlers) watch(r *api.Request) error {
 	if err != nil {
 		return err
 	}
-	o.From, o.Resume, err = r.Query.Number("from")
+	o.From, o.Resume, err = readWatchStart(r)
 	if err != nil {
 		return err
 	}
@@ -50,14 +51,6 @@ func (h watchHandlers) watch(r *api.Request) error {
 	prev, err := r.Query.Flag("prev")
 	if err := cmp.Or(err, r.Query.Done()); err != nil {
 		return err
-	}
-	// The header takes precedence, because a browser reconnects with the original URL.
-	if id := r.HTTP().Header.Get("Last-Event-ID"); id != "" {
-		o.From, err = strconv.ParseUint(id, 10, 64)
-		if err != nil {
-			return apierror.BadRequest("Last-Event-ID must be an index")
-		}
-		o.Resume = true
 	}
 	w, err := h.svc.Watches.Start(r.Context(), r.Caller(), o)
 	if err != nil {
@@ -70,6 +63,24 @@ func (h watchHandlers) watch(r *api.Request) error {
 	}
 	h.sender.Send(r, w, stream)
 	return nil
+}
+
+// readWatchStart returns the state after which a watch starts, if the request names one.
+func readWatchStart(r *api.Request) (from wire.Point, given bool, err error) {
+	text, given := r.Query.Text("from")
+	if text != "0" { // index 0 cannot be read, but a watch can start after it
+		from, err = r.Query.Point("from")
+	}
+	id := r.HTTP().Header.Get("Last-Event-ID")
+	if err != nil || id == "" {
+		return from, given, err
+	}
+	// The header takes precedence, because a browser reconnects with the original URL.
+	index, err := strconv.ParseUint(id, 10, 64)
+	if err != nil {
+		return from, false, apierror.BadRequest("Last-Event-ID must be an index")
+	}
+	return wire.Point{Index: index}, true, nil
 }
 
 func readWatchSubject(r *api.Request) (o watches.Options, err error) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/neogan74/konsul/api/internal/sse"
 	"github.com/neogan74/konsul/api/service/watches"
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // eventsPattern is the route of the event stream. A script reads its errors, so they are JSON.
@@ -22,7 +23,7 @@ func events(c *call) error {
 	}
 	ctx, cancel := c.untilSignOut()
 	defer cancel()
-	o := watches.Options{Subject: watches.Prefix, Name: c.get("prefix"), From: from, Resume: c.get("from") != ""}
+	o := watches.Options{Subject: watches.Prefix, Name: c.get("prefix"), From: wire.Point{Index: from}, Resume: c.get("from") != ""}
 	w, err := c.ui.svc.Watches.Start(ctx, c.Caller(), o)
 	if err != nil {
 		return err

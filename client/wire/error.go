@@ -13,6 +13,8 @@ type Error struct {
 	// OldestIndex and NewestIndex bound the indexes that can be read.
 	OldestIndex *uint64 `json:"oldest_index,omitzero"`
 	NewestIndex *uint64 `json:"newest_index,omitzero"`
+	// OldestTime is the start of the history in RFC 3339, if the request has a time before it.
+	OldestTime string `json:"oldest_time,omitzero"`
 	// Op is the number of the failed operation of a transaction, from 0.
 	Op *uint64 `json:"op,omitzero"`
 

@@ -119,6 +119,8 @@ type Error struct {
 	Limit int64
 	// OldestIndex is the oldest index that can be read, for compacted.
 	OldestIndex uint64
+	// OldestTime is the oldest time that can be read, for compacted if the request has a time.
+	OldestTime time.Time
 	// NewestIndex is the cluster's newest index, for the bad_request about an index above it.
 	NewestIndex uint64
 	// Session is the session that holds the key, for lock_held and not_holder; "" = none.
@@ -223,6 +225,7 @@ func DecodeError(status int, header http.Header, body []byte) *Error {
 	e.ModifyIndex = orZero(b.ModifyIndex)
 	e.Limit = int64(orZero(b.Limit))
 	e.OldestIndex = orZero(b.OldestIndex)
+	e.OldestTime, _ = time.Parse(time.RFC3339, b.OldestTime) // zero if it is missing
 	e.NewestIndex = orZero(b.NewestIndex)
 	e.Wait, _ = time.ParseDuration(b.Wait) // 0 if it is missing
 	if b.Op != nil {

@@ -3,6 +3,7 @@ package persistence
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -77,9 +78,10 @@ func (s *standalone) apply(ops ...Op) error {
 	if len(ops) == 0 && !s.db.Closed() {
 		return nil
 	}
+	now := time.Now()
 	return s.write(func(tx *mvcc.Tx) error {
 		for _, o := range ops {
-			if err := applyOp(tx, o); err != nil {
+			if err := applyOp(tx, o, now); err != nil {
 				return err
 			}
 		}
@@ -102,7 +104,7 @@ func (s *standalone) write(fn func(*mvcc.Tx) error) error {
 	return err
 }
 
-func applyOp(tx *mvcc.Tx, o Op) error {
+func applyOp(tx *mvcc.Tx, o Op, now time.Time) error {
 	key := keys.KVKey([]byte(o.Key))
 	if o.Delete {
 		tx.Delete(key)
@@ -112,7 +114,7 @@ func applyOp(tx *mvcc.Tx, o Op) error {
 	if err != nil {
 		return fmt.Errorf("key %q: %w", o.Key, err)
 	}
-	kv := &record.KV{Value: o.Value, CreateIndex: tx.Index(), ModifyIndex: tx.Index()}
+	kv := &record.KV{Value: o.Value, CreateIndex: tx.Index(), ModifyIndex: tx.Index(), Time: now.UnixMicro()}
 	if before != nil {
 		kv.CreateIndex = before.CreateIndex
 	}

@@ -93,7 +93,7 @@ func (h *eventBudget) count(events []fsm.Event, by int) {
 func recordOf(e *fsm.Event) (shared proto.Message, size int) {
 	switch {
 	case e.Record != nil:
-		return e.Record, len(e.Key) + len(e.Record.Value)
+		return e.Record, len(e.Key) + len(e.Record.Value) + len(e.Record.Author)
 	case e.Service != nil:
 		return e.Service, proto.Size(e.Service)
 	}

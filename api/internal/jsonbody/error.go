@@ -14,6 +14,9 @@ func AppendError(dst []byte, e *apierror.Error, requestID string) []byte {
 	if e.Wait > 0 {
 		doc.Wait = e.Wait.String()
 	}
+	if !e.OldestTime.IsZero() {
+		doc.OldestTime = wire.FormatTime(e.OldestTime)
+	}
 	if e.Key != nil {
 		text, encoding := wire.Encode(e.Key)
 		doc.Key = new(string(text))

@@ -3,6 +3,7 @@ package jsonwire
 import (
 	"encoding/base64"
 	"strconv"
+	"time"
 	"unicode/utf8"
 )
 
@@ -89,6 +90,18 @@ func AppendUintField(dst []byte, before string, n uint64) []byte {
 // AppendBoolField appends before and true or false.
 func AppendBoolField(dst []byte, before string, b bool) []byte {
 	return strconv.AppendBool(append(dst, before...), b)
+}
+
+// AppendTimeField appends before and t as a string in the format of wire.FormatTime.
+func AppendTimeField(dst []byte, before string, t time.Time) []byte {
+	dst = append(append(dst, before...), '"')
+	// Package time has a fast path for RFC3339, but none for a fraction of fixed length.
+	dst = t.UTC().AppendFormat(dst, time.RFC3339)
+	point := len(dst) - len("Z")
+	// The added million keeps the leading zeros. The decimal point replaces its first digit.
+	dst = strconv.AppendInt(dst[:point], 1e6+int64(t.Nanosecond())/1e3, 10)
+	dst[point] = '.'
+	return append(dst, `Z"`...)
 }
 
 // Comma returns the separator before element i of a list.

@@ -35,6 +35,8 @@ type Record interface {
 	GetFlags() uint64
 	GetLockIndex() uint64
 	GetSession() string
+	GetTime() int64
+	GetAuthor() string
 }
 
 // Fields appends the fields of a record to r.Out, each after a comma. It calls r.Push after each
@@ -43,7 +45,20 @@ func Fields(r *api.Request, rec Record) error {
 	r.Out = append(r.Out, `,"value":`...)
 	coded, err := Text(r, rec.GetValue(), r.Push)
 	r.Out = appendAfterValue(r.Out, r.Caller(), rec, coded)
+	r.Out = AppendLabel(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
 	return err
+}
+
+// AppendLabel appends the fields "time" and "author" of a change, each after a comma. It omits a
+// zero time and an empty author.
+func AppendLabel(dst []byte, t time.Time, author string) []byte {
+	if !t.IsZero() {
+		dst = jsonwire.AppendTimeField(dst, `,"time":`, t)
+	}
+	if author != "" {
+		dst = jsonwire.AppendStringField(dst, `,"author":`, author)
+	}
+	return dst
 }
 
 func appendRecord(dst []byte, c *service.Caller, rec Record) []byte {
@@ -117,6 +132,7 @@ func entry(r *api.Request, key []byte, rec *record.KV, shared *Pieces, push func
 		left := max(time.Duration(deadline-c.Now()), 0) // 0: the next tick deletes the key
 		r.Out = jsonwire.AppendStringField(r.Out, `,"expires_in":`, left.Truncate(time.Millisecond).String())
 	}
+	r.Out = AppendLabel(r.Out, record.WallTime(rec.GetTime()), rec.GetAuthor())
 	r.Out = append(r.Out, '}')
 	return nil
 }

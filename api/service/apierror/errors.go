@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/cluster"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
@@ -33,6 +34,7 @@ type Error struct {
 	Session    string        // the session that holds the key
 	Wait       time.Duration // the rest of the lock delay
 	Key        []byte        // the key that the error is about, if the request has several
+	OldestTime time.Time     // the start of the history, for a time before it
 }
 
 // Number is a detail of an Error.
@@ -195,16 +197,25 @@ func typedError(err error) *Error {
 		f.Field = member.Field
 		return f
 	case errors.As(err, &compacted):
-		return &Error{
-			Code: "compacted", Text: err.Error(),
-			Numbers: []Number{{Name: "oldest_index", Value: compacted.Oldest}},
-		}
+		return compactedError(err, compacted)
 	case errors.As(err, &future):
 		f := BadRequest("%s", err)
 		f.Numbers = []Number{{Name: "newest_index", Value: future.Newest}}
 		return f
 	}
 	return nil
+}
+
+// compactedError maps err, which wraps cause. A request with a time gets a text about times.
+func compactedError(err error, cause *mvcc.CompactedError) *Error {
+	e := New("compacted", "%s", err)
+	e.Numbers = []Number{{Name: "oldest_index", Value: cause.Oldest}}
+	e.OldestTime = cause.OldestTime
+	if !e.OldestTime.IsZero() {
+		e.Text = fmt.Sprintf("the time is before this node's history, which begins at %s: use that time or a later one",
+			wire.FormatTime(e.OldestTime))
+	}
+	return e
 }
 
 // ClipName shortens a name for an error.

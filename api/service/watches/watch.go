@@ -14,6 +14,7 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/internal/request"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/internal/security/acl"
 	"github.com/neogan74/konsul/raftstore"
@@ -51,10 +52,10 @@ const (
 type Options struct {
 	Subject Subject
 	Name    string
-	// Resume starts the watch after the index From. Without it the watch starts at or above every
-	// acknowledged write.
+	// Resume starts the watch after the state From; the zero From is index 0 here. Without Resume
+	// the watch starts at or above every acknowledged write.
 	Resume bool
-	From   uint64
+	From   wire.Point
 }
 
 // filter returns the filter of the subject, if the caller may read it.
@@ -112,6 +113,7 @@ func (s *Watches) Start(ctx context.Context, c *request.Caller, o Options) (_ *W
 	w := &Watch{owner: s, c: c, request: ctx, ofServices: o.Subject == Service || o.Subject == Services}
 	w.complete, err = s.startIndex(ctx, c, o)
 	if err == nil {
+		request.SetPosition(c, request.Position{Index: w.complete, Leader: s.backend.Leader().ID})
 		w.sub, err = s.node.Subscribe(filter, w.complete)
 	}
 	if err != nil {
@@ -140,34 +142,27 @@ func (s *Watches) startIndex(ctx context.Context, c *request.Caller, o Options) 
 	if err := request.BeginWait(ctx, c); err != nil {
 		return 0, err
 	}
-	if !o.Resume || o.From > s.backend.Published() {
-		newest, err := s.newestIndex(ctx)
-		switch {
-		case err != nil:
-			return 0, err
-		case !o.Resume:
-			o.From = newest
-		case o.From > newest:
-			e := apierror.BadRequest("index %d is newer than the newest, %d", o.From, newest)
-			e.Numbers = []apierror.Number{{Name: "newest_index", Value: newest}}
-			return 0, e
-		}
+	if o.Resume && !o.From.IsTime() && o.From.Index <= s.backend.Published() {
+		return o.From.Index, nil
 	}
-	request.SetPosition(c, request.Position{Index: o.From, Leader: s.backend.Leader().ID})
-	return o.From, nil
-}
-
-// newestIndex returns the index of a linearizable read. The read index of the log is not enough:
-// after a restore, the state has a higher index until the log is fast-forwarded.
-func (s *Watches) newestIndex(ctx context.Context) (uint64, error) {
+	// This needs a linearizable view. The read index of the log is not enough: after a restore, the
+	// state has a higher index until the log is fast-forwarded.
 	ctx, cancel := context.WithTimeout(ctx, s.backend.Config().ReadTimeout)
 	defer cancel()
-	v, info, err := s.node.View(ctx, raftstore.ReadOptions{})
+	v, newest, err := s.node.View(ctx, raftstore.ReadOptions{})
 	if err != nil {
 		return 0, err
 	}
-	v.Close()
-	return info.Index, nil
+	defer v.Close()
+	switch {
+	case !o.Resume:
+		return newest.Index, nil
+	case o.From.Index > newest.Index:
+		e := apierror.BadRequest("index %d is newer than the newest, %d", o.From.Index, newest.Index)
+		e.Numbers = []apierror.Number{{Name: "newest_index", Value: newest.Index}}
+		return 0, e
+	}
+	return request.Resolve(v, o.From)
 }
 
 // Next returns the next events in order. They belong to complete indexes, or are a part of one

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/backup"
 	"github.com/neogan74/konsul/internal/security/encryption"
 )
@@ -32,7 +33,7 @@ const bucketRetry = 2 * time.Minute
 
 // register adds the flags that select a chain.
 func (in *restoreInput) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&in.until, "until", "", "use the newest state in SOURCE up to this time, such as 2026-03-01T14:30:00Z")
+	cmd.Flags().StringVar(&in.until, "until", "", "use the newest state in SOURCE up to this time (2026-03-01T14:30:00Z) or age (10m)")
 	cmd.Flags().StringVar(&in.cluster, "cluster", "", "the cluster as 'backup list' shows it, if SOURCE has backups of several")
 	cmd.Flags().BoolVar(&in.allowUnencrypted, "allow-unencrypted", false, "accept unencrypted files in SOURCE although there is a key")
 }
@@ -77,9 +78,13 @@ func (in *restoreInput) plan(cmd *cobra.Command, k *keyFile, onNode bool) (err e
 	}
 	var until time.Time
 	if in.until != "" {
-		until, err = time.Parse(time.RFC3339, in.until)
-		if err != nil {
-			return usage(cmd, "--until %q: give a time with its zone, such as 2026-03-01T14:30:00Z", in.until)
+		p, err := wire.ParsePoint(in.until)
+		if err != nil || !p.IsTime() {
+			return usage(cmd, "--until %q: give a time with its zone, such as 2026-03-01T14:30:00Z, or an age such as 10m", in.until)
+		}
+		until = p.Time
+		if p.Ago != 0 {
+			until = time.Now().Add(-p.Ago)
 		}
 	}
 	in.store, in.all, _, err = scanSource(cmd, k, in.paths[0])

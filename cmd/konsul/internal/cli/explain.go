@@ -123,6 +123,8 @@ func advice(err error) string {
 		return "" // the server says what to do
 	case e != nil && registryAdvice[e.Code] != "":
 		return registryAdvice[e.Code]
+	case e != nil && !e.OldestTime.IsZero():
+		return "another node or a backup may have older states"
 	case client.IsCompacted(err):
 		return fmt.Sprintf("the history of this node begins at index %d: try another node, or start again from the current state", e.OldestIndex)
 	case client.IsReset(err):

@@ -33,24 +33,26 @@ func kvCommand() *cobra.Command {
 }
 
 func kvGet(f *kvFlags) *cobra.Command {
-	var raw, stale, detail bool
-	var at uint64
+	var raw, detail bool
+	var read readFlags
 	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
 		Long: "Print the value of a key, byte for byte; a newline is added only on a terminal.\n" +
 			"With --json, or with --detail as a table, print the whole entry: also its indexes, its remaining\n" +
-			"TTL, and which session holds it. Exits with 3 if the key does not exist.",
+			"TTL, which session holds it, and the time and author of its last change.\n" +
+			"Exits with 3 if the key does not exist.",
 		Example: "  konsul kv get app/config\n  konsul kv get app/logo > logo.png\n  konsul kv get jobs/cleanup --detail\n" +
-			"  konsul kv get app/config --at 1042    # as it was at index 1042",
+			"  konsul kv get app/config --at 1042    # as it was at index 1042\n" +
+			"  konsul kv get app/config --at 10m     # as it was 10 minutes ago",
 		Args:              keyArgs(1, 1),
 		ValidArgsFunction: completeKeys(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			options := keyReadOptions(cmd, stale, at)
 			return f.run(cmd, "kv get "+readable([]byte(args[0])), func(c *client.Client) error {
-				entry, err := c.Get(cmd.Context(), args[0], options...)
+				entry, err := c.Get(cmd.Context(), args[0], read.options()...)
+				read.report(cmd)
 				if err != nil {
-					return orBelow(cmd.Context(), c, args[0], err, options)
+					return orBelow(cmd.Context(), c, args[0], err, read.options())
 				}
 				if f.json {
 					return printJSON(cmd.OutOrStdout(), entry)
@@ -64,21 +66,9 @@ func kvGet(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&detail, "detail", false, "print the key's metadata, too")
 	cmd.Flags().BoolVar(&raw, "raw", false, "never add a newline, even on a terminal")
-	cmd.Flags().BoolVar(&stale, "stale", false, "read the node's local state, without contacting the leader")
-	cmd.Flags().Uint64Var(&at, "at", 0, "read the state at this index")
+	cmd.Flags().BoolVar(&read.stale, "stale", false, "read the node's local state, without contacting the leader")
+	cmd.Flags().Var(pointFlag{&read.at}, "at", "read the state at "+pointHelp)
 	return cmd
-}
-
-// keyReadOptions returns the options for the flags --stale and --at.
-func keyReadOptions(cmd *cobra.Command, stale bool, at uint64) []client.ReadOption {
-	var options []client.ReadOption
-	if stale {
-		options = append(options, client.Stale())
-	}
-	if cmd.Flags().Changed("at") {
-		options = append(options, client.At(at))
-	}
-	return options
 }
 
 // orBelow adds a hint to the error of a missing key if there are keys that begin with it and a
@@ -125,6 +115,12 @@ func printEntry(out io.Writer, e client.Entry) error {
 			holder = "nobody"
 		}
 		rows = append(rows, []string{"lock index", number(e.LockIndex)}, []string{"held by session", holder})
+	}
+	if !e.Time.IsZero() {
+		rows = append(rows, []string{"time", wire.FormatTime(e.Time)})
+	}
+	if e.Author != "" {
+		rows = append(rows, []string{"author", readable([]byte(e.Author))})
 	}
 	return table(out, rows)
 }

@@ -23,12 +23,12 @@ const (
 
 func kvList(f *kvFlags) *cobra.Command {
 	var keysOnly, values bool
-	var at uint64
+	var read readFlags
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List keys in byte order",
 		Long: "List all keys, or those that start with PREFIX, in byte order, one per line; unprintable text is\n" +
-			"quoted. With --json print one array of keys, or of entries.",
+			"quoted. With --json print one array of keys, or with --values of entries with time and author.",
 		Example: "  konsul kv list\n  konsul kv list app/\n  konsul kv list app/ --values\n" +
 			"  konsul kv list app/ --json",
 		Args:              args(0, 1),
@@ -43,8 +43,9 @@ func kvList(f *kvFlags) *cobra.Command {
 			}
 			what := strings.TrimSpace("kv list " + readable([]byte(o.Prefix)))
 			return f.stream(cmd, what, func(c *client.Client) error {
+				defer read.report(cmd)
 				out := bufio.NewWriter(cmd.OutOrStdout())
-				if err := list(cmd.Context(), out, c, o, values, f.json, keyReadOptions(cmd, false, at)); err != nil {
+				if err := list(cmd.Context(), out, c, o, values, f.json, read.options()); err != nil {
 					_ = out.Flush() // print the keys before the error
 					return err
 				}
@@ -54,7 +55,7 @@ func kvList(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print keys only (the default)")
 	cmd.Flags().BoolVar(&values, "values", false, "print values, too")
-	cmd.Flags().Uint64Var(&at, "at", 0, "read the state at this index")
+	cmd.Flags().Var(pointFlag{&read.at}, "at", "read the state at "+pointHelp)
 	return cmd
 }
 

@@ -14,22 +14,23 @@ import (
 )
 
 func kvWatch(f *kvFlags) *cobra.Command {
-	var from uint64
+	var from client.Point
 	var key string
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
 		Short: "Print changes as they happen",
 		Long: "Print every change of a key that starts with PREFIX, or of any key, until you\n" +
-			"interrupt it: index, put or delete, key and value. The changes of one transaction are\n" +
-			"printed together. With --json they are one line, with \"index\" and \"events\".\n" +
+			"interrupt it: index, time, author, put or delete, key and value. The changes of one\n" +
+			"transaction are printed together. With --json they are one line, with \"index\" and \"events\".\n" +
 			"With --key follow one key: print it as it is now, if it exists, and then every change.\n" +
 			"A lost connection is resumed without a gap or a repeat.",
 		Example: "  konsul kv watch\n  konsul kv watch app/\n  konsul kv watch --key app/config\n" +
-			"  konsul kv watch app/ --from 1042 --json    # everything after index 1042",
+			"  konsul kv watch app/ --from 1042 --json    # everything after index 1042\n" +
+			"  konsul kv watch app/ --from 10m            # begin 10 minutes ago",
 		Args:              args(0, 1),
 		ValidArgsFunction: completeKeys(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o := client.WatchOptions{From: from, OnDisconnect: lossReporter(cmd.ErrOrStderr())}
+			o := client.WatchOptions{Since: from, OnDisconnect: lossReporter(cmd.ErrOrStderr())}
 			if len(args) == 1 {
 				o.Prefix = args[0]
 			}
@@ -42,16 +43,33 @@ func kvWatch(f *kvFlags) *cobra.Command {
 			o.Key = key
 			what := strings.TrimSpace("kv watch " + readable([]byte(o.Prefix+key)))
 			return f.stream(cmd, what, func(c *client.Client) error {
-				if key != "" && from == 0 {
+				if key != "" && from.IsZero() {
 					return followKey(cmd, c, o, f.json)
 				}
 				return watch(cmd, c, o, keyFormat, f.json)
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&from, "from", 0, "start with the changes after this index (default: from now on)")
+	registerFrom(cmd, &from)
 	cmd.Flags().StringVar(&key, "key", "", "follow this key alone, beginning with its current value")
 	return cmd
+}
+
+// fromFlag is the start of a watch. Unlike a pointFlag it accepts 0, which means from now on, for a
+// script that has no index yet.
+type fromFlag struct{ pointFlag }
+
+// Set implements pflag.Value.
+func (f fromFlag) Set(text string) error {
+	if text == "0" {
+		*f.Point = client.Point{}
+		return nil
+	}
+	return f.pointFlag.Set(text)
+}
+
+func registerFrom(cmd *cobra.Command, from *client.Point) {
+	cmd.Flags().Var(fromFlag{pointFlag{from}}, "from", "start with the changes after "+pointHelp+"; default: from now on")
 }
 
 // followKey prints the current value of a key and every later change. The watch starts at the index
@@ -61,7 +79,8 @@ func followKey(cmd *cobra.Command, c *client.Client, o client.WatchOptions, asJS
 	entry, err := c.Get(cmd.Context(), o.Key, client.WithMeta(&meta))
 	switch {
 	case err == nil:
-		now := client.Event{Type: client.EventPut, Index: entry.ModifyIndex, Key: o.Key, Entry: entry}
+		now := client.Event{Type: client.EventPut, Index: entry.ModifyIndex, Key: o.Key, Entry: entry,
+			Time: entry.Time, Author: entry.Author}
 		change := client.Change{Index: now.Index, Events: []client.Event{now}}
 		if err := keyFormat.write(cmd.OutOrStdout(), change, asJSON); err != nil {
 			return fmt.Errorf("writing the output: %w", err)
@@ -115,7 +134,11 @@ func (f eventFormat) write(out io.Writer, change client.Change, asJSON bool) err
 	}
 	var lines []byte
 	for _, event := range change.Events {
-		lines = fmt.Appendf(lines, "%d  %s  %s\n", change.Index, event.Type, f.text(event))
+		lines = fmt.Appendf(lines, "%d  ", change.Index)
+		if !event.Time.IsZero() { // the events of services have none
+			lines = fmt.Appendf(lines, "%s  %s  ", wire.FormatTime(event.Time), dash(readable([]byte(event.Author))))
+		}
+		lines = fmt.Appendf(lines, "%s  %s\n", event.Type, f.text(event))
 	}
 	_, err := out.Write(lines)
 	return err
@@ -125,6 +148,7 @@ func (f eventFormat) write(out io.Writer, change client.Change, asJSON bool) err
 func watch(cmd *cobra.Command, c *client.Client, o client.WatchOptions, format eventFormat, asJSON bool) error {
 	ctx := cmd.Context()
 	out := cmd.OutOrStdout()
+	o.OnStart = func(index uint64) { reportSelected(cmd, o.Since, index) }
 	for change, err := range c.Watch(ctx, o) {
 		if err != nil {
 			if ctx.Err() != nil {
@@ -151,8 +175,10 @@ func keyEventJSON(event client.Event) any {
 	object := struct {
 		Type client.EventType `json:"type"`
 		wire.EncodedKey
-		Entry *client.Entry `json:"entry,omitempty"`
-	}{Type: event.Type, EncodedKey: wire.KeyOf([]byte(event.Key))}
+		Entry  *client.Entry `json:"entry,omitempty"`
+		Time   time.Time     `json:"time,omitzero"`
+		Author string        `json:"author,omitempty"`
+	}{Type: event.Type, EncodedKey: wire.KeyOf([]byte(event.Key)), Time: event.Time, Author: event.Author}
 	if event.Type == client.EventPut {
 		object.Entry = &event.Entry
 	}

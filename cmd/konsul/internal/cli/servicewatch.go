@@ -9,7 +9,7 @@ import (
 )
 
 func serviceWatch(f *kvFlags) *cobra.Command {
-	var from uint64
+	var from client.Point
 	cmd := &cobra.Command{
 		Use:   "watch [NAME]",
 		Short: "Print changes of services as they happen",
@@ -21,7 +21,7 @@ func serviceWatch(f *kvFlags) *cobra.Command {
 		Args:              args(0, 1),
 		ValidArgsFunction: completeServices(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o := client.WatchOptions{Services: true, From: from, OnDisconnect: lossReporter(cmd.ErrOrStderr())}
+			o := client.WatchOptions{Services: true, Since: from, OnDisconnect: lossReporter(cmd.ErrOrStderr())}
 			if len(args) == 1 {
 				o.Services = false
 				o.Service = args[0]
@@ -30,7 +30,7 @@ func serviceWatch(f *kvFlags) *cobra.Command {
 			return f.stream(cmd, what, func(c *client.Client) error { return watch(cmd, c, o, serviceFormat, f.json) })
 		},
 	}
-	cmd.Flags().Uint64Var(&from, "from", 0, "start with the changes after this index (default: from now on)")
+	registerFrom(cmd, &from)
 	return cmd
 }
 

@@ -19,8 +19,7 @@ import (
 func exportCommand() *cobra.Command {
 	f := &kvFlags{}
 	var o client.ExportOptions
-	var stale bool
-	var at uint64
+	var read readFlags
 	cmd := &cobra.Command{
 		Use:   "export [FILE]",
 		Short: "Write all keys and services as JSON",
@@ -35,28 +34,27 @@ func exportCommand() *cobra.Command {
 			if len(args) == 1 {
 				file = args[0]
 			}
-			var meta client.Meta
-			options := append(keyReadOptions(cmd, stale, at), client.WithMeta(&meta))
 			defer interruptible(cmd)()
 			return f.stream(cmd, "export", func(c *client.Client) error {
 				n, err := writeTo(cmd, file, true, func(w io.Writer) (int64, error) {
 					m := newGauge(cmd.ErrOrStderr(), "exported", 0)
 					defer m.done()
-					return c.Backups().Export(cmd.Context(), io.MultiWriter(w, m), o, options...)
+					return c.Backups().Export(cmd.Context(), io.MultiWriter(w, m), o, read.options()...)
 				})
+				read.report(cmd)
 				if err != nil || file == "-" {
 					return err
 				}
-				return f.done(cmd, map[string]any{"file": file, "size_bytes": n, "index": meta.Index},
-					fmt.Sprintf("exported to %s (%s, index %d)", file, size(n), meta.Index))
+				return f.done(cmd, map[string]any{"file": file, "size_bytes": n, "index": read.meta.Index},
+					fmt.Sprintf("exported to %s (%s, index %d)", file, size(n), read.meta.Index))
 			})
 		},
 	}
 	f.register(cmd, adminTimeout)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON about the file")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix, and no services")
-	cmd.Flags().BoolVar(&stale, "stale", false, "export the node's local state, without contacting the leader")
-	cmd.Flags().Uint64Var(&at, "at", 0, "export the state at this index")
+	cmd.Flags().BoolVar(&read.stale, "stale", false, "export the node's local state, without contacting the leader")
+	cmd.Flags().Var(pointFlag{&read.at}, "at", "export the state at "+pointHelp)
 	return cmd
 }
 
