@@ -133,7 +133,7 @@ func (v *View) IndexAt(t time.Time) (uint64, error) {
 		if first.GetTime() <= micros {
 			return v.engine.searchTime(start, end, micros)
 		}
-		tooOld.OldestTime = record.WallTime(first.Time)
+		tooOld = &CompactedError{Oldest: start, OldestTime: record.WallTime(first.GetTime())}
 		if start == floor {
 			return 0, tooOld
 		}

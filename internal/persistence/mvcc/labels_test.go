@@ -1,0 +1,130 @@
+package mvcc
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/internal/persistence/keys"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// labeled is an entry that writes a key.
+type labeled struct {
+	index  uint64
+	micros int64
+	author string
+}
+
+// applyLabeled applies entries in runs of a size.
+func applyLabeled(t *testing.T, db *DB, entries []labeled, size int) {
+	t.Helper()
+	for run := range slices.Chunk(entries, size) {
+		u := db.NewUpdate(run[0].index)
+		for _, e := range run {
+			tx := u.At(e.index)
+			tx.Set([]byte("kv:a"), keys.EmptyRecord())
+			require.NoError(t, tx.Label(e.micros, e.author))
+		}
+		_, err := u.Commit(run[len(run)-1].index)
+		require.NoError(t, err)
+	}
+}
+
+// randomLabels returns entries whose clock stands still, advances and steps back. Their indexes
+// skip whole blocks, and use each key of the labels several times.
+func randomLabels(seed uint64) (entries []labeled) {
+	r := rand.New(rand.NewPCG(seed, 0))
+	gaps := []uint64{1, 1, 1, 1, 1, 1, 1, 5, keys.LabelBlock / 2, 3 * keys.LabelBlock, keys.LabelKeys * keys.LabelBlock}
+	steps := []int64{0, 0, 0, 1, 2, 3, 5, 8, -12}
+	authors := []string{"", "", "", "alice"}
+	e := labeled{micros: 1000}
+	for range 100 {
+		e.index += gaps[r.IntN(len(gaps))]
+		e.micros += steps[r.IntN(len(steps))]
+		e.author = authors[r.IntN(len(authors))]
+		entries = append(entries, e)
+	}
+	return entries
+}
+
+// linearIndexAt is View.IndexAt by its definition; 0 = the time is before all entries.
+func linearIndexAt(entries []labeled, micros int64) uint64 {
+	end := entries[len(entries)-1].index
+	for _, e := range slices.Backward(entries) {
+		if e.micros <= micros {
+			return end
+		}
+		end = e.index - 1
+	}
+	return 0
+}
+
+func TestATimeSelectsTheNewestIndexThatIsNotLater(t *testing.T) {
+	for seed := range uint64(3) {
+		db := openTest(t, Options{InMemory: true})
+		entries := randomLabels(seed)
+		applyLabeled(t, db, entries, 7)
+		v := db.mustView(t)
+		for _, floor := range []uint64{0, entries[40].index, entries[70].index - 1} {
+			db.engine.Load().raiseFloor(floor)
+			for _, e := range entries {
+				micros := e.micros - int64(e.index%2)
+				want := linearIndexAt(entries, micros)
+				got, err := v.IndexAt(time.UnixMicro(micros))
+				if want == 0 || want < floor {
+					require.ErrorIs(t, err, ErrCompacted, "seed %d, floor %d, time %d", seed, floor, micros)
+					continue
+				}
+				require.NoError(t, err)
+				require.Equal(t, want, got, "seed %d, floor %d, time %d", seed, floor, micros)
+			}
+		}
+		v.Close()
+	}
+}
+
+func TestLabelsDoNotDependOnRuns(t *testing.T) {
+	entries := randomLabels(1)
+	single, batched := openTest(t, Options{InMemory: true}), openTest(t, Options{InMemory: true})
+	applyLabeled(t, single, entries, 1)
+	applyLabeled(t, batched, entries, 30)
+	applyLabeled(t, batched, entries[50:], 9) // as after a crash
+	v := batched.mustView(t)
+	defer v.Close()
+	for _, e := range entries {
+		require.Equal(t, mustDigest(t, single, e.index), mustDigest(t, batched, e.index))
+		label, err := v.Label(e.index)
+		require.NoError(t, err)
+		require.Equal(t, e, labeled{e.index, label.Time, label.Author})
+	}
+}
+
+func TestEntriesWithOneTimeShareALabel(t *testing.T) {
+	db := openTest(t, Options{InMemory: true})
+	applyLabeled(t, db, []labeled{{1, 10, ""}, {2, 10, ""}, {3, 10, ""}}, 2)
+	v := db.mustView(t)
+	defer v.Close()
+	version, err := v.VersionOf(keys.LabelKey(3))
+	require.NoError(t, err)
+	require.EqualValues(t, 1, version)
+}
+
+func TestATimeBeforeTheHistoryNamesItsStart(t *testing.T) {
+	db := openTest(t, Options{InMemory: true})
+	applyLabeled(t, db, []labeled{{3, 10, ""}, {4, 20, ""}, {5, 30, ""}}, 1)
+	v := db.mustView(t)
+	defer v.Close()
+	_, err := v.IndexAt(time.UnixMicro(9))
+	require.Equal(t, &CompactedError{Oldest: 3, OldestTime: record.WallTime(10)}, err)
+
+	db.engine.Load().raiseFloor(4)
+	_, err = v.IndexAt(time.UnixMicro(19))
+	require.Equal(t, &CompactedError{Oldest: 4, OldestTime: record.WallTime(20)}, err)
+	label, err := v.Label(3)
+	require.NoError(t, err)
+	require.Nil(t, label)
+}
