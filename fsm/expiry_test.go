@@ -287,13 +287,13 @@ func (h history) checkNeverEarly(t *testing.T, m *Machine) {
 			if err := command.Unmarshal(entry.Payload, &s); err != nil {
 				t.Fatal(err)
 			}
-			services[s.Name+"/"+s.Id] = life{stamp, s.Ttl}
+			services[s.Name+"/"+s.Id] = life{stamp.Cluster, s.Ttl}
 		case command.Type_TYPE_HEARTBEAT:
 			var s command.Heartbeat
 			if err := command.Unmarshal(entry.Payload, &s); err != nil {
 				t.Fatal(err)
 			}
-			services[s.Name+"/"+s.Id] = life{stamp, services[s.Name+"/"+s.Id].ttl}
+			services[s.Name+"/"+s.Id] = life{stamp.Cluster, services[s.Name+"/"+s.Id].ttl}
 		case command.Type_TYPE_TICK:
 			for _, ev := range events[l.Index] {
 				lived := services[ev.Name+"/"+ev.ID]

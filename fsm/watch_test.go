@@ -49,7 +49,10 @@ func toChange(ev fsm.Event) fsmtest.Change {
 	if ev.Name != "" {
 		return fsmtest.Change{Index: ev.Index, Service: ev.Name + "/" + ev.ID, Deleted: ev.Deleted}
 	}
-	return fsmtest.Change{Index: ev.Index, Key: string(ev.Key), Deleted: ev.Deleted, Value: string(ev.Record.GetValue())}
+	if ev.Deleted {
+		return fsmtest.Change{Index: ev.Index, Key: string(ev.Key), Deleted: true, Time: ev.Label.GetTime(), Author: ev.Label.GetAuthor()}
+	}
+	return fsmtest.Change{Index: ev.Index, Key: string(ev.Key), Value: string(ev.Record.Value), Time: ev.Record.Time, Author: ev.Record.Author}
 }
 
 // follower consumes a subscription and checks it against the model as it goes.

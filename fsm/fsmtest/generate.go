@@ -50,6 +50,8 @@ func (g *Generator) Next(model *Model) Command {
 	default:
 		c.Stamp = g.now
 	}
+	// With whole seconds, neighboring entries often share a time, as those of one append do.
+	c.Wall = time.Unix(1e9, g.now).Truncate(time.Second).UnixMicro()
 	return c
 }
 

@@ -32,6 +32,9 @@ type Change struct {
 	Key     string
 	Deleted bool
 	Value   string
+	// Time and Author are set for a key.
+	Time   int64
+	Author string
 	// Service is name/id, and Key empty, for an instance of a service.
 	Service string
 }
@@ -377,7 +380,7 @@ func (m *Model) note(before, after map[string]KV) {
 	for _, k := range slices.Sorted(maps.Keys(keys)) {
 		if keys[k] {
 			kv, still := after[k]
-			m.Changes = append(m.Changes, Change{Index: m.Index, Key: k, Deleted: !still, Value: kv.Value})
+			m.Changes = append(m.Changes, Change{Index: m.Index, Key: k, Deleted: !still, Value: kv.Value, Time: m.wall, Author: m.author})
 		}
 	}
 	slices.SortStableFunc(m.Changes[m.firstOfIndex():], func(a, b Change) int { return strings.Compare(a.stored(), b.stored()) })
