@@ -97,6 +97,8 @@ type Config struct {
 	Network peer.Network
 	// Wrap is for tests of networks; nil for none.
 	Wrap peer.WrapFunc
+	// WallClock gives entries their wall-clock time while this node leads; nil = time.Now.
+	WallClock func() time.Time
 
 	// Only tests set the remaining fields.
 
@@ -127,6 +129,9 @@ func (c Config) withDefaults() Config {
 	or(&c.RequestTimeout, 10*time.Second)
 	or(&c.ElectionWait, 5*time.Second)
 	or(&c.StallTimeout, 5*time.Second)
+	if c.WallClock == nil {
+		c.WallClock = time.Now
+	}
 	if c.now == nil {
 		c.now = time.Now
 	}

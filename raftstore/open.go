@@ -43,7 +43,7 @@ func Open(cfg Config) (*Store, error) {
 // makeParts connects the parts of a node whose files are open. Raft does not run yet.
 func (s *Store) makeParts() {
 	n := s.node
-	n.clock = &clustertime.Clock{State: n.fsm, GetLog: n.logs.GetLog, Published: n.db.Published, Now: n.cfg.now, Wall: time.Now}
+	n.clock = &clustertime.Clock{State: n.fsm, GetLog: n.logs.GetLog, Published: n.db.Published, Now: n.cfg.now, Wall: n.cfg.WallClock}
 	s.queue = newProposalQueue(n)
 	s.leadership = newLeadership(n, s.queue)
 	s.candidacy = &candidacy{node: n}

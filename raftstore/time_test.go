@@ -26,7 +26,7 @@ func stampOf(t *testing.T, n *raftstoretest.Node, index uint64) int64 {
 	if err != nil {
 		t.Fatalf("entry %d of %s: %v", index, n.ID, err)
 	}
-	if len(ext) != 9 || ext[0] != 1 {
+	if len(ext) != 17 || ext[0] != 1 {
 		t.Fatalf("entry %d of %s: extensions %x", index, n.ID, ext)
 	}
 	return int64(binary.BigEndian.Uint64(ext[1:]))
