@@ -23,6 +23,7 @@ func newCheck(tx *entryTx, m *record.Check) *record.Check {
 	c := m.Definition()
 	c.Status = cmp.Or(c.Status, record.Status_CRITICAL)
 	c.CreateIndex, c.ModifyIndex = tx.Index(), tx.Index()
+	c.Time = tx.stamp.Wall
 	return c
 }
 
@@ -188,6 +189,7 @@ func setStatus(tx *entryTx, c *record.Check, status record.Status, output string
 	}
 	if c.Status != status {
 		c.Status, c.ModifyIndex = status, tx.Index()
+		c.Time = tx.stamp.Wall
 	}
 	c.Output = output
 	return true

@@ -25,6 +25,14 @@ func applyNodeSet(tx *entryTx, m *record.Node) (*command.Result, error) {
 	if found {
 		n.CreateIndex = old.CreateIndex
 	}
+	switch {
+	case !n.Lost:
+		n.LostTime = 0
+	case old.Lost:
+		n.LostTime = old.LostTime
+	default:
+		n.LostTime = tx.stamp.Wall
+	}
 	res := resultOf(tx, command.Result_OK)
 	res.CreateIndex = n.CreateIndex
 	n.ModifyIndex = old.ModifyIndex // so that only the content is compared

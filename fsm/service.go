@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -95,6 +96,9 @@ func replaceChecks(tx *entryTx, m *record.Service, old []*record.Check) ([]*reco
 // applyServiceDelete deregisters one instance of a service or all, and removes the markers of
 // expired ones. It stops at the bound of one entry, and reports whether there are more.
 func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result, error) {
+	if m.Failed {
+		return deregisterFailed(tx, m)
+	}
 	live, gone := [][]byte{keys.ServiceKey(m.Name, m.Id)}, [][]byte{keys.GoneKey(m.Name, m.Id)}
 	if m.Id == "" {
 		const limit = command.MaxExpiriesPerTick + 1
@@ -125,6 +129,22 @@ func applyServiceDelete(tx *entryTx, m *command.ServiceDelete) (*command.Result,
 		return resultOf(tx, command.Result_SERVICE_NOT_FOUND), nil
 	}
 	return res, nil
+}
+
+// deregisterFailed removes an instance as if it had expired, so that its service stays visible as
+// down.
+func deregisterFailed(tx *entryTx, m *command.ServiceDelete) (*command.Result, error) {
+	s, found, err := readService(tx, m.Name, m.Id)
+	if err != nil {
+		return nil, err
+	}
+	if !found || tx.spent() { // the bound of one entry, as in deregisterAll
+		return resultOf(tx, command.Result_SERVICE_NOT_FOUND), nil
+	}
+	tx.work.add(1, 0)
+	res := resultOf(tx, command.Result_OK)
+	res.Count = 1
+	return res, replaceByMarker(tx, s, m.NodeFailure)
 }
 
 // deregisterAll removes the instances under stored keys, up to the bound of one
@@ -234,9 +254,20 @@ func expireService(tx *entryTx, name, id string) error {
 	if !found {
 		return tx.DropLease(keys.ServiceKey(name, id))
 	}
+	return replaceByMarker(tx, s, 0)
+}
+
+// replaceByMarker removes an instance and marks it as expired. The marker has the time at which the
+// instance stopped being healthy, so the removal does not change since when its service is down.
+func replaceByMarker(tx *entryTx, s *record.Service, nodeFailure int64) error {
 	tx.work.add(0, proto.Size(s))
 	if err := removeService(tx, s); err != nil {
 		return err
 	}
-	return tx.lease(keys.GoneKey(name, id), int64(keys.GoneFor))
+	deadline, err := tx.deadline(int64(keys.GoneFor))
+	if err != nil {
+		return err
+	}
+	since := registry.Earlier(registry.CriticalSince(s.Checks), nodeFailure)
+	return tx.SetMarker(keys.GoneKey(s.Name, s.Id), deadline, cmp.Or(since, tx.stamp.Wall))
 }

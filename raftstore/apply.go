@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (s *Store) applyRest(ctx context.Context, t command.Type, m proto.Message, 
 	if all, ok := m.(*command.ServiceDelete); ok {
 		// A retry under the same idempotency key must not remove instances that were registered
 		// later.
-		m = &command.ServiceDelete{Name: all.Name, Id: all.Id, UpTo: first.Index}
+		m = &command.ServiceDelete{Name: all.Name, Id: all.Id, UpTo: cmp.Or(all.UpTo, first.Index)}
 	}
 	data, err := command.Encode(nil, t, m)
 	if err != nil {

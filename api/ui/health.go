@@ -97,7 +97,7 @@ func (p *catalogPage) result(name string, check *record.Check) checkResult {
 	return checkResult{
 		Check: check, ShownTarget: catalog.ShownTarget(check.Target), ShownOutput: output, Hidden: output != check.Output,
 		Lease:       name == "" && check.Id == registry.SerfHealth && check.Kind == record.Check_TTL,
-		Maintenance: registry.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: p.v.AppliedAt(check.ModifyIndex),
+		Maintenance: registry.IsMaintenance(check), OfNode: name == "", TTL: time.Duration(check.Ttl), Changed: record.WallTime(check.Time),
 	}
 }
 

@@ -98,7 +98,7 @@ func TestPagesExplainHealth(t *testing.T) {
 		"i passing h:1 konsul-cluster",
 	}, rows(owner("services/service?name=WEB")))
 	require.Len(t, rows(owner("services/service?name=web&q=FINE")), 4)
-	require.Equal(t, []string{"web degraded 5 critical, 2 warning, 2 passing", "db warning 1 warning", "api passing 1 passing"}, rows(owner("services")))
+	require.Equal(t, []string{"web degraded 5 critical, 2 warning, 2 passing", "db degraded 1 warning", "api passing 1 passing"}, rows(owner("services")))
 	require.Equal(t, []string{
 		"full critical h 1 Node check disk is critical. 99%",
 		"gone member critical h 1 The node is a lost member: the leader does not reach it.",

@@ -10,13 +10,14 @@ import (
 
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/cluster"
+	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
 type member struct {
 	wire.Peer
 	Name, URL string
 	Lag       uint64
-	// DownSince is when this node applied the record of the member's loss; zero if that is unknown.
+	// DownSince is when the leader recorded the member's loss; zero if that is unknown.
 	DownSince time.Time
 }
 
@@ -48,7 +49,9 @@ func overviewPage(c *call) error {
 	// The page must also work without a leader, and on a node that cannot read its data.
 	if v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true}); err == nil {
 		defer v.Close()
-		d["Failing"] = countFailing(v.NotPassing(""))
+		down, degraded := outagesOf(v, "").failing()
+		d["Down"] = shorten(down)
+		d["Degraded"] = shorten(degraded)
 		for i := range members {
 			m := &members[i]
 			n := v.Node(m.ID)
@@ -56,9 +59,7 @@ func overviewPage(c *call) error {
 			if m.ID == s.LeaderID {
 				d["Leader"] = m.Name
 			}
-			if n.Lost {
-				m.DownSince = v.AppliedAt(n.ModifyIndex).UTC()
-			}
+			m.DownSince = record.WallTime(n.LostTime)
 		}
 	}
 	slices.SortStableFunc(members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })

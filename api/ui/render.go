@@ -209,9 +209,12 @@ func paginate[T, R any](c *call, param string, all iter.Seq[T], row func(T) R) (
 	return p
 }
 
+// itself is the row function of paginate for items that are rows already.
+func itself[T any](item T) T { return item }
+
 // paginateSlice is paginate for the only list of a page. It adds the links to d.
 func paginateSlice[T any](c *call, all []T, d data) []T {
-	p := paginate(c, "skip", slices.Values(all), func(item T) T { return item })
+	p := paginate(c, "skip", slices.Values(all), itself)
 	d["Previous"] = p.Previous
 	d["Next"] = p.Next
 	return p.Rows

@@ -1,12 +1,10 @@
 package ui
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service/apierror"
@@ -17,45 +15,23 @@ import (
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
-type serviceRow struct {
-	Name string
-	tally
-}
-
 func servicesPage(c *call) error {
 	v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), c.readOptions())
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	failing := map[string]tally{}
-	for in := range v.NotPassing("") {
-		name := keys.Fold(in.Name)
-		failing[name] = failing[name].with(in.Status())
-	}
-	names := slices.SortedFunc(maps.Keys(failing), func(a, b string) int {
-		x, y := failing[a], failing[b]
-		return cmp.Or(y.Critical-x.Critical, y.Warning-x.Warning, strings.Compare(a, b))
-	})
-	passing := func(yield func(string) bool) {
-		for s := range v.Services() {
-			if name := keys.Fold(s.Name); failing[name] == (tally{}) && !yield(name) {
-				return
-			}
-		}
-	}
-	p := newCatalogPage(c, v)
-	found := seq.Where(seq.Concat(slices.Values(names), passing), p.matchesService)
-	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, func(name string) serviceRow {
-		s := v.Service(name)
-		t := failing[name]
-		t.Total = v.Count(name)
-		return serviceRow{s.Name, t}
-	})})
+	all := outagesOf(v, "")
+	down, degraded := all.failing()
+	found := seq.Where(seq.Concat(slices.Values(down), slices.Values(degraded), all.passing), newCatalogPage(c, v).matchesService)
+	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, itself)})
 }
 
-func (p *catalogPage) matchesService(name string) bool {
-	for in := range p.v.Instances(name) {
+func (p *catalogPage) matchesService(s serviceRow) bool {
+	if s.Down() && p.matches(s.Name) { // it may have no instance
+		return true
+	}
+	for in := range p.v.Instances(s.Name) {
 		if p.matchesInstance(in) {
 			return true
 		}
@@ -75,10 +51,14 @@ func servicePage(c *call) error {
 	}
 	defer res.Close()
 	v := res.Catalog
-	if err := v.Exists(name); err != nil {
+	if err := v.Exists(name); errors.Is(err, registry.ErrServiceNotFound) {
 		return err
 	}
-	d := newCatalogPage(c, v).instances(v.NotPassing(name), v.Instances(name), v.Count(name))
+	p := newCatalogPage(c, v)
+	d := p.instances(v.NotPassing(name), v.Instances(name), v.Count(name))
+	d["Service"] = outagesOf(v, name).row(keys.Fold(name))
+	d["Expired"] = p.expired(name)
+	d["Writes"] = c.at == 0 && c.Caller().Allows(permission.OnService(name, acl.Write))
 	return c.page("service", quote(name), d)
 }
 

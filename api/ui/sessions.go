@@ -66,10 +66,20 @@ func (s *session) readLocks(v service.View) error {
 		}
 		rec, err := v.KV(key)
 		if err == nil {
-			s.Locks = append(s.Locks, lock{string(key), rec.LockIndex, record.WallTime(rec.Time)})
+			s.Locks = append(s.Locks, lock{string(key), rec.LockIndex, acquired(v, rec)})
 		}
 		return err
 	})
+}
+
+// acquired returns when a lock was acquired. That is zero if the key was written since, and the
+// acquisition is older than the history.
+func acquired(v service.View, rec *record.KV) time.Time {
+	if rec.ModifyIndex == rec.LockIndex {
+		return record.WallTime(rec.Time)
+	}
+	label, _ := v.Label(rec.LockIndex) // the page is useful without the time
+	return record.WallTime(label.GetTime())
 }
 
 func endSession(c *call) error {

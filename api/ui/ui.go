@@ -68,6 +68,7 @@ func (u *Console) endpoints() []api.Route {
 		{Method: get, Pattern: "/services/service", Serve: u.with(servicePage), Permission: readServices},
 		{Method: get, Pattern: "/services/instance", Serve: u.with(instancePage), Permission: readServices},
 		{Method: post, Pattern: "/services/deregister", Serve: u.with(deregister), Permission: writeServices},
+		{Method: post, Pattern: "/services/dismiss", Serve: u.with(dismiss), Permission: writeServices},
 		{Method: post, Pattern: "/services/rotation", Serve: u.with(rotation), Permission: writeServices},
 		{Method: get, Pattern: "/nodes", Serve: u.with(nodesPage), Permission: permission.On(acl.Checks, acl.Read)},
 		{Method: get, Pattern: "/nodes/node", Serve: u.with(nodePage), Permission: permission.On(acl.Checks, acl.Read)},

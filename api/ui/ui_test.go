@@ -156,23 +156,6 @@ func TestSessionsShowOnlyWhatTheTokenMaySee(t *testing.T) {
 	}
 }
 
-func TestTheOverviewCountsUnhealthyInstancesThatTheTokenMaySee(t *testing.T) {
-	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
-	for name, status := range map[string]record.Status{"web": record.Status_CRITICAL, "db": record.Status_CRITICAL, "dns": record.Status_PASSING, "mail": record.Status_WARNING} {
-		check := &record.Check{Id: "c", Kind: record.Check_TTL, Ttl: int64(time.Hour), Status: status}
-		l.Apply0(&record.Service{Name: name, Id: "a", Node: "n", Address: "a", Port: 1, Checks: []*record.Check{check}}, command.Type_TYPE_SERVICE_SET)
-	}
-	overview := func(service string) string {
-		secret, _ := l.Token(t, fmt.Sprintf(`{"cluster":"read","services":{%q:"read"}}`, service), 0)
-		return string(s.Get("/ui/", "Cookie", cookieFor(t, s, secret)).Want(200).Body)
-	}
-	require.Contains(t, overview(""), "2 service instances are unhealthy")
-	require.Contains(t, overview("web"), "One service instance is unhealthy")
-	require.Contains(t, overview("mail"), "One service instance has a warning")
-	require.NotContains(t, overview("mail"), "unhealthy")
-	require.NotContains(t, overview("dns"), "Show the services")
-}
-
 func TestTenThousandServices(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	for i := range 10_000 {

@@ -9,9 +9,11 @@ import (
 // lease first. If they are too many for one entry, it removes some and keeps the host for the next
 // run.
 func removeHost(v view, node string, lease *record.Check) proposal {
+	failed := v.Node(node).Uuid != "" // a host that leaves gives up its UUID
+	since := v.NodeCriticalSince(node)
 	var parts []*command.Part
 	for in := range v.InstancesOn(node) {
-		parts = append(parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: in.Name, Id: in.Id}})
+		parts = append(parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: in.Name, Id: in.Id, Failed: failed, NodeFailure: since}})
 	}
 	for _, c := range v.NodeChecks(node) {
 		if c.Id != lease.Id {

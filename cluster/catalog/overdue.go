@@ -66,8 +66,12 @@ func (o *overdue) plan(v view) (todo []proposal, next trigger, err error) {
 	for s := range v.Failing() {
 		if due(s.Name, s.Id, s.Checks...) {
 			o.log.Info("deregistering an instance whose check has been critical for too long", "service", s.Name, "instance", s.Id, "node", s.Node)
+			remove := &command.ServiceDelete{Name: s.Name, Id: s.Id, Failed: true}
+			if s.NodeStatus == record.Status_CRITICAL {
+				remove.NodeFailure = v.NodeCriticalSince(s.Node)
+			}
 			todo = append(todo, unlessChanged(&command.Expect{Service: s.Name, Instance: s.Id, ModifyIndex: s.ModifyIndex},
-				&command.Part{ServiceDelete: &command.ServiceDelete{Name: s.Name, Id: s.Id}}))
+				&command.Part{ServiceDelete: remove}))
 		}
 	}
 	o.since = still

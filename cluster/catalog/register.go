@@ -51,6 +51,7 @@ func (c *Catalog) self(v view, have *record.Node) *record.Node {
 	want.Meta = record.PairsOf(c.cfg.Meta)
 	want.CreateIndex, want.ModifyIndex = have.GetCreateIndex(), have.GetModifyIndex()
 	want.Lost = have.GetMember() && have.Lost // only the leader sets Lost
+	want.LostTime = have.GetLostTime()
 	return want
 }
 

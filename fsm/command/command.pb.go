@@ -1241,7 +1241,13 @@ type ServiceDelete struct {
 	// entry, Result.more is set.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// up_to, if not 0, leaves out instances that were created after this index.
-	UpTo          uint64 `protobuf:"varint,3,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
+	UpTo uint64 `protobuf:"varint,3,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
+	// failed is set if the instance is removed because it was critical for too long. It then counts
+	// as expired. It needs an id.
+	Failed bool `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
+	// node_failure is since when the node of a failed instance is critical, in microseconds since
+	// 1970; 0 = it is not.
+	NodeFailure   int64 `protobuf:"varint,5,opt,name=node_failure,json=nodeFailure,proto3" json:"node_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1293,6 +1299,20 @@ func (x *ServiceDelete) GetId() string {
 func (x *ServiceDelete) GetUpTo() uint64 {
 	if x != nil {
 		return x.UpTo
+	}
+	return 0
+}
+
+func (x *ServiceDelete) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
+func (x *ServiceDelete) GetNodeFailure() int64 {
+	if x != nil {
+		return x.NodeFailure
 	}
 	return 0
 }
@@ -2924,11 +2944,13 @@ const file_fsm_command_command_proto_rawDesc = "" +
 	"\vincarnation\x18\x05 \x01(\tR\vincarnation\"\x1e\n" +
 	"\fMemberRemove\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x06\n" +
-	"\x04Tick\"H\n" +
+	"\x04Tick\"\x83\x01\n" +
 	"\rServiceDelete\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x13\n" +
-	"\x05up_to\x18\x03 \x01(\x04R\x04upTo\"/\n" +
+	"\x05up_to\x18\x03 \x01(\x04R\x04upTo\x12\x16\n" +
+	"\x06failed\x18\x04 \x01(\bR\x06failed\x12!\n" +
+	"\fnode_failure\x18\x05 \x01(\x03R\vnodeFailure\"/\n" +
 	"\tHeartbeat\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"M\n" +

@@ -207,6 +207,9 @@ func (m *ServiceDelete) validate() error {
 	if err := checkSegment("name", m.Name); err != nil {
 		return err
 	}
+	if m.Failed {
+		return checkID("id", m.Id)
+	}
 	return optional(checkID, "id", m.Id)
 }
 

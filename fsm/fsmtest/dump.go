@@ -84,7 +84,7 @@ func dumpRecord(prefix string, key, value []byte) (string, error) {
 	default:
 		l := new(record.Lease)
 		err := keys.DecodeRecord(value, l)
-		return dumpLease(string(key), Lease{l.Deadline, l.Indexed, l.Output}), err
+		return dumpLease(string(key), Lease{l.Deadline, l.Indexed, l.Output, l.Time}), err
 	}
 	err := keys.DecodeRecord(value, m)
 	return dumpMessage(string(key), m), err
@@ -97,7 +97,7 @@ func dumpLease(key string, l Lease) string {
 	if l.Output != nil {
 		output = fmt.Sprintf(" %q", *l.Output)
 	}
-	return fmt.Sprintf("%s %d %d%s", key, l.Deadline, l.Indexed, output)
+	return fmt.Sprintf("%s %d %d %d%s", key, l.Deadline, l.Indexed, l.Time, output)
 }
 
 func dumpMessage(key string, m proto.Message) string {

@@ -34,6 +34,10 @@ func NewGenerator(seed uint64, keys int) *Generator {
 // a stamp.
 func (g *Generator) Next(model *Model) Command {
 	c := g.next(model)
+	if m, ok := c.Message.(*command.ServiceDelete); ok && m.Id != "" && g.variants.IntN(3) == 0 {
+		m.Failed = true
+		m.NodeFailure = g.variants.Int64N(2)
+	}
 	if c.Type == command.Type_TYPE_NODE_SET && g.variants.IntN(3) == 0 {
 		c = Command{Type: command.Type_TYPE_USER_EVENT, Message: g.userEvent()}
 	}

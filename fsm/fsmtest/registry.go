@@ -15,6 +15,8 @@ import (
 type Lease struct {
 	Deadline, Indexed int64
 	Output            *string
+	// Time is that of the marker of an expired instance.
+	Time int64
 }
 
 // Registry is the newest state of services, checks, sessions and time in the model.
@@ -88,7 +90,13 @@ func (m *Model) registry(c Command) *command.Result {
 		code = m.checkUpdate(msg, res)
 	case *record.Node:
 		n := &record.Node{Id: msg.Id, Name: msg.Name, Address: msg.Address, Uuid: msg.Uuid, Lost: msg.Lost, CreateIndex: m.Index, ModifyIndex: m.Index}
+		if n.Lost {
+			n.LostTime = m.wall
+		}
 		if old := m.Registry.Nodes[msg.Id]; old != nil {
+			if old.Lost == n.Lost {
+				n.LostTime = old.LostTime
+			}
 			n.CreateIndex = old.CreateIndex
 			if old.Name == n.Name && old.Address == n.Address && old.Uuid == n.Uuid && old.Lost == n.Lost {
 				n.ModifyIndex = old.ModifyIndex
@@ -206,6 +214,7 @@ func (m *Model) previous(old []*record.Check, c *record.Check) *record.Check {
 
 func (m *Model) continueCheck(subject string, have, c *record.Check) {
 	c.Status, c.Output, c.CreateIndex, c.ModifyIndex = have.Status, have.Output, have.CreateIndex, have.ModifyIndex
+	c.Time = have.Time
 	if _, leased := m.Registry.Leases[subject]; !leased {
 		return
 	}
@@ -218,7 +227,7 @@ func (m *Model) continueCheck(subject string, have, c *record.Check) {
 
 func (m *Model) newCheck(def *record.Check) *record.Check {
 	c := &record.Check{Id: def.Id, Name: def.Name, Kind: def.Kind, Target: def.Target, Interval: def.Interval, Timeout: def.Timeout,
-		WarningAfter: def.WarningAfter, DisableRedirects: def.DisableRedirects,
+		WarningAfter: def.WarningAfter, DisableRedirects: def.DisableRedirects, Time: m.wall,
 		Ttl: def.Ttl, PassingAfter: def.PassingAfter, CriticalAfter: def.CriticalAfter, Status: def.Status, CreateIndex: m.Index, ModifyIndex: m.Index}
 	if def.Status == record.Status_STATUS_UNSPECIFIED {
 		c.Status = record.Status_CRITICAL
@@ -242,6 +251,14 @@ func alike(a, b *record.Check) bool {
 }
 
 func (m *Model) serviceDelete(msg *command.ServiceDelete, res *command.Result) command.Result_Code {
+	if name := msg.Name + "/" + msg.Id; msg.Failed {
+		if m.Registry.Services[name] == nil {
+			return command.Result_SERVICE_NOT_FOUND
+		}
+		m.expireService(name, msg.NodeFailure)
+		res.Count = 1
+		return command.Result_OK
+	}
 	for _, name := range slices.Sorted(maps.Keys(m.Registry.Services)) {
 		s := m.Registry.Services[name]
 		if s.Name == msg.Name && (msg.Id == "" || s.Id == msg.Id) {
@@ -258,6 +275,22 @@ func (m *Model) serviceDelete(msg *command.ServiceDelete, res *command.Result) c
 		return command.Result_SERVICE_NOT_FOUND
 	}
 	return command.Result_OK
+}
+
+// expireService replaces an instance by a marker with the time of its first failure. since is that
+// of its node, or 0.
+func (m *Model) expireService(name string, since int64) {
+	for _, c := range m.Registry.Services[name].Checks {
+		if c.Status == record.Status_CRITICAL && c.Time != 0 && (since == 0 || c.Time < since) {
+			since = c.Time
+		}
+	}
+	if since == 0 {
+		since = m.wall
+	}
+	m.removeService(name)
+	deadline := m.after(int64(keys.GoneFor))
+	m.Registry.Leases["sys:gone:"+name] = Lease{Deadline: deadline, Indexed: deadline, Time: since}
 }
 
 func (m *Model) removeService(name string) {
@@ -335,6 +368,7 @@ func (m *Model) setStatus(c *record.Check, status record.Status, output string) 
 	changed = c.Status != status || c.Output != output
 	if c.Status != status {
 		c.Status, c.ModifyIndex = status, m.Index
+		c.Time = m.wall
 	}
 	c.Output = output
 	return changed
@@ -413,8 +447,7 @@ func (m *Model) endDue(state map[string]KV, subject string, now int64) uint64 {
 			}
 		}
 	case of.Service != "":
-		m.removeService(of.Service + "/" + of.Instance)
-		m.lease("sys:gone:"+of.Service+"/"+of.Instance, int64(keys.GoneFor))
+		m.expireService(of.Service+"/"+of.Instance, 0)
 	}
 	return 1
 }

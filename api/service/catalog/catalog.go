@@ -5,7 +5,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/neogan74/konsul/api/internal/seq"
 	"github.com/neogan74/konsul/api/service/internal/request"
@@ -67,13 +66,6 @@ func (v *Catalog) Close() {
 
 // Index returns the index of the catalog's state.
 func (v *Catalog) Index() uint64 { return v.index }
-
-// AppliedAt returns about when this node applied an index; zero if it does not know. It needs the
-// catalog of a server.
-func (v *Catalog) AppliedAt(index uint64) time.Time {
-	label, _ := v.view.Label(index)
-	return record.WallTime(label.GetTime())
-}
 
 // Catalog returns the catalog of a view. After an error it closes v.
 func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.StateView, q Query) (*Catalog, error) {

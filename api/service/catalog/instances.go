@@ -151,10 +151,7 @@ func (v *Catalog) Exists(name string) error {
 	if v.Service(name).Instances > 0 {
 		return nil
 	}
-	switch expired, err := v.view.ServiceGone(name); {
-	case err != nil:
-		return err
-	case expired:
+	if v.shows(name) && v.state.HasExpired(name) {
 		return registry.ErrServiceExpired
 	}
 	return registry.ErrServiceNotFound

@@ -67,7 +67,7 @@ func costType(stored []byte) protoreflect.MessageDescriptor {
 		return checkType
 	case bytes.HasPrefix(stored, []byte(NodePrefix)):
 		return nodeType
-	case bytes.HasPrefix(stored, []byte(LeasePrefix)), bytes.HasPrefix(stored, []byte(gonePrefix)):
+	case bytes.HasPrefix(stored, []byte(LeasePrefix)), bytes.HasPrefix(stored, []byte(GonePrefix)):
 		return leaseType
 	}
 	return nil
@@ -82,7 +82,7 @@ func Cost(stored, value []byte) (int64, error) {
 	switch {
 	case of == nil || len(value) == 0:
 		return 0, nil
-	case bytes.HasPrefix(stored, []byte(gonePrefix)):
+	case bytes.HasPrefix(stored, []byte(GonePrefix)):
 		return markerCost + int64(len(stored)), nil
 	case of == nodeType:
 		var n record.Node

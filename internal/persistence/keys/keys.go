@@ -73,7 +73,7 @@ const (
 	AccountPrefix     = SysPrefix + "cost:"
 	LeasePrefix       = SysPrefix + "lease:"
 	DuePrefix         = SysPrefix + "due:"
-	gonePrefix        = SysPrefix + "gone:"
+	GonePrefix        = SysPrefix + "gone:"
 	delayPrefix       = SysPrefix + "delay:"
 	HeldPrefix        = SysPrefix + "held:"
 	deletionsPrefix   = SysPrefix + "deletions:"

@@ -77,7 +77,7 @@ var kinds = [KindEnd]struct {
 	KindTime:              {timeKey, func() proto.Message { return new(record.Time) }},
 	KindLease:             {LeasePrefix, func() proto.Message { return new(record.Lease) }},
 	KindDue:               {DuePrefix, nil},
-	KindGone:              {gonePrefix, func() proto.Message { return new(record.Lease) }},
+	KindGone:              {GonePrefix, func() proto.Message { return new(record.Lease) }},
 	KindDelay:             {delayPrefix, func() proto.Message { return new(record.Lease) }},
 	KindHeld:              {HeldPrefix, nil},
 	KindDeletions:         {deletionsPrefix, nil},

@@ -82,13 +82,13 @@ func NewestUserEvent() []byte { return []byte(UserEventPrefix) }
 func TimeKey() []byte { return []byte(timeKey) }
 
 // GoneKey returns the stored key that marks an instance as expired.
-func GoneKey(name, id string) []byte { return path(gonePrefix, Fold(name), id) }
+func GoneKey(name, id string) []byte { return path(GonePrefix, Fold(name), id) }
 
 // GoneName is the inverse of GoneKey.
-func GoneName(stored []byte) (name, id string, ok bool) { return cutPath(stored, gonePrefix) }
+func GoneName(stored []byte) (name, id string, ok bool) { return cutPath(stored, GonePrefix) }
 
 // GoneInstances returns the prefix of the markers of a service's expired instances.
-func GoneInstances(name string) []byte { return path(gonePrefix, Fold(name), "") }
+func GoneInstances(name string) []byte { return path(GonePrefix, Fold(name), "") }
 
 // DelayKey returns the stored key that marks a user's key as under a lock delay.
 func DelayKey(key []byte) []byte { return join(delayPrefix, key) }
@@ -109,7 +109,7 @@ func LeaseKey(subject []byte) []byte {
 
 // isMarker reports whether a subject has no record besides its lease.
 func isMarker(subject []byte) bool {
-	return bytes.HasPrefix(subject, []byte(gonePrefix)) || bytes.HasPrefix(subject, []byte(delayPrefix))
+	return bytes.HasPrefix(subject, []byte(GonePrefix)) || bytes.HasPrefix(subject, []byte(delayPrefix))
 }
 
 // cutPath splits prefix<name>/<id>.

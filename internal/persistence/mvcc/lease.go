@@ -60,6 +60,16 @@ func (t *Tx) SetOutput(subject []byte, output *string) error {
 	return t.setLease(keys.LeaseKey(subject), l)
 }
 
+// SetMarker writes the marker of an expired instance. deadline is in cluster time, and wall is its
+// record.Lease.Time.
+func (t *Tx) SetMarker(key []byte, deadline, wall int64) error {
+	if err := t.DropLease(key); err != nil {
+		return err
+	}
+	t.SetDue(deadline, key)
+	return t.setLease(key, &record.Lease{Deadline: deadline, Indexed: deadline, Time: wall})
+}
+
 // MoveLease moves the entry of a renewed lease to its deadline.
 func (t *Tx) MoveLease(subject []byte, l *record.Lease) error {
 	t.DropDue(l.Indexed, subject)

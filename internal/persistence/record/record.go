@@ -44,16 +44,16 @@ func (k Check_Kind) Name() string { return kinds[k].name }
 // other checks.
 func (c *Check) Active() bool { return kinds[c.Kind].active }
 
-// Definition returns a copy of the check for a command: without its output and its indexes.
+// Definition returns a copy of the check for a command: without its output, indexes and time.
 func (c *Check) Definition() *Check {
 	c = proto.CloneOf(c)
 	c.clearState()
 	return c
 }
 
-func (c *Check) clearState() { c.Output, c.CreateIndex, c.ModifyIndex = "", 0, 0 }
+func (c *Check) clearState() { c.CopyState(&Check{Status: c.Status}) }
 
-// SameDefinition reports whether two checks differ at most in status, output, indexes and
+// SameDefinition reports whether two checks differ at most in status, output, indexes, time and
 // registrant.
 func (c *Check) SameDefinition(other *Check) bool {
 	a, b := c.Definition(), other.Definition()
@@ -61,10 +61,11 @@ func (c *Check) SameDefinition(other *Check) bool {
 	return proto.Equal(a, b)
 }
 
-// CopyState gives c the status, the output and the indexes of another check.
+// CopyState gives c the status, the output, the indexes and the time of another check.
 func (c *Check) CopyState(from *Check) {
 	c.Status, c.Output = from.Status, from.Output
 	c.CreateIndex, c.ModifyIndex = from.CreateIndex, from.ModifyIndex
+	c.Time = from.Time
 }
 
 // SameDefinition reports whether two instances differ at most in indexes and in the results and
@@ -80,7 +81,7 @@ func (s *Service) SameDefinition(other *Service) bool {
 	return proto.Equal(a, b)
 }
 
-// Definition returns a copy of the instance for a command: without indexes and outputs.
+// Definition returns a copy of the instance for a command: without indexes, times and outputs.
 func (s *Service) Definition() *Service {
 	s = proto.CloneOf(s)
 	s.CreateIndex, s.ModifyIndex = 0, 0

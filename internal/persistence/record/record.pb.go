@@ -688,8 +688,10 @@ type Check struct {
 	WarningAfter uint32 `protobuf:"varint,33,opt,name=warning_after,json=warningAfter,proto3" json:"warning_after,omitempty"`
 	// disable_redirects makes a redirect the result of an HTTP check, which is then critical.
 	DisableRedirects bool `protobuf:"varint,34,opt,name=disable_redirects,json=disableRedirects,proto3" json:"disable_redirects,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// time is that of the entry at modify_index, as in KV. Apply sets it.
+	Time          int64 `protobuf:"varint,35,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Check) Reset() {
@@ -925,6 +927,13 @@ func (x *Check) GetDisableRedirects() bool {
 	return false
 }
 
+func (x *Check) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
 // Header is a header of an HTTP request.
 type Header struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1142,9 +1151,11 @@ type Node struct {
 	// member is set if the node is a member of the cluster.
 	Member bool `protobuf:"varint,7,opt,name=member,proto3" json:"member,omitempty"`
 	// lost is set for a member that the leader does not reach, and for a former member.
-	Lost          bool   `protobuf:"varint,8,opt,name=lost,proto3" json:"lost,omitempty"`
-	CreateIndex   uint64 `protobuf:"varint,9,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
-	ModifyIndex   uint64 `protobuf:"varint,10,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	Lost        bool   `protobuf:"varint,8,opt,name=lost,proto3" json:"lost,omitempty"`
+	CreateIndex uint64 `protobuf:"varint,9,opt,name=create_index,json=createIndex,proto3" json:"create_index,omitempty"`
+	ModifyIndex uint64 `protobuf:"varint,10,opt,name=modify_index,json=modifyIndex,proto3" json:"modify_index,omitempty"`
+	// lost_time is the time of the entry that set lost, as in KV; 0 without lost. Apply sets it.
+	LostTime      int64 `protobuf:"varint,11,opt,name=lost_time,json=lostTime,proto3" json:"lost_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1245,6 +1256,13 @@ func (x *Node) GetCreateIndex() uint64 {
 func (x *Node) GetModifyIndex() uint64 {
 	if x != nil {
 		return x.ModifyIndex
+	}
+	return 0
+}
+
+func (x *Node) GetLostTime() int64 {
+	if x != nil {
+		return x.LostTime
 	}
 	return 0
 }
@@ -1392,7 +1410,10 @@ type Lease struct {
 	Indexed int64 `protobuf:"varint,2,opt,name=indexed,proto3" json:"indexed,omitempty"`
 	// output is the newest output of a check, if it differs from the output in the check's record. It
 	// is stored here so that it wakes no watchers.
-	Output        *string `protobuf:"bytes,3,opt,name=output,proto3,oneof" json:"output,omitempty"`
+	Output *string `protobuf:"bytes,3,opt,name=output,proto3,oneof" json:"output,omitempty"`
+	// time is only set in the marker of an expired instance. It is the time of the entry at which the
+	// instance stopped being healthy, as in KV.
+	Time          int64 `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1446,6 +1467,13 @@ func (x *Lease) GetOutput() string {
 		return *x.Output
 	}
 	return ""
+}
+
+func (x *Lease) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
 }
 
 // Time is the value under "sys:time".
@@ -2535,7 +2563,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\awarning\x18\x02 \x01(\rR\awarning\".\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xea\a\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xfe\a\n" +
 	"\x05Check\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -2569,7 +2597,8 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"registrant\x18  \x01(\x06R\n" +
 	"registrant\x12#\n" +
 	"\rwarning_after\x18! \x01(\rR\fwarningAfter\x12+\n" +
-	"\x11disable_redirects\x18\" \x01(\bR\x10disableRedirects\"[\n" +
+	"\x11disable_redirects\x18\" \x01(\bR\x10disableRedirects\x12\x12\n" +
+	"\x04time\x18# \x01(\x03R\x04time\"[\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\a\n" +
 	"\x03TTL\x10\x01\x12\b\n" +
@@ -2598,7 +2627,7 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\vnode_checks\x18\v \x03(\tR\n" +
 	"nodeChecks\x12%\n" +
 	"\x0eservice_checks\x18\f \x03(\tR\rserviceChecks\x12\x14\n" +
-	"\x05grace\x18\r \x01(\x03R\x05grace\"\xac\x02\n" +
+	"\x05grace\x18\r \x01(\x03R\x05grace\"\xc9\x02\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2610,7 +2639,8 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	"\x04lost\x18\b \x01(\bR\x04lost\x12!\n" +
 	"\fcreate_index\x18\t \x01(\x04R\vcreateIndex\x12!\n" +
 	"\fmodify_index\x18\n" +
-	" \x01(\x04R\vmodifyIndex\"\xa6\x02\n" +
+	" \x01(\x04R\vmodifyIndex\x12\x1b\n" +
+	"\tlost_time\x18\v \x01(\x03R\blostTime\"\xa6\x02\n" +
 	"\tUserEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2627,11 +2657,12 @@ const file_internal_persistence_record_record_proto_rawDesc = "" +
 	" \x03(\fR\x06owners\x12\x1e\n" +
 	"\n" +
 	"recipients\x18\v \x03(\x06R\n" +
-	"recipients\"e\n" +
+	"recipients\"y\n" +
 	"\x05Lease\x12\x1a\n" +
 	"\bdeadline\x18\x01 \x01(\x03R\bdeadline\x12\x18\n" +
 	"\aindexed\x18\x02 \x01(\x03R\aindexed\x12\x1b\n" +
-	"\x06output\x18\x03 \x01(\tH\x00R\x06output\x88\x01\x01B\t\n" +
+	"\x06output\x18\x03 \x01(\tH\x00R\x06output\x88\x01\x01\x12\x12\n" +
+	"\x04time\x18\x04 \x01(\x03R\x04timeB\t\n" +
 	"\a_output\"M\n" +
 	"\x04Time\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x14\n" +

@@ -148,11 +148,12 @@ func keepState(check *record.Check, old ...*record.Check) {
 	}
 }
 
-// keepIndexes gives a check the indexes of the stored one, which may be nil. An equal check then
-// counts as unchanged and is not written again.
+// keepIndexes gives a check the indexes and the time of the stored one, which may be nil. An equal
+// check then counts as unchanged and is not written again.
 func keepIndexes(check, stored *record.Check) {
 	check.CreateIndex = stored.GetCreateIndex()
 	check.ModifyIndex = stored.GetModifyIndex()
+	check.Time = stored.GetTime()
 }
 
 // putCheck adds a check to an instance, or replaces the one with its node-local id.

@@ -21,7 +21,7 @@ func MemberCheck(n *record.Node) *record.Check {
 	c := &record.Check{
 		Id: SerfHealth, Name: SerfHealthName, Kind: record.Check_PASSIVE,
 		Status: record.Status_PASSING, Output: AgentAlive,
-		CreateIndex: n.CreateIndex, ModifyIndex: n.ModifyIndex,
+		CreateIndex: n.CreateIndex, ModifyIndex: n.ModifyIndex, Time: n.LostTime,
 	}
 	if n.Lost {
 		c.Status, c.Output = record.Status_CRITICAL, "Agent not live or unreachable"

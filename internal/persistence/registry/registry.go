@@ -57,16 +57,6 @@ func (v View) NodeCheck(node, id string) (*record.Check, error) {
 	return c, nil
 }
 
-// ServiceGone reports whether an instance of a service has expired within the last hour of cluster
-// time, and was neither registered again nor deregistered since.
-func (v View) ServiceGone(name string) (gone bool, err error) {
-	err = v.ScanKeys(keys.GoneInstances(name), nil, func([]byte) error {
-		gone = true
-		return mvcc.ErrStop
-	})
-	return gone, err
-}
-
 // GetService returns the data of the instance that has the service's name for an id, or else of the
 // first one. A deadline at or before now counts as expired. Errors: ErrServiceExpired,
 // ErrServiceNotFound.

@@ -128,9 +128,7 @@ func TestInstances(t *testing.T) {
 		t.Fatalf("instances %q, want %q", got, want)
 	}
 	for name, want := range map[string]bool{"gone": true, "a": false, "gon": false, "gone-b": false} {
-		if gone, err := v.ServiceGone(name); err != nil || gone != want {
-			t.Errorf("%s: gone %v, %v", name, gone, err)
-		}
+		require.Equal(t, want, state.HasExpired(name), name)
 	}
 	var checks []string
 	for node, c := range state.NodeChecks("n") {

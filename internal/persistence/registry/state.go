@@ -23,6 +23,10 @@ type State struct {
 	servicesOn tree[int]      // node, service: the number of instances
 	claims     tree[uint64]   // see claimKey
 
+	expired       tree[int64] // service, id: the time in the marker of an expired instance
+	expiredCounts tree[int]   // service, "": the number of markers
+	expiredTimes  tree[int]   // service, latestFirst: the number of markers
+
 	nodes         tree[node]
 	nodeChecks    tree[*nodeCheck] // node, id
 	failingNodes  tree[struct{}]   // the nodes with a check that does not pass
@@ -46,6 +50,7 @@ func newState(index uint64) *State {
 		failing: newTree[struct{}](), onNode: newTree[struct{}](), servicesOn: newTree[int](), claims: newTree[uint64](),
 		nodes: newTree[node](), nodeChecks: newTree[*nodeCheck](), failingNodes: newTree[struct{}](), members: newTree[struct{}](),
 		nodeNames: newTree[struct{}](), nodeUUIDs: newTree[struct{}](), domains: newTree[int](), failingChecks: newTree[struct{}](),
+		expired: newTree[int64](), expiredCounts: newTree[int](), expiredTimes: newTree[int](),
 		versions: newVersions(index),
 	}
 }
@@ -56,6 +61,7 @@ func (s *State) copy() *State {
 		failing: s.failing.copy(), onNode: s.onNode.copy(), servicesOn: s.servicesOn.copy(), claims: s.claims.copy(),
 		nodes: s.nodes.copy(), nodeChecks: s.nodeChecks.copy(), failingNodes: s.failingNodes.copy(), members: s.members.copy(),
 		nodeNames: s.nodeNames.copy(), nodeUUIDs: s.nodeUUIDs.copy(), domains: s.domains.copy(), failingChecks: s.failingChecks.copy(),
+		expired: s.expired.copy(), expiredCounts: s.expiredCounts.copy(), expiredTimes: s.expiredTimes.copy(),
 		versions: s.versions,
 	}
 }

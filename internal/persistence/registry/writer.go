@@ -34,6 +34,7 @@ const (
 // storedPrefixes are the prefixes of the records in a State, in the order in which they are loaded.
 var storedPrefixes = [][]byte{
 	[]byte(keys.NodePrefix), []byte(keys.CheckPrefix), []byte(keys.ServicePrefix), []byte(nodeCheckLeases), []byte(instanceLeases),
+	[]byte(keys.GonePrefix),
 }
 
 // concerns reports whether a State has the data of a stored key.
@@ -53,7 +54,7 @@ func (w *writer) load(v *mvcc.View, service string, set func(stored, value []byt
 	prefixes := storedPrefixes
 	if service != "" {
 		instances := keys.ServiceInstances(service)
-		prefixes = [][]byte{instances, keys.LeaseKey(instances)}
+		prefixes = [][]byte{instances, keys.LeaseKey(instances), keys.GoneInstances(service)}
 	}
 	for _, prefix := range prefixes {
 		if err := v.Scan(prefix, nil, set); err != nil {
@@ -94,6 +95,9 @@ func (w *writer) set(stored, value []byte) error {
 	}
 	if name, id, ok := keys.ServiceName(stored); ok {
 		return decode(stored, value, func(s *record.Service) { w.setInstance(name, name+sep+id, s) })
+	}
+	if name, id, ok := keys.GoneName(stored); ok {
+		return decode(stored, value, func(l *record.Lease) { w.setExpired(name, id, l) })
 	}
 	if node, id, ok := keys.NodeCheckName(stored); ok {
 		return decode(stored, value, func(c *record.Check) { w.setNodeCheck(node, node+sep+id, c) })

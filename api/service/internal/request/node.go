@@ -76,7 +76,6 @@ type View interface {
 	Instance(name, id string) (*record.Service, error)
 	Node(id string) (*record.Node, error)
 	NodeCheck(node, id string) (*record.Check, error)
-	ServiceGone(name string) (bool, error)
 	Session(id string) (s *record.Session, deadline int64, err error)
 	Sessions(fn func(s *record.Session, deadline int64) error) error
 	// Held visits the keys that a session holds.

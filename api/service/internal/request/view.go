@@ -135,13 +135,6 @@ func (v *filteredView) Instance(name, id string) (*record.Service, error) {
 	return v.all.Instance(name, id)
 }
 
-func (v *filteredView) ServiceGone(name string) (bool, error) {
-	if !v.reader.Identity().AllowsName(acl.Services, []byte(name), acl.Read) {
-		return false, nil
-	}
-	return v.all.ServiceGone(name)
-}
-
 func (v *filteredView) Session(id string) (*record.Session, int64, error) {
 	if !v.reader.Identity().Allows(acl.Sessions, acl.Read) {
 		return nil, 0, registry.ErrSessionNotFound
