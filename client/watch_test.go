@@ -267,3 +267,22 @@ func TestWatchWithoutANodeFails(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 }
+
+// An age would select a later state at each connection, and the watch would miss changes.
+func TestAWatchFromATimeResumesByIndex(t *testing.T) {
+	d := newDouble(t, func(w http.ResponseWriter, r *http.Request, n int) {
+		if r.Header.Get("Last-Event-ID") == "4" {
+			stream("4", put(5, "k", "1"))(w, r, n)
+		} else {
+			stream("4")(w, r, n)
+		}
+	})
+	var starts []string
+	o := client.WatchOptions{Key: "k", Since: client.Point{Ago: time.Minute}}
+	o.OnStart = func(index uint64) { starts = append(starts, fmt.Sprint(index)) }
+	if _, err := collect(testkit.Context(t), to(t, d), o, 1); err != nil {
+		t.Fatal(err)
+	}
+	sameLines(t, starts, "4")
+	sameLines(t, []string{d.requests()[0].URI, d.requests()[1].URI}, "/watch?from=1m0s&key=k", "/watch?key=k")
+}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/fsm"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/fsm/fsmtest"
@@ -51,6 +52,14 @@ func NewLocal(t testing.TB) *Local {
 	l.now.Store(int64(time.Minute)) // the cluster is not new
 	l.Apply0(&command.ClusterInit{ClusterId: "test"}, command.Type_TYPE_CLUSTER_INIT)
 	return l
+}
+
+// StopClock gives all further writes the same time, for tests that compare complete responses. It
+// returns that time as a field of JSON, after a comma.
+func (l *Local) StopClock() string {
+	now := l.Wall()
+	l.Wall = func() time.Time { return now }
+	return `,"time":"` + wire.FormatTime(now) + `"`
 }
 
 // Apply0 applies a command without an idempotency key.

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"testing"
+	"time"
 	"unicode/utf8"
+
+	"github.com/neogan74/konsul/client/wire"
 )
 
 // FuzzAppendString: what is written is byte for byte what encoding/json writes.
@@ -27,4 +30,15 @@ func FuzzAppendString(f *testing.F) {
 			t.Fatalf("%q: wrote %s, encoding/json writes %s", s, got, want.Bytes())
 		}
 	})
+}
+
+func TestAppendTimeField(t *testing.T) {
+	out := make([]byte, 0, 64)
+	for _, nanos := range []int{0, 999, 1000, 120_000_000, 999_999_999} {
+		at := time.Date(2026, 3, 1, 9, 30, 0, nanos, time.FixedZone("", 3600))
+		allocations := testing.AllocsPerRun(10, func() { out = AppendTimeField(out[:0], ":", at) })
+		if want := `:"` + wire.FormatTime(at) + `"`; string(out) != want || allocations > 0 {
+			t.Errorf("got %s with %v allocations, want %s with none", out, allocations, want)
+		}
+	}
 }

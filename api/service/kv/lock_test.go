@@ -59,6 +59,7 @@ func TestSessionResponses(t *testing.T) {
 
 func TestLockResponses(t *testing.T) {
 	s, l := apitest.StartLocal(t)
+	when := l.StopClock()
 	one, two := session(t, s, `{"ttl":"30s"}`), session(t, s, `{"ttl":"1h","lock_delay":"0s"}`)
 	created := s.Put("/kv/job", "free").Want(200).Index()
 	got := s.Put("/kv/job?acquire="+one, "mine").Want(200)
@@ -66,7 +67,7 @@ func TestLockResponses(t *testing.T) {
 	if want := fmt.Sprintf(`{"message":"lock acquired","key":"job","modify_index":%d,"create_index":%d,"lock_index":%d,"session":%q}`+"\n", token, created, token, one); string(got.Body) != want {
 		t.Fatalf("%s", got.Body)
 	}
-	entry := fmt.Sprintf(`{"key":"job","value":"mine","create_index":%d,"modify_index":%d,"flags":0,"lock_index":%d,"session":%q}`, created, token, token, one)
+	entry := fmt.Sprintf(`{"key":"job","value":"mine","create_index":%d,"modify_index":%d,"flags":0,"lock_index":%d,"session":%q`+when+`}`, created, token, token, one)
 	if a := s.Get("/kv/job").Want(200); string(a.Body) != entry+"\n" {
 		t.Fatalf("%s", a.Body)
 	}
@@ -160,14 +161,15 @@ func TestLostSessions(t *testing.T) {
 }
 
 func TestLocksInTransactions(t *testing.T) {
-	s, _ := apitest.StartLocal(t)
+	s, l := apitest.StartLocal(t)
+	when := l.StopClock()
 	one, two := session(t, s, ""), session(t, s, "")
 	a := s.Post("/txn", fmt.Sprintf(`{"then":[{"op":"acquire","key":"l","value":"1","session":%q},{"op":"set","key":"k","value":"v","ttl":"1m"},
 		{"op":"get","key":"l"},{"op":"release","key":"l","session":%q},{"op":"acquire","key":"l","value":"2","session":%q},{"op":"release","key":"l","value":"3","flags":4,"session":%q}]}`,
 		one, one, two, two)).Want(200)
 	i := a.Index()
 	want := fmt.Sprintf(`{"succeeded":true,"index":%d,"results":[{"op":"acquire","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d,"session":%[2]q},`+
-		`{"op":"set","key":"k","modify_index":%[1]d,"create_index":%[1]d},{"op":"get","key":"l","found":true,"value":"1","create_index":%[1]d,"modify_index":%[1]d,"flags":0,"lock_index":%[1]d,"session":%[2]q},`+
+		`{"op":"set","key":"k","modify_index":%[1]d,"create_index":%[1]d},{"op":"get","key":"l","found":true,"value":"1","create_index":%[1]d,"modify_index":%[1]d,"flags":0,"lock_index":%[1]d,"session":%[2]q`+when+`},`+
 		`{"op":"release","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d},{"op":"acquire","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d,"session":%[3]q},`+
 		`{"op":"release","key":"l","modify_index":%[1]d,"create_index":%[1]d,"lock_index":%[1]d}]}`+"\n", i, one, two)
 	if string(a.Body) != want {

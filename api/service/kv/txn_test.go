@@ -10,7 +10,8 @@ import (
 )
 
 func TestTxn(t *testing.T) {
-	s, _ := apitest.StartLocal(t)
+	s, l := apitest.StartLocal(t)
+	when := l.StopClock()
 	a := s.Put("/kv/a", "1").Want(200).Uint("modify_index")
 	res := s.Post("/txn", fmt.Sprintf(`{
 		"compare":[{"key":"a","target":"value","op":"=","value":"1"},{"key":"a","target":"modify_index","op":"=","value":%d},
@@ -26,10 +27,10 @@ func TestTxn(t *testing.T) {
 	}
 	want := fmt.Sprintf(`{"succeeded":true,"index":%d,"results":[`+
 		`{"op":"set","key":"a","modify_index":%d,"create_index":%d},`+
-		`{"op":"get","key":"a","found":true,"value":"2","create_index":%d,"modify_index":%d,"flags":9},`+
+		`{"op":"get","key":"a","found":true,"value":"2","create_index":%d,"modify_index":%d,"flags":9`+when+`},`+
 		`{"op":"get","key":"none","found":false},{"op":"delete","key":"a","deleted":true},{"op":"delete","key":"a","deleted":false},`+
 		`{"op":"set","key":"p/1","modify_index":%d,"create_index":%d},`+
-		`{"op":"get","key":"p/1","found":true,"value":"/w==","encoding":"base64","create_index":%d,"modify_index":%d,"flags":0},`+
+		`{"op":"get","key":"p/1","found":true,"value":"/w==","encoding":"base64","create_index":%d,"modify_index":%d,"flags":0`+when+`},`+
 		`{"op":"set","key":"/w==","key_encoding":"base64","modify_index":%d,"create_index":%d},`+
 		`{"op":"delete_prefix","key":"p/","deleted":1}]}`+"\n", i, i, a, a, i, i, i, i, i, i, i)
 	if string(res.Body) != want {

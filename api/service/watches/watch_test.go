@@ -18,7 +18,8 @@ import (
 )
 
 func TestWatchPrefix(t *testing.T) {
-	s, _ := apitest.StartLocal(t)
+	s, l := apitest.StartLocal(t)
+	when := l.StopClock()
 	s.Put("/kv/a/0", "before").Want(200)
 	w := s.Watch("/watch?prefix=a/&prev=true")
 	if w.Header.Get("X-Konsul-Index") == "" || w.Header.Get("Cache-Control") != "no-cache" {
@@ -29,10 +30,10 @@ func TestWatchPrefix(t *testing.T) {
 	i2 := s.Delete("/kv/a/1").Want(200).Index()
 	i3 := s.Post("/batch/set", `{"items":{"a/3":"3","b":"0","a/2":"2"}}`).Want(200).Index()
 	want := []apitest.Frame{
-		{ID: fmt.Sprint(i1), Event: "put", Data: fmt.Sprintf(`{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0,"last":true}`, i1, i1)},
-		{ID: fmt.Sprint(i2), Event: "delete", Data: fmt.Sprintf(`{"key":"a/1","index":%d,"modify_index":%d,"prev":{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0},"last":true}`, i2, i2, i1, i1)},
-		{Event: "put", Data: fmt.Sprintf(`{"key":"a/2","value":"2","create_index":%d,"modify_index":%d,"flags":0}`, i3, i3)},
-		{ID: fmt.Sprint(i3), Event: "put", Data: fmt.Sprintf(`{"key":"a/3","value":"3","create_index":%d,"modify_index":%d,"flags":0,"last":true}`, i3, i3)},
+		{ID: fmt.Sprint(i1), Event: "put", Data: fmt.Sprintf(`{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0`+when+`,"last":true}`, i1, i1)},
+		{ID: fmt.Sprint(i2), Event: "delete", Data: fmt.Sprintf(`{"key":"a/1","index":%d,"modify_index":%d,"prev":{"key":"a/1","value":"x","create_index":%d,"modify_index":%d,"flags":0`+when+`}`+when+`,"last":true}`, i2, i2, i1, i1)},
+		{Event: "put", Data: fmt.Sprintf(`{"key":"a/2","value":"2","create_index":%d,"modify_index":%d,"flags":0`+when+`}`, i3, i3)},
+		{ID: fmt.Sprint(i3), Event: "put", Data: fmt.Sprintf(`{"key":"a/3","value":"3","create_index":%d,"modify_index":%d,"flags":0`+when+`,"last":true}`, i3, i3)},
 	}
 	for _, f := range want {
 		if got := w.Next(); got != f {
@@ -64,12 +65,13 @@ func TestWatchResumes(t *testing.T) {
 }
 
 func TestWatchKeyIsExact(t *testing.T) {
-	s, _ := apitest.StartLocal(t)
+	s, l := apitest.StartLocal(t)
+	when := l.StopClock()
 	w := s.Watch("/watch?key=a%FF")
 	s.Put("/kv/a", "no").Want(200)
 	s.Put("/kv/a%FFb", "no").Want(200)
 	i := s.Put("/kv/a%FF", "yes").Want(200).Index()
-	want := fmt.Sprintf(`{"key":"Yf8=","key_encoding":"base64","value":"yes","create_index":%d,"modify_index":%d,"flags":0,"last":true}`, i, i)
+	want := fmt.Sprintf(`{"key":"Yf8=","key_encoding":"base64","value":"yes","create_index":%d,"modify_index":%d,"flags":0`+when+`,"last":true}`, i, i)
 	if got := w.Next(); got.Data != want {
 		t.Fatalf("%+v", got)
 	}

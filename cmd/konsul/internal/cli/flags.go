@@ -61,11 +61,12 @@ func notEmpty(cmd *cobra.Command, names ...string) error {
 
 // kinds describes the values of flag types whose own errors are unclear.
 var kinds = map[string]string{
-	"uint64":   "a number, 0 or more",
-	"int":      "a number",
-	"int64":    "a number",
-	"bool":     "true or false",
-	"duration": "a duration such as 500ms, 30s or 2m",
+	"uint64":     "a number, 0 or more",
+	"int":        "a number",
+	"int64":      "a number",
+	"bool":       "true or false",
+	"duration":   "a duration such as 500ms, 30s or 2m",
+	"index|time": "an index from 1 on, a time such as 2026-03-01T09:30:00Z, or an age such as 10m",
 }
 
 // nearestFlag returns the flag that was probably meant, or "".

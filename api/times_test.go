@@ -1,0 +1,117 @@
+package api_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// setClock gives the next writes a time on a day after the start of the node, and returns its text.
+func setClock(l *apitest.Local, minute int) string {
+	at := time.Date(2100, 3, 1, 9, minute, 0, 120_000, time.UTC)
+	l.Wall = func() time.Time { return at }
+	return wire.FormatTime(at)
+}
+
+func TestReadsAndEventsHaveTimeAndAuthor(t *testing.T) {
+	l := apitest.NewLocal(t)
+	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
+	login := func() (header []string, id string) {
+		secret, id := l.Token(t, `{"keys":{"*":"write"}}`, 0)
+		return []string{"Authorization", "Bearer " + secret}, id
+	}
+	label := func(minute int, author string) string {
+		return fmt.Sprintf(`"time":%q,"author":%q`, setClock(l, minute), author)
+	}
+	writer, writerID := login()
+	deleter, deleterID := login()
+	live := s.Watch("/watch?prefix=&prev", writer...)
+
+	written := label(1, writerID)
+	for _, key := range []string{"a", "b/1", "c?ttl=1m"} {
+		s.Put("/kv/"+key, "v", writer...).Want(200)
+	}
+	deleted := label(2, deleterID)
+	for _, target := range []string{"/kv/a", "/kv/c", "/kv?values", "/kv/a?history"} {
+		require.Contains(t, string(s.Get(target, deleter...).Want(200).Body), written+"}", target)
+	}
+	txn := s.Post("/txn", `{"then":[{"op":"get","key":"a"},{"op":"delete","key":"a"}]}`, deleter...)
+	require.Contains(t, string(txn.Want(200).Body), written+"}")
+	deletedByPrefix := label(3, deleterID)
+	s.Delete("/kv?prefix=b/", deleter...).Want(200)
+	expired := label(4, "konsul/expiry")
+	l.Advance(2 * time.Minute)
+
+	for key, want := range map[string]string{"a": deleted, "b/1": deletedByPrefix, "c": expired} {
+		require.Contains(t, string(s.Get("/kv/"+key+"?history", writer...).Body), want+`,"deleted":true`)
+	}
+	resumed := s.Watch("/watch?prefix=&prev&from=2100-03-01T09:00:00Z", writer...)
+	require.Equal(t, live.Header.Get("X-Konsul-Index"), resumed.Header.Get("X-Konsul-Index"))
+	prev := written + "},"
+	for _, want := range []string{written, written, written, prev + deleted, prev + deletedByPrefix, prev + expired} {
+		require.Contains(t, live.Next().Data, want+`,"last":true}`)
+		require.Contains(t, resumed.Next().Data, want+`,"last":true}`)
+	}
+}
+
+func TestEveryReadTakesATime(t *testing.T) {
+	s, l := apitest.StartLocal(t)
+	at := setClock(l, 1)
+	index := s.Put("/kv/k", "old").Want(200).Index()
+	setClock(l, 2)
+	s.Put("/kv/k", "new").Want(200)
+	s.PutJSON("/services/web", `{"address":"10.0.0.1","port":80}`).Want(200)
+
+	for _, target := range []string{
+		"/kv/k?at=", "/kv/k?history&at=", "/kv?values&consistency=stale&at=", "/export?at=",
+		"/services?at=", "/services/web?at=", "/checks?at=", "/sessions?at=", "/watch?key=k&wait=0s&from=",
+	} {
+		byTime := s.Get(target + at)
+		require.Equal(t, index, byTime.Index(), target)
+		require.Equal(t, string(s.Get(fmt.Sprint(target, index)).Body), string(byTime.Body), target)
+		for _, invalid := range []string{"", "-10m", "yesterday", "2100-03-01T09:30:00"} {
+			s.Get(target+invalid).Want(400, "bad_request")
+		}
+		tooOld := s.Get(target+"24h").Want(410, "compacted")
+		require.Contains(t, tooOld.String("error"), "begins at "+tooOld.String("oldest_time"))
+		require.NotEqual(t, 410, s.Get(target+tooOld.String("oldest_time")).Status, target)
+	}
+	require.Equal(t, index, s.Post("/batch/get?at="+at, `{"keys":["k"]}`).Want(200).Uint("index"))
+	require.Equal(t, index, s.Get("/kv/k?at=2100-03-01T10:01:30+01:00").Want(200).Index())
+	require.Equal(t, "new", s.Get("/kv/k?at=9999-01-01T00:00:00Z").Want(200).String("value"))
+}
+
+// The example is that of "Times and authors" in docs/http-api.md.
+func TestATimeAfterTheClockSteppedBack(t *testing.T) {
+	s, l := apitest.StartLocal(t)
+	var indexes []uint64
+	for _, minute := range []int{30, 34, 32, 36} {
+		setClock(l, minute)
+		indexes = append(indexes, s.Put("/kv/k", "v").Want(200).Index())
+	}
+	for minute, want := range map[int]uint64{31: indexes[0], 33: indexes[2], 35: indexes[2]} {
+		require.Equal(t, want, s.Get(fmt.Sprintf("/kv/k?at=2100-03-01T09:%d:00Z", minute)).Want(200).Index())
+	}
+}
+
+func TestThePagesOfAListResolveATimeOnce(t *testing.T) {
+	s, _ := apitest.StartLocal(t)
+	c, err := client.New(client.Config{Addresses: []string{s.URL}})
+	require.NoError(t, err)
+	s.Post("/batch/set", `{"items":{"a":"","b":""}}`).Want(200)
+	future := client.AsOf(client.Point{Time: time.Now().Add(time.Hour)})
+	var listed []string
+	for key, err := range c.Keys(t.Context(), client.ListOptions{PageSize: 1}, future) {
+		require.NoError(t, err)
+		listed = append(listed, key)
+		s.Delete("/kv/b").Want(200)
+	}
+	require.Equal(t, []string{"a", "b"}, listed)
+}
