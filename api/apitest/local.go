@@ -38,7 +38,7 @@ type Local struct {
 	// Quota is that of the registry; 0 = none.
 	Quota atomic.Uint64
 
-	// Wall is the wall clock that labels entries. A test may replace it while no write runs.
+	// Wall is the clock that labels entries; nil = time.Now. A test may set it while no write runs.
 	Wall func() time.Time
 
 	unreadable atomic.Value // error
@@ -47,17 +47,24 @@ type Local struct {
 // NewLocal makes a Local, closed at the end of the test.
 func NewLocal(t testing.TB) *Local {
 	t.Helper()
-	l := &Local{Machine: fsmtest.New(t), Wall: time.Now}
+	l := &Local{Machine: fsmtest.New(t)}
 	l.Queue = fsm.NewLockQueue(l.FSM, l.ClusterTime)
 	l.now.Store(int64(time.Minute)) // the cluster is not new
 	l.Apply0(&command.ClusterInit{ClusterId: "test"}, command.Type_TYPE_CLUSTER_INIT)
 	return l
 }
 
+func (l *Local) wallTime() time.Time {
+	if l.Wall == nil {
+		return time.Now()
+	}
+	return l.Wall()
+}
+
 // StopClock gives all further writes the same time, for tests that compare complete responses. It
 // returns that time as a field of JSON, after a comma.
 func (l *Local) StopClock() string {
-	now := l.Wall()
+	now := l.wallTime()
 	l.Wall = func() time.Time { return now }
 	return `,"time":"` + wire.FormatTime(now) + `"`
 }
@@ -72,7 +79,7 @@ func (l *Local) Apply0(m proto.Message, t command.Type) *command.Result {
 // do applies a command stamped with the cluster's time; mu is held.
 func (l *Local) do(c fsmtest.Command) *command.Result {
 	entry := l.Entry(c)
-	entry.Extensions = command.Stamp{Cluster: l.now.Load(), Wall: l.Wall().UnixMicro()}.Encode()
+	entry.Extensions = command.Stamp{Cluster: l.now.Load(), Wall: l.wallTime().UnixMicro()}.Encode()
 	return l.FSM.Apply(entry).(*command.Result)
 }
 
