@@ -28,6 +28,7 @@ var routeCases = map[string]routeCase{
 	"GET /kv": {"keys", "list", "/kv?prefix=app/", ""}, "DELETE /kv": {"keys", "write", "/kv?prefix=app/x", ""}, "POST /rollback": {"keys", "write", "/rollback?prefix=app/x&to=1", ""},
 	"POST /batch/set": {"keys", "write", "", `{"items":{"app/x":"1"}}`}, "POST /batch/get": {"keys", "read", "", `{"keys":["app/x"]}`},
 	"POST /add":          {"keys", "write", "/add?key=app/n&delta=1", ""},
+	"GET /changes":       {"keys", "read", "/changes?prefix=app/", ""},
 	"POST /batch/delete": {"keys", "write", "", `{"keys":["app/x"]}`}, "POST /txn": {"keys", "write", "", `{"then":[{"op":"set","key":"app/x","value":"1"}]}`},
 	"GET /watch":  {"keys", "read", "/watch?key=app/x&from=999999", ""}, // too new, so it does not begin
 	"GET /export": {"keys", "read", "/export?prefix=app/", ""}, "POST /import": {"data", "write", "", `{}`},

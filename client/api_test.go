@@ -16,7 +16,7 @@ import (
 func TestClientHasOnlyTheCallsOfApplications(t *testing.T) {
 	allowed := strings.Fields(`
 		ACL Admin Backups Cluster Addresses CloseIdleConnections WithToken
-		Get Put Add Delete DeletePrefix DeleteAll History Keys List ListEntries ListKeys
+		Get Put Add Delete DeletePrefix DeleteAll History Keys List ListEntries ListKeys Log
 		BatchGet BatchSet BatchDelete Txn CommitJSON Watch WatchKey WatchPrefix WatchService
 		Lock Acquire Release PutAndRelease CreateSession RenewSession DestroySession Session Sessions
 		KeepAlive Register Heartbeat Deregister Service Services Instances ServiceChecks UpdateCheck

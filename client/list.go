@@ -19,6 +19,9 @@ type ListOptions struct {
 	// Separator folds keys that share a prefix up to it, as directories do: "a/b" and
 	// "a/c" become "a/". Keys only.
 	Separator string
+	// Contains selects only keys with this text in their name, in any case. It excludes Separator.
+	// One request examines a bounded number of keys, so a page can be empty and have More.
+	Contains string
 	// PageSize is how many keys one request returns; 0 = the server's default (1,000), at most
 	// 10,000.
 	PageSize int
@@ -116,7 +119,7 @@ func (c *Client) page(ctx context.Context, o ListOptions, values bool, options [
 	}
 	var page Page
 	req := &request{Method: http.MethodGet, Path: "/kv"}
-	for name, value := range map[string]string{"prefix": o.Prefix, "after": o.After, "separator": o.Separator} {
+	for name, value := range map[string]string{"prefix": o.Prefix, "after": o.After, "separator": o.Separator, "contains": o.Contains} {
 		if value != "" {
 			req.set(name, value)
 		}

@@ -11,11 +11,15 @@ import (
 	"github.com/neogan74/konsul/api/service/apierror"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
+	"github.com/neogan74/konsul/api/service/tokens"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // kvHandlers serves the routes for keys.
-type kvHandlers struct{ keys *kv.KV }
+type kvHandlers struct {
+	keys   *kv.KV
+	tokens *tokens.Tokens // describes authors
+}
 
 func (h kvHandlers) routes() []api.Route {
 	readKey, writeKey := permission.OnNamed(acl.Keys, acl.Read), permission.OnNamed(acl.Keys, acl.Write)
@@ -26,6 +30,7 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodPost, Pattern: api.KeyPattern, Serve: h.put, Permission: writeKey},
 		{Method: http.MethodDelete, Pattern: api.KeyPattern, Serve: h.delete, Permission: writeKey},
 		{Method: http.MethodGet, Pattern: "/kv", Serve: h.list, Permission: permission.OnEach(acl.List, acl.Keys)},
+		{Method: http.MethodGet, Pattern: "/changes", Serve: h.changes, Permission: read},
 		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write},
 		{Method: http.MethodPost, Pattern: "/add", Serve: h.add, Permission: write},
 		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write},

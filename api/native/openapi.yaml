@@ -177,6 +177,12 @@ paths:
           in: query
           description: Keys that are equal up to the next separator after the prefix are returned as one name.
           schema: {type: string}
+        - name: contains
+          in: query
+          description: |
+            Only keys with this text in their name, in any case. `contains` excludes `separator`.
+            One request examines a bounded number of keys, so a page can be empty and have `next`.
+          schema: {type: string}
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/MaxStale"
         - $ref: "#/components/parameters/At"
@@ -244,6 +250,36 @@ paths:
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Failure"}
 
+  /changes:
+    get:
+      operationId: listChanges
+      tags: [keys]
+      summary: List the newest changes of keys
+      x-permission: "keys: read for each name"
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - name: since
+          in: query
+          description: Only changes after this point, which may be before the history.
+          schema: {$ref: "#/components/schemas/Point"}
+        - name: limit
+          in: query
+          description: The most changes on one page. A page also ends when its changes have written 32 MiB.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+        - name: after
+          in: query
+          description: The field `next` of the previous page, or an index to continue with the older ones.
+          schema: {type: string}
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+        - $ref: "#/components/parameters/At"
+      responses:
+        "200":
+          description: One page, with the newest index first and the keys of one index in byte order.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/Log"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
   /rollback:
     post:
       operationId: rollback
@@ -1788,6 +1824,30 @@ components:
         author: {$ref: "#/components/schemas/Author"}
         entry: {$ref: "#/components/schemas/Entry"}
         deleted: {type: boolean}
+    Log:
+      type: object
+      additionalProperties: false
+      required: [changes, oldest_index]
+      properties:
+        changes: {type: array, items: {$ref: "#/components/schemas/LogEntry"}}
+        oldest_index: {$ref: "#/components/schemas/Index"}
+        oldest_time: {$ref: "#/components/schemas/ChangeTime"}
+        incomplete:
+          type: boolean
+          description: The page reaches back to `oldest_index`. Up to there it has only the last write of each key that existed then.
+        next: {type: string, description: The parameter `after` of the next page. The last page has none.}
+    LogEntry:
+      type: object
+      additionalProperties: false
+      required: [index, kind, key]
+      properties:
+        index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
+        author_description: {type: string, description: "The present description of the author's token. It needs `acl: read`."}
+        kind: {type: string, enum: [created, updated, deleted]}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
     Put:
       type: object
       description: |

@@ -63,6 +63,7 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 		"changeHost instance":           raw(`{"name":"text","id":"text"}`),
 		"changeHost check":              raw(`{"id":"text","kind":"PASSIVE"}`),
 		"listServices meta":             "zone:a",
+		"listChanges after":             index,
 		"getService meta":               "zone:a",
 		"registerInstance checks":       raw(`[{"ttl":"1h"}]`),
 		"batchSet items":                raw(`{"text":"v"}`),

@@ -133,6 +133,7 @@ func callKeys(c *checkedClient) {
 	c.do(200, "GET /kv/app/dir/a?history=true&limit=2", "")
 
 	last := c.do(200, "DELETE /kv?prefix=app/dir/", "").Index()
+	c.do(200, "GET /changes?prefix=app/&limit=2&since=1h", "")
 	c.do(200, fmt.Sprintf("POST /rollback?prefix=app/&to=%d&from=%d&dry_run=true", first, last), "")
 	c.do(200, "DELETE /kv?all=true", "")
 	c.do(200, fmt.Sprint("POST /rollback?all=true&to=", first), "")

@@ -37,8 +37,12 @@ func crumbs(key string) (all []crumb) {
 
 func keysPage(c *call) error {
 	prefix := unquote(c.get("prefix"))
+	part := unquote(strings.TrimSpace(c.get("q")))
 	var names []string
-	o := kv.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Separator: []byte("/"), Limit: pageSize}
+	o := kv.ListOptions{Prefix: []byte(prefix), After: []byte(c.get("after")), Contains: []byte(part), Limit: pageSize}
+	if part == "" {
+		o.Separator = []byte("/")
+	}
 	next, err := c.ui.svc.KV.List(c.Context(), c.Caller(), c.readOptions(), o, func(name []byte, _ *record.KV) error {
 		names = append(names, string(name))
 		return nil
@@ -46,9 +50,14 @@ func keysPage(c *call) error {
 	if err != nil {
 		return err
 	}
-	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": names}
-	if next != nil {
-		d["Next"] = link("/ui/keys", "prefix", quote(prefix), "after", string(next), "at", c.at)
+	d := data{"Key": prefix, "Folder": folderOf(prefix), "Keys": names, "Search": part}
+	rest := link("/ui/keys", "prefix", quote(prefix), "q", quote(part), "after", string(next), "at", c.at)
+	switch {
+	case next == nil:
+	case part != "" && len(names) < pageSize:
+		d["Continue"], d["StoppedAt"] = rest, string(next)
+	default:
+		d["Next"] = rest
 	}
 	return c.page("keys", "Keys", d)
 }

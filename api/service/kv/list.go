@@ -37,6 +37,10 @@ type ListOptions struct {
 	// Separator, if not empty, folds keys into folders. A folder is a key up to and including the
 	// first separator after the prefix.
 	Separator []byte
+	// Contains, if not empty, selects the keys that have it in their name, in any case. It excludes
+	// Separator. A page then examines a bounded number of keys, so it can be short or empty and
+	// still have a next page.
+	Contains []byte
 	// Limit is the number of names on a page; 0 = all names. A page also ends at 8 MiB.
 	Limit int
 	// Values also reads the records.
@@ -61,6 +65,12 @@ type ListFunc func(name []byte, kv *record.KV) error
 func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptions, o ListOptions, visit ListFunc) (next []byte, err error) {
 	if err := cmp.Or(apierror.CheckPrefix("prefix", o.Prefix), apierror.CheckPrefix("after", o.After), apierror.CheckPrefix("separator", o.Separator)); err != nil {
 		return nil, err
+	}
+	if err := apierror.CheckPrefix("the text to search for", o.Contains); err != nil {
+		return nil, err
+	}
+	if len(o.Contains) > 0 && len(o.Separator) > 0 {
+		return nil, apierror.BadRequest("contains and separator exclude each other: a search returns whole keys")
 	}
 	if err := request.Require(c, permission.OnEach(o.level(), acl.Keys).For(o.Prefix)); err != nil {
 		return nil, err
@@ -87,7 +97,7 @@ func (k *KV) List(ctx context.Context, c *request.Caller, read request.ReadOptio
 // It visits between two scans, because visit may wait for a client, and an open scan of the engine
 // keeps copies of several values.
 func Walk(c *request.Caller, v request.View, o ListOptions, visit ListFunc) (next []byte, err error) {
-	l := lister{ListOptions: o, visit: visit, ticket: c.Ticket()}
+	l := lister{ListOptions: o, visit: visit, ticket: c.Ticket(), search: search{part: appendLower(nil, o.Contains)}}
 	if err := l.walk(v); err != nil || !l.more {
 		return nil, err
 	}
@@ -99,6 +109,7 @@ type lister struct {
 	ListOptions
 	visit  ListFunc // nil = only newest is needed
 	ticket *admission.Ticket
+	search search
 
 	// batch has the names of the last scan, and batched their memory in bytes.
 	batch   []listed
@@ -106,7 +117,7 @@ type lister struct {
 	names   []byte
 
 	count, size int
-	last        []byte // the name that was taken last
+	last        []byte // the name that was taken last, or that a search has passed
 	more        bool   // the page is full, and there are names after last
 	newest      uint64 // the highest modify index among the keys that were read without values
 }
@@ -167,6 +178,13 @@ func (l *lister) scan(v request.View, start []byte) (next []byte, err error) {
 		key, _ := keys.UserKey(stored)
 		folder := l.folderOf(key)
 		switch {
+		case l.search.examined >= maxSearched:
+			l.more = true
+			return mvcc.ErrStop
+		case !l.search.matches(key, value):
+			// The view has only keys that the caller may list, so this one can be the cursor.
+			l.last = append(l.last[:0], key...)
+			return nil
 		case folder == nil:
 			return l.take(key, stored, value)
 		case !bytes.Equal(folder, l.last):

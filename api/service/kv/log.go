@@ -72,6 +72,8 @@ type Log struct {
 	// values cannot be read.
 	Oldest     uint64
 	OldestTime time.Time
+	// Incomplete reports that the page reaches back to Oldest, so that it may lack changes.
+	Incomplete bool
 }
 
 // LogCursor returns the LogOptions.After that continues after the change of a key at an index.
@@ -129,7 +131,10 @@ func (k *KV) Log(ctx context.Context, c *request.Caller, read request.ReadOption
 	if err != nil {
 		return Log{}, err
 	}
-	return logOf(page, sinceTime), nil
+	log := logOf(page, sinceTime)
+	reachesOldest := log.Next == "" || log.Changes[len(log.Changes)-1].Index <= log.Oldest
+	log.Incomplete = since < log.Oldest && reachesOldest
+	return log, nil
 }
 
 // resolveSince returns the index of a point, or its time if that is before the history.
@@ -154,6 +159,9 @@ func (k *KV) scanLog(ctx context.Context, c *request.Caller, v request.View, o m
 	ctx, cancel := context.WithTimeout(fair.NewContext(ctx, c.Owner()), k.backend.Config().ReadTimeout)
 	defer cancel()
 	page, err := v.Log(ctx, o)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return page, apierror.Overloaded("the search for changes took too long: use a longer prefix, or a recent time for since")
+	}
 	if err != nil {
 		return page, err
 	}

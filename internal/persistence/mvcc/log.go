@@ -201,7 +201,7 @@ func (s *logScan) addVersions(it *cursor, stored []byte, ranges *ranges) {
 
 func atKey(it *cursor, stored []byte) bool { return it.Valid() && bytes.Equal(it.Item().Key(), stored) }
 
-// skipKey moves a cursor over all versions past the remaining versions of a key.
+// skipKey moves a cursor past the remaining versions of a key.
 func skipKey(it *cursor, stored []byte) {
 	for n := 0; atKey(it, stored); n++ {
 		if n == manyVersions {

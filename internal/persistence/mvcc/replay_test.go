@@ -265,6 +265,7 @@ func (m *machine) checkPast() {
 			m.checkPages(index)
 		}
 		m.checkChangedSince(index)
+		m.checkLog(index)
 	}
 	if floor > 0 {
 		var compacted *CompactedError

@@ -26,7 +26,7 @@ var commandHints = map[string]string{
 	"cluster save": "backup save", "restore": "backup restore", "backups": "backup list", "save": "backup save", "dump": "export",
 	"services": "service list", "catalog": "service list", "catalog services": "service list", "catalog nodes": "cluster peers",
 	"register": "service register", "deregister": "service deregister", "heartbeat": "service heartbeat", "services register": "service register", "services deregister": "service deregister",
-	"kv exists": "kv get", "kv cat": "kv get", "kv history": "kv get KEY --at INDEX", "kv find": "kv list",
+	"kv exists": "kv get", "kv cat": "kv get", "kv history": "kv get KEY --at INDEX", "kv find": "kv list --contains TEXT",
 	"exists": "kv get", "getset": "kv put KEY VALUE --cas INDEX", "setnx": "kv put KEY VALUE --cas 0",
 	"incr": "kv add KEY 1", "decr": "kv add KEY -1", "incrby": "kv add", "kv incr": "kv add KEY 1", "kv decr": "kv add KEY -1",
 	"setex": "kv put KEY VALUE --ttl 10s", "expire": "kv put KEY VALUE --ttl 10s", "ttl": "kv get KEY --detail", "history": "kv get KEY --at INDEX",

@@ -23,6 +23,7 @@ const (
 
 func kvList(f *kvFlags) *cobra.Command {
 	var keysOnly, values bool
+	var contains string
 	var read readFlags
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
@@ -37,7 +38,7 @@ func kvList(f *kvFlags) *cobra.Command {
 			if keysOnly && values {
 				return usage(cmd, "--keys-only and --values exclude each other")
 			}
-			o := client.ListOptions{PageSize: listPage}
+			o := client.ListOptions{PageSize: listPage, Contains: contains}
 			if len(args) == 1 {
 				o.Prefix = args[0]
 			}
@@ -53,6 +54,7 @@ func kvList(f *kvFlags) *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().StringVar(&contains, "contains", "", "list only keys with this `text` in their name, in any case")
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print keys only (the default)")
 	cmd.Flags().BoolVar(&values, "values", false, "print values, too")
 	cmd.Flags().Var(pointFlag{&read.at}, "at", "read the state at "+pointHelp)

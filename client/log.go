@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// LogOptions select the changes of a Log.
+type LogOptions struct {
+	// Prefix of the keys; empty = all keys.
+	Prefix string
+	// Since omits the changes up to this point, which may be before the history; zero = none.
+	Since Point
+	// After is the Next of the previous page. An index in decimal continues after all its changes.
+	After string
+	// Limit is the most changes on the page; 0 = the server's default (100), at most 1,000.
+	Limit int
+}
+
+// LogEntry is one change of a key, without its value.
+type LogEntry struct {
+	Index uint64 `json:"index"`
+	// Time and Author are as in Entry.
+	Time   time.Time `json:"time,omitzero"`
+	Author string    `json:"author,omitempty"`
+	// AuthorDescription is the present description of the author's token. It needs acl: read.
+	AuthorDescription string `json:"author_description,omitempty"`
+	// Kind is "created", "updated" or "deleted".
+	Kind string `json:"kind"`
+	Key  string `json:"-"`
+}
+
+// logFields is a LogEntry without its methods.
+type logFields LogEntry
+
+// logEntryJSON is a LogEntry in the HTTP API.
+type logEntryJSON struct {
+	logFields
+	wire.EncodedKey
+}
+
+// MarshalJSON encodes the change as the HTTP API does: a key that is not UTF-8 is in base64.
+func (e LogEntry) MarshalJSON() ([]byte, error) {
+	return marshalPlain(logEntryJSON{logFields(e), wire.KeyOf([]byte(e.Key))})
+}
+
+// UnmarshalJSON reads what MarshalJSON writes.
+func (e *LogEntry) UnmarshalJSON(b []byte) error {
+	var j logEntryJSON
+	if err := json.Unmarshal(b, &j); err != nil {
+		return err
+	}
+	key, err := j.DecodeKey()
+	*e = LogEntry(j.logFields)
+	e.Key = string(key)
+	return err
+}
+
+// Log is a page of changes: the newest index first, and the keys of one index in byte order.
+type Log struct {
+	Changes []LogEntry `json:"changes"`
+	// OldestIndex is how far back the node's history goes. OldestTime is its time; zero = unknown.
+	OldestIndex uint64    `json:"oldest_index"`
+	OldestTime  time.Time `json:"oldest_time,omitzero"`
+	// Incomplete reports that the page reaches back to OldestIndex. Up to that index the log has
+	// only the last write of each key that existed then.
+	Incomplete bool `json:"incomplete,omitempty"`
+	// Next is the LogOptions.After of the next page; empty = this is the last one.
+	Next string `json:"next,omitempty"`
+}
+
+// Log reads one page of the newest changes of the keys that the token may read. With At or AsOf it
+// omits later changes. It does not take Wait: use a watch to follow changes.
+func (c *Client) Log(ctx context.Context, o LogOptions, options ...ReadOption) (Log, error) {
+	req := getRequest("/changes").applyRead(options)
+	if o.Prefix != "" {
+		req.set("prefix", o.Prefix)
+	}
+	if !o.Since.IsZero() {
+		req.set("since", o.Since.String())
+	}
+	if o.After != "" {
+		req.set("after", o.After)
+	}
+	if o.Limit != 0 {
+		req.set("limit", strconv.Itoa(o.Limit))
+	}
+	return fetch[Log](ctx, c, req)
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+func kvLog(f *kvFlags) *cobra.Command {
+	var o client.LogOptions
+	var read readFlags
+	var diff bool
+	cmd := &cobra.Command{
+		Use:   "log [PREFIX]",
+		Short: "List the newest changes of keys",
+		Long: "List the changes of all keys that the token may read, or of those that start with PREFIX,\n" +
+			"the newest first, with time and author. Values are printed only with --diff.\n" +
+			"For the time before the node's history, the list has the last write of each key that existed then.",
+		Example:           "  konsul kv log\n  konsul kv log app/ --since 1h --diff\n  konsul kv log app/ --limit 1000 --json",
+		Args:              args(0, 1),
+		ValidArgsFunction: completeKeys(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if diff && f.json {
+				return usage(cmd, "--diff and --json exclude each other")
+			}
+			if o.Limit < 1 {
+				return usage(cmd, "--limit must be at least 1")
+			}
+			if len(args) == 1 {
+				o.Prefix = args[0]
+			}
+			what := strings.TrimSpace("kv log " + readable([]byte(o.Prefix)))
+			return f.stream(cmd, what, func(c *client.Client) error {
+				log, err := c.Log(cmd.Context(), o, read.options()...)
+				read.report(cmd)
+				switch {
+				case err != nil:
+					return err
+				case f.json:
+					return printJSON(cmd.OutOrStdout(), logJSON{log, read.meta.Index})
+				case diff:
+					err = printLogDiffs(cmd, c, log)
+				default:
+					err = printLog(cmd.OutOrStdout(), log)
+				}
+				if err == nil {
+					printLogNotes(cmd.ErrOrStderr(), log)
+				}
+				return err
+			})
+		},
+	}
+	cmd.Flags().IntVar(&o.Limit, "limit", 20, "print at most this many changes, up to 1000")
+	cmd.Flags().Var(pointFlag{&o.Since}, "since", "print the changes after "+pointHelp)
+	cmd.Flags().Var(pointFlag{&read.at}, "at", "print the changes up to "+pointHelp)
+	cmd.Flags().StringVar(&o.After, "after", "", "continue with older changes, from the `position` that the previous page has printed")
+	cmd.Flags().BoolVar(&diff, "diff", false, "print how each change has altered the value")
+	cmd.Flags().BoolVar(&read.stale, "stale", false, "read the node's local state, without contacting the leader")
+	return cmd
+}
+
+// logJSON is a page of changes with the index of the state that was read.
+type logJSON struct {
+	client.Log
+	Index uint64 `json:"index"`
+}
+
+func printLog(w io.Writer, log client.Log) error {
+	if len(log.Changes) == 0 {
+		return nil
+	}
+	rows := [][]string{{"INDEX", "TIME", "AUTHOR", "CHANGE", "KEY"}}
+	for _, e := range log.Changes {
+		rows = append(rows, logRow(e))
+	}
+	return table(w, rows)
+}
+
+// logDescriptionLen is how many characters of a token's description a row has.
+const logDescriptionLen = 40
+
+func logRow(e client.LogEntry) []string {
+	when := "-"
+	if !e.Time.IsZero() {
+		when = wire.FormatTime(e.Time)
+	}
+	author := dash(readable([]byte(e.Author)))
+	if description := e.AuthorDescription; description != "" {
+		if runes := []rune(description); len(runes) > logDescriptionLen {
+			description = string(runes[:logDescriptionLen]) + "..."
+		}
+		author += " (" + readable([]byte(description)) + ")"
+	}
+	return []string{number(e.Index), when, author, e.Kind, readable([]byte(e.Key))}
+}
+
+func printLogDiffs(cmd *cobra.Command, c *client.Client, log client.Log) error {
+	for _, e := range log.Changes {
+		diff, err := logDiff(cmd.Context(), c, e, log.OldestIndex)
+		if errors.Is(err, client.ErrCompacted) {
+			diff = "  the history no longer has the values to compare\n"
+		} else if err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n%s", strings.Join(logRow(e), "  "), diff); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// logDiff reads a key before and after a change, and returns the difference. oldest is the oldest
+// index in the history.
+func logDiff(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (diff string, err error) {
+	var before, after *client.Entry
+	if e.Kind != "created" {
+		if e.Index <= oldest {
+			return "", client.ErrCompacted
+		}
+		before, err = entryAt(ctx, c, e.Key, e.Index-1)
+		if err != nil {
+			return "", err
+		}
+	}
+	if e.Kind != "deleted" {
+		// A write from before the history is still the key's value at the oldest index.
+		after, err = entryAt(ctx, c, e.Key, max(e.Index, oldest))
+		if err != nil {
+			return "", err
+		}
+	}
+	return entryDiff(before, after), nil
+}
+
+// entryAt reads a key at an index. That needs no leader, because the past does not change.
+func entryAt(ctx context.Context, c *client.Client, key string, index uint64) (*client.Entry, error) {
+	entry, err := c.Get(ctx, key, client.At(index), client.Stale())
+	return &entry, err
+}
+
+// printLogNotes says which changes a page lacks.
+func printLogNotes(w io.Writer, log client.Log) {
+	if len(log.Changes) == 0 {
+		fmt.Fprintln(w, "no changes found")
+	}
+	if log.Incomplete {
+		start := number(log.OldestIndex)
+		if !log.OldestTime.IsZero() {
+			start += " (" + wire.FormatTime(log.OldestTime) + ")"
+		}
+		fmt.Fprintf(w, "the history is complete after index %s; up to there only the last write of each key is known, and no deletion\n", start)
+	}
+	if log.Next == "" || len(log.Changes) == 0 {
+		return
+	}
+	fmt.Fprintf(w, "there are more changes: continue with --after %s\n", readable([]byte(log.Next)))
+	if last := number(log.Changes[len(log.Changes)-1].Index); last != log.Next {
+		fmt.Fprintf(w, "index %s has changed more keys: skip them with --after %s\n", last, last)
+	}
+}
