@@ -66,6 +66,16 @@ var mutations = []mutation{
 		faults: "crash", message: `a watch differs from the model.*`,
 	},
 	{
+		name: "a deletion without its author", file: "fsm/entry.go",
+		old: "tx.Label(tx.stamp.Wall, tx.author)", new: `tx.Label(tx.stamp.Wall, "")`,
+		faults: "crash", message: `a (watch|list of changes) differs from the model.*`,
+	},
+	{
+		name: "a search that takes all times as sorted", file: "internal/persistence/mvcc/labels.go",
+		old: "t.index) && last.Time <= micros", new: "t.index)",
+		faults: "transfer", message: `a time selects index.*`,
+	},
+	{
 		name: "a last event within an index", file: "api/internal/sse/sse.go",
 		old: "next[0].Index != e.Index", new: "true",
 		faults: "crash", message: `a watch differs from the model.*`,

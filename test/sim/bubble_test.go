@@ -81,8 +81,11 @@ func (w *bubbleWorld) queueDepth() int {
 	return 0
 }
 
+func (w *bubbleWorld) RequiresTokens() bool { return w.seed%2 == 1 }
+
 func (w *bubbleWorld) NewNode(s Settings, founding int) Node {
 	n := &node{Settings: s, world: w, ip: fmt.Sprint("127.0.1.", len(w.nodes)+1), dir: w.newDataDir()}
+	n.clockError = time.Duration(len(w.nodes)%3-1) * 3 * time.Second
 	if len(w.nodes) < founding {
 		n.expect = founding
 	}

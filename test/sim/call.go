@@ -21,7 +21,7 @@ type request struct {
 	method, target string
 	body           []byte
 	idempotencyKey string
-	secret         string // of the token; "" = none
+	secret         string // of the token; "" = ManagementSecret
 	// timeout is how long the client waits; 0 = longer than a node works on a read or a write.
 	timeout time.Duration
 }
@@ -126,9 +126,7 @@ func (r *run) open(ctx context.Context, m *member, req request) (*call, io.ReadC
 		// connection, and hide that the outcome of the first attempt is unknown.
 		hr.Header["idempotency-key"] = []string{req.idempotencyKey}
 	}
-	if req.secret != "" {
-		hr.Header.Set("X-Konsul-Token", req.secret)
-	}
+	hr.Header.Set("X-Konsul-Token", cmp.Or(req.secret, ManagementSecret))
 	resp, err := r.http.Do(hr)
 	if err != nil {
 		c.err = errors.Unwrap(err) // without the URL

@@ -33,7 +33,7 @@ func newExample(t *testing.T) *example {
 		require.NoError(t, err)
 		e.journal = append(e.journal, Applied{failpoint.Entry{Index: index, Data: data, Stamp: command.Stamp{Cluster: int64(at)}.Encode()}, "n1"})
 		put := exchange(at, index, fmt.Sprintf(`{"key":"k","create_index":1,"modify_index":%d}`, index))
-		e.writes = append(e.writes, &write{identity: identityOf(txn, ""), txn: txn, attempts: []*call{put}})
+		e.writes = append(e.writes, &write{identity: identityOf(txn, "", ""), txn: txn, attempts: []*call{put}})
 		written := entry{Key: "k", Value: value, CreateIndex: 1, ModifyIndex: index}
 		watch.events = append(watch.events, event{index: index, last: true, entry: written, received: put.received})
 		e.states[0].states = append(e.states[0].states, prefixState{index, []entry{written}})
@@ -99,6 +99,12 @@ func TestTheCheckerJudges(t *testing.T) {
 		{"a stale linearizable read", func(e *example) { e.readFirstValue(false, 0) }, "a read is stale"},
 		{"a stale read beyond its bound", func(e *example) { e.readFirstValue(true, 500*time.Millisecond) }, "a read is stale"},
 		{"a wrong value", func(e *example) { e.reads[0].body = []byte(firstValue) }, "a read differs"},
+		{"a wrong author", func(e *example) { e.streams[0].events[1].entry.Author = "eve" }, "a watch differs"},
+		{"a time that selects too little", func(e *example) {
+			e.readFirstValue(false, 0)
+			e.reads[0].atTime = time.UnixMicro(1)
+		}, "misses the earlier change"},
+		{"a time that selects too much", func(e *example) { e.reads[0].atTime = time.UnixMicro(-1) }, "has the later change"},
 		{"a missing key", func(e *example) { e.reads[0].status, e.reads[0].failure.Code = 404, "key_not_found" }, "a read differs"},
 		{"a missing event", func(e *example) { e.streams[0].events = e.streams[0].events[1:] }, "a watch differs"},
 		{"a missing last event", func(e *example) { e.streams[0].events = e.streams[0].events[:1] }, "a watch differs"},

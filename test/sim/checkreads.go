@@ -23,6 +23,8 @@ func (c *checker) checkRead(r *read) {
 		return
 	}
 	switch {
+	case !r.atTime.IsZero():
+		c.checkTime(r)
 	case r.at != 0 && r.index != r.at:
 		c.report(r.call, "a read of the past names index %d", r.index)
 	case r.at == 0 && (!r.stale || r.maxStale > 0):
@@ -30,6 +32,10 @@ func (c *checker) checkRead(r *read) {
 	}
 	if r.maxStale > 0 && r.stalenessMS > r.maxStale.Milliseconds() {
 		c.report(r.call, "a read reports a staleness of %d ms, which is above its max_stale", r.stalenessMS)
+	}
+	if r.changes {
+		c.checkChanges(r)
+		return
 	}
 	got, err := r.entries()
 	if err != nil {
@@ -105,7 +111,7 @@ func entriesOfBackup(file []byte) (entries []entry, err error) {
 			return err
 		}
 		entries = append(entries, entry{
-			Key: string(key), Value: string(kv.Value), Flags: kv.Flags,
+			Key: string(key), Value: string(kv.Value), Flags: kv.Flags, Time: wallTime(kv.Time), Author: kv.Author,
 			CreateIndex: kv.CreateIndex, ModifyIndex: kv.ModifyIndex, LockIndex: kv.LockIndex, Session: kv.Session,
 		})
 		return nil
@@ -120,7 +126,10 @@ func entriesOfBackup(file []byte) (entries []entry, err error) {
 }
 
 func entryOf(key string, kv fsmtest.KV) entry {
-	return entry{Key: key, Value: kv.Value, Flags: kv.Flags, CreateIndex: kv.Create, ModifyIndex: kv.Modify, LockIndex: kv.Lock, Session: kv.Session}
+	return entry{
+		Key: key, Value: kv.Value, Flags: kv.Flags, Time: wallTime(kv.Time), Author: kv.Author,
+		CreateIndex: kv.Create, ModifyIndex: kv.Modify, LockIndex: kv.Lock, Session: kv.Session,
+	}
 }
 
 // firstDifference describes the first item in which two lists differ.
@@ -174,7 +183,7 @@ func (v *version) events(prefix string) (events []event) {
 		}
 		e := event{index: v.index, deleted: change.Deleted, entry: entryOf(change.Key, v.keys[change.Key])}
 		if change.Deleted {
-			e.entry.ModifyIndex = v.index
+			e.entry = entry{Key: change.Key, ModifyIndex: v.index, Time: wallTime(change.Time), Author: change.Author}
 		}
 		events = append(events, e)
 	}

@@ -182,6 +182,8 @@ func expectedResults(txn *command.Txn, o outcome) []entry {
 	for i, r := range o.result.Results {
 		e := entry{Value: string(r.Value), Flags: r.Flags, CreateIndex: r.CreateIndex, ModifyIndex: r.ModifyIndex, LockIndex: r.LockIndex, Session: r.Session}
 		switch ops[i].Kind {
+		case command.Op_GET:
+			e.Time, e.Author = wallTime(r.Time), r.Author
 		case command.Op_ADD:
 			e.Value = fmt.Sprint(r.Sum)
 		case command.Op_DELETE:

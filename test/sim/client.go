@@ -107,7 +107,7 @@ func (c *client) write(m *member, ch change, retry bool) *call {
 	if retry {
 		ch.request.idempotencyKey = c.unique()
 	}
-	w := &write{identity: identityOf(ch.command, ch.request.idempotencyKey)}
+	w := &write{identity: c.sign(&ch)}
 	w.txn, _ = ch.command.(*command.Txn)
 	defer c.run.history.addWrite(w)
 	for {
@@ -207,7 +207,7 @@ func (c *client) readKeys() {
 		r = &read{key: pick(c.rand, somePrefixes...), list: true}
 	}
 	recent := c.indexes[max(0, len(c.indexes)-pick(c.rand, 1, 10, 100)):]
-	switch c.rand.IntN(8) {
+	switch c.rand.IntN(9) {
 	case 0:
 		r.stale = true
 	case 1, 2:
@@ -216,7 +216,10 @@ func (c *client) readKeys() {
 		r.at = pick(c.rand, recent...)
 	case 4:
 		r.after = pick(c.rand, recent...)
+	case 5:
+		r.atTime = time.Now().Add(-upTo(c.rand, 10*time.Second))
 	}
+	r.changes = r.list && r.after == 0 && c.rand.IntN(4) == 0
 	c.read(c.anyNode(), r)
 }
 

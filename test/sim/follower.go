@@ -47,6 +47,7 @@ func (r *run) startFollowers() {
 func (r *run) newFollower(prefix string) *follower {
 	api, err := konsul.New(konsul.Config{
 		HTTPClient: &http.Client{Transport: &balancer{client: r.newClient()}},
+		Token:      ManagementSecret,
 		Timeout:    deadAfter,
 	})
 	if err != nil {
@@ -104,7 +105,7 @@ func (f *follower) followChanges() {
 		for _, e := range change.Events {
 			deleted := e.Type == konsul.EventDelete
 			if deleted {
-				e.Entry.ModifyIndex = e.Index // as in the stream
+				e.Entry = konsul.Entry{Key: e.Key, ModifyIndex: e.Index, Time: e.Time, Author: e.Author} // as in the stream
 			}
 			s.events = append(s.events, event{index: e.Index, deleted: deleted, entry: entryFromClient(e.Entry), received: now})
 		}
@@ -117,7 +118,7 @@ func (f *follower) followChanges() {
 
 func entryFromClient(e konsul.Entry) entry {
 	return entry{
-		Key: e.Key, Value: string(e.Value), Flags: e.Flags,
+		Key: e.Key, Value: string(e.Value), Flags: e.Flags, Time: wallTime(e.Time.UnixMicro()), Author: e.Author,
 		CreateIndex: e.CreateIndex, ModifyIndex: e.ModifyIndex, LockIndex: e.LockIndex, Session: e.Session,
 	}
 }

@@ -71,12 +71,12 @@ type write struct {
 
 // identityOf returns a text that is equal for the command of a request and for its log entry.
 // Values are unique, so most identities belong to one request.
-func identityOf(m proto.Message, idempotencyKey string) string {
+func identityOf(m proto.Message, idempotencyKey, author string) string {
 	if create, ok := m.(*command.SessionCreate); ok { // the node chooses the id
 		m = &command.SessionCreate{Name: create.Name, Ttl: create.Ttl, LockDelay: create.LockDelay, Behavior: create.Behavior}
 	}
 	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m)
-	return fmt.Sprintf("%T %q %s", m, idempotencyKey, encoded)
+	return fmt.Sprintf("%T %q %q %s", m, idempotencyKey, author, encoded)
 }
 
 func restoreIdentity(backupIndex uint64) string { return fmt.Sprint("restore ", backupIndex) }
@@ -87,11 +87,15 @@ type read struct {
 	// key is a prefix if list is set.
 	key          string
 	list, backup bool
+	// changes makes a list return the newest changes instead of the keys.
+	changes bool
 
 	stale    bool
 	maxStale time.Duration
 	// at reads the past. after makes the read wait for a change after this index.
 	at, after uint64
+	// atTime reads the past by a time.
+	atTime time.Time
 }
 
 func (r *read) request() request {
@@ -99,6 +103,8 @@ func (r *read) request() request {
 	switch {
 	case r.backup:
 		path = "/snapshot"
+	case r.changes:
+		path, query = "/changes", url.Values{"prefix": {r.key}, "limit": {fmt.Sprint(changesLimit)}}
 	case r.list:
 		path, query = "/kv", url.Values{"prefix": {r.key}, "values": {"true"}}
 	}
@@ -110,6 +116,9 @@ func (r *read) request() request {
 	}
 	if r.at > 0 {
 		query.Set("at", fmt.Sprint(r.at))
+	}
+	if !r.atTime.IsZero() {
+		query.Set("at", r.atTime.Format(time.RFC3339Nano))
 	}
 	if r.after > 0 {
 		query.Set("index", fmt.Sprint(r.after))
@@ -147,13 +156,15 @@ type event struct {
 
 // entry is a key in a response, or the result of an operation on it.
 type entry struct {
-	Key         string `json:"key"`
-	Value       string `json:"value"`
-	Flags       uint64 `json:"flags"`
-	CreateIndex uint64 `json:"create_index"`
-	ModifyIndex uint64 `json:"modify_index"`
-	LockIndex   uint64 `json:"lock_index"`
-	Session     string `json:"session"`
+	Key         string   `json:"key"`
+	Value       string   `json:"value"`
+	Flags       uint64   `json:"flags"`
+	CreateIndex uint64   `json:"create_index"`
+	ModifyIndex uint64   `json:"modify_index"`
+	LockIndex   uint64   `json:"lock_index"`
+	Session     string   `json:"session"`
+	Time        wallTime `json:"time"`
+	Author      string   `json:"author"`
 	// Deleted is a bool for one key, and a float64 for a prefix.
 	Deleted any `json:"deleted"`
 }

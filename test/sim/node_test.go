@@ -40,6 +40,8 @@ type node struct {
 	ip    string
 	// expect is the node's bootstrap_expect.
 	expect int
+	// clockError is how far the node's wall clock is ahead.
+	clockError time.Duration
 	// dir is the data directory. Each kill moves it.
 	dir     string
 	process *process // nil after Kill
@@ -152,6 +154,7 @@ func (p *process) run(dir string, join []string) error {
 		SnapshotInterval: n.SnapshotInterval, SnapshotThreshold: n.SnapshotThreshold,
 		TrailingLogs: n.TrailingLogs, MaxAppendEntries: n.MaxAppendEntries, QueueDepth: n.world.queueDepth(),
 		SegmentSize: 1 << 20, Badger: mvcc.BadgerOptions{ValueLogFileSize: 1 << 20}, Logger: log, Registerer: metrics,
+		WallClock:      func() time.Time { return time.Now().Add(n.clockError) },
 		BootstrapToken: sha256.Sum256([]byte(ManagementSecret)),
 		Fatal:          func(err error) { panic(fmt.Sprintf("%s cannot continue: %v", p.name, err)) },
 	})
@@ -167,7 +170,7 @@ func (p *process) run(dir string, join []string) error {
 	}, store)
 	svc := service.New(service.Config{
 		Backups: backups.Config{SpoolDir: filepath.Dir(dir)}, Logger: log,
-		Admin: admin.Config{HealthTimeout: store.MinTimeout()},
+		ACL: n.world.RequiresTokens(), Admin: admin.Config{HealthTimeout: store.MinTimeout()},
 	}, service.NodeOf(store), manager)
 	server := api.New(api.Config{Registerer: metrics}, svc, native.Surface(svc, native.Config{Registerer: metrics, Gatherer: metrics}))
 	http := server.HTTPServer()

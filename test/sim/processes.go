@@ -82,6 +82,9 @@ func (w *processWorld) Stalls() <-chan Node { return nil }
 // RandomSleeps does nothing: the sleeps of a process are too short to stop its progress.
 func (w *processWorld) RandomSleeps(bool) {}
 
+// RequiresTokens implements World.
+func (w *processWorld) RequiresTokens() bool { return false }
+
 func (w *processWorld) Journal() (journal []Applied, err error) {
 	for path, node := range w.journals {
 		text, err := os.ReadFile(path)

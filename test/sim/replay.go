@@ -23,6 +23,8 @@ type version struct {
 	index uint64
 	// stamp is the cluster time of the entry.
 	stamp time.Duration
+	// wall is the leader's wall-clock time of the entry, in microseconds.
+	wall int64
 	// now is the cluster time in the state, in nanoseconds.
 	now    int64
 	keys   map[string]fsmtest.KV
@@ -57,6 +59,7 @@ func (o outcome) hadEffect() bool {
 
 // truth is what the cluster's log means according to the model.
 type truth struct {
+	log      []logEntry
 	versions []version // in order of index
 	// outcomes has the entries of each identity.
 	outcomes map[string][]outcome
@@ -143,6 +146,7 @@ func replay(journal []Applied) (*truth, error) {
 		return nil, err
 	}
 	r := &replayer{model: fsmtest.NewModel(), backups: map[uint64]*fsmtest.Backup{}}
+	r.log = log
 	r.versions, r.outcomes = []version{{}}, map[string][]outcome{}
 	for _, e := range log {
 		if index, ok := backupIndexOf(e.Message); ok {
@@ -194,7 +198,7 @@ func (r *replayer) apply(e logEntry) {
 		r.addVersion(e)
 		// Nodes propose ticks and empty transactions by themselves.
 		if proto.Size(m) > 0 && e.Type != command.Type_TYPE_TICK {
-			r.addOutcome(identityOf(m, e.Key), outcome{e.index, result, r.model.Deleted[result.Index]})
+			r.addOutcome(identityOf(m, e.Key, e.Token), outcome{e.index, result, r.model.Deleted[result.Index]})
 		}
 	}
 	// The other commands concern members and backups, and change no key, session or instance.
@@ -242,7 +246,7 @@ func (r *replayer) restore(e logEntry, wanted, backupIndex uint64) {
 func (r *replayer) addVersion(e logEntry) *version {
 	m := r.model
 	r.versions = append(r.versions, version{
-		index: m.Index, stamp: time.Duration(e.Stamp), now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
+		index: m.Index, stamp: time.Duration(e.Stamp), wall: e.Wall, now: m.Registry.Now, keys: m.Keys(), changes: m.Changes,
 		leases: maps.Clone(m.Registry.Leases), services: maps.Clone(m.Registry.Services),
 		host: hostFrom(m.Registry.Nodes[hostName], m.Registry.Checks[hostLease]),
 	})

@@ -104,6 +104,9 @@ func (r *run) phases() error {
 	for _, m := range r.members {
 		m.Start()
 	}
+	if err := r.createAuthors(); err != nil {
+		return fmt.Errorf("before the first fault: %w", err)
+	}
 	if err := r.awaitService(r.members); err != nil {
 		return fmt.Errorf("before the first fault: %w", err)
 	}

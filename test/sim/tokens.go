@@ -3,7 +3,9 @@ package sim
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -13,14 +15,59 @@ import (
 // of a token is refused, and useTokens checks nothing.
 const ManagementSecret = "management"
 
+// authors are the ids of the tokens with which the clients write, if the world requires tokens.
+var authors = []string{"alice", "bob"}
+
+func secretOf(id string) string { return "secret-" + id }
+
+func sha256Hex(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:])
+}
+
+func managementToken(id string) wire.TokenRequest {
+	return wire.TokenRequest{ID: id, Policies: []string{acl.Management}, SecretSHA256: sha256Hex(secretOf(id))}
+}
+
+// createAuthors waits until the new cluster has the tokens of authors.
+func (r *run) createAuthors() error {
+	if !r.world.RequiresTokens() {
+		return nil
+	}
+	for left := authors; len(left) > 0; time.Sleep(100 * time.Millisecond) {
+		got := r.send(r.anyMember(r.rand), post("/acl/tokens", managementToken(left[0])))
+		switch {
+		case got.status == http.StatusCreated, got.status == http.StatusConflict:
+			left = left[1:]
+		case r.now() > time.Minute:
+			return fmt.Errorf("no progress: %v", got)
+		}
+	}
+	return nil
+}
+
+// sign gives a change the token of a random author, if the world requires tokens. It returns the
+// identity that the log entry must have.
+func (c *client) sign(ch *change) string {
+	key := ch.request.idempotencyKey
+	if !c.run.world.RequiresTokens() {
+		return identityOf(ch.command, key, "")
+	}
+	author := pick(c.rand, authors...)
+	ch.request.secret = secretOf(author)
+	if key != "" {
+		key = sha256Hex(author + "\x00" + key) // as the node does, so that tokens share no results
+	}
+	return identityOf(ch.command, key, author)
+}
+
 // useTokens creates a token with a given secret, takes its permission away, and deletes it. After
 // each step a request with that secret must get the new decision from any node, also after a
 // restore. The routes for tokens require one even while the others do not.
 func (c *client) useTokens() {
 	id := c.unique()
-	secret := "secret-" + id
-	hash := sha256.Sum256([]byte(secret))
-	token := wire.TokenRequest{ID: id, Policies: []string{acl.Management}, SecretSHA256: hex.EncodeToString(hash[:])}
+	secret := secretOf(id)
+	token := managementToken(id)
 	create := post("/acl/tokens", token)
 	token.ID += "-twin"
 	createTwin := post("/acl/tokens", token)

@@ -25,6 +25,8 @@ type World interface {
 	Network() Network
 	// Bucket is nil if the nodes save no continuous backups.
 	Bucket() *Bucket
+	// RequiresTokens reports whether every request needs a token. The first has ManagementSecret.
+	RequiresTokens() bool
 	// Journal returns the entries that the nodes have applied so far, in any order.
 	Journal() ([]Applied, error)
 	// Stalls receives a node that has begun a long sleep at a failpoint. It may be nil.
