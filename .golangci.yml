@@ -181,7 +181,7 @@ linters:
             - {pkg: github.com/neogan74/konsul/cluster, desc: the client speaks HTTP only}
             - {pkg: github.com/neogan74/konsul/api, desc: the client speaks HTTP only}
         consulcopy-floor:
-          files: ["**/cmd/konsul/internal/consulcopy/*.go", "!$test"]
+          files: ["**/cmd/konsul/internal/consulcopy/*.go", "**/cmd/konsul/internal/kvsource/*.go", "!$test"]
           deny: *above-client
         # A surface decodes, calls api/service and encodes.
         surfaces:

@@ -26,6 +26,7 @@ type routeCase struct {
 var routeCases = map[string]routeCase{
 	"GET /kv/{key}": {"keys", "read", "", ""}, "PUT /kv/{key}": {"keys", "write", "", "x"}, "POST /kv/{key}": {"keys", "write", "", "x"}, "DELETE /kv/{key}": {"keys", "write", "", ""},
 	"GET /kv": {"keys", "list", "/kv?prefix=app/", ""}, "DELETE /kv": {"keys", "write", "/kv?prefix=app/x", ""}, "POST /rollback": {"keys", "write", "/rollback?prefix=app/x&to=1", ""},
+	"GET /diff": {"keys", "read", "/diff?prefix=app/&from=1", ""}, "POST /apply": {"keys", "read", "/apply?prefix=app/x/&dry_run", `{"items":{"app/x/k":""}}`},
 	"POST /batch/set": {"keys", "write", "", `{"items":{"app/x":"1"}}`}, "POST /batch/get": {"keys", "read", "", `{"keys":["app/x"]}`},
 	"POST /add":          {"keys", "write", "/add?key=app/n&delta=1", ""},
 	"GET /changes":       {"keys", "read", "/changes?prefix=app/", ""},

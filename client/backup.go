@@ -9,8 +9,8 @@ import (
 	"github.com/neogan74/konsul/internal/apicall"
 )
 
-// Backups has the calls that copy the data and bring it back: backups, exports and rollbacks.
-// [Client.Backups] returns it.
+// Backups has the calls that copy, compare and replace data in bulk: backups, exports, diffs,
+// rollbacks and Apply. [Client.Backups] returns it.
 type Backups struct{ client *Client }
 
 // Backups returns the operators' calls for backups, exports and rollbacks.

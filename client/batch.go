@@ -15,18 +15,26 @@ import (
 // BatchSet writes all items atomically and returns the index of the write. It takes 1 to 1,024
 // items and at most 1 MiB. Options: IdempotencyKey, WithMeta. For a CAS or a TTL, use [Client.Txn].
 func (c *Client) BatchSet(ctx context.Context, items map[string][]byte, options ...WriteOption) (uint64, error) {
-	keys := slices.Collect(maps.Keys(items))
-	names, encoding, err := jsonKeys(keys)
+	doc, err := batchItems(items)
 	if err != nil {
 		return 0, err
-	}
-	doc := wire.BatchItems[textValue]{Items: make(map[string]textValue, len(items)), KeysEncoding: encoding}
-	for i, key := range keys {
-		doc.Items[names[i]] = items[key]
 	}
 	req := &request{Method: http.MethodPost, Path: "/batch/set", Document: doc}
 	result, err := fetch[wire.BatchSet](ctx, c, req.applyWrite(options))
 	return result.ModifyIndex, err
+}
+
+func batchItems(items map[string][]byte) (*wire.BatchItems[textValue], error) {
+	keys := slices.Collect(maps.Keys(items))
+	names, encoding, err := jsonKeys(keys)
+	if err != nil {
+		return nil, err
+	}
+	doc := &wire.BatchItems[textValue]{Items: make(map[string]textValue, len(items)), KeysEncoding: encoding}
+	for i, key := range keys {
+		doc.Items[names[i]] = items[key]
+	}
+	return doc, nil
 }
 
 // BatchDelete removes all keys atomically and returns how many existed. It takes 1 to 1,024 keys.

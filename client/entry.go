@@ -13,6 +13,9 @@ import (
 // MaxKeyLen is the length of the longest key, in bytes.
 const MaxKeyLen = 4096
 
+// MaxValueLen is the length of the longest value, in bytes.
+const MaxValueLen = 512 << 10
+
 // Entry is a key with its value and metadata.
 type Entry struct {
 	Key   string

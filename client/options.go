@@ -141,6 +141,13 @@ func (r *request) setUint(name string, value uint64) {
 	r.set(name, strconv.FormatUint(value, 10))
 }
 
+// setPoint omits the zero Point.
+func (r *request) setPoint(name string, p Point) {
+	if !p.IsZero() {
+		r.set(name, p.String())
+	}
+}
+
 func (r *request) applyRead(options []ReadOption) *request {
 	r.Read = true
 	for _, o := range options {

@@ -17,19 +17,24 @@ type RollbackOptions struct {
 	// Prefix of the keys. It is empty if and only if All is set.
 	Prefix string
 	All    bool
-	// To is the index whose state the keys get.
-	To uint64
-	// From is the index whose state is replaced; 0 = the newest. Later writes are kept. With the
-	// From of a dry run, a rollback makes only the changes that the dry run has counted.
-	From uint64
+	// To is the state that the keys get.
+	To Point
+	// From is the state that is replaced; zero = the newest. Later writes are kept. With the
+	// From of a dry run, a rollback makes only the changes that the dry run has counted. The
+	// indexes N-1 as To and N as From undo exactly the write N.
+	From Point
 	// DryRun counts the keys and changes nothing.
 	DryRun bool
 }
 
 // RollbackResult has the numbers of keys of a rollback.
 type RollbackResult struct {
-	// From is the index whose state was replaced. A rollback to it undoes this one.
-	From uint64
+	// From is the index whose state was replaced, and To the index whose state the keys got.
+	From, To uint64
+	// FirstIndex and LastIndex are the indexes of the writes; 0 = none. A rollback from LastIndex
+	// to FirstIndex-1 undoes them. They include earlier attempts with the same From and token, also
+	// in a dry run.
+	FirstIndex, LastIndex uint64
 	// Restored keys were missing, Reverted keys differed, and Deleted keys did not exist at To.
 	Restored, Reverted, Deleted, Unchanged uint64
 	// Skipped keys are held by a session, were to end with one, or have expired. Conflicts are keys
@@ -39,38 +44,57 @@ type RollbackResult struct {
 	SkippedKeys, ConflictKeys []string
 }
 
-// Rollback gives keys the values and flags that they had at an earlier index, with new, durable
+// Rollback gives keys the values and flags that they had in an earlier state, with new, durable
 // writes. It needs write permission for the whole prefix, and may take up to an hour. It is not
-// atomic: after an error a part may be written, the result has only From, and the call may be
-// repeated. A conflict is not an error. ErrCompacted means that the history does not reach back to
-// To.
+// atomic: after an error a part may be written, the result has only From and To, and the call may
+// be repeated with them. A conflict is not an error. ErrCompacted means that the history does not
+// reach back to To.
 func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
-	if o.From == 0 { // a fixed index makes retries safe
-		page, err := b.client.ListKeys(ctx, ListOptions{Prefix: o.Prefix, PageSize: 1})
-		if err != nil {
-			return RollbackResult{}, err
-		}
-		o.From = page.Meta.Index
+	if o.To.IsZero() {
+		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")
+	}
+	to, err := b.resolve(ctx, o.Prefix, o.To)
+	if err != nil {
+		return RollbackResult{}, err
+	}
+	from, err := b.resolve(ctx, o.Prefix, o.From)
+	if err != nil {
+		return RollbackResult{}, err
 	}
 	req := &request{Method: http.MethodPost, Path: "/rollback", Read: o.DryRun, Harmless: true, Extra: time.Hour}
 	req.set("prefix", o.Prefix)
 	req.set("all", strconv.FormatBool(o.All))
 	req.set("dry_run", strconv.FormatBool(o.DryRun))
-	req.setUint("from", o.From)
-	req.setUint("to", o.To)
+	req.setUint("from", from)
+	req.setUint("to", to)
 	var resp wire.RolledBack
 	if err := b.client.call(ctx, req, &resp); err != nil {
 		if !o.DryRun {
 			apicall.MarkPartlyApplied(err)
 		}
-		return RollbackResult{From: o.From}, err
+		return RollbackResult{From: from, To: to}, err
 	}
 	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
 	conflicts, conflictsErr := decodeKeyObjects(resp.ConflictKeys)
 	return RollbackResult{
-		From: resp.From, Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
+		From: from, To: to, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex,
+		Restored: resp.Restored, Reverted: resp.Reverted, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Skipped: resp.Skipped, Conflicts: resp.Conflicts, SkippedKeys: skipped, ConflictKeys: conflicts,
 	}, errors.Join(skippedErr, conflictsErr)
+}
+
+// resolve returns the index that p selects now. A retry with an age or with the newest state would
+// select another one.
+func (b Backups) resolve(ctx context.Context, prefix string, p Point) (uint64, error) {
+	if p.Index != 0 {
+		return p.Index, nil
+	}
+	req := &request{Method: http.MethodGet, Path: "/kv", Read: true, Meta: new(apicall.Meta)}
+	req.set("prefix", prefix)
+	req.setUint("limit", 1)
+	req.setPoint("at", p)
+	err := b.client.call(ctx, req, &struct{}{})
+	return req.Meta.Index, err
 }
 
 func decodeKeyObjects(all []wire.EncodedKey) (keys []string, err error) {

@@ -34,6 +34,8 @@ func (h kvHandlers) routes() []api.Route {
 		{Method: http.MethodDelete, Pattern: "/kv", Serve: h.deletePrefix, Permission: write},
 		{Method: http.MethodPost, Pattern: "/add", Serve: h.add, Permission: write},
 		{Method: http.MethodPost, Pattern: "/rollback", Serve: h.rollback, Permission: write},
+		{Method: http.MethodPost, Pattern: "/apply", Serve: h.apply, Permission: read}, // enough for a dry run
+		{Method: http.MethodGet, Pattern: "/diff", Serve: h.diff, Permission: read},
 		{Method: http.MethodPost, Pattern: "/batch/set", Serve: h.batchSet, Permission: write},
 		{Method: http.MethodPost, Pattern: "/batch/get", Serve: h.batchGet, Permission: read, ReadOnly: true},
 		{Method: http.MethodPost, Pattern: "/batch/delete", Serve: h.batchDelete, Permission: write},

@@ -67,9 +67,11 @@ func (h kvHandlers) rollback(r *api.Request) (err error) {
 	if err != nil {
 		return err
 	}
-	o.From, err = r.Query.Point("from")
-	if err != nil {
-		return err
+	if from, _ := r.Query.Text("from"); from != "0" { // 0 is the newest index
+		o.From, err = r.Query.Point("from")
+		if err != nil {
+			return err
+		}
 	}
 	o.To, err = r.Query.Point("to")
 	if err != nil {

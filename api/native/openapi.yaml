@@ -284,8 +284,8 @@ paths:
     post:
       operationId: rollback
       tags: [keys]
-      summary: Return the keys with a prefix to their state at an earlier index
-      description: A rollback is not atomic. After an error it is safe to repeat it with the same `from`.
+      summary: Return the keys with a prefix to their state at an earlier index or time
+      description: A rollback is not atomic. After an error it is safe to repeat it with the same indexes.
       x-permission: "keys: write for each name"
       parameters:
         - $ref: "#/components/parameters/Prefix"
@@ -293,18 +293,69 @@ paths:
         - name: to
           in: query
           required: true
-          description: The index whose state is restored.
-          schema: {$ref: "#/components/schemas/PastIndex"}
+          description: The state that is restored.
+          schema: {$ref: "#/components/schemas/Point"}
         - name: from
           in: query
-          description: Writes after this index are kept. The default is the newest index.
-          schema: {$ref: "#/components/schemas/Index"}
+          description: Writes after this state are kept. The default is the newest state.
+          schema: {$ref: "#/components/schemas/Point"}
         - $ref: "#/components/parameters/DryRun"
       responses:
         "200":
           description: The rollback is complete.
           headers: *writeHeaders
           content: {application/json: {schema: {$ref: "#/components/schemas/RollbackResult"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /diff:
+    get:
+      operationId: diffKeys
+      tags: [keys]
+      summary: List the keys that differ between two states, in byte order
+      x-permission: "keys: read for each name"
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - {name: from, in: query, required: true, schema: {$ref: "#/components/schemas/Point"}, description: The earlier state.}
+        - {name: to, in: query, schema: {$ref: "#/components/schemas/Point"}, description: The later state. The default is the newest.}
+        - {name: values, in: query, schema: {type: boolean}, description: Also return the entries.}
+        - name: limit
+          in: query
+          description: The most differences on one page. A page can be shorter or empty although more follow.
+          schema: {type: integer, minimum: 1, maximum: 10000, default: 1000}
+        - {name: after, in: query, schema: {type: string}, description: The field `next` of the previous page. Also send its `from` and `to`.}
+        - $ref: "#/components/parameters/Consistency"
+        - $ref: "#/components/parameters/MaxStale"
+      responses:
+        "200":
+          description: One page. Keys that the token may not read are omitted.
+          headers: *readHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/DiffPage"}}}
+        "410": {$ref: "#/components/responses/Gone"}
+        default: {$ref: "#/components/responses/Failure"}
+
+  /apply:
+    post:
+      operationId: applyKeys
+      tags: [keys]
+      summary: Make the keys with a prefix equal to the items
+      description: |
+        A dry run needs `keys: read` for the whole prefix, and any other request `keys: write`. The differences are one
+        transaction if they fit. After an error it is safe to repeat the request with the same index as `from`.
+      x-permission: "keys: read for each name"
+      parameters:
+        - {name: prefix, in: query, required: true, schema: {type: string}, description: The prefix of all items. It ends with a slash.}
+        - {name: prune, in: query, schema: {type: boolean}, description: Remove the other keys with the prefix.}
+        - {name: from, in: query, schema: {$ref: "#/components/schemas/Point"}, description: Writes after this state are kept. The default is the newest state.}
+        - $ref: "#/components/parameters/DryRun"
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ApplyItems"}}}
+      responses:
+        "200":
+          description: The differences are written, except for skipped keys and conflicts.
+          headers: *writeHeaders
+          content: {application/json: {schema: {$ref: "#/components/schemas/ApplyResult"}}}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Failure"}
 
@@ -1927,15 +1978,73 @@ components:
       type: object
       description: Numbers of keys. The lists have the first ten skipped keys and conflicts.
       additionalProperties: false
-      required: [from, restored, reverted, deleted, unchanged, skipped, conflicts, skipped_keys, conflict_keys]
+      required: [from, to, restored, reverted, deleted, unchanged, skipped, conflicts, skipped_keys, conflict_keys]
       properties:
         from: {$ref: "#/components/schemas/Index"}
+        to: {$ref: "#/components/schemas/Index"}
+        first_index: {$ref: "#/components/schemas/Index"}
+        last_index: {$ref: "#/components/schemas/Index"}
         restored: {$ref: "#/components/schemas/Count"}
         reverted: {$ref: "#/components/schemas/Count"}
         deleted: {$ref: "#/components/schemas/Count"}
         unchanged: {$ref: "#/components/schemas/Count"}
         skipped: {$ref: "#/components/schemas/Count"}
         conflicts: {$ref: "#/components/schemas/Count"}
+        skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
+        conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
+    Difference:
+      type: object
+      description: A key that differs between two states. In a diff, `index`, `time` and `author` describe its last change.
+      additionalProperties: false
+      required: [key, kind]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        kind: {type: string, enum: [added, changed, removed]}
+        index: {$ref: "#/components/schemas/Index"}
+        time: {$ref: "#/components/schemas/ChangeTime"}
+        author: {$ref: "#/components/schemas/Author"}
+        before: {$ref: "#/components/schemas/Entry"}
+        after: {$ref: "#/components/schemas/Entry"}
+    DiffPage:
+      type: object
+      additionalProperties: false
+      required: [differences, from, to, next]
+      properties:
+        differences: {type: array, items: {$ref: "#/components/schemas/Difference"}}
+        from: {$ref: "#/components/schemas/Index"}
+        to: {$ref: "#/components/schemas/Index"}
+        next: {type: string, nullable: true, description: The parameter `after` for the next page; null on the last.}
+    ApplyItems:
+      type: object
+      additionalProperties: false
+      required: [items]
+      properties:
+        items:
+          type: object
+          minProperties: 1
+          maxProperties: 10000
+          additionalProperties: {$ref: "#/components/schemas/BatchValue"}
+        keys_encoding: {$ref: "#/components/schemas/Encoding"}
+    ApplyResult:
+      type: object
+      description: Numbers of keys. The lists of names have the first ten. Only a dry run lists `differences`.
+      additionalProperties: false
+      required: [differences, from, transactions, added, changed, removed, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys]
+      properties:
+        differences: {type: array, items: {$ref: "#/components/schemas/Difference"}}
+        from: {$ref: "#/components/schemas/Index"}
+        first_index: {$ref: "#/components/schemas/Index"}
+        last_index: {$ref: "#/components/schemas/Index"}
+        transactions: {$ref: "#/components/schemas/Count"}
+        added: {$ref: "#/components/schemas/Count"}
+        changed: {$ref: "#/components/schemas/Count"}
+        removed: {$ref: "#/components/schemas/Count"}
+        unchanged: {$ref: "#/components/schemas/Count"}
+        extra: {$ref: "#/components/schemas/Count"}
+        skipped: {$ref: "#/components/schemas/Count"}
+        conflicts: {$ref: "#/components/schemas/Count"}
+        extra_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         skipped_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
         conflict_keys: {type: array, items: {$ref: "#/components/schemas/KeyName"}}
     KeyName:

@@ -38,7 +38,7 @@ func callAllCombinations(c *checkedClient, n *clustertest.Node) {
 }
 
 // samples has values that a schema does not determine, such as the id of a session. Its keys are
-// "operation argument" or "argument".
+// "operation argument" or "argument". nil omits an argument.
 type samples map[string]any
 
 // newSamples creates the objects that the calls of an operation use. Most have the name "text",
@@ -67,6 +67,10 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 		"getService meta":               "zone:a",
 		"registerInstance checks":       raw(`[{"ttl":"1h"}]`),
 		"batchSet items":                raw(`{"text":"v"}`),
+		"diffKeys to":                   index,
+		"applyKeys prefix":              "a/",
+		"applyKeys keys_encoding":       nil, // no item has the prefix in both encodings
+		"applyKeys items":               raw(`{"a/text":"v"}`),
 		"transaction compare":           raw(`[{"key":"text","target":"exists","op":"=","value":true}]`),
 		"transaction then":              raw(`[{"op":"get","key":"text"}]`),
 		"transaction else":              raw(`[{"op":"get","key":"text"}]`),
@@ -89,7 +93,10 @@ func newSamples(c *checkedClient, n *clustertest.Node, operation string) samples
 // values returns the values to try for an argument.
 func (s samples) values(operation, name string, schema *openapi3.Schema) []any {
 	for _, key := range []string{operation + " " + name, name} {
-		if value, ok := s[key]; ok {
+		switch value, ok := s[key]; {
+		case ok && value == nil:
+			return nil
+		case ok:
 			return []any{value}
 		}
 	}

@@ -135,6 +135,10 @@ func callKeys(c *checkedClient) {
 	last := c.do(200, "DELETE /kv?prefix=app/dir/", "").Index()
 	c.do(200, "GET /changes?prefix=app/&limit=2&since=1h", "")
 	c.do(200, fmt.Sprintf("POST /rollback?prefix=app/&to=%d&from=%d&dry_run=true", first, last), "")
+	c.do(200, "PUT /kv/applied/%FF", `{"value":"v"}`)
+	applied := c.do(200, "POST /apply?prefix=applied/", `{"items":{"YXBwbGllZC9h":"1"},"keys_encoding":"base64"}`).Index()
+	c.do(200, fmt.Sprint("POST /apply?prefix=applied/&prune=true&dry_run=true&from=", applied), `{"items":{"applied/a":"2"}}`)
+	c.do(200, fmt.Sprintf("GET /diff?prefix=app&after=a&limit=100&values=true&from=%d&to=%d", first, applied), "")
 	c.do(200, "DELETE /kv?all=true", "")
 	c.do(200, fmt.Sprint("POST /rollback?all=true&to=", first), "")
 }

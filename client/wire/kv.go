@@ -68,6 +68,8 @@ type Op struct {
 type RolledBack struct {
 	From         uint64       `json:"from"`
 	To           uint64       `json:"to"`
+	FirstIndex   uint64       `json:"first_index,omitzero"`
+	LastIndex    uint64       `json:"last_index,omitzero"`
 	Restored     uint64       `json:"restored"`
 	Reverted     uint64       `json:"reverted"`
 	Deleted      uint64       `json:"deleted"`

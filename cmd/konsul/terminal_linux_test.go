@@ -187,3 +187,17 @@ func TestADeletionAsksAndCanBeUndoneUntilTheHistoryIsDropped(t *testing.T) {
 		return strings.Contains(string(lines), `"what":["drop_history"]`)
 	})
 }
+
+func TestApplyAsksAfterItHasShownTheDifference(t *testing.T) {
+	t.Parallel()
+	n := start(t, nil, "--node-id=n1", "--data-dir="+t.TempDir())
+	source := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(source, "k"), []byte("v"), 0o600))
+	apply := []string{"kv", "apply", "--prefix=app", source, "--http-addr=" + n.url}
+	code, output := responding(t, "no", apply...)
+	require.Equal(t, exitFailed, code, output)
+	require.Contains(t, output, "added app/k\n  +v\n")
+	code, output = responding(t, "yes", apply...)
+	require.Zero(t, code, output)
+	require.Contains(t, output, "1 keys added")
+}

@@ -118,6 +118,7 @@ var probes = map[string][]string{
 	"DELETE /kv":         {"?prefix=probe"},
 	"POST /add":          {"?key=probe-count&delta=1"},
 	"POST /rollback":     {"?prefix=probe&to=1"},
+	"GET /diff":          {"?prefix=probe&from=1&values"},
 	"POST /batch/get":    {`{"keys":["probe"]}`},
 	"POST /batch/delete": {`{"keys":["probe"]}`},
 	"POST /txn":          {`{"compare":[{"key":"probe","target":"exists","op":"=","value":true}]}`, `{"then":[{"op":"get","key":"probe"}]}`},

@@ -28,6 +28,8 @@ func TestOperationsOnKeysCheckTheirOwnPermission(t *testing.T) {
 			"Delete":       apitest.ErrorOf(s.KV.Delete(ctx, c, key, kv.CAS{})),
 			"DeletePrefix": deletePrefix,
 			"Txn":          apitest.ErrorOf(s.KV.Txn(ctx, c, &kv.Txn{Else: []*kv.Op{{Kind: kv.OpGet, Key: key}}})),
+			"Diff":         apitest.ErrorOf(s.KV.Diff(ctx, c, read, kv.DiffOptions{From: wire.Point{Index: 1}, Limit: 1}, nil)),
+			"Apply":        apitest.ErrorOf(s.KV.Apply(ctx, c, kv.ApplyOptions{Prefix: []byte("p/"), Items: map[string][]byte{"p/k": nil}}, nil)),
 			"Rollback":     apitest.ErrorOf(s.KV.Rollback(ctx, c, kv.RollbackOptions{To: wire.Point{Index: 1}})),
 			"Watch":        apitest.ErrorOf(s.Watches.Start(ctx, c, watches.Options{Subject: watches.Prefix})),
 		}

@@ -40,10 +40,11 @@ func TestRollbackRestoresRevertsAndDeletes(t *testing.T) {
 	}
 	after, from := state(), l.Published()
 
-	want := fmt.Sprintf(`{"from":%d,"restored":1025,"reverted":3,"deleted":1,"unchanged":1,"skipped":0,"conflicts":0,
-		"skipped_keys":[],"conflict_keys":[]}`, from)
-	require.JSONEq(t, want, string(s.Post(rollbackTo(to)+"&dry_run", "").Body))
+	want := fmt.Sprintf(`{"from":%d,"to":%d,"restored":1025,"reverted":3,"deleted":1,"unchanged":1,"skipped":0,"conflicts":0,
+		"skipped_keys":[],"conflict_keys":[]`, from, to)
+	require.JSONEq(t, want+"}", string(s.Post(rollbackTo(to)+"&dry_run", "").Body))
 	require.Equal(t, from, l.Published())
+	want += fmt.Sprintf(`,"first_index":%d,"last_index":%d}`, from+1, from+2)
 	require.JSONEq(t, want, string(s.Post(rollbackTo(to), "").Body))
 	require.Equal(t, before, state())
 	require.Equal(t, same, s.Get("/kv/p/same").Uint("modify_index"))

@@ -183,6 +183,7 @@ func TestPaddingKeepsNoChangeOutOfTheAuditLog(t *testing.T) {
 			{"PUT", "/v1/txn", `[{"Check":{"Verb":"set","Check":{"Node":"one","CheckID":"` + strings.Repeat(`\"`, 512) + `"}}}]`, `\\""\]`},
 			{"POST", "/import", `{"kv":{"PAD":"","goal":""}}`, `"goal"`},
 			{"POST", "/rollback?to=1&all=true", "", `"goal"`},
+			{"POST", "/apply?prefix=a/", `{"items":{"a/PAD":"","a/z":""}}`, `"a/z"`},
 		}
 		for i, r := range requests {
 			s.Do(r.method, strings.ReplaceAll(r.target, "PAD", pad), strings.ReplaceAll(r.body, "PAD", pad), "X-Request-Id", fmt.Sprint(i)).Want(200)

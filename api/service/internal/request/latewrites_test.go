@@ -126,6 +126,7 @@ func TestNoWriteIsAppliedAfterItsToken(t *testing.T) {
 			{"POST", "/acl/tokens", `{"policies":["management"]}`},
 			{"POST", "/import", `{"kv":{"a":"y"}}`},
 			{"POST", "/rollback?prefix=a&to=1", ""},
+			{"POST", "/apply?prefix=a/", `{"items":{"a/k":""}}`},
 			{"PUT", "/snapshot", file.String()},
 			{"PUT", "/snapshot?with_acl=true", file.String()},
 			{"PUT", "/v1/kv/a", "y"},

@@ -195,6 +195,7 @@ const (
 	exitFailed   = 1
 	exitUsage    = 2
 	exitNotFound = 3
+	exitDiffers  = 4 // kv apply --dry-run
 )
 
 // ExitCode returns the exit code for the error of Execute. An error that is not an ExitError comes

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -17,27 +18,30 @@ func kvRollback(f *kvFlags) *cobra.Command {
 	var o client.RollbackOptions
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "rollback --prefix PREFIX --to INDEX",
-		Short: "Roll keys back to an earlier index",
-		Long: "Roll the keys that start with PREFIX back to INDEX, with new writes: restore deleted\n" +
+		Use:   "rollback --prefix PREFIX --to POINT",
+		Short: "Roll keys back to an earlier index or time",
+		Long: "Roll the keys that start with PREFIX back to an index, a time or an age: restore deleted\n" +
 			"keys, revert changed keys and delete later keys. Locked, ephemeral and expired keys are\n" +
 			"skipped. A key that another client writes meanwhile is kept, and the exit status is 1.\n" +
-			"On a terminal the command shows the numbers of keys and asks for confirmation. Repeat it if it is interrupted.",
-		Example: "  konsul kv rollback --prefix app/ --to 1042 --dry-run\n  konsul kv rollback --prefix app/ --to 1042",
-		Args:    args(0, 0),
+			"On a terminal the command shows the numbers of keys and asks for confirmation.",
+		Example: "  konsul kv rollback --prefix app/ --to 10m --dry-run\n  konsul kv rollback --prefix app/ --to 2026-03-01T09:30:00Z\n" +
+			"  konsul kv rollback --prefix app/ --to 1041 --from 1042    # undo only the write 1042",
+		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case o.All == (o.Prefix != ""):
 				return usage(cmd, "either --prefix with a value or --all is required")
-			case o.To == 0:
-				return usage(cmd, "--to INDEX is required; `konsul kv history KEY` shows the indexes of a key")
+			case o.To.IsZero():
+				return usage(cmd, "--to is required: an index, a time, or an age such as 10m; `konsul kv log` shows the newest changes")
 			}
-			return f.stream(cmd, "kv rollback", func(c *client.Client) (err error) {
+			return f.stream(cmd, "kv rollback", func(c *client.Client) error {
 				if !o.DryRun && !yes && interactive(cmd) {
-					o.From, err = confirmRollback(cmd, c, o)
+					plan, err := confirmRollback(cmd, c, o)
 					if err != nil {
 						return err
 					}
+					o.From = client.Point{Index: plan.From}
+					o.To = client.Point{Index: plan.To}
 				}
 				result, err := rollback(cmd, c, o)
 				if err != nil {
@@ -49,58 +53,71 @@ func kvRollback(f *kvFlags) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "roll back the keys with this prefix")
 	cmd.Flags().BoolVar(&o.All, "all", false, "all keys, instead of --prefix")
-	cmd.Flags().Uint64Var(&o.To, "to", 0, "the index to roll back to")
+	cmd.Flags().Var(pointFlag{&o.To}, "to", "the state to roll back to")
+	cmd.Flags().Var(pointFlag{&o.From}, "from", "undo the writes up to this state, and keep later ones (default: the newest)")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the keys, change nothing")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
-// confirmRollback shows a dry run and asks. It returns the index of the state that the dry run
-// read.
-func confirmRollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (uint64, error) {
+// confirmRollback shows a dry run, asks, and returns the dry run.
+func confirmRollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (client.RollbackResult, error) {
 	o.DryRun = true
 	plan, err := rollback(cmd, c, o)
 	if err != nil || !changesKeys(plan) {
-		return plan.From, err
+		return plan, err
 	}
 	fmt.Fprintln(cmd.ErrOrStderr(), describeRollback(o, plan))
-	return plan.From, Confirm(cmd, cmd.ErrOrStderr())
+	return plan, Confirm(cmd, cmd.ErrOrStderr())
 }
 
 // rollback calls the node. Its errors say how to continue, even after an interrupt.
 func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (client.RollbackResult, error) {
 	defer interruptible(cmd)()
 	line := newProgressLine(cmd.ErrOrStderr())
-	line.show("comparing with index %d ...", o.To)
+	line.show("comparing with the state at %s ...", o.To)
 	defer line.clear()
 	result, err := c.Backups().Rollback(cmd.Context(), o)
-	var text string
 	switch failed, ok := errors.AsType[*client.Error](err); {
 	case ok && client.IsCompacted(err):
-		text = fmt.Sprintf("the history of %s begins at index %d, after index %d; another node may have more of it, "+
-			"and `konsul backup restore SOURCE --until TIME` restores all data from backups", failed.Address, failed.OldestIndex, o.To)
-	case ok && !o.DryRun && result.From > 0 && (failed.Status == 0 || failed.Status >= http.StatusTooManyRequests):
-		text = fmt.Sprintf("%s; some keys may be rolled back: repeat the command to finish, or undo it with: %s",
-			Reason(err), undoCommand(cmd, o.Prefix, result.From))
-	default:
-		return result, err
+		oldest := number(failed.OldestIndex)
+		if !failed.OldestTime.IsZero() {
+			oldest += " (" + failed.OldestTime.Format(time.RFC3339) + ")"
+		}
+		text := fmt.Sprintf("kv rollback: the history of %s begins at index %s, after --to %s; another node may have more of it, "+
+			"and `konsul backup restore SOURCE --until TIME` restores all data from backups", failed.Address, oldest, o.To)
+		return result, &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
+	case !o.DryRun && result.From > 0 && mayHaveWritten(err):
+		return result, unfinished("kv rollback", err, fmt.Sprintf("--to %d --from %d", result.To, result.From))
 	}
-	return result, &ExitError{Code: exitFailed, Err: &explained{text: "kv rollback: " + text, cause: err}}
+	return result, err
+}
+
+// mayHaveWritten reports whether a rollback or an apply was interrupted, and not refused.
+func mayHaveWritten(err error) bool {
+	failed, ok := errors.AsType[*client.Error](err)
+	return ok && (failed.Status == 0 || failed.Status >= http.StatusTooManyRequests)
+}
+
+// unfinished returns the error of an interrupted rollback or apply. It has no undo command, because
+// only the node can find the indexes of the writes. flags fix the states that were compared.
+func unfinished(what string, err error, flags string) error {
+	text := fmt.Sprintf("%s: %s; some keys may be written: repeat the command with `%s` to finish it, "+
+		"and add --dry-run to only print the undo command", what, Reason(err), flags)
+	return &ExitError{Code: exitFailed, Err: &explained{text: text, cause: err}}
 }
 
 func changesKeys(r client.RollbackResult) bool { return r.Restored+r.Reverted+r.Deleted > 0 }
 
 func (f *kvFlags) reportRollback(cmd *cobra.Command, o client.RollbackOptions, r client.RollbackResult) error {
-	doc := map[string]any{"from": r.From, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
+	doc := map[string]any{"from": r.From, "to": r.To, "restored": r.Restored, "reverted": r.Reverted, "deleted": r.Deleted,
 		"unchanged": r.Unchanged, "skipped": r.Skipped, "conflicts": r.Conflicts}
-	if !o.DryRun && changesKeys(r) {
-		doc["undo"] = undoCommand(cmd, o.Prefix, r.From)
-	}
-	if err := f.doneWithUndo(cmd, doc, describeRollback(o, r)); err != nil || r.Conflicts == 0 {
+	addUndo(cmd, doc, o.Prefix, r.FirstIndex, r.LastIndex)
+	if err := f.doneWithUndo(cmd, doc, describeRollback(o, r)); err != nil || r.Conflicts == 0 || o.DryRun {
 		return err
 	}
-	return fmt.Errorf("%d keys are not rolled back, because other clients changed them meanwhile: %s; repeat the command to overwrite them",
-		r.Conflicts, someKeys(r.ConflictKeys, r.Conflicts))
+	return fmt.Errorf("%d keys are not rolled back, because other clients changed them meanwhile: %s; "+
+		"`--to %d` without --from also undoes all later writes", r.Conflicts, someKeys(r.ConflictKeys, r.Conflicts), r.To)
 }
 
 func describeRollback(o client.RollbackOptions, r client.RollbackResult) string {
@@ -108,11 +125,19 @@ func describeRollback(o client.RollbackOptions, r client.RollbackResult) string 
 	if o.DryRun {
 		format = "a rollback to index %d would restore %d keys, revert %d, delete %d and leave %d unchanged"
 	}
-	text := fmt.Sprintf(format, o.To, r.Restored, r.Reverted, r.Deleted, r.Unchanged)
-	if r.Skipped > 0 {
-		text += fmt.Sprintf("\n%d locked, ephemeral or expired keys are skipped: %s", r.Skipped, someKeys(r.SkippedKeys, r.Skipped))
+	text := fmt.Sprintf(format, r.To, r.Restored, r.Reverted, r.Deleted, r.Unchanged)
+	if o.DryRun {
+		text += keysLine("keys were changed later, and are kept", r.ConflictKeys, r.Conflicts)
 	}
-	return text
+	return text + keysLine("locked, ephemeral or expired keys are skipped", r.SkippedKeys, r.Skipped)
+}
+
+// keysLine returns a further line about total keys, or "" if there are none.
+func keysLine(what string, first []string, total uint64) string {
+	if total == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\n%d %s: %s", total, what, someKeys(first, total))
 }
 
 // someKeys lists the first of total keys.
@@ -129,14 +154,23 @@ func someKeys(first []string, total uint64) string {
 
 // undoCommand returns a rollback with the connection flags of cmd, so that it reaches the same
 // cluster.
-func undoCommand(cmd *cobra.Command, prefix string, index uint64) string {
-	var flags []string
+func undoCommand(cmd *cobra.Command, prefix string, index uint64, flags ...string) string {
 	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Changed && f.Name != "json" {
 			flags = append(flags, "--"+f.Name, f.Value.String())
 		}
 	})
 	return wire.UndoCommand(prefix, index, flags...)
+}
+
+// addUndo adds the indexes of a command's writes to doc, and the rollback that undoes only these
+// indexes. first is 0 if there was no write.
+func addUndo(cmd *cobra.Command, doc map[string]any, prefix string, first, last uint64) {
+	if first > 0 {
+		doc["first_index"] = first
+		doc["last_index"] = last
+		doc["undo"] = undoCommand(cmd, prefix, first-1, "--from", number(last))
+	}
 }
 
 // doneWithUndo is like done. Without --json it prints the field "undo" of doc to standard error.

@@ -15,7 +15,7 @@ import (
 
 // maxValue is the largest value that Konsul accepts. A larger one could end the connection instead
 // of being refused.
-const maxValue = 512 << 10
+const maxValue = client.MaxValueLen
 
 // refusal returns why Konsul cannot store an entry; "" = it can.
 func refusal(e *Entry) string {

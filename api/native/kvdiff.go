@@ -1,0 +1,123 @@
+package native
+
+import (
+	"cmp"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/jsonbody"
+	"github.com/neogan74/konsul/api/internal/jsonwire"
+	"github.com/neogan74/konsul/api/internal/kvjson"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/client/wire"
+)
+
+var applyLimits = jsonbody.Limits{Subject: "request", Bytes: wire.MaxApplyBytes, Elements: wire.MaxApplyKeys}
+
+// diff handles GET /diff.
+func (h kvHandlers) diff(r *api.Request) error {
+	var read service.ReadOptions
+	errRead := readConsistency(r, &read)
+	prefix, _ := r.Query.Text("prefix")
+	after, _ := r.Query.Text("after")
+	from, errFrom := r.Query.Point("from")
+	to, errTo := r.Query.Point("to")
+	limit, errLimit := readLimit(r, 1000, 10_000)
+	values, errValues := r.Query.Flag("values")
+	if err := cmp.Or(errRead, errFrom, errTo, errLimit, errValues, r.Query.Done()); err != nil {
+		return err
+	}
+	o := kv.DiffOptions{Prefix: []byte(prefix), After: fromCursor(after), From: from, To: to, Limit: limit}
+	r.Out = append(r.Out, `{"differences":[`...)
+	out := differenceWriter{r: r, before: values, after: values}
+	page, err := h.keys.Diff(r.Context(), r.Caller(), read, o, out.push)
+	if err != nil {
+		return err
+	}
+	r.Out = jsonwire.AppendUintField(r.Out, `],"from":`, page.From)
+	r.Out = jsonwire.AppendUintField(r.Out, `,"to":`, page.To)
+	r.Out = appendNext(r.Out, page.Next)
+	return r.End()
+}
+
+// apply handles POST /apply.
+func (h kvHandlers) apply(r *api.Request) error {
+	o, err := readApply(r)
+	if err != nil {
+		return err
+	}
+	r.Out = append(r.Out, `{"differences":[`...)
+	out := differenceWriter{r: r, before: true} // the client has the new values
+	result, err := h.keys.Apply(r.Context(), r.Caller(), o, out.push)
+	if err != nil {
+		return err
+	}
+	object, err := jsonbody.Append(nil, result)
+	if err != nil {
+		return err
+	}
+	r.Out = append(r.Out, "],"...)
+	r.Out = append(r.Out, object[len("{"):]...)
+	return r.End()
+}
+
+func readApply(r *api.Request) (kv.ApplyOptions, error) {
+	prefix, _ := r.Query.Text("prefix")
+	from, errFrom := r.Query.Point("from")
+	prune, errPrune := r.Query.Flag("prune")
+	dryRun, errDryRun := r.Query.Flag("dry_run")
+	o := kv.ApplyOptions{Prefix: []byte(prefix), Items: map[string][]byte{}, From: from, Prune: prune, DryRun: dryRun}
+	if err := cmp.Or(errFrom, errPrune, errDryRun); err != nil {
+		return o, err
+	}
+	var in wire.BatchItems[batchItem]
+	if err := readBody(r, applyLimits, &in); err != nil {
+		return o, err
+	}
+	for name, item := range in.Items {
+		key, errKey := decodeKey(wire.EncodedKey{Key: wire.Text(name), KeyEncoding: in.KeysEncoding})
+		value, errValue := decodeValue(wire.EncodedValue(item))
+		if err := cmp.Or(errKey, errValue); err != nil {
+			return o, err
+		}
+		o.Items[string(key)] = value
+	}
+	if len(o.Items) < len(in.Items) {
+		return o, apierror.BadRequest("items has two encodings of the same key")
+	}
+	return o, nil
+}
+
+// differenceWriter streams the elements of an array of differences.
+type differenceWriter struct {
+	r             *api.Request
+	before, after bool // which entries are sent
+	count         int
+}
+
+func (w *differenceWriter) push(d kv.Difference) error {
+	r := w.r
+	r.Out = append(r.Out, jsonwire.Comma(w.count)...)
+	w.count++
+	r.Out = kvjson.AppendKey(append(r.Out, '{'), d.Key)
+	r.Out = jsonwire.AppendStringField(r.Out, `,"kind":`, d.Kind())
+	if d.Last.Index > 0 {
+		r.Out = jsonwire.AppendUintField(r.Out, `,"index":`, d.Last.Index)
+		r.Out = kvjson.AppendLabel(r.Out, d.Last.Time, d.Last.Author)
+	}
+	if w.before && d.Before != nil {
+		r.Out = append(r.Out, `,"before":`...)
+		if err := kvjson.Entry(r, d.Key, d.Before, r.Push); err != nil {
+			return err
+		}
+	}
+	if w.after && d.After != nil {
+		r.Out = append(r.Out, `,"after":`...)
+		if err := kvjson.Entry(r, d.Key, d.After, r.Push); err != nil {
+			return err
+		}
+	}
+	r.Out = append(r.Out, '}')
+	return r.Push()
+}

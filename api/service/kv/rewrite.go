@@ -1,0 +1,243 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/neogan74/konsul/api/internal/admission"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/internal/request"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/fsm/command"
+	"github.com/neogan74/konsul/internal/persistence/record"
+	"github.com/neogan74/konsul/raftstore"
+)
+
+const (
+	// historyGrace is how long the states of a rewrite stay in the history afterwards. Its own
+	// writes may exceed the history's limit, and it may be repeated or undone.
+	historyGrace = 10 * time.Minute
+	// maxChunkBytes bounds the encoded operations of one entry. The rest is for its header.
+	maxChunkBytes = command.MaxEntryBytes - 1024
+	// opFraming is the most bytes that the tag and the length of an operation take.
+	opFraming = 4
+	// maxLeftKeys is how many keys a leftKeys names.
+	maxLeftKeys = 10
+)
+
+// rewriter writes the differences of a rollback or an apply, in as few transactions as possible.
+// Each write has the condition that its key is unchanged since the state that was compared.
+type rewriter struct {
+	node   Node
+	c      *request.Caller
+	job    context.Context
+	writer *request.ChunkWriter
+	dryRun bool
+	// from is the index of the state that was compared. It must be set before the first add.
+	from uint64
+
+	ops  []*command.Op // the next chunk
+	size int
+
+	chunks, added, changed, removed, unchanged uint64
+	skipped, conflicts                         leftKeys
+	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
+	first, last uint64
+}
+
+// leftKeys counts keys that differ from the wanted state and are not written, and names the first.
+type leftKeys struct {
+	count uint64
+	names []wire.EncodedKey
+}
+
+func (l *leftKeys) add(key []byte) {
+	l.count++
+	if l.count <= maxLeftKeys {
+		l.names = append(l.names, wire.KeyOf(key))
+	}
+}
+
+// rewrite calls run as a job. The caller must have required the permission for the whole prefix.
+func (k *KV) rewrite(ctx context.Context, c *request.Caller, prefix []byte, dryRun bool, run func(*rewriter) error) error {
+	if c.IdempotencyKey != "" {
+		return apierror.BadRequest("this request has no Idempotency-Key, because it can be many writes; it may be repeated with the same from")
+	}
+	if len(prefix) > 0 {
+		c.AddSubject(prefix)
+	}
+	if dryRun {
+		request.SkipAudit(c)
+	}
+	job, end, err := request.BeginJob(ctx, c, admission.TransferJob)
+	if err != nil {
+		return err
+	}
+	defer end()
+	err = run(&rewriter{node: k.node, c: c, job: job, writer: request.NewChunkWriter(ctx, job, c), dryRun: dryRun})
+	if err == nil || errors.Is(err, raftstore.ErrOutcomeUnknown) {
+		return err
+	}
+	return cmp.Or(apierror.Ended(job), err)
+}
+
+// needsWrite reports whether a key differs and no session holds it. It counts the other keys.
+func (w *rewriter) needsWrite(d Difference) bool {
+	switch {
+	case sameContent(d.Before, d.After):
+		w.unchanged++
+	case d.Before.GetSession() != "":
+		w.skipped.add(d.Key)
+	default:
+		return true
+	}
+	return false
+}
+
+// add adds the write that gives a key the value, the flags and the deadline of d.After.
+func (w *rewriter) add(d Difference) error {
+	op := &command.Op{Kind: command.Op_DELETE, Key: d.Key, Cas: new(d.Before.GetModifyIndex())}
+	if d.After != nil {
+		op.Kind = command.Op_SET
+		op.Value = d.After.Value
+		op.Flags = d.After.Flags
+	}
+	if deadline := d.After.GetDeadline(); deadline != 0 {
+		left := time.Duration(deadline - w.node.ClusterTime())
+		op.Ttl = int64(min(max(left, command.MinTTL), command.MaxTTL))
+	}
+	size := proto.Size(op) + opFraming
+	if len(w.ops) == command.MaxOps || w.size+size > maxChunkBytes {
+		if err := w.flush(); err != nil {
+			return err
+		}
+	}
+	if len(w.ops) == 0 {
+		w.chunks++
+	}
+	w.ops = append(w.ops, op)
+	w.size += size
+	return nil
+}
+
+// flush applies the chunk, without the keys that have changed since from.
+func (w *rewriter) flush() error {
+	ops := w.ops
+	w.ops, w.size = nil, 0
+	for len(ops) > 0 {
+		if err := w.mayContinue(); err != nil {
+			return err
+		}
+		if w.dryRun {
+			rest, err := w.withoutChanged(ops)
+			w.count(rest...)
+			return err
+		}
+		txn := &command.Txn{Then: ops}
+		res, err := w.writer.Apply(command.Type_TYPE_TXN, txn)
+		switch {
+		case err != nil:
+			return err
+		case res.Code == command.Result_OK:
+			w.count(ops...)
+			w.wroteAt(res.Index)
+			return nil
+		case res.Code != command.Result_CAS_CONFLICT:
+			return apierror.OfResult(txn, res)
+		}
+		ops, err = w.withoutChanged(ops)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayContinue returns an error if the request has ended, the token has lost its permission, or a
+// restore has replaced the data that the open views show.
+func (w *rewriter) mayContinue() error {
+	v, err := w.node.ViewAt(w.from)
+	if err != nil {
+		return err
+	}
+	v.Close()
+	return cmp.Or(w.job.Err(), request.Recheck(w.c))
+}
+
+// withoutChanged returns the operations whose conditions still hold, and counts the others.
+func (w *rewriter) withoutChanged(ops []*command.Op) (rest []*command.Op, err error) {
+	v, err := w.writer.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	for _, op := range ops {
+		current, err := request.OptionalKV(v, op.Key)
+		switch {
+		case err != nil:
+			return nil, err
+		case current.GetModifyIndex() == op.GetCas():
+			rest = append(rest, op)
+		case !hasResult(current, op):
+			w.conflicts.add(op.Key)
+		default:
+			if err := w.countDone(v, op); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return rest, nil
+}
+
+// hasResult reports whether a key is already as op would leave it.
+func hasResult(current *record.KV, op *command.Op) bool {
+	if op.Kind == command.Op_DELETE {
+		return current == nil
+	}
+	return sameContent(current, &record.KV{Value: op.Value, Flags: op.Flags, Deadline: op.Ttl})
+}
+
+// countDone counts an operation whose result v has already. A write of the caller's token is taken
+// for an earlier attempt, whose response was lost, so an undo must include it.
+func (w *rewriter) countDone(v request.View, op *command.Op) error {
+	write, err := newestVersion(v, op.Key)
+	if err != nil {
+		return err
+	}
+	if write.Index > w.from && write.Author == w.c.Identity().ID() {
+		w.count(op)
+		w.wroteAt(write.Index)
+	} else {
+		w.unchanged++
+	}
+	return nil
+}
+
+func (w *rewriter) count(ops ...*command.Op) {
+	for _, op := range ops {
+		switch {
+		case op.Kind == command.Op_DELETE:
+			w.removed++
+		case op.GetCas() == 0:
+			w.added++
+		default:
+			w.changed++
+		}
+	}
+}
+
+func (w *rewriter) wroteAt(index uint64) {
+	w.first = min(cmp.Or(w.first, index), index)
+	w.last = max(w.last, index)
+}
+
+// keepHistory keeps the history since index for historyGrace, if this request has written.
+func (w *rewriter) keepHistory(index uint64) {
+	if w.writer.LastIndex() > 0 {
+		w.node.KeepHistory(index, historyGrace)
+	}
+}

@@ -1,0 +1,100 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/apicall"
+)
+
+// ApplyOptions have the wanted state of a prefix.
+type ApplyOptions struct {
+	// Prefix of the keys. It must end with a slash.
+	Prefix string
+	// Items has 1 to 10,000 keys, which begin with Prefix. Their JSON has at most 8 MiB.
+	Items map[string][]byte
+	// From is the state with which the items are compared; zero = the newest. Later writes are
+	// kept. With the From of a dry run, Apply makes only the changes of that dry run.
+	From Point
+	// Prune removes the keys with the prefix that are not among the items.
+	Prune bool
+	// DryRun returns the differences and changes nothing. It needs only read permission.
+	DryRun bool
+}
+
+// ApplyResult describes the changes of [Backups.Apply].
+type ApplyResult struct {
+	// From is the index of the state that was compared.
+	From uint64
+	// FirstIndex and LastIndex are as in [RollbackResult].
+	FirstIndex, LastIndex uint64
+	// Transactions is how many transactions the differences need. With 1 they are atomic.
+	Transactions uint64
+	// Added, Changed, Removed and Unchanged are numbers of keys.
+	Added, Changed, Removed, Unchanged uint64
+	// Extra keys are not among the items, and stay without Prune. Skipped keys differ, but a session
+	// holds them. Conflicts are keys that another client has changed after From.
+	Extra, Skipped, Conflicts uint64
+	// ExtraKeys, SkippedKeys and ConflictKeys have the first ten of each.
+	ExtraKeys, SkippedKeys, ConflictKeys []string
+	// Differences has the writes of a dry run, up to 20,000 keys or 8 MiB of keys and old values.
+	Differences []Difference
+}
+
+// Apply makes the keys with a prefix equal to the items, with durable writes. It keeps flags,
+// removes TTLs, and does not write equal keys. It needs write permission for the whole prefix.
+// Invalid options change nothing. After another error a part may be written, the result has only
+// From, and the call may be repeated with it. Skipped keys and conflicts are not errors.
+func (b Backups) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error) {
+	doc, err := batchItems(o.Items)
+	if err != nil {
+		return ApplyResult{}, err
+	}
+	from, err := b.resolve(ctx, o.Prefix, o.From)
+	if err != nil {
+		return ApplyResult{}, err
+	}
+	req := &request{Method: http.MethodPost, Path: "/apply", Document: doc, Read: o.DryRun, Harmless: true, Extra: time.Hour}
+	req.set("prefix", o.Prefix)
+	req.set("prune", strconv.FormatBool(o.Prune))
+	req.set("dry_run", strconv.FormatBool(o.DryRun))
+	req.setUint("from", from)
+	var resp struct {
+		wire.Applied
+		Differences []Difference `json:"differences"`
+	}
+	if err := b.client.call(ctx, req, &resp); err != nil {
+		if !o.DryRun {
+			apicall.MarkPartlyApplied(err)
+		}
+		return ApplyResult{From: from}, err
+	}
+	for i, d := range resp.Differences {
+		resp.Differences[i].After = o.entryAfter(d)
+	}
+	extra, extraErr := decodeKeyObjects(resp.ExtraKeys)
+	skipped, skippedErr := decodeKeyObjects(resp.SkippedKeys)
+	conflicts, conflictsErr := decodeKeyObjects(resp.ConflictKeys)
+	return ApplyResult{
+		From: resp.From, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
+		Added: resp.Added, Changed: resp.Changed, Removed: resp.Removed, Unchanged: resp.Unchanged,
+		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts,
+		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: conflicts, Differences: resp.Differences,
+	}, errors.Join(extraErr, skippedErr, conflictsErr)
+}
+
+// entryAfter returns the entry that a key would get, which the node does not send back.
+func (o *ApplyOptions) entryAfter(d Difference) *Entry {
+	if d.Kind == wire.KeyRemoved {
+		return nil
+	}
+	after := &Entry{Key: d.Key, Value: o.Items[d.Key]}
+	if d.Before != nil {
+		after.Flags = d.Before.Flags
+	}
+	return after
+}

@@ -1,0 +1,101 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/neogan74/konsul/client/wire"
+)
+
+// Difference is a key that differs between two states: in its existence, its value, its flags, or
+// in whether it expires.
+type Difference struct {
+	Key string
+	// Kind is "added", "changed" or "removed".
+	Kind string
+	// Index, Time and Author describe the key's last change. They are zero in an ApplyResult.
+	Index  uint64
+	Time   time.Time
+	Author string
+	// Before and After are nil if the key does not exist in that state, or without values.
+	Before, After *Entry
+}
+
+type differenceJSON struct {
+	wire.EncodedKey
+	Kind   string    `json:"kind"`
+	Index  uint64    `json:"index,omitzero"`
+	Time   time.Time `json:"time,omitzero"`
+	Author string    `json:"author,omitempty"`
+	Before *Entry    `json:"before,omitempty"`
+	After  *Entry    `json:"after,omitempty"`
+}
+
+// MarshalJSON encodes the difference as the HTTP API does.
+func (d Difference) MarshalJSON() ([]byte, error) {
+	return marshalPlain(differenceJSON{wire.KeyOf([]byte(d.Key)), d.Kind, d.Index, d.Time, d.Author, d.Before, d.After})
+}
+
+// UnmarshalJSON reads what MarshalJSON writes.
+func (d *Difference) UnmarshalJSON(b []byte) error {
+	var j differenceJSON
+	if err := json.Unmarshal(b, &j); err != nil {
+		return err
+	}
+	key, err := j.DecodeKey()
+	if err != nil {
+		return fmt.Errorf("decoding the key: %w", err)
+	}
+	*d = Difference{string(key), j.Kind, j.Index, j.Time, j.Author, j.Before, j.After}
+	return nil
+}
+
+// DiffOptions select the keys and the two states of a diff.
+type DiffOptions struct {
+	// Prefix of the keys; empty = all keys.
+	Prefix string
+	// From is the earlier state, and is required. To is the later one; zero = the newest.
+	From, To Point
+	// Values also returns the entries.
+	Values bool
+}
+
+// DiffPage is a part of a diff. It may have no differences.
+type DiffPage struct {
+	// From and To are the indexes of the states. They are the same on all pages.
+	From        uint64       `json:"from"`
+	To          uint64       `json:"to"`
+	Differences []Difference `json:"differences"`
+}
+
+// Diff calls visit with the keys that differ between two states, in byte order and in at least one
+// page, until visit returns an error. It omits the keys that the token may not read. ErrCompacted
+// means that the history does not reach back to From.
+func (b Backups) Diff(ctx context.Context, o DiffOptions, visit func(DiffPage) error) error {
+	after := ""
+	for {
+		req := &request{Method: http.MethodGet, Path: "/diff", Read: true}
+		req.set("prefix", o.Prefix)
+		req.set("after", after)
+		req.set("values", strconv.FormatBool(o.Values))
+		req.setPoint("from", o.From)
+		req.setPoint("to", o.To)
+		var resp struct {
+			DiffPage
+			Next string `json:"next"`
+		}
+		if err := b.client.call(ctx, req, &resp); err != nil {
+			return err
+		}
+		if err := visit(resp.DiffPage); err != nil || resp.Next == "" {
+			return err
+		}
+		o.From = Point{Index: resp.From}
+		o.To = Point{Index: resp.To}
+		after = resp.Next
+	}
+}

@@ -1,0 +1,169 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/cmd/konsul/internal/kvsource"
+)
+
+// applyCommand is one run of `konsul kv apply`.
+type applyCommand struct {
+	*kvFlags
+	options       client.ApplyOptions
+	yes, keysOnly bool
+}
+
+func kvApply(f *kvFlags) *cobra.Command {
+	a := &applyCommand{kvFlags: f}
+	o := &a.options
+	cmd := &cobra.Command{
+		Use:   "apply --prefix PREFIX SOURCE",
+		Short: "Make a prefix equal to a directory, or to a YAML or JSON file",
+		Long: "Make the keys below PREFIX equal to SOURCE: a directory with a file for each key, or a YAML or\n" +
+			"JSON document whose nested maps become paths; - is standard input. The command prints the\n" +
+			"difference, asks for confirmation on a terminal, writes the keys that differ, and prints its\n" +
+			"undo command. A key that is locked or has changed meanwhile is kept, and the exit status is 1.",
+		Example: "  konsul kv apply --prefix app/ config/ --prune\n  konsul kv apply --prefix app/ app.yaml --dry-run --keys-only",
+		Args:    args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if o.Prefix == "" {
+				return usage(cmd, "--prefix with a value is required")
+			}
+			o.Prefix = strings.TrimSuffix(o.Prefix, "/") + "/"
+			o.Items, err = kvsource.Read(args[0], o.Prefix, cmd.InOrStdin())
+			if err != nil {
+				return &ExitError{Code: exitUsage, Err: &explained{text: "kv apply: " + escapeLine(err.Error()), cause: err}}
+			}
+			return f.stream(cmd, "kv apply", func(c *client.Client) error { return a.execute(cmd, c) })
+		},
+	}
+	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the prefix of the keys; a missing slash at its end is added")
+	cmd.Flags().BoolVar(&o.Prune, "prune", false, "remove the keys that SOURCE does not have")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and exit with 4 if there are differences")
+	cmd.Flags().Var(pointFlag{&o.From}, "from", "compare with this state, and keep later writes (default: the newest)")
+	cmd.Flags().BoolVar(&a.keysOnly, "keys-only", false, "print no values")
+	cmd.Flags().BoolVar(&a.yes, "yes", false, "skip the confirmation prompt")
+	return cmd
+}
+
+func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
+	plan, err := a.plan(cmd, c)
+	if err != nil {
+		return err
+	}
+	writes := !a.options.DryRun && plan.Transactions > 0
+	asks := writes && !a.yes && interactive(cmd)
+	if !a.json {
+		err = printPlan(cmd.OutOrStdout(), plan)
+	} else if asks {
+		err = printPlan(cmd.ErrOrStderr(), plan)
+	}
+	if err != nil {
+		return err
+	}
+	if !writes {
+		return a.report(cmd, plan)
+	}
+	if asks || (plan.Transactions > 1 && !a.json) {
+		fmt.Fprintln(cmd.ErrOrStderr(), describeApply(plan, true))
+	}
+	if asks {
+		if err := Confirm(cmd, cmd.ErrOrStderr()); err != nil {
+			return err
+		}
+	}
+	result, err := a.write(cmd, c, plan.From)
+	if err != nil {
+		return err
+	}
+	result.Differences = plan.Differences
+	return a.report(cmd, result)
+}
+
+// plan makes a dry run.
+func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyResult, error) {
+	o := a.options
+	o.DryRun = true
+	plan, err := c.Backups().Apply(cmd.Context(), o)
+	if a.keysOnly {
+		for i, d := range plan.Differences {
+			plan.Differences[i] = client.Difference{Key: d.Key, Kind: d.Kind}
+		}
+	}
+	return plan, err
+}
+
+func printPlan(w io.Writer, plan client.ApplyResult) error {
+	err := printDifferences(w, plan.Differences)
+	all := plan.Added + plan.Changed + plan.Removed
+	if shown := uint64(len(plan.Differences)); err == nil && shown < all {
+		_, err = fmt.Fprintf(w, "... and %d more keys\n", all-shown)
+	}
+	return err
+}
+
+// write applies the plan of an index. Its errors say how to continue, even after an interrupt.
+func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, from uint64) (client.ApplyResult, error) {
+	defer interruptible(cmd)()
+	o := a.options
+	o.From = client.Point{Index: from}
+	result, err := c.Backups().Apply(cmd.Context(), o)
+	if mayHaveWritten(err) {
+		return result, unfinished("kv apply", err, "--from "+number(from))
+	}
+	return result, err
+}
+
+// report prints the result, and returns an error unless the keys are equal to the source.
+func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
+	doc := map[string]any{
+		"from": r.From, "transactions": r.Transactions, "differences": r.Differences,
+		"added": r.Added, "changed": r.Changed, "removed": r.Removed, "unchanged": r.Unchanged,
+		"extra": r.Extra, "skipped": r.Skipped, "conflicts": r.Conflicts,
+		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys),
+	}
+	addUndo(cmd, doc, a.options.Prefix, r.FirstIndex, r.LastIndex)
+	kept := r.Skipped + r.Conflicts
+	switch err := a.doneWithUndo(cmd, doc, describeApply(r, a.options.DryRun)); {
+	case err != nil:
+		return err
+	case a.options.DryRun && r.Transactions+kept > 0:
+		return &ExitError{Code: exitDiffers}
+	case r.Conflicts > 0:
+		return fmt.Errorf("%d keys still differ from the source; apply it again, without --from, to overwrite the later changes", kept)
+	case r.Skipped > 0:
+		return fmt.Errorf("%d keys still differ from the source; apply it again when their locks are released", kept)
+	}
+	return nil
+}
+
+func keyObjects(names []string) []wire.EncodedKey {
+	objects := make([]wire.EncodedKey, len(names))
+	for i, name := range names {
+		objects[i] = wire.KeyOf([]byte(name))
+	}
+	return objects
+}
+
+func describeApply(r client.ApplyResult, isPlan bool) string {
+	text := fmt.Sprintf("%d keys added, %d changed, %d removed, %d unchanged", r.Added, r.Changed, r.Removed, r.Unchanged)
+	if isPlan {
+		text = fmt.Sprintf("plan from index %d: add %d keys, change %d, remove %d and leave %d unchanged",
+			r.From, r.Added, r.Changed, r.Removed, r.Unchanged)
+	}
+	if r.Transactions > 1 {
+		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)
+	}
+	if r.FirstIndex > 0 && r.LastIndex-r.FirstIndex >= r.Transactions {
+		text += fmt.Sprintf("\nthe undo also reverts other writes to the prefix between the indexes %d and %d, if there are any", r.FirstIndex, r.LastIndex)
+	}
+	text += keysLine("keys are not in the source, and stay without --prune", r.ExtraKeys, r.Extra)
+	text += keysLine("locked keys are skipped", r.SkippedKeys, r.Skipped)
+	return text + keysLine("keys were changed meanwhile, and are kept", r.ConflictKeys, r.Conflicts)
+}

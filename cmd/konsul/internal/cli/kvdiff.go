@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/neogan74/konsul/client"
+)
+
+func kvDiff(f *kvFlags) *cobra.Command {
+	var o client.DiffOptions
+	var keysOnly bool
+	cmd := &cobra.Command{
+		Use:   "diff [PREFIX] --from POINT",
+		Short: "Print the difference between two states of the keys",
+		Long: "Print the keys that were added, changed or removed between two points of the history, with\n" +
+			"the time and the author of their last change. A point is an index, a time or an age.",
+		Example:           "  konsul kv diff app/ --from 10m\n  konsul kv diff --from 2026-03-01T09:30:00Z --to 1042 --keys-only",
+		Args:              args(0, 1),
+		ValidArgsFunction: completeKeys(f),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case o.From.IsZero():
+				return usage(cmd, "--from is required: an index, a time, or an age such as 10m")
+			case len(args) > 0 && o.Prefix != "":
+				return usage(cmd, "PREFIX and --prefix exclude each other")
+			case len(args) > 0:
+				o.Prefix = args[0]
+			}
+			o.Values = !keysOnly
+			return f.stream(cmd, "kv diff", func(c *client.Client) error { return f.printDiff(cmd, c, o) })
+		},
+	}
+	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the same as PREFIX")
+	cmd.Flags().Var(pointFlag{&o.From}, "from", "the earlier state")
+	cmd.Flags().Var(pointFlag{&o.To}, "to", "the later state (default: the newest)")
+	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print no values")
+	return cmd
+}
+
+func (f *kvFlags) printDiff(cmd *cobra.Command, c *client.Client, o client.DiffOptions) error {
+	var from, to uint64
+	count := 0
+	err := c.Backups().Diff(cmd.Context(), o, func(page client.DiffPage) error {
+		if f.json {
+			return printJSON(cmd.OutOrStdout(), page)
+		}
+		from, to = page.From, page.To
+		count += len(page.Differences)
+		return printDifferences(cmd.OutOrStdout(), page.Differences)
+	})
+	if err == nil && !f.json {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%d keys differ between index %d and index %d\n", count, from, to)
+	}
+	return err
+}
+
+func printDifferences(w io.Writer, all []client.Difference) error {
+	for _, d := range all {
+		title := d.Kind + " " + readable([]byte(d.Key))
+		if d.Index > 0 {
+			title += "  index " + number(d.Index)
+		}
+		if !d.Time.IsZero() {
+			title += "  " + d.Time.Format(time.RFC3339)
+		}
+		if d.Author != "" {
+			title += "  by " + readable([]byte(d.Author))
+		}
+		if _, err := io.WriteString(w, title+"\n"+entryDiff(d.Before, d.After)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package kvsource
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+	"go.yaml.in/yaml/v3"
+)
+
+// parse returns the root of a document; nil if it is empty.
+func parse(name string, text []byte) (*yaml.Node, error) {
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	// The YAML parser refuses some valid JSON, such as surrogate pairs, and accepts mistakes in it.
+	if strings.EqualFold(filepath.Ext(name), ".json") || json.Valid(text) {
+		return parseJSON(text)
+	}
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	var root *yaml.Node
+	for {
+		var doc yaml.Node
+		switch err := decoder.Decode(&doc); {
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil:
+			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+		case doc.Content[0].ShortTag() == "!!null": // templates often leave empty documents
+		case root != nil:
+			return nil, errorAt(&doc, "a second document begins; apply each document to its own prefix")
+		default:
+			root = doc.Content[0]
+		}
+	}
+}
+
+// parseJSON returns the nodes of the equivalent YAML.
+func parseJSON(text []byte) (*yaml.Node, error) {
+	p := jsonParser{decoder: jsontext.NewDecoder(bytes.NewReader(text)), text: text, line: 1}
+	root, err := p.value()
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return nil, fmt.Errorf("line %d: %w", p.lineAt(syntax.ByteOffset), syntax.Err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("line %d: reading JSON: %w", p.line, err)
+	}
+	if _, err := p.decoder.ReadToken(); !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("line %d: there is text after the document", p.lineAt(p.decoder.InputOffset()))
+	}
+	return root, nil
+}
+
+type jsonParser struct {
+	decoder *jsontext.Decoder
+	text    []byte
+	offset  int64
+	line    int // of offset
+	values  int
+}
+
+// lineAt advances to an offset and returns its line.
+func (p *jsonParser) lineAt(offset int64) int {
+	offset = max(offset, p.offset)
+	p.line += bytes.Count(p.text[p.offset:offset], []byte("\n"))
+	p.offset = offset
+	return p.line
+}
+
+func (p *jsonParser) value() (*yaml.Node, error) {
+	p.values++
+	if p.values > maxSteps {
+		return nil, fmt.Errorf("it has more than %d elements", maxSteps)
+	}
+	token, err := p.decoder.ReadToken()
+	if err != nil {
+		return nil, err
+	}
+	n := &yaml.Node{Kind: yaml.ScalarNode, Value: token.String(), Line: p.lineAt(p.decoder.InputOffset())}
+	switch token.Kind() {
+	case '{':
+		n.Kind = yaml.MappingNode
+	case '[':
+		n.Kind = yaml.SequenceNode
+	case '"':
+		n.Style = yaml.DoubleQuotedStyle
+		return n, nil
+	default:
+		return n, nil
+	}
+	for p.decoder.PeekKind() != '}' && p.decoder.PeekKind() != ']' {
+		child, err := p.value()
+		if err != nil {
+			return nil, err
+		}
+		n.Content = append(n.Content, child)
+	}
+	_, err = p.decoder.ReadToken()
+	return n, err
+}
