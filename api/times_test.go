@@ -24,7 +24,7 @@ func TestReadsAndEventsHaveTimeAndAuthor(t *testing.T) {
 	l := apitest.NewLocal(t)
 	s := apitest.Start(t, apitest.Config{Service: service.Config{ACL: true}}, l, nil)
 	login := func() (header []string, id string) {
-		secret, id := l.Token(t, `{"keys":{"*":"write"}}`, 0)
+		secret, id := l.Token(t, `{"keys":{"":"write"}}`, 0)
 		return []string{"Authorization", "Bearer " + secret}, id
 	}
 	label := func(minute int, author string) string {
