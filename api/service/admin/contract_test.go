@@ -27,9 +27,9 @@ func TestFieldNames(t *testing.T) {
 	}{
 		{func() *apitest.Response { return s.Put("/kv/a", "x") }, "create_index key message modify_index"},
 		{func() *apitest.Response { return s.PutJSON("/kv/b", `{"value":"x"}`) }, "create_index key message modify_index"},
-		{func() *apitest.Response { return s.Get("/kv/a") }, "create_index flags key modify_index value"},
+		{func() *apitest.Response { return s.Get("/kv/a") }, "create_index flags key modify_index time value"},
 		{func() *apitest.Response { return s.Put("/kv/bin", "\xff") }, "create_index key message modify_index"},
-		{func() *apitest.Response { return s.Get("/kv/bin") }, "create_index encoding flags key modify_index value"},
+		{func() *apitest.Response { return s.Get("/kv/bin") }, "create_index encoding flags key modify_index time value"},
 		{func() *apitest.Response { return s.Get("/kv") }, "keys next"},
 		{func() *apitest.Response { return s.Get("/kv?values=true") }, "entries next"},
 		{func() *apitest.Response { return s.Delete("/kv/a") }, "deleted key message"},

@@ -50,6 +50,10 @@ func TestARestoreFindsTheChainInADirectory(t *testing.T) {
 	require.Equal(t, "index 20, 2 records, error <nil>", <-received)
 
 	require.Contains(t, restore(2, "--until", "yesterday"), "a time with its zone")
+	require.Contains(t, restore(2, "--until", "20"), "or an age")
+	age := time.Since(time.Date(2026, 3, 1, 14, 2, 0, 0, time.UTC))
+	require.Contains(t, restore(0, "--until", age.String()), "found index 20")
+	<-received
 	require.NoError(t, os.Remove(filepath.Join(dir, "20.snap")))
 	require.Contains(t, restore(1), "--until 2026-03-01T14:01:00.000Z restores index 10")
 	require.Empty(t, received)
