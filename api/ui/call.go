@@ -74,8 +74,11 @@ func (c *call) readForm() error {
 func (c *call) get(name string) string { return c.params.Get(name) }
 
 // readOptions selects the state that the page shows.
-func (c *call) readOptions() service.ReadOptions {
-	return service.ReadOptions{Stale: c.stale, At: wire.Point{Index: c.at}}
+func (c *call) readOptions() service.ReadOptions { return c.readAt(c.at) }
+
+// readAt selects the state at an index; 0 = the newest.
+func (c *call) readAt(index uint64) service.ReadOptions {
+	return service.ReadOptions{Stale: c.stale, At: wire.Point{Index: index}}
 }
 
 // writer returns the caller with an idempotency key. The same form of the same page is applied

@@ -44,9 +44,7 @@ func diff(before, after []byte) []line {
 
 // diffStart returns the offset of the line that is diffContext lines before the first difference.
 func diffStart(a, b string) (n int) {
-	for n < min(len(a), len(b)) && a[n] == b[n] {
-		n++
-	}
+	n = len(commonPrefix(a, b))
 	for i := 0; i <= diffContext && n >= 0; i++ {
 		n = strings.LastIndexByte(a[:n], '\n')
 	}
@@ -82,6 +80,7 @@ func align(a, b []string) (lines []line) {
 }
 
 func lineOf(kind, text string) line {
+	text = strings.Clone(text) // a page has many diffs, which must not keep their whole values
 	return line{kind, strings.ReplaceAll(strings.TrimSuffix(text, "\n"), "\r", "␍")}
 }
 

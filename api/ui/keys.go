@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/kv"
 	"github.com/neogan74/konsul/api/service/permission"
-	"github.com/neogan74/konsul/client/wire"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/security/acl"
 )
@@ -69,7 +67,7 @@ type entry struct {
 }
 
 func readEntry(c *call, key string, at uint64) (entry, error) {
-	v, err := c.ui.svc.KV.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: c.stale, At: wire.Point{Index: at}}, []byte(key))
+	v, err := c.ui.svc.KV.Open(c.Context(), c.Caller(), c.readAt(at), []byte(key))
 	if err != nil {
 		return entry{}, err
 	}

@@ -94,7 +94,8 @@ func (c *call) explainCompacted(err error) error {
 // presentLink returns the URL of the requested page for the newest state.
 func presentLink(r *http.Request) string {
 	q := r.URL.Query()
-	return link(r.URL.Path, "key", q.Get("key"), "prefix", q.Get("prefix"), "name", q.Get("name"), "id", q.Get("id"), "q", q.Get("q"))
+	path := strings.TrimSuffix(r.URL.Path, "/change") // the present of a change is Activity
+	return link(path, "key", q.Get("key"), "prefix", q.Get("prefix"), "name", q.Get("name"), "id", q.Get("id"), "q", q.Get("q"))
 }
 
 // author is the origin of a change.

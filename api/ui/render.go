@@ -17,7 +17,6 @@ import (
 
 	"github.com/neogan74/konsul/api"
 	"github.com/neogan74/konsul/api/internal/admission"
-	"github.com/neogan74/konsul/api/internal/jsonbody"
 )
 
 //go:embed pages assets
@@ -117,11 +116,6 @@ func (c *call) done(err error, next, message string) error {
 }
 
 func (u *Console) sendError(r *api.Request, f api.Failure) (int, api.ContentType) {
-	if r.HTTP().URL.Path == "/ui"+eventsPattern {
-		protect(r.Header())
-		r.Out = jsonbody.AppendError(r.Out, f.Error, "")
-		return f.Status, api.JSON
-	}
 	if home := u.home(r.Caller()); r.HTTP().URL.Path == "/ui/" && home != "/ui/" && f.Status == http.StatusForbidden {
 		protect(r.Header())
 		r.Header().Set("Location", home)
@@ -138,6 +132,7 @@ func (u *Console) failPage(r *api.Request, f api.Failure) []byte {
 	switch {
 	case r.HTTP().Header.Get(formHeader) != "":
 		name = "refused"
+		d["Partial"] = r.HTTP().URL.Path == "/ui/activity/undo" // it can be many writes
 	case f.Status == http.StatusUnauthorized:
 		name = "sign-in"
 		d["Title"] = "Sign in"

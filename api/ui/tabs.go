@@ -24,7 +24,7 @@ var allTabs = []tab{
 	{"Services", "services", true, permission.OnEach(acl.Read, acl.Services)},
 	{"Nodes", "nodes", true, permission.On(acl.Checks, acl.Read)},
 	{"Sessions", "sessions", false, permission.On(acl.Sessions, acl.Read)},
-	{"Activity", "activity", false, permission.OnEach(acl.Read, acl.Keys)},
+	{"Activity", "activity", true, permission.OnEach(acl.Read, acl.Keys)},
 	{"Backups", "backups", false, permission.On(acl.Data, acl.Read)},
 	{"Access", "access", false, permission.AnyToken},
 }

@@ -6,7 +6,6 @@ import (
 	"net/http"
 
 	"github.com/neogan74/konsul/api"
-	"github.com/neogan74/konsul/api/internal/sse"
 	"github.com/neogan74/konsul/api/service"
 	"github.com/neogan74/konsul/api/service/permission"
 	"github.com/neogan74/konsul/internal/security/acl"
@@ -22,7 +21,6 @@ type Console struct {
 	pages   *template.Template
 	logins  logins
 	samples samples
-	events  sse.Sender
 	stop    func()
 }
 
@@ -62,7 +60,8 @@ func (u *Console) endpoints() []api.Route {
 		{Method: post, Pattern: "/keys/delete", Serve: u.with(deleteKey), Permission: writeKeys},
 		{Method: post, Pattern: "/keys/delete-folder", Serve: u.with(deleteFolder), Permission: writeKeys},
 		{Method: get, Pattern: "/activity", Serve: u.with(activityPage), Permission: readKeys},
-		{Method: get, Pattern: eventsPattern, Serve: u.with(events), Permission: readKeys, NoHead: true},
+		{Method: get, Pattern: "/activity/change", Serve: u.with(changePage), Permission: readKeys},
+		{Method: post, Pattern: "/activity/undo", Serve: u.with(undoChange), Permission: writeKeys},
 
 		{Method: get, Pattern: "/services", Serve: u.with(servicesPage), Permission: readServices},
 		{Method: get, Pattern: "/services/service", Serve: u.with(servicePage), Permission: readServices},

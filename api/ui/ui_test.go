@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"html"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -222,19 +221,6 @@ func TestAPageDoesNotWaitForMemoryThatItHolds(t *testing.T) {
 	s.Get("/ui/keys/key?key=k").Want(200)
 }
 
-func TestSigningOutEndsStreams(t *testing.T) {
-	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
-	secret, _ := l.Token(t, `{"keys":{"":"read"}}`, 0)
-	cookie := cookieFor(t, s, secret)
-	stream, err := s.HTTP.Client().Do(s.Request(http.MethodGet, fmt.Sprint("/ui/activity/events?from=", l.Published()), nil, "Cookie", cookie).WithContext(testkit.Context(t)))
-	require.NoError(t, err)
-	defer stream.Body.Close()
-	require.Equal(t, 200, stream.StatusCode)
-	post(s, "/sign-out", "", "Cookie", cookie).Want(200)
-	_, err = io.Copy(io.Discard, stream.Body)
-	require.NoError(t, err)
-}
-
 func TestDeletingAFolderShowsTheUndoCommand(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
 	before := s.Put("/kv/a%20b/k", "v").Want(200).Index()
@@ -253,12 +239,6 @@ func TestAnOldValueIsBroughtBack(t *testing.T) {
 	require.Contains(t, string(conflict.Body), fmt.Sprintf("at index %d, with flags 3 and a TTL of ", now))
 	post(s, fmt.Sprint("/keys/revert?key=k&at=", old), fmt.Sprint("replace=", now)).Want(200)
 	require.Equal(t, "old", s.Get("/kv/k").String("value"))
-}
-
-// activity.js decides by the code whether it connects again.
-func TestErrorsOfTheEventStreamAreJSON(t *testing.T) {
-	s, _, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
-	s.Get("/ui/activity/events?from=1").Want(401, "unauthenticated")
 }
 
 func TestTheAuditLogHasTheNamesOfDeregistrationsAndRefusals(t *testing.T) {

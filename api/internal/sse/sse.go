@@ -1,5 +1,5 @@
 // Package sse sends the changes of a watch as server-sent events
-// (https://html.spec.whatwg.org/#server-sent-events), for the native API and the console.
+// (https://html.spec.whatwg.org/#server-sent-events), for the native API.
 //
 // Only the last event of an index has an id and the field "last". So the last id that a client has
 // received is always that of a complete index, and its automatic resumption repeats an index that

@@ -60,6 +60,8 @@ type LogEntry struct {
 	// Omitted counts the changes of the same index after this one that LogOptions.PerIndex has left
 	// out. It counts only keys that the caller may read. Log.Next skips them too.
 	Omitted int
+	// LastOmitted is the highest key of those changes.
+	LastOmitted []byte
 }
 
 // Log is a page of changes: the newest index first, and the keys of one index in byte order.
@@ -183,7 +185,8 @@ func logOf(page mvcc.LogPage, since time.Time) Log {
 			return log
 		}
 		log.Changes = append(log.Changes, LogEntry{
-			Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author, Kind: logKind(e), Key: e.Key, Omitted: e.Omitted,
+			Index: e.Index, Time: record.WallTime(e.Time), Author: e.Author, Kind: logKind(e), Key: e.Key,
+			Omitted: e.Omitted, LastOmitted: e.LastOmitted,
 		})
 	}
 	if page.Following == nil || tooOld(*page.Following) {

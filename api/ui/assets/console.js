@@ -1,4 +1,4 @@
-// Sends forms without leaving the page, so that no failure loses input, and refreshes the overview.
+// Sends forms without leaving the page, so that no failure loses input, and refreshes live pages.
 
 const newID = () => crypto.getRandomValues(new Uint32Array(4)).join('-');
 let pageID = newID();
@@ -81,16 +81,37 @@ function labelCells() {
   }
 }
 
+let loadedAt = Date.now();
+let pointerMovedAt = 0;
+addEventListener('pointermove', event => { if (event.target.closest?.('#live')) pointerMovedAt = Date.now(); });
+
+// hold reports, also to the user, whether a refresh would move something that is in use.
+function hold(live) {
+  const aiming = Date.now() - pointerMovedAt < 1000 || live.querySelector('a:hover, button:hover');
+  const inUse = aiming || live.contains(document.activeElement) || !getSelection().isCollapsed;
+  document.getElementById('held').textContent = inUse ? '(paused while in use)' : '';
+  return inUse;
+}
+
 async function refresh() {
   const live = document.getElementById('live');
-  const inUse = live.contains(document.activeElement) || !getSelection().isCollapsed;
-  if (document.hidden || inUse || !document.getElementById('refresh').checked) return;
+  if (document.hidden || !document.getElementById('refresh').checked || hold(live)) return;
+  // With the index that the page shows, the node responds with 204 if nothing has changed. The ages
+  // on the page still need a refresh once a minute.
+  const url = new URL(location.href);
+  if (live.dataset.shown && Date.now() - loadedAt < 60_000) url.searchParams.set('shown', live.dataset.shown);
   try {
-    const response = await fetch(location.href, {signal: AbortSignal.timeout(4500)});
-    live.replaceChildren(...parse(await response.text()).querySelector('#live').childNodes);
+    const response = await fetch(url, {signal: AbortSignal.timeout(4500)});
+    const page = parse(await response.text());
+    if (response.status === 204 || hold(live)) return;
+    live.parentNode.replaceChild(page.querySelector('#live'), live); // throws for an error page
+    document.querySelector('footer').replaceWith(page.querySelector('footer'));
+    loadedAt = Date.now();
     labelCells();
   } catch {
-    live.querySelector('.notice').replaceWith(element('p', {
+    loadedAt = 0;
+    live.querySelector('.notice')?.remove();
+    live.prepend(element('p', {
       className: 'notice bad',
       textContent: 'This page could not be refreshed and is out of date. Reload it, or open another node.',
     }));

@@ -56,6 +56,8 @@ type LogEntry struct {
 	Author string
 	// Omitted counts the changes of the same index after this one that PerIndex has left out.
 	Omitted int
+	// LastOmitted is the highest key of those changes.
+	LastOmitted []byte
 }
 
 // LogPage is the result of View.Log.
@@ -83,7 +85,7 @@ func (v *View) Log(ctx context.Context, o LogOptions) (page LogPage, err error) 
 		return page, err
 	}
 	defer leave()
-	s := logScan{LogOptions: o, view: v, floor: v.engine.pinFloor(), counts: map[uint64]int{}}
+	s := logScan{LogOptions: o, view: v, floor: v.engine.pinFloor(), counts: map[uint64]indexCount{}}
 	defer v.engine.unpin(s.floor)
 	if err := s.find(ctx); err != nil {
 		return page, err
@@ -101,7 +103,13 @@ type logScan struct {
 	// found has the candidates for the page and for the entry that follows it.
 	found []LogEntry
 	// counts has the number of changes of each index in found, if PerIndex is set.
-	counts map[uint64]int
+	counts map[uint64]indexCount
+}
+
+// indexCount has the number of changes of an index, and the last key that PerIndex has left out.
+type indexCount struct {
+	changes     int
+	lastOmitted []byte
 }
 
 // find scans ranges of indexes, the newest first, until the page is full.
@@ -218,8 +226,14 @@ func (s *logScan) add(index uint64, stored []byte, deleted bool) {
 		return
 	}
 	if s.PerIndex > 0 {
-		s.counts[index]++
-		if s.counts[index] > s.PerIndex {
+		count := s.counts[index]
+		count.changes++
+		omit := count.changes > s.PerIndex
+		if omit {
+			count.lastOmitted = append(count.lastOmitted[:0], stored[len(keys.KVPrefix):]...)
+		}
+		s.counts[index] = count
+		if omit {
 			return
 		}
 	}
@@ -244,7 +258,7 @@ func (s *logScan) trim() {
 	s.found = slices.Delete(s.found, s.Limit+1, len(s.found))
 	// Keys are scanned in rising order, so only a higher index can displace the last candidate.
 	s.low = s.found[s.Limit].Index
-	maps.DeleteFunc(s.counts, func(index uint64, _ int) bool { return index < s.low })
+	maps.DeleteFunc(s.counts, func(index uint64, _ indexCount) bool { return index < s.low })
 }
 
 // page completes the entries that were found.
@@ -271,7 +285,8 @@ func (s *logScan) page(ctx context.Context) (LogPage, error) {
 		read += size
 		lastOfIndex := i+1 == len(s.found) || s.found[i+1].Index != e.Index
 		if lastOfIndex {
-			e.Omitted = max(0, s.counts[e.Index]-s.PerIndex)
+			e.Omitted = max(0, s.counts[e.Index].changes-s.PerIndex)
+			e.LastOmitted = s.counts[e.Index].lastOmitted
 		}
 	}
 	return page, nil

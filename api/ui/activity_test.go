@@ -1,0 +1,209 @@
+package ui
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+
+	"github.com/neogan74/konsul/api/apitest"
+	"github.com/neogan74/konsul/api/audit"
+	"github.com/neogan74/konsul/api/service"
+)
+
+// setKeys gives keys one value in a transaction, and returns its index. secret may be empty.
+func setKeys(s *apitest.Server, secret, value string, keys ...string) uint64 {
+	var ops []string
+	for _, key := range keys {
+		ops = append(ops, fmt.Sprintf(`{"op":"set","key":%q,"value":%q}`, key, value))
+	}
+	return s.Post("/txn", `{"then":[`+strings.Join(ops, ",")+`]}`, "X-Konsul-Token", secret).Want(200).Index()
+}
+
+// source returns the HTML of a page, with its entities decoded.
+func source(s *apitest.Server, target string, header ...string) string {
+	return html.UnescapeString(string(s.Get(target, header...).Want(200).Body))
+}
+
+// submatch returns the first group of the first match of a pattern; "" if there is none.
+func submatch(pattern, text string) string {
+	match := regexp.MustCompile(pattern).FindStringSubmatch(text)
+	if match == nil {
+		return ""
+	}
+	return match[1]
+}
+
+func changeURL(index uint64) string { return fmt.Sprint("/ui/activity/change?index=", index) }
+
+func undoTarget(page string) string { return submatch(`action="/ui(/activity/undo[^"]+)"`, page) }
+
+func TestValuesAreSentOnlyOnRequest(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "old-secret", "k")
+	index := setKeys(s, "", "new-secret", "k")
+	require.NotContains(t, source(s, "/ui/activity"), "-secret")
+	require.NotContains(t, source(s, changeURL(index)), "-secret")
+	require.Contains(t, source(s, changeURL(index)+"&values=shown"), "<del>old-secret</del><ins>new-secret</ins>")
+}
+
+func TestPagesOfActivityHaveEachChangeOnceAndWhole(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	const changes = 40
+	for range changes {
+		setKeys(s, "", "v", "app/a", "app/b", "app/c", "other")
+	}
+	var all string
+	for next := "/ui/activity?prefix=app/"; next != ""; {
+		page := source(s, next)
+		all += page
+		next = submatch(`href="([^"]+)">Older changes`, page)
+	}
+	require.Equal(t, changes, strings.Count(all, `id="change-`))
+	require.Equal(t, 3*changes, strings.Count(all, `class="changed"`))
+}
+
+func TestALargeChangeIsOneItemAndIsUndoneAsAWhole(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	keys := []string{"app/z"} // outside of the prefix that the keys on the first page share
+	for i := range 2 * changeKeys {
+		keys = append(keys, fmt.Sprint("app/many/", i))
+	}
+	setKeys(s, "", "v", keys...)
+	index := s.Delete("/kv?prefix=app/").Want(200).Index()
+	activity := source(s, "/ui/activity")
+	require.Equal(t, keysPerChange, strings.Count(activity, ">deleted<"))
+	require.Contains(t, activity, "and 36 more")
+
+	listed := 0
+	for next := changeURL(index); next != ""; {
+		page := source(s, next)
+		listed += strings.Count(page, ">deleted<")
+		next = submatch(`href="([^"]+)">More keys`, page)
+	}
+	require.Equal(t, len(keys), listed)
+	page := source(s, changeURL(index))
+	require.Contains(t, page, "All 41 keys")
+	require.Contains(t, string(post(s, undoTarget(page), "").Want(200).Body), "as before: 41")
+	s.Get("/kv/app/z").Want(200)
+}
+
+func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "audit")
+	log := audit.Open(audit.Config{Path: file, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true, Audit: log}})
+	secret, id := l.Token(t, `{"keys":{"app/":"write"}}`, 0)
+	cookie := cookieFor(t, s, secret)
+	setKeys(s, secret, "good", "app/a", "app/b", "app/other")
+	index := setKeys(s, secret, "bad", "app/a", "app/b", "app/new")
+	page := source(s, changeURL(index), "Cookie", cookie)
+	require.Contains(t, page, fmt.Sprintf("konsul kv rollback --prefix app/ --to %d --from %d", index-1, index))
+	setKeys(s, secret, "later", "app/b", "app/other")
+	require.Contains(t, source(s, changeURL(index), "Cookie", cookie), "It has changed since")
+
+	require.Equal(t, 403, s.Do(http.MethodPost, "/ui"+undoTarget(page), "", "Cookie", cookie).Status)
+	for range 2 {
+		result := string(post(s, undoTarget(page), "", "Cookie", cookie).Want(200).Body)
+		require.Regexp(t, `(?s)only partly undone.*as before: 2.*changed since: 1.*<bdi>app/b<`, result)
+	}
+	for key, want := range map[string]string{"app/a": "good", "app/b": "later", "app/other": "later"} {
+		require.Equal(t, want, s.Get("/kv/"+key, "X-Konsul-Token", secret).String("value"), key)
+	}
+	s.Get("/kv/app/new", "X-Konsul-Token", secret).Want(404)
+	require.Len(t, s.Get("/kv/app/a?history", "X-Konsul-Token", secret).Object()["versions"], 3)
+	require.Contains(t, source(s, changeURL(index), "Cookie", cookie), "An undo would change nothing")
+
+	s.HTTP.Close()
+	log.Close()
+	lines, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.Regexp(t, `"token":"`+id+`".*"route":"/ui/activity/undo","what":\["app/".*"status":200`, string(lines))
+}
+
+func TestUndoOfABinaryKey(t *testing.T) {
+	s, _, _ := serve(t, apitest.Config{})
+	s.Put("/kv/%ff%00", "good").Want(200)
+	page := source(s, changeURL(s.Put("/kv/%ff%00", "bad").Want(200).Index()))
+	require.Contains(t, page, "POST /rollback?")
+	post(s, undoTarget(page), "").Want(200)
+	require.Equal(t, "good", s.Get("/kv/%ff%00").String("value"))
+}
+
+func TestActivityShowsAndOffersOnlyWhatTheTokenAllows(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	admin, policy := l.Token(t, `{"keys":{"":"write"},"acl":"write"}`, 0)
+	token := fmt.Sprintf(`{"id":"deploy","description":"the pipeline","policies":[%q]}`, policy)
+	deploy := s.Post("/acl/tokens", token, "X-Konsul-Token", admin).Want(201).String("secret")
+	index := setKeys(s, deploy, "v", "app/a", "private")
+	s.Delete("/kv/private", "X-Konsul-Token", deploy).Want(200)
+	secret, _ := l.Token(t, `{"keys":{"app/":"read","own/":"write"}}`, 0)
+	reader := cookieFor(t, s, secret)
+	for _, target := range []string{"/ui/activity", changeURL(index), "/ui/keys/key?key=app/a", "/ui/keys/history?key=app/a"} {
+		page := source(s, target, "Cookie", reader)
+		require.Contains(t, page, ">deploy<", target)
+		require.NotRegexp(t, "private|the pipeline|Undo", page, target)
+		require.Contains(t, source(s, target, "Cookie", cookieFor(t, s, admin)), "the pipeline", target)
+	}
+	require.Equal(t, 2, strings.Count(source(s, "/ui/keys/history?key=private", "Cookie", cookieFor(t, s, admin)), ">deploy<"))
+	require.Equal(t, 404, s.Get(changeURL(index+1), "Cookie", reader).Status)
+	require.Equal(t, 403, post(s, fmt.Sprint("/activity/undo?prefix=app/&index=", index), "", "Cookie", reader).Status)
+}
+
+func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	setKeys(s, "", "v", "old")
+	index := s.Put("/kv/k?ttl=1m", "v").Want(200).Index()
+	l.DB.AdvanceFloor(index)
+	l.Advance(time.Hour)
+	page := source(s, "/ui/activity")
+	require.Regexp(t, "(?s)by the expiry of a TTL.*by a client without a token.*Before the history", page)
+	require.NotContains(t, page, "Undo")
+	require.Equal(t, 410, s.Get(changeURL(index)).Status)
+	require.Equal(t, 410, post(s, fmt.Sprint("/activity/undo?index=", index), "").Status)
+	require.Equal(t, 400, post(s, "/activity/undo", "").Status)
+}
+
+func TestTheRefreshOfAnIdlePageHasNoContent(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	l.Wall = func() time.Time { return time.Now().Add(-time.Hour) }
+	setKeys(s, "", "v", "app/a")
+	const target = "/ui/activity?prefix=app/"
+	refresh := target + "&shown=" + submatch(`data-shown="(\d+)"`, source(s, target))
+	setKeys(s, "", "v", "other")
+	require.Equal(t, 204, s.Get(refresh).Status)
+	setKeys(s, "", "v", "app/b")
+	require.Contains(t, source(s, refresh), "app/b")
+}
+
+func TestAsOfTakesAnIndexATimeOrAnAge(t *testing.T) {
+	s, l, _ := serve(t, apitest.Config{})
+	then := time.Now().Add(-72 * time.Hour).Truncate(time.Second).Add(time.Second / 2)
+	l.Wall = func() time.Time { return then }
+	index := setKeys(s, "", "v", "early")
+	l.Wall = time.Now
+	setKeys(s, "", "v", "afterwards")
+	for _, path := range []string{"/ui/keys", "/ui/activity"} {
+		for _, at := range []string{fmt.Sprint(index), "1h", then.Format(time.RFC3339Nano), formatTime(then)} {
+			page := source(s, path+"?at="+url.QueryEscape(at))
+			require.Regexp(t, fmt.Sprintf(`as of index %d, <time[^>]*>%s<`, index, formatTime(then)), page)
+			require.Contains(t, page, fmt.Sprintf(`"/ui/services?at=%d"`, index))
+			require.Contains(t, page, "early")
+			require.NotContains(t, page, "afterwards")
+		}
+	}
+	require.Regexp(t, `<footer>.*`+formatTime(then), source(s, "/ui/keys"))
+	tooEarly := s.Get("/ui/keys?at=100h")
+	require.Equal(t, 410, tooEarly.Status)
+	require.Contains(t, string(tooEarly.Body), formatTime(then))
+	require.Equal(t, 400, s.Get("/ui/keys?at=yesterday").Status)
+}

@@ -1,0 +1,169 @@
+package ui
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/neogan74/konsul/api"
+	"github.com/neogan74/konsul/api/internal/admission"
+	"github.com/neogan74/konsul/api/service"
+	"github.com/neogan74/konsul/api/service/apierror"
+	"github.com/neogan74/konsul/api/service/kv"
+	"github.com/neogan74/konsul/client/wire"
+	"github.com/neogan74/konsul/internal/persistence/record"
+)
+
+// changeKeys is the number of keys on the page of a change. Their diffs have about 1 MB at most.
+const changeKeys = 20
+
+// changeIndex returns the index of the requested change. The first entry of a cluster is its
+// configuration, so each change has an index before it.
+func (c *call) changeIndex() (uint64, error) {
+	index, err := c.number("index")
+	if err != nil || index < 2 {
+		return 0, apierror.BadRequest("index must be that of a change: choose one in Activity")
+	}
+	return index, nil
+}
+
+// changePage shows one change, whatever filter has led to it, and what its undo would do. It has
+// values only with the parameter values.
+func changePage(c *call) error {
+	index, err := c.changeIndex()
+	if err != nil {
+		return err
+	}
+	if err := c.Ticket().Take(admission.Planned, maxForm); err != nil { // three versions of a key
+		return err
+	}
+	o := kv.LogOptions{Since: wire.Point{Index: index - 1}, After: c.get("after"), Limit: changeKeys}
+	isFirstPage := o.After == ""
+	if isFirstPage {
+		o.PerIndex = changeKeys // the undo needs the number and the prefix of all keys
+	}
+	log, err := c.ui.svc.KV.Log(c.Context(), c.Caller(), c.readAt(index), o)
+	if err != nil {
+		return err
+	}
+	if len(log.Changes) == 0 {
+		return api.Fail(http.StatusNotFound, "not_found", fmt.Sprintf("index %d has changed no key that the token may read", index))
+	}
+	ch := changesOf(c, log)[0]
+	values := c.get("values")
+	if err := ch.compare(c, values != ""); err != nil {
+		return err
+	}
+	d := data{"Change": ch, "Values": values, "After": o.After}
+	if isFirstPage {
+		d["Command"] = ch.undoCommand()
+		d["HasEffect"] = ch.More > 0 || slices.ContainsFunc(ch.Keys, func(k changedKey) bool { return k.Undo.Writes })
+	}
+	if ch.More > 0 || log.Next != "" {
+		last := log.Changes[len(log.Changes)-1]
+		d["MoreKeys"] = link("/ui/activity/change", "index", index, "values", values, "after", kv.LogCursor(index, last.Key))
+	}
+	return c.page("change", fmt.Sprint("Change at index ", index), d)
+}
+
+// compare sets Undo of each key, and Diff if values is set.
+func (ch change) compare(c *call, values bool) error {
+	var views [3]service.View
+	for i, index := range [...]uint64{ch.Index - 1, ch.Index, 0} {
+		v, _, err := c.ui.svc.Read(c.Context(), c.Caller(), c.readAt(index))
+		if err != nil {
+			return err
+		}
+		defer v.Close()
+		views[i] = v
+	}
+	for i := range ch.Keys {
+		key := &ch.Keys[i]
+		var versions [len(views)]*record.KV
+		for j, v := range views {
+			version, err := v.KV([]byte(key.Name))
+			if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
+				return err
+			}
+			versions[j] = version
+		}
+		before, after, now := versions[0], versions[1], versions[2]
+		key.Undo = undoEffectOf(before, after, now)
+		if values {
+			key.Diff = diffVersions(before, after)
+		}
+	}
+	return nil
+}
+
+// diffVersions is diff for two versions of a key, with a note on their flags. One may be nil.
+func diffVersions(before, after *record.KV) []line {
+	lines := diff(before.GetValue(), after.GetValue())
+	if after != nil && before.GetFlags() != after.Flags {
+		lines = append(lines, line{"note", fmt.Sprintf("The flags changed from %d to %d.", before.GetFlags(), after.Flags)})
+	}
+	return lines
+}
+
+// undoEffect predicts what an undo does to a key. The rollback decides again when it writes.
+type undoEffect struct {
+	Text string
+	// Writes is set if the undo changes the key, and Kept if it leaves a key that differs.
+	Writes, Kept bool
+}
+
+// undoEffectOf takes the versions of a key before a change, after it, and now; nil = missing.
+func undoEffectOf(before, after, now *record.KV) undoEffect {
+	switch {
+	case sameContent(before, now):
+		return undoEffect{Text: "It is as before this change."}
+	case now.GetModifyIndex() != after.GetModifyIndex():
+		return undoEffect{Text: "It has changed since. An undo keeps it as it is.", Kept: true}
+	case now.GetSession() != "":
+		return undoEffect{Text: "A session holds it. An undo keeps it as it is.", Kept: true}
+	case before == nil:
+		return undoEffect{Text: "An undo deletes it.", Writes: true}
+	case before.Deadline != 0 || before.Session != "":
+		return undoEffect{Text: "An undo restores the previous value, unless its TTL has ended or it was to end with a session.", Writes: true}
+	}
+	return undoEffect{Text: "An undo restores the previous value.", Writes: true}
+}
+
+// sameContent compares versions as a rollback does, which ignores the length of a TTL.
+func sameContent(a, b *record.KV) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return bytes.Equal(a.Value, b.Value) && a.Flags == b.Flags && (a.Deadline == 0) == (b.Deadline == 0)
+}
+
+// undoCommand returns the command line that is equivalent to undoChange.
+func (ch change) undoCommand() string {
+	if strings.Contains(ch.Prefix, "\x00") { // a shell would cut the prefix there
+		return "POST " + link("/rollback", "prefix", ch.Prefix, "to", ch.Index-1, "from", ch.Index)
+	}
+	return wire.UndoCommand(ch.Prefix, ch.Index-1, "--from", strconv.FormatUint(ch.Index, 10))
+}
+
+// undoChange rolls back one index. It needs no idempotency key: each write has the version of that
+// index as its condition, so a second attempt only writes the keys that the first did not reach.
+func undoChange(c *call) error {
+	index, err := c.changeIndex()
+	if err != nil {
+		return err
+	}
+	o := kv.RollbackOptions{Prefix: []byte(c.get("prefix")), To: wire.Point{Index: index - 1}, From: wire.Point{Index: index}}
+	result, err := c.ui.svc.KV.Rollback(c.Context(), c.Caller(), o)
+	if err != nil {
+		return err
+	}
+	undone := result.Restored + result.Reverted + result.Deleted
+	if result.Conflicts+result.Skipped > 0 {
+		return c.render(http.StatusOK, "kept", data{"Undone": undone, "Result": result})
+	}
+	return c.done(nil, "/ui/activity", fmt.Sprintf("The change at index %d is undone. Keys that are as before: %d.", index, undone))
+}
