@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -31,10 +32,14 @@ type console struct {
 	api     *client.Client
 }
 
-// start starts a cluster and a browser. With a secret, tokens are on.
-func start(t *testing.T, secret string) *console {
+// start starts a cluster and a browser. With a secret, tokens are on. settings has the names and
+// values of more environment variables in turn.
+func start(t *testing.T, secret string, settings ...string) *console {
 	t.Helper()
 	env := map[string]string{}
+	for pair := range slices.Chunk(settings, 2) {
+		env[pair[0]] = pair[1]
+	}
 	if secret != "" {
 		file := filepath.Join(t.TempDir(), "token")
 		require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
@@ -129,6 +134,13 @@ func (c *console) press(text string) {
 		if (document.activeElement != e) throw 'no focus';
 		window.left = Boolean(e.href || e.form?.method == 'get')`, text)
 	c.keys("\r")
+}
+
+// follow clicks the first link that matches a selector, and waits for a text.
+func (c *console) follow(selector, text string) {
+	c.Helper()
+	c.js(`$(a).click(); window.left = true`, selector)
+	c.see(text)
 }
 
 func (c *console) keys(keys string) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/client"
@@ -100,23 +101,28 @@ func hostile(c *console) {
 	c.look("keys")
 }
 
+// activity checks that the list is live, except under the pointer, and undoes a change too late.
 func activity(c *console) {
-	from := c.put("live/before", "0")
 	c.put("live/"+markup, markup)
-	c.open(fmt.Sprint("activity?prefix=live/&from=", from), "Pause")
-	c.see(markup)
+	c.open("activity?prefix=live/", markup)
+	var x, y float64
+	c.ok(fmt.Sscan(c.js(`const box = $('.actions a').getBoundingClientRect(); return (box.x + 5) + ' ' + (box.y + 5)`), &x, &y))
+	c.ok(run(c, chromedp.MouseEvent("mouseMoved", x, y)))
 	c.put("other", "1")
 	c.put("live/one", "1")
-	c.see("live/one")
-	c.submit("Pause", "Paused")
-	c.ok(c.api.Delete(c.Context(), "live/before"))
-	rows := `return all('#changes tr:not([hidden])').length`
-	require.Equal(c, "2", c.js(rows))
-	c.submit("Resume", "live/before")
-	require.Equal(c, "3", c.js(rows))
-	c.look("activity")
-	c.fill("#filter", "live/one")
+	c.see("paused while in use")
+	const rows = `return all('.changes li').length`
 	require.Equal(c, "1", c.js(rows))
+	c.ok(run(c, chromedp.MouseEvent("mouseMoved", 0, 0)))
+	c.see("live/one")
+	require.Equal(c, "2", c.js(rows))
+	c.look("activity")
+
+	c.submit("Undo…", "An undo deletes it")
+	c.put("live/"+markup, "later")
+	c.submit("Undo this change", "Kept because they have changed since: 1")
+	c.look("undo-kept")
+	c.has("live/"+markup, "later")
 }
 
 // killedLeader kills the leader during an edit: first while it serves the page, then while another

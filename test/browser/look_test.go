@@ -54,7 +54,7 @@ func (c *console) pictures(name string) {
 }
 
 func emptyPages(c *console) {
-	for page, text := range map[string]string{"keys": "No keys", "services": "No services", "sessions": "No sessions", "backups": "No backups", "activity": "Pause"} {
+	for page, text := range map[string]string{"keys": "No keys", "services": "No services", "sessions": "No sessions", "backups": "No backups", "activity": "No changes"} {
 		c.open(page, text)
 		c.look("empty-" + page)
 	}
