@@ -44,6 +44,14 @@ func submatch(pattern, text string) string {
 	return match[1]
 }
 
+// dropHistory makes the newest index the start of the history.
+func dropHistory(t *testing.T, l *apitest.Local) {
+	t.Helper()
+	require.NoError(t, l.DB.MakeDurable(t.Context(), l.Published()))
+	l.DB.DropHistory()
+	l.DB.AdvanceFloor(l.Published())
+}
+
 func changeURL(index uint64) string { return fmt.Sprint("/ui/activity/change?index=", index) }
 
 func undoTarget(page string) string { return submatch(`action="/ui(/activity/undo[^"]+)"`, page) }
@@ -163,7 +171,7 @@ func TestAnExpiryAndAChangeBeforeTheHistoryHaveNoUndo(t *testing.T) {
 	s, l, _ := serve(t, apitest.Config{})
 	setKeys(s, "", "v", "old")
 	index := s.Put("/kv/k?ttl=1m", "v").Want(200).Index()
-	l.DB.AdvanceFloor(index)
+	dropHistory(t, l)
 	l.Advance(time.Hour)
 	page := source(s, "/ui/activity")
 	require.Regexp(t, "(?s)by the expiry of a TTL.*by a client without a token.*Before the history", page)
@@ -190,6 +198,7 @@ func TestAsOfTakesAnIndexATimeOrAnAge(t *testing.T) {
 	then := time.Now().Add(-72 * time.Hour).Truncate(time.Second).Add(time.Second / 2)
 	l.Wall = func() time.Time { return then }
 	index := setKeys(s, "", "v", "early")
+	dropHistory(t, l)
 	l.Wall = time.Now
 	setKeys(s, "", "v", "afterwards")
 	for _, path := range []string{"/ui/keys", "/ui/activity"} {

@@ -221,6 +221,16 @@ func TestAPageDoesNotWaitForMemoryThatItHolds(t *testing.T) {
 	s.Get("/ui/keys/key?key=k").Want(200)
 }
 
+func TestSigningOutEndsTheContextOfDownloads(t *testing.T) {
+	s, l, u := serve(t, apitest.Config{Service: service.Config{ACL: true}})
+	secret, _ := l.Token(t, `{"data":"read"}`, 0)
+	cookie := cookieFor(t, s, secret)
+	active := u.logins.of(s.Request(http.MethodGet, "/ui/", nil, "Cookie", cookie)).active
+	require.NoError(t, active.Err())
+	post(s, "/sign-out", "", "Cookie", cookie).Want(200)
+	require.Error(t, active.Err())
+}
+
 func TestDeletingAFolderShowsTheUndoCommand(t *testing.T) {
 	s, _, _ := serve(t, apitest.Config{})
 	before := s.Put("/kv/a%20b/k", "v").Want(200).Index()

@@ -36,6 +36,7 @@ func logPageOf(entries []LogEntry, o LogOptions) (page, rest []LogEntry) {
 		switch {
 		case o.PerIndex > 0 && counts[e.Index] > o.PerIndex:
 			page[len(page)-1].Omitted++
+			page[len(page)-1].LastOmitted = e.Key
 		case len(page) == o.Limit:
 			return page, entries[i:]
 		default:
