@@ -9,6 +9,7 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/neogan74/konsul/internal/testkit"
@@ -29,7 +30,7 @@ func (c *console) look(name string) {
 		if dir := os.Getenv("KONSUL_TEST_PICTURES"); dir != "" && width != 900 {
 			c.pictures(filepath.Join(dir, fmt.Sprint(name, "-", width)))
 		}
-		require.Empty(c, c.js(cutElements), "%s at %d px", name, width)
+		assert.Empty(c, c.js(cutElements), "%s at %d px", name, width)
 	}
 	require.Empty(c, c.js(`return all('input:not([type=hidden]), select, textarea').filter(e => !e.labels.length).map(e => e.outerHTML)`))
 	require.Empty(c, c.js(`return all('a, button, summary, th').filter(e => !e.textContent.trim()).map(e => e.outerHTML)`))
