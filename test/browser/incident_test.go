@@ -28,7 +28,9 @@ const (
 // TestIncident follows the person on call from a service that is down to the undo of its cause.
 func TestIncident(t *testing.T) {
 	harness.Parallel(t)
-	c := start(t, strings.TrimSpace(harness.NewSecret()), "KONSUL_DNS_ADDR", "") // no warning about its policy
+	c := start(t, strings.TrimSpace(harness.NewSecret()))
+	// Without this policy the overview has a warning.
+	c.ok(c.api.ACL().SetPolicy(c.Context(), "dns", "", client.Rules{Services: map[string]client.Level{"": "read"}}))
 	shop := map[string]client.Level{"shop/": "write"}
 	pipeline := c.token("deploy", "CI pipeline of the shop", client.Rules{Keys: shop})
 	onCall := c.token("maria", "on call", client.Rules{Keys: shop, Services: map[string]client.Level{"": "write"}, Cluster: "read", ACL: "read"})
