@@ -36,8 +36,8 @@ type ApplyResult struct {
 	Transactions uint64
 	// Added, Changed, Removed and Unchanged are numbers of keys.
 	Added, Changed, Removed, Unchanged uint64
-	// Extra keys are not among the items, and stay without Prune. Skipped keys differ, but a session
-	// holds them. Conflicts are keys that another client has changed after From.
+	// Extra keys are not among the items, and stay without Prune. Skipped keys differ, but are
+	// locked. Conflicts are keys that another client has changed after From.
 	Extra, Skipped, Conflicts uint64
 	// ExtraKeys, SkippedKeys and ConflictKeys have the first ten of each.
 	ExtraKeys, SkippedKeys, ConflictKeys []string

@@ -27,7 +27,7 @@ type ApplyOptions struct {
 	// Items has at least one key, so that an empty source cannot remove all keys. Each begins with
 	// Prefix.
 	Items map[string][]byte
-	// From is the state with which the items are compared; zero = the newest. Later writes are kept.
+	// From is the state that is compared; zero = the newest. Later writes are kept.
 	From wire.Point
 	// Prune removes the keys that are not among the items.
 	Prune bool

@@ -22,7 +22,7 @@ const (
 )
 
 // Read returns the keys of a source, each with the prefix, and their values. The path "-" is a
-// document on stdin. A source without keys is an error. Errors name the file and, if known, the line.
+// document on stdin. A source without keys is an error. Errors name the file and the line.
 func Read(path, prefix string, stdin io.Reader) (map[string][]byte, error) {
 	s := source{items: map[string][]byte{}}
 	var err error
