@@ -102,7 +102,7 @@ func TestALargeChangeIsOneItemAndIsUndoneAsAWhole(t *testing.T) {
 	require.Equal(t, len(keys), listed)
 	page := source(s, changeURL(index))
 	require.Contains(t, page, "All 41 keys")
-	require.Contains(t, string(post(s, undoTarget(page), "").Want(200).Body), "as before: 41")
+	require.Contains(t, string(post(s, undoTarget(page), "").Want(200).Body), "changed back: 41")
 	s.Get("/kv/app/z").Want(200)
 }
 
@@ -122,7 +122,7 @@ func TestUndoKeepsLaterChangesAndCanBeRepeated(t *testing.T) {
 	require.Equal(t, 403, s.Do(http.MethodPost, "/ui"+undoTarget(page), "", "Cookie", cookie).Status)
 	for range 2 {
 		result := string(post(s, undoTarget(page), "", "Cookie", cookie).Want(200).Body)
-		require.Regexp(t, `(?s)only partly undone.*as before: 2.*changed since: 1.*<bdi>app/b<`, result)
+		require.Regexp(t, `(?s)only partly undone.*changed back: 2.*changed since: 1.*<bdi>app/b<`, result)
 	}
 	for key, want := range map[string]string{"app/a": "good", "app/b": "later", "app/other": "later"} {
 		require.Equal(t, want, s.Get("/kv/"+key, "X-Konsul-Token", secret).String("value"), key)
@@ -190,7 +190,7 @@ func TestTheRefreshOfAnIdlePageHasNoContent(t *testing.T) {
 	setKeys(s, "", "v", "other")
 	require.Equal(t, 204, s.Get(refresh).Status)
 	setKeys(s, "", "v", "app/b")
-	require.Contains(t, source(s, refresh), "app/b")
+	require.Contains(t, source(s, refresh), "key=app%2Fb")
 }
 
 func TestAsOfTakesAnIndexATimeOrAnAge(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/neogan74/konsul/internal/persistence/record"
 )
 
-// changeKeys is the number of keys on the page of a change. Their diffs have about 1 MB at most.
+// changeKeys is the number of keys on the page of a change. Each can have a diff.
 const changeKeys = 20
 
 // changeIndex returns the index of the requested change. The first entry of a cluster is its
@@ -165,5 +165,5 @@ func undoChange(c *call) error {
 	if result.Conflicts+result.Skipped > 0 {
 		return c.render(http.StatusOK, "kept", data{"Undone": undone, "Result": result})
 	}
-	return c.done(nil, "/ui/activity", fmt.Sprintf("The change at index %d is undone. Keys that are as before: %d.", index, undone))
+	return c.done(nil, "/ui/activity", fmt.Sprintf("The change at index %d is undone. Keys changed back: %d.", index, undone))
 }

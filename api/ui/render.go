@@ -29,7 +29,7 @@ func parsePages() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "name": quote, "size": size, "ago": ago, "round": round, "json": indented,
 		"fields": strings.Fields, "hasSuffix": strings.HasSuffix, "trimPrefix": strings.TrimPrefix, "crumbs": crumbs, "base": path.Base,
-		"expiry": expiry, "excerpt": excerpt, "pieces": pieces, "formatTime": formatTime,
+		"expiry": expiry, "excerpt": excerpt, "pieces": pieces, "formatTime": formatTime, "splitAfter": strings.SplitAfter,
 	}).ParseFS(files, "pages/*.html"))
 }
 
