@@ -46,8 +46,9 @@ func benchmarkApply(b *testing.B, size int, idempotency string) {
 	b.ResetTimer()
 	index := uint64(0)
 	for n := 0; n < b.N; n += size {
+		stamp := command.Stamp{Wall: time.Now().UnixMicro()}.Encode() // one for each append
 		for i := range batch {
-			batch[i] = &raft.Log{Index: index + 1, Data: data[int(index)%len(data)]}
+			batch[i] = &raft.Log{Index: index + 1, Data: data[int(index)%len(data)], Extensions: stamp}
 			index++
 		}
 		m.ApplyBatch(batch)
