@@ -86,6 +86,15 @@ groups:
           summary: "The registry takes {{ $value | humanizePercentage }} of its quota; above 100% only small services may grow."
           action: Deregister instances, or raise registry_quota. See "Full registry" in docs/operations.md.
 
+      - alert: KonsulServicesDown
+        # The leader's count, because a node that is cut off has an old one.
+        expr: max by (job) (konsul_services_down and on (job, instance) konsul_raft_state{state="leader"} == 1) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Services without a healthy instance: {{ $value }}."
+          action: Open the overview of the console, which names them. See "Services that are down" in docs/console.md.
+
       - alert: KonsulNodeBehind
         expr: max by (job) (konsul_raft_commit_index) - on (job) group_right konsul_raft_applied_index > 10000
         for: 2m

@@ -158,6 +158,9 @@ func (l *Local) open(at uint64) (*registry.StateView, error) {
 // Newest implements service.Node.
 func (l *Local) Newest() (service.StateView, error) { return l.open(0) }
 
+// LatestRegistry implements service.Node.
+func (l *Local) LatestRegistry() *registry.State { return l.FSM.Registry().Latest() }
+
 // ReadIndex implements service.Node.
 func (l *Local) ReadIndex(context.Context) (uint64, error) { return l.DB.Published(), nil }
 

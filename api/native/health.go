@@ -3,6 +3,7 @@ package native
 import (
 	"net/http"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/neogan74/konsul/api"
@@ -15,18 +16,19 @@ import (
 // monitoringHandlers serves the routes that describe this node. They also work on an overloaded
 // node.
 type monitoringHandlers struct {
-	svc        *service.Service
-	prometheus http.Handler
+	svc      *service.Service
+	gatherer prometheus.Gatherer
+	options  promhttp.HandlerOpts
 }
 
 // newMonitoring registers the metrics of the service.
 func newMonitoring(svc *service.Service, cfg Config) monitoringHandlers {
 	cfg.Registerer.MustRegister(svc.Admin.Collectors()...)
-	cfg.Registerer.MustRegister(svc.Watches.Collector())
-	return monitoringHandlers{svc, promhttp.HandlerFor(cfg.Gatherer, promhttp.HandlerOpts{
+	cfg.Registerer.MustRegister(svc.Watches.Collector(), svc.Registry.Collector())
+	return monitoringHandlers{svc, cfg.Gatherer, promhttp.HandlerOpts{
 		ErrorLog:      svc.Config().Logger.StandardLogger(nil),
 		ErrorHandling: promhttp.ContinueOnError,
-	})}
+	}}
 }
 
 func (h monitoringHandlers) routes() []api.Route {
@@ -58,4 +60,9 @@ func (h monitoringHandlers) ready(r *api.Request) error {
 	return respond(r, wire.Probe{Status: "ready"}, h.svc.Admin.Ready(r.Context()))
 }
 
-func (h monitoringHandlers) metrics(r *api.Request) error { return r.Delegate(h.prometheus) }
+// metrics responds with the node's metrics, and with those that depend on the caller's permissions.
+func (h monitoringHandlers) metrics(r *api.Request) error {
+	ofCaller := prometheus.NewRegistry()
+	ofCaller.MustRegister(h.svc.Registry.CollectorFor(r.Caller()))
+	return r.Delegate(promhttp.HandlerFor(prometheus.Gatherers{h.gatherer, ofCaller}, h.options))
+}

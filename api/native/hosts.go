@@ -62,7 +62,7 @@ func (h hostHandlers) change(r *api.Request) error {
 	if err := cmp.Or(err, readBody(r, hostChangeLimits, &in)); err != nil {
 		return err
 	}
-	change := catalog.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck, KeepTags: in.KeepTags}
+	change := catalog.HostChange{ID: in.ID, RemoveInstance: in.RemoveInstance, RemoveCheck: in.RemoveCheck, KeepTags: in.KeepTags, Failed: in.Failed}
 	switch given := min(len(in.Instance), 1) + min(len(in.Check), 1) + min(len(in.RemoveInstance), 1) + min(len(in.RemoveCheck), 1); {
 	case given != 1:
 		return apierror.BadRequest("a change has exactly one of instance, check, remove_instance and remove_check")

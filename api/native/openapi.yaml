@@ -2920,6 +2920,7 @@ components:
         check: {type: object, description: The same for a check of the node.}
         keep_tags: {type: boolean, description: The instance keeps the tags that it has in the catalog.}
         remove_instance: {type: string}
+        failed: {type: boolean, description: The removed instance was critical for too long. It counts as expired.}
         remove_check: {type: string}
     PolicyDefinition:
       type: object

@@ -52,6 +52,8 @@ func (n storeNode) View(ctx context.Context, o raftstore.ReadOptions) (request.S
 
 func (n storeNode) Newest() (request.StateView, error) { return n.FSM().Registry().Open() }
 
+func (n storeNode) LatestRegistry() *registry.State { return n.FSM().Registry().Latest() }
+
 func (n storeNode) ViewAt(index uint64) (request.View, error) {
 	v, err := n.DB().ViewAt(index)
 	if err != nil {

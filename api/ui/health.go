@@ -159,7 +159,7 @@ type instance struct {
 
 func (p *catalogPage) instance(in registry.Instance) instance {
 	out := instance{
-		Instance: in, Endpoint: endpoint(in), NodeName: p.nodeName(in.Node), ShowsNode: p.v.ShowsNode(in.Node), Shared: in.Node == record.SharedNode,
+		Instance: in, Endpoint: endpoint(in), NodeName: p.v.NodeName(in.Node), ShowsNode: p.v.ShowsNode(in.Node), Shared: in.Node == record.SharedNode,
 		OutOfRotation: slices.ContainsFunc(in.Checks, registry.IsMaintenance), Own: p.reasons(in.Name, slices.Values(in.Checks)), At: p.c.at,
 	}
 	switch {
@@ -173,14 +173,6 @@ func (p *catalogPage) instance(in registry.Instance) instance {
 		out.Inherited = p.inherited[in.Node]
 	}
 	return out
-}
-
-// nodeName returns the name of a node, or its id if the token may not read nodes.
-func (p *catalogPage) nodeName(id string) string {
-	if !p.v.ShowsNode(id) {
-		return id
-	}
-	return p.v.Node(id).Name
 }
 
 func endpoint(in registry.Instance) string {

@@ -95,3 +95,6 @@ func nodePage(c *call) error {
 	d["Checks"] = p.checks("", checks)
 	return c.page("node", quote(n.Name), d)
 }
+
+// nodeName returns the present name of the node with an id, ready to be shown.
+func (c *call) nodeName(id string) string { return quote(c.ui.svc.Registry.NodeName(c.Caller(), id)) }

@@ -46,9 +46,13 @@ type outages struct {
 	recent int64
 }
 
-// outagesOf returns the state of one service, or of all services for "".
-func outagesOf(v *catalog.Catalog, service string) outages {
-	return outages{v, v.Impaired(service), time.Now().Add(-degradedFor).UnixMicro()}
+// outages returns the state of one service, or of all services for "".
+func (c *call) outages(v *catalog.Catalog, service string) outages {
+	now := time.Now()
+	if c.at != 0 {
+		now = cmp.Or(c.ui.svc.KV.TimeOf(c.at), now)
+	}
+	return outages{v, v.Impaired(service), now.Add(-degradedFor).UnixMicro()}
 }
 
 // row returns the service with a name in lower case.

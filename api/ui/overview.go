@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +21,11 @@ type member struct {
 }
 
 // problem is something that is wrong, and a command that helps.
-type problem struct{ Text, Command string }
+type problem struct {
+	Text, Command string
+	// LastResort explains a Command that cannot be undone. The page shows both only on request.
+	LastResort string
+}
 
 func overviewPage(c *call) error {
 	if err := c.ui.svc.Readable(); err != nil {
@@ -41,25 +44,19 @@ func overviewPage(c *call) error {
 	for _, p := range s.Peers {
 		newest = max(newest, p.AppliedIndex)
 	}
-	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Leader": s.LeaderID, "Charts": c.ui.samples.charts()}
+	d := data{"Status": s, "Data": h.Persistence, "Members": members, "Leader": c.nodeName(s.LeaderID), "Charts": c.ui.samples.charts()}
 	fromHTTPS := c.HTTP().TLS != nil || c.HTTP().Header.Get("X-Forwarded-Proto") == "https"
 	for i, p := range s.Peers {
-		members[i] = member{Peer: p, Name: p.ID, Lag: newest - p.AppliedIndex, URL: c.ui.urlOf(p, fromHTTPS)}
+		members[i] = member{Peer: p, Name: c.nodeName(p.ID), Lag: newest - p.AppliedIndex, URL: c.ui.urlOf(p, fromHTTPS)}
 	}
 	// The page must also work without a leader, and on a node that cannot read its data.
 	if v, err := c.ui.svc.Registry.Open(c.Context(), c.Caller(), service.ReadOptions{Stale: true}); err == nil {
 		defer v.Close()
-		down, degraded := outagesOf(v, "").failing()
+		down, degraded := c.outages(v, "").failing()
 		d["Down"] = shorten(down)
 		d["Degraded"] = shorten(degraded)
 		for i := range members {
-			m := &members[i]
-			n := v.Node(m.ID)
-			m.Name = quote(cmp.Or(n.Name, m.ID))
-			if m.ID == s.LeaderID {
-				d["Leader"] = m.Name
-			}
-			m.DownSince = record.WallTime(n.LostTime)
+			members[i].DownSince = record.WallTime(v.Node(members[i].ID).LostTime)
 		}
 	}
 	slices.SortStableFunc(members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
@@ -84,22 +81,30 @@ func (u *Console) urlOf(p wire.Peer, fromHTTPS bool) string {
 
 func problems(s wire.Status, h wire.Health, members []member) (all []problem) {
 	if s.LeaderID == "" {
-		all = append(all, problem{"There is no leader, so writes fail. Start a majority of the nodes. Only if they are lost for good, see:", "konsul cluster recover --help"})
+		all = append(all, problem{
+			Text:       "There is no leader, so writes fail, and this node's data may be out of date. Start a majority of the nodes.",
+			LastResort: "A recovery makes a new cluster of the remaining nodes, and may lose the newest writes. See:",
+			Command:    "konsul cluster recover --help",
+		})
 	} else if h.Reason != "" && !strings.HasPrefix(h.Reason, cluster.ErrVotersUnavailable.Error()) { // the loop names each voter
 		all = append(all, problem{Text: "This node is not healthy: " + h.Reason})
 	}
 	for _, p := range members {
 		switch {
 		case p.Unreachable && s.LeaderID == "": // it cannot be removed now
-			all = append(all, problem{Text: "Node " + p.Name + " is unreachable. Start it, or check its network."})
+			all = append(all, problem{Text: "Node " + p.Name + " is unreachable. Restart it, or check its network."})
 		case p.Unreachable:
-			all = append(all, problem{"Node " + p.Name + " is unreachable. Writes go on while a majority runs. Start it. If it is lost for good, remove it:", "konsul cluster leave " + p.ID})
+			all = append(all, problem{
+				Text:       "Node " + p.Name + " is unreachable. Restart it, or check its network. It then catches up by itself.",
+				LastResort: "Removing " + p.Name + " cannot be undone: it can only return with an empty data directory. The command takes its id:",
+				Command:    "konsul cluster leave " + p.ID,
+			})
 		case p.Diverged:
-			all = append(all, problem{"The data of node " + p.Name + " differs from the majority's. Stop the node and reset it:", "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES"})
+			all = append(all, problem{Text: "The data of node " + p.Name + " differs from the majority's. Stop the node and reset it:", Command: "konsul cluster reset --data-dir DIR --http-addr OTHER-NODES"})
 		case p.DiskFull:
-			all = append(all, problem{"The disk of node " + p.Name + " is full. Add space, or delete keys and compact:", "konsul cluster compact " + p.ID})
+			all = append(all, problem{Text: "The disk of node " + p.Name + " is full. Add space, or delete keys and compact:", Command: "konsul cluster compact " + p.ID})
 		case !p.Healthy && s.LeaderID != "":
-			all = append(all, problem{"Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:", "konsul cluster status --http-addr " + p.APIAddress})
+			all = append(all, problem{Text: "Node " + p.Name + " has no contact with a leader. Check its network, and what it sees:", Command: "konsul cluster status --http-addr " + p.APIAddress})
 		case p.Healthy && p.Behind:
 			all = append(all, problem{Text: "Node " + p.Name + " is far behind the leader. Wait until it has caught up, or check its network and disk."})
 		}

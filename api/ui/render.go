@@ -56,7 +56,7 @@ func protect(h http.Header) {
 // page responds with a page about the cluster.
 func (c *call) page(name, title string, d data) error {
 	d["Title"] = title
-	d["Node"] = c.ui.svc.NodeID()
+	d["Node"] = c.nodeName(c.ui.svc.NodeID())
 	d["At"] = c.at
 	d["Stale"] = c.stale
 	d["Params"] = c.params

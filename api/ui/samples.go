@@ -18,6 +18,9 @@ const (
 	maxSamples  = 180 // 15 minutes
 	// axisStep is the number of samples by which the time axis grows. Its thirds are whole minutes.
 	axisStep = 36
+	// recentSamples is the number of samples from which a chart takes its current value.
+	recentSamples = 3
+	noValue       = "–"
 )
 
 // counters are the totals of a node at one time.
@@ -120,9 +123,12 @@ type chart struct {
 	X, Y   []string
 }
 
+// Idle reports whether the chart has no current value.
+func (c chart) Idle() bool { return c.Curves[0].Value == noValue }
+
 type curve struct {
 	Name, Path string
-	Value      string // the newest one
+	Value      string // the newest one, if it is recent
 	of         func(sample) float64
 }
 
@@ -164,7 +170,7 @@ func (s *samples) chart(title string, top float64, curves ...curve) chart {
 	for i := range curves {
 		c := &curves[i]
 		gap := true
-		c.Value = "–"
+		c.Value = noValue
 		for j, one := range s.all {
 			v := c.of(one)
 			if math.IsNaN(v) {
@@ -176,7 +182,9 @@ func (s *samples) chart(title string, top float64, curves ...curve) chart {
 				c.Path += "M" + point // the line to the same point makes a single value visible
 			}
 			c.Path += "L" + point
-			c.Value = number(v)
+			if j >= len(s.all)-recentSamples {
+				c.Value = number(v)
+			}
 			gap = false
 		}
 	}

@@ -21,7 +21,7 @@ func servicesPage(c *call) error {
 		return err
 	}
 	defer v.Close()
-	all := outagesOf(v, "")
+	all := c.outages(v, "")
 	down, degraded := all.failing()
 	found := seq.Where(seq.Concat(slices.Values(down), slices.Values(degraded), all.passing), newCatalogPage(c, v).matchesService)
 	return c.page("services", "Services", data{"Services": paginate(c, "skip", found, itself)})
@@ -40,7 +40,7 @@ func (p *catalogPage) matchesService(s serviceRow) bool {
 }
 
 func (p *catalogPage) matchesInstance(in registry.Instance) bool {
-	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.nodeName(in.Node)) || p.matches(in.Tags...) || p.matchesPairs(in.Meta)
+	return p.filter == "" || p.matches(in.Name, in.Id, endpoint(in), p.v.NodeName(in.Node)) || p.matches(in.Tags...) || p.matchesPairs(in.Meta)
 }
 
 func servicePage(c *call) error {
@@ -56,7 +56,7 @@ func servicePage(c *call) error {
 	}
 	p := newCatalogPage(c, v)
 	d := p.instances(v.NotPassing(name), v.Instances(name), v.Count(name))
-	d["Service"] = outagesOf(v, name).row(keys.Fold(name))
+	d["Service"] = c.outages(v, name).row(keys.Fold(name))
 	d["Expired"] = p.expired(name)
 	d["Writes"] = c.at == 0 && c.Caller().Allows(permission.OnService(name, acl.Write))
 	return c.page("service", quote(name), d)

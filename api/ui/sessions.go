@@ -17,9 +17,9 @@ const maxLocks = 20
 
 type session struct {
 	*record.Session
-	Left  string
-	Locks []lock
-	More  bool
+	Left, NodeName string
+	Locks          []lock
+	More           bool
 }
 
 // Deletes reports whether the end of the session deletes its keys.
@@ -52,6 +52,7 @@ func readSessions(c *call, d data) error {
 	})
 	all = paginateSlice(c, all, d)
 	for _, s := range all {
+		s.NodeName = c.nodeName(s.Node)
 		err = cmp.Or(err, s.readLocks(v))
 	}
 	d["Sessions"] = all

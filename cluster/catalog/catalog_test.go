@@ -243,6 +243,7 @@ func TestCriticalInstancesAreDeregistered(t *testing.T) {
 		testkit.Until(t, "the deregistration", func() bool { return len(left()) == 1 })
 		require.GreaterOrEqual(t, time.Since(critical), 500*time.Millisecond, "deregistered too early")
 		require.Equal(t, []string{"stays"}, left())
+		require.True(t, stateOf(t, n).HasExpired("web"))
 	})
 }
 

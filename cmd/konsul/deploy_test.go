@@ -26,6 +26,7 @@ func TestDashboardsAndAlertsUseMetricsThatExist(t *testing.T) {
 	require.NoError(t, err)
 	exists := map[string]bool{
 		"konsul_raft_peer_contact_seconds":                true, // only on a leader that has peers
+		"konsul_service_down":                             true, // only while a service is down
 		"konsul_check_runs_total":                         true, // only after a check has run
 		"konsul_tls_certificate_expiry_timestamp_seconds": true, // only with HTTPS
 		"konsul_host_refused_records":                     true, // only on a host agent

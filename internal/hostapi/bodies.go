@@ -51,6 +51,8 @@ type HostChange struct {
 	RemoveCheck    string          `json:"remove_check,omitzero"`
 	// KeepTags ignores the tags of Instance if the catalog has that instance already.
 	KeepTags bool `json:"keep_tags,omitzero"`
+	// Failed says that RemoveInstance was critical for too long, so that it counts as expired.
+	Failed bool `json:"failed,omitzero"`
 }
 
 // HostLeave is the body of POST /hosts/{name}/leave. Its fields are those of the HostRenewal.

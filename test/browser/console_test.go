@@ -28,6 +28,7 @@ func TestConsole(t *testing.T) {
 	c.step("activity", activity)
 	c.step("services", services)
 	c.step("health", health)
+	c.step("expired service", expiredService)
 	c.step("sessions", sessions)
 	c.step("overview", overview)
 	c.step("killed leader", killedLeader)
@@ -118,6 +119,25 @@ func health(c *console) {
 	c.look("nodes")
 	c.submit("konsul-cluster", "is not a machine")
 	c.look("shared-node")
+}
+
+// expiredService follows a service whose heartbeats have stopped from the overview to its
+// dismissal.
+func expiredService(c *console) {
+	c.ok(c.api.Register(c.Context(), client.Service{Name: "payments", Address: "10.0.0.7", Port: 80, TTL: time.Second}))
+	times := map[string]bool{}
+	for _, node := range c.cluster.Nodes {
+		c.node = node
+		c.open("", "One service is down")
+		times[c.js(`return $('#services-down time').dateTime`)] = true
+	}
+	require.Len(c, times, 1, "all nodes show the same time")
+	c.see("One service is degraded")
+	c.look("services-down")
+	c.submit("payments", "All instances have expired")
+	c.look("expired-service")
+	c.submit("Dismiss this service", "The service is deregistered")
+	require.NotContains(c, c.js(`return $('main').innerText`), "payments")
 }
 
 func sessions(c *console) {

@@ -146,8 +146,14 @@ func killedLeader(c *console) {
 	leader.Kill9()
 	c.submit("Save", "The key is saved")
 	c.has("edit", "second")
-	c.open("", "konsul cluster leave "+leader.Name)
-	if !testing.Short() { // a member counts as lost after 10 s
+	c.open("", "host-"+leader.Name+" is unreachable. Restart it")
+	c.see("The failure tolerance is 0")
+	require.NotContains(c, c.js(`return $('main').innerText`), "cluster leave")
+	c.look("no-tolerance")
+	c.press("If a restart is impossible")
+	c.see("konsul cluster leave " + leader.Name)
+	c.open("", "unreachable") // the page does not refresh while it has the focus
+	if !testing.Short() {     // a member counts as lost after 10 s
 		c.open("", "down since")
 	}
 	c.cluster.Other(c.node).Kill9()
@@ -157,4 +163,10 @@ func killedLeader(c *console) {
 	c.submit("Keys", "this node's own data")
 	c.see("edit")
 	c.js(`const r = await fetch('/ui/backups/download'); if (!r.ok) throw r.status`)
+
+	c.submit("Overview", "Failure tolerance")
+	c.node.Kill9()
+	c.js(`if (!$('#outdated').innerText.includes('could not be refreshed')) throw 'the page seems to be current'`)
+	c.js(`if (all('figure strong').some(e => e.checkVisibility())) throw 'a chart has a current value'`)
+	c.look("outdated")
 }

@@ -65,9 +65,11 @@ func emptyPages(c *console) {
 
 func overview(c *console) {
 	c.open("", "The cluster is healthy")
-	require.Equal(c, "host-node1,host-node2,host-node3", c.js(`return all('td a').map(a => a.innerText)`))
+	require.Equal(c, "host-node1,host-node2,host-node3", c.js(`return all('#members td a').map(a => a.innerText)`))
 	require.Equal(c, "3", c.js(`return all('td').filter(td => /iB free/.test(td.innerText)).length`))
-	c.js(`if (!all('figure strong').every(e => e.innerText >= 0)) throw 'a chart has no value'`)
+	c.js(`await fetch('/kv/traffic', {method: 'DELETE'}); await fetch('/kv/traffic'); // only recent requests give a value
+		if (!all('figure strong').every(e => e.innerText >= 0)) throw 'a chart has no value'`)
+	c.js(`if ($('#no-tolerance')) throw 'three nodes tolerate a failure'`)
 	c.look("overview")
 	testkit.Eventually(c, "a load within 300 ms", func() error {
 		c.open("", "leader")

@@ -44,7 +44,7 @@ func addInstance(b *command.Batch, c *registry.Change[*record.Service]) {
 	}
 	moved := c.Old != nil && c.New != nil && !registry.SameInstance(c.Old, c.New)
 	if c.New == nil || moved {
-		b.Parts = append(b.Parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: c.Old.Name, Id: c.Old.Id}})
+		b.Parts = append(b.Parts, &command.Part{ServiceDelete: &command.ServiceDelete{Name: c.Old.Name, Id: c.Old.Id, Failed: c.Failed}})
 	}
 	if c.New == nil {
 		return

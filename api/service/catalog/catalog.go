@@ -25,8 +25,8 @@ import (
 type Catalog struct {
 	state *registry.State
 	index uint64
-	// view is the engine at index; nil on a host agent, which has no engine.
-	view   request.View
+	// view is the source of state, which Close releases; nil if there is none, as on a host agent.
+	view   interface{ Close() }
 	reader request.Principal
 	// level is the level that a service needs: acl.List if only names are sent.
 	level     acl.Level
@@ -82,7 +82,7 @@ func (r *Registry) Catalog(ctx context.Context, a request.Principal, v request.S
 		v.Close()
 		return nil, err
 	}
-	return &Catalog{state: state, index: v.Index(), view: r.backend.Filter(v, a), reader: a, level: q.level()}, nil
+	return &Catalog{state: state, index: v.Index(), view: v, reader: a, level: q.level()}, nil
 }
 
 // shows reports whether the caller may read a service.
@@ -333,6 +333,16 @@ func (v *Catalog) InheritedChecks(node string) []*record.Check {
 
 // Node returns the node with an id, or a placeholder; see record.Node.Registered.
 func (v *Catalog) Node(id string) *record.Node { return v.state.Node(id) }
+
+// NodeName returns the name of a node, or its id if the caller may not read the node. For a member
+// cluster: read is enough.
+func (v *Catalog) NodeName(id string) string {
+	n := v.Node(id)
+	if v.ShowsNode(id) || (n.Member && v.reader.Identity().Allows(acl.Cluster, acl.Read)) {
+		return n.Name
+	}
+	return id
+}
 
 // NodeNamed returns the node with a name or a UUID; nil if there is none.
 func (v *Catalog) NodeNamed(name string) *record.Node {

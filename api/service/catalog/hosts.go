@@ -262,6 +262,8 @@ type HostChange struct {
 	RemoveInstance, RemoveCheck string
 	// KeepTags ignores the tags of Instance if the catalog has that instance already.
 	KeepTags bool
+	// Failed says that RemoveInstance was critical for too long, so that it counts as expired.
+	Failed bool
 }
 
 // ChangeHost applies a change of a host agent. A new definition of an instance needs write access
@@ -312,7 +314,7 @@ func changeHost(c *request.Caller, e *registry.Edit, name string, in HostChange)
 	case in.Check != nil:
 		return setHostCheck(e, n, in.Check)
 	case in.RemoveInstance != "":
-		e.RemoveHostInstance(n.Id, in.RemoveInstance)
+		e.RemoveHostInstance(n.Id, in.RemoveInstance, in.Failed)
 	default:
 		e.RemoveHostCheck(n.Id, in.RemoveCheck)
 	}

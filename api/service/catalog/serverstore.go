@@ -10,12 +10,15 @@ import (
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
+	"github.com/neogan74/konsul/internal/security/acl"
 )
 
 // Node has the methods of a server that Registry uses.
 type Node interface {
 	// Newest returns this node's published state, without a request to the leader.
 	Newest() (request.StateView, error)
+	// LatestRegistry is registry.Follower.Latest.
+	LatestRegistry() *registry.State
 }
 
 // serverStore reads this node's replica, and writes through the Raft log.
@@ -105,4 +108,27 @@ func (r *Registry) beginEdit(ctx context.Context, c *request.Caller) (*registry.
 		return nil, err
 	}
 	return registry.NewEdit(state, permissionsOf{c}), nil
+}
+
+// latest returns a catalog for labels and metrics, which must not wait for a restore. It returns
+// nil if the server has no state at the moment, and on a host agent. The result needs no Close.
+func (r *Registry) latest(reader request.Principal) *Catalog {
+	server, ok := r.store.(serverStore)
+	if !ok {
+		return nil
+	}
+	state := server.node.LatestRegistry()
+	if state == nil {
+		return nil
+	}
+	return &Catalog{state: state, index: state.Index(), reader: reader, level: acl.Read}
+}
+
+// NodeName is Catalog.NodeName for the newest state. It does not wait, and returns id if the name
+// is not known.
+func (r *Registry) NodeName(c *request.Caller, id string) string {
+	if v := r.latest(c); v != nil {
+		return v.NodeName(id)
+	}
+	return id
 }

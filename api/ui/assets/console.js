@@ -93,9 +93,25 @@ function hold(live) {
   return inUse;
 }
 
+let refreshed = new Date();
+
+// setOutdated says why the page is not current. Without a reason it is current again.
+function setOutdated(reason) {
+  const notice = document.getElementById('outdated');
+  const time = refreshed.toISOString().slice(0, 19).replace('T', ' ');
+  const text = reason ? `This page is out of date: it shows the state at ${time} UTC. ${reason}` : '';
+  if (notice.textContent !== text) notice.textContent = text; // a screen reader announces each write
+  notice.hidden = !reason;
+  document.getElementById('live').classList.toggle('outdated', Boolean(reason));
+}
+
 async function refresh() {
   const live = document.getElementById('live');
-  if (document.hidden || !document.getElementById('refresh').checked || hold(live)) return;
+  if (document.hidden || !document.getElementById('refresh').checked || hold(live)) {
+    // Figures become wrong with time. A list of past changes does not.
+    if (live.querySelector('figure') && new Date() - refreshed > 15_000) setOutdated('Its refresh is paused.');
+    return;
+  }
   // With the index that the page shows, the node responds with 204 if nothing has changed. The ages
   // on the page still need a refresh once a minute.
   const url = new URL(location.href);
@@ -108,17 +124,18 @@ async function refresh() {
     document.querySelector('footer').replaceWith(page.querySelector('footer'));
     loadedAt = Date.now();
     labelCells();
+    refreshed = new Date();
+    setOutdated();
   } catch {
     loadedAt = 0;
-    live.querySelector('.notice')?.remove();
-    live.prepend(element('p', {
-      className: 'notice bad',
-      textContent: 'This page could not be refreshed and is out of date. Reload it, or open another node.',
-    }));
+    setOutdated('It could not be refreshed. Reload it, or open another node.');
   }
 }
 
 labelCells();
-if (document.getElementById('live')) setInterval(refresh, 5000);
+if (document.getElementById('live')) {
+  setInterval(refresh, 5000);
+  document.addEventListener('visibilitychange', refresh);
+}
 flash.textContent = sessionStorage.getItem('flash');
 sessionStorage.removeItem('flash');

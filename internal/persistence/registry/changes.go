@@ -33,6 +33,8 @@ type Change[R proto.Message] struct {
 	// Registered marks the instance of Edit.Register. Changes has it even if it is Unchanged,
 	// because a host agent saves the token of the latest registration.
 	Registered bool
+	// Failed marks an instance that is removed because it was critical for too long.
+	Failed bool
 }
 
 // Unchanged reports whether the record is the same as before, or is still missing.

@@ -89,8 +89,12 @@ func (e *Edit) SetHostCheck(node string, check *record.Check) {
 	e.useReserve = check.Id == NodeMaintenance
 }
 
-// RemoveHostInstance removes an instance of a host, if it exists.
-func (e *Edit) RemoveHostInstance(node, id string) { e.instance(node, id).New = nil }
+// RemoveHostInstance removes an instance of a host, if it exists. For failed see Change.Failed.
+func (e *Edit) RemoveHostInstance(node, id string, failed bool) {
+	c := e.instance(node, id)
+	c.New = nil
+	c.Failed = failed
+}
 
 // RemoveHostCheck removes a check of a host's node, if it exists.
 func (e *Edit) RemoveHostCheck(node, id string) { e.nodeCheck(node, id).New = nil }

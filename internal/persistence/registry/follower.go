@@ -193,6 +193,10 @@ func (f *Follower) Newest(v *mvcc.View) (_ *StateView, err error) {
 	return s, nil
 }
 
+// Latest returns the newest State, whose index may not be published yet. Unlike Open it never
+// waits: it returns nil while Replace loads a state.
+func (f *Follower) Latest() *State { return f.states.Load().newest }
+
 // Open returns a view of the published state.
 func (f *Follower) Open() (*StateView, error) {
 	v, err := f.db.View()

@@ -42,6 +42,7 @@ func TestAHostLeavesAndReturns(t *testing.T) {
 			assert.Empty(t, f.passing("web")+f.passing("db"))
 			time.Sleep(4 * time.Second)
 			assert.Empty(t, f.registered("web")+f.registered("db"))
+			f.do("GET", "/services/web", "").Want(404) // it is not down
 			assert.NotContains(t, f.get("/v1/catalog/nodes"), `"Node":"a"`)
 			assert.False(t, f.hasSession(session))
 			assert.False(t, f.hasSession(withoutChecks))

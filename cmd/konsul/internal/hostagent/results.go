@@ -1,10 +1,12 @@
 package hostagent
 
 import (
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/neogan74/konsul/api/service/catalog"
 	"github.com/neogan74/konsul/fsm/command"
 	"github.com/neogan74/konsul/internal/persistence/record"
 	"github.com/neogan74/konsul/internal/persistence/registry"
@@ -104,6 +106,7 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 	if mustSave {
 		d := s.next()
 		for _, of := range overdue {
+			s.noteFailed(d.LocalInstance(s.node.Id, of.id).Service)
 			d.remove(of)
 		}
 		err = s.commit(d)
@@ -112,6 +115,33 @@ func (s *store) expire(now time.Time) (next time.Time, err error) {
 		s.file.touch()
 	}
 	return next, err
+}
+
+// registration tells an instance from a later one with the same id.
+type registration struct {
+	id          string
+	createIndex uint64
+}
+
+// noteFailed records that an instance is removed for being critical. It ignores nil. The caller
+// holds mu.
+func (s *store) noteFailed(in *record.Service) {
+	if in == nil {
+		return
+	}
+	all := []registration{{in.Id, in.CreateIndex}}
+	if older := s.failed.Load(); older != nil {
+		all = append(all, *older...)
+	}
+	all = all[:min(len(all), catalog.MaxHostRecords)]
+	s.failed.Store(&all)
+}
+
+// hasFailed reports whether m is an instance that was removed for being critical.
+func (s *store) hasFailed(m proto.Message) bool {
+	in, ok := m.(*record.Service)
+	all := s.failed.Load()
+	return ok && all != nil && slices.Contains(*all, registration{in.Id, in.CreateIndex})
 }
 
 // eachCheck visits the checks of a state, each with an update that names it.

@@ -137,6 +137,7 @@ func (s *syncer) describe(of ref, m proto.Message) hostapi.HostChange {
 			change.RemoveCheck = of.id
 		} else {
 			change.RemoveInstance = of.id
+			change.Failed = s.local[of].failed
 		}
 	}
 	return change

@@ -43,6 +43,8 @@ type store struct {
 	// Readers take no lock, so the lease does not wait for the disk.
 	state   atomic.Pointer[registry.State]
 	sources atomic.Pointer[map[ref]source]
+	// failed has the last instances that were removed for being critical. It is not saved.
+	failed atomic.Pointer[[]registration]
 
 	mu   sync.Mutex // held during a change
 	used *usage
@@ -165,7 +167,7 @@ func (d *draft) remove(of ref) {
 	if of.check {
 		e.RemoveHostCheck(d.node.Id, of.id)
 	} else {
-		e.RemoveHostInstance(d.node.Id, of.id)
+		e.RemoveHostInstance(d.node.Id, of.id, false)
 	}
 	d.finish(e)
 }

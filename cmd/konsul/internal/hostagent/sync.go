@@ -87,6 +87,8 @@ type local struct {
 	// resetsTags is set until the catalog has got the tags of a new definition with
 	// EnableTagOverride. All other changes of such an instance leave the catalog's tags alone.
 	resetsTags bool
+	// failed is set if record is nil because the instance was critical for too long.
+	failed bool
 }
 
 // copied is a record as it was sent to the servers, or found there.
@@ -261,7 +263,7 @@ func (s *syncer) readStore() {
 	}
 	for of, l := range s.local {
 		if want[of] == nil {
-			s.local[of] = local{owner: l.owner}
+			s.local[of] = local{owner: l.owner, failed: l.failed || s.store.hasFailed(l.record)}
 		}
 	}
 	isGone := func(of ref) bool {

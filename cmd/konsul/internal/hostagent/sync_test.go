@@ -47,6 +47,7 @@ func TestADeadHostLeavesDiscoveryAndIsRemoved(t *testing.T) {
 		assert.Len(t, f.entries("web"), command.MaxParts+2)
 		time.Sleep(6 * time.Second)
 		assert.Empty(t, f.registered("web"))
+		f.do("GET", "/services/web", "").Want(410) // it is down
 		assert.Equal(t, "kept/db living/db", f.registered("db"))
 		nodes := decode[[]struct{ Node string }](t, f.get("/v1/catalog/nodes"))
 		assert.Equal(t, "[{kept} {living} {server0}]", fmt.Sprint(nodes))
