@@ -103,7 +103,8 @@ func (s surfaces) consulChecksPass(name string) bool {
 type health int
 
 const (
-	absent health = iota
+	absent  health = iota
+	expired        // only the console still lists the service, as down
 	critical
 	warning
 	passing
@@ -126,7 +127,7 @@ func (s surfaces) expect(name string, want health) {
 		{"/v1: registered", critical, s.shows("/v1/catalog/service/"+name, instanceAddress)},
 		{"/v1: listed", critical, s.shows("/v1/catalog/services", `"`+name+`"`)},
 		{"console: registered", critical, s.shows(page, instanceAddress)},
-		{"console: listed", critical, s.shows("/ui/services", ">"+name+"<")},
+		{"console: listed", expired, s.shows("/ui/services", ">"+name+"<")},
 
 		{"native: field healthy", warning, s.shows("/services/"+name, `"healthy":true`)},
 		{"native: selected as healthy", warning, s.shows("/services/"+name+"?healthy", instanceAddress)},
@@ -178,11 +179,11 @@ func TestSurfacesAgreeOnHealth(t *testing.T) {
 		{"native-warning", sound, native, `,"checks":[{"ttl":"1h","status":"warning"}]`, warning, warning},
 		{"native-critical", sound, native, `,"checks":[{"ttl":"1h"},{"passive":true,"status":"passing"}]`, critical, critical},
 		{"native-overdue", sound, native, `,"checks":[{"ttl":"1s","status":"passing"}]`, critical, critical},
-		{"native-expired", sound, native, `,"ttl":"1s"`, absent, absent},
+		{"native-expired", sound, native, `,"ttl":"1s"`, expired, expired},
 		{"native-maintenance", sound, native, ``, critical, critical},
 		{"native-node-check", failing, native, ``, passing, passing},
 		{"native-heartbeats", stopping, native, `,"ttl":"20s"`, passing, passing},
-		{"native-silent", stopping, native, `,"ttl":"20s"`, passing, absent},
+		{"native-silent", stopping, native, `,"ttl":"20s"`, passing, expired},
 		{"native-down-warning", stopping, native, `,"checks":[{"ttl":"1h","status":"warning"}]`, warning, warning},
 
 		{"v1-unchecked", sound, v1, ``, passing, passing},
