@@ -15,7 +15,7 @@ type bar struct {
 func bars(cfg *config, all []measurement, memories map[string]memory) (list []bar) {
 	for _, name := range cfg.workloads {
 		for _, clients := range cfg.clients {
-			if r := ratios(all, "konsul", "etcd", name, clients); len(r) > 0 {
+			if r := ratios(all, throughputOf, "konsul", "etcd", name, clients); len(r) > 0 {
 				list = append(list, bar{fmt.Sprintf("%s, clients: %d", name, clients), r[len(r)/2]})
 			}
 		}

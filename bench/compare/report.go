@@ -45,17 +45,23 @@ func medians(all []measurement, system, workload string, clients int) (m measure
 // TLS and authentication or with its native API.
 var bases = map[string][]string{"konsul": {"etcd", "konsul-before"}, "konsul-v1": {"konsul"}, "konsul-secure": {"konsul", "etcd-secure", "konsul-before-secure"}, "etcd-secure": {"etcd"}}
 
-// ratios returns the system's throughput relative to that of base for each repetition, in ascending
+// figure selects one number of a measurement.
+type figure func(measurement) float64
+
+func throughputOf(m measurement) float64 { return m.OpsPerSec }
+func serverCPUOf(m measurement) float64  { return m.ServerCPU }
+
+// ratios returns a figure of the system relative to that of base for each repetition, in ascending
 // order. The measurements of a repetition ran one after the other, which reduces the effect of
 // changes in the machine's speed.
-func ratios(all []measurement, system, base, workload string, clients int) (list []float64) {
+func ratios(all []measurement, of figure, system, base, workload string, clients int) (list []float64) {
 	other := map[int]float64{}
 	for _, x := range repetitions(all, base, workload, clients) {
-		other[x.Repetition] = x.OpsPerSec
+		other[x.Repetition] = of(x)
 	}
 	for _, x := range repetitions(all, system, workload, clients) {
-		if ops := other[x.Repetition]; ops > 0 {
-			list = append(list, x.OpsPerSec/ops)
+		if divisor := other[x.Repetition]; divisor > 0 {
+			list = append(list, of(x)/divisor)
 		}
 	}
 	slices.Sort(list)
@@ -63,10 +69,10 @@ func ratios(all []measurement, system, base, workload string, clients int) (list
 }
 
 // compared is the cell with the ratios of a system to its bases.
-func compared(all []measurement, system, workload string, clients int) string {
+func compared(all []measurement, of figure, system, workload string, clients int) string {
 	var parts []string
 	for _, base := range bases[system] {
-		if r := ratios(all, system, base, workload, clients); len(r) > 0 {
+		if r := ratios(all, of, system, base, workload, clients); len(r) > 0 {
 			parts = append(parts, fmt.Sprintf("%s **%.2f** (%.2f to %.2f)", base, r[len(r)/2], r[len(r)/4], r[len(r)-1-len(r)/4]))
 		}
 	}
@@ -129,8 +135,8 @@ func table(w io.Writer, cfg *config, systems []system, all []measurement) {
 		fmt.Fprintf(w, "%s: %s, %d members\n", s.name(), s.version(), cfg.size())
 	}
 	fmt.Fprintf(w, "\n%d processors for the servers and the load; values of %d bytes, %d keys; medians of %d x %s; the ratio is the median of the pairs, with their middle half.\n\n", runtime.NumCPU(), cfg.valueSize, cfg.keys, cfg.repetitions, cfg.duration)
-	fmt.Fprintln(w, "| workload | clients | system | ops/s | ratio to | servers' CPU, us/op | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | failed |")
-	fmt.Fprintln(w, "|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|")
+	fmt.Fprintln(w, "| workload | clients | system | ops/s | ratio to | servers' CPU, us/op | ratio to | load's CPU, us/op | p50 ms | p99 ms | p99.9 ms | failed |")
+	fmt.Fprintln(w, "|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
 	for _, name := range cfg.workloads {
 		for _, clients := range cfg.clients {
 			for _, s := range systems {
@@ -138,8 +144,9 @@ func table(w io.Writer, cfg *config, systems []system, all []measurement) {
 				if !ok {
 					continue
 				}
-				fmt.Fprintln(w, "| "+strings.Join([]string{name, fmt.Sprint(clients), s.name(), fmt.Sprintf("%.0f", m.OpsPerSec), compared(all, s.name(), name, clients),
-					fmt.Sprintf("%.1f", m.ServerCPU), fmt.Sprintf("%.1f", m.GenCPU), ms(m.P50), ms(m.P99), ms(m.P999), fmt.Sprint(m.Failed)}, " | ")+" |")
+				fmt.Fprintln(w, "| "+strings.Join([]string{name, fmt.Sprint(clients), s.name(), fmt.Sprintf("%.0f", m.OpsPerSec), compared(all, throughputOf, s.name(), name, clients),
+					fmt.Sprintf("%.1f", m.ServerCPU), compared(all, serverCPUOf, s.name(), name, clients),
+					fmt.Sprintf("%.1f", m.GenCPU), ms(m.P50), ms(m.P99), ms(m.P999), fmt.Sprint(m.Failed)}, " | ")+" |")
 			}
 		}
 	}

@@ -9,8 +9,8 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 	var all []measurement
 	for i, ops := range []float64{300, 100, 200} {
 		all = append(all,
-			measurement{System: "konsul", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: []float64{600, 150, 400}[i], P50: 1500, Failed: 1},
-			measurement{System: "etcd", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: ops})
+			measurement{System: "konsul", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: []float64{600, 150, 400}[i], ServerCPU: 30, P50: 1500, Failed: 1},
+			measurement{System: "etcd", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: ops, ServerCPU: 120})
 	}
 	m, ok := medians(all, "konsul", "put", 64)
 	if !ok || m.OpsPerSec != 400 || m.P50 != 1500 || m.Failed != 3 {
@@ -25,13 +25,13 @@ func TestTheTableHasMediansAndRatios(t *testing.T) {
 	}
 	var b strings.Builder
 	table(&b, cfg, []system{&konsul{kind: "konsul"}, &etcd{}}, all)
-	if !strings.Contains(b.String(), "| put | 64 | konsul | 400 | etcd **2.00** (1.50 to 2.00) |") {
+	if !strings.Contains(b.String(), "| put | 64 | konsul | 400 | etcd **2.00** (1.50 to 2.00) | 30.0 | etcd **0.25** (0.25 to 0.25) |") {
 		t.Error(b.String())
 	}
 	for i := range 3 {
 		all = append(all, measurement{System: "konsul-secure", Workload: "put", Clients: 64, Repetition: i, OpsPerSec: []float64{300, 75, 200}[i]})
 	}
-	if got := compared(all, "konsul-secure", "put", 64); got != "konsul **0.50** (0.50 to 0.50)" {
+	if got := compared(all, throughputOf, "konsul-secure", "put", 64); got != "konsul **0.50** (0.50 to 0.50)" {
 		t.Errorf("the ratio of a secured system: %s", got)
 	}
 }

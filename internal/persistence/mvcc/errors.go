@@ -37,7 +37,7 @@ var (
 // CompactedError has the oldest index that can still be read.
 type CompactedError struct {
 	Oldest uint64
-	// OldestTime is the time at which the history begins. Only View.IndexAt sets it, if it is known.
+	// OldestTime is the time of that index. Only View.IndexAt sets it, if it is known.
 	OldestTime time.Time
 }
 
