@@ -34,8 +34,8 @@ type ApplyResult struct {
 	FirstIndex, LastIndex uint64
 	// Transactions is how many transactions the differences need. With 1 they are atomic.
 	Transactions uint64
-	// Added, Changed, Removed and Unchanged are numbers of keys.
-	Added, Changed, Removed, Unchanged uint64
+	// Created, Updated, Deleted and Unchanged are numbers of keys.
+	Created, Updated, Deleted, Unchanged uint64
 	// Extra keys are not among the items, and stay without Prune. Skipped keys differ, but are
 	// locked. Conflicts are keys that another client has changed after From.
 	Extra, Skipped, Conflicts uint64
@@ -81,7 +81,7 @@ func (b Backups) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 	conflicts, conflictsErr := decodeKeyObjects(resp.ConflictKeys)
 	return ApplyResult{
 		From: resp.From, FirstIndex: resp.FirstIndex, LastIndex: resp.LastIndex, Transactions: resp.Transactions,
-		Added: resp.Added, Changed: resp.Changed, Removed: resp.Removed, Unchanged: resp.Unchanged,
+		Created: resp.Created, Updated: resp.Updated, Deleted: resp.Deleted, Unchanged: resp.Unchanged,
 		Extra: resp.Extra, Skipped: resp.Skipped, Conflicts: resp.Conflicts,
 		ExtraKeys: extra, SkippedKeys: skipped, ConflictKeys: conflicts, Differences: resp.Differences,
 	}, errors.Join(extraErr, skippedErr, conflictsErr)
@@ -89,7 +89,7 @@ func (b Backups) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 
 // entryAfter returns the entry that a key would get, which the node does not send back.
 func (o *ApplyOptions) entryAfter(d Difference) *Entry {
-	if d.Kind == wire.KeyRemoved {
+	if d.Kind == wire.KeyDeleted {
 		return nil
 	}
 	after := &Entry{Key: d.Key, Value: o.Items[d.Key]}

@@ -15,7 +15,7 @@ import (
 // in whether it expires.
 type Difference struct {
 	Key string
-	// Kind is "added", "changed" or "removed".
+	// Kind is "created", "updated" or "deleted".
 	Kind string
 	// Index, Time and Author describe the key's last change. They are zero in an ApplyResult.
 	Index  uint64

@@ -2000,7 +2000,7 @@ components:
       properties:
         key: {type: string}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
-        kind: {type: string, enum: [added, changed, removed]}
+        kind: {type: string, enum: [created, updated, deleted]}
         index: {$ref: "#/components/schemas/Index"}
         time: {$ref: "#/components/schemas/ChangeTime"}
         author: {$ref: "#/components/schemas/Author"}
@@ -2030,16 +2030,16 @@ components:
       type: object
       description: Numbers of keys. The lists of names have the first ten. Only a dry run lists `differences`.
       additionalProperties: false
-      required: [differences, from, transactions, added, changed, removed, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys]
+      required: [differences, from, transactions, created, updated, deleted, unchanged, extra, skipped, conflicts, extra_keys, skipped_keys, conflict_keys]
       properties:
         differences: {type: array, items: {$ref: "#/components/schemas/Difference"}}
         from: {$ref: "#/components/schemas/Index"}
         first_index: {$ref: "#/components/schemas/Index"}
         last_index: {$ref: "#/components/schemas/Index"}
         transactions: {$ref: "#/components/schemas/Count"}
-        added: {$ref: "#/components/schemas/Count"}
-        changed: {$ref: "#/components/schemas/Count"}
-        removed: {$ref: "#/components/schemas/Count"}
+        created: {$ref: "#/components/schemas/Count"}
+        updated: {$ref: "#/components/schemas/Count"}
+        deleted: {$ref: "#/components/schemas/Count"}
         unchanged: {$ref: "#/components/schemas/Count"}
         extra: {$ref: "#/components/schemas/Count"}
         skipped: {$ref: "#/components/schemas/Count"}

@@ -6,13 +6,6 @@ const (
 	MaxApplyBytes = 8 << 20
 )
 
-// The kinds of a difference in the responses to GET /diff and POST /apply.
-const (
-	KeyAdded   = "added"
-	KeyChanged = "changed"
-	KeyRemoved = "removed"
-)
-
 // Applied is the response to POST /apply without its differences. client.ApplyResult describes the
 // fields.
 type Applied struct {
@@ -20,9 +13,9 @@ type Applied struct {
 	FirstIndex   uint64       `json:"first_index,omitzero"`
 	LastIndex    uint64       `json:"last_index,omitzero"`
 	Transactions uint64       `json:"transactions"`
-	Added        uint64       `json:"added"`
-	Changed      uint64       `json:"changed"`
-	Removed      uint64       `json:"removed"`
+	Created      uint64       `json:"created"`
+	Updated      uint64       `json:"updated"`
+	Deleted      uint64       `json:"deleted"`
 	Unchanged    uint64       `json:"unchanged"`
 	Extra        uint64       `json:"extra"`
 	Skipped      uint64       `json:"skipped"`

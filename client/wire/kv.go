@@ -64,6 +64,13 @@ type Op struct {
 	Delta   *int64   `json:"delta,omitempty"`
 }
 
+// The kinds of a change of a key, in the responses to GET /changes, GET /diff and POST /apply.
+const (
+	KeyCreated = "created"
+	KeyUpdated = "updated"
+	KeyDeleted = "deleted"
+)
+
 // RolledBack is the response to POST /rollback. client.RollbackResult describes the fields.
 type RolledBack struct {
 	From         uint64       `json:"from"`

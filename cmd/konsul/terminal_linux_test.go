@@ -196,8 +196,8 @@ func TestApplyAsksAfterItHasShownTheDifference(t *testing.T) {
 	apply := []string{"kv", "apply", "--prefix=app", source, "--http-addr=" + n.url}
 	code, output := responding(t, "no", apply...)
 	require.Equal(t, exitFailed, code, output)
-	require.Contains(t, output, "added app/k\n  +v\n")
+	require.Contains(t, output, "created app/k\n  +v\n")
 	code, output = responding(t, "yes", apply...)
 	require.Zero(t, code, output)
-	require.Contains(t, output, "1 keys added")
+	require.Contains(t, output, "1 keys created")
 }

@@ -63,7 +63,7 @@ func (k *KV) Apply(ctx context.Context, c *request.Caller, o ApplyOptions, visit
 		}
 		result = wire.Applied{
 			From: w.from, FirstIndex: w.first, LastIndex: w.last, Transactions: w.chunks,
-			Added: w.added, Changed: w.changed, Removed: w.removed, Unchanged: w.unchanged,
+			Created: w.created, Updated: w.updated, Deleted: w.deleted, Unchanged: w.unchanged,
 			Extra: a.extra.count, ExtraKeys: a.extra.names,
 			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
 			Conflicts: w.conflicts.count, ConflictKeys: w.conflicts.names,

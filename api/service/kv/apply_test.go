@@ -37,17 +37,17 @@ func TestApplyWritesOnlyTheDifferences(t *testing.T) {
 		s.Put("/kv/"+key, "old").Want(200)
 	}
 	const body = `{"items":{"p/same":"old","p/value":"new","p/ttl":"old","p/held":"new","p/empty":""}}`
-	const counts = `"transactions":1,"added":1,"changed":2,"removed":0,"unchanged":1,"extra":1,"skipped":1,"conflicts":0`
+	const counts = `"transactions":1,"created":1,"updated":2,"deleted":0,"unchanged":1,"extra":1,"skipped":1,"conflicts":0`
 	before := l.Published()
 	plan := s.Post("/apply?prefix=p/&dry_run", body).Want(200)
 	require.Contains(t, string(plan.Body), counts)
-	require.Equal(t, []string{"added p/empty", "changed p/ttl", "changed p/value"}, differences(plan))
+	require.Equal(t, []string{"created p/empty", "updated p/ttl", "updated p/value"}, differences(plan))
 	require.Equal(t, before, l.Published())
 
 	require.Contains(t, string(s.Post("/apply?prefix=p/", body).Body), counts)
 	require.Zero(t, s.Post("/apply?prefix=p/", body).Want(200).Uint("transactions"))
 	require.Equal(t, before+1, l.Published())
-	require.EqualValues(t, 1, s.Post("/apply?prefix=p/&prune", body).Uint("removed"))
+	require.EqualValues(t, 1, s.Post("/apply?prefix=p/&prune", body).Uint("deleted"))
 	require.JSONEq(t, `{"kv":{"p/empty":"","p/held":"old","p/same":{"value":"old","flags":1},"p/ttl":"old",
 		"p/value":{"value":"new","flags":7},"pp":"old"},"services":{}}`, string(s.Get("/export").Body))
 }

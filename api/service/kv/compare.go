@@ -118,15 +118,15 @@ type Difference struct {
 	Last Version
 }
 
-// Kind returns wire.KeyAdded, wire.KeyChanged or wire.KeyRemoved.
+// Kind returns wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
 func (d Difference) Kind() string {
 	switch {
 	case d.Before == nil:
-		return wire.KeyAdded
+		return wire.KeyCreated
 	case d.After == nil:
-		return wire.KeyRemoved
+		return wire.KeyDeleted
 	}
-	return wire.KeyChanged
+	return wire.KeyUpdated
 }
 
 func (d Difference) size() int {

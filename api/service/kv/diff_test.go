@@ -32,10 +32,10 @@ func TestDiffListsTheKeysThatDiffer(t *testing.T) {
 
 	target := fmt.Sprintf("/diff?prefix=p/&limit=3&from=%d&to=%d", from, to)
 	page := s.Get(target)
-	require.Equal(t, []string{"added p/", "changed p/flags", "removed p/gone"}, differences(page))
+	require.Equal(t, []string{"created p/", "updated p/flags", "deleted p/gone"}, differences(page))
 	require.NotContains(t, string(page.Body), `"value"`)
 	page = s.Get(target + "&values&after=" + page.String("next"))
-	require.Equal(t, []string{"changed p/value"}, differences(page))
+	require.Equal(t, []string{"updated p/value"}, differences(page))
 	require.Regexp(t, `"before":.*"value":"1".*"after":.*"value":"2".*"next":null`, string(page.Body))
 	for _, bad := range []string{"", "?from=x", "?from=2&to=1", "?from=999", "?from=1&to=999"} {
 		s.Get("/diff"+bad).Want(400, "bad_request")
@@ -49,10 +49,10 @@ func TestDiffShowsOnlyReadableKeys(t *testing.T) {
 	reader, _ := l.Token(t, `{"keys":{"p/1":"read","p/2":"list"}}`, 0)
 	written := s.Post("/batch/set", manyItems(4, "v"), "X-Konsul-Token", writer).Index()
 	author := s.Get("/kv/p/1", "X-Konsul-Token", writer).String("author")
-	require.Equal(t, []string{"added p/1"}, differences(s.Get("/diff?from=1", "X-Konsul-Token", reader)))
+	require.Equal(t, []string{"created p/1"}, differences(s.Get("/diff?from=1", "X-Konsul-Token", reader)))
 	s.Delete("/kv?prefix=p/", "X-Konsul-Token", writer).Want(200)
 	page := s.Get(fmt.Sprint("/diff?from=", written), "X-Konsul-Token", reader)
-	require.Equal(t, []string{"removed p/1"}, differences(page))
+	require.Equal(t, []string{"deleted p/1"}, differences(page))
 	require.Contains(t, string(page.Body), fmt.Sprintf(`"author":%q`, author))
 }
 

@@ -41,20 +41,13 @@ type LogOptions struct {
 	PerIndex int
 }
 
-// The values of LogEntry.Kind.
-const (
-	LogCreated = "created"
-	LogUpdated = "updated"
-	LogDeleted = "deleted"
-)
-
 // LogEntry is one change of a key.
 type LogEntry struct {
 	Index uint64
 	// Time and Author are as in Version.
 	Time   time.Time
 	Author string
-	// Kind is LogCreated, LogUpdated or LogDeleted.
+	// Kind is wire.KeyCreated, wire.KeyUpdated or wire.KeyDeleted.
 	Kind string
 	Key  []byte
 	// Omitted counts the changes of the same index after this one that LogOptions.PerIndex has left
@@ -203,9 +196,9 @@ func logOf(page mvcc.LogPage, since time.Time) Log {
 func logKind(e mvcc.LogEntry) string {
 	switch {
 	case e.Deleted:
-		return LogDeleted
+		return wire.KeyDeleted
 	case e.Created:
-		return LogCreated
+		return wire.KeyCreated
 	}
-	return LogUpdated
+	return wire.KeyUpdated
 }

@@ -43,8 +43,8 @@ type rewriter struct {
 	ops  []*command.Op // the next chunk
 	size int
 
-	chunks, added, changed, removed, unchanged uint64
-	skipped, conflicts                         leftKeys
+	chunks, created, updated, deleted, unchanged uint64
+	skipped, conflicts                           leftKeys
 	// first and last are the indexes of the writes, including those of earlier attempts; 0 = none.
 	first, last uint64
 }
@@ -221,11 +221,11 @@ func (w *rewriter) count(ops ...*command.Op) {
 	for _, op := range ops {
 		switch {
 		case op.Kind == command.Op_DELETE:
-			w.removed++
+			w.deleted++
 		case op.GetCas() == 0:
-			w.added++
+			w.created++
 		default:
-			w.changed++
+			w.updated++
 		}
 	}
 }

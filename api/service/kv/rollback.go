@@ -48,7 +48,7 @@ func (k *KV) Rollback(ctx context.Context, c *request.Caller, o RollbackOptions)
 		}
 		result = wire.RolledBack{
 			From: from.Index(), To: to.Index(), FirstIndex: w.first, LastIndex: w.last,
-			Restored: w.added, Reverted: w.changed, Deleted: w.removed, Unchanged: w.unchanged,
+			Restored: w.created, Reverted: w.updated, Deleted: w.deleted, Unchanged: w.unchanged,
 			Skipped: w.skipped.count, SkippedKeys: w.skipped.names,
 			Conflicts: w.conflicts.count, ConflictKeys: w.conflicts.names,
 		}

@@ -101,7 +101,7 @@ func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyR
 
 func printPlan(w io.Writer, plan client.ApplyResult) error {
 	err := printDifferences(w, plan.Differences)
-	all := plan.Added + plan.Changed + plan.Removed
+	all := plan.Created + plan.Updated + plan.Deleted
 	if shown := uint64(len(plan.Differences)); err == nil && shown < all {
 		_, err = fmt.Fprintf(w, "... and %d more keys\n", all-shown)
 	}
@@ -124,7 +124,7 @@ func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, from uint64) 
 func (a *applyCommand) report(cmd *cobra.Command, r client.ApplyResult) error {
 	doc := map[string]any{
 		"from": r.From, "transactions": r.Transactions, "differences": r.Differences,
-		"added": r.Added, "changed": r.Changed, "removed": r.Removed, "unchanged": r.Unchanged,
+		"created": r.Created, "updated": r.Updated, "deleted": r.Deleted, "unchanged": r.Unchanged,
 		"extra": r.Extra, "skipped": r.Skipped, "conflicts": r.Conflicts,
 		"extra_keys": keyObjects(r.ExtraKeys), "skipped_keys": keyObjects(r.SkippedKeys), "conflict_keys": keyObjects(r.ConflictKeys),
 	}
@@ -152,10 +152,10 @@ func keyObjects(names []string) []wire.EncodedKey {
 }
 
 func describeApply(r client.ApplyResult, isPlan bool) string {
-	text := fmt.Sprintf("%d keys added, %d changed, %d removed, %d unchanged", r.Added, r.Changed, r.Removed, r.Unchanged)
+	text := fmt.Sprintf("%d keys created, %d updated, %d deleted, %d unchanged", r.Created, r.Updated, r.Deleted, r.Unchanged)
 	if isPlan {
-		text = fmt.Sprintf("plan from index %d: add %d keys, change %d, remove %d and leave %d unchanged",
-			r.From, r.Added, r.Changed, r.Removed, r.Unchanged)
+		text = fmt.Sprintf("plan from index %d: create %d keys, update %d, delete %d and leave %d unchanged",
+			r.From, r.Created, r.Updated, r.Deleted, r.Unchanged)
 	}
 	if r.Transactions > 1 {
 		text += fmt.Sprintf("\nnot atomic: the changes take %d transactions, and readers can see the states between them", r.Transactions)

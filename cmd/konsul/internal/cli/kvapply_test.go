@@ -36,16 +36,16 @@ func TestApplyDiffAndUndo(t *testing.T) {
 	start := entry.Time.Format(time.RFC3339Nano)
 
 	const source = `{a: "\e[2J", b: "x\nsecret\n", c: !!binary /w==}`
-	const shown = "changed app/a\n  -1\n  +\\x1b[2J\nchanged app/b\n  @@ -1,2 +1,2 @@\n   x\n  -y\n  +secret\nadded app/c\n  binary value: 0 -> 1 bytes\n"
+	const shown = "updated app/a\n  -1\n  +\\x1b[2J\nupdated app/b\n  @@ -1,2 +1,2 @@\n   x\n  -y\n  +secret\ncreated app/c\n  binary value: 0 -> 1 bytes\n"
 	require.Contains(t, kv(4, source, apply+"--dry-run"), "stay without --prune: app/gone")
 	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only"), "secret")
 	require.NotContains(t, kv(4, source, apply+"--dry-run --keys-only --json"), "secret")
 	kv(2, "", apply+"--prune")
 	applied := kv(0, source, apply+"--prune")
-	require.Contains(t, applied, shown+"removed app/gone\n  -1\n1 keys added, 2 changed, 1 removed")
+	require.Contains(t, applied, shown+"deleted app/gone\n  -1\n1 keys created, 2 updated, 1 deleted")
 	kv(0, source, apply+"--prune --dry-run")
 	require.NotContains(t, kv(0, source, apply), "undo")
-	require.Regexp(t, `removed app/gone  index \d+  \d{4}.*\n  -1\n4 keys differ`, kv(0, "", "diff app --from "+start))
+	require.Regexp(t, `deleted app/gone  index \d+  \d{4}.*\n  -1\n4 keys differ`, kv(0, "", "diff app --from "+start))
 	require.NotContains(t, kv(0, "", "diff --keys-only --json --from "+start), "secret")
 
 	kv(0, "", "put app/later 1")

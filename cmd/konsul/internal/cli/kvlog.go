@@ -120,7 +120,7 @@ func printLogDiffs(cmd *cobra.Command, c *client.Client, log client.Log) error {
 // index in the history.
 func logDiff(ctx context.Context, c *client.Client, e client.LogEntry, oldest uint64) (diff string, err error) {
 	var before, after *client.Entry
-	if e.Kind != "created" {
+	if e.Kind != wire.KeyCreated {
 		if e.Index <= oldest {
 			return "", client.ErrCompacted
 		}
@@ -129,7 +129,7 @@ func logDiff(ctx context.Context, c *client.Client, e client.LogEntry, oldest ui
 			return "", err
 		}
 	}
-	if e.Kind != "deleted" {
+	if e.Kind != wire.KeyDeleted {
 		// A write from before the history is still the key's value at the oldest index.
 		after, err = entryAt(ctx, c, e.Key, max(e.Index, oldest))
 		if err != nil {
