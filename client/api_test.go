@@ -15,8 +15,8 @@ import (
 
 func TestClientHasOnlyTheCallsOfApplications(t *testing.T) {
 	allowed := strings.Fields(`
-		ACL Admin Backups Cluster Addresses CloseIdleConnections WithToken
-		Get Put Add Delete DeletePrefix DeleteAll History Keys List ListEntries ListKeys Log
+		ACL Admin Backups Changes Cluster Addresses CloseIdleConnections WithToken
+		Get Put Add Delete DeletePrefix DeleteAll History Keys List ListEntries ListKeys
 		BatchGet BatchSet BatchDelete Txn CommitJSON Watch WatchKey WatchPrefix WatchService
 		Lock Acquire Release PutAndRelease CreateSession RenewSession DestroySession Session Sessions
 		KeepAlive Register Heartbeat Deregister Service Services Instances ServiceChecks UpdateCheck

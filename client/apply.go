@@ -26,7 +26,7 @@ type ApplyOptions struct {
 	DryRun bool
 }
 
-// ApplyResult describes the changes of [Backups.Apply].
+// ApplyResult describes the changes of [Changes.Apply].
 type ApplyResult struct {
 	// From is the index of the state that was compared.
 	From uint64
@@ -49,12 +49,12 @@ type ApplyResult struct {
 // removes TTLs, and does not write equal keys. It needs write permission for the whole prefix.
 // Invalid options change nothing. After another error a part may be written, the result has only
 // From, and the call may be repeated with it. Skipped keys and conflicts are not errors.
-func (b Backups) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error) {
+func (c Changes) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error) {
 	doc, err := batchItems(o.Items)
 	if err != nil {
 		return ApplyResult{}, err
 	}
-	from, err := b.resolve(ctx, o.Prefix, o.From)
+	from, err := c.resolve(ctx, o.Prefix, o.From)
 	if err != nil {
 		return ApplyResult{}, err
 	}
@@ -67,7 +67,7 @@ func (b Backups) Apply(ctx context.Context, o ApplyOptions) (ApplyResult, error)
 		wire.Applied
 		Differences []Difference `json:"differences"`
 	}
-	if err := b.client.call(ctx, req, &resp); err != nil {
+	if err := c.client.call(ctx, req, &resp); err != nil {
 		if !o.DryRun {
 			apicall.MarkPartlyApplied(err)
 		}

@@ -9,11 +9,11 @@ import (
 	"github.com/neogan74/konsul/internal/apicall"
 )
 
-// Backups has the calls that copy, compare and replace data in bulk: backups, exports, diffs,
-// rollbacks and Apply. [Client.Backups] returns it.
+// Backups has the calls that copy the data and bring it back: backups, exports and imports.
+// [Client.Backups] returns it.
 type Backups struct{ client *Client }
 
-// Backups returns the operators' calls for backups, exports and rollbacks.
+// Backups returns the operators' calls for backups, exports and imports.
 func (c *Client) Backups() Backups { return Backups{c} }
 
 // The results of backups and restores.

@@ -75,7 +75,7 @@ type DiffPage struct {
 // Diff calls visit with the keys that differ between two states, in byte order and in at least one
 // page, until visit returns an error. It omits the keys that the token may not read. ErrCompacted
 // means that the history does not reach back to From.
-func (b Backups) Diff(ctx context.Context, o DiffOptions, visit func(DiffPage) error) error {
+func (c Changes) Diff(ctx context.Context, o DiffOptions, visit func(DiffPage) error) error {
 	after := ""
 	for {
 		req := &request{Method: http.MethodGet, Path: "/diff", Read: true}
@@ -88,7 +88,7 @@ func (b Backups) Diff(ctx context.Context, o DiffOptions, visit func(DiffPage) e
 			DiffPage
 			Next string `json:"next"`
 		}
-		if err := b.client.call(ctx, req, &resp); err != nil {
+		if err := c.client.call(ctx, req, &resp); err != nil {
 			return err
 		}
 		if err := visit(resp.DiffPage); err != nil || resp.Next == "" {

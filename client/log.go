@@ -9,7 +9,7 @@ import (
 	"github.com/neogan74/konsul/client/wire"
 )
 
-// LogOptions select the changes of a Log.
+// LogOptions select the changes of [Changes.Log].
 type LogOptions struct {
 	// Prefix of the keys; empty = all keys.
 	Prefix string
@@ -75,19 +75,17 @@ type Log struct {
 
 // Log reads one page of the newest changes of the keys that the token may read. With At or AsOf it
 // omits later changes. It does not take Wait: use a watch to follow changes.
-func (c *Client) Log(ctx context.Context, o LogOptions, options ...ReadOption) (Log, error) {
+func (c Changes) Log(ctx context.Context, o LogOptions, options ...ReadOption) (Log, error) {
 	req := getRequest("/changes").applyRead(options)
 	if o.Prefix != "" {
 		req.set("prefix", o.Prefix)
 	}
-	if !o.Since.IsZero() {
-		req.set("since", o.Since.String())
-	}
+	req.setPoint("since", o.Since)
 	if o.After != "" {
 		req.set("after", o.After)
 	}
 	if o.Limit != 0 {
 		req.set("limit", strconv.Itoa(o.Limit))
 	}
-	return fetch[Log](ctx, c, req)
+	return fetch[Log](ctx, c.client, req)
 }

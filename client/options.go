@@ -78,11 +78,7 @@ func At(index uint64) ReadOption {
 //
 //	entry, err := c.Get(ctx, "app/config", client.AsOf(client.Point{Ago: 10 * time.Minute}))
 func AsOf(p Point) ReadOption {
-	return readOption(func(r *request) {
-		if !p.IsZero() {
-			r.set("at", p.String())
-		}
-	})
+	return readOption(func(r *request) { r.setPoint("at", p) })
 }
 
 // Wait makes the read block until something that it reads has changed after index, or until wait

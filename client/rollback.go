@@ -49,15 +49,15 @@ type RollbackResult struct {
 // atomic: after an error a part may be written, the result has only From and To, and the call may
 // be repeated with them. A conflict is not an error. ErrCompacted means that the history does not
 // reach back to To.
-func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
+func (c Changes) Rollback(ctx context.Context, o RollbackOptions) (RollbackResult, error) {
 	if o.To.IsZero() {
 		return RollbackResult{}, apicall.BadRequest("the target of the rollback is missing")
 	}
-	to, err := b.resolve(ctx, o.Prefix, o.To)
+	to, err := c.resolve(ctx, o.Prefix, o.To)
 	if err != nil {
 		return RollbackResult{}, err
 	}
-	from, err := b.resolve(ctx, o.Prefix, o.From)
+	from, err := c.resolve(ctx, o.Prefix, o.From)
 	if err != nil {
 		return RollbackResult{}, err
 	}
@@ -68,7 +68,7 @@ func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 	req.setUint("from", from)
 	req.setUint("to", to)
 	var resp wire.RolledBack
-	if err := b.client.call(ctx, req, &resp); err != nil {
+	if err := c.client.call(ctx, req, &resp); err != nil {
 		if !o.DryRun {
 			apicall.MarkPartlyApplied(err)
 		}
@@ -85,7 +85,7 @@ func (b Backups) Rollback(ctx context.Context, o RollbackOptions) (RollbackResul
 
 // resolve returns the index that p selects now. A retry with an age or with the newest state would
 // select another one.
-func (b Backups) resolve(ctx context.Context, prefix string, p Point) (uint64, error) {
+func (c Changes) resolve(ctx context.Context, prefix string, p Point) (uint64, error) {
 	if p.Index != 0 {
 		return p.Index, nil
 	}
@@ -93,7 +93,7 @@ func (b Backups) resolve(ctx context.Context, prefix string, p Point) (uint64, e
 	req.set("prefix", prefix)
 	req.setUint("limit", 1)
 	req.setPoint("at", p)
-	err := b.client.call(ctx, req, &struct{}{})
+	err := c.client.call(ctx, req, &struct{}{})
 	return req.Meta.Index, err
 }
 

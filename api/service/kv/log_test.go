@@ -25,7 +25,7 @@ func readLog(t *testing.T, c *client.Client, o client.LogOptions, options ...cli
 	t.Helper()
 	var all []string
 	for {
-		log, err := c.Log(t.Context(), o, options...)
+		log, err := c.Changes().Log(t.Context(), o, options...)
 		require.NoError(t, err)
 		require.True(t, len(all) == 0 || len(log.Changes) > 0, "a cursor has led to an empty page")
 		for _, e := range log.Changes {

@@ -90,7 +90,7 @@ func (a *applyCommand) execute(cmd *cobra.Command, c *client.Client) error {
 func (a *applyCommand) plan(cmd *cobra.Command, c *client.Client) (client.ApplyResult, error) {
 	o := a.options
 	o.DryRun = true
-	plan, err := c.Backups().Apply(cmd.Context(), o)
+	plan, err := c.Changes().Apply(cmd.Context(), o)
 	if a.keysOnly {
 		for i, d := range plan.Differences {
 			plan.Differences[i] = client.Difference{Key: d.Key, Kind: d.Kind}
@@ -113,7 +113,7 @@ func (a *applyCommand) write(cmd *cobra.Command, c *client.Client, from uint64) 
 	defer interruptible(cmd)()
 	o := a.options
 	o.From = client.Point{Index: from}
-	result, err := c.Backups().Apply(cmd.Context(), o)
+	result, err := c.Changes().Apply(cmd.Context(), o)
 	if mayHaveWritten(err) {
 		return result, unfinished("kv apply", err, "--from "+number(from))
 	}

@@ -44,7 +44,7 @@ func kvDiff(f *kvFlags) *cobra.Command {
 func (f *kvFlags) printDiff(cmd *cobra.Command, c *client.Client, o client.DiffOptions) error {
 	var from, to uint64
 	count := 0
-	err := c.Backups().Diff(cmd.Context(), o, func(page client.DiffPage) error {
+	err := c.Changes().Diff(cmd.Context(), o, func(page client.DiffPage) error {
 		if f.json {
 			return printJSON(cmd.OutOrStdout(), page)
 		}

@@ -38,7 +38,7 @@ func kvLog(f *kvFlags) *cobra.Command {
 			}
 			what := strings.TrimSpace("kv log " + readable([]byte(o.Prefix)))
 			return f.stream(cmd, what, func(c *client.Client) error {
-				log, err := c.Log(cmd.Context(), o, read.options()...)
+				log, err := c.Changes().Log(cmd.Context(), o, read.options()...)
 				read.report(cmd)
 				switch {
 				case err != nil:

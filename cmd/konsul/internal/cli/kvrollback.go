@@ -77,7 +77,7 @@ func rollback(cmd *cobra.Command, c *client.Client, o client.RollbackOptions) (c
 	line := newProgressLine(cmd.ErrOrStderr())
 	line.show("comparing with the state at %s ...", o.To)
 	defer line.clear()
-	result, err := c.Backups().Rollback(cmd.Context(), o)
+	result, err := c.Changes().Rollback(cmd.Context(), o)
 	switch failed, ok := errors.AsType[*client.Error](err); {
 	case ok && client.IsCompacted(err):
 		oldest := number(failed.OldestIndex)
